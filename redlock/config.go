@@ -23,16 +23,20 @@ type Config struct {
 	// renews.
 	TTL time.Duration
 
-	// NodeTimeout is how long the answers of a majority are waited for; a minority
-	// that does not answer costs nothing, whatever it is. 0 means TTL/20, and not
-	// less than the smaller of 50 ms and TTL/5: 500 ms for a TTL of 10 s. More than
-	// TTL/4 is refused. It also has to cover the moments in which this process gets
-	// no processor time, and with Fenced two round trips: nodes whose counters
-	// disagree are asked a second time within it.
+	// NodeTimeout limits how long a call waits for replies from a majority. An
+	// unresponsive minority costs nothing, whatever the value. If zero, it is
+	// TTL/20, at least min(50 ms, TTL/5) and at most 1 s: 500 ms for a TTL of
+	// 10 s. A value above TTL/4 is rejected.
+	//
+	// It must cover scheduling delays in this process, a second round trip if
+	// Fenced is set and the nodes' counters differ, and about ten round trips
+	// for simultaneous TryAcquire calls to resolve a split vote.
 	NodeTimeout time.Duration
 
 	// MaxTTL is the largest TTL that any client of these nodes may use; all
 	// clients must agree on it. 0 means 30 s. A larger TTL is refused.
+	// Unless DurableNodes is set, new and restarted nodes are quarantined for
+	// this long, so prefer a short TTL that is renewed to a large MaxTTL.
 	MaxTTL time.Duration
 
 	// MaxHold ends the renewals of a kept-alive lease this long after its caller got
@@ -177,11 +181,14 @@ func (c Config) checkTTL(name string, ttl time.Duration) error {
 // maxTTLLimit keeps sums of durations far from overflow.
 const maxTTLLimit = 365 * 24 * time.Hour
 
+// maxDefaultNodeTimeout keeps a long TTL from delaying the report of an outage.
+const maxDefaultNodeTimeout = time.Second
+
 // nodeTimeout is the NodeTimeout that goes with ttl.
 func (c Config) nodeTimeout(ttl time.Duration) (time.Duration, error) {
 	switch {
 	case c.NodeTimeout == 0:
-		timeout := max(min(50*time.Millisecond, ttl/5), ttl/20)
+		timeout := max(min(50*time.Millisecond, ttl/5), min(ttl/20, maxDefaultNodeTimeout))
 		if protocol.Validity(ttl, timeout, c.Drift) <= protocol.Notice(ttl) {
 			return 0, invalid("a TTL of %v leaves no validity once nodes have answered, with an allowance for clock drift of %v: want a longer TTL", ttl, c.Drift.Over(ttl))
 		}

@@ -113,7 +113,7 @@ func (p *Plan) nodeTimeout(ttl time.Duration) time.Duration {
 	if p.Timeout != 0 {
 		return p.Timeout
 	}
-	return max(min(50*time.Millisecond, ttl/5), ttl/20)
+	return max(min(50*time.Millisecond, ttl/5), min(ttl/20, time.Second))
 }
 
 // limit is how long an answer is waited for before the connection is given up.
