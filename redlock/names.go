@@ -32,6 +32,7 @@ const (
 	OpExtend  = node.OpExtend
 	OpInspect = node.OpInspect
 	OpRelease = node.OpRelease
+	OpSwap    = node.OpSwap
 )
 
 // What [Locker.Audit] reports is in package [audit].

@@ -78,6 +78,9 @@ func keepsContract(t *testing.T, s subject) {
 	stamp := func(key string, f fence.Token) redlock.Op {
 		return redlock.Op{Kind: redlock.OpStamp, Key: key, Token: "t", Fence: f}
 	}
+	swap := func(key string) redlock.Op {
+		return redlock.Op{Kind: redlock.OpSwap, Key: key, Previous: "t", Token: "u", TTL: 5 * unit}
+	}
 	for _, test := range []struct {
 		op     redlock.Op
 		fenced bool
@@ -103,7 +106,16 @@ func keepsContract(t *testing.T, s subject) {
 		{of(redlock.OpInspect, "mine"), false, "granted t 1", "", ""},
 		{of(redlock.OpInspect, "foreign"), false, "granted other 1", "", ""},
 		{of(redlock.OpInspect, "new"), false, "denied", "", ""},
+		{swap("mine"), false, "granted", "u 5 count 50", ""},
+		{swap("long"), false, "granted", "u 6 count 50", ""},
+		{swap("eternal"), false, "granted", "u 5 count 50", ""},
+		{swap("foreign"), false, "denied other", "", ""},
+		{swap("new"), false, "denied", "", ""},
+		{swap("list"), false, "denied", "", ""},
 
+		{swap("mine"), true, "granted", "u 5 count 50 kept", ""},
+		{swap("bare"), true, "granted", "u 5", ""},
+		{swap("free"), true, "denied", "", ""},
 		{acquire("new", 70), true, "granted 70", "t 5 count 70", ""},
 		{acquire("free", 70), true, "granted 70", "t 5 count 70", ""},
 		{acquire("free", 50), true, "granted 51", "t 5 count 51", ""},

@@ -67,7 +67,7 @@ func (k Keys) CarryOut(op *node.Op, now time.Time, refuse error) node.Reply {
 	ours := there && !v.List && v.Text == string(op.Token)
 	denied := node.Reply{Vote: quorum.Denied, Holder: node.Token(v.Text)}
 	granted := node.Reply{Vote: quorum.Granted}
-	if refuse != nil && op.Kind != node.OpStamp && op.Kind != node.OpAcquire && strings.HasPrefix(refuse.Error(), "OOM") {
+	if refuse != nil && op.Kind != node.OpStamp && op.Kind != node.OpAcquire && op.Kind != node.OpSwap && strings.HasPrefix(refuse.Error(), "OOM") {
 		refuse = nil // it needs no memory
 	}
 	switch op.Kind {
@@ -89,6 +89,11 @@ func (k Keys) CarryOut(op *node.Op, now time.Time, refuse error) node.Reply {
 		}
 		k.setCounter(op, op.Fence, now)
 		return granted
+	case node.OpSwap:
+		if there && !v.List && v.Text == string(op.Previous) {
+			v.Text, ours = string(op.Token), true
+		}
+		fallthrough
 	case node.OpExtend:
 		switch {
 		case !ours:

@@ -61,6 +61,9 @@ func New(name string) *Node {
 // String is the node's name.
 func (n *Node) String() string { return n.name }
 
+// CanSwap implements [node.Swapper].
+func (n *Node) CanSwap() bool { return true }
+
 // Set changes how the node serves from now on.
 func (n *Node) Set(change func(*Behaviour)) {
 	n.mu.Lock()

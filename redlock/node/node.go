@@ -125,7 +125,17 @@ const (
 	OpInspect
 	// OpRelease deletes the key if it holds the token.
 	OpRelease
+	// OpSwap replaces the key's value with Token if it is Previous, and then
+	// acts like OpExtend. A key that already holds Token counts as granted. It
+	// never creates a key. It is sent only to a [Swapper].
+	OpSwap
 )
+
+// Swapper is an optional interface of a [Node]. Locker.TakeOver requires it.
+type Swapper interface {
+	// CanSwap reports whether the node's connections support [OpSwap].
+	CanSwap() bool
+}
 
 // String is the kind in one word.
 func (k OpKind) String() string {
@@ -140,6 +150,8 @@ func (k OpKind) String() string {
 		return "inspect"
 	case OpRelease:
 		return "release"
+	case OpSwap:
+		return "swap"
 	}
 	return "op"
 }
@@ -149,7 +161,7 @@ type Op struct {
 	Kind  OpKind
 	Key   string        // as the node knows it
 	Token Token         // not for OpInspect
-	TTL   time.Duration // for OpAcquire and OpExtend; a node rounds it up to its own unit
+	TTL   time.Duration // for OpAcquire, OpExtend and OpSwap; a node rounds it up to its own unit
 
 	// Counter is the key whose number rises with every lease on Key, "" for a
 	// lock without fences. The operations of a flight that are of one kind all
@@ -159,6 +171,8 @@ type Op struct {
 	Fence      fence.Token   // proposed by OpAcquire, set by OpStamp
 
 	Reply Reply // filled in by Conn.Send
+
+	Previous Token // the token that OpSwap replaces
 }
 
 // Reply is a node's answer to an operation.
@@ -171,7 +185,7 @@ type Reply struct {
 	// operation and has certainly not carried it out.
 	Nothing bool
 	// Holder is what the key held instead, where the node says so. With Denied,
-	// "" is no key for OpExtend and OpRelease, and not known for OpAcquire.
+	// "" is no key for OpExtend, OpRelease and OpSwap, and not known for OpAcquire.
 	Holder Token
 	// Fence is what the counter was raised to (OpAcquire with a counter).
 	Fence fence.Token

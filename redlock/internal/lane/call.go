@@ -41,6 +41,9 @@ const (
 	unsent // it never left the queue
 )
 
+// setsToken reports whether op may put its token on the node, and so needs a release.
+func setsToken(op *node.Op) bool { return op.Kind == node.OpAcquire || op.Kind == node.OpSwap }
+
 // errOurs is for an acquire that was sent again, to a node that does not say who has the key.
 var errOurs = errors.New("the key is held, perhaps by an earlier sending of the same request")
 
@@ -52,7 +55,7 @@ func once(op *node.Op, reply *node.Reply) {
 		reply.Vote = quorum.Granted
 	case op.Kind == node.OpAcquire && reply.Vote == quorum.Denied && reply.Holder == "" && reply.Err == nil:
 		reply.Vote, reply.Err = quorum.Unknown, errOurs
-	case op.Kind == node.OpAcquire:
+	case setsToken(op):
 		reply.Nothing = false // the first sending may have set the key
 	}
 }

@@ -17,7 +17,7 @@ const MaxFlight = 512
 // acquire of a key that the first releases: who waits in line for a key is sent for
 // together with the release before. So that a key's operations never overtake each
 // other, a flight does not take
-//   - anything else for a key after that key's release, which it would overtake, nor
+//   - anything else for a key after that key's release or swap, which it would overtake, nor
 //   - a second acquire of a key, of which one at most may be granted.
 //
 // The other orders are safe: a release queued after its acquire still comes
@@ -64,7 +64,7 @@ func (c *cutter) fits(op *node.Op) bool {
 		return false
 	case op.Kind == node.OpRelease && was == untouched && c.half == 0:
 		next = freed
-	case op.Kind == node.OpRelease:
+	case op.Kind == node.OpRelease, op.Kind == node.OpSwap:
 		next = finished
 	}
 	if next != was {
@@ -95,7 +95,7 @@ func (c *cutter) reset(flights []flight) {
 // in the order of its kinds, each kind in the order of queueing.
 func (c *cutter) arrange(dst, calls []*Call) []*Call {
 	for _, half := range [2][]*Call{calls[:c.half], calls[c.half:]} {
-		for kind := node.OpAcquire; kind <= node.OpRelease && len(half) > 0; kind++ {
+		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
 			for _, c := range half {
 				if c.Op.Kind == kind {
 					dst = append(dst, c)

@@ -32,6 +32,10 @@ type Key struct {
 	tries    uint8 // how often it has, up to 5
 }
 
+// Inherited returns the Key for an unused token that will replace another, and
+// so inherit up to ttl.
+func Inherited(ttl time.Duration) Key { return Key{ttl: ttl} }
+
 type keyState uint8
 
 const (
@@ -95,7 +99,7 @@ func (k *Key) lasts() time.Duration {
 // sent notes that op goes out on a connection.
 func (k *Key) sent(op *node.Op, on *link, now time.Duration) {
 	switch op.Kind {
-	case node.OpAcquire:
+	case node.OpAcquire, node.OpSwap:
 		k.state, k.set, k.since = there, on, now
 	case node.OpExtend:
 		if k.extended.mayAct() && k.extended.fate == atLarge {
@@ -121,7 +125,7 @@ func (k *Key) answered(op *node.Op, reply *node.Reply, cutOff bool, now time.Dur
 			k.extended = nil
 		}
 		k.since = now
-	case op.Kind == node.OpAcquire:
+	case setsToken(op):
 		k.set, k.since = nil, now
 		if reply.Nothing {
 			k.state = never

@@ -128,7 +128,7 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	err := l.refusal(now)
 	var left []*Call
 	k := c.Key
-	if c.Op.Kind == node.OpAcquire && k != nil {
+	if setsToken(c.Op) && k != nil {
 		k.acquire = c
 	}
 	release := c.Op.Kind == node.OpRelease && k != nil

@@ -56,7 +56,7 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 			}
 		}
 	default:
-		all := v.kind == valueNumber && v.n == int64(len(p)) && op.Kind != node.OpStamp
+		all := v.kind == valueNumber && v.n == int64(len(p)) && op.Kind != node.OpStamp && op.Kind != node.OpSwap
 		for _, op := range p {
 			switch {
 			case refusal != nil:
@@ -188,8 +188,10 @@ func redirects(refusal error) bool {
 func withoutTokens(text string, p command) string {
 	text = reason.WithoutWords(text)
 	for _, op := range p {
-		if len(op.Token) > 8 { // no word of a server's
-			text = strings.ReplaceAll(text, string(op.Token), op.Token.Digest())
+		for _, token := range []node.Token{op.Token, op.Previous} {
+			if len(token) > 8 { // no word of a server's
+				text = strings.ReplaceAll(text, string(token), token.Digest())
+			}
 		}
 	}
 	return text

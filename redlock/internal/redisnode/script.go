@@ -17,6 +17,8 @@ var (
 	extendSource string
 	//go:embed release.lua
 	releaseSource string
+	//go:embed swap.lua
+	swapSource string
 
 	// Scripts are those of the operations that are not a plain command.
 	Scripts = [...]Script{
@@ -24,8 +26,12 @@ var (
 		node.OpStamp:   newScript(stampSource),
 		node.OpExtend:  newScript(extendSource),
 		node.OpRelease: newScript(releaseSource),
+		node.OpSwap:    newScript(swapSource),
 	}
 )
+
+// CanSwap implements node.Swapper.
+func (*redisNode) CanSwap() bool { return true }
 
 // Script is a Lua script and the sum that names it on a node.
 type Script struct{ Source, Sum string }
@@ -41,7 +47,7 @@ func appendCall(b []byte, ops []*node.Op, whole bool) []byte {
 	fenced := ops[0].Counter != "" && kind != node.OpRelease
 	keys, args := n, n
 	switch kind {
-	case node.OpAcquire:
+	case node.OpAcquire, node.OpSwap:
 		args = 3 * n
 	case node.OpStamp, node.OpExtend:
 		args = 2 * n
@@ -66,8 +72,11 @@ func appendCall(b []byte, ops []*node.Op, whole bool) []byte {
 	}
 	for _, op := range ops {
 		b = appendWord(b, string(op.Token))
-		if kind == node.OpAcquire {
+		if kind == node.OpAcquire || kind == node.OpSwap {
 			b = appendNumber(b, ceilMillis(op.TTL))
+		}
+		if kind == node.OpSwap {
+			b = appendWord(b, string(op.Previous))
 		}
 		if kind == node.OpAcquire || kind == node.OpStamp {
 			b = appendNumber(b, int64(op.Fence))
