@@ -12,36 +12,39 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// TryAcquire tries once to acquire key, and returns the lease, or an
-// *AttemptError that is one of
-//   - ErrHeld: another holds it. A valid lease of this process on the key is
-//     answered so without asking the nodes.
-//   - ErrNoQuorum: too few nodes voted, and each Vote says why.
-//   - ErrTooSlow: they answered so late that nothing was left of the validity.
-//   - ctx's error: it was done first.
-//   - ErrClosed.
+// TryAcquire acquires key if it is free, without waiting for a holder. If
+// several processes try a free key at once and split the vote, each retries
+// after a random delay, so that one of them wins.
 //
-// or ErrInvalid for a key that is empty or longer than 1024 bytes, prefix
-// included, or that Config.Fenced leaves no room for a counter. It takes at most
-// Config.NodeTimeout, apart from the very first connections of a Locker, which are
-// waited for up to their dial timeout. A failed attempt leaves nothing behind: what
-// nodes have granted, or may still grant, is released as soon as they can be reached.
+// It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
+// prefix, or cannot have a counter under Config.Fenced. Any other error is an
+// *AttemptError that wraps
+//   - ErrHeld if another lease holds the key. If that lease belongs to this
+//     Locker, no node is queried.
+//   - ErrNoQuorum if too few nodes voted. Each Vote gives the reason.
+//   - ErrTooSlow if the replies came after the validity had ended.
+//   - ctx's error or ErrClosed if the call was interrupted.
+//
+// TryAcquire takes at most Config.NodeTimeout, except that it waits for a
+// Locker's first connections up to their dial timeout. A failed attempt is
+// undone on each node as soon as the node is reachable.
 func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 	return l.acquire(ctx, key, l.tryOnce)
 }
 
-// Acquire is TryAcquire until it succeeds or ctx is done. Goroutines of this
-// process that want one key take turns, first come first served; between
-// attempts Acquire backs off as Config.Backoff says.
+// Acquire waits until it has acquired key or ctx is done. Goroutines that share
+// the Locker are served in order. Config.Backoff sets the delay between attempts.
 //
-// Between processes chance decides. While a lock passes from holder to holder,
-// attempts ask one node first, and the others only if that one grants. When the
-// goroutines that stood in line have had their turn, or after a second of turns
-// where no other process is known to want the key, the next one lets others go
-// first, for 16 ms.
+// There is no order between processes. While the lock passes from holder to
+// holder, an attempt queries one node first, and the rest only if that node
+// grants. A process that keeps reacquiring a key pauses to let others in: after
+// serving its queued goroutines if it has seen contention, and otherwise once a
+// second. The pause is 16 ms per second of holding, from 16 to 250 ms.
 //
-// When ctx is done the error wraps its cause and why the last attempt failed.
-// Only ErrInvalid and ErrClosed end the wait otherwise.
+// If ctx is done or the Locker is closed, the error wraps that cause and the
+// result of the latest attempt on key, even if another goroutine made it:
+// ErrHeld, ErrNoQuorum or ErrTooSlow. There is no such result if no attempt had
+// finished. An invalid key returns ErrInvalid.
 func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 	return l.acquire(ctx, key, l.tryInTurn)
 }
@@ -107,13 +110,13 @@ type tryFunc func(ctx context.Context, key string, now clock.Instant) (*Lease, *
 
 // tryInTurn waits in the queue, and then attempts until it succeeds or ctx is done.
 func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-	mine, yields := l.queue.Enter(ctx, l.closing, key, l.clock, now)
-	if !mine {
-		failure := failed(l.verdict(ctx, quorum.Short))
-		if failure.Local = l.queue.Held(key, l.clock.Now()); failure.Local {
-			failure.causes = append(failure.causes, ErrHeld)
-		}
-		return nil, failure
+	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
+	latest, _ := t.Latest.(*AttemptError) // shared with other callers
+	if t.Latest == turn.ErrHeldLocally {
+		latest = &heldHere
+	}
+	if !t.Mine {
+		return nil, latest.interruptedBy(l.verdict(ctx, quorum.Short))
 	}
 	var won *Lease
 	defer func() { // also if Backoff panics
@@ -124,32 +127,32 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		}
 	}()
 	rivals := turn.NewRivals(l.prefix(key))
-	if yields {
-		if err := l.pause(ctx, turn.Yield); err != nil {
-			return nil, failed(err)
+	if t.Yield > 0 {
+		if err := l.yield(ctx, t.Yield); err != nil {
+			return nil, latest.interruptedBy(err)
 		}
 		rivals.Expect(len(l.lanes))
 	}
-	var before []error // why the attempt before failed
 	for tries := 1; ; tries++ {
-		lease, failure := l.attempt(ctx, key, rivals.First, l.nodeTimeout)
+		lease, failure := l.attempt(ctx, key, l.clock.Now(), l.nodeTimeout, func(r *round) (quorum.Outcome, []Vote) {
+			return l.poll(ctx, r, rivals.First, l.nodeTimeout)
+		})
 		if failure == nil {
 			lease.attempts = tries
 			won = lease
 			return l.keep(lease)
 		}
 		failure.Attempts = tries
+		if failure.cutShort {
+			return nil, failure.orPrevious(latest)
+		}
+		latest = failure
+		l.queue.Fail(key, latest)
 		votes := failure.Votes
 		rivals.Learn(len(votes), func(node int) string { return votes[node].Holder }, quorate(votes))
 		if err := l.pause(ctx, l.cfg.Backoff(rivals.Failures)); err != nil {
-			if failure.cutShort {
-				failure.causes = append(failure.causes, before...)
-			} else {
-				failure.causes = append([]error{err}, failure.causes...)
-			}
-			return nil, failure
+			return nil, latest.interruptedBy(err)
 		}
-		before = failure.causes
 	}
 }
 
@@ -157,26 +160,24 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 // been closed meanwhile.
 func (l *Locker) keep(lease *Lease) (*Lease, *AttemptError) {
 	l.watchdog.watch(lease, lease.won)
-	select {
-	case <-l.closing: // Close may have missed it
+	if l.isClosing() { // Close may have missed it
 		lease.release(lease.values(), ErrClosed)
 		return nil, failed(ErrClosed)
-	default:
-		return lease, nil
 	}
+	return lease, nil
 }
 
-// attempt is one round: ask all nodes, unless one of them is first and does not
-// grant, and see whether a quorum grants within limit and while some validity is left. A
-// failed one is undone before attempt returns, in the sense that nothing queued later
-// overtakes the undoing.
-func (l *Locker) attempt(ctx context.Context, key string, first int, limit time.Duration) (*Lease, *AttemptError) {
+// attempt runs one round of Redlock. It succeeds if a quorum grants within limit
+// and validity remains. poll sends the round and returns its outcome. start is
+// the current time; validity counts from there, since every key is set later.
+//
+// A failed attempt is undone before any operation that is queued afterwards.
+func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, limit time.Duration, poll func(*round) (quorum.Outcome, []Vote)) (*Lease, *AttemptError) {
 	// A fresh token for every attempt: a late release of one that failed must
 	// not delete what the next one wins, nor a late grant be counted for it.
 	token := named(newToken(), l.cfg.Name)
-	start := l.clock.Now() // before the first request: every key is younger
 	r := l.newClaim(key, token, l.ttl, start)
-	outcome, votes := l.poll(ctx, &r.round, first, limit)
+	outcome, votes := poll(&r.round)
 	var minted fence.Token
 	if outcome == quorum.Won && l.cfg.Fenced {
 		minted, outcome, votes = l.mint(ctx, r, limit)
@@ -191,14 +192,13 @@ func (l *Locker) attempt(ctx context.Context, key string, first int, limit time.
 	}
 	failure := failed(l.verdict(ctx, outcome))
 	failure.cutShort = outcome == quorum.Short && !errors.Is(failure.causes[0], ErrNoQuorum)
+	failure.split = r.split()
 	if failure.Votes = votes; votes == nil {
 		failure.Votes = r.snapshot(l.lanes)
 	}
 	l.explain(failure.Votes, now)
 	r.each(nil)
-	for i, lane := range l.lanes {
-		lane.Undo(&r.keys[i])
-	}
+	r.undo(l.lanes)
 	return nil, failure
 }
 
@@ -241,11 +241,8 @@ func (l *Locker) verdict(ctx context.Context, outcome quorum.Outcome) error {
 		return ErrHeld
 	case ctx.Err() != nil:
 		return ended(ctx)
-	}
-	select {
-	case <-l.closing:
+	case l.isClosing():
 		return ErrClosed
-	default:
-		return ErrNoQuorum
 	}
+	return ErrNoQuorum
 }

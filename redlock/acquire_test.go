@@ -139,7 +139,8 @@ func TestFailuresAreToldApart(t *testing.T) {
 				if !errors.As(err, &failure) {
 					t.Fatalf("%T is no *AttemptError", err)
 				}
-				if failure.Op != "acquire" || failure.Key != "k" || failure.Attempts != 1 || len(failure.Votes) != 5 {
+				split := c.name == "two held, one down" // the only case that is retried
+				if failure.Op != "acquire" || failure.Key != "k" || failure.Attempts < 1 || (failure.Attempts > 1) != split || len(failure.Votes) != 5 {
 					t.Errorf("%+v", failure)
 				}
 			})

@@ -257,7 +257,9 @@ func TestTheOthersHaveTheirTimeAfterTheFirst(t *testing.T) {
 			for _, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
 			}
-			if _, failure := l.attempt(t.Context(), "k", 1, l.nodeTimeout); failure != nil {
+			if _, failure := l.attempt(t.Context(), "k", l.clock.Now(), l.nodeTimeout, func(r *round) (quorum.Outcome, []Vote) {
+				return l.poll(t.Context(), r, 1, l.nodeTimeout)
+			}); failure != nil {
 				t.Errorf("fenced %t: %v", fenced, failure)
 			}
 		})

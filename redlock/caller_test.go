@@ -56,10 +56,9 @@ func TestAnAcquiredHookThatPanicsDoesNotKeepTheLock(t *testing.T) {
 	})
 }
 
-// Everything that fn may do to its Locker while it holds the lock ends.
+// For Close, see TestCloseInsideFunctionLeavesKeyToExpire.
 func TestFnMayCallBackIntoItsLocker(t *testing.T) {
 	for name, call := range map[string]func(ctx context.Context, l *Locker, lease *Lease) error{
-		"close": func(ctx context.Context, l *Locker, _ *Lease) error { return l.Close(context.WithoutCancel(ctx)) },
 		"try": func(ctx context.Context, l *Locker, _ *Lease) error {
 			if _, err := l.TryAcquire(ctx, "k"); !errors.Is(err, ErrHeld) {
 				return err
@@ -83,7 +82,7 @@ func TestFnMayCallBackIntoItsLocker(t *testing.T) {
 				l := newLocker(t, nodes, Config{})
 				began := time.Now()
 				err := l.Do(t.Context(), "k", func(ctx context.Context, lease *Lease) error { return call(ctx, l, lease) })
-				if err != nil && !(name == "close" && errors.Is(err, ErrClosed)) {
+				if err != nil {
 					t.Error(err)
 				}
 				if took := time.Since(began); took > time.Second {

@@ -38,7 +38,7 @@ func (c *core) newClaim(key string, token Token, ttl time.Duration, start clock.
 // as is another operation on the claim's key, with its token and counter.
 func (a *claim) as(kind OpKind, ttl time.Duration, number fence.Token) Op {
 	op := a.op
-	op.Kind, op.TTL, op.Fence = kind, ttl, number
+	op.Kind, op.TTL, op.Fence, op.Previous = kind, ttl, number, ""
 	return op
 }
 
@@ -49,4 +49,11 @@ func (a *claim) next(c *core, kind OpKind, ttl time.Duration, start clock.Instan
 		r.calls[i].Key = &a.keys[i]
 	}
 	return r
+}
+
+// undo releases the claim's token on every node that may have it.
+func (a *claim) undo(lanes []*lane.Lane) {
+	for i, lane := range lanes {
+		lane.Undo(&a.keys[i])
+	}
 }

@@ -84,9 +84,8 @@ type Config struct {
 	KeyPrefix string
 
 	// Name is who this process is, such as os.Hostname says, for others to see who holds a
-	// lock: in errors, votes and inspections, and on the nodes behind the token. Of a lock that
-	// was handed over it names who acquired it. At most 128 bytes; empty means that nobody is
-	// told.
+	// lock: in errors, votes and inspections, and on the nodes behind the token. TakeOver replaces
+	// the name and Resume keeps it. The limit is 128 bytes. If empty, locks carry no name.
 	Name string
 
 	// Clock is where time comes from. nil means clock.System.

@@ -5,30 +5,47 @@ import (
 	"errors"
 )
 
-// Do acquires key as Acquire does, runs fn while it renews the lease, and
-// releases it. fn's context ends when the lease does, with the cause, and when
-// ctx does; Do always waits for fn, and holds the lock until fn has returned.
+// Do acquires key as Acquire does, calls fn while renewing the lease, and then
+// releases it. fn's context is canceled when ctx is done, the lease is lost or
+// the Locker is closed. Do always waits for fn, and does not release the lock
+// before fn returns.
 //
-// Once fn has run, the error is fn's, joined with ErrLost or ErrClosed if the lease
-// had ended before fn returned: fn may have run partly without the lock. So nil means
-// that fn has succeeded under the lock. A release that is slow or fails afterwards
-// changes nothing about that, and is told to Trace.Released alone.
+// [Ran] reports whether Do called fn. If not, the error is that of Acquire.
+// Otherwise it is fn's error, joined with ErrLost or ErrClosed if the lease ended
+// before fn returned; fn may then have run partly without the lock. Do returns
+// fn's error unwrapped unless the lease ended or the error contains an error of
+// this package. A nil error means that fn succeeded under the lock. A slow or
+// failed release is reported only to Trace.Released.
 //
-// If fn panics or calls runtime.Goexit, the lease is released first. A lock is not
-// re-entrant: an Acquire or Do of the same key inside fn, with fn's context or one that
-// ends with it, fails at once. With any other context it waits for itself.
+// If fn panics or calls runtime.Goexit, Do releases the lease. Locks are not
+// re-entrant: acquiring key inside fn fails at once if the call uses fn's context
+// or a child of it. With any other context, the call waits for its own caller.
 func (l *Locker) Do(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
 	return l.do(ctx, key, l.tryInTurn, fn)
 }
 
-// TryDo is Do that tries once for the lock, as TryAcquire does: with ErrHeld somebody else
-// is at it, and fn has not run.
+// TryDo is like Do, but acquires key as TryAcquire does. If another client holds
+// the key, the error wraps ErrHeld and [Ran] reports false.
 func (l *Locker) TryDo(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
 	return l.do(ctx, key, l.tryOnce, fn)
 }
 
-// do runs fn under a lock that try has got.
-func (l *Locker) do(ctx context.Context, key string, try tryFunc, fn func(ctx context.Context, lease *Lease) error) (err error) {
+// Ran reports whether the call of [Locker.Do], [Locker.TryDo] or [Locker.DoAll]
+// that returned err called its function. Ran(nil) is true.
+//
+// errors.Is cannot tell: the function may itself return a context's error, or
+// ErrHeld from another lock.
+func Ran(err error) bool {
+	return errors.As(err, new(*ranError)) || !containsLockError(err)
+}
+
+// ranError marks an error that Ran would otherwise take for a failed acquire.
+type ranError struct{ error }
+
+func (e *ranError) Unwrap() error { return e.error }
+
+// do calls fn under a lease that try acquires.
+func (l *Locker) do(ctx context.Context, key string, try tryFunc, fn func(ctx context.Context, lease *Lease) error) error {
 	if fn == nil {
 		return invalid("fn is nil: want what to do under the lock")
 	}
@@ -37,14 +54,31 @@ func (l *Locker) do(ctx context.Context, key string, try tryFunc, fn func(ctx co
 		return err
 	}
 	lease.KeepAlive()
+	return l.runUnder(ctx, []*Lease{lease}, func(ctx context.Context) error { return fn(ctx, lease) })
+}
+
+// runUnder calls fn and then releases leases, which must be sorted by key.
+func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.Context) error) (err error) {
+	for _, lease := range leases {
+		lease.mu.Lock()
+		lease.running = true
+		lease.mu.Unlock()
+	}
+	if l.isClosing() { // Close may have seen the leases before they were marked
+		releaseAll(ctx, leases)
+		return leases[0].failure("acquire", leases[0].won, nil, ErrClosed)
+	}
 	defer func() {
-		if ended := lease.conclude(ctx); ended != nil {
+		if ended := forEach(leases, func(_ int, lease *Lease) error { return lease.conclude(ctx) }); ended != nil {
 			err = inOneLine(err, ended)
 		}
+		if err != nil && containsLockError(err) {
+			err = &ranError{err}
+		}
 	}()
-	work, cancel := lease.within(ctx)
-	defer cancel()
-	return fn(work, lease)
+	work := withLeases(ctx, leases)
+	defer work.cancel(nil)
+	return fn(work)
 }
 
 // conclude releases the lease of a Do whose work has ended. It returns why the work may

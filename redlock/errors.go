@@ -12,11 +12,10 @@ import (
 )
 
 var (
-	// ErrHeld: another holds the lock. Even if every node that did not answer
-	// had said yes there would have been no quorum; or the lock was passing from
-	// holder to holder, and the one node that Acquire asked last had yet another.
-	// Wait, or try later. Where the error says that the caller itself holds it, or that
-	// the key holds something that is no lock, waiting does not help.
+	// ErrHeld means that too many nodes hold the key for other clients to leave
+	// a quorum, or that Acquire last saw the lock pass to yet another holder.
+	// Wait, or try later. Waiting does not help if the error says that the
+	// caller holds the lock itself, or that the key's value is not a lock.
 	ErrHeld = errors.New("held by another")
 
 	// ErrNoQuorum: too few nodes have voted. Whether the lock is free is not
@@ -87,7 +86,7 @@ func (v Vote) String() string {
 // causes: one of the sentinels of this package, and the context's error where
 // that ended a wait.
 type AttemptError struct {
-	Op       string // acquire, extend, release, inspect, resume or hand over
+	Op       string // acquire, extend, release, inspect, hand over, take over or resume
 	Key      string
 	Attempts int           // how many rounds were tried, 0 if the nodes were never asked
 	Elapsed  time.Duration // from the call to its end
@@ -95,6 +94,7 @@ type AttemptError struct {
 	Votes    []Vote        // of the last round, one per node
 	causes   []error
 	cutShort bool          // by the end of its context, or of the Locker
+	split    bool          // the vote was split, so the key may be free
 	patience time.Duration // how long nodes had, for a try that others may share
 }
 
@@ -159,20 +159,39 @@ func inWords(votes []Vote) (granted int, others []string) {
 // not among them: that a node timed out is not the end of the caller's context.
 func (e *AttemptError) Unwrap() []error { return e.causes }
 
+// interruptedBy returns the failure of a call that err, a context's error or
+// ErrClosed, ended early. e is the latest result for the key, and may be nil.
+func (e *AttemptError) interruptedBy(err error) *AttemptError {
+	c := &AttemptError{}
+	if e != nil {
+		c = e.copied()
+	}
+	c.causes, c.cutShort = append([]error{err}, c.causes...), true
+	return c
+}
+
 // ended is why ctx is done: its error, and its cause if that is another. A cause that is
 // this package's own, as where a group of goroutines ends with the first that fails, is
 // about another operation: it is quoted, and found by no errors.Is.
 func ended(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
-	for _, own := range []error{ErrHeld, ErrNoQuorum, ErrTooSlow, ErrLost, ErrReleased, ErrClosed, ErrInvalid} {
-		if errors.Is(cause, own) {
-			return fmt.Errorf("%w: %v", err, cause)
-		}
+	if containsLockError(cause) {
+		return fmt.Errorf("%w: %v", err, cause)
 	}
 	if errors.Is(cause, err) {
 		return cause
 	}
 	return fmt.Errorf("%w: %w", err, cause)
+}
+
+// containsLockError reports whether err's tree has an error of this package.
+func containsLockError(err error) bool {
+	for _, sentinel := range []error{ErrHeld, ErrNoQuorum, ErrTooSlow, ErrLost, ErrReleased, ErrClosed, ErrInvalid} {
+		if errors.Is(err, sentinel) {
+			return true
+		}
+	}
+	return errors.As(err, new(*AttemptError))
 }
 
 // heldBy is who holds a key, in words.
@@ -220,9 +239,13 @@ func inOneLine(errs ...error) error {
 func (e *several) Unwrap() []error { return e.errs }
 
 func (e *several) Error() string {
-	texts := make([]string, len(e.errs))
-	for i, err := range e.errs {
-		texts[i] = err.Error()
+	const most = 20 // a call on many keys may have an error for each
+	var texts []string
+	for _, err := range e.errs[:min(most, len(e.errs))] {
+		texts = append(texts, err.Error())
+	}
+	if len(e.errs) > most {
+		texts = append(texts, fmt.Sprintf("and %d more", len(e.errs)-most))
 	}
 	return strings.Join(texts, "; ")
 }

@@ -52,19 +52,19 @@ func Example() {
 	err = locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
 		return placeOrder(ctx) // ctx ends if the lock is lost
 	})
-	switch {
+	switch ran := redlock.Ran(err); {
 	case err == nil:
-		log.Print("done, and nobody else was at it")
-	case errors.Is(err, redlock.ErrLost), errors.Is(err, redlock.ErrClosed):
-		log.Print("the lock ended early: look at what is done before trying again: ", err)
+		log.Print("done")
+	case ran && (errors.Is(err, redlock.ErrLost) || errors.Is(err, redlock.ErrClosed)):
+		log.Print("the lock ended during the work; check what was done: ", err)
+	case ran:
+		log.Print("the work failed: ", err)
 	case errors.Is(err, redlock.ErrHeld):
-		log.Print("not begun, somebody else is at it: try later: ", err)
+		log.Print("not started: another process has the lock; try later: ", err)
 	case errors.Is(err, redlock.ErrNoQuorum), errors.Is(err, redlock.ErrTooSlow):
-		log.Print("not begun, too few Redis nodes answer in time: call somebody: ", err)
-	case errors.Is(err, redlock.ErrInvalid):
-		log.Print("not begun, a bug: ", err)
+		log.Print("not started: too few servers replied in time: ", err)
 	default:
-		log.Print("placeOrder has failed, or ctx was done first: ", err)
+		log.Print("not started: canceled, closed or invalid: ", err)
 	}
 }
 

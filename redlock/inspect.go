@@ -54,7 +54,7 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 		return nil, failure(nil, err)
 	}
 	r := l.newRound(Op{Kind: OpInspect, Key: l.prefix(key)}, l.clock.Now())
-	r.all = true
+	r.until = allVoted
 	r.send(l.lanes)
 	l.wait(ctx, r, l.nodeTimeout)
 	_, votes := r.finish(l.lanes)

@@ -29,12 +29,20 @@ func (l *Lease) KeepAlive() {
 // to be renewed, or is being. l.mu is held.
 func (l *Lease) renewAfter(now clock.Instant) time.Duration {
 	l.spent = l.spent || l.kept && l.outlived(now)
-	if !l.kept || l.renewing || l.spent {
+	if !l.kept || l.renewing || l.spent || l.locker.isClosing() {
 		return 0
 	}
 	// Two thirds of a TTL before the end, which an Extend may have put far off;
 	// but never at once, however much of a short TTL is the drift's.
 	return max(l.span/3, l.span-2*l.locker.ttl/3)
+}
+
+// setHoldStart sets the time from which Config.MaxHold counts. The zero Instant
+// suspends the limit.
+func (l *Lease) setHoldStart(start clock.Instant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.work = start
 }
 
 func (l *Lease) isSpent(now clock.Instant) bool {

@@ -27,6 +27,7 @@ type Lease struct {
 	won      clock.Instant   // when it was acquired
 	acquire  *claim          // what has set the key
 	parent   context.Context // the one it was acquired with: for its values alone
+	resumed  bool            // it came from Resume, so other processes may share its token
 	watched  watched         // belongs to the watchdog
 
 	mu       sync.Mutex    // guards what follows
@@ -40,8 +41,10 @@ type Lease struct {
 	renewing bool
 	spent    bool            // MaxHold was over while it was held
 	failed   error           // why the last renewal did not succeed
-	ctx      context.Context // made when first asked for
-	cancel   context.CancelCauseFunc
+	running  bool            // a function of Do, TryDo or DoAll runs under the lease
+	drained  chan struct{}   // made if Close waits for that function; closed on release
+	ctx      *leaseContext   // the result of Context, made on first use
+	contexts []*leaseContext // canceled when the lease ends
 }
 
 // none reports whether l is no Locker's, as what a failed acquire returns.
@@ -132,49 +135,10 @@ func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		ctx, cancel := context.WithCancelCause(context.WithoutCancel(l.parent))
-		if l.ended != nil {
-			cancel(l.ended)
-		}
-		l.ctx, l.cancel = &leaseContext{ctx, l, cancel}, cancel
+		l.ctx = newLeaseContext(l.values(), []*Lease{l})
+		l.cancelOnEnd(l.ctx)
 	}
 	return l.ctx
-}
-
-// within is a context that ends with the lease and with ctx.
-func (l *Lease) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(l.Context(), func() { cancel(l.reason()) })
-	return &leaseContext{ctx, l, cancel}, func() {
-		stop()
-		cancel(nil)
-	}
-}
-
-// leaseContext is a context whose Err looks at the clock first, and that knows whose
-// it is.
-type leaseContext struct {
-	context.Context
-	lease  *Lease
-	cancel context.CancelCauseFunc
-}
-
-func (c *leaseContext) Err() error {
-	if outer, ok := c.Context.Value(holding{}).(*leaseContext); ok {
-		outer.Err() // ends this one too, if it was to end with that lease
-	}
-	c.lease.check(c.lease.locker.clock.Now())
-	if why := c.lease.reason(); why != nil {
-		c.cancel(why) // whoever was to do so may not have got to it yet
-	}
-	return c.Context.Err()
-}
-
-func (c *leaseContext) Value(key any) any {
-	if key == (holding{}) {
-		return c
-	}
-	return c.Context.Value(key)
 }
 
 var errNoLease = fmt.Errorf("%w: there is no lease, its acquire has failed", ErrInvalid)
@@ -216,8 +180,12 @@ func (l *Lease) lose(now clock.Instant, why error, tell func(hook func())) {
 	if !l.end(cause, false) {
 		return
 	}
-	for i, lane := range l.locker.lanes {
-		lane.Disown(&l.acquire.keys[i])
+	if l.resumed {
+		l.leaveKey() // Disown may delete the key
+	} else {
+		for i, lane := range l.locker.lanes {
+			lane.Disown(&l.acquire.keys[i])
+		}
 	}
 	l.locker.watchdog.undoLater(l, now)
 	l.free(now, true)
@@ -232,9 +200,11 @@ func (l *Lease) free(now clock.Instant, answered bool) bool {
 
 // undo releases what a lost lease has left, in case nobody ever releases it.
 func (l *Lease) undo() {
-	for i, lane := range l.locker.lanes {
-		lane.Undo(&l.acquire.keys[i])
+	if l.resumed { // it has expired; see mayBeResumedElsewhere
+		return
 	}
+	l.acquire.undo(l.locker.lanes)
+	l.releasePrevious()
 }
 
 // end ends the lease, once: it reports whether this call did. released: nothing more is due
@@ -246,10 +216,10 @@ func (l *Lease) end(cause error, released bool) bool {
 		return false
 	}
 	l.ended, l.released = cause, released
-	cancel := l.cancel
+	contexts := l.contexts
 	l.mu.Unlock()
-	if cancel != nil {
-		cancel(cause)
+	for _, ctx := range contexts {
+		ctx.cancel(cause)
 	}
 	return true
 }

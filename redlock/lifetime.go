@@ -71,3 +71,13 @@ func (l *lifetime) close() bool {
 	close(l.closing)
 	return true
 }
+
+// isClosing reports whether Close has been called.
+func (l *lifetime) isClosing() bool {
+	select {
+	case <-l.closing:
+		return true
+	default:
+		return false
+	}
+}

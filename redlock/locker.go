@@ -120,55 +120,6 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	return &Locker{core: l.core, ttl: ttl, nodeTimeout: nodeTimeout}, nil
 }
 
-// Close ends the Locker. New operations get ErrClosed, waiting ones return it;
-// leases that are held end, with ErrClosed as their contexts' cause, and are
-// released. Close waits for that, for every key that a failed attempt may have
-// left, and for every goroutine and connection of the Locker, but for a Dialer or
-// CredentialsProvider that heeds no context.
-//
-// A node that is away is waited for until what it may hold has expired, which may be
-// as long as a TTL: a program that wants to end gives ctx a second. When ctx is done
-// before, Close cuts the connections and returns ctx's error. Either way the error
-// says what may be left on which node, and for how long. Closing again waits for the
-// first Close and returns the same.
-func (l *Locker) Close(ctx context.Context) error {
-	if !l.close() {
-		select {
-		case <-l.closed:
-			return l.result
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	l.waiters.close()
-	stop := context.AfterFunc(ctx, func() { l.cut(context.Cause(ctx)) })
-
-	var releases errgroup.Group
-	for _, lease := range l.watchdog.all() {
-		// Whether it worked is seen in what is left on the nodes.
-		releases.Go(func() error { lease.release(lease.values(), ErrClosed); return nil })
-	}
-	releases.Wait()
-	l.finish()
-	<-l.idle
-	for _, lane := range l.lanes {
-		lane.Close()
-	}
-	l.group.Wait()
-
-	var left []error
-	if !stop() {
-		left = append(left, context.Cause(ctx))
-	}
-	for _, lane := range l.lanes {
-		left = append(left, lane.Leftover())
-	}
-	l.result = inOneLine(left...)
-	l.cut(ErrClosed)
-	close(l.closed)
-	return l.result
-}
-
 // meet notes a lane's first connection, or its first failure to connect: a ballot takes no
 // second vote.
 func (c *core) meet(i int, up bool) {

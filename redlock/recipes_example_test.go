@@ -16,7 +16,6 @@ import (
 // finds it taken. ran is false where another host has it.
 func onceFor(ctx context.Context, locker *redlock.Locker, name string, atLeast time.Duration, job func(context.Context) error) (ran bool, err error) {
 	err = locker.TryDo(ctx, "cron:"+name, func(ctx context.Context, _ *redlock.Lease) error {
-		ran = true
 		over := time.After(atLeast)
 		err := job(ctx)
 		select {
@@ -25,6 +24,7 @@ func onceFor(ctx context.Context, locker *redlock.Locker, name string, atLeast t
 		}
 		return err
 	})
+	ran = redlock.Ran(err)
 	if !ran && errors.Is(err, redlock.ErrHeld) {
 		return false, nil
 	}
@@ -34,18 +34,62 @@ func onceFor(ctx context.Context, locker *redlock.Locker, name string, atLeast t
 // soon does work under the lock on key if it gets that within patience. The work may take
 // longer; its context ends with ctx, or when the lock is lost.
 func soon(ctx context.Context, locker *redlock.Locker, key string, patience time.Duration, work func(context.Context) error) error {
-	waiting, enough := context.WithTimeout(ctx, patience)
-	defer enough()
-	lease, err := locker.Acquire(waiting, key)
-	if err != nil {
-		return err
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(patience, func() { cancel(context.DeadlineExceeded) })
+	defer timeout.Stop()
+	return locker.Do(ctx, key, func(ctx context.Context, _ *redlock.Lease) error {
+		timeout.Stop()
+		return work(ctx)
+	})
+}
+
+// runJob calls work under the lock that a producer handed over with the job. If
+// the token has expired or been used, it waits for the lock instead. work must
+// therefore check whether the job is already done.
+func runJob(ctx context.Context, locker *redlock.Locker, key, token string, work func(context.Context, *redlock.Lease) error) error {
+	lease, err := locker.TakeOver(ctx, key, token)
+	if errors.Is(err, redlock.ErrLost) {
+		lease, err = locker.Acquire(ctx, key)
 	}
-	defer lease.Release(context.WithoutCancel(ctx))
+	if err != nil {
+		return err // let the queue deliver the job again
+	}
+	defer lease.Release(ctx)
 	lease.KeepAlive()
-	working, end := context.WithCancel(lease.Context())
-	defer end()
-	defer context.AfterFunc(ctx, end)()
-	return work(working)
+	working, cancel := context.WithCancel(lease.Context())
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	return errors.Join(work(working, lease), context.Cause(lease.Context()))
+}
+
+// A request handler locks an order, and a worker continues under the same lock.
+func ExampleLocker_TakeOver() {
+	ctx := context.Background()
+	locker, err := redlock.Dial(urls, redlock.Config{})
+	if err != nil {
+		return
+	}
+	defer locker.Close(ctx)
+
+	// In the handler:
+	lease, err := locker.Acquire(ctx, "order:7")
+	if err != nil {
+		return
+	}
+	token, err := lease.HandOver() // send the token with the job
+	if err != nil {
+		return
+	}
+
+	// In the worker:
+	lease, err = locker.TakeOver(ctx, "order:7", token)
+	if err != nil {
+		return // ErrLost: the token has expired or been used
+	}
+	defer lease.Release(ctx)
+	lease.KeepAlive()
+	fmt.Println(placeOrder(lease.Context()))
 }
 
 // A nightly report that cron starts on every host.

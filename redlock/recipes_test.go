@@ -150,6 +150,43 @@ func TestWhoWaitsBrieflyMayWorkForLong(t *testing.T) {
 	})
 }
 
+func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
+	for deliveries := 1; deliveries <= 4; deliveries++ {
+		synctest.Test(t, func(t *testing.T) {
+			nodes, cfg := redlocktest.NewNodes(3), redlock.Config{Fenced: true}
+			first, err := nodes.Locker(t, cfg).Acquire(t.Context(), "job")
+			token := handOver(t, first, err)
+			var busy sync.Mutex
+			var workers sync.WaitGroup
+			last := first.Fence() - 1
+			for range deliveries {
+				locker := nodes.Locker(t, cfg)
+				workers.Go(func() {
+					err := runJob(t.Context(), locker, "job", token, func(ctx context.Context, lease *redlock.Lease) error {
+						if !busy.TryLock() {
+							return errors.New("two workers overlap")
+						}
+						defer busy.Unlock()
+						if lease.Fence() <= last {
+							t.Errorf("fence %d follows %d", lease.Fence(), last)
+						}
+						last = lease.Fence()
+						time.Sleep(15 * time.Second)
+						return ctx.Err()
+					})
+					if err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			workers.Wait()
+			if deliveries == 1 && last != first.Fence() {
+				t.Errorf("a lone worker got fence %d, want %d", last, first.Fence())
+			}
+		})
+	}
+}
+
 func TestNKeysHaveNHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)

@@ -32,7 +32,7 @@ func (l *Locker) waitsForItself(ctx context.Context, key string) bool {
 			return false
 		}
 		within = append(within, link{ctx, outer})
-		if held := outer.lease; held.key == key && held.locker.core == l.core && held.heldAt(l.clock.Now()) {
+		if held := outer.find(key); held != nil && held.locker.core == l.core && held.heldAt(l.clock.Now()) {
 			return !slices.ContainsFunc(within, func(l link) bool { return outlives(l.ctx, l.lease) })
 		}
 		ctx = outer.Context

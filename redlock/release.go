@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -38,20 +39,23 @@ func (l *Lease) release(ctx context.Context, cause error) error {
 	}
 	var lost error
 	if !l.end(cause, true) {
-		l.mu.Lock()
-		again, was := l.released, l.ended
-		l.released, lost, left = true, l.ended, 0 // perhaps only since it was checked: Lost has told of it
-		l.mu.Unlock()
-		switch {
-		case again && errors.Is(was, ErrLost): // and Close has released it, perhaps: who has it is to know
-			return l.failure("release", start, nil, inOneLine(ErrReleased, was))
-		case again:
-			return l.failure("release", start, nil, ErrReleased)
+		var first bool
+		left, first = l.markReleased(start)
+		if why := l.reason(); errors.Is(why, ErrLost) {
+			lost = why
+		}
+		if !first { // perhaps by Close, so report a loss again
+			return l.failure("release", start, nil, inOneLine(ErrReleased, lost))
 		}
 	}
 	l.locker.watchdog.remove(l)
 	if !joined {
 		return l.failure("release", start, nil, inOneLine(lost, ErrClosed))
+	}
+	if lost != nil && l.mayBeResumedElsewhere(start) {
+		err := l.failure("release", start, nil, lost)
+		l.locker.trace.released(ctx, l, start, 0, err)
+		return err
 	}
 
 	r := l.acquire.next(l.locker.core, OpRelease, 0, start)
@@ -63,6 +67,7 @@ func (l *Lease) release(ctx context.Context, cause error) error {
 		l.free(l.locker.clock.Now(), true)
 	}
 	outcome, votes := r.finish(l.locker.lanes)
+	l.releasePrevious()
 
 	var err error
 	switch {
@@ -77,6 +82,37 @@ func (l *Lease) release(ctx context.Context, cause error) error {
 	}
 	l.locker.trace.released(ctx, l, start, left, err)
 	return err
+}
+
+// markReleased records the release of a lease that was lost, or interrupted by
+// Close. It returns the remaining validity, which is zero for a lost lease, and
+// whether this is the first release.
+func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool) {
+	l.mu.Lock()
+	first, l.released = !l.released, true
+	interrupted := first && l.ended == ErrClosed
+	if interrupted {
+		if left = max(0, l.left(now)); left == 0 {
+			l.ended = errExpiredInClose
+		}
+	}
+	if first && l.drained != nil {
+		close(l.drained)
+	}
+	l.mu.Unlock()
+	if interrupted && left == 0 {
+		l.locker.trace.lost(l, now.Lower(l.won), errExpiredInClose)
+	}
+	return left, first
+}
+
+var errExpiredInClose = fmt.Errorf("%w: %w, and the validity ended before the function returned", ErrLost, ErrClosed)
+
+// leaveKey stops sending the lease's acquires, and leaves the key on the nodes.
+func (l *Lease) leaveKey() {
+	for i, lane := range l.locker.lanes {
+		lane.Leave(&l.acquire.keys[i])
+	}
 }
 
 // isOverdue reports whether the validity has ended, whatever has ended the lease.

@@ -228,38 +228,3 @@ func TestATextThatIsNoTokenIsRefusedWithAdvice(t *testing.T) {
 		}
 	})
 }
-
-// A request takes an order and answers; a worker elsewhere goes on with it under the same lock.
-func ExampleLocker_Resume() {
-	ctx := context.Background()
-	locker, err := redlock.Dial(urls, redlock.Config{TTL: 30 * time.Second})
-	if err != nil {
-		return
-	}
-	defer locker.Close(ctx)
-	type job struct{ Order, Lock string }
-	queue := make(chan job, 1) // a real one keeps jobs, and nobody else reads them
-
-	take := func(order string) error {
-		lease, err := locker.TryAcquire(ctx, order)
-		if err != nil {
-			return err
-		}
-		token, err := lease.HandOver()
-		if err != nil {
-			return err
-		}
-		queue <- job{order, token}
-		return nil
-	}
-	work := func(j job) error {
-		lease, err := locker.Resume(ctx, j.Order, j.Lock)
-		if err != nil {
-			return err // ErrLost: it came too late, and somebody else may have been there
-		}
-		defer lease.Release(ctx)
-		lease.KeepAlive()
-		return placeOrder(lease.Context())
-	}
-	_, _ = take, work
-}

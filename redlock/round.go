@@ -29,8 +29,8 @@ type round struct {
 
 	mu     sync.Mutex // guards what follows
 	votes  []vote     // one per node
-	all    bool       // it takes every node to decide
-	aside  int        // votes that are set aside
+	until  goal
+	aside  int // votes that are set aside
 	ballot quorum.Ballot
 	told   chan<- struct{}          // of the call that waits for the ballot to decide; nil if none does
 	follow func(i int, reply Reply) // told of each answer, without mu
@@ -197,11 +197,6 @@ func (r *round) decide() {
 	}
 }
 
-// over reports whether nothing more is waited for. r.mu is held.
-func (r *round) over() bool {
-	return protocol.Over(&r.ballot, r.all, r.aside)
-}
-
 // finish stops waiting: what was not sent by now is never sent, releases
 // excepted, and what was not answered counts as unknown. It returns the final
 // outcome, and the votes that made it unless it is Won.
@@ -237,7 +232,7 @@ func (r *round) finish(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 
 // result is the outcome with its votes. r.mu is held.
 func (r *round) result(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
-	if r.ballot.Outcome() == quorum.Won && !r.all {
+	if r.ballot.Outcome() == quorum.Won && r.until != allVoted {
 		return quorum.Won, nil
 	}
 	return r.ballot.Outcome(), r.list(lanes)

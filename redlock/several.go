@@ -3,110 +3,46 @@ package redlock
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
-	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// Leases are locks on several keys that were acquired together, by key. They are renewed,
-// as by [Lease.KeepAlive], from the moment each was acquired.
-type Leases map[string]*Lease
+// MaxKeys is the largest number of distinct keys in one call of TryAcquireAll,
+// AcquireAll or DoAll. Every key is renewed three times per TTL, so a large set
+// needs a TTL several times as long as acquiring the set takes.
+const MaxKeys = 50_000
 
-// TryAcquireAll tries once to acquire all keys, and returns either a lease on each or none
-// at all, and why the first of them in the order of their names was not to be had, as
-// TryAcquire does. A key that is named twice has one lease. Where the keys are free it
-// takes one round trip to nodes that are far, and two short ones at most to those nearby.
-// Trace.Acquired is told of each lease, and of the key that was not to be had.
-func (l *Locker) TryAcquireAll(ctx context.Context, keys []string) (Leases, error) {
-	order, err := l.inOrder(keys)
-	if err != nil {
-		return nil, err
-	}
-	held := make(Leases, len(order))
-	all := false
-	defer func() { // also if a hook panics
-		if !all {
-			held.Release(ctx)
-		}
-	}()
-	if failure := l.tryAll(ctx, order, held, l.tryOnce); failure != nil {
-		l.trace.refused(ctx, failure)
-		return nil, failure
-	}
-	all = true
-	held.begin(l.clock.Now())
-	return held, nil
-}
-
-// AcquireAll is TryAcquireAll until it succeeds or ctx is done. However the keys of
-// callers overlap, and in whatever order they name them, nobody waits for ever for another
-// of them: whoever waits for a key has none that comes after it. Those that come before it
-// are held meanwhile.
+// TryAcquireAll acquires all keys or none, without waiting for their holders. On
+// failure it returns the error of TryAcquire for the first unavailable key in
+// sorted order. Duplicate keys share a lease. It returns ErrInvalid for no keys
+// or more than [MaxKeys].
 //
-// That is so among callers who acquire all that they need at once. One who holds a lock
-// and then waits for more may wait for somebody who does the same the other way round.
+// Simultaneous callers may each get some of the keys. So that one of them wins,
+// a caller that has its first key retries later keys that are held.
+//
+// Keys are acquired in batches of 512. A batch of free keys takes one or two round
+// trips. Any batch takes at most Config.NodeTimeout, including retries but not the
+// releases after a failure.
+// Trace.Acquired is called for each lease won, and for the unavailable key.
+func (l *Locker) TryAcquireAll(ctx context.Context, keys []string) (Leases, error) {
+	return l.acquireSet(ctx, keys, (*keySet).tryAll)
+}
+
+// AcquireAll is like TryAcquireAll, but waits for each key as Acquire does.
+//
+// While it waits for a key, it holds only keys that sort before it. Callers
+// therefore cannot deadlock, however their keys overlap, provided that each
+// acquires all its keys in one call.
 func (l *Locker) AcquireAll(ctx context.Context, keys []string) (Leases, error) {
-	order, err := l.inOrder(keys)
-	if err != nil {
-		return nil, err
-	}
-	held := make(Leases, len(order))
-	all := false
-	defer func() { // also if a hook or Config.Backoff panics
-		if !all {
-			held.Release(ctx)
-		}
-	}()
-	for {
-		failure := l.tryAll(ctx, order, held, l.tryUnlessAwaited)
-		if failure == nil {
-			all = true
-			held.begin(l.clock.Now())
-			return held, nil
-		}
-		if ctx.Err() != nil { // all that there are go back at once
-			if !errors.Is(failure, ctx.Err()) {
-				failure.causes = append([]error{ended(ctx)}, failure.causes...)
-			}
-			l.trace.refused(ctx, failure)
-			return nil, failure
-		}
-		held.release(ctx, func(key string) bool { return key > failure.Key })
-		held.begin(clock.Instant{})
-		lease, err := l.acquire(ctx, failure.Key, func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-			lease, later := l.tryInTurn(ctx, key, now)
-			if later != nil && ctx.Err() != nil && !says(later) {
-				later.causes = append(later.causes, failure.causes...)
-			}
-			return lease, later
-		})
-		if err != nil {
-			return nil, err
-		}
-		lease.KeepAlive()
-		held[failure.Key] = lease
-	}
+	return l.acquireSet(ctx, keys, (*keySet).waitForAll)
 }
 
-// says reports whether an error says more than that the caller's time was over.
-func says(err error) bool {
-	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
-}
-
-// begin has Config.MaxHold count from then on; the zero Instant: not yet.
-func (s Leases) begin(work clock.Instant) {
-	for _, lease := range s {
-		lease.mu.Lock()
-		lease.work = work
-		lease.mu.Unlock()
-	}
-}
-
-// DoAll is Do with several keys: it acquires them as AcquireAll does. fn's context ends
-// when any of the leases does.
-func (l *Locker) DoAll(ctx context.Context, keys []string, fn func(ctx context.Context, leases Leases) error) (err error) {
+// DoAll is like Do, but acquires keys as AcquireAll does. fn's context is
+// canceled when any of the leases ends.
+func (l *Locker) DoAll(ctx context.Context, keys []string, fn func(ctx context.Context, leases Leases) error) error {
 	if fn == nil {
 		return invalid("fn is nil: want what to do under the locks")
 	}
@@ -114,138 +50,187 @@ func (l *Locker) DoAll(ctx context.Context, keys []string, fn func(ctx context.C
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if ended := leases.each(func(lease *Lease) error { return lease.conclude(ctx) }); ended != nil {
-			err = inOneLine(err, ended)
-		}
-	}()
-	work, cancel := leases.within(ctx)
-	defer cancel()
-	return fn(work, leases)
+	return l.runUnder(ctx, leases.sorted(), func(ctx context.Context) error { return fn(ctx, leases) })
 }
 
-// Release gives all locks back, as Lease.Release does, at once. The error has those of
-// the leases that were lost, or whose release failed.
-func (s Leases) Release(ctx context.Context) error {
-	if len(s) == 0 {
-		return errNoLease
-	}
-	return s.each(func(lease *Lease) error { return lease.Release(ctx) })
+// A keySet is the state of a call that acquires several keys.
+type keySet struct {
+	locker *Locker
+	keys   []string // sorted and distinct
+	held   []*Lease // between batches, the leases on a prefix of keys
+
+	// window is the size of the next batch. Leases that follow an unavailable
+	// key are wasted, so it drops to one after a failure, and then doubles from
+	// minWindow with each success. That keeps the work linear in the keys.
+	window int
 }
 
-// Context ends when any of the leases does, and is otherwise like that of a Lease. It is made
-// anew by each call, and lasts as long as they do: ask for it once.
-func (s Leases) Context() context.Context {
-	for _, lease := range s {
-		ctx, cancel := s.within(context.WithoutCancel(lease.parent))
-		context.AfterFunc(ctx, cancel)
-		return ctx
-	}
-	return (*Lease)(nil).Context()
-}
+const minWindow = 8
 
-// within is a context that ends with any of the leases and with ctx.
-func (s Leases) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	var cancels []context.CancelFunc
-	for _, lease := range s {
-		inner, cancel := lease.within(ctx)
-		ctx, cancels = inner, append(cancels, cancel)
-	}
-	return ctx, func() {
-		for _, cancel := range cancels {
-			cancel()
-		}
-	}
-}
-
-func (s Leases) keys() []string { return slices.Sorted(maps.Keys(s)) }
-
-// each calls f for all leases at once, waits for that, and joins the errors. A panic, of a
-// hook, is the caller's.
-func (s Leases) each(f func(*Lease) error) error {
-	keys := s.keys()
-	errs := make([]error, len(keys))
-	panics := make(chan any, len(keys))
-	var all sync.WaitGroup
-	for i, key := range keys {
-		all.Go(func() {
-			defer func() {
-				if p := recover(); p != nil {
-					panics <- p
-				}
-			}()
-			errs[i] = f(s[key])
-		})
-	}
-	all.Wait()
-	if len(panics) > 0 {
-		panic(<-panics)
-	}
-	return inOneLine(errs...)
-}
-
-// release gives those locks back that which chooses, and takes them out of s.
-func (s Leases) release(ctx context.Context, which func(key string) bool) {
-	chosen := make(Leases)
-	for key, lease := range s {
-		if which(key) {
-			chosen[key] = lease
-			delete(s, key)
-		}
-	}
-	chosen.each(func(lease *Lease) error { return lease.release(ctx, ErrReleased) })
-}
-
-// inOrder is keys, each once, in the order in which everybody waits for them. Nodes put
-// the same prefix before all, which changes nothing about that order.
-func (l *Locker) inOrder(keys []string) ([]string, error) {
-	if len(keys) == 0 {
+// acquireSet validates keys, and returns their leases if acquire gets them all.
+func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*keySet, context.Context) *AttemptError) (Leases, error) {
+	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
+	switch {
+	case len(keys) == 0:
 		return nil, invalid("there are no keys: name what is locked")
+	case len(keys) > MaxKeys:
+		return nil, invalid("%d keys exceed the limit of %d per call: lock fewer, coarser keys", len(keys), MaxKeys)
 	}
 	for _, key := range keys {
 		if err := l.cfg.checkKey(key); err != nil {
 			return nil, err
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(keys))), nil
+	s := &keySet{locker: l, keys: keys, window: batchSize}
+	defer s.releaseFrom(ctx, 0) // also if a hook or Config.Backoff panics
+	if failure := acquire(s, ctx); failure != nil {
+		l.trace.refused(ctx, failure)
+		return nil, failure
+	}
+	leases, now := make(Leases, len(keys)), l.clock.Now()
+	for _, lease := range s.held {
+		lease.setHoldStart(now)
+		leases[lease.key] = lease
+	}
+	s.held = nil
+	return leases, nil
 }
 
-// tryAll tries once for each key that is not held, for all at once, and adds the leases to
-// held. It returns why the first one that is missing is.
-func (l *Locker) tryAll(ctx context.Context, order []string, held Leases, try tryFunc) *AttemptError {
-	held.release(ctx, func(key string) bool { return held[key].Remaining() == 0 }) // they were lost while others were waited for
-	begun := l.clock.Now()
-	leases := make([]*Lease, len(order))
-	failures := make([]*AttemptError, len(order))
-	var all sync.WaitGroup
-	for i, key := range order {
-		if held[key] == nil {
-			all.Go(func() { leases[i], failures[i] = l.tryFor(ctx, key, try, begun) })
+// tryAll implements TryAcquireAll.
+func (s *keySet) tryAll(ctx context.Context) *AttemptError {
+	for len(s.held) < len(s.keys) {
+		if failure := s.tryUpTo(ctx, min(len(s.held)+batchSize, len(s.keys))); failure != nil {
+			return failure
 		}
 	}
-	all.Wait()
-	var first *AttemptError
-	for i, key := range order {
-		if leases[i] != nil {
-			held[key] = leases[i]
+	if i := s.firstEnded(); i < len(s.keys) {
+		failure := failed(ErrTooSlow)
+		if s.locker.isClosing() {
+			failure = failed(ErrClosed)
+		}
+		failure.Op, failure.Key = "acquire", s.keys[i]
+		return failure
+	}
+	return nil
+}
+
+// tryUpTo acquires the keys before index end within NodeTimeout.
+func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
+	l := s.locker
+	l.await(ctx, l.ready) // connecting does not count; tryBatch reports an interruption
+	begun := l.clock.Now()
+	left := func() time.Duration { return l.nodeTimeout - l.clock.Now().Lower(begun) }
+	try := func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
+		return l.tryWithin(ctx, key, now, left())
+	}
+	var previous *AttemptError
+	s.window = batchSize
+	for retries := 0; len(s.held) < end; {
+		failure := s.tryBatch(ctx, end, try)
+		if failure == nil {
+			continue
+		}
+		if len(s.held) == 0 || failure.cutShort || !errors.Is(failure, ErrHeld) || errors.Is(failure, errReentrant) {
+			return failure.orPrevious(previous)
+		}
+		delay, ok := turn.Retry{N: retries, Took: failure.Elapsed / time.Duration(max(1, failure.Attempts)), Left: left(), Limit: l.nodeTimeout, Leads: true}.Delay()
+		if !ok {
+			return failure
+		}
+		if err := l.pause(ctx, delay); err != nil {
+			return failure.interruptedBy(err)
+		}
+		previous, retries = failure, retries+1
+	}
+	return nil
+}
+
+// waitForAll implements AcquireAll.
+func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
+	l := s.locker
+	if d := l.queue.Yield(s.keys, l.clock.Now()); d > 0 {
+		l.yield(ctx, d) // tryBatch reports an interruption
+	}
+	var latest *AttemptError // why the call last had to wait
+	for len(s.held) < len(s.keys) {
+		failure := s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
+		if failure != nil && !failure.cutShort {
+			if hasResult(failure) {
+				latest = failure
+			}
+			failure = s.tryBatch(ctx, len(s.held)+1, l.tryInTurn)
+		}
+		switch {
+		case failure != nil && !hasResult(failure) && latest != nil:
+			return latest.interruptedBy(failure.causes[0])
+		case failure != nil:
+			return failure
+		case len(s.held) == len(s.keys):
+			s.releaseFrom(ctx, s.firstEnded()) // a lease may have been lost during a wait
+		}
+	}
+	return nil
+}
+
+// hasResult reports whether err says more than that the call was interrupted.
+func hasResult(err error) bool {
+	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
+}
+
+// tryBatch concurrently tries the next window of keys before index end. It keeps
+// the leases up to the first unavailable key, and returns that key's failure.
+func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) *AttemptError {
+	l, from := s.locker, len(s.held)
+	keys := s.keys[from:min(from+s.window, end)]
+	s.held = append(s.held, make([]*Lease, len(keys))...)
+	leases, failures := s.held[from:], make([]*AttemptError, len(keys))
+	begun := l.clock.Now()
+	forEach(keys, func(i int, key string) error {
+		if leases[i], failures[i] = l.tryFor(ctx, key, try, begun); leases[i] != nil {
+			leases[i].setHoldStart(clock.Instant{})
 			leases[i].KeepAlive()
 		}
-		if first == nil {
-			first = failures[i]
-		}
-	}
-	for _, lease := range leases { // all are the caller's by now, who releases them if this panics
+		return nil
+	})
+	for _, lease := range leases {
 		if lease != nil {
 			l.hand(ctx, lease, begun)
 		}
 	}
-	return first
+	if i := slices.Index(leases, nil); i >= 0 {
+		s.window = 1
+		s.releaseFrom(ctx, from+i)
+		return failures[i]
+	}
+	s.window = min(max(2*s.window, minWindow), batchSize)
+	return nil
 }
 
-// tryUnlessAwaited is tryOnce that lets those go first who stand in line.
+// firstEnded returns the index of the first lease that has ended, or len(s.held).
+func (s *keySet) firstEnded() int {
+	for i, lease := range s.held {
+		if lease.Remaining() == 0 {
+			return i
+		}
+	}
+	return len(s.held)
+}
+
+// releaseFrom releases and removes the leases from index i on.
+func (s *keySet) releaseFrom(ctx context.Context, i int) {
+	surplus := slices.DeleteFunc(s.held[i:], (*Lease).none)
+	s.held = s.held[:i]
+	releaseAll(ctx, surplus)
+}
+
+// tryUnlessAwaited is like tryOnce, but does not overtake queued callers.
 func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
 	if l.queue.Awaited(key) {
-		return nil, heldHere.copied()
+		return nil, failed() // tryInTurn finds the cause
 	}
-	return l.tryOnce(ctx, key, now)
+	lease, failure := l.tryOnce(ctx, key, now)
+	if lease != nil {
+		l.queue.Count(key, (*holder)(lease), lease.won, lease.attempts)
+	}
+	return lease, failure
 }

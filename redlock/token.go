@@ -3,6 +3,7 @@ package redlock
 import (
 	"crypto/rand"
 	"errors"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -67,6 +68,8 @@ func newToken() Token {
 	id[8] = id[8]&0x3f | 0x80 // variant of the RFC
 	return Token(id.String())
 }
+
+var digest = regexp.MustCompile(`^[0-9a-f]{8}$`)
 
 // checkToken says whether text can be a lease's token.
 func checkToken(text string) error {

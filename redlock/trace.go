@@ -25,16 +25,16 @@ import (
 // the lease was acquired with, and no end. A hook must not keep it, and printing an
 // event leaves it out: its values are for no log.
 type Trace struct {
-	// Acquired is called once for each call that acquires a lease or resumes one, when it
+	// Acquired is called once for each call that acquires, takes over or resumes a lease, when it
 	// has been won or given up; for several keys at once, for each lease and each failure of
 	// the call.
 	Acquired func(AcquireEvent)
 	// Extended is called once per Extend and per attempt to renew.
 	Extended func(ExtendEvent)
-	// Lost is called when a lease ends though nobody has released it or handed it over, and
-	// the Locker is open.
+	// Lost is called when a lease expires, or a majority no longer holds it,
+	// before it is released or handed over.
 	Lost func(LostEvent)
-	// Released is called once per first Release.
+	// Released is called once per lease, by Release, HandOver or Close.
 	Released func(ReleaseEvent)
 	// Node is called when a connection to a node has been made or has ended, and
 	// when a node that answers has turned out to be no voter.

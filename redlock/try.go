@@ -2,7 +2,6 @@ package redlock
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -14,9 +13,15 @@ import (
 // time: an answer is shared by all who came before it was asked for. What was asked
 // earlier says nothing of now, and is waited for, but not shared.
 
-// tryOnce is one attempt, out of turn.
+// tryOnce implements TryAcquire. It bypasses the queue.
 func (l *Locker) tryOnce(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-	limit := l.nodeTimeout // for all of it, waiting for others included
+	return l.tryWithin(ctx, key, now, l.nodeTimeout)
+}
+
+// tryWithin tries for key within total, which includes waiting for the tries of
+// other goroutines.
+func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, total time.Duration) (*Lease, *AttemptError) {
+	limit := total
 	var begun clock.Instant
 	var before *AttemptError // what another that had begun earlier has come to
 	for earlier := true; ; earlier = false {
@@ -40,14 +45,14 @@ func (l *Locker) tryOnce(ctx context.Context, key string, now clock.Instant) (*L
 			}
 			return nil, l.late(other)
 		case <-ctx.Done():
-			return nil, failed(ended(ctx))
+			return nil, before.interruptedBy(ended(ctx))
 		case <-l.closing:
-			return nil, failed(ErrClosed)
+			return nil, before.interruptedBy(ErrClosed)
 		}
 		now = l.clock.Now()
-		limit = l.nodeTimeout - now.Lower(begun)
+		limit = total - now.Lower(begun)
 		failure, ok := other.Failure.(*AttemptError)
-		hasty := ok && failure.patience < limit && slices.ContainsFunc(failure.Votes, func(v Vote) bool { return v.Err == errSilent })
+		hasty := ok && failure.patience < limit && failure.timedOut()
 		if ok && (!earlier && !hasty || limit <= 0) {
 			return nil, failure.copied()
 		}
@@ -66,8 +71,8 @@ func (l *Locker) late(other *turn.Try) *AttemptError {
 	return failure
 }
 
-// tryAlone is one attempt, between Begin and End. Where little time was left for it, no answer
-// says nothing of the nodes, and what they have said before, if anything, is the result.
+// tryAlone queries the nodes after Queue.Begin, and shares the result through
+// Queue.End. before is the result of the try that the caller waited for, or nil.
 func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, before *AttemptError) (lease *Lease, failure *AttemptError) {
 	defer func() {
 		switch {
@@ -79,15 +84,12 @@ func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, 
 			l.queue.End(key, nil, failure.copied()) // the caller gets the original, and may change it
 		}
 	}()
-	lease, failure = l.attempt(ctx, key, turn.Everyone, limit)
+	lease, failure = l.attemptUntilResolved(ctx, key, limit)
 	if failure != nil {
-		if before != nil && errors.Is(failure, ErrNoQuorum) {
-			failure = before.copied()
-		}
-		failure.Attempts, failure.patience = 1, limit
+		failure = failure.orPrevious(before)
+		failure.patience = limit
 		return nil, failure
 	}
-	lease.attempts = 1
 	return l.keep(lease)
 }
 

@@ -171,6 +171,15 @@ func (l *Locker) pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
+// yield pauses for d so that other processes can acquire a key. It uses at most
+// half of ctx's remaining time, so the caller can still get a key that is free.
+func (l *Locker) yield(ctx context.Context, d time.Duration) error {
+	if deadline, ok := ctx.Deadline(); ok {
+		d = min(d, time.Until(deadline)/2)
+	}
+	return l.pause(ctx, d)
+}
+
 // await waits for c to be closed, or returns why not.
 func (l *Locker) await(ctx context.Context, c <-chan struct{}) error {
 	if ctx.Err() != nil {

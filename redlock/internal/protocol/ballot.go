@@ -21,12 +21,12 @@ var (
 // grant in quarantine does not count, nor one without the fence that it should have. A
 // stamp that finds nobody's key is no denial: nobody holds the lock, but the node no longer
 // knows that it granted it. Nor is it one that a node which has forgotten it has no key to
-// extend or release: quarantined is then what [Electorate.Forgotten] says.
+// extend, swap or release: quarantined is then what [Electorate.Forgotten] says.
 func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (quorum.Vote, error) {
 	switch granted := reply.Vote == quorum.Granted; {
-	case granted && quarantined != nil && op.Kind <= node.OpExtend:
+	case granted && quarantined != nil && (op.Kind <= node.OpExtend || op.Kind == node.OpSwap):
 		return quorum.Unknown, quarantined
-	case reply.Vote == quorum.Denied && reply.Holder == "" && quarantined != nil && (op.Kind == node.OpExtend || op.Kind == node.OpRelease):
+	case reply.Vote == quorum.Denied && reply.Holder == "" && quarantined != nil && (op.Kind == node.OpExtend || op.Kind == node.OpRelease || op.Kind == node.OpSwap):
 		return quorum.Unknown, quarantined
 	case granted && reply.Err != nil:
 		return quorum.Unknown, reply.Err
@@ -40,14 +40,10 @@ func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (q
 	return reply.Vote, reply.Err
 }
 
-// Over reports whether nothing more is waited for: the ballot has decided, or all who have
-// not voted have nothing to do, which aside of them say. all: every vote is wanted.
-func Over(b *quorum.Ballot, all bool, aside int) bool {
-	pending := b.Tally().Pending
-	if all {
-		return pending == 0
-	}
-	return b.Outcome() != quorum.Open || pending == aside
+// Over reports whether the ballot is decided, or the only nodes yet to vote are
+// those with nothing to do. aside is the number of such nodes.
+func Over(b *quorum.Ballot, aside int) bool {
+	return b.Outcome() != quorum.Open || b.Tally().Pending == aside
 }
 
 // Fences is what the nodes that count for an attempt have raised their counters to. The

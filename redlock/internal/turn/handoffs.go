@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// Yield is how long a process lets others go first when it has handed a key on often
-	// enough: one that has been passed over for long asks at least every 8 ms, with the
-	// default back-off, and so twice in this time.
-	Yield = 16 * time.Millisecond
+	// After a row, a process leaves the key free for Yield per second that the
+	// row lasted, but at least Yield and at most maxYield. With the default
+	// backoff, a waiter polls about that often; see Rivals.Learn.
+	Yield    = 16 * time.Millisecond
+	maxYield = 250 * time.Millisecond
 
 	longest    = 16          // leases in a row, where others want the key
 	quiet      = time.Second // how long a row may last where nobody seems to
@@ -73,7 +74,25 @@ func (h handoffs) over(now clock.Instant) bool {
 	case h.n == 0 || now.Lower(h.last) >= quiet:
 		return false
 	case h.limit == 0:
-		return now.Lower(h.began) >= quiet
+		// This must not depend on now: next has to agree with the decision to yield.
+		return h.last.Lower(h.began) >= quiet
 	}
 	return h.n >= h.limit
+}
+
+// gapLeft returns how much longer the key must stay free to complete a yield.
+func (h handoffs) gapLeft(now clock.Instant) time.Duration {
+	gap := min(max(h.last.Lower(h.began)/quiet*Yield, Yield), maxYield)
+	return max(0, gap-now.Lower(h.last))
+}
+
+// lapsed reports whether a row without known competitors has ended by itself,
+// because the key has been free for as long as a yield.
+func (h handoffs) lapsed(now clock.Instant) bool { return h.limit == 0 && h.gapLeft(now) == 0 }
+
+// worthKeeping reports whether the row should continue if the key is acquired
+// again, as by a single goroutine in a loop. A loop of very short leases needs
+// no yield: its key is free for a large share of the time.
+func (h handoffs) worthKeeping() bool {
+	return h.limit > 0 || h.n > 0 && h.last.Lower(h.began) >= time.Millisecond
 }

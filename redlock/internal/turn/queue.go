@@ -14,10 +14,16 @@ package turn
 import (
 	"container/list"
 	"context"
+	"errors"
+	"maps"
 	"sync"
+	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 )
+
+// ErrHeldLocally is [Turn.Latest] after a lease of this process has won the key.
+var ErrHeldLocally = errors.New("held in this process")
 
 // Holder is a lease of this process.
 type Holder interface {
@@ -33,7 +39,7 @@ type Queue struct {
 	mu      sync.Mutex // guards what follows
 	entries map[string]*entry
 	unused  []*entry            // so that most keys need no new one
-	rivalry map[string]handoffs // of keys that nobody here wants at the moment and rivals did
+	rivalry map[string]handoffs // recent rows of keys that have no entry
 }
 
 // maxUnused is how many unused entries are kept.
@@ -48,6 +54,7 @@ type entry struct {
 	try      *Try      // for those who wait for that; nil if nobody does
 	waiting  list.List // of chan struct{}, the others; each is told once, when its turn has come
 	handoffs handoffs
+	latest   error // why the key was last found unavailable; nil if it was not
 }
 
 // NewQueue returns an empty queue.
@@ -55,20 +62,27 @@ func NewQueue() *Queue {
 	return &Queue{entries: make(map[string]*entry), rivalry: make(map[string]handoffs)}
 }
 
-// Enter returns true when it is the caller's turn to try for key, or false when ctx is
-// done or stop is closed. After true the caller must call Leave or Hold. yields: it should
-// let other processes go first, for [Yield].
-func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk clock.Clock, now clock.Instant) (mine, yields bool) {
+// Turn is the result of [Queue.Enter].
+type Turn struct {
+	Mine   bool          // the caller may try for the key, and must call Leave or Hold
+	Yield  time.Duration // how long to let other processes go first
+	Latest error         // why the key was last found unavailable, or nil
+}
+
+// Enter waits until it is the caller's turn to try for key, ctx is done, or
+// stop is closed.
+func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk clock.Clock, now clock.Instant) Turn {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entry(key)
 	if !e.trying && !e.held(now) && e.waiting.Len() == 0 {
 		e.trying = true
-		return true, e.yields(clk)
+		return Turn{Mine: true, Yield: e.yield(now)}
 	}
 	turn := make(chan struct{}, 1)
 	me := e.waiting.PushBack(turn)
 	q.mu.Unlock()
+	mine := false
 	select {
 	case <-turn:
 		mine = true
@@ -77,7 +91,7 @@ func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk
 	}
 	q.mu.Lock()
 	if mine {
-		return true, e.yields(clk)
+		return Turn{Mine: true, Yield: e.yield(clk.Now()), Latest: e.latest}
 	}
 	select {
 	case <-turn: // it came at the same moment: it is the next one's
@@ -86,7 +100,14 @@ func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk
 		e.waiting.Remove(me)
 	}
 	q.advance(key, e)
-	return false, false
+	return Turn{Latest: e.latest}
+}
+
+// Fail records why the caller, whose turn it is, did not get key.
+func (q *Queue) Fail(key string, why error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.entries[key].latest = why
 }
 
 // Leave ends the caller's turn, in which it has won nothing.
@@ -131,12 +152,28 @@ func (q *Queue) Free(key string, h Holder, now clock.Instant, met, answered bool
 	return true
 }
 
-// Held reports whether a valid lease of this process holds key.
-func (q *Queue) Held(key string, now clock.Instant) bool {
+// Yield returns how long a caller that is about to try for keys out of turn
+// should let other processes go first. If it then wins, it must call Count.
+func (q *Queue) Yield(keys []string, now clock.Instant) (d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	e := q.entries[key]
-	return e != nil && e.held(now)
+	for _, key := range keys {
+		if _, ok := q.rivalry[key]; ok {
+			e := q.entry(key)
+			d = max(d, e.yield(now))
+			q.advance(key, e)
+		}
+	}
+	return d
+}
+
+// Count adds h, which has won key out of turn, to the key's row.
+func (q *Queue) Count(key string, h Holder, won clock.Instant, attempts int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e := q.entries[key]; e != nil && e.holder == h {
+		e.handoffs = e.handoffs.next(won, attempts, e.waiting.Len())
+	}
 }
 
 // Awaited reports whether somebody of this process tries for key in turn, or waits to.
@@ -149,12 +186,23 @@ func (q *Queue) Awaited(key string) bool {
 
 func (e *entry) held(now clock.Instant) bool { return e.holder != nil && e.holder.HeldAt(now) }
 
-// yields reports whether other processes should go first.
-func (e *entry) yields(clk clock.Clock) bool { return e.handoffs.n > 0 && e.handoffs.over(clk.Now()) }
+// yield returns how much longer the key should stay free for other processes.
+func (e *entry) yield(now clock.Instant) time.Duration {
+	h := e.handoffs
+	switch {
+	case h.n == 0:
+	case h.lapsed(now):
+		e.handoffs = handoffs{}
+	case h.over(now):
+		return h.gapLeft(now)
+	}
+	return 0
+}
 
 // take notes the holder. One that has ended meanwhile may have been freed
 // already, and would never be again.
 func (e *entry) take(h Holder) {
+	e.latest = ErrHeldLocally
 	if !h.HasEnded() {
 		e.holder = h
 	}
@@ -169,7 +217,7 @@ func (q *Queue) entry(key string) *entry {
 		} else {
 			e = &entry{}
 		}
-		e.handoffs = q.rivalry[key]
+		e.handoffs, e.latest = q.rivalry[key], nil
 		q.entries[key] = e
 		delete(q.rivalry, key)
 	}
@@ -195,10 +243,18 @@ func (q *Queue) advance(key string, e *entry) {
 	if len(q.unused) < maxUnused {
 		q.unused = append(q.unused, e)
 	}
-	if e.handoffs.limit > 0 {
-		if len(q.rivalry) >= maxRivalry {
+	if e.handoffs.worthKeeping() {
+		q.keepRow(key, e.handoffs)
+	}
+}
+
+// keepRow stores the row of a key that has no entry. q.mu must be held.
+func (q *Queue) keepRow(key string, h handoffs) {
+	if len(q.rivalry) >= maxRivalry {
+		maps.DeleteFunc(q.rivalry, func(_ string, old handoffs) bool { return old.lapsed(h.last) })
+		if len(q.rivalry) > maxRivalry/2 {
 			clear(q.rivalry)
 		}
-		q.rivalry[key] = e.handoffs
 	}
+	q.rivalry[key] = h
 }

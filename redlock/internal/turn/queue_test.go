@@ -23,7 +23,7 @@ func TestARowEnds(t *testing.T) {
 			t.Error("a row without rivals is over too soon")
 		}
 		time.Sleep(time.Nanosecond)
-		if !r.over(clk.Now()) {
+		if r.last = clk.Now(); !r.over(clk.Now()) {
 			t.Error("a row without rivals is not over")
 		}
 		time.Sleep(quiet)
@@ -67,7 +67,7 @@ func TestAQueueRemembersRivals(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		q := NewQueue()
 		cycle := func(key string, attempts int, met bool) {
-			if mine, _ := q.Enter(t.Context(), nil, key, clk, clk.Now()); !mine {
+			if !q.Enter(t.Context(), nil, key, clk, clk.Now()).Mine {
 				t.Fatal("it is nobody's turn")
 			}
 			q.Hold(key, ended{}, clk.Now(), attempts)
@@ -79,7 +79,7 @@ func TestAQueueRemembersRivals(t *testing.T) {
 		if len(q.entries) != 0 || len(q.rivalry) != 2 || q.rivalry["met"].limit == 0 {
 			t.Fatalf("%d entries and rivals of %d keys are kept, want those with rivals", len(q.entries), len(q.rivalry))
 		}
-		if mine, yields := q.Enter(t.Context(), nil, "wanted", clk, clk.Now()); !mine || !yields {
+		if turn := q.Enter(t.Context(), nil, "wanted", clk, clk.Now()); !turn.Mine || turn.Yield != Yield {
 			t.Error("rivals are forgotten at once")
 		}
 		q.Leave("wanted")

@@ -20,6 +20,7 @@ type Rivals struct {
 	seen   int    // the node that has told the holder
 	holder string // the digest of the token there
 	passed int    // how often the lock was seen with yet another holder
+	same   int    // attempts that have seen the current holder again
 }
 
 // Bounds of Failures while the lock is passed on: with the default back-off, pauses of up to
@@ -28,6 +29,11 @@ const (
 	patient = 5
 	eager   = 2
 )
+
+// pollsPerStep is how many attempts must see the same holder for the bound to
+// rise by one. With the default backoff, the longest pause then stays near
+// Yield per second of holding time, so a waiter rarely misses a yield.
+const pollsPerStep = 128
 
 // NewRivals prepares for attempts on key.
 func NewRivals(key string) Rivals { return Rivals{key: key, First: Everyone, Failures: -1} }
@@ -58,10 +64,17 @@ func (r *Rivals) Learn(nodes int, holderOn func(node int) string, enough bool) {
 		if holder == "" {
 			continue
 		}
-		if r.holder != "" && r.seen == n && r.holder != holder {
-			r.passed++
+		switch {
+		case r.holder != "" && r.seen == n && r.holder != holder:
+			r.passed, r.same = r.passed+1, 0
 			r.Failures = min(r.Failures, max(eager, patient-r.passed))
 			if r.passed%8 != 0 && enough { // one node knows nothing of a quorum
+				r.First = n
+			}
+		case r.passed > 0:
+			r.same++
+			r.Failures = min(r.Failures, max(eager+1, patient-r.passed)+r.same/pollsPerStep)
+			if r.same%8 != 1 && enough { // the first repeat may be a stale key on this node alone
 				r.First = n
 			}
 		}

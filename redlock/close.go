@@ -1,0 +1,133 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// Close shuts the Locker down. New and waiting calls return ErrClosed, renewals
+// stop, and the contexts of all leases are canceled with ErrClosed as the cause.
+//
+// A lease held by Do, TryDo or DoAll is released when its function returns. Close
+// waits for that until ctx is done or the lease's validity ends, so calling Close
+// inside the function does not deadlock. If Close stops waiting, it leaves the
+// key to expire and returns an error. All other leases are released at once.
+//
+// Close also waits for failed attempts to be undone, and for the Locker's
+// goroutines and connections, except for a Dialer or CredentialsProvider that
+// ignores its context. It waits for an unreachable node until the keys there have
+// expired, which can take a TTL, so ctx should have a deadline. If ctx is done
+// first, Close closes the connections and returns ctx's error. In either case the
+// error says which nodes may still have keys, and for how long.
+//
+// Later calls wait for the first and return its result.
+func (l *Locker) Close(ctx context.Context) error {
+	if !l.close() {
+		select {
+		case <-l.closed:
+			return l.result
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	l.waiters.close()
+	stop := context.AfterFunc(ctx, func() { l.cut(context.Cause(ctx)) })
+
+	abandoned := l.closeLeases(ctx)
+	l.finish()
+	<-l.idle
+	for _, lane := range l.lanes {
+		lane.Close()
+	}
+	l.group.Wait()
+
+	var left []error
+	if !stop() {
+		left = append(left, context.Cause(ctx))
+	}
+	left = append(left, abandoned)
+	for _, lane := range l.lanes {
+		left = append(left, lane.Leftover())
+	}
+	l.result = inOneLine(left...)
+	l.cut(ErrClosed)
+	close(l.closed)
+	return l.result
+}
+
+// closeLeases ends all leases, and waits for the functions that run under them.
+// It returns an error if it left keys to expire.
+func (l *Locker) closeLeases(ctx context.Context) error {
+	var idle, running, abandoned []*Lease
+	for _, lease := range sortByKey(l.watchdog.all()) {
+		if lease.interrupt() {
+			running = append(running, lease)
+		} else {
+			idle = append(idle, lease)
+		}
+	}
+	// The lanes report releases that failed.
+	forEach(idle, func(_ int, lease *Lease) error { return lease.release(lease.values(), ErrClosed) })
+	for _, lease := range running {
+		if lease.awaitRelease(ctx); lease.abandon() {
+			abandoned = append(abandoned, lease)
+		}
+	}
+	switch len(abandoned) {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("redlock: close: key %q %w", abandoned[0].key, errAbandoned)
+	}
+	return fmt.Errorf("redlock: close: key %q and %d more %w", abandoned[0].key, len(abandoned)-1, errAbandoned)
+}
+
+var errAbandoned = errors.New("left to expire: function still running")
+
+// interrupt reports whether a function runs under the lease. If so, it ends the
+// lease with ErrClosed but leaves the key on the nodes.
+func (l *Lease) interrupt() bool {
+	l.mu.Lock()
+	running := l.running
+	l.mu.Unlock()
+	if !running {
+		return false
+	}
+	l.check(l.locker.clock.Now()) // an expired lease ends with ErrLost
+	l.end(ErrClosed, false)
+	l.locker.watchdog.remove(l)
+	return true
+}
+
+// awaitRelease waits until an interrupted lease is released, its validity ends,
+// or ctx is done.
+func (l *Lease) awaitRelease(ctx context.Context) {
+	now, drained := l.locker.clock.Now(), make(chan struct{})
+	l.mu.Lock()
+	l.drained = drained
+	released, left := l.released, l.left(now)
+	l.mu.Unlock()
+	if released || left <= 0 {
+		return
+	}
+	timer := l.locker.clock.NewTimer(left)
+	defer timer.Stop()
+	select {
+	case <-drained:
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+}
+
+// abandon leaves the key of an interrupted lease to expire. It reports false if
+// the lease has been released.
+func (l *Lease) abandon() bool {
+	now := l.locker.clock.Now()
+	left, first := l.markReleased(now)
+	if first {
+		l.leaveKey()
+		l.locker.trace.released(l.values(), l, now, left, l.failure("release", now, nil, inOneLine(l.reason(), errAbandoned)))
+	}
+	return first
+}

@@ -1,0 +1,49 @@
+package redlock
+
+import (
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+)
+
+// A goal is the condition that ends the wait for a round. It does not affect
+// how votes are counted.
+type goal uint8
+
+const (
+	decided       goal = iota // the ballot has an outcome
+	allVoted                  // every node has voted
+	majorityVoted             // decided, or a majority has granted or denied
+	splitResolved             // every node has voted, or the vote is not split
+)
+
+func (r *round) setGoal(g goal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.until = g
+}
+
+// over reports whether the round has reached its goal. r.mu must be held.
+func (r *round) over() bool {
+	switch r.until {
+	case allVoted:
+		return r.ballot.Tally().Pending == 0
+	case splitResolved:
+		return r.ballot.Tally().Pending == 0 || !r.splitLocked()
+	case majorityVoted:
+		if t := r.ballot.Tally(); t.Granted+t.Denied >= quorum.Majority(len(r.votes)) {
+			return true
+		}
+	}
+	return protocol.Over(&r.ballot, r.aside)
+}
+
+// split reports whether the votes so far are split, as defined by protocol.Split.
+func (r *round) split() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.splitLocked()
+}
+
+func (r *round) splitLocked() bool {
+	return protocol.Split(&r.ballot, func(i int) Token { return r.votes[i].answer.Holder })
+}

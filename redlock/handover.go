@@ -1,0 +1,163 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/quorum"
+)
+
+var errHandedOver = fmt.Errorf("%w: it was handed over", ErrReleased)
+
+// HandOver ends the lease in this process and leaves the lock on the nodes. It
+// returns a string for [Locker.TakeOver] that contains the token and the fencing
+// token; keep it out of logs. The lock is not renewed until it is taken over, so
+// call Extend first if that may take long.
+//
+// If the lease has ended, the error wraps ErrLost, ErrReleased or ErrClosed.
+func (l *Lease) HandOver() (token string, err error) {
+	if l.none() {
+		return "", errNoLease
+	}
+	now := l.locker.clock.Now()
+	left := l.check(now)
+	if !l.end(errHandedOver, true) {
+		return "", l.failure("hand over", now, nil, l.reason())
+	}
+	l.locker.watchdog.remove(l)
+	l.leaveKey()
+	l.free(now, true)
+	l.locker.trace.released(l.values(), l, now, left, nil)
+	return handedOver(l.token, l.fence), nil
+}
+
+// An inheritFunc gets a lease from the token of another process. known is the
+// fencing token, or zero if it must be read from the nodes.
+type inheritFunc func(ctx context.Context, key string, token Token, known fence.Token) (*Lease, *AttemptError)
+
+// inherit implements the steps that TakeOver and Resume share.
+func (l *Locker) inherit(ctx context.Context, op, key, token string, get inheritFunc) (*Lease, error) {
+	token, number := takenOver(strings.TrimSpace(token))
+	if err := checkToken(token); err != nil {
+		return nil, err
+	}
+	if err := l.cfg.checkKey(key); err != nil {
+		return nil, err
+	}
+	begun := l.clock.Now()
+	lease, failure := l.tryFor(ctx, key, func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
+		return l.inheritAlone(ctx, key, Token(token), number, now, get)
+	}, begun)
+	if failure != nil {
+		failure.Op = op
+		l.trace.refused(ctx, failure)
+		return nil, failure
+	}
+	l.hand(ctx, lease, begun)
+	return lease, nil
+}
+
+// inheritAlone calls get once no other goroutine is trying for key out of turn.
+func (l *Locker) inheritAlone(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (lease *Lease, failure *AttemptError) {
+	for {
+		mine, other := l.queue.Begin(key, now, true)
+		if mine {
+			break
+		}
+		if other == nil {
+			if l.watchdog.lease(token) == nil { // another has come since
+				return nil, failed(fmt.Errorf("%w: %w", ErrLost, errNotHeld))
+			}
+			return nil, heldHere.copied()
+		}
+		if err := l.await(ctx, other.Over); err != nil {
+			return nil, failed(err)
+		}
+		now = l.clock.Now()
+	}
+	defer func() { // how it ends says nothing to those who try to acquire
+		if lease != nil {
+			l.queue.End(key, (*holder)(lease), &heldHere)
+		} else {
+			l.queue.End(key, nil, nil)
+		}
+	}()
+
+	if l.watchdog.lease(token) != nil {
+		// Whoever had it here was told that it is lost, and it is about to be undone.
+		return nil, failed(fmt.Errorf("%w: this process had it, and it has ended", ErrLost))
+	}
+	if lease, failure = get(ctx, key, token, known); failure != nil {
+		return nil, failure
+	}
+	return l.keep(lease)
+}
+
+// inheritedLease returns the lease won by a round of TakeOver or Resume that
+// began at start, or the reason why there is none.
+func (l *Locker) inheritedLease(ctx context.Context, key string, c *claim, start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) (*Lease, *AttemptError) {
+	now := l.clock.Now()
+	cause := l.verdict(ctx, outcome)
+	switch {
+	case outcome == quorum.Refused:
+		cause = fmt.Errorf("%w: %w", ErrLost, errNotHeld)
+	case outcome != quorum.Won:
+	case l.cfg.Fenced && number == 0:
+		if cause = l.verdict(ctx, quorum.Short); cause == ErrNoQuorum {
+			cause = fmt.Errorf("%w that agrees on its fence", ErrNoQuorum)
+		}
+	default:
+		if lease := l.leaseOf(ctx, key, c, start, now); lease != nil {
+			lease.fence, lease.attempts = number, 1
+			return lease, nil
+		}
+	}
+	l.explain(votes, now)
+	return nil, &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
+}
+
+// readFence is the number that the counters of a quorum are at that has extended the lease. To
+// a node that has the key, acquiring it again with its token is a question for the counter.
+// Nodes that have not are not asked: they would set it, and count on. A counter may be above
+// the fence where somebody else had the key for a moment, or where the node got the key back:
+// after that has happened to a majority, only who handed the lease over knows its fence.
+func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.Token {
+	r := l.newRound(op, extended.start)
+	r.until = allVoted
+	for i := range l.lanes {
+		if extended.vote(i) == quorum.Granted {
+			r.sendOne(l.lanes, i)
+		} else {
+			r.Answer(i, &Reply{Vote: quorum.Unsent, Err: errNotExtended}, r.start)
+		}
+	}
+	l.wait(ctx, r, 2*l.nodeTimeout) // as much as is left, and that again
+	r.finish(l.lanes)
+	at := make(map[fence.Token]int)
+	for _, reply := range r.replies() {
+		if reply.Vote != quorum.Granted {
+			continue
+		}
+		if at[reply.Fence]++; at[reply.Fence] >= quorum.Majority(len(r.calls)) {
+			return reply.Fence
+		}
+	}
+	return 0
+}
+
+var errNotExtended = errors.New("not asked for the fence, since it had not extended the lease")
+
+// acquiredElsewhere stands for the acquire of a lease that this process has not made: any
+// node may have the key, for as long as another process may have asked for.
+func (l *Locker) acquiredElsewhere(key string, token Token) *claim {
+	start := l.clock.Now()
+	acquire := l.newClaim(key, token, l.cfg.MaxTTL, start)
+	for i, lane := range l.lanes {
+		lane.Adopt(&acquire.calls[i], start)
+	}
+	return acquire
+}

@@ -1,0 +1,257 @@
+package redlock
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+)
+
+func mustHandOver(t *testing.T, lease *Lease) string {
+	t.Helper()
+	token, err := lease.HandOver()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token
+}
+
+func TestExpiredResumedLeaseKeepsKey(t *testing.T) {
+	_, nodes := startServers(t, 3)
+	second, third := onServers(t, nodes, patient()), onServers(t, nodes, patient())
+	for key, end := range map[string]func(*Lease, *clock.Skewed){
+		"Close": func(*Lease, *clock.Skewed) {},
+		"Release": func(lease *Lease, _ *clock.Skewed) {
+			if err := lease.Release(t.Context()); !errors.Is(err, ErrLost) {
+				t.Errorf("Release returned %v, want ErrLost", err)
+			}
+		},
+		"watchdog": func(lease *Lease, clk *clock.Skewed) {
+			clk.SetRate(1000)
+			defer clk.SetRate(1)
+			eventually(t, "watched leases", 0, func() int { return len(lease.locker.watchdog.all()) })
+		},
+	} {
+		token := mustHandOver(t, acquire(t, third, key))
+		cfg, clk := patient(), clock.NewSkewed(1)
+		cfg.Clock = clk
+		first := onServers(t, nodes, cfg)
+		expired, err := first.Resume(t.Context(), key, token)
+		if err != nil {
+			t.Fatal(err)
+		}
+		clk.Suspend(time.Minute)
+		if _, err := second.Resume(t.Context(), key, token); err != nil {
+			t.Fatal(err)
+		}
+		end(expired, clk)
+		shut(t, first)
+		if _, err := third.TryAcquire(t.Context(), key); !errors.Is(err, ErrHeld) {
+			t.Errorf("%s: two hold the key: TryAcquire returned %v", key, err)
+		}
+	}
+}
+
+func TestTakeOverWithDocumentedACL(t *testing.T) {
+	manual, err := os.ReadFile("../docs/operations.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var command []any
+	for word := range strings.FieldsSeq(string(regexp.MustCompile(`(?m)^ACL SETUSER .*`).Find(manual))) {
+		command = append(command, word)
+	}
+	servers, nodes := startServers(t, 3)
+	for i, s := range servers {
+		s.do(t, command...)
+		s.options.Username, s.options.Password = "locker", "password"
+		nodes[i] = s.node()
+	}
+	for _, fenced := range []bool{false, true} {
+		cfg := patient()
+		cfg.KeyPrefix, cfg.Fenced, cfg.Name = "lock:", fenced, "producer"
+		producer := onServers(t, nodes, cfg)
+		cfg.Name = "worker"
+		worker := onServers(t, nodes, cfg)
+		for _, bare := range []bool{false, true} {
+			key := fmt.Sprint(fenced, bare)
+			first := acquire(t, producer, key)
+			token := mustHandOver(t, first) + "\n"
+			if bare {
+				token = string(first.Token())
+			}
+			lease, err := worker.TakeOver(t.Context(), key, token)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if lease.Fence() != first.Fence() || lease.Token() == first.Token() || holderName(lease.Token()) != "worker" {
+				t.Errorf("got %v with fence %d after %v with fence %d", lease, lease.Fence(), first, first.Fence())
+			}
+			for _, l := range []*Locker{worker, producer} {
+				if _, err := l.TakeOver(t.Context(), key, token); !errors.Is(err, ErrLost) {
+					t.Errorf("second delivery: got %v, want ErrLost", err)
+				}
+			}
+			if err := errors.Join(lease.Extend(t.Context(), cfg.TTL), lease.Release(t.Context())); err != nil {
+				t.Error(err)
+			}
+			if _, err := worker.TakeOver(t.Context(), key, token); !errors.Is(err, ErrLost) {
+				t.Errorf("after the release: got %v, want ErrLost", err)
+			}
+			if next := acquire(t, producer, key); fenced && next.Fence() <= first.Fence() {
+				t.Errorf("fence %d follows %d", next.Fence(), first.Fence())
+			}
+		}
+	}
+}
+
+func TestConcurrentTakeOversHaveAtMostOneWinner(t *testing.T) {
+	servers, _ := startServers(t, 3)
+	lockers := zonedLockers(t, servers, 6, patient())
+	for round := range 60 {
+		key, callers := fmt.Sprint(round), 1+round%len(lockers)
+		token := mustHandOver(t, acquire(t, lockers[0], key))
+		var winners atomic.Int32
+		var calls sync.WaitGroup
+		for _, l := range lockers[:callers] {
+			calls.Go(func() {
+				if _, err := l.TakeOver(t.Context(), key, token); err == nil {
+					winners.Add(1)
+				} else if !errors.Is(err, ErrLost) {
+					t.Errorf("got %v, want nil or ErrLost", err)
+				}
+			})
+		}
+		calls.Wait()
+		if n := winners.Load(); n > 1 || callers == 1 && n == 0 {
+			t.Errorf("%d of %d callers won", n, callers)
+		}
+	}
+}
+
+// withHandedOverKey runs test in a bubble in which three nodes hold "k" for 30 s.
+func withHandedOverKey(t *testing.T, cfg Config, test func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease)) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		first := acquire(t, newLocker(t, nodes, Config{TTL: 30 * time.Second, Fenced: cfg.Fenced}), "k")
+		l := newLocker(t, nodes, cfg)
+		synctest.Wait()
+		mustHandOver(t, first)
+		test(t, mem, l, first)
+	})
+}
+
+func TestFailedTakeOverDeletesOnlyNewToken(t *testing.T) {
+	withHandedOverKey(t, Config{}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
+		for _, m := range mem[1:] {
+			m.Set(func(b *nodetest.Behaviour) { b.Fail, b.Lag = errors.New("LOADING"), time.Millisecond })
+		}
+		if _, err := l.TakeOver(t.Context(), "k", string(first.Token())); !errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrLost) {
+			t.Errorf("got %v, want ErrNoQuorum", err)
+		}
+		for _, m := range mem[1:] {
+			m.Set(func(b *nodetest.Behaviour) { b.Fail = nil })
+		}
+		time.Sleep(2 * time.Second)
+		lease, err := l.TakeOver(t.Context(), "k", string(first.Token()))
+		if err != nil {
+			t.Fatalf("retry: %v", err)
+		}
+		lease.KeepAlive()
+		time.Sleep(5 * time.Second)
+		if heldOn(mem, "k", lease.Token()) != 3 {
+			t.Errorf("after a renewal the nodes hold %s", holders(mem, "k"))
+		}
+	})
+}
+
+func TestTakeOverIgnoresQuarantinedNodes(t *testing.T) {
+	for _, keepData := range []bool{false, true} {
+		withHandedOverKey(t, Config{}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
+			mem[0].Restart(keepData)
+			mem[1].Restart(keepData)
+			time.Sleep(time.Second)
+			if _, err := l.TakeOver(t.Context(), "k", string(first.Token())); !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "quarantine") {
+				t.Errorf("got %v, want ErrNoQuorum because of the quarantine", err)
+			}
+		})
+	}
+}
+
+// The node is down for longer than the worker's TTL, but not the key's.
+func TestTakeOverLeavesNoToken(t *testing.T) {
+	for _, missesSwap := range []bool{false, true} {
+		withHandedOverKey(t, Config{TTL: time.Second}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
+			if missesSwap {
+				takeDown(mem[2:], errors.New("down"))
+			}
+			lease, err := l.TakeOver(t.Context(), "k", string(first.Token()))
+			synctest.Wait()
+			takeDown(mem[2:], errors.New("down"))
+			if err := errors.Join(err, lease.Release(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			if got := mem[2].Holder("k"); got == "" || (got == first.Token()) != missesSwap {
+				t.Fatalf("the node that is down holds %q", got)
+			}
+			time.Sleep(10 * time.Second)
+			mem[2].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
+			time.Sleep(time.Second)
+			if got := holders(mem, "k"); got != "- - -" {
+				t.Errorf("missesSwap=%t: the nodes hold %s", missesSwap, got)
+			}
+		})
+	}
+}
+
+// The third node is busy, so the swap and the release are queued together.
+func TestReleaseDoesNotOvertakeSwap(t *testing.T) {
+	withHandedOverKey(t, Config{}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
+		slow(mem[2:], 20*time.Millisecond)
+		acquire(t, l, "other")
+		synctest.Wait()
+		lease, err := l.TakeOver(t.Context(), "k", string(first.Token()))
+		if err := errors.Join(err, lease.Release(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		var kinds []OpKind
+		for _, op := range mem[2].Log() {
+			if op.Token == lease.Token() {
+				kinds = append(kinds, op.Kind)
+			}
+		}
+		if got := fmt.Sprint(kinds); got != "[swap release]" || holders(mem, "k") != "- - -" {
+			t.Errorf("the node ran %s, and the nodes hold %s", got, holders(mem, "k"))
+		}
+	})
+}
+
+func TestTakeOverReadsFenceFromMajority(t *testing.T) {
+	withHandedOverKey(t, Config{Fenced: true}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
+		mem[0].Put(counterOf("k"), fmt.Sprint(int64(first.Fence())+1), time.Hour)
+		slow(mem[2:], 20*time.Millisecond)
+		if lease, err := l.TakeOver(t.Context(), "k", string(first.Token())); err != nil || lease.Fence() != first.Fence() {
+			t.Errorf("got fence %d and error %v, want fence %d", lease.Fence(), err, first.Fence())
+		}
+	})
+}
+
+func TestTakeOverRequiresSwapper(t *testing.T) {
+	withHandedOverKey(t, Config{}, func(t *testing.T, mem []*nodetest.Node, _ *Locker, first *Lease) {
+		l := newLocker(t, []Node{mem[0], mem[1], struct{ Node }{mem[2]}}, Config{})
+		_, err := l.TakeOver(t.Context(), "k", string(first.Token()))
+		if !errors.Is(err, ErrInvalid) || !errors.Is(err, errors.ErrUnsupported) || heldOn(mem, "k", first.Token()) != 3 {
+			t.Errorf("got %v, and the nodes hold %s", err, holders(mem, "k"))
+		}
+	})
+}
