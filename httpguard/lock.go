@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -59,9 +58,8 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	return quorumLocker{locker, q.away}, nil
 }
 
-// TryAcquire asks until there is an answer. One try may have none because this process is
-// busy, or because several processes that came at once have a part of the nodes each; then
-// all would be refused, and nobody would work on it.
+// TryAcquire retries for a short time if there is no quorum, because a single
+// attempt may time out only because this process is busy.
 func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error) {
 	pause := redlock.FullJitter(4*time.Millisecond, patience/4)
 	begun := time.Now()
@@ -77,10 +75,10 @@ func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error)
 			q.away.Store(true)
 			return nil, err
 		case silent:
-		case !errors.Is(err, redlock.ErrHeld):
-			return nil, err
-		case late || !q.split(ctx, key, err):
+		case errors.Is(err, redlock.ErrHeld):
 			q.away.Store(false)
+			return nil, err
+		default:
 			return nil, err
 		}
 		select {
@@ -88,22 +86,6 @@ func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error)
 		case <-ctx.Done(): // which the next try says
 		}
 	}
-}
-
-// split is whether nobody has the lock although err says that another does.
-func (q quorumLocker) split(ctx context.Context, key string, err error) bool {
-	var failure *redlock.AttemptError
-	if !errors.As(err, &failure) || failure.Local {
-		return false
-	}
-	holders := map[string]int{}
-	for _, v := range failure.Votes {
-		if holders[v.Holder]++; v.Holder != "" && holders[v.Holder] >= quorum.Majority(len(failure.Votes)) {
-			return false
-		}
-	}
-	seen, err := q.locker.Inspect(ctx, key)
-	return err == nil && !seen.Held
 }
 
 func (q quorumLocker) Remaining(ctx context.Context, key string) time.Duration {
