@@ -19,6 +19,9 @@ var errHandedOver = fmt.Errorf("%w: it was handed over", ErrReleased)
 // call Extend first if that may take long.
 //
 // If the lease has ended, the error wraps ErrLost, ErrReleased or ErrClosed.
+// HandOver blocks only if the lease's acquire is being resent to a node after a
+// reconnect. If that node does not reply within Config.NodeTimeout, HandOver
+// gives up the lock and returns ErrLost.
 func (l *Lease) HandOver() (token string, err error) {
 	if l.none() {
 		return "", errNoLease
@@ -30,9 +33,32 @@ func (l *Lease) HandOver() (token string, err error) {
 	}
 	l.locker.watchdog.remove(l)
 	l.leaveKey()
+	if l.awaitRepeats(now) {
+		token = handedOver(l.token, l.fence)
+	} else {
+		l.undo()
+		err = l.failure("hand over", now, nil, errMayRepeat)
+	}
 	l.free(now, true)
-	l.locker.trace.released(l.values(), l, now, left, nil)
-	return handedOver(l.token, l.fence), nil
+	l.locker.trace.released(l.values(), l, now, left, err)
+	return token, err
+}
+
+var errMayRepeat = fmt.Errorf("%w: a node did not reply to a resent acquire, so the token might work twice", ErrLost)
+
+// awaitRepeats waits up to NodeTimeout for acquires that were resent after a
+// reconnect, and reports whether all have finished. A late one could restore the
+// token on a node where TakeOver has already used it.
+func (l *Lease) awaitRepeats(start clock.Instant) bool {
+	timeout := l.locker.nodeTimeout
+	for i, lane := range l.locker.lanes {
+		for lane.MayRepeat(&l.acquire.keys[i]) {
+			if l.locker.clock.Now().Lower(start) >= timeout || l.locker.pause(context.Background(), timeout/32) != nil {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // An inheritFunc gets a lease from the token of another process. known is the

@@ -200,7 +200,7 @@ func (l *Lease) free(now clock.Instant, answered bool) bool {
 
 // undo releases what a lost lease has left, in case nobody ever releases it.
 func (l *Lease) undo() {
-	if l.resumed { // it has expired; see mayBeResumedElsewhere
+	if l.resumed { // see mayBeResumedElsewhere
 		return
 	}
 	l.acquire.undo(l.locker.lanes)

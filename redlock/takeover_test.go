@@ -255,3 +255,41 @@ func TestTakeOverRequiresSwapper(t *testing.T) {
 		}
 	})
 }
+
+// The third node applies the acquire but its reply is lost, so the acquire is
+// sent again. That copy must not bring the token back after it has been used.
+func TestResentAcquireDoesNotReviveToken(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			routes, routed := ways(mem)
+			producer, second := newLocker(t, routed, Config{}), newLocker(t, nodes, Config{})
+			unreachable := nodetest.New("n2")
+			takeDown([]*nodetest.Node{unreachable}, errors.New("down"))
+			first := newLocker(t, []Node{mem[0], unreachable, mem[2]}, Config{})
+			synctest.Wait()
+			routes[2].Set(100*time.Millisecond, false)
+			mem[2].Set(func(b *nodetest.Behaviour) { b.Mute = 1 })
+			lease := acquire(t, producer, "k")
+			eventually(t, "acquires sent to the third node", 2, mem[2].Asked)
+			if hangs {
+				resume := mem[2].Stop()
+				_, err := lease.HandOver()
+				resume()
+				if time.Sleep(time.Second); !errors.Is(err, ErrLost) || holders(mem, "k") != "- - -" {
+					t.Errorf("HandOver returned %v, and the nodes hold %s", err, holders(mem, "k"))
+				}
+				return
+			}
+			token := mustHandOver(t, lease)
+			lease, err := first.TakeOver(t.Context(), "k", token)
+			if err := errors.Join(err, lease.Release(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			if _, err := second.TakeOver(t.Context(), "k", token); !errors.Is(err, ErrLost) {
+				t.Errorf("token used twice: the second TakeOver returned %v", err)
+			}
+		})
+	}
+}

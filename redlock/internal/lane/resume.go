@@ -48,6 +48,14 @@ func (l *Lane) resume(f fate, now clock.Instant) (given []*Call) {
 	return given
 }
 
+// MayRepeat reports whether k's acquire was sent twice and the node may still run
+// the second copy. It could then set the key again after another client deleted it.
+func (l *Lane) MayRepeat(k *Key) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return k.acquire.again && k.acquire.Op.Kind == node.OpAcquire && k.mayCome()
+}
+
 // idler is a Conn that notices its end also while nothing is asked of it.
 type idler interface {
 	// Idle returns why the connection has ended once it has, or nil when ctx is done.

@@ -76,7 +76,7 @@ func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk
 	defer q.mu.Unlock()
 	e := q.entry(key)
 	if !e.trying && !e.held(now) && e.waiting.Len() == 0 {
-		e.trying = true
+		e.trying, e.latest = true, nil
 		return Turn{Mine: true, Yield: e.yield(now)}
 	}
 	turn := make(chan struct{}, 1)
