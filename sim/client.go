@@ -32,6 +32,11 @@ type client struct {
 	resumed   time.Duration // when it was halted last, or its clock stepped
 	held      []*event      // what has come meanwhile
 	workers   []*worker
+
+	// With Plan.Callers:
+	calls   int  // calls in progress
+	denied  bool // a node has denied an acquire since calls was last zero
+	closing bool // Close has been called
 }
 
 func newClient(w *world, place, life int) *client {

@@ -20,12 +20,21 @@
 //
 //	timely                      # clocks run within Drift; checks that only one holds a key
 //	keeping                     # nodes keep their keys; checks that fences rise
+//	callers                     # the workload of DrawCallers
+//	zones                       # each client is near one node and far from the rest
 //	nodes 5                     # also clients, keys, workers, acts; before lines that name them
 //	ttl 1s                      # also maxttl, timeout, skew, near, far, delay
 //	slow 0.1                    # a share of requests; also lost, mute, twice
 //	at 10ms c1 acquire stock    # also try, keep, extend, write, release
 //	at 100ms for 2s pause c1    # a fault, and whom it befalls
 //	at 150ms for 30ms cut c* n2 # between all clients and node 2
+//
+// There are two workloads, and each seed runs both. That of [Draw] checks leases. That of
+// [DrawCallers] adds zones, simultaneous callers, redelivered hand-overs and Close during
+// work. It checks that a token is taken over at most once, that errors name causes that
+// occurred, and that functions which return within their lease's validity never overlap.
+// After the random faults, with up to a minority of nodes failing, it checks that a free key
+// has a winner and that each other caller gets the correct error.
 //
 // In Go, [Draw] makes a [Plan] from a seed, [Parse] from a script, and [Run] plays it. A new
 // kind of fault is an entry in the table in kinds.go.

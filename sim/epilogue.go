@@ -33,7 +33,9 @@ func (w *world) epilogue() {
 	}
 	w.pass(wait)
 	w.leftovers("after all was released")
-	if d := w.dice.on(forPlan, 1); d.chance(0.3) {
+	if d := w.dice.on(forPlan, 1); p.Callers {
+		w.checkOutcomes(&d)
+	} else if d.chance(0.3) {
 		w.liveness(d.chance(0.4))
 	}
 	w.close()
@@ -45,8 +47,8 @@ func (w *world) epilogue() {
 // carried is how long what was sent may be under way when all is well.
 func (w *world) carried() time.Duration { return 10*time.Millisecond + w.plan.Weather.Slowest }
 
-// liveness: everybody gets what nobody has (I7).
-func (w *world) liveness(together bool) {
+// awaitRecovery waits until all clients have reconnected and no node is quarantined.
+func (w *world) awaitRecovery() {
 	// An idle lane finds out that its connection has ended when it asks whether the
 	// node is there.
 	const idlePing = 5 * time.Second
@@ -58,6 +60,11 @@ func (w *world) liveness(together bool) {
 		wait += max(5*time.Second, w.plan.MaxTTL*102/100+2*time.Second)
 	}
 	w.pass(wait)
+}
+
+// liveness: everybody gets what nobody has (I7).
+func (w *world) liveness(together bool) {
+	w.awaitRecovery()
 	for i, c := range w.clients {
 		if !c.gone {
 			w.alone(c.workers[0], keyName(7)+string(rune('a'+i)), true)
@@ -102,13 +109,20 @@ func (w *world) alone(c *worker, name string, must bool) {
 }
 
 // all runs something for every client at once, to its end.
-func (w *world) all(do func(c *worker)) {
-	var there []*worker
+func (w *world) all(do func(c *worker)) { w.runOn(w.liveWorkers(1), do) }
+
+// liveWorkers returns the first n workers of each running client.
+func (w *world) liveWorkers(n int) (workers []*worker) {
 	for _, c := range w.clients {
 		if !c.gone {
-			there = append(there, c.workers[0])
+			workers = append(workers, c.workers[:n]...)
 		}
 	}
+	return workers
+}
+
+// runOn calls do concurrently for each worker, and waits for the calls.
+func (w *world) runOn(there []*worker, do func(c *worker)) {
 	left := len(there)
 	for _, c := range there {
 		go func() {

@@ -26,7 +26,8 @@ type judge struct {
 
 // record is what has become of one key.
 type record struct {
-	holds []*hold // that may not be over
+	holds   []*hold // that may not be over
+	entered *hold   // the lease of the function that started last
 }
 
 // hold is a lease as its judge knows it.
@@ -52,6 +53,11 @@ type hold struct {
 	lost     time.Duration // the loss was told
 	outvoted bool          // it was lost because a majority did not hold it
 	crashed  bool
+
+	running    bool // a function of Do, TryDo or DoAll runs under it
+	handedOver bool
+	setLate    bool // an acquire reached a node after the hand-over
+	inherited  bool // it came from TakeOver, and shares its fence with an earlier lease
 }
 
 // open reports whether its holder may still rely on it. A lease that was lost
@@ -65,7 +71,7 @@ func (h *hold) open(now time.Duration) bool {
 // that its holder was promised by whichever clock has counted least, and for as long as
 // a slow link may carry the release.
 func (h *hold) onNodes(now time.Duration) bool {
-	return h.released == 0 && now < h.until+h.client.jumpsSince(h.began)+h.client.world.carried()
+	return h.handedOver || h.released == 0 && now < h.until+h.client.jumpsSince(h.began)+h.client.world.carried()
 }
 
 // majority is the judge's own, so that a quorum that is counted wrongly is seen.
@@ -103,7 +109,7 @@ func (j *judge) granted(h *hold) {
 	r.holds = append(r.holds, h)
 	j.holds = append(j.holds, h)
 	h.number = len(j.holds)
-	if p.Fenced && p.ordered() && p.Script == nil {
+	if p.Fenced && p.ordered() && p.Script == nil && !p.Callers {
 		j.visit(h)
 	}
 }
@@ -117,7 +123,7 @@ func (j *judge) alone(r *record, h *hold) {
 		if o.open(w.now) {
 			w.violates("two hold %s: %s, and %s for %v more", h.name, h.client.name, o.client.name, o.until-w.now)
 		}
-		if o.released != 0 || o.lost != 0 || o.crashed {
+		if o.released != 0 || o.lost != 0 || o.crashed || o.client.closing && o.hasEnded() {
 			continue
 		}
 		still = append(still, o)
@@ -178,7 +184,7 @@ func (j *judge) told(h *hold) {
 func (h *hold) hasEnded() bool {
 	select {
 	case <-h.lease.Context().Done():
-		return h.lost != 0
+		return h.lost != 0 || h.client.closing
 	default:
 		return false
 	}
@@ -241,10 +247,10 @@ func (j *judge) releasing(h *hold) {
 	}
 }
 
-// closing notes that a Locker is closed, which releases what it holds.
+// closing records a call of Close, which releases the leases without a function.
 func (j *judge) closing(c *client) {
 	for _, h := range j.holds {
-		if h.client == c {
+		if h.client == c && !h.running {
 			j.releasing(h)
 		}
 	}

@@ -47,8 +47,18 @@ type link struct {
 
 func newLink(c *client, n *node) *link {
 	p, d := &c.world.plan, c.world.dice.on(forDistance, uint64(c.place), uint64(n.id))
-	return &link{client: c, node: n, far: d.about(p.Near, p.Far)}
+	l := &link{client: c, node: n, far: p.Far}
+	switch {
+	case !p.Zones:
+		l.far = d.about(p.Near, p.Far)
+	case c.place%p.Nodes == n.id:
+		l.far = p.Near
+	}
+	return l
 }
+
+// CanSwap implements the optional interface for TakeOver.
+func (l *link) CanSwap() bool { return true }
 
 func (l *link) String() string { return l.node.name }
 

@@ -8,6 +8,7 @@ import (
 // release is what a node was asked to release.
 type release struct {
 	node  *node
+	by    *client
 	token redlock.Token
 }
 
@@ -18,16 +19,21 @@ func (j *judge) did(n *node, on *conn, op *redlock.Op) {
 	w, c := j.world, on.link.client
 	switch {
 	case c.gone:
-	case op.Kind == redlock.OpAcquire && op.Reply.Vote == quorum.Granted:
+	case op.Kind == redlock.OpAcquire && op.Reply.Vote == quorum.Denied:
+		c.denied = true
+	case setsToken(op) && op.Reply.Vote == quorum.Granted:
 		// Where no connection can be killed, releases are repeated instead.
-		later := j.releases[release{n, op.Token}]
+		later := j.releases[release{n, c, op.Token}]
 		if later != nil && later.run == on.run && later.peer.ID > on.peer.ID && w.counts["nokill"] == 0 {
 			w.violates("%s has %s with token %s, which %s has released there before, on a later connection", n.name, op.Key, op.Token.Digest(), c.name)
 		}
 	case op.Kind == redlock.OpRelease:
-		j.releases[release{n, op.Token}] = on
+		j.releases[release{n, c, op.Token}] = on
 	}
 	h := j.byToken[op.Token]
+	if h != nil && h.handedOver && op.Kind == redlock.OpAcquire {
+		h.setLate = true
+	}
 	if h == nil || op.Kind != redlock.OpRelease || op.Reply.Vote != quorum.Granted {
 		return
 	}

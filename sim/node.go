@@ -38,7 +38,7 @@ func (d data) locks() iter.Seq2[string, nodetest.Value] {
 // carryOut does what op asks, at now by the node's clock. refuse is what a command that
 // would write gets to hear instead, if not nil.
 func (d data) carryOut(op *redlock.Op, now time.Time, counts bool, refuse error) redlock.Reply {
-	sets := op.Kind == redlock.OpExtend
+	sets := op.Kind == redlock.OpExtend || op.Kind == redlock.OpSwap
 	if op.Kind == redlock.OpAcquire {
 		was, _ := d.Find(op.Key, now)
 		sets = was.Text != string(op.Token)
@@ -49,6 +49,9 @@ func (d data) carryOut(op *redlock.Op, now time.Time, counts bool, refuse error)
 	}
 	return reply
 }
+
+// setsToken reports whether op may put its token on a node.
+func setsToken(op *redlock.Op) bool { return op.Kind == redlock.OpAcquire || op.Kind == redlock.OpSwap }
 
 // arranged is a flight as the node is to carry it out: neighbours of one kind in the
 // order of their keys. Such operations do not interact, and which of two callers was

@@ -52,6 +52,14 @@ type Plan struct {
 
 	Verbose  bool // keep a log in words
 	Recorded bool // keep a record for other judges and for pictures
+
+	// Zones places client i next to node i%Nodes. That round trip takes Near,
+	// and all others take Far.
+	Zones bool
+
+	// Callers replaces the default workload with simultaneous calls, redelivered
+	// hand-overs and Close during work, and checks the results of those calls.
+	Callers bool
 }
 
 // Weather is what happens to any request now and then.
@@ -155,6 +163,19 @@ func Draw(seed uint64) Plan {
 	p.Long = pick(&d, 0.03, 0.2, 0.7)
 	p.Length = d.about(p.beat(), 9*time.Second)
 	p.Weather = drawWeather(&d, p.nodeTimeout(p.TTL))
+	p.Faults = drawFaults(&p)
+	return p
+}
+
+// DrawCallers is like Draw, but returns a plan with Callers set.
+func DrawCallers(seed uint64) Plan {
+	p, d := Draw(seed), dice(mix(seed)).on(forCallers)
+	p.Callers, p.Zones = true, d.chance(0.7)
+	p.Clients, p.Workers = pick(&d, 2, 3, 3, 3, 4, 5, maxClients), pick(&d, 1, 1, 2)
+	p.Think, p.Long, p.Length = p.beat()/2, 0, time.Duration(p.Acts+1)*p.beat()
+	// Resolving a split vote takes several round trips within NodeTimeout.
+	p.Timeout, p.Near = 0, 100*time.Microsecond
+	p.Far = min(p.Far, p.nodeTimeout(p.TTL)/25)
 	p.Faults = drawFaults(&p)
 	return p
 }

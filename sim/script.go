@@ -53,7 +53,10 @@ type setting[T any] struct {
 }
 
 func (p *Plan) flags() []setting[bool] {
-	return []setting[bool]{{"timely", &p.Timely}, {"keeping", &p.Keeping}, {"fenced", &p.Fenced}, {"durable", &p.Durable}, {"apart", &p.Apart}, {"terse", &p.Terse}}
+	return []setting[bool]{
+		{"timely", &p.Timely}, {"keeping", &p.Keeping}, {"fenced", &p.Fenced}, {"durable", &p.Durable}, {"apart", &p.Apart}, {"terse", &p.Terse},
+		{"zones", &p.Zones}, {"callers", &p.Callers},
+	}
 }
 
 func (p *Plan) durations() []setting[time.Duration] {

@@ -139,7 +139,7 @@ func (n *node) serves(r *request) bool {
 	case d.chance(weather.Twice):
 		w.count("twice")
 		for i := range ops {
-			if ops[i].Kind < redlock.OpInspect {
+			if ops[i].Kind < redlock.OpInspect || ops[i].Kind == redlock.OpSwap {
 				n.does(c, &ops[i])
 			}
 		}
@@ -182,10 +182,12 @@ func (n *node) does(c *conn, op *redlock.Op) {
 			op.Reply.Holder = ""
 		}
 	}
-	if op.Kind == redlock.OpAcquire {
+	if setsToken(op) {
 		w.owners[op.Token] = c.link.client
 	}
-	w.ops[op.Kind]++
+	if op.Kind != redlock.OpSwap { // the length of Result.Ops is part of the API
+		w.ops[op.Kind]++
+	}
 	w.trace.op(n, c.link.client, op)
 	w.judge.did(n, c, op)
 }

@@ -24,14 +24,22 @@ var (
 
 // TestSwarmHoldsNoKeyTwice runs schedules until one violates something. It says so
 // with the command that runs that one again, and with what of it is enough.
-func TestSwarmHoldsNoKeyTwice(t *testing.T) {
+func TestSwarmHoldsNoKeyTwice(t *testing.T) { runSwarm(t, Draw) }
+
+func TestSwarmKeepsCallerGuarantees(t *testing.T) {
+	runSwarm(t, DrawCallers, "close during work", "rejected takeover")
+}
+
+// runSwarm runs the plans of draw. A long run must include every kind of fault,
+// and the given events.
+func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 	var sum summary
 	said := time.Now()
 	for seed := *start; seed < *start+uint64(*seeds); seed++ {
-		r := Run(t, Draw(seed))
+		r := Run(t, draw(seed))
 		sum.add(r)
 		if len(r.Violations) > 0 {
-			report(t, seed, r)
+			report(t, draw(seed), r)
 			break
 		}
 		if time.Since(said) > time.Minute {
@@ -41,7 +49,7 @@ func TestSwarmHoldsNoKeyTwice(t *testing.T) {
 	}
 	t.Log(sum.String())
 	if sum.schedules >= 1000 {
-		for name := range kinds {
+		for _, name := range slices.AppendSeq(events, maps.Keys(kinds)) {
 			if sum.faults[name] == 0 {
 				t.Errorf("no fault of kind %s in %d schedules", name, sum.schedules)
 			}
@@ -53,14 +61,14 @@ func TestSwarmHoldsNoKeyTwice(t *testing.T) {
 }
 
 // report says what a seed violates.
-func report(t *testing.T, seed uint64, r Result) {
+func report(t *testing.T, p Plan, r Result) {
 	t.Helper()
-	t.Errorf("seed %d:\n\t%s", seed, strings.Join(r.Violations, "\n\t"))
-	t.Logf("again: go test ./sim -run TestSwarm -sim.seeds 1 -sim.start %d -sim.log", seed)
+	t.Errorf("seed %d:\n\t%s", p.Seed, strings.Join(r.Violations, "\n\t"))
+	t.Logf("again: go test ./sim -run %s -sim.seeds 1 -sim.start %d -sim.log", t.Name(), p.Seed)
 	if !*shorter {
 		return
 	}
-	short := Shorten(t, Draw(seed))
+	short := Shorten(t, p)
 	short.Verbose = true
 	r = Run(t, short)
 	t.Logf("this is enough (go test ./sim -run TestScript -sim.script FILE):\n%s\twhich violates\n\t%s", short, strings.Join(r.Violations, "\n\t"))
@@ -118,9 +126,10 @@ func (s *summary) String() string {
 func TestSameSeedSameTrace(t *testing.T) {
 	n := uint64(max(1, min(*seeds, 400/slower)))
 	for seed := *start; seed < *start+n; seed++ {
-		a, b := Run(t, Draw(seed)), Run(t, Draw(seed))
-		if a.Trace != b.Trace {
-			t.Errorf("seed %d: %x, then %x", seed, a.Trace, b.Trace)
+		for _, p := range []Plan{Draw(seed), DrawCallers(seed)} {
+			if a, b := Run(t, p), Run(t, p); a.Trace != b.Trace {
+				t.Errorf("seed %d, callers %t: %x, then %x", seed, p.Callers, a.Trace, b.Trace)
+			}
 		}
 	}
 }

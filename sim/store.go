@@ -68,7 +68,7 @@ func (j *judge) second() {
 		record := history.Hold{
 			Key: h.name, Holder: h.client.id, Called: h.began, Acquired: h.from, Until: h.until, Released: h.released, Lost: h.lost,
 		}
-		if p.ordered() {
+		if p.ordered() && !h.inherited {
 			record.Fence = h.fence
 		}
 		run.Holds = append(run.Holds, record)

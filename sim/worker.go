@@ -50,6 +50,10 @@ func (c *worker) work() {
 		return
 	}
 	d := w.dice.on(forWork, uint64(c.id)|uint64(c.number)<<32)
+	if w.plan.Callers {
+		c.runTicks(&d)
+		return
+	}
 	acts, think := w.plan.Acts, w.plan.Think
 	if c.crowds() { // it tries again and again
 		acts, think = 3*acts, think/8
@@ -116,7 +120,7 @@ func (c *client) isGone() bool {
 func (c *client) done() bool {
 	c.world.mu.Lock()
 	defer c.world.mu.Unlock()
-	return c.gone || c.world.now > c.world.plan.Length
+	return c.gone || c.closing || c.world.now > c.world.plan.Length
 }
 
 // act is a lease from its beginning to its end, or the attempt to get one.

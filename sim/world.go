@@ -28,6 +28,7 @@ const (
 	forStore
 	forSkew
 	forDistance
+	forCallers
 )
 
 // Which of two events at one nanosecond comes first.
@@ -70,6 +71,7 @@ type world struct {
 	pending     int           // faults that have not begun; a script is played to its end
 	restarted   bool          // some node was
 	owners      map[redlock.Token]*client
+	jobs        []*job // all leases that were handed over
 
 	judge  *judge
 	trace  trace

@@ -1,0 +1,120 @@
+package sim
+
+import (
+	"errors"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A job carries a handed-over lease through a queue that may deliver it any
+// number of times.
+type job struct {
+	from  *hold
+	token string
+	taken bool // a TakeOver has succeeded; guarded by world.mu
+}
+
+// produceJob acquires key and hands it over. It returns nil if that fails.
+func (c *worker) produceJob(key string) *job {
+	w := c.world
+	defer c.beginCall()()
+	ctx, cancel := c.within(w.plan.beat() / 2)
+	defer cancel()
+	began := w.clockNow()
+	lease, err := c.locker.Acquire(ctx, key)
+	if err != nil {
+		return nil
+	}
+	return c.handOver(c.won(lease, key, began, 0))
+}
+
+// handOver queues a job for h. It returns nil if the lease has ended.
+func (c *worker) handOver(h *hold) *job {
+	w := c.world
+	c.sleep(time.Microsecond)
+	if h.lease.Remaining() == 0 {
+		return nil
+	}
+	c.releasing(h)
+	token, err := h.lease.HandOver()
+	if err != nil || c.isGone() {
+		return nil
+	}
+	j := &job{from: h, token: token}
+	w.locked(func() { h.handedOver, w.jobs = true, append(w.jobs, j) })
+	return j
+}
+
+// consumeJobs receives the newest job a few times.
+func (c *worker) consumeJobs(d *dice) {
+	w := c.world
+	for range 3 {
+		var j *job
+		w.locked(func() {
+			if len(w.jobs) > 0 {
+				j = w.jobs[len(w.jobs)-1]
+			}
+		})
+		if j != nil && d.chance(0.6) && !c.done() {
+			if h, _ := c.takeOver(j, d.chance(0.25), d.about(w.plan.Far, w.plan.beat())); h != nil {
+				c.finishJob(d, h)
+			}
+		}
+		c.sleep(d.about(time.Microsecond, w.plan.beat()/4))
+	}
+}
+
+// finishJob works under h, and then releases it or hands it over again.
+func (c *worker) finishJob(d *dice, h *hold) {
+	if c.pause(d); d.chance(0.7) {
+		h.kept = true
+		h.lease.KeepAlive()
+		c.hold(d, h)
+	}
+	if d.chance(0.8) || c.handOver(h) == nil {
+		c.release(h)
+	}
+}
+
+// takeOver calls TakeOver and checks the result. If bare is set, it passes the
+// token without its fence, as after the death of the holder.
+func (c *worker) takeOver(j *job, bare bool, patience time.Duration) (*hold, error) {
+	w, token := c.world, j.token
+	if bare {
+		token = string(j.from.token)
+	}
+	ctx, cancel := c.within(patience)
+	defer cancel()
+	began := w.clockNow()
+	var lease *redlock.Lease
+	err := c.timed("TakeOver", patience, func() (err error) {
+		lease, err = c.locker.TakeOver(ctx, j.from.name, token)
+		return err
+	})
+	if errors.Is(err, redlock.ErrLost) {
+		w.locked(func() { w.count("rejected takeover") })
+	} else if err != nil && (errors.Is(err, redlock.ErrHeld) || !c.isTrueCause(ctx, err)) {
+		c.violates("wrong cause: TakeOver returned %v", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	h := c.won(lease, j.from.name, began, w.plan.nodeTimeout(w.plan.TTL))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if j.taken {
+		w.violates("token used twice: %s took over %s", c.name, h.name)
+	}
+	// Healing can raise the counters from which a bare token's fence is read.
+	if !bare && h.fence != j.from.fence || h.fence < j.from.fence && w.plan.ordered() {
+		w.violates("TakeOver changed the fence of %s from %d to %d", h.name, j.from.fence, h.fence)
+	}
+	for _, o := range w.judge.holds[j.from.number : h.number-1] {
+		if o.name == h.name && o.began > j.from.from && w.plan.exclusive() && !j.from.setLate { // see docs/safety.md
+			w.violates("%s took over %s after %s had held it", c.name, h.name, o.client.name)
+		}
+	}
+	j.taken, h.inherited = true, true
+	return h, nil
+}
