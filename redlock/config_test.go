@@ -91,7 +91,7 @@ func TestBadKeysAreRefusedBeforeAnythingIsSent(t *testing.T) {
 
 func TestDialRefusesBrokenURLsWithoutRepeatingThem(t *testing.T) {
 	for _, url := range []string{
-		"", "host:6379", "http://host", "redis://:s3cret@host:port", "redis://u:s3cret/x@host:1", "redis://u:s3cret#@host",
+		"", "host", "http://host", "redis://:s3cret@host:port", "redis://u:s3cret/x@host:1", "redis://u:s3cret#@host",
 		"redis://u:s3cret@host:1/db", "redis://u:s3cret%zz@host", "unix://u:s3cret@", "redis://u:s3cret@host?db=s3cret",
 	} {
 		_, err := Dial([]string{"redis://ok:6379", url}, Config{})

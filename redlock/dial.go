@@ -1,23 +1,33 @@
 package redlock
 
-import "github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+import (
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+)
 
-// Dial is New on nodes named by URLs: redis://user:password@host:port/db,
-// rediss:// for TLS, unix://user:password@/path?db=0. What else a URL may say is
-// in go-redis' ParseURL.
+// Dial is like [New] but takes the nodes' addresses. Each element of urls is an
+// address, or a list of addresses separated by commas or white space:
 //
-// Without a port it is 6379, without a database 0. The host has no default, as
-// localhost is another node on every machine: it is written out where it is
-// meant. A URL without a host, a Unix one with a host, or one with a # is
-// ErrInvalid like one that cannot be read, and the error repeats nothing of it.
-// What is special in a password must be percent-encoded.
+//	host:port
+//	redis://user:password@host:port/db   (or valkey://)
+//	rediss://user:password@host:port/db  (or valkeys://; uses TLS)
+//	unix://user:password@/path?db=0
+//
+// In a URL, the port defaults to 6379 and the database to 0; the host has no
+// default. Reserved characters in a password must be percent-encoded. Query
+// options are those of go-redis' ParseURL. In a list, host:port cannot follow a
+// URL with credentials, TLS, a database, options or a socket path.
+//
+// Dial returns [ErrInvalid] for a malformed or empty address. The error gives
+// the position and the cause, and never contains a password.
 func Dial(urls []string, cfg Config) (*Locker, error) {
-	nodes := make([]Node, len(urls))
-	for i, u := range urls {
-		var err error
-		if nodes[i], err = redisnode.At(u); err != nil {
-			return nil, invalid("URL %d of %d: %w", i+1, len(urls), err)
-		}
+	addrs, err := redisaddr.Parse(urls...)
+	if err != nil {
+		return nil, invalid("%w", err)
+	}
+	nodes := make([]Node, len(addrs))
+	for i, addr := range addrs {
+		nodes[i] = redisnode.New(addr.Options)
 	}
 	return New(nodes, cfg)
 }

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
 // A URL whose password was not encoded falls apart in the wrong places. No part
@@ -134,4 +136,30 @@ func TestDialReadsEncodedPasswords(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestDialAcceptsCommonAddressForms(t *testing.T) {
+	t.Parallel()
+	var addrs [3]string
+	for i := range addrs {
+		addrs[i] = startServer(t, redisproc.Options{}).Addr()
+	}
+	a, b, c := addrs[0], addrs[1], addrs[2]
+	for i, urls := range [][]string{
+		{a, b, c},
+		{"valkey://" + a, "REDIS://" + b + "\n", " " + c},
+		{"redis://" + a + ", redis://" + b, c},
+		{a + " " + b + "\r\n" + c + "\r\n"},
+	} {
+		l, err := Dial(urls, patient())
+		if err != nil {
+			t.Errorf("Dial(%q): %v", urls, err)
+			continue
+		}
+		if len(l.lanes) != 3 {
+			t.Errorf("Dial(%q) has %d nodes, want 3", urls, len(l.lanes))
+		}
+		cycle(t, l, fmt.Sprint("k", i))
+		shut(t, l)
+	}
 }

@@ -105,3 +105,21 @@ func TestUnknownCertificateIsRefusedAndNamed(t *testing.T) {
 	defer shut(t, l)
 	cycle(t, l, "k")
 }
+
+func TestTLSMismatchSuggestsScheme(t *testing.T) {
+	t.Parallel()
+	s := startTLSServer(t)
+	for url, want := range map[string]string{
+		"redis://" + s.options.Addr: "use rediss://",
+		"rediss://" + s.Addr():      "use redis://",
+	} {
+		l, err := Dial([]string{url}, patient())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer shut(t, l)
+		if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", url, err, want)
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/embedded"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -140,7 +141,8 @@ func (c *cluster) look(ctx context.Context, prefix string) []seen {
 			defer d.Close()
 			intro, cancel := context.WithTimeout(ctx, introPatience)
 			defer cancel()
-			if s.server, s.err = d.Name(intro); s.err == nil {
+			s.server, err = d.Name(intro)
+			if s.err = redisaddr.ExplainTLS(err, d.Options()); s.err == nil {
 				s.keys, s.counters, s.err = d.Keys(ctx, prefix)
 			}
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // compareSettings are what a comparison was asked for.
@@ -31,7 +32,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	s := compareSettings{workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000}, reps: 3}
 	s.length = 3 * time.Second
 	fs := flag.NewFlagSet("compare", flag.ContinueOnError)
-	nodes := fs.String("nodes", "spawn:5", "") // as in settings.define
+	nodes := redisaddr.Flag(fs, "nodes")
 	fs.BoolVar(&s.quick, "quick", false, "")
 	some(fs, &s.modes, "modes", modes)
 	var all, names []string
@@ -66,7 +67,10 @@ func parseCompare(args []string) (compareSettings, error) {
 			s.rivals = append(s.rivals, l)
 		}
 	}
-	if s.settings.nodes, err = parseNodes(*nodes); err != nil {
+	if !given["nodes"] {
+		*nodes = []string{"spawn:5"}
+	}
+	if s.settings.nodes, err = parseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	return s, errors.Join(s.distinctFiles(), s.possible(given["modes"]))

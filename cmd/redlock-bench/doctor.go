@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -45,7 +46,7 @@ type doctorReportSet struct {
 func parseDoctor(args []string) (doctorSettings, error) {
 	s := doctorSettings{maxTTL: 30 * time.Second}
 	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
-	nodes := fs.String("nodes", "", "") // as in settings.define
+	nodes := redisaddr.Flag(fs, "nodes")
 	span(fs, &s.maxTTL, "max-ttl", 20*time.Millisecond, 24*time.Hour)
 	span(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
 	fs.StringVar(&s.prefix, "prefix", "", "")
@@ -59,7 +60,7 @@ func parseDoctor(args []string) (doctorSettings, error) {
 	if err := most("node-timeout", s.nodeTimeout, "a quarter", "max-ttl", s.maxTTL, s.maxTTL/4); err != nil {
 		return s, err
 	}
-	if s.nodes, err = parseNodes(*nodes); err != nil {
+	if s.nodes, err = parseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	return s, nil

@@ -31,9 +31,9 @@ func parseDrill(args []string) (settings, error) {
 		return s, errors.New("flags -fault and -preset: give one of them, a schedule or the name of one")
 	}
 	if !given["nodes"] {
-		*set = "spawn:5"
+		*set = []string{"spawn:5"}
 	}
-	if s.nodes, err = parseHarmed(*set); err != nil {
+	if s.nodes, err = parseHarmed((*set)[len(*set)-1]); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	from := "-fault"

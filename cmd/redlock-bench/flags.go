@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // settings are what a run or a drill was asked for.
@@ -41,9 +42,8 @@ type settings struct {
 }
 
 // define defines the flags that a run and a drill have both. What is set already is what
-// they are unless they are given. It returns the text of -nodes, which may hold passwords:
-// the flag package would repeat it if it could not be parsed.
-func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *string) {
+// they are unless they are given. It returns the values of -nodes.
+func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]string) {
 	whole(fs, &s.workers, "c", 4096)
 	span(fs, &s.length, "d", time.Millisecond, 24*time.Hour)
 	span(fs, &s.ttl, "ttl", leastTTL, time.Hour)
@@ -60,7 +60,7 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *stri
 	fs.BoolVar(&s.fenced, "fenced", false, "")
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.StringVar(&s.json, "json", "", "")
-	return fs.String("nodes", "", "")
+	return redisaddr.Flag(fs, "nodes")
 }
 
 // mostAway is the longest round trip that -rtt takes.
@@ -91,7 +91,7 @@ func most(name string, value time.Duration, part string, of string, whole, limit
 // it and what would be right.
 func parse(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
 	fs.SetOutput(io.Discard) // the caller prints the error, once
-	if err := fs.Parse(args); err != nil {
+	if err := redisaddr.ParseFlags(fs, args); err != nil {
 		return nil, err
 	}
 	given = make(map[string]bool)
@@ -103,7 +103,7 @@ func parse(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
 		return nil, fmt.Errorf("%q stands after the flags: the command comes first, redlock-bench %s [flags]", stray, stray)
 	}
 	// It is not repeated: it may be a URL with a password.
-	return nil, errors.New("an argument that is no flag: every flag starts with -, and servers go to -nodes")
+	return nil, errors.New("an argument that is no flag: every flag starts with -, and servers go to -nodes (quote a list that contains spaces)")
 }
 
 // whole defines a flag that is a whole number from 1 to most.

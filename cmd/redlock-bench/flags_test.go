@@ -73,7 +73,7 @@ func TestBadFlagsNameTheRightValue(t *testing.T) {
 		"-nodes http://h":                 `flag -nodes: want embedded:N, spawn:N, or URLs`,
 		"-nodes redis://h/x":              `flag -nodes: URL 1 of 1 cannot be read: want redis://user:password@host:port/db`,
 		"-nodes redis://a:1,,redis://b:2": `flag -nodes: there is nothing between two commas behind URL 1`,
-		"-nodes redis://a,h:1":            `flag -nodes: URL 1 of 1 cannot be read`,
+		"-nodes redis://a,h":              `URL 2 of 2 cannot be read`,
 		"-c 3 run":                        `"run" stands after the flags: the command comes first, redlock-bench run [flags]`,
 		"-c 3 more":                       `an argument that is no flag: every flag starts with -`,
 	} {

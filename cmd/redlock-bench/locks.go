@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -122,7 +123,7 @@ func find(ctx context.Context, set nodeSet, keys keysOf) lockList {
 				return err
 			})
 			if err != nil {
-				l.Nodes[i].Error = err.Error()
+				l.Nodes[i].Error = redisaddr.ExplainTLS(err, c.Options()).Error()
 			}
 		})
 	}
@@ -144,11 +145,8 @@ func find(ctx context.Context, set nodeSet, keys keysOf) lockList {
 }
 
 func clientOf(nodeURL string) *redis.Client {
-	options, err := redis.ParseURL(nodeURL)
-	if err != nil {
-		panic("parseNodes has excluded it")
-	}
-	options.ContextTimeoutEnabled, options.MaxRetries = true, -1
+	options := mustParseURL(nodeURL)
+	options.ContextTimeoutEnabled, options.MaxRetries, options.DialerRetries = true, -1, 1
 	return redis.NewClient(options)
 }
 

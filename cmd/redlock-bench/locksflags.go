@@ -5,6 +5,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // lockSettings are what locks and free were asked for.
@@ -19,7 +22,7 @@ type lockSettings struct {
 // parseLocks reads the arguments of the locks command, as parseDoctor does.
 func parseLocks(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
-	nodes := fs.String("nodes", "", "") // see parseDoctor
+	nodes := redisaddr.Flag(fs, "nodes")
 	fs.StringVar(&s.match, "match", "*", "")
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = parse(fs, args); err != nil {
@@ -33,9 +36,9 @@ func parseLocks(args []string) (s lockSettings, err error) {
 func parseFree(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
-	nodes := fs.String("nodes", "", "")
+	nodes := redisaddr.Flag(fs, "nodes")
 	fs.BoolVar(&s.yes, "yes", false, "")
-	if err = fs.Parse(args); err != nil {
+	if err = redisaddr.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
 	if fs.NArg() != 1 || fs.Arg(0) == "" {
@@ -46,11 +49,27 @@ func parseFree(args []string) (s lockSettings, err error) {
 	return s, err
 }
 
-// parseServers is parseNodes for servers that run already.
-func parseServers(text string) (nodeSet, error) {
-	set, err := parseNodes(text)
-	if err != nil || set.Kind != kindRemote {
-		return set, fmt.Errorf("flag -nodes: want the URLs of all your nodes with a comma between them, each redis://…, rediss://… or unix://…")
+// parseServers is like parseNodes but accepts only addresses. It rejects
+// duplicates, which would be counted twice toward the quorum.
+func parseServers(values []string) (nodeSet, error) {
+	if len(values) == 0 || isLocalSet(values[len(values)-1]) {
+		return nodeSet{}, errors.New("flag -nodes: want the addresses of all your nodes")
+	}
+	set, err := parseRemoteSet(values)
+	if err != nil {
+		return set, fmt.Errorf("flag -nodes: %w", err)
+	}
+	seen := map[string]int{}
+	for i, u := range set.URLs {
+		opts := mustParseURL(u)
+		node := fmt.Sprintf("%s/%d", opts.Addr, opts.DB)
+		if opts.Network == "tcp" {
+			node = strings.ToLower(node)
+		}
+		if j, ok := seen[node]; ok {
+			return set, fmt.Errorf("flag -nodes: duplicate node %s (entries %d and %d)", opts.Addr, j+1, i+1)
+		}
+		seen[node] = i
 	}
 	return set, nil
 }

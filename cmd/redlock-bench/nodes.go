@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // Kinds of nodes.
@@ -32,54 +33,59 @@ type nodeSet struct {
 	Project string   // of Compose
 }
 
-// urlStart finds where the URLs of a list begin. A password may hold commas.
-var urlStart = regexp.MustCompile(`(?:^|,)\s*(?:rediss?|unix)://`)
+// parseNodes parses the values of -nodes. Address lists accumulate; embedded:N
+// and spawn:N apply only as the last value. Errors never contain a password.
+func parseNodes(values ...string) (nodeSet, error) {
+	const want = "want embedded:N, spawn:N, or URLs"
+	if len(values) == 0 {
+		return nodeSet{}, errors.New(want)
+	}
+	if last := values[len(values)-1]; isLocalSet(last) {
+		return parseLocalSet(strings.TrimSpace(last))
+	}
+	set, err := parseRemoteSet(values)
+	if errors.Is(err, redisaddr.ErrScheme) {
+		err = fmt.Errorf("%s: %w", want, err)
+	}
+	return set, err
+}
 
-// parseNodes reads the value of -nodes. Its errors never repeat a URL: what is
-// wrong with one may be that its password is not where it should be.
-func parseNodes(text string) (nodeSet, error) {
-	kind, number, _ := strings.Cut(text, ":")
-	if kind == kindEmbedded || kind == kindSpawn {
-		n, err := 5, error(nil)
-		if kind != text {
-			n, err = strconv.Atoi(number)
-		}
-		if err != nil || n < 1 || n > mostNodes {
-			return nodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", text, kind, mostNodes)
-		}
-		return nodeSet{Kind: kind, Count: n}, nil
+// isLocalSet reports whether text names nodes that this program starts.
+func isLocalSet(text string) bool {
+	kind, _, _ := strings.Cut(strings.TrimSpace(text), ":")
+	return kind == kindEmbedded || kind == kindSpawn
+}
+
+// parseLocalSet parses embedded[:N] or spawn[:N].
+func parseLocalSet(text string) (nodeSet, error) {
+	kind, number, found := strings.Cut(text, ":")
+	if !found {
+		number = "5"
 	}
-	starts := urlStart.FindAllStringIndex(text, -1)
-	if len(starts) == 0 || starts[0][0] != 0 {
-		return nodeSet{}, errors.New("want embedded:N, spawn:N, or URLs with a comma between them, each redis://…, rediss://… or unix://…")
+	if strings.ContainsAny(number, ":@") {
+		return nodeSet{}, fmt.Errorf("%s:N cannot be combined with addresses", kind)
 	}
-	set := nodeSet{Kind: kindRemote, Count: len(starts)}
-	if set.Count > mostNodes {
-		return nodeSet{}, fmt.Errorf("%d URLs: want 1 to %d", set.Count, mostNodes)
+	n, err := strconv.Atoi(number)
+	if err != nil || n < 1 || n > mostNodes {
+		return nodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", text, kind, mostNodes)
 	}
-	for i, at := range starts {
-		end := len(text)
-		if i+1 < len(starts) {
-			end = starts[i+1][0]
-		}
-		u := strings.Trim(text[at[0]:end], ", ")
-		if end < len(text) && strings.HasSuffix(strings.TrimRight(text[:end], " "), ",") { // a variable without a value
-			return nodeSet{}, fmt.Errorf("there is nothing between two commas behind URL %d", i+1)
-		}
-		if !readable(u) {
-			return nodeSet{}, fmt.Errorf("URL %d of %d cannot be read: want redis://user:password@host:port/db, rediss:// for TLS, "+
-				"or unix://user:password@/path, with what is special in the password percent-encoded", i+1, set.Count)
-		}
-		set.URLs = append(set.URLs, u)
+	return nodeSet{Kind: kind, Count: n}, nil
+}
+
+// parseRemoteSet combines the address lists among values.
+func parseRemoteSet(values []string) (nodeSet, error) {
+	urls, err := redisaddr.URLs(slices.DeleteFunc(slices.Clone(values), isLocalSet)...)
+	if len(urls) > mostNodes {
+		err = fmt.Errorf("%d URLs: want 1 to %d", len(urls), mostNodes)
 	}
-	return set, nil
+	return nodeSet{Kind: kindRemote, Count: len(urls), URLs: urls}, err
 }
 
 // parseHarmed reads the value of -nodes for a drill, which takes only nodes that it may
 // harm.
 func parseHarmed(text string) (nodeSet, error) {
-	kind, project, named := strings.Cut(text, ":")
-	if kind == kindCompose && named == (project != "") {
+	kind, project, named := strings.Cut(strings.TrimSpace(text), ":")
+	if kind == kindCompose && named == (project != "") && !strings.ContainsAny(project, ":@") {
 		return nodeSet{Kind: kindCompose, Count: nodes.ComposeNodes, Project: project}, nil
 	}
 	if set, err := parseNodes(text); err == nil && set.Kind == kindSpawn {
@@ -88,23 +94,13 @@ func parseHarmed(text string) (nodeSet, error) {
 	return nodeSet{}, fmt.Errorf("want spawn:N with N from 1 to %d, compose or compose:PROJECT: a drill harms its nodes, so it takes none but these", mostNodes)
 }
 
-// readable reports whether a URL names a node, and surely the one that was meant:
-// where a password was not encoded, or a host is missing, ParseURL may find
-// another.
-func readable(nodeURL string) bool {
+// mustParseURL returns the options of a URL from a nodeSet.
+func mustParseURL(nodeURL string) *redis.Options {
 	opts, err := redis.ParseURL(nodeURL)
-	if err != nil || strings.Contains(nodeURL, "#") {
-		return false
-	}
-	u, err := url.Parse(nodeURL)
 	if err != nil {
-		return false
+		panic("node URL was not validated")
 	}
-	if opts.Network == "unix" {
-		return u.Host == ""
-	}
-	// A comma in the host is one before a server without its scheme.
-	return u.Hostname() != "" && !strings.Contains(u.Host, ",")
+	return opts
 }
 
 // masked is a node's URL for people: without its password, and without its

@@ -28,9 +28,9 @@ func parseRun(args []string) (settings, error) {
 		return s, errors.New("flags -d and -n: give one of them, a time or a number of cycles")
 	}
 	if !given["nodes"] {
-		*nodes = "embedded:5"
+		*nodes = []string{"embedded:5"}
 	}
-	if s.nodes, err = parseNodes(*nodes); err != nil {
+	if s.nodes, err = parseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	if s.nodes.Kind == kindRemote && len(s.rtt) > 0 {

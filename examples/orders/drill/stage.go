@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -170,6 +171,10 @@ func (s *stage) lastLines() string {
 func (s *stage) start(flags ...string) *local.Instance {
 	name := string(rune('a' + len(s.instances)))
 	args := append(append(append([]string{"instance", "-name", name}, s.Flags()...), s.flags...), flags...)
+	// Repeated -locks flags accumulate, but a drill's list replaces the default.
+	if i := slices.Index(args, "-locks"); slices.Contains(args[i+2:], "-locks") {
+		args = slices.Delete(args, i, i+2)
+	}
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	i, err := local.StartInstance(ctx, nil, args...)

@@ -8,8 +8,9 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // Settings are the flags of "orders serve".
@@ -37,7 +38,7 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	fs.StringVar(&s.Name, "name", fmt.Sprintf("pid%d", os.Getpid()), "")
 	fs.StringVar(&s.Listen, "listen", "127.0.0.1:8081", "")
 	fs.StringVar(&s.DB, "db", os.Getenv("DATABASE_URL"), "")
-	locks := fs.String("locks", "", "")
+	locks := redisaddr.Flag(fs, "locks")
 	fs.StringVar(&s.Records, "records", "", "")
 	fs.StringVar(&s.Partner, "partner", "", "")
 	fs.BoolVar(&s.PartnerIDs, "partner-ids", true, "")
@@ -47,17 +48,44 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	if more != nil {
 		more(fs)
 	}
-	if err := fs.Parse(args); err != nil {
+	if err := redisaddr.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
-	s.Locks = strings.FieldsFunc(*locks, func(c rune) bool { return c == ',' || c == ' ' })
-	return s, s.check(fs.Args())
+	if fs.NArg() > 0 {
+		// Do not print the argument: it may contain a password.
+		return s, errors.New("unexpected argument: want -name value, with quotes around a list that contains spaces")
+	}
+	if err := s.check(); err != nil {
+		return s, err
+	}
+	err := s.parseAddresses(*locks)
+	return s, err
 }
 
-func (s Settings) check(rest []string) error {
-	if len(rest) > 0 {
-		return fmt.Errorf("%q is no flag: want -name value", rest[0])
+// parseAddresses sets Locks and normalizes Records.
+func (s *Settings) parseAddresses(locks []string) (err error) {
+	if len(locks) == 0 || len(locks) == 1 && locks[0] == "" {
+		return errors.New("-locks is missing: want the addresses of three or five independent Redis masters, such as redis://10.0.0.1:6379")
 	}
+	if s.Locks, err = redisaddr.URLs(locks...); err != nil {
+		return fmt.Errorf("-locks: %w", err)
+	}
+	if s.Records == "postgres" {
+		return nil
+	}
+	const want = "-records: want postgres or one Redis address"
+	urls, err := redisaddr.URLs(s.Records)
+	if err != nil {
+		return fmt.Errorf("%s: %w", want, err)
+	}
+	if len(urls) != 1 {
+		return errors.New(want)
+	}
+	s.Records = urls[0]
+	return nil
+}
+
+func (s Settings) check() error {
 	if s.DB == "" {
 		return errors.New("-db is missing: want a DSN such as postgres://user:password@host:5432/shop, or DATABASE_URL set")
 	}
@@ -66,17 +94,6 @@ func (s Settings) check(rest []string) error {
 	}
 	if _, _, err := net.SplitHostPort(s.Listen); err != nil {
 		return fmt.Errorf("-listen is %q: want an address such as 127.0.0.1:8081", s.Listen)
-	}
-	if len(s.Locks) == 0 {
-		return errors.New("-locks is missing: want the URLs of three or five independent Redis masters, such as redis://10.0.0.1:6379, with commas between them")
-	}
-	for i, node := range s.Locks {
-		if !isURL(node, "redis", "rediss", "unix") {
-			return fmt.Errorf("-locks: URL %d of %d cannot be read: want one such as redis://10.0.0.1:6379", i+1, len(s.Locks))
-		}
-	}
-	if s.Records != "postgres" && !isURL(s.Records, "redis", "rediss", "unix") {
-		return errors.New("-records is missing or cannot be read: want the URL of a Redis, such as redis://10.0.0.4:6379, or postgres for the shop's database")
 	}
 	if !isURL(s.Partner, "http", "https") {
 		return errors.New("-partner is missing or cannot be read: want the URL of the payment partner, such as https://pay.example.com")
@@ -99,7 +116,7 @@ func isURL(text string, schemes ...string) bool {
 		return false
 	}
 	for _, scheme := range schemes {
-		if u.Scheme == scheme && (u.Host != "" || scheme == "unix" && u.Path != "") {
+		if u.Scheme == scheme && u.Host != "" {
 			return true
 		}
 	}

@@ -27,7 +27,7 @@ func TestNonsenseInAFlagIsNamed(t *testing.T) {
 		{"-db", "", "postgres://"},
 		{"-db", "postgres://u:secret@h:port/shop", "postgres://"},
 		{"-locks", "", "independent"},
-		{"-locks", "redis://a:1,b:2", "URL 2 of 2"},
+		{"-locks", "redis://a:1,b", "URL 2 of 2"},
 		{"-locks", "http://a:1", "URL 1 of 1"},
 		{"-records", "", "postgres"},
 		{"-records", "mysql", "redis://"},
@@ -44,6 +44,27 @@ func TestNonsenseInAFlagIsNamed(t *testing.T) {
 			t.Errorf("%s %q: %v, want %q", c.name, c.value, err, c.want)
 		} else if strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s %q: %v", c.name, c.value, err)
+		}
+	}
+}
+
+func TestParseRedisAddresses(t *testing.T) {
+	parse := func(args ...string) (Settings, error) {
+		return Parse(append([]string{"-db", "postgres://h/shop", "-partner", "http://h", "-records", "d:1\n", "-locks", "a:1"}, args...), nil)
+	}
+	s, err := parse("-locks", "valkey://:p,q@b:1\nREDIS://c:1\n")
+	if err != nil || strings.Join(s.Locks, " ") != "redis://a:1 redis://:p,q@b:1 redis://c:1" || s.Records != "redis://d:1" {
+		t.Errorf("got %q, %q, %v", s.Locks, s.Records, err)
+	}
+	for _, args := range [][]string{
+		{"-locks", "redis://b:1,,redis://c:1"},
+		{"-records", "redis://u:1/secret@h"},
+		{"-records", "d:1,e:1"},
+		{"redis://:secret@b:1"},
+		{"-locks redis://:secret@b:1"},
+	} {
+		if _, err := parse(args...); err == nil || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: got %v, want an error without the password", args, err)
 		}
 	}
 }

@@ -62,5 +62,6 @@ func Of(err error) Kind {
 	return State
 }
 
-// ErrNoTLS is why there is no connection, although something listens.
-var ErrNoTLS = errors.New("it does not answer in TLS")
+// ErrNoTLS reports that a server accepted the connection but did not complete
+// the TLS handshake.
+var ErrNoTLS = errors.New("no reply to the TLS handshake")

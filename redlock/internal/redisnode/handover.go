@@ -22,6 +22,7 @@ type handover struct {
 	roundTrip time.Duration // the shortest of those that go-redis waited for
 
 	complaint []byte // the last line that go-redis has read, if it is an error
+	replied   bool   // the server has sent a complete line
 	within    bool   // a line has been read in part
 	alert     error  // by which a node has ended TLS
 }
@@ -70,6 +71,7 @@ func (h *handover) hear(line []byte) {
 		h.complaint = append(h.complaint, line...)
 	}
 	h.within = line[len(line)-1] != '\n'
+	h.replied = h.replied || !h.within
 }
 
 // parting is how long a node's last words are waited for, once its end of the connection
@@ -92,6 +94,7 @@ func (h *handover) listen(err error) {
 			}
 			return
 		}
+		h.replied = true
 		if h.complaint = h.complaint[:0]; v.kind == valueError {
 			h.complaint = append(append(h.complaint, '-'), v.text...)
 		}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -88,6 +89,9 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	c := &redisConn{socket: newHandover(socket), limit: limit}
 	if err = c.open(ctx, n.opts); err == nil {
 		err = c.socket.explain(c.identify(ctx))
+		if _, plain := socket.(*net.TCPConn); plain && !c.socket.replied {
+			err = redisaddr.ExplainTLS(err, &n.opts)
+		}
 	}
 	if !stop() {
 		if cause := context.Cause(ctx); err == nil || errors.Is(err, net.ErrClosed) { // by the end of ctx
@@ -167,7 +171,7 @@ func (n *redisNode) dial(ctx context.Context) (net.Conn, error) {
 		if ctx.Err() != nil { // a server that speaks none waits for the end of a line
 			err = fmt.Errorf("%w: %w", complaint.ErrNoTLS, err)
 		}
-		return nil, err
+		return nil, redisaddr.ExplainTLS(err, o)
 	}
 	return secure, nil
 }

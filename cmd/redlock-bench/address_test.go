@@ -1,0 +1,93 @@
+package main
+
+import (
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+// startRedisNodes starts three real servers and returns their clients and URLs.
+func startRedisNodes(t *testing.T) (clients []*redis.Client, urls []string) {
+	t.Helper()
+	redisproc.Require(t)
+	for range 3 {
+		s, err := redisproc.Start(t.Context(), redisproc.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := redis.NewClient(&redis.Options{Addr: s.Addr()})
+		t.Cleanup(func() { c.Close(); s.Close() })
+		clients, urls = append(clients, c), append(urls, "redis://"+s.Addr())
+	}
+	return clients, urls
+}
+
+// checkCommand runs a command, checks its exit status and that its output
+// contains want, and returns the output with white space collapsed.
+func checkCommand(t *testing.T, status int, want string, args ...string) string {
+	t.Helper()
+	stdout, stderr, got := outcome(args...)
+	text := strings.Join(strings.Fields(stdout+stderr), " ")
+	if got != status || !strings.Contains(text, want) {
+		t.Errorf("%q: status %d, want %d and %q: %s", args, got, status, want, text)
+	}
+	return text
+}
+
+func TestRepeatedNodesAccumulate(t *testing.T) {
+	clients, urls := startRedisNodes(t)
+	var flags []string
+	for i, c := range clients {
+		put(t, c, "k", mine, time.Hour)
+		flags = append(flags, "-nodes", urls[i])
+	}
+	checkCommand(t, exitClean, "3 of 3", append([]string{"locks"}, flags...)...)
+	checkCommand(t, exitClean, "freed on 3 of 3", append(append([]string{"free", "-yes"}, flags...), "k")...)
+	run, _ := parseRun(flags)
+	doctor, _ := parseDoctor(flags)
+	compare, _ := parseCompare(flags)
+	if run.nodes.Count != 3 || doctor.nodes.Count != 3 || compare.nodes.Count != 3 {
+		t.Errorf("run has %v, doctor %v, compare %v; want 3 nodes each", run.nodes, doctor.nodes, compare.nodes)
+	}
+}
+
+func TestNodesAcceptCommonAddressForms(t *testing.T) {
+	clients, urls := startRedisNodes(t)
+	list := clients[0].Options().Addr + " valkey://" + clients[1].Options().Addr + "\n" + strings.ToUpper(urls[2]) + "\n"
+	checkCommand(t, exitClean, "no locks", "locks", "-nodes", list, "-nodes", list)
+	checkCommand(t, exitClean, "verdict: clean", "run", "-durable", "-n", "4", "-c", "1", "-nodes", list)
+	checkCommand(t, exitUsage, "duplicate", "locks", "-nodes", list, "-nodes", urls[0])
+	checkCommand(t, exitUsage, "empty", "locks", "-nodes", "", "-nodes", list)
+	checkCommand(t, exitUsage, "database number", "locks", "-nodes", urls[0]+"/x")
+}
+
+func TestUsageErrorsHidePasswords(t *testing.T) {
+	const url = "redis://:hunter2=@127.0.0.1:1"
+	for _, name := range []string{"run", "drill", "compare", "doctor", "locks", "free"} {
+		for _, args := range [][]string{{"-nodes", "spawn:3," + url}, {"-nodes " + url}, {"-c", url}} {
+			if text := checkCommand(t, exitUsage, "", append([]string{name}, args...)...); strings.Contains(text, "hunter2") {
+				t.Errorf("%s prints the password: %s", name, text)
+			}
+		}
+	}
+}
+
+func TestCommandsExplainTLSMismatch(t *testing.T) {
+	clients, _ := startRedisNodes(t)
+	secure := httptest.NewTLSServer(nil)
+	defer secure.Close()
+	for url, want := range map[string]string{
+		"redis://" + secure.Listener.Addr().String():                 "use rediss://",
+		"rediss://" + clients[0].Options().Addr + "?dial_timeout=1s": "use redis://",
+	} {
+		checkCommand(t, exitProblems, want, "locks", "-nodes", url)
+		checkCommand(t, exitProblems, want, "doctor", "-nodes", url)
+		checkCommand(t, exitFailed, want, "free", "-nodes", url, "k")
+		checkCommand(t, exitFailed, want, "run", "-nodes", url)
+	}
+}

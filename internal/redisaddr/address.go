@@ -1,0 +1,123 @@
+package redisaddr
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// An Address identifies a server. Both fields may contain a password.
+type Address struct {
+	URL     string // normalized to a form that redis.ParseURL accepts
+	Options *redis.Options
+}
+
+// ErrScheme reports an address that is neither host:port nor a URL with a
+// supported scheme.
+var ErrScheme = errors.New("missing or unsupported scheme: use host:port, redis://, rediss://, valkey://, valkeys:// or unix://")
+
+var (
+	errPort     = errors.New("invalid port: want a number up to 65535")
+	errEncoding = errors.New("reserved characters in the user name or password must be percent-encoded")
+
+	schemes  = map[string]string{"redis": "redis", "rediss": "rediss", "valkey": "redis", "valkeys": "rediss", "unix": "unix"}
+	hostPort = regexp.MustCompile(`^(?:[\w.-]+|\[[\w:.%-]+\]):\d+$`)
+	// knownOption matches common option names, which are safe to print.
+	knownOption = regexp.MustCompile(`\b(?:ssl(?:_cert_reqs|_ca_certs|_certfile|_keyfile|_check_hostname)?|tls|skip_verify|` +
+		`(?:socket_)?(?:connect_)?timeout|username|password|database|addr|master_name|family|decode_responses|health_check_interval)\b`)
+)
+
+// parseAddress parses a single address.
+func parseAddress(text string) (Address, error) {
+	text, err := normalize(text)
+	if err != nil {
+		return Address{}, err
+	}
+	opts, err := parseURL(text)
+	if err != nil && hasUnencodedCredentials(text) {
+		err = errEncoding
+	}
+	return Address{text, opts}, err
+}
+
+// normalize returns text as a URL with a scheme that go-redis supports.
+func normalize(text string) (string, error) {
+	name, rest, found := strings.Cut(text, ":")
+	switch scheme := schemes[strings.ToLower(name)]; {
+	case text == "":
+		return "", errors.New("empty address")
+	case text[0] == '"' || text[0] == '\'':
+		return "", errors.New("unexpected quotation mark")
+	case name == "embedded" || name == "spawn" || name == "compose":
+		return "", fmt.Errorf("%q is a redlock-bench node set, not an address: for a host with that name, add redis://", name)
+	case hostPort.MatchString(text):
+		return (&url.URL{Scheme: "redis", Host: text}).String(), nil
+	case found && scheme != "":
+		return scheme + ":" + rest, nil
+	}
+	return "", ErrScheme
+}
+
+// parseURL wraps redis.ParseURL, which on its own can select the wrong server:
+// it defaults to localhost, and ignores fragments, malformed options and the
+// host of a unix URL.
+func parseURL(text string) (*redis.Options, error) {
+	u, err := url.Parse(text)
+	switch {
+	case strings.Contains(text, "#"):
+		return nil, errors.New("unexpected #: remove the comment or write %23")
+	case errors.As(err, new(url.EscapeError)):
+		return nil, errors.New("invalid percent-encoding")
+	case err != nil && strings.Contains(err.Error(), "invalid port"):
+		return nil, errPort
+	case err != nil:
+		return nil, errors.New("malformed host or invalid character")
+	case u.Scheme == "unix" && u.Host != "":
+		return nil, errors.New("socket path must be absolute, as in unix:///run/redis.sock")
+	case u.Scheme != "unix" && u.Hostname() == "":
+		return nil, errors.New("missing host")
+	case strings.ContainsAny(u.Host, ",;"):
+		return nil, errors.New("multiple hosts: separate full URLs with commas or white space")
+	}
+	if _, err := strconv.ParseUint(u.Port(), 10, 16); err != nil && u.Port() != "" {
+		return nil, errPort
+	}
+	if _, err := url.ParseQuery(u.RawQuery); err != nil && u.User == nil && strings.Contains(u.RawQuery, "@") {
+		return nil, errEncoding
+	}
+	opts, err := redis.ParseURL(text)
+	if err != nil {
+		return nil, sanitizeError(err)
+	}
+	return opts, nil
+}
+
+// sanitizeError removes the input from a redis.ParseURL error, which has the
+// form "redis: cause: input".
+func sanitizeError(err error) error {
+	cause, input, _ := strings.Cut(strings.TrimPrefix(err.Error(), "redis: "), ":")
+	switch cause {
+	case "invalid database number", "invalid URL path":
+		return errors.New("want redis://user:password@host:port/db with a non-negative database number")
+	case "unexpected option":
+		if name := knownOption.FindString(input); name != "" {
+			return fmt.Errorf("unsupported URL option %q", name)
+		}
+		return errors.New("unsupported URL option")
+	}
+	return errors.New(cause)
+}
+
+// hasUnencodedCredentials reports whether the text before the last @ of a URL
+// is invalid as a user name and password.
+func hasUnencodedCredentials(text string) bool {
+	_, rest, _ := strings.Cut(text, "://")
+	credentials := rest[:strings.LastIndex(rest, "@")+1]
+	_, err := url.Parse("redis://" + credentials + "host")
+	return err != nil || strings.ContainsAny(credentials, "/?#")
+}

@@ -1,0 +1,34 @@
+package redisaddr
+
+import (
+	"errors"
+	"flag"
+	"slices"
+	"strings"
+)
+
+// Flag defines a repeatable flag that collects address lists for Parse. If the
+// same list is given twice, only the last is kept. Values are not validated
+// here because package flag prints the values it rejects.
+func Flag(fs *flag.FlagSet, name string) *[]string {
+	var lists []string
+	fs.Func(name, "", func(list string) error {
+		lists = slices.DeleteFunc(lists, func(s string) bool { return s == list })
+		lists = append(lists, list)
+		return nil
+	})
+	return &lists
+}
+
+// ParseFlags calls fs.Parse and truncates its error at the first URL, which may
+// contain a password. The caller must discard the output of fs.
+func ParseFlags(fs *flag.FlagSet, args []string) error {
+	err := fs.Parse(args)
+	if err == nil {
+		return nil
+	}
+	if before, _, found := strings.Cut(err.Error(), "://"); found {
+		return errors.New(before + "://... (misplaced URL)")
+	}
+	return err
+}
