@@ -7,25 +7,27 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-
-	"github.com/redis/go-redis/v9"
 )
 
-// deleteIf deletes a key that still holds a token.
-const deleteIf = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1]) or 0`
+// deleteIf deletes a key if it still holds a token and has a TTL.
+const deleteIf = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 and redis.call('DEL', KEYS[1]) or 0`
 
-const risk = `The holder may be at work. It learns of this only when it renews the lock, after a
-third of the TTL, or releases it; until then two processes may do the same work. If
-you can, stop the holder first: a lock that nobody renews ends by itself.
+const risk = `The holder may still be running. It notices the loss only when it renews the lock, after
+a third of the TTL, or releases it; until then two processes may do the same work. If
+possible, stop the holder and let the lock expire instead.
 `
 
 var (
-	errNotFreed = errors.New("nothing was freed")
-	errNobody   = errors.New("nobody holds it")
-	errUntold   = errors.New("too few nodes tell who holds it")
+	errNotFreed   = errors.New("nothing was freed")
+	errNobody     = errors.New("nobody holds it")
+	errUntold     = errors.New("too few nodes replied to determine the holder")
+	errNoExactKey = errors.New("key not found: give its full name, or set -prefix to the clients' KeyPrefix")
+	errForeign    = errors.New("nothing was freed: the value is not a quorumlock lease and may be application data")
+	errStillHeld  = errors.New("the lock may still be held")
 )
 
 // freeCommand takes a lock from its holder.
@@ -51,21 +53,60 @@ func (s lockSettings) perform(stdin io.Reader, c console) int {
 	})
 }
 
-func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
-	l := find(ctx, s.nodes, func(_ context.Context, _ *redis.Client, each func([]string) error) error {
-		return each([]string{s.key})
-	})
-	fmt.Fprint(text, l.text())
-	switch {
-	case len(l.Locks) > 0:
-	case l.untold():
-		return errUntold
-	default:
-		return errNobody
+// findKey reads the key named on the command line, or suggests similar keys.
+func (s lockSettings) findKey(ctx context.Context) (l lockList) {
+	for _, key := range keyCandidates(s.key) {
+		// Continue after errors: an ACL may deny the quoted form of a permitted key.
+		if l = find(ctx, s.nodes, namedKeys(s.prefix+key), true); len(l.Locks) > 0 {
+			break
+		}
 	}
-	lock := l.Locks[0] // that with the most votes
+	if l.empty() {
+		l.findSimilar(ctx, s.nodes, suffixPatterns(s.key))
+	}
+	return l
+}
+
+// chooseLease returns the quorumlock lease with the most votes, unless a
+// foreign value holds the key.
+func (l lockList) chooseLease() (foundLock, error) {
+	i := slices.IndexFunc(l.Locks, func(f foundLock) bool { return !f.Foreign || f.Held })
+	switch {
+	case i >= 0 && !l.Locks[i].Foreign:
+		return l.Locks[i], nil
+	case len(l.Locks) > 0:
+		return foundLock{}, errForeign
+	case l.untold():
+		return foundLock{}, errUntold
+	case !l.empty():
+		return foundLock{}, errNoExactKey
+	}
+	return foundLock{}, errNobody
+}
+
+// mayRemainHeld reports whether the key may still be held after deleting lease,
+// given each node's error.
+func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
+	remaining := 0
+	for i, err := range errs {
+		if _, had := lease.left[i]; err != nil && (had || l.Nodes[i].Error != "") {
+			remaining++
+		}
+	}
+	return remaining >= l.Quorum || slices.ContainsFunc(l.Locks, func(f foundLock) bool {
+		return f.token != lease.token && f.Uncertain
+	})
+}
+
+func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
+	l := s.findKey(ctx)
+	fmt.Fprint(text, l.text())
+	lock, err := l.chooseLease()
+	if err != nil {
+		return err
+	}
 	if !s.yes {
-		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", risk, inLine(lock.Key), lock.who())
+		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", risk, lock.QuotedKey, lock.who())
 		if !agrees(ctx, stdin) {
 			return errNotFreed
 		}
@@ -84,12 +125,14 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		})
 	}
 	all.Wait()
-	if freed.Load() == 0 {
-		return errors.Join(append([]error{fmt.Errorf("%w: the lease that was shown is over", errNotFreed)}, errs...)...)
+	if freed.Load() > 0 {
+		fmt.Fprintf(text, "freed on %d of %d nodes\n", freed.Load(), len(l.Nodes))
 	}
-	fmt.Fprintf(text, "freed on %d of %d nodes\n", freed.Load(), len(l.Nodes))
-	if left := lock.Votes - int(freed.Load()); left >= l.Quorum {
-		return errors.Join(append([]error{errors.New("a majority still has it")}, errs...)...)
+	switch err := errors.Join(errs...); {
+	case l.mayRemainHeld(lock, errs):
+		return errors.Join(errStillHeld, err)
+	case freed.Load() == 0 || lock.Votes-int(freed.Load()) >= l.Quorum:
+		return errors.Join(errors.New("the lease no longer holds the lock; another client may have acquired it"), err)
 	}
 	return nil
 }

@@ -3,18 +3,14 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
-	"text/tabwriter"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -27,6 +23,11 @@ type lockList struct {
 	Nodes  []askedNode `json:"nodes"`
 	Quorum int         `json:"quorum"`
 	Locks  []foundLock `json:"locks"`
+
+	OtherKeys int      `json:"other_keys,omitempty"`   // largest number of unlisted keys on a node
+	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
+
+	searchFailed bool // Similar is incomplete
 }
 
 type askedNode struct {
@@ -43,13 +44,14 @@ type foundLock struct {
 	Votes  int     `json:"votes"`          // how many nodes hold it
 	Held   bool    `json:"held"`           // they are a majority
 
-	token string
+	QuotedKey string `json:"quoted_key"`          // unlike Key, preserves invalid UTF-8 in JSON
+	Foreign   bool   `json:"foreign,omitempty"`   // not a quorumlock lease
+	Uncertain bool   `json:"uncertain,omitempty"` // unreadable nodes could complete a majority
+
+	kind  keyKind
+	token string                // empty for keyOther and keyCounter
 	left  map[int]time.Duration // by node: a scan may name a key twice
 }
-
-// tokenText is what the lock puts under its keys: a UUID, and behind it the holder's name if
-// he has one.
-var tokenText = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?: (.+))?$`)
 
 // locksCommand prints the locks that nodes hold.
 func locksCommand(args []string, c console) (int, error) {
@@ -58,24 +60,14 @@ func locksCommand(args []string, c console) (int, error) {
 		return 0, err
 	}
 	return perform(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
-		l := find(ctx, s.nodes, func(ctx context.Context, c *redis.Client, each func(keys []string) error) error {
-			var refusal error
-			for cursor := uint64(0); ; {
-				keys, next, err := c.ScanType(ctx, cursor, s.match, 1000, "string").Result()
-				if err != nil {
-					return err
-				}
-				err = each(keys)
-				if _, refused := errors.AsType[redis.Error](err); refused { // this user may see others
-					refusal, err = cmp.Or(refusal, err), nil
-				}
-				if err != nil || next == 0 {
-					return cmp.Or(err, refusal)
-				}
-				cursor = next
-			}
-		})
+		l := find(ctx, s.nodes, matchingKeys(escapeGlob(s.prefix)+s.match), s.all || !strings.ContainsAny(s.match, "*?["))
+		if l.empty() && s.match != "*" {
+			l.findSimilar(ctx, s.nodes, append(suffixPatterns(s.match), "*"+s.match))
+		}
 		fmt.Fprint(text, l.text())
+		if l.OtherKeys > 0 {
+			fmt.Fprintf(c.stderr, "%s not shown (data, or locks in an unknown format); use -all\n", plural(l.OtherKeys, "other key"))
+		}
 		return l, context.Cause(ctx)
 	}, func(l lockList, err error, interrupted bool) int {
 		switch {
@@ -90,91 +82,114 @@ func locksCommand(args []string, c console) (int, error) {
 	}), nil
 }
 
-// keysOf calls each with the names of keys to look at, some at a time.
-type keysOf func(ctx context.Context, c *redis.Client, each func(keys []string) error) error
-
-// find asks all nodes at once for the locks among some keys.
-func find(ctx context.Context, set nodeSet, keys keysOf) lockList {
+// find reads keys from all nodes concurrently and groups them by holder. Unless
+// all is set, it lists only the keys that it recognizes as locks.
+func find(ctx context.Context, set nodeSet, keys keySource, all bool) lockList {
 	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.URLs)), Quorum: len(set.URLs)/2 + 1, Locks: []foundLock{}}
-	found := map[[2]string]*foundLock{}
+	type lockID struct {
+		key  string
+		kind keyKind
+		sum  [sha256.Size]byte // of the value, which may be large
+	}
+	found := map[lockID]*foundLock{}
+	others := make([]int, len(set.URLs))
 	var mu sync.Mutex // guards found
-	var all sync.WaitGroup
+	var group sync.WaitGroup
 	for i, u := range set.URLs {
-		all.Go(func() {
+		group.Go(func() {
 			c := clientOf(u)
 			defer c.Close()
 			l.Nodes[i].Node = masked(u)
-			err := keys(ctx, c, func(keys []string) error {
-				values, left, err := read(ctx, c, keys)
-				mu.Lock()
-				defer mu.Unlock()
-				for j, token := range values {
-					name := tokenText.FindStringSubmatch(token)
-					if name == nil || left[j] <= 0 {
-						continue
+			err := keys(ctx, c, func(k storedKey) {
+				switch kind := k.kind(); {
+				case all || kind == keyLease || kind == keyForeign:
+					id := lockID{k.key, kind, sha256.Sum256([]byte(k.value))}
+					mu.Lock()
+					defer mu.Unlock()
+					if found[id] == nil {
+						found[id] = newFoundLock(k)
 					}
-					f := found[[2]string{keys[j], token}]
-					if f == nil {
-						f = &foundLock{Key: keys[j], Holder: redlock.Token(token).Digest(), Name: name[1], token: token, left: map[int]time.Duration{}}
-						found[[2]string{keys[j], token}] = f
-					}
-					f.left[i] = left[j]
+					found[id].left[i] = k.ttl
+				case kind == keyOther:
+					others[i]++
 				}
-				return err
 			})
 			if err != nil {
 				l.Nodes[i].Error = redisaddr.ExplainTLS(err, c.Options()).Error()
 			}
 		})
 	}
-	all.Wait()
+	group.Wait()
+	l.OtherKeys = slices.Max(others)
 	for _, f := range found {
-		left := slices.Sorted(maps.Values(f.left))
-		f.Votes = len(left)
-		f.Held = f.Votes >= l.Quorum
-		f.LeftMS = millis(left[max(0, f.Votes-l.Quorum)]) // the majority is gone when one of its last members is
-		l.Locks = append(l.Locks, *f)
+		l.addLock(*f)
 	}
 	slices.SortFunc(l.Locks, func(a, b foundLock) int {
-		if a.Key != b.Key {
-			return strings.Compare(a.Key, b.Key)
-		}
-		return b.Votes - a.Votes
+		return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder))
 	})
 	return l
 }
 
-func clientOf(nodeURL string) *redis.Client {
-	options := mustParseURL(nodeURL)
-	options.ContextTimeoutEnabled, options.MaxRetries, options.DialerRetries = true, -1, 1
-	return redis.NewClient(options)
+func newFoundLock(k storedKey) *foundLock {
+	f := &foundLock{Key: k.key, QuotedKey: quoteKey(k.key), Foreign: true, kind: k.kind(), left: map[int]time.Duration{}}
+	if f.kind == keyLease || f.kind == keyForeign {
+		f.token, f.Holder = k.value, redlock.Token(k.value).Digest()
+	}
+	if f.kind == keyLease {
+		f.Foreign, f.Name = false, leaseToken.FindStringSubmatch(k.value)[1]
+	}
+	return f
 }
 
-// read is what keys hold, "" for what is none or no string, and for how much longer. The
-// error may be that of one of them.
-func read(ctx context.Context, c *redis.Client, keys []string) (values []string, left []time.Duration, err error) {
-	if len(keys) == 0 {
-		return nil, nil, nil
+// addLock counts the votes of f and appends it to the list.
+func (l *lockList) addLock(f foundLock) {
+	ttls := slices.Sorted(maps.Values(f.left))
+	f.Votes = len(ttls)
+	f.Held = f.Votes >= l.Quorum
+	f.LeftMS = -1
+	if ttl := ttls[max(0, f.Votes-l.Quorum)]; ttl != noTTL { // when the majority expires
+		f.LeftMS = millis(ttl)
 	}
-	p := c.Pipeline()
-	var gets []*redis.StringCmd
-	var ends []*redis.DurationCmd
-	for _, key := range keys {
-		gets, ends = append(gets, p.Get(ctx, key)), append(ends, p.PTTL(ctx, key))
-	}
-	if _, err = p.Exec(ctx); err != nil {
-		if _, says := errors.AsType[redis.Error](err); !says {
-			return nil, nil, err
-		}
-		err = nil
-	}
-	for i := range keys {
-		values, left = append(values, gets[i].Val()), append(left, ends[i].Val())
-		if said := gets[i].Err(); !errors.Is(said, redis.Nil) && !redis.HasErrorPrefix(said, "WRONGTYPE") {
-			err = cmp.Or(err, said, ends[i].Err())
+	possible := 0
+	for i, n := range l.Nodes {
+		if _, ok := f.left[i]; ok || n.Error != "" {
+			possible++
 		}
 	}
-	return values, left, err
+	f.Uncertain = !f.Held && possible >= l.Quorum
+	l.Locks = append(l.Locks, f)
+}
+
+// maxSimilar limits the number of suggested keys.
+const maxSimilar = 10
+
+// findSimilar records keys that match patterns as suggestions. It prefers
+// recognized locks to other keys.
+func (l *lockList) findSimilar(ctx context.Context, set nodeSet, patterns []string) {
+	keys := matchingKeys(slices.Compact(patterns)...)
+	similar := find(ctx, set, keys, false)
+	if len(similar.Locks) == 0 && similar.OtherKeys > 0 {
+		similar = find(ctx, set, keys, true)
+	}
+	for _, f := range similar.Locks {
+		if len(l.Similar) < maxSimilar && !slices.Contains(l.Similar, f.QuotedKey) {
+			l.Similar = append(l.Similar, f.QuotedKey)
+		}
+	}
+	l.searchFailed = similar.untold()
+}
+
+// suffixPatterns returns SCAN patterns that match the key arg under any prefix.
+func suffixPatterns(arg string) (patterns []string) {
+	for _, key := range keyCandidates(arg) {
+		patterns = append(patterns, "*"+escapeGlob(key))
+	}
+	return patterns
+}
+
+// empty reports whether a majority of nodes was read and no possible lock was found.
+func (l lockList) empty() bool {
+	return len(l.Locks)+len(l.Similar)+l.OtherKeys == 0 && !l.untold() && !l.searchFailed
 }
 
 // silent is how many nodes have not told all.
@@ -189,41 +204,3 @@ func (l lockList) silent() (n int) {
 
 // untold reports whether too few nodes have told all to say that there is no lock.
 func (l lockList) untold() bool { return l.silent() > len(l.Nodes)-l.Quorum }
-
-// text is the list for people.
-func (l lockList) text() string {
-	var b strings.Builder
-	if len(l.Locks) > 0 {
-		w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.StripEscape)
-		fmt.Fprintln(w, "key\theld by\tfor\tvotes")
-		for _, f := range l.Locks {
-			votes := fmt.Sprintf("%d of %d", f.Votes, len(l.Nodes))
-			if !f.Held {
-				votes += ", no majority"
-			}
-			fmt.Fprintf(w, "%s\t%s\t%v\t%s\n", inLine(f.Key), f.who(), f.remaining(), votes)
-		}
-		w.Flush()
-	}
-	for _, n := range l.Nodes {
-		if n.Error != "" {
-			fmt.Fprintf(&b, "%s does not tell all: %s\n", n.Node, inLine(n.Error))
-		}
-	}
-	if len(l.Locks) == 0 && !l.untold() {
-		b.WriteString("no locks\n")
-	}
-	return b.String()
-}
-
-// who is the holder in words.
-func (f foundLock) who() string {
-	if f.Name == "" {
-		return f.Holder
-	}
-	return fmt.Sprintf("%s (%s)", inLine(f.Name), f.Holder)
-}
-
-func (f foundLock) remaining() time.Duration {
-	return time.Duration(f.LeftMS * float64(time.Millisecond)).Round(100 * time.Millisecond)
-}

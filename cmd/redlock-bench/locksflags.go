@@ -12,18 +12,22 @@ import (
 
 // lockSettings are what locks and free were asked for.
 type lockSettings struct {
-	nodes nodeSet
-	match string // of locks
-	json  string // of locks: a file name, "-" for stdout, "" for none
-	key   string // of free
-	yes   bool   // of free
+	nodes  nodeSet
+	prefix string
+	all    bool   // of locks
+	match  string // of locks
+	json   string // of locks: a file name, "-" for stdout, "" for none
+	key    string // of free
+	yes    bool   // of free
 }
 
 // parseLocks reads the arguments of the locks command, as parseDoctor does.
 func parseLocks(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
+	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.StringVar(&s.match, "match", "*", "")
+	fs.BoolVar(&s.all, "all", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = parse(fs, args); err != nil {
 		return s, err
@@ -37,6 +41,7 @@ func parseFree(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	nodes := redisaddr.Flag(fs, "nodes")
+	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.BoolVar(&s.yes, "yes", false, "")
 	if err = redisaddr.ParseFlags(fs, args); err != nil {
 		return s, err
