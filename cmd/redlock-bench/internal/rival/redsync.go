@@ -18,7 +18,17 @@ var redsyncLock = Lock{
 		"fences", "renewal", "telling of a loss", "an order of waiters", "a bound on Unlock",
 		"going on when a node hangs: it waits for all", "keeping restarted nodes from voting",
 	},
-	open: openRedsync,
+	open: func(s Site) (Locker, error) { return openRedsync(s) },
+}
+
+var redsyncFailFastLock = Lock{
+	Name: "redsync-failfast", Title: "redsync, fail-fast", Module: redsyncLock.Module,
+	Setup: "redsync's defaults, plus WithFailFast(true)",
+	Does:  []string{"a majority of all nodes", "calls return as soon as a majority agrees"},
+	DoesNot: []string{
+		"fencing tokens", "renewal", "loss notification", "fairness", "a bound on goroutines while a node hangs", "quarantine of restarted nodes",
+	},
+	open: func(s Site) (Locker, error) { return openRedsync(s, redsync.WithFailFast(true)) },
 }
 
 type redsyncLocker struct {
@@ -28,8 +38,8 @@ type redsyncLocker struct {
 	clients []*goredis.Client
 }
 
-func openRedsync(s Site) (Locker, error) {
-	l := &redsyncLocker{prefix: s.Prefix}
+func openRedsync(s Site, options ...redsync.Option) (Locker, error) {
+	l := &redsyncLocker{prefix: s.Prefix, options: options}
 	if s.TTL > 0 {
 		l.options = append(l.options, redsync.WithExpiry(s.TTL))
 	}

@@ -91,7 +91,7 @@ func Version(module string) string {
 }
 
 // All are the implementations there are, ours first.
-var All = []Lock{quorumLock, fencedLock, redsyncLock, redislockLock, rueidisLock}
+var All = []Lock{quorumLock, fencedLock, redsyncLock, redislockLock, rueidisLock, redsyncFailFastLock}
 
 // Named is the implementation with a name.
 func Named(name string) (Lock, bool) {
