@@ -29,7 +29,7 @@ type Config struct {
 	// 10 s. A value above TTL/4 is rejected.
 	//
 	// It must cover scheduling delays in this process, a second round trip if
-	// Fenced is set and the nodes' counters differ, and about ten round trips
+	// Fenced is set and the nodes' counters differ, and about 25 round trips
 	// for simultaneous TryAcquire calls to resolve a split vote.
 	NodeTimeout time.Duration
 

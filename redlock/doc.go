@@ -12,8 +12,8 @@
 //
 // Not getting a lock has three reasons, and each wants something else done:
 // [ErrHeld] (wait), [ErrNoQuorum] (call somebody), [ErrTooSlow] (the same, or a
-// longer TTL). [ErrLost] says that a lease was ours and is not: stop. If Do returns
-// none of them, its function has run under the lock.
+// longer TTL). [ErrLost] says that a lease was ours and is not: stop. [Ran] reports
+// whether Do called its function.
 //
 // # The algorithm
 //
@@ -80,24 +80,26 @@ package redlock
 
 // Where things are, for those who change them. The way of a lease:
 //
-//	locker     New, Dial, WithTTL, Close, and what all views of a Locker share
+//	locker     New, WithTTL, and the state that views of a Locker share; dial: Dial
+//	close      Close, and its wait for running functions
 //	lifetime   the calls that are under way, which Close waits for
 //	config     settings, their defaults, and what New refuses
 //	acquire    from a key to a lease: a call is let in, waits for its turn, and attempts
 //	try        attempts out of turn, whose answer several callers share
-//	several    several keys at once
+//	several    acquiring several keys; leases: operations on a set of leases
+//	split      retrying a split vote
 //	do         work under a lock; reentrant: a holder that waits for itself
 //	ask        whom an attempt asks, and who is asked first
 //	wait       how callers wait: for nodes, and between attempts
-//	round      one operation on all nodes, and the ballot of their answers
+//	round      one operation on all nodes, and the ballot of their answers; goal: when its wait ends
 //	claim      the round that acquires a key, and those that follow on the same key
 //	fence      agreeing on a lease's number; counter: the key in which nodes count it
 //	token      what nodes store for a lease, and its holder's name in it
-//	lease      what a holder has: its validity, its context, and how they end
+//	lease      what a holder has: its validity and how it ends; context: its contexts
 //	extend     extending it, and giving its key back to nodes that have lost it
 //	keepalive  renewing one by itself; watchdog: sees to each lease when it is due
 //	release    giving it up
-//	resume     going on with a lease of another process
+//	handover   passing a lease to another process, which calls takeover or resume
 //	inspect    asking the nodes who holds a key; audit: asking them what they are
 //	errors     what callers are told of votes and failures; trace: what hooks are told
 //	names      what stands in packages node and audit, by its names here
@@ -109,13 +111,13 @@ package redlock
 //	            else (finding), and how it is told (report)
 //
 //	internal/protocol   who votes (electorate), what answers count as and which fence they
-//	                    give (ballot), who holds a key (inspection), validity
+//	                    give (ballot), who holds a key (inspection), split votes, validity
 //	internal/lane       one node's operations in order: its queue (lane), what goes out at once
 //	                    (flight), sending it (connection), what the node may have of a token
 //	                    (key), releasing that (cleanup), going on after a break (resume)
-//	internal/redisnode  a Redis server: making a connection (url, options, redis, credentials,
+//	internal/redisnode  a Redis server: making a connection (options, redis, credentials,
 //	                    handshake), using it (conn), what it is told (request, script), what it
 //	                    says (resp for the bytes, reply for their meaning, facts, permission)
 //	internal/turn       whose turn it is: in this process (queue), how long it keeps a key to
-//	                    itself (handoffs), and who wants it elsewhere (rivals)
+//	                    itself (handoffs), other processes (rivals), delays after a split vote (retry)
 //	internal/complaint  what servers' errors mean, and the remedy

@@ -67,6 +67,7 @@ func (c *worker) handsOver(d *dice, to *worker) bool {
 	token := string(lease.Token())              // alone, so that the nodes have to know the fence
 	c.sleep(d.between(0, 100*time.Millisecond)) // in the queue
 	began = c.world.clockNow()
+	//lint:ignore SA1019 Resume must keep working.
 	for lease, err = to.locker.Resume(ctx, name, token); errors.Is(err, redlock.ErrNoQuorum); lease, err = to.locker.Resume(ctx, name, token) {
 		c.sleep(time.Millisecond)
 	}
