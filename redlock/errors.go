@@ -13,7 +13,7 @@ import (
 
 var (
 	// ErrHeld means that too many nodes hold the key for other clients to leave
-	// a quorum, or that Acquire last saw the lock pass to yet another holder.
+	// a quorum, or that the key changed hands between the last attempts.
 	// Wait, or try later. Waiting does not help if the error says that the
 	// caller holds the lock itself, or that the key's value is not a lock.
 	ErrHeld = errors.New("held by another")
@@ -94,7 +94,7 @@ type AttemptError struct {
 	Votes    []Vote        // of the last round, one per node
 	causes   []error
 	cutShort bool          // by the end of its context, or of the Locker
-	split    bool          // the vote was split, so the key may be free
+	split    bool          // the vote was split, so a retry may find the key free
 	patience time.Duration // how long nodes had, for a try that others may share
 }
 

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
 // MaxKeys is the largest number of distinct keys in one call of TryAcquireAll,
@@ -118,29 +116,20 @@ func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 	l := s.locker
 	l.await(ctx, l.ready) // connecting does not count; tryBatch reports an interruption
-	begun := l.clock.Now()
-	left := func() time.Duration { return l.nodeTimeout - l.clock.Now().Lower(begun) }
+	r := retrier{locker: l, begun: l.clock.Now(), limit: l.nodeTimeout}
 	try := func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-		return l.tryWithin(ctx, key, now, left())
+		return l.tryWithoutRetry(ctx, key, now, r.left(now), r.previous)
 	}
-	var previous *AttemptError
-	s.window = batchSize
-	for retries := 0; len(s.held) < end; {
+	for s.window = batchSize; len(s.held) < end; {
 		failure := s.tryBatch(ctx, end, try)
 		if failure == nil {
 			continue
 		}
-		if len(s.held) == 0 || failure.cutShort || !errors.Is(failure, ErrHeld) || errors.Is(failure, errReentrant) {
-			return failure.orPrevious(previous)
+		// A competitor that lacks the first key is about to release the later ones.
+		retry := failure.split || len(s.held) > 0 && errors.Is(failure, ErrHeld) && !errors.Is(failure, errReentrant)
+		if final := r.backOff(ctx, failure, retry, failure.Elapsed); final != nil {
+			return final
 		}
-		delay, ok := turn.Retry{N: retries, Took: failure.Elapsed / time.Duration(max(1, failure.Attempts)), Left: left(), Limit: l.nodeTimeout, Leads: true}.Delay()
-		if !ok {
-			return failure
-		}
-		if err := l.pause(ctx, delay); err != nil {
-			return failure.interruptedBy(err)
-		}
-		previous, retries = failure, retries+1
 	}
 	return nil
 }
@@ -223,12 +212,12 @@ func (s *keySet) releaseFrom(ctx context.Context, i int) {
 	releaseAll(ctx, surplus)
 }
 
-// tryUnlessAwaited is like tryOnce, but does not overtake queued callers.
+// tryUnlessAwaited makes one attempt, unless that would overtake queued callers.
 func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
 	if l.queue.Awaited(key) {
 		return nil, failed() // tryInTurn finds the cause
 	}
-	lease, failure := l.tryOnce(ctx, key, now)
+	lease, failure := l.tryWithoutRetry(ctx, key, now, l.nodeTimeout, nil)
 	if lease != nil {
 		l.queue.Count(key, (*holder)(lease), lease.won, lease.attempts)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
@@ -17,43 +18,77 @@ import (
 // attemptUntilResolved attempts to acquire key, and retries within limit for as
 // long as the vote is split.
 func (l *Locker) attemptUntilResolved(ctx context.Context, key string, limit time.Duration) (*Lease, *AttemptError) {
-	var previous *AttemptError
-	begun := l.clock.Now()
-	for n, start := 1, begun; ; n++ {
-		left := limit - start.Lower(begun)
-		lease, failure := l.attempt(ctx, key, start, left, func(r *round) (quorum.Outcome, []Vote) {
-			return l.pollForSplit(ctx, r, left, previous)
-		})
+	r := retrier{locker: l, begun: l.clock.Now(), limit: limit}
+	for start := r.begun; ; start = l.clock.Now() {
+		lease, failure := l.attemptOnce(ctx, key, start, r.left(start), r.previous)
 		if failure == nil {
-			lease.attempts = n
+			lease.attempts += r.failures
 			return lease, nil
 		}
-		failure.Attempts = n
-		if !failure.split || failure.cutShort {
-			return nil, failure.orPrevious(previous)
-		}
-		now := l.clock.Now()
-		leads, granted := leadsRetry(failure.Votes)
-		delay, ok := turn.Retry{
-			N: n - 1, Took: now.Lower(start), Left: limit - now.Lower(begun), Limit: limit, Leads: leads,
-			// The seed differs between competitors, and is reproducible under a simulated clock.
-			Seed: uint64(now.Wall().UnixNano())<<maxNodes | granted,
-		}.Delay()
-		if previous = failure.orPrevious(previous); !ok {
-			return nil, previous
-		}
-		if err := l.pause(ctx, delay); err != nil {
-			return nil, previous.interruptedBy(err)
-		}
-		if start = l.clock.Now(); start.Lower(begun) >= limit { // the process was paused
-			return nil, previous
+		if final := r.backOff(ctx, failure, failure.split, l.clock.Now().Lower(start)); final != nil {
+			final.split = false // the caller has done all it can
+			return nil, final
 		}
 	}
 }
 
+// attemptOnce makes one attempt that detects a split vote. previous is the
+// failure of the call's previous attempt, or nil.
+func (l *Locker) attemptOnce(ctx context.Context, key string, start clock.Instant, limit time.Duration, previous *AttemptError) (*Lease, *AttemptError) {
+	lease, failure := l.attempt(ctx, key, start, limit, func(r *round) (quorum.Outcome, []Vote) {
+		return l.pollForSplit(ctx, r, limit, previous)
+	})
+	if failure != nil {
+		failure.Attempts = 1
+		return nil, failure
+	}
+	lease.attempts = 1
+	return lease, nil
+}
+
+// A retrier paces the attempts of a call that must end within limit.
+type retrier struct {
+	locker   *Locker
+	begun    clock.Instant
+	limit    time.Duration
+	failures int
+	previous *AttemptError // the most informative failure so far
+}
+
+func (r *retrier) left(now clock.Instant) time.Duration { return r.limit - now.Lower(r.begun) }
+
+// backOff handles an attempt that failed after took. If retry is set and time
+// remains, it pauses and returns nil. Otherwise it returns the call's failure.
+func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool, took time.Duration) *AttemptError {
+	failure.Attempts += r.failures
+	if !retry || failure.cutShort {
+		return failure.orPrevious(r.previous)
+	}
+	if r.previous != nil && hasNewHolder(failure.Votes, r.previous) {
+		failure.causes = []error{ErrHeld} // competitors are the cause, even if a minority is down
+	}
+	now := r.locker.clock.Now()
+	leads, granted := leadsRetry(failure.Votes, r.previous)
+	delay, ok := turn.Retry{
+		N: r.failures, Took: took, Left: r.left(now), Limit: r.limit, Leads: leads || !failure.split,
+		// The seed differs between competitors, and is reproducible under a simulated clock.
+		Seed: uint64(now.Wall().UnixNano())<<maxNodes | granted,
+	}.Delay()
+	r.failures++
+	if r.previous = failure.orPrevious(r.previous); !ok {
+		return r.previous
+	}
+	if err := r.locker.pause(ctx, delay); err != nil {
+		return r.previous.interruptedBy(err)
+	}
+	if r.left(r.locker.clock.Now()) <= 0 { // the process was paused
+		return r.previous
+	}
+	return nil
+}
+
 // pollForSplit sends r to all nodes and waits, at most for limit, until it can
-// tell a won or held key from a split vote. previous is the failure of the
-// call's previous attempt, or nil.
+// tell a won or held key from a split vote.
 func (l *Locker) pollForSplit(ctx context.Context, r *round, limit time.Duration, previous *AttemptError) (quorum.Outcome, []Vote) {
 	r.until = majorityVoted
 	r.send(l.lanes)
@@ -62,7 +97,7 @@ func (l *Locker) pollForSplit(ctx context.Context, r *round, limit time.Duration
 		// The remaining nodes may be hung, so wait only briefly and leave time for a
 		// retry. If the last retry changed nothing, only their votes can help.
 		brief := max(2*l.clock.Now().Lower(r.start), l.nodeTimeout/16)
-		if brief < limit/4 && (previous == nil || hasNewHolder(r.snapshot(l.lanes), previous.Votes)) {
+		if brief < limit/2 && (previous == nil || hasNewHolder(r.snapshot(l.lanes), previous)) {
 			limit = brief
 		}
 		r.setGoal(splitResolved)
@@ -72,19 +107,25 @@ func (l *Locker) pollForSplit(ctx context.Context, r *round, limit time.Duration
 	return r.finish(l.lanes)
 }
 
-// hasNewHolder reports whether a node names a holder that it did not name before.
-func hasNewHolder(votes, before []Vote) bool {
-	return !slices.EqualFunc(votes, before, func(v, b Vote) bool { return v.Holder == "" || v.Holder == b.Holder })
+// namesHolder reports whether one of e's votes names holder. e may be nil.
+func (e *AttemptError) namesHolder(holder string) bool {
+	return e != nil && slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Holder == holder })
+}
+
+// hasNewHolder reports whether votes name a holder that previous does not.
+func hasNewHolder(votes []Vote, previous *AttemptError) bool {
+	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Holder != "" && !previous.namesHolder(v.Holder) })
 }
 
 // leadsRetry reports whether the first node that voted granted the attempt,
-// which is true for one competitor. It also returns the granting nodes as a bit set.
-func leadsRetry(votes []Vote) (leads bool, granted uint64) {
+// which is true for one competitor. It skips nodes whose token has outlasted a
+// retry and so belongs to none. It also returns the granting nodes as a bit set.
+func leadsRetry(votes []Vote, previous *AttemptError) (leads bool, granted uint64) {
 	for i, v := range slices.Backward(votes) {
-		switch v.Vote {
-		case quorum.Granted:
+		switch {
+		case v.Vote == quorum.Granted:
 			leads, granted = true, granted|1<<i
-		case quorum.Denied:
+		case v.Vote == quorum.Denied && !previous.namesHolder(v.Holder):
 			leads = false
 		}
 	}

@@ -15,12 +15,22 @@ import (
 
 // tryOnce implements TryAcquire. It bypasses the queue.
 func (l *Locker) tryOnce(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-	return l.tryWithin(ctx, key, now, l.nodeTimeout)
+	return l.tryWithin(ctx, key, now, l.nodeTimeout, l.attemptUntilResolved)
+}
+
+// An attemptFunc queries the nodes for key, within limit.
+type attemptFunc func(ctx context.Context, key string, limit time.Duration) (*Lease, *AttemptError)
+
+// tryWithoutRetry is like tryOnce, but leaves a split vote to its caller.
+func (l *Locker) tryWithoutRetry(ctx context.Context, key string, now clock.Instant, total time.Duration, previous *AttemptError) (*Lease, *AttemptError) {
+	return l.tryWithin(ctx, key, now, total, func(ctx context.Context, key string, limit time.Duration) (*Lease, *AttemptError) {
+		return l.attemptOnce(ctx, key, l.clock.Now(), limit, previous)
+	})
 }
 
 // tryWithin tries for key within total, which includes waiting for the tries of
 // other goroutines.
-func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, total time.Duration) (*Lease, *AttemptError) {
+func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, total time.Duration, attempt attemptFunc) (*Lease, *AttemptError) {
 	limit := total
 	var begun clock.Instant
 	var before *AttemptError // what another that had begun earlier has come to
@@ -28,7 +38,7 @@ func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, t
 		mine, other := l.queue.Begin(key, now, false)
 		switch {
 		case mine:
-			return l.tryAlone(ctx, key, limit, before)
+			return l.tryAlone(ctx, key, limit, before, attempt)
 		case other == nil:
 			return nil, heldHere.copied()
 		}
@@ -73,18 +83,18 @@ func (l *Locker) late(other *turn.Try) *AttemptError {
 
 // tryAlone queries the nodes after Queue.Begin, and shares the result through
 // Queue.End. before is the result of the try that the caller waited for, or nil.
-func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, before *AttemptError) (lease *Lease, failure *AttemptError) {
+func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, before *AttemptError, attempt attemptFunc) (lease *Lease, failure *AttemptError) {
 	defer func() {
 		switch {
 		case lease != nil:
 			l.queue.End(key, (*holder)(lease), &heldHere)
-		case failure == nil || failure.cutShort: // which says nothing to others
+		case failure == nil || failure.cutShort || failure.split: // which says nothing to others
 			l.queue.End(key, nil, nil)
 		default:
 			l.queue.End(key, nil, failure.copied()) // the caller gets the original, and may change it
 		}
 	}()
-	lease, failure = l.attemptUntilResolved(ctx, key, limit)
+	lease, failure = attempt(ctx, key, limit)
 	if failure != nil {
 		failure = failure.orPrevious(before)
 		failure.patience = limit

@@ -65,9 +65,12 @@ func (c *worker) consumeJobs(d *dice) {
 	}
 }
 
-// finishJob works under h, and then releases it or hands it over again.
+// finishJob works under h, and then releases it, hands it over again or lets it expire.
 func (c *worker) finishJob(d *dice, h *hold) {
-	if c.pause(d); d.chance(0.7) {
+	if c.pause(d); d.chance(0.2) {
+		return
+	}
+	if d.chance(0.7) {
 		h.kept = true
 		h.lease.KeepAlive()
 		c.hold(d, h)

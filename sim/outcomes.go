@@ -19,8 +19,16 @@ func (w *world) checkOutcomes(d *dice) {
 	}
 	w.checkLoneTakeOver(pick(d, workers...), pick(d, workers...), d.chance(0.5))
 	minority := len(w.nodes) - majority(len(w.nodes))
-	w.withFailedNodes(d, pick(d, 0, d.below(minority+1), minority), func() {
-		w.checkWinner(workers, w.pickMethod(d, tryDo, tryAcquireAll), w.pickMethod(d, do, doAll))
+	failed := pick(d, 0, d.below(minority+1), minority)
+	keys := []string{"cron1", "cron2", "cron3"}
+	if failed == 0 && minority > 0 && d.chance(0.7) {
+		// A stale token on one node leaves its key free, but changes who wins it.
+		n := pick(d, w.nodes...)
+		stale := &redlock.Op{Kind: redlock.OpAcquire, Key: prefix + pick(d, keys...), Token: "stale", TTL: time.Second}
+		n.data.carryOut(stale, n.time(), true, nil)
+	}
+	w.withFailedNodes(d, failed, func() {
+		w.checkWinner(workers, keys, d.chance(0.5), w.pickMethod(d, tryDo, tryAcquireAll), w.pickMethod(d, do, doAll))
 	})
 	if d.chance(0.25) {
 		m := w.pickMethod(d, do, doAll)
@@ -68,9 +76,9 @@ func (w *world) checkLoneTakeOver(producer, consumer *worker, bare bool) {
 }
 
 // checkWinner has all workers try the same free keys at once. One must win. The
-// others must get ErrHeld, and get it again when they wait and time out.
-func (w *world) checkWinner(workers []*worker, try, wait method) {
-	keys := []string{"cron1", "cron2", "cron3"}
+// others must get ErrHeld, and get it again when they wait and time out. Unless
+// sameSets is true, some callers of TryAcquireAll omit the first key.
+func (w *world) checkWinner(workers []*worker, keys []string, sameSets bool, try, wait method) {
 	var winners, losers, finished atomic.Int32
 	await := func(c *worker, others *atomic.Int32) {
 		for int(winners.Load()+others.Load()) < len(workers) {
@@ -79,7 +87,11 @@ func (w *world) checkWinner(workers []*worker, try, wait method) {
 	}
 	w.runOn(workers, func(c *worker) {
 		c.sleepUntil(0)
-		err := c.callUnderLock(try, keys, time.Minute, func(context.Context) error {
+		wanted := keys[1:]
+		if try == tryAcquireAll && (sameSets || c.place%3 != 0) {
+			wanted = keys
+		}
+		err := c.callUnderLock(try, wanted, time.Minute, func(context.Context) error {
 			winners.Add(1)
 			await(c, &finished)
 			return nil
@@ -96,7 +108,7 @@ func (w *world) checkWinner(workers []*worker, try, wait method) {
 		if !errors.Is(err, redlock.ErrHeld) {
 			c.violates("wrong cause: %s of a held key returned %v", try, err)
 		}
-		c.checkTimeout(wait, keys, redlock.ErrHeld)
+		c.checkTimeout(wait, keys[1:], redlock.ErrHeld)
 	})
 	if winners.Load() == 0 {
 		w.violates("no winner among %d simultaneous calls of %s", len(workers), try)

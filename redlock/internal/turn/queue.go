@@ -107,7 +107,9 @@ func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk
 func (q *Queue) Fail(key string, why error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.entries[key].latest = why
+	if e := q.entries[key]; e.holder == nil { // a local holder is the better explanation
+		e.latest = why
+	}
 }
 
 // Leave ends the caller's turn, in which it has won nothing.
