@@ -78,6 +78,8 @@ func readMutants(dir string) ([]mutant, error) {
 //	caught: the invariants that it violates, by their ids, any of which will do
 //	budget: the number of seeds within which the swarm of the simulator does, or
 //	test:   the package and the pattern of another test that does
+//
+// A test line after a budget line selects another swarm.
 func readMutant(name, text string) (m mutant, err error) {
 	head, diff, _ := strings.Cut(text, "\n--- ")
 	says, fields, _ := strings.Cut(head, "\n\n")

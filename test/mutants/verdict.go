@@ -71,6 +71,10 @@ type invariant struct {
 }
 
 var invariants = []invariant{
+	{"C1", "a hand-over is repeated or altered", regexp.MustCompile(`^token used twice|^TakeOver changed|took over \S+ after`)},
+	{"C2", "a free key has no winner", regexp.MustCompile(`no winner`)},
+	{"C3", "an error names the wrong cause", regexp.MustCompile(`wrong cause`)},
+	{"C4", "functions overlap", regexp.MustCompile(`^functions overlap`)},
 	{"I1", "two hold a key", regexp.MustCompile(`^two hold|^two holders at once`)},
 	{"I1", "a context outlives its lease", regexp.MustCompile(`context has not ended`)},
 	{"I2", "a lease is on too few nodes", regexp.MustCompile(`nodes of \d+ have it$|holds \S+ by \d+ nodes of|holds nothing`)},
