@@ -7,37 +7,26 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/test/released/past"
 )
 
-// Fields that come with a release are added with the bench built at its commit.
-var recordJSON = flag.String("bench.record", "", "write the fields in the JSON of the redlock-bench with this path to testdata/bench")
+var recordJSON = flag.String("bench.record", "", "record the JSON fields of this redlock-bench executable as those of the latest release")
 
-func bench(t *testing.T) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "redlock-bench")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../cmd/redlock-bench").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	return program
-}
+const benchDir = "../../cmd/redlock-bench"
 
-// Flags are read in turn, so one that is gone is found before -h is.
+// Flags are parsed in order, so an unknown flag is reported before a final -h.
 func TestBenchTakesReleasedFlags(t *testing.T) {
-	program := bench(t)
-	text, err := os.ReadFile("testdata/bench/flags.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
+	program := build(t, benchDir)
+	for _, line := range releasedLines(t, "bench", "flags.txt") {
 		args := strings.Fields(line)
 		if strings.HasPrefix(args[len(args)-1], "-") || len(args) > 2 {
 			args = append(args, "-h")
@@ -51,22 +40,31 @@ func TestBenchTakesReleasedFlags(t *testing.T) {
 // jsonOf are commands by the name of the file with the fields that they write.
 var jsonOf = map[string]string{
 	"run":     "run -d 200ms -c 4 -fenced -json -",
+	"rate":    "run -n 20 -c 2 -rate 100 -rtt 1ms -busy 1 -json -",
+	"locks":   "locks -json - -nodes ",
 	"doctor":  "doctor -durable -json - -nodes ",
 	"drill":   "drill -durable -fenced -fault kill:1@500ms,heal@1500ms -d 2s -c 4 -json -",
 	"compare": "compare -quick -modes limit,uncontended,contended,fault -with quorumlock,redsync -c 2 -d 200ms -json -",
 }
 
+// optionalField matches fields that are not recorded because a run may omit them:
+// the commit, and ratios whose divisor can be zero.
+var optionalField = regexp.MustCompile(`^\.software\.commit |\.vs_redsync\.(faulty_|after_|cores )`)
+
 func TestBenchWritesReleasedFields(t *testing.T) {
 	redisproc.Require(t)
 	program := *recordJSON
 	if program == "" {
-		program = bench(t)
+		program = build(t, benchDir)
 	}
 	for name, command := range jsonOf {
 		t.Run(name, func(t *testing.T) {
 			args := strings.Fields(command)
-			if name == "doctor" {
+			switch name {
+			case "doctor":
 				args = append(args, strings.Join(startNodes(t, 3), ","))
+			case "locks":
+				args = append(args, strings.Join(restoreNodes(t, past.Latest()), ","))
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
@@ -81,21 +79,16 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 			}
 			fields := map[string]bool{}
 			collect(fields, "", all)
-			file := filepath.Join("testdata/bench", name+".json.txt")
+			file := name + ".json.txt"
 			if *recordJSON != "" {
+				maps.DeleteFunc(fields, func(field string, _ bool) bool { return optionalField.MatchString(field) })
 				text := strings.Join(slices.Sorted(maps.Keys(fields)), "\n") + "\n"
-				if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-					t.Fatal(err)
-				}
+				writeFile(t, filepath.Join("testdata/bench", past.Latest().Name(), file), text)
 				return
 			}
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for field := range strings.Lines(string(text)) {
-				if !fields[strings.TrimSpace(field)] {
-					t.Errorf("redlock-bench %s writes no %s", command, strings.TrimSpace(field))
+			for _, field := range releasedLines(t, "bench", file) {
+				if !fields[field] {
+					t.Errorf("redlock-bench %s: missing field %s", command, field)
 				}
 			}
 		})

@@ -1,4 +1,4 @@
-// Package released holds the library to what was promised to users of earlier
-// versions: what they wrote compiles (package api, and their tests), what they
-// stored opens, and their processes and ours exclude each other.
+// Package released tests the working tree for compatibility with earlier
+// releases: exported API, behavior, stored data, command-line flags, JSON output,
+// HTTP routes, metrics, and mutual exclusion between versions.
 package released

@@ -13,16 +13,21 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/past"
 )
 
-// While users move from one version to the next, processes of both are there.
-func TestProcessesOfBothVersionsExcludeEachOther(t *testing.T) {
+// During a rolling upgrade, released and current processes compete for a lock.
+func TestMixedVersionsExcludeEachOther(t *testing.T) {
 	redisproc.Require(t)
-	then := past.Require(t)
-	// In the root module of then, so that it gets the go-redis of then too.
-	if err := os.CopyFS(filepath.Join(then, "client"), os.DirFS("client")); err != nil {
-		t.Fatal(err)
-	}
-	programs := map[string]string{"then": build(t, filepath.Join(then, "client")), "now": build(t, "client")}
+	current := build(t, "client", "GOWORK=off")
+	forEachRelease(t, func(t *testing.T, release past.Release) {
+		// Build in the release's root module to use its version of go-redis.
+		dir := filepath.Join(past.Require(t, release), "client")
+		if err := os.CopyFS(dir, os.DirFS("client")); err != nil {
+			t.Fatal(err)
+		}
+		testExclusion(t, map[string]string{"then": build(t, dir, "GOWORK=off"), "now": current})
+	})
+}
 
+func testExclusion(t *testing.T, programs map[string]string) {
 	for _, fenced := range []bool{false, true} {
 		t.Run(fmt.Sprintf("fenced=%v", fenced), func(t *testing.T) {
 			const rounds = 100
@@ -73,17 +78,4 @@ func judge(t *testing.T, log string, fenced bool, each int) {
 	if turns < 3 {
 		t.Errorf("the versions took the lock one after the other, and never from each other")
 	}
-}
-
-// build builds the program in dir, in the module that it is in.
-func build(t *testing.T, dir string) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "program")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-o", program, ".")
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("go build in %s: %v\n%s", dir, err, out)
-	}
-	return program
 }

@@ -10,11 +10,12 @@ import (
 
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/test/released/past"
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
 // opens checks that store has what scene.Leave and scene.Requests left in it.
-func opens(t *testing.T, store idempotency.Store) {
+func opens(t *testing.T, release past.Release, store idempotency.Store) {
 	t.Helper()
 	shop, err := scene.Shop(store, "now")
 	if err != nil {
@@ -26,6 +27,13 @@ func opens(t *testing.T, store idempotency.Store) {
 		}
 		if a := r.Send(shop, r.Body); a.Code != 201 || a.Body.String() != "then" || a.Header().Get("Content-Type") != "text/plain" {
 			t.Errorf("%s: the same request gets %d %q, want the answer of then", r.Name, a.Code, a.Body)
+		}
+	}
+	if release.Format >= 2 {
+		for _, r := range scene.Reencoded {
+			if a := r.Send(shop, r.Body); a.Code != 201 || a.Body.String() != "then" {
+				t.Errorf("%s: re-encoded retry got %d %q, want the stored response", r.Name, a.Code, a.Body)
+			}
 		}
 	}
 

@@ -3,6 +3,7 @@ package released
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -20,79 +21,91 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/test/released/past"
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-// versions are the directories with what each released format left in servers. A
-// later format gets one more; none is ever written anew.
-func versions(t *testing.T) []string {
-	found, err := filepath.Glob("testdata/stored/*")
-	if err != nil || len(found) == 0 {
-		t.Fatalf("no fixtures in testdata/stored: %v", err)
+// storedFile returns the path of a fixture recorded at release. Fixtures are
+// never regenerated.
+func storedFile(release past.Release, name string) string {
+	return filepath.Join("testdata/stored", release.Name(), name)
+}
+
+// restoreNodes starts three nodes that hold the locks recorded at release and
+// returns their URLs. The locks do not expire during the test.
+func restoreNodes(t *testing.T, release past.Release) []string {
+	t.Helper()
+	urls := startNodes(t, 3)
+	for i, url := range urls {
+		node := client(t, url)
+		if err := scene.Restore(t.Context(), node, storedFile(release, fmt.Sprintf("node%d.redis", i+1))); err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range []string{scene.Locked, scene.Plain} {
+			if ok, err := node.PExpire(t.Context(), key, time.Hour).Result(); err != nil || !ok {
+				t.Fatalf("PEXPIRE %s = %v, %v", key, ok, err)
+			}
+		}
 	}
-	return found
+	return urls
 }
 
 func TestStoredInRedisOpens(t *testing.T) {
 	redisproc.Require(t)
-	for _, dir := range versions(t) {
-		t.Run(filepath.Base(dir), func(t *testing.T) {
-			server := client(t, startNodes(t, 1)[0])
-			if err := scene.Restore(t.Context(), server, filepath.Join(dir, "records.redis")); err != nil {
-				t.Fatal(err)
-			}
-			opens(t, redisstore.New(server, redisstore.Config{}))
+	forEachRelease(t, func(t *testing.T, release past.Release) {
+		server := client(t, startNodes(t, 1)[0])
+		if err := scene.Restore(t.Context(), server, storedFile(release, "records.redis")); err != nil {
+			t.Fatal(err)
+		}
+		opens(t, release, redisstore.New(server, redisstore.Config{}))
 
-			run := fence.Redis(func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
-				return server.Eval(ctx, script, keys, args...).Result()
-			})
-			rises(t, func(f fence.Token) error { return run.Claim(t.Context(), "fence:stock:42", f) })
+		run := fence.Redis(func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
+			return server.Eval(ctx, script, keys, args...).Result()
 		})
-	}
+		rises(t, func(f fence.Token) error { return run.Claim(t.Context(), "fence:stock:42", f) })
+	})
 }
 
 func TestStoredInPostgresOpens(t *testing.T) {
 	pgproc.Require(t)
-	for _, dir := range versions(t) {
-		t.Run(filepath.Base(dir), func(t *testing.T) {
-			server, err := pgproc.Start(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { server.Close() })
-			db := restored(t, server.DSN("postgres"), filepath.Join(dir, "records.sql"))
-			store, err := pgstore.New(db, pgstore.Config{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			// Programs may run it at each start.
-			if _, err := db.ExecContext(t.Context(), store.Schema()+";"+fence.Schema); err != nil {
-				t.Fatalf("the schemas of today beside the tables of then: %v", err)
-			}
-			opens(t, store)
+	forEachRelease(t, func(t *testing.T, release past.Release) {
+		server, err := pgproc.Start(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { server.Close() })
+		db := restored(t, server.DSN("postgres"), storedFile(release, "records.sql"))
+		store, err := pgstore.New(db, pgstore.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Programs may run it at each start.
+		if _, err := db.ExecContext(t.Context(), store.Schema()+";"+fence.Schema); err != nil {
+			t.Fatalf("the schemas of today beside the tables of then: %v", err)
+		}
+		opens(t, release, store)
 
-			in := func(do func(tx *sql.Tx) error) error {
-				tx, err := db.BeginTx(t.Context(), nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer tx.Rollback()
-				return errors.Join(do(tx), tx.Commit())
+		in := func(do func(tx *sql.Tx) error) error {
+			tx, err := db.BeginTx(t.Context(), nil)
+			if err != nil {
+				t.Fatal(err)
 			}
-			rises(t, func(f fence.Token) error {
-				return in(func(tx *sql.Tx) error { return fence.Table("").Claim(t.Context(), tx, "stock:42", f) })
-			})
-			row := fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{42}}
-			for f, want := range map[fence.Token]error{scene.Fence: fence.ErrStale, scene.Fence + 1: nil} {
-				err := in(func(tx *sql.Tx) error {
-					return row.Update(t.Context(), tx, f, "available = available - 1", "available >= 1")
-				})
-				if !errors.Is(err, want) {
-					t.Errorf("a write to the row with fence %d: %v, want %v", f, err, want)
-				}
-			}
+			defer tx.Rollback()
+			return errors.Join(do(tx), tx.Commit())
+		}
+		rises(t, func(f fence.Token) error {
+			return in(func(tx *sql.Tx) error { return fence.Table("").Claim(t.Context(), tx, "stock:42", f) })
 		})
-	}
+		row := fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{42}}
+		for f, want := range map[fence.Token]error{scene.Fence: fence.ErrStale, scene.Fence + 1: nil} {
+			err := in(func(tx *sql.Tx) error {
+				return row.Update(t.Context(), tx, f, "available = available - 1", "available >= 1")
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("a write to the row with fence %d: %v, want %v", f, err, want)
+			}
+		}
+	})
 }
 
 // rises checks that a resource remembers the fence that came to it.
@@ -136,57 +149,99 @@ func restored(t *testing.T, dsn, file string) *sql.DB {
 // behind.
 func TestStoredLocksHoldAndFencesGoOn(t *testing.T) {
 	redisproc.Require(t)
-	for _, dir := range versions(t) {
-		t.Run(filepath.Base(dir), func(t *testing.T) {
-			urls := startNodes(t, 3)
-			late := clock.NewSkewed(1)
-			late.Step(-50 * 365 * 24 * time.Hour)
-			locker := func(fenced bool) *redlock.Locker {
-				l, err := redlock.Dial(urls, redlock.Config{Fenced: fenced, DurableNodes: true, Clock: late})
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(func() { l.Close(context.WithoutCancel(t.Context())) })
-				return l
+	forEachRelease(t, func(t *testing.T, release past.Release) {
+		urls := restoreNodes(t, release)
+		late := clock.NewSkewed(1)
+		late.Step(-50 * 365 * 24 * time.Hour)
+		locker := func(fenced bool) *redlock.Locker {
+			l, err := redlock.Dial(urls, redlock.Config{Fenced: fenced, DurableNodes: true, Clock: late})
+			if err != nil {
+				t.Fatal(err)
 			}
-			fenced, plain := locker(true), locker(false)
-			locks := map[string]*redlock.Locker{scene.Locked: fenced, scene.Plain: plain}
-			var highest fence.Token
-			var nodes []*redis.Client
-			// ends has the locks end when it suits the test, and not the machine.
-			ends := func(in time.Duration) {
-				for _, node := range nodes {
-					for key := range locks {
-						if held, err := node.PExpire(t.Context(), key, in).Result(); err != nil || !held {
-							t.Fatalf("%s on a node: held %v, %v", key, held, err)
-						}
+			t.Cleanup(func() { l.Close(context.WithoutCancel(t.Context())) })
+			return l
+		}
+		fenced, plain := locker(true), locker(false)
+		locks := map[string]*redlock.Locker{scene.Locked: fenced, scene.Plain: plain}
+		var highest fence.Token
+		var nodes []*redis.Client
+		// ends has the locks end when it suits the test, and not the machine.
+		ends := func(in time.Duration) {
+			for _, node := range nodes {
+				for key := range locks {
+					if held, err := node.PExpire(t.Context(), key, in).Result(); err != nil || !held {
+						t.Fatalf("%s on a node: held %v, %v", key, held, err)
 					}
 				}
 			}
-			for i, url := range urls {
-				node := client(t, url)
-				if err := scene.Restore(t.Context(), node, filepath.Join(dir, fmt.Sprintf("node%d.redis", i+1))); err != nil {
-					t.Fatal(err)
-				}
-				nodes = append(nodes, node)
-				highest = max(highest, counter(t, node))
+		}
+		for _, url := range urls {
+			node := client(t, url)
+			nodes = append(nodes, node)
+			highest = max(highest, counter(t, node))
+		}
+		for key, l := range locks {
+			if _, err := l.TryAcquire(t.Context(), key); !errors.Is(err, redlock.ErrHeld) {
+				t.Errorf("%s, which is held: %v, want %v", key, err, redlock.ErrHeld)
 			}
-			ends(time.Hour)
-			for key, l := range locks {
-				if _, err := l.TryAcquire(t.Context(), key); !errors.Is(err, redlock.ErrHeld) {
-					t.Errorf("%s, which is held: %v, want %v", key, err, redlock.ErrHeld)
-				}
+		}
+		ends(time.Millisecond)
+		for key, l := range locks {
+			lease, err := l.Acquire(t.Context(), key)
+			if err != nil {
+				t.Fatal(err)
 			}
-			ends(time.Millisecond)
-			for key, l := range locks {
-				lease, err := l.Acquire(t.Context(), key)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if l == fenced && lease.Fence() <= highest {
-					t.Errorf("the fence %d comes after %d", lease.Fence(), highest)
-				}
+			if l == fenced && lease.Fence() <= highest {
+				t.Errorf("the fence %d comes after %d", lease.Fence(), highest)
 			}
-		})
+		}
+	})
+}
+
+func TestStoredLeasesResume(t *testing.T) {
+	redisproc.Require(t)
+	for _, release := range past.Releases {
+		if release.Format < 2 {
+			continue
+		}
+		var leases map[string]scene.Lease
+		if err := json.Unmarshal([]byte(readFile(t, storedFile(release, "leases.json"))), &leases); err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range []string{scene.Locked, scene.Plain} {
+			want, name := leases[key], release.Name()+"/"+key
+			t.Run(name+"/HandOver", func(t *testing.T) { testResume(t, release, key, want.HandOver, want) })
+			t.Run(name+"/Token", func(t *testing.T) { testResume(t, release, key, want.Token, want) })
+		}
+	}
+}
+
+func testResume(t *testing.T, release past.Release, key, token string, want scene.Lease) {
+	ctx := t.Context()
+	locker, err := redlock.Dial(restoreNodes(t, release), redlock.Config{
+		Fenced: want.Fence != 0, DurableNodes: true, NodeTimeout: time.Second,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locker.Close(ctx)
+	if got, err := locker.Inspect(ctx, key); err != nil || !got.Held || got.HolderName != scene.Holder {
+		t.Errorf("Inspect = %v, %v, want held by %q", got, err, scene.Holder)
+	}
+	lease, err := locker.Resume(ctx, key, token)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := string(lease.Token()); got != want.Token {
+		t.Errorf("Token = %q, want %q", got, want.Token)
+	}
+	if got := int64(lease.Fence()); got != want.Fence {
+		t.Errorf("Fence = %d, want %d", got, want.Fence)
+	}
+	if err := lease.Release(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := locker.Inspect(ctx, key); err != nil || got.Held {
+		t.Errorf("Inspect after Release = %v, %v, want not held", got, err)
 	}
 }

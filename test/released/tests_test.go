@@ -1,11 +1,14 @@
 package released
 
 import (
+	"flag"
 	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,114 +16,102 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/past"
 )
 
-// corrected are tests of then that want what was wrong, with the reason.
-var corrected = map[string]string{}
+var runReleased = flag.String("released.run", "", "run only the released tests that match this regular expression")
 
-// Tests outside of a package, and examples, use it as users do. Those of then run
-// on the library of today.
-func TestTestsOfThenPass(t *testing.T) {
+// TestReleasedTestsPass runs each release's black-box tests and examples against
+// the working tree.
+func TestReleasedTestsPass(t *testing.T) {
 	redisproc.Require(t)
-	dir := past.Require(t)
-	root, err := past.Root(t.Context())
+	forEachRelease(t, func(t *testing.T, release past.Release) {
+		dir := t.TempDir()
+		packages := copyReleasedTests(t, past.Require(t, release), dir)
+		// Apply corrections first, so that they cannot edit the code under test.
+		for _, c := range corrections[release.Name()] {
+			file := filepath.Join(dir, c.file)
+			source, err := c.apply(readFile(t, file))
+			if err != nil {
+				t.Fatalf("correcting %s: %v", c.file, err)
+			}
+			writeFile(t, file, source)
+			t.Logf("corrected %s: %s", c.file, c.reason)
+		}
+		copyCurrentSources(t, dir)
+		for _, module := range release.Modules {
+			t.Run(path.Base(path.Join(library, module)), func(t *testing.T) {
+				if len(packages[module]) == 0 {
+					t.Fatal("no black-box tests found")
+				}
+				args := append([]string{"test", "-timeout=5m", "-run=" + *runReleased}, packages[module]...)
+				t.Log(runGo(t, dir, module, args...))
+			})
+		}
+	})
+}
+
+// moduleOf returns the directory of the library module that contains file, or ""
+// if file belongs to a command, an example or a test module.
+func moduleOf(file string) string {
+	switch top, _, _ := strings.Cut(file, "/"); top {
+	case "cmd", "examples", "test":
+		return ""
+	case "telemetry":
+		return top
+	}
+	return "."
+}
+
+// isTestSupport reports whether tests need the released version of file. The
+// telemetry README lists the metrics and attributes that the tests expect.
+func isTestSupport(file string) bool {
+	return strings.HasPrefix(file, "internal/redisproc/") || strings.Contains(file, "/testdata/") ||
+		path.Base(file) == "export_test.go" || file == "telemetry/README.md"
+}
+
+var externalTestPackage = regexp.MustCompile(`(?m)^package \w+_test$`)
+
+// copyReleasedTests copies black-box tests and their support files from src to
+// dst. It returns the import paths of the tested packages, by module.
+func copyReleasedTests(t *testing.T, src, dst string) map[string][]string {
+	t.Helper()
+	packages := map[string][]string{}
+	err := fs.WalkDir(os.DirFS(src), ".", func(file string, entry fs.DirEntry, err error) error {
+		module := moduleOf(file)
+		if err != nil || entry.IsDir() || module == "" {
+			return err
+		}
+		text := readFile(t, filepath.Join(src, file))
+		isTest := strings.HasSuffix(file, "_test.go") && externalTestPackage.MatchString(text)
+		if isTest || isTestSupport(file) {
+			writeFile(t, filepath.Join(dst, file), text)
+		}
+		if pkg := path.Join(library, path.Dir(file)); isTest && !slices.Contains(packages[module], pkg) {
+			packages[module] = append(packages[module], pkg)
+		}
+		return nil
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	packages := onlyOutside(t, dir)
-	today(t, root, dir)
-
-	args := []string{"test", "-trimpath", "-timeout", "5m"} // the directory is another each time, what is built is not
-	if len(corrected) > 0 {
-		var names []string
-		for name, why := range corrected {
-			t.Logf("left out: %s: %s", name, why)
-			names = append(names, regexp.QuoteMeta(name))
-		}
-		args = append(args, "-skip", "^("+strings.Join(names, "|")+")$")
-	}
-	cmd := exec.CommandContext(t.Context(), "go", append(args, packages...)...)
-	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Errorf("what users wrote for the release does not work today: %v", err)
-	}
-	t.Logf("%s", out)
-}
-
-// onlyOutside leaves of the tree in dir the tests that are outside of their
-// packages and what runs servers for them, and returns where tests are.
-func onlyOutside(t *testing.T, dir string) (packages []string) {
-	t.Helper()
-	outside := regexp.MustCompile(`(?m)^package \w+_test$`)
-	seen := map[string]bool{}
-	walk(t, dir, func(path string, text []byte) {
-		switch {
-		case strings.HasPrefix(path, "internal/redisproc/"):
-		case strings.HasSuffix(path, "_test.go") && outside.Match(text), strings.HasSuffix(path, "/export_test.go"):
-			if at := "./" + filepath.Dir(path); !seen[at] {
-				seen[at] = true
-				packages = append(packages, at)
-			}
-		case strings.Contains(path, "/testdata/"):
-		default:
-			if err := os.Remove(filepath.Join(dir, path)); err != nil {
-				t.Fatal(err)
-			}
-		}
-	})
 	return packages
 }
 
-// today adds the library's module as it is in root, without tests.
-func today(t *testing.T, root, dir string) {
+// copyCurrentSources copies the working tree's library modules to dst, without
+// tests and their support files.
+func copyCurrentSources(t *testing.T, dst string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "git", "-C", root, "ls-files", "-co", "--exclude-standard", "-z")
-	out, err := cmd.Output()
+	root := repoRoot(t)
+	out, err := exec.CommandContext(t.Context(), "git", "-C", root, "ls-files", "-co", "--exclude-standard", "-z").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for path := range strings.SplitSeq(strings.TrimRight(string(out), "\x00"), "\x00") {
-		nested := strings.HasPrefix(path, "cmd/") || strings.HasPrefix(path, "test/") || strings.HasPrefix(path, "examples/")
-		if nested || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "internal/redisproc/") || strings.Contains(path, "testdata/") {
+	for file := range strings.SplitSeq(strings.TrimRight(string(out), "\x00"), "\x00") {
+		if moduleOf(file) == "" || strings.HasSuffix(file, "_test.go") || isTestSupport(file) {
 			continue
 		}
-		text, err := os.ReadFile(filepath.Join(root, path))
-		if os.IsNotExist(err) {
-			continue // deleted, and not committed yet
+		src := filepath.Join(root, file)
+		if _, err := os.Stat(src); os.IsNotExist(err) {
+			continue // deleted, but still in the index
 		}
-		target := filepath.Join(dir, path)
-		if err == nil {
-			err = os.MkdirAll(filepath.Dir(target), 0o755)
-		}
-		if err == nil {
-			err = os.WriteFile(target, text, 0o644)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// walk calls do for every file of the library's module in dir, and removes the
-// other modules.
-func walk(t *testing.T, dir string, do func(path string, text []byte)) {
-	t.Helper()
-	for _, nested := range []string{"cmd", "test"} {
-		if err := os.RemoveAll(filepath.Join(dir, nested)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
-			return err
-		}
-		text, err := os.ReadFile(filepath.Join(dir, path))
-		if err == nil {
-			do(path, text)
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
+		writeFile(t, filepath.Join(dst, file), readFile(t, src))
 	}
 }

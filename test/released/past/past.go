@@ -12,8 +12,29 @@ import (
 	"testing"
 )
 
-// Released is the commit whose users are kept promises.
-const Released = "c6b172d1dac515f47bb8ac45be18eea4058045bd"
+// A Release is a version that the working tree must remain compatible with.
+type Release struct {
+	Commit string
+
+	// Format is the version of the stored data. Format 2 adds holder names,
+	// hand-over tokens, and content fingerprints of forms and compressed bodies.
+	Format int
+
+	// Modules lists the directories of the modules whose black-box tests must pass.
+	Modules []string
+}
+
+// Releases lists all releases, oldest first.
+var Releases = []Release{
+	{Commit: "c6b172d1dac515f47bb8ac45be18eea4058045bd", Format: 1, Modules: []string{"."}},
+	{Commit: "9c6392959d76e704ed45abf5049344cfd8f10692", Format: 2, Modules: []string{".", "telemetry"}},
+}
+
+// Latest returns the most recent release.
+func Latest() Release { return Releases[len(Releases)-1] }
+
+// Name returns the abbreviated commit hash, which names subtests and fixtures.
+func (r Release) Name() string { return r.Commit[:7] }
 
 // ErrNoHistory says that a clone lacks the commit that was asked for.
 var ErrNoHistory = errors.New("the commit is not in this clone: git fetch --unshallow brings it")
@@ -63,12 +84,12 @@ func git(ctx context.Context, index string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// Require is Checkout into a directory of the test's. Where the clone has no such
-// commit the test is skipped, with the reason, or fails where CI is "true".
-func Require(t testing.TB) string {
+// Require checks out r into a temporary directory and returns its path. If the
+// clone lacks the commit, Require skips the test, or fails it if CI is "true".
+func Require(t testing.TB, r Release) string {
 	t.Helper()
 	dir := t.TempDir()
-	err := Checkout(t.Context(), Released, dir)
+	err := Checkout(t.Context(), r.Commit, dir)
 	if errors.Is(err, ErrNoHistory) && os.Getenv("CI") != "true" {
 		t.Skip(err)
 	}

@@ -1,12 +1,12 @@
-// Command record writes the fixtures of test/released/stored: what a program
-// leaves in real servers that uses the library beside which this is built. See
-// CONTRIBUTING.md for how it is built beside that of an earlier commit.
+// Command record writes the data that the library stores in Redis and PostgreSQL
+// to fixture files in a new directory. Run it at the commit being released.
 //
 //	record DIRECTORY
 package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -37,6 +37,9 @@ func main() {
 }
 
 func record(ctx context.Context, dir string) error {
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
 	if err := nodes(ctx, dir); err != nil {
 		return fmt.Errorf("nodes: %w", err)
 	}
@@ -49,8 +52,8 @@ func record(ctx context.Context, dir string) error {
 	return nil
 }
 
-// nodes leaves one lock with a fence and one without on three nodes. They are still
-// held when they are written down.
+// nodes records a fenced and an unfenced lock on three nodes, and the tokens
+// needed to resume them.
 func nodes(ctx context.Context, dir string) error {
 	var urls []string
 	var clients []*redis.Client
@@ -63,14 +66,15 @@ func nodes(ctx context.Context, dir string) error {
 		urls = append(urls, "redis://"+server.Addr())
 		clients = append(clients, redis.NewClient(&redis.Options{Addr: server.Addr()}))
 	}
+	leases := map[string]*redlock.Lease{}
 	for key, fenced := range map[string]bool{scene.Locked: true, scene.Plain: false} {
-		locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second, Fenced: fenced, DurableNodes: true})
+		locker, err := redlock.Dial(urls, redlock.Config{Name: scene.Holder, TTL: 5 * time.Second, Fenced: fenced, DurableNodes: true})
 		if err != nil {
 			return err
 		}
 		// Not closed before the end, which would release what is to be written down.
 		defer locker.Close(ctx)
-		if _, err := locker.Acquire(ctx, key); err != nil {
+		if leases[key], err = locker.Acquire(ctx, key); err != nil {
 			return err
 		}
 	}
@@ -87,7 +91,24 @@ func nodes(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	return nil
+	return saveLeases(leases, filepath.Join(dir, "leases.json"))
+}
+
+// saveLeases hands over the leases and writes their tokens to file.
+func saveLeases(leases map[string]*redlock.Lease, file string) error {
+	saved := map[string]scene.Lease{}
+	for key, lease := range leases {
+		token, err := lease.HandOver()
+		if err != nil {
+			return err
+		}
+		saved[key] = scene.Lease{Token: string(lease.Token()), Fence: int64(lease.Fence()), HandOver: token}
+	}
+	data, err := json.MarshalIndent(saved, "", "\t")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, append(data, '\n'), 0o644)
 }
 
 func inRedis(ctx context.Context, file string) error {

@@ -18,6 +18,17 @@ const (
 	Plain  = "plain:1"
 )
 
+// Holder is the Config.Name of the recorded leases, since format 2. It contains
+// both separators used in hand-over tokens.
+const Holder = "shop/orders-7 zürich"
+
+// A Lease holds the values returned by a recorded lease's methods.
+type Lease struct {
+	Token    string
+	Fence    int64
+	HandOver string
+}
+
 // Key is that of a record in a state.
 func Key(state string) idempotency.Key {
 	return idempotency.Key{Operation: "pay: 100%", Principal: "ü{1}", Value: state}

@@ -45,6 +45,15 @@ var Requests = []Request{
 	{Name: "path", Target: "/orders/a%2Fb/%C3%A9", Type: "application/json", Body: `true`, Other: `false`},
 }
 
+// Reencoded holds retries of Requests with the same content but different bytes.
+// They match records of format 2 and later.
+var Reencoded = []Request{
+	{Name: "json-gzip", Target: "/orders", Type: "application/json", Gzip: true, Body: `{ "sku":"a" }`},
+	{Name: "form", Target: "/orders", Type: "application/x-www-form-urlencoded", Body: "n=1&n=2&sku=%61"},
+	{Name: "multipart", Target: "/orders", Type: "multipart/form-data; boundary=c", Body: strings.ReplaceAll(parts, "--b", "--c")},
+	{Name: "text-gzip", Target: "/orders", Type: "text/plain", Body: "one"},
+}
+
 // Send has handler answer r, with its own body or another.
 func (r Request) Send(handler http.Handler, body string) *httptest.ResponseRecorder {
 	if r.Gzip {

@@ -1,0 +1,115 @@
+package released
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/pgproc"
+)
+
+func TestOrdersIsCompatible(t *testing.T) {
+	program := build(t, "../../examples/orders")
+	t.Run("flags", func(t *testing.T) {
+		for _, line := range releasedLines(t, "orders", "flags.txt") {
+			if out, err := exec.CommandContext(t.Context(), program, strings.Fields(line+" -h")...).CombinedOutput(); err != nil {
+				t.Errorf("orders %s -h: %v\n%s", line, err, out)
+			}
+		}
+	})
+	t.Run("routes and metrics", func(t *testing.T) {
+		url := startOrders(t, program)
+		for _, line := range releasedLines(t, "orders", "routes.txt") {
+			// Each line holds a status, a method, a path and an optional body.
+			f := strings.SplitN(line+" ", " ", 4)
+			var status int
+			var body string
+			// Retry, because the service may not be ready yet.
+			if !eventually(func() bool {
+				status, body = sendRequest(t, f[1], url+f[2], f[3])
+				return status != http.StatusServiceUnavailable
+			}) || strconv.Itoa(status) != f[0] || body == "404 page not found\n" {
+				t.Errorf("%s %s = %d %q, want %s from the route's handler", f[1], f[2], status, body, f[0])
+			}
+		}
+		// Each scrape reaches one instance, and background jobs record some metrics.
+		missing := releasedLines(t, "orders", "metrics.txt")
+		if !eventually(func() bool {
+			_, body := sendRequest(t, "GET", url+"/metrics", "")
+			missing = slices.DeleteFunc(missing, func(series string) bool { return strings.Contains(body, "\n"+series+" ") })
+			return len(missing) == 0
+		}) {
+			t.Errorf("missing metrics: %q", missing)
+		}
+	})
+}
+
+// startOrders starts the example service on a new database and returns its URL.
+func startOrders(t *testing.T, program string) (url string) {
+	t.Helper()
+	pgproc.Require(t)
+	db, err := pgproc.Start(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { db.Close() })
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := exec.CommandContext(t.Context(), program, "-db", db.DSN("postgres"), "-listen", "127.0.0.1:0")
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = 30 * time.Second
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cmd.Wait() })
+	example := regexp.MustCompile(`http://127\.0\.0\.1:\d+/orders`)
+	if !eventually(func() bool {
+		url = example.FindString(readFile(t, log.Name()))
+		return url != ""
+	}) {
+		t.Fatalf("orders did not print its URL:\n%s", readFile(t, log.Name()))
+	}
+	return strings.TrimSuffix(url, "/orders")
+}
+
+// sendRequest sends an authenticated request and returns the status and body.
+func sendRequest(t *testing.T, method, url, body string) (int, string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header = http.Header{"X-User": {"u1001"}, "Idempotency-Key": {"req-001"}, "Content-Type": {"application/json"}}
+	resp, err := (&http.Client{Timeout: time.Minute}).Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(data)
+}
+
+// eventually polls cond and reports whether it became true within a minute.
+func eventually(cond func() bool) bool {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		if cond() {
+			return true
+		}
+	}
+	return false
+}

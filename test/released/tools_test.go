@@ -1,0 +1,101 @@
+package released
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/test/released/past"
+)
+
+const library = "github.com/quorumlock/quorumlock"
+
+// repoRoot returns the root directory of the working tree.
+func repoRoot(t *testing.T) string {
+	t.Helper()
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return root
+}
+
+// runGo runs the go command in a module of the tree at root and returns its
+// standard output. The command uses the library at root, even if the module
+// requires another version, and sees none of the tree's other modules.
+func runGo(t *testing.T, root, module string, args ...string) string {
+	t.Helper()
+	dir, work := filepath.Join(root, module), "off"
+	if module != "." {
+		work = filepath.Join(t.TempDir(), "go.work")
+		version := runGo(t, root, ".", "list", "-m", "-f", "{{.GoVersion}}")
+		writeFile(t, work, fmt.Sprintf("go %s\nuse %q\nreplace %s => %q\n", version, dir, library, root))
+	}
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Env = append(cmd.Environ(), "GOWORK="+work)
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go %s in %s: %v\n%s%s", strings.Join(args, " "), dir, err, out, &stderr)
+	}
+	return string(out)
+}
+
+// build builds the command in dir and returns the path of the executable.
+func build(t *testing.T, dir string, env ...string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), filepath.Base(dir))
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", program, ".")
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), env...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("go build in %s: %v\n%s", dir, err, out)
+	}
+	return program
+}
+
+// forEachRelease runs f as a subtest for each release.
+func forEachRelease(t *testing.T, f func(*testing.T, past.Release)) {
+	for _, release := range past.Releases {
+		t.Run(release.Name(), func(t *testing.T) { f(t, release) })
+	}
+}
+
+// releasedLines returns the lines of testdata/program/*/name for all releases.
+func releasedLines(t *testing.T, program, name string) (lines []string) {
+	t.Helper()
+	pattern := filepath.Join("testdata", program, "*", name)
+	files, err := filepath.Glob(pattern)
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no fixtures match %s: %v", pattern, err)
+	}
+	for _, file := range files {
+		lines = append(lines, strings.Split(strings.TrimSpace(readFile(t, file)), "\n")...)
+	}
+	return lines
+}
+
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	data, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+// writeFile writes a file, creating its directory if necessary.
+func writeFile(t *testing.T, name, text string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
