@@ -22,9 +22,14 @@ func skewed(t *testing.T) (*Server, *client) {
 	return s, dial(t, "tcp", s.Addr())
 }
 
+// awaitClockRefresh makes the server's next command read the wall clock. Valkey 9
+// can extrapolate from a recent reading, and so misses a change for a short time.
+func awaitClockRefresh() { time.Sleep(5 * time.Millisecond) }
+
 // clock asks for the server's time, and brackets the moment by ours.
 func (c *client) clock() (shown, before, after time.Time) {
 	c.t.Helper()
+	awaitClockRefresh()
 	before = time.Now()
 	c.send("TIME")
 	c.line()
@@ -60,6 +65,7 @@ func TestStepForwardEndsKeysAtOnce(t *testing.T) {
 	if err := s.StepClock(time.Hour); err != nil {
 		t.Fatal(err)
 	}
+	awaitClockRefresh()
 	if got := c.number("PTTL", "short"); got != -2 {
 		t.Errorf("the short one has %d ms more", got)
 	}
@@ -75,6 +81,7 @@ func TestStepBackMakesKeysLast(t *testing.T) {
 	if err := s.StepClock(-time.Hour); err != nil {
 		t.Fatal(err)
 	}
+	awaitClockRefresh()
 	if got := c.number("PTTL", "k"); got <= 3600_000 || got > 6600_000 {
 		t.Errorf("it has %d ms more", got)
 	}
@@ -84,6 +91,7 @@ func TestStepBackMakesKeysLast(t *testing.T) {
 func TestClockRunsAtItsRate(t *testing.T) {
 	for _, rate := range []float64{2, 0.5, 1000} {
 		s, c := skewed(t)
+		stepped := time.Now()
 		if err := s.StepClock(time.Minute); err != nil {
 			t.Fatal(err)
 		}
@@ -99,7 +107,7 @@ func TestClockRunsAtItsRate(t *testing.T) {
 		if passed < least || passed > most {
 			t.Errorf("at %v times the rate %v passed, want %v to %v", rate, time.Duration(passed), time.Duration(least), time.Duration(most))
 		}
-		if shown1.Before(before1.Add(time.Minute)) {
+		if shown1.Before(stepped.Add(time.Minute)) {
 			t.Error("the change of rate has set the clock back")
 		}
 	}
