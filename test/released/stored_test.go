@@ -228,6 +228,7 @@ func testResume(t *testing.T, release past.Release, key, token string, want scen
 	if got, err := locker.Inspect(ctx, key); err != nil || !got.Held || got.HolderName != scene.Holder {
 		t.Errorf("Inspect = %v, %v, want held by %q", got, err, scene.Holder)
 	}
+	//lint:ignore SA1019 Released code calls Resume.
 	lease, err := locker.Resume(ctx, key, token)
 	if err != nil {
 		t.Fatal(err)
@@ -237,6 +238,13 @@ func testResume(t *testing.T, release past.Release, key, token string, want scen
 	}
 	if got := int64(lease.Fence()); got != want.Fence {
 		t.Errorf("Fence = %d, want %d", got, want.Fence)
+	}
+	// Resume keeps the stored token, so TakeOver must accept it too.
+	if _, err := lease.HandOver(); err != nil {
+		t.Fatal(err)
+	}
+	if lease, err = locker.TakeOver(ctx, key, token); err != nil || int64(lease.Fence()) != want.Fence {
+		t.Fatalf("TakeOver = fence %d, %v, want fence %d", lease.Fence(), err, want.Fence)
 	}
 	if err := lease.Release(ctx); err != nil {
 		t.Fatal(err)
