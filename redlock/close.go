@@ -68,7 +68,7 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 		}
 	}
 	// The lanes report releases that failed.
-	forEach(idle, func(_ int, lease *Lease) error { return lease.release(lease.values(), ErrClosed) })
+	releaseEach(idle, ErrClosed, func(p pendingRelease) error { return p.send(p.lease.values()) })
 	for _, lease := range running {
 		if lease.awaitRelease(ctx); lease.abandon() {
 			abandoned = append(abandoned, lease)
@@ -127,7 +127,7 @@ func (l *Lease) abandon() bool {
 	left, first := l.markReleased(now)
 	if first {
 		l.leaveKey()
-		l.locker.trace.released(l.values(), l, now, left, l.failure("release", now, nil, inOneLine(l.reason(), errAbandoned)))
+		l.traceRelease(l.values(), now, left, l.failure("release", now, nil, inOneLine(l.reason(), errAbandoned)))
 	}
 	return first
 }

@@ -24,9 +24,9 @@ type Config struct {
 	TTL time.Duration
 
 	// NodeTimeout limits how long a call waits for replies from a majority. An
-	// unresponsive minority costs nothing, whatever the value. If zero, it is
-	// TTL/20, at least min(50 ms, TTL/5) and at most 1 s: 500 ms for a TTL of
-	// 10 s. A value above TTL/4 is rejected.
+	// unresponsive minority delays a call only if the other nodes disagree. If
+	// zero, it is TTL/20, at least min(50 ms, TTL/5) and at most 1 s: 500 ms for
+	// a TTL of 10 s. A value above TTL/4 is rejected.
 	//
 	// It must cover scheduling delays in this process, a second round trip if
 	// Fenced is set and the nodes' counters differ, and about 25 round trips

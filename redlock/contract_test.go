@@ -394,3 +394,67 @@ func TestLongTTLDoesNotDelayErrNoQuorum(t *testing.T) {
 		t.Errorf("wrong cause: got %v, want ErrNoQuorum", err)
 	}
 }
+
+func TestAcquireAllNamesKeyItWaitedForLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		mem[0].Put("a", "busy", 10*time.Millisecond)
+		l := newLocker(t, nodes, Config{Trace: &Trace{Acquired: func(e AcquireEvent) {
+			if e.Key == "a" {
+				slow(mem, time.Second)
+			}
+		}}})
+		ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
+		defer cancel()
+		_, err := l.AcquireAll(ctx, []string{"a", "b"})
+		if failure, ok := errors.AsType[*AttemptError](err); !ok || failure.Key != "b" || errors.Is(err, ErrHeld) {
+			t.Errorf("got %v, want a timeout on b", err)
+		}
+	})
+}
+
+func TestLeasesEndBeforeTheirReleasesAreSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		keys := numberedKeys(4 * batchSize)
+		idle, err := l.AcquireAll(t.Context(), keys[:2*batchSize])
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = l.DoAll(t.Context(), keys[2*batchSize:], func(context.Context, Leases) error {
+			slow(mem, 100*time.Millisecond)
+			time.AfterFunc(time.Millisecond, func() { l.Close(t.Context()) })
+			time.AfterFunc(2*time.Millisecond, func() {
+				if idle[keys[len(idle)-1]].Remaining() > 0 {
+					t.Error("Close has not ended the last lease")
+				}
+			})
+			return nil
+		})
+		if err != nil {
+			t.Errorf("the function returned before Close, but DoAll returned %.100v", err)
+		}
+	})
+}
+
+func TestRenewalsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		l := newLocker(t, nodes, Config{})
+		before := runtime.NumGoroutine()
+		err := l.DoAll(t.Context(), numberedKeys(6000), func(ctx context.Context, _ Leases) error {
+			slow(mem, 200*time.Millisecond)
+			time.Sleep(3400 * time.Millisecond)
+			if n := runtime.NumGoroutine() - before; n < 1000 || n > 4500 {
+				t.Errorf("%d goroutines are renewing, want about 4096", n)
+			}
+			slow(mem, 0)
+			time.Sleep(7 * time.Second)
+			return ctx.Err()
+		})
+		if err != nil {
+			t.Errorf("%.200v", err)
+		}
+	})
+}

@@ -69,7 +69,7 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 		return leases[0].failure("acquire", leases[0].won, nil, ErrClosed)
 	}
 	defer func() {
-		if ended := forEach(leases, func(_ int, lease *Lease) error { return lease.conclude(ctx) }); ended != nil {
+		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.conclude(ctx) }); ended != nil {
 			err = inOneLine(err, ended)
 		}
 		if err != nil && containsLockError(err) {
@@ -84,11 +84,11 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 // conclude releases the lease of a Do whose work has ended. It returns why the work may
 // have run without the lock, or nil: what becomes of the release has no part in that, and
 // a caller that was told of it would do again what has been done.
-func (l *Lease) conclude(ctx context.Context) error {
-	if err := l.Release(ctx); errors.Is(err, ErrLost) {
+func (p pendingRelease) conclude(ctx context.Context) error {
+	if err := p.send(ctx); errors.Is(err, ErrLost) {
 		return err // with the nodes' answers
 	}
-	if ended := l.reason(); !errors.Is(ended, ErrReleased) {
+	if ended := p.lease.reason(); !errors.Is(ended, ErrReleased) {
 		return ended
 	}
 	return nil // also if the work itself has released it

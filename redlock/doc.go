@@ -38,7 +38,7 @@
 // [Lease.Remaining] and the Err of [Lease.Context] never say held after the validity,
 // also after the machine's own kernel has suspended it, or its wall clock was stepped.
 // Nothing of an attempt or lease that is over stays on a node that can be reached. A node
-// that is down, hung or slow delays nobody as long as a majority is not. A caller's
+// that is down, hung or slow delays nobody as long as a majority agrees. A caller's
 // context ends every call within NodeTimeout.
 //
 // With [Config.Fenced] every lease has a number, [Lease.Fence], that is larger than that of
@@ -98,6 +98,7 @@ package redlock
 //	lease      what a holder has: its validity and how it ends; context: its contexts
 //	extend     extending it, and giving its key back to nodes that have lost it
 //	keepalive  renewing one by itself; watchdog: sees to each lease when it is due
+//	pool       the goroutines that run renewals and hooks
 //	release    giving it up
 //	handover   passing a lease to another process, which calls takeover or resume
 //	inspect    asking the nodes who holds a key; audit: asking them what they are

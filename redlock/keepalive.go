@@ -7,7 +7,11 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
+
+// maxRenewals limits concurrent renewals to twice what a lane can have in flight.
+const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
 
 // KeepAlive renews the lease when a third of its TTL is used up, until it is released or
 // lost, or Config.MaxHold has passed since it was acquired; then it runs out, and the
@@ -93,6 +97,9 @@ func (l *Lease) renew() {
 		}
 		if clock.Sleep(ctx, l.locker.clock, min(l.locker.nodeTimeout, l.locker.ttl/20)) != nil {
 			return
+		}
+		if l.locker.renewals.hasBacklog() {
+			return // the watchdog queues the lease again, behind the others
 		}
 	}
 }

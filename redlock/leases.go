@@ -17,7 +17,7 @@ import (
 type Leases map[string]*Lease
 
 // Release releases all leases concurrently, as [Lease.Release] does, and joins
-// the errors.
+// the errors. It takes at most Config.NodeTimeout for every 512 leases.
 func (s Leases) Release(ctx context.Context) error {
 	if len(s) == 0 {
 		return errNoLease
@@ -44,7 +44,28 @@ func sortByKey(leases []*Lease) []*Lease {
 }
 
 func releaseAll(ctx context.Context, leases []*Lease) error {
-	return forEach(leases, func(_ int, l *Lease) error { return l.Release(ctx) })
+	return releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.send(ctx) })
+}
+
+// releaseEach ends all leases with cause before it calls send for any. Otherwise
+// a lease could expire or be closed while it waits for its batch.
+func releaseEach(leases []*Lease, cause error, send func(pendingRelease) error) (err error) {
+	if len(leases) == 1 {
+		return send(leases[0].beginRelease(cause))
+	}
+	pending := make([]pendingRelease, len(leases))
+	defer func() { // also if Trace.Lost panics
+		err = forEach(pending, func(i int, p pendingRelease) error {
+			if p.lease == nil {
+				p = leases[i].beginRelease(cause)
+			}
+			return send(p)
+		})
+	}()
+	for i, l := range leases {
+		pending[i] = l.beginRelease(cause)
+	}
+	return nil
 }
 
 // batchSize limits the concurrent operations of one call. More would spend their

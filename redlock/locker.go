@@ -37,10 +37,11 @@ type core struct {
 	waiters  *waiters
 	voters   *protocol.Electorate
 
-	group errgroup.Group // every goroutine of the Locker; Close waits for it
-	hooks teller         // of leases that are lost
-	cut   context.CancelCauseFunc
-	ready chan struct{} // closed when a quorum of lanes is connected, or can't be at first
+	group    errgroup.Group // every goroutine of the Locker; Close waits for it
+	hooks    pool           // calls Trace.Lost
+	renewals pool
+	cut      context.CancelCauseFunc
+	ready    chan struct{} // closed when a quorum of lanes is connected, or can't be at first
 	lifetime
 
 	mu  sync.Mutex // guards what follows
@@ -74,11 +75,12 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		lifetime: newLifetime(),
 		met:      quorum.NewBallot(len(nodes)),
 	}
-	c.hooks.group = &c.group
+	c.hooks = pool{group: &c.group, limit: 1}
+	c.renewals = pool{group: &c.group, limit: maxRenewals}
 	nodeTimeout, _ := cfg.nodeTimeout(cfg.TTL) // validated above
 	var names []string
 	for i, n := range nodes {
-		name, hooks := n.String(), &teller{group: &c.group}
+		name, hooks := n.String(), &pool{group: &c.group, limit: 1}
 		names = append(names, name)
 		c.lanes = append(c.lanes, lane.New(n, lane.Config{
 			Clock: c.clock,
@@ -90,7 +92,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 			Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
 			Changed: func(up bool, why error) {
 				c.meet(i, up)
-				hooks.tell(func() { c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why}) })
+				hooks.submit(func() { c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why}) })
 			},
 		}))
 	}

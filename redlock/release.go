@@ -24,40 +24,75 @@ import (
 // Release takes at most Config.NodeTimeout, also when ctx is done: a caller that
 // is cancelled still gives the lock back.
 func (l *Lease) Release(ctx context.Context) error {
-	if l.none() {
-		return errNoLease
-	}
 	return l.release(ctx, ErrReleased)
 }
 
 func (l *Lease) release(ctx context.Context, cause error) error {
-	start := l.locker.clock.Now()
-	left := l.check(start)
-	joined := l.locker.join() // before Close could miss the lease
-	if joined {
-		defer l.locker.finish()
+	return l.beginRelease(cause).send(ctx)
+}
+
+// A pendingRelease is a release that has ended its lease but not been sent.
+type pendingRelease struct {
+	lease  *Lease
+	start  clock.Instant
+	left   time.Duration // validity at start
+	lost   error         // why the lease was lost before start, or nil
+	first  bool          // the lease had not been released before
+	joined bool          // Close waits for send
+}
+
+// beginRelease ends the lease with cause. The caller must call send on the result.
+func (l *Lease) beginRelease(cause error) pendingRelease {
+	if l.none() {
+		return pendingRelease{}
 	}
-	var lost error
+	p := pendingRelease{lease: l, start: l.locker.clock.Now(), first: true}
+	p.left = l.check(p.start)
+	p.joined = l.locker.join() // before Close could miss the lease
 	if !l.end(cause, true) {
-		var first bool
-		left, first = l.markReleased(start)
+		p.left, p.first = l.markReleased(p.start)
 		if why := l.reason(); errors.Is(why, ErrLost) {
-			lost = why
-		}
-		if !first { // perhaps by Close, so report a loss again
-			return l.failure("release", start, nil, inOneLine(ErrReleased, lost))
+			p.lost = why
 		}
 	}
 	l.locker.watchdog.remove(l)
-	if !joined {
-		return l.failure("release", start, nil, inOneLine(lost, ErrClosed))
-	}
-	if lost != nil && l.mayBeResumedElsewhere(start) {
-		err := l.failure("release", start, nil, lost)
-		l.locker.trace.released(ctx, l, start, 0, err)
-		return err
-	}
+	return p
+}
 
+// send deletes the key on the nodes, and returns the result of Release.
+func (p pendingRelease) send(ctx context.Context) (err error) {
+	l := p.lease
+	if p.joined {
+		defer l.locker.finish()
+	}
+	switch {
+	case l == nil:
+		return errNoLease
+	case !p.first: // Close may have been first, so report a loss again
+		return l.failure("release", p.start, nil, inOneLine(ErrReleased, p.lost))
+	case !p.joined:
+		return l.failure("release", p.start, nil, inOneLine(p.lost, ErrClosed))
+	}
+	if now := l.locker.clock.Now(); !l.mayBeResumedElsewhere(now) {
+		err = l.deleteKey(now, p.lost)
+	} else if l.free(now, true); p.lost != nil {
+		err = l.failure("release", p.start, nil, p.lost)
+	}
+	l.traceRelease(ctx, p.start, p.left, err)
+	return err
+}
+
+// traceRelease reports a release. It first reports an expiry during Close, which
+// the watchdog does not see.
+func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time.Duration, err error) {
+	if left == 0 && l.reason() == errExpiredInClose {
+		l.locker.trace.lost(l, start.Lower(l.won), errExpiredInClose)
+	}
+	l.locker.trace.released(ctx, l, start, left, err)
+}
+
+// deleteKey runs the round of a release. lost is why the lease was lost, or nil.
+func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	r := l.acquire.next(l.locker.core, OpRelease, 0, start)
 	r.send(l.locker.lanes)
 	// The next one of this process may go now: the lanes keep the order.
@@ -80,7 +115,6 @@ func (l *Lease) release(ctx context.Context, cause error) error {
 	case outcome != quorum.Won:
 		err = l.failure("release", start, votes, ErrNoQuorum)
 	}
-	l.locker.trace.released(ctx, l, start, left, err)
 	return err
 }
 
@@ -89,19 +123,15 @@ func (l *Lease) release(ctx context.Context, cause error) error {
 // whether this is the first release.
 func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	first, l.released = !l.released, true
-	interrupted := first && l.ended == ErrClosed
-	if interrupted {
+	if first && l.ended == ErrClosed {
 		if left = max(0, l.left(now)); left == 0 {
 			l.ended = errExpiredInClose
 		}
 	}
 	if first && l.drained != nil {
 		close(l.drained)
-	}
-	l.mu.Unlock()
-	if interrupted && left == 0 {
-		l.locker.trace.lost(l, now.Lower(l.won), errExpiredInClose)
 	}
 	return left, first
 }

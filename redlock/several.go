@@ -150,7 +150,7 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 			failure = s.tryBatch(ctx, len(s.held)+1, l.tryInTurn)
 		}
 		switch {
-		case failure != nil && !hasResult(failure) && latest != nil:
+		case failure != nil && !hasResult(failure) && latest != nil && latest.Key == failure.Key:
 			return latest.interruptedBy(failure.causes[0])
 		case failure != nil:
 			return failure

@@ -64,7 +64,7 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 	if !retry || failure.cutShort {
 		return failure.orPrevious(r.previous)
 	}
-	if r.previous != nil && hasNewHolder(failure.Votes, r.previous) {
+	if r.previous != nil && r.previous.Key == failure.Key && hasNewHolder(failure.Votes, r.previous) {
 		failure.causes = []error{ErrHeld} // competitors are the cause, even if a minority is down
 	}
 	now := r.locker.clock.Now()
@@ -97,6 +97,11 @@ func (l *Locker) pollForSplit(ctx context.Context, r *round, limit time.Duration
 		// The remaining nodes may be hung, so wait only briefly and leave time for a
 		// retry. If the last retry changed nothing, only their votes can help.
 		brief := max(2*l.clock.Now().Lower(r.start), l.nodeTimeout/16)
+		for i, lane := range l.lanes {
+			if usual := lane.Latency(); usual < limit && r.vote(i) == quorum.Pending {
+				brief = max(brief, 2*usual) // a distant node is not hung
+			}
+		}
 		if brief < limit/2 && (previous == nil || hasNewHolder(r.snapshot(l.lanes), previous)) {
 			limit = brief
 		}

@@ -180,3 +180,44 @@ func TestTryAcquireWithPartlyHeldKey(t *testing.T) {
 		})
 	}
 }
+
+func TestStaleTokenDoesNotOutvoteDistantNode(t *testing.T) {
+	for _, lag := range []time.Duration{60 * time.Millisecond, 450 * time.Millisecond} {
+		for _, keys := range [][]string{{"a"}, {"a", "b", "c"}} {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				slow(mem[2:], lag)
+				l := newLocker(t, nodes, Config{})
+				time.Sleep(2 * time.Second)
+				for _, key := range keys {
+					mem[0].Put(key, "stale "+key, time.Minute)
+				}
+				start := time.Now()
+				if _, err := l.TryAcquireAll(t.Context(), keys); err != nil || time.Since(start) != lag {
+					t.Errorf("%d keys: got %v after %v, want success after %v", len(keys), err, time.Since(start), lag)
+				}
+			})
+		}
+	}
+}
+
+func TestOverlappingTriesDoNotPassOnOldResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		synctest.Wait()
+		steal(mem)
+		slow(mem, 20*time.Millisecond)
+		time.AfterFunc(200*time.Millisecond, func() { slow(mem, 600*time.Millisecond) })
+		var calls sync.WaitGroup
+		for i := range 200 {
+			calls.Go(func() {
+				if _, err := l.TryAcquire(t.Context(), "k"); i > 100 && !errors.Is(err, ErrNoQuorum) {
+					t.Errorf("call %d: got %v, want ErrNoQuorum", i, err)
+				}
+			})
+			time.Sleep(11 * time.Millisecond)
+		}
+		calls.Wait()
+	})
+}

@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
@@ -41,42 +38,7 @@ type Trace struct {
 	Node func(NodeEvent)
 }
 
-// teller calls hooks, in order, for a goroutine that many leases depend on.
-type teller struct {
-	group *errgroup.Group // the callers' own
-
-	mu    sync.Mutex // guards what follows
-	due   []func()
-	calls bool
-}
-
-func (t *teller) tell(hook func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.due = append(t.due, hook)
-	if !t.calls {
-		t.calls = true
-		t.group.Go(func() error { t.call(); return nil })
-	}
-}
-
-// call calls what is due, until nothing is.
-func (t *teller) call() {
-	for {
-		t.mu.Lock()
-		due := t.due
-		t.due, t.calls = nil, len(due) > 0
-		t.mu.Unlock()
-		if len(due) == 0 {
-			return
-		}
-		for _, hook := range due {
-			hook()
-		}
-	}
-}
-
-// atOnce is tell for a goroutine that only its own caller waits for.
+// atOnce calls hook on the current goroutine, instead of submitting it to a pool.
 func atOnce(hook func()) { hook() }
 
 // AcquireEvent is the end of an acquisition.

@@ -38,7 +38,11 @@ func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, t
 		mine, other := l.queue.Begin(key, now, false)
 		switch {
 		case mine:
-			return l.tryAlone(ctx, key, limit, before, attempt)
+			lease, failure := l.tryAlone(ctx, key, limit, attempt)
+			if failure != nil {
+				failure = failure.orPrevious(before)
+			}
+			return lease, failure
 		case other == nil:
 			return nil, heldHere.copied()
 		}
@@ -62,11 +66,13 @@ func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, t
 		now = l.clock.Now()
 		limit = total - now.Lower(begun)
 		failure, ok := other.Failure.(*AttemptError)
-		hasty := ok && failure.patience < limit && failure.timedOut()
-		if ok && (!earlier && !hasty || limit <= 0) {
-			return nil, failure.copied()
+		if !ok {
+			continue
 		}
-		before = failure
+		hasty := failure.patience < limit && failure.timedOut()
+		if before = failure.orPrevious(before); !earlier && !hasty || limit <= 0 {
+			return nil, before.copied()
+		}
 	}
 }
 
@@ -82,8 +88,8 @@ func (l *Locker) late(other *turn.Try) *AttemptError {
 }
 
 // tryAlone queries the nodes after Queue.Begin, and shares the result through
-// Queue.End. before is the result of the try that the caller waited for, or nil.
-func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, before *AttemptError, attempt attemptFunc) (lease *Lease, failure *AttemptError) {
+// Queue.End.
+func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, attempt attemptFunc) (lease *Lease, failure *AttemptError) {
 	defer func() {
 		switch {
 		case lease != nil:
@@ -96,7 +102,6 @@ func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, 
 	}()
 	lease, failure = attempt(ctx, key, limit)
 	if failure != nil {
-		failure = failure.orPrevious(before)
 		failure.patience = limit
 		return nil, failure
 	}

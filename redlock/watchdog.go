@@ -209,7 +209,7 @@ func (l *Lease) attend(now clock.Instant) {
 		}
 		return
 	}
-	if l.expire(now, l.locker.hooks.tell) == 0 {
+	if l.expire(now, l.locker.hooks.submit) == 0 {
 		return
 	}
 	l.mu.Lock()
@@ -219,10 +219,9 @@ func (l *Lease) attend(now clock.Instant) {
 	l.mu.Unlock()
 	l.locker.watchdog.watch(l, now)
 	if renew {
-		l.locker.group.Go(func() error {
+		l.locker.renewals.submit(func() {
 			defer l.locker.finish()
 			l.renew()
-			return nil
 		})
 	}
 }

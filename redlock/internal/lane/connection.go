@@ -83,7 +83,7 @@ func (l *Lane) connection(ctx context.Context, timer clock.Timer) error {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	l.replace(left, l.before.RunID != peer.RunID, now)
-	l.far = peer.RoundTrip >= faraway
+	l.far, l.latency = peer.RoundTrip >= faraway, peer.RoundTrip
 	l.stays = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.before.RunID && left == atLarge
 	given := l.resume(left, now)
 	l.mu.Unlock()

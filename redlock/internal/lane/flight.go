@@ -245,7 +245,7 @@ func (l *Lane) finish(f *flight, err error) {
 	now := l.Clock.Now()
 	at := l.at(now)
 	l.mu.Lock()
-	if now.Lower(f.sentAt) < faraway+time.Duration(len(f.calls))*eachOp {
+	if l.latency = now.Lower(f.sentAt); l.latency < faraway+time.Duration(len(f.calls))*eachOp {
 		l.far = false
 	}
 	f.sentAt = clock.Instant{}

@@ -54,6 +54,7 @@ type Lane struct {
 	oldest   clock.Instant // when the first of those under way was sent, zero if none is
 	underway int           // how many calls are
 	far      bool          // several flights may be, since the node is far
+	latency  time.Duration // of the last flight, or else of the handshake
 	cleanup  []*Key
 	link     *link  // the last connection
 	closing  bool   // nothing new will come
@@ -165,6 +166,13 @@ func (l *Lane) Standing(now clock.Instant) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.refusal(now)
+}
+
+// Latency returns how long the node took for its most recent reply.
+func (l *Lane) Latency() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.latency
 }
 
 // WasMet reports whether the node has been connected to, or could not be.

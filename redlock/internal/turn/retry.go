@@ -31,5 +31,5 @@ func (r Retry) Delay() (time.Duration, bool) {
 	if !r.Leads {
 		delay *= 3
 	}
-	return delay, r.Left-delay >= max(r.Took, r.Limit/16)
+	return delay, r.Left-delay >= min(max(r.Took, r.Limit/16), r.Limit/8)
 }
