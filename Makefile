@@ -16,8 +16,8 @@ COUNT = 10
 # The commit that make bench compares with; empty means main.
 BASE =
 
-# How many schedules make soak runs, and the seed of the first: a million take
-# a quarter of an hour on two processors.
+# The number of seeds for make soak, and the first seed. Each runs both
+# workloads; a million take about 45 minutes on two CPUs.
 SEEDS = 1000000
 START = 1
 
