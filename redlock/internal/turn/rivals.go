@@ -71,10 +71,12 @@ func (r *Rivals) Learn(nodes int, holderOn func(node int) string, enough bool) {
 			if r.passed%8 != 0 && enough { // one node knows nothing of a quorum
 				r.First = n
 			}
-		case r.passed > 0:
+		case r.passed > 0 && enough:
 			r.same++
 			r.Failures = min(r.Failures, max(eager+1, patient-r.passed)+r.same/pollsPerStep)
-			if r.same%8 != 1 && enough { // the first repeat may be a stale key on this node alone
+			// Querying all nodes can split the vote of a competitor that is still acquiring,
+			// but is needed now and then: the token may be a stale one on this node alone.
+			if r.same%8 != 0 {
 				r.First = n
 			}
 		}
