@@ -3,7 +3,8 @@
 // every moment.
 //
 // A seed decides everything: who takes part, what they do, and what goes wrong. The same
-// seed always gives the same run.
+// seed gives the same run, except in the rare cases where the Go scheduler orders goroutines
+// of one process, as in calls with several keys.
 //
 //	go test ./sim                                                  # 1500 seeds
 //	go test ./sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # others

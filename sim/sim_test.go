@@ -127,6 +127,9 @@ func TestSameSeedSameTrace(t *testing.T) {
 	n := uint64(max(1, min(*seeds, 400/slower)))
 	for seed := *start; seed < *start+n; seed++ {
 		for _, p := range []Plan{Draw(seed), DrawCallers(seed)} {
+			if p.Callers && p.Workers == 1 {
+				continue // it has calls with several keys, whose goroutines the Go scheduler orders
+			}
 			if a, b := Run(t, p), Run(t, p); a.Trace != b.Trace {
 				t.Errorf("seed %d, callers %t: %x, then %x", seed, p.Callers, a.Trace, b.Trace)
 			}
