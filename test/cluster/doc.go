@@ -16,7 +16,4 @@
 // Each run prints a report with its seed; -artifacts -outputdir DIR keeps it as a file. The same
 // -nemesis.seed draws the same faults, but servers and clients are real, so that a failure may
 // take several runs to come back. Package sim repeats exactly: try there first.
-//
-// It is a module of its own, so that programs that use the lock do not depend on what starts
-// containers.
 package cluster

@@ -1,5 +1,3 @@
-// Package interop tries the lock together with libraries of others. It is a module of its
-// own, so that nobody else needs those.
 package interop
 
 import (

@@ -1,4 +1,3 @@
-// Package postgres tests what the library leaves to PostgreSQL, on a real server
-// that the tests start. It has a module of its own, so that nobody who imports
-// the lock inherits a driver.
+// Package postgres tests packages fence and pgstore on a PostgreSQL server that
+// the tests start.
 package postgres

@@ -1,4 +1,4 @@
-package opinion
+package linearizability
 
 import (
 	"errors"
@@ -134,7 +134,7 @@ func TestJudgesAgreeOnSmallRecords(t *testing.T) {
 		"rule 0": seeds / 50, "rule 1": seeds / 100, "rule 2": seeds / 50,
 	} {
 		if count[what] < least {
-			t.Errorf("too few records of one kind for an opinion: %v", count)
+			t.Errorf("too few records of one kind to compare: %v", count)
 			break
 		}
 	}

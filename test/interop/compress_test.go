@@ -1,6 +1,4 @@
-// Package middleware tries httpguard together with middleware of others, as services have
-// it. It is a module of its own, so that nobody else needs that.
-package middleware
+package interop
 
 import (
 	"bytes"

@@ -1,12 +1,10 @@
-// Package opinion has a record of a run judged a second time, by porcupine,
-// which knows nothing of locks and searches for an order of what was done. It
-// reads the events itself, so that a mistake in how internal/history reads or
-// judges them shows as a difference. On a fault it draws a picture.
+// Package linearizability checks recorded histories with porcupine, a generic
+// linearizability checker, and renders violations as HTML. It parses the events
+// itself, so that a bug in internal/history shows as a disagreement.
 //
-// internal/history is exact, fast and says which two leases are at odds, so it
-// comes first. The search is for small records: where something is wrong, each
-// client that waits for the same key at the same time doubles its time. It has a
-// module of its own, so that nobody who imports the lock inherits it.
+// internal/history is the primary checker: it is exact and fast, and names the
+// conflicting leases. porcupine suits only small histories, because each client
+// that waits for the same key doubles the time needed to prove a violation.
 //
 // The two agree but for two kinds of lease that were held for no time:
 //
@@ -16,7 +14,7 @@
 //   - One whose validity was over when acquire returned, which excludes nobody.
 //     History wants larger fences of those got afterwards; Leases leaves it out,
 //     since an order has no place for a lease that is over before it is told.
-package opinion
+package linearizability
 
 import (
 	"cmp"

@@ -1,8 +1,4 @@
-// Package canonical compares the canonical form of package fingerprint with that
-// of RFC 8785, as another's library makes it. The two are the same but for
-// numbers that a double does not hold with all their digits. It has a module of
-// its own, so that nobody who imports the lock inherits the library.
-package canonical
+package interop
 
 import (
 	"bytes"
@@ -16,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/gowebpki/jcs"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
@@ -174,4 +171,27 @@ func FuzzBytesAreThoseOfRFC8785(f *testing.F) {
 	}
 	f.Add([]byte(`[1e400,1e-400,-0,1e21,01,"\ud83d",{"a":1,"\u0061":1}]`))
 	f.Fuzz(func(t *testing.T, text []byte) { compare(t, text) })
+}
+
+// Files and forms of a Mac spell é with two code points, those of others with one.
+func TestNormalFormsOfUnicodeAreOneWhereTheSchemeSaysSo(t *testing.T) {
+	scheme, err := fingerprint.New(fingerprint.Config{Version: "v2", Normalize: norm.NFC.Bytes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := func(text string) fingerprint.Print {
+		t.Helper()
+		p, err := scheme.JSON([]byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	const text = `{"Ångström": "한국어, Việt Nam, \u00e9", "ガ": 1}`
+	if sum(text) != sum(norm.NFD.String(text)) || sum(text) != sum(norm.NFC.String(text)) {
+		t.Error("its normal forms differ")
+	}
+	if sum(text) == sum(`{"Angstrom": "한국어, Việt Nam, \u00e9", "ガ": 1}`) {
+		t.Error("a text without its accents is the same")
+	}
 }

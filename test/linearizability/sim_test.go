@@ -1,4 +1,4 @@
-package opinion
+package linearizability
 
 import (
 	"errors"
@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	seeds = flag.Int("opinion.seeds", 400, "how many schedules of the simulation are judged")
-	first = flag.Uint64("opinion.start", 1, "the seed of the first")
+	seeds = flag.Int("linearizability.seeds", 400, "how many schedules of the simulation are judged")
+	first = flag.Uint64("linearizability.start", 1, "the seed of the first")
 )
 
 // TestMain gives a schedule's driver and its goroutines one processor: they take
@@ -56,7 +56,7 @@ func verdicts(t *testing.T, record []history.Event, accepted []history.Entry, fe
 
 // picture is where one is kept after the test: judges write it on a fault only.
 func picture(seed uint64, of string) string {
-	return filepath.Join(os.TempDir(), fmt.Sprintf("quorumlock-opinion-%d-%s.html", seed, of))
+	return filepath.Join(os.TempDir(), fmt.Sprintf("quorumlock-linearizability-%d-%s.html", seed, of))
 }
 
 func TestJudgesAgreeOnSimulatedSchedules(t *testing.T) {
@@ -88,7 +88,7 @@ func TestJudgesAgreeOnSimulatedSchedules(t *testing.T) {
 	}
 	t.Log(count)
 	if *seeds >= 400 && !t.Failed() && (count["leases"] < 200 || count["holds"] < 2000 || count["appended"] < 1000) {
-		t.Errorf("too few of one kind for an opinion: %v", count)
+		t.Errorf("too few of one kind to compare: %v", count)
 	}
 }
 

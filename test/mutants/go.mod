@@ -1,3 +1,0 @@
-module github.com/quorumlock/quorumlock/test/mutants
-
-go 1.26.0
