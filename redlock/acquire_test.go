@@ -3,7 +3,11 @@ package redlock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"net"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
@@ -525,4 +530,519 @@ func TestInspectSaysWhoHolds(t *testing.T) {
 			t.Errorf("two on it, one not, two silent: %+v, %v", seen, err)
 		}
 	})
+}
+
+// A cycle on five nodes allocates a round for the acquire and one for the release, the lease,
+// and little else. One reply that is copied too early would cost ten allocations more.
+func TestACycleAllocatesLittle(t *testing.T) {
+	if underRace() {
+		t.Skip("the race detector has pools lose what is in them")
+	}
+	for fenced, most := range map[bool]float64{false: 7, true: 15} {
+		var nodes []Node
+		for i := range 5 {
+			nodes = append(nodes, willing(fmt.Sprint("node ", i)))
+		}
+		l := newLocker(t, nodes, Config{Fenced: fenced, DurableNodes: true})
+		cycle(t, l, "k")
+		if got := testing.AllocsPerRun(500, func() { cycle(t, l, "k") }); got > most {
+			t.Errorf("fenced %v: %v allocations in a cycle, want %v at most", fenced, got, most)
+		}
+	}
+}
+
+// An acquire that is cancelled at any moment, or a lease that is released just after
+// it came, leaves no key on any node and nobody who renews it.
+func TestAnAcquireCancelledAtAnyMomentLeavesNothing(t *testing.T) {
+	for _, ttl := range []time.Duration{600 * time.Millisecond, 30 * time.Second} {
+		for name, fenced := range map[string]bool{"plain": false, "fenced": true} {
+			t.Run(fmt.Sprint(name, " ", ttl), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					draw := rand.New(rand.NewPCG(uint64(ttl), 52))
+					mem, nodes := memNodes(5)
+					l := newLocker(t, nodes, Config{TTL: ttl, Fenced: fenced})
+					synctest.Wait()
+					before := goroutines()
+					won, lost := 0, 0
+					for range 500 {
+						for _, n := range mem {
+							n.Set(func(b *nodetest.Behaviour) {
+								b.Late, b.Lag = time.Duration(draw.IntN(10))*time.Millisecond, time.Duration(draw.IntN(20))*time.Millisecond
+							})
+						}
+						ctx, cancel := context.WithCancel(context.Background())
+						time.AfterFunc(time.Duration(draw.IntN(40_000))*time.Microsecond, cancel)
+						moment := time.Duration(draw.IntN(20)) * time.Millisecond
+						var err error
+						if draw.IntN(2) == 0 {
+							err = l.Do(ctx, "k", func(ctx context.Context, _ *Lease) error {
+								won++
+								<-ctx.Done()
+								return ctx.Err()
+							})
+						} else if lease, failure := l.Acquire(ctx, "k"); failure == nil {
+							won++
+							lease.KeepAlive()
+							time.Sleep(moment)
+							lease.Release(ctx)
+						} else {
+							err = failure
+						}
+						if err != nil {
+							lost++
+							if !errors.Is(err, context.Canceled) {
+								t.Error(err)
+							}
+						}
+						cancel()
+					}
+					if won < 100 || lost < 100 {
+						t.Errorf("%d had the lock and %d were cancelled: the test shows little", won, lost)
+					}
+					time.Sleep(time.Second)
+					renewals := mem[0].Carried(OpExtend)
+					for _, n := range mem {
+						if len(locks(n)) > 0 {
+							t.Errorf("%s keeps the key", n)
+						}
+					}
+					time.Sleep(2 * ttl)
+					if n := mem[0].Carried(OpExtend) - renewals; n > 0 {
+						t.Errorf("%d renewals after all was over", n)
+					}
+					if n := goroutines(); n > before {
+						t.Errorf("%d goroutines, %d before", n, before)
+					}
+				})
+			})
+		}
+	}
+}
+
+// A Backoff that panics, or ends its goroutine, costs its own caller the lock,
+// and nobody else's turn.
+func TestABackoffThatPanicsDoesNotKeepTheTurn(t *testing.T) {
+	for name, fall := range map[string]func(){
+		"panic":  func() { panic("backoff") },
+		"goexit": runtime.Goexit,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { fall(); return 0 }})
+				steal(mem)
+				done := make(chan struct{})
+				go func() {
+					defer close(done)
+					defer func() { recover() }()
+					l.Acquire(context.Background(), "k")
+				}()
+				<-done
+				vanish(mem)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				if _, err := l.Acquire(ctx, "k"); err != nil {
+					t.Errorf("the key is free, and nobody of this process tries: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// A hook that panics is its owner's bug, but a lock that is left behind is
+// everybody's.
+func TestAnAcquiredHookThatPanicsDoesNotKeepTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{Trace: &Trace{Acquired: func(AcquireEvent) { panic("hook") }}})
+		func() {
+			defer func() { recover() }()
+			l.Do(t.Context(), "k", func(context.Context, *Lease) error { return nil })
+		}()
+		synctest.Wait()
+		if len(mem[0].Keys()) != 0 {
+			t.Error("the lock stays until its TTL, and nobody has the lease")
+		}
+	})
+}
+
+// For Close, see TestCloseInsideFunctionLeavesKeyToExpire.
+func TestFnMayCallBackIntoItsLocker(t *testing.T) {
+	for name, call := range map[string]func(ctx context.Context, l *Locker, lease *Lease) error{
+		"try": func(ctx context.Context, l *Locker, _ *Lease) error {
+			if _, err := l.TryAcquire(ctx, "k"); !errors.Is(err, ErrHeld) {
+				return err
+			}
+			return nil
+		},
+		"other key": func(ctx context.Context, l *Locker, _ *Lease) error {
+			return l.Do(ctx, "other", func(context.Context, *Lease) error { return nil })
+		},
+		"inspect": func(ctx context.Context, l *Locker, _ *Lease) error { _, err := l.Inspect(ctx, "k"); return err },
+		"release and again": func(ctx context.Context, l *Locker, lease *Lease) error {
+			if err := lease.Release(ctx); err != nil {
+				return err
+			}
+			return l.Do(context.WithoutCancel(ctx), "k", func(context.Context, *Lease) error { return nil })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				l := newLocker(t, nodes, Config{})
+				began := time.Now()
+				err := l.Do(t.Context(), "k", func(ctx context.Context, lease *Lease) error { return call(ctx, l, lease) })
+				if err != nil {
+					t.Error(err)
+				}
+				if took := time.Since(began); took > time.Second {
+					t.Errorf("took %v", took)
+				}
+				synctest.Wait()
+				if len(mem[0].Keys()) != 0 {
+					t.Error("a key is left")
+				}
+			})
+		})
+	}
+}
+
+// What an attempt has used of its time is missing from its validity, and one that
+// has used it up is no lease and leaves nothing.
+func TestAnAttemptIsWorthWhatItsTimeHasLeft(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{ // by a TTL of 1 s, 1 % and 2 ms off
+		0:    988,
+		100:  888,
+		500:  488,
+		987:  0, // a millisecond: its holder would have to be told of the end at once
+		988:  0,
+		1000: 0,
+		1500: 0,
+	} {
+		took, want = took*time.Millisecond, want*time.Millisecond
+		t.Run(took.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(5)
+				c := clock.NewSkewed(1)
+				l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, Clock: c})
+				synctest.Wait()
+				lag := min(took, 100*time.Millisecond)
+				for _, n := range mem {
+					n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
+				}
+				if took > lag { // the machine sleeps for the rest
+					time.AfterFunc(lag/2, func() { c.Suspend(took - lag) })
+				}
+				lease, err := l.TryAcquire(t.Context(), "k")
+				if got := lease.Remaining(); got != want || (err == nil) != (want > 0) || err != nil && !errors.Is(err, ErrTooSlow) {
+					t.Errorf("%v left, %v, want %v", got, err, want)
+				}
+				time.Sleep(500 * time.Millisecond)
+				if got := heldOn(mem, "k", lease.Token()); want > 0 && got != 5 || want == 0 && holders(mem, "k") != "- - - - -" {
+					t.Errorf("nodes hold %s", holders(mem, "k"))
+				}
+			})
+		})
+	}
+}
+
+// No way of asking says that a lease is held when its time is up, however late
+// nodes answer and whatever they say; nor when a majority has lost it.
+func TestNothingSaysHeldAtTheEndOfTheValidity(t *testing.T) {
+	for name, late := range map[string]int{"all nodes answer at once": 0, "one answers late": 1, "all answer late": 5} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(5)
+				l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond})
+				lease := acquire(t, l, "k")
+				end := time.Now().Add(lease.Remaining())
+				ctx := lease.Context()
+				time.Sleep(900 * time.Millisecond)
+				for _, n := range mem[:late] {
+					n.Set(func(b *nodetest.Behaviour) { b.Lag = 200 * time.Millisecond })
+				}
+				if late > 0 {
+					time.Sleep(10 * time.Millisecond)
+				}
+				extended := make(chan error, 1)
+				if late == 5 { // its answer would come after the end
+					go func() { extended <- lease.Extend(context.Background(), time.Second) }()
+				} else {
+					extended <- ErrLost
+				}
+				if lease.Remaining() == 0 || ctx.Err() != nil {
+					t.Error("it is over already")
+				}
+				for ; time.Until(end) > -300*time.Millisecond; time.Sleep(time.Millisecond) {
+					if time.Until(end) <= 0 && (lease.Remaining() > 0 || ctx.Err() == nil || !lease.Until().IsZero()) {
+						t.Fatalf("held %v after the end", -time.Until(end))
+					}
+				}
+				if err := <-extended; !errors.Is(err, ErrLost) {
+					t.Errorf("an extension across the end: %v", err)
+				}
+				if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) {
+					t.Errorf("an extension after the end: %v", err)
+				}
+			})
+		})
+	}
+	t.Run("gone from a majority", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(5)
+			l := newLocker(t, nodes, Config{TTL: time.Second})
+			lease := acquire(t, l, "k")
+			synctest.Wait()
+			vanish(mem[:3])
+			if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) || lease.Remaining() > 0 || lease.Context().Err() == nil {
+				t.Errorf("%v, %v left", err, lease.Remaining())
+			}
+		})
+	})
+}
+
+// One who waits, holds, renews and releases takes as long for it whatever the wall
+// clock is set to. A step forward may have been a suspend, which ends a lease that
+// is held; it changes no wait, and nothing of a lease that comes later.
+func TestAStepOfTheWallClockChangesNoTiming(t *testing.T) {
+	live := func(waiting, holding time.Duration) (times []time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(5)
+			for _, n := range mem {
+				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
+			}
+			c := clock.NewSkewed(1)
+			began := time.Now()
+			note := func() { times = append(times, time.Since(began)) }
+			l := newLocker(t, nodes, Config{
+				TTL: 3 * time.Second, Clock: c, Backoff: func(int) time.Duration { return 70 * time.Millisecond },
+				Trace: &Trace{Extended: func(ExtendEvent) { note() }},
+			})
+			for _, n := range mem {
+				n.Put("k", "somebody-else", 1200*time.Millisecond)
+			}
+			time.AfterFunc(600*time.Millisecond, func() { c.Step(waiting) })
+			time.AfterFunc(4*time.Second, func() { c.Step(holding) })
+			lease, err := l.Acquire(t.Context(), "k")
+			if err != nil {
+				t.Fatal(err)
+			}
+			note()
+			times = append(times, lease.Remaining())
+			lease.KeepAlive()
+			time.Sleep(6 * time.Second)
+			times = append(times, lease.Remaining())
+			if err := lease.Extend(t.Context(), 5*time.Second); err != nil {
+				t.Error(err)
+			}
+			times = append(times, lease.Remaining())
+			if err := lease.Release(t.Context()); err != nil {
+				t.Error(err)
+			}
+			note()
+		})
+		return times
+	}
+	undisturbed := live(0, 0)
+	if len(undisturbed) < 10 {
+		t.Errorf("%v: the test shows little", undisturbed)
+	}
+	for _, steps := range [][2]time.Duration{{-time.Hour, 0}, {0, -time.Hour}, {time.Hour, -time.Hour}, {time.Hour, 0}} {
+		if got := live(steps[0], steps[1]); !slices.Equal(got, undisturbed) {
+			t.Errorf("stepped by %s: %v\nundisturbed: %v", fmt.Sprint(steps), got, undisturbed)
+		}
+	}
+}
+
+// A TTL is chosen between two evils. One shorter than the work lets another in before
+// the work is over, as its holder is told; one that is long keeps everybody out for so
+// long when its holder dies, and no longer.
+func TestShortTTLsOverlapAndLongOnesBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		a, b := newLocker(t, nodes, Config{TTL: 100 * time.Millisecond}), newLocker(t, nodes, Config{})
+		lease := acquire(t, a, "k")
+		time.Sleep(500 * time.Millisecond) // the work
+		if next, err := b.TryAcquire(t.Context(), "k"); err != nil || next.Remaining() == 0 {
+			t.Errorf("another does not get in: %v", err)
+		}
+		if cause := context.Cause(lease.Context()); !errors.Is(cause, ErrLost) {
+			t.Errorf("its holder is told %v", cause)
+		}
+	})
+	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, 10 * time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			b := newLocker(t, nodes, Config{})
+			for _, n := range mem { // what one who has died leaves
+				n.Put("k", "somebody-else", ttl)
+			}
+			began := time.Now()
+			if _, err := b.Acquire(t.Context(), "k"); err != nil {
+				t.Fatal(err)
+			}
+			if took := time.Since(began); took < ttl || took > ttl+250*time.Millisecond { // and a back-off
+				t.Errorf("a TTL of %v blocks for %v", ttl, took)
+			}
+		})
+	}
+}
+
+// Customers who order again whenever they are told of an error get what they ordered
+// once, though the nodes are slow by the time that the work is done.
+func TestWhoTriesAgainAfterAnErrorIsServedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 3, respfake.Options{})
+		l := newLocker(t, nodes, Config{})
+		const orders = 10
+		shipped := 0
+		ship := func(context.Context, *Lease) error {
+			shipped++
+			answersTake(servers, time.Second)
+			return nil
+		}
+		for range orders {
+			for tries := 0; tries < 5 && l.Do(t.Context(), "stock", ship) != nil; tries++ {
+				answersTake(servers, 0)
+				time.Sleep(5 * time.Second)
+			}
+			answersTake(servers, 0)
+			time.Sleep(5 * time.Second)
+		}
+		if shipped != orders {
+			t.Errorf("%d orders, and %d shipped", orders, shipped)
+		}
+		if left := leftOn(servers); left != nil {
+			t.Errorf("left: %v", left)
+		}
+	})
+}
+
+// Nodes are asked at once and the fastest quorum decides: acquire, extend and
+// release take the round trip to its slowest member, and a node that never answers
+// costs nothing. It is told of the release when it does.
+func TestACallTakesTheRoundTripOfTheFastestQuorum(t *testing.T) {
+	for name, c := range map[string]struct {
+		lags []int // ms; a node with a negative one is hung
+		want time.Duration
+	}{
+		"all alike":          {[]int{50, 50, 50, 50, 50}, 50},
+		"each another":       {[]int{80, 10, 40, 70, 20}, 40},
+		"one hung":           {[]int{10, 10, 10, 10, -1}, 10},
+		"two hung":           {[]int{-1, 10, 10, 30, -1}, 30},
+		"of three":           {[]int{5, 90, 60}, 60},
+		"of three, one gone": {[]int{-1, 90, 60}, 90},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(len(c.lags))
+				l := newLocker(t, nodes, Config{NodeTimeout: time.Second})
+				synctest.Wait()
+				var resume []func()
+				for i, n := range mem {
+					if c.lags[i] < 0 {
+						resume = append(resume, n.Stop())
+					}
+					n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Duration(max(0, c.lags[i])) * time.Millisecond })
+				}
+				timed := func(what string, call func() error) {
+					t.Helper()
+					began := time.Now()
+					if err := call(); err != nil {
+						t.Fatalf("%s: %v", what, err)
+					}
+					if took := time.Since(began); took != c.want*time.Millisecond {
+						t.Errorf("%s took %v, want %v", what, took, c.want*time.Millisecond)
+					}
+					time.Sleep(200 * time.Millisecond) // the slow ones have answered too
+				}
+				for range 50 {
+					var lease *Lease
+					timed("acquire", func() (err error) { lease, err = l.TryAcquire(t.Context(), "k"); return err })
+					timed("extend", func() error { return lease.Extend(t.Context(), 10*time.Second) })
+					timed("release", func() error { return lease.Release(t.Context()) })
+				}
+				for _, r := range resume {
+					r()
+				}
+				time.Sleep(2 * time.Second)
+				for _, n := range mem {
+					if len(n.Keys()) > 0 {
+						t.Errorf("%s keeps the key", n)
+					}
+				}
+			})
+		})
+	}
+}
+
+// Wherever a TTL can be given, one that nodes cannot keep is refused before anything
+// is sent, and what is no whole number of milliseconds is rounded up. So no key is
+// without an end, and none ends before its lease. Zero in a Config is the default.
+func TestEveryTTLIsRefusedOrRoundedUp(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for _, ttl := range []time.Duration{0, -time.Second, -1, 1, 999 * time.Microsecond, 1500 * time.Microsecond, 60*time.Second + 1, 100 * year, 1<<63 - 1, -1 << 63} {
+		for what, ask := range map[string]func(l *Locker, lease *Lease, nodes []Node) error{
+			"Config.TTL": func(_ *Locker, _ *Lease, nodes []Node) error {
+				if ttl == 0 {
+					return ErrInvalid // is the default
+				}
+				_, err := New(nodes, Config{TTL: ttl})
+				return err
+			},
+			"Config.MaxTTL": func(_ *Locker, _ *Lease, nodes []Node) error {
+				if ttl == 0 || ttl > time.Minute && ttl < year {
+					return ErrInvalid // the default, and one that is fine
+				}
+				_, err := New(nodes, Config{MaxTTL: ttl})
+				return err
+			},
+			"WithTTL": func(l *Locker, _ *Lease, _ []Node) error { _, err := l.WithTTL(ttl); return err },
+			"Extend":  func(_ *Locker, lease *Lease, _ []Node) error { return lease.Extend(t.Context(), ttl) },
+		} {
+			t.Run(what+" "+ttl.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					mem, nodes := memNodes(3)
+					l := newLocker(t, nodes, Config{TTL: 60 * time.Second, MaxTTL: 60 * time.Second})
+					lease := acquire(t, l, "k")
+					synctest.Wait()
+					asked := mem[0].Asked()
+					// 1.5 ms would be used up by the drift, and a minute is the most here.
+					if err := ask(l, lease, nodes); !errors.Is(err, ErrInvalid) {
+						t.Errorf("got %v, want ErrInvalid", err)
+					}
+					synctest.Wait()
+					if mem[0].Asked() != asked {
+						t.Error("something was sent")
+					}
+					for _, n := range mem {
+						if held, left := n.Get("k"); held != string(lease.Token()) || left != 60*time.Second {
+							t.Errorf("%s keeps it for %v", n, left)
+						}
+					}
+				})
+			})
+		}
+	}
+	for _, ttl := range []time.Duration{20*time.Millisecond + 1, 25*time.Millisecond + 500*time.Microsecond, 29999*time.Millisecond + 999999} {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			l := newLocker(t, nodes, Config{TTL: ttl})
+			lease := acquire(t, l, "k")
+			synctest.Wait()
+			left := func() (left time.Duration) {
+				_, left = mem[0].Get("k")
+				return left
+			}
+			if got, want := left(), ttl.Truncate(time.Millisecond)+time.Millisecond; got != want {
+				t.Errorf("%v: set for %v, want %v", ttl, got, want)
+			}
+			time.Sleep(5 * time.Millisecond)
+			err := lease.Extend(t.Context(), ttl)
+			synctest.Wait() // a majority is enough for Extend
+			if err != nil || left() != ttl.Truncate(time.Millisecond)+time.Millisecond {
+				t.Errorf("%v: %v, extended to %v", ttl, err, left())
+			}
+		})
+	}
 }

@@ -120,3 +120,18 @@ func TestFullJitterIsSpreadAndBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestLongTTLDoesNotDelayErrNoQuorum(t *testing.T) {
+	servers, nodes := startServers(t, 1)
+	l := onServers(t, nodes, Config{DurableNodes: true, TTL: 24 * time.Hour, MaxTTL: 24 * time.Hour})
+	wait(t, l).Release(t.Context())
+	if err := servers[0].Stop(); err != nil {
+		t.Fatal(err)
+	}
+	defer servers[0].Cont()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if _, err := l.TryAcquire(ctx, "k"); !errors.Is(err, ErrNoQuorum) {
+		t.Errorf("wrong cause: got %v, want ErrNoQuorum", err)
+	}
+}

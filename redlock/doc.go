@@ -121,4 +121,4 @@ package redlock
 //	                    says (resp for the bytes, reply for their meaning, facts, permission)
 //	internal/turn       whose turn it is: in this process (queue), how long it keeps a key to
 //	                    itself (handoffs), other processes (rivals), delays after a split vote (retry)
-//	internal/complaint  what servers' errors mean, and the remedy
+//	internal/rediserr  what servers' errors mean, and the remedy

@@ -7,13 +7,17 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
 func acquire(t testing.TB, l *Locker, key string) *Lease {
@@ -442,5 +446,416 @@ func TestTokensDoNotLeak(t *testing.T) {
 	}
 	if Token("").Digest() != "" {
 		t.Error("no token has a digest")
+	}
+}
+
+// A lease that has run out is not extended into being again, whether somebody else
+// has had the lock meanwhile or not. Its holder acquires anew, and has a larger fence.
+func TestALeaseThatRanOutIsNotExtended(t *testing.T) {
+	for name, between := range map[string]bool{"nobody came": false, "another came and went": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(5)
+				cfg := Config{TTL: 300 * time.Millisecond, Fenced: true}
+				a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
+				old := acquire(t, a, "k")
+				last := old.Fence()
+				time.Sleep(400 * time.Millisecond)
+				if between {
+					other := acquire(t, b, "k")
+					last = other.Fence()
+					if err := other.Release(t.Context()); err != nil {
+						t.Error(err)
+					}
+				}
+				if err := old.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) {
+					t.Errorf("got %v, want ErrLost", err)
+				}
+				synctest.Wait()
+				if got := holders(mem, "k"); got != "- - - - -" {
+					t.Errorf("nodes hold %s", got)
+				}
+				if cause := context.Cause(old.Context()); !errors.Is(cause, ErrLost) || old.Remaining() != 0 {
+					t.Errorf("%v, %v left", cause, old.Remaining())
+				}
+				if next := acquire(t, a, "k"); next.Fence() <= last {
+					t.Errorf("fence %d after %d", next.Fence(), last)
+				}
+			})
+		})
+	}
+}
+
+// A lease on a key that the same client has just lost, or released, is renewed like
+// its first: nothing of the one before gets in its way.
+func TestTheNextLeaseOnAKeyIsRenewedLikeTheFirst(t *testing.T) {
+	for name, first := range map[string]func(t *testing.T, a *Locker, toNodes []*nodetest.Way){
+		"lost in an outage": func(t *testing.T, a *Locker, toNodes []*nodetest.Way) {
+			lease := acquire(t, a, "k")
+			lease.KeepAlive()
+			time.Sleep(time.Second)
+			for _, w := range toNodes {
+				w.Set(0, true)
+			}
+			time.Sleep(time.Second)
+			if !errors.Is(lease.reason(), ErrLost) {
+				t.Errorf("%v after the outage", lease.reason())
+			}
+			for _, w := range toNodes {
+				w.Set(0, false)
+			}
+			time.Sleep(lane.LaterPause)
+		},
+		"released just before": func(t *testing.T, a *Locker, _ []*nodetest.Way) {
+			lease := acquire(t, a, "k")
+			lease.KeepAlive()
+			if err := lease.Release(t.Context()); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(5 * time.Millisecond)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(5)
+				toNodes, all := ways(mem)
+				a, b := newLocker(t, all, Config{TTL: 600 * time.Millisecond}), newLocker(t, nodes, Config{})
+				synctest.Wait()
+				first(t, a, toNodes)
+				lease, err := a.Acquire(t.Context(), "k")
+				if err != nil {
+					t.Fatal(err)
+				}
+				lease.KeepAlive()
+				before := mem[0].Carried(OpExtend)
+				for until := time.Now().Add(3 * time.Second); time.Now().Before(until); time.Sleep(10 * time.Millisecond) {
+					if _, err := b.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
+						t.Fatalf("another got %v, want ErrHeld", err)
+					}
+					if left := lease.Remaining(); left < 350*time.Millisecond { // renewed at 200 of 600 ms
+						t.Fatalf("%v left", left)
+					}
+				}
+				if n := mem[0].Carried(OpExtend) - before; n < 13 || n > 17 {
+					t.Errorf("%d renewals in 3 s", n)
+				}
+			})
+		})
+	}
+}
+
+// An acquire whose answers are lost has set the key, and yet nobody works under the
+// lock until that is undone and somebody has it for certain.
+func TestFnRunsOnlyUnderALockThatIsCertain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 5, respfake.Options{})
+		cfg := Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond}
+		a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
+		synctest.Wait()
+		for _, s := range servers[:3] {
+			s.Mute(1000, "set")
+		}
+		var inside atomic.Int32
+		fn := func(context.Context, *Lease) error {
+			if inside.Add(1) > 1 {
+				t.Error("two at once")
+			}
+			time.Sleep(time.Second)
+			inside.Add(-1)
+			return nil
+		}
+		second := make(chan error, 1)
+		time.AfterFunc(50*time.Millisecond, func() {
+			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+			defer cancel()
+			second <- b.Do(ctx, "k", fn)
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		err := a.Do(ctx, "k", func(context.Context, *Lease) error {
+			t.Error("it runs without a quorum")
+			return nil
+		})
+		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNoQuorum) && !errors.Is(err, ErrHeld) {
+			t.Errorf("got %v", err)
+		}
+		for i, s := range servers[:3] {
+			if tokenOn(s, "k") == "" {
+				t.Errorf("node %d was not set: the test shows nothing", i+1)
+			}
+		}
+		for _, s := range servers[:3] {
+			s.Mute(0)
+		}
+		if err := <-second; err != nil { // once the first's connections are given up
+			t.Errorf("the second: %v", err)
+		}
+		synctest.Wait()
+		if left := leftOn(servers); left != nil {
+			t.Errorf("left: %v", left)
+		}
+	})
+}
+
+// When Release has returned nil the next one gets the lock in one attempt, whoever
+// it is, and what the release still has to do on slow nodes leaves them alone.
+func TestTheLockIsFreeWhenReleaseReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(5)
+		a, b := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
+		for _, n := range mem[3:] {
+			n.Set(func(b *nodetest.Behaviour) { b.Late = 60 * time.Millisecond })
+		}
+		done, cancel := context.WithCancel(t.Context())
+		cancel()
+		for i := range 1000 {
+			ctx := t.Context()
+			if i%2 == 0 {
+				ctx = done
+			}
+			if err := acquire(t, a, "k").Release(ctx); err != nil {
+				t.Fatal(err)
+			}
+			next := acquire(t, b, "k")
+			time.Sleep(200 * time.Millisecond)
+			if got := heldOn(mem, "k", next.Token()); got < 3 || heldOn(mem[:3], "k", next.Token()) != 3 {
+				t.Fatalf("round %d: nodes hold %s", i, holders(mem, "k"))
+			}
+			for _, n := range mem[3:] {
+				if h := n.Holder("k"); h != "" && h != next.Token() {
+					t.Fatalf("round %d: %s holds what was released", i, n)
+				}
+			}
+			if err := next.Release(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			forgetLogs(mem)
+		}
+	})
+}
+
+// A holder that looks at its lease at the moment at which the watcher is about to
+// finds the loss first. What was promised is over no sooner for that.
+func TestALossThatTheHolderFindsFirstShortensNoPromise(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		c := clock.NewSkewed(1)
+		leases := map[string]*Lease{}
+		var told atomic.Bool
+		var found sync.WaitGroup
+		first := ""
+		found.Add(1)
+		l := newLocker(t, nodes, Config{TTL: 10 * time.Second, Clock: c, Trace: &Trace{Lost: func(e LostEvent) {
+			if told.Swap(true) {
+				return
+			}
+			// Both are due at once, and the other's holder comes before the watcher.
+			first = map[string]string{"j": "k", "k": "j"}[e.Key]
+			go func() {
+				defer found.Done()
+				leases[first].Remaining()
+			}()
+			found.Wait()
+		}}})
+		for _, key := range []string{"j", "k"} {
+			leases[key] = acquire(t, l, key)
+		}
+		promised := min(leases["j"].Remaining(), leases["k"].Remaining())
+		time.Sleep(time.Second)
+		c.Step(time.Hour)
+		time.Sleep(promised - time.Second - time.Millisecond)
+		synctest.Wait()
+		if first == "" {
+			t.Fatal("nothing was lost")
+		}
+		for key, lease := range leases {
+			if lease.Remaining() != 0 {
+				t.Errorf("%s is not lost", key)
+			}
+			if on := heldOn(mem, key, lease.Token()); on != 3 {
+				t.Errorf("%s is on %d nodes before what was promised is over (found first by its holder: %v)", key, on, key == first)
+			}
+		}
+		time.Sleep(10 * time.Millisecond)
+		synctest.Wait()
+		for key, lease := range leases {
+			if on := heldOn(mem, key, lease.Token()); on != 0 {
+				t.Errorf("%s is on %d nodes afterwards", key, on)
+			}
+		}
+	})
+}
+
+// A lease that is just being lost when Close looks for those to release is on no
+// node after it either.
+func TestCloseMissesNoLeaseThatIsBeingLost(t *testing.T) {
+	mem, nodes := memNodes(3)
+	c := clock.NewSkewed(1)
+	l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second, Clock: c}) // on a busy machine too
+	if err != nil {
+		t.Fatal(err)
+	}
+	lease := acquire(t, l, "k")
+	for deadline := time.Now().Add(time.Minute); heldOn(mem, "k", lease.Token()) < 3; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("it is not on all nodes")
+		}
+	}
+	last := l.lanes[2]
+	mutex(last).Lock() // whoever loses the lease stops half-way
+	told := make(chan struct{})
+	c.Step(time.Hour)
+	go func() {
+		defer close(told)
+		lease.Remaining()
+	}()
+	for deadline := time.Now().Add(time.Minute); lease.reason() == nil; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("it is not lost")
+		}
+	}
+	closed := make(chan error)
+	go func() { closed <- l.Close(context.Background()) }()
+	<-l.closing
+	time.Sleep(50 * time.Millisecond) // Close comes as far as it can
+	mutex(last).Unlock()
+	<-told
+	if err := <-closed; err != nil {
+		t.Errorf("Close: %v", err)
+	}
+	if on := heldOn(mem, "k", lease.Token()); on > 0 {
+		t.Errorf("after Close it is on %d nodes", on)
+	}
+}
+
+// Nor is one whose holder releases it at that moment.
+func TestCloseMissesNoLeaseThatIsBeingReleased(t *testing.T) {
+	for range 3000 {
+		mem, nodes := memNodes(1)
+		l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second}) // on a busy machine too
+		if err != nil {
+			t.Fatal(err)
+		}
+		lease := acquire(t, l, "k")
+		done := make(chan error)
+		go func() { done <- lease.Release(context.Background()) }()
+		if err := l.Close(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		<-done
+		if on := heldOn(mem, "k", lease.Token()); on > 0 {
+			t.Fatalf("after Close it is on %d nodes", on)
+		}
+	}
+}
+
+// Who was told that a lease may be relied on for so long relies on it for so
+// long: nobody else has the lock before, unless it was released. That the holder
+// is told of the end somewhat earlier does not shorten what was promised.
+func TestNobodyElseHoldsBeforeThePromisedEnd(t *testing.T) {
+	t.Run("runs out", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			_, nodes := memNodes(3)
+			a := newLocker(t, nodes, Config{TTL: time.Second})
+			b := newLocker(t, nodes, Config{TTL: time.Second})
+			promised := acquire(t, a, "k").Remaining()
+			began := time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			for {
+				if _, err := b.TryAcquire(ctx, "k"); err == nil {
+					break
+				}
+				time.Sleep(500 * time.Microsecond)
+			}
+			if after := time.Since(began); after < promised {
+				t.Errorf("another holds it after %v, and the holder was promised %v", after, promised)
+			}
+		})
+	})
+	// A step makes one reading of elapsed time run ahead of the other: an extension
+	// may end later than the lease by the one, and earlier by the other.
+	for name, extended := range map[string]struct{ before, after time.Duration }{
+		"wall clock stepped":                               {},
+		"wall clock stepped after an extension":            {before: 10 * time.Second},
+		"wall clock stepped before an extension":           {after: 10 * time.Second},
+		"wall clock stepped before an extension that ends": {after: 3 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				_, nodes := memNodes(3)
+				c := clock.NewSkewed(1)
+				a := newLocker(t, nodes, Config{TTL: 10 * time.Second, Clock: c})
+				b := newLocker(t, nodes, Config{TTL: 10 * time.Second})
+				lease := acquire(t, a, "k")
+				began := time.Now()
+				promised := lease.Remaining()
+				extend := func(ttl time.Duration) {
+					if ttl == 0 {
+						return
+					}
+					if err := lease.Extend(t.Context(), ttl); err != nil {
+						t.Fatal(err)
+					}
+					promised = max(promised, time.Since(began)+lease.Remaining())
+				}
+				time.Sleep(time.Second)
+				extend(extended.before)
+				c.Step(8 * time.Second)
+				extend(extended.after)
+				time.Sleep(time.Second)
+				c.Step(time.Hour)
+				if _, err := b.Acquire(t.Context(), "k"); err != nil {
+					t.Fatal(err)
+				}
+				if after := time.Since(began); after < promised {
+					t.Errorf("another holds it after %v, and the holder was promised %v", after, promised)
+				}
+			})
+		})
+	}
+}
+
+// The end of a caller's context is in the error also when it comes together with
+// the end of a round.
+func TestAcquireThatEndsWithItsRoundHasTheContextsError(t *testing.T) {
+	if underRace() {
+		t.Skip("the race detector of Go 1.26 crashes in it, on a timer of the bubble; .ci/run has it run without")
+	}
+	for range 300 {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			l := newLocker(t, nodes, Config{})
+			synctest.Wait()
+			for _, n := range mem {
+				n.Stop()
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), l.nodeTimeout)
+			defer cancel()
+			if _, err := l.Acquire(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v", err)
+			}
+		})
+	}
+}
+
+// A loss and an Extend may come at the same moment.
+func TestALossAndAnExtendMayMeet(t *testing.T) {
+	_, nodes := memNodes(3)
+	l, err := New(nodes, Config{TTL: 20 * time.Millisecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close(context.Background())
+	for range 30 {
+		lease, err := l.Acquire(t.Context(), "k")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := 0; lease.Remaining() > 0 && i < 10_000; i++ {
+			lease.Extend(context.Background(), 4*time.Millisecond+time.Duration(i)*time.Microsecond)
+		}
+		<-lease.Context().Done()
+		lease.Release(context.Background())
 	}
 }

@@ -1,300 +1,230 @@
-package redlock
+package redlock_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
-	"sync"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/respfake"
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// distant puts each server a few milliseconds away.
-func distant(servers []*respfake.Server, roundTrip ...time.Duration) {
-	for i, s := range servers {
-		s.Late(roundTrip[i%len(roundTrip)] / 2)
-		s.Lag(roundTrip[i%len(roundTrip)] / 2)
+func handOver(t *testing.T, lease *redlock.Lease, err error) string {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
-}
-
-// firewall can forget the connections that pass through it:
-// nothing passes on them any more, and nobody is told. New ones work.
-type firewall struct {
-	mu    sync.Mutex // guards links
-	links []*link
-}
-
-type link struct {
-	net.Conn
-	mu        sync.Mutex // guards forgotten
-	forgotten bool
-}
-
-func (l *link) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.forgotten {
-		return len(b), nil
+	token, err := lease.HandOver()
+	if err != nil {
+		t.Fatal(err)
 	}
-	return l.Conn.Write(b)
+	return token
 }
 
-func (f *firewall) forget() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, l := range f.links {
-		l.mu.Lock()
-		l.forgotten = true
-		l.mu.Unlock()
-	}
-}
-
-// nodes are the servers, over that network.
-func (f *firewall) nodes(servers []*respfake.Server) (nodes []Node) {
-	for i, s := range servers {
-		o := respOptions(s, i)
-		dial := o.Dialer
-		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			c, err := dial(ctx, network, addr)
-			if err != nil {
-				return nil, err
-			}
-			l := &link{Conn: c}
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			f.links = append(f.links, l)
-			return l, nil
-		}
-		nodes = append(nodes, Redis(o))
-	}
-	return nodes
-}
-
-// Healthy nodes whose connections end, all at once and whoever ends them, go on as if
-// nothing had been: what is asked next is answered, and so is what was in the air.
-func TestEndedConnectionsAreNoOutage(t *testing.T) {
-	for name, end := range map[string]func(servers []*respfake.Server, f *firewall){
-		"closed": func(servers []*respfake.Server, _ *firewall) {
-			for _, s := range servers {
-				s.Cut()
-			}
-		},
-		"lost with the answer": func(servers []*respfake.Server, _ *firewall) {
-			for _, s := range servers {
-				s.Lose(1, "set", "evalsha")
-			}
-		},
-		"forgotten": func(_ []*respfake.Server, f *firewall) { f.forget() },
-	} {
-		for _, version := range []string{"6.2.14", "8.0.2"} {
-			for _, fenced := range []bool{false, true} {
-				t.Run(fmt.Sprint(name, " ", version, " fenced=", fenced), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
-						servers, _ := respNodes(t, 3, respfake.Options{Version: version})
-						distant(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
-						var f firewall
-						l := newLocker(t, f.nodes(servers), Config{TTL: 3 * time.Second, NodeTimeout: 150 * time.Millisecond, Fenced: fenced})
-						for round := range 10 {
-							key := fmt.Sprint("k", round)
-							kept := acquire(t, l, "kept"+key)
-							kept.KeepAlive()
-							end(servers, &f)
-							lease, err := l.TryAcquire(t.Context(), key)
-							if err != nil {
-								t.Fatalf("round %d: %v", round, err)
-							}
-							end(servers, &f)
-							if err := lease.Release(t.Context()); err != nil {
-								t.Errorf("round %d: %v", round, err)
-							}
-							time.Sleep(time.Duration(round) * 700 * time.Millisecond)
-							end(servers, &f)
-							if err := l.Do(t.Context(), key, func(context.Context, *Lease) error { return nil }); err != nil {
-								t.Errorf("round %d: %v", round, err)
-							}
-							if err := kept.Release(t.Context()); err != nil {
-								t.Errorf("round %d: the lease that was kept: %v", round, err)
-							}
-							time.Sleep(2 * time.Second)
-						}
-						if left := leftOn(servers); left != nil && !fenced {
-							t.Errorf("left: %v", left)
-						}
-					})
-				})
-			}
-		}
-	}
-}
-
-// So it is for each view, whatever patience the others have.
-func TestEndedConnectionsAreNoOutageForAnyView(t *testing.T) {
-	for _, ttl := range []time.Duration{time.Second, 5 * time.Second, 30 * time.Second} {
+func TestALeaseGoesOnInAnotherProcess(t *testing.T) {
+	for _, fenced := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			servers, _ := respNodes(t, 3, respfake.Options{})
-			distant(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
-			var f firewall
-			l := newLocker(t, f.nodes(servers), Config{MaxTTL: time.Minute})
-			view, err := l.WithTTL(ttl)
+			nodes := redlocktest.NewNodes(3)
+			cfg := redlock.Config{Fenced: fenced}
+			first, second, rival := nodes.Locker(t, cfg), nodes.Locker(t, cfg), nodes.Locker(t, cfg)
+			nodes[0].Down() // so it has no part in the lease's beginning
+			lease, err := first.TryAcquire(t.Context(), "job")
+			lease.KeepAlive()
+			time.Sleep(time.Minute)
+			nodes[0].Up()
+			token := handOver(t, lease, err)
+			if !errors.Is(context.Cause(lease.Context()), redlock.ErrReleased) || lease.Remaining() != 0 {
+				t.Errorf("whoever has handed it over is told %v", context.Cause(lease.Context()))
+			}
+			if err := lease.Release(t.Context()); !errors.Is(err, redlock.ErrReleased) {
+				t.Errorf("and may release it: %v", err)
+			}
+			time.Sleep(5 * time.Second) // in the queue
+			resumed, err := second.Resume(t.Context(), "job", token)
 			if err != nil {
 				t.Fatal(err)
 			}
-			cycle(t, l, "k")
-			for _, asking := range []*Locker{l, view, l} {
-				f.forget()
-				began := time.Now()
-				cycle(t, asking, "k")
-				if took := time.Since(began); took > min(l.nodeTimeout, view.nodeTimeout) {
-					t.Errorf("with a TTL of %v beside one of %v it takes %v", asking.ttl, ttl, took)
-				}
-				time.Sleep(2 * time.Second)
+			if left := resumed.Remaining(); left < 9*time.Second || left > 10*time.Second {
+				t.Errorf("it goes on for %v", left)
 			}
-		})
-	}
-}
-
-// One key that another process holds, and a hundred goroutines that try for it all the
-// time: who works on other keys does not notice, however far the nodes are.
-func TestABusyKeyHoldsUpNoOther(t *testing.T) {
-	cycles := func(t *testing.T, roundTrip time.Duration, busy bool) (done int, longest time.Duration) {
-		synctest.Test(t, func(t *testing.T) {
-			servers, nodes := respNodes(t, 3, respfake.Options{})
-			distant(servers, roundTrip)
-			l, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
-			acquire(t, other, "busy")
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			var wg sync.WaitGroup
-			if busy {
-				for range 100 {
-					wg.Go(func() {
-						for ctx.Err() == nil {
-							if _, err := l.TryAcquire(ctx, "busy"); !errors.Is(err, ErrHeld) && ctx.Err() == nil {
-								t.Errorf("busy: %v", err)
-							}
-							time.Sleep(500 * time.Microsecond)
-						}
-					})
-				}
+			if resumed.Fence() != lease.Fence() || resumed.Key() != "job" || fenced != (resumed.Fence() != 0) {
+				t.Errorf("%v has the fence %d, and had %d", resumed, resumed.Fence(), lease.Fence())
 			}
-			kept := acquire(t, l, "kept")
-			kept.KeepAlive()
-			for i := 0; ctx.Err() == nil; i++ {
-				began := time.Now()
-				cycle(t, l, fmt.Sprint("k", i))
-				longest = max(longest, time.Since(began))
-				done++
-				time.Sleep(time.Millisecond)
-			}
-			wg.Wait()
-			if err := kept.Release(context.Background()); err != nil {
+			resumed.KeepAlive()
+			if err := first.Close(t.Context()); err != nil {
 				t.Error(err)
 			}
-		})
-		return done, longest
-	}
-	for _, roundTrip := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond} {
-		t.Run(roundTrip.String(), func(t *testing.T) {
-			alone, longest := cycles(t, roundTrip, false)
-			beside, held := cycles(t, roundTrip, true)
-			t.Logf("%d cycles alone, the longest %v; %d beside the busy key, the longest %v", alone, longest, beside, held)
-			if beside*10 < alone*9 || held > longest*11/10+roundTrip {
-				t.Errorf("%d cycles alone, the longest %v; %d beside the busy key, the longest %v", alone, longest, beside, held)
+			time.Sleep(time.Minute)
+			if _, err := rival.TryAcquire(t.Context(), "job"); !errors.Is(err, redlock.ErrHeld) {
+				t.Errorf("a minute later another gets %v", err)
 			}
-		})
-	}
-}
-
-// Whoever was told that a lock is lost does not get it back: what it left is about to be
-// undone, under the hands of whoever had resumed it.
-func TestALostLeaseIsNotResumedByItsOwnProcess(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: time.Second})
-		lease := acquire(t, l, "k")
-		<-lease.Context().Done()
-		if resumed, err := l.Resume(t.Context(), "k", string(lease.Token())); !errors.Is(err, ErrLost) {
-			t.Errorf("%v, %v", resumed, err)
-		}
-		token, err := acquire(t, l, "other").HandOver()
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(2 * time.Second)
-		newer := acquire(t, l, "other")
-		if _, err := l.Resume(t.Context(), "other", token); !errors.Is(err, ErrLost) || errors.Is(err, ErrHeld) {
-			t.Errorf("while another lease is held: %v", err)
-		}
-		if _, err := l.Resume(t.Context(), "other", string(newer.Token())); !errors.Is(err, ErrHeld) {
-			t.Errorf("of the lease that is held: %v", err)
-		}
-	})
-}
-
-// That Close has released a lost lease does not make it one that was released in time.
-func TestALossIsToldAfterClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
-		lease := acquire(t, l, "k")
-		lease.KeepAlive()
-		vanish(mem)
-		<-lease.Context().Done()
-		l.Close(t.Context())
-		if err := lease.Release(t.Context()); !errors.Is(err, ErrLost) {
-			t.Errorf("it says %v", err)
-		}
-		if err := lease.Release(t.Context()); !errors.Is(err, ErrReleased) {
-			t.Errorf("once more it says %v", err)
-		}
-	})
-}
-
-// Nodes that have lost the key count on when they get it back. The fence stays all the same.
-func TestTheFenceStaysThoughNodesWereHealed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l, other := newLocker(t, nodes, Config{Fenced: true}), newLocker(t, nodes, Config{Fenced: true})
-		lease := acquire(t, l, "k")
-		for _, n := range mem[:2] {
-			n.Delete("k")
-			if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
+			if err := resumed.Release(t.Context()); err != nil {
+				t.Error(err)
+			}
+			next, err := rival.TryAcquire(t.Context(), "job")
+			if err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Second)
+			if fenced && next.Fence() <= resumed.Fence() {
+				t.Errorf("the next fence is %d, after %d", next.Fence(), resumed.Fence())
+			}
+		})
+	}
+}
+
+// A node that is away when a resumed lease is released has the key all the same, though this
+// process has never set it there.
+func TestAResumedLeaseLeavesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
+		var lockers []*redlock.Locker
+		for range 2 {
+			l, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{TTL: 30 * time.Second, Clock: clock.NewSkewed(1)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.Close(context.Background())
+			lockers = append(lockers, l)
 		}
-		text, err := lease.HandOver()
+		lease, err := lockers[0].TryAcquire(t.Context(), "job")
+		synctest.Wait() // the third node has it too
+		token := handOver(t, lease, err)
+		nodes[2].Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("away") })
+		nodes[2].Cut()
+		resumed, err := lockers[1].Resume(t.Context(), "job", token)
 		if err != nil {
 			t.Fatal(err)
 		}
-		resumed, err := other.Resume(t.Context(), "k", text)
-		if err != nil || resumed.Fence() != lease.Fence() || resumed.Token() != lease.Token() {
-			t.Errorf("%v with the fence %d, %v; want %d", resumed, resumed.Fence(), err, lease.Fence())
+		if err := resumed.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if held, _ := nodes[2].Get("job"); held != token {
+			t.Fatalf("the node that is away holds %q", held)
+		}
+		nodes[2].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
+		time.Sleep(5 * time.Second)
+		for _, n := range nodes {
+			if keys := n.Keys(); len(keys) > 0 {
+				t.Errorf("%s has %q", n, keys)
+			}
 		}
 	})
 }
 
-// A node that has restarted and forgotten a lock says nothing of whether the work was done
-// under it: nobody else can have had it.
-func TestARestartIsNoLoss(t *testing.T) {
-	for _, forgotten := range []int{1, 2, 3} {
-		synctest.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			l := newLocker(t, nodes, Config{})
-			err := l.Do(t.Context(), "k", func(ctx context.Context, _ *Lease) error {
-				for _, n := range mem[:forgotten] {
-					n.Restart(false)
-				}
-				time.Sleep(4 * time.Second) // a renewal is due meanwhile
-				return ctx.Err()
-			})
-			if err != nil {
-				t.Errorf("%d nodes have restarted: %v", forgotten, err)
-			}
+// What a minority still has of a lease that is over is released, though Resume has just
+// extended it, and hooks are told what failed.
+func TestAResumeThatFailsLeavesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
+		var told redlock.AcquireEvent
+		l, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{
+			Clock: clock.NewSkewed(1), Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) { told = e }},
 		})
-	}
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close(context.Background())
+		const token = "0b5e3a52-6c1f-4a0e-9d3b-7f1c2d3e4f50"
+		nodes[0].Put("job", token, time.Second)
+		if _, err := l.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrLost) {
+			t.Errorf("it says %v", err)
+		}
+		if told.Err == nil || !strings.HasPrefix(told.Err.Error(), `resume "job": `) {
+			t.Errorf("the hook is told %v", told.Err)
+		}
+		synctest.Wait()
+		if held, left := nodes[0].Get("job"); held != "" {
+			t.Errorf("n1 has %q for %v more", held, left)
+		}
+	})
+}
+
+func TestWhatIsOverIsNotResumed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(3)
+		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
+		lease, err := mine.TryAcquire(t.Context(), "job")
+		token := handOver(t, lease, err)
+		nodes[0].Down()
+		nodes[1].Down()
+		if _, err := theirs.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `resume "job"`) {
+			t.Errorf("without a quorum it says %v", err)
+		}
+		nodes[0].Up()
+		nodes[1].Up()
+		time.Sleep(time.Second)
+		if lease, err = theirs.Resume(t.Context(), "job", token); err != nil {
+			t.Errorf("with one it says %v", err)
+		}
+		if _, err := theirs.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrHeld) {
+			t.Errorf("where it is held already it says %v", err)
+		}
+		handOver(t, lease, nil)
+		time.Sleep(11 * time.Second)
+		if _, err := mine.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrLost) {
+			t.Errorf("after its end it says %v", err)
+		}
+		next, err := theirs.TryAcquire(t.Context(), "job")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := mine.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrLost) {
+			t.Errorf("while another has the lock it says %v", err)
+		}
+		if err := next.Release(t.Context()); err != nil {
+			t.Errorf("and the other has lost it: %v", err)
+		}
+		for _, over := range []*redlock.Lease{lease, next, {}, nil} {
+			if token, err := over.HandOver(); err == nil || token != "" {
+				t.Errorf("%v is handed over, and was over", over)
+			}
+		}
+	})
+}
+
+func TestWorkUnderALockMayHandItOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locker := redlocktest.New(t)
+		var token string
+		err := locker.Do(t.Context(), "job", func(_ context.Context, lease *redlock.Lease) (err error) {
+			token, err = lease.HandOver()
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := locker.Resume(t.Context(), "job", token); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestATextThatIsNoTokenIsRefusedWithAdvice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locker := redlocktest.New(t)
+		lease, err := locker.TryAcquire(t.Context(), "job")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var fromJSON string
+		if text, err := json.Marshal(lease.Token()); err != nil || json.Unmarshal(text, &fromJSON) != nil {
+			t.Fatal(err)
+		}
+		for _, text := range []string{"", fromJSON, fmt.Sprint(lease.Token()), lease.String(), "job"} {
+			_, err := locker.Resume(t.Context(), "job", text)
+			if !errors.Is(err, redlock.ErrInvalid) || !strings.Contains(err.Error(), "string(lease.Token())") {
+				t.Errorf("%q: %v", text, err)
+			}
+		}
+		if _, err := locker.Resume(t.Context(), "", string(lease.Token())); !errors.Is(err, redlock.ErrInvalid) {
+			t.Errorf("without a key: %v", err)
+		}
+	})
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -19,10 +19,10 @@ func allow(f *node.Facts, commands ...string) string {
 		}
 	}
 	if denied != nil {
-		ways = append(ways, complaint.Permit(denied...))
+		ways = append(ways, rediserr.Permit(denied...))
 	}
 	if unknown != nil {
-		ways = append(ways, complaint.Restore(unknown...))
+		ways = append(ways, rediserr.Restore(unknown...))
 	}
 	return strings.Join(ways, "; ")
 }

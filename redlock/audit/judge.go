@@ -11,8 +11,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -135,10 +135,10 @@ func (r Rules) bar(a Answer, elected error) *bar {
 	f := a.Facts
 	if f == nil {
 		why := "does not answer"
-		if complaint.Is(a.Err) {
+		if rediserr.Is(a.Err) {
 			why = "takes no work from this client"
 		}
-		return &bar{why: fmt.Sprintf("%s: %v", why, a.Err), todo: complaint.Remedy(a.Err)}
+		return &bar{why: fmt.Sprintf("%s: %v", why, a.Err), todo: rediserr.Remedy(a.Err)}
 	}
 	var barred *protocol.BarredError
 	if errors.As(elected, &barred) {
@@ -159,7 +159,7 @@ func (r Rules) bar(a Answer, elected error) *bar {
 	case f.Loading:
 		return &bar{why: "is loading its data", todo: "wait until it has; it answers nothing else before"}
 	case f.RefusedWrites != "":
-		return &bar{why: "writes nothing (" + f.RefusedWrites + ")", todo: complaint.Remedy(complaint.Error(f.RefusedWrites))}
+		return &bar{why: "writes nothing (" + f.RefusedWrites + ")", todo: rediserr.Remedy(rediserr.Error(f.RefusedWrites))}
 	case f.RefusedKey != "" && r.Prefixed:
 		return &bar{
 			why:  "does not let its user touch the keys of the lock (" + f.RefusedKey + ")",

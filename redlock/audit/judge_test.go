@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -53,7 +53,7 @@ func TestFactsAreJudged(t *testing.T) {
 			"problem n2: does not answer: the tunnel is gone",
 		}},
 		"wants a password": {func(a []Answer, _ *Rules) {
-			a[1].Facts, a[1].Err = nil, complaint.Error("NOAUTH Authentication required.")
+			a[1].Facts, a[1].Err = nil, rediserr.Error("NOAUTH Authentication required.")
 		}, "13", []string{
 			"problem n2: takes no work from this client: NOAUTH Authentication required.: give this client the node's password",
 		}},

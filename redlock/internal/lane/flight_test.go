@@ -2,10 +2,11 @@ package lane
 
 import (
 	"fmt"
-	"github.com/quorumlock/quorumlock/redlock/node"
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // arranged is a flight with the end of its first half.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -166,11 +166,11 @@ func untold(p node.Peer) string {
 
 // allowInfo is how it is brought to say so.
 func allowInfo(p node.Peer) string {
-	switch complaint.Of(complaint.Error(p.Untold)) {
-	case complaint.Command:
+	switch rediserr.Of(rediserr.Error(p.Untold)) {
+	case rediserr.Command:
 		return "permit INFO, and in cluster mode CLUSTER INFO"
-	case complaint.Unknown:
-		return complaint.Restore("info")
+	case rediserr.Unknown:
+		return rediserr.Restore("info")
 	}
 	return "have it answer INFO, and in cluster mode CLUSTER INFO, whole, as a server does that is behind no proxy"
 }

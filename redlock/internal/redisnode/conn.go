@@ -14,7 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -66,7 +66,7 @@ func (c *redisConn) Kill(ctx context.Context, id int64) error {
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	err := c.conn.Process(ctx, redis.NewIntCmd(ctx, "client", "kill", "id", id))
-	if complaint.Is(err) {
+	if rediserr.Is(err) {
 		return fmt.Errorf("%w: CLIENT KILL: %w", errors.ErrUnsupported, err)
 	}
 	return err
@@ -84,7 +84,7 @@ func (c *redisConn) Send(_ context.Context, flight []*node.Op) error {
 	for tries := 0; err == nil && len(again) > 0 && tries < 3; tries++ {
 		again, err = c.exec(again, &speaks)
 	}
-	if complaint.Is(err) {
+	if rediserr.Is(err) {
 		return refused{err}
 	}
 	return err
@@ -118,7 +118,7 @@ func (c *redisConn) ping() error {
 		case c.peer.RunID == "" && (v.kind != valueError || strings.HasPrefix(string(v.text), "MISCONF ")): // it is there
 			return nil
 		case v.kind == valueError:
-			return complaint.Error(v.text)
+			return rediserr.Error(v.text)
 		}
 		is := peer(fields(string(v.text)))
 		if is.Replica != c.peer.Replica || is.ReplicationID != c.peer.ReplicationID {

@@ -9,7 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/auth"
 
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
 // tokens are credentials that change while a connection lasts. go-redis logs in anew
@@ -64,7 +64,7 @@ func (r *values) loggedIn() error {
 	case err != nil:
 		return err
 	case v.kind == valueError:
-		return fmt.Errorf("it refuses the new credentials: %w", complaint.Error(v.text))
+		return fmt.Errorf("it refuses the new credentials: %w", rediserr.Error(v.text))
 	}
 	return r.rest(v)
 }

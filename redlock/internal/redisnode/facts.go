@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -45,7 +45,7 @@ func (c *redisConn) askItself(ctx context.Context, f *node.Facts) error {
 	for _, s := range settings { // before Redis 7, one call takes one name
 		config = append(config, pipe.ConfigGet(ctx, s))
 	}
-	if _, err := pipe.Exec(ctx); err != nil && !complaint.Is(err) {
+	if _, err := pipe.Exec(ctx); err != nil && !rediserr.Is(err) {
 		return err
 	}
 	if err := unready(info.Err()); err != nil {
@@ -120,12 +120,12 @@ func readConfig(f *node.Facts, set map[string]string) {
 
 // refuse notes that the node does not run a command, if that is what err says.
 func refuse(f *node.Facts, command string, err error) {
-	r := complaint.Of(err)
-	if r != complaint.Command && r != complaint.Unknown || slices.Contains(f.Refused, command) {
+	r := rediserr.Of(err)
+	if r != rediserr.Command && r != rediserr.Unknown || slices.Contains(f.Refused, command) {
 		return
 	}
 	f.Refused = append(f.Refused, command)
-	if r == complaint.Unknown {
+	if r == rediserr.Unknown {
 		f.Unknown = append(f.Unknown, command)
 	}
 }
@@ -140,7 +140,7 @@ func (c *redisConn) askTime(ctx context.Context, clk clock.Clock, f *node.Facts)
 	for range timings {
 		before := clk.Now()
 		its, err := c.conn.Time(ctx).Result()
-		if err != nil && !complaint.Is(err) {
+		if err != nil && !rediserr.Is(err) {
 			return err
 		}
 		took := clk.Now().Lower(before)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -73,7 +73,7 @@ func unready(err error) error {
 	for _, code := range []string{"NOAUTH", "BUSY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN"} {
 		if redis.HasErrorPrefix(err, code+" ") {
 			if code == "BUSY" {
-				return fmt.Errorf("%w (%s)", err, complaint.BusyPasses)
+				return fmt.Errorf("%w (%s)", err, rediserr.BusyPasses)
 			}
 			return err
 		}
@@ -92,7 +92,7 @@ func (c *redisConn) identify(ctx context.Context) error {
 	if failed := c.welcome.failed(err); failed != nil {
 		return failed
 	}
-	if err != nil && !complaint.Is(err) {
+	if err != nil && !rediserr.Is(err) {
 		return err
 	}
 	if err := cmp.Or(unready(info.Err()), unready(id.Err())); err != nil {
@@ -114,7 +114,7 @@ func (c *redisConn) identify(ctx context.Context) error {
 		return nil
 	}
 	cluster, said := c.conn.ClusterInfo(ctx).Result()
-	if said != nil && !complaint.Is(said) {
+	if said != nil && !rediserr.Is(said) {
 		return said
 	}
 	if err := unready(said); err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -39,16 +39,16 @@ func (c *redisConn) askPermission(ctx context.Context, key string, f *node.Facts
 	for _, t := range trials {
 		cmds = append(cmds, pipe.Do(ctx, t.args...))
 	}
-	if _, err := pipe.Exec(ctx); err != nil && !complaint.Is(err) && !errors.Is(err, redis.Nil) {
+	if _, err := pipe.Exec(ctx); err != nil && !rediserr.Is(err) && !errors.Is(err, redis.Nil) {
 		return err
 	}
 	for i, t := range trials {
 		err := cmds[i].Err()
 		refuse(f, t.command, err)
-		switch complaint.Of(err) {
-		case complaint.Key:
+		switch rediserr.Of(err) {
+		case rediserr.Key:
 			f.RefusedKey = err.Error()
-		case complaint.State:
+		case rediserr.State:
 			if t.command == "set" {
 				f.RefusedWrites = err.Error()
 			}

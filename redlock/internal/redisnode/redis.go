@@ -21,7 +21,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -169,7 +169,7 @@ func (n *redisNode) dial(ctx context.Context) (net.Conn, error) {
 	if err := secure.HandshakeContext(ctx); err != nil {
 		socket.Close()
 		if ctx.Err() != nil { // a server that speaks none waits for the end of a line
-			err = fmt.Errorf("%w: %w", complaint.ErrNoTLS, err)
+			err = fmt.Errorf("%w: %w", rediserr.ErrNoTLS, err)
 		}
 		return nil, redisaddr.ExplainTLS(err, o)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/reason"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -33,7 +33,7 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 		return nil, err
 	}
 	if v.kind == valueError {
-		refusal = complaint.Error(withoutTokens(string(v.text), p))
+		refusal = rediserr.Error(withoutTokens(string(v.text), p))
 	}
 	op := p[0]
 	switch {
@@ -108,7 +108,7 @@ func (r *values) holder(op *node.Op) error {
 	case v.kind == valueText:
 		op.Reply.Holder = node.Token(v.text)
 	case v.kind == valueError:
-		op.Reply.Err = complaint.Error(v.text)
+		op.Reply.Err = rediserr.Error(v.text)
 	}
 	return r.rest(v)
 }
@@ -129,7 +129,7 @@ func (r *values) inspected(v value, refusal error) (node.Reply, error, error) {
 	}
 	switch {
 	case left.kind == valueError:
-		refusal = cmp.Or[error](refusal, complaint.Error(left.text))
+		refusal = cmp.Or[error](refusal, rediserr.Error(left.text))
 	case left.kind != valueNumber:
 		odd = cmp.Or(odd, fmt.Errorf("PTTL was answered %v", left))
 	}

@@ -2,10 +2,11 @@ package turn
 
 import (
 	"fmt"
-	"github.com/quorumlock/quorumlock/clock"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
 )
 
 // Where others are known to want the key, a row is as long as the line was when it

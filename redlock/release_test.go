@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,8 +12,105 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/respfake"
+	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
+
+// farNode is far, takes a second for a flight with an acquire and 10 ms for another, and
+// sees what flights there are.
+type farNode struct {
+	willing
+	mu      sync.Mutex // guards what follows
+	flights []string
+	loads   int
+	fails   bool // releases
+}
+
+func (n *farNode) set(f func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f()
+}
+
+type farConn struct {
+	skyConn
+	*farNode
+}
+
+func (n *farNode) Connect(context.Context, time.Duration) (Conn, error) {
+	return farConn{skyConn{"far", &sky{}}, n}, nil
+}
+
+func (c farConn) Gather() {
+	c.farNode.mu.Lock()
+	defer c.farNode.mu.Unlock()
+	if c.loads++; c.loads > 1000 {
+		panic("the lane does not rest")
+	}
+}
+
+func (c farConn) Send(ctx context.Context, flight []*Op) error {
+	what := "ping"
+	if len(flight) > 0 {
+		what = flight[0].Kind.String()
+	}
+	c.farNode.mu.Lock()
+	c.flights = append(c.flights, what)
+	fails := c.fails && what == "release"
+	c.farNode.mu.Unlock()
+	if time.Sleep(10 * time.Millisecond); what == "acquire" {
+		time.Sleep(time.Second - 10*time.Millisecond)
+	}
+	if fails {
+		flight[0].Reply = Reply{Vote: quorum.Unknown, Err: errors.New("not now")}
+		return nil
+	}
+	return c.willingConn.Send(ctx, flight)
+}
+
+// A release that the lane sends again goes out while another key is under way, and one for
+// the key that is waits until that has been answered.
+func TestCleanupGoesOutWhileOthersAreUnderWay(t *testing.T) {
+	t.Run("another", func(t *testing.T) { cleanupMeanwhile(t, "left", 100*time.Millisecond) })
+	t.Run("the same", func(t *testing.T) { cleanupMeanwhile(t, "slow", time.Second) })
+}
+
+// cleanupMeanwhile has a release of key be due again while an acquire of "slow" is under
+// way, which is to be carried out by then.
+func cleanupMeanwhile(t *testing.T, key string, by time.Duration) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &farNode{}
+		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
+		var k lane.Key
+		submit := func(op Op, k *lane.Key) {
+			if err := l.Submit(&lane.Call{Op: &op, Key: k}, l.Clock.Now()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		submit(acquireOp(key, "old", time.Minute), &k)
+		time.Sleep(2 * time.Second)
+		n.set(func() { n.fails = true })
+		submit(releaseOp(key, "old"), &k)
+		time.Sleep(20 * time.Millisecond)
+		n.set(func() { n.fails, n.flights = false, nil })
+		submit(acquireOp("slow", "t", time.Minute), &lane.Key{})
+		time.Sleep(by - 25*time.Millisecond)
+		if by == time.Second {
+			n.set(func() {
+				if len(n.flights) != 1 {
+					t.Errorf("%q before the first has been answered", n.flights)
+				}
+			})
+		}
+		time.Sleep(30 * time.Millisecond)
+		n.set(func() {
+			if len(n.flights) != 2 || n.flights[1] != "release" {
+				t.Errorf("flights: %q, want the acquire and the release", n.flights)
+			}
+		})
+	})
+}
 
 // An operation leaves its queue when its lease has ended: nothing is sent late.
 // The lease is lost here, and its holder never releases it.
@@ -200,4 +298,89 @@ func TestReleaseSucceedsWithOneBadNodeAndOneThatWasNotReachedYet(t *testing.T) {
 		}
 		other.Release(t.Context())
 	})
+}
+
+// A phantom is a key that an acquire sets after its own release has been
+// carried out: it stays for its whole TTL, and nobody holds it. It takes a
+// request that is still under way, or lies unread in a stopped process, when its
+// connection is given up and the release is sent on the next one.
+
+// sparing is a node whose connections say that they kill, and do not: the
+// control of every test that there are no phantoms.
+type sparing struct{ Node }
+
+func (n sparing) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+	c, err := n.Node.Connect(ctx, limit)
+	if err != nil {
+		return nil, err
+	}
+	return sparingConn{c}, nil
+}
+
+type sparingConn struct{ Conn }
+
+func (sparingConn) Kill(context.Context, int64) error { return nil }
+
+// Whatever the user of a node may do, no phantom stays: the connection before is
+// killed, or where that is not permitted, or the node does not tell whom to
+// kill, the release is repeated until the phantom is caught.
+func TestNoPhantomOfALateRequest(t *testing.T) {
+	for name, test := range map[string]struct {
+		deny     []string
+		control  bool
+		toldWhom bool // to kill
+	}{
+		"all permitted":  {toldWhom: true},
+		"no CLIENT KILL": {deny: []string{"client|kill"}, toldWhom: true},
+		"no CLIENT ID":   {deny: []string{"client|id"}},
+		"no INFO":        {deny: []string{"info"}},
+		"none of them":   {deny: []string{"client", "info"}},
+		"control":        {control: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				servers, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
+				if test.control {
+					nodes[0] = sparing{nodes[0]}
+				}
+				victim := servers[0]
+				l := newLocker(t, nodes, Config{AllowUnidentified: true, TTL: 20 * time.Second, MaxTTL: 20 * time.Second})
+				synctest.Wait()
+				draw := rand.New(rand.NewPCG(3, 4))
+				phantoms := 0
+				for i := range 60 {
+					var keys []string
+					delay := time.Duration(draw.IntN(8000)) * time.Millisecond
+					hang := time.Duration(draw.IntN(7000)) * time.Millisecond
+					if draw.IntN(2) == 0 {
+						victim.Hang()
+						time.AfterFunc(hang, victim.Continue)
+					}
+					victim.Late(delay)
+					for j := range 1 + draw.IntN(3) {
+						keys = append(keys, fmt.Sprint(i, "/", j))
+						cycle(t, l, keys[j])
+					}
+					synctest.Wait()
+					victim.Late(0)
+					time.Sleep(9500 * time.Millisecond) // shorter than the TTL
+					for _, key := range keys {
+						if tokenOn(victim, key) != "" {
+							phantoms++
+						}
+					}
+				}
+				t.Logf("%d phantoms; %d acquires and %d connections have reached the node", phantoms, asked(victim, "set"), victim.Accepted())
+				if test.control && phantoms == 0 {
+					t.Error("no phantoms even without the kill: the test shows nothing")
+				}
+				if !test.control && phantoms > 0 {
+					t.Errorf("%d phantoms", phantoms)
+				}
+				if kills := asked(victim, "client|kill"); kills > 0 != test.toldWhom {
+					t.Errorf("the node was asked %d times to kill", kills)
+				}
+			})
+		})
+	}
 }

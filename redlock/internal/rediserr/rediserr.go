@@ -1,6 +1,6 @@
-// Package complaint tells what the errors that servers answer are about, and what mends
-// them. It knows their words in every version, and nothing of what they were asked for.
-package complaint
+// Package rediserr classifies the error replies of all supported Redis and Valkey
+// versions, and suggests fixes. It does not depend on the command that was sent.
+package rediserr
 
 import (
 	"errors"

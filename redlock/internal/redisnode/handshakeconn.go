@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/reason"
-	"github.com/quorumlock/quorumlock/redlock/internal/complaint"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
 // handover is a socket whose answers are read by go-redis first, and by flights
@@ -108,10 +108,10 @@ func (h *handover) explain(err error) error {
 	if err != nil && h.alert != nil {
 		return fmt.Errorf("%w, and it hung up: %w", h.alert, err)
 	}
-	if err == nil || complaint.Is(err) || thisSide(err) || !complained {
+	if err == nil || rediserr.Is(err) || thisSide(err) || !complained {
 		return err
 	}
-	return fmt.Errorf("%w, and it hung up: %w", complaint.Error(reason.Of(string(said))), err)
+	return fmt.Errorf("%w, and it hung up: %w", rediserr.Error(reason.Of(string(said))), err)
 }
 
 // thisSide reports whether it was this side that gave the connection up.

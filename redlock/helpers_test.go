@@ -1,0 +1,639 @@
+package redlock
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os/exec"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/respfake"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+)
+
+// memNodes are n nodes in memory, twice: as a test changes them, and as New takes them.
+func memNodes(n int) ([]*nodetest.Node, []Node) {
+	var mem []*nodetest.Node
+	var nodes []Node
+	for i := range n {
+		mem = append(mem, nodetest.New(fmt.Sprintf("n%d", i+1)))
+		nodes = append(nodes, mem[i])
+	}
+	return mem, nodes
+}
+
+// ways are one client's ways to the nodes, also twice.
+func ways(mem []*nodetest.Node) (ways []*nodetest.Way, nodes []Node) {
+	for _, n := range mem {
+		w := n.Way()
+		ways, nodes = append(ways, w), append(nodes, w)
+	}
+	return ways, nodes
+}
+
+// newLocker is a Locker in a bubble, closed with the test.
+func newLocker(t testing.TB, nodes []Node, cfg Config) *Locker {
+	t.Helper()
+	if cfg.Clock == nil {
+		cfg.Clock = clock.NewSkewed(1)
+	}
+	l, err := New(nodes, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		l.Close(ctx)
+	})
+	return l
+}
+
+// holders lists what each node holds for key, as digests.
+func holders(mem []*nodetest.Node, key string) string {
+	var all []string
+	for _, n := range mem {
+		h := n.Holder(key).Digest()
+		if h == "" {
+			h = "-"
+		}
+		all = append(all, h)
+	}
+	return strings.Join(all, " ")
+}
+
+// heldOn counts the nodes that hold token for key.
+func heldOn(mem []*nodetest.Node, key string, token Token) int {
+	count := 0
+	for _, n := range mem {
+		if n.Holder(key) == token {
+			count++
+		}
+	}
+	return count
+}
+
+// locks are the keys of the locks that a node holds: its keys without the counters.
+func locks(n *nodetest.Node) []string {
+	return slices.DeleteFunc(n.Keys(), func(key string) bool { return strings.Contains(key, fenceMark) })
+}
+
+// goroutines counts the goroutines that Lockers have started.
+func goroutines() int {
+	buf := make([]byte, 1<<22)
+	stacks := string(buf[:runtime.Stack(buf, true)])
+	return strings.Count(stacks, "created by golang.org/x/sync/errgroup.") + strings.Count(stacks, "created by context.")
+}
+
+// underRace reports whether the race detector watches.
+func underRace() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+// doForms runs fn under the key "k" with each method that takes a function.
+var doForms = map[string]func(ctx context.Context, l *Locker, fn func(context.Context) error) error{
+	"Do": func(ctx context.Context, l *Locker, fn func(context.Context) error) error {
+		return l.Do(ctx, "k", func(ctx context.Context, _ *Lease) error { return fn(ctx) })
+	},
+	"TryDo": func(ctx context.Context, l *Locker, fn func(context.Context) error) error {
+		return l.TryDo(ctx, "k", func(ctx context.Context, _ *Lease) error { return fn(ctx) })
+	},
+	"DoAll": func(ctx context.Context, l *Locker, fn func(context.Context) error) error {
+		return l.DoAll(ctx, []string{"k", "l"}, func(ctx context.Context, _ Leases) error { return fn(ctx) })
+	},
+}
+
+func noWork(context.Context) error { return nil }
+
+// diary notes what a Trace is told.
+type diary struct {
+	mu     sync.Mutex // guards what follows
+	events []any
+	errs   []error
+}
+
+// trace is a Trace that tells d everything.
+func (d *diary) trace() *Trace {
+	return &Trace{
+		Acquired: func(e AcquireEvent) { d.note(e, e.Err) },
+		Extended: func(e ExtendEvent) { d.note(e, e.Err) },
+		Lost:     func(e LostEvent) { d.note(e, e.Err) },
+		Released: func(e ReleaseEvent) { d.note(e, e.Err) },
+		Node:     func(e NodeEvent) { d.note(e, e.Err) },
+	}
+}
+
+func (d *diary) note(event any, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.events = append(d.events, event)
+	if err != nil {
+		d.errs = append(d.errs, fmt.Errorf("%T: %w", event, err))
+	}
+}
+
+// read returns how many events there were, and the errors among them.
+func (d *diary) read() (events int, errs []error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.events), d.errs
+}
+
+// text is everything that was told, in every form it could be printed in.
+func (d *diary) text() (all string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, e := range d.events {
+		all += fmt.Sprintf("%v\n%+v\n%#v\n", e, e, e)
+	}
+	for _, err := range d.errs {
+		all += printed(err)
+	}
+	return all
+}
+
+// printed is an error in every form it could be printed in, and all it wraps.
+func printed(err error) string {
+	all := fmt.Sprintf("%v\n%+v\n%#v\n%q\n", err, err, err, err)
+	switch err := err.(type) {
+	case interface{ Unwrap() error }:
+		if cause := err.Unwrap(); cause != nil {
+			all += printed(cause)
+		}
+	case interface{ Unwrap() []error }:
+		for _, cause := range err.Unwrap() {
+			all += printed(cause)
+		}
+	}
+	return all
+}
+
+// What tests of single flights have in common with those of package redisnode.
+var (
+	dialConn  = flighttest.Connect
+	mustSend  = flighttest.Send
+	flightOf  = flighttest.Of
+	answers   = flighttest.Answers
+	acquireOp = flighttest.Acquire
+	extendOp  = flighttest.Extend
+	inspectOp = flighttest.Inspect
+	releaseOp = flighttest.Release
+)
+
+const connLimit = flighttest.Limit
+
+// hang is how long anything on a real server may take before a test gives it
+// up for hung. How long it does take is not tested.
+const hang = 2 * time.Minute
+
+// patient is a Config for real servers on a machine that is busy with something
+// else: nothing is late there.
+func patient() Config {
+	return Config{DurableNodes: true, AllowUnidentified: true, TTL: 20 * time.Second, NodeTimeout: 5 * time.Second, Clock: clock.System{}}
+}
+
+// realServer is a server process, and someone who may do everything there.
+type realServer struct {
+	*redisproc.Server
+	options redis.Options // for the lock
+	admin   *redis.Client
+}
+
+// startServer starts a server that ends with the test, or skips the test where
+// there is none to start.
+func startServer(t testing.TB, o redisproc.Options) *realServer {
+	t.Helper()
+	redisproc.Require(t)
+	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	defer cancel()
+	s, err := redisproc.Start(ctx, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &realServer{Server: s, options: redis.Options{Addr: s.Addr()}}
+	r.admin = redis.NewClient(&redis.Options{
+		Addr: s.Addr(), PoolSize: 1, PipelinePoolSize: -1, ReadTimeout: hang, DisableIdentity: true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	})
+	t.Cleanup(func() {
+		r.admin.Close()
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return r
+}
+
+// startServers starts n servers without any peculiarities.
+func startServers(t testing.TB, n int) (servers []*realServer, nodes []Node) {
+	t.Helper()
+	for range n {
+		s := startServer(t, redisproc.Options{})
+		servers, nodes = append(servers, s), append(nodes, s.node())
+	}
+	return servers, nodes
+}
+
+// node is the server as the lock sees it.
+func (s *realServer) node() Node { return Redis(&s.options) }
+
+// proxyTo starts a proxy to a server that ends with the test.
+func proxyTo(t testing.TB, s *realServer) *redisproc.Proxy {
+	t.Helper()
+	p, err := redisproc.NewProxy(s.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(p.Close)
+	return p
+}
+
+// do has the admin run a command that must not fail.
+func (s *realServer) do(t testing.TB, args ...any) any {
+	t.Helper()
+	got, err := s.admin.Do(context.Background(), args...).Result()
+	if err != nil && err != redis.Nil {
+		t.Fatalf("%v: %v", args, err)
+	}
+	return got
+}
+
+// keys are what the server holds in the database of the lock.
+func (s *realServer) keys(t testing.TB) (keys []string) {
+	t.Helper()
+	_, err := s.admin.Pipelined(context.Background(), func(p redis.Pipeliner) error {
+		p.Do(context.Background(), "select", s.options.DB)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys, err = s.admin.Keys(context.Background(), "*").Result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return keys
+}
+
+// conns counts the connections to the server, but for the admin's own.
+func (s *realServer) conns(t testing.TB) int {
+	t.Helper()
+	list, err := s.admin.ClientList(context.Background()).Result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Count(list, "\n") - 1
+}
+
+// onServers is a Locker on real nodes, closed with the test.
+func onServers(t testing.TB, nodes []Node, cfg Config) *Locker {
+	t.Helper()
+	l, err := New(nodes, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { shut(t, l) })
+	return l
+}
+
+// shut closes a Locker whose nodes are all up.
+func shut(t testing.TB, l *Locker) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	defer cancel()
+	if err := l.Close(ctx); err != nil {
+		t.Errorf("close: %v", err)
+	}
+}
+
+// eventually waits until what is reported is what is wanted.
+func eventually[T comparable](t testing.TB, what string, want T, report func() T) {
+	t.Helper()
+	deadline := time.Now().Add(hang)
+	for {
+		got := report()
+		if got == want {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Errorf("%s: %v, want %v", what, got, want)
+			return
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+// freePort is a port of the address that nobody listened on a moment ago.
+func freePort(t testing.TB, host string) (port string, ok bool) {
+	t.Helper()
+	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return "", false
+	}
+	defer l.Close()
+	_, port, err = net.SplitHostPort(l.Addr().String())
+	return port, err == nil
+}
+
+// serverVersion is the major version of the servers that tests start: 7 for Valkey too, which
+// is like Redis 7.2.
+func serverVersion(t testing.TB) int {
+	t.Helper()
+	redisproc.Require(t)
+	binary, err := redisproc.Find()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.Command(binary, "--version").Output() // Redis server v=6.0.16 sha=…
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasPrefix(string(out), "Redis") {
+		return 7
+	}
+	_, version, _ := strings.Cut(string(out), "v=")
+	major, _, _ := strings.Cut(version, ".")
+	n, err := strconv.Atoi(major)
+	if err != nil {
+		t.Fatalf("%s says %s", binary, out)
+	}
+	return n
+}
+
+// inCluster are the options of a server in cluster mode. The port on which members talk is
+// 10000 above the other by default, which may be past the last there is; before version 7
+// there is no other choice.
+func inCluster(t testing.TB) redisproc.Options {
+	t.Helper()
+	o := redisproc.Options{Args: []string{"--cluster-enabled", "yes"}}
+	for range 1000 {
+		port, ok := freePort(t, "127.0.0.1")
+		n, err := strconv.Atoi(port)
+		switch {
+		case !ok || err != nil:
+			t.Fatal("no free port")
+		case serverVersion(t) >= 7:
+			o.Args = append(o.Args, "--cluster-port", port)
+			return o
+		case n <= 55535:
+			o.Port = n
+			return o
+		}
+	}
+	t.Fatal("no free port that leaves room for another")
+	return o
+}
+
+// newRespServer is a Redis in memory that knows the scripts, for bubbles. It is
+// closed with the test.
+func newRespServer(t testing.TB, o respfake.Options) *respfake.Server {
+	t.Helper()
+	s := respfake.New(o)
+	t.Cleanup(s.Close)
+	s.SetInfo("uptime_in_seconds", "1000000") // long enough not to be quarantined
+	s.Script(redisnode.Scripts[OpAcquire].Source, acquireInGo)
+	s.Script(redisnode.Scripts[OpStamp].Source, stampInGo)
+	s.Script(redisnode.Scripts[OpRelease].Source, releaseInGo)
+	s.Script(redisnode.Scripts[OpExtend].Source, extendInGo)
+	return s
+}
+
+// respOptions are the options of a client of s, the ith of its test.
+func respOptions(s *respfake.Server, i int) *redis.Options {
+	return &redis.Options{Addr: fmt.Sprint("127.0.0.1:", 7001+i), Dialer: s.Dialer()}
+}
+
+// respNodes are n nodes with a Redis in memory each.
+func respNodes(t testing.TB, n int, o respfake.Options) ([]*respfake.Server, []Node) {
+	t.Helper()
+	var servers []*respfake.Server
+	var nodes []Node
+	for i := range n {
+		s := newRespServer(t, o)
+		servers = append(servers, s)
+		nodes = append(nodes, Redis(respOptions(s, i)))
+	}
+	return servers, nodes
+}
+
+// releaseInGo is release.lua.
+func releaseInGo(tx *respfake.Tx, keys, argv []string) any {
+	ours, answer := compare(tx, keys, argv)
+	tx.Del(ours...)
+	if len(ours) == len(keys) {
+		return len(ours)
+	}
+	return answer
+}
+
+// acquireInGo is acquire.lua.
+func acquireInGo(tx *respfake.Tx, keys, argv []string) any {
+	outlives, _ := strconv.Atoi(argv[len(argv)-1])
+	var answer []any
+	n, asProposed := len(keys)/2, 0
+	for i := range n {
+		lock, counter, argv := keys[i], keys[n+i], argv[3*i:]
+		held := tx.MGet(lock)[0]
+		count, ok := counted(tx, counter)
+		ttl, _ := strconv.Atoi(argv[1])
+		proposed, _ := strconv.ParseInt(argv[2], 10, 64)
+		switch {
+		case held != nil && held != argv[0]:
+			answer = append(answer, held)
+		case !ok, held != nil && count == 0:
+			answer = append(answer, -1)
+		case held != nil:
+			answer = append(answer, count)
+		case tx.Set(lock, argv[0], respfake.SetOptions{NX: true, TTL: time.Duration(ttl) * time.Millisecond}):
+			count = max(count+1, min(proposed, time.Now().Add(time.Second).UnixMicro()))
+			tx.Set(counter, strconv.FormatInt(count, 10), respfake.SetOptions{TTL: time.Duration(outlives) * time.Millisecond})
+			answer = append(answer, count)
+			if count == proposed {
+				asProposed++
+			}
+		default:
+			answer = append(answer, 0)
+		}
+	}
+	if asProposed == n {
+		return n
+	}
+	return answer
+}
+
+// stampInGo is stamp.lua.
+func stampInGo(tx *respfake.Tx, keys, argv []string) any {
+	outlives, _ := strconv.Atoi(argv[len(argv)-1])
+	var answer []any
+	n := len(keys) / 2
+	for i := range n {
+		lock, counter, argv := keys[i], keys[n+i], argv[2*i:]
+		held := tx.MGet(lock)[0]
+		count, small := counted(tx, counter)
+		text, _ := tx.MGet(counter)[0].(string)
+		fence, _ := strconv.ParseInt(argv[1], 10, 64)
+		switch {
+		case held == nil:
+			answer = append(answer, 0)
+		case held != argv[0]:
+			answer = append(answer, held)
+		case text == "", strings.Trim(text, "0123456789") != "":
+			answer = append(answer, -1)
+		case !small, count > fence:
+			answer = append(answer, 0)
+		default:
+			tx.Set(counter, argv[1], respfake.SetOptions{TTL: time.Duration(outlives) * time.Millisecond})
+			answer = append(answer, 1)
+		}
+	}
+	return answer
+}
+
+// counted is what a counter says: 0 if there is none, false if it is no number.
+func counted(tx *respfake.Tx, counter string) (int64, bool) {
+	text, isText := tx.MGet(counter)[0].(string)
+	if !isText {
+		return 0, tx.Type(counter) == "none"
+	}
+	n, err := strconv.ParseUint(text, 10, 53)
+	return int64(n), err == nil && n < 1<<53-1
+}
+
+// extendInGo is extend.lua.
+func extendInGo(tx *respfake.Tx, keys, argv []string) any {
+	n := len(argv) / 2
+	locks, counters := keys[:n], keys[n:]
+	ours, answer := compare(tx, locks, argv)
+	for i, key := range locks {
+		ttl, err := strconv.ParseInt(argv[n+i], 10, 64)
+		if err != nil {
+			return err
+		}
+		if answer[i] == 1 && tx.PTTL(key) < ttl {
+			tx.PExpire(key, ttl)
+		}
+		if answer[i] == 1 && len(counters) > 0 {
+			text, _ := tx.MGet(counters[i])[0].(string)
+			if _, err := strconv.ParseUint(text, 10, 53); err == nil {
+				ms, _ := strconv.ParseInt(argv[2*n], 10, 64)
+				tx.PExpire(counters[i], ms)
+			}
+		}
+	}
+	if len(ours) == n {
+		return n
+	}
+	return answer
+}
+
+// compare is what both scripts begin with.
+func compare(tx *respfake.Tx, keys, tokens []string) (ours []string, answer []any) {
+	for i, held := range tx.MGet(keys...) {
+		switch held {
+		case tokens[i]:
+			ours = append(ours, keys[i])
+			answer = append(answer, 1)
+		case nil:
+			answer = append(answer, 0)
+		default:
+			answer = append(answer, held)
+		}
+	}
+	return ours, answer
+}
+
+// bystander is a client of s that is none of ours.
+func bystander(t testing.TB, s *respfake.Server) *redis.Client {
+	t.Helper()
+	rdb := redis.NewClient(&redis.Options{
+		Addr: "127.0.0.1:6379", Dialer: s.Dialer(), PoolSize: 1, PipelinePoolSize: -1, DisableIdentity: true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	})
+	t.Cleanup(func() { rdb.Close() })
+	return rdb
+}
+
+// forgetScripts empties the server's script cache.
+func forgetScripts(t testing.TB, servers ...*respfake.Server) {
+	t.Helper()
+	for _, s := range servers {
+		rdb := bystander(t, s)
+		if err := rdb.ScriptFlush(context.Background()).Err(); err != nil {
+			t.Fatal(err)
+		}
+		rdb.Close()
+	}
+}
+
+// keysOn are the keys of a server's database 0.
+func keysOn(s *respfake.Server) (keys []string) {
+	s.Do(0, func(tx *respfake.Tx) { keys = tx.Keys() })
+	return keys
+}
+
+// tokenOn is what the server holds for key, "" for nothing.
+func tokenOn(s *respfake.Server, key string) (token Token) {
+	s.Do(0, func(tx *respfake.Tx) {
+		text, _, _ := tx.Get(key)
+		token = Token(text)
+	})
+	return token
+}
+
+// leftOn are the keys that any of the servers holds.
+func leftOn(servers []*respfake.Server) (left []string) {
+	for i, s := range servers {
+		for _, key := range keysOn(s) {
+			left = append(left, fmt.Sprintf("node %d: %q", i+1, key))
+		}
+	}
+	return left
+}
+
+// asked counts the requests of these names that the server has taken up.
+func asked(s *respfake.Server, commands ...string) int { return len(s.Log(commands...)) }
+
+// commandsIn are the commands that were sent, each once, sorted.
+func commandsIn(entries []respfake.Entry) []string {
+	var all []string
+	for _, e := range entries {
+		all = append(all, e.Name)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// shortConn is a connection that ends after so many more bytes have been read
+// from it, wherever in a reply that is. Until it is told, it does not.
+type shortConn struct {
+	net.Conn
+	left int // negative: no end
+}
+
+func (c *shortConn) Read(b []byte) (int, error) {
+	if c.left < 0 {
+		return c.Conn.Read(b)
+	}
+	if c.left == 0 {
+		c.Conn.Close()
+		return 0, net.ErrClosed
+	}
+	n, err := c.Conn.Read(b[:min(len(b), c.left)])
+	c.left -= n
+	return n, err
+}
