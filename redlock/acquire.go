@@ -3,7 +3,6 @@ package redlock
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
@@ -11,6 +10,42 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
+
+// attempt runs Redlock once. start is the current time. Validity counts from
+// start, because every node sets the key later.
+func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, plan pollPlan) (*Lease, *AttemptError) {
+	// Token. Use a new one for each attempt: the late release of a failed attempt
+	// must not delete the next attempt's key, nor a late grant count for it.
+	token := named(newToken(), l.cfg.Name)
+	r := l.newClaim(key, token, l.ttl, start)
+
+	// Fan-out. Send SET key token NX PX ttl to the nodes.
+	l.fanOut(ctx, &r.round, plan)
+
+	// Majority. It must grant the key and, if Fenced, agree on a fencing token.
+	outcome, votes := l.awaitMajority(ctx, &r.round, plan)
+	var fencing fence.Token
+	if outcome == quorum.Won && l.cfg.Fenced {
+		fencing, outcome, votes = l.mint(ctx, r, plan.limit)
+	}
+
+	// Validity. Subtract the time of all steps above, and drift, from the TTL.
+	now := l.clock.Now()
+	if outcome == quorum.Won && l.hasValidity(start, now) {
+		return l.newLease(ctx, key, r, fencing, start, now), nil
+	}
+
+	// Undo. Release the token wherever it may be, ahead of later operations.
+	failure := l.attemptError(ctx, &r.round, outcome, votes, now)
+	r.each(nil) // do not stamp nodes that grant late
+	r.undo(l.lanes)
+	return nil, failure
+}
+
+// hasValidity reports whether keys set after start can still back a lease at now.
+func (l *Locker) hasValidity(start, now clock.Instant) bool {
+	return protocol.Validity(l.ttl, now.Upper(start), l.cfg.Drift) > protocol.Notice(l.ttl)
+}
 
 // TryAcquire acquires key if it is free, without waiting for a holder. If
 // several processes try a free key at once and split the vote, each retries
@@ -29,7 +64,12 @@ import (
 // Locker's first connections up to their dial timeout. A failed attempt is
 // undone on each node as soon as the node is reachable.
 func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
-	return l.acquire(ctx, key, l.tryOnce)
+	if err := l.cfg.checkKey(key); err != nil {
+		return nil, err
+	}
+	begun := l.clock.Now()
+	lease, failure := l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true})
+	return l.reportResult(ctx, "acquire", key, begun, lease, failure)
 }
 
 // Acquire waits until it has acquired key or ctx is done. Goroutines that share
@@ -46,70 +86,20 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 // ErrHeld, ErrNoQuorum or ErrTooSlow. There is no such result if no attempt had
 // finished. An invalid key returns ErrInvalid.
 func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
-	return l.acquire(ctx, key, l.tryInTurn)
-}
-
-// acquire runs one call of TryAcquire, Acquire or Do: try in it, and what they
-// have in common around it.
-func (l *Locker) acquire(ctx context.Context, key string, try tryFunc) (*Lease, error) {
 	if err := l.cfg.checkKey(key); err != nil {
 		return nil, err
 	}
 	begun := l.clock.Now()
-	lease, failure := l.tryFor(ctx, key, try, begun)
-	if failure != nil {
-		l.trace.refused(ctx, failure)
-		return nil, failure
-	}
-	l.hand(ctx, lease, begun)
-	return lease, nil
+	lease, failure := l.tryInTurn(ctx, key, begun)
+	return l.reportResult(ctx, "acquire", key, begun, lease, failure)
 }
-
-// tryFor is acquire for a key that is in order, and tells no hook.
-func (l *Locker) tryFor(ctx context.Context, key string, try tryFunc, begun clock.Instant) (*Lease, *AttemptError) {
-	lease, failure := l.admit(ctx, key, try, begun)
-	if failure != nil {
-		failure.Op, failure.Key, failure.Elapsed = "acquire", key, l.clock.Now().Lower(begun)
-	}
-	return lease, failure
-}
-
-// hand tells the hook of a lease that the caller is about to get.
-func (l *Locker) hand(ctx context.Context, lease *Lease, begun clock.Instant) {
-	handed := false
-	defer func() {
-		if !handed { // the hook has panicked, and nobody has the lease
-			lease.release(ctx, ErrReleased)
-		}
-	}()
-	l.trace.acquired(lease, begun)
-	handed = true
-}
-
-// admit lets a call in, unless there is no use in it.
-func (l *Locker) admit(ctx context.Context, key string, try tryFunc, now clock.Instant) (*Lease, *AttemptError) {
-	if !l.begin() {
-		return nil, failed(ErrClosed)
-	}
-	defer l.finish()
-	if err := l.await(ctx, l.ready); err != nil {
-		return nil, failed(err)
-	}
-	if l.waitsForItself(ctx, key) {
-		failure := failed(errReentrant)
-		failure.Local = true
-		return nil, failure
-	}
-	return try(ctx, key, now)
-}
-
-func failed(causes ...error) *AttemptError { return &AttemptError{causes: causes} }
-
-// tryFunc tries for a key, once or until it succeeds.
-type tryFunc func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError)
 
 // tryInTurn waits in the queue, and then attempts until it succeeds or ctx is done.
 func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
+	if failure := l.beginAcquire(ctx, key); failure != nil {
+		return nil, failure
+	}
+	defer l.finish()
 	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
 	latest, _ := t.Latest.(*AttemptError) // shared with other callers
 	if t.Latest == turn.ErrHeldLocally {
@@ -134,9 +124,7 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		rivals.Expect(len(l.lanes))
 	}
 	for tries := 1; ; tries++ {
-		lease, failure := l.attempt(ctx, key, l.clock.Now(), l.nodeTimeout, func(r *round) (quorum.Outcome, []Vote) {
-			return l.poll(ctx, r, rivals.First, l.nodeTimeout)
-		})
+		lease, failure := l.attempt(ctx, key, l.clock.Now(), pollPlan{limit: l.nodeTimeout, first: rivals.First})
 		if failure == nil {
 			lease.attempts = tries
 			won = lease
@@ -156,8 +144,26 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 	}
 }
 
-// keep hands a lease that was just won to its holder, unless the Locker has
-// been closed meanwhile.
+// beginAcquire waits for the Locker's first connections and rejects a call that
+// cannot succeed. If it returns nil, the caller must call endOp.
+func (l *Locker) beginAcquire(ctx context.Context, key string) *AttemptError {
+	if l.isClosing() {
+		return failed(ErrClosed)
+	}
+	if err := l.await(ctx, l.ready); err != nil {
+		return failed(err)
+	}
+	if l.waitsForItself(ctx, key) {
+		return &AttemptError{Local: true, causes: []error{errReentrant}}
+	}
+	if !l.begin() {
+		return failed(ErrClosed)
+	}
+	return nil
+}
+
+// keep starts watching a new lease. If the Locker has been closed, it
+// releases the lease instead.
 func (l *Locker) keep(lease *Lease) (*Lease, *AttemptError) {
 	l.watchdog.watch(lease, lease.won)
 	if l.isClosing() { // Close may have missed it
@@ -167,56 +173,45 @@ func (l *Locker) keep(lease *Lease) (*Lease, *AttemptError) {
 	return lease, nil
 }
 
-// attempt runs one round of Redlock. It succeeds if a quorum grants within limit
-// and validity remains. poll sends the round and returns its outcome. start is
-// the current time; validity counts from there, since every key is set later.
-//
-// A failed attempt is undone before any operation that is queued afterwards.
-func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, limit time.Duration, poll func(*round) (quorum.Outcome, []Vote)) (*Lease, *AttemptError) {
-	// A fresh token for every attempt: a late release of one that failed must
-	// not delete what the next one wins, nor a late grant be counted for it.
-	token := named(newToken(), l.cfg.Name)
-	r := l.newClaim(key, token, l.ttl, start)
-	outcome, votes := poll(&r.round)
-	var minted fence.Token
-	if outcome == quorum.Won && l.cfg.Fenced {
-		minted, outcome, votes = l.mint(ctx, r, limit)
+// reportResult passes the result of a call to Trace.Acquired and returns it.
+func (l *Locker) reportResult(ctx context.Context, op, key string, begun clock.Instant, lease *Lease, failure *AttemptError) (*Lease, error) {
+	if failure != nil {
+		failure.Op, failure.Key, failure.Elapsed = op, key, l.clock.Now().Lower(begun)
+		l.trace.refused(ctx, failure)
+		return nil, failure
 	}
+	l.hand(ctx, lease, begun)
+	return lease, nil
+}
 
-	now := l.clock.Now() // after the last thing that must succeed
-	if outcome == quorum.Won {
-		if lease := l.leaseOf(ctx, key, r, start, now); lease != nil {
-			lease.fence = minted
-			return lease, nil
+// hand calls Trace.Acquired. If the hook panics, the caller never gets
+// the lease, so it is released.
+func (l *Locker) hand(ctx context.Context, lease *Lease, begun clock.Instant) {
+	returned := false
+	defer func() {
+		if !returned {
+			lease.release(ctx, ErrReleased)
 		}
+	}()
+	l.trace.acquired(lease, begun)
+	returned = true
+}
+
+// attemptError describes an attempt that produced no lease.
+func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outcome, votes []Vote, now clock.Instant) *AttemptError {
+	if votes == nil {
+		votes = r.snapshot(l.lanes)
 	}
-	failure := failed(l.verdict(ctx, outcome))
-	failure.cutShort = outcome == quorum.Short && !errors.Is(failure.causes[0], ErrNoQuorum)
+	l.explain(votes, now)
+	cause := l.verdict(ctx, outcome)
+	failure := &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
+	failure.cutShort = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
 	failure.split = r.split()
-	if failure.Votes = votes; votes == nil {
-		failure.Votes = r.snapshot(l.lanes)
-	}
-	l.explain(failure.Votes, now)
-	r.each(nil)
-	r.undo(l.lanes)
-	return nil, failure
+	return failure
 }
 
-// leaseOf is the lease on a key that a quorum has set, or extended, by what was sent from
-// start on, or nil if too little is left of its validity.
-func (l *Locker) leaseOf(ctx context.Context, key string, acquire *claim, start, now clock.Instant) *Lease {
-	if protocol.Validity(l.ttl, now.Upper(start), l.cfg.Drift) <= protocol.Notice(l.ttl) {
-		return nil
-	}
-	span := protocol.Validity(l.ttl, 0, l.cfg.Drift)
-	return &Lease{
-		locker: l, key: key, token: acquire.op.Token, won: now, work: now, acquire: acquire, parent: ctx,
-		start: start, span: span, promised: start.Lower(now) + span,
-	}
-}
-
-// explain says of the nodes that were not waited for which of them are in
-// quarantine: that others are too is why the ballot was decided without them.
+// explain updates the votes of quarantined nodes that did not reply, so
+// that the error shows why they could not have counted.
 func (l *Locker) explain(votes []Vote, now clock.Instant) {
 	for i := range votes {
 		var why *QuarantineError
@@ -224,25 +219,4 @@ func (l *Locker) explain(votes []Vote, now clock.Instant) {
 			votes[i].Err, votes[i].Quarantined = why, why.For
 		}
 	}
-}
-
-// holder is a Lease as package turn knows it.
-type holder Lease
-
-func (h *holder) HeldAt(now clock.Instant) bool { return (*Lease)(h).heldAt(now) }
-func (h *holder) HasEnded() bool                { return (*Lease)(h).reason() != nil }
-
-// verdict is why a round for a caller with ctx has failed.
-func (l *Locker) verdict(ctx context.Context, outcome quorum.Outcome) error {
-	switch {
-	case outcome == quorum.Won:
-		return ErrTooSlow
-	case outcome == quorum.Refused:
-		return ErrHeld
-	case ctx.Err() != nil:
-		return ended(ctx)
-	case l.isClosing():
-		return ErrClosed
-	}
-	return ErrNoQuorum
 }

@@ -21,13 +21,13 @@ import (
 // re-entrant: acquiring key inside fn fails at once if the call uses fn's context
 // or a child of it. With any other context, the call waits for its own caller.
 func (l *Locker) Do(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
-	return l.do(ctx, key, l.tryInTurn, fn)
+	return l.do(ctx, key, l.Acquire, fn)
 }
 
 // TryDo is like Do, but acquires key as TryAcquire does. If another client holds
 // the key, the error wraps ErrHeld and [Ran] reports false.
 func (l *Locker) TryDo(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
-	return l.do(ctx, key, l.tryOnce, fn)
+	return l.do(ctx, key, l.TryAcquire, fn)
 }
 
 // Ran reports whether the call of [Locker.Do], [Locker.TryDo] or [Locker.DoAll]
@@ -44,12 +44,12 @@ type ranError struct{ error }
 
 func (e *ranError) Unwrap() error { return e.error }
 
-// do calls fn under a lease that try acquires.
-func (l *Locker) do(ctx context.Context, key string, try tryFunc, fn func(ctx context.Context, lease *Lease) error) error {
+// do calls fn under the lease that acquire returns.
+func (l *Locker) do(ctx context.Context, key string, acquire func(context.Context, string) (*Lease, error), fn func(ctx context.Context, lease *Lease) error) error {
 	if fn == nil {
 		return invalid("fn is nil: want what to do under the lock")
 	}
-	lease, err := l.acquire(ctx, key, try)
+	lease, err := acquire(ctx, key)
 	if err != nil {
 		return err
 	}

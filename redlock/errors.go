@@ -249,3 +249,28 @@ func (e *several) Error() string {
 	}
 	return strings.Join(texts, "; ")
 }
+
+// failed returns an AttemptError with the given causes.
+func failed(causes ...error) *AttemptError { return &AttemptError{causes: causes} }
+
+// verdict returns the error for a round that ended with outcome but gave
+// the caller no result.
+func (l *Locker) verdict(ctx context.Context, outcome quorum.Outcome) error {
+	switch {
+	case outcome == quorum.Won:
+		return ErrTooSlow
+	case outcome == quorum.Refused:
+		return ErrHeld
+	case ctx.Err() != nil:
+		return ended(ctx)
+	case l.isClosing():
+		return ErrClosed
+	}
+	return ErrNoQuorum
+}
+
+func (e *AttemptError) copied() *AttemptError {
+	c := *e
+	c.Votes = slices.Clone(e.Votes)
+	return &c
+}

@@ -75,20 +75,16 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 		return nil, err
 	}
 	begun := l.clock.Now()
-	lease, failure := l.tryFor(ctx, key, func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-		return l.inheritAlone(ctx, key, Token(token), number, now, get)
-	}, begun)
-	if failure != nil {
-		failure.Op = op
-		l.trace.refused(ctx, failure)
-		return nil, failure
-	}
-	l.hand(ctx, lease, begun)
-	return lease, nil
+	lease, failure := l.inheritAlone(ctx, key, Token(token), number, begun, get)
+	return l.reportResult(ctx, op, key, begun, lease, failure)
 }
 
 // inheritAlone calls get once no other goroutine is trying for key out of turn.
 func (l *Locker) inheritAlone(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (lease *Lease, failure *AttemptError) {
+	if failure := l.beginAcquire(ctx, key); failure != nil {
+		return nil, failure
+	}
+	defer l.finish()
 	for {
 		mine, other := l.queue.Begin(key, now, true)
 		if mine {
@@ -105,14 +101,7 @@ func (l *Locker) inheritAlone(ctx context.Context, key string, token Token, know
 		}
 		now = l.clock.Now()
 	}
-	defer func() { // how it ends says nothing to those who try to acquire
-		if lease != nil {
-			l.queue.End(key, (*holder)(lease), &heldHere)
-		} else {
-			l.queue.End(key, nil, nil)
-		}
-	}()
-
+	defer func() { l.endTry(key, lease, nil) }() // a failure does not show whether key is free
 	if l.watchdog.lease(token) != nil {
 		// Whoever had it here was told that it is lost, and it is about to be undone.
 		return nil, failed(fmt.Errorf("%w: this process had it, and it has ended", ErrLost))
@@ -136,11 +125,8 @@ func (l *Locker) inheritedLease(ctx context.Context, key string, c *claim, start
 		if cause = l.verdict(ctx, quorum.Short); cause == ErrNoQuorum {
 			cause = fmt.Errorf("%w that agrees on its fence", ErrNoQuorum)
 		}
-	default:
-		if lease := l.leaseOf(ctx, key, c, start, now); lease != nil {
-			lease.fence, lease.attempts = number, 1
-			return lease, nil
-		}
+	case l.hasValidity(start, now):
+		return l.newLease(ctx, key, c, number, start, now), nil
 	}
 	l.explain(votes, now)
 	return nil, &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}

@@ -55,9 +55,7 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	}
 	r := l.newRound(Op{Kind: OpInspect, Key: l.prefix(key)}, l.clock.Now())
 	r.until = allVoted
-	r.send(l.lanes)
-	l.wait(ctx, r, l.nodeTimeout)
-	_, votes := r.finish(l.lanes)
+	_, votes := l.pollAll(ctx, r)
 
 	has := protocol.Inspected(r.replies())
 	seen := &Inspection{Key: key, Votes: votes, NoLock: has.NoLock}

@@ -47,6 +47,16 @@ type Lease struct {
 	contexts []*leaseContext // canceled when the lease ends
 }
 
+// newLease returns the lease on a key that a majority set or extended after start.
+func (l *Locker) newLease(ctx context.Context, key string, acquire *claim, fencing fence.Token, start, now clock.Instant) *Lease {
+	span := protocol.Validity(l.ttl, 0, l.cfg.Drift)
+	return &Lease{
+		locker: l, key: key, token: acquire.op.Token, fence: fencing, attempts: 1,
+		won: now, work: now, acquire: acquire, parent: ctx,
+		start: start, span: span, promised: start.Lower(now) + span,
+	}
+}
+
 // none reports whether l is no Locker's, as what a failed acquire returns.
 func (l *Lease) none() bool { return l == nil || l.locker == nil }
 
@@ -237,3 +247,9 @@ func (l *Lease) failure(op string, start clock.Instant, votes []Vote, cause erro
 		Elapsed: l.locker.clock.Now().Lower(start), causes: []error{cause},
 	}
 }
+
+// holder adapts a Lease to turn.Holder.
+type holder Lease
+
+func (h *holder) HeldAt(now clock.Instant) bool { return (*Lease)(h).heldAt(now) }
+func (h *holder) HasEnded() bool                { return (*Lease)(h).reason() != nil }

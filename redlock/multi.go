@@ -118,7 +118,7 @@ func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 	l.await(ctx, l.ready) // connecting does not count; tryBatch reports an interruption
 	r := retrier{locker: l, begun: l.clock.Now(), limit: l.nodeTimeout}
 	try := func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-		return l.tryWithoutRetry(ctx, key, now, r.left(now), r.previous)
+		return l.tryNow(ctx, key, now, tryOptions{limit: r.left(now), previous: r.previous})
 	}
 	for s.window = batchSize; len(s.held) < end; {
 		failure := s.tryBatch(ctx, end, try)
@@ -166,6 +166,9 @@ func hasResult(err error) bool {
 	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
 }
 
+// A tryFunc tries to acquire key, once or until it succeeds.
+type tryFunc func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError)
+
 // tryBatch concurrently tries the next window of keys before index end. It keeps
 // the leases up to the first unavailable key, and returns that key's failure.
 func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) *AttemptError {
@@ -175,10 +178,13 @@ func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) *AttemptErr
 	leases, failures := s.held[from:], make([]*AttemptError, len(keys))
 	begun := l.clock.Now()
 	forEach(keys, func(i int, key string) error {
-		if leases[i], failures[i] = l.tryFor(ctx, key, try, begun); leases[i] != nil {
-			leases[i].setHoldStart(clock.Instant{})
-			leases[i].KeepAlive()
+		leases[i], failures[i] = try(ctx, key, begun)
+		if f := failures[i]; f != nil {
+			f.Op, f.Key, f.Elapsed = "acquire", key, l.clock.Now().Lower(begun)
+			return nil
 		}
+		leases[i].setHoldStart(clock.Instant{})
+		leases[i].KeepAlive()
 		return nil
 	})
 	for _, lease := range leases {
@@ -217,7 +223,7 @@ func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Ins
 	if l.queue.Awaited(key) {
 		return nil, failed() // tryInTurn finds the cause
 	}
-	lease, failure := l.tryWithoutRetry(ctx, key, now, l.nodeTimeout, nil)
+	lease, failure := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
 	if lease != nil {
 		l.queue.Count(key, (*holder)(lease), lease.won, lease.attempts)
 	}

@@ -15,32 +15,46 @@ const firstTimeout = 50 * time.Millisecond
 
 var errNotAsked = errors.New("not asked, since the node that was asked first did not grant")
 
-// quorate reports whether enough nodes voted to grant a lock, as far as they were asked.
-// If not, the lack of them is why the attempt failed, and one node alone would not show it.
-func quorate(votes []Vote) bool {
-	voting := 0
-	for _, v := range votes {
-		if v.Vote == quorum.Granted || v.Vote == quorum.Denied || v.Err == errNotAsked {
-			voting++
-		}
-	}
-	return voting >= quorum.Majority(len(votes))
+// A pollPlan specifies how an attempt queries the nodes.
+type pollPlan struct {
+	limit time.Duration // how long to wait for replies
+	first int           // the node to query before the others, or turn.Everyone
+
+	detectSplit bool          // wait until a split vote can be told from a held key
+	previous    *AttemptError // with detectSplit, the call's previous failure or nil
 }
 
-// poll asks all nodes, unless one of them is first and does not grant.
-func (l *Locker) poll(ctx context.Context, r *round, first int, limit time.Duration) (quorum.Outcome, []Vote) {
-	refused := false
-	if first == turn.Everyone {
-		r.send(l.lanes)
-	} else {
-		refused = l.askFirst(ctx, r, first) == quorum.Denied
+// fanOut sends r to all nodes, unless plan.first names one that does not grant.
+func (l *Locker) fanOut(ctx context.Context, r *round, plan pollPlan) {
+	if plan.detectSplit {
+		r.until = majorityVoted
 	}
-	l.wait(ctx, r, limit)
+	if plan.first == turn.Everyone {
+		r.send(l.lanes)
+		return
+	}
+	r.firstDenied = l.askFirst(ctx, r, plan.first) == quorum.Denied
+}
+
+// awaitMajority waits until r is decided or plan.limit has passed. It returns the
+// outcome and, unless that is Won, the votes.
+func (l *Locker) awaitMajority(ctx context.Context, r *round, plan pollPlan) (quorum.Outcome, []Vote) {
+	l.wait(ctx, r, plan.limit)
+	if plan.detectSplit && r.split() {
+		l.awaitSplit(ctx, r, plan.limit, plan.previous)
+	}
 	outcome, votes := r.finish(l.lanes)
-	if refused {
+	if r.firstDenied {
 		outcome = quorum.Refused
 	}
 	return outcome, votes
+}
+
+// pollAll sends r to all nodes and waits up to NodeTimeout for its outcome.
+func (l *Locker) pollAll(ctx context.Context, r *round) (quorum.Outcome, []Vote) {
+	r.send(l.lanes)
+	l.wait(ctx, r, l.nodeTimeout)
+	return r.finish(l.lanes)
 }
 
 // askFirst asks one node, and the others if it grants or is slow. It returns the one's vote.
@@ -69,4 +83,16 @@ func (l *Locker) askFirst(ctx context.Context, r *round, first int) quorum.Vote 
 		}
 	}
 	return vote
+}
+
+// quorate reports whether enough nodes voted to grant a lock, as far as they were asked.
+// If not, the lack of them is why the attempt failed, and one node alone would not show it.
+func quorate(votes []Vote) bool {
+	voting := 0
+	for _, v := range votes {
+		if v.Vote == quorum.Granted || v.Vote == quorum.Denied || v.Err == errNotAsked {
+			voting++
+		}
+	}
+	return voting >= quorum.Majority(len(votes))
 }

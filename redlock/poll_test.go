@@ -259,9 +259,7 @@ func TestTheOthersHaveTheirTimeAfterTheFirst(t *testing.T) {
 			for _, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
 			}
-			if _, failure := l.attempt(t.Context(), "k", l.clock.Now(), l.nodeTimeout, func(r *round) (quorum.Outcome, []Vote) {
-				return l.poll(t.Context(), r, 1, l.nodeTimeout)
-			}); failure != nil {
+			if _, failure := l.attempt(t.Context(), "k", l.clock.Now(), pollPlan{limit: l.nodeTimeout, first: 1}); failure != nil {
 				t.Errorf("fenced %t: %v", fenced, failure)
 			}
 		})

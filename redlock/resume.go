@@ -7,7 +7,6 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
 // Resume continues a lease on key that another process handed over, or held when
@@ -66,7 +65,7 @@ func (l *Locker) extendAnothers(ctx context.Context, acquire *claim, known fence
 	if all {
 		extended.until = allVoted
 	}
-	outcome, _ = l.poll(ctx, extended, turn.Everyone, l.nodeTimeout)
+	outcome, _ = l.pollAll(ctx, extended)
 	switch {
 	case outcome != quorum.Won || !l.cfg.Fenced:
 	case known != 0:

@@ -27,6 +27,8 @@ type round struct {
 	calls  []lane.Call   // one per node, and the lane's
 	voters *protocol.Electorate
 
+	firstDenied bool // the node queried first denied, so the others were not queried
+
 	mu     sync.Mutex // guards what follows
 	votes  []vote     // one per node
 	until  goal

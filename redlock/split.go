@@ -15,37 +15,6 @@ import (
 // nodes. All of them undo their attempts, so the key would have no winner unless
 // they retried.
 
-// attemptUntilResolved attempts to acquire key, and retries within limit for as
-// long as the vote is split.
-func (l *Locker) attemptUntilResolved(ctx context.Context, key string, limit time.Duration) (*Lease, *AttemptError) {
-	r := retrier{locker: l, begun: l.clock.Now(), limit: limit}
-	for start := r.begun; ; start = l.clock.Now() {
-		lease, failure := l.attemptOnce(ctx, key, start, r.left(start), r.previous)
-		if failure == nil {
-			lease.attempts += r.failures
-			return lease, nil
-		}
-		if final := r.backOff(ctx, failure, failure.split, l.clock.Now().Lower(start)); final != nil {
-			final.split = false // the caller has done all it can
-			return nil, final
-		}
-	}
-}
-
-// attemptOnce makes one attempt that detects a split vote. previous is the
-// failure of the call's previous attempt, or nil.
-func (l *Locker) attemptOnce(ctx context.Context, key string, start clock.Instant, limit time.Duration, previous *AttemptError) (*Lease, *AttemptError) {
-	lease, failure := l.attempt(ctx, key, start, limit, func(r *round) (quorum.Outcome, []Vote) {
-		return l.pollForSplit(ctx, r, limit, previous)
-	})
-	if failure != nil {
-		failure.Attempts = 1
-		return nil, failure
-	}
-	lease.attempts = 1
-	return lease, nil
-}
-
 // A retrier paces the attempts of a call that must end within limit.
 type retrier struct {
 	locker   *Locker
@@ -87,29 +56,23 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 	return nil
 }
 
-// pollForSplit sends r to all nodes and waits, at most for limit, until it can
-// tell a won or held key from a split vote.
-func (l *Locker) pollForSplit(ctx context.Context, r *round, limit time.Duration, previous *AttemptError) (quorum.Outcome, []Vote) {
-	r.until = majorityVoted
-	r.send(l.lanes)
-	l.wait(ctx, r, limit)
-	if r.split() {
-		// The remaining nodes may be hung, so wait only briefly and leave time for a
-		// retry. If the last retry changed nothing, only their votes can help.
-		brief := max(2*l.clock.Now().Lower(r.start), l.nodeTimeout/16)
-		for i, lane := range l.lanes {
-			if usual := lane.Latency(); usual < limit && r.vote(i) == quorum.Pending {
-				brief = max(brief, 2*usual) // a distant node is not hung
-			}
+// awaitSplit waits for more votes on a round that is split so far, until limit
+// has passed since its start.
+func (l *Locker) awaitSplit(ctx context.Context, r *round, limit time.Duration, previous *AttemptError) {
+	// The remaining nodes may be hung, so wait only briefly and leave time for a
+	// retry. If the last retry changed nothing, only their votes can help.
+	brief := max(2*l.clock.Now().Lower(r.start), l.nodeTimeout/16)
+	for i, lane := range l.lanes {
+		if usual := lane.Latency(); usual < limit && r.vote(i) == quorum.Pending {
+			brief = max(brief, 2*usual) // a distant node is not hung
 		}
-		if brief < limit/2 && (previous == nil || hasNewHolder(r.snapshot(l.lanes), previous)) {
-			limit = brief
-		}
-		r.setGoal(splitResolved)
-		l.wait(ctx, r, limit)
-		r.setGoal(decided)
 	}
-	return r.finish(l.lanes)
+	if brief < limit/2 && (previous == nil || hasNewHolder(r.snapshot(l.lanes), previous)) {
+		limit = brief
+	}
+	r.setGoal(splitResolved)
+	l.wait(ctx, r, limit)
+	r.setGoal(decided)
 }
 
 // namesHolder reports whether one of e's votes names holder. e may be nil.

@@ -7,7 +7,6 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
-	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -48,7 +47,7 @@ func (l *Locker) swapToken(ctx context.Context, key string, previous Token, numb
 	for i := range swap.keys {
 		swap.keys[i] = lane.Inherited(l.cfg.MaxTTL)
 	}
-	outcome, _ := l.poll(ctx, &swap.round, turn.Everyone, l.nodeTimeout)
+	outcome, _ := l.pollAll(ctx, &swap.round)
 	switch {
 	case !l.cfg.Fenced:
 		number = 0

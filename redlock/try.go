@@ -2,49 +2,70 @@ package redlock
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// However many goroutines of a process try for one key, the nodes are asked once at a
-// time: an answer is shared by all who came before it was asked for. What was asked
-// earlier says nothing of now, and is waited for, but not shared.
-
-// tryOnce implements TryAcquire. It bypasses the queue.
-func (l *Locker) tryOnce(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-	return l.tryWithin(ctx, key, now, l.nodeTimeout, l.attemptUntilResolved)
+// tryOptions are the parameters of tryNow.
+type tryOptions struct {
+	limit      time.Duration // includes waiting for the tries of other goroutines
+	retrySplit bool          // if false, the caller handles a split vote
+	previous   *AttemptError // the failure that the caller is retrying, or nil
 }
 
-// An attemptFunc queries the nodes for key, within limit.
-type attemptFunc func(ctx context.Context, key string, limit time.Duration) (*Lease, *AttemptError)
+// tryNow tries to acquire key without entering the queue. Only one goroutine at a
+// time queries the nodes for a key, and it shares its result with the others.
+func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tryOptions) (lease *Lease, failure *AttemptError) {
+	if failure := l.beginAcquire(ctx, key); failure != nil {
+		return nil, failure
+	}
+	defer l.finish()
+	limit, shared, begun := l.beginTry(ctx, key, now, o.limit)
+	if !begun {
+		return nil, shared
+	}
+	defer func() {
+		if l.endTry(key, lease, failure); failure != nil {
+			failure = failure.orPrevious(shared)
+		}
+	}()
 
-// tryWithoutRetry is like tryOnce, but leaves a split vote to its caller.
-func (l *Locker) tryWithoutRetry(ctx context.Context, key string, now clock.Instant, total time.Duration, previous *AttemptError) (*Lease, *AttemptError) {
-	return l.tryWithin(ctx, key, now, total, func(ctx context.Context, key string, limit time.Duration) (*Lease, *AttemptError) {
-		return l.attemptOnce(ctx, key, l.clock.Now(), limit, previous)
-	})
+	r := retrier{locker: l, begun: l.clock.Now(), limit: limit, previous: o.previous}
+	for start := r.begun; ; start = l.clock.Now() {
+		plan := pollPlan{limit: r.left(start), first: turn.Everyone, detectSplit: true, previous: r.previous}
+		if lease, failure = l.attempt(ctx, key, start, plan); failure == nil {
+			lease.attempts += r.failures
+			return l.keep(lease)
+		}
+		if o.retrySplit {
+			if failure = r.backOff(ctx, failure, failure.split, l.clock.Now().Lower(start)); failure == nil {
+				continue
+			}
+			failure.split = false // retrying did not help, so others may share the failure
+		}
+		failure.patience = limit
+		return nil, failure
+	}
 }
 
-// tryWithin tries for key within total, which includes waiting for the tries of
-// other goroutines.
-func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, total time.Duration, attempt attemptFunc) (*Lease, *AttemptError) {
-	limit := total
+// beginTry waits up to total until no other goroutine is trying for key.
+//
+// If ok is true, the caller has limit left to query the nodes and must call
+// endTry; shared is the failure of a try that it waited for, or nil. Otherwise
+// shared is the result of the call. A try that began before the call may be out
+// of date, so its failure is used only if there is no time for another.
+func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, total time.Duration) (limit time.Duration, shared *AttemptError, ok bool) {
+	limit = total
 	var begun clock.Instant
-	var before *AttemptError // what another that had begun earlier has come to
 	for earlier := true; ; earlier = false {
 		mine, other := l.queue.Begin(key, now, false)
 		switch {
 		case mine:
-			lease, failure := l.tryAlone(ctx, key, limit, attempt)
-			if failure != nil {
-				failure = failure.orPrevious(before)
-			}
-			return lease, failure
+			return limit, shared, true
 		case other == nil:
-			return nil, heldHere.copied()
+			return 0, heldHere.copied(), false
 		}
 		if earlier {
 			begun = l.clock.Now()
@@ -54,14 +75,14 @@ func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, t
 		select {
 		case <-other.Over:
 		case <-timer.C():
-			if before != nil {
-				return nil, before.copied()
+			if shared != nil {
+				return 0, shared.copied(), false
 			}
-			return nil, l.late(other)
+			return 0, l.late(other), false
 		case <-ctx.Done():
-			return nil, before.interruptedBy(ended(ctx))
+			return 0, shared.interruptedBy(ended(ctx)), false
 		case <-l.closing:
-			return nil, before.interruptedBy(ErrClosed)
+			return 0, shared.interruptedBy(ErrClosed), false
 		}
 		now = l.clock.Now()
 		limit = total - now.Lower(begun)
@@ -70,14 +91,28 @@ func (l *Locker) tryWithin(ctx context.Context, key string, now clock.Instant, t
 			continue
 		}
 		hasty := failure.patience < limit && failure.timedOut()
-		if before = failure.orPrevious(before); !earlier && !hasty || limit <= 0 {
-			return nil, before.copied()
+		if shared = failure.orPrevious(shared); !earlier && !hasty || limit <= 0 {
+			return 0, shared.copied(), false
 		}
 	}
 }
 
-// late is what to make of another's try that has not ended in time: one with a longer
-// NodeTimeout has got no quorum yet, and a Resume is of a key that is held.
+// endTry ends the caller's try for key, and passes its result to the goroutines
+// that wait for it.
+func (l *Locker) endTry(key string, lease *Lease, failure *AttemptError) {
+	switch {
+	case lease != nil:
+		l.queue.End(key, (*holder)(lease), &heldHere)
+	case failure == nil || failure.cutShort || failure.split: // the key may be free
+		l.queue.End(key, nil, nil)
+	default:
+		l.queue.End(key, nil, failure.copied()) // the caller may modify the original
+	}
+}
+
+// late returns the failure of a call that timed out waiting for other. That
+// is either a try with a longer NodeTimeout and no quorum yet, or a TakeOver or
+// Resume, which implies that the key is held.
 func (l *Locker) late(other *turn.Try) *AttemptError {
 	if other.Resumes {
 		return heldHere.copied()
@@ -85,33 +120,6 @@ func (l *Locker) late(other *turn.Try) *AttemptError {
 	failure := failed(ErrNoQuorum)
 	_, failure.Votes = l.newRound(Op{Kind: OpAcquire}, l.clock.Now()).finish(l.lanes)
 	return failure
-}
-
-// tryAlone queries the nodes after Queue.Begin, and shares the result through
-// Queue.End.
-func (l *Locker) tryAlone(ctx context.Context, key string, limit time.Duration, attempt attemptFunc) (lease *Lease, failure *AttemptError) {
-	defer func() {
-		switch {
-		case lease != nil:
-			l.queue.End(key, (*holder)(lease), &heldHere)
-		case failure == nil || failure.cutShort || failure.split: // which says nothing to others
-			l.queue.End(key, nil, nil)
-		default:
-			l.queue.End(key, nil, failure.copied()) // the caller gets the original, and may change it
-		}
-	}()
-	lease, failure = attempt(ctx, key, limit)
-	if failure != nil {
-		failure.patience = limit
-		return nil, failure
-	}
-	return l.keep(lease)
-}
-
-func (e *AttemptError) copied() *AttemptError {
-	c := *e
-	c.Votes = slices.Clone(e.Votes)
-	return &c
 }
 
 // heldHere is why nobody else in this process gets a key.
