@@ -16,8 +16,8 @@ import (
 func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, plan pollPlan) (*Lease, *AttemptError) {
 	// Token. Use a new one for each attempt: the late release of a failed attempt
 	// must not delete the next attempt's key, nor a late grant count for it.
-	token := named(newToken(), l.cfg.Name)
-	r := l.newClaim(key, token, l.ttl, start)
+	token := withHolderName(newToken(), l.cfg.Name)
+	r := l.newAcquireRound(key, token, l.ttl, start)
 
 	// Fan-out. Send SET key token NX PX ttl to the nodes.
 	l.fanOut(ctx, &r.round, plan)
@@ -26,7 +26,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	outcome, votes := l.awaitMajority(ctx, &r.round, plan)
 	var fencing fence.Token
 	if outcome == quorum.Won && l.cfg.Fenced {
-		fencing, outcome, votes = l.mint(ctx, r, plan.limit)
+		fencing, outcome, votes = l.agreeOnFence(ctx, r, plan.limit)
 	}
 
 	// Validity. Subtract the time of all steps above, and drift, from the TTL.
@@ -37,7 +37,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 
 	// Undo. Release the token wherever it may be, ahead of later operations.
 	failure := l.attemptError(ctx, &r.round, outcome, votes, now)
-	r.each(nil) // do not stamp nodes that grant late
+	r.onReply(nil) // do not stamp nodes that grant late
 	r.undo(l.lanes)
 	return nil, failure
 }
@@ -99,14 +99,14 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
 	}
-	defer l.finish()
+	defer l.endOp()
 	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
 	latest, _ := t.Latest.(*AttemptError) // shared with other callers
 	if t.Latest == turn.ErrHeldLocally {
-		latest = &heldHere
+		latest = &heldLocally
 	}
 	if !t.Mine {
-		return nil, latest.interruptedBy(l.verdict(ctx, quorum.Short))
+		return nil, latest.interruptedBy(l.outcomeError(ctx, quorum.Short))
 	}
 	var won *Lease
 	defer func() { // also if Backoff panics
@@ -116,7 +116,7 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 			l.queue.Hold(key, (*holder)(won), won.won, won.attempts)
 		}
 	}()
-	rivals := turn.NewRivals(l.prefix(key))
+	rivals := turn.NewRivals(l.prefixedKey(key))
 	if t.Yield > 0 {
 		if err := l.yield(ctx, t.Yield); err != nil {
 			return nil, latest.interruptedBy(err)
@@ -128,17 +128,17 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		if failure == nil {
 			lease.attempts = tries
 			won = lease
-			return l.keep(lease)
+			return l.registerLease(lease)
 		}
 		failure.Attempts = tries
-		if failure.cutShort {
+		if failure.interrupted {
 			return nil, failure.orPrevious(latest)
 		}
 		latest = failure
 		l.queue.Fail(key, latest)
 		votes := failure.Votes
-		rivals.Learn(len(votes), func(node int) string { return votes[node].Holder }, quorate(votes))
-		if err := l.pause(ctx, l.cfg.Backoff(rivals.Failures)); err != nil {
+		rivals.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
+		if err := l.sleep(ctx, l.cfg.Backoff(rivals.Failures)); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
 	}
@@ -148,27 +148,27 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 // cannot succeed. If it returns nil, the caller must call endOp.
 func (l *Locker) beginAcquire(ctx context.Context, key string) *AttemptError {
 	if l.isClosing() {
-		return failed(ErrClosed)
+		return newAttemptError(ErrClosed)
 	}
-	if err := l.await(ctx, l.ready); err != nil {
-		return failed(err)
+	if err := l.awaitSignal(ctx, l.ready); err != nil {
+		return newAttemptError(err)
 	}
-	if l.waitsForItself(ctx, key) {
+	if l.isReentrant(ctx, key) {
 		return &AttemptError{Local: true, causes: []error{errReentrant}}
 	}
-	if !l.begin() {
-		return failed(ErrClosed)
+	if !l.beginOp() {
+		return newAttemptError(ErrClosed)
 	}
 	return nil
 }
 
-// keep starts watching a new lease. If the Locker has been closed, it
+// registerLease starts watching a new lease. If the Locker has been closed, it
 // releases the lease instead.
-func (l *Locker) keep(lease *Lease) (*Lease, *AttemptError) {
+func (l *Locker) registerLease(lease *Lease) (*Lease, *AttemptError) {
 	l.watchdog.watch(lease, lease.won)
 	if l.isClosing() { // Close may have missed it
-		lease.release(lease.values(), ErrClosed)
-		return nil, failed(ErrClosed)
+		lease.release(lease.detachedContext(), ErrClosed)
+		return nil, newAttemptError(ErrClosed)
 	}
 	return lease, nil
 }
@@ -177,16 +177,16 @@ func (l *Locker) keep(lease *Lease) (*Lease, *AttemptError) {
 func (l *Locker) reportResult(ctx context.Context, op, key string, begun clock.Instant, lease *Lease, failure *AttemptError) (*Lease, error) {
 	if failure != nil {
 		failure.Op, failure.Key, failure.Elapsed = op, key, l.clock.Now().Lower(begun)
-		l.trace.refused(ctx, failure)
+		l.trace.acquireFailed(ctx, failure)
 		return nil, failure
 	}
-	l.hand(ctx, lease, begun)
+	l.traceAcquired(ctx, lease, begun)
 	return lease, nil
 }
 
-// hand calls Trace.Acquired. If the hook panics, the caller never gets
+// traceAcquired calls Trace.Acquired. If the hook panics, the caller never gets
 // the lease, so it is released.
-func (l *Locker) hand(ctx context.Context, lease *Lease, begun clock.Instant) {
+func (l *Locker) traceAcquired(ctx context.Context, lease *Lease, begun clock.Instant) {
 	returned := false
 	defer func() {
 		if !returned {
@@ -202,21 +202,10 @@ func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outc
 	if votes == nil {
 		votes = r.snapshot(l.lanes)
 	}
-	l.explain(votes, now)
-	cause := l.verdict(ctx, outcome)
+	l.markQuarantined(votes, now)
+	cause := l.outcomeError(ctx, outcome)
 	failure := &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
-	failure.cutShort = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
-	failure.split = r.split()
+	failure.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
+	failure.split = r.isSplit()
 	return failure
-}
-
-// explain updates the votes of quarantined nodes that did not reply, so
-// that the error shows why they could not have counted.
-func (l *Locker) explain(votes []Vote, now clock.Instant) {
-	for i := range votes {
-		var why *QuarantineError
-		if (votes[i].Err == errSilent || votes[i].Err == errNotAwaited) && errors.As(l.standing(i, now), &why) {
-			votes[i].Err, votes[i].Quarantined = why, why.For
-		}
-	}
 }

@@ -22,18 +22,18 @@ import (
 // second, or twice NodeTimeout if that is more, from then on. The error is ctx's if
 // that is done first, or ErrClosed; there is no report then.
 func (l *Locker) Audit(ctx context.Context) (*Report, error) {
-	if !l.begin() {
+	if !l.beginOp() {
 		return nil, fmt.Errorf("audit: %w", ErrClosed)
 	}
-	defer l.finish()
+	defer l.endOp()
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("audit: %w", ended(ctx))
+		return nil, fmt.Errorf("audit: %w", contextError(ctx))
 	}
 	// Nodes are not told ctx's deadline, lest they end a moment before it does,
 	// and that looks like their own fault.
 	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	key := l.prefix("audit:" + string(newToken()))
+	key := l.prefixedKey("audit:" + string(newToken()))
 
 	type reply struct {
 		node  int
@@ -45,7 +45,7 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 		// Close waits for these. Audit does not: a dialer that heeds no context
 		// must not keep its caller.
 		l.group.Go(func() error {
-			facts, err := l.ask(asking, lane.Node, key)
+			facts, err := l.fetchFacts(asking, lane.Node, key)
 			came <- reply{i, facts, err}
 			return nil
 		})
@@ -54,21 +54,21 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	for range l.lanes {
 		select {
 		case r := <-came:
-			answers[r.node] = l.answer(r.node, r.facts, r.err)
+			answers[r.node] = l.auditAnswer(r.node, r.facts, r.err)
 		case <-ctx.Done():
-			return nil, fmt.Errorf("audit: %w", ended(ctx))
+			return nil, fmt.Errorf("audit: %w", contextError(ctx))
 		case <-l.closing:
 			return nil, fmt.Errorf("audit: %w", ErrClosed)
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("audit: %w", ended(ctx))
+		return nil, fmt.Errorf("audit: %w", contextError(ctx))
 	}
-	return audit.Judge(answers, l.rules()), nil
+	return audit.Judge(answers, l.auditRules()), nil
 }
 
-// ask asks one node for its facts.
-func (l *Locker) ask(ctx context.Context, n Node, key string) (*Facts, error) {
+// fetchFacts asks one node for its facts.
+func (l *Locker) fetchFacts(ctx context.Context, n Node, key string) (*Facts, error) {
 	patience := max(redisnode.DialTimeout, 2*l.nodeTimeout)
 	conn, err := n.Connect(ctx, 2*patience) // a call that takes longer than patience ends otherwise
 	if err != nil {
@@ -87,9 +87,9 @@ func (l *Locker) ask(ctx context.Context, n Node, key string) (*Facts, error) {
 	return facts, err
 }
 
-// answer puts what node i says of itself, or why it does not, beside what was seen of it.
-func (l *Locker) answer(i int, facts *Facts, err error) audit.Answer {
-	standing := l.standing(i, l.clock.Now())
+// auditAnswer puts what node i says of itself, or why it does not, beside what was seen of it.
+func (l *Locker) auditAnswer(i int, facts *Facts, err error) audit.Answer {
+	standing := l.nodeError(i, l.clock.Now())
 	return audit.Answer{
 		Node: l.lanes[i].Node.String(), Facts: facts, Err: err, Standing: standing,
 		Hung: errors.Is(standing, lane.ErrStalled), Barred: errors.Is(standing, protocol.ErrNoVoter),
@@ -97,6 +97,6 @@ func (l *Locker) answer(i int, facts *Facts, err error) audit.Answer {
 	}
 }
 
-func (l *Locker) rules() audit.Rules {
-	return audit.Rules{Rules: l.cfg.rules(), NodeTimeout: l.nodeTimeout, Prefixed: l.cfg.KeyPrefix != ""}
+func (l *Locker) auditRules() audit.Rules {
+	return audit.Rules{Rules: l.cfg.votingRules(), NodeTimeout: l.nodeTimeout, Prefixed: l.cfg.KeyPrefix != ""}
 }

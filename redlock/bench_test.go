@@ -90,7 +90,7 @@ func BenchmarkLane(b *testing.B) {
 		for pb.Next() {
 			r := newRound(1, Op{Kind: OpAcquire, Key: "k", Token: "t"}, clock.System{}.Now())
 			decided := make(chan struct{}, 1)
-			r.tell(decided)
+			r.setWaiter(decided)
 			r.send([]*lane.Lane{l})
 			<-decided
 		}

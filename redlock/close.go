@@ -23,7 +23,7 @@ import (
 //
 // Later calls wait for the first and return its result.
 func (l *Locker) Close(ctx context.Context) error {
-	if !l.close() {
+	if !l.beginClose() {
 		select {
 		case <-l.closed:
 			return l.result
@@ -32,10 +32,10 @@ func (l *Locker) Close(ctx context.Context) error {
 		}
 	}
 	l.waiters.close()
-	stop := context.AfterFunc(ctx, func() { l.cut(context.Cause(ctx)) })
+	stop := context.AfterFunc(ctx, func() { l.cancel(context.Cause(ctx)) })
 
 	abandoned := l.closeLeases(ctx)
-	l.finish()
+	l.endOp()
 	<-l.idle
 	for _, lane := range l.lanes {
 		lane.Close()
@@ -50,8 +50,8 @@ func (l *Locker) Close(ctx context.Context) error {
 	for _, lane := range l.lanes {
 		left = append(left, lane.Leftover())
 	}
-	l.result = inOneLine(left...)
-	l.cut(ErrClosed)
+	l.result = joinErrors(left...)
+	l.cancel(ErrClosed)
 	close(l.closed)
 	return l.result
 }
@@ -60,7 +60,7 @@ func (l *Locker) Close(ctx context.Context) error {
 // It returns an error if it left keys to expire.
 func (l *Locker) closeLeases(ctx context.Context) error {
 	var idle, running, abandoned []*Lease
-	for _, lease := range sortByKey(l.watchdog.all()) {
+	for _, lease := range sortByKey(l.watchdog.leases()) {
 		if lease.interrupt() {
 			running = append(running, lease)
 		} else {
@@ -68,7 +68,7 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 		}
 	}
 	// The lanes report releases that failed.
-	releaseEach(idle, ErrClosed, func(p pendingRelease) error { return p.send(p.lease.values()) })
+	releaseEach(idle, ErrClosed, func(p pendingRelease) error { return p.send(p.lease.detachedContext()) })
 	for _, lease := range running {
 		if lease.awaitRelease(ctx); lease.abandon() {
 			abandoned = append(abandoned, lease)
@@ -94,7 +94,7 @@ func (l *Lease) interrupt() bool {
 	if !running {
 		return false
 	}
-	l.check(l.locker.clock.Now()) // an expired lease ends with ErrLost
+	l.checkExpiry(l.locker.clock.Now()) // an expired lease ends with ErrLost
 	l.end(ErrClosed, false)
 	l.locker.watchdog.remove(l)
 	return true
@@ -106,7 +106,7 @@ func (l *Lease) awaitRelease(ctx context.Context) {
 	now, drained := l.locker.clock.Now(), make(chan struct{})
 	l.mu.Lock()
 	l.drained = drained
-	released, left := l.released, l.left(now)
+	released, left := l.released, l.validityLeft(now)
 	l.mu.Unlock()
 	if released || left <= 0 {
 		return
@@ -127,7 +127,7 @@ func (l *Lease) abandon() bool {
 	left, first := l.markReleased(now)
 	if first {
 		l.leaveKey()
-		l.traceRelease(l.values(), now, left, l.failure("release", now, nil, inOneLine(l.reason(), errAbandoned)))
+		l.traceRelease(l.detachedContext(), now, left, l.opError("release", now, nil, joinErrors(l.endCause(), errAbandoned)))
 	}
 	return first
 }

@@ -497,7 +497,7 @@ func TestManyLeasesOnSlowNodesAreKeptAlive(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		for _, lease := range leases {
 			if lease.Remaining() == 0 {
-				t.Fatalf("%s: %v", lease.Key(), lease.reason())
+				t.Fatalf("%s: %v", lease.Key(), lease.endCause())
 			}
 		}
 		for _, n := range mem {

@@ -142,16 +142,16 @@ func (c Config) validate() error {
 		errs = append(errs, err)
 	}
 	if c.MaxHold < 0 {
-		errs = append(errs, invalid("Config.MaxHold is %v: want 0 for no limit, or more", c.MaxHold))
+		errs = append(errs, invalidf("Config.MaxHold is %v: want 0 for no limit, or more", c.MaxHold))
 	}
 	if least := max(time.Minute, fenceTTLs*c.MaxTTL); c.Fenced && c.FenceTTL < least {
-		errs = append(errs, invalid("Config.FenceTTL is %v: want at least %d times Config.MaxTTL, and a minute, %v here, so that no fence is forgotten while it matters", c.FenceTTL, fenceTTLs, least))
+		errs = append(errs, invalidf("Config.FenceTTL is %v: want at least %d times Config.MaxTTL, and a minute, %v here, so that no fence is forgotten while it matters", c.FenceTTL, fenceTTLs, least))
 	}
 	if err := c.Drift.Validate(); err != nil {
-		errs = append(errs, invalid("Config.%w", err))
+		errs = append(errs, invalidf("Config.%w", err))
 	}
 	if len(c.KeyPrefix) >= maxKeyLen {
-		errs = append(errs, invalid("Config.KeyPrefix has %d bytes: with a key after it, at most %d fit", len(c.KeyPrefix), maxKeyLen-1))
+		errs = append(errs, invalidf("Config.KeyPrefix has %d bytes: with a key after it, at most %d fit", len(c.KeyPrefix), maxKeyLen-1))
 	}
 	if err := checkName(c.Name); err != nil {
 		errs = append(errs, err)
@@ -164,15 +164,15 @@ func (c Config) validate() error {
 func (c Config) checkTTL(name string, ttl time.Duration) error {
 	switch {
 	case ttl <= 0:
-		return invalid("%s is %v: a lock without an expiry would never end, want 1ms to %v", name, ttl, c.MaxTTL)
+		return invalidf("%s is %v: a lock without an expiry would never end, want 1ms to %v", name, ttl, c.MaxTTL)
 	case ttl < time.Millisecond:
-		return invalid("%s is %v: nodes count whole milliseconds, want 1ms to %v", name, ttl, c.MaxTTL)
+		return invalidf("%s is %v: nodes count whole milliseconds, want 1ms to %v", name, ttl, c.MaxTTL)
 	case c.MaxTTL < time.Millisecond || c.MaxTTL > maxTTLLimit:
-		return invalid("Config.MaxTTL is %v: want 1ms to %v", c.MaxTTL, maxTTLLimit)
+		return invalidf("Config.MaxTTL is %v: want 1ms to %v", c.MaxTTL, maxTTLLimit)
 	case ttl > c.MaxTTL:
-		return invalid("%s is %v: Config.MaxTTL allows at most %v", name, ttl, c.MaxTTL)
+		return invalidf("%s is %v: Config.MaxTTL allows at most %v", name, ttl, c.MaxTTL)
 	case c.Drift.Validate() == nil && protocol.Validity(ttl, 0, c.Drift) <= 0:
-		return invalid("%s is %v: the allowance for clock drift, %v, would use it up", name, ttl, c.Drift.Over(ttl))
+		return invalidf("%s is %v: the allowance for clock drift, %v, would use it up", name, ttl, c.Drift.Over(ttl))
 	}
 	return nil
 }
@@ -189,15 +189,15 @@ func (c Config) nodeTimeout(ttl time.Duration) (time.Duration, error) {
 	case c.NodeTimeout == 0:
 		timeout := max(min(50*time.Millisecond, ttl/5), min(ttl/20, maxDefaultNodeTimeout))
 		if protocol.Validity(ttl, timeout, c.Drift) <= protocol.Notice(ttl) {
-			return 0, invalid("a TTL of %v leaves no validity once nodes have answered, with an allowance for clock drift of %v: want a longer TTL", ttl, c.Drift.Over(ttl))
+			return 0, invalidf("a TTL of %v leaves no validity once nodes have answered, with an allowance for clock drift of %v: want a longer TTL", ttl, c.Drift.Over(ttl))
 		}
 		return timeout, nil
 	case c.NodeTimeout < 0:
-		return 0, invalid("Config.NodeTimeout is %v: want 0 for the default, or up to a quarter of the TTL, %v", c.NodeTimeout, ttl/4)
+		return 0, invalidf("Config.NodeTimeout is %v: want 0 for the default, or up to a quarter of the TTL, %v", c.NodeTimeout, ttl/4)
 	case c.NodeTimeout > ttl/4:
-		return 0, invalid("Config.NodeTimeout is %v: want at most a quarter of the TTL %v, %v, so that a slow node leaves some validity", c.NodeTimeout, ttl, ttl/4)
+		return 0, invalidf("Config.NodeTimeout is %v: want at most a quarter of the TTL %v, %v, so that a slow node leaves some validity", c.NodeTimeout, ttl, ttl/4)
 	case protocol.Validity(ttl, c.NodeTimeout, c.Drift) <= protocol.Notice(ttl):
-		return 0, invalid("Config.NodeTimeout is %v: with a TTL of %v and an allowance for clock drift of %v, no validity would be left", c.NodeTimeout, ttl, c.Drift.Over(ttl))
+		return 0, invalidf("Config.NodeTimeout is %v: with a TTL of %v and an allowance for clock drift of %v, no validity would be left", c.NodeTimeout, ttl, c.Drift.Over(ttl))
 	}
 	return c.NodeTimeout, nil
 }
@@ -206,9 +206,9 @@ func (c Config) nodeTimeout(ttl time.Duration) (time.Duration, error) {
 func (c Config) checkKey(key string) error {
 	switch n := len(c.KeyPrefix) + len(key); {
 	case key == "":
-		return invalid("the key is empty: name what is locked")
+		return invalidf("the key is empty: name what is locked")
 	case n > maxKeyLen:
-		return invalid("the key has %d bytes with its prefix: at most %d are allowed", n, maxKeyLen)
+		return invalidf("the key has %d bytes with its prefix: at most %d are allowed", n, maxKeyLen)
 	case c.Fenced:
 		return checkFenced(c.KeyPrefix + key)
 	}
@@ -218,25 +218,25 @@ func (c Config) checkKey(key string) error {
 // checkNodes says whether nodes may vote together.
 func checkNodes(nodes []Node) error {
 	if len(nodes) == 0 {
-		return invalid("there are no nodes: want 1 to %d, best 3 or 5", maxNodes)
+		return invalidf("there are no nodes: want 1 to %d, best 3 or 5", maxNodes)
 	}
 	if len(nodes) > maxNodes {
-		return invalid("there are %d nodes: want 1 to %d, best 3 or 5", len(nodes), maxNodes)
+		return invalidf("there are %d nodes: want 1 to %d, best 3 or 5", len(nodes), maxNodes)
 	}
 	seen := make(map[string]int, len(nodes))
 	for i, n := range nodes {
 		if n == nil {
-			return invalid("node %d of %d is nil: want one made by Redis or Dial", i+1, len(nodes))
+			return invalidf("node %d of %d is nil: want one made by Redis or Dial", i+1, len(nodes))
 		}
 		if j, dup := seen[n.String()]; dup {
-			return invalid("nodes %d and %d are both %s: each node has one vote, and two names for one server make a majority of nothing", j+1, i+1, n)
+			return invalidf("nodes %d and %d are both %s: each node has one vote, and two names for one server make a majority of nothing", j+1, i+1, n)
 		}
 		seen[n.String()] = i
 	}
 	return nil
 }
 
-// rules are those by which nodes vote.
-func (c Config) rules() protocol.Rules {
+// votingRules returns the settings that decide which nodes may vote.
+func (c Config) votingRules() protocol.Rules {
 	return protocol.Rules{MaxTTL: c.MaxTTL, Drift: c.Drift, Fenced: c.Fenced, Durable: c.DurableNodes, Anonymous: c.AllowUnidentified}
 }

@@ -54,7 +54,7 @@ func (l *Lease) cancelOnEnd(ctx *leaseContext) {
 }
 
 func (c *leaseContext) Err() error {
-	if outer, ok := c.Context.Value(holding{}).(*leaseContext); ok {
+	if outer, ok := c.Context.Value(leaseContextKey{}).(*leaseContext); ok {
 		outer.Err() // cancels c if an enclosing lease has expired
 	}
 	if c.Context.Err() == nil {
@@ -73,7 +73,7 @@ func (c *leaseContext) checkLeases() {
 	for _, l := range c.leases {
 		left := l.Remaining()
 		if left == 0 {
-			c.cancel(l.reason()) // the goroutine that ended l may not have done so yet
+			c.cancel(l.endCause()) // the goroutine that ended l may not have done so yet
 			return
 		}
 		shortest = min(shortest, left-protocol.Notice(l.locker.ttl))
@@ -84,7 +84,7 @@ func (c *leaseContext) checkLeases() {
 }
 
 func (c *leaseContext) Value(key any) any {
-	if key == (holding{}) {
+	if key == (leaseContextKey{}) {
 		return c
 	}
 	return c.Context.Value(key)

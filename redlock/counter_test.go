@@ -54,8 +54,8 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 			t.Errorf("%q: %v, want ErrInvalid", test.key, err)
 		case test.want == "" && !strings.Contains(err.Error(), fmt.Sprintf("%q", test.key)):
 			t.Errorf("the error does not name %q: %v", test.key, err)
-		case test.want != "" && (err != nil || counterOf(test.key) != test.want):
-			t.Errorf("%q: %q, %v, want %q", test.key, counterOf(test.key), err, test.want)
+		case test.want != "" && (err != nil || counterKey(test.key) != test.want):
+			t.Errorf("%q: %q, %v, want %q", test.key, counterKey(test.key), err, test.want)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func randomKey(draw *rand.Rand) string {
 	}
 	key := b.String()
 	if draw.IntN(4) == 0 {
-		key = counterOf(key)
+		key = counterKey(key)
 	}
 	return key
 }
@@ -141,7 +141,7 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 		if checkFenced(key) != nil {
 			continue
 		}
-		counter := counterOf(key)
+		counter := counterKey(key)
 		if other, taken := of[counter]; taken && other != key {
 			t.Errorf("%q counts for %q and for %q", counter, other, key)
 		}
@@ -180,7 +180,7 @@ func oneSlotEach(t *testing.T, rdb *redis.Client) {
 			for len(keys) < 100 {
 				if key := randomKey(draw); checkFenced(key) == nil {
 					keys = append(keys, key)
-					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, counterOf(key)))
+					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, counterKey(key)))
 				}
 			}
 			return nil
@@ -191,7 +191,7 @@ func oneSlotEach(t *testing.T, rdb *redis.Client) {
 		for i, key := range keys {
 			lock, counter := answers[2*i].Val(), answers[2*i+1].Val()
 			if lock != counter {
-				t.Errorf("%q is in slot %d, its counter %q in %d", key, lock, counterOf(key), counter)
+				t.Errorf("%q is in slot %d, its counter %q in %d", key, lock, counterKey(key), counter)
 			}
 			slots[lock] = true
 		}
@@ -211,7 +211,7 @@ func FuzzCounter(f *testing.F) {
 		}
 		refused := strings.ContainsAny(key, "{}") && slotted(key) == key
 		for i := range key {
-			refused = refused || i > 0 && counterOf(key[:i]) == key
+			refused = refused || i > 0 && counterKey(key[:i]) == key
 		}
 		err := checkFenced(key)
 		if (err != nil) != refused {
@@ -223,7 +223,7 @@ func FuzzCounter(f *testing.F) {
 			}
 			return
 		}
-		counter := counterOf(key)
+		counter := counterKey(key)
 		if !strings.HasPrefix(counter, key) {
 			t.Errorf("the counter of %q is %q: whoever may use keys by their beginning may not use it", key, counter)
 		}
@@ -233,7 +233,7 @@ func FuzzCounter(f *testing.F) {
 		if checkFenced(counter) == nil {
 			t.Errorf("%q may be locked, and is the counter of %q", counter, key)
 		}
-		if checkFenced(other) == nil && other != key && counterOf(other) == counter {
+		if checkFenced(other) == nil && other != key && counterKey(other) == counter {
 			t.Errorf("%q and %q have one counter, %q", key, other, counter)
 		}
 	})

@@ -23,7 +23,7 @@ import (
 func Dial(urls []string, cfg Config) (*Locker, error) {
 	addrs, err := redisaddr.Parse(urls...)
 	if err != nil {
-		return nil, invalid("%w", err)
+		return nil, invalidf("%w", err)
 	}
 	nodes := make([]Node, len(addrs))
 	for i, addr := range addrs {

@@ -47,7 +47,7 @@ func (e *ranError) Unwrap() error { return e.error }
 // do calls fn under the lease that acquire returns.
 func (l *Locker) do(ctx context.Context, key string, acquire func(context.Context, string) (*Lease, error), fn func(ctx context.Context, lease *Lease) error) error {
 	if fn == nil {
-		return invalid("fn is nil: want what to do under the lock")
+		return invalidf("fn is nil: want what to do under the lock")
 	}
 	lease, err := acquire(ctx, key)
 	if err != nil {
@@ -66,11 +66,11 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 	}
 	if l.isClosing() { // Close may have seen the leases before they were marked
 		releaseAll(ctx, leases)
-		return leases[0].failure("acquire", leases[0].won, nil, ErrClosed)
+		return leases[0].opError("acquire", leases[0].won, nil, ErrClosed)
 	}
 	defer func() {
-		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.conclude(ctx) }); ended != nil {
-			err = inOneLine(err, ended)
+		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.sendAfterDo(ctx) }); ended != nil {
+			err = joinErrors(err, ended)
 		}
 		if err != nil && containsLockError(err) {
 			err = &ranError{err}
@@ -81,14 +81,14 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 	return fn(work)
 }
 
-// conclude releases the lease of a Do whose work has ended. It returns why the work may
+// sendAfterDo releases the lease of a Do whose work has ended. It returns why the work may
 // have run without the lock, or nil: what becomes of the release has no part in that, and
 // a caller that was told of it would do again what has been done.
-func (p pendingRelease) conclude(ctx context.Context) error {
+func (p pendingRelease) sendAfterDo(ctx context.Context) error {
 	if err := p.send(ctx); errors.Is(err, ErrLost) {
 		return err // with the nodes' answers
 	}
-	if ended := p.lease.reason(); !errors.Is(ended, ErrReleased) {
+	if ended := p.lease.endCause(); !errors.Is(ended, ErrReleased) {
 		return ended
 	}
 	return nil // also if the work itself has released it

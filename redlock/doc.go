@@ -78,47 +78,13 @@
 // them all.
 package redlock
 
-// Where things are, for those who change them. The way of a lease:
+// To read the implementation, start with attempt in acquire.go. It builds on these
+// packages:
 //
-//	locker     New, WithTTL, and the state that views of a Locker share; dial: Dial
-//	close      Close, and its wait for running functions
-//	lifetime   the calls that are under way, which Close waits for
-//	config     settings, their defaults, and what New refuses
-//	acquire    from a key to a lease: a call is let in, waits for its turn, and attempts
-//	try        attempts out of turn, whose answer several callers share
-//	several    acquiring several keys; leases: operations on a set of leases
-//	split      retrying a split vote
-//	do         work under a lock; reentrant: a holder that waits for itself
-//	ask        whom an attempt asks, and who is asked first
-//	wait       how callers wait: for nodes, and between attempts
-//	round      one operation on all nodes, and the ballot of their answers; goal: when its wait ends
-//	claim      the round that acquires a key, and those that follow on the same key
-//	fence      agreeing on a lease's number; counter: the key in which nodes count it
-//	token      what nodes store for a lease, and its holder's name in it
-//	lease      what a holder has: its validity and how it ends; context: its contexts
-//	extend     extending it, and giving its key back to nodes that have lost it
-//	keepalive  renewing one by itself; watchdog: sees to each lease when it is due
-//	pool       the goroutines that run renewals and hooks
-//	release    giving it up
-//	handover   passing a lease to another process, which calls takeover or resume
-//	inspect    asking the nodes who holds a key; audit: asking them what they are
-//	errors     what callers are told of votes and failures; trace: what hooks are told
-//	names      what stands in packages node and audit, by its names here
-//
-// What needs no lease has rooms of its own, which do not know each other:
-//
-//	node        the contract: operations and replies (node), what a node says of itself (facts)
-//	audit       what is wrong with nodes: what keeps one from voting (judge), rules for all
-//	            else (finding), and how it is told (report)
-//
-//	internal/protocol   who votes (electorate), what answers count as and which fence they
-//	                    give (ballot), who holds a key (inspection), split votes, validity
-//	internal/lane       one node's operations in order: its queue (lane), what goes out at once
-//	                    (flight), sending it (connection), what the node may have of a token
-//	                    (key), releasing that (cleanup), going on after a break (resume)
-//	internal/redisnode  a Redis server: making a connection (options, redis, credentials,
-//	                    handshake), using it (conn), what it is told (request, script), what it
-//	                    says (resp for the bytes, reply for their meaning, facts, permission)
-//	internal/turn       whose turn it is: in this process (queue), how long it keeps a key to
-//	                    itself (handoffs), other processes (rivals), delays after a split vote (retry)
-//	internal/rediserr  what servers' errors mean, and the remedy
+//	node                the interface to a server
+//	audit               checks of the nodes' configuration
+//	internal/protocol   safety decisions: votes, quarantine, fencing tokens, validity
+//	internal/lane       ordered, batched delivery of operations to one node
+//	internal/redisnode  the Redis implementation of a node
+//	internal/turn       the per-key queue, and fairness between processes
+//	internal/rediserr   classification of error replies

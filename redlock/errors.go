@@ -41,61 +41,24 @@ var (
 	ErrInvalid = errors.New("invalid")
 )
 
-func invalid(format string, args ...any) error {
+func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
-}
-
-// Vote is what one node said to an operation.
-type Vote struct {
-	Node string
-	Vote quorum.Vote
-	// RTT is how long the answer took, queueing included; 0 without answer.
-	RTT time.Duration
-	// Holder is the digest of the token that the key held instead, if known.
-	Holder string
-	// HolderName is the Config.Name of who holds it, if he has one.
-	HolderName string
-	// Remaining is how long the key has left, where that was asked: by Inspect.
-	Remaining time.Duration
-	// Foreign: what the key held is a value that no lock of this library has written.
-	// It is a key of the application, and then nobody gets the lock before it is gone, or
-	// another program's lock.
-	Foreign bool
-	// Quarantined is how much longer nothing that the node grants counts; 0 if it
-	// does. Vote is then Unknown, or Unsent, and Err a *QuarantineError.
-	Quarantined time.Duration
-	// Err is why there is no definite answer. With quorum.Denied it says that the
-	// key holds something that is no lock: nobody gets it before that is gone.
-	Err error
-}
-
-// String describes the vote, without secrets.
-func (v Vote) String() string {
-	switch {
-	case v.Err != nil:
-		return fmt.Sprintf("%s %s: %v", v.Node, v.Vote, v.Err)
-	case v.Foreign:
-		return fmt.Sprintf("%s %s: held by %s, %v", v.Node, v.Vote, v.Holder, errForeign)
-	case v.Holder != "":
-		return fmt.Sprintf("%s %s: %s", v.Node, v.Vote, heldBy(v.HolderName, v.Holder, v.Remaining))
-	}
-	return fmt.Sprintf("%s %s", v.Node, v.Vote)
 }
 
 // AttemptError says why an operation on a key did not succeed. It wraps its
 // causes: one of the sentinels of this package, and the context's error where
 // that ended a wait.
 type AttemptError struct {
-	Op       string // acquire, extend, release, inspect, hand over, take over or resume
-	Key      string
-	Attempts int           // how many rounds were tried, 0 if the nodes were never asked
-	Elapsed  time.Duration // from the call to its end
-	Local    bool          // a valid lease of this process holds the key; no node was asked
-	Votes    []Vote        // of the last round, one per node
-	causes   []error
-	cutShort bool          // by the end of its context, or of the Locker
-	split    bool          // the vote was split, so a retry may find the key free
-	patience time.Duration // how long nodes had, for a try that others may share
+	Op          string // acquire, extend, release, inspect, hand over, take over or resume
+	Key         string
+	Attempts    int           // how many rounds were tried, 0 if the nodes were never asked
+	Elapsed     time.Duration // from the call to its end
+	Local       bool          // a valid lease of this process holds the key; no node was asked
+	Votes       []Vote        // of the last round, one per node
+	causes      []error
+	interrupted bool          // by the end of its context, or of the Locker
+	split       bool          // the vote was split, so a retry may find the key free
+	timeout     time.Duration // how long nodes had, for a try that others may share
 }
 
 // Error names the key, the cause and each node that did not grant.
@@ -106,12 +69,12 @@ func (e *AttemptError) Error() string {
 		if i > 0 {
 			b.WriteString(": ")
 		}
-		b.WriteString(e.inWords(c))
+		b.WriteString(e.describeCause(c))
 	}
 	if e.Local && !errors.Is(e, errReentrant) {
 		b.WriteString(" in this process; if that is the caller: a lock is not re-entrant")
 	}
-	granted, others := inWords(e.Votes)
+	granted, others := describeVotes(e.Votes)
 	if n := len(e.Votes); n > 0 {
 		fmt.Fprintf(&b, " (%d of %d granted, %d needed", granted, n, quorum.Majority(n))
 		for _, o := range others {
@@ -120,39 +83,6 @@ func (e *AttemptError) Error() string {
 		b.WriteString(")")
 	}
 	return b.String()
-}
-
-// inWords is how many votes were granted, and what the others were. Nodes in
-// quarantine are so for one reason, mostly: several are named together, with the
-// one that is so longest.
-func inWords(votes []Vote) (granted int, others []string) {
-	var names []string
-	var longest *QuarantineError
-	for _, v := range votes {
-		var why *QuarantineError
-		switch {
-		case v.Vote == quorum.Granted:
-			granted++
-		case errors.As(v.Err, &why):
-			names = append(names, v.Node)
-			if longest == nil || why.For > longest.For {
-				longest = why
-			}
-		default:
-			others = append(others, v.String())
-		}
-	}
-	if longest == nil {
-		return granted, others
-	}
-	who := strings.Join(names, ", ")
-	switch len(names) {
-	case 1:
-		who += " unknown:"
-	case len(votes):
-		who = fmt.Sprintf("%d nodes", len(names))
-	}
-	return granted, slices.Insert(others, 0, fmt.Sprintf("%s %v", who, longest))
 }
 
 // Unwrap returns the causes, for errors.Is and errors.As. The votes' errors are
@@ -164,16 +94,16 @@ func (e *AttemptError) Unwrap() []error { return e.causes }
 func (e *AttemptError) interruptedBy(err error) *AttemptError {
 	c := &AttemptError{}
 	if e != nil {
-		c = e.copied()
+		c = e.clone()
 	}
-	c.causes, c.cutShort = append([]error{err}, c.causes...), true
+	c.causes, c.interrupted = append([]error{err}, c.causes...), true
 	return c
 }
 
-// ended is why ctx is done: its error, and its cause if that is another. A cause that is
+// contextError is why ctx is done: its error, and its cause if that is another. A cause that is
 // this package's own, as where a group of goroutines ends with the first that fails, is
 // about another operation: it is quoted, and found by no errors.Is.
-func ended(ctx context.Context) error {
+func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if containsLockError(cause) {
 		return fmt.Errorf("%w: %v", err, cause)
@@ -194,20 +124,8 @@ func containsLockError(err error) bool {
 	return errors.As(err, new(*AttemptError))
 }
 
-// heldBy is who holds a key, in words.
-func heldBy(name, digest string, left time.Duration) string {
-	who := digest
-	if name != "" {
-		who = fmt.Sprintf("%s (%s)", name, digest)
-	}
-	if left > 0 {
-		return fmt.Sprintf("held by %s for %v more", who, max(left.Round(100*time.Millisecond), time.Millisecond))
-	}
-	return "held by " + who
-}
-
-// inWords is a cause of a failure. Where all who deny the key name one holder, it is he.
-func (e *AttemptError) inWords(cause error) string {
+// describeCause is a cause of a failure. Where all who deny the key name one holder, it is he.
+func (e *AttemptError) describeCause(cause error) string {
 	name := ""
 	for _, v := range e.Votes {
 		switch {
@@ -224,21 +142,21 @@ func (e *AttemptError) inWords(cause error) string {
 	return "held by " + name
 }
 
-// several are errors that came together. errors.Join would make a line of each, and a log an
-// entry of each line.
-type several struct{ errs []error }
+// joinedError is like the result of errors.Join, but prints on one line so that it
+// makes one log entry.
+type joinedError struct{ errs []error }
 
-func inOneLine(errs ...error) error {
+func joinErrors(errs ...error) error {
 	errs = slices.DeleteFunc(slices.Clone(errs), func(err error) bool { return err == nil })
 	if len(errs) == 0 {
 		return nil
 	}
-	return &several{errs}
+	return &joinedError{errs}
 }
 
-func (e *several) Unwrap() []error { return e.errs }
+func (e *joinedError) Unwrap() []error { return e.errs }
 
-func (e *several) Error() string {
+func (e *joinedError) Error() string {
 	const most = 20 // a call on many keys may have an error for each
 	var texts []string
 	for _, err := range e.errs[:min(most, len(e.errs))] {
@@ -250,26 +168,26 @@ func (e *several) Error() string {
 	return strings.Join(texts, "; ")
 }
 
-// failed returns an AttemptError with the given causes.
-func failed(causes ...error) *AttemptError { return &AttemptError{causes: causes} }
+// newAttemptError returns an AttemptError with the given causes.
+func newAttemptError(causes ...error) *AttemptError { return &AttemptError{causes: causes} }
 
-// verdict returns the error for a round that ended with outcome but gave
+// outcomeError returns the error for a round that ended with outcome but gave
 // the caller no result.
-func (l *Locker) verdict(ctx context.Context, outcome quorum.Outcome) error {
+func (l *Locker) outcomeError(ctx context.Context, outcome quorum.Outcome) error {
 	switch {
 	case outcome == quorum.Won:
 		return ErrTooSlow
 	case outcome == quorum.Refused:
 		return ErrHeld
 	case ctx.Err() != nil:
-		return ended(ctx)
+		return contextError(ctx)
 	case l.isClosing():
 		return ErrClosed
 	}
 	return ErrNoQuorum
 }
 
-func (e *AttemptError) copied() *AttemptError {
+func (e *AttemptError) clone() *AttemptError {
 	c := *e
 	c.Votes = slices.Clone(e.Votes)
 	return &c

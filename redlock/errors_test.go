@@ -395,7 +395,7 @@ func TestAContextOfSignalsEndsWithItsLease(t *testing.T) {
 	lease := &leaseContext{Context: t.Context()}
 	ctx, stop := signal.NotifyContext(lease, os.Interrupt)
 	defer stop()
-	if outlives(ctx, lease) {
+	if mayOutlive(ctx, lease) {
 		t.Errorf("%v is taken for one that outlives it", ctx)
 	}
 }

@@ -21,16 +21,16 @@ import (
 // that it has ended, ErrReleased that it had been released, ErrInvalid that ttl
 // is not a whole millisecond or more, or above Config.MaxTTL.
 func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
-	if l.none() {
+	if l.isZero() {
 		return errNoLease
 	}
 	if err := l.locker.cfg.checkTTL("ttl", ttl); err != nil {
 		return err
 	}
-	if !l.locker.join() {
-		return l.failure("extend", l.locker.clock.Now(), nil, ErrClosed)
+	if !l.locker.beginLeaseOp() {
+		return l.opError("extend", l.locker.clock.Now(), nil, ErrClosed)
 	}
-	defer l.locker.finish()
+	defer l.locker.endOp()
 	return l.extend(ctx, ttl, false)
 }
 
@@ -54,55 +54,55 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) err
 }
 
 func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patience time.Duration) error {
-	if l.check(start) == 0 {
-		return l.failure("extend", start, nil, l.reason())
+	if l.checkExpiry(start) == 0 {
+		return l.opError("extend", start, nil, l.endCause())
 	}
 	if ctx.Err() != nil {
-		return l.failure("extend", start, nil, ended(ctx))
+		return l.opError("extend", start, nil, contextError(ctx))
 	}
-	r := l.acquire.next(l.locker.core, OpExtend, ttl, start)
+	r := l.acquire.nextRound(l.locker.core, OpExtend, ttl, start)
 	held := l.Context() // nothing is extended once the lease has ended
 	r.send(l.locker.lanes)
-	l.locker.waitWhile(r, patience, false, ctx.Done(), held.Done())
+	l.locker.awaitRoundUntil(r, patience, false, ctx.Done(), held.Done())
 	outcome, votes := r.finish(l.locker.lanes)
 
 	now := l.locker.clock.Now()
 	switch {
 	case outcome == quorum.Refused:
-		l.lose(now, errNotHeld, atOnce)
+		l.markLost(now, errNotHeld, callNow)
 	case outcome != quorum.Won:
-	case protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0 && l.lengthen(start, ttl, now):
-		l.heal(r, ttl)
+	case protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0 && l.extendValidity(start, ttl, now):
+		l.restoreMissingKeys(r, ttl)
 		return nil
 	default:
 		votes = r.snapshot(l.locker.lanes)
 	}
-	if l.check(now) == 0 {
-		return l.failure("extend", start, votes, l.reason())
+	if l.checkExpiry(now) == 0 {
+		return l.opError("extend", start, votes, l.endCause())
 	}
-	return l.failure("extend", start, votes, l.locker.verdict(ctx, outcome)) // ErrTooSlow for one that was won
+	return l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow for one that was won
 }
 
-// lengthen moves the end of the validity to ttl from start, less the drift,
+// extendValidity moves the end of the validity to ttl from start, less the drift,
 // if that is later, and reports false if the lease has ended.
-func (l *Lease) lengthen(start clock.Instant, ttl time.Duration, now clock.Instant) bool {
+func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock.Instant) bool {
 	span := protocol.Validity(ttl, 0, l.locker.cfg.Drift)
 	l.mu.Lock()
-	held := l.ended == nil && l.left(now) > protocol.Notice(l.locker.ttl)
-	if held && span-now.Upper(start) > l.left(now) {
+	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
+	if held && span-now.Upper(start) > l.validityLeft(now) {
 		l.start, l.span = start, span
 		l.promised = max(l.promised, start.Lower(l.won)+span)
 	}
 	l.mu.Unlock()
 	if !held {
-		l.check(now)
+		l.checkExpiry(now)
 		return false
 	}
 	l.locker.watchdog.watch(l, now)
 	return true
 }
 
-// heal gives the lease's key back to the nodes that had none in a round of
+// restoreMissingKeys gives the lease's key back to the nodes that had none in a round of
 // extensions that a quorum has granted: they have lost it, or were away when it
 // was acquired. Otherwise restarts that no lease notices one by one would add up
 // to its loss.
@@ -111,25 +111,25 @@ func (l *Lease) lengthen(start clock.Instant, ttl time.Duration, now clock.Insta
 // lease may come to rest on other nodes than it began with. That a quorum has held
 // the key all the while does not make this sound: a node that has forgotten whom it
 // granted the key must be out of quarantine before it counts.
-func (l *Lease) heal(extended *round, ttl time.Duration) {
-	extended.each(func(i int, reply Reply) {
+func (l *Lease) restoreMissingKeys(extended *round, ttl time.Duration) {
+	extended.onReply(func(i int, reply Reply) {
 		if reply.Holder == "" && (reply.Vote == quorum.Denied || reply.Nothing) { // in quarantine that is no vote
-			l.restore(i, ttl)
+			l.restoreKey(i, ttl)
 		}
 	})
 }
 
-// restore has node i set the key anew, if the lease is held.
-func (l *Lease) restore(i int, ttl time.Duration) {
+// restoreKey has node i set the key anew, if the lease is held.
+func (l *Lease) restoreKey(i int, ttl time.Duration) {
 	node := l.locker.lanes[i]
-	op := l.acquire.as(OpAcquire, ttl, l.fence)
+	op := l.acquire.deriveOp(OpAcquire, ttl, l.fence)
 	now := l.locker.clock.Now()
 	l.mu.Lock()
-	queued := l.ended == nil && l.left(now) > protocol.Notice(l.locker.ttl) && node.Restore(&lane.Call{Op: &op, Key: &l.acquire.keys[i]}, now)
+	queued := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl) && node.Restore(&lane.Call{Op: &op, Grant: &l.acquire.grants[i]}, now)
 	l.mu.Unlock()
 	if queued && l.fence != 0 {
 		// The node's own clock may have kept its counter below the fence.
-		op := l.acquire.as(OpStamp, 0, l.fence)
+		op := l.acquire.deriveOp(OpStamp, 0, l.fence)
 		node.Submit(&lane.Call{Op: &op}, now)
 	}
 }

@@ -43,7 +43,7 @@ func TestAWipedNodeIsHealedByTheNextRenewal(t *testing.T) {
 				away(mem[1])
 				time.Sleep(5 * time.Second)
 				if lease.Remaining() == 0 {
-					t.Errorf("it does not count: %v", lease.reason())
+					t.Errorf("it does not count: %v", lease.endCause())
 				}
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
@@ -80,7 +80,7 @@ func TestALeaseOutlivesAllNodesOneByOne(t *testing.T) {
 						}
 					}
 					if lease.Remaining() == 0 {
-						t.Fatalf("lost after %d restarts: %v", i+1, lease.reason())
+						t.Fatalf("lost after %d restarts: %v", i+1, lease.endCause())
 					}
 					if got := heldOn(mem, "k", lease.Token()); got != 5 {
 						t.Errorf("held on %d of 5 after %d restarts", got, i+1)
@@ -165,7 +165,7 @@ func TestHealingDoesNotSaveALeaseThatAMajorityHasLost(t *testing.T) {
 		}
 		findOut(l)
 		time.Sleep(500 * time.Millisecond)
-		if !errors.Is(lease.reason(), ErrLost) {
+		if !errors.Is(lease.endCause(), ErrLost) {
 			t.Fatalf("three of five have lost it, and it is held: %v left", lease.Remaining())
 		}
 		time.Sleep(2 * time.Second)
@@ -339,7 +339,7 @@ func (h *healing) leavesNothing(t *testing.T) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
 	for i, n := range h.mem {
-		if n.Holder("k") != "" && (i == 0 || !errors.Is(h.lease.reason(), ErrLost)) {
+		if n.Holder("k") != "" && (i == 0 || !errors.Is(h.lease.endCause(), ErrLost)) {
 			t.Errorf("%s has the key", n)
 		}
 	}

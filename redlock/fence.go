@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// mint agrees with a quorum on the fence of an attempt that a quorum has granted.
+// agreeOnFence agrees with a quorum on the fence of an attempt that a quorum has granted.
 //
 // Each node has raised its own counter with the lock. The fence is the largest
 // that they came to, and a node counts for it only if this attempt itself made
@@ -21,24 +21,24 @@ import (
 //
 // When a quorum came to the same number at once, that is all. Nodes that are
 // below it, or grant later, are stamped all the same, without anybody waiting.
-func (l *Locker) mint(ctx context.Context, acquire *claim, limit time.Duration) (fence.Token, quorum.Outcome, []Vote) {
-	top, agreed := acquire.highest()
-	m := &minting{locker: l, acquire: acquire, fence: top}
+func (l *Locker) agreeOnFence(ctx context.Context, acquire *acquireRound, limit time.Duration) (fence.Token, quorum.Outcome, []Vote) {
+	top, agreed := acquire.highestFence()
+	m := &fenceAgreement{locker: l, acquire: acquire, fence: top}
 	if agreed {
-		acquire.each(m.take)
+		acquire.onReply(m.handleReply)
 		return top, quorum.Won, nil
 	}
-	m.votes = l.newRound(acquire.as(OpStamp, 0, top), acquire.start)
+	m.votes = l.newRound(acquire.deriveOp(OpStamp, 0, top), acquire.start)
 	m.votes.ahead = acquire.ahead
-	acquire.each(m.take)
-	l.wait(ctx, m.votes, limit)
+	acquire.onReply(m.handleReply)
+	l.awaitRound(ctx, m.votes, limit)
 	outcome, votes := m.votes.finish(l.lanes)
 	return top, outcome, votes
 }
 
-// highest is the largest fence among the grants that count, and whether a quorum
+// highestFence is the largest fence among the grants that count, and whether a quorum
 // is at it.
-func (r *round) highest() (top fence.Token, agreed bool) {
+func (r *round) highestFence() (top fence.Token, agreed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var granted protocol.Fences
@@ -53,17 +53,17 @@ func (r *round) highest() (top fence.Token, agreed bool) {
 // errAbove: a grant came after the fence was chosen, too high to be part of it.
 var errAbove = errors.New("its counter was above the others'")
 
-// minting takes the answers to an attempt's acquires to the fence it is for.
-type minting struct {
+// fenceAgreement takes the answers to an attempt's acquires to the fence it is for.
+type fenceAgreement struct {
 	locker  *Locker
-	acquire *claim
+	acquire *acquireRound
 	fence   fence.Token
 	votes   *round // nil if it is agreed on already
 }
 
-// take sees to it that node i, which has answered the acquire, comes to the fence,
+// handleReply sees to it that node i, which has answered the acquire, comes to the fence,
 // and that this is voted on if it counts.
-func (m *minting) take(i int, acquired Reply) {
+func (m *fenceAgreement) handleReply(i int, acquired Reply) {
 	below := acquired.Fence != 0 && acquired.Fence < m.fence
 	counts := m.votes != nil && acquired.Vote == quorum.Granted
 	if below && counts {
@@ -71,7 +71,7 @@ func (m *minting) take(i int, acquired Reply) {
 		return
 	}
 	if below { // in quarantine, or late: it is to know, and nobody waits for it
-		op := m.acquire.as(OpStamp, 0, m.fence)
+		op := m.acquire.deriveOp(OpStamp, 0, m.fence)
 		m.locker.lanes[i].Submit(&lane.Call{Op: &op}, m.locker.clock.Now())
 	}
 	if m.votes == nil {

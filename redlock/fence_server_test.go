@@ -320,7 +320,7 @@ func (c fenceClient) well(ctx context.Context, voting bool) bool {
 		return false
 	}
 	for i, v := range seen.Votes {
-		if v.Err != nil || voting && c.standing(i, c.clock.Now()) != nil {
+		if v.Err != nil || voting && c.nodeError(i, c.clock.Now()) != nil {
 			return false
 		}
 	}
@@ -396,7 +396,7 @@ type pair struct{ lock, counter string }
 
 // keep has the server hold a pair for the name, and nothing else of it.
 func (p pair) keep(ctx context.Context, pipe redis.Pipeliner, name string) {
-	for key, held := range map[string]string{name: p.lock, counterOf(name): p.counter} {
+	for key, held := range map[string]string{name: p.lock, counterKey(name): p.counter} {
 		pipe.Del(ctx, key)
 		switch held {
 		case nothing:
@@ -428,7 +428,7 @@ func pairOf(t *testing.T, rdb *redis.Client, name string) (p pair, ttls string) 
 	}
 	var lock, counter int
 	p.lock, lock = get(name)
-	p.counter, counter = get(counterOf(name))
+	p.counter, counter = get(counterKey(name))
 	return p, fmt.Sprint(lock, " ", counter)
 }
 
@@ -553,7 +553,7 @@ func fenceScriptsWork(t *testing.T, rdb *redis.Client) {
 					want = []any{want}
 				}
 				for range 2 {
-					if got := run(t, []string{"k", counterOf("k")}, test.args); !reflect.DeepEqual(got, want) {
+					if got := run(t, []string{"k", counterKey("k")}, test.args); !reflect.DeepEqual(got, want) {
 						t.Errorf("it answers %#v, want %#v", got, want)
 					}
 					check(t, "k", test)
@@ -576,7 +576,7 @@ func fenceScriptsWork(t *testing.T, rdb *redis.Client) {
 					for i, test := range cases {
 						name := fmt.Sprint("k", i)
 						test.before.keep(ctx, p, name)
-						keys, counters = append(keys, name), append(counters, counterOf(name))
+						keys, counters = append(keys, name), append(counters, counterKey(name))
 						// They share the last argument, the counters' time to live.
 						args, want = append(args, test.args[:len(test.args)-1]...), append(want, test.want)
 					}
@@ -622,16 +622,16 @@ func inFull(answer any, args []any) any {
 // proposed.
 func usualAnswerIsShort(t *testing.T, rdb *redis.Client, now int64) {
 	ctx := context.Background()
-	keys := []string{"a", "b", "c", counterOf("a"), counterOf("b"), counterOf("c")}
+	keys := []string{"a", "b", "c", counterKey("a"), counterKey("b"), counterKey("c")}
 	args := []any{"t", longTime, now, "u", longTime, now - 1, "v", longTime, now - 2, longerTime}
 	for _, test := range []struct {
 		key, held string
 		want      any
 	}{
 		{"d", "anything", int64(3)},
-		{counterOf("a"), digits(now - 1), int64(3)},
-		{counterOf("a"), digits(now), []any{now + 1, now - 1, now - 2}},
-		{counterOf("b"), "five", []any{now, int64(-1), now - 2}},
+		{counterKey("a"), digits(now - 1), int64(3)},
+		{counterKey("a"), digits(now), []any{now + 1, now - 1, now - 2}},
+		{counterKey("b"), "five", []any{now, int64(-1), now - 2}},
 		{"b", "u", []any{now, int64(-1), now - 2}},
 		{"c", "other", []any{now, now - 1, "other"}},
 	} {
@@ -659,12 +659,12 @@ func clampHolds(t *testing.T, rdb *redis.Client) {
 		rdb.FlushAll(ctx)
 		before = server()
 		args := acquireArgs(before + ahead)
-		got, err := rdb.Eval(ctx, redisnode.Scripts[OpAcquire].Source, []string{"k", counterOf("k")}, args...).Result()
+		got, err := rdb.Eval(ctx, redisnode.Scripts[OpAcquire].Source, []string{"k", counterKey("k")}, args...).Result()
 		if err != nil {
 			t.Fatal(err)
 		}
 		fence = inFull(got, args).([]any)[0].(int64)
-		if stored := rdb.Get(ctx, counterOf("k")).Val(); stored != digits(fence) {
+		if stored := rdb.Get(ctx, counterKey("k")).Val(); stored != digits(fence) {
 			t.Errorf("it answers %d and stores %s", fence, stored)
 		}
 		return fence, before, server()

@@ -100,7 +100,7 @@ func TestFenceStaysThroughExtensions(t *testing.T) {
 		}
 		for i, n := range mem {
 			for _, op := range n.Log() {
-				if op.Kind == OpExtend && (op.Counter != counterOf("k") || op.CounterTTL != 1234*time.Hour) {
+				if op.Kind == OpExtend && (op.Counter != counterKey("k") || op.CounterTTL != 1234*time.Hour) {
 					t.Errorf("node %d was to keep the counter %q for %v", i+1, op.Counter, op.CounterTTL)
 				}
 			}
@@ -246,7 +246,7 @@ func TestGrantOnceMoreIsTheSameFence(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, n := range mem {
 			c := dialConn(t, n, connLimit)
-			again := lease.acquire.as(OpAcquire, time.Hour, micros())
+			again := lease.acquire.deriveOp(OpAcquire, time.Hour, micros())
 			if got := mustSend(t, c, again)[0].Reply; got != (Reply{Vote: quorum.Granted, Fence: lease.Fence()}) {
 				t.Errorf("%+v, want fence %d", got, lease.Fence())
 			}
@@ -373,14 +373,14 @@ func TestFencesRiseFromHolderToHolderInACrowd(t *testing.T) {
 
 // counter is what the node has counted for key, 0 if nothing.
 func counter(n *nodetest.Node, key string) fence.Token {
-	text, _ := n.Get(counterOf(key))
+	text, _ := n.Get(counterKey(key))
 	count, _ := strconv.ParseInt(text, 10, 64)
 	return fence.Token(count)
 }
 
 // count makes the node have counted up to f.
 func count(n *nodetest.Node, key string, f fence.Token) {
-	n.Put(counterOf(key), fmt.Sprint(int64(f)), time.Hour)
+	n.Put(counterKey(key), fmt.Sprint(int64(f)), time.Hour)
 }
 
 // counters are what all nodes have counted, as distances from f.

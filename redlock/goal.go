@@ -22,13 +22,13 @@ func (r *round) setGoal(g goal) {
 	r.until = g
 }
 
-// over reports whether the round has reached its goal. r.mu must be held.
-func (r *round) over() bool {
+// reachedGoal reports whether the round has reached its goal. r.mu must be held.
+func (r *round) reachedGoal() bool {
 	switch r.until {
 	case allVoted:
 		return r.ballot.Tally().Pending == 0
 	case splitResolved:
-		return r.ballot.Tally().Pending == 0 || !r.splitLocked()
+		return r.ballot.Tally().Pending == 0 || !r.isSplitLocked()
 	case majorityVoted:
 		if t := r.ballot.Tally(); t.Granted+t.Denied >= quorum.Majority(len(r.votes)) {
 			return true
@@ -37,13 +37,13 @@ func (r *round) over() bool {
 	return protocol.Over(&r.ballot, r.aside)
 }
 
-// split reports whether the votes so far are split, as defined by protocol.Split.
-func (r *round) split() bool {
+// isSplit reports whether the votes so far are split, as defined by protocol.Split.
+func (r *round) isSplit() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.splitLocked()
+	return r.isSplitLocked()
 }
 
-func (r *round) splitLocked() bool {
+func (r *round) isSplitLocked() bool {
 	return protocol.Split(&r.ballot, func(i int) Token { return r.votes[i].answer.Holder })
 }

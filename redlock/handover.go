@@ -23,37 +23,37 @@ var errHandedOver = fmt.Errorf("%w: it was handed over", ErrReleased)
 // reconnect. If that node does not reply within Config.NodeTimeout, HandOver
 // gives up the lock and returns ErrLost.
 func (l *Lease) HandOver() (token string, err error) {
-	if l.none() {
+	if l.isZero() {
 		return "", errNoLease
 	}
 	now := l.locker.clock.Now()
-	left := l.check(now)
+	left := l.checkExpiry(now)
 	if !l.end(errHandedOver, true) {
-		return "", l.failure("hand over", now, nil, l.reason())
+		return "", l.opError("hand over", now, nil, l.endCause())
 	}
 	l.locker.watchdog.remove(l)
 	l.leaveKey()
-	if l.awaitRepeats(now) {
-		token = handedOver(l.token, l.fence)
+	if l.awaitResends(now) {
+		token = formatHandOver(l.token, l.fence)
 	} else {
 		l.undo()
-		err = l.failure("hand over", now, nil, errMayRepeat)
+		err = l.opError("hand over", now, nil, errMayRepeat)
 	}
-	l.free(now, true)
-	l.locker.trace.released(l.values(), l, now, left, err)
+	l.endTurn(now, true)
+	l.locker.trace.released(l.detachedContext(), l, now, left, err)
 	return token, err
 }
 
 var errMayRepeat = fmt.Errorf("%w: a node did not reply to a resent acquire, so the token might work twice", ErrLost)
 
-// awaitRepeats waits up to NodeTimeout for acquires that were resent after a
+// awaitResends waits up to NodeTimeout for acquires that were resent after a
 // reconnect, and reports whether all have finished. A late one could restore the
 // token on a node where TakeOver has already used it.
-func (l *Lease) awaitRepeats(start clock.Instant) bool {
+func (l *Lease) awaitResends(start clock.Instant) bool {
 	timeout := l.locker.nodeTimeout
 	for i, lane := range l.locker.lanes {
-		for lane.MayRepeat(&l.acquire.keys[i]) {
-			if l.locker.clock.Now().Lower(start) >= timeout || l.locker.pause(context.Background(), timeout/32) != nil {
+		for lane.MayRepeat(&l.acquire.grants[i]) {
+			if l.locker.clock.Now().Lower(start) >= timeout || l.locker.sleep(context.Background(), timeout/32) != nil {
 				return false
 			}
 		}
@@ -67,7 +67,7 @@ type inheritFunc func(ctx context.Context, key string, token Token, known fence.
 
 // inherit implements the steps that TakeOver and Resume share.
 func (l *Locker) inherit(ctx context.Context, op, key, token string, get inheritFunc) (*Lease, error) {
-	token, number := takenOver(strings.TrimSpace(token))
+	token, number := parseHandOver(strings.TrimSpace(token))
 	if err := checkToken(token); err != nil {
 		return nil, err
 	}
@@ -75,60 +75,60 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 		return nil, err
 	}
 	begun := l.clock.Now()
-	lease, failure := l.inheritAlone(ctx, key, Token(token), number, begun, get)
+	lease, failure := l.tryInherit(ctx, key, Token(token), number, begun, get)
 	return l.reportResult(ctx, op, key, begun, lease, failure)
 }
 
-// inheritAlone calls get once no other goroutine is trying for key out of turn.
-func (l *Locker) inheritAlone(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (lease *Lease, failure *AttemptError) {
+// tryInherit calls get once no other goroutine is trying for key out of turn.
+func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (lease *Lease, failure *AttemptError) {
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
 	}
-	defer l.finish()
+	defer l.endOp()
 	for {
 		mine, other := l.queue.Begin(key, now, true)
 		if mine {
 			break
 		}
 		if other == nil {
-			if l.watchdog.lease(token) == nil { // another has come since
-				return nil, failed(fmt.Errorf("%w: %w", ErrLost, errNotHeld))
+			if l.watchdog.findLease(token) == nil { // another has come since
+				return nil, newAttemptError(fmt.Errorf("%w: %w", ErrLost, errNotHeld))
 			}
-			return nil, heldHere.copied()
+			return nil, heldLocally.clone()
 		}
-		if err := l.await(ctx, other.Over); err != nil {
-			return nil, failed(err)
+		if err := l.awaitSignal(ctx, other.Over); err != nil {
+			return nil, newAttemptError(err)
 		}
 		now = l.clock.Now()
 	}
 	defer func() { l.endTry(key, lease, nil) }() // a failure does not show whether key is free
-	if l.watchdog.lease(token) != nil {
+	if l.watchdog.findLease(token) != nil {
 		// Whoever had it here was told that it is lost, and it is about to be undone.
-		return nil, failed(fmt.Errorf("%w: this process had it, and it has ended", ErrLost))
+		return nil, newAttemptError(fmt.Errorf("%w: this process had it, and it has ended", ErrLost))
 	}
 	if lease, failure = get(ctx, key, token, known); failure != nil {
 		return nil, failure
 	}
-	return l.keep(lease)
+	return l.registerLease(lease)
 }
 
 // inheritedLease returns the lease won by a round of TakeOver or Resume that
 // began at start, or the reason why there is none.
-func (l *Locker) inheritedLease(ctx context.Context, key string, c *claim, start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) (*Lease, *AttemptError) {
+func (l *Locker) inheritedLease(ctx context.Context, key string, c *acquireRound, start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) (*Lease, *AttemptError) {
 	now := l.clock.Now()
-	cause := l.verdict(ctx, outcome)
+	cause := l.outcomeError(ctx, outcome)
 	switch {
 	case outcome == quorum.Refused:
 		cause = fmt.Errorf("%w: %w", ErrLost, errNotHeld)
 	case outcome != quorum.Won:
 	case l.cfg.Fenced && number == 0:
-		if cause = l.verdict(ctx, quorum.Short); cause == ErrNoQuorum {
+		if cause = l.outcomeError(ctx, quorum.Short); cause == ErrNoQuorum {
 			cause = fmt.Errorf("%w that agrees on its fence", ErrNoQuorum)
 		}
 	case l.hasValidity(start, now):
 		return l.newLease(ctx, key, c, number, start, now), nil
 	}
-	l.explain(votes, now)
+	l.markQuarantined(votes, now)
 	return nil, &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
 }
 
@@ -147,7 +147,7 @@ func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.To
 			r.Answer(i, &Reply{Vote: quorum.Unsent, Err: errNotExtended}, r.start)
 		}
 	}
-	l.wait(ctx, r, 2*l.nodeTimeout) // as much as is left, and that again
+	l.awaitRound(ctx, r, 2*l.nodeTimeout) // as much as is left, and that again
 	r.finish(l.lanes)
 	at := make(map[fence.Token]int)
 	for _, reply := range r.replies() {
@@ -163,11 +163,11 @@ func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.To
 
 var errNotExtended = errors.New("not asked for the fence, since it had not extended the lease")
 
-// acquiredElsewhere stands for the acquire of a lease that this process has not made: any
+// adoptToken stands for the acquire of a lease that this process has not made: any
 // node may have the key, for as long as another process may have asked for.
-func (l *Locker) acquiredElsewhere(key string, token Token) *claim {
+func (l *Locker) adoptToken(key string, token Token) *acquireRound {
 	start := l.clock.Now()
-	acquire := l.newClaim(key, token, l.cfg.MaxTTL, start)
+	acquire := l.newAcquireRound(key, token, l.cfg.MaxTTL, start)
 	for i, lane := range l.lanes {
 		lane.Adopt(&acquire.calls[i], start)
 	}

@@ -46,14 +46,14 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 			Elapsed: l.clock.Now().Lower(begun), causes: []error{cause},
 		}
 	}
-	if !l.begin() {
+	if !l.beginOp() {
 		return nil, failure(nil, ErrClosed)
 	}
-	defer l.finish()
-	if err := l.await(ctx, l.ready); err != nil {
+	defer l.endOp()
+	if err := l.awaitSignal(ctx, l.ready); err != nil {
 		return nil, failure(nil, err)
 	}
-	r := l.newRound(Op{Kind: OpInspect, Key: l.prefix(key)}, l.clock.Now())
+	r := l.newRound(Op{Kind: OpInspect, Key: l.prefixedKey(key)}, l.clock.Now())
 	r.until = allVoted
 	_, votes := l.pollAll(ctx, r)
 
@@ -62,12 +62,12 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	if has.Held {
 		seen.Held, seen.Remaining = true, has.Left
 		seen.Holder, seen.HolderName = has.Token.Digest(), holderName(has.Token)
-		if has.Token == "" || foreign(has.Token) {
+		if has.Token == "" || isForeign(has.Token) {
 			seen.NoLock = errForeign
 		}
 	}
 	if !has.Certain {
-		return seen, failure(votes, l.verdict(ctx, quorum.Short))
+		return seen, failure(votes, l.outcomeError(ctx, quorum.Short))
 	}
 	return seen, nil
 }
@@ -76,7 +76,7 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 func (i Inspection) String() string {
 	switch {
 	case i.Held && i.Holder != "":
-		return heldBy(i.HolderName, i.Holder, i.Remaining)
+		return describeHolder(i.HolderName, i.Holder, i.Remaining)
 	case i.NoLock != nil:
 		return i.NoLock.Error()
 	}

@@ -20,7 +20,7 @@ const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
 // tenth of the TTL where a majority does not answer. KeepAlive returns at once, and may be
 // called again.
 func (l *Lease) KeepAlive() {
-	if l.none() {
+	if l.isZero() {
 		return
 	}
 	l.mu.Lock()
@@ -32,7 +32,7 @@ func (l *Lease) KeepAlive() {
 // renewAfter is when to renew the lease, counted from its start; 0 if it is not
 // to be renewed, or is being. l.mu is held.
 func (l *Lease) renewAfter(now clock.Instant) time.Duration {
-	l.spent = l.spent || l.kept && l.outlived(now)
+	l.spent = l.spent || l.kept && l.pastMaxHoldLocked(now)
 	if !l.kept || l.renewing || l.spent || l.locker.isClosing() {
 		return 0
 	}
@@ -49,20 +49,20 @@ func (l *Lease) setHoldStart(start clock.Instant) {
 	l.work = start
 }
 
-func (l *Lease) isSpent(now clock.Instant) bool {
+func (l *Lease) pastMaxHold(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.outlived(now)
+	return l.pastMaxHoldLocked(now)
 }
 
-// outlived reports whether Config.MaxHold is over. l.mu is held.
-func (l *Lease) outlived(now clock.Instant) bool {
+// pastMaxHoldLocked reports whether Config.MaxHold is over. l.mu is held.
+func (l *Lease) pastMaxHoldLocked(now clock.Instant) bool {
 	return l.locker.cfg.MaxHold > 0 && !l.work.IsZero() && now.Upper(l.work) >= l.locker.cfg.MaxHold
 }
 
-// lapse is why the validity has ended: why nothing has lengthened it. What a renewal
+// expiryError is why the validity has ended: why nothing has lengthened it. What a renewal
 // failed with is quoted, not wrapped: to the holder the lease is lost, and that is all.
-func (l *Lease) lapse() error {
+func (l *Lease) expiryError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -91,7 +91,7 @@ func (l *Lease) renew() {
 		l.mu.Unlock()
 		l.locker.watchdog.watch(l, l.locker.clock.Now())
 	}()
-	for ctx.Err() == nil && !l.isSpent(l.locker.clock.Now()) {
+	for ctx.Err() == nil && !l.pastMaxHold(l.locker.clock.Now()) {
 		if l.extend(context.WithoutCancel(ctx), l.locker.ttl, true) == nil {
 			return
 		}

@@ -445,7 +445,7 @@ func TestKeepAliveIsNotUndoneByAnExtendAtTheSameMoment(t *testing.T) {
 			wg.Wait()
 			time.Sleep(3 * time.Second)
 			if lease.Remaining() == 0 {
-				t.Fatalf("kept alive, all nodes well, and lost: %v", lease.reason())
+				t.Fatalf("kept alive, all nodes well, and lost: %v", lease.endCause())
 			}
 			lease.Release(t.Context())
 		}
@@ -468,7 +468,7 @@ func TestEveryAcceptedTTLCanBeKeptAlive(t *testing.T) {
 				lease.KeepAlive()
 				time.Sleep(3 * cfg.TTL)
 				if lease.Remaining() == 0 {
-					t.Errorf("lost, with all nodes well and answering at once: %v", lease.reason())
+					t.Errorf("lost, with all nodes well and answering at once: %v", lease.endCause())
 				}
 			})
 		})
@@ -642,8 +642,8 @@ func TestAnEvictedLockIsLostWithTheNextRenewal(t *testing.T) {
 				if took := time.Since(evicted); took > time.Second+a.nodeTimeout {
 					t.Errorf("its holder was told after %v", took)
 				}
-				if !errors.Is(lease.reason(), ErrLost) || lease.Remaining() > 0 {
-					t.Errorf("%v, %v left", lease.reason(), lease.Remaining())
+				if !errors.Is(lease.endCause(), ErrLost) || lease.Remaining() > 0 {
+					t.Errorf("%v, %v left", lease.endCause(), lease.Remaining())
 				}
 			})
 		})

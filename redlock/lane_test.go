@@ -611,7 +611,7 @@ func TestRefusedThenLostIsUnknown(t *testing.T) {
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		fenced := func(key string) Op {
 			op := acquireOp(key, "t", time.Hour)
-			op.Counter, op.CounterTTL = counterOf(key), time.Hour
+			op.Counter, op.CounterTTL = counterKey(key), time.Hour
 			return op
 		}
 		mustSend(t, c, fenced("before")) // brings the script along

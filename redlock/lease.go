@@ -25,7 +25,7 @@ type Lease struct {
 	fence    fence.Token
 	attempts int             // rounds it took
 	won      clock.Instant   // when it was acquired
-	acquire  *claim          // what has set the key
+	acquire  *acquireRound   // what has set the key
 	parent   context.Context // the one it was acquired with: for its values alone
 	resumed  bool            // it came from Resume, so other processes may share its token
 	watched  watched         // belongs to the watchdog
@@ -48,7 +48,7 @@ type Lease struct {
 }
 
 // newLease returns the lease on a key that a majority set or extended after start.
-func (l *Locker) newLease(ctx context.Context, key string, acquire *claim, fencing fence.Token, start, now clock.Instant) *Lease {
+func (l *Locker) newLease(ctx context.Context, key string, acquire *acquireRound, fencing fence.Token, start, now clock.Instant) *Lease {
 	span := protocol.Validity(l.ttl, 0, l.cfg.Drift)
 	return &Lease{
 		locker: l, key: key, token: acquire.op.Token, fence: fencing, attempts: 1,
@@ -57,8 +57,8 @@ func (l *Locker) newLease(ctx context.Context, key string, acquire *claim, fenci
 	}
 }
 
-// none reports whether l is no Locker's, as what a failed acquire returns.
-func (l *Lease) none() bool { return l == nil || l.locker == nil }
+// isZero reports whether l is no Locker's, as what a failed acquire returns.
+func (l *Lease) isZero() bool { return l == nil || l.locker == nil }
 
 // Key is the key as it was given to the Locker, without Config.KeyPrefix.
 func (l *Lease) Key() string {
@@ -105,21 +105,21 @@ func (l *Lease) LogValue() slog.Value {
 // machine. Time in which its own kernel had suspended it counts; a pause of a virtual
 // machine by its host may not show. 0 means it is not held.
 func (l *Lease) Remaining() time.Duration {
-	if l.none() {
+	if l.isZero() {
 		return 0
 	}
-	return l.check(l.locker.clock.Now())
+	return l.checkExpiry(l.locker.clock.Now())
 }
 
 // Until is when the validity ends, by the wall clock; the zero time if the
 // lease is not held. It is for showing: a wall clock that is set later changes
 // what it means, [Lease.Remaining] does not.
 func (l *Lease) Until() time.Time {
-	if l.none() {
+	if l.isZero() {
 		return time.Time{}
 	}
 	now := l.locker.clock.Now()
-	left := l.check(now)
+	left := l.checkExpiry(now)
 	if left == 0 {
 		return time.Time{}
 	}
@@ -137,7 +137,7 @@ func (l *Lease) Until() time.Time {
 // that its host has paused perhaps not even then, until the next renewal: a check before
 // a write does not protect the write. Only the resource can, by a fence.
 func (l *Lease) Context() context.Context {
-	if l.none() {
+	if l.isZero() {
 		ctx, cancel := context.WithCancelCause(context.Background())
 		cancel(errNoLease)
 		return ctx
@@ -145,7 +145,7 @@ func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		l.ctx = newLeaseContext(l.values(), []*Lease{l})
+		l.ctx = newLeaseContext(l.detachedContext(), []*Lease{l})
 		l.cancelOnEnd(l.ctx)
 	}
 	return l.ctx
@@ -157,35 +157,35 @@ var errNoLease = fmt.Errorf("%w: there is no lease, its acquire has failed", Err
 func (l *Lease) heldAt(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.ended == nil && l.left(now) > 0
+	return l.ended == nil && l.validityLeft(now) > 0
 }
 
-// left is what is left of the validity. l.mu is held.
-func (l *Lease) left(now clock.Instant) time.Duration {
+// validityLeft is what is left of the validity. l.mu is held.
+func (l *Lease) validityLeft(now clock.Instant) time.Duration {
 	return l.span - now.Upper(l.start)
 }
 
-// check ends the lease if its time has come, and returns what is left.
-func (l *Lease) check(now clock.Instant) time.Duration { return l.expire(now, atOnce) }
+// checkExpiry ends the lease if its time has come, and returns what is left.
+func (l *Lease) checkExpiry(now clock.Instant) time.Duration { return l.checkExpiryWith(now, callNow) }
 
-// expire is check for whoever has the hook called by others.
-func (l *Lease) expire(now clock.Instant, tell func(hook func())) time.Duration {
+// checkExpiryWith is check for whoever has the hook called by others.
+func (l *Lease) checkExpiryWith(now clock.Instant, tell func(hook func())) time.Duration {
 	l.mu.Lock()
-	ended, left := l.ended != nil, l.left(now)
+	ended, left := l.ended != nil, l.validityLeft(now)
 	l.mu.Unlock()
 	switch {
 	case ended:
 		return 0
 	case left <= protocol.Notice(l.locker.ttl):
-		l.lose(now, l.lapse(), tell)
+		l.markLost(now, l.expiryError(), tell)
 		return 0
 	}
 	return left
 }
 
-// lose ends a lease that was not released. Whoever is told so stays told: no later answer
+// markLost ends a lease that was not released. Whoever is told so stays told: no later answer
 // revives it. tell calls the hook.
-func (l *Lease) lose(now clock.Instant, why error, tell func(hook func())) {
+func (l *Lease) markLost(now clock.Instant, why error, tell func(hook func())) {
 	cause := fmt.Errorf("%w: %w", ErrLost, why)
 	if !l.end(cause, false) {
 		return
@@ -194,18 +194,18 @@ func (l *Lease) lose(now clock.Instant, why error, tell func(hook func())) {
 		l.leaveKey() // Disown may delete the key
 	} else {
 		for i, lane := range l.locker.lanes {
-			lane.Disown(&l.acquire.keys[i])
+			lane.Disown(&l.acquire.grants[i])
 		}
 	}
 	l.locker.watchdog.undoLater(l, now)
-	l.free(now, true)
+	l.endTurn(now, true)
 	tell(func() { l.locker.trace.lost(l, now.Lower(l.won), cause) })
 }
 
-// free lets the next one of this process try for the key, and reports whether it may. It may
+// endTurn lets the next one of this process try for the key, and reports whether it may. It may
 // always once nodes have answered the release.
-func (l *Lease) free(now clock.Instant, answered bool) bool {
-	return l.locker.queue.Free(l.key, (*holder)(l), now, l.acquire.denied(), answered)
+func (l *Lease) endTurn(now clock.Instant, answered bool) bool {
+	return l.locker.queue.Free(l.key, (*holder)(l), now, l.acquire.anyDenied(), answered)
 }
 
 // undo releases what a lost lease has left, in case nobody ever releases it.
@@ -234,14 +234,14 @@ func (l *Lease) end(cause error, released bool) bool {
 	return true
 }
 
-// reason is why the lease has ended.
-func (l *Lease) reason() error {
+// endCause is why the lease has ended.
+func (l *Lease) endCause() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ended
 }
 
-func (l *Lease) failure(op string, start clock.Instant, votes []Vote, cause error) error {
+func (l *Lease) opError(op string, start clock.Instant, votes []Vote, cause error) error {
 	return &AttemptError{
 		Op: op, Key: l.key, Attempts: min(1, len(votes)), Votes: votes,
 		Elapsed: l.locker.clock.Now().Lower(start), causes: []error{cause},
@@ -252,4 +252,4 @@ func (l *Lease) failure(op string, start clock.Instant, votes []Vote, cause erro
 type holder Lease
 
 func (h *holder) HeldAt(now clock.Instant) bool { return (*Lease)(h).heldAt(now) }
-func (h *holder) HasEnded() bool                { return (*Lease)(h).reason() != nil }
+func (h *holder) HasEnded() bool                { return (*Lease)(h).endCause() != nil }

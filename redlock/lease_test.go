@@ -498,8 +498,8 @@ func TestTheNextLeaseOnAKeyIsRenewedLikeTheFirst(t *testing.T) {
 				w.Set(0, true)
 			}
 			time.Sleep(time.Second)
-			if !errors.Is(lease.reason(), ErrLost) {
-				t.Errorf("%v after the outage", lease.reason())
+			if !errors.Is(lease.endCause(), ErrLost) {
+				t.Errorf("%v after the outage", lease.endCause())
 			}
 			for _, w := range toNodes {
 				w.Set(0, false)
@@ -709,7 +709,7 @@ func TestCloseMissesNoLeaseThatIsBeingLost(t *testing.T) {
 		defer close(told)
 		lease.Remaining()
 	}()
-	for deadline := time.Now().Add(time.Minute); lease.reason() == nil; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); lease.endCause() == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("it is not lost")
 		}

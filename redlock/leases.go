@@ -30,10 +30,10 @@ func (s Leases) Release(ctx context.Context) error {
 // leases, so call it once.
 func (s Leases) Context() context.Context {
 	leases := s.sorted()
-	if len(leases) == 0 || leases[0].none() {
+	if len(leases) == 0 || leases[0].isZero() {
 		return (*Lease)(nil).Context()
 	}
-	return withLeases(leases[0].values(), leases)
+	return withLeases(leases[0].detachedContext(), leases)
 }
 
 func (s Leases) sorted() []*Lease { return sortByKey(slices.Collect(maps.Values(s))) }
@@ -95,7 +95,7 @@ func forEach[T any](items []T, f func(i int, item T) error) error {
 	if p, ok := calls.Wait().(panicError); ok {
 		panic(p.value)
 	}
-	return inOneLine(errs...)
+	return joinErrors(errs...)
 }
 
 // panicError carries a recovered panic to the goroutine that waits.

@@ -24,9 +24,9 @@ func newLifetime() lifetime {
 	}
 }
 
-// begin starts an operation, unless the Locker is closing. After true, finish
+// beginOp starts an operation, unless the Locker is closing. After true, endOp
 // must be called.
-func (l *lifetime) begin() bool {
+func (l *lifetime) beginOp() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
 	if l.ending {
@@ -36,9 +36,9 @@ func (l *lifetime) begin() bool {
 	return true
 }
 
-// join starts an operation on a lease, which may still be released while the
-// Locker is closing. After true, finish must be called.
-func (l *lifetime) join() bool {
+// beginLeaseOp starts an operation on a lease, which may still be released while the
+// Locker is closing. After true, endOp must be called.
+func (l *lifetime) beginLeaseOp() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
 	if l.ending && l.ops == 0 {
@@ -48,8 +48,8 @@ func (l *lifetime) join() bool {
 	return true
 }
 
-// finish ends an operation.
-func (l *lifetime) finish() {
+// endOp ends an operation.
+func (l *lifetime) endOp() {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
 	l.ops--
@@ -58,9 +58,9 @@ func (l *lifetime) finish() {
 	}
 }
 
-// close begins the end, once: it reports whether this call did. Closing is
+// beginClose begins the end, once: it reports whether this call did. Closing is
 // itself an operation, so that its releases are out before the Locker is idle.
-func (l *lifetime) close() bool {
+func (l *lifetime) beginClose() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
 	if l.ending {

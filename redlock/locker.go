@@ -40,7 +40,7 @@ type core struct {
 	group    errgroup.Group // every goroutine of the Locker; Close waits for it
 	hooks    pool           // calls Trace.Lost
 	renewals pool
-	cut      context.CancelCauseFunc
+	cancel   context.CancelCauseFunc
 	ready    chan struct{} // closed when a quorum of lanes is connected, or can't be at first
 	lifetime
 
@@ -70,7 +70,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		queue:    turn.NewQueue(),
 		watchdog: newWatchdog(cfg.Clock),
 		waiters:  newWaiters(cfg.Clock),
-		cut:      cut,
+		cancel:   cut,
 		ready:    make(chan struct{}),
 		lifetime: newLifetime(),
 		met:      quorum.NewBallot(len(nodes)),
@@ -91,12 +91,12 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 
 			Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
 			Changed: func(up bool, why error) {
-				c.meet(i, up)
+				c.recordFirstConnect(i, up)
 				hooks.submit(func() { c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why}) })
 			},
 		}))
 	}
-	c.voters = protocol.NewElectorate(names, cfg.rules(), c.clock.Now())
+	c.voters = protocol.NewElectorate(names, cfg.votingRules(), c.clock.Now())
 	for _, l := range c.lanes {
 		c.group.Go(func() error { l.Run(ctx); return nil })
 	}
@@ -122,9 +122,9 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	return &Locker{core: l.core, ttl: ttl, nodeTimeout: nodeTimeout}, nil
 }
 
-// meet notes a lane's first connection, or its first failure to connect: a ballot takes no
+// recordFirstConnect notes a lane's first connection, or its first failure to connect: a ballot takes no
 // second vote.
-func (c *core) meet(i int, up bool) {
+func (c *core) recordFirstConnect(i int, up bool) {
 	vote := quorum.Unsent
 	if up {
 		vote = quorum.Granted
@@ -137,10 +137,10 @@ func (c *core) meet(i int, up bool) {
 	}
 }
 
-func (c *core) prefix(key string) string { return c.cfg.KeyPrefix + key }
+func (c *core) prefixedKey(key string) string { return c.cfg.KeyPrefix + key }
 
-// standing is why node i does not count at the moment, or nil.
-func (c *core) standing(i int, now clock.Instant) error {
+// nodeError is why node i does not count at the moment, or nil.
+func (c *core) nodeError(i int, now clock.Instant) error {
 	if err := c.lanes[i].Standing(now); err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func (l *Locker) AcquireAll(ctx context.Context, keys []string) (Leases, error) 
 // canceled when any of the leases ends.
 func (l *Locker) DoAll(ctx context.Context, keys []string, fn func(ctx context.Context, leases Leases) error) error {
 	if fn == nil {
-		return invalid("fn is nil: want what to do under the locks")
+		return invalidf("fn is nil: want what to do under the locks")
 	}
 	leases, err := l.AcquireAll(ctx, keys)
 	if err != nil {
@@ -70,9 +70,9 @@ func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*ke
 	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	switch {
 	case len(keys) == 0:
-		return nil, invalid("there are no keys: name what is locked")
+		return nil, invalidf("there are no keys: name what is locked")
 	case len(keys) > MaxKeys:
-		return nil, invalid("%d keys exceed the limit of %d per call: lock fewer, coarser keys", len(keys), MaxKeys)
+		return nil, invalidf("%d keys exceed the limit of %d per call: lock fewer, coarser keys", len(keys), MaxKeys)
 	}
 	for _, key := range keys {
 		if err := l.cfg.checkKey(key); err != nil {
@@ -82,7 +82,7 @@ func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*ke
 	s := &keySet{locker: l, keys: keys, window: batchSize}
 	defer s.releaseFrom(ctx, 0) // also if a hook or Config.Backoff panics
 	if failure := acquire(s, ctx); failure != nil {
-		l.trace.refused(ctx, failure)
+		l.trace.acquireFailed(ctx, failure)
 		return nil, failure
 	}
 	leases, now := make(Leases, len(keys)), l.clock.Now()
@@ -102,9 +102,9 @@ func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 		}
 	}
 	if i := s.firstEnded(); i < len(s.keys) {
-		failure := failed(ErrTooSlow)
+		failure := newAttemptError(ErrTooSlow)
 		if s.locker.isClosing() {
-			failure = failed(ErrClosed)
+			failure = newAttemptError(ErrClosed)
 		}
 		failure.Op, failure.Key = "acquire", s.keys[i]
 		return failure
@@ -115,10 +115,10 @@ func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 // tryUpTo acquires the keys before index end within NodeTimeout.
 func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 	l := s.locker
-	l.await(ctx, l.ready) // connecting does not count; tryBatch reports an interruption
+	l.awaitSignal(ctx, l.ready) // connecting does not count; tryBatch reports an interruption
 	r := retrier{locker: l, begun: l.clock.Now(), limit: l.nodeTimeout}
 	try := func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-		return l.tryNow(ctx, key, now, tryOptions{limit: r.left(now), previous: r.previous})
+		return l.tryNow(ctx, key, now, tryOptions{limit: r.timeLeft(now), previous: r.previous})
 	}
 	for s.window = batchSize; len(s.held) < end; {
 		failure := s.tryBatch(ctx, end, try)
@@ -143,7 +143,7 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	var latest *AttemptError // why the call last had to wait
 	for len(s.held) < len(s.keys) {
 		failure := s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
-		if failure != nil && !failure.cutShort {
+		if failure != nil && !failure.interrupted {
 			if hasResult(failure) {
 				latest = failure
 			}
@@ -189,7 +189,7 @@ func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) *AttemptErr
 	})
 	for _, lease := range leases {
 		if lease != nil {
-			l.hand(ctx, lease, begun)
+			l.traceAcquired(ctx, lease, begun)
 		}
 	}
 	if i := slices.Index(leases, nil); i >= 0 {
@@ -213,7 +213,7 @@ func (s *keySet) firstEnded() int {
 
 // releaseFrom releases and removes the leases from index i on.
 func (s *keySet) releaseFrom(ctx context.Context, i int) {
-	surplus := slices.DeleteFunc(s.held[i:], (*Lease).none)
+	surplus := slices.DeleteFunc(s.held[i:], (*Lease).isZero)
 	s.held = s.held[:i]
 	releaseAll(ctx, surplus)
 }
@@ -221,7 +221,7 @@ func (s *keySet) releaseFrom(ctx context.Context, i int) {
 // tryUnlessAwaited makes one attempt, unless that would overtake queued callers.
 func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
 	if l.queue.Awaited(key) {
-		return nil, failed() // tryInTurn finds the cause
+		return nil, newAttemptError() // tryInTurn finds the cause
 	}
 	lease, failure := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
 	if lease != nil {

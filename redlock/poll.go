@@ -33,14 +33,14 @@ func (l *Locker) fanOut(ctx context.Context, r *round, plan pollPlan) {
 		r.send(l.lanes)
 		return
 	}
-	r.firstDenied = l.askFirst(ctx, r, plan.first) == quorum.Denied
+	r.firstDenied = l.pollFirst(ctx, r, plan.first) == quorum.Denied
 }
 
 // awaitMajority waits until r is decided or plan.limit has passed. It returns the
 // outcome and, unless that is Won, the votes.
 func (l *Locker) awaitMajority(ctx context.Context, r *round, plan pollPlan) (quorum.Outcome, []Vote) {
-	l.wait(ctx, r, plan.limit)
-	if plan.detectSplit && r.split() {
+	l.awaitRound(ctx, r, plan.limit)
+	if plan.detectSplit && r.isSplit() {
 		l.awaitSplit(ctx, r, plan.limit, plan.previous)
 	}
 	outcome, votes := r.finish(l.lanes)
@@ -53,14 +53,14 @@ func (l *Locker) awaitMajority(ctx context.Context, r *round, plan pollPlan) (qu
 // pollAll sends r to all nodes and waits up to NodeTimeout for its outcome.
 func (l *Locker) pollAll(ctx context.Context, r *round) (quorum.Outcome, []Vote) {
 	r.send(l.lanes)
-	l.wait(ctx, r, l.nodeTimeout)
+	l.awaitRound(ctx, r, l.nodeTimeout)
 	return r.finish(l.lanes)
 }
 
-// askFirst asks one node, and the others if it grants or is slow. It returns the one's vote.
-func (l *Locker) askFirst(ctx context.Context, r *round, first int) quorum.Vote {
+// pollFirst asks one node, and the others if it grants or is slow. It returns the one's vote.
+func (l *Locker) pollFirst(ctx context.Context, r *round, first int) quorum.Vote {
 	answered := make(chan struct{})
-	r.each(func(int, Reply) { close(answered) })
+	r.onReply(func(int, Reply) { close(answered) })
 	r.sendOne(l.lanes, first)
 	timer := l.clock.NewTimer(min(l.nodeTimeout, firstTimeout))
 	select {
@@ -71,7 +71,7 @@ func (l *Locker) askFirst(ctx context.Context, r *round, first int) quorum.Vote 
 	}
 	timer.Stop()
 	r.ahead = l.clock.Now().Lower(r.start)
-	r.each(nil)
+	r.onReply(nil)
 	vote := r.vote(first)
 	for i := range l.lanes {
 		switch {
@@ -85,9 +85,9 @@ func (l *Locker) askFirst(ctx context.Context, r *round, first int) quorum.Vote 
 	return vote
 }
 
-// quorate reports whether enough nodes voted to grant a lock, as far as they were asked.
+// enoughVoted reports whether enough nodes voted to grant a lock, as far as they were asked.
 // If not, the lack of them is why the attempt failed, and one node alone would not show it.
-func quorate(votes []Vote) bool {
+func enoughVoted(votes []Vote) bool {
 	voting := 0
 	for _, v := range votes {
 		if v.Vote == quorum.Granted || v.Vote == quorum.Denied || v.Err == errNotAsked {

@@ -253,7 +253,7 @@ func TestTheOthersHaveTheirTimeAfterTheFirst(t *testing.T) {
 			lag := 30 * time.Millisecond
 			if fenced { // the others are asked twice, as the first has counted further
 				lag = 20 * time.Millisecond
-				mem[1].Put(counterOf("k"), fmt.Sprint(time.Now().Add(500*time.Millisecond).UnixMicro()), time.Hour)
+				mem[1].Put(counterKey("k"), fmt.Sprint(time.Now().Add(500*time.Millisecond).UnixMicro()), time.Hour)
 			}
 			cycle(t, l, "other")
 			for _, n := range mem {

@@ -49,7 +49,7 @@ func TestANodeInQuarantineKnowsWhatItHolds(t *testing.T) {
 		mem[1].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
 		time.Sleep(12*time.Second - time.Since(began))
 		if lease.Remaining() == 0 {
-			t.Fatal(lease.reason())
+			t.Fatal(lease.endCause())
 		}
 		away(mem[1])
 		findOut(b)
@@ -500,7 +500,7 @@ func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
 							if !errors.Is(vote.Err, protocol.ErrNoVoter) || !strings.Contains(vote.String(), c.words) || vote.Quarantined != 0 {
 								t.Errorf("vote %v", vote)
 							}
-							if err := l.standing(0, l.clock.Now()); !errors.Is(err, protocol.ErrNoVoter) {
+							if err := l.nodeError(0, l.clock.Now()); !errors.Is(err, protocol.ErrNoVoter) {
 								t.Errorf("standing %v", err)
 							}
 							time.Sleep(3 * time.Second)
@@ -710,7 +710,7 @@ func TestServersMayChangePlaces(t *testing.T) {
 				quarantined := 0
 				for i := range 2 {
 					var why *QuarantineError
-					if errors.As(l.standing(i, l.clock.Now()), &why) {
+					if errors.As(l.nodeError(i, l.clock.Now()), &why) {
 						quarantined++
 					}
 				}

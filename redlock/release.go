@@ -43,15 +43,15 @@ type pendingRelease struct {
 
 // beginRelease ends the lease with cause. The caller must call send on the result.
 func (l *Lease) beginRelease(cause error) pendingRelease {
-	if l.none() {
+	if l.isZero() {
 		return pendingRelease{}
 	}
 	p := pendingRelease{lease: l, start: l.locker.clock.Now(), first: true}
-	p.left = l.check(p.start)
-	p.joined = l.locker.join() // before Close could miss the lease
+	p.left = l.checkExpiry(p.start)
+	p.joined = l.locker.beginLeaseOp() // before Close could miss the lease
 	if !l.end(cause, true) {
 		p.left, p.first = l.markReleased(p.start)
-		if why := l.reason(); errors.Is(why, ErrLost) {
+		if why := l.endCause(); errors.Is(why, ErrLost) {
 			p.lost = why
 		}
 	}
@@ -63,20 +63,20 @@ func (l *Lease) beginRelease(cause error) pendingRelease {
 func (p pendingRelease) send(ctx context.Context) (err error) {
 	l := p.lease
 	if p.joined {
-		defer l.locker.finish()
+		defer l.locker.endOp()
 	}
 	switch {
 	case l == nil:
 		return errNoLease
 	case !p.first: // Close may have been first, so report a loss again
-		return l.failure("release", p.start, nil, inOneLine(ErrReleased, p.lost))
+		return l.opError("release", p.start, nil, joinErrors(ErrReleased, p.lost))
 	case !p.joined:
-		return l.failure("release", p.start, nil, inOneLine(p.lost, ErrClosed))
+		return l.opError("release", p.start, nil, joinErrors(p.lost, ErrClosed))
 	}
 	if now := l.locker.clock.Now(); !l.mayBeResumedElsewhere(now) {
 		err = l.deleteKey(now, p.lost)
-	} else if l.free(now, true); p.lost != nil {
-		err = l.failure("release", p.start, nil, p.lost)
+	} else if l.endTurn(now, true); p.lost != nil {
+		err = l.opError("release", p.start, nil, p.lost)
 	}
 	l.traceRelease(ctx, p.start, p.left, err)
 	return err
@@ -85,7 +85,7 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 // traceRelease reports a release. It first reports an expiry during Close, which
 // the watchdog does not see.
 func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time.Duration, err error) {
-	if left == 0 && l.reason() == errExpiredInClose {
+	if left == 0 && l.endCause() == errExpiredInClose {
 		l.locker.trace.lost(l, start.Lower(l.won), errExpiredInClose)
 	}
 	l.locker.trace.released(ctx, l, start, left, err)
@@ -93,13 +93,13 @@ func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time
 
 // deleteKey runs the round of a release. lost is why the lease was lost, or nil.
 func (l *Lease) deleteKey(start clock.Instant, lost error) error {
-	r := l.acquire.next(l.locker.core, OpRelease, 0, start)
+	r := l.acquire.nextRound(l.locker.core, OpRelease, 0, start)
 	r.send(l.locker.lanes)
 	// The next one of this process may go now: the lanes keep the order.
-	freed := l.free(start, false)
-	l.locker.waitWhile(r, l.locker.nodeTimeout, false, nil, nil)
+	freed := l.endTurn(start, false)
+	l.locker.awaitRoundUntil(r, l.locker.nodeTimeout, false, nil, nil)
 	if !freed {
-		l.free(l.locker.clock.Now(), true)
+		l.endTurn(l.locker.clock.Now(), true)
 	}
 	outcome, votes := r.finish(l.locker.lanes)
 	l.releasePrevious()
@@ -107,13 +107,13 @@ func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	var err error
 	switch {
 	case lost != nil:
-		err = l.failure("release", start, r.snapshot(l.locker.lanes), lost)
-	case outcome == quorum.Refused && l.isOverdue(l.locker.clock.Now()):
+		err = l.opError("release", start, r.snapshot(l.locker.lanes), lost)
+	case outcome == quorum.Refused && l.isExpired(l.locker.clock.Now()):
 		// The keys may have ended by themselves while the release was on its way.
 	case outcome == quorum.Refused:
-		err = l.failure("release", start, votes, fmt.Errorf("%w: %w", ErrLost, errNotHeld))
+		err = l.opError("release", start, votes, fmt.Errorf("%w: %w", ErrLost, errNotHeld))
 	case outcome != quorum.Won:
-		err = l.failure("release", start, votes, ErrNoQuorum)
+		err = l.opError("release", start, votes, ErrNoQuorum)
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool)
 	defer l.mu.Unlock()
 	first, l.released = !l.released, true
 	if first && l.ended == ErrClosed {
-		if left = max(0, l.left(now)); left == 0 {
+		if left = max(0, l.validityLeft(now)); left == 0 {
 			l.ended = errExpiredInClose
 		}
 	}
@@ -141,13 +141,13 @@ var errExpiredInClose = fmt.Errorf("%w: %w, and the validity ended before the fu
 // leaveKey stops sending the lease's acquires, and leaves the key on the nodes.
 func (l *Lease) leaveKey() {
 	for i, lane := range l.locker.lanes {
-		lane.Leave(&l.acquire.keys[i])
+		lane.Leave(&l.acquire.grants[i])
 	}
 }
 
-// isOverdue reports whether the validity has ended, whatever has ended the lease.
-func (l *Lease) isOverdue(now clock.Instant) bool {
+// isExpired reports whether the validity has ended, whatever has ended the lease.
+func (l *Lease) isExpired(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.left(now) <= 0
+	return l.validityLeft(now) <= 0
 }

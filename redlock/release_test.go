@@ -82,9 +82,9 @@ func cleanupMeanwhile(t *testing.T, key string, by time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &farNode{}
 		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
-		var k lane.Key
-		submit := func(op Op, k *lane.Key) {
-			if err := l.Submit(&lane.Call{Op: &op, Key: k}, l.Clock.Now()); err != nil {
+		var k lane.Grant
+		submit := func(op Op, k *lane.Grant) {
+			if err := l.Submit(&lane.Call{Op: &op, Grant: k}, l.Clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -94,7 +94,7 @@ func cleanupMeanwhile(t *testing.T, key string, by time.Duration) {
 		submit(releaseOp(key, "old"), &k)
 		time.Sleep(20 * time.Millisecond)
 		n.set(func() { n.fails, n.flights = false, nil })
-		submit(acquireOp("slow", "t", time.Minute), &lane.Key{})
+		submit(acquireOp("slow", "t", time.Minute), &lane.Grant{})
 		time.Sleep(by - 25*time.Millisecond)
 		if by == time.Second {
 			n.set(func() {

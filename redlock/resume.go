@@ -32,10 +32,10 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 
 // resume is one attempt to go on with the lease that has token, and this fence if it is known.
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) (lease *Lease, failure *AttemptError) {
-	acquire := l.acquiredElsewhere(key, token)
-	start, number, outcome, votes := l.extendAnothers(ctx, acquire, known, false)
+	acquire := l.adoptToken(key, token)
+	start, number, outcome, votes := l.extendInherited(ctx, acquire, known, false)
 	if outcome == quorum.Won && l.cfg.Fenced && number == 0 { // some node may have another counter: the others know
-		start, number, outcome, votes = l.extendAnothers(ctx, acquire, known, true)
+		start, number, outcome, votes = l.extendInherited(ctx, acquire, known, true)
 	}
 	lease, failure = l.inheritedLease(ctx, key, acquire, start, number, outcome, votes)
 	switch {
@@ -53,15 +53,15 @@ func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
 	if !l.resumed {
 		return false
 	}
-	why := l.reason()
-	return l.isOverdue(now) || errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
+	why := l.endCause()
+	return l.isExpired(now) || errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
 }
 
-// extendAnothers extends the lease of another process, and reads its fence if that is not
+// extendInherited extends the lease of another process, and reads its fence if that is not
 // known; 0 if no quorum agrees on one. all: it waits for every node, not for a quorum.
-func (l *Locker) extendAnothers(ctx context.Context, acquire *claim, known fence.Token, all bool) (start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) {
+func (l *Locker) extendInherited(ctx context.Context, acquire *acquireRound, known fence.Token, all bool) (start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) {
 	start = l.clock.Now()
-	extended := acquire.next(l.core, OpExtend, l.ttl, start)
+	extended := acquire.nextRound(l.core, OpExtend, l.ttl, start)
 	if all {
 		extended.until = allVoted
 	}
@@ -71,7 +71,7 @@ func (l *Locker) extendAnothers(ctx context.Context, acquire *claim, known fence
 	case known != 0:
 		number = known
 	default:
-		number = l.readFence(ctx, extended, acquire.as(OpAcquire, l.ttl, 0))
+		number = l.readFence(ctx, extended, acquire.deriveOp(OpAcquire, l.ttl, 0))
 	}
 	return start, number, outcome, extended.snapshot(l.lanes)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -34,7 +35,7 @@ type round struct {
 	until  goal
 	aside  int // votes that are set aside
 	ballot quorum.Ballot
-	told   chan<- struct{}          // of the call that waits for the ballot to decide; nil if none does
+	waiter chan<- struct{}          // of the call that waits for the ballot to decide; nil if none does
 	follow func(i int, reply Reply) // told of each answer, without mu
 
 	few struct { // room for both
@@ -101,8 +102,8 @@ func (r *round) vote(i int) quorum.Vote {
 	return r.ballot.Vote(i)
 }
 
-// denied reports whether a node has said that somebody else has the key.
-func (r *round) denied() bool {
+// anyDenied reports whether a node has said that somebody else has the key.
+func (r *round) anyDenied() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ballot.Tally().Denied > 0
@@ -114,11 +115,11 @@ func (r *round) denied() bool {
 func (r *round) setAside(i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	before := r.over()
+	before := r.reachedGoal()
 	r.votes[i].aside = true
 	r.aside++
-	if !before && r.over() {
-		r.decide()
+	if !before && r.reachedGoal() {
+		r.wakeWaiter()
 	}
 }
 
@@ -140,7 +141,7 @@ func (r *round) Answer(i int, reply *Reply, now clock.Instant) {
 	}
 	r.mu.Lock()
 	r.votes[i].came = true
-	r.count(i, reply, now.Lower(r.start))
+	r.countVote(i, reply, now.Lower(r.start))
 	follow := r.follow
 	r.mu.Unlock()
 	if follow != nil {
@@ -148,9 +149,9 @@ func (r *round) Answer(i int, reply *Reply, now clock.Instant) {
 	}
 }
 
-// each calls f for every node's answer, once: here for those that have come, and
+// onReply calls f for every node's answer, once: here for those that have come, and
 // for the others as they come. With nil, nothing is called for the others.
-func (r *round) each(f func(i int, reply Reply)) {
+func (r *round) onReply(f func(i int, reply Reply)) {
 	var came []int
 	r.mu.Lock()
 	r.follow = f
@@ -165,37 +166,37 @@ func (r *round) each(f func(i int, reply Reply)) {
 	}
 }
 
-// count is Answer. r.mu is held.
-func (r *round) count(i int, reply *Reply, rtt time.Duration) {
-	before := r.over()
+// countVote is Answer. r.mu is held.
+func (r *round) countVote(i int, reply *Reply, rtt time.Duration) {
+	before := r.reachedGoal()
 	r.ballot.Cast(i, reply.Vote)
 	r.votes[i].answer, r.votes[i].rtt = reply, rtt
-	if !before && r.over() {
-		r.decide()
+	if !before && r.reachedGoal() {
+		r.wakeWaiter()
 	}
 }
 
-// tell has told receive once when the ballot decides; nil takes that back. It reports
+// setWaiter has told receive once when the ballot decides; nil takes that back. It reports
 // false when the ballot has decided before, and nothing will come.
-func (r *round) tell(told chan<- struct{}) bool {
+func (r *round) setWaiter(told chan<- struct{}) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.over() {
-		r.told = nil // finish counts on, but it has been decided
+	if r.reachedGoal() {
+		r.waiter = nil // finish counts on, but it has been decided
 		return false
 	}
-	r.told = told
+	r.waiter = told
 	return true
 }
 
-// decide wakes who waits. r.mu is held.
-func (r *round) decide() {
-	if r.told != nil {
+// wakeWaiter wakes who waits. r.mu is held.
+func (r *round) wakeWaiter() {
+	if r.waiter != nil {
 		select {
-		case r.told <- struct{}{}:
+		case r.waiter <- struct{}{}:
 		default: // its time is over at the same moment
 		}
-		r.told = nil
+		r.waiter = nil
 	}
 }
 
@@ -204,7 +205,7 @@ func (r *round) decide() {
 // outcome, and the votes that made it unless it is Won.
 func (r *round) finish(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 	r.mu.Lock()
-	if r.over() && (r.aside == 0 || r.ballot.Outcome() != quorum.Open) {
+	if r.reachedGoal() && (r.aside == 0 || r.ballot.Outcome() != quorum.Open) {
 		defer r.mu.Unlock()
 		return r.result(lanes)
 	}
@@ -223,7 +224,7 @@ func (r *round) finish(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 			r.aside--
 		}
 		if r.ballot.Vote(i) == quorum.Pending {
-			r.count(i, reply, 0)
+			r.countVote(i, reply, 0)
 		}
 		r.mu.Unlock()
 	}
@@ -237,7 +238,7 @@ func (r *round) result(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 	if r.ballot.Outcome() == quorum.Won && r.until != allVoted {
 		return quorum.Won, nil
 	}
-	return r.ballot.Outcome(), r.list(lanes)
+	return r.ballot.Outcome(), r.snapshotLocked(lanes)
 }
 
 // replies are what the nodes have said, once finish has been called.
@@ -251,29 +252,53 @@ func (r *round) replies() []*Reply {
 	return replies
 }
 
-// snapshot lists what each node has said by now.
-func (r *round) snapshot(lanes []*lane.Lane) []Vote {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.list(lanes)
+// An acquireRound is the round of an attempt. It also tracks which nodes may hold
+// the token.
+type acquireRound struct {
+	round
+	grants []lane.Grant
+	few    [5]lane.Grant
 }
 
-// list is what each node has said so far. r.mu is held.
-func (r *round) list(lanes []*lane.Lane) []Vote {
-	votes := make([]Vote, len(r.votes))
-	for i, v := range r.votes {
-		votes[i] = Vote{Node: lanes[i].Node.String(), Vote: r.ballot.Vote(i), RTT: v.rtt}
-		if v.answer != nil {
-			votes[i].Holder, votes[i].Err = v.answer.Holder.Digest(), v.answer.Err
-			votes[i].HolderName, votes[i].Foreign = holderName(v.answer.Holder), foreign(v.answer.Holder)
-			votes[i].Remaining = v.answer.Remaining
-		}
-		if why, ok := votes[i].Err.(*QuarantineError); ok {
-			votes[i].Quarantined = why.For
-		}
-		if votes[i].Vote == quorum.Pending {
-			votes[i].Vote, votes[i].Err = quorum.Unknown, errNotAwaited
-		}
+// newAcquireRound prepares the acquire of key for all nodes.
+func (c *core) newAcquireRound(key string, token Token, ttl time.Duration, start clock.Instant) *acquireRound {
+	op := Op{Kind: OpAcquire, Key: c.prefixedKey(key), Token: token, TTL: ttl}
+	if c.cfg.Fenced {
+		op.Counter, op.CounterTTL = counterKey(op.Key), c.cfg.FenceTTL
+		op.Fence = fence.Token(start.Wall().UnixMicro())
 	}
-	return votes
+	a := &acquireRound{}
+	a.prepare(len(c.lanes), op, start)
+	a.voters = c.voters
+	if a.grants = a.few[:0]; len(a.calls) > len(a.few) {
+		a.grants = make([]lane.Grant, 0, len(a.calls))
+	}
+	a.grants = a.grants[:len(a.calls)]
+	for i := range a.calls {
+		a.calls[i].Grant = &a.grants[i]
+	}
+	return a
+}
+
+// deriveOp is another operation on the round's key, with its token and counter.
+func (a *acquireRound) deriveOp(kind OpKind, ttl time.Duration, number fence.Token) Op {
+	op := a.op
+	op.Kind, op.TTL, op.Fence, op.Previous = kind, ttl, number, ""
+	return op
+}
+
+// nextRound prepares an extension or the release of the round's key on all nodes.
+func (a *acquireRound) nextRound(c *core, kind OpKind, ttl time.Duration, start clock.Instant) *round {
+	r := c.newRound(a.deriveOp(kind, ttl, 0), start)
+	for i := range r.calls {
+		r.calls[i].Grant = &a.grants[i]
+	}
+	return r
+}
+
+// undo releases the round's token on every node that may have it.
+func (a *acquireRound) undo(lanes []*lane.Lane) {
+	for i, lane := range lanes {
+		lane.Undo(&a.grants[i])
+	}
 }

@@ -782,7 +782,7 @@ func TestScriptThatFailsHalfWayMayHaveDoneSomething(t *testing.T) {
 	// EXISTS is asked only of a counter that is not there, or is no string.
 	s.permit(t, slices.Concat(needed, useful, []string{"+time"})...)
 	now := micros()
-	s.do(t, "set", counterOf("first"), now.String())
+	s.do(t, "set", counterKey("first"), now.String())
 	c := dialConn(t, s.node(), hang)
 	flight := mustSend(t, c, fencedOp(acquireOp("first", "t", time.Hour), now), fencedOp(acquireOp("second", "t", time.Hour), now))
 	if s.do(t, "get", "first") != "t" {

@@ -24,13 +24,13 @@ type retrier struct {
 	previous *AttemptError // the most informative failure so far
 }
 
-func (r *retrier) left(now clock.Instant) time.Duration { return r.limit - now.Lower(r.begun) }
+func (r *retrier) timeLeft(now clock.Instant) time.Duration { return r.limit - now.Lower(r.begun) }
 
 // backOff handles an attempt that failed after took. If retry is set and time
 // remains, it pauses and returns nil. Otherwise it returns the call's failure.
 func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool, took time.Duration) *AttemptError {
 	failure.Attempts += r.failures
-	if !retry || failure.cutShort {
+	if !retry || failure.interrupted {
 		return failure.orPrevious(r.previous)
 	}
 	if r.previous != nil && r.previous.Key == failure.Key && hasNewHolder(failure.Votes, r.previous) {
@@ -39,7 +39,7 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 	now := r.locker.clock.Now()
 	leads, granted := leadsRetry(failure.Votes, r.previous)
 	delay, ok := turn.Retry{
-		N: r.failures, Took: took, Left: r.left(now), Limit: r.limit, Leads: leads || !failure.split,
+		N: r.failures, Took: took, Left: r.timeLeft(now), Limit: r.limit, Leads: leads || !failure.split,
 		// The seed differs between competitors, and is reproducible under a simulated clock.
 		Seed: uint64(now.Wall().UnixNano())<<maxNodes | granted,
 	}.Delay()
@@ -47,10 +47,10 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 	if r.previous = failure.orPrevious(r.previous); !ok {
 		return r.previous
 	}
-	if err := r.locker.pause(ctx, delay); err != nil {
+	if err := r.locker.sleep(ctx, delay); err != nil {
 		return r.previous.interruptedBy(err)
 	}
-	if r.left(r.locker.clock.Now()) <= 0 { // the process was paused
+	if r.timeLeft(r.locker.clock.Now()) <= 0 { // the process was paused
 		return r.previous
 	}
 	return nil
@@ -71,7 +71,7 @@ func (l *Locker) awaitSplit(ctx context.Context, r *round, limit time.Duration, 
 		limit = brief
 	}
 	r.setGoal(splitResolved)
-	l.wait(ctx, r, limit)
+	l.awaitRound(ctx, r, limit)
 	r.setGoal(decided)
 }
 
@@ -107,10 +107,10 @@ func (e *AttemptError) orPrevious(previous *AttemptError) *AttemptError {
 	switch {
 	case previous == nil:
 		return e
-	case e.cutShort:
+	case e.interrupted:
 		previous = previous.interruptedBy(e.causes[0])
 	case errors.Is(e, ErrNoQuorum) && e.timedOut():
-		previous = previous.copied()
+		previous = previous.clone()
 	default:
 		return e
 	}

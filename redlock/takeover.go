@@ -32,7 +32,7 @@ import (
 func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error) {
 	for _, lane := range l.lanes {
 		if s, ok := lane.Node.(node.Swapper); !ok || !s.CanSwap() {
-			return nil, invalid("take over %q: %w: node %s must implement node.Swapper", key, errors.ErrUnsupported, lane.Node)
+			return nil, invalidf("take over %q: %w: node %s must implement node.Swapper", key, errors.ErrUnsupported, lane.Node)
 		}
 	}
 	return l.inherit(ctx, "take over", key, token, l.swapToken)
@@ -42,10 +42,10 @@ func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error
 // it once, so only one caller can win a majority.
 func (l *Locker) swapToken(ctx context.Context, key string, previous Token, number fence.Token) (*Lease, *AttemptError) {
 	start := l.clock.Now()
-	swap := l.newClaim(key, named(newToken(), l.cfg.Name), l.ttl, start)
+	swap := l.newAcquireRound(key, withHolderName(newToken(), l.cfg.Name), l.ttl, start)
 	swap.op.Kind, swap.op.Previous, swap.op.Fence = OpSwap, previous, 0
-	for i := range swap.keys {
-		swap.keys[i] = lane.Inherited(l.cfg.MaxTTL)
+	for i := range swap.grants {
+		swap.grants[i] = lane.Inherited(l.cfg.MaxTTL)
 	}
 	outcome, _ := l.pollAll(ctx, &swap.round)
 	switch {
@@ -63,14 +63,14 @@ func (l *Locker) swapToken(ctx context.Context, key string, previous Token, numb
 
 // readSwappedFence returns the fencing token of a swap that has won, or zero if
 // no majority agrees on it.
-func (l *Locker) readSwappedFence(ctx context.Context, swap *claim) fence.Token {
-	read := swap.as(OpAcquire, l.ttl, 0)
+func (l *Locker) readSwappedFence(ctx context.Context, swap *acquireRound) fence.Token {
+	read := swap.deriveOp(OpAcquire, l.ttl, 0)
 	if number := l.readFence(ctx, &swap.round, read); number != 0 {
 		return number
 	}
 	// The fastest majority disagrees, so include the slower nodes.
 	swap.setGoal(allVoted)
-	l.wait(ctx, &swap.round, l.nodeTimeout)
+	l.awaitRound(ctx, &swap.round, l.nodeTimeout)
 	return l.readFence(ctx, &swap.round, read)
 }
 
@@ -80,10 +80,10 @@ func (l *Lease) releasePrevious() {
 	if l.acquire.op.Kind != OpSwap {
 		return
 	}
-	previous := l.locker.acquiredElsewhere(l.key, l.acquire.op.Previous)
+	previous := l.locker.adoptToken(l.key, l.acquire.op.Previous)
 	for i, lane := range l.locker.lanes {
 		if l.acquire.vote(i) != quorum.Granted {
-			lane.Undo(&previous.keys[i])
+			lane.Undo(&previous.grants[i])
 		}
 	}
 }

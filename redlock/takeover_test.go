@@ -38,7 +38,7 @@ func TestExpiredResumedLeaseKeepsKey(t *testing.T) {
 		"watchdog": func(lease *Lease, clk *clock.Skewed) {
 			clk.SetRate(1000)
 			defer clk.SetRate(1)
-			eventually(t, "watched leases", 0, func() int { return len(lease.locker.watchdog.all()) })
+			eventually(t, "watched leases", 0, func() int { return len(lease.locker.watchdog.leases()) })
 		},
 	} {
 		token := mustHandOver(t, acquire(t, third, key))
@@ -238,7 +238,7 @@ func TestReleaseDoesNotOvertakeSwap(t *testing.T) {
 
 func TestTakeOverReadsFenceFromMajority(t *testing.T) {
 	withHandedOverKey(t, Config{Fenced: true}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
-		mem[0].Put(counterOf("k"), fmt.Sprint(int64(first.Fence())+1), time.Hour)
+		mem[0].Put(counterKey("k"), fmt.Sprint(int64(first.Fence())+1), time.Hour)
 		slow(mem[2:], 20*time.Millisecond)
 		if lease, err := l.TakeOver(t.Context(), "k", string(first.Token())); err != nil || lease.Fence() != first.Fence() {
 			t.Errorf("got fence %d and error %v, want fence %d", lease.Fence(), err, first.Fence())

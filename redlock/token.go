@@ -23,17 +23,17 @@ const maxName = 128
 func checkName(name string) error {
 	switch {
 	case len(name) > maxName:
-		return invalid("Config.Name has %d bytes: at most %d are allowed", len(name), maxName)
+		return invalidf("Config.Name has %d bytes: at most %d are allowed", len(name), maxName)
 	case !utf8.ValidString(name), strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return invalid("Config.Name is %q: want printable text, such as the host's name", name)
+		return invalidf("Config.Name is %q: want printable text, such as the host's name", name)
 	case strings.TrimSpace(name) != name:
-		return invalid("Config.Name is %q: want it without spaces around it", name)
+		return invalidf("Config.Name is %q: want it without spaces around it", name)
 	}
 	return nil
 }
 
-// named is a token with the name of its holder behind it.
-func named(t Token, name string) Token {
+// withHolderName is a token with the name of its holder behind it.
+func withHolderName(t Token, name string) Token {
 	if name == "" {
 		return t
 	}
@@ -43,15 +43,15 @@ func named(t Token, name string) Token {
 // holderName is the name behind a token, "" if it has none.
 func holderName(t Token) string {
 	_, name, _ := strings.Cut(string(t), " ")
-	if name == "" || foreign(t) || checkName(name) != nil {
+	if name == "" || isForeign(t) || checkName(name) != nil {
 		return ""
 	}
 	return name
 }
 
-// foreign reports whether a value that a key holds is no Token. Other programs' locks may
+// isForeign reports whether a value that a key holds is no Token. Other programs' locks may
 // hold any text, so the key is held all the same.
-func foreign(t Token) bool {
+func isForeign(t Token) bool {
 	id, _, _ := strings.Cut(string(t), " ") // the holder's name may be behind it
 	return t != "" && (len(id) != 36 || uuid.Validate(id) != nil)
 }
@@ -75,26 +75,26 @@ var digest = regexp.MustCompile(`^[0-9a-f]{8}$`)
 func checkToken(text string) error {
 	switch {
 	case text == "":
-		return invalid("the token is empty: want what Lease.HandOver has returned, or string(lease.Token())")
+		return invalidf("the token is empty: want what Lease.HandOver has returned, or string(lease.Token())")
 	case digest.MatchString(text):
-		return invalid("%q is only the digest of a token, as logs and JSON have it: want what Lease.HandOver has returned, or string(lease.Token())", text)
-	case foreign(Token(text)):
-		return invalid("the token is none, a text of %d bytes: want what Lease.HandOver has returned, or string(lease.Token())", len(text))
+		return invalidf("%q is only the digest of a token, as logs and JSON have it: want what Lease.HandOver has returned, or string(lease.Token())", text)
+	case isForeign(Token(text)):
+		return invalidf("the token is none, a text of %d bytes: want what Lease.HandOver has returned, or string(lease.Token())", len(text))
 	}
 	return nil
 }
 
-// handedOver is the text that a lease is handed over by: its fence, if it has one, and its
+// formatHandOver is the text that a lease is handed over by: its fence, if it has one, and its
 // token.
-func handedOver(t Token, number fence.Token) string {
+func formatHandOver(t Token, number fence.Token) string {
 	if number == 0 {
 		return string(t)
 	}
 	return strconv.FormatInt(int64(number), 10) + "/" + string(t)
 }
 
-// takenOver is what such a text, or a token alone, says. A fence of 0 is not known.
-func takenOver(text string) (token string, number fence.Token) {
+// parseHandOver is what such a text, or a token alone, says. A fence of 0 is not known.
+func parseHandOver(text string) (token string, number fence.Token) {
 	digits, token, found := strings.Cut(text, "/")
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if !found || err != nil || !fence.Token(n).Valid() {

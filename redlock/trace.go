@@ -38,8 +38,8 @@ type Trace struct {
 	Node func(NodeEvent)
 }
 
-// atOnce calls hook on the current goroutine, instead of submitting it to a pool.
-func atOnce(hook func()) { hook() }
+// callNow calls hook on the current goroutine, instead of submitting it to a pool.
+func callNow(hook func()) { hook() }
 
 // AcquireEvent is the end of an acquisition.
 type AcquireEvent struct {
@@ -103,15 +103,15 @@ func Join(a, b *Trace) *Trace {
 		return cmp.Or(a, b)
 	}
 	return &Trace{
-		Acquired: both(a.Acquired, b.Acquired),
-		Extended: both(a.Extended, b.Extended),
-		Lost:     both(a.Lost, b.Lost),
-		Released: both(a.Released, b.Released),
-		Node:     both(a.Node, b.Node),
+		Acquired: chainHooks(a.Acquired, b.Acquired),
+		Extended: chainHooks(a.Extended, b.Extended),
+		Lost:     chainHooks(a.Lost, b.Lost),
+		Released: chainHooks(a.Released, b.Released),
+		Node:     chainHooks(a.Node, b.Node),
 	}
 }
 
-func both[E any](a, b func(E)) func(E) {
+func chainHooks[E any](a, b func(E)) func(E) {
 	switch {
 	case a == nil:
 		return b
@@ -149,10 +149,10 @@ func (e ReleaseEvent) String() string {
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// values is the context that the lease was acquired with, without its end.
-func (l *Lease) values() context.Context { return context.WithoutCancel(l.parent) }
+// detachedContext is the context that the lease was acquired with, without its end.
+func (l *Lease) detachedContext() context.Context { return context.WithoutCancel(l.parent) }
 
-func (t *Trace) refused(ctx context.Context, why *AttemptError) {
+func (t *Trace) acquireFailed(ctx context.Context, why *AttemptError) {
 	if t.Acquired != nil {
 		t.Acquired(AcquireEvent{Key: why.Key, Attempts: why.Attempts, Elapsed: why.Elapsed, Err: why, Context: ctx})
 	}
@@ -161,7 +161,7 @@ func (t *Trace) refused(ctx context.Context, why *AttemptError) {
 func (t *Trace) acquired(l *Lease, begun clock.Instant) {
 	if t.Acquired != nil {
 		l.mu.Lock()
-		validity := l.left(l.won)
+		validity := l.validityLeft(l.won)
 		l.mu.Unlock()
 		t.Acquired(AcquireEvent{
 			Key: l.key, Token: l.token.Digest(), Attempts: l.attempts,
@@ -179,7 +179,7 @@ func (t *Trace) extended(ctx context.Context, l *Lease, renewal bool, err error)
 
 func (t *Trace) lost(l *Lease, held time.Duration, err error) {
 	if t.Lost != nil {
-		t.Lost(LostEvent{Key: l.key, Token: l.token.Digest(), Held: held, Err: err, Fence: l.fence, Context: l.values()})
+		t.Lost(LostEvent{Key: l.key, Token: l.token.Digest(), Held: held, Err: err, Fence: l.fence, Context: l.detachedContext()})
 	}
 }
 

@@ -21,7 +21,7 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
 	}
-	defer l.finish()
+	defer l.endOp()
 	limit, shared, begun := l.beginTry(ctx, key, now, o.limit)
 	if !begun {
 		return nil, shared
@@ -34,10 +34,10 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 
 	r := retrier{locker: l, begun: l.clock.Now(), limit: limit, previous: o.previous}
 	for start := r.begun; ; start = l.clock.Now() {
-		plan := pollPlan{limit: r.left(start), first: turn.Everyone, detectSplit: true, previous: r.previous}
+		plan := pollPlan{limit: r.timeLeft(start), first: turn.Everyone, detectSplit: true, previous: r.previous}
 		if lease, failure = l.attempt(ctx, key, start, plan); failure == nil {
 			lease.attempts += r.failures
-			return l.keep(lease)
+			return l.registerLease(lease)
 		}
 		if o.retrySplit {
 			if failure = r.backOff(ctx, failure, failure.split, l.clock.Now().Lower(start)); failure == nil {
@@ -45,7 +45,7 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 			}
 			failure.split = false // retrying did not help, so others may share the failure
 		}
-		failure.patience = limit
+		failure.timeout = limit
 		return nil, failure
 	}
 }
@@ -65,7 +65,7 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 		case mine:
 			return limit, shared, true
 		case other == nil:
-			return 0, heldHere.copied(), false
+			return 0, heldLocally.clone(), false
 		}
 		if earlier {
 			begun = l.clock.Now()
@@ -76,11 +76,11 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 		case <-other.Over:
 		case <-timer.C():
 			if shared != nil {
-				return 0, shared.copied(), false
+				return 0, shared.clone(), false
 			}
-			return 0, l.late(other), false
+			return 0, l.tryTimeoutError(other), false
 		case <-ctx.Done():
-			return 0, shared.interruptedBy(ended(ctx)), false
+			return 0, shared.interruptedBy(contextError(ctx)), false
 		case <-l.closing:
 			return 0, shared.interruptedBy(ErrClosed), false
 		}
@@ -90,9 +90,9 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 		if !ok {
 			continue
 		}
-		hasty := failure.patience < limit && failure.timedOut()
+		hasty := failure.timeout < limit && failure.timedOut()
 		if shared = failure.orPrevious(shared); !earlier && !hasty || limit <= 0 {
-			return 0, shared.copied(), false
+			return 0, shared.clone(), false
 		}
 	}
 }
@@ -102,25 +102,25 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 func (l *Locker) endTry(key string, lease *Lease, failure *AttemptError) {
 	switch {
 	case lease != nil:
-		l.queue.End(key, (*holder)(lease), &heldHere)
-	case failure == nil || failure.cutShort || failure.split: // the key may be free
+		l.queue.End(key, (*holder)(lease), &heldLocally)
+	case failure == nil || failure.interrupted || failure.split: // the key may be free
 		l.queue.End(key, nil, nil)
 	default:
-		l.queue.End(key, nil, failure.copied()) // the caller may modify the original
+		l.queue.End(key, nil, failure.clone()) // the caller may modify the original
 	}
 }
 
-// late returns the failure of a call that timed out waiting for other. That
+// tryTimeoutError returns the failure of a call that timed out waiting for other. That
 // is either a try with a longer NodeTimeout and no quorum yet, or a TakeOver or
 // Resume, which implies that the key is held.
-func (l *Locker) late(other *turn.Try) *AttemptError {
+func (l *Locker) tryTimeoutError(other *turn.Try) *AttemptError {
 	if other.Resumes {
-		return heldHere.copied()
+		return heldLocally.clone()
 	}
-	failure := failed(ErrNoQuorum)
+	failure := newAttemptError(ErrNoQuorum)
 	_, failure.Votes = l.newRound(Op{Kind: OpAcquire}, l.clock.Now()).finish(l.lanes)
 	return failure
 }
 
-// heldHere is why nobody else in this process gets a key.
-var heldHere = AttemptError{causes: []error{ErrHeld}, Local: true}
+// heldLocally is why nobody else in this process gets a key.
+var heldLocally = AttemptError{causes: []error{ErrHeld}, Local: true}

@@ -11,7 +11,7 @@ import (
 // waiter is what wakes a call that waits for nodes. It is used by one after another,
 // since a round needs little memory otherwise.
 type waiter struct {
-	told chan struct{} // capacity 1
+	woken chan struct{} // capacity 1
 
 	// What follows belongs to the waiters.
 	due          time.Duration
@@ -19,9 +19,9 @@ type waiter struct {
 	before, next *waiter
 }
 
-func (w *waiter) tell() {
+func (w *waiter) wake() {
 	select {
-	case w.told <- struct{}{}:
+	case w.woken <- struct{}{}:
 	default: // it is told already
 	}
 }
@@ -43,22 +43,22 @@ type waiters struct {
 func newWaiters(c clock.Clock) *waiters {
 	s := &waiters{clock: c, born: c.Now(), wake: make(chan struct{}, 1)}
 	s.ring.before, s.ring.next = &s.ring, &s.ring
-	s.unused.New = func() any { return &waiter{told: make(chan struct{}, 1)} }
+	s.unused.New = func() any { return &waiter{woken: make(chan struct{}, 1)} }
 	return s
 }
 
-// enter has w told at due at the latest.
-func (s *waiters) enter(w *waiter, due time.Duration, opens bool) {
+// add has w told at due at the latest.
+func (s *waiters) add(w *waiter, due time.Duration, opens bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.ring.before
 	for before != &s.ring && before.due > due { // hardly ever: most have one NodeTimeout
 		before = before.before
 	}
-	*w = waiter{told: w.told, due: due, opens: opens, before: before, next: before.next}
+	*w = waiter{woken: w.woken, due: due, opens: opens, before: before, next: before.next}
 	w.before.next, w.next.before = w, w
 	if opens && s.closing {
-		w.tell()
+		w.wake()
 	}
 	if s.next == 0 || due < s.next {
 		s.next = due
@@ -69,8 +69,8 @@ func (s *waiters) enter(w *waiter, due time.Duration, opens bool) {
 	}
 }
 
-// leave has w not be told any more.
-func (s *waiters) leave(w *waiter) {
+// remove has w not be told any more.
+func (s *waiters) remove(w *waiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w.before.next, w.next.before = w.next, w.before
@@ -84,7 +84,7 @@ func (s *waiters) close() {
 	s.closing = true
 	for w := s.ring.next; w != &s.ring; w = w.next {
 		if w.opens {
-			w.tell()
+			w.wake()
 		}
 	}
 }
@@ -95,7 +95,7 @@ func (s *waiters) run(stop <-chan struct{}) {
 	defer timer.Stop()
 	for {
 		var fired <-chan time.Time // with nobody to wake it sleeps until somebody comes
-		if left := s.look(s.clock.Now().Lower(s.born)); left > 0 {
+		if left := s.wakeDue(s.clock.Now().Lower(s.born)); left > 0 {
 			timer.Reset(left)
 			fired = timer.C()
 		}
@@ -108,14 +108,14 @@ func (s *waiters) run(stop <-chan struct{}) {
 	}
 }
 
-// look tells those whose time is over, and returns how long the next one has; 0 if there
+// wakeDue tells those whose time is over, and returns how long the next one has; 0 if there
 // is none.
-func (s *waiters) look(at time.Duration) time.Duration {
+func (s *waiters) wakeDue(at time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := s.ring.next
 	for ; w != &s.ring && w.due <= at; w = w.next {
-		w.tell()
+		w.wake()
 	}
 	if s.next = w.due; w == &s.ring {
 		return 0
@@ -123,41 +123,41 @@ func (s *waiters) look(at time.Duration) time.Duration {
 	return w.due - at
 }
 
-// wait waits for r to be decided, until limit has passed since it began at most, and only
+// awaitRound waits for r to be decided, until limit has passed since it began at most, and only
 // as long as ctx is not done and the Locker is open.
-func (l *Locker) wait(ctx context.Context, r *round, limit time.Duration) {
-	l.waitWhile(r, limit, true, ctx.Done(), nil)
+func (l *Locker) awaitRound(ctx context.Context, r *round, limit time.Duration) {
+	l.awaitRoundUntil(r, limit, true, ctx.Done(), nil)
 }
 
-// waitWhile is wait that ends with one of the channels; opens: and with the Locker's closing.
-func (l *Locker) waitWhile(r *round, limit time.Duration, opens bool, done, stop <-chan struct{}) {
+// awaitRoundUntil is wait that ends with one of the channels; opens: and with the Locker's closing.
+func (l *Locker) awaitRoundUntil(r *round, limit time.Duration, opens bool, done, stop <-chan struct{}) {
 	w := l.waiters.unused.Get().(*waiter)
 	defer l.waiters.unused.Put(w)
-	if !r.tell(w.told) {
+	if !r.setWaiter(w.woken) {
 		return
 	}
-	l.waiters.enter(w, r.start.Lower(l.waiters.born)+r.ahead+limit, opens)
+	l.waiters.add(w, r.start.Lower(l.waiters.born)+r.ahead+limit, opens)
 	if done == nil && stop == nil { // as nearly always, and for half the price
-		<-w.told
+		<-w.woken
 	} else {
 		select {
-		case <-w.told:
+		case <-w.woken:
 		case <-done:
 		case <-stop:
 		}
 	}
-	l.waiters.leave(w)
-	r.tell(nil)
+	l.waiters.remove(w)
+	r.setWaiter(nil)
 	select {
-	case <-w.told: // it was told once more, at the same moment
+	case <-w.woken: // it was told once more, at the same moment
 	default:
 	}
 }
 
-// pause waits for d, or returns why not.
-func (l *Locker) pause(ctx context.Context, d time.Duration) error {
+// sleep waits for d, or returns why not.
+func (l *Locker) sleep(ctx context.Context, d time.Duration) error {
 	if ctx.Err() != nil {
-		return ended(ctx)
+		return contextError(ctx)
 	}
 	timer := l.clock.NewTimer(max(d, 0))
 	defer timer.Stop()
@@ -167,7 +167,7 @@ func (l *Locker) pause(ctx context.Context, d time.Duration) error {
 	case <-l.closing:
 		return ErrClosed
 	case <-ctx.Done():
-		return ended(ctx)
+		return contextError(ctx)
 	}
 }
 
@@ -177,19 +177,19 @@ func (l *Locker) yield(ctx context.Context, d time.Duration) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		d = min(d, time.Until(deadline)/2)
 	}
-	return l.pause(ctx, d)
+	return l.sleep(ctx, d)
 }
 
-// await waits for c to be closed, or returns why not.
-func (l *Locker) await(ctx context.Context, c <-chan struct{}) error {
+// awaitSignal waits for c to be closed, or returns why not.
+func (l *Locker) awaitSignal(ctx context.Context, c <-chan struct{}) error {
 	if ctx.Err() != nil {
-		return ended(ctx)
+		return contextError(ctx)
 	}
 	select {
 	case <-c:
 		return nil
 	case <-ctx.Done():
-		return ended(ctx)
+		return contextError(ctx)
 	case <-l.closing:
 		return ErrClosed
 	}

@@ -34,7 +34,7 @@ func TestAWaiterWakesNobodyForAnother(t *testing.T) {
 				var ends sync.WaitGroup
 				ends.Go(func() { r.Answer(0, &Reply{Vote: quorum.Granted}, r.start) })
 				ends.Go(cancel)
-				l.wait(ctx, r, time.Duration(i%3)*10*time.Microsecond)
+				l.awaitRound(ctx, r, time.Duration(i%3)*10*time.Microsecond)
 				ends.Wait()
 
 				r = newRound(1, r.op, l.clock.Now())
@@ -42,7 +42,7 @@ func TestAWaiterWakesNobodyForAnother(t *testing.T) {
 					runtime.Gosched()
 					r.Answer(0, &Reply{Vote: quorum.Granted}, r.start)
 				})
-				l.wait(t.Context(), r, time.Minute)
+				l.awaitRound(t.Context(), r, time.Minute)
 				if r.vote(0) == quorum.Pending {
 					t.Error("a wait has ended before its round was decided")
 					return
@@ -66,7 +66,7 @@ func TestEveryWaitHasItsOwnEnd(t *testing.T) {
 		took := func(limit time.Duration, opens bool) chan time.Duration {
 			ended := make(chan time.Duration, 1)
 			go func() {
-				l.waitWhile(newRound(1, acquireOp("k", "t", time.Minute), begun), limit, opens, nil, nil)
+				l.awaitRoundUntil(newRound(1, acquireOp("k", "t", time.Minute), begun), limit, opens, nil, nil)
 				ended <- l.clock.Now().Lower(begun)
 			}()
 			synctest.Wait()
@@ -97,7 +97,7 @@ func TestEveryWaitHasItsOwnEnd(t *testing.T) {
 func TestARoundTellsOnceThatItHasDecided(t *testing.T) {
 	told := make(chan struct{}, 1)
 	r := newRound(3, acquireOp("k", "t", time.Minute), clock.System{}.Now())
-	if !r.tell(told) {
+	if !r.setWaiter(told) {
 		t.Fatal("decided without a vote")
 	}
 	for i := range 3 {
@@ -107,7 +107,7 @@ func TestARoundTellsOnceThatItHasDecided(t *testing.T) {
 		}
 	}
 	<-told
-	if r.tell(told) || len(told) > 0 {
+	if r.setWaiter(told) || len(told) > 0 {
 		t.Error("it can be waited for, though it has been decided")
 	}
 }
@@ -121,7 +121,7 @@ func TestARoundThatWasOverTellsNobody(t *testing.T) {
 	for i := range 3 {
 		r.setAside(i)
 	}
-	if r.tell(told) {
+	if r.setWaiter(told) {
 		t.Error("it is to be waited for, though nothing is missing")
 	}
 	if outcome, _ := r.finish(l.lanes); outcome != quorum.Won {

@@ -55,26 +55,26 @@ func (k *watchdog) watch(l *Lease, now clock.Instant) {
 	if ended {
 		return
 	}
-	k.tick = min(k.tick, l.tick())
+	k.tick = min(k.tick, l.checkInterval())
 	w.index = l.watched.index
 	l.watched = w
-	k.plan(l, now)
+	k.schedule(l, now)
 	if w.index == 0 {
 		heap.Push(&k.due, l)
 	} else {
 		heap.Fix(&k.due, w.index-1)
 	}
 	if l.watched.due < k.next || k.next == 0 {
-		k.rouse()
+		k.wakeUp()
 	}
 }
 
-// tick is how late the end of the lease may be noticed after a suspend.
-func (l *Lease) tick() time.Duration { return max(time.Millisecond, l.locker.ttl/20) }
+// checkInterval is how late the end of the lease may be noticed after a suspend.
+func (l *Lease) checkInterval() time.Duration { return max(time.Millisecond, l.locker.ttl/20) }
 
-// plan works out when a lease is due: validity is counted by the upper reading,
+// schedule works out when a lease is due: validity is counted by the upper reading,
 // sleeping by the lower one. k.mu is held.
-func (k *watchdog) plan(l *Lease, now clock.Instant) {
+func (k *watchdog) schedule(l *Lease, now clock.Instant) {
 	w := &l.watched
 	if w.lost {
 		return
@@ -101,11 +101,11 @@ func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 	l.mu.Unlock()
 	l.watched = watched{index: l.watched.index, due: now.Lower(k.born) + max(0, left), lost: true}
 	heap.Fix(&k.due, l.watched.index-1)
-	k.rouse()
+	k.wakeUp()
 }
 
-// isOver reports whether l was lost and all that its holder was ever promised is over.
-func (l *Lease) isOver(now clock.Instant) bool {
+// mayUndo reports whether l was lost and all that its holder was ever promised is over.
+func (l *Lease) mayUndo(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.released && l.promised <= now.Lower(l.won)
@@ -120,8 +120,8 @@ func (k *watchdog) remove(l *Lease) {
 	}
 }
 
-// lease is the one with token, if it is watched: held, or lost and not undone yet.
-func (k *watchdog) lease(token Token) *Lease {
+// findLease is the one with token, if it is watched: held, or lost and not undone yet.
+func (k *watchdog) findLease(token Token) *Lease {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, l := range k.due {
@@ -132,14 +132,14 @@ func (k *watchdog) lease(token Token) *Lease {
 	return nil
 }
 
-// all lists the leases that are watched.
-func (k *watchdog) all() []*Lease {
+// leases lists the leases that are watched.
+func (k *watchdog) leases() []*Lease {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return append([]*Lease(nil), k.due...)
 }
 
-func (k *watchdog) rouse() {
+func (k *watchdog) wakeUp() {
 	select {
 	case k.wake <- struct{}{}:
 	default:
@@ -152,9 +152,9 @@ func (k *watchdog) run(stop <-chan struct{}) {
 	defer timer.Stop()
 	for {
 		now := k.clock.Now()
-		due, wait := k.look(now)
+		due, wait := k.collectDue(now)
 		for _, l := range due {
-			l.attend(now)
+			l.handleDue(now)
 		}
 		var fired <-chan time.Time // with no lease to watch it sleeps until one comes
 		if wait > 0 {
@@ -170,9 +170,9 @@ func (k *watchdog) run(stop <-chan struct{}) {
 	}
 }
 
-// look returns the leases that are due, and how long to sleep until more are; 0
+// collectDue returns the leases that are due, and how long to sleep until more are; 0
 // if there is nothing to watch.
-func (k *watchdog) look(now clock.Instant) (due []*Lease, wait time.Duration) {
+func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.due) == 0 {
@@ -183,8 +183,8 @@ func (k *watchdog) look(now clock.Instant) (due []*Lease, wait time.Duration) {
 	if at >= k.plans {
 		k.tick = maxTick
 		for _, l := range k.due {
-			k.plan(l, now)
-			k.tick = min(k.tick, l.tick())
+			k.schedule(l, now)
+			k.tick = min(k.tick, l.checkInterval())
 		}
 		heap.Init(&k.due)
 		k.plans = at + k.tick
@@ -199,28 +199,28 @@ func (k *watchdog) look(now clock.Instant) (due []*Lease, wait time.Duration) {
 	return due, wait
 }
 
-// attend does what is due for a lease.
-func (l *Lease) attend(now clock.Instant) {
-	if l.reason() != nil {
+// handleDue does what is due for a lease.
+func (l *Lease) handleDue(now clock.Instant) {
+	if l.endCause() != nil {
 		// It may have been due for something else, and lost only since it was found to be.
-		if l.isOver(now) {
+		if l.mayUndo(now) {
 			l.undo()
 			l.locker.watchdog.remove(l)
 		}
 		return
 	}
-	if l.expire(now, l.locker.hooks.submit) == 0 {
+	if l.checkExpiryWith(now, l.locker.hooks.submit) == 0 {
 		return
 	}
 	l.mu.Lock()
 	after := l.renewAfter(now)
-	renew := after > 0 && now.Upper(l.start) >= after && l.locker.begin()
+	renew := after > 0 && now.Upper(l.start) >= after && l.locker.beginOp()
 	l.renewing = l.renewing || renew
 	l.mu.Unlock()
 	l.locker.watchdog.watch(l, now)
 	if renew {
 		l.locker.renewals.submit(func() {
-			defer l.locker.finish()
+			defer l.locker.endOp()
 			l.renew()
 		})
 	}

@@ -184,7 +184,7 @@ func randomFlight(draw *rand.Rand, size int) []*Op {
 		}
 		if fenced {
 			op.Key = "f" + op.Key
-			op.Counter, op.CounterTTL = counterOf(op.Key), time.Hour
+			op.Counter, op.CounterTTL = counterKey(op.Key), time.Hour
 			op.Fence = fence.Token(time.Now().UnixMicro() + draw.Int64N(4e6) - 2e6)
 		} else if op.Kind == OpStamp {
 			continue
@@ -844,7 +844,7 @@ var respKinds = map[string]struct {
 
 // fencedOp is op with a counter, and f as its fence.
 func fencedOp(op Op, f fence.Token) Op {
-	op.Counter, op.CounterTTL, op.Fence = counterOf(op.Key), time.Hour, f
+	op.Counter, op.CounterTTL, op.Fence = counterKey(op.Key), time.Hour, f
 	return op
 }
 
@@ -962,9 +962,9 @@ func TestBrokenCounterDoesNotSpoilOthers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newRespServer(t, kind.server)
 				s.Do(0, func(tx *respfake.Tx) {
-					tx.Push(counterOf("list"), "item")
-					tx.Set(counterOf("text"), "five", respfake.SetOptions{})
-					tx.Set(counterOf("large"), strconv.Itoa(1<<53-1), respfake.SetOptions{})
+					tx.Push(counterKey("list"), "item")
+					tx.Set(counterKey("text"), "five", respfake.SetOptions{})
+					tx.Set(counterKey("large"), strconv.Itoa(1<<53-1), respfake.SetOptions{})
 				})
 				o := respOptions(s, 0)
 				o.Protocol = kind.proto
@@ -1000,7 +1000,7 @@ func TestBrokenCounterDoesNotSpoilOthers(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{})
 			l := newLocker(t, nodes, Config{Fenced: true})
 			for i, s := range servers {
-				s.Do(0, func(tx *respfake.Tx) { tx.Set(counterOf("k"), "five", respfake.SetOptions{}) })
+				s.Do(0, func(tx *respfake.Tx) { tx.Set(counterKey("k"), "five", respfake.SetOptions{}) })
 				lease, err := l.TryAcquire(t.Context(), "k")
 				switch {
 				case i == 0 && err != nil:
@@ -1014,8 +1014,8 @@ func TestBrokenCounterDoesNotSpoilOthers(t *testing.T) {
 				synctest.Wait()
 			}
 			for i, s := range servers {
-				if tokenOn(s, "k") != "" || tokenOn(s, counterOf("k")) != "five" {
-					t.Errorf("node %d: lock %q, counter %q", i+1, tokenOn(s, "k"), tokenOn(s, counterOf("k")))
+				if tokenOn(s, "k") != "" || tokenOn(s, counterKey("k")) != "five" {
+					t.Errorf("node %d: lock %q, counter %q", i+1, tokenOn(s, "k"), tokenOn(s, counterKey("k")))
 				}
 			}
 		})

@@ -8,8 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// allow says what lets a user run commands that the node has refused.
-func allow(f *node.Facts, commands ...string) string {
+// permissionFix says what lets a user run commands that the node has refused.
+func permissionFix(f *node.Facts, commands ...string) string {
 	var ways, denied, unknown []string
 	for _, c := range commands {
 		if slices.Contains(f.Unknown, c) {
@@ -27,10 +27,10 @@ func allow(f *node.Facts, commands ...string) string {
 	return strings.Join(ways, "; ")
 }
 
-// identify says what has a node say what it is.
-func identify(f *node.Facts) string {
+// identityFix says what has a node say what it is.
+func identityFix(f *node.Facts) string {
 	if !slices.Contains(f.Refused, "info") { // it answers, with something else
 		return "connect to the server itself, past any proxy; one without a run_id votes only with Config.AllowUnidentified"
 	}
-	return allow(f, "info")
+	return permissionFix(f, "info")
 }

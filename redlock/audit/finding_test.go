@@ -68,7 +68,7 @@ func TestClockIsComparedWithTheMiddleOfTheOthers(t *testing.T) {
 			clocks = append(clocks, node.ClockFacts{AheadMS: ahead, WithinMS: 0.25})
 		}
 		for i, want := range test.want {
-			if got := against(clocks, i); got.AheadMS != want || got.WithinMS != 0.5 {
+			if got := offsetFromMedian(clocks, i); got.AheadMS != want || got.WithinMS != 0.5 {
 				t.Errorf("%v: clock %d is %+v, want %v", test.clocks, i, got, want)
 			}
 		}

@@ -48,13 +48,13 @@ func Judge(answers []Answer, r Rules) *Report {
 		}
 	}
 	nth := 0
-	barred := r.elect(answers)
+	barred := r.admitAll(answers)
 	for i, a := range answers {
 		n := NodeReport{Node: a.Node, Votes: true, Facts: a.Facts}
 		add := func(s Severity, format string, args ...any) {
 			report.Findings = append(report.Findings, Finding{s, a.Node, fmt.Sprintf(format, args...)})
 		}
-		if b := r.bar(a, barred[i]); b != nil {
+		if b := r.findBar(a, barred[i]); b != nil {
 			n.Votes, n.WhyNot, n.QuarantinedS = false, b.why, b.quarantine.Seconds()
 			add(Problem, "%s", b.text())
 		}
@@ -63,10 +63,10 @@ func Judge(answers []Answer, r Rules) *Report {
 			n.Durable, _ = durability(f.Persistence)
 			if f.Clock != nil {
 				nth++
-				offset := against(clocks, nth)
+				offset := offsetFromMedian(clocks, nth)
 				n.ClockOffset = &offset
 			}
-			r.findings(n, add)
+			r.checkNode(n, add)
 		}
 		if n.Votes {
 			report.Voters++
@@ -74,7 +74,7 @@ func Judge(answers []Answer, r Rules) *Report {
 		report.Nodes = append(report.Nodes, n)
 	}
 	report.QuorumMayVote = report.Voters >= report.Quorum
-	r.together(report, against(clocks, 0))
+	r.checkNodeSet(report, offsetFromMedian(clocks, 0))
 	slices.SortStableFunc(report.Findings, func(a, b Finding) int {
 		order := []Severity{Problem, Warning, Note}
 		return slices.Index(order, a.Severity) - slices.Index(order, b.Severity)
@@ -95,9 +95,9 @@ func (b *bar) text() string {
 	return b.why + ": " + b.todo
 }
 
-// elect has an electorate judge what the nodes say now. Of two names for one server that
+// admitAll has an electorate judge what the nodes say now. Of two names for one server that
 // which the Locker has admitted keeps the vote, else the first.
-func (r Rules) elect(answers []Answer) []error {
+func (r Rules) admitAll(answers []Answer) []error {
 	names, why := make([]string, len(answers)), make([]error, len(answers))
 	for i, a := range answers {
 		names[i] = a.Node
@@ -109,7 +109,7 @@ func (r Rules) elect(answers []Answer) []error {
 			if a.Facts == nil || (a.Met && !a.Barred) != admitted {
 				continue
 			}
-			if why[i] = voters.Admit(i, peer(a.Facts), now); why[i] == nil && !a.Met {
+			if why[i] = voters.Admit(i, peerFromFacts(a.Facts), now); why[i] == nil && !a.Met {
 				if q := voters.Quarantined(i, now, now); q != nil {
 					why[i] = q
 				}
@@ -119,10 +119,10 @@ func (r Rules) elect(answers []Answer) []error {
 	return why
 }
 
-// peer is what a Locker's connection would be told by a node with these facts.
-func peer(f *node.Facts) node.Peer {
+// peerFromFacts is what a Locker's connection would be told by a node with these facts.
+func peerFromFacts(f *node.Facts) node.Peer {
 	p := node.Peer{
-		RunID: f.RunID, Uptime: seconds(f.UptimeS), Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
+		RunID: f.RunID, Uptime: fromSeconds(f.UptimeS), Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
 	}
 	if f.Cluster && f.ClusterNodes < 1 {
 		p.ClusterNodes = -1
@@ -130,8 +130,8 @@ func peer(f *node.Facts) node.Peer {
 	return p
 }
 
-// bar is what keeps a node from voting, or nil. elected is what an electorate says of it.
-func (r Rules) bar(a Answer, elected error) *bar {
+// findBar is what keeps a node from voting, or nil. elected is what an electorate says of it.
+func (r Rules) findBar(a Answer, elected error) *bar {
 	f := a.Facts
 	if f == nil {
 		why := "does not answer"
@@ -142,20 +142,20 @@ func (r Rules) bar(a Answer, elected error) *bar {
 	}
 	var barred *protocol.BarredError
 	if errors.As(elected, &barred) {
-		return noVoter(f, barred)
+		return permanentBar(f, barred)
 	}
 	var quarantined *node.QuarantineError
 	switch {
 	case errors.As(a.Standing, &quarantined):
-		return inQuarantine(quarantined)
+		return quarantineBar(quarantined)
 	case a.Run != "" && a.Run != f.RunID && !r.Durable:
-		return inQuarantine(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last asked", MaxTTL: r.MaxTTL})
+		return quarantineBar(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last asked", MaxTTL: r.MaxTTL})
 	case a.Hung:
 		return &bar{why: a.Standing.Error(), todo: "ask again in a moment"}
 	case a.Standing != nil: // not connected, or no voter when it was
 		return &bar{why: "is " + a.Standing.Error(), todo: "ask again in a moment"}
 	case errors.As(elected, &quarantined):
-		return inQuarantine(quarantined)
+		return quarantineBar(quarantined)
 	case f.Loading:
 		return &bar{why: "is loading its data", todo: "wait until it has; it answers nothing else before"}
 	case f.RefusedWrites != "":
@@ -166,14 +166,14 @@ func (r Rules) bar(a Answer, elected error) *bar {
 			todo: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",
 		}
 	}
-	if missing := r.missing(f); slices.ContainsFunc(missing, r.votesBy) {
-		return &bar{why: "does not let its user run " + strings.Join(missing, ", "), todo: allow(f, missing...)}
+	if missing := r.missingCommands(f); slices.ContainsFunc(missing, r.neededToVote) {
+		return &bar{why: "does not let its user run " + strings.Join(missing, ", "), todo: permissionFix(f, missing...)}
 	}
 	return nil
 }
 
-// noVoter is what keeps a node from ever voting as it is.
-func noVoter(f *node.Facts, e *protocol.BarredError) *bar {
+// permanentBar is what keeps a node from ever voting as it is.
+func permanentBar(f *node.Facts, e *protocol.BarredError) *bar {
 	switch {
 	case e.Bar == protocol.SameServer:
 		return &bar{
@@ -193,7 +193,7 @@ func noVoter(f *node.Facts, e *protocol.BarredError) *bar {
 			todo: "put a master of its own in its place; a copy lags behind, and forgets what it had not copied",
 		}
 	case f.RunID != "":
-		return &bar{why: "is in cluster mode, and does not say whether it is alone there", todo: allow(f, "cluster|info")}
+		return &bar{why: "is in cluster mode, and does not say whether it is alone there", todo: permissionFix(f, "cluster|info")}
 	}
 	reason := "INFO names no run_id, as behind a proxy"
 	if f.RefusedInfo != "" {
@@ -201,11 +201,11 @@ func noVoter(f *node.Facts, e *protocol.BarredError) *bar {
 	}
 	return &bar{
 		why:  "does not say what it is (" + reason + ")",
-		todo: identify(f) + "; otherwise a restart that forgot every lock would go unnoticed",
+		todo: identityFix(f) + "; otherwise a restart that forgot every lock would go unnoticed",
 	}
 }
 
-func inQuarantine(q *node.QuarantineError) *bar {
+func quarantineBar(q *node.QuarantineError) *bar {
 	return &bar{
 		why:        "is " + q.Error(),
 		todo:       "wait; a lock that it may have forgotten could still be held until then",
@@ -213,9 +213,9 @@ func inQuarantine(q *node.QuarantineError) *bar {
 	}
 }
 
-// against is how a clock stands to the middle of the others, or of all where the
+// offsetFromMedian is how a clock stands to the middle of the others, or of all where the
 // others are even in number and have no middle.
-func against(clocks []node.ClockFacts, self int) node.ClockFacts {
+func offsetFromMedian(clocks []node.ClockFacts, self int) node.ClockFacts {
 	others := slices.Clone(clocks)
 	if len(clocks)%2 == 0 {
 		others = slices.Delete(others, self, self+1)
@@ -229,4 +229,4 @@ func against(clocks []node.ClockFacts, self int) node.ClockFacts {
 	}
 }
 
-func seconds(s int64) time.Duration { return time.Duration(s) * time.Second }
+func fromSeconds(s int64) time.Duration { return time.Duration(s) * time.Second }

@@ -72,10 +72,10 @@ func (p phase) returned() bool  { return p == holding || p == ended }
 
 func token(attempt int) Token { return Token(attempt + 1) }
 
-// first lists the states in which a search begins: nothing is held and nothing
+// initialStates lists the states in which a search begins: nothing is held and nothing
 // is under way. Nodes are interchangeable, so their counters may as well be in
 // order, and only differences between counters matter, so the lowest is 0.
-func (m *Model) first() []state {
+func (m *Model) initialStates() []state {
 	states := []state{{losses: uint8(m.Losses)}}
 	for n := 1; n < m.Nodes; n++ {
 		var longer []state

@@ -33,7 +33,7 @@ func (m *Model) moves(s *state, list []move) []move {
 		list = m.decide(s, a, list)
 	}
 	for n := range m.Nodes {
-		list = m.lose(s, n, list)
+		list = m.loseData(s, n, list)
 	}
 	return list
 }
@@ -77,7 +77,7 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 		happened := step{what: grants, attempt: a, node: n, fence: fence}
 		if asker.phase.listening() {
 			heard := to
-			heard.attempts[a].hear(n, fence)
+			heard.attempts[a].recordGrant(n, fence)
 			list = append(list, move{happened, heard})
 		}
 		if node != s.nodes[n] {
@@ -88,9 +88,9 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 	return list
 }
 
-// hear takes a grant into account. The fence, once chosen, stays, and then only
+// recordGrant takes a grant into account. The fence, once chosen, stays, and then only
 // a grant of just that fence counts.
-func (at *attempt) hear(n int, fence Counter) {
+func (at *attempt) recordGrant(n int, fence Counter) {
 	switch {
 	case at.phase != stamping:
 		at.at[n].heard = fence
@@ -148,14 +148,14 @@ func (m *Model) expire(s *state, a, n int, list []move) []move {
 	to := *s
 	to.nodes[n].Owner = 0
 	if m.TimingHolds && owner.at[n].heard != 0 {
-		to.attempts[a].late()
+		to.attempts[a].markOverdue()
 	}
 	return append(list, move{step{what: expires, attempt: a, node: n}, to})
 }
 
-// late is for an attempt that can no longer return. It may not know, and stamp
+// markOverdue is for an attempt that can no longer return. It may not know, and stamp
 // all the same.
-func (at *attempt) late() {
+func (at *attempt) markOverdue() {
 	if at.phase == stamping {
 		at.enter(failed)
 	} else {
@@ -163,8 +163,8 @@ func (at *attempt) late() {
 	}
 }
 
-// lose takes all it has from a node.
-func (m *Model) lose(s *state, n int, list []move) []move {
+// loseData takes all it has from a node.
+func (m *Model) loseData(s *state, n int, list []move) []move {
 	if s.losses == 0 || s.nodes[n] == (Node{}) {
 		return list
 	}

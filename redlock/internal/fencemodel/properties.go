@@ -17,8 +17,8 @@ func (p Property) String() string {
 	return [...]string{"intact", "unique", "ordered", "successive", "exclusive"}[p]
 }
 
-// breaks says what is broken when attempt a returns fence in s.
-func (m *Model) breaks(s *state, a int, fence Counter) Property {
+// violatedProperty says what is broken when attempt a returns fence in s.
+func (m *Model) violatedProperty(s *state, a int, fence Counter) Property {
 	for i := range m.Attempts {
 		if other := &s.attempts[i]; other.phase.returned() && other.fence == fence {
 			return Unique
@@ -43,9 +43,9 @@ func (m *Model) breaks(s *state, a int, fence Counter) Property {
 	return Intact
 }
 
-// settled says that nothing can break from here on: every property is about two
+// isSettled says that nothing can break from here on: every property is about two
 // attempts that return, and breaks when the second does.
-func (m *Model) settled(s *state) bool {
+func (m *Model) isSettled(s *state) bool {
 	mayReturn, returned := 0, 0
 	for i := range m.Attempts {
 		switch p := s.attempts[i].phase; {

@@ -24,7 +24,7 @@ func TestPropertiesBreak(t *testing.T) {
 		s := state{attempts: [maxAttempts]attempt{test.other, {phase: stamping, fence: 5, floor: test.floor}}}
 		for timing, want := range map[bool]Property{timingHolds: test.holds, timingBroken: test.broken} {
 			m := Model{Nodes: 3, Attempts: 2, TimingHolds: timing}
-			if got := m.breaks(&s, 1, 5); got != want {
+			if got := m.violatedProperty(&s, 1, 5); got != want {
 				t.Errorf("%s, timing holds %v: %v, want %v", test.name, timing, got, want)
 			}
 		}
@@ -49,7 +49,7 @@ func TestSettledMeansNoTwoCanReturn(t *testing.T) {
 			s.attempts[a].phase = p
 		}
 		m := Model{Nodes: 3, Attempts: 3}
-		if got := m.settled(&s); got != test.settled {
+		if got := m.isSettled(&s); got != test.settled {
 			t.Errorf("phases %v: settled %v", test.phases, got)
 		}
 	}

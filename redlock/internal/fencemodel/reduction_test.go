@@ -10,12 +10,12 @@ import (
 // is, or 0.
 func everything(m *Model) (states map[state]bool, broken int) {
 	states = map[state]bool{}
-	front := m.first()
+	front := m.initialStates()
 	for depth := 1; len(front) > 0; depth++ {
 		var next []state
 		for _, s := range front {
 			for _, mv := range m.moves(&s, nil) {
-				if mv.step.what == returns && m.breaks(&s, mv.step.attempt, mv.step.fence) != Intact {
+				if mv.step.what == returns && m.violatedProperty(&s, mv.step.attempt, mv.step.fence) != Intact {
 					return states, depth
 				}
 				if !states[mv.to] {
@@ -40,13 +40,13 @@ func TestReductionsLeaveNothingOut(t *testing.T) {
 		if broken != 0 {
 			t.Fatalf("%+v: broken at depth %d", m, broken)
 		}
-		for _, s := range m.first() {
+		for _, s := range m.initialStates() {
 			states[s] = true
 		}
-		keys := map[key]bool{}
+		keys := map[stateID]bool{}
 		for s := range states {
-			if !m.settled(&s) {
-				keys[m.key(&s)] = true
+			if !m.isSettled(&s) {
+				keys[m.canonicalID(&s)] = true
 			}
 		}
 		result := m.Search()
@@ -69,14 +69,14 @@ func TestKeyForgetsOnlyTheNumbering(t *testing.T) {
 	m := Model{Protocol: Shipped(), Nodes: 3, Attempts: 3, Counters: 2, Proposals: 3, Sends: 2, Losses: 1}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		s := m.first()[random.IntN(len(m.first()))]
+		s := m.initialStates()[random.IntN(len(m.initialStates()))]
 		for range 30 {
-			k := m.key(&s)
-			if renumbered := renumber(&m, &s, random); m.key(&renumbered) != k {
+			k := m.canonicalID(&s)
+			if renumbered := renumber(&m, &s, random); m.canonicalID(&renumbered) != k {
 				t.Fatalf("two keys, of\n%+v\nand\n%+v", s, renumbered)
 			}
 			back := m.unpack(k)
-			if m.key(&back) != k {
+			if m.canonicalID(&back) != k {
 				t.Fatalf("the key of\n%+v\nleads to\n%+v", s, back)
 			}
 			list := m.moves(&s, nil)
@@ -113,14 +113,14 @@ func TestVisitedKeepsEveryKeyOnce(t *testing.T) {
 	const n = 200_000
 	for range 2 {
 		for i := range uint64(n) {
-			seen.add(key{i % 3, i}, int(i)-1)
+			seen.add(stateID{i % 3, i}, int(i)-1)
 		}
 	}
-	if len(seen.keys) != n {
-		t.Fatalf("%d keys of %d", len(seen.keys), n)
+	if len(seen.ids) != n {
+		t.Fatalf("%d keys of %d", len(seen.ids), n)
 	}
-	for i, k := range seen.way(n - 1) {
-		if k != (key{uint64(i) % 3, uint64(i)}) {
+	for i, k := range seen.pathTo(n - 1) {
+		if k != (stateID{uint64(i) % 3, uint64(i)}) {
 			t.Fatalf("key %d is %v", i, k)
 		}
 	}

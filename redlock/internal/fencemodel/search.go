@@ -21,31 +21,31 @@ func (r Result) String() string {
 // breaks or there are no more. It panics if the model is larger than its fields
 // allow. A state takes some 60 bytes.
 func (m *Model) Search() Result {
-	if m.Nodes > maxNodes || m.Attempts > maxAttempts || m.keyBits() > 128 ||
+	if m.Nodes > maxNodes || m.Attempts > maxAttempts || m.idBits() > 128 ||
 		m.Sends >= 1<<sendsBits || m.Losses >= 1<<lossesBits {
 		panic("fencemodel: model too large")
 	}
 	seen := newVisited()
-	for _, s := range m.first() {
-		seen.add(m.key(&s), none)
+	for _, s := range m.initialStates() {
+		seen.add(m.canonicalID(&s), none)
 	}
 	var list []move
-	for i := 0; i < len(seen.keys); i++ {
-		s := m.unpack(seen.keys[i])
+	for i := 0; i < len(seen.ids); i++ {
+		s := m.unpack(seen.ids[i])
 		list = m.moves(&s, list[:0])
 		for j := range list {
 			next := &list[j]
 			if next.step.what == returns {
-				if p := m.breaks(&s, next.step.attempt, next.step.fence); p != Intact {
-					way := append(seen.way(i), m.key(&next.to))
-					return Result{States: len(seen.keys), Depth: len(way) - 1, Broken: p, Trace: m.trace(way)}
+				if p := m.violatedProperty(&s, next.step.attempt, next.step.fence); p != Intact {
+					way := append(seen.pathTo(i), m.canonicalID(&next.to))
+					return Result{States: len(seen.ids), Depth: len(way) - 1, Broken: p, Trace: m.trace(way)}
 				}
 			}
-			if !m.settled(&next.to) {
-				seen.add(m.key(&next.to), i)
+			if !m.isSettled(&next.to) {
+				seen.add(m.canonicalID(&next.to), i)
 			}
 		}
 	}
-	last := len(seen.keys) - 1
-	return Result{States: len(seen.keys), Depth: len(seen.way(last)) - 1}
+	last := len(seen.ids) - 1
+	return Result{States: len(seen.ids), Depth: len(seen.pathTo(last)) - 1}
 }

@@ -2,11 +2,11 @@ package fencemodel
 
 import "slices"
 
-// key is a state in 128 bits. States that differ only in how nodes and attempts
+// stateID is a state in 128 bits. States that differ only in how nodes and attempts
 // are numbered have the same one.
-type key struct{ high, low uint64 }
+type stateID struct{ high, low uint64 }
 
-// Widths in bits of what a key is made of: a header for each attempt and a
+// Widths in bits of what a stateID is made of: a header for each attempt and a
 // column for each node.
 const (
 	ownerBits   = 2
@@ -21,27 +21,27 @@ func (m *Model) columnBits() int {
 	return ownerBits + counterBits + m.Attempts*(sendsBits+counterBits)
 }
 
-func (m *Model) keyBits() int {
+func (m *Model) idBits() int {
 	return lossesBits + m.Attempts*headerBits + m.Nodes*m.columnBits()
 }
 
-func (k *key) push(x uint64, bits int) {
+func (k *stateID) push(x uint64, bits int) {
 	k.high = k.high<<bits | k.low>>(64-bits)
 	k.low = k.low<<bits | x
 }
 
-func (k *key) pop(bits int) uint64 {
+func (k *stateID) pop(bits int) uint64 {
 	x := k.low & (1<<bits - 1)
 	k.low = k.low>>bits | k.high<<(64-bits)
 	k.high >>= bits
 	return x
 }
 
-func (k key) less(than key) bool {
+func (k stateID) less(than stateID) bool {
 	return k.high < than.high || k.high == than.high && k.low < than.low
 }
 
-func (k key) hash() uint64 {
+func (k stateID) hash() uint64 {
 	h := (k.high ^ k.low>>32 ^ k.low<<32) * 0x9e3779b97f4a7c15
 	h = (h ^ h>>32 ^ k.low) * 0xd6e8feb86659fd93
 	return h ^ h>>32
@@ -58,13 +58,13 @@ var numberings = [maxAttempts + 1][][]int{
 	3: {{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}},
 }
 
-// key is the least that the numberings give in which the headers are in order.
-func (m *Model) key(s *state) key {
+// canonicalID is the least that the numberings give in which the headers are in order.
+func (m *Model) canonicalID(s *state) stateID {
 	var headers [maxAttempts]uint64
 	for a := range m.Attempts {
 		headers[a] = s.attempts[a].header()
 	}
-	least := key{^uint64(0), ^uint64(0)}
+	least := stateID{^uint64(0), ^uint64(0)}
 	for _, order := range numberings[m.Attempts] {
 		if !slices.IsSortedFunc(order, func(a, b int) int { return int(headers[a]) - int(headers[b]) }) {
 			continue
@@ -78,7 +78,7 @@ func (m *Model) key(s *state) key {
 
 // pack numbers the attempts in the given order, and the nodes so that their
 // columns are in order.
-func (m *Model) pack(s *state, order []int) key {
+func (m *Model) pack(s *state, order []int) stateID {
 	var number [maxAttempts + 1]uint64 // by token
 	for i, a := range order {
 		number[token(a)] = uint64(i + 1)
@@ -98,7 +98,7 @@ func (m *Model) pack(s *state, order []int) key {
 	}
 	slices.Sort(columns[:m.Nodes])
 
-	k := key{low: uint64(s.losses)}
+	k := stateID{low: uint64(s.losses)}
 	for _, a := range order {
 		k.push(s.attempts[a].header(), headerBits)
 	}
@@ -108,8 +108,8 @@ func (m *Model) pack(s *state, order []int) key {
 	return k
 }
 
-// unpack gives one of the states that have the key.
-func (m *Model) unpack(k key) state {
+// unpack gives one of the states that have the ID.
+func (m *Model) unpack(k stateID) state {
 	var s state
 	for n := m.Nodes - 1; n >= 0; n-- {
 		for a := m.Attempts - 1; a >= 0; a-- {

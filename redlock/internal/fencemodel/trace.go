@@ -33,15 +33,15 @@ func (t Trace) String() string {
 	return b.String()
 }
 
-// trace goes a way again. Its keys do not say how nodes and attempts are
+// trace goes a way again. Its IDs do not say how nodes and attempts are
 // numbered; in the trace all keep the numbers that they have in the first
 // state.
-func (m *Model) trace(way []key) Trace {
+func (m *Model) trace(way []stateID) Trace {
 	s := m.unpack(way[0])
 	t := Trace{nodes: m.Nodes, first: s}
 	for _, k := range way[1:] {
 		for _, next := range m.moves(&s, nil) {
-			if m.key(&next.to) == k {
+			if m.canonicalID(&next.to) == k {
 				t.steps = append(t.steps, next)
 				s = next.to
 				break

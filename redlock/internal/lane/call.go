@@ -11,8 +11,8 @@ import (
 // Call is one operation for one node.
 type Call struct {
 	Op *node.Op
-	// Key is what the node may have of the operation's token; nil if that does not change.
-	Key *Key
+	// Grant is what the node may have of the operation's token; nil if that does not change.
+	Grant *Grant
 	// Asker is told the answer, and that it is the one of node number Node. nil: nobody is.
 	Asker Asker
 	Node  int32
@@ -47,9 +47,9 @@ func setsToken(op *node.Op) bool { return op.Kind == node.OpAcquire || op.Kind =
 // errOurs is for an acquire that was sent again, to a node that does not say who has the key.
 var errOurs = errors.New("the key is held, perhaps by an earlier sending of the same request")
 
-// once is what an answer means to who asked once, of what was sent again and may have found
+// adjustResentReply is what an answer means to who asked once, of what was sent again and may have found
 // its own work: a release then has nothing left to delete.
-func once(op *node.Op, reply *node.Reply) {
+func adjustResentReply(op *node.Op, reply *node.Reply) {
 	switch {
 	case op.Kind == node.OpRelease && reply.Vote == quorum.Denied:
 		reply.Vote = quorum.Granted
@@ -63,8 +63,8 @@ func once(op *node.Op, reply *node.Reply) {
 // plainGrant is what nearly all replies are. It is shared, and does not change.
 var plainGrant = node.Reply{Vote: quorum.Granted}
 
-// lasting is a reply that stays as it is.
-func lasting(reply *node.Reply) *node.Reply {
+// stableReply is a reply that stays as it is.
+func stableReply(reply *node.Reply) *node.Reply {
 	if *reply == plainGrant {
 		return &plainGrant
 	}
@@ -72,8 +72,8 @@ func lasting(reply *node.Reply) *node.Reply {
 	return &own
 }
 
-// tell tells who has asked that calls have ended: by their replies, or unsent because of err.
-func tell(calls []*Call, err error, now clock.Instant) {
+// deliverReplies tells who has asked that calls have ended: by their replies, or unsent because of err.
+func deliverReplies(calls []*Call, err error, now clock.Instant) {
 	for _, c := range calls {
 		if c.Asker == nil {
 			continue

@@ -14,66 +14,66 @@ import (
 // release could not be sent or got no answer. That goes out before anything else. It may
 // come late, when the key has a new holder: only the token it names is deleted.
 
-// at is now on the lane's own clock, which must not run ahead: a key is given up when it
+// sinceStart is now on the lane's own clock, which must not run ahead: a key is given up when it
 // has surely gone.
-func (l *Lane) at(now clock.Instant) time.Duration { return now.Lower(l.born) }
+func (l *Lane) sinceStart(now clock.Instant) time.Duration { return now.Lower(l.born) }
 
-// clean has k released, unless the node has certainly nothing of it. l.mu is held.
-func (l *Lane) clean(k *Key, at time.Duration) {
-	if k.state != there {
+// scheduleCleanup has g released, unless the node has certainly nothing of it. l.mu is held.
+func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
+	if g.state != there {
 		return
 	}
-	if k.acquire.state == sent {
-		k.acquire.over = true
+	if g.acquire.state == sent {
+		g.acquire.over = true
 	}
-	k.since = at
-	if !k.due {
-		k.due, k.tries, k.again = true, 0, 0
-		l.cleanup = append(l.cleanup, k)
+	g.since = at
+	if !g.due {
+		g.due, g.tries, g.again = true, 0, 0
+		l.cleanup = append(l.cleanup, g)
 	}
 }
 
-// cleaned takes the answer to a release of the lane's own: that is all when the node has
+// handleCleanupReply takes the answer to a release of the lane's own: that is all when the node has
 // said whether the key was there, and it is sent again otherwise. l.mu is held.
-func (l *Lane) cleaned(k *Key, vote quorum.Vote, at time.Duration) {
-	if k.due || vote != quorum.Unknown && !k.lingers() {
+func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) {
+	if g.due || vote != quorum.Unknown && !g.mayOutliveRelease() {
 		return
 	}
-	k.due, k.again = true, at+min(50*time.Millisecond<<k.tries, time.Second)
-	k.tries = min(k.tries+1, 5)
-	l.cleanup = append(l.cleanup, k)
+	g.due, g.again = true, at+min(50*time.Millisecond<<g.tries, time.Second)
+	g.tries = min(g.tries+1, 5)
+	l.cleanup = append(l.cleanup, g)
 }
 
 // fillCleanup moves the releases that are due, as far as they fit, into a flight. l.mu
 // is held.
 func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
-	l.forget(at)
-	l.cleanup = slices.DeleteFunc(l.cleanup, func(k *Key) bool {
-		op := &node.Op{Kind: node.OpRelease, Key: k.acquire.Op.Key, Token: k.acquire.Op.Token}
-		if k.again > at || len(flight) == MaxFlight || !l.cutter.fits(op) {
+	l.dropExpired(at)
+	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
+		op := &node.Op{Kind: node.OpRelease, Key: g.acquire.Op.Key, Token: g.acquire.Op.Token}
+		if g.again > at || len(flight) == MaxFlight || !l.builder.fits(op) {
 			return false
 		}
-		k.due = false
-		flight = append(flight, &Call{Op: op, Key: k, state: sent, cleanup: true})
+		g.due = false
+		flight = append(flight, &Call{Op: op, Grant: g, state: sent, cleanup: true})
 		return true
 	})
 	return flight
 }
 
-// forget drops the keys that have expired by now. A lane that is closing does not wait longer
+// dropExpired drops the keys that have expired by now. A lane that is closing does not wait longer
 // than that for a node that is away, even if an acquire may still lie unread there: it
 // says so instead. l.mu is held.
-func (l *Lane) forget(at time.Duration) {
-	l.cleanup = slices.DeleteFunc(l.cleanup, func(k *Key) bool {
-		unread := k.unread()
-		if unread && !l.closing || at <= k.ends(l.Drift) {
+func (l *Lane) dropExpired(at time.Duration) {
+	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
+		unread := g.isUnread()
+		if unread && !l.closing || at <= g.latestExpiry(l.Drift) {
 			return false
 		}
 		if unread {
 			l.forgotten++
-			l.forgottenTTL = max(l.forgottenTTL, k.lasts())
+			l.forgottenTTL = max(l.forgottenTTL, g.maxLifetime())
 		}
-		k.due = false
+		g.due = false
 		return true
 	})
 }
@@ -81,13 +81,13 @@ func (l *Lane) forget(at time.Duration) {
 // nextWake is how long the lane may rest: until a release is due, or a PING. What is due
 // and not sent waits for a flight to be answered.
 func (l *Lane) nextWake() time.Duration {
-	at := l.at(l.Clock.Now())
+	at := l.sinceStart(l.Clock.Now())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.forget(at)
+	l.dropExpired(at)
 	wake := IdlePing
-	for _, k := range l.cleanup {
-		if wait := k.again - at; wait > 0 || !l.inFlight() {
+	for _, g := range l.cleanup {
+		if wait := g.again - at; wait > 0 || !l.inFlight() {
 			wake = min(wake, max(0, wait))
 		}
 	}
@@ -99,8 +99,8 @@ func (l *Lane) Leftover() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ttl := l.forgottenTTL
-	for _, k := range l.cleanup {
-		ttl = max(ttl, k.lasts())
+	for _, g := range l.cleanup {
+		ttl = max(ttl, g.maxLifetime())
 	}
 	keys := len(l.cleanup) + l.forgotten
 	if keys == 0 {
@@ -111,17 +111,17 @@ func (l *Lane) Leftover() error {
 
 // Disown has nothing more come of a key: its acquire is not sent, or what that sets is released
 // as soon as it is answered. What the node has already is left.
-func (l *Lane) Disown(k *Key) {
+func (l *Lane) Disown(g *Grant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.disown(k)
+	l.disown(g)
 }
 
-func (l *Lane) disown(k *Key) (done bool) {
-	switch c := k.acquire; {
-	case c == nil, l.takeBack(c):
+func (l *Lane) disown(g *Grant) (done bool) {
+	switch c := g.acquire; {
+	case c == nil, l.dequeue(c):
 	case c.state == sent:
-		k.unwanted, c.over = true, true // conclude sees to it
+		g.unwanted, c.over = true, true // conclude sees to it
 	default:
 		return false
 	}
@@ -130,11 +130,11 @@ func (l *Lane) disown(k *Key) (done bool) {
 
 // Undo sees to it that what a node has of a key, or may yet have, is released before
 // anything is sent that is queued after this call.
-func (l *Lane) Undo(k *Key) {
+func (l *Lane) Undo(g *Grant) {
 	l.mu.Lock()
-	if !l.disown(k) {
-		l.clean(k, l.at(l.Clock.Now()))
+	if !l.disown(g) {
+		l.scheduleCleanup(g, l.sinceStart(l.Clock.Now()))
 	}
 	l.mu.Unlock()
-	l.rouse()
+	l.wakeUp()
 }

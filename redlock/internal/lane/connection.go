@@ -38,11 +38,11 @@ func (l *Lane) Run(ctx context.Context) {
 		}
 	}()
 	for {
-		err := l.connection(ctx, timer)
-		if err == nil || l.finished() {
+		err := l.connectAndServe(ctx, timer)
+		if err == nil || l.isDrained() {
 			return
 		}
-		if pause := l.disconnected(err, ctx.Err() != nil); pause > 0 {
+		if pause := l.markDisconnected(err, ctx.Err() != nil); pause > 0 {
 			timer.Reset(pause)
 			select {
 			case <-timer.C():
@@ -55,10 +55,10 @@ func (l *Lane) Run(ctx context.Context) {
 	}
 }
 
-// connection makes one connection and uses it until it ends, which is the
+// connectAndServe makes one connection and uses it until it ends, which is the
 // error, or until there is nothing left to do.
-func (l *Lane) connection(ctx context.Context, timer clock.Timer) error {
-	if l.finished() {
+func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
+	if l.isDrained() {
 		return nil
 	}
 	conn := l.successor
@@ -76,27 +76,27 @@ func (l *Lane) connection(ctx context.Context, timer clock.Timer) error {
 	if err := l.Admit(peer, l.Clock.Now()); err != nil {
 		return notAdmitted{err}
 	}
-	left, err := succeed(ctx, conn, l.before)
+	left, err := killPrevious(ctx, conn, l.before)
 	if err != nil {
 		return err
 	}
 	now := l.Clock.Now()
 	l.mu.Lock()
-	l.replace(left, l.before.RunID != peer.RunID, now)
+	l.replaceLink(left, l.before.RunID != peer.RunID, now)
 	l.far, l.latency = peer.RoundTrip >= faraway, peer.RoundTrip
 	l.stays = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.before.RunID && left == atLarge
-	given := l.resume(left, now)
+	given := l.resend(left, now)
 	l.mu.Unlock()
 	l.before = peer
-	tell(given, nil, now)
+	deliverReplies(given, nil, now)
 
 	for f := &l.flights[0]; l.nextWake() == 0; { // what is to be released goes out before the lane takes new work
-		l.fill(conn, f)
+		l.fillFlight(conn, f)
 		if err := l.send(ctx, conn, f); err != nil {
 			return err
 		}
 	}
-	l.connected()
+	l.markConnected()
 	return l.serve(ctx, conn, timer)
 }
 
@@ -107,14 +107,14 @@ func (e notAdmitted) Unwrap() error { return e.error }
 
 func isBarred(err error) bool { return errors.As(err, new(notAdmitted)) }
 
-// succeed makes sure that nothing sent on the connection before is carried out
+// killPrevious makes sure that nothing sent on the connection before is carried out
 // from now on. A node that was stopped carries out what lies in its sockets
 // when it goes on, also on sockets whose other end has closed; an acquire among
 // it would outlive its own release.
 //
 // Only the process that the connection before reached knows it by its number:
 // after a restart the numbers start anew, and the same one belongs to a stranger.
-func succeed(ctx context.Context, conn node.Conn, before node.Peer) (fate, error) {
+func killPrevious(ctx context.Context, conn node.Conn, before node.Peer) (fate, error) {
 	now := conn.Peer()
 	switch {
 	case before.ID == 0 || before.RunID == "" || now.RunID == "":
@@ -139,7 +139,7 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	// It does not matter which of them carries what, nor which meets the end.
 	shuttle := func(f *flight) error {
 		for f == &l.flights[0] || l.isFar() {
-			more, err := l.next(ctx, conn, timer, f)
+			more, err := l.nextFlight(ctx, conn, timer, f)
 			if more {
 				err = l.send(ctx, conn, f)
 			}
@@ -154,7 +154,7 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 		}
 		return nil
 	}
-	others.Go(func() { l.watch(ctx, conn, end) })
+	others.Go(func() { l.watchForStall(ctx, conn, end) })
 	if l.isFar() {
 		for i := range l.flights[1:] {
 			others.Go(func() { shuttle(&l.flights[1+i]) })
@@ -163,27 +163,27 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	return shuttle(&l.flights[0])
 }
 
-// next waits until there is something to send, and puts it into f. It reports false
+// nextFlight waits until there is something to send, and puts it into f. It reports false
 // when nothing is left to do, or when ctx is done, which is the error.
-func (l *Lane) next(ctx context.Context, conn node.Conn, timer clock.Timer, f *flight) (bool, error) {
+func (l *Lane) nextFlight(ctx context.Context, conn node.Conn, timer clock.Timer, f *flight) (bool, error) {
 	select {
-	case l.turn <- struct{}{}:
+	case l.sendLock <- struct{}{}:
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
-	defer func() { <-l.turn }()
+	defer func() { <-l.sendLock }()
 	for {
 		if l.maySend() {
-			l.fill(conn, f)
+			l.fillFlight(conn, f)
 		}
 		if len(f.calls) > 0 {
 			return true, nil
 		}
-		if l.finished() {
+		if l.isDrained() {
 			return false, nil
 		}
 		limit := l.nextWake()
-		woken, err := l.rest(ctx, conn, timer, limit)
+		woken, err := l.waitForWork(ctx, conn, timer, limit)
 		if err != nil {
 			return false, err
 		}
@@ -191,7 +191,7 @@ func (l *Lane) next(ctx context.Context, conn node.Conn, timer clock.Timer, f *f
 			continue
 		}
 		l.mu.Lock()
-		l.begin(f, l.Clock.Now()) // a PING; it can hang like any flight
+		l.beginFlight(f, l.Clock.Now()) // a PING; it can hang like any flight
 		l.mu.Unlock()
 		return true, nil
 	}
@@ -203,12 +203,12 @@ func (l *Lane) send(ctx context.Context, conn node.Conn, f *flight) error {
 	if err != nil {
 		err = fmt.Errorf("connection ended: %w", err)
 	}
-	l.finish(f, err)
+	l.finishFlight(f, err)
 	return err
 }
 
-// connected opens the lane for work.
-func (l *Lane) connected() {
+// markConnected opens the lane for work.
+func (l *Lane) markConnected() {
 	l.mu.Lock()
 	l.state, l.reason = working, nil
 	l.since, l.served = l.Clock.Now(), false
@@ -216,10 +216,10 @@ func (l *Lane) connected() {
 	l.Changed(true, nil)
 }
 
-// disconnected takes the lane out of service, and returns how long to wait before the next
+// markDisconnected takes the lane out of service, and returns how long to wait before the next
 // connection is made. Where one that did its work has ended that is at once, and what is
 // queued waits for it. cut: no more is to be made.
-func (l *Lane) disconnected(err error, cut bool) time.Duration {
+func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
 	now := l.Clock.Now()
 	reason := err
 	barred := isBarred(err)
@@ -231,27 +231,27 @@ func (l *Lane) disconnected(err error, cut bool) time.Duration {
 	// That it is no voter, whoever looks at its log wants to know, also if it was
 	// away before.
 	news := was == connecting || was == working || barred && !isBarred(l.reason)
-	resumes := was == working && !cut
-	if resumes {
+	reconnects := was == working && !cut
+	if reconnects {
 		again := l.fruitless
 		l.fruitless = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
-		resumes = !again || !l.fruitless // a node that ends them all is not asked without a pause
+		reconnects = !again || !l.fruitless // a node that ends them all is not asked without a pause
 	}
 	l.state, l.reason, l.since = down, reason, now
 	var left []*Call
-	if resumes {
-		l.state = resuming
+	if reconnects {
+		l.state = reconnecting
 	} else {
 		l.queue, l.unanswered = append(l.unanswered, l.queue...), nil // there is no connection after it
-		left = l.turnAway(now)
+		left = l.rejectQueued(now)
 	}
 	l.mu.Unlock()
-	tell(left, reason, now)
+	deliverReplies(left, reason, now)
 	if news {
 		l.Changed(false, err)
 	}
 	switch {
-	case resumes:
+	case reconnects:
 		return 0
 	case barred:
 		return BarredPause
@@ -267,17 +267,17 @@ func (l *Lane) Close() {
 	l.closing = true
 	hangUp := l.hangUp
 	l.mu.Unlock()
-	if hangUp != nil && l.finished() {
+	if hangUp != nil && l.isDrained() {
 		hangUp()
 	}
-	l.rouse()
+	l.wakeUp()
 }
 
-// finished reports whether the lane is closing and has nothing left to do.
-func (l *Lane) finished() bool {
+// isDrained reports whether the lane is closing and has nothing left to do.
+func (l *Lane) isDrained() bool {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.forget(l.at(now))
+	l.dropExpired(l.sinceStart(now))
 	return l.closing && len(l.queue) == l.dead && len(l.cleanup) == 0 && l.underway == 0 && len(l.unanswered) == 0
 }

@@ -29,8 +29,8 @@ const MaxFlight = 512
 // What is not taken waits for a later flight, and all that is queued behind it for its
 // key waits with it. Other keys do not: else one that many want would hold up them all.
 
-// cutter finds what fits into a flight, and its halves.
-type cutter struct {
+// flightBuilder finds what fits into a flight, and its halves.
+type flightBuilder struct {
 	seen map[string]passage // keys that have been acquired or released, or are in flights under way
 	n    int                // how many operations have joined the flight
 	half int                // how many of them are the first half, 0 as long as there is no second
@@ -48,7 +48,7 @@ const (
 
 // fits reports whether op may join the flight that the operations before it
 // have joined. If not, nothing that comes after it for its key may.
-func (c *cutter) fits(op *node.Op) bool {
+func (c *flightBuilder) fits(op *node.Op) bool {
 	was := c.seen[op.Key]
 	next := was
 	switch {
@@ -75,7 +75,7 @@ func (c *cutter) fits(op *node.Op) bool {
 }
 
 // reset begins a flight, while those are under way.
-func (c *cutter) reset(flights []flight) {
+func (c *flightBuilder) reset(flights []flight) {
 	if c.seen == nil {
 		c.seen = make(map[string]passage)
 	}
@@ -93,7 +93,7 @@ func (c *cutter) reset(flights []flight) {
 
 // arrange appends the calls that fitted to dst, as the flight is to carry them: each half
 // in the order of its kinds, each kind in the order of queueing.
-func (c *cutter) arrange(dst, calls []*Call) []*Call {
+func (c *flightBuilder) arrange(dst, calls []*Call) []*Call {
 	for _, half := range [2][]*Call{calls[:c.half], calls[c.half:]} {
 		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
 			for _, c := range half {
@@ -125,7 +125,7 @@ func (f *flight) prepare() []*node.Op {
 	return f.sent
 }
 
-func (f *flight) empty() {
+func (f *flight) reset() {
 	clear(f.calls)
 	clear(f.ops)
 	f.calls, f.ops, f.sent = f.calls[:0], f.ops[:0], f.sent[:0]
@@ -164,37 +164,37 @@ func (l *Lane) isQuiet() bool {
 	return !l.inFlight()
 }
 
-// first is when the first of the flights under way was sent, zero if none is. l.mu is held.
-func (l *Lane) first() (first clock.Instant) {
+// oldestSendTime is when the first of the flights under way was sent, zero if none is. l.mu is held.
+func (l *Lane) oldestSendTime() (oldestSendTime clock.Instant) {
 	for i := range l.flights { // not a copy: only sentAt is guarded by l.mu
-		if at := l.flights[i].sentAt; !at.IsZero() && (first.IsZero() || first.Lower(at) > 0) {
-			first = at
+		if at := l.flights[i].sentAt; !at.IsZero() && (oldestSendTime.IsZero() || oldestSendTime.Lower(at) > 0) {
+			oldestSendTime = at
 		}
 	}
-	return first
+	return oldestSendTime
 }
 
 // inFlight reports whether a flight is under way. l.mu is held.
 func (l *Lane) inFlight() bool { return !l.oldest.IsZero() }
 
-// underWay is how long the oldest flight has been under way, 0 if none is. l.mu is held.
-func (l *Lane) underWay(now clock.Instant) time.Duration {
+// oldestFlightAge is how long the oldest flight has been under way, 0 if none is. l.mu is held.
+func (l *Lane) oldestFlightAge(now clock.Instant) time.Duration {
 	if !l.inFlight() {
 		return 0
 	}
 	return now.Lower(l.oldest)
 }
 
-// fill puts the next flight together, into f: the lane's own releases that are due, then
+// fillFlight puts the next flight together, into f: the lane's own releases that are due, then
 // what is queued, as far as it fits.
-func (l *Lane) fill(conn node.Conn, f *flight) {
+func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	conn.Gather()
 	now := l.Clock.Now()
-	at := l.at(now)
+	at := l.sinceStart(now)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cutter.reset(l.flights[:])
+	l.builder.reset(l.flights[:])
 	l.filling = l.fillCleanup(l.filling[:0], at)
 	rest := l.queue[:0]
 	for i, c := range l.queue {
@@ -206,30 +206,30 @@ func (l *Lane) fill(conn node.Conn, f *flight) {
 		case c.state == unsent:
 			l.dead--
 		case c.state == sent && c.over: // on the connection before, and nobody waits for it
-			l.conclude(c, &node.Reply{Vote: quorum.Unknown, Err: errGivenUp}, true, at)
-		case !l.cutter.fits(c.Op):
+			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: errGivenUp}, true, at)
+		case !l.builder.fits(c.Op):
 			rest = append(rest, c)
 		default:
 			c.state = sent
-			if c.Key != nil {
-				c.Key.sent(c.Op, l.link, at)
+			if c.Grant != nil {
+				c.Grant.recordSend(c.Op, l.link, at)
 			}
 			l.filling = append(l.filling, c)
 		}
 	}
 	clear(l.queue[len(rest):])
 	l.queue = rest
-	f.calls = l.cutter.arrange(f.calls[:0], l.filling)
+	f.calls = l.builder.arrange(f.calls[:0], l.filling)
 	if len(f.calls) > 0 {
 		l.underway += len(f.calls)
-		l.begin(f, now)
+		l.beginFlight(f, now)
 	}
 }
 
-// begin notes that f is under way from now on. l.mu is held.
-func (l *Lane) begin(f *flight, now clock.Instant) {
+// beginFlight notes that f is under way from now on. l.mu is held.
+func (l *Lane) beginFlight(f *flight, now clock.Instant) {
 	f.sentAt = now
-	l.oldest = l.first()
+	l.oldest = l.oldestSendTime()
 	if l.unwatched {
 		l.unwatched = false
 		select {
@@ -239,17 +239,17 @@ func (l *Lane) begin(f *flight, now clock.Instant) {
 	}
 }
 
-// finish takes a flight's answers to whoever asked. err is why the connection has
+// finishFlight takes a flight's answers to whoever asked. err is why the connection has
 // ended, if it has: what it has left unanswered is for the next one.
-func (l *Lane) finish(f *flight, err error) {
+func (l *Lane) finishFlight(f *flight, err error) {
 	now := l.Clock.Now()
-	at := l.at(now)
+	at := l.sinceStart(now)
 	l.mu.Lock()
 	if l.latency = now.Lower(f.sentAt); l.latency < faraway+time.Duration(len(f.calls))*eachOp {
 		l.far = false
 	}
 	f.sentAt = clock.Instant{}
-	l.oldest = l.first()
+	l.oldest = l.oldestSendTime()
 	l.underway -= len(f.calls)
 	l.served = l.served || err == nil
 	ended := f.calls[:0]
@@ -258,40 +258,40 @@ func (l *Lane) finish(f *flight, err error) {
 		if reply.Vote == quorum.Pending {
 			*reply = node.Reply{Vote: quorum.Unknown, Err: err}
 		}
-		if err != nil && c.resumable(reply, err) {
+		if err != nil && c.shouldResend(reply, err) {
 			l.unanswered = append(l.unanswered, c)
 		} else {
-			l.conclude(c, reply, err != nil, at)
+			l.finishCall(c, reply, err != nil, at)
 			ended = append(ended, c)
 		}
 	}
 	waiting := l.closing || len(l.queue) > l.dead || len(l.cleanup) > 0
 	l.mu.Unlock()
-	tell(ended, nil, now)
-	f.empty()
+	deliverReplies(ended, nil, now)
+	f.reset()
 	if waiting {
-		l.rouse() // what this flight kept from another, or from being done
+		l.wakeUp() // what this flight kept from another, or from being done
 	}
 }
 
-// conclude takes the last answer to a call. ended: its connection did before it could
+// finishCall takes the last answer to a call. ended: its connection did before it could
 // answer all. l.mu is held.
-func (l *Lane) conclude(c *Call, reply *node.Reply, ended bool, at time.Duration) {
+func (l *Lane) finishCall(c *Call, reply *node.Reply, ended bool, at time.Duration) {
 	c.state = answered
 	cutOff := ended && reply.Vote == quorum.Unknown
 	if c.again {
-		once(c.Op, reply)
+		adjustResentReply(c.Op, reply)
 	}
-	c.reply = lasting(reply)
-	k := c.Key
-	if k == nil {
+	c.reply = stableReply(reply)
+	g := c.Grant
+	if g == nil {
 		return
 	}
-	k.answered(c.Op, reply, cutOff, at)
+	g.recordReply(c.Op, reply, cutOff, at)
 	switch {
 	case c.cleanup:
-		l.cleaned(k, reply.Vote, at)
-	case c.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, c == k.acquire && k.unwanted:
-		l.clean(k, at)
+		l.handleCleanupReply(g, reply.Vote, at)
+	case c.Op.Kind == node.OpRelease && reply.Vote == quorum.Unknown, c == g.acquire && g.unwanted:
+		l.scheduleCleanup(g, at)
 	}
 }

@@ -17,7 +17,7 @@ type arranged struct {
 
 // fly cuts a queue into flights and arranges each, as a lane does.
 func fly(queue []*Call) (flights []arranged) {
-	var c cutter
+	var c flightBuilder
 	for len(queue) > 0 {
 		c.reset(nil)
 		n := 0
@@ -123,7 +123,7 @@ func BenchmarkFlight(b *testing.B) {
 	for i := range MaxFlight {
 		queue = append(queue, &Call{Op: &node.Op{Kind: node.OpKind(3 * (i % 2)), Key: fmt.Sprint(i)}})
 	}
-	var c cutter
+	var c flightBuilder
 	var flight []*Call
 	b.ReportAllocs()
 	for b.Loop() {

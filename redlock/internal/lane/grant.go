@@ -8,14 +8,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Key is what one node may have of one token. Its zero value is for a token that nobody has
+// Grant is what one node may have of one token. Its zero value is for a token that nobody has
 // used yet. The node's Lane.mu guards all of it, and its times are by the lane's clock.
 //
 //	never ──sent──▶ there ──denied, or released──▶ gone
 //
 // What it is asked decides whether a release is due, for how long, and whether the key may
 // be set anew.
-type Key struct {
+type Grant struct {
 	acquire *Call // that sets it: the first, or the last that gave it back
 
 	// The connections on which an acquire and an extend were sent that have not been answered.
@@ -26,22 +26,22 @@ type Key struct {
 
 	again time.Duration // when to send the release next that is due
 
-	state    keyState
+	state    grantState
 	unwanted bool  // what the acquire that is under way sets is to be released at once
 	due      bool  // the lane releases it by itself
 	tries    uint8 // how often it has, up to 5
 }
 
-// Inherited returns the Key for an unused token that will replace another, and
+// Inherited returns the Grant for an unused token that will replace another, and
 // so inherit up to ttl.
-func Inherited(ttl time.Duration) Key { return Key{ttl: ttl} }
+func Inherited(ttl time.Duration) Grant { return Grant{ttl: ttl} }
 
-type keyState uint8
+type grantState uint8
 
 const (
-	never keyState = iota // nothing has reached the node, or it has certainly done nothing
-	there                 // it may have the key
-	gone                  // it has said that it has not
+	never grantState = iota // nothing has reached the node, or it has certainly done nothing
+	there                   // it may have the key
+	gone                    // it has said that it has not
 )
 
 // link is one connection, as those remember it who got no answer on it.
@@ -66,20 +66,20 @@ type server struct{ ended bool }
 // mayAct reports whether what was sent on a connection may still be carried out.
 func (l *link) mayAct() bool { return l != nil && l.fate != killed && !l.server.ended }
 
-// mayCome reports whether the node may still set the key. No time is long enough then.
-func (k *Key) mayCome() bool { return k.set.mayAct() }
+// maySetLater reports whether the node may still set the key. No time is long enough then.
+func (g *Grant) maySetLater() bool { return g.set.mayAct() }
 
-// lingers reports whether one release is not enough, as an acquire may come behind it: it
+// mayOutliveRelease reports whether one release is not enough, as an acquire may come behind it: it
 // went unanswered on a connection that could not be killed.
-func (k *Key) lingers() bool { return k.mayCome() && k.set.fate == atLarge }
+func (g *Grant) mayOutliveRelease() bool { return g.maySetLater() && g.set.fate == atLarge }
 
-// unread reports whether an acquire is under way, or lies in a connection whose fate is not known.
-func (k *Key) unread() bool { return k.mayCome() && k.set.fate == open }
+// isUnread reports whether an acquire is under way, or lies in a connection whose fate is not known.
+func (g *Grant) isUnread() bool { return g.maySetLater() && g.set.fate == open }
 
-// ends is when the key has expired at the latest, unless it is unread.
-func (k *Key) ends(d clock.Drift) time.Duration {
-	since, ttl := k.since, k.lasts()
-	for _, l := range []*link{k.set, k.extended} {
+// latestExpiry is when the key has expired at the latest, unless it is unread.
+func (g *Grant) latestExpiry(d clock.Drift) time.Duration {
+	since, ttl := g.since, g.maxLifetime()
+	for _, l := range []*link{g.set, g.extended} {
 		if l != nil {
 			since = max(since, l.since)
 		}
@@ -87,50 +87,50 @@ func (k *Key) ends(d clock.Drift) time.Duration {
 	return since + ttl + d.Over(ttl)
 }
 
-// lasts is for how long the node may have the key from now on. An extend that is still to
+// maxLifetime is for how long the node may have the key from now on. An extend that is still to
 // come may be read at its last moment.
-func (k *Key) lasts() time.Duration {
-	if k.extended.mayAct() {
-		return 2 * k.ttl
+func (g *Grant) maxLifetime() time.Duration {
+	if g.extended.mayAct() {
+		return 2 * g.ttl
 	}
-	return k.ttl
+	return g.ttl
 }
 
-// sent notes that op goes out on a connection.
-func (k *Key) sent(op *node.Op, on *link, now time.Duration) {
+// recordSend notes that op goes out on a connection.
+func (g *Grant) recordSend(op *node.Op, on *link, now time.Duration) {
 	switch op.Kind {
 	case node.OpAcquire, node.OpSwap:
-		k.state, k.set, k.since = there, on, now
+		g.state, g.set, g.since = there, on, now
 	case node.OpExtend:
-		if k.extended.mayAct() && k.extended.fate == atLarge {
+		if g.extended.mayAct() && g.extended.fate == atLarge {
 			break // it may come later than this one
 		}
-		k.extended = on
+		g.extended = on
 	default:
 		return
 	}
-	k.ttl = max(k.ttl, op.TTL)
+	g.ttl = max(g.ttl, op.TTL)
 }
 
-// answered notes the node's answer to op. cutOff: there was none, and there will be none.
-func (k *Key) answered(op *node.Op, reply *node.Reply, cutOff bool, now time.Duration) {
+// recordReply notes the node's answer to op. cutOff: there was none, and there will be none.
+func (g *Grant) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now time.Duration) {
 	switch {
 	case op.Kind == node.OpRelease:
-		if reply.Vote != quorum.Unknown && !k.mayCome() {
-			k.state = gone
+		if reply.Vote != quorum.Unknown && !g.maySetLater() {
+			g.state = gone
 		}
 	case cutOff:
 	case op.Kind == node.OpExtend:
-		if k.extended != nil && k.extended.fate == open {
-			k.extended = nil
+		if g.extended != nil && g.extended.fate == open {
+			g.extended = nil
 		}
-		k.since = now
+		g.since = now
 	case setsToken(op):
-		k.set, k.since = nil, now
+		g.set, g.since = nil, now
 		if reply.Nothing {
-			k.state = never
+			g.state = never
 		} else if reply.Vote == quorum.Denied {
-			k.state = gone
+			g.state = gone
 		}
 	}
 }

@@ -19,73 +19,73 @@ func TestWhatANodeMayHave(t *testing.T) {
 	granted, denied := &node.Reply{Vote: quorum.Granted}, &node.Reply{Vote: quorum.Denied}
 	nothing, unknown := &node.Reply{Vote: quorum.Unknown, Nothing: true}, &node.Reply{Vote: quorum.Unknown}
 	for name, c := range map[string]struct {
-		happens func(k *Key, on *link)
-		state   keyState
+		happens func(g *Grant, on *link)
+		state   grantState
 		mayCome bool // so it must not be set anew, and no time is long enough
 		lingers bool // so one release is not enough
 		ends    time.Duration
 	}{
-		"nothing":  {func(k *Key, on *link) {}, never, false, false, 0},
-		"sent":     {func(k *Key, on *link) { k.sent(acquire, on, 1) }, there, true, false, 1 + minute},
-		"granted":  {func(k *Key, on *link) { k.sent(acquire, on, 1); k.answered(acquire, granted, false, 5) }, there, false, false, 5 + minute},
-		"denied":   {func(k *Key, on *link) { k.sent(acquire, on, 1); k.answered(acquire, denied, false, 5) }, gone, false, false, 5 + minute},
-		"refused":  {func(k *Key, on *link) { k.sent(acquire, on, 1); k.answered(acquire, nothing, false, 5) }, never, false, false, 5 + minute},
-		"an error": {func(k *Key, on *link) { k.sent(acquire, on, 1); k.answered(acquire, unknown, false, 5) }, there, false, false, 5 + minute},
-		"cut off":  {func(k *Key, on *link) { k.sent(acquire, on, 1); k.answered(acquire, unknown, true, 5) }, there, true, false, 1 + minute},
-		"cut off, and killed": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, unknown, true, 5)
+		"nothing":  {func(g *Grant, on *link) {}, never, false, false, 0},
+		"sent":     {func(g *Grant, on *link) { g.recordSend(acquire, on, 1) }, there, true, false, 1 + minute},
+		"granted":  {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, granted, false, 5) }, there, false, false, 5 + minute},
+		"denied":   {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, denied, false, 5) }, gone, false, false, 5 + minute},
+		"refused":  {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, nothing, false, 5) }, never, false, false, 5 + minute},
+		"an error": {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, false, 5) }, there, false, false, 5 + minute},
+		"cut off":  {func(g *Grant, on *link) { g.recordSend(acquire, on, 1); g.recordReply(acquire, unknown, true, 5) }, there, true, false, 1 + minute},
+		"cut off, and killed": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = killed, 9
 		}, there, false, false, 9 + minute},
-		"cut off, and at large": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, unknown, true, 5)
+		"cut off, and at large": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = atLarge, 9
 		}, there, true, true, 9 + minute},
-		"at large until the node restarted": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, unknown, true, 5)
+		"at large until the node restarted": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since, on.server.ended = atLarge, 9, true
 		}, there, false, false, 9 + minute},
-		"answered, then at large": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, granted, false, 5)
+		"answered, then at large": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, granted, false, 5)
 			on.fate, on.since = atLarge, 9
 		}, there, false, false, 5 + minute},
-		"extended": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, granted, false, 5)
-			k.sent(extend, on, 6)
-			k.answered(extend, granted, false, 8)
+		"extended": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, granted, false, 5)
+			g.recordSend(extend, on, 6)
+			g.recordReply(extend, granted, false, 8)
 		}, there, false, false, 8 + 2*minute},
-		"the extend may come yet, at its last moment": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, granted, false, 5)
-			k.sent(extend, on, 6)
+		"the extend may come yet, at its last moment": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, granted, false, 5)
+			g.recordSend(extend, on, 6)
 		}, there, false, false, 5 + 4*minute},
-		"released": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, granted, false, 5)
-			k.answered(release, denied, false, 8)
+		"released": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, granted, false, 5)
+			g.recordReply(release, denied, false, 8)
 		}, gone, false, false, 5 + minute},
-		"released, and not heard": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, granted, false, 5)
-			k.answered(release, unknown, false, 8)
+		"released, and not heard": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, granted, false, 5)
+			g.recordReply(release, unknown, false, 8)
 		}, there, false, false, 5 + minute},
-		"released before its acquire": {func(k *Key, on *link) {
-			k.sent(acquire, on, 1)
-			k.answered(acquire, unknown, true, 5)
+		"released before its acquire": {func(g *Grant, on *link) {
+			g.recordSend(acquire, on, 1)
+			g.recordReply(acquire, unknown, true, 5)
 			on.fate, on.since = atLarge, 9
-			k.answered(release, denied, false, 10)
+			g.recordReply(release, denied, false, 10)
 		}, there, true, true, 9 + minute},
 	} {
-		var k Key
-		c.happens(&k, &link{server: &server{}})
-		if k.state != c.state || k.mayCome() != c.mayCome || k.lingers() != c.lingers {
-			t.Errorf("%s: state %d, may come %v, lingers %v: want %d, %v, %v", name, k.state, k.mayCome(), k.lingers(), c.state, c.mayCome, c.lingers)
+		var g Grant
+		c.happens(&g, &link{server: &server{}})
+		if g.state != c.state || g.maySetLater() != c.mayCome || g.mayOutliveRelease() != c.lingers {
+			t.Errorf("%s: state %d, may come %v, lingers %v: want %d, %v, %v", name, g.state, g.maySetLater(), g.mayOutliveRelease(), c.state, c.mayCome, c.lingers)
 		}
-		if got := k.ends(clock.Drift{}) - (clock.Drift{}).Over(k.lasts()); got != c.ends {
+		if got := g.latestExpiry(clock.Drift{}) - (clock.Drift{}).Over(g.maxLifetime()); got != c.ends {
 			t.Errorf("%s: it ends at %v, want %v", name, got, c.ends)
 		}
 	}
@@ -113,8 +113,8 @@ func TestANodeIsHealedOnlyOnceItsAcquireIsSettled(t *testing.T) {
 		if l.state, l.reason = working, c.reason; c.reason != nil {
 			l.state = down
 		}
-		k := &Key{acquire: &Call{state: c.before}, set: c.set}
-		got := l.Restore(&Call{Op: &node.Op{Kind: node.OpAcquire}, Key: k}, l.Clock.Now())
+		g := &Grant{acquire: &Call{state: c.before}, set: c.set}
+		got := l.Restore(&Call{Op: &node.Op{Kind: node.OpAcquire}, Grant: g}, l.Clock.Now())
 		if got != c.want || (len(l.queue) == 1) != c.want {
 			t.Errorf("%s: %v, and %d calls are queued, want %v", name, got, len(l.queue), c.want)
 		}
@@ -123,13 +123,13 @@ func TestANodeIsHealedOnlyOnceItsAcquireIsSettled(t *testing.T) {
 
 // What refuses an acquire that is sent again says nothing of the first sending.
 func TestARefusedSecondSendingLeavesTheFirst(t *testing.T) {
-	k := Key{}
+	g := Grant{}
 	op := node.Op{Kind: node.OpAcquire, TTL: time.Second}
-	k.sent(&op, &link{fate: killed, server: &server{}}, 0)
+	g.recordSend(&op, &link{fate: killed, server: &server{}}, 0)
 	reply := node.Reply{Vote: quorum.Unknown, Err: errors.New("OOM"), Nothing: true}
-	once(&op, &reply)
-	k.answered(&op, &reply, false, 0)
-	if k.state != there {
+	adjustResentReply(&op, &reply)
+	g.recordReply(&op, &reply, false, 0)
+	if g.state != there {
 		t.Error("no release is due")
 	}
 }

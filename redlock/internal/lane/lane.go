@@ -4,13 +4,13 @@
 // promises that they are carried out in the order in which they came, as far as that matters,
 // and that nothing stays behind: what an attempt or a lease may have left is released as soon
 // as the node can be reached, never before its own acquire, and until it has surely gone. A
-// [Key] is what the node may have of one token.
+// [Grant] is what the node may have of one token.
 //
 // A lane knows no votes and no other node: others decide whom it serves, and what an answer
 // counts for. It knows no Redis either, but the contract in package node.
 //
 // Lane.mu may be taken while mutexes of other packages are held, and none is taken inside it.
-// The flight that is being put together belongs to who holds Lane.turn, which comes before mu.
+// The flight that is being put together belongs to who holds Lane.sendLock, which comes before mu.
 package lane
 
 import (
@@ -55,7 +55,7 @@ type Lane struct {
 	underway int           // how many calls are
 	far      bool          // several flights may be, since the node is far
 	latency  time.Duration // of the last flight, or else of the handshake
-	cleanup  []*Key
+	cleanup  []*Grant
 	link     *link  // the last connection
 	closing  bool   // nothing new will come
 	hangUp   func() // cuts the connection, the attempt to make one, or the pause before it
@@ -74,9 +74,9 @@ type Lane struct {
 	before    node.Peer // whom the last connection reached; this and the next belong to the lane's goroutine
 	successor node.Conn // made while an answer was overdue; the next connection
 
-	turn    chan struct{} // capacity 1: held while a flight is put together, and guards what follows
-	cutter  cutter
-	filling []*Call
+	sendLock chan struct{} // capacity 1: held while a flight is put together, and guards what follows
+	builder  flightBuilder
+	filling  []*Call
 }
 
 // Config is what a lane is made with.
@@ -97,20 +97,20 @@ const (
 	connecting state = iota // for the first time: the queue waits for it
 	down                    // no work is taken
 	working
-	resuming // the connection has ended, and the queue waits for the next one
+	reconnecting // the connection has ended, and the queue waits for the next one
 )
 
 // New returns a lane that does nothing until it is Run.
 func New(n node.Node, c Config) *Lane {
 	return &Lane{
-		Config: c,
-		Node:   n,
-		born:   c.Clock.Now(),
-		soon:   c.Late,
-		wake:   make(chan struct{}, 1),
-		begun:  make(chan struct{}, 1),
-		turn:   make(chan struct{}, 1),
-		link:   &link{server: &server{}}, // on which nothing was sent
+		Config:   c,
+		Node:     n,
+		born:     c.Clock.Now(),
+		soon:     c.Late,
+		wake:     make(chan struct{}, 1),
+		begun:    make(chan struct{}, 1),
+		sendLock: make(chan struct{}, 1),
+		link:     &link{server: &server{}}, // on which nothing was sent
 	}
 }
 
@@ -126,17 +126,17 @@ func (l *Lane) Expect(nodeTimeout time.Duration) {
 // will never be sent.
 func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	l.mu.Lock()
-	err := l.refusal(now)
+	err := l.rejectReason(now)
 	var left []*Call
-	k := c.Key
-	if setsToken(c.Op) && k != nil {
-		k.acquire = c
+	g := c.Grant
+	if setsToken(c.Op) && g != nil {
+		g.acquire = c
 	}
-	release := c.Op.Kind == node.OpRelease && k != nil
+	release := c.Op.Kind == node.OpRelease && g != nil
 	switch {
-	case release && k.state == never && k.acquire.state != queued:
+	case release && g.state == never && g.acquire.state != queued:
 		c.state, err = unsent, errNeverHeld
-	case release && l.isLate(now) && l.takeBack(k.acquire):
+	case release && l.isLate(now) && l.dequeue(g.acquire):
 		c.state, err = unsent, ErrTakenBack
 	case err == nil:
 		if l.dead > MaxFlight && l.dead > len(l.queue)/2 {
@@ -145,19 +145,19 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 		}
 		c.state = queued
 		l.queue = append(l.queue, c)
-		if release && k.lingers() {
-			l.clean(k, l.at(now)) // once is not enough
+		if release && g.mayOutliveRelease() {
+			l.scheduleCleanup(g, l.sinceStart(now)) // once is not enough
 		}
 	default:
 		c.state = unsent
 		if release {
-			l.clean(k, l.at(now))
+			l.scheduleCleanup(g, l.sinceStart(now))
 		}
-		left = l.turnAway(now)
+		left = l.rejectQueued(now)
 	}
 	l.mu.Unlock()
-	tell(left, err, now)
-	l.rouse()
+	deliverReplies(left, err, now)
+	l.wakeUp()
 	return err
 }
 
@@ -165,7 +165,7 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 func (l *Lane) Standing(now clock.Instant) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.refusal(now)
+	return l.rejectReason(now)
 }
 
 // Latency returns how long the node took for its most recent reply.
@@ -187,34 +187,34 @@ func (l *Lane) WasMet() bool {
 // be sent, together, and the node's answer to the release is worth more than what
 // it costs. l.mu is held.
 func (l *Lane) isLate(now clock.Instant) bool {
-	return l.state != working || l.underWay(now) > l.Late
+	return l.state != working || l.oldestFlightAge(now) > l.Late
 }
 
-// refusal is why no work is taken at the moment, or nil. l.mu is held.
-func (l *Lane) refusal(now clock.Instant) error {
+// rejectReason is why no work is taken at the moment, or nil. l.mu is held.
+func (l *Lane) rejectReason(now clock.Instant) error {
 	switch {
-	case l.state == down, l.state == resuming && now.Lower(l.since) > l.Stall:
+	case l.state == down, l.state == reconnecting && now.Lower(l.since) > l.Stall:
 		return l.reason
-	case l.underWay(now) > l.Stall:
+	case l.oldestFlightAge(now) > l.Stall:
 		return ErrStalled
 	}
 	return nil
 }
 
-// turnAway empties the queue of a lane that takes no work, so that it does not
+// rejectQueued empties the queue of a lane that takes no work, so that it does not
 // grow while the node is away. l.mu is held.
-func (l *Lane) turnAway(now clock.Instant) []*Call {
+func (l *Lane) rejectQueued(now clock.Instant) []*Call {
 	var left []*Call
 	for _, c := range l.queue {
 		switch c.state {
 		case unsent:
 			continue
 		case sent: // on the connection before
-			l.conclude(c, &node.Reply{Vote: quorum.Unknown, Err: l.reason}, true, l.at(now))
+			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: l.reason}, true, l.sinceStart(now))
 		default:
 			c.state = unsent
-			if c.Op.Kind == node.OpRelease && c.Key != nil {
-				l.clean(c.Key, l.at(now))
+			if c.Op.Kind == node.OpRelease && c.Grant != nil {
+				l.scheduleCleanup(c.Grant, l.sinceStart(now))
 			}
 		}
 		left = append(left, c)
@@ -233,16 +233,16 @@ func (l *Lane) Withdraw(c *Call) bool {
 		return false
 	}
 	c.over = true
-	return l.takeBack(c)
+	return l.dequeue(c)
 }
 
-// takeBack has a call not be sent, if it has not been yet. l.mu is held.
-func (l *Lane) takeBack(c *Call) bool {
+// dequeue has a call not be sent, if it has not been yet. l.mu is held.
+func (l *Lane) dequeue(c *Call) bool {
 	if c.state == queued {
 		c.state = unsent // fill passes it over
 		l.dead++
-		if c.Key != nil && c == c.Key.acquire {
-			c.Key.state = never
+		if c.Grant != nil && c == c.Grant.acquire {
+			c.Grant.state = never
 		}
 	}
 	return c.state == unsent
@@ -254,23 +254,23 @@ func (l *Lane) takeBack(c *Call) bool {
 func (l *Lane) Restore(c *Call, now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	k := c.Key
-	if before := k.acquire.state; before == queued || before == sent || k.mayCome() || l.refusal(now) != nil {
+	g := c.Grant
+	if before := g.acquire.state; before == queued || before == sent || g.maySetLater() || l.rejectReason(now) != nil {
 		return false
 	}
-	k.acquire, c.state = c, queued
+	g.acquire, c.state = c, queued
 	l.queue = append(l.queue, c)
-	l.rouse()
+	l.wakeUp()
 	return true
 }
 
 // Leave has nothing more sent that sets a key, which somebody else goes on with. What the
 // node has already, or may yet read, is left.
-func (l *Lane) Leave(k *Key) {
+func (l *Lane) Leave(g *Grant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	k.acquire.over = true
-	l.takeBack(k.acquire)
+	g.acquire.over = true
+	l.dequeue(g.acquire)
 }
 
 // Adopt notes that the node may have the key of c, an acquire that another process has sent.
@@ -278,11 +278,11 @@ func (l *Lane) Adopt(c *Call, now clock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.state, c.reply = answered, &plainGrant
-	*c.Key = Key{acquire: c, state: there, ttl: c.Op.TTL, since: l.at(now)}
+	*c.Grant = Grant{acquire: c, state: there, ttl: c.Op.TTL, since: l.sinceStart(now)}
 }
 
-// rouse wakes the lane's goroutine.
-func (l *Lane) rouse() {
+// wakeUp wakes the lane's goroutine.
+func (l *Lane) wakeUp() {
 	select {
 	case l.wake <- struct{}{}:
 	default:

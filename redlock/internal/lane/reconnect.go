@@ -17,21 +17,21 @@ import (
 // nothing of the one before can be carried out any more. What is sent twice counts as
 // once: tokens see to that.
 
-// resumable reports whether a call is to be sent again on the next connection: it got no
+// shouldResend reports whether a call is to be sent again on the next connection: it got no
 // answer before err ended this one. Once is enough, as it may be the call itself that ends
 // them. Lane.mu is held.
-func (c *Call) resumable(reply *node.Reply, err error) bool {
+func (c *Call) shouldResend(reply *node.Reply, err error) bool {
 	silent := reply.Vote == quorum.Unknown && errors.Is(err, reply.Err)
 	return silent && !c.cleanup && !c.again && !c.over
 }
 
-// resume has a new connection take over what the one before left unanswered, ahead of all
+// resend has a new connection take over what the one before left unanswered, ahead of all
 // that was queued since. It returns the calls that are not sent again. l.mu is held.
-func (l *Lane) resume(f fate, now clock.Instant) (given []*Call) {
+func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 	var again []*Call
 	for _, c := range l.unanswered {
 		if f == atLarge || c.over {
-			l.conclude(c, &node.Reply{Vote: quorum.Unknown, Err: l.reason}, true, l.at(now))
+			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: l.reason}, true, l.sinceStart(now))
 			given = append(given, c)
 			continue
 		}
@@ -40,20 +40,20 @@ func (l *Lane) resume(f fate, now clock.Instant) (given []*Call) {
 	}
 	l.unanswered = nil
 	for _, c := range l.queue {
-		if c.state == queued && c.Op.Kind == node.OpRelease && c.Key.lingers() {
-			l.clean(c.Key, l.at(now)) // once is not enough
+		if c.state == queued && c.Op.Kind == node.OpRelease && c.Grant.mayOutliveRelease() {
+			l.scheduleCleanup(c.Grant, l.sinceStart(now)) // once is not enough
 		}
 	}
 	l.queue = append(again, l.queue...)
 	return given
 }
 
-// MayRepeat reports whether k's acquire was sent twice and the node may still run
+// MayRepeat reports whether g's acquire was sent twice and the node may still run
 // the second copy. It could then set the key again after another client deleted it.
-func (l *Lane) MayRepeat(k *Key) bool {
+func (l *Lane) MayRepeat(g *Grant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return k.acquire.again && k.acquire.Op.Kind == node.OpAcquire && k.mayCome()
+	return g.acquire.again && g.acquire.Op.Kind == node.OpAcquire && g.maySetLater()
 }
 
 // idler is a Conn that notices its end also while nothing is asked of it.
@@ -67,9 +67,9 @@ type idler interface {
 // to watch for its end.
 const settled = 20 * time.Millisecond
 
-// rest waits until there may be something to send, and reports true then, or until limit
-// has passed. The error is why the connection has ended. l.turn is held.
-func (l *Lane) rest(ctx context.Context, conn node.Conn, timer clock.Timer, limit time.Duration) (woken bool, _ error) {
+// waitForWork waits until there may be something to send, and reports true then, or until limit
+// has passed. The error is why the connection has ended. l.sendLock is held.
+func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Timer, limit time.Duration) (woken bool, _ error) {
 	idle, watches := conn.(idler)
 	watches = watches && limit > settled && l.isQuiet()
 	if watches {
@@ -88,11 +88,11 @@ func (l *Lane) rest(ctx context.Context, conn node.Conn, timer clock.Timer, limi
 		return false, nil
 	}
 	timer.Reset(limit - settled)
-	return l.idle(ctx, idle, timer)
+	return l.waitWhileIdle(ctx, idle, timer)
 }
 
-// idle is the rest of a rest, in which the end of the connection is noticed.
-func (l *Lane) idle(ctx context.Context, conn idler, timer clock.Timer) (woken bool, _ error) {
+// waitWhileIdle is the rest of a rest, in which the end of the connection is noticed.
+func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer) (woken bool, _ error) {
 	idling, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() {
@@ -123,9 +123,9 @@ const soonest = 25 * time.Millisecond
 // errOverdue is why a connection is given up for another.
 var errOverdue = errors.New("no answer, while another connection works")
 
-// watch has another connection tried when an answer is overdue. If that one works before
+// watchForStall has another connection tried when an answer is overdue. If that one works before
 // the answer has come, it takes the place of conn: end is told why.
-func (l *Lane) watch(ctx context.Context, conn node.Conn, end context.CancelCauseFunc) {
+func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.CancelCauseFunc) {
 	timer := l.Clock.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -135,7 +135,7 @@ func (l *Lane) watch(ctx context.Context, conn node.Conn, end context.CancelCaus
 		case <-ctx.Done():
 			return
 		}
-		oldest, left := l.overdue(2 * conn.Peer().RoundTrip)
+		oldest, left := l.untilOverdue(2 * conn.Peer().RoundTrip)
 		if left > 0 {
 			timer.Reset(left)
 		}
@@ -146,7 +146,7 @@ func (l *Lane) watch(ctx context.Context, conn node.Conn, end context.CancelCaus
 		switch {
 		case err != nil:
 			timer.Reset(LaterPause)
-		case l.waits(oldest):
+		case l.hasFlightSentBy(oldest):
 			l.successor = next
 			end(errOverdue)
 			conn.Close()
@@ -158,11 +158,11 @@ func (l *Lane) watch(ctx context.Context, conn node.Conn, end context.CancelCaus
 	}
 }
 
-// overdue is when the oldest flight under way was sent, and when to look again if its
+// untilOverdue is when the oldest flight under way was sent, and when to look again if its
 // answer is not overdue yet. It is after half the time that some callers wait, or after usual
 // if that is longer, and later where the connection has answered nothing so far, as the
 // node may just be slow. If there is no flight, the watch is woken by the next.
-func (l *Lane) overdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
+func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,24 +183,24 @@ func (l *Lane) overdue(usual time.Duration) (oldest clock.Instant, left time.Dur
 	return oldest, min(limit-now.Lower(oldest), usual)
 }
 
-// waits reports whether a flight that was sent then, or before, is under way.
-func (l *Lane) waits(sentAt clock.Instant) bool {
+// hasFlightSentBy reports whether a flight that was sent then, or before, is under way.
+func (l *Lane) hasFlightSentBy(sentAt clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.inFlight() && sentAt.Lower(l.oldest) >= 0
 }
 
-// replace puts a new connection in the place of the one before, which has met its fate. All
+// replaceLink puts a new connection in the place of the one before, which has met its fate. All
 // releases of the lane's own are due. l.mu is held.
-func (l *Lane) replace(left fate, restarted bool, now clock.Instant) {
-	l.link.fate, l.link.since = left, l.at(now)
+func (l *Lane) replaceLink(left fate, restarted bool, now clock.Instant) {
+	l.link.fate, l.link.since = left, l.sinceStart(now)
 	reached := l.link.server
 	if restarted && left == killed {
 		reached.ended = true // and with it all that could not be killed
 		reached = &server{}
 	}
 	l.link = &link{server: reached}
-	for _, k := range l.cleanup {
-		k.again = 0
+	for _, g := range l.cleanup {
+		g.again = 0
 	}
 }

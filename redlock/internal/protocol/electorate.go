@@ -124,7 +124,7 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	defer e.mu.Unlock()
 	n := &e.nodes[i]
 	n.server = "" // also where two nodes change places: the one that is refused gives up what it had claimed
-	if err := e.rules.bar(p); err != nil {
+	if err := e.rules.checkVoter(p); err != nil {
 		n.barred = n.barred || p.Replica || p.ClusterNodes > 1
 		return err
 	}
@@ -138,16 +138,16 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 		}
 	}
 	n.server = p.RunID
-	n.meet(p, at, e.need, e.rules.Durable)
+	n.observePeer(p, at, e.need, e.rules.Durable)
 	return nil
 }
 
-// bar is why a node that says this of itself has no vote of its own, or nil.
-func (r Rules) bar(p node.Peer) error {
+// checkVoter is why a node that says this of itself has no vote of its own, or nil.
+func (r Rules) checkVoter(p node.Peer) error {
 	switch {
 	case p.RunID == "" && !r.Anonymous, p.ClusterNodes < 0 && !r.Anonymous:
 		return &BarredError{Bar: Unidentified, why: "it does not say what it is, so a restart would go unnoticed: " +
-			allowInfo(p) + ", or set Config.AllowUnidentified" + untold(p)}
+			infoFix(p) + ", or set Config.AllowUnidentified" + unidentifiedReason(p)}
 	case p.Replica:
 		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote"}
 	case p.ClusterNodes > 1:
@@ -156,16 +156,16 @@ func (r Rules) bar(p node.Peer) error {
 	return nil
 }
 
-// untold is why a node does not say what it is, in brackets.
-func untold(p node.Peer) string {
+// unidentifiedReason is why a node does not say what it is, in brackets.
+func unidentifiedReason(p node.Peer) string {
 	if p.Untold == "" {
 		return ""
 	}
 	return " (" + p.Untold + ")"
 }
 
-// allowInfo is how it is brought to say so.
-func allowInfo(p node.Peer) string {
+// infoFix is how it is brought to say so.
+func infoFix(p node.Peer) string {
 	switch rediserr.Of(rediserr.Error(p.Untold)) {
 	case rediserr.Command:
 		return "permit INFO, and in cluster mode CLUSTER INFO"
@@ -175,13 +175,13 @@ func allowInfo(p node.Peer) string {
 	return "have it answer INFO, and in cluster mode CLUSTER INFO, whole, as a server does that is behind no proxy"
 }
 
-// meet takes note of the process that a new connection has reached.
+// observePeer takes note of the process that a new connection has reached.
 //
 // How long that has been up it says by its wall clock, which may have been
 // stepped, most likely soon after it started. So that is believed once, of a
 // process that was there before this client: a change that happens in front of
 // us is timed by our own clock.
-func (n *member) meet(p node.Peer, at, need time.Duration, durable bool) {
+func (n *member) observePeer(p node.Peer, at, need time.Duration, durable bool) {
 	quarantine := func(since time.Duration, what string) {
 		n.until, n.since, n.what = since+need, since, what
 	}

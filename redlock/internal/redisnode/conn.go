@@ -22,11 +22,11 @@ import (
 // what the lock does goes past it, each flight as one pipeline. So flights cost little,
 // and one can be sent before the one before it is answered.
 type redisConn struct {
-	socket  *handover
-	peer    node.Peer
-	limit   time.Duration
-	welcome welcome
-	tokens  tokens
+	socket      *handshakeConn
+	peer        node.Peer
+	limit       time.Duration
+	welcome     handshakeResult
+	credentials credentialUpdates
 
 	calling sync.Mutex // held while go-redis is called: it bears no Close meanwhile
 	client  *redis.Client
@@ -53,7 +53,7 @@ func (c *redisConn) Gather() { runtime.Gosched() }
 // Close implements Conn.
 func (c *redisConn) Close() error {
 	err := c.socket.Close() // ends the calls that are running
-	c.tokens.close()
+	c.credentials.close()
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	c.conn.Close()
@@ -104,14 +104,14 @@ func (c *redisConn) ping() error {
 	if c.peer.RunID == "" {
 		question = []string{"ping"}
 	}
-	return c.ask(func(b []byte) []byte {
-		b = appendWords(b, len(question))
+	return c.roundTrip(func(b []byte) []byte {
+		b = appendArrayHeader(b, len(question))
 		for _, word := range question {
-			b = appendWord(b, word)
+			b = appendBulkString(b, word)
 		}
 		return b
 	}, func() error {
-		v, err := c.socket.values.next()
+		v, err := c.socket.values.readReply()
 		switch {
 		case err != nil:
 			return err
@@ -120,7 +120,7 @@ func (c *redisConn) ping() error {
 		case v.kind == valueError:
 			return rediserr.Error(v.text)
 		}
-		is := peer(fields(string(v.text)))
+		is := peerFromInfo(parseInfo(string(v.text)))
 		if is.Replica != c.peer.Replica || is.ReplicationID != c.peer.ReplicationID {
 			return errors.New("it has become another node's replica, or been one")
 		}
@@ -128,17 +128,17 @@ func (c *redisConn) ping() error {
 	})
 }
 
-// ask sends a request that write appends, and has read read the answer when all that
+// roundTrip sends a request that write appends, and has read read the answer when all that
 // was asked before has been answered. An error of read ends the connection.
-func (c *redisConn) ask(write func([]byte) []byte, read func() error) error {
+func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) error {
 	mine := make(chan struct{})
 	defer close(mine)
 	c.writing.Lock()
 	before := c.last
 	c.last = mine
 	sent := time.Now()
-	err := cmp.Or(c.torn, c.why())
-	login, torn := c.tokens.take(), false
+	err := cmp.Or(c.torn, c.closeReason())
+	login, torn := c.credentials.take(), false
 	if err == nil {
 		c.request = c.request[:0]
 		if login != nil {
@@ -159,29 +159,29 @@ func (c *redisConn) ask(write func([]byte) []byte, read func() error) error {
 		<-before
 	}
 	if torn {
-		c.socket.listen(err)
-		err = c.socket.explain(err)
+		c.socket.readPendingError(err)
+		err = c.socket.annotateError(err)
 	}
 	if err == nil {
-		err = c.why()
+		err = c.closeReason()
 	}
 	if err == nil {
 		c.socket.SetReadDeadline(sent.Add(c.limit))
 		if login != nil {
-			err = c.socket.values.loggedIn()
+			err = c.socket.values.readAuthReply()
 		}
 		if err == nil {
 			err = read()
 		}
 	}
 	if err != nil {
-		c.end(err)
+		c.closeWithError(err)
 	}
 	return err
 }
 
-// why is why the connection has ended, or nil.
-func (c *redisConn) why() error {
+// closeReason is why the connection has ended, or nil.
+func (c *redisConn) closeReason() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.ended
@@ -191,8 +191,8 @@ func (c *redisConn) why() error {
 // long fits in.
 const largestRequest = 1 << 18
 
-// end ends the connection.
-func (c *redisConn) end(why error) {
+// closeWithError ends the connection.
+func (c *redisConn) closeWithError(why error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ended == nil {
@@ -211,9 +211,9 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err e
 	sent := *f
 	var gone error // why the node can do nothing more on this connection
 	read := 0
-	err = c.ask(func(b []byte) []byte { return c.appendFlight(b, flight, sent) }, func() error {
+	err = c.roundTrip(func(b []byte) []byte { return c.appendFlight(b, flight, sent) }, func() error {
 		for read < len(flight) {
-			p := sent.command(flight[read:])
+			p := sent.firstCommand(flight[read:])
 			refusal, err := c.read(p, sent)
 			if err != nil {
 				return err
@@ -221,11 +221,11 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err e
 			read += len(p)
 			switch {
 			case refusal == nil:
-			case redirects(refusal):
+			case isRedirect(refusal):
 				gone = refusal
-			case c.reform(f, refusal, p, sent):
+			case c.adaptDialect(f, refusal, p, sent):
 				for _, op := range p {
-					if op.Kind != node.OpAcquire || !releases(flight, op) {
+					if op.Kind != node.OpAcquire || !containsRelease(flight, op) {
 						again = append(again, op)
 					}
 				}
@@ -241,9 +241,9 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err e
 	return again, err
 }
 
-// reform changes the dialect if that is what the node refused, and reports
+// adaptDialect changes the dialect if that is what the node refused, and reports
 // whether it was. The connection remembers what the node will never take.
-func (c *redisConn) reform(f *dialect, refusal error, p command, sent dialect) bool {
+func (c *redisConn) adaptDialect(f *dialect, refusal error, p command, sent dialect) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	set := isSet(p[0])
@@ -262,9 +262,9 @@ func (c *redisConn) reform(f *dialect, refusal error, p command, sent dialect) b
 	return true
 }
 
-// releases reports whether the flight has released what acquire was to set. That must
+// containsRelease reports whether the flight has released what acquire was to set. That must
 // not be sent again then: it would outlive its own release.
-func releases(flight []*node.Op, acquire *node.Op) bool {
+func containsRelease(flight []*node.Op, acquire *node.Op) bool {
 	return slices.ContainsFunc(flight, func(op *node.Op) bool {
 		return op.Kind == node.OpRelease && op.Key == acquire.Key && op.Token == acquire.Token
 	})

@@ -12,10 +12,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// tokens are credentials that change while a connection lasts. go-redis logs in anew
+// credentialUpdates are credentials that change while a connection lasts. go-redis logs in anew
 // when its pool has the connection back, and it never has: so the lock does it, ahead
 // of what it sends next.
-type tokens struct {
+type credentialUpdates struct {
 	mu   sync.Mutex
 	next auth.Credentials // that the node has not been told; nil if it knows the last
 
@@ -23,7 +23,7 @@ type tokens struct {
 }
 
 // OnNext implements [auth.CredentialsListener].
-func (t *tokens) OnNext(c auth.Credentials) {
+func (t *credentialUpdates) OnNext(c auth.Credentials) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.next = c
@@ -31,10 +31,10 @@ func (t *tokens) OnNext(c auth.Credentials) {
 
 // OnError implements [auth.CredentialsListener]. While the node lets the connection live
 // nothing is wrong; the next one is told why there are no credentials.
-func (t *tokens) OnError(error) {}
+func (t *credentialUpdates) OnError(error) {}
 
 // take returns the credentials that the node is to be told now, or nil.
-func (t *tokens) take() auth.Credentials {
+func (t *credentialUpdates) take() auth.Credentials {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.next
@@ -42,7 +42,7 @@ func (t *tokens) take() auth.Credentials {
 	return c
 }
 
-func (t *tokens) close() {
+func (t *credentialUpdates) close() {
 	if t.unsubscribe != nil {
 		t.unsubscribe()
 	}
@@ -52,25 +52,25 @@ func (t *tokens) close() {
 func appendLogin(b []byte, c auth.Credentials) []byte {
 	user, password := c.BasicAuth()
 	if user == "" {
-		return appendWord(appendWord(appendWords(b, 2), "auth"), password)
+		return appendBulkString(appendBulkString(appendArrayHeader(b, 2), "auth"), password)
 	}
-	return appendWord(appendWord(appendWord(appendWords(b, 3), "auth"), user), password)
+	return appendBulkString(appendBulkString(appendBulkString(appendArrayHeader(b, 3), "auth"), user), password)
 }
 
-// loggedIn reads the answer to that. A connection whose user may have gone ends.
-func (r *values) loggedIn() error {
-	v, err := r.next()
+// readAuthReply reads the answer to that. A connection whose user may have gone ends.
+func (r *respReader) readAuthReply() error {
+	v, err := r.readReply()
 	switch {
 	case err != nil:
 		return err
 	case v.kind == valueError:
 		return fmt.Errorf("it refuses the new credentials: %w", rediserr.Error(v.text))
 	}
-	return r.rest(v)
+	return r.skipElements(v)
 }
 
-// withTokens is o with the credentials that its provider has now, which t then follows.
-func withTokens(ctx context.Context, o redis.Options, t *tokens) (_ redis.Options, err error) {
+// subscribeCredentials is o with the credentials that its provider has now, which t then follows.
+func subscribeCredentials(ctx context.Context, o redis.Options, t *credentialUpdates) (_ redis.Options, err error) {
 	p := o.StreamingCredentialsProvider
 	if p == nil {
 		return o, nil

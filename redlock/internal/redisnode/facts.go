@@ -20,12 +20,12 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	f := &node.Facts{}
-	err := c.askItself(ctx, f)
+	err := c.queryInfo(ctx, f)
 	if err == nil {
-		err = c.askTime(ctx, clk, f)
+		err = c.queryTime(ctx, clk, f)
 	}
 	if err == nil { // last: after a refusal to write, go-redis gives the connection up
-		err = c.askPermission(ctx, key, f)
+		err = c.probePermissions(ctx, key, f)
 	}
 	if err != nil {
 		return nil, err
@@ -36,8 +36,8 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 // settings are what CONFIG GET is asked for.
 var settings = []string{"appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save"}
 
-// askItself has the node say what it is.
-func (c *redisConn) askItself(ctx context.Context, f *node.Facts) error {
+// queryInfo has the node say what it is.
+func (c *redisConn) queryInfo(ctx context.Context, f *node.Facts) error {
 	pipe := c.conn.Pipeline()
 	info := pipe.Info(ctx)
 	cluster := pipe.ClusterInfo(ctx)
@@ -48,21 +48,21 @@ func (c *redisConn) askItself(ctx context.Context, f *node.Facts) error {
 	if _, err := pipe.Exec(ctx); err != nil && !rediserr.Is(err) {
 		return err
 	}
-	if err := unready(info.Err()); err != nil {
+	if err := notReadyError(info.Err()); err != nil {
 		return err
 	}
 	if err := info.Err(); err != nil {
 		f.RefusedInfo = err.Error()
-		refuse(f, "info", err)
+		recordRejection(f, "info", err)
 	}
-	readInfo(f, fields(info.Val()))
+	readInfo(f, parseInfo(info.Val()))
 	if f.Cluster {
-		refuse(f, "cluster|info", cluster.Err())
-		f.ClusterNodes, _ = strconv.Atoi(fields(cluster.Val())["cluster_known_nodes"])
+		recordRejection(f, "cluster|info", cluster.Err())
+		f.ClusterNodes, _ = strconv.Atoi(parseInfo(cluster.Val())["cluster_known_nodes"])
 	}
 	set := make(map[string]string)
 	for i, s := range settings {
-		refuse(f, "config|get", config[i].Err())
+		recordRejection(f, "config|get", config[i].Err())
 		value, known := config[i].Val()[s]
 		if s == "save" && known && value == "" {
 			value = "no"
@@ -91,7 +91,7 @@ func readInfo(f *node.Facts, info map[string]string) {
 	if cmp.Or(info["redis_mode"], info["server_mode"]) == "sentinel" {
 		f.Role = "sentinel"
 	}
-	f.Cluster = clustered(info)
+	f.Cluster = isClusterMode(info)
 	f.Loading = info["loading"] == "1"
 	f.MaxMemory, _ = strconv.ParseInt(info["maxmemory"], 10, 64)
 	f.MaxMemoryPolicy = info["maxmemory_policy"]
@@ -118,8 +118,8 @@ func readConfig(f *node.Facts, set map[string]string) {
 	p.Save = set["save"]
 }
 
-// refuse notes that the node does not run a command, if that is what err says.
-func refuse(f *node.Facts, command string, err error) {
+// recordRejection notes that the node does not run a command, if that is what err says.
+func recordRejection(f *node.Facts, command string, err error) {
 	r := rediserr.Of(err)
 	if r != rediserr.Command && r != rediserr.Unknown || slices.Contains(f.Refused, command) {
 		return
@@ -134,8 +134,8 @@ func refuse(f *node.Facts, command string, err error) {
 // likely to have met no delay.
 const timings = 5
 
-// askTime measures the round trip, and what the node's clock says.
-func (c *redisConn) askTime(ctx context.Context, clk clock.Clock, f *node.Facts) error {
+// queryTime measures the round trip, and what the node's clock says.
+func (c *redisConn) queryTime(ctx context.Context, clk clock.Clock, f *node.Facts) error {
 	best := time.Duration(math.MaxInt64)
 	for range timings {
 		before := clk.Now()
@@ -148,11 +148,11 @@ func (c *redisConn) askTime(ctx context.Context, clk clock.Clock, f *node.Facts)
 			continue
 		}
 		best = took
-		f.RoundTripMS = inMillis(took)
+		f.RoundTripMS = toMillis(took)
 		if err == nil {
 			f.Clock = clockFacts(before.Wall(), took, its)
 		}
-		refuse(f, "time", err)
+		recordRejection(f, "time", err)
 	}
 	return nil
 }
@@ -161,12 +161,12 @@ func (c *redisConn) askTime(ctx context.Context, clk clock.Clock, f *node.Facts)
 // and that this took so long: it looked at its clock some time in between.
 func clockFacts(sent time.Time, took time.Duration, its time.Time) *node.ClockFacts {
 	return &node.ClockFacts{
-		AheadMS:  inMillis(its.Sub(sent.Add(took / 2))),
-		WithinMS: inMillis(took / 2),
+		AheadMS:  toMillis(its.Sub(sent.Add(took / 2))),
+		WithinMS: toMillis(took / 2),
 	}
 }
 
-// inMillis is d in milliseconds, to the microsecond.
-func inMillis(d time.Duration) float64 {
+// toMillis is d in milliseconds, to the microsecond.
+func toMillis(d time.Duration) float64 {
 	return float64(d.Round(time.Microsecond)) / float64(time.Millisecond)
 }

@@ -20,7 +20,7 @@ import (
 // open puts a go-redis client on the socket. When that has ended the client cannot
 // get another.
 func (c *redisConn) open(ctx context.Context, o redis.Options) error {
-	o, err := withTokens(ctx, o, &c.tokens)
+	o, err := subscribeCredentials(ctx, o, &c.credentials)
 	var once sync.Once
 	o.Dialer = func(context.Context, string, string) (net.Conn, error) {
 		err := net.ErrClosed
@@ -28,22 +28,22 @@ func (c *redisConn) open(ctx context.Context, o redis.Options) error {
 		return c.socket, err
 	}
 	o.ReadTimeout, o.WriteTimeout, o.PoolTimeout = c.limit, c.limit, c.limit
-	o.OnConnect = c.welcome.after(o.OnConnect)
+	o.OnConnect = c.welcome.wrapOnConnect(o.OnConnect)
 	c.client = redis.NewClient(&o)
 	c.conn = c.client.Conn()
 	return err
 }
 
-// welcome is how go-redis' handshake has ended. Which of the commands behind it have
+// handshakeResult is how go-redis' handshake has ended. Which of the commands behind it have
 // an error does not say that: it differs from version to version.
-type welcome struct {
+type handshakeResult struct {
 	mu      sync.Mutex
 	reached bool  // its last step, OnConnect, has been taken,
 	err     error // and this came of it
 }
 
-// after is an OnConnect that takes note of what comes of the user's own.
-func (w *welcome) after(own func(context.Context, *redis.Conn) error) func(context.Context, *redis.Conn) error {
+// wrapOnConnect is an OnConnect that takes note of what comes of the user's own.
+func (w *handshakeResult) wrapOnConnect(own func(context.Context, *redis.Conn) error) func(context.Context, *redis.Conn) error {
 	return func(ctx context.Context, conn *redis.Conn) (err error) {
 		if own != nil {
 			err = own(ctx, conn)
@@ -55,9 +55,9 @@ func (w *welcome) after(own func(context.Context, *redis.Conn) error) func(conte
 	}
 }
 
-// failed is why there is no connection, or nil. said is the error of what was sent behind
+// failure is why there is no connection, or nil. said is the error of what was sent behind
 // the handshake.
-func (w *welcome) failed(said error) error {
+func (w *handshakeResult) failure(said error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.reached {
@@ -66,10 +66,10 @@ func (w *welcome) failed(said error) error {
 	return w.err
 }
 
-// unready is err if that is no refusal to say what the node is: it will answer when it is
+// notReadyError is err if that is no refusal to say what the node is: it will answer when it is
 // let do so, or when this client has logged in. To take it for one that never says would
 // give up the quarantine where AllowUnidentified is set.
-func unready(err error) error {
+func notReadyError(err error) error {
 	for _, code := range []string{"NOAUTH", "BUSY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN"} {
 		if redis.HasErrorPrefix(err, code+" ") {
 			if code == "BUSY" {
@@ -89,17 +89,17 @@ func (c *redisConn) identify(ctx context.Context) error {
 	id := pipe.ClientID(ctx)
 	info := pipe.Info(ctx) // all sections: before version 7 it takes one or all
 	_, err := pipe.Exec(ctx)
-	if failed := c.welcome.failed(err); failed != nil {
+	if failed := c.welcome.failure(err); failed != nil {
 		return failed
 	}
 	if err != nil && !rediserr.Is(err) {
 		return err
 	}
-	if err := cmp.Or(unready(info.Err()), unready(id.Err())); err != nil {
+	if err := cmp.Or(notReadyError(info.Err()), notReadyError(id.Err())); err != nil {
 		return err
 	}
-	about := fields(info.Val())
-	c.peer = peer(about)
+	about := parseInfo(info.Val())
+	c.peer = peerFromInfo(about)
 	if info.Err() != nil {
 		c.peer.Untold = info.Err().Error()
 	}
@@ -110,17 +110,17 @@ func (c *redisConn) identify(ctx context.Context) error {
 	major, _, _ := strings.Cut(about["redis_version"], ".")
 	v, err := strconv.Atoi(major)
 	c.dialect.plain = err == nil && v < 7
-	if c.dialect.perKey = clustered(about); !c.dialect.perKey {
+	if c.dialect.perKey = isClusterMode(about); !c.dialect.perKey {
 		return nil
 	}
 	cluster, said := c.conn.ClusterInfo(ctx).Result()
 	if said != nil && !rediserr.Is(said) {
 		return said
 	}
-	if err := unready(said); err != nil {
+	if err := notReadyError(said); err != nil {
 		return err
 	}
-	if c.peer.ClusterNodes, err = strconv.Atoi(fields(cluster)["cluster_known_nodes"]); err != nil {
+	if c.peer.ClusterNodes, err = strconv.Atoi(parseInfo(cluster)["cluster_known_nodes"]); err != nil {
 		c.peer.ClusterNodes = -1
 		if said != nil {
 			c.peer.Untold = said.Error()
@@ -129,8 +129,8 @@ func (c *redisConn) identify(ctx context.Context) error {
 	return nil
 }
 
-// peer is what INFO says.
-func peer(info map[string]string) node.Peer {
+// peerFromInfo is what INFO says.
+func peerFromInfo(info map[string]string) node.Peer {
 	up, err := strconv.ParseInt(info["uptime_in_seconds"], 10, 32)
 	if err != nil {
 		up = 0 // nonsense is no proof that it has not just started
@@ -148,14 +148,14 @@ func peer(info map[string]string) node.Peer {
 	}
 }
 
-// clustered is whether INFO is that of a node in cluster mode. Redis says it
+// isClusterMode is whether INFO is that of a node in cluster mode. Redis says it
 // twice; Valkey calls the mode server_mode.
-func clustered(info map[string]string) bool {
+func isClusterMode(info map[string]string) bool {
 	return info["cluster_enabled"] == "1" || info["redis_mode"] == "cluster"
 }
 
-// fields reads the name:value lines of INFO.
-func fields(info string) map[string]string {
+// parseInfo reads the name:value lines of INFO.
+func parseInfo(info string) map[string]string {
 	m := make(map[string]string)
 	for line := range strings.Lines(info) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {

@@ -11,40 +11,40 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// handover is a socket whose answers are read by go-redis first, and by flights
+// handshakeConn is a socket whose answers are read by go-redis first, and by flights
 // later: it gives go-redis no more than a line at a time, so that nothing that
 // comes after what go-redis reads is left in go-redis' hands. And it measures: the first
 // questions are short ones.
-type handover struct {
+type handshakeConn struct {
 	net.Conn
-	values    values
+	values    respReader
 	asked     time.Time
 	roundTrip time.Duration // the shortest of those that go-redis waited for
 
-	complaint []byte // the last line that go-redis has read, if it is an error
+	errorLine []byte // the last line that go-redis has read, if it is an error
 	replied   bool   // the server has sent a complete line
 	within    bool   // a line has been read in part
 	alert     error  // by which a node has ended TLS
 }
 
-func newHandover(socket net.Conn) *handover {
-	h := &handover{Conn: socket}
+func newHandshakeConn(socket net.Conn) *handshakeConn {
+	h := &handshakeConn{Conn: socket}
 	h.values.Reset(socket)
 	return h
 }
 
 // Write implements io.Writer.
-func (h *handover) Write(b []byte) (int, error) {
+func (h *handshakeConn) Write(b []byte) (int, error) {
 	h.asked = time.Now()
 	n, err := h.Conn.Write(b)
 	if err != nil {
-		h.listen(err)
+		h.readPendingError(err)
 	}
 	return n, err
 }
 
 // Read implements io.Reader.
-func (h *handover) Read(b []byte) (int, error) {
+func (h *handshakeConn) Read(b []byte) (int, error) {
 	if _, err := h.values.Peek(1); err != nil {
 		return 0, err
 	}
@@ -56,19 +56,19 @@ func (h *handover) Read(b []byte) (int, error) {
 	if i := bytes.IndexByte(there, '\n'); i >= 0 {
 		there = there[:i+1]
 	}
-	h.hear(there)
+	h.recordLine(there)
 	n := copy(b, there)
 	h.values.Discard(n)
 	return n, nil
 }
 
-// hear remembers an error until something else is said.
-func (h *handover) hear(line []byte) {
+// recordLine remembers an error until something else is said.
+func (h *handshakeConn) recordLine(line []byte) {
 	if !h.within {
-		h.complaint = h.complaint[:0]
+		h.errorLine = h.errorLine[:0]
 	}
-	if (!h.within && line[0] == '-' || len(h.complaint) > 0) && len(h.complaint) < longestLine {
-		h.complaint = append(h.complaint, line...)
+	if (!h.within && line[0] == '-' || len(h.errorLine) > 0) && len(h.errorLine) < longestLine {
+		h.errorLine = append(h.errorLine, line...)
 	}
 	h.within = line[len(line)-1] != '\n'
 	h.replied = h.replied || !h.within
@@ -78,15 +78,15 @@ func (h *handover) hear(line []byte) {
 // has closed: what it has said is there.
 const parting = 100 * time.Millisecond
 
-// listen hears what the node has said that nobody has read, after a request could not be
+// readPendingError hears what the node has said that nobody has read, after a request could not be
 // written because of err.
-func (h *handover) listen(err error) {
-	if thisSide(err) {
+func (h *handshakeConn) readPendingError(err error) {
+	if closedLocally(err) {
 		return
 	}
 	h.SetReadDeadline(time.Now().Add(parting))
 	for {
-		v, err := h.values.next()
+		v, err := h.values.readReply()
 		if err != nil {
 			var alert *net.OpError
 			if errors.As(err, &alert) && alert.Op == "remote error" { // so says package tls
@@ -95,27 +95,27 @@ func (h *handover) listen(err error) {
 			return
 		}
 		h.replied = true
-		if h.complaint = h.complaint[:0]; v.kind == valueError {
-			h.complaint = append(append(h.complaint, '-'), v.text...)
+		if h.errorLine = h.errorLine[:0]; v.kind == valueError {
+			h.errorLine = append(append(h.errorLine, '-'), v.text...)
 		}
 	}
 }
 
-// explain is err, behind what the node said before it hung up, if that was an error: a
+// annotateError is err, behind what the node said before it hung up, if that was an error: a
 // server that takes no connection says why, and closes it at once.
-func (h *handover) explain(err error) error {
-	said, complained := bytes.CutPrefix(bytes.TrimSpace(h.complaint), []byte("-"))
+func (h *handshakeConn) annotateError(err error) error {
+	said, complained := bytes.CutPrefix(bytes.TrimSpace(h.errorLine), []byte("-"))
 	if err != nil && h.alert != nil {
 		return fmt.Errorf("%w, and it hung up: %w", h.alert, err)
 	}
-	if err == nil || rediserr.Is(err) || thisSide(err) || !complained {
+	if err == nil || rediserr.Is(err) || closedLocally(err) || !complained {
 		return err
 	}
 	return fmt.Errorf("%w, and it hung up: %w", rediserr.Error(reason.Of(string(said))), err)
 }
 
-// thisSide reports whether it was this side that gave the connection up.
-func thisSide(err error) bool {
+// closedLocally reports whether it was this side that gave the connection up.
+func closedLocally(err error) bool {
 	var slow net.Error
 	return errors.Is(err, net.ErrClosed) || errors.As(err, &slow) && slow.Timeout()
 }

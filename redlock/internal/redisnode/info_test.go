@@ -42,8 +42,8 @@ func TestInfoIsRead(t *testing.T) {
 		}},
 	} {
 		var got node.Facts
-		readInfo(&got, fields(test.info))
-		readConfig(&got, fields(test.config))
+		readInfo(&got, parseInfo(test.info))
+		readConfig(&got, parseInfo(test.config))
 		if !reflect.DeepEqual(got, test.want) {
 			t.Errorf("%s: got %+v\nwant %+v", name, got, test.want)
 		}

@@ -30,8 +30,8 @@ var Taken = map[string]bool{
 	"ClientSideCacheInvalidationBatchWindow": false, "CommandMetadata": false, "OTelRecorder": false,
 }
 
-// optionsOf are the options of a node's connections.
-func optionsOf(opts *redis.Options) redis.Options {
+// connOptions returns the options for a node's connections.
+func connOptions(opts *redis.Options) redis.Options {
 	o := redis.Options{
 		// One connection, and never a second: order is everything.
 		PoolSize:         1,

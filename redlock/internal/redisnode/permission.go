@@ -12,11 +12,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// askPermission finds out what this user may do, by trying on a key that nobody uses.
+// probePermissions finds out what this user may do, by trying on a key that nobody uses.
 // Each command is one that changes nothing even where it is permitted: the node
 // looks at permissions after it has counted the arguments, and before it reads
 // them.
-func (c *redisConn) askPermission(ctx context.Context, key string, f *node.Facts) error {
+func (c *redisConn) probePermissions(ctx context.Context, key string, f *node.Facts) error {
 	trials := []struct {
 		command string
 		args    []any
@@ -44,7 +44,7 @@ func (c *redisConn) askPermission(ctx context.Context, key string, f *node.Facts
 	}
 	for i, t := range trials {
 		err := cmds[i].Err()
-		refuse(f, t.command, err)
+		recordRejection(f, t.command, err)
 		switch rediserr.Of(err) {
 		case rediserr.Key:
 			f.RefusedKey = err.Error()

@@ -36,7 +36,7 @@ func TestNothingFollowsAPartOfARequest(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
 		socket := &tornSocket{Conn: here}
-		c := &redisConn{socket: newHandover(socket), limit: time.Second}
+		c := &redisConn{socket: newHandshakeConn(socket), limit: time.Second}
 		var sends sync.WaitGroup
 		var flights [3][]*node.Op
 		var errs [3]error
@@ -66,7 +66,7 @@ func TestNothingFollowsAPartOfARequest(t *testing.T) {
 func TestAnswersAreReadWhileARequestIsWritten(t *testing.T) {
 	here, there := net.Pipe() // takes nothing that is not being read
 	defer there.Close()
-	c := &redisConn{socket: newHandover(here), limit: 5 * time.Second}
+	c := &redisConn{socket: newHandshakeConn(here), limit: 5 * time.Second}
 	read := func(n int) {
 		if _, err := io.ReadFull(there, make([]byte, n)); err != nil {
 			t.Error(err)
@@ -102,7 +102,7 @@ func TestNothingIsReadAfterNonsense(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
 		go io.Copy(io.Discard, there)
-		c := &redisConn{socket: newHandover(here), limit: time.Second}
+		c := &redisConn{socket: newHandshakeConn(here), limit: time.Second}
 		first, second := flighttest.Of(flighttest.Acquire("a", "t", time.Hour)), flighttest.Of(flighttest.Acquire("b", "t", time.Hour))
 		var wg sync.WaitGroup
 		for _, flight := range [][]*node.Op{first, second} {

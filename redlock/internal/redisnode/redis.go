@@ -35,7 +35,7 @@ func New(opts *redis.Options) node.Node {
 	if opts == nil {
 		return nil
 	}
-	return &redisNode{opts: optionsOf(opts), connecting: make(chan struct{}, most)}
+	return &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, most)}
 }
 
 // redisNode is a Redis master.
@@ -57,7 +57,7 @@ func (n *redisNode) String() string {
 func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
 	inTime, cancel := context.WithTimeout(ctx, n.opts.DialTimeout)
 	defer cancel()
-	c, err := n.heeding(inTime, limit)
+	c, err := n.connectOrAbandon(inTime, limit)
 	switch {
 	case err == nil:
 		return c, nil
@@ -66,18 +66,18 @@ func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn
 	case inTime.Err() != nil:
 		err = fmt.Errorf("no connection within %v: %w", n.opts.DialTimeout, err)
 	}
-	return nil, notTheCallers{err}
+	return nil, connectError{err}
 }
 
-// notTheCallers is an error that came while the caller's context was not over. Whatever
+// connectError is an error that came while the caller's context was not over. Whatever
 // deadline is in it, it must not pass for the caller's own.
-type notTheCallers struct{ error }
+type connectError struct{ error }
 
-func (e notTheCallers) Is(target error) bool {
+func (e connectError) Is(target error) bool {
 	return target != context.DeadlineExceeded && target != context.Canceled && errors.Is(e.error, target)
 }
 
-func (e notTheCallers) As(target any) bool { return errors.As(e.error, target) }
+func (e connectError) As(target any) bool { return errors.As(e.error, target) }
 
 func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisConn, error) {
 	socket, err := n.dial(ctx)
@@ -86,9 +86,9 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	}
 	// go-redis heeds the deadline of a context, but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
-	c := &redisConn{socket: newHandover(socket), limit: limit}
+	c := &redisConn{socket: newHandshakeConn(socket), limit: limit}
 	if err = c.open(ctx, n.opts); err == nil {
-		err = c.socket.explain(c.identify(ctx))
+		err = c.socket.annotateError(c.identify(ctx))
 		if _, plain := socket.(*net.TCPConn); plain && !c.socket.replied {
 			err = redisaddr.ExplainTLS(err, &n.opts)
 		}
@@ -107,8 +107,8 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	return c, nil
 }
 
-// heeding is connect, or ctx's end if something of the user's goes on after that.
-func (n *redisNode) heeding(ctx context.Context, limit time.Duration) (*redisConn, error) {
+// connectOrAbandon is connect, or ctx's end if something of the user's goes on after that.
+func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (*redisConn, error) {
 	type result struct {
 		conn *redisConn
 		err  error

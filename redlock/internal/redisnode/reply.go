@@ -24,34 +24,34 @@ var errNoLock = errors.New("the key holds something that is no lock")
 // that the node has answered to all of it.
 func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 	r := &c.socket.values
-	if isSet(p[0]) && !sent.plain && r.nothing() {
+	if isSet(p[0]) && !sent.plain && r.skipNull() {
 		p[0].Reply = node.Reply{Vote: quorum.Granted}
 		return nil, nil
 	}
-	v, err := r.next()
+	v, err := r.readReply()
 	if err != nil {
 		return nil, err
 	}
 	if v.kind == valueError {
-		refusal = rediserr.Error(withoutTokens(string(v.text), p))
+		refusal = rediserr.Error(redactTokens(string(v.text), p))
 	}
 	op := p[0]
 	switch {
 	case isSet(op):
-		op.Reply, err = setReply(op, v, refusal, sent.plain), r.rest(v)
+		op.Reply, err = setReply(op, v, refusal, sent.plain), r.skipElements(v)
 		if sent.plain && err == nil {
-			err = r.holder(op)
+			err = r.readHolder(op)
 		}
 	case op.Kind == node.OpInspect:
-		op.Reply, refusal, err = r.inspected(v, refusal)
+		op.Reply, refusal, err = r.readInspection(v, refusal)
 	case v.kind == valueList && v.n == int64(len(p)):
 		for _, op := range p {
-			v, err := r.next()
+			v, err := r.readReply()
 			if err != nil {
 				return nil, err
 			}
 			op.Reply = scriptReply(op, v)
-			if err := r.rest(v); err != nil {
+			if err := r.skipElements(v); err != nil {
 				return nil, err
 			}
 		}
@@ -60,16 +60,16 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 		for _, op := range p {
 			switch {
 			case refusal != nil:
-				op.Reply = node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: op.Kind == node.OpAcquire && undone(refusal)}
+				op.Reply = node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: op.Kind == node.OpAcquire && rejectedBeforeRun(refusal)}
 			case all && op.Kind == node.OpAcquire:
 				op.Reply = node.Reply{Vote: quorum.Granted, Fence: op.Fence}
 			case all:
 				op.Reply = node.Reply{Vote: quorum.Granted}
 			default:
-				op.Reply = oddReply(op, v)
+				op.Reply = unexpectedReply(op, v)
 			}
 		}
-		err = r.rest(v)
+		err = r.skipElements(v)
 	}
 	return refusal, err
 }
@@ -95,12 +95,12 @@ func setReply(op *node.Op, v value, refusal error, plain bool) node.Reply {
 	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("SET was answered %v", v)}
 }
 
-// holder reads who has the key that a plain SET has not set. It may have set it when it was
+// readHolder reads who has the key that a plain SET has not set. It may have set it when it was
 // sent before.
-func (r *values) holder(op *node.Op) error {
-	v, err := r.next()
+func (r *respReader) readHolder(op *node.Op) error {
+	v, err := r.readReply()
 	if err != nil || op.Reply.Vote != quorum.Denied {
-		return cmp.Or(err, r.rest(v))
+		return cmp.Or(err, r.skipElements(v))
 	}
 	switch {
 	case v.kind == valueText && string(v.text) == string(op.Token):
@@ -110,20 +110,20 @@ func (r *values) holder(op *node.Op) error {
 	case v.kind == valueError:
 		op.Reply.Err = rediserr.Error(v.text)
 	}
-	return r.rest(v)
+	return r.skipElements(v)
 }
 
-// inspected is what the answers to GET, which is v, and to PTTL mean.
-func (r *values) inspected(v value, refusal error) (node.Reply, error, error) {
+// readInspection is what the answers to GET, which is v, and to PTTL mean.
+func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, error) {
 	holder := node.Token(v.text) // reading on takes the text away
 	var odd error
 	if v.kind != valueText && v.kind != valueNull {
 		odd = fmt.Errorf("GET was answered %v", v)
 	}
-	if err := r.rest(v); err != nil {
+	if err := r.skipElements(v); err != nil {
 		return node.Reply{}, nil, err
 	}
-	left, err := r.next()
+	left, err := r.readReply()
 	if err != nil {
 		return node.Reply{}, nil, err
 	}
@@ -133,7 +133,7 @@ func (r *values) inspected(v value, refusal error) (node.Reply, error, error) {
 	case left.kind != valueNumber:
 		odd = cmp.Or(odd, fmt.Errorf("PTTL was answered %v", left))
 	}
-	if err := r.rest(left); err != nil {
+	if err := r.skipElements(left); err != nil {
 		return node.Reply{}, nil, err
 	}
 	switch {
@@ -170,22 +170,22 @@ func scriptReply(op *node.Op, v value) node.Reply {
 	case v.n == -1 && op.Counter != "":
 		return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("its fences cannot be counted: %q holds no number, or too large a one", op.Counter)}
 	}
-	return oddReply(op, v)
+	return unexpectedReply(op, v)
 }
 
-// oddReply is for an answer that op's script never gives.
-func oddReply(op *node.Op, v value) node.Reply {
+// unexpectedReply is for an answer that op's script never gives.
+func unexpectedReply(op *node.Op, v value) node.Reply {
 	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("the %s script answered %v", op.Kind, v)}
 }
 
-// redirects reports whether a node takes no writes, as it is no master of the key.
-func redirects(refusal error) bool {
+// isRedirect reports whether a node takes no writes, as it is no master of the key.
+func isRedirect(refusal error) bool {
 	return redis.HasErrorPrefix(refusal, "READONLY") || redis.HasErrorPrefix(refusal, "MOVED")
 }
 
-// withoutTokens is what a node says, without the tokens of p, which some repeat, whole or in
+// redactTokens is what a node says, without the tokens of p, which some repeat, whole or in
 // part.
-func withoutTokens(text string, p command) string {
+func redactTokens(text string, p command) string {
 	text = reason.WithoutWords(text)
 	for _, op := range p {
 		for _, token := range []node.Token{op.Token, op.Previous} {
@@ -197,9 +197,9 @@ func withoutTokens(text string, p command) string {
 	return text
 }
 
-// undone reports whether a script that answered err was refused as a whole. One
+// rejectedBeforeRun reports whether a script that answered err was refused as a whole. One
 // that had begun may have done its work for some of its keys.
-func undone(err error) bool {
+func rejectedBeforeRun(err error) bool {
 	for _, prefix := range []string{
 		"NOSCRIPT", "NOAUTH", "LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN", "CROSSSLOT", "MOVED", // before it began
 		"READONLY", "MISCONF", "NOREPLICAS", "OOM", // at its first write

@@ -17,12 +17,12 @@ type dialect struct {
 // command is one command of a pipeline, two for OpInspect and a plain SET, and what it carries.
 type command []*node.Op
 
-// command is the first command of a flight.
-func (f dialect) command(flight []*node.Op) command {
+// firstCommand is the first command of a flight.
+func (f dialect) firstCommand(flight []*node.Op) command {
 	if op := flight[0]; op.Kind == node.OpInspect || isSet(op) || f.perKey {
 		return flight[:1]
 	}
-	return sameKind(flight)
+	return sameKindPrefix(flight)
 }
 
 // isSet reports whether an operation is a SET; the others are scripts, and OpInspect.
@@ -31,14 +31,14 @@ func isSet(op *node.Op) bool { return op.Kind == node.OpAcquire && op.Counter ==
 // appendFlight appends the commands of a flight to a request. c.writing is held.
 func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte {
 	for len(flight) > 0 {
-		p := f.command(flight)
+		p := f.firstCommand(flight)
 		flight = flight[len(p):]
 		switch op := p[0]; {
 		case isSet(op):
 			b = appendSet(b, op, f.plain)
 		case op.Kind == node.OpInspect:
-			b = appendWord(appendWord(appendWords(b, 2), "get"), op.Key)
-			b = appendWord(appendWord(appendWords(b, 2), "pttl"), op.Key)
+			b = appendBulkString(appendBulkString(appendArrayHeader(b, 2), "get"), op.Key)
+			b = appendBulkString(appendBulkString(appendArrayHeader(b, 2), "pttl"), op.Key)
 		default:
 			// The first acquire brings its script along, known to the node or not: one
 			// that had to be sent again would come after what stands behind it.
@@ -58,17 +58,17 @@ func appendSet(b []byte, op *node.Op, plain bool) []byte {
 	} else {
 		b = append(b, "*7\r\n$3\r\nset\r\n"...)
 	}
-	b = appendWord(appendWord(b, op.Key), string(op.Token))
+	b = appendBulkString(appendBulkString(b, op.Key), string(op.Token))
 	b = append(b, "$2\r\nnx\r\n$2\r\npx\r\n"...)
-	b = appendNumber(b, ceilMillis(op.TTL))
+	b = appendBulkInt(b, ceilMillis(op.TTL))
 	if !plain {
 		return append(b, "$3\r\nget\r\n"...)
 	}
-	return appendWord(appendWord(appendWords(b, 2), "get"), op.Key)
+	return appendBulkString(appendBulkString(appendArrayHeader(b, 2), "get"), op.Key)
 }
 
-// sameKind is the operations at the head of flight that are of one kind.
-func sameKind(flight []*node.Op) command {
+// sameKindPrefix is the operations at the head of flight that are of one kind.
+func sameKindPrefix(flight []*node.Op) command {
 	for n, op := range flight {
 		if op.Kind != flight[0].Kind {
 			return flight[:n]

@@ -14,15 +14,15 @@ import (
 // The part of the Redis serialization protocol, versions 2 and 3, that flights need:
 // https://redis.io/docs/latest/develop/reference/protocol-spec/.
 
-// appendWords appends the head of a command of n words to a request.
-func appendWords(b []byte, n int) []byte {
+// appendArrayHeader appends the head of a command of n words to a request.
+func appendArrayHeader(b []byte, n int) []byte {
 	b = append(b, '*')
 	b = strconv.AppendInt(b, int64(n), 10)
 	return append(b, "\r\n"...)
 }
 
-// appendWord appends a word of a command.
-func appendWord(b []byte, word string) []byte {
+// appendBulkString appends a word of a command.
+func appendBulkString(b []byte, word string) []byte {
 	b = append(b, '$')
 	b = strconv.AppendInt(b, int64(len(word)), 10)
 	b = append(b, "\r\n"...)
@@ -30,10 +30,10 @@ func appendWord(b []byte, word string) []byte {
 	return append(b, "\r\n"...)
 }
 
-// appendNumber appends a number as a word of a command.
-func appendNumber(b []byte, n int64) []byte {
+// appendBulkInt appends a number as a word of a command.
+func appendBulkInt(b []byte, n int64) []byte {
 	var digits [20]byte
-	return appendWord(b, string(strconv.AppendInt(digits[:0], n, 10)))
+	return appendBulkString(b, string(strconv.AppendInt(digits[:0], n, 10)))
 }
 
 // value is what a node has answered, or the head of a list of values.
@@ -82,11 +82,11 @@ const (
 	longestList = 1 << 16
 )
 
-// values reads what a node says.
-type values struct{ bufio.Reader }
+// respReader reads what a node says.
+type respReader struct{ bufio.Reader }
 
-// nothing takes the next value if it has come and is null, as nearly every SET is answered.
-func (r *values) nothing() bool {
+// skipNull takes the next value if it has come and is null, as nearly every SET is answered.
+func (r *respReader) skipNull() bool {
 	const null = "$-1\r\n"
 	there, _ := r.Peek(min(len(null), r.Buffered()))
 	if string(there) != null {
@@ -96,11 +96,11 @@ func (r *values) nothing() bool {
 	return true
 }
 
-// next reads one value. Of a list it is the head. A push is no answer, and passed over:
+// readReply reads one value. Of a list it is the head. A push is no answer, and passed over:
 // somebody's OnConnect has asked for it.
-func (r *values) next() (value, error) {
+func (r *respReader) readReply() (value, error) {
 	for {
-		v, err := r.one()
+		v, err := r.readValue()
 		if err != nil || v.kind != valuePush {
 			return v, err
 		}
@@ -110,9 +110,9 @@ func (r *values) next() (value, error) {
 	}
 }
 
-// one reads one value, which may be the head of a push.
-func (r *values) one() (value, error) {
-	line, err := r.line()
+// readValue reads one value, which may be the head of a push.
+func (r *respReader) readValue() (value, error) {
+	line, err := r.readLine()
 	if err != nil {
 		return value{}, err
 	}
@@ -145,7 +145,7 @@ func (r *values) one() (value, error) {
 		case kind == '>':
 			return value{kind: valuePush, n: n}, nil
 		}
-		text, err := r.text(int(n))
+		text, err := r.readBulk(int(n))
 		if kind == '=' && err == nil { // what INFO is in version 3: txt:…
 			if len(text) < 4 || text[3] != ':' {
 				return value{}, errNotRESP
@@ -158,9 +158,9 @@ func (r *values) one() (value, error) {
 }
 
 // skip reads n values and whatever is in them, without recursion, however deep it is.
-func (r *values) skip(n int64) error {
+func (r *respReader) skip(n int64) error {
 	for ; n > 0; n-- {
-		v, err := r.one()
+		v, err := r.readValue()
 		switch {
 		case err != nil:
 			return err
@@ -173,16 +173,16 @@ func (r *values) skip(n int64) error {
 	return nil
 }
 
-// rest reads what is in v, which next has returned, if it is a list.
-func (r *values) rest(v value) error {
+// skipElements reads what is in v, which next has returned, if it is a list.
+func (r *respReader) skipElements(v value) error {
 	if v.kind != valueList {
 		return nil
 	}
 	return r.skip(v.n)
 }
 
-// line reads a line that is not empty, without its end.
-func (r *values) line() ([]byte, error) {
+// readLine reads a line that is not empty, without its end.
+func (r *respReader) readLine() ([]byte, error) {
 	line, err := r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
 		head := bytes.Clone(line)
@@ -205,8 +205,8 @@ func (r *values) line() ([]byte, error) {
 	return line, nil
 }
 
-// text reads a text of n bytes and the end of its line.
-func (r *values) text(n int) ([]byte, error) {
+// readBulk reads a text of n bytes and the end of its line.
+func (r *respReader) readBulk(n int) ([]byte, error) {
 	var text []byte
 	var err error
 	if n += 2; n <= r.Size() {

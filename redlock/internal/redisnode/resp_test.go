@@ -20,10 +20,10 @@ import (
 
 // valuesOf reads text, in as small parts as its length allows, until the end or an error.
 func valuesOf(text string) (all []string, err error) {
-	var r values
+	var r respReader
 	r.Reset(iotest.OneByteReader(strings.NewReader(text)))
 	for {
-		v, err := r.next()
+		v, err := r.readReply()
 		if err != nil {
 			return all, err
 		}
@@ -117,7 +117,7 @@ func (e *endless) Read(b []byte) (int, error) {
 // However deep lists and pushes are in each other, reading them takes no more room.
 func TestDepthTakesNoRoom(t *testing.T) {
 	for _, says := range []string{">1\r\n", "*1\r\n"} {
-		var r values
+		var r respReader
 		r.Reset(&endless{says, 32 << 20}) // more than recursion has room for
 		if err := r.skip(1); err != io.EOF {
 			t.Errorf("%q: %v", says, err)
@@ -128,9 +128,9 @@ func TestDepthTakesNoRoom(t *testing.T) {
 // A line without an end is given up.
 func TestLinesHaveABound(t *testing.T) {
 	e := &endless{"x", 1 << 20}
-	var r values
+	var r respReader
 	r.Reset(e)
-	if v, err := r.next(); err != errNotRESP || e.left == 0 {
+	if v, err := r.readReply(); err != errNotRESP || e.left == 0 {
 		t.Errorf("got %v, %v with %d bytes to come", v, err, e.left)
 	}
 }
@@ -144,10 +144,10 @@ func FuzzValues(f *testing.F) {
 		if _, err := valuesOf(string(b)); err == nil {
 			t.Error("no end")
 		}
-		var r values
+		var r respReader
 		r.Reset(bytes.NewReader(b))
 		for {
-			if v, err := r.next(); err != nil || v.kind == valueList && r.skip(v.n) != nil {
+			if v, err := r.readReply(); err != nil || v.kind == valueList && r.skip(v.n) != nil {
 				return
 			}
 		}
@@ -180,7 +180,7 @@ func TestAnswersToSETAreRead(t *testing.T) {
 		{"*2\r\n:1\r\n:2\r\n", false, `unknown(SET was answered a list of 2)`},
 		{"#t\r\n", false, `unknown(SET was answered "#t")`},
 	} {
-		conn := redisConn{socket: &handover{}}
+		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
 		flight := flighttest.Of(flighttest.Acquire("k", token, time.Second))
 		refusal, err := conn.read(flight, dialect{plain: c.plain})
@@ -193,7 +193,7 @@ func TestAnswersToSETAreRead(t *testing.T) {
 		if nothing := flight[0].Reply.Nothing; nothing != (refusal != nil && flight[0].Reply.Vote == quorum.Unknown) {
 			t.Errorf("%q: nothing was done: %t", c.answer, nothing)
 		}
-		if next, err := conn.socket.values.next(); err != nil || next.n != 7 {
+		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
 			t.Errorf("%q: then comes %v, %v", c.answer, next, err)
 		}
 	}
@@ -224,7 +224,7 @@ func TestOddAnswersToScriptsSayNothing(t *testing.T) {
 		{fenced, 1, "+OK\r\n", quorum.Unknown},
 		{fenced, 1, "$-1\r\n", quorum.Unknown},
 	} {
-		conn := redisConn{socket: &handover{}}
+		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
 		var ops []node.Op
 		for range c.n {
@@ -242,7 +242,7 @@ func TestOddAnswersToScriptsSayNothing(t *testing.T) {
 				t.Errorf("%q to %v of %d: the fence %v", c.answer, c.op.Kind, c.n, f)
 			}
 		}
-		if next, err := conn.socket.values.next(); err != nil || next.n != 7 {
+		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
 			t.Errorf("%q: then comes %v, %v", c.answer, next, err)
 		}
 	}
@@ -262,7 +262,7 @@ func TestAnswersToGETAndPTTLAreRead(t *testing.T) {
 		"*2\r\n:1\r\n:2\r\n:5\r\n":        "unknown(GET was answered a list of 2)",
 		":1\r\n:5\r\n":                    "unknown(GET was answered 1)",
 	} {
-		conn := redisConn{socket: &handover{}}
+		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(answer + ":7\r\n"))
 		flight := flighttest.Of(flighttest.Inspect("k"))
 		if _, err := conn.read(flight, dialect{}); err != nil {
@@ -271,7 +271,7 @@ func TestAnswersToGETAndPTTLAreRead(t *testing.T) {
 		if got := flighttest.Answers(flight); got != want {
 			t.Errorf("%q: got %s, want %s", answer, got, want)
 		}
-		if next, err := conn.socket.values.next(); err != nil || next.n != 7 {
+		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
 			t.Errorf("%q: then comes %v, %v", answer, next, err)
 		}
 	}
@@ -285,14 +285,14 @@ func TestHandoverGivesNoMoreThanALine(t *testing.T) {
 		defer there.Close()
 		io.Copy(there, strings.NewReader("$3\r\nhis\r\n:7\r\n"))
 	}()
-	h := newHandover(here)
+	h := newHandshakeConn(here)
 	theirs := bufio.NewReader(h)
 	for _, want := range []string{"$3\r\n", "his\r\n"} {
 		if got, err := theirs.ReadString('\n'); err != nil || got != want {
 			t.Fatalf("got %q, %v", got, err)
 		}
 	}
-	if v, err := h.values.next(); err != nil || v.n != 7 {
+	if v, err := h.values.readReply(); err != nil || v.n != 7 {
 		t.Errorf("then comes %v, %v", v, err)
 	}
 }
@@ -300,12 +300,12 @@ func TestHandoverGivesNoMoreThanALine(t *testing.T) {
 // BenchmarkValues is what is done with each answer of a flight.
 func BenchmarkValues(b *testing.B) {
 	text := []byte(strings.Repeat("$-1\r\n", 64))
-	var r values
+	var r respReader
 	b.ReportAllocs()
 	for b.Loop() {
 		r.Reset(bytes.NewReader(text))
 		for range 64 {
-			if _, err := r.next(); err != nil {
+			if _, err := r.readReply(); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -324,7 +324,7 @@ func TestNonsenseShowsNoToken(t *testing.T) {
 		{flighttest.Release("k", token), "-ERR " + token + "\r\n"},
 		{flighttest.Acquire("k", token, time.Second), "-ERR " + token + "\r\n"},
 	} {
-		conn := redisConn{socket: &handover{}}
+		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer))
 		flight := flighttest.Of(c.op)
 		if _, err := conn.read(flight, dialect{}); err != nil {

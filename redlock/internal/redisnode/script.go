@@ -55,40 +55,40 @@ func appendCall(b []byte, ops []*node.Op, whole bool) []byte {
 	if fenced {
 		keys, args = 2*n, args+1
 	}
-	b = appendWords(b, 3+keys+args)
+	b = appendArrayHeader(b, 3+keys+args)
 	if whole {
-		b = appendWord(appendWord(b, "eval"), Scripts[kind].Source)
+		b = appendBulkString(appendBulkString(b, "eval"), Scripts[kind].Source)
 	} else {
-		b = appendWord(appendWord(b, "evalsha"), Scripts[kind].Sum)
+		b = appendBulkString(appendBulkString(b, "evalsha"), Scripts[kind].Sum)
 	}
-	b = appendNumber(b, int64(keys))
+	b = appendBulkInt(b, int64(keys))
 	for _, op := range ops {
-		b = appendWord(b, op.Key)
+		b = appendBulkString(b, op.Key)
 	}
 	if fenced {
 		for _, op := range ops {
-			b = appendWord(b, op.Counter)
+			b = appendBulkString(b, op.Counter)
 		}
 	}
 	for _, op := range ops {
-		b = appendWord(b, string(op.Token))
+		b = appendBulkString(b, string(op.Token))
 		if kind == node.OpAcquire || kind == node.OpSwap {
-			b = appendNumber(b, ceilMillis(op.TTL))
+			b = appendBulkInt(b, ceilMillis(op.TTL))
 		}
 		if kind == node.OpSwap {
-			b = appendWord(b, string(op.Previous))
+			b = appendBulkString(b, string(op.Previous))
 		}
 		if kind == node.OpAcquire || kind == node.OpStamp {
-			b = appendNumber(b, int64(op.Fence))
+			b = appendBulkInt(b, int64(op.Fence))
 		}
 	}
 	if kind == node.OpExtend {
 		for _, op := range ops {
-			b = appendNumber(b, ceilMillis(op.TTL))
+			b = appendBulkInt(b, ceilMillis(op.TTL))
 		}
 	}
 	if fenced {
-		b = appendNumber(b, ceilMillis(ops[0].CounterTTL))
+		b = appendBulkInt(b, ceilMillis(ops[0].CounterTTL))
 	}
 	return b
 }

@@ -38,8 +38,8 @@ type Holder interface {
 type Queue struct {
 	mu      sync.Mutex // guards what follows
 	entries map[string]*entry
-	unused  []*entry            // so that most keys need no new one
-	rivalry map[string]handoffs // recent rows of keys that have no entry
+	unused  []*entry          // so that most keys need no new one
+	streaks map[string]streak // recent streaks of keys that have no entry
 }
 
 // maxUnused is how many unused entries are kept.
@@ -47,19 +47,19 @@ const maxUnused = 64
 
 // entry is one key's queue.
 type entry struct {
-	holder   Holder    // the lease of this process on the key, or nil; it may have run out
-	trying   bool      // the one at the head asks the nodes
-	asking   bool      // so does somebody out of turn
-	resumes  bool      // … for a lease that there is already
-	try      *Try      // for those who wait for that; nil if nobody does
-	waiting  list.List // of chan struct{}, the others; each is told once, when its turn has come
-	handoffs handoffs
-	latest   error // why the key was last found unavailable; nil if it was not
+	holder  Holder    // the lease of this process on the key, or nil; it may have run out
+	trying  bool      // the one at the head asks the nodes
+	asking  bool      // so does somebody out of turn
+	resumes bool      // … for a lease that there is already
+	try     *Try      // for those who wait for that; nil if nobody does
+	waiting list.List // of chan struct{}, the others; each is told once, when its turn has come
+	streak  streak
+	latest  error // why the key was last found unavailable; nil if it was not
 }
 
 // NewQueue returns an empty queue.
 func NewQueue() *Queue {
-	return &Queue{entries: make(map[string]*entry), rivalry: make(map[string]handoffs)}
+	return &Queue{entries: make(map[string]*entry), streaks: make(map[string]streak)}
 }
 
 // Turn is the result of [Queue.Enter].
@@ -75,9 +75,9 @@ func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entry(key)
-	if !e.trying && !e.held(now) && e.waiting.Len() == 0 {
+	if !e.trying && !e.isHeld(now) && e.waiting.Len() == 0 {
 		e.trying, e.latest = true, nil
-		return Turn{Mine: true, Yield: e.yield(now)}
+		return Turn{Mine: true, Yield: e.yieldLeft(now)}
 	}
 	turn := make(chan struct{}, 1)
 	me := e.waiting.PushBack(turn)
@@ -91,7 +91,7 @@ func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk
 	}
 	q.mu.Lock()
 	if mine {
-		return Turn{Mine: true, Yield: e.yield(clk.Now()), Latest: e.latest}
+		return Turn{Mine: true, Yield: e.yieldLeft(clk.Now()), Latest: e.latest}
 	}
 	select {
 	case <-turn: // it came at the same moment: it is the next one's
@@ -127,8 +127,8 @@ func (q *Queue) Hold(key string, h Holder, won clock.Instant, attempts int) {
 	defer q.mu.Unlock()
 	e := q.entries[key]
 	e.trying = false
-	e.handoffs = e.handoffs.next(won, attempts, e.waiting.Len())
-	e.take(h)
+	e.streak = e.streak.next(won, attempts, e.waiting.Len())
+	e.setHolder(h)
 	q.advance(key, e)
 }
 
@@ -142,13 +142,13 @@ func (q *Queue) Free(key string, h Holder, now clock.Instant, met, answered bool
 	if e == nil || e.holder != h {
 		return true
 	}
-	if !answered && e.handoffs.freesFirst() {
+	if !answered && e.streak.leavesGap() {
 		return false
 	}
 	e.holder = nil
-	e.handoffs.last = now
+	e.streak.last = now
 	if met {
-		e.handoffs = e.handoffs.met(e.waiting.Len())
+		e.streak = e.streak.withContention(e.waiting.Len())
 	}
 	q.advance(key, e)
 	return true
@@ -160,21 +160,21 @@ func (q *Queue) Yield(keys []string, now clock.Instant) (d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, key := range keys {
-		if _, ok := q.rivalry[key]; ok {
+		if _, ok := q.streaks[key]; ok {
 			e := q.entry(key)
-			d = max(d, e.yield(now))
+			d = max(d, e.yieldLeft(now))
 			q.advance(key, e)
 		}
 	}
 	return d
 }
 
-// Count adds h, which has won key out of turn, to the key's row.
+// Count adds h, which has won key out of turn, to the key's streak.
 func (q *Queue) Count(key string, h Holder, won clock.Instant, attempts int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if e := q.entries[key]; e != nil && e.holder == h {
-		e.handoffs = e.handoffs.next(won, attempts, e.waiting.Len())
+		e.streak = e.streak.next(won, attempts, e.waiting.Len())
 	}
 }
 
@@ -186,24 +186,24 @@ func (q *Queue) Awaited(key string) bool {
 	return e != nil && (e.trying || e.waiting.Len() > 0)
 }
 
-func (e *entry) held(now clock.Instant) bool { return e.holder != nil && e.holder.HeldAt(now) }
+func (e *entry) isHeld(now clock.Instant) bool { return e.holder != nil && e.holder.HeldAt(now) }
 
-// yield returns how much longer the key should stay free for other processes.
-func (e *entry) yield(now clock.Instant) time.Duration {
-	h := e.handoffs
+// yieldLeft returns how much longer the key should stay free for other processes.
+func (e *entry) yieldLeft(now clock.Instant) time.Duration {
+	h := e.streak
 	switch {
 	case h.n == 0:
-	case h.lapsed(now):
-		e.handoffs = handoffs{}
-	case h.over(now):
+	case h.hasLapsed(now):
+		e.streak = streak{}
+	case h.shouldYield(now):
 		return h.gapLeft(now)
 	}
 	return 0
 }
 
-// take notes the holder. One that has ended meanwhile may have been freed
+// setHolder notes the holder. One that has ended meanwhile may have been freed
 // already, and would never be again.
-func (e *entry) take(h Holder) {
+func (e *entry) setHolder(h Holder) {
 	e.latest = ErrHeldLocally
 	if !h.HasEnded() {
 		e.holder = h
@@ -219,9 +219,9 @@ func (q *Queue) entry(key string) *entry {
 		} else {
 			e = &entry{}
 		}
-		e.handoffs, e.latest = q.rivalry[key], nil
+		e.streak, e.latest = q.streaks[key], nil
 		q.entries[key] = e
-		delete(q.rivalry, key)
+		delete(q.streaks, key)
 	}
 	return e
 }
@@ -245,18 +245,18 @@ func (q *Queue) advance(key string, e *entry) {
 	if len(q.unused) < maxUnused {
 		q.unused = append(q.unused, e)
 	}
-	if e.handoffs.worthKeeping() {
-		q.keepRow(key, e.handoffs)
+	if e.streak.worthSaving() {
+		q.saveStreak(key, e.streak)
 	}
 }
 
-// keepRow stores the row of a key that has no entry. q.mu must be held.
-func (q *Queue) keepRow(key string, h handoffs) {
-	if len(q.rivalry) >= maxRivalry {
-		maps.DeleteFunc(q.rivalry, func(_ string, old handoffs) bool { return old.lapsed(h.last) })
-		if len(q.rivalry) > maxRivalry/2 {
-			clear(q.rivalry)
+// saveStreak stores the streak of a key that has no entry. q.mu must be held.
+func (q *Queue) saveStreak(key string, h streak) {
+	if len(q.streaks) >= maxStreaks {
+		maps.DeleteFunc(q.streaks, func(_ string, old streak) bool { return old.hasLapsed(h.last) })
+		if len(q.streaks) > maxStreaks/2 {
+			clear(q.streaks)
 		}
 	}
-	q.rivalry[key] = h
+	q.streaks[key] = h
 }

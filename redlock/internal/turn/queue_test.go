@@ -9,48 +9,48 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// Where others are known to want the key, a row is as long as the line was when it
+// Where others are known to want the key, a streak is as long as the line was when it
 // began.
 func TestARowEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := clock.NewSkewed(1)
-		var r handoffs
-		if r.over(clk.Now()) {
+		var r streak
+		if r.shouldYield(clk.Now()) {
 			t.Error("over before it began")
 		}
 		r = r.next(clk.Now(), 1, 5)
 		time.Sleep(quiet - time.Nanosecond)
-		if r.last = clk.Now(); r.over(clk.Now()) {
-			t.Error("a row without rivals is over too soon")
+		if r.last = clk.Now(); r.shouldYield(clk.Now()) {
+			t.Error("a streak without rivals is over too soon")
 		}
 		time.Sleep(time.Nanosecond)
-		if r.last = clk.Now(); !r.over(clk.Now()) {
-			t.Error("a row without rivals is not over")
+		if r.last = clk.Now(); !r.shouldYield(clk.Now()) {
+			t.Error("a streak without rivals is not over")
 		}
 		time.Sleep(quiet)
-		if r.over(clk.Now()) {
+		if r.shouldYield(clk.Now()) {
 			t.Error("others have had a second, and shall go first")
 		}
 		for waiting, want := range map[int]int{0: 1, 3: 4, 100: longest} {
 			r = r.next(clk.Now(), 2, waiting)
 			length := 1
-			for ; !r.over(clk.Now()) && length < 2*longest; length++ {
+			for ; !r.shouldYield(clk.Now()) && length < 2*longest; length++ {
 				r = r.next(clk.Now(), 1, 100)
 			}
 			if length != want {
-				t.Errorf("with %d in line a row is %d long, want %d", waiting, length, want)
+				t.Errorf("with %d in line a streak is %d long, want %d", waiting, length, want)
 			}
 		}
-		// Nobody comes any more: after some rows there are no rivals.
-		rows := 0
-		for ; r.limit > 0 && rows < 100; rows++ {
-			for !r.over(clk.Now()) {
+		// Nobody comes any more: after some streaks there are no rivals.
+		streaks := 0
+		for ; r.limit > 0 && streaks < 100; streaks++ {
+			for !r.shouldYield(clk.Now()) {
 				r = r.next(clk.Now(), 1, 0)
 			}
 			r = r.next(clk.Now(), 1, 0)
 		}
-		if rows != fruitless+1 {
-			t.Errorf("rivals were waited for in %d rows, want %d", rows, fruitless+1)
+		if streaks != fruitless+1 {
+			t.Errorf("rivals were waited for in %d streaks, want %d", streaks, fruitless+1)
 		}
 	})
 }
@@ -77,18 +77,18 @@ func TestAQueueRemembersRivals(t *testing.T) {
 		cycle("quiet", 1, false)
 		cycle("wanted", 2, false)
 		cycle("met", 1, true)
-		if len(q.entries) != 0 || len(q.rivalry) != 2 || q.rivalry["met"].limit == 0 {
-			t.Fatalf("%d entries and rivals of %d keys are kept, want those with rivals", len(q.entries), len(q.rivalry))
+		if len(q.entries) != 0 || len(q.streaks) != 2 || q.streaks["met"].limit == 0 {
+			t.Fatalf("%d entries and rivals of %d keys are kept, want those with rivals", len(q.entries), len(q.streaks))
 		}
 		if turn := q.Enter(t.Context(), nil, "wanted", clk, clk.Now()); !turn.Mine || turn.Yield != Yield {
 			t.Error("rivals are forgotten at once")
 		}
 		q.Leave("wanted")
-		for i := range 10 * maxRivalry {
+		for i := range 10 * maxStreaks {
 			cycle(fmt.Sprint(i), 2, false)
 		}
-		if len(q.rivalry) > maxRivalry {
-			t.Errorf("rivals of %d keys are kept, want %d at most", len(q.rivalry), maxRivalry)
+		if len(q.streaks) > maxStreaks {
+			t.Errorf("rivals of %d keys are kept, want %d at most", len(q.streaks), maxStreaks)
 		}
 	})
 }

@@ -39,10 +39,10 @@ const pollsPerStep = 128
 func NewRivals(key string) Rivals { return Rivals{key: key, First: Everyone, Failures: -1} }
 
 // Expect prepares for rivals.
-func (r *Rivals) Expect(nodes int) { r.First, r.Failures = r.first(nodes), patient-2 }
+func (r *Rivals) Expect(nodes int) { r.First, r.Failures = r.firstNode(nodes), patient-2 }
 
-// first is the number of the node to begin with.
-func (r *Rivals) first(nodes int) int {
+// firstNode is the number of the node to begin with.
+func (r *Rivals) firstNode(nodes int) int {
 	h := fnv.New32a()
 	h.Write([]byte(r.key))
 	return int(h.Sum32() % uint32(nodes))
@@ -57,7 +57,7 @@ func (r *Rivals) first(nodes int) int {
 func (r *Rivals) Learn(nodes int, holderOn func(node int) string, enough bool) {
 	r.Failures++
 	r.First = Everyone
-	first := r.first(nodes)
+	first := r.firstNode(nodes)
 	for i := range nodes {
 		n := (first + i) % nodes
 		holder := holderOn(n)

@@ -17,7 +17,7 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	defer q.mu.Unlock()
 	e := q.entry(key)
 	switch {
-	case e.held(now):
+	case e.isHeld(now):
 		return false, nil
 	case !e.asking:
 		e.asking, e.resumes = true, resumes
@@ -35,7 +35,7 @@ func (q *Queue) End(key string, h Holder, failure error) {
 	defer q.mu.Unlock()
 	e := q.entries[key]
 	if h != nil {
-		e.take(h)
+		e.setHolder(h)
 	}
 	if e.try != nil {
 		e.try.Failure = failure
