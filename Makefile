@@ -21,13 +21,16 @@ BASE =
 SEEDS = 1000000
 START = 1
 
-.PHONY: help test images bench soak mutants tidy lint imports
+.PHONY: help test test-all images bench soak mutants tidy lint imports
 
 help: ## Say what there is to make (this)
 	@sed -n 's/^\([a-z]*\):.*## /make \1	/p' Makefile
 
-test: ## Run everything this machine can run; say what was left out
-	@sh .ci/test $(ARGS)
+test: ## Run the quick tests, including those that kill Redis masters; obtains a server if needed
+	@go run ./test/runner -- $(ARGS)
+
+test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix and the large models
+	@go run ./test/runner -all -- $(ARGS)
 
 images: ## Build images of Redis and Valkey for the tests on containers, on a Debian machine
 	@bash test/cluster/image/build bookworm redis-server quorumlock-test/redis:7.0

@@ -820,7 +820,7 @@ func TestNobodyElseHoldsBeforeThePromisedEnd(t *testing.T) {
 // the end of a round.
 func TestAcquireThatEndsWithItsRoundHasTheContextsError(t *testing.T) {
 	if underRace() {
-		t.Skip("the race detector of Go 1.26 crashes in it, on a timer of the bubble; .ci/run has it run without")
+		t.Skip("crashes the race detector of Go 1.26; make test runs it")
 	}
 	for range 300 {
 		synctest.Test(t, func(t *testing.T) {

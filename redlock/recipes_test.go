@@ -49,7 +49,7 @@ func TestAJobRunsOnceAlthoughClocksDiffer(t *testing.T) {
 
 func TestThereIsOneLeaderAndTheNextFollows(t *testing.T) {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("the race detector of Go 1.26 crashes in it, on a timer of the bubble; .ci/run has it run without")
+		t.Skip("crashes the race detector of Go 1.26; make test runs it")
 	}
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)

@@ -1284,6 +1284,10 @@ func scriptsWork(t *testing.T, rdb *redis.Client) {
 // TestREADMEProgram runs the README's first program on new servers, first as it
 // is printed and then with a statement inserted that causes each other outcome.
 func TestREADMEProgram(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
 	readme, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -18,6 +19,10 @@ import (
 // Label is on every container and network that tests have made, so that what a
 // run leaves that was killed can be found and removed.
 const Label = "quorumlock.test"
+
+// RunID returns the ID by which test/runner finds the containers and networks of
+// its own run. It is empty under a plain go test.
+func RunID() string { return os.Getenv("QUORUMLOCK_RUN") }
 
 // docker runs the docker program and returns what it prints.
 func docker(ctx context.Context, args ...string) (string, error) {
@@ -116,7 +121,7 @@ type Engine struct{ network string }
 
 // NewEngine finds the engine and makes the network. The caller closes it.
 func NewEngine(ctx context.Context) (*Engine, error) {
-	e := &Engine{network: "quorumlock-test-" + strings.ToLower(rand.Text()[:8])}
+	e := &Engine{network: "quorumlock-test-" + RunID() + strings.ToLower(rand.Text()[:8])}
 	return e, do(ctx, "network", "create", "--label", Label, e.network)
 }
 

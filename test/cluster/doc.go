@@ -6,7 +6,8 @@
 //	go test ./test/cluster -run 'TestProcesses/two_masters'  # some rows of the table
 //	go test ./test/cluster -run TestNemesis -timeout 50m -nemesis.for 30m -nemesis.backend processes -nemesis.seed 7
 //
-// The containers' images come from "make images", or QUORUMLOCK_IMAGES names others.
+// With -short, the scenarios that kill masters run. The container tests use the images in
+// QUORUMLOCK_IMAGES, which "make test" sets, or else those that "make images" builds.
 //
 // Clients lock one of twelve keys, append to a list that checks fences, and release. At the end
 // all servers are well again, and the test fails if two held a key at once, a fence repeated or

@@ -23,6 +23,9 @@ var (
 // durable and half to nodes that are not. What it does, and in which order, is
 // decided by the seed; when, also by the machine.
 func TestNemesis(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	seed := *nemesisSeed
 	if seed == 0 {
 		seed = rand.Uint64()

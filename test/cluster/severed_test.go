@@ -49,6 +49,9 @@ func (s severed) connections(t *testing.T, ctx context.Context) (ids []int64) {
 // TryAcquire, Release and Do succeed. NodeTimeout is long, so that only this counts and not
 // how busy the machine is.
 func TestEndedConnectionsCostNoLock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	b := processes(t)[0]
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	t.Cleanup(cancel)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/nodes"
@@ -13,6 +14,9 @@ type row struct {
 	durable bool // the nodes, and the clients know
 	clocks  bool // the nodes have clocks of their own
 	run     func(*scenario)
+
+	// short lists the backends on which it also runs with go test -short.
+	short []string
 
 	// Where it does not run, and why.
 	not map[string]string
@@ -37,13 +41,20 @@ const (
 // are for is shown by rows in which masters go and come back.
 var elsewhere = map[string]string{onCompose: sameThere}
 
+// With -short, every scenario that kills a master runs on processes, and one of
+// them on containers too.
+var (
+	processesOnly = []string{onProcesses}
+	allBackends   = []string{onProcesses, onContainers, onCompose}
+)
+
 // table is what runs on every backend.
 var table = []row{
-	{name: "one master is killed", durable: true, run: killed(1), not: elsewhere},
-	{name: "two masters are killed", durable: true, run: killed(2)},
-	{name: "a majority is killed and comes back with its data", durable: true, run: majority},
-	{name: "a majority is killed and comes back empty", run: majority, not: map[string]string{onCompose: keepsData}},
-	{name: "all masters are restarted, one after the other", durable: true, run: rolling},
+	{name: "one master is killed", durable: true, short: processesOnly, run: killed(1), not: elsewhere},
+	{name: "two masters are killed", durable: true, short: allBackends, run: killed(2)},
+	{name: "a majority is killed and comes back with its data", durable: true, short: processesOnly, run: majority},
+	{name: "a majority is killed and comes back empty", short: processesOnly, run: majority, not: map[string]string{onCompose: keepsData}},
+	{name: "all masters are restarted, one after the other", durable: true, short: processesOnly, run: rolling},
 	{name: "two masters pause", durable: true, run: paused},
 	{name: "two masters are taken off the network", durable: true, run: disconnected, not: map[string]string{onProcesses: noNetwork}},
 	{name: "two masters are cut off", durable: true, run: links("connections cut and refused", (*redisproc.Proxy).Cut,
@@ -61,8 +72,8 @@ var table = []row{
 	{name: "clocks of clients are wrong", durable: true, run: clientClocks, not: elsewhere},
 	{name: "clocks of masters are stepped", durable: true, clocks: true, run: nodeClocks,
 		not: map[string]string{onContainers: oneClock, onCompose: oneClock}},
-	{name: "a replica is promoted behind one address", run: promoted, not: map[string]string{onCompose: keepsData}},
-	{name: "a client is stopped past its lease, and the resource checks fences", durable: true, run: late},
+	{name: "a replica is promoted behind one address", short: processesOnly, run: promoted, not: map[string]string{onCompose: keepsData}},
+	{name: "a client is stopped past its lease, and the resource checks fences", durable: true, short: processesOnly, run: late},
 	{name: "a client is stopped past its lease, and nobody checks fences", durable: true, run: careless, not: elsewhere},
 	{name: "clients are killed while they hold", durable: true, run: holderKilled, not: elsewhere},
 }
@@ -77,6 +88,9 @@ func run(t *testing.T, several []backend) {
 	for i, r := range table {
 		t.Run(r.name, func(t *testing.T) {
 			b := several[i%len(several)]
+			if testing.Short() && !slices.Contains(r.short, b.name) {
+				t.Skip("slow")
+			}
 			if why := r.not[b.name]; why != "" {
 				t.Skip(why)
 			}

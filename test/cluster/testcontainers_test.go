@@ -36,7 +36,7 @@ func startContainer(ctx context.Context, w nodes.Wanted) (id string, err error) 
 			Cmd:            w.Command,
 			ExposedPorts:   []string{inside},
 			Networks:       []string{w.Network},
-			Labels:         map[string]string{w.Label: ""},
+			Labels:         map[string]string{w.Label: nodes.RunID()},
 			ConfigModifier: func(c *container.Config) { c.Volumes = map[string]struct{}{w.Volume: {}} },
 			HostConfigModifier: func(h *container.HostConfig) {
 				h.PortBindings = network.PortMap{network.MustParsePort(inside): {

@@ -21,6 +21,9 @@ import (
 // who takes over asks first. Either would do here; without both of them there are
 // two orders.
 func TestEndedSessionsLeaveOneOrderForEachIntent(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const intents, workers, calls = 60, 8, 80
 	db, s := records(t, "CREATE TABLE orders (intent text)", func(c *pgx.ConnConfig) {
 		c.RuntimeParams["application_name"] = "ended"

@@ -20,6 +20,9 @@ var allowedAPIChanges = map[string]string{}
 // The latest release is compatible with all earlier ones, so it is the only
 // baseline needed.
 func TestAPIIsCompatible(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	released := past.Require(t, past.Latest())
 	for _, module := range []string{".", "telemetry", "cmd/redlock-bench"} {
 		t.Run(path.Base(path.Join(library, module)), func(t *testing.T) {
@@ -60,6 +63,9 @@ func Open(s Store, at ...string) (*Order, error) { return nil, nil }
 `
 
 func TestAPICheckDetectsBreakingChanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	tests := []struct {
 		old, new string
 		breaks   bool

@@ -25,6 +25,9 @@ const benchDir = "../../cmd/redlock-bench"
 
 // Flags are parsed in order, so an unknown flag is reported before a final -h.
 func TestBenchTakesReleasedFlags(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	program := build(t, benchDir)
 	for _, line := range releasedLines(t, "bench", "flags.txt") {
 		args := strings.Fields(line)
@@ -52,6 +55,9 @@ var jsonOf = map[string]string{
 var optionalField = regexp.MustCompile(`^\.software\.commit |\.vs_redsync\.(faulty_|after_|cores )`)
 
 func TestBenchWritesReleasedFields(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	redisproc.Require(t)
 	program := *recordJSON
 	if program == "" {

@@ -15,6 +15,9 @@ import (
 
 // During a rolling upgrade, released and current processes compete for a lock.
 func TestMixedVersionsExcludeEachOther(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	redisproc.Require(t)
 	current := build(t, "client", "GOWORK=off")
 	forEachRelease(t, func(t *testing.T, release past.Release) {

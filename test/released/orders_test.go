@@ -17,6 +17,9 @@ import (
 )
 
 func TestOrdersIsCompatible(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	program := build(t, "../../examples/orders")
 	t.Run("flags", func(t *testing.T) {
 		for _, line := range releasedLines(t, "orders", "flags.txt") {

@@ -21,6 +21,9 @@ var runReleased = flag.String("released.run", "", "run only the released tests t
 // TestReleasedTestsPass runs each release's black-box tests and examples against
 // the working tree.
 func TestReleasedTestsPass(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	redisproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
 		dir := t.TempDir()

@@ -32,6 +32,9 @@ tar -ch --ignore-failed-read -f - -C "$empty" tmp -C / $programs $libraries /bin
 `
 
 func TestDatabaseInDocker(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	pgproc.Require(t) // the image is made of it
 	if err := exec.CommandContext(t.Context(), "docker", "info").Run(); err != nil {
 		if os.Getenv("CI") == "true" {

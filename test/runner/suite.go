@@ -1,0 +1,178 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A suite is one run of go test.
+type suite struct {
+	name                 string
+	packages, flags, env []string
+}
+
+// test runs s and adds its results to the report.
+//
+// The race detector of Go 1.26 can crash when two threads run timers of one
+// synctest bubble. A package that fails in only that way is rerun on one CPU.
+func (r *runner) test(ctx context.Context, s suite) {
+	if crashed := r.goTest(ctx, s, slices.Contains(s.flags, "-race")); len(crashed) > 0 {
+		r.logf("the race detector crashed in %s; rerunning on one CPU", strings.Join(crashed, ", "))
+		s.name, s.packages, s.flags = s.name+", one CPU", crashed, append(slices.Clone(s.flags), "-cpu=1")
+		r.goTest(ctx, s, false)
+	}
+}
+
+// goTest runs s once. If mayRerun is set, it returns the packages that crashed
+// instead of reporting them.
+func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []string) {
+	if ctx.Err() != nil {
+		return nil
+	}
+	// make lint runs vet. Results depend on servers, so they must not be cached.
+	common := []string{"test", "-json", "-vet=off", "-count=1", "-timeout=20m"}
+	cmd := command(ctx, "go", slices.Concat(common, s.packages, s.flags, r.flags)...)
+	cmd.Env, cmd.Stderr = append(os.Environ(), s.env...), os.Stderr
+	events, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	explained := false // a package accounts for the exit status
+	if err == nil {
+		r.readEvents(events, func(p *packageResult) {
+			explained = explained || p.failed
+			if mayRerun && p.crashed() {
+				crashed = append(crashed, p.dir)
+			} else if ctx.Err() == nil {
+				r.add(s.name, p)
+			}
+		})
+		err = cmd.Wait()
+	}
+	if err != nil && ctx.Err() == nil && (!explained || cmd.ProcessState.ExitCode() != 1) {
+		r.fail(fmt.Sprintf("%s: go test: %v", s.name, err))
+	}
+	return crashed
+}
+
+// An event is a line of output from go test -json.
+type event struct {
+	Action, Package, Test, Output string
+	Elapsed                       float64
+}
+
+// readEvents reads the output of go test -json and calls done for each package.
+func (r *runner) readEvents(events io.Reader, done func(*packageResult)) {
+	verbose := slices.Contains(r.flags, "-v")
+	packages := map[string]*packageResult{}
+	for lines := bufio.NewReader(events); ; {
+		line, err := lines.ReadBytes('\n')
+		if err != nil {
+			return
+		}
+		var e event
+		if json.Unmarshal(line, &e) != nil {
+			e.Output = string(line)
+		}
+		if verbose || e.Package == "" { // compiler errors have no package
+			r.print(e.Output)
+		}
+		if e.Package == "" {
+			continue
+		}
+		p := packages[e.Package]
+		if p == nil {
+			p = &packageResult{dir: packageDir(e.Package), skipped: map[string]string{}}
+			packages[e.Package] = p
+			r.setRunning(p, true)
+		}
+		if p.record(e) {
+			r.setRunning(p, false)
+			done(p)
+		}
+	}
+}
+
+// A packageResult collects the events of one package. Test names include subtests.
+type packageResult struct {
+	dir      string
+	failed   bool
+	seconds  float64
+	passed   []string
+	failures []string
+	skipped  map[string]string // the reason, by test
+	lines    []event           // all output
+}
+
+var (
+	logLine     = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
+	crashLine   = regexp.MustCompile(`ThreadSanitizer: CHECK failed|^SIG[A-Z]+: |^fatal error: (unexpected signal|fault)`)
+	failureLine = regexp.MustCompile(`^\s*--- FAIL|^panic: |DATA RACE|^fatal error: `)
+)
+
+// record adds e and reports whether the package has finished.
+func (p *packageResult) record(e event) (finished bool) {
+	switch {
+	case e.Action == "output":
+		p.lines = append(p.lines, e)
+	case e.Test == "":
+		p.failed, p.seconds = e.Action == "fail", e.Elapsed
+		return e.Action == "pass" || e.Action == "fail" || e.Action == "skip"
+	case e.Action == "pass":
+		p.passed = append(p.passed, e.Test)
+	case e.Action == "fail":
+		p.failures = append(p.failures, e.Test)
+	case e.Action == "skip":
+		p.skipped[e.Test] = p.lastMessage(e.Test)
+	}
+	return false
+}
+
+// lastMessage returns the first line of the message that test logged last.
+func (p *packageResult) lastMessage(test string) string {
+	for _, e := range slices.Backward(p.lines) {
+		if e.Test != test {
+			continue
+		}
+		if m := logLine.FindStringSubmatch(e.Output); m != nil && m[1] != "" {
+			return m[1]
+		}
+	}
+	return "no reason given"
+}
+
+// crashed reports whether the test binary crashed although no test had failed.
+func (p *packageResult) crashed() bool {
+	crash := false
+	for _, e := range p.lines {
+		if crashLine.MatchString(e.Output) {
+			crash = true
+		} else if failureLine.MatchString(e.Output) {
+			return false
+		}
+	}
+	return p.failed && crash
+}
+
+// failureOutput returns the package's output without that of tests that passed or
+// were skipped. A panic or race report may be attributed to any test, so all
+// output after one is kept.
+func (p *packageResult) failureOutput() string {
+	var b strings.Builder
+	dying := false
+	for _, e := range p.lines {
+		dying = dying || strings.HasPrefix(e.Output, "panic: ") || strings.HasPrefix(e.Output, "fatal error: ") || strings.Contains(e.Output, "DATA RACE")
+		quiet := (p.skipped[e.Test] != "" || slices.Contains(p.passed, e.Test)) && !slices.Contains(p.failures, e.Test)
+		if (dying || !quiet) && !strings.HasPrefix(e.Output, "=== ") && !strings.Contains(e.Output, "--- PASS") {
+			b.WriteString(e.Output)
+		}
+	}
+	return b.String()
+}
