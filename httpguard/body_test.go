@@ -5,13 +5,16 @@ import (
 	"compress/gzip"
 	"io"
 	"mime/multipart"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 )
@@ -152,4 +155,103 @@ func TestCompressedBodyIsTaken(t *testing.T) {
 	isOrder(t, record(s.handler, zipped(`{"skuId":1}`)), true)
 	wantProblem(t, record(s.handler, zipped(`{"skuId":2}`)), http.StatusUnprocessableEntity, "mismatch")
 	wantProblem(t, record(s.handler, keyed("k1", strings.Repeat("{", 3))), http.StatusBadRequest, "not-canonical")
+}
+
+func TestBodyIsReadUpToItsLimit(t *testing.T) {
+	o := newOrder()
+	close(o.end)
+	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{MaxBody: 1000}, o), false)
+	fits := strings.Repeat("x", 1000)
+	for name, body := range map[string]io.Reader{
+		"said to be too long": strings.NewReader(fits + "x"),
+		"a gigabyte, chunked": io.LimitReader(zeros{}, 1<<30),
+	} {
+		a, err := trySend(t.Context(), s, "POST", "/orders", body)
+		if err != nil {
+			continue // the server has hung up on a client that goes on sending
+		}
+		wantProblem(t, a, http.StatusRequestEntityTooLarge, "body-too-large")
+		if !a.hangUp {
+			t.Errorf("%s: the connection stays open", name)
+		}
+	}
+	if o.runs.Load() != 0 {
+		t.Error("the handler ran")
+	}
+	if a := send(t, s, "POST", "/orders", fits); a.status != http.StatusCreated {
+		t.Errorf("1000 bytes: %d", a.status)
+	}
+}
+
+func TestHandlerReadsTheWholeBody(t *testing.T) {
+	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil || r.ContentLength != int64(len(body)) {
+			t.Errorf("%d bytes, ContentLength %d, %v", len(body), r.ContentLength, err)
+		}
+		again, err := r.GetBody()
+		if err != nil {
+			t.Fatal(err)
+		}
+		twice, _ := io.ReadAll(again)
+		if !bytes.Equal(body, twice) {
+			t.Errorf("GetBody has %q", twice)
+		}
+		w.Write(body)
+	})), false)
+	a, err := trySend(t.Context(), s, "POST", "/orders", io.MultiReader(strings.NewReader("chun"), strings.NewReader("ked")))
+	if err != nil || a.body != "chunked" {
+		t.Errorf("%q, %v", a.body, err)
+	}
+}
+
+func TestBodyWithAKeyIsReadUpToItsLimit(t *testing.T) {
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	server := serve(t, s.handler, false)
+	for name, body := range map[string]io.Reader{
+		"a gigabyte, chunked": io.LimitReader(zeros{}, 1<<30),
+		"said to be too long": strings.NewReader(strings.Repeat("x", 1<<20+1)),
+	} {
+		a, err := trySend(t.Context(), server, "POST", "/orders", body, "Idempotency-Key", "k1")
+		if err != nil {
+			continue // the server has hung up on a client that goes on sending
+		}
+		wantProblem(t, a, http.StatusRequestEntityTooLarge, "body-too-large")
+		if !a.hangUp {
+			t.Errorf("%s: the connection stays open", name)
+		}
+	}
+	if runs, claims := s.runs.Load(), s.store.called("claim"); runs != 0 || claims != 0 {
+		t.Errorf("%d runs, %d claims", runs, claims)
+	}
+	// Too much is said: nobody waits for it.
+	large := dial(t, server)
+	io.WriteString(large, "POST /orders HTTP/1.1\r\nHost: x\r\nUser: u1\r\nIdempotency-Key: k2\r\nContent-Length: 1048577\r\n\r\n")
+	large.SetReadDeadline(time.Now().Add(20 * time.Second))
+	status := make([]byte, len("HTTP/1.1 413 "))
+	if _, err := io.ReadFull(large, status); err != nil || string(status) != "HTTP/1.1 413 " {
+		t.Errorf("%q, %v", status, err)
+	}
+	// Less than was said: it is no request.
+	conn := dial(t, server)
+	io.WriteString(conn, "POST /orders HTTP/1.1\r\nHost: x\r\nUser: u1\r\nIdempotency-Key: k2\r\nContent-Length: 100\r\n\r\nshort")
+	conn.CloseWrite()
+	text, err := io.ReadAll(conn)
+	if err != nil || !strings.HasPrefix(string(text), "HTTP/1.1 400 ") || !strings.Contains(string(text), "#body-unreadable") {
+		t.Errorf("%q, %v", text, err)
+	}
+	if runs, claims := s.runs.Load(), s.store.called("claim"); runs != 0 || claims != 0 {
+		t.Errorf("%d runs, %d claims", runs, claims)
+	}
+}
+
+// dial is a bare connection to s.
+func dial(t *testing.T, s *httptest.Server) *net.TCPConn {
+	t.Helper()
+	conn, err := net.Dial("tcp", s.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return conn.(*net.TCPConn)
 }

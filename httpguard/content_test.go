@@ -209,58 +209,6 @@ func TestWhatIsJSONIsForTheSchemeToSay(t *testing.T) {
 	}
 }
 
-// While a fleet is upgraded both kinds of instances meet the same keys. One that compares
-// bytes is stood for by what it would store and ask for.
-func TestFleetIsUpgraded(t *testing.T) {
-	scheme, err := fingerprint.New(fingerprint.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	byBytes := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
-		return s.Sum([]byte(r.Method), []byte(r.URL.EscapedPath()), nil, []byte(mediaType(r.Header.Get("Content-Type"))), body), nil
-	}
-	keyed := func(p packedAs, key string) *http.Request {
-		r := p.request("/orders")
-		r.Header.Set("Idempotency-Key", `"`+key+`"`)
-		return r
-	}
-	for _, upgrading := range []bool{false, true} {
-		s := newService(t, IdempotentConfig{Fingerprint: byBytes, Schemes: []*fingerprint.Scheme{scheme}}, idempotency.Config{})
-		before := s.handler
-		_, after := s.instance(IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, nil)
-		for name, same := range map[string][]packedAs{"a form": spellings(t)["a form"], "an upload": spellings(t)["an upload"]} {
-			isOrder(t, record(before, keyed(same[0], name+" before")), false)
-			isOrder(t, record(after, keyed(same[0], name+" before")), true)
-			a := record(after, keyed(same[1], name+" before")) // nobody can know
-			if a.status != http.StatusUnprocessableEntity || !strings.Contains(a.body, "retry") {
-				t.Errorf("%s: %d %s", name, a.status, a.body)
-			}
-			isOrder(t, record(after, keyed(same[0], name+" after")), false)
-			if upgrading {
-				isOrder(t, record(before, keyed(same[0], name+" after")), true)
-				wantProblem(t, record(after, keyed(same[1], name+" after")), http.StatusUnprocessableEntity, "not-comparable")
-			} else {
-				isOrder(t, record(after, keyed(same[1], name+" after")), true)
-			}
-		}
-	}
-}
-
-// A function of the user's between the two changes nothing of that.
-func TestOwnFingerprintFindsItsOldRecordsToo(t *testing.T) {
-	own := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
-		p, err := Fingerprint(s, r, body)
-		return s.Sum([]byte(p), []byte(r.Header.Get("Tenant"))), err
-	}
-	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: own, Schemes: []*fingerprint.Scheme{new(fingerprint.Scheme)}}}
-	p := spellings(t)["an upload"][0]
-	prints, _, err := i.fingerprints(p.request("/orders"), []byte(p.body))
-	was := i.Schemes[0].Sum([]byte(i.Schemes[0].Sum([]byte("POST"), []byte("/orders"), nil, []byte("multipart/form-data"), []byte(p.body))), nil)
-	if err != nil || len(prints) != 2 || prints[1] != was {
-		t.Errorf("%v, %v; want %s as the second", prints, err, was)
-	}
-}
-
 func TestNormalizedTextsAreOneInEveryKindOfBody(t *testing.T) {
 	scheme, err := fingerprint.New(fingerprint.Config{Version: "v2", Normalize: func(text []byte) []byte {
 		return bytes.ReplaceAll(text, []byte("e\u0301"), []byte("é"))

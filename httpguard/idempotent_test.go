@@ -1,109 +1,24 @@
 package httpguard
 
 import (
+	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
-	"regexp"
+	"net/http/httptest"
+	"runtime"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
-
-func TestEachSituationHasItsAnswer(t *testing.T) {
-	for _, statuses := range []Statuses{Draft07, Accepted} {
-		seen := map[int]bool{}
-		for _, c := range situations() {
-			seen[c.row] = true
-			t.Run(fmt.Sprintf("%d/%02d %s", statuses, c.row, c.name), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					c.cfg.Statuses = statuses
-					s := newService(t, c.cfg, c.guard)
-					a := c.meet(s)
-					want := c.draft
-					if statuses == Accepted && c.accept != "" {
-						want = c.accept
-					}
-					checkAnswer(t, a, want)
-					for _, header := range c.headers {
-						name, value, exact := strings.Cut(header, ": ")
-						if got := a.header.Get(name); got == "" || exact && got != value {
-							t.Errorf("%s is %q, want %q", name, got, value)
-						}
-					}
-					if runs := s.runs.Load(); runs != c.runs {
-						t.Errorf("the handler ran %d times, want %d", runs, c.runs)
-					}
-					time.Sleep(time.Hour) // for what still runs
-				})
-			})
-		}
-		for row := 1; row <= 20; row++ {
-			if !seen[row] {
-				t.Errorf("no situation of row %d", row)
-			}
-		}
-	}
-}
-
-// checkAnswer checks that a is what want says in short.
-func checkAnswer(t *testing.T, a answer, want string) {
-	t.Helper()
-	var status int
-	var name string
-	fmt.Sscan(want, &status, &name)
-	switch name {
-	case "order", "replay":
-		isOrder(t, a, name == "replay")
-	case "":
-		if a.status != status || !strings.HasPrefix(a.body, "no") {
-			t.Errorf("%d %s, want the handler's %d", a.status, a.body, status)
-		}
-	default:
-		isProblem(t, a, status, name)
-	}
-}
-
-func TestClientsMistakesAreToldApart(t *testing.T) {
-	long := strings.Repeat("k", 256)
-	for _, c := range []struct {
-		name, line, want string
-		cfg              IdempotentConfig
-	}{
-		{"quoted", `"k1"`, "", IdempotentConfig{}},
-		{"bare", `k1`, "", IdempotentConfig{}},
-		{"longest", long[1:], "", IdempotentConfig{}},
-		{"too long", long, "256 bytes", IdempotentConfig{}},
-		{"parameters", `"k1"; a=1`, "", IdempotentConfig{}},
-		{"what is no parameter", `"k1"; A=1`, "parameters", IdempotentConfig{}},
-		{"no quotes where they are asked for", `k1`, "quotes", IdempotentConfig{StrictSyntax: true}},
-		{"shorter than the service wants", `"short"`, "match", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
-		{"as long as the service wants", `"0123456789abcdef"`, "", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
-		{"quotes where they are asked for", `"k1"`, "", IdempotentConfig{StrictSyntax: true}},
-	} {
-		s := newService(t, c.cfg, idempotency.Config{})
-		a := record(s.handler, keyed(c.line, "{}"))
-		if c.want == "" {
-			isOrder(t, a, false)
-			continue
-		}
-		wantProblem(t, a, http.StatusBadRequest, "key-invalid")
-		if !strings.Contains(a.body, c.want) || s.runs.Load() != 0 {
-			t.Errorf("%s: %s, %d runs", c.name, a.body, s.runs.Load())
-		}
-	}
-}
-
-func TestQuotedAndBareAreTheSameKey(t *testing.T) {
-	s := newService(t, IdempotentConfig{}, idempotency.Config{})
-	isOrder(t, record(s.handler, keyed(`k1`, "{}")), false)
-	isOrder(t, record(s.handler, keyed(`"k1"`, "{}")), true)
-	isOrder(t, record(s.handler, keyed(` "k1"	`, "{}")), true)
-}
 
 func TestOnlyTheSamePrincipalGetsTheAnswer(t *testing.T) {
 	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
@@ -142,57 +57,6 @@ func TestLongPrincipalsDoNotMeet(t *testing.T) {
 	}
 }
 
-func TestWhatTellsRequestsApart(t *testing.T) {
-	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
-	const body = `{"productId":1234567890123456789,"quantity":1}`
-	send := func(target, body string, header ...string) answer {
-		r := keyed("k1", body)
-		r.URL.Path, r.URL.RawQuery, _ = strings.Cut(target, "?")
-		for i := 0; i < len(header); i += 2 {
-			r.Header.Set(header[i], header[i+1])
-		}
-		return record(s.handler, r)
-	}
-	isOrder(t, send("/orders?b=2&a=1", body), false)
-	isOrder(t, send("/orders?a=1&b=2", `{"quantity":1.0, "productId":1234567890123456789}`), true)
-	isOrder(t, send("/orders?a=1&b=2", body, "User-Agent", "another", "Traceparent", "00-1-1-00", "Cookie", "a=b",
-		"Content-Type", "application/json; charset=utf-8"), true)
-	for _, mismatch := range []answer{
-		send("/orders?a=1&b=2", `{"productId":1234567890123456788,"quantity":1}`),
-		send("/orders?a=1&b=3", body),
-		send("/order?a=1&b=2", body),
-		send("/orders?a=1&b=2", body, "Content-Type", "text/plain"),
-	} {
-		wantProblem(t, mismatch, http.StatusUnprocessableEntity, "mismatch")
-	}
-	if runs := s.runs.Load(); runs != 1 {
-		t.Errorf("%d runs", runs)
-	}
-}
-
-func TestIdempotentConfigIsChecked(t *testing.T) {
-	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for want, cfg := range map[string]IdempotentConfig{
-		"Principal":   {},
-		"Methods":     {Principal: user, Methods: []string{"POST", "GET"}},
-		"MaxBody":     {Principal: user, MaxBody: -1},
-		"MaxResponse": {Principal: user, MaxResponse: -1},
-		"Statuses":    {Principal: user, Statuses: 2},
-		"RunDegraded": {Principal: user, RunDegraded: true, StrictPersist: true},
-		"DocsURL":     {Principal: user, DocsURL: "docs"},
-	} {
-		if _, err := Idempotent(guard, cfg); err == nil || !strings.Contains(err.Error(), "IdempotentConfig."+want) {
-			t.Errorf("want an error about %s, got %v", want, err)
-		}
-	}
-	if _, err := Idempotent(nil, IdempotentConfig{Principal: user}); err == nil {
-		t.Error("without a guard: no error")
-	}
-}
-
 func TestOneKeyForTwoOperationsIsTwoIntents(t *testing.T) {
 	s := newService(t, IdempotentConfig{Methods: []string{"POST", "PUT", "PATCH"}}, idempotency.Config{})
 	long := "/loc/" + strings.Repeat("x", 400)
@@ -204,5 +68,350 @@ func TestOneKeyForTwoOperationsIsTwoIntents(t *testing.T) {
 			r.Header.Set("Idempotency-Key", "k1")
 			isOrder(t, record(s.handler, r), replayed)
 		}
+	}
+}
+
+// The handler changes the request as handlers do; its record is found all the same.
+func TestRequestIsNamedAsItCame(t *testing.T) {
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	var bodies []string
+	inner := http.StripPrefix("/api", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil || r.ContentLength != int64(len(body)) {
+			t.Errorf("ContentLength %d, %d bytes, %v", r.ContentLength, len(body), err)
+		}
+		bodies = append(bodies, string(body))
+		r.Body = io.NopCloser(strings.NewReader("other"))
+		r.Header.Set("Content-Type", "text/plain")
+		r.Header.Del("Idempotency-Key")
+		r.URL.Path = "/rewritten"
+		if len(bodies) == 1 {
+			RunOf(r.Context()).Means(NoEffect)
+			http.Error(w, "no", http.StatusInternalServerError)
+			return
+		}
+		created(w, r)
+	}))
+	s.create = inner.ServeHTTP
+	post := func() answer {
+		r := keyed("k1", `{"skuId": 1}`)
+		r.URL.Path = "/api/orders"
+		return record(s.handler, r)
+	}
+	if a := post(); a.status != 500 {
+		t.Errorf("%d %s", a.status, a.body)
+	}
+	isOrder(t, post(), false)
+	isOrder(t, post(), true)
+	if !slices.Equal(bodies, []string{`{"skuId": 1}`, `{"skuId": 1}`}) {
+		t.Errorf("the handler read %q", bodies)
+	}
+}
+
+func TestClientThatHangsUpStopsNothing(t *testing.T) {
+	overEach(t, func(t *testing.T, http2 bool) {
+		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		ctx, hangUp := context.WithCancel(t.Context())
+		gone := make(chan struct{}) // the server has seen that the client has gone
+		stored := make(chan struct{})
+		s.create = func(w http.ResponseWriter, r *http.Request) {
+			hangUp()
+			<-gone
+			if err := r.Context().Err(); err != nil {
+				t.Errorf("the handler's context: %v", err)
+			}
+			created(w, r)
+		}
+		server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			stop := context.AfterFunc(r.Context(), func() { close(gone) })
+			s.handler.ServeHTTP(w, r)
+			if !stop() && s.store.called("complete") == 1 {
+				close(stored)
+			}
+		}), http2)
+		if _, err := trySend(ctx, server, "POST", "/orders", strings.NewReader("{}"), "Idempotency-Key", "k1"); !errors.Is(err, context.Canceled) {
+			t.Fatalf("the client got %v", err)
+		}
+		await(t, stored)
+		isOrder(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), true)
+		if runs := s.runs.Load(); runs != 1 {
+			t.Errorf("%d runs", runs)
+		}
+	})
+}
+
+// All have arrived, and wait for the handler or have been answered, before it ends.
+func TestAHundredAtOnceRunOnce(t *testing.T) {
+	overEach(t, func(t *testing.T, http2 bool) {
+		const n = 100
+		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		end := make(chan struct{})
+		s.create = func(w http.ResponseWriter, r *http.Request) {
+			<-end
+			created(w, r)
+		}
+		server := serve(t, s.handler, http2)
+		answers := make(chan answer, n)
+		var all sync.WaitGroup
+		for range n {
+			all.Go(func() { answers <- send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
+		}
+		for range n - 1 {
+			a := await(t, answers)
+			wantProblem(t, a, http.StatusConflict, "in-progress")
+			if after := a.header.Get("Retry-After"); len(after) != 1 || after < "1" {
+				t.Errorf("Retry-After %q", after)
+			}
+		}
+		var others sync.WaitGroup
+		other := func() {
+			a := send(t, server, "POST", "/orders", "[]", "Idempotency-Key", "k1")
+			wantProblem(t, a, http.StatusUnprocessableEntity, "mismatch")
+		}
+		for range n {
+			others.Go(other) // while the first is running
+		}
+		others.Wait()
+		close(end)
+		all.Wait()
+		isOrder(t, await(t, answers), false)
+		for range n {
+			others.Go(other)
+			all.Go(func() { answers <- send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") })
+		}
+		all.Wait()
+		others.Wait()
+		for range n {
+			isOrder(t, await(t, answers), true)
+		}
+		if runs := s.runs.Load(); runs != 1 {
+			t.Errorf("%d runs", runs)
+		}
+	})
+}
+
+// An hour more or less, from the start or all at once: leases go by the store's clock.
+func TestClientsClockDoesNotMatter(t *testing.T) {
+	for _, by := range []time.Duration{-time.Hour, time.Hour} {
+		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		wrong := clock.NewSkewed(1)
+		wrong.Step(by)
+		_, other := s.instance(IdempotentConfig{}, idempotency.Config{}, wrong)
+		begun, end := make(chan struct{}), make(chan struct{})
+		s.create = func(w http.ResponseWriter, r *http.Request) {
+			close(begun)
+			<-end
+			created(w, r)
+		}
+		first := make(chan answer)
+		go func() { first <- s.post() }()
+		await(t, begun)
+		wantProblem(t, record(other, keyed("k1", `{"skuId":1}`)), http.StatusConflict, "in-progress")
+		wrong.Step(by)
+		r := keyed("k1", `{"skuId":1}`)
+		r.Header.Set("Date", time.Now().Add(by).UTC().Format(http.TimeFormat))
+		wantProblem(t, record(other, r), http.StatusConflict, "in-progress")
+		close(end)
+		isOrder(t, await(t, first), false)
+		isOrder(t, record(other, keyed("k1", `{"skuId":1}`)), true)
+		if runs := s.runs.Load(); runs != 1 {
+			t.Errorf("%d runs", runs)
+		}
+	}
+}
+
+// Marks say what the status does not.
+func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		create http.HandlerFunc
+		want   string // what a retry gets
+		runs   int64
+	}{
+		{"500", answers(500), "409 outcome-unknown", 1},
+		{"panic", func(http.ResponseWriter, *http.Request) { panic("boom") }, "409 outcome-unknown", 1},
+		{"committed, then 500", func(w http.ResponseWriter, r *http.Request) {
+			RunOf(r.Context()).Means(Final)
+			http.Error(w, "no", http.StatusInternalServerError)
+		}, "500", 1},
+		{"nothing done, then 500", func(w http.ResponseWriter, r *http.Request) {
+			RunOf(r.Context()).Means(NoEffect)
+			http.Error(w, "no", http.StatusInternalServerError)
+		}, "500", 2},
+		{"something done, then 409", func(w http.ResponseWriter, r *http.Request) {
+			RunOf(r.Context()).Means(Ambiguous)
+			http.Error(w, "no", http.StatusConflict)
+		}, "409 outcome-unknown", 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s.create = c.create
+			recorded(s.handler, keyed("k1", `{"skuId":1}`))
+			checkAnswer(t, s.post(), c.want)
+			if runs := s.runs.Load(); runs != c.runs {
+				t.Errorf("%d runs, want %d", runs, c.runs)
+			}
+		})
+	}
+	var none *Run
+	none.Means(Final) // where there is no key
+}
+
+// Whatever way of answering ends a handler, its record is completed or freed when
+// it returns, and a retry never finds it in progress.
+func TestNoWayOfAnsweringLeavesTheKeyInProgress(t *testing.T) {
+	for name, c := range map[string]struct {
+		create http.HandlerFunc
+		status int // of the first and of the replay
+	}{
+		"nothing": {func(http.ResponseWriter, *http.Request) {}, 200},
+		"status only": {func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(204)
+			if _, err := io.WriteString(w, "body"); !errors.Is(err, http.ErrBodyNotAllowed) {
+				t.Errorf("204 with a body: %v", err)
+			}
+		}, 204},
+		"error":       {answers(422), 422},
+		"redirect":    {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/orders/o1", http.StatusSeeOther) }, 303},
+		"copy":        {func(w http.ResponseWriter, _ *http.Request) { io.Copy(w, strings.NewReader("copied")) }, 200},
+		"early hints": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(103); w.WriteHeader(201) }, 201},
+		"twice":       {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(201); w.WriteHeader(500) }, 201},
+		"flush": {func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w, "half")
+			http.NewResponseController(w).Flush()
+			io.WriteString(w, "way")
+		}, 200},
+		"hijack": {func(w http.ResponseWriter, _ *http.Request) {
+			if _, _, err := http.NewResponseController(w).Hijack(); !errors.Is(err, http.ErrNotSupported) {
+				panic(err)
+			}
+			w.WriteHeader(202)
+		}, 202},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s.create = c.create
+			server := serve(t, s.handler, false)
+			first := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			again := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			if first.status != c.status || again.status != c.status || first.body != again.body ||
+				again.header.Get("Idempotent-Replayed") != "true" {
+				t.Errorf("%d %q, then %d %q; want %d replayed", first.status, first.body, again.status, again.body, c.status)
+			}
+		})
+	}
+}
+
+func TestGoexitLeavesNoKeyInProgress(t *testing.T) {
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s.create = func(http.ResponseWriter, *http.Request) { runtime.Goexit() }
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		s.handler.ServeHTTP(httptest.NewRecorder(), keyed("k1", `{"skuId":1}`))
+	}()
+	<-ended
+	wantProblem(t, s.post(), http.StatusConflict, "outcome-unknown")
+}
+
+// The store dies at each of its calls, in each way, and comes back after the
+// answer. Nothing that may have had an effect runs again, as there is nobody to ask.
+func TestStoreThatDiesAtAnyCallRunsNothingTwice(t *testing.T) {
+	slowly := func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(20 * time.Second) // longer than the lease
+		created(w, r)
+	}
+	for _, c := range []struct {
+		call    string
+		handler http.HandlerFunc
+		faults  []fault
+		first   string // the answer, as in the table of situations
+		retry   string // the answer at once, with the store as well as ever
+		later   string // the answer once the lease has ended
+		runs    int64
+	}{
+		{"claim", created, []fault{dead, lost, silent}, "503 store-unavailable", order201, replay201, 1},
+		{"renew", slowly, []fault{dead, lost, silent}, order201, replay201, replay201, 1},
+		{"complete", created, []fault{dead}, order201, "409 in-progress", "409 outcome-unknown", 1},
+		{"complete", created, []fault{lost, silent}, order201, replay201, replay201, 1},
+		{"unknown", answers(500), []fault{dead}, "500", "409 in-progress", "409 outcome-unknown", 1},
+		{"unknown", answers(500), []fault{lost, silent}, "500", "409 outcome-unknown", "409 outcome-unknown", 1},
+		{"abandon", answers(429), []fault{dead}, "429", "409 in-progress", "409 outcome-unknown", 1},
+		{"abandon", answers(429), []fault{lost, silent}, "429", "429", "429", 3}, // the key is free each time
+	} {
+		for _, f := range c.faults {
+			t.Run(fmt.Sprint(c.call, f), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					s := newService(t, IdempotentConfig{}, idempotency.Config{})
+					s.create = c.handler
+					s.store.set(f, c.call)
+					check := func(when, want string) {
+						t.Helper()
+						a := s.post()
+						checkAnswer(t, a, want)
+						if t.Failed() {
+							t.Fatalf("%s: %s", when, problemName(a))
+						}
+					}
+					check("first", c.first)
+					if s.store.called(c.call) == 0 {
+						t.Fatal("the call was not made")
+					}
+					s.store.set(well, c.call)
+					check("retry", c.retry)
+					time.Sleep(16 * time.Second)
+					check("later", c.later)
+					time.Sleep(time.Hour)
+					if runs := s.runs.Load(); runs != c.runs {
+						t.Errorf("%d runs, want %d", runs, c.runs)
+					}
+				})
+			})
+		}
+	}
+}
+
+// Whoever has lost access is shown no answer, as authentication comes before.
+func TestReplayIsNotShownToWhoHasLostAccess(t *testing.T) {
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	allowed := true
+	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !allowed {
+			http.Error(w, "no", http.StatusForbidden)
+			return
+		}
+		s.handler.ServeHTTP(w, r)
+	}), false)
+	isOrder(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), false)
+	allowed = false
+	if a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"); a.status != http.StatusForbidden {
+		t.Errorf("%d %s", a.status, a.body)
+	}
+}
+
+func TestNothingIsKeptPerKey(t *testing.T) {
+	lock := newMemoryLock()
+	lock.released = make(chan string, 1)
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	s.create = answers(http.StatusTooManyRequests) // frees the key
+	h := submitOnceOn(t, lock, SubmitConfig{}, s.handler)
+	heap := func(round int) int {
+		for i := range 3000 {
+			body := fmt.Sprintf("[%d,%d]", round, i)
+			record(h, request("POST", "/orders", body))
+			await(t, lock.released)
+			record(h, keyed(fmt.Sprint(round, "-", i), body))
+		}
+		runtime.GC()
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	before := heap(1)
+	if grown := heap(2) - before; grown > 300<<10 {
+		t.Errorf("memory has grown by %d bytes in 6000 requests", grown)
+	}
+	if keys := lock.keys(); len(keys) > 0 {
+		t.Errorf("%d keys are held", len(keys))
 	}
 }

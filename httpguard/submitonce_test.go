@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -12,36 +11,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/redlock"
 )
-
-func submitOnceOn(t testing.TB, lock Locker, cfg SubmitConfig, next http.Handler) http.Handler {
-	t.Helper()
-	if cfg.Principal == nil {
-		cfg.Principal = user
-	}
-	wrap, err := SubmitOnce(lock, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return wrap(next)
-}
-
-// order is a handler that says when it has begun, and ends when it is told.
-type order struct {
-	begun, end chan struct{}
-	runs       atomic.Int64
-}
-
-func newOrder() *order { return &order{begun: make(chan struct{}, 100), end: make(chan struct{})} }
-
-func (o *order) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	o.runs.Add(1)
-	o.begun <- struct{}{}
-	<-o.end
-	w.WriteHeader(http.StatusCreated)
-	io.WriteString(w, `{"orderId":"o1"}`)
-}
 
 func TestOfTwoAtOnceOneIsHandledAndAThirdLater(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
@@ -229,54 +204,6 @@ func TestGuardIsReleasedAfterTheClientHasGone(t *testing.T) {
 	await(t, lock.released)
 }
 
-func TestBodyIsReadUpToItsLimit(t *testing.T) {
-	o := newOrder()
-	close(o.end)
-	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{MaxBody: 1000}, o), false)
-	fits := strings.Repeat("x", 1000)
-	for name, body := range map[string]io.Reader{
-		"said to be too long": strings.NewReader(fits + "x"),
-		"a gigabyte, chunked": io.LimitReader(zeros{}, 1<<30),
-	} {
-		a, err := trySend(t.Context(), s, "POST", "/orders", body)
-		if err != nil {
-			continue // the server has hung up on a client that goes on sending
-		}
-		wantProblem(t, a, http.StatusRequestEntityTooLarge, "body-too-large")
-		if !a.hangUp {
-			t.Errorf("%s: the connection stays open", name)
-		}
-	}
-	if o.runs.Load() != 0 {
-		t.Error("the handler ran")
-	}
-	if a := send(t, s, "POST", "/orders", fits); a.status != http.StatusCreated {
-		t.Errorf("1000 bytes: %d", a.status)
-	}
-}
-
-func TestHandlerReadsTheWholeBody(t *testing.T) {
-	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(r.Body)
-		if err != nil || r.ContentLength != int64(len(body)) {
-			t.Errorf("%d bytes, ContentLength %d, %v", len(body), r.ContentLength, err)
-		}
-		again, err := r.GetBody()
-		if err != nil {
-			t.Fatal(err)
-		}
-		twice, _ := io.ReadAll(again)
-		if !bytes.Equal(body, twice) {
-			t.Errorf("GetBody has %q", twice)
-		}
-		w.Write(body)
-	})), false)
-	a, err := trySend(t.Context(), s, "POST", "/orders", io.MultiReader(strings.NewReader("chun"), strings.NewReader("ked")))
-	if err != nil || a.body != "chunked" {
-		t.Errorf("%q, %v", a.body, err)
-	}
-}
-
 func TestSubmitConfigIsChecked(t *testing.T) {
 	for want, cfg := range map[string]SubmitConfig{
 		"Principal": {},
@@ -293,4 +220,244 @@ func TestSubmitConfigIsChecked(t *testing.T) {
 	if _, err := SubmitOnce(nil, SubmitConfig{Principal: user}); err == nil {
 		t.Error("without a locker: no error")
 	}
+}
+
+// decisions is what SubmitOnce has decided, by decision.
+type decisions [Abandoned + 1]atomic.Int64
+
+func (d *decisions) count(_ *http.Request, decision Decision, _ error) { d[decision].Add(1) }
+
+func TestOnlyHeldByAnotherIs429(t *testing.T) {
+	for _, err := range []error{
+		redlock.ErrNoQuorum, redlock.ErrTooSlow, redlock.ErrClosed, redlock.ErrInvalid, errors.New("some other"),
+		context.DeadlineExceeded,
+	} {
+		t.Run(err.Error(), func(t *testing.T) {
+			lock, o := newMemoryLock(), newOrder()
+			lock.fails = err
+			close(o.end)
+			var told []error
+			var decided decisions
+			cfg := SubmitConfig{Decided: func(r *http.Request, d Decision, err error) {
+				decided.count(r, d, err)
+				told = append(told, err)
+			}}
+			got := record(submitOnceOn(t, lock, cfg, o), request("POST", "/orders", "{}"))
+			if got.status != http.StatusCreated || decided[Bypassed].Load() != 1 {
+				t.Errorf("%d, %d bypassed; want it handled and counted", got.status, decided[Bypassed].Load())
+			}
+			cfg.RequireLock = true
+			got = record(submitOnceOn(t, lock, cfg, o), request("POST", "/orders", "{}"))
+			wantProblem(t, got, http.StatusServiceUnavailable, "guard-unavailable")
+			if got.header.Get("Retry-After") == "" || decided[Unavailable].Load() != 1 {
+				t.Errorf("Retry-After %q, %d unavailable", got.header.Get("Retry-After"), decided[Unavailable].Load())
+			}
+			if len(told) != 2 || !errors.Is(told[0], err) || !errors.Is(told[1], err) {
+				t.Errorf("Decided was told %v", told)
+			}
+			if runs := o.runs.Load(); runs != 1 {
+				t.Errorf("%d runs", runs)
+			}
+		})
+	}
+}
+
+// A browser gives up the first request of a double click. If that ran without
+// the lock, both would run.
+func TestClientThatHasGoneDoesNotGetPastTheGuard(t *testing.T) {
+	var decided decisions
+	o := newOrder()
+	close(o.end)
+	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Decided: decided.count}, o)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	record(h, request("POST", "/orders", "{}").WithContext(ctx))
+	if o.runs.Load() != 0 || decided[Abandoned].Load() != 1 {
+		t.Errorf("%d runs, %d abandoned", o.runs.Load(), decided[Abandoned].Load())
+	}
+}
+
+func TestRequestsWithAKeyAreLeftToIdempotent(t *testing.T) {
+	lock, o := newMemoryLock(), newOrder()
+	lock.fails = redlock.ErrHeld
+	close(o.end)
+	keyed := request("POST", "/orders", "{}")
+	keyed.Header.Set("Idempotency-Key", "k1")
+	if got := record(submitOnceOn(t, lock, SubmitConfig{}, o), keyed); got.status != http.StatusCreated {
+		t.Errorf("%d, want it to pass", got.status)
+	}
+	if got := record(submitOnceOn(t, lock, SubmitConfig{Keyed: true}, o), keyed); got.status != http.StatusTooManyRequests {
+		t.Errorf("with Keyed: %d", got.status)
+	}
+}
+
+func TestRequestsThatChangeNothingPass(t *testing.T) {
+	lock, o := newMemoryLock(), newOrder()
+	lock.fails = redlock.ErrHeld
+	close(o.end)
+	h := submitOnceOn(t, lock, SubmitConfig{}, o)
+	for _, method := range []string{"GET", "HEAD", "OPTIONS", "TRACE"} {
+		if got := record(h, request(method, "/orders", "")); got.status != http.StatusCreated {
+			t.Errorf("%s: %d", method, got.status)
+		}
+	}
+	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE", "LOCK"} {
+		if got := record(h, request(method, "/orders", "")); got.status != http.StatusTooManyRequests {
+			t.Errorf("%s: %d", method, got.status)
+		}
+	}
+}
+
+func TestNobodyIsNoPrincipal(t *testing.T) {
+	o := newOrder()
+	close(o.end)
+	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Principal: func(*http.Request) string { return "" }}, o)
+	wantProblem(t, record(h, request("POST", "/orders", "{}")), http.StatusForbidden, "principal-missing")
+	if o.runs.Load() != 0 {
+		t.Error("the handler ran")
+	}
+}
+
+func TestADecidedThatPanicsLeavesNoLock(t *testing.T) {
+	lock := newMemoryLock()
+	lock.released = make(chan string, 1)
+	h := submitOnceOn(t, lock, SubmitConfig{Decided: func(*http.Request, Decision, error) { panic("hook") }}, newOrder())
+	if _, panicked := recorded(h, request("POST", "/orders", "{}")); panicked != "hook" {
+		t.Fatalf("panicked with %v", panicked)
+	}
+	await(t, lock.released)
+}
+
+func TestGuardEndsWithItsTTLUnlessItIsRenewed(t *testing.T) {
+	for _, c := range []struct {
+		renew bool
+		at    time.Duration
+		want  int
+	}{
+		{false, 4900 * time.Millisecond, 429},
+		{false, 5100 * time.Millisecond, 200},
+		{true, 4900 * time.Millisecond, 429},
+		{true, 7900 * time.Millisecond, 429},
+		{true, 8100 * time.Millisecond, 200},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Renew: c.renew}, slow(8*time.Second))
+			go status(h)
+			time.Sleep(c.at)
+			if got := status(h); got != c.want {
+				t.Errorf("renewed %t, after %v: %d, want %d", c.renew, c.at, got, c.want)
+			}
+			time.Sleep(10 * time.Second)
+		})
+	}
+}
+
+// Retry-After is a whole number from 1 to what is left, rounded up.
+func TestWindowOutlastsTheAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lock := newMemoryLock()
+		h := submitOnceOn(t, lock, SubmitConfig{Window: true}, slow(100*time.Millisecond))
+		begun := time.Now()
+		if got := status(h); got != 200 {
+			t.Fatalf("first: %d", got)
+		}
+		for at, want := range map[time.Duration]string{
+			200 * time.Millisecond: "5", 1800 * time.Millisecond: "4", 4800 * time.Millisecond: "1", 4999 * time.Millisecond: "1",
+		} {
+			go func() {
+				time.Sleep(at - time.Since(begun))
+				got := record(h, request("POST", "/orders", "{}"))
+				wantProblem(t, got, http.StatusTooManyRequests, "submitted-twice")
+				if after := got.header.Get("Retry-After"); after != want {
+					t.Errorf("after %v: Retry-After %q, want %q", at, after, want)
+				}
+			}()
+		}
+		time.Sleep(5001*time.Millisecond - time.Since(begun))
+		synctest.Wait()
+		if keys := lock.keys(); len(keys) > 0 {
+			t.Errorf("held after the window: %q", keys)
+		}
+		if got := status(h); got != 200 {
+			t.Errorf("after the window: %d", got)
+		}
+		synctest.Wait()
+	})
+}
+
+// The guard stops what comes at the same time, and not what comes again because an
+// answer was lost; with a key both are stopped, the second by the first's answer.
+func TestGuardStopsTheSimultaneousAndAKeyTheRepeatedToo(t *testing.T) {
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	lock := newMemoryLock()
+	lock.released = make(chan string, 9)
+	mux := http.NewServeMux()
+	mux.Handle("POST /orders", submitOnceOn(t, lock, SubmitConfig{TTL: time.Minute}, s.handler))
+	server := serve(t, mux, false)
+	loseAnswer := func(header ...string) {
+		send(t, server, "POST", "/orders", `{"skuId":1}`, header...) // and nobody looks at it
+	}
+
+	loseAnswer()
+	await(t, lock.released)
+	loseAnswer()
+	await(t, lock.released)
+	if runs := s.runs.Load(); runs != 2 {
+		t.Errorf("the guard alone: %d orders, want 2: it forgets as soon as the first is done", runs)
+	}
+	loseAnswer("Idempotency-Key", "k1")
+	isOrder(t, send(t, server, "POST", "/orders", `{"skuId":1}`, "Idempotency-Key", "k1"), true)
+	if runs := s.runs.Load(); runs != 3 {
+		t.Errorf("with a key: %d more orders, want 1", runs-2)
+	}
+
+	begun, end := make(chan struct{}), make(chan struct{})
+	s.create = func(w http.ResponseWriter, r *http.Request) {
+		begun <- struct{}{}
+		<-end
+		created(w, r)
+	}
+	done := make(chan answer)
+	for _, header := range [][]string{nil, {"Idempotency-Key", "k2"}} {
+		go func() { done <- send(t, server, "POST", "/orders", `{"skuId":1}`, header...) }()
+		await(t, begun)
+	}
+	wantProblem(t, send(t, server, "POST", "/orders", `{"skuId":1}`), http.StatusTooManyRequests, "submitted-twice")
+	wantProblem(t, send(t, server, "POST", "/orders", `{"skuId":1}`, "Idempotency-Key", "k2"), http.StatusConflict, "in-progress")
+	close(end)
+	isOrder(t, await(t, done), false)
+	isOrder(t, await(t, done), false)
+}
+
+// A double click whose every click makes a key of its own.
+func TestGuardBehindKeysStopsTwoKeysForOneSubmission(t *testing.T) {
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	o := newOrder()
+	lock := newMemoryLock()
+	lock.released = make(chan string, 9)
+	s.create = submitOnceOn(t, lock, SubmitConfig{TTL: time.Minute, Keyed: true}, o).ServeHTTP
+	server := serve(t, s.handler, false)
+	first := make(chan answer, 1)
+	go func() { first <- send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1") }()
+	await(t, o.begun)
+	wantProblem(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k2"), http.StatusTooManyRequests, "submitted-twice")
+	close(o.end)
+	await(t, first)
+	await(t, lock.released)
+	// 429 has had no effect, so the key is free.
+	if a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k2"); a.status != http.StatusCreated {
+		t.Errorf("%d %s", a.status, a.body)
+	}
+}
+
+// A guard behind Idempotent that refuses a request has done nothing, and its key is free.
+func TestARefusalBehindAKeyLeavesItFree(t *testing.T) {
+	s := newService(t, IdempotentConfig{}, idempotency.Config{})
+	lock := newMemoryLock()
+	inner := submitOnceOn(t, lock, SubmitConfig{Keyed: true, RequireLock: true}, http.HandlerFunc(created))
+	s.create = inner.ServeHTTP
+	lock.fails = redlock.ErrNoQuorum
+	wantProblem(t, s.post(), http.StatusServiceUnavailable, "guard-unavailable")
+	lock.fails = nil
+	isOrder(t, s.post(), false)
 }

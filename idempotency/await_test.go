@@ -209,3 +209,17 @@ type panicking struct{ *memstore.Store }
 func (panicking) Claim(context.Context, idempotency.ClaimRequest) (idempotency.Claim, error) {
 	panic("nil map")
 }
+
+// Wait is for what runs too, also between two renewals.
+func TestWaitIsForRunsToo(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		g := guard(t, memory(), idempotency.Config{})
+		var run counter
+		go g.Do(t.Context(), asked, run.answering("o1001", 4*time.Second))
+		time.Sleep(time.Second)
+		began := time.Now()
+		if err := g.Wait(t.Context()); err != nil || time.Since(began) != 3*time.Second {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
+}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
@@ -41,45 +40,5 @@ func TestBadSettingsAreRefusedByName(t *testing.T) {
 	}
 	if _, err := idempotency.New(nil, idempotency.Config{}); !errors.Is(err, idempotency.ErrInvalid) {
 		t.Errorf("without a store: %v", err)
-	}
-}
-
-func TestRequestsWithoutAPrincipalOrAFingerprintAreRefused(t *testing.T) {
-	g := guard(t, memory(), idempotency.Config{})
-	for name, spoil := range map[string]func(*idempotency.Request){
-		"Principal":   func(r *idempotency.Request) { r.Key.Principal = "" },
-		"Operation":   func(r *idempotency.Request) { r.Key.Operation = "" },
-		"Value":       func(r *idempotency.Request) { r.Key.Value = strings.Repeat("x", 256) },
-		"Fingerprint": func(r *idempotency.Request) { r.Fingerprint = "" },
-		"no text":     func(r *idempotency.Request) { r.Fingerprint = "v1:\xff" },
-		"without NUL": func(r *idempotency.Request) { r.Alternates = []fingerprint.Print{"v1:\x00"} },
-	} {
-		r := asked
-		spoil(&r)
-		var c counter
-		if _, _, err := g.Do(t.Context(), r, c.answering("", 0)); !errors.Is(err, idempotency.ErrInvalid) || !strings.Contains(err.Error(), name) || c.runs() != 0 {
-			t.Errorf("%s: %v, %d runs", name, err, c.runs())
-		}
-	}
-}
-
-// Each principal has its own, whatever the others send.
-func TestPrincipalsDoNotMeet(t *testing.T) {
-	g := guard(t, memory(), idempotency.Config{})
-	for _, k := range []idempotency.Key{
-		{Operation: "orders", Principal: "u1", Value: "req-001"},
-		{Operation: "orders", Principal: "u2", Value: "req-001"},
-		{Operation: "orders", Principal: "a:b", Value: "c"},
-		{Operation: "orders", Principal: "a", Value: "b:c"},
-	} {
-		var c counter
-		own := "of " + k.Principal + " " + k.Value
-		r := idempotency.Request{Key: k, Fingerprint: "v1:x"}
-		for range 2 {
-			got, _, err := g.Do(t.Context(), r, c.answering(own, 0))
-			if err != nil || string(got.Response) != own || c.runs() != 1 {
-				t.Errorf("%+v: %q, %v, %d runs", k, got.Response, err, c.runs())
-			}
-		}
 	}
 }

@@ -5,87 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
-
-var (
-	order = idempotency.Key{Operation: "orders", Principal: "u1001", Value: "req-001"}
-	asked = idempotency.Request{Key: order, Fingerprint: "v1:x"}
-)
-
-func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency.Guard {
-	t.Helper()
-	if c.Clock == nil {
-		c.Clock = clock.NewSkewed(1) // as virtual as the bubble, if there is one
-	}
-	g, err := idempotency.New(s, c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return g
-}
-
-func memory() *memstore.Store { return memstore.New(clock.NewSkewed(1)) }
-
-// bubble runs f with time of its own.
-func bubble(t *testing.T, f func(t *testing.T)) { t.Helper(); synctest.Test(t, f) }
-
-// counter counts runs.
-type counter struct{ n atomic.Int32 }
-
-func (c *counter) runs() int { return int(c.n.Load()) }
-
-// answering is a run that answers text after d.
-func (c *counter) answering(text string, d time.Duration) idempotency.Func {
-	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
-		c.n.Add(1)
-		time.Sleep(d)
-		return idempotency.Result{Response: []byte(text)}, nil
-	}
-}
-
-// failing is a run that fails.
-func (c *counter) failing(err error) idempotency.Func {
-	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
-		c.n.Add(1)
-		return idempotency.Result{}, err
-	}
-}
-
-// interrupted leaves the record of asked as a process does that has claimed it and
-// is gone, with its lease over.
-func interrupted(t *testing.T, s idempotency.Store) {
-	t.Helper()
-	c, err := s.Claim(t.Context(), idempotency.ClaimRequest{
-		Key: order, Fingerprint: asked.Fingerprint, Owner: idempotency.NewToken(),
-		Lease: 15 * time.Second, Retention: 24 * time.Hour, Holder: "gone/1",
-	})
-	if err != nil || c.Outcome != idempotency.Created {
-		t.Fatalf("%v, %v", c.Outcome, err)
-	}
-	time.Sleep(15 * time.Second)
-}
-
-func state(t *testing.T, s idempotency.Store) idempotency.State {
-	t.Helper()
-	r, err := s.Get(t.Context(), order)
-	if errors.Is(err, idempotency.ErrNotFound) {
-		return 0
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r.State
-}
 
 func TestARetryGetsTheFirstAnswerAndRunsNothing(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{})
@@ -259,5 +188,69 @@ func TestDoLeavesNoGoroutine(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+func TestRequestsWithoutAPrincipalOrAFingerprintAreRefused(t *testing.T) {
+	g := guard(t, memory(), idempotency.Config{})
+	for name, spoil := range map[string]func(*idempotency.Request){
+		"Principal":   func(r *idempotency.Request) { r.Key.Principal = "" },
+		"Operation":   func(r *idempotency.Request) { r.Key.Operation = "" },
+		"Value":       func(r *idempotency.Request) { r.Key.Value = strings.Repeat("x", 256) },
+		"Fingerprint": func(r *idempotency.Request) { r.Fingerprint = "" },
+		"no text":     func(r *idempotency.Request) { r.Fingerprint = "v1:\xff" },
+		"without NUL": func(r *idempotency.Request) { r.Alternates = []fingerprint.Print{"v1:\x00"} },
+	} {
+		r := asked
+		spoil(&r)
+		var c counter
+		if _, _, err := g.Do(t.Context(), r, c.answering("", 0)); !errors.Is(err, idempotency.ErrInvalid) || !strings.Contains(err.Error(), name) || c.runs() != 0 {
+			t.Errorf("%s: %v, %d runs", name, err, c.runs())
+		}
+	}
+}
+
+// Each principal has its own, whatever the others send.
+func TestPrincipalsDoNotMeet(t *testing.T) {
+	g := guard(t, memory(), idempotency.Config{})
+	for _, k := range []idempotency.Key{
+		{Operation: "orders", Principal: "u1", Value: "req-001"},
+		{Operation: "orders", Principal: "u2", Value: "req-001"},
+		{Operation: "orders", Principal: "a:b", Value: "c"},
+		{Operation: "orders", Principal: "a", Value: "b:c"},
+	} {
+		var c counter
+		own := "of " + k.Principal + " " + k.Value
+		r := idempotency.Request{Key: k, Fingerprint: "v1:x"}
+		for range 2 {
+			got, _, err := g.Do(t.Context(), r, c.answering(own, 0))
+			if err != nil || string(got.Response) != own || c.runs() != 1 {
+				t.Errorf("%+v: %q, %v, %d runs", k, got.Response, err, c.runs())
+			}
+		}
+	}
+}
+
+func TestInProgressSaysWhenToComeBack(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		g := guard(t, memory(), idempotency.Config{Lease: 9 * time.Second})
+		var c counter
+		began := time.Now()
+		var running sync.WaitGroup
+		running.Go(func() { g.Do(t.Context(), asked, c.answering("o1001", 12*time.Second)) })
+		for _, step := range []struct{ at, want time.Duration }{
+			{100 * time.Millisecond, time.Second}, // never less
+			{2 * time.Second, 2 * time.Second},    // as long as it has taken so far
+			{5 * time.Second, 5 * time.Second},
+			{8900 * time.Millisecond, 6100 * time.Millisecond}, // renewed at 6 s, and gone by 15 s if it dies now
+		} {
+			time.Sleep(time.Until(began.Add(step.at)))
+			_, info, err := g.Do(t.Context(), asked, c.answering("o1002", 0))
+			var busy *idempotency.InProgressError
+			if !errors.As(err, &busy) || busy.RetryAfter != step.want || busy.Age != step.at || busy.Attempt != 1 || info.Outcome != idempotency.InProgress {
+				t.Errorf("at %v: %v, want %v; %+v", step.at, err, step.want, info)
+			}
+		}
+		running.Wait()
 	})
 }

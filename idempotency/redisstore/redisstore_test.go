@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 	"github.com/quorumlock/quorumlock/idempotency/storetest"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
 func TestStoreOnAServer(t *testing.T) {
@@ -83,29 +83,6 @@ func TestScriptsAreFixed(t *testing.T) {
 	}
 	if n := info(t, client, "memory", "number_of_cached_scripts"); n != "2" {
 		t.Errorf("the server keeps %s scripts, want 2: claim and complete", n)
-	}
-}
-
-// info is one line of a section of the server's INFO.
-func info(t *testing.T, client *redis.Client, section, name string) string {
-	t.Helper()
-	text, err := client.Info(t.Context(), section).Result()
-	must(t, err)
-	for line := range strings.Lines(text) {
-		if value, ok := strings.CutPrefix(strings.TrimSpace(line), name+":"); ok {
-			return value
-		}
-	}
-	return ""
-}
-
-// answers is a run that counts itself and answers text.
-func answers(runs *atomic.Int32, text string) idempotency.Func {
-	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
-		if runs != nil {
-			runs.Add(1)
-		}
-		return idempotency.Result{Response: []byte(text)}, nil
 	}
 }
 
@@ -231,70 +208,143 @@ func TestAnothersKeyIsLeftAlone(t *testing.T) {
 	}
 }
 
-// More records than the server looks at in one step, among other keys.
-func TestAListSeesEveryRecord(t *testing.T) {
-	client := dial(t, serve(t).Addr())
-	s := redisstore.New(client, redisstore.Config{KeyPrefix: "a*[b]?"})
-	want := map[string]bool{}
-	pipe := client.Pipeline()
-	for i := range 1500 {
-		r := claim("a")
-		r.Key.Value = fmt.Sprint(i)
-		_, err := s.Claim(t.Context(), r)
-		must(t, err)
-		want[r.Key.Value] = true
-		pipe.Set(t.Context(), "ab:orders:u1001:"+r.Key.Value, "another's", 0)
-		pipe.Set(t.Context(), fmt.Sprint("a*[b]?:no key ", i), "another's", 0)
-	}
-	_, err := pipe.Exec(t.Context())
-	must(t, err)
-	got := map[string]bool{}
-	for r, err := range s.List(t.Context(), idempotency.Filter{State: idempotency.StateInProgress}) {
-		must(t, err)
-		got[r.Key.Value] = true
-	}
-	if !maps.Equal(got, want) {
-		t.Errorf("%d records, want %d", len(got), len(want))
-	}
-
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	for _, err := range s.List(ended, idempotency.Filter{}) {
-		if !errors.Is(err, context.Canceled) {
-			t.Errorf("a list whose context has ended: %v", err)
-		}
-	}
-}
-
-// Of the records that a sweep is not for, nearly all, it reads no more than their state.
-func TestWhatIsDoneIsNotReadForASweep(t *testing.T) {
-	client := dial(t, serve(t).Addr())
-	s := redisstore.New(client, redisstore.Config{})
-	g := guard(t, s, idempotency.Config{})
-	for i := range 100 {
-		request := asked
-		request.Key.Value = fmt.Sprint("done ", i)
-		_, _, err := g.Do(t.Context(), request, answers(new(atomic.Int32), "o1001"))
-		must(t, err)
-	}
-	_, err := s.Claim(t.Context(), claim("a"))
-	must(t, err)
-	must(t, client.ConfigResetStat(t.Context()).Err())
-	found := 0
-	for _, err := range s.List(t.Context(), idempotency.Filter{State: idempotency.StateInProgress}) {
-		must(t, err)
-		found++
-	}
-	if calls, _, _ := strings.Cut(info(t, client, "commandstats", "cmdstat_evalsha"), ","); found != 1 || calls != "calls=1" {
-		t.Errorf("found %d with %s", found, calls)
-	}
-}
-
 // A server repeats the words of a command that it does not know, the owner's token among them.
 func TestErrorsShowNoWordsOfCommands(t *testing.T) {
 	s := redisstore.New(dial(t, serve(t, "--rename-command", "EVALSHA", "").Addr()), redisstore.Config{})
 	_, err := s.Claim(t.Context(), claim("a-token"))
 	if err == nil || strings.Contains(err.Error(), order.Value) || strings.Contains(err.Error(), "a-token") || !strings.Contains(err.Error(), "unknown command") {
 		t.Errorf("it says %v", err)
+	}
+}
+
+// A call that a server has carried out and not answered is carried out again, by
+// the client or by the guard, and finds its own work.
+func TestALostAnswerIsAskedForAgain(t *testing.T) {
+	server := serve(t)
+	for name, options := range map[string]*redis.Options{
+		"the client tries again": {},
+		"the guard tries again":  {MaxRetries: -1},
+	} {
+		for _, lost := range []int{1, 2} { // of the claim, of claim and completion
+			t.Run(fmt.Sprint(name, ", ", lost), func(t *testing.T) {
+				proxy, err := redisproc.NewProxy(server.Addr())
+				must(t, err)
+				defer proxy.Close()
+				options.Addr, options.ContextTimeoutEnabled = proxy.Addr(), true
+				client := redis.NewClient(options)
+				defer client.Close()
+				g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{})
+				r := asked
+				r.Key.Value = fmt.Sprint(name, lost)
+				_, _, err = g.Do(t.Context(), idempotency.Request{Key: idempotency.Key{Operation: "warm", Principal: "up", Value: name + fmt.Sprint(lost)}, Fingerprint: printOfX}, answers(nil, ""))
+				must(t, err)
+
+				var runs atomic.Int32
+				proxy.Lose(1, "evalsha")
+				result, info, err := g.Do(t.Context(), r, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+					proxy.Lose(lost-1, "evalsha")
+					return answers(&runs, "o1001")(ctx, ex)
+				})
+				if err != nil || string(result.Response) != "o1001" || info.Outcome != idempotency.Created || !info.Stored {
+					t.Errorf("%q, %+v, %v", result.Response, info, err)
+				}
+				if tally := proxy.Tally(); tally.Lost != lost {
+					t.Errorf("%d answers were lost, want %d", tally.Lost, lost)
+				}
+				result, info, err = g.Do(t.Context(), r, answers(&runs, "again"))
+				if err != nil || string(result.Response) != "o1001" || !info.Replayed || runs.Load() != 1 {
+					t.Errorf("retry: %q, %+v, %v, %d runs", result.Response, info, err, runs.Load())
+				}
+			})
+		}
+	}
+}
+
+// A claim that gets no answer at all is given up, and does not block the key for
+// a lease when the server is back.
+func TestAClaimWithoutAnAnswerBlocksNobody(t *testing.T) {
+	server := serve(t)
+	proxy, err := redisproc.NewProxy(server.Addr())
+	must(t, err)
+	t.Cleanup(proxy.Close)
+	client := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
+	t.Cleanup(func() { client.Close() })
+	g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{Lease: time.Hour, Retention: 3 * time.Hour, StoreTimeout: 500 * time.Millisecond})
+	warm := asked
+	warm.Key.Operation = "warm up" // the server knows the script from then on
+	_, _, err = g.Do(t.Context(), warm, answers(nil, ""))
+	must(t, err)
+
+	var runs atomic.Int32
+	proxy.Mute(3, "evalsha")
+	_, info, err := g.Do(t.Context(), asked, answers(&runs, "o1001"))
+	if !errors.Is(err, idempotency.ErrStoreUnavailable) || runs.Load() != 0 {
+		t.Errorf("%+v, %v, %d runs", info, err, runs.Load())
+	}
+	if n := proxy.Tally().Muted; n != 3 {
+		t.Errorf("%d answers were held back, want those to the three tries", n)
+	}
+	proxy.Heal()
+	if _, info, err = g.Do(t.Context(), asked, answers(&runs, "o1001")); err != nil || runs.Load() != 1 {
+		t.Errorf("later: %+v, %v, %d runs", info, err, runs.Load())
+	}
+}
+
+// The server is killed in the middle of a run and comes back with nothing: the
+// run puts its record back.
+func TestAServerThatForgetsIsToldWhatWasDone(t *testing.T) {
+	server := serve(t)
+	g := guard(t, redisstore.New(dial(t, server.Addr()), redisstore.Config{}), idempotency.Config{})
+	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	defer cancel()
+	var runs atomic.Int32
+	_, info, err := g.Do(ctx, asked, func(run context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+		must(t, server.Kill())
+		must(t, server.Restart(ctx, redisproc.Wipe))
+		return answers(&runs, "o1001")(run, ex)
+	})
+	if err != nil || !info.Stored {
+		t.Errorf("%+v, %v", info, err)
+	}
+	r, info, err := g.Do(ctx, asked, answers(&runs, "again"))
+	if err != nil || string(r.Response) != "o1001" || !info.Replayed || runs.Load() != 1 {
+		t.Errorf("retry: %q, %+v, %v, %d runs", r.Response, info, err, runs.Load())
+	}
+}
+
+// It is killed and stays away. The answer is given all the same; when the server
+// is back with what it had, nothing runs before somebody has been asked.
+func TestAServerThatDiesInARunLeavesAQuestion(t *testing.T) {
+	server := serve(t, "--appendonly", "yes", "--appendfsync", "always")
+	client := dial(t, server.Addr())
+	s := redisstore.New(client, redisstore.Config{})
+	orders := 0
+	g := guard(t, s, idempotency.Config{StoreTimeout: 200 * time.Millisecond, Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+		if orders > 0 {
+			return idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil
+		}
+		return idempotency.DidNotHappen(), nil
+	}})
+	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	defer cancel()
+	order1 := func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		orders++
+		return idempotency.Result{Response: []byte("o1001")}, server.Kill()
+	}
+	r, info, err := g.Do(ctx, asked, order1)
+	if err != nil || string(r.Response) != "o1001" || info.Stored || !errors.Is(info.StoreErr, idempotency.ErrStoreUnavailable) {
+		t.Errorf("%q, %+v, %v", r.Response, info, err)
+	}
+	if _, _, err := g.Do(ctx, asked, order1); !errors.Is(err, idempotency.ErrStoreUnavailable) {
+		t.Errorf("while it is away: %v", err)
+	}
+	must(t, server.Restart(ctx, redisproc.Keep))
+	if _, _, err := g.Do(ctx, asked, order1); !errors.Is(err, idempotency.ErrInProgress) {
+		t.Errorf("before the lease has ended: %v", err)
+	}
+	must(t, elapse(client)(ctx, order, time.Minute))
+	r, info, err = g.Do(ctx, asked, order1)
+	if err != nil || string(r.Response) != "o1001" || info.Outcome != idempotency.Takeover || !info.Replayed || orders != 1 {
+		t.Errorf("after it: %q, %+v, %v, %d orders", r.Response, info, err, orders)
 	}
 }

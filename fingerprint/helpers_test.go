@@ -196,17 +196,3 @@ func grow(random *rand.Rand, levels int) any {
 	}
 	return members
 }
-
-func TestSpellingDoesNotMatterAndValuesDo(t *testing.T) {
-	for seed := range uint64(2000) {
-		random := rand.New(rand.NewPCG(8785, seed))
-		tree := grow(random, 4)
-		a, b, c := respell(random, tree), respell(random, tree), respell(random, change(random, tree))
-		if canonical(t, a) != canonical(t, b) {
-			t.Fatalf("seed %d: %s\nand %s\nare the same, and become %s\nand %s", seed, a, b, canonical(t, a), canonical(t, b))
-		}
-		if canonical(t, a) == canonical(t, c) {
-			t.Fatalf("seed %d: %s\nand %s\ndiffer, and become %s", seed, a, c, canonical(t, a))
-		}
-	}
-}

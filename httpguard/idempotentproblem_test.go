@@ -1,10 +1,14 @@
 package httpguard
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
@@ -326,5 +330,89 @@ func situations() []situation {
 			},
 			draft: order201, runs: 2,
 		},
+	}
+}
+
+func TestEachSituationHasItsAnswer(t *testing.T) {
+	for _, statuses := range []Statuses{Draft07, Accepted} {
+		seen := map[int]bool{}
+		for _, c := range situations() {
+			seen[c.row] = true
+			t.Run(fmt.Sprintf("%d/%02d %s", statuses, c.row, c.name), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c.cfg.Statuses = statuses
+					s := newService(t, c.cfg, c.guard)
+					a := c.meet(s)
+					want := c.draft
+					if statuses == Accepted && c.accept != "" {
+						want = c.accept
+					}
+					checkAnswer(t, a, want)
+					for _, header := range c.headers {
+						name, value, exact := strings.Cut(header, ": ")
+						if got := a.header.Get(name); got == "" || exact && got != value {
+							t.Errorf("%s is %q, want %q", name, got, value)
+						}
+					}
+					if runs := s.runs.Load(); runs != c.runs {
+						t.Errorf("the handler ran %d times, want %d", runs, c.runs)
+					}
+					time.Sleep(time.Hour) // for what still runs
+				})
+			})
+		}
+		for row := 1; row <= 20; row++ {
+			if !seen[row] {
+				t.Errorf("no situation of row %d", row)
+			}
+		}
+	}
+}
+
+// checkAnswer checks that a is what want says in short.
+func checkAnswer(t *testing.T, a answer, want string) {
+	t.Helper()
+	var status int
+	var name string
+	fmt.Sscan(want, &status, &name)
+	switch name {
+	case "order", "replay":
+		isOrder(t, a, name == "replay")
+	case "":
+		if a.status != status || !strings.HasPrefix(a.body, "no") {
+			t.Errorf("%d %s, want the handler's %d", a.status, a.body, status)
+		}
+	default:
+		isProblem(t, a, status, name)
+	}
+}
+
+func TestClientsMistakesAreToldApart(t *testing.T) {
+	long := strings.Repeat("k", 256)
+	for _, c := range []struct {
+		name, line, want string
+		cfg              IdempotentConfig
+	}{
+		{"quoted", `"k1"`, "", IdempotentConfig{}},
+		{"bare", `k1`, "", IdempotentConfig{}},
+		{"longest", long[1:], "", IdempotentConfig{}},
+		{"too long", long, "256 bytes", IdempotentConfig{}},
+		{"parameters", `"k1"; a=1`, "", IdempotentConfig{}},
+		{"what is no parameter", `"k1"; A=1`, "parameters", IdempotentConfig{}},
+		{"no quotes where they are asked for", `k1`, "quotes", IdempotentConfig{StrictSyntax: true}},
+		{"shorter than the service wants", `"short"`, "match", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
+		{"as long as the service wants", `"0123456789abcdef"`, "", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
+		{"quotes where they are asked for", `"k1"`, "", IdempotentConfig{StrictSyntax: true}},
+	} {
+		s := newService(t, c.cfg, idempotency.Config{})
+		a := record(s.handler, keyed(c.line, "{}"))
+		if c.want == "" {
+			isOrder(t, a, false)
+			continue
+		}
+		wantProblem(t, a, http.StatusBadRequest, "key-invalid")
+		if !strings.Contains(a.body, c.want) || s.runs.Load() != 0 {
+			t.Errorf("%s: %s, %d runs", c.name, a.body, s.runs.Load())
+		}
 	}
 }

@@ -173,3 +173,33 @@ func TestHintsAreNotInAnotherAnswer(t *testing.T) {
 	server := serve(t, s.handler, false)
 	wantProblem(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), http.StatusServiceUnavailable, "store-unavailable")
 }
+
+// An answer without a type gets the same one as without the middleware, each time.
+func TestTypeIsGuessedAsEver(t *testing.T) {
+	for name, c := range map[string]struct {
+		create http.HandlerFunc
+		want   string
+	}{
+		"guessed": {func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") }, "text/html; charset=utf-8"},
+		"none": {func(w http.ResponseWriter, _ *http.Request) {
+			w.Header()["Content-Type"] = nil
+			io.WriteString(w, "<html>")
+		}, ""},
+		"encoded": {func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Encoding", "br")
+			io.WriteString(w, "<html>")
+		}, ""},
+		"no body":  {func(w http.ResponseWriter, _ *http.Request) {}, ""},
+		"no reply": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) }, ""},
+	} {
+		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s.create = c.create
+		server := serve(t, s.handler, false)
+		for range 2 {
+			a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			if got := a.header.Get("Content-Type"); got != c.want {
+				t.Errorf("%s: %q, want %q", name, got, c.want)
+			}
+		}
+	}
+}

@@ -11,27 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestNamesAreThoseOfTheDocumentation(t *testing.T) {
-	for want, got := range map[string]fmt.Stringer{
-		"CREATED": idempotency.Created, "IN_PROGRESS": idempotency.InProgress, "REPLAY": idempotency.Replay,
-		"FINGERPRINT_MISMATCH": idempotency.Mismatch, "TAKEOVER": idempotency.Takeover, "UNKNOWN": idempotency.Undecided,
-		"Outcome(9)": idempotency.Outcome(9), "State(0)": idempotency.State(0),
-		"happened": idempotency.Happened(idempotency.Result{}), "did_not_happen": idempotency.DidNotHappen(),
-		"cannot_tell": idempotency.Verdict{},
-	} {
-		if got.String() != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-	for want, got := range map[string]idempotency.State{
-		"IN_PROGRESS": idempotency.StateInProgress, "SUCCESS": idempotency.StateSuccess, "UNKNOWN": idempotency.StateUnknown,
-	} {
-		if got.String() != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-}
-
 // What is logged of an error or a run says when to come back, and shows no key.
 func TestErrorsAndRunsShowNoKey(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -58,4 +37,25 @@ func TestErrorsAndRunsShowNoKey(t *testing.T) {
 			t.Errorf("a key is in %q", seen)
 		}
 	})
+}
+
+// That the work of one guard had no effect says nothing of the work around it.
+func TestNoEffectIsSaidOfOneRunAlone(t *testing.T) {
+	payments, orders := guard(t, memory(), idempotency.Config{}), guard(t, memory(), idempotency.Config{})
+	expired := errors.New("the card has expired")
+	var paid, ordered counter
+	order := func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
+		ordered.n.Add(1) // and committed
+		_, _, err := payments.Do(ctx, asked, paid.failing(idempotency.NoEffect(expired)))
+		return idempotency.Result{}, err
+	}
+	if _, _, err := orders.Do(t.Context(), asked, order); !errors.Is(err, expired) {
+		t.Errorf("it says %v", err)
+	}
+	if _, _, err := orders.Do(t.Context(), asked, order); !errors.Is(err, idempotency.ErrUnknown) || ordered.runs() != 1 {
+		t.Errorf("%d orders, and %v", ordered.runs(), err)
+	}
+	if payments.Do(t.Context(), asked, paid.failing(expired)); paid.runs() != 2 {
+		t.Errorf("%d payments were tried", paid.runs())
+	}
 }

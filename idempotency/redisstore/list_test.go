@@ -2,8 +2,12 @@ package redisstore_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -11,6 +15,65 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 )
+
+// More records than the server looks at in one step, among other keys.
+func TestAListSeesEveryRecord(t *testing.T) {
+	client := dial(t, serve(t).Addr())
+	s := redisstore.New(client, redisstore.Config{KeyPrefix: "a*[b]?"})
+	want := map[string]bool{}
+	pipe := client.Pipeline()
+	for i := range 1500 {
+		r := claim("a")
+		r.Key.Value = fmt.Sprint(i)
+		_, err := s.Claim(t.Context(), r)
+		must(t, err)
+		want[r.Key.Value] = true
+		pipe.Set(t.Context(), "ab:orders:u1001:"+r.Key.Value, "another's", 0)
+		pipe.Set(t.Context(), fmt.Sprint("a*[b]?:no key ", i), "another's", 0)
+	}
+	_, err := pipe.Exec(t.Context())
+	must(t, err)
+	got := map[string]bool{}
+	for r, err := range s.List(t.Context(), idempotency.Filter{State: idempotency.StateInProgress}) {
+		must(t, err)
+		got[r.Key.Value] = true
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("%d records, want %d", len(got), len(want))
+	}
+
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, err := range s.List(ended, idempotency.Filter{}) {
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("a list whose context has ended: %v", err)
+		}
+	}
+}
+
+// Of the records that a sweep is not for, nearly all, it reads no more than their state.
+func TestWhatIsDoneIsNotReadForASweep(t *testing.T) {
+	client := dial(t, serve(t).Addr())
+	s := redisstore.New(client, redisstore.Config{})
+	g := guard(t, s, idempotency.Config{})
+	for i := range 100 {
+		request := asked
+		request.Key.Value = fmt.Sprint("done ", i)
+		_, _, err := g.Do(t.Context(), request, answers(new(atomic.Int32), "o1001"))
+		must(t, err)
+	}
+	_, err := s.Claim(t.Context(), claim("a"))
+	must(t, err)
+	must(t, client.ConfigResetStat(t.Context()).Err())
+	found := 0
+	for _, err := range s.List(t.Context(), idempotency.Filter{State: idempotency.StateInProgress}) {
+		must(t, err)
+		found++
+	}
+	if calls, _, _ := strings.Cut(info(t, client, "commandstats", "cmdstat_evalsha"), ","); found != 1 || calls != "calls=1" {
+		t.Errorf("found %d with %s", found, calls)
+	}
+}
 
 // Slots may move to another server while the records are listed: some have moved, some
 // are half-way. No record is missed, and the list does not end.

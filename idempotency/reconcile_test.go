@@ -9,14 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// saying is a Reconciler that remembers what it was asked and says v.
-func saying(v idempotency.Verdict, err error, asked *[]idempotency.Record) idempotency.Reconciler {
-	return func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
-		*asked = append(*asked, r)
-		return v, err
-	}
-}
-
 // A run was interrupted, before its effect, after it, or nobody knows; its retry
 // comes after the lease.
 func TestWhoTakesOverAsksBeforeRunning(t *testing.T) {

@@ -4,11 +4,107 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
+
+var (
+	order = idempotency.Key{Operation: "orders", Principal: "u1001", Value: "req-001"}
+	asked = idempotency.Request{Key: order, Fingerprint: "v1:x"}
+)
+
+func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency.Guard {
+	t.Helper()
+	if c.Clock == nil {
+		c.Clock = clock.NewSkewed(1) // as virtual as the bubble, if there is one
+	}
+	g, err := idempotency.New(s, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+func memory() *memstore.Store { return memstore.New(clock.NewSkewed(1)) }
+
+// bubble runs f with time of its own.
+func bubble(t *testing.T, f func(t *testing.T)) { t.Helper(); synctest.Test(t, f) }
+
+// counter counts runs.
+type counter struct{ n atomic.Int32 }
+
+func (c *counter) runs() int { return int(c.n.Load()) }
+
+// answering is a run that answers text after d.
+func (c *counter) answering(text string, d time.Duration) idempotency.Func {
+	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		c.n.Add(1)
+		time.Sleep(d)
+		return idempotency.Result{Response: []byte(text)}, nil
+	}
+}
+
+// failing is a run that fails.
+func (c *counter) failing(err error) idempotency.Func {
+	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		c.n.Add(1)
+		return idempotency.Result{}, err
+	}
+}
+
+// interrupted leaves the record of asked as a process does that has claimed it and
+// is gone, with its lease over.
+func interrupted(t *testing.T, s idempotency.Store) {
+	t.Helper()
+	c, err := s.Claim(t.Context(), idempotency.ClaimRequest{
+		Key: order, Fingerprint: asked.Fingerprint, Owner: idempotency.NewToken(),
+		Lease: 15 * time.Second, Retention: 24 * time.Hour, Holder: "gone/1",
+	})
+	if err != nil || c.Outcome != idempotency.Created {
+		t.Fatalf("%v, %v", c.Outcome, err)
+	}
+	time.Sleep(15 * time.Second)
+}
+
+func state(t *testing.T, s idempotency.Store) idempotency.State {
+	t.Helper()
+	r, err := s.Get(t.Context(), order)
+	if errors.Is(err, idempotency.ErrNotFound) {
+		return 0
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r.State
+}
+
+// attempt calls Do in a goroutine of its own, as a server does that recovers from
+// panics, and returns what it panicked with.
+func attempt(t *testing.T, g *idempotency.Guard, fn idempotency.Func) (info idempotency.Info, panicked any, err error) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() { panicked = recover() }()
+		_, info, err = g.Do(t.Context(), asked, fn)
+	}()
+	<-done
+	return info, panicked, err
+}
+
+// saying is a Reconciler that remembers what it was asked and says v.
+func saying(v idempotency.Verdict, err error, asked *[]idempotency.Record) idempotency.Reconciler {
+	return func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
+		*asked = append(*asked, r)
+		return v, err
+	}
+}
 
 var errCut = errors.New("connection reset")
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -133,5 +134,48 @@ func TestQuorumRefusesATTLThatItsLockerDoes(t *testing.T) {
 	_, err := SubmitOnce(Quorum(locker), SubmitConfig{Principal: user, TTL: time.Hour})
 	if !errors.Is(err, redlock.ErrInvalid) {
 		t.Errorf("TTL above MaxTTL: %v", err)
+	}
+}
+
+// Real servers, with a network in front of them.
+func TestOfABurstOverANetworkOneIsHandled(t *testing.T) {
+	servers, _ := quorumOf(t)
+	for _, roundTrip := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond} {
+		var runs atomic.Int64
+		var told decisions
+		end := make(chan struct{})
+		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { runs.Add(1); <-end })
+		var instances []http.Handler
+		for range 3 {
+			var nodes []redlock.Node
+			for _, s := range servers {
+				p, err := redisproc.NewProxy(s.Addr())
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(p.Close)
+				p.Late(roundTrip / 2)
+				p.Lag(roundTrip / 2)
+				nodes = append(nodes, redlock.Redis(&redis.Options{Addr: p.Addr()}))
+			}
+			locker, err := redlock.New(nodes, redlock.Config{DurableNodes: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer locker.Close(context.Background())
+			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true, Decided: told.count}, handler))
+		}
+		answered := make(chan int, 200)
+		for n := range 200 {
+			go func() { answered <- status(instances[n%3]) }()
+		}
+		for range 199 {
+			await(t, answered)
+		}
+		close(end)
+		await(t, answered)
+		if runs.Load() != 1 {
+			t.Errorf("round trip %v: %d runs, %d admitted, %d let through", roundTrip, runs.Load(), told[Admitted].Load(), told[Bypassed].Load())
+		}
 	}
 }

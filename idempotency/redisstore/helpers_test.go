@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -161,4 +162,27 @@ func serveInCluster(ctx context.Context, t *testing.T) *redisproc.Server {
 	}
 	t.Fatal(err)
 	return nil
+}
+
+// info is one line of a section of the server's INFO.
+func info(t *testing.T, client *redis.Client, section, name string) string {
+	t.Helper()
+	text, err := client.Info(t.Context(), section).Result()
+	must(t, err)
+	for line := range strings.Lines(text) {
+		if value, ok := strings.CutPrefix(strings.TrimSpace(line), name+":"); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// answers is a run that counts itself and answers text.
+func answers(runs *atomic.Int32, text string) idempotency.Func {
+	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		if runs != nil {
+			runs.Add(1)
+		}
+		return idempotency.Result{Response: []byte(text)}, nil
+	}
 }

@@ -11,10 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/internal/nodetest"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -73,77 +70,6 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 		decided[Decision(d).String()] = told[d].Load()
 	}
 	return count.Load(), decided
-}
-
-// Instances that come at once may have a node each. If all of them were refused for it,
-// nobody would work on what was submitted.
-func TestASplitVoteIsNobodysLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nodes := nodesInABubble()
-		locker := lockerOn(t, nodes, nil)
-		for i, n := range nodes[:2] {
-			n.Put("submit:u1:POST:/orders:44136fa355b3678a", fmt.Sprint("rival ", i), 20*time.Millisecond)
-		}
-		if got := status(submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))); got != http.StatusOK {
-			t.Errorf("%d, though nobody has a quorum", got)
-		}
-	})
-}
-
-// Nodes that say nothing for a moment, or a process that is too busy to hear them, are no
-// outage.
-func TestAMomentOfSilenceIsNoOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nodes := nodesInABubble()
-		var instances []http.Handler
-		for range 2 {
-			locker := lockerOn(t, nodes, nil)
-			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true}, slow(3*time.Second)))
-		}
-		first := make(chan int)
-		go func() { first <- status(instances[0]) }()
-		time.Sleep(time.Second)
-		for _, n := range nodes {
-			time.AfterFunc(400*time.Millisecond, n.Stop())
-		}
-		if got := status(instances[1]); got != http.StatusTooManyRequests {
-			t.Errorf("%d while the first is working", got)
-		}
-		if got := <-first; got != http.StatusOK {
-			t.Errorf("first: %d", got)
-		}
-	})
-}
-
-// Once a lock has been away for long nobody waits for it, until it is there again.
-func TestNobodyWaitsForALockThatIsAway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nodes := nodesInABubble()
-		locker := lockerOn(t, nodes, nil)
-		time.Sleep(time.Second)
-		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))
-		waits := func(want int, least, most time.Duration) {
-			t.Helper()
-			begun := time.Now()
-			if got := status(h); got != want || time.Since(begun) < least || time.Since(begun) > most {
-				t.Errorf("%d after %v, want %d after %v to %v", got, time.Since(begun), want, least, most)
-			}
-		}
-		for range 2 {
-			var resume []func()
-			for _, n := range nodes {
-				resume = append(resume, n.Stop())
-			}
-			waits(http.StatusServiceUnavailable, patience, 2*patience)
-			waits(http.StatusServiceUnavailable, 0, 3*patience/4)
-			for _, goOn := range resume {
-				goOn()
-			}
-			time.Sleep(time.Second)
-			waits(http.StatusOK, 0, 3*patience/4)
-			time.Sleep(time.Second)
-		}
-	})
 }
 
 // Where the lock is away for long, each instance still knows what it does itself.
@@ -227,47 +153,4 @@ func TestTheNextAsksWhenTheFirstHasGone(t *testing.T) {
 			t.Errorf("%d abandoned, %d admitted", told[Abandoned].Load(), told[Admitted].Load())
 		}
 	})
-}
-
-// Real servers, with a network in front of them.
-func TestOfABurstOverANetworkOneIsHandled(t *testing.T) {
-	servers, _ := quorumOf(t)
-	for _, roundTrip := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond} {
-		var runs atomic.Int64
-		var told decisions
-		end := make(chan struct{})
-		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { runs.Add(1); <-end })
-		var instances []http.Handler
-		for range 3 {
-			var nodes []redlock.Node
-			for _, s := range servers {
-				p, err := redisproc.NewProxy(s.Addr())
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(p.Close)
-				p.Late(roundTrip / 2)
-				p.Lag(roundTrip / 2)
-				nodes = append(nodes, redlock.Redis(&redis.Options{Addr: p.Addr()}))
-			}
-			locker, err := redlock.New(nodes, redlock.Config{DurableNodes: true})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer locker.Close(context.Background())
-			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true, Decided: told.count}, handler))
-		}
-		answered := make(chan int, 200)
-		for n := range 200 {
-			go func() { answered <- status(instances[n%3]) }()
-		}
-		for range 199 {
-			await(t, answered)
-		}
-		close(end)
-		await(t, answered)
-		if runs.Load() != 1 {
-			t.Errorf("round trip %v: %d runs, %d admitted, %d let through", roundTrip, runs.Load(), told[Admitted].Load(), told[Bypassed].Load())
-		}
-	}
 }

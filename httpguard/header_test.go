@@ -2,6 +2,7 @@ package httpguard
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"io"
@@ -266,4 +267,107 @@ func TestAnswersPassMiddlewareThatCompresses(t *testing.T) {
 		lock.mu.Unlock()
 		read("#submitted-twice")
 	})
+}
+
+func TestReplayHasTheSameBytesAndNoHeadersOfItsOwnTime(t *testing.T) {
+	overEach(t, func(t *testing.T, http2 bool) {
+		const body = "\x00\xff\r\n\r\nresponse/1 200\r\n<html>"
+		s := newService(t, IdempotentConfig{StoreHeaders: []string{
+			"X-Total", "X-Hop", "X-Outer", "Set-Cookie", "date", "traceparent", "proxy-authenticate", "X-B3-TraceId"}}, idempotency.Config{})
+		s.create = func(w http.ResponseWriter, r *http.Request) {
+			h := w.Header()
+			for name, value := range map[string]string{
+				"Content-Type": "application/x-order", "Content-Language": "de", "Content-Encoding": "x", "Content-Disposition": "inline",
+				"Content-Location": "/o1", "Location": "/orders/o1", "ETag": `"1"`, "Last-Modified": "Mon, 30 Nov 2026 00:00:00 GMT",
+				"Link": "</a>; rel=next", "X-Total": "7",
+				"Set-Cookie": "session=secret", "WWW-Authenticate": "Basic", "Proxy-Authenticate": "Basic", "Authorization": "x",
+				"Date": "Mon, 30 Nov 2026 00:00:00 GMT", "Age": "1", "Server": "x", "Traceparent": "00-1-1-00", "X-Request-Id": "r1", "X-B3-TraceId": "1",
+				"X-Unlisted": "x", "X-Hop": "x", "Connection": "x-hop, x-other", "Idempotent-Replayed": "true",
+			} {
+				h.Set(name, value)
+			}
+			h.Add("Vary", "Accept")
+			h.Add("Vary", "Accept-Language")
+			h.Del("X-Outer-Deleted")
+			w.WriteHeader(http.StatusCreated)
+			io.WriteString(w, body[:5])
+			io.WriteString(w, body[5:])
+		}
+		outer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Outer", r.Header.Get("X-Request-Id"))
+			w.Header().Set("X-Outer-Deleted", "x")
+			w.Header().Set("Content-Language", "en")
+			w.Header().Set("Vary", "Origin")
+			s.handler.ServeHTTP(w, r)
+		})
+		server := serve(t, outer, http2)
+		first := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r1")
+		again := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r2")
+		if first.status != 201 || again.status != 201 || first.body != body || again.body != body {
+			t.Errorf("%d %q, then %d %q", first.status, first.body, again.status, again.body)
+		}
+		for _, name := range []string{"Content-Type", "Content-Language", "Content-Encoding", "Content-Disposition", "Content-Location",
+			"Location", "ETag", "Last-Modified", "Link", "Vary", "X-Total", "Content-Length"} {
+			if a, b := first.header.Values(name), again.header.Values(name); len(a) == 0 || !slices.Equal(a, b) {
+				t.Errorf("%s is %q, then %q", name, a, b)
+			}
+		}
+		for _, name := range []string{"Set-Cookie", "WWW-Authenticate", "Proxy-Authenticate", "Authorization", "Age", "Server",
+			"Traceparent", "X-B3-TraceId", "X-Request-Id", "X-Unlisted", "X-Hop"} {
+			if values := again.header.Values(name); len(values) > 0 {
+				t.Errorf("%s is replayed: %q", name, values)
+			}
+		}
+		if first.header.Get("Set-Cookie") == "" || first.header.Get("X-Unlisted") == "" || first.header.Get("X-Outer-Deleted") != "" {
+			t.Errorf("the first answer lacks what the handler said: %v", first.header)
+		}
+		if again.header.Get("X-Outer") != "r2" || len(again.header.Values("Date")) != 1 || again.header.Get("Date") == "Mon, 30 Nov 2026 00:00:00 GMT" {
+			t.Errorf("the replay's own headers: %v", again.header)
+		}
+		if again.header.Get("Idempotent-Replayed") != "true" {
+			t.Error("the replay does not say that it is one")
+		}
+	})
+}
+
+// A type that middleware further out has set is the handler's too, and each time.
+func TestReplayKeepsTheTypeThatWasSetFurtherOut(t *testing.T) {
+	for name, typed := range map[string]string{"left alone": "", "set again": "application/json", "set to another": "text/plain"} {
+		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s.create = func(w http.ResponseWriter, _ *http.Request) {
+			if typed != "" {
+				w.Header().Set("Content-Type", typed)
+			}
+			io.WriteString(w, "{}")
+		}
+		server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			s.handler.ServeHTTP(w, r)
+		}), false)
+		for range 2 {
+			a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			if got, want := a.header.Get("Content-Type"), cmp.Or(typed, "application/json"); got != want {
+				t.Errorf("%s: %q, want %q", name, got, want)
+			}
+		}
+	}
+}
+
+// What does not come from a handler is held to the same rules.
+func TestReconciledAnswerHasNoHeadersThatAreNotStored(t *testing.T) {
+	s := newService(t, IdempotentConfig{StoreHeaders: []string{"X-Total"}}, idempotency.Config{
+		Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+			return idempotency.Happened(Response{
+				Status: http.StatusCreated,
+				Header: http.Header{"Location": {"/orders/o1"}, "X-Total": {"7"}, "Set-Cookie": {"session=secret"}, "X-Other": {"x"}},
+			}.Result()), nil
+		},
+	})
+	s.create = answers(500)
+	s.post()
+	a := s.post()
+	if a.status != http.StatusCreated || a.header.Get("Location") == "" || a.header.Get("X-Total") != "7" ||
+		a.header.Get("Set-Cookie") != "" || a.header.Get("X-Other") != "" {
+		t.Errorf("%d %v", a.status, a.header)
+	}
 }

@@ -12,20 +12,6 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// attempt calls Do in a goroutine of its own, as a server does that recovers from
-// panics, and returns what it panicked with.
-func attempt(t *testing.T, g *idempotency.Guard, fn idempotency.Func) (info idempotency.Info, panicked any, err error) {
-	t.Helper()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		defer func() { panicked = recover() }()
-		_, info, err = g.Do(t.Context(), asked, fn)
-	}()
-	<-done
-	return info, panicked, err
-}
-
 // However a run ends that has not said that it did nothing, its key is not free.
 func TestAFailureNeverFreesTheKey(t *testing.T) {
 	failure := errors.New("500")
@@ -152,4 +138,21 @@ func TestReasonsAreShortText(t *testing.T) {
 	if r.Holder != "host ?" {
 		t.Errorf("its holder is %q", r.Holder)
 	}
+}
+
+// A record that the store has lost while its run went on is there again if nobody knows
+// what came of that.
+func TestAnAmbiguousRunIsNotForgottenWithItsRecord(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := &bare{memory()}
+		g := guard(t, s, idempotency.Config{})
+		var run counter
+		_, info, _ := g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			s.Store = memory() // it has failed over to one that knows nothing
+			return run.failing(errors.New("the commit was not answered"))(ctx, ex)
+		})
+		if _, _, err := g.Do(t.Context(), asked, run.answering("o1001", 0)); !errors.Is(err, idempotency.ErrUnknown) || run.runs() != 1 || !info.Stored {
+			t.Errorf("%+v, then %v after %d runs", info, err, run.runs())
+		}
+	})
 }

@@ -1,0 +1,166 @@
+package httpguard
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+func TestWhatTellsRequestsApart(t *testing.T) {
+	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
+	const body = `{"productId":1234567890123456789,"quantity":1}`
+	send := func(target, body string, header ...string) answer {
+		r := keyed("k1", body)
+		r.URL.Path, r.URL.RawQuery, _ = strings.Cut(target, "?")
+		for i := 0; i < len(header); i += 2 {
+			r.Header.Set(header[i], header[i+1])
+		}
+		return record(s.handler, r)
+	}
+	isOrder(t, send("/orders?b=2&a=1", body), false)
+	isOrder(t, send("/orders?a=1&b=2", `{"quantity":1.0, "productId":1234567890123456789}`), true)
+	isOrder(t, send("/orders?a=1&b=2", body, "User-Agent", "another", "Traceparent", "00-1-1-00", "Cookie", "a=b",
+		"Content-Type", "application/json; charset=utf-8"), true)
+	for _, mismatch := range []answer{
+		send("/orders?a=1&b=2", `{"productId":1234567890123456788,"quantity":1}`),
+		send("/orders?a=1&b=3", body),
+		send("/order?a=1&b=2", body),
+		send("/orders?a=1&b=2", body, "Content-Type", "text/plain"),
+	} {
+		wantProblem(t, mismatch, http.StatusUnprocessableEntity, "mismatch")
+	}
+	if runs := s.runs.Load(); runs != 1 {
+		t.Errorf("%d runs", runs)
+	}
+}
+
+// Records that were stored before bodies were compared by what they say are found by the
+// requests that made them. What was compared rightly has the very fingerprint that it had,
+// which instances of both kinds find while a fleet is upgraded.
+func TestStoredFingerprintsStillMatch(t *testing.T) {
+	plain, err := fingerprint.New(fingerprint.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, err := fingerprint.New(fingerprint.Config{Version: "v7", Key: []byte("0123456789abcdef")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: Fingerprint, Schemes: []*fingerprint.Scheme{plain, own}}}
+	for _, c := range []struct {
+		target, contentType, encoding, body string
+		plain, own                          fingerprint.Print
+		repacked                            bool
+	}{
+		{"/orders", "application/json", "", "{\"skuId\": 1, \"count\": 2.0}",
+			"v1:2814f6eabaef683495f63e5fcfbb54adce3b7eecc06081dea9f072b11b19e372", "v7:5c0739e1d4ff8aebab0186956330829d85b0ea68155e6021c1421d962fe852ec", false},
+		{"/orders?b=2&a=1", "application/vnd.order+json; charset=utf-8", "", "{\"skuId\":1}",
+			"v1:ea3a63c241be33018d06b889fdff0f85f16e4524dde86f962584d08cb1896b10", "v7:99089de0f4ac9a9433b839ddaca0b3da58f6ff5bac3c6d2160656855fe43a70d", false},
+		{"/orders", "application/json", "gzip", "{\"skuId\":1}",
+			"v1:4e819e0e184a5489daa0c963d80258fba266213bf63c5ddb72af4e774b5016ba", "v7:22f243c7ffd8ee048a52e112d4746c98cc24dfa794a5bfa0de767f4b44320626", false},
+		{"/orders", "application/json", "br", "\v\x05\x80{\"skuId\":1}\x03",
+			"v1:e90fc78bccd0122d5f4ca2e1824353e0d61c33f1644ceba38a913c91a0829e22", "v7:11c202414c8e29b44ffa27a662f14cc691d6e90dcde124430537893396760279", false},
+		{"/orders", "text/plain; charset=utf-8", "", "one tea",
+			"v1:d65236f45239534b0b22571badba24e20d0f5784f390ffa3e1e9b7222cedecbe", "v7:3f47b9d03405e1a839584b76b464e3a5888344f4d8b90bfd3c35aaa82f3b8478", false},
+		{"/orders", "application/octet-stream", "", "\x00\xff\r\n",
+			"v1:dabbb59d3027ff1097f3358a598afe80e44582f4cebd512ae9682a4655c872e2", "v7:6f71e6fd770dfa6dc71462d528984624bfa5773bc1e3173f6c6b3f7397694ed7", false},
+		{"/orders", "", "", "one tea",
+			"v1:fe2d3cb473b9426559c649aa459a77951aab55b19c2fed0cad6d6dd4003086ad", "v7:286087022092cadb0daf6576c0aaa2664a2747f4c5872225d3dd7744d3b8fa24", false},
+		{"/orders", "application/json", "", "",
+			"v1:3e0b0951aac06b34633e460145cf70687694119220494a4267d733b37d8c6819", "v7:e2a47aef3a54abb7facd1f7f5c2f02adfcaaa5b36241d399bb65544309d30868", false},
+		{"/orders", "application/x-www-form-urlencoded", "", "count=2&skuId=a+b",
+			"v1:590a8e708069eedbdef051cc856d52315316dfd6ad336e67411f41847ad92987", "v7:2002bfcfb61b9024021306fdbf5512929d905fcfd75f4d003e07856073be20ca", false},
+		{"/orders", "application/x-www-form-urlencoded", "", "skuId=a%20b&count=2",
+			"v1:4ff024a109d4d568583e93220d2cdbeaf6a15f0f75eb3463d607638a8e50aee4", "v7:93812219378dd6c9a4746490fbe26a5c5eb5ce22c60c80f11df70d8eae6067d0", true},
+		{"/orders", "multipart/form-data; boundary=XX", "", "--XX\r\nContent-Disposition: form-data; name=\"skuId\"\r\n\r\n1\r\n--XX--\r\n",
+			"v1:0908a52385da6f8f92bd1537bc61395e940999866f3f6e56087f94e2fc8d5b0d", "v7:c5213722e2ba4f7326401b594a4906d34e336ac173c0968115cb550e375495bd", true},
+		{"/orders", "application/json", "gzip", "\x1f\x8b\b\x00\x00\x00\x00\x00\x00\xff\xaaV*\xce.\xf5LQ\xb22\xac\x05\x04\x00\x00\xff\xff.\x8c\x18\x88\v\x00\x00\x00",
+			"v1:04a36c2a4dcd5a2531b0e68967faed89a8de130696b09931555279ea7d9f0af2", "v7:7f90101c2aa7063f492a5495e80314f010b03b0fb8652cf4341edccae9bef40f", true},
+		{"/orders", "text/plain", "gzip", "\x1f\x8b\b\x00\x00\x00\x00\x00\x00\xff\xaaV*\xce.\xf5LQ\xb22\xac\x05\x04\x00\x00\xff\xff.\x8c\x18\x88\v\x00\x00\x00",
+			"v1:fc3879fc1be702414c72ef544644bc866a3a9049f9a99e70713896b5f848d6f8", "v7:feeffb397b0325a19b36c5fdec1e5a271c56cb3fc8d224828858570d1d25b7fa", true},
+	} {
+		r := packedAs{c.contentType, c.encoding, c.body}.request(c.target)
+		prints, _, err := i.fingerprints(r, []byte(c.body))
+		if err != nil || !slices.Contains(prints, c.plain) || !slices.Contains(prints, c.own) {
+			t.Errorf("%s %s %.40q: %v, %v; want %s and %s among them", c.contentType, c.encoding, c.body, prints, err, c.plain, c.own)
+		}
+		if now, err := Fingerprint(plain, r, []byte(c.body)); err != nil || (now != c.plain) != c.repacked {
+			t.Errorf("%s %s %.40q: is now %s, was %s, %v", c.contentType, c.encoding, c.body, now, c.plain, err)
+		}
+	}
+}
+
+func TestReplacedSchemeStillFindsItsRecords(t *testing.T) {
+	scheme := func(version string) *fingerprint.Scheme {
+		s, err := fingerprint.New(fingerprint.Config{Version: version})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	v1, v2 := scheme("v1"), scheme("v2")
+	s := newService(t, IdempotentConfig{Schemes: []*fingerprint.Scheme{v1}}, idempotency.Config{})
+	isOrder(t, s.post(), false)
+	_, both := s.instance(IdempotentConfig{Schemes: []*fingerprint.Scheme{v2, v1}}, idempotency.Config{}, clock.NewSkewed(1))
+	isOrder(t, record(both, keyed("k1", `{"skuId":1}`)), true)
+	wantProblem(t, record(both, keyed("k1", `{"skuId":2}`)), http.StatusUnprocessableEntity, "mismatch")
+	_, only := s.instance(IdempotentConfig{Schemes: []*fingerprint.Scheme{v2}}, idempotency.Config{}, clock.NewSkewed(1))
+	wantProblem(t, record(only, keyed("k1", `{"skuId":1}`)), http.StatusUnprocessableEntity, "mismatch")
+}
+
+// While a fleet is upgraded both kinds of instances meet the same keys. One that compares
+// bytes is stood for by what it would store and ask for.
+func TestFleetIsUpgraded(t *testing.T) {
+	scheme, err := fingerprint.New(fingerprint.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	byBytes := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
+		return s.Sum([]byte(r.Method), []byte(r.URL.EscapedPath()), nil, []byte(mediaType(r.Header.Get("Content-Type"))), body), nil
+	}
+	keyed := func(p packedAs, key string) *http.Request {
+		r := p.request("/orders")
+		r.Header.Set("Idempotency-Key", `"`+key+`"`)
+		return r
+	}
+	for _, upgrading := range []bool{false, true} {
+		s := newService(t, IdempotentConfig{Fingerprint: byBytes, Schemes: []*fingerprint.Scheme{scheme}}, idempotency.Config{})
+		before := s.handler
+		_, after := s.instance(IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, nil)
+		for name, same := range map[string][]packedAs{"a form": spellings(t)["a form"], "an upload": spellings(t)["an upload"]} {
+			isOrder(t, record(before, keyed(same[0], name+" before")), false)
+			isOrder(t, record(after, keyed(same[0], name+" before")), true)
+			a := record(after, keyed(same[1], name+" before")) // nobody can know
+			if a.status != http.StatusUnprocessableEntity || !strings.Contains(a.body, "retry") {
+				t.Errorf("%s: %d %s", name, a.status, a.body)
+			}
+			isOrder(t, record(after, keyed(same[0], name+" after")), false)
+			if upgrading {
+				isOrder(t, record(before, keyed(same[0], name+" after")), true)
+				wantProblem(t, record(after, keyed(same[1], name+" after")), http.StatusUnprocessableEntity, "not-comparable")
+			} else {
+				isOrder(t, record(after, keyed(same[1], name+" after")), true)
+			}
+		}
+	}
+}
+
+// A function of the user's between the two changes nothing of that.
+func TestOwnFingerprintFindsItsOldRecordsToo(t *testing.T) {
+	own := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
+		p, err := Fingerprint(s, r, body)
+		return s.Sum([]byte(p), []byte(r.Header.Get("Tenant"))), err
+	}
+	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: own, Schemes: []*fingerprint.Scheme{new(fingerprint.Scheme)}}}
+	p := spellings(t)["an upload"][0]
+	prints, _, err := i.fingerprints(p.request("/orders"), []byte(p.body))
+	was := i.Schemes[0].Sum([]byte(i.Schemes[0].Sum([]byte("POST"), []byte("/orders"), nil, []byte("multipart/form-data"), []byte(p.body))), nil)
+	if err != nil || len(prints) != 2 || prints[1] != was {
+		t.Errorf("%v, %v; want %s as the second", prints, err, was)
+	}
+}

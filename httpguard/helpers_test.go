@@ -1,0 +1,616 @@
+package httpguard
+
+import (
+	"bytes"
+	"compress/flate"
+	"compress/gzip"
+	"compress/zlib"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// user is the principal in all tests.
+func user(r *http.Request) string { return r.Header.Get("User") }
+
+// serve is a server on a real socket, which speaks HTTP/2 if http2 is set.
+func serve(t testing.TB, h http.Handler, http2 bool) *httptest.Server {
+	t.Helper()
+	s := httptest.NewUnstartedServer(h)
+	s.Config.ErrorLog = log.New(complaints{t}, "", 0)
+	if http2 {
+		s.EnableHTTP2 = true
+		s.StartTLS()
+	} else {
+		s.Start()
+	}
+	t.Cleanup(s.Close)
+	return s
+}
+
+// complaints is what the server logs. Panics, and connections that tests give up,
+// are no failure; that the header was written twice is.
+type complaints struct{ testing.TB }
+
+func (c complaints) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("superfluous")) {
+		c.Errorf("%s", line)
+	}
+	return len(line), nil
+}
+
+// await is what comes from c, which is a failure if nothing does.
+func await[T any](t testing.TB, c <-chan T) (v T) {
+	t.Helper()
+	select {
+	case v = <-c:
+	case <-time.After(20 * time.Second):
+		t.Fatal("nothing has come for 20s")
+	}
+	return v
+}
+
+// overEach runs test over both versions of HTTP.
+func overEach(t *testing.T, test func(t *testing.T, http2 bool)) {
+	t.Run("http1", func(t *testing.T) { test(t, false) })
+	t.Run("http2", func(t *testing.T) { test(t, true) })
+}
+
+// answer is a response that has been read.
+type answer struct {
+	status int
+	header http.Header
+	body   string
+	hangUp bool // the server closes the connection
+}
+
+// send sends a request with user u1 and a JSON body, and reads the answer.
+func send(t testing.TB, s *httptest.Server, method, path, body string, header ...string) answer {
+	t.Helper()
+	a, err := trySend(t.Context(), s, method, path, strings.NewReader(body), header...)
+	if err != nil {
+		t.Error(err) // not Fatal, as it may be any goroutine
+	}
+	return a
+}
+
+func trySend(ctx context.Context, s *httptest.Server, method, path string, body io.Reader, header ...string) (answer, error) {
+	r, err := http.NewRequestWithContext(ctx, method, s.URL+path, body)
+	if err != nil {
+		return answer{}, err
+	}
+	for i := 0; i < len(header); i += 2 {
+		r.Header.Add(header[i], header[i+1])
+	}
+	if r.Header.Get("User") == "" {
+		r.Header.Set("User", "u1")
+	}
+	r.Header.Set("Content-Type", "application/json")
+	client := *s.Client()
+	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	res, err := client.Do(r)
+	if err != nil {
+		return answer{}, err
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	return answer{res.StatusCode, res.Header, string(text), res.Close}, err
+}
+
+// wantProblem checks that a is a problem of this status and name.
+func wantProblem(t testing.TB, a answer, status int, name string) {
+	t.Helper()
+	var got struct {
+		Type, Title, Detail string
+		Status              int
+	}
+	if err := json.Unmarshal([]byte(a.body), &got); err != nil {
+		t.Errorf("%d %q: %v", a.status, a.body, err)
+	}
+	if a.status != status || got.Status != status || got.Type != defaultDocs+"#"+name || got.Title == "" || got.Detail == "" {
+		t.Errorf("%d %s, want %d and type …#%s", a.status, a.body, status, name)
+	}
+	if kind := a.header.Get("Content-Type"); kind != "application/problem+json" {
+		t.Errorf("Content-Type %q", kind)
+	}
+	if link := a.header.Get("Link"); link != "<"+defaultDocs+"#"+name+`>; rel="describedby"` {
+		t.Errorf("Link %q", link)
+	}
+}
+
+type zeros struct{}
+
+func (zeros) Read(p []byte) (int, error) {
+	clear(p)
+	return len(p), nil
+}
+
+// request is one of user u1 with a JSON body, for a handler that is called
+// directly.
+func request(method, path, body string) *http.Request {
+	r := httptest.NewRequest(method, path, strings.NewReader(body))
+	r.Header.Set("User", "u1")
+	r.Header.Set("Content-Type", "application/json")
+	return r
+}
+
+func record(h http.Handler, r *http.Request) answer {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return answer{status: w.Code, header: w.Header(), body: w.Body.String()}
+}
+
+// service creates orders behind Idempotent, on a store that can fail. In a
+// bubble time is the bubble's.
+type service struct {
+	t       testing.TB
+	store   *faultyStore
+	guard   *idempotency.Guard
+	handler http.Handler
+
+	runs    atomic.Int64 // of create
+	attempt atomic.Int64 // of the last one
+	create  http.HandlerFunc
+}
+
+// created answers as the first order of a shop does.
+func created(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Location", "/orders/o1")
+	w.WriteHeader(http.StatusCreated)
+	io.WriteString(w, `{"orderId":"o1"}`)
+}
+
+func newService(t testing.TB, cfg IdempotentConfig, of idempotency.Config) *service {
+	t.Helper()
+	s := &service{t: t, create: created}
+	c := clock.NewSkewed(1)
+	s.store = newFaultyStore(memstore.New(c))
+	s.guard, s.handler = s.instance(cfg, of, c)
+	return s
+}
+
+// instance is a further process of the service, with a clock of its own.
+func (s *service) instance(cfg IdempotentConfig, of idempotency.Config, c clock.Clock) (*idempotency.Guard, http.Handler) {
+	s.t.Helper()
+	of.Clock = c
+	guard, err := idempotency.New(s.store, of)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	if cfg.Principal == nil {
+		cfg.Principal = user
+	}
+	wrap, err := Idempotent(guard, cfg)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return guard, wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.runs.Add(1)
+		if run := RunOf(r.Context()); run != nil {
+			s.attempt.Store(run.Attempt)
+		}
+		s.create(w, r)
+	}))
+}
+
+// keyed is a request of user u1 with a key.
+func keyed(key, body string) *http.Request {
+	r := request("POST", "/orders", body)
+	r.Header.Set("Idempotency-Key", key)
+	return r
+}
+
+// post sends order k1 to the handler, and waits for the answer.
+func (s *service) post() answer { return record(s.handler, keyed("k1", `{"skuId":1}`)) }
+
+// ownedByADeadProcess claims k1's record for a process that is not there any more.
+func (s *service) ownedByADeadProcess(lease time.Duration) {
+	s.t.Helper()
+	r := keyed("k1", `{"skuId":1}`)
+	cfg, err := IdempotentConfig{Principal: user}.withDefaults()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	print, err := Fingerprint(cfg.Schemes[0], r, []byte(`{"skuId":1}`))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	claim, err := s.store.Store.Claim(context.Background(), idempotency.ClaimRequest{
+		Key:         idempotency.Key{Operation: "POST /orders", Principal: "u1", Value: "k1"},
+		Fingerprint: print, Owner: idempotency.NewToken(), Lease: lease, Retention: 24 * time.Hour, Holder: "dead",
+	})
+	if err != nil || claim.Outcome != idempotency.Created && claim.Outcome != idempotency.Takeover {
+		s.t.Fatalf("claim: %v, %v", claim.Outcome, err)
+	}
+}
+
+func happened(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+	return idempotency.Happened(Response{
+		Status: http.StatusCreated,
+		Header: http.Header{"Content-Type": {"application/json"}, "Location": {"/orders/o1"}},
+		Body:   []byte(`{"orderId":"o1"}`),
+	}.Result()), nil
+}
+
+func didNotHappen(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+	return idempotency.DidNotHappen(), nil
+}
+
+// isOrder checks that a is the answer of created, replayed or not.
+func isOrder(t testing.TB, a answer, replayed bool) {
+	t.Helper()
+	if a.status != http.StatusCreated || a.body != `{"orderId":"o1"}` || a.header.Get("Location") != "/orders/o1" ||
+		a.header.Get("Content-Type") != "application/json" {
+		t.Errorf("%d %v %s, want the order", a.status, a.header, a.body)
+	}
+	want := ""
+	if replayed {
+		want = "true"
+	}
+	if got := a.header.Get("Idempotent-Replayed"); got != want {
+		t.Errorf("Idempotent-Replayed is %q, want %q", got, want)
+	}
+}
+
+// isProblem checks that a is a problem; in the accepted preset one with a status
+// of success has another type.
+func isProblem(t testing.TB, a answer, status int, name string) {
+	t.Helper()
+	if status < 400 {
+		if kind := a.header.Get("Content-Type"); kind != "application/json" {
+			t.Errorf("Content-Type %q with %d", kind, status)
+		}
+		a.header.Set("Content-Type", "application/problem+json")
+	}
+	wantProblem(t, a, status, name)
+}
+
+// recorded is what h answers, and what it panicked with.
+func recorded(h http.Handler, r *http.Request) (a answer, panicked any) {
+	w := httptest.NewRecorder()
+	defer func() {
+		panicked = recover()
+		a = answer{status: w.Code, header: w.Header(), body: w.Body.String()}
+	}()
+	h.ServeHTTP(w, r)
+	return a, nil
+}
+
+func problemName(a answer) string {
+	_, name, _ := strings.Cut(a.body, "#")
+	name, _, _ = strings.Cut(name, `"`)
+	return fmt.Sprint(a.status, " ", name)
+}
+
+func down(s *service) { s.store.set(dead, "claim", "renew", "complete", "unknown", "abandon") }
+
+// answers is a handler that answers with status.
+func answers(status int) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", status) }
+}
+
+// losesItsLease is a handler that goes on until its lease is lost to another, and
+// then does what end says.
+func losesItsLease(s *service, end func(w http.ResponseWriter)) answer {
+	s.create = func(w http.ResponseWriter, r *http.Request) {
+		s.store.set(dead, "renew")
+		<-r.Context().Done()
+		if cause := context.Cause(r.Context()); !errors.Is(cause, idempotency.ErrLeaseLost) {
+			s.t.Errorf("ended by %v, want the loss of the lease", cause)
+		}
+		time.Sleep(15 * time.Second) // it is told before the store would give the lease to another
+		s.ownedByADeadProcess(time.Hour)
+		end(w)
+	}
+	a := s.post()
+	if again := s.post(); problemName(again) != "409 in-progress" && problemName(again) != "202 in-progress" {
+		s.t.Errorf("the record of the one that took over became %s", problemName(again))
+	}
+	return a
+}
+
+// fault is what happens to calls of a store.
+type fault uint8
+
+const (
+	well   fault = iota
+	dead         // they are not carried out, and fail
+	lost         // they are carried out, and fail
+	silent       // they are carried out, and never answered
+)
+
+var errDied = errors.New("the store has died")
+
+// faultyStore is a store in memory whose calls can be made to fail.
+type faultyStore struct {
+	*memstore.Store
+	mu     sync.Mutex // guards what follows
+	faults map[string]fault
+	calls  map[string]int
+}
+
+func newFaultyStore(s *memstore.Store) *faultyStore {
+	return &faultyStore{Store: s, faults: map[string]fault{}, calls: map[string]int{}}
+}
+
+// set makes calls of this name fail, or all of them.
+func (s *faultyStore) set(f fault, calls ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, call := range calls {
+		s.faults[call] = f
+	}
+}
+
+// called is how many calls of this name there have been.
+func (s *faultyStore) called(call string) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls[call]
+}
+
+func through[T any](ctx context.Context, s *faultyStore, call string, carryOut func() (T, error)) (answer T, err error) {
+	s.mu.Lock()
+	f := s.faults[call]
+	s.calls[call]++
+	s.mu.Unlock()
+	if f == dead {
+		return answer, errDied
+	}
+	carried, err := carryOut()
+	switch f {
+	case lost:
+		return answer, errDied
+	case silent:
+		<-ctx.Done()
+		return answer, ctx.Err()
+	}
+	return carried, err
+}
+
+func (s *faultyStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+	return through(ctx, s, "claim", func() (idempotency.Claim, error) { return s.Store.Claim(ctx, r) })
+}
+
+func (s *faultyStore) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
+	return through(ctx, s, "complete", func() (idempotency.Completion, error) { return s.Store.Complete(ctx, r) })
+}
+
+func (s *faultyStore) Renew(ctx context.Context, r idempotency.RenewRequest) error {
+	_, err := through(ctx, s, "renew", func() (struct{}, error) { return struct{}{}, s.Store.Renew(ctx, r) })
+	return err
+}
+
+func (s *faultyStore) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
+	_, err := through(ctx, s, "unknown", func() (struct{}, error) { return struct{}{}, s.Store.MarkUnknown(ctx, r) })
+	return err
+}
+
+func (s *faultyStore) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
+	_, err := through(ctx, s, "abandon", func() (struct{}, error) { return struct{}{}, s.Store.Abandon(ctx, r) })
+	return err
+}
+
+func submitOnceOn(t testing.TB, lock Locker, cfg SubmitConfig, next http.Handler) http.Handler {
+	t.Helper()
+	if cfg.Principal == nil {
+		cfg.Principal = user
+	}
+	wrap, err := SubmitOnce(lock, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return wrap(next)
+}
+
+// order is a handler that says when it has begun, and ends when it is told.
+type order struct {
+	begun, end chan struct{}
+	runs       atomic.Int64
+}
+
+func (o *order) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	o.runs.Add(1)
+	o.begun <- struct{}{}
+	<-o.end
+	w.WriteHeader(http.StatusCreated)
+	io.WriteString(w, `{"orderId":"o1"}`)
+}
+
+func newOrder() *order { return &order{begun: make(chan struct{}, 100), end: make(chan struct{})} }
+
+// slow is a handler that takes d.
+func slow(d time.Duration) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { time.Sleep(d) })
+}
+
+// status is what a POST of the same order gets now.
+func status(h http.Handler) int { return record(h, request("POST", "/orders", "{}")).status }
+
+// memoryLock is a lock in this process, whose nodes can fail.
+type memoryLock struct {
+	*memoryState
+	ttl time.Duration
+}
+
+type memoryState struct {
+	mu    sync.Mutex // guards what follows
+	held  map[string]*memoryLease
+	fails error // what TryAcquire says instead
+
+	released chan string   // gets each key that was released, if not nil
+	hold     chan struct{} // Release waits until it is closed, if not nil
+}
+
+type memoryLease struct {
+	lock  *memoryState
+	key   string
+	until time.Time
+	kept  bool
+}
+
+func newMemoryLock() *memoryLock {
+	return &memoryLock{memoryState: &memoryState{held: map[string]*memoryLease{}}}
+}
+
+func (m *memoryLock) WithTTL(ttl time.Duration) (Locker, error) {
+	if ttl > time.Minute {
+		return nil, fmt.Errorf("%w: ttl %v: want at most a minute", redlock.ErrInvalid, ttl)
+	}
+	return &memoryLock{m.memoryState, ttl}, nil
+}
+
+func (m *memoryLock) TryAcquire(ctx context.Context, key string) (Lease, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if m.fails != nil {
+		return nil, m.fails
+	}
+	if m.left(key) > 0 {
+		return nil, fmt.Errorf("acquire %q: %w", key, redlock.ErrHeld)
+	}
+	lease := &memoryLease{lock: m.memoryState, key: key, until: time.Now().Add(m.ttl)}
+	m.held[key] = lease
+	return lease, nil
+}
+
+func (m *memoryLock) Remaining(_ context.Context, key string) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.left(key)
+}
+
+// left is how long key is held. mu is held.
+func (m *memoryState) left(key string) time.Duration {
+	lease := m.held[key]
+	switch {
+	case lease == nil:
+		return 0
+	case lease.kept:
+		return time.Until(lease.until.Add(time.Hour))
+	}
+	return time.Until(lease.until)
+}
+
+// keys is which keys are held.
+func (m *memoryState) keys() (keys []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for key := range m.held {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+func (l *memoryLease) KeepAlive() {
+	l.lock.mu.Lock()
+	defer l.lock.mu.Unlock()
+	l.kept = true
+}
+
+func (l *memoryLease) Release(ctx context.Context) error {
+	if l.lock.hold != nil {
+		<-l.lock.hold
+	}
+	l.lock.mu.Lock()
+	if l.lock.held[l.key] == l {
+		delete(l.lock.held, l.key)
+	}
+	l.lock.mu.Unlock()
+	if l.lock.released != nil {
+		l.lock.released <- l.key
+	}
+	return ctx.Err()
+}
+
+// nodesInABubble are three nodes in memory.
+func nodesInABubble() []*nodetest.Node {
+	return []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
+}
+
+// lockerOn is one process' quorum lock on these. It is closed with the test.
+func lockerOn(t *testing.T, nodes []*nodetest.Node, trace *redlock.Trace) *redlock.Locker {
+	t.Helper()
+	var all []redlock.Node
+	for _, n := range nodes {
+		all = append(all, n)
+	}
+	locker, err := redlock.New(all, redlock.Config{Clock: clock.NewSkewed(1), Trace: trace})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := locker.Close(context.Background()); err != nil {
+			t.Error(err)
+		}
+	})
+	return locker
+}
+
+// packedAs is a body as a client packs it.
+type packedAs struct{ contentType, encoding, body string }
+
+func (p packedAs) request(target string) *http.Request {
+	r := httptest.NewRequest("POST", target, strings.NewReader(p.body))
+	for name, value := range map[string]string{"User": "u1", "Content-Type": p.contentType, "Content-Encoding": p.encoding} {
+		if value != "" {
+			r.Header.Set(name, value)
+		}
+	}
+	return r
+}
+
+func squeezed(t testing.TB, w interface {
+	io.WriteCloser
+	Reset(io.Writer)
+}, text string) string {
+	t.Helper()
+	var b bytes.Buffer
+	w.Reset(&b)
+	if _, err := io.WriteString(w, text); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return b.String()
+}
+
+func gzipped(t testing.TB, text string, level int) string {
+	t.Helper()
+	w, err := gzip.NewWriterLevel(nil, level)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Name = fmt.Sprint("level ", level) // as gzip of a file has its name and time
+	return squeezed(t, w, text)
+}
+
+func deflated(t testing.TB, text string) (wrapped, bare string) {
+	t.Helper()
+	w, err := flate.NewWriter(nil, 9)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return squeezed(t, zlib.NewWriter(nil), text), squeezed(t, w, text)
+}

@@ -1,0 +1,87 @@
+package httpguard
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
+)
+
+func TestIdempotentConfigIsChecked(t *testing.T) {
+	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, cfg := range map[string]IdempotentConfig{
+		"Principal":   {},
+		"Methods":     {Principal: user, Methods: []string{"POST", "GET"}},
+		"MaxBody":     {Principal: user, MaxBody: -1},
+		"MaxResponse": {Principal: user, MaxResponse: -1},
+		"Statuses":    {Principal: user, Statuses: 2},
+		"RunDegraded": {Principal: user, RunDegraded: true, StrictPersist: true},
+		"DocsURL":     {Principal: user, DocsURL: "docs"},
+	} {
+		if _, err := Idempotent(guard, cfg); err == nil || !strings.Contains(err.Error(), "IdempotentConfig."+want) {
+			t.Errorf("want an error about %s, got %v", want, err)
+		}
+	}
+	if _, err := Idempotent(nil, IdempotentConfig{Principal: user}); err == nil {
+		t.Error("without a guard: no error")
+	}
+}
+
+func TestCurrentShowsWhatHasBecomeOfIt(t *testing.T) {
+	var fails error
+	s := newService(t, IdempotentConfig{Current: func(r *http.Request, stored Response) (Response, error) {
+		stored.Body = []byte(`{"orderId":"o1","status":"PAID"}`)
+		return stored, fails
+	}}, idempotency.Config{})
+	isOrder(t, s.post(), false)
+	if a := s.post(); a.status != 201 || a.body != `{"orderId":"o1","status":"PAID"}` || a.header.Get("Location") != "/orders/o1" {
+		t.Errorf("%d %s", a.status, a.body)
+	}
+	fails = errors.New("no database")
+	wantProblem(t, s.post(), http.StatusServiceUnavailable, "store-unavailable")
+}
+
+func TestRedactedIsShownOnce(t *testing.T) {
+	s := newService(t, IdempotentConfig{Redact: func(r *Response) {
+		copy(r.Body, "****")
+		r.Header.Del("Location")
+	}}, idempotency.Config{})
+	s.create = func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Location", "/cards/4000")
+		io.WriteString(w, "4000 1234")
+	}
+	if a := s.post(); a.body != "4000 1234" || a.header.Get("Location") == "" {
+		t.Errorf("first: %v %q", a.header, a.body)
+	}
+	if a := s.post(); a.body != "**** 1234" || a.header.Get("Location") != "" {
+		t.Errorf("again: %v %q", a.header, a.body)
+	}
+}
+
+// Redact may change what it is given in place: the client gets none of that.
+func TestRedactingInPlaceLeavesTheAnswer(t *testing.T) {
+	s := newService(t, IdempotentConfig{Redact: func(r *Response) { r.Header["Location"][0] = "/cards/****" }}, idempotency.Config{})
+	s.create = func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Location", "/cards/4000") }
+	server := serve(t, s.handler, false)
+	for _, want := range []string{"/cards/4000", "/cards/****"} {
+		if got := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1").header.Get("Location"); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+// A service that cannot say what is asked for runs nothing.
+func TestOperationMustHaveAName(t *testing.T) {
+	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "" }}, idempotency.Config{})
+	wantProblem(t, s.post(), http.StatusInternalServerError, "misconfigured")
+	if s.runs.Load() != 0 {
+		t.Error("the handler ran")
+	}
+}

@@ -1,0 +1,142 @@
+package httpguard
+
+import (
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A window ends by a release, and no lease is reported as lost.
+func TestWindowOnTheQuorumLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lost, released atomic.Int64
+		locker := lockerOn(t, nodesInABubble(), &redlock.Trace{
+			Lost: func(redlock.LostEvent) { lost.Add(1) },
+			Released: func(e redlock.ReleaseEvent) {
+				if e.Err != nil {
+					t.Errorf("released with %v", e.Err)
+				}
+				released.Add(1)
+			},
+		})
+		h := submitOnceOn(t, Quorum(locker), SubmitConfig{Window: true, RequireLock: true}, slow(100*time.Millisecond))
+		if got := status(h); got != http.StatusOK {
+			t.Fatalf("first: %d", got)
+		}
+		time.Sleep(4800 * time.Millisecond)
+		again := record(h, request("POST", "/orders", "{}"))
+		wantProblem(t, again, http.StatusTooManyRequests, "submitted-twice")
+		if after := again.header.Get("Retry-After"); after != "1" {
+			t.Errorf("Retry-After %q, 100ms before the end", after)
+		}
+		time.Sleep(110 * time.Millisecond)
+		if got := status(h); got != http.StatusOK {
+			t.Errorf("after the window: %d", got)
+		}
+		time.Sleep(10 * time.Second)
+		if lost.Load() != 0 || released.Load() != 2 {
+			t.Errorf("%d leases lost, %d released", lost.Load(), released.Load())
+		}
+	})
+}
+
+// Without renewal the lease ends under a handler that takes longer; with it, the
+// guard lasts as long as the handler.
+func TestLongHandlerOnTheQuorumLock(t *testing.T) {
+	for _, renewed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			locker := lockerOn(t, nodesInABubble(), nil)
+			h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Renew: renewed}, slow(8*time.Second))
+			want := map[bool]int{false: http.StatusOK, true: http.StatusTooManyRequests}[renewed]
+			go status(h)
+			time.Sleep(4900 * time.Millisecond)
+			if got := status(h); got != http.StatusTooManyRequests {
+				t.Errorf("renewed %t, within the TTL: %d", renewed, got)
+			}
+			time.Sleep(200 * time.Millisecond)
+			if got := status(h); got != want {
+				t.Errorf("renewed %t, after the TTL: %d, want %d", renewed, got, want)
+			}
+			time.Sleep(time.Minute)
+			if got := status(h); got != http.StatusOK {
+				t.Errorf("renewed %t, after the handler: %d", renewed, got)
+			}
+		})
+	}
+}
+
+// Instances that come at once may have a node each. If all of them were refused for it,
+// nobody would work on what was submitted.
+func TestASplitVoteIsNobodysLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := nodesInABubble()
+		locker := lockerOn(t, nodes, nil)
+		for i, n := range nodes[:2] {
+			n.Put("submit:u1:POST:/orders:44136fa355b3678a", fmt.Sprint("rival ", i), 20*time.Millisecond)
+		}
+		if got := status(submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))); got != http.StatusOK {
+			t.Errorf("%d, though nobody has a quorum", got)
+		}
+	})
+}
+
+// Nodes that say nothing for a moment, or a process that is too busy to hear them, are no
+// outage.
+func TestAMomentOfSilenceIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := nodesInABubble()
+		var instances []http.Handler
+		for range 2 {
+			locker := lockerOn(t, nodes, nil)
+			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true}, slow(3*time.Second)))
+		}
+		first := make(chan int)
+		go func() { first <- status(instances[0]) }()
+		time.Sleep(time.Second)
+		for _, n := range nodes {
+			time.AfterFunc(400*time.Millisecond, n.Stop())
+		}
+		if got := status(instances[1]); got != http.StatusTooManyRequests {
+			t.Errorf("%d while the first is working", got)
+		}
+		if got := <-first; got != http.StatusOK {
+			t.Errorf("first: %d", got)
+		}
+	})
+}
+
+// Once a lock has been away for long nobody waits for it, until it is there again.
+func TestNobodyWaitsForALockThatIsAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := nodesInABubble()
+		locker := lockerOn(t, nodes, nil)
+		time.Sleep(time.Second)
+		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))
+		waits := func(want int, least, most time.Duration) {
+			t.Helper()
+			begun := time.Now()
+			if got := status(h); got != want || time.Since(begun) < least || time.Since(begun) > most {
+				t.Errorf("%d after %v, want %d after %v to %v", got, time.Since(begun), want, least, most)
+			}
+		}
+		for range 2 {
+			var resume []func()
+			for _, n := range nodes {
+				resume = append(resume, n.Stop())
+			}
+			waits(http.StatusServiceUnavailable, patience, 2*patience)
+			waits(http.StatusServiceUnavailable, 0, 3*patience/4)
+			for _, goOn := range resume {
+				goOn()
+			}
+			time.Sleep(time.Second)
+			waits(http.StatusOK, 0, 3*patience/4)
+			time.Sleep(time.Second)
+		}
+	})
+}

@@ -1,0 +1,90 @@
+package idempotency_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+func TestLookupReadsWhatIsStored(t *testing.T) {
+	s := memory()
+	g := guard(t, s, idempotency.Config{Seal: seal(t, sealKey("k"))})
+	if _, _, err := g.Lookup(t.Context(), order); !errors.Is(err, idempotency.ErrNotFound) {
+		t.Errorf("before: %v", err)
+	}
+	var c counter
+	g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+		if record, r, err := g.Lookup(ctx, order); err != nil || record.State != idempotency.StateInProgress || r.Response != nil {
+			t.Errorf("running: %+v, %+v, %v", record, r, err)
+		}
+		return c.answering("o1001", 0)(ctx, ex)
+	})
+	if record, r, err := g.Lookup(t.Context(), order); err != nil || record.State != idempotency.StateSuccess || string(r.Response) != "o1001" {
+		t.Errorf("done: %+v, %q, %v", record, r.Response, err)
+	}
+	blind := guard(t, s, idempotency.Config{})
+	if record, _, err := blind.Lookup(t.Context(), order); !errors.Is(err, idempotency.ErrNotReplayable) || record.State != idempotency.StateSuccess {
+		t.Errorf("without its key: %+v, %v", record, err)
+	}
+}
+
+func TestAnOperatorResolvesWhatIsUnknown(t *testing.T) {
+	for name, c := range map[string]struct {
+		decision idempotency.Verdict
+		answer   string
+		runs     int
+	}{
+		"it happened": {idempotency.Happened(idempotency.Result{Response: []byte("by hand")}), "by hand", 1},
+		"it did not":  {idempotency.DidNotHappen(), "o1001", 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := guard(t, memory(), idempotency.Config{Seal: seal(t, sealKey("k"))})
+			var run counter
+			if err := g.Resolve(t.Context(), order, 1, c.decision); !errors.Is(err, idempotency.ErrNotUnknown) {
+				t.Errorf("without a record: %v", err)
+			}
+			g.Do(t.Context(), asked, run.failing(errors.New("500")))
+			if err := g.Resolve(t.Context(), order, 2, c.decision); !errors.Is(err, idempotency.ErrNotUnknown) {
+				t.Errorf("another attempt: %v", err)
+			}
+			if err := g.Resolve(t.Context(), order, 1, idempotency.CannotTell("?")); !errors.Is(err, idempotency.ErrInvalid) {
+				t.Errorf("no decision: %v", err)
+			}
+			if err := g.Resolve(t.Context(), order, 1, c.decision); err != nil {
+				t.Fatal(err)
+			}
+			if r, _, err := g.Do(t.Context(), asked, run.answering("o1001", 0)); err != nil || string(r.Response) != c.answer || run.runs() != c.runs {
+				t.Errorf("%q, %v, %d runs", r.Response, err, run.runs())
+			}
+			if err := g.Resolve(t.Context(), order, 1, c.decision); !errors.Is(err, idempotency.ErrNotUnknown) {
+				t.Errorf("once more: %v", err)
+			}
+		})
+	}
+}
+
+// bare is a store that can do only what it must.
+type bare struct{ idempotency.Store }
+
+func TestWhatAStoreCannotDoIsSaid(t *testing.T) {
+	var questions []idempotency.Record
+	ask := idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)}
+	for name, c := range map[string]struct {
+		store  idempotency.Store
+		config idempotency.Config
+		limit  int
+	}{
+		"it cannot list":    {bare{memory()}, ask, 1},
+		"there is nobody":   {memory(), idempotency.Config{}, 1},
+		"there is no limit": {memory(), ask, 0},
+	} {
+		if _, err := guard(t, c.store, c.config).Sweep(t.Context(), c.limit); !errors.Is(err, idempotency.ErrInvalid) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if err := guard(t, bare{memory()}, ask).Resolve(t.Context(), order, 1, idempotency.DidNotHappen()); !errors.Is(err, idempotency.ErrInvalid) {
+		t.Errorf("resolve: %v", err)
+	}
+}

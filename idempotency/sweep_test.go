@@ -1,0 +1,122 @@
+package idempotency_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+func TestASweepSettlesWhatNoRetryHasComeFor(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := memory()
+		verdicts := map[string]idempotency.Verdict{
+			"happened":      idempotency.Happened(idempotency.Result{Response: []byte("o1001")}),
+			"tombstone":     idempotency.Happened(idempotency.Result{Tombstone: true}),
+			"did not":       idempotency.DidNotHappen(),
+			"cannot tell":   idempotency.CannotTell("two match"),
+			"cannot either": {},
+		}
+		config := idempotency.Config{Reconciler: func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
+			return verdicts[r.Key.Value], nil
+		}}
+		claim := func(name string, lease time.Duration) {
+			_, err := s.Claim(t.Context(), idempotency.ClaimRequest{
+				Key: idempotency.Key{Operation: "orders", Principal: "u", Value: name}, Fingerprint: "v1:x",
+				Owner: "dead", Lease: lease, Retention: 24 * time.Hour,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for name := range verdicts {
+			claim(name, time.Minute)
+		}
+		claim("running", time.Hour)
+		g := guard(t, s, config)
+		if report, err := g.Sweep(t.Context(), 100); err != nil || report != (idempotency.SweepReport{}) {
+			t.Errorf("while all run: %+v, %v", report, err)
+		}
+		time.Sleep(2 * time.Minute)
+		if report, err := g.Sweep(t.Context(), 2); err != nil || report.Repaired+report.Freed+report.Unknown != 2 {
+			t.Errorf("two of them: %+v, %v", report, err)
+		}
+		g.Sweep(t.Context(), 100)
+		after := func(name string) idempotency.State {
+			r, _ := s.Get(t.Context(), idempotency.Key{Operation: "orders", Principal: "u", Value: name})
+			return r.State
+		}
+		for name, want := range map[string]idempotency.State{
+			"happened": idempotency.StateSuccess, "tombstone": idempotency.StateSuccess, "did not": 0,
+			"cannot tell": idempotency.StateUnknown, "cannot either": idempotency.StateUnknown, "running": idempotency.StateInProgress,
+		} {
+			if got := after(name); got != want {
+				t.Errorf("%s is %v, want %v", name, got, want)
+			}
+		}
+		time.Sleep(31 * time.Second)
+		if report, err := g.Sweep(t.Context(), 100); err != nil || report != (idempotency.SweepReport{Unknown: 2}) {
+			t.Errorf("after the pause: %+v, %v", report, err)
+		}
+		if report, err := g.Sweep(t.Context(), 100); err != nil || report != (idempotency.SweepReport{}) {
+			t.Errorf("within the pause: %+v, %v", report, err)
+		}
+	})
+}
+
+// What nobody can tell about keeps nothing else from its turn.
+func TestEveryRecordHasItsTurn(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := memory()
+		asked := map[string]int{}
+		g := guard(t, s, idempotency.Config{Reconciler: func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
+			asked[r.Key.Value]++
+			return idempotency.CannotTell("two match"), nil
+		}})
+		for _, name := range strings.Split("abcdef", "") {
+			_, err := s.Claim(t.Context(), idempotency.ClaimRequest{
+				Key: idempotency.Key{Operation: "orders", Principal: "u", Value: name}, Fingerprint: "v1:x",
+				Owner: "dead", Lease: time.Second, Retention: 24 * time.Hour,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range 3 {
+			time.Sleep(time.Minute)
+			if report, err := g.Sweep(t.Context(), 2); err != nil || report.Unknown != 2 {
+				t.Errorf("%+v, %v", report, err)
+			}
+		}
+		if len(asked) != 6 {
+			t.Errorf("asked about %v, want each of six once", asked)
+		}
+	})
+}
+
+func TestASweepEndsWhenTheStoreDoes(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m := memory()
+		interrupted(t, m)
+		s := struct {
+			*way
+			idempotency.Lister
+		}{&way{Store: m, fails: func(int, string) fault { return unsent }}, m}
+		var questions []idempotency.Record
+		g := guard(t, s, idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)})
+		if report, err := g.Sweep(t.Context(), 100); !errors.Is(err, idempotency.ErrStoreUnavailable) || report != (idempotency.SweepReport{}) {
+			t.Errorf("claims fail: %+v, %v", report, err)
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := g.Sweep(ended, 100); !errors.Is(err, context.Canceled) {
+			t.Errorf("its context has ended: %v", err)
+		}
+		if len(questions) > 0 {
+			t.Errorf("asked: %+v", questions)
+		}
+	})
+}
