@@ -7,9 +7,10 @@ import (
 	"net/http"
 )
 
-// takeBody reads the whole body of r, and returns it with a request that has it
-// unread again, or with r itself and an error. It reads at most limit bytes, however many r says there are.
-func takeBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *http.Request, error) {
+// bufferBody reads r's body and returns it with a copy of r from which it can be
+// read again. It reads at most limit bytes, regardless of Content-Length. On error
+// it returns r itself.
+func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *http.Request, error) {
 	if r.ContentLength > limit {
 		return nil, r, &http.MaxBytesError{Limit: limit}
 	}
@@ -20,7 +21,7 @@ func takeBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *htt
 	}
 	closed := errors.Is(err, http.ErrBodyReadAfterClose)
 	if closed || err == nil && len(body) == 0 {
-		body, err = readBefore(r, closed || r.ContentLength > 0, limit)
+		body, err = recoverConsumedBody(r, closed || r.ContentLength > 0, limit)
 	}
 	if err != nil {
 		return nil, r, err
@@ -32,16 +33,16 @@ func takeBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *htt
 	return body, again, nil
 }
 
-var errReadBefore = errors.New("the body has been read before")
+var errBodyConsumed = errors.New("the body has been read before")
 
-// readBefore is the body of r, which nobody can read any more, as far as it is known:
-// middleware further out may have parsed a form, and then all of them would be the
-// same. It fails if there was one and that is lost.
-func readBefore(r *http.Request, wasOne bool, limit int64) ([]byte, error) {
+// recoverConsumedBody reconstructs a body that outer middleware has already parsed
+// as a form. Otherwise all such requests would appear empty and therefore equal. It
+// fails if r had a body that cannot be reconstructed.
+func recoverConsumedBody(r *http.Request, wasOne bool, limit int64) ([]byte, error) {
 	body := []byte(r.PostForm.Encode())
 	switch {
 	case r.MultipartForm != nil, len(body) == 0 && wasOne:
-		return nil, errReadBefore
+		return nil, errBodyConsumed
 	case int64(len(body)) > limit:
 		return nil, &http.MaxBytesError{Limit: limit}
 	}
@@ -52,10 +53,10 @@ func readBefore(r *http.Request, wasOne bool, limit int64) ([]byte, error) {
 func bodyProblem(r *http.Request, err error) problem {
 	var tooLong *http.MaxBytesError
 	if errors.As(err, &tooLong) {
-		return tooLarge(r, tooLong.Limit)
+		return bodyTooLargeProblem(r, tooLong.Limit)
 	}
-	if errors.Is(err, errReadBefore) {
-		return misused()
+	if errors.Is(err, errBodyConsumed) {
+		return misconfiguredProblem()
 	}
 	return problem{
 		status: http.StatusBadRequest, name: "body-unreadable", title: "The body could not be read",

@@ -9,147 +9,150 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// errHere refuses what is the same as something that this process is working on.
-var errHere = fmt.Errorf("%w in this process", redlock.ErrHeld)
+// errHeldLocally rejects a duplicate of a submission that this process is handling.
+var errHeldLocally = fmt.Errorf("%w in this process", redlock.ErrHeld)
 
-// question is what one process asks the lock about one submission. Equal ones that come
-// meanwhile take its answer: a hundred questions at once would wait for each other, until
-// it looked as if the lock were away.
-type question struct {
-	answered chan struct{} // closed when what follows is known
-	verdict                // for the others
+// lockAttempt is one attempt to acquire the lock for a submission. Concurrent
+// duplicates in this process share its result. Separate attempts would queue behind
+// each other until the lock appeared to be unavailable.
+type lockAttempt struct {
+	done      chan struct{} // closed once admission is set
+	admission               // result for the waiting duplicates
 }
 
-// verdict is what becomes of a submission, and why.
-type verdict struct {
+// admission is the decision about a submission, with its cause.
+type admission struct {
 	Decision
 	err   error
-	until time.Time // when the one that is in its way may end, if it is Refused
+	until time.Time // if Refused, when the conflicting lease may expire
 }
 
-// questions are those of one SubmitOnce.
-type questions struct {
+// attemptTable holds the open lock attempts of one SubmitOnce middleware.
+type attemptTable struct {
 	mu   sync.Mutex // guards open
-	open map[string]*question
+	open map[string]*lockAttempt
 }
 
-// find is the question about key that is open, or one that the caller has to answer.
-func (q *questions) find(key string) (found *question, mine bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if found = q.open[key]; found != nil {
-		return found, false
+// loadOrCreate returns the open attempt for key. If there is none, it creates one,
+// which the caller must run.
+func (t *attemptTable) loadOrCreate(key string) (attempt *lockAttempt, created bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if attempt = t.open[key]; attempt != nil {
+		return attempt, false
 	}
-	found = &question{answered: make(chan struct{}), verdict: verdict{Decision: Abandoned}}
-	q.open[key] = found
-	return found, true
+	attempt = &lockAttempt{done: make(chan struct{}), admission: admission{Decision: Abandoned}}
+	t.open[key] = attempt
+	return attempt, true
 }
 
-func (q *questions) forget(key string, of *question) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.open[key] == of {
-		delete(q.open, key)
+func (t *attemptTable) remove(key string, attempt *lockAttempt) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.open[key] == attempt {
+		delete(t.open, key)
 	}
 }
 
-// ask is whether the submission that key names may go on. If it does, there is a lease,
-// which may be on nothing but this process.
-func (s *submitOnce) ask(ctx context.Context, key string) (verdict, Lease) {
+// admit decides whether the submission identified by key may proceed. If so, it
+// also returns a lease, which may be local to this process.
+func (s *submitOnce) admit(ctx context.Context, key string) (admission, Lease) {
 	for {
-		q, mine := s.questions.find(key)
-		if mine {
-			return s.answer(ctx, key, q)
+		attempt, created := s.attempts.loadOrCreate(key)
+		if created {
+			return s.runAttempt(ctx, key, attempt)
 		}
 		select {
-		case <-q.answered:
+		case <-attempt.done:
 		case <-ctx.Done():
-			return verdict{Decision: Abandoned, err: ctx.Err()}, nil
+			return admission{Decision: Abandoned, err: ctx.Err()}, nil
 		}
-		if q.Decision != Abandoned { // the client of the one that asked has gone
-			return q.verdict, nil
+		if attempt.Decision != Abandoned { // otherwise that attempt's client disconnected; retry
+			return attempt.admission, nil
 		}
 	}
 }
 
-// answer asks the lock, for this submission and for the others that wait for q.
-func (s *submitOnce) answer(ctx context.Context, key string, q *question) (v verdict, lease Lease) {
-	stays := false
+// runAttempt tries to acquire the lock and publishes the result to the duplicates
+// waiting for attempt.
+func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAttempt) (adm admission, lease Lease) {
+	leaveOpen := false
 	defer func() { // also if the lock panics
-		if !stays {
-			s.questions.forget(key, q)
+		if !leaveOpen {
+			s.attempts.remove(key, attempt)
 		}
-		close(q.answered)
+		close(attempt.done)
 	}()
 	begun := time.Now()
-	// The question outlives its client. One that was broken off might leave the key to
-	// nobody for a moment, in which the next would be refused.
-	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.TTL)
+	// Do not cancel the attempt when its client disconnects. A canceled attempt could
+	// briefly leave the key locked without a holder, rejecting the next submission.
+	lockCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.TTL)
 	defer cancel()
 	err := ctx.Err()
 	if err == nil {
-		lease, err = s.locker.TryAcquire(asking, key)
+		lease, err = s.locker.TryAcquire(lockCtx, key)
 	}
 	if err == nil && ctx.Err() != nil {
-		lease.Release(asking)
+		lease.Release(lockCtx)
 		lease, err = nil, ctx.Err()
 	}
-	v = verdict{Decision: s.decide(ctx, err), err: err}
-	switch v.Decision {
+	adm = admission{Decision: s.decide(ctx, err), err: err}
+	switch adm.Decision {
 	case Refused:
-		v.until = time.Now().Add(s.locker.Remaining(asking, key))
+		adm.until = time.Now().Add(s.locker.Remaining(lockCtx, key))
 	case Admitted, Bypassed:
-		q.verdict = verdict{Refused, errHere, begun.Add(s.TTL + s.margin)}
+		attempt.admission = admission{Refused, errHeldLocally, begun.Add(s.TTL + s.margin)}
 		// This process knows what it does itself, also where nobody can say what others do,
 		// or where that comes to be so while it works.
 		switch {
-		case v.Decision == Bypassed:
-			stays, lease = true, s.unguarded(key, q)
+		case adm.Decision == Bypassed:
+			leaveOpen, lease = true, s.newLocalLease(key, attempt)
 		case s.Renew:
-			stays, lease = true, &guarded{lease, s.unguarded(key, q)}
+			leaveOpen, lease = true, &combinedLease{lease, s.newLocalLease(key, attempt)}
 		}
-		return v, lease
+		return adm, lease
 	}
-	q.verdict = v
-	return v, nil
+	attempt.admission = adm
+	return adm, nil
 }
 
-// guarded is a lease with an open question beside it, which stays if the lease is lost.
-type guarded struct {
+// combinedLease pairs a distributed lease with a local one, which remains in effect
+// if the distributed lease is lost.
+type combinedLease struct {
 	lease Lease
-	here  *unguarded
+	local *localLease
 }
 
 // KeepAlive implements Lease.
-func (g *guarded) KeepAlive() {
-	g.here.KeepAlive()
-	g.lease.KeepAlive()
+func (l *combinedLease) KeepAlive() {
+	l.local.KeepAlive()
+	l.lease.KeepAlive()
 }
 
 // Release implements Lease.
-func (g *guarded) Release(ctx context.Context) error {
-	g.here.Release(ctx)
-	return g.lease.Release(ctx)
+func (l *combinedLease) Release(ctx context.Context) error {
+	l.local.Release(ctx)
+	return l.lease.Release(ctx)
 }
 
-// unguarded is a lease on nothing but an open question, so that this process does not work
-// on the same twice while the lock cannot be asked.
-type unguarded struct {
+// localLease holds a lockAttempt open, so that this process rejects duplicates even
+// while the lock is unavailable.
+type localLease struct {
 	end   func()
 	timer *time.Timer
 }
 
-func (s *submitOnce) unguarded(key string, q *question) *unguarded {
-	end := func() { s.questions.forget(key, q) }
-	return &unguarded{end, time.AfterFunc(s.TTL+s.margin, end)}
+func (s *submitOnce) newLocalLease(key string, attempt *lockAttempt) *localLease {
+	end := func() { s.attempts.remove(key, attempt) }
+	return &localLease{end, time.AfterFunc(s.TTL+s.margin, end)}
 }
 
 // KeepAlive implements Lease.
-func (u *unguarded) KeepAlive() { u.timer.Stop() }
+func (l *localLease) KeepAlive() { l.timer.Stop() }
 
 // Release implements Lease.
-func (u *unguarded) Release(context.Context) error {
-	u.timer.Stop()
-	u.end()
+func (l *localLease) Release(context.Context) error {
+	l.timer.Stop()
+	l.end()
 	return nil
 }

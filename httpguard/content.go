@@ -30,19 +30,20 @@ type content struct {
 	opaque bool
 }
 
-// reader makes out what bodies say.
-type reader struct {
+// normalizer converts request bodies to a form in which equivalent bodies are
+// equal.
+type normalizer struct {
 	scheme *fingerprint.Scheme // how texts are compared
 	depth  int                 // how many levels of parts within parts may still come
 }
 
-// leastDepth is how deep JSON may be whatever the scheme says: records of such requests have
-// been stored.
-const leastDepth = 64
+// minJSONDepth is the JSON nesting depth that is accepted even if the scheme's
+// limit is lower, because records of such requests already exist.
+const minJSONDepth = 64
 
-// read is the content of a body of that type, in that encoding. The error is for JSON that
-// is not strict, and a [*fingerprint.InputError].
-func (r reader) read(contentType, encoding string, body []byte) (content, error) {
+// normalize returns the content of a body with the given type and encoding. It
+// returns a [*fingerprint.InputError] for JSON that fails strict parsing.
+func (n normalizer) normalize(contentType, encoding string, body []byte) (content, error) {
 	kind, parameters, err := mime.ParseMediaType(contentType)
 	odd := errors.Is(err, mime.ErrInvalidMediaParameter) // as in "application/json; utf-8", once taken for no type
 	if err != nil && !odd {
@@ -55,8 +56,8 @@ func (r reader) read(contentType, encoding string, body []byte) (content, error)
 	if isJSON(kind) {
 		// Even if it is said to be compressed: middleware may have unpacked it, and left
 		// the header as it was.
-		limits := fingerprint.Limits{Bytes: len(body), Depth: max(leastDepth, r.scheme.Limits().Depth)}
-		canonical, err := r.scheme.Canonical(nil, body, limits)
+		limits := fingerprint.Limits{Bytes: len(body), Depth: max(minJSONDepth, n.scheme.Limits().Depth)}
+		canonical, err := n.scheme.Canonical(nil, body, limits)
 		switch {
 		case err == nil:
 			c.text = canonical
@@ -68,9 +69,9 @@ func (r reader) read(contentType, encoding string, body []byte) (content, error)
 		}
 	}
 	if encoding != "" {
-		plain, how := unpack(encoding, body)
-		if how == unpacked {
-			return r.unpacked(contentType, plain), nil
+		plain, how := decompress(encoding, body)
+		if how == decompressed {
+			return n.normalizeDecompressed(contentType, plain), nil
 		}
 		if isJSON(kind) {
 			c.kind += " " + encoding
@@ -82,10 +83,10 @@ func (r reader) read(contentType, encoding string, body []byte) (content, error)
 	}
 	switch {
 	case kind == "application/x-www-form-urlencoded":
-		c.text, c.opaque = r.fields(body)
+		c.text, c.opaque = n.normalizeForm(body)
 		c.repacked = odd || string(c.text) != string(body)
 	case strings.HasPrefix(kind, "multipart/"):
-		if parts, ok := r.parts(parameters["boundary"], body); ok {
+		if parts, ok := n.normalizeMultipart(parameters["boundary"], body); ok {
 			c.text, c.form, c.repacked = parts, "parts", true
 		} else {
 			c.opaque = true
@@ -97,10 +98,10 @@ func (r reader) read(contentType, encoding string, body []byte) (content, error)
 	return c, nil
 }
 
-// unpacked is the content of a body that came compressed. Whether that is strict JSON was
-// never asked, so what is none is still for the handler to refuse.
-func (r reader) unpacked(contentType string, plain []byte) content {
-	c, err := r.read(contentType, "", plain)
+// normalizeDecompressed returns the content of a decompressed body. Compressed
+// bodies have never had to be strict JSON, so rejecting one is left to the handler.
+func (n normalizer) normalizeDecompressed(contentType string, plain []byte) content {
+	c, err := n.normalize(contentType, "", plain)
 	if err != nil {
 		c.form, c.opaque = "bytes", true
 	}
@@ -108,26 +109,28 @@ func (r reader) unpacked(contentType string, plain []byte) content {
 	return c
 }
 
-// fields is a url-encoded form with its names in order and each byte spelled in one way,
-// that of Go's clients. The values of one name stay in their order. opaque: it is no such
-// form, whatever its type says.
+// normalizeForm sorts a URL-encoded form by name and escapes it as Go clients do.
+// Values with the same name keep their order. If body is not such a form, it is
+// returned unchanged and opaque is true.
 //
-// curl says of all that it sends that it is a form, and JSON in which a plus and a space
-// are the same would be another's. No form has the characters of notForm as they are.
-func (r reader) fields(body []byte) (text []byte, opaque bool) {
+// curl labels every body as a form by default, and decoding JSON as a form would
+// equate "+" with a space. A real form never contains nonFormChars unescaped.
+func (n normalizer) normalizeForm(body []byte) (text []byte, opaque bool) {
 	values, err := url.ParseQuery(string(body))
-	if err != nil || bytes.ContainsAny(body, notForm) {
+	if err != nil || bytes.ContainsAny(body, nonFormChars) {
 		return body, true
 	}
 	normal := make(url.Values, len(values))
 	for _, name := range slices.Sorted(maps.Keys(values)) { // two may become one
 		for _, value := range values[name] {
-			normal.Add(r.text(name), r.text(value))
+			normal.Add(n.normalizeText(name), n.normalizeText(value))
 		}
 	}
 	return []byte(normal.Encode()), false
 }
 
-const notForm = "\"{}<>\\ \t\r\n"
+const nonFormChars = "\"{}<>\\ \t\r\n"
 
-func (r reader) text(text string) string { return string(r.scheme.Text([]byte(text))) }
+func (n normalizer) normalizeText(normalizeText string) string {
+	return string(n.scheme.Text([]byte(normalizeText)))
+}

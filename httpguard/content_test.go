@@ -107,7 +107,7 @@ func TestSameRequestIsTheSameHoweverItIsPacked(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s, %d: %v", name, n, err)
 			}
-			key := submitKey("u1", r, wholeBody(r, []byte(p.body)))
+			key := submitKey("u1", r, defaultIntent(r, []byte(p.body)))
 			if n == 0 {
 				first, firstKey = now, key
 				if other := prints[now]; other != "" {

@@ -10,20 +10,19 @@ import (
 	"strings"
 )
 
-// unpacking is how unpack has ended.
-type unpacking uint8
+// decompressStatus is the outcome of decompress.
+type decompressStatus uint8
 
 const (
-	unpacked   unpacking = iota
-	unreadable           // it is damaged, too large, or in an encoding that is not known here
-	asItIs               // it is not encoded, whatever the header says
+	decompressed  decompressStatus = iota
+	unreadable                     // it is damaged, too large, or in an encoding that is not known here
+	notCompressed                  // it is not encoded, whatever the header says
 )
 
-// unpack undoes the encodings that a Content-Encoding names: gzip, deflate and none, which
-// many clients call by the name of their character set. What
-// comes out may have 16 times the bytes of what goes in, or 1 MiB if that is more, so that
-// a small request costs little memory.
-func unpack(encoding string, body []byte) ([]byte, unpacking) {
+// decompress reverses the encodings listed in a Content-Encoding header: gzip,
+// deflate and identity, for which many clients send a charset name. To bound memory
+// use, the output is limited to 16 times the input or 1 MiB, whichever is larger.
+func decompress(encoding string, body []byte) ([]byte, decompressStatus) {
 	limit := max(1<<20, 16*len(body))
 	for _, coding := range slices.Backward(strings.Split(encoding, ",")) {
 		in := bytes.NewReader(body)
@@ -43,7 +42,7 @@ func unpack(encoding string, body []byte) ([]byte, unpacking) {
 			return nil, unreadable
 		}
 		if err != nil {
-			return nil, asItIs
+			return nil, notCompressed
 		}
 		plain, err := io.ReadAll(io.LimitReader(out, int64(limit)+1))
 		if err != nil || in.Len() > 0 { // it is too much, or there is something behind it
@@ -51,5 +50,5 @@ func unpack(encoding string, body []byte) ([]byte, unpacking) {
 		}
 		body = plain
 	}
-	return body, unpacked
+	return body, decompressed
 }

@@ -21,13 +21,13 @@ import (
 // not compressed, is a [*fingerprint.InputError].
 func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
 	contentType, encoding := r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding")
-	c, err := reader{s, maxLevels}.read(contentType, encoding, body)
+	c, err := normalizer{s, maxLevels}.normalize(contentType, encoding, body)
 	if err != nil {
 		return "", err
 	}
-	if l, ok := r.Context().Value(lookKey{}).(*look); ok {
-		l.repacked, l.opaque = l.repacked || c.repacked, l.opaque || c.opaque
-		if l.asSent && c.repacked {
+	if state, ok := r.Context().Value(fingerprintStateKey{}).(*fingerprintState); ok {
+		state.repacked, state.opaque = state.repacked || c.repacked, state.opaque || c.opaque
+		if state.asSent && c.repacked {
 			c = content{kind: mediaType(contentType), text: body}
 			if isJSON(c.kind) {
 				c.kind += " " + encoding
@@ -41,32 +41,32 @@ func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerpri
 	return s.Sum(parts...), nil
 }
 
-// look is how Idempotent and Fingerprint talk to each other through a function of the
-// user's that may stand between them. It is in the request's context.
-type look struct {
+// fingerprintState passes data between Idempotent and Fingerprint. It is stored in
+// the request context because a user-supplied function may wrap Fingerprint.
+type fingerprintState struct {
 	asSent   bool // wanted is the fingerprint over the bytes as they came
 	repacked bool // there is one, and it is another
 	opaque   bool // other bytes may say the same
 }
 
-type lookKey struct{}
+type fingerprintStateKey struct{}
 
 // fingerprints are those that a record of this request may have, and first the one that it
 // gets. opaque: the body of another may say the same although they differ.
 func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []fingerprint.Print, opaque bool, err error) {
-	var l look
-	r = r.WithContext(context.WithValue(r.Context(), lookKey{}, &l))
+	var state fingerprintState
+	r = r.WithContext(context.WithValue(r.Context(), fingerprintStateKey{}, &state))
 	for _, scheme := range i.Schemes {
-		l.asSent = false
+		state.asSent = false
 		now, err := i.Fingerprint(scheme, r, body)
 		if err != nil {
 			return nil, false, err
 		}
 		prints = append(prints, now)
-		if !l.repacked {
+		if !state.repacked {
 			continue
 		}
-		l.asSent = true
+		state.asSent = true
 		once, err := i.Fingerprint(scheme, r, body)
 		if err != nil {
 			return nil, false, err
@@ -75,5 +75,5 @@ func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []finger
 			prints[0], prints[1] = prints[1], prints[0]
 		}
 	}
-	return prints, l.opaque || i.Upgrading && l.repacked, nil
+	return prints, state.opaque || i.Upgrading && state.repacked, nil
 }

@@ -52,9 +52,10 @@ func storedHeader(before, after http.Header, listed map[string]bool) http.Header
 	return stored
 }
 
-// changeHeader makes in h what makes after of before, and leaves the rest: middleware further
-// out may add its own whenever a status is written.
-func changeHeader(h, before, after http.Header) {
+// applyHeaderDiff applies the differences between before and after to h. It
+// preserves other entries, because outer middleware may add headers whenever a
+// status is written.
+func applyHeaderDiff(h, before, after http.Header) {
 	for name := range before {
 		if _, stays := after[name]; !stays {
 			delete(h, name)

@@ -63,7 +63,7 @@ func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		return
 	}
 	if len(lines) == 0 {
-		i.keyMissing().write(w, i.DocsURL)
+		i.keyMissingProblem().write(w, i.DocsURL)
 		return
 	}
 	value, err := parseKey(lines, i.StrictSyntax)
@@ -71,35 +71,36 @@ func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		err = fmt.Errorf("it does not match %s", i.KeyPattern)
 	}
 	if err != nil {
-		i.keyInvalid(err).write(w, i.DocsURL)
+		i.keyInvalidProblem(err).write(w, i.DocsURL)
 		return
 	}
 	principal := i.Principal(r)
 	if principal == "" {
-		noPrincipal().write(w, i.DocsURL)
+		principalMissingProblem().write(w, i.DocsURL)
 		return
 	}
-	body, r, err := takeBody(w, r, i.MaxBody)
+	body, r, err := bufferBody(w, r, i.MaxBody)
 	if err != nil {
 		bodyProblem(r, err).write(w, i.DocsURL)
 		return
 	}
 	request := idempotency.Request{
-		Key:         idempotency.Key{Operation: shortened(i.Operation(r)), Principal: shortened(principal), Value: value},
+		Key:         idempotency.Key{Operation: shortenKeyPart(i.Operation(r)), Principal: shortenKeyPart(principal), Value: value},
 		RunDegraded: i.RunDegraded,
 	}
 	prints, opaque, err := i.fingerprints(r, body)
 	if err != nil {
-		notCanonical(err).write(w, i.DocsURL)
+		notCanonicalProblem(err).write(w, i.DocsURL)
 		return
 	}
 	request.Fingerprint, request.Alternates = prints[0], prints[1:]
-	i.once(w, r, request, opaque, next)
+	i.runOrReplay(w, r, request, opaque, next)
 }
 
-// shortened is text as a part of a key, which has 255 bytes at most. What looks as if
-// it had been shortened is, so that nobody can take a name that stands for another's.
-func shortened(text string) string {
+// shortenKeyPart fits text into the 255 bytes of a key part by replacing its tail
+// with a digest. Text that already looks shortened is shortened again, so that a
+// client cannot choose a name that collides with another client's.
+func shortenKeyPart(text string) string {
 	const kept, mark = 128, " ~"
 	looksSo := len(text) == kept+len(mark)+2*sha256.Size && text[kept:kept+len(mark)] == mark
 	if len(text) <= 255 && !looksSo {
@@ -108,9 +109,10 @@ func shortened(text string) string {
 	return fmt.Sprintf("%s%s%x", text[:kept], mark, sha256.Sum256([]byte(text)))
 }
 
-// once runs next, or answers with what came of it before, or with why neither can be.
-// opaque: who compares its body with another by the fingerprint cannot be sure.
-func (i *idempotent) once(w http.ResponseWriter, r *http.Request, request idempotency.Request, opaque bool, next http.Handler) {
+// runOrReplay runs next, replays its stored response, or writes a problem if
+// neither is possible. If opaque is set, different fingerprints do not prove that
+// the requests differ.
+func (i *idempotent) runOrReplay(w http.ResponseWriter, r *http.Request, request idempotency.Request, opaque bool, next http.Handler) {
 	rec := newRecorder(w, i.MaxResponse)
 	result, info, err := i.guard.Do(r.Context(), request, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		run := &Run{Execution: ex}
@@ -118,28 +120,29 @@ func (i *idempotent) once(w http.ResponseWriter, r *http.Request, request idempo
 			rec.Header().Set(degradedHeader, "true")
 		}
 		next.ServeHTTP(rec, r.WithContext(context.WithValue(ctx, runKey{}, run)))
-		return i.outcome(ctx, run, rec)
+		return i.classifyResponse(ctx, run, rec)
 	})
 	switch {
 	case info.Ran && err == nil && info.StoreErr != nil && i.StrictPersist && !rec.sent:
-		notStored().write(w, i.DocsURL)
+		notStoredProblem().write(w, i.DocsURL)
 	case info.Ran:
 		rec.finish()
 	case err == nil:
 		i.replay(w, r, result)
 	case opaque && errors.Is(err, idempotency.ErrMismatch):
-		i.notComparable().write(w, i.DocsURL)
+		i.notComparableProblem().write(w, i.DocsURL)
 	default:
-		i.refusal(r, request.Key, result, err).write(w, i.DocsURL)
+		i.problemForError(r, request.Key, result, err).write(w, i.DocsURL)
 	}
 }
 
-// outcome is what came of a run that has returned, for the guard.
-func (i *idempotent) outcome(ctx context.Context, run *Run, rec *recorder) (idempotency.Result, error) {
+// classifyResponse converts a finished handler's response into the result or error
+// that the guard expects.
+func (i *idempotent) classifyResponse(ctx context.Context, run *Run, rec *recorder) (idempotency.Result, error) {
 	effect := run.effect
 	if rec.status == 0 && ctx.Err() != nil {
 		// It has given up, which is no success although net/http would say 200.
-		i.unknown("", 0).write(rec, i.DocsURL)
+		i.outcomeUnknownProblem("", 0).write(rec, i.DocsURL)
 		if effect == Final || effect == 0 {
 			effect = Ambiguous
 		}
@@ -150,7 +153,7 @@ func (i *idempotent) outcome(ctx context.Context, run *Run, rec *recorder) (idem
 	}
 	switch effect {
 	case Final:
-		return i.stored(rec), nil
+		return i.encodeResponse(rec), nil
 	case NoEffect:
 		return idempotency.Result{}, idempotency.NoEffect(fmt.Errorf("answered %d", rec.status))
 	}
@@ -160,8 +163,9 @@ func (i *idempotent) outcome(ctx context.Context, run *Run, rec *recorder) (idem
 	return idempotency.Result{}, fmt.Errorf("answered %d", rec.status)
 }
 
-// stored is the answer as it is stored, or a tombstone of it if it is too long.
-func (i *idempotent) stored(rec *recorder) idempotency.Result {
+// encodeResponse returns the recorded response in its stored form, or a tombstone
+// if it is too large.
+func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
 	response, complete := rec.response(i.listed)
 	if i.Redact != nil {
 		response.Body = bytes.Clone(response.Body) // the client gets what the handler wrote
@@ -182,14 +186,14 @@ func (i *idempotent) stored(rec *recorder) idempotency.Result {
 
 // replay answers with what is stored.
 func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, result idempotency.Result) {
-	response, err := responseOf(result)
+	response, err := decodeResponse(result)
 	if err != nil {
-		notReplayable("").write(w, i.DocsURL)
+		replayUnavailableProblem("").write(w, i.DocsURL)
 		return
 	}
 	if i.Current != nil {
 		if response, err = i.Current(r, response); err != nil {
-			noStore().write(w, i.DocsURL)
+			storeUnavailableProblem().write(w, i.DocsURL)
 			return
 		}
 	}

@@ -162,10 +162,10 @@ func (c IdempotentConfig) withDefaults() (IdempotentConfig, error) {
 		c.MaxResponse = 1 << 20
 	}
 	var err error
-	if c.KeyHeader, err = keyHeader(c.KeyHeader); err != nil {
+	if c.KeyHeader, err = resolveKeyHeader(c.KeyHeader); err != nil {
 		return c, fmt.Errorf("IdempotentConfig.%w", err)
 	}
-	if c.DocsURL, err = docsURL(c.DocsURL); err != nil {
+	if c.DocsURL, err = resolveDocsURL(c.DocsURL); err != nil {
 		return c, fmt.Errorf("IdempotentConfig.%w", err)
 	}
 	return c, c.validate()
@@ -188,7 +188,7 @@ func (c IdempotentConfig) validate() error {
 		return errors.New("IdempotentConfig.Schemes is empty: want nil for the default, or a scheme")
 	}
 	for _, method := range c.Methods {
-		if changesNothing(method) {
+		if isSafeMethod(method) {
 			return fmt.Errorf("IdempotentConfig.Methods has %s: want methods that change something", method)
 		}
 	}

@@ -11,8 +11,9 @@ import (
 // standardHeader is the header of draft-ietf-httpapi-idempotency-key-header.
 const standardHeader = "Idempotency-Key"
 
-// keyHeader is name as http.Header has it, or the standard one for none.
-func keyHeader(name string) (string, error) {
+// resolveKeyHeader validates name and returns its canonical form, or the standard
+// header if name is empty.
+func resolveKeyHeader(name string) (string, error) {
 	if name == "" {
 		return standardHeader, nil
 	}
@@ -38,11 +39,11 @@ func parseKey(lines []string, strict bool) (string, error) {
 	var key, rest string
 	var err error
 	if strings.HasPrefix(text, `"`) {
-		key, rest, err = unquote(text)
+		key, rest, err = parseQuotedKey(text)
 	} else if strict {
 		err = errors.New(`it is not in quotes: want a string such as "8e03978e-40d5-43dd-bc93-6894a57f9324"`)
 	} else {
-		key, rest, err = bare(text)
+		key, rest, err = parseUnquotedKey(text)
 	}
 	switch {
 	case err != nil:
@@ -65,9 +66,9 @@ var parameters = regexp.MustCompile(`^(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:` + string
 	"[A-Za-z*][0-9A-Za-z!#$%&'*+.^_`|~:/-]*", `:[0-9A-Za-z+/=]*:`, `\?[01]`, // Token, Byte Sequence, Boolean
 }, "|") + `))?)*$`)
 
-// bare is a key without quotes, and what follows it. What would begin another item of a
-// list is no part of one: a proxy may have joined two lines into this.
-func bare(text string) (key, rest string, err error) {
+// parseUnquotedKey returns the unquoted key at the start of text and the remainder.
+// It rejects list syntax, because a proxy may have joined two header lines.
+func parseUnquotedKey(text string) (key, rest string, err error) {
 	for i := range len(text) {
 		switch c := text[i]; {
 		case c == ';':
@@ -79,9 +80,9 @@ func bare(text string) (key, rest string, err error) {
 	return text, "", nil
 }
 
-// unquote is the String of RFC 9651, section 4.2.5, that text begins with, and what
-// follows it.
-func unquote(text string) (key, rest string, err error) {
+// parseQuotedKey returns the String (RFC 9651, section 4.2.5) at the start of text
+// and the remainder.
+func parseQuotedKey(text string) (key, rest string, err error) {
 	var b strings.Builder
 	for i := 1; i < len(text); i++ {
 		switch c := text[i]; {

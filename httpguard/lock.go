@@ -44,11 +44,12 @@ func Quorum(locker *redlock.Locker) Locker { return quorumLocker{locker, new(ato
 
 type quorumLocker struct {
 	locker *redlock.Locker
-	away   *atomic.Bool // it had no quorum for patience, and none since
+	away   *atomic.Bool // set after outageThreshold without a quorum, until there is one
 }
 
-// patience is how long a lock without an answer is asked again before it counts as away.
-const patience = 500 * time.Millisecond
+// outageThreshold is how long TryAcquire retries without a quorum before it
+// considers the lock unavailable.
+const outageThreshold = 500 * time.Millisecond
 
 func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	locker, err := q.locker.WithTTL(ttl)
@@ -61,12 +62,12 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 // TryAcquire retries for a short time if there is no quorum, because a single
 // attempt may time out only because this process is busy.
 func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error) {
-	pause := redlock.FullJitter(4*time.Millisecond, patience/4)
+	pause := redlock.FullJitter(4*time.Millisecond, outageThreshold/4)
 	begun := time.Now()
 	for n := 0; ; n++ {
 		lease, err := q.locker.TryAcquire(ctx, key)
 		silent := errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrTooSlow)
-		late := time.Since(begun) > patience
+		late := time.Since(begun) > outageThreshold
 		switch {
 		case err == nil:
 			q.away.Store(false)

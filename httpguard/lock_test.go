@@ -129,13 +129,13 @@ func TestNobodyWaitsForALockThatIsAway(t *testing.T) {
 			for _, n := range nodes {
 				resume = append(resume, n.Stop())
 			}
-			waits(http.StatusServiceUnavailable, patience, 2*patience)
-			waits(http.StatusServiceUnavailable, 0, 3*patience/4)
+			waits(http.StatusServiceUnavailable, outageThreshold, 2*outageThreshold)
+			waits(http.StatusServiceUnavailable, 0, 3*outageThreshold/4)
 			for _, goOn := range resume {
 				goOn()
 			}
 			time.Sleep(time.Second)
-			waits(http.StatusOK, 0, 3*patience/4)
+			waits(http.StatusOK, 0, 3*outageThreshold/4)
 			time.Sleep(time.Second)
 		}
 	})

@@ -16,54 +16,56 @@ const (
 	maxLevels = 4    // of parts within parts
 )
 
-// parts is what a multipart body says, without its boundary and what is outside of the
-// parts: the headers and the content of each, in order, every piece after its length. It
-// is false if the body is none, or has too many.
-func (r reader) parts(boundary string, body []byte) ([]byte, bool) {
-	if boundary == "" || r.depth == 0 {
+// normalizeMultipart returns the length-prefixed headers and content of each part,
+// in order, omitting the boundary, preamble and epilogue. It returns false if the
+// body is malformed or exceeds maxParts or maxLevels.
+func (n normalizer) normalizeMultipart(boundary string, body []byte) ([]byte, bool) {
+	if boundary == "" || n.depth == 0 {
 		return nil, false
 	}
-	r.depth--
+	n.depth--
 	text := []byte{}
 	in := multipart.NewReader(bytes.NewReader(body), boundary)
-	for n := 0; ; n++ {
+	for i := 0; ; i++ {
 		part, err := in.NextRawPart()
 		if err == io.EOF {
 			return text, true
 		}
-		if err != nil || n == maxParts {
+		if err != nil || i == maxParts {
 			return nil, false
 		}
 		content, err := io.ReadAll(part)
 		if err != nil {
 			return nil, false
 		}
-		text = r.part(text, part, content)
+		text = n.appendPart(text, part, content)
 	}
 }
 
-// part appends one part. A file is its bytes, whatever its type; a field is what it says.
-func (r reader) part(text []byte, part *multipart.Part, body []byte) []byte {
+// appendPart appends one part to text. Fields are normalized; files are copied
+// verbatim, regardless of their type.
+func (n normalizer) appendPart(text []byte, appendPart *multipart.Part, body []byte) []byte {
 	var header []byte
-	for _, name := range slices.Sorted(maps.Keys(part.Header)) {
-		for _, value := range part.Header[name] {
-			if value, counts := r.header(name, value); counts {
-				header = sized(sized(header, []byte(name)), []byte(value))
+	for _, name := range slices.Sorted(maps.Keys(appendPart.Header)) {
+		for _, value := range appendPart.Header[name] {
+			if value, counts := n.normalizePartHeader(name, value); counts {
+				header = appendLengthPrefixed(appendLengthPrefixed(header, []byte(name)), []byte(value))
 			}
 		}
 	}
 	form := "bytes"
-	if part.FileName() == "" {
-		if c, err := r.read(part.Header.Get("Content-Type"), "", body); err == nil {
-			body, form = r.scheme.Text(c.text), c.form
+	if appendPart.FileName() == "" {
+		if c, err := n.normalize(appendPart.Header.Get("Content-Type"), "", body); err == nil {
+			body, form = n.scheme.Text(c.text), c.form
 		}
 	}
-	return sized(sized(sized(text, header), []byte(form)), body)
+	return appendLengthPrefixed(appendLengthPrefixed(appendLengthPrefixed(text, header), []byte(form)), body)
 }
 
-// header is a header of a part in one spelling, and whether it says anything of what is in
-// the part. Some clients add how long it is and that it is not encoded, others do not.
-func (r reader) header(name, value string) (spelled string, counts bool) {
+// normalizePartHeader returns the canonical value of a part's header and reports
+// whether the header is significant. Content-Length and identity transfer encodings
+// are not, because only some clients send them.
+func (n normalizer) normalizePartHeader(name, value string) (spelled string, counts bool) {
 	switch name {
 	case "Content-Length":
 		return "", false
@@ -77,7 +79,7 @@ func (r reader) header(name, value string) (spelled string, counts bool) {
 		}
 		delete(parameters, "boundary")
 		for name, value := range parameters {
-			if parameters[name] = r.text(value); name == "charset" {
+			if parameters[name] = n.normalizeText(value); name == "charset" {
 				parameters[name] = strings.ToLower(value)
 			}
 		}
@@ -88,7 +90,8 @@ func (r reader) header(name, value string) (spelled string, counts bool) {
 	return value, true
 }
 
-// sized appends a piece after its length, so that none can pass for two.
-func sized(text, piece []byte) []byte {
+// appendLengthPrefixed appends the length of piece and then piece, so that the
+// boundaries between pieces are unambiguous.
+func appendLengthPrefixed(text, piece []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(text, uint64(len(piece))), piece...)
 }

@@ -48,7 +48,7 @@ func (p problem) write(w http.ResponseWriter, docs string) {
 		h.Set("Location", p.location)
 	}
 	if p.retryAfter > 0 {
-		h.Set("Retry-After", strconv.Itoa(wholeSeconds(p.retryAfter)))
+		h.Set("Retry-After", strconv.Itoa(ceilSeconds(p.retryAfter)))
 	}
 	if p.hangUp {
 		h.Set("Connection", "close")
@@ -57,13 +57,15 @@ func (p problem) write(w http.ResponseWriter, docs string) {
 	w.Write(body)
 }
 
-// wholeSeconds rounds up, so that who waits that long does not come too early.
-func wholeSeconds(d time.Duration) int {
+// ceilSeconds rounds d up to whole seconds, at least one, so that clients do not
+// retry too early.
+func ceilSeconds(d time.Duration) int {
 	return max(1, int((min(d, math.MaxInt64-time.Second)+time.Second-1)/time.Second))
 }
 
-// docsURL is the page that problems are explained on.
-func docsURL(configured string) (string, error) {
+// resolveDocsURL validates and returns the URL of the page that documents problem
+// types, or the default if configured is empty.
+func resolveDocsURL(configured string) (string, error) {
 	if configured == "" {
 		return defaultDocs, nil
 	}
@@ -74,16 +76,17 @@ func docsURL(configured string) (string, error) {
 	return u.String(), nil
 }
 
-func noPrincipal() problem {
+func principalMissingProblem() problem {
 	return problem{
 		status: http.StatusForbidden, name: "principal-missing", title: "Not logged in",
 		detail: "The request has no user. Log in and send it again.",
 	}
 }
 
-// tooLarge is what the client of r is told. From HTTP/2 on a connection has other
-// requests too, which go on; before, what is left of the body is in their way.
-func tooLarge(r *http.Request, limit int64) problem {
+// bodyTooLargeProblem returns the problem for a body that exceeds limit. It closes
+// an HTTP/1 connection, where the unread body blocks later requests, but not a
+// multiplexed one, where other requests can continue.
+func bodyTooLargeProblem(r *http.Request, limit int64) problem {
 	return problem{
 		status: http.StatusRequestEntityTooLarge, name: "body-too-large", title: "The body is too large",
 		detail: fmt.Sprintf("The body may have %d bytes. Nothing has been done; do not send it again as it is.", limit),

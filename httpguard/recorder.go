@@ -47,9 +47,9 @@ func (r *recorder) WriteHeader(status int) {
 	switch {
 	case r.status != 0:
 	case status >= 100 && status < 200 && status != http.StatusSwitchingProtocols:
-		changeHeader(r.w.Header(), r.before, r.header)
+		applyHeaderDiff(r.w.Header(), r.before, r.header)
 		r.w.WriteHeader(status)
-		changeHeader(r.w.Header(), r.header, r.before)
+		applyHeaderDiff(r.w.Header(), r.header, r.before)
 	case status < 200 || status > 999:
 		panic("httpguard: invalid status " + strconv.Itoa(status))
 	default:
@@ -63,7 +63,7 @@ func (r *recorder) WriteHeader(status int) {
 
 // Write implements http.ResponseWriter.
 func (r *recorder) Write(p []byte) (int, error) {
-	r.imply()
+	r.setDefaultStatus()
 	if !bodyAllowed(r.status) {
 		return 0, http.ErrBodyNotAllowed
 	}
@@ -79,24 +79,24 @@ func (r *recorder) Write(p []byte) (int, error) {
 	case int64(r.body.Len())+int64(len(p)) <= r.limit:
 		return r.body.Write(p)
 	}
-	if err := r.begin(); err != nil {
+	if err := r.sendBuffered(); err != nil {
 		return 0, err
 	}
 	return r.w.Write(p)
 }
 
-// imply makes the status 200 if there is none.
-func (r *recorder) imply() {
+// setDefaultStatus sets the status to 200 if the handler has not set one.
+func (r *recorder) setDefaultStatus() {
 	if r.status == 0 {
 		r.WriteHeader(http.StatusOK)
 		r.implied = true
 	}
 }
 
-// begin sends what there is of the answer.
-func (r *recorder) begin() error {
+// sendBuffered sends the status, headers and buffered body to the client.
+func (r *recorder) sendBuffered() error {
 	r.sent = true
-	changeHeader(r.w.Header(), r.before, r.answered)
+	applyHeaderDiff(r.w.Header(), r.before, r.answered)
 	if !r.implied { // else it comes with the body, of which somebody may still guess the type
 		r.w.WriteHeader(r.status)
 	}
@@ -104,17 +104,18 @@ func (r *recorder) begin() error {
 	r.body = bytes.Buffer{} // it may be large, and the handler may go on for long
 	if r.flushed >= 0 {
 		// After a Flush the server no longer adds a length, and a type only to what came before.
-		if err := write(r.w, body[:r.flushed]); err != nil {
+		if err := writeBody(r.w, body[:r.flushed]); err != nil {
 			return err
 		}
 		http.NewResponseController(r.w).Flush() // where it cannot be done, nothing is lost
 		body = body[r.flushed:]
 	}
-	return write(r.w, body)
+	return writeBody(r.w, body)
 }
 
-// write writes body, if there is one: an empty one may not be allowed.
-func write(w http.ResponseWriter, body []byte) error {
+// writeBody writes body unless it is empty, because some responses do not permit a
+// body.
+func writeBody(w http.ResponseWriter, body []byte) error {
 	if len(body) == 0 {
 		return nil
 	}
@@ -124,20 +125,20 @@ func write(w http.ResponseWriter, body []byte) error {
 
 // finish sends the answer, or what is left of it, once the handler is done.
 func (r *recorder) finish() {
-	r.imply()
+	r.setDefaultStatus()
 	if !r.sent {
-		r.begin() // the client may have gone, and nobody else is to be told
+		r.sendBuffered() // the client may have gone, and nobody else is to be told
 	}
 	// What has been set since the status was written counts for trailers alone.
-	changeHeader(r.w.Header(), r.answered, r.header)
+	applyHeaderDiff(r.w.Header(), r.answered, r.header)
 }
 
 // response is the answer as it is stored, once the handler is done. complete is
 // false if there was more of it than that.
 func (r *recorder) response(listed map[string]bool) (response Response, complete bool) {
-	r.imply()
+	r.setDefaultStatus()
 	response = Response{r.status, storedHeader(r.before, r.answered, listed), r.body.Bytes()}
-	if kind := r.guessed(); kind != "" {
+	if kind := r.sniffContentType(); kind != "" {
 		response.Header.Set("Content-Type", kind)
 	}
 	if r.declared >= 0 {
@@ -149,9 +150,9 @@ func (r *recorder) response(listed map[string]bool) (response Response, complete
 	return response, !r.sent
 }
 
-// guessed is the type that net/http will guess, or middleware that compresses, so that a
-// replay has it too.
-func (r *recorder) guessed() string {
+// sniffContentType returns the type that net/http or compression middleware will
+// detect, or "" if none, so that replays have the same type.
+func (r *recorder) sniffContentType() string {
 	first := r.body.Bytes()
 	if r.flushed >= 0 {
 		first = first[:min(r.flushed, len(first))]

@@ -28,7 +28,7 @@ func (r Response) Result() idempotency.Result {
 	header := make(http.Header, len(r.Header))
 	for name, values := range r.Header {
 		for _, value := range values {
-			header[name] = append(header[name], withoutControl(value))
+			header[name] = append(header[name], replaceControlChars(value))
 		}
 	}
 	header.Write(&b) // in the order of names; into memory, so it cannot fail
@@ -37,8 +37,9 @@ func (r Response) Result() idempotency.Result {
 	return idempotency.Result{Response: b.Bytes()}
 }
 
-// withoutControl: a header that has control characters is not read back.
-func withoutControl(value string) string {
+// replaceControlChars replaces control characters other than tab with spaces. A
+// stored header that contained them could not be parsed.
+func replaceControlChars(value string) string {
 	b := []byte(value)
 	for i, c := range b {
 		if c < ' ' && c != '\t' || c == 0x7f {
@@ -64,14 +65,14 @@ func (r Response) Send(w http.ResponseWriter) error {
 		}
 	}
 	w.WriteHeader(r.Status)
-	return write(w, r.Body)
+	return writeBody(w, r.Body)
 }
 
 // format is of what Result writes: it resembles a response of HTTP/1.1.
 const format = "response/1"
 
-// responseOf is the Response that is stored in result.
-func responseOf(result idempotency.Result) (Response, error) {
+// decodeResponse parses the Response stored in result.
+func decodeResponse(result idempotency.Result) (Response, error) {
 	text := textproto.NewReader(bufio.NewReader(bytes.NewReader(result.Response)))
 	line, err := text.ReadLine()
 	if err != nil {

@@ -28,7 +28,7 @@ func TestWhatIsNoStoredResponseIsRefused(t *testing.T) {
 		"", "response/1", "response/1 99\r\n\r\n", "response/1 100\r\n\r\n", "response/2 200\r\n\r\n", "response/1 200\r\nno header\r\n\r\n",
 		"response/1 200\r\nA: b\r\n", `{"orderId":"o1"}`,
 	} {
-		if r, err := responseOf(idempotency.Result{Response: []byte(text)}); !errors.Is(err, idempotency.ErrNotReplayable) {
+		if r, err := decodeResponse(idempotency.Result{Response: []byte(text)}); !errors.Is(err, idempotency.ErrNotReplayable) {
 			t.Errorf("%q: %v, %v", text, r, err)
 		}
 	}
@@ -46,12 +46,12 @@ func FuzzResponse(f *testing.F) {
 		}
 		r := Response{Status: status, Header: http.Header{}, Body: body}
 		r.Header.Set(name, value)
-		got, err := responseOf(r.Result())
+		got, err := decodeResponse(r.Result())
 		if err != nil || got.Status != status || !bytes.Equal(got.Body, body) {
 			t.Fatalf("%v: %v, %v", r, got, err)
 		}
 		// A second time nothing is lost that was left the first time.
-		again, err := responseOf(got.Result())
+		again, err := decodeResponse(got.Result())
 		if err != nil || !reflect.DeepEqual(again, got) {
 			t.Errorf("%v, then %v, %v", got, again, err)
 		}

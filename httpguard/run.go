@@ -32,14 +32,15 @@ func EffectOf(status int) Effect {
 	switch {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden, status == http.StatusTooEarly, status == http.StatusTooManyRequests:
 		return NoEffect
-	case status >= 500, status == http.StatusRequestTimeout, status == canceled:
+	case status >= 500, status == http.StatusRequestTimeout, status == statusClientClosedRequest:
 		return Ambiguous
 	}
 	return Final
 }
 
-// canceled is what gRPC gateways answer when a handler's context has ended.
-const canceled = 499
+// statusClientClosedRequest is the status that gRPC gateways send when a handler's
+// context is canceled.
+const statusClientClosedRequest = 499
 
 // Run is one run of a handler behind [Idempotent]. It is valid until the handler
 // returns, and for use by one goroutine.

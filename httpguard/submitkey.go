@@ -22,18 +22,18 @@ func submitKey(user string, r *http.Request, intent []byte) string {
 		target += "?" + query
 	}
 	sum := sha256.Sum256(intent)
-	return "submit:" + keyPart(user, "%:{}") + ":" + keyPart(r.Method, "%:{}") + ":" +
-		keyPart(target, "{}") + ":" + hex.EncodeToString(sum[:8])
+	return "submit:" + escapeKeyPart(user, "%:{}") + ":" + escapeKeyPart(r.Method, "%:{}") + ":" +
+		escapeKeyPart(target, "{}") + ":" + hex.EncodeToString(sum[:8])
 }
 
-// wholeBody is what a body says, as [Fingerprint] has it. No body at all is the empty
-// object.
-func wholeBody(r *http.Request, body []byte) []byte {
+// defaultIntent returns the whole body, normalized as by [Fingerprint]. An empty
+// body is treated as an empty JSON object.
+func defaultIntent(r *http.Request, body []byte) []byte {
 	if len(body) == 0 {
 		return []byte("{}")
 	}
 	// With an error it is the bytes: what is wrong with them is the handler's to say.
-	c, _ := reader{new(fingerprint.Scheme), maxLevels}.read(r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding"), body)
+	c, _ := normalizer{new(fingerprint.Scheme), maxLevels}.normalize(r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding"), body)
 	return c.text
 }
 
@@ -70,11 +70,11 @@ func sortedQuery(raw string) string {
 // below the 1024 bytes that a lock takes, prefix included.
 const maxPart = 256
 
-// keyPart is part with the special bytes, and those that do not print, escaped
-// as in a URL: braces since they say in a key of Redis where it is stored. What is too
-// long is replaced by its digest, after "%~", which nothing escapes to and no
-// path begins with.
-func keyPart(part, special string) string {
+// escapeKeyPart percent-encodes non-printable bytes and those in special. Braces
+// need escaping because Redis treats them as a hash tag. A result longer than
+// maxPart is replaced by "%~" and a digest; no escape sequence or path begins with
+// that prefix.
+func escapeKeyPart(part, special string) string {
 	var b strings.Builder
 	for i := range len(part) {
 		if c := part[i]; c <= ' ' || c >= 0x7f || strings.IndexByte(special, c) >= 0 {

@@ -21,7 +21,7 @@ func TestSubmitKeyHasItsDocumentedForm(t *testing.T) {
 	} {
 		r := httptest.NewRequest(c.method, c.target, nil)
 		r.Header.Set("Content-Type", c.kind)
-		if got := submitKey(c.user, r, wholeBody(r, []byte(c.body))); got != c.want {
+		if got := submitKey(c.user, r, defaultIntent(r, []byte(c.body))); got != c.want {
 			t.Errorf("%s of %q: %s\nwant %s", c.target, c.body, got, c.want)
 		}
 	}
@@ -47,7 +47,7 @@ func FuzzSubmitKeyTellsSubmissionsApart(f *testing.F) {
 		key := func(user, method, path, body string) string {
 			r := httptest.NewRequest("POST", "/", nil)
 			r.Method, r.URL.Path = method, path
-			return submitKey(user, r, wholeBody(r, []byte(body)))
+			return submitKey(user, r, defaultIntent(r, []byte(body)))
 		}
 		same := userA == userB && methodA == methodB && pathA == pathB &&
 			(bodyA == bodyB || bodyA+bodyB == "{}") // no body is the empty object

@@ -126,7 +126,7 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 		c.MaxBody = defaultMaxBody
 	}
 	if c.Intent == nil {
-		c.Intent = wholeBody
+		c.Intent = defaultIntent
 	}
 	if c.Message == "" {
 		c.Message = defaultMessage
@@ -135,10 +135,10 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 		c.Decided = func(*http.Request, Decision, error) {}
 	}
 	var err error
-	if c.KeyHeader, err = keyHeader(c.KeyHeader); err != nil {
+	if c.KeyHeader, err = resolveKeyHeader(c.KeyHeader); err != nil {
 		return c, fmt.Errorf("SubmitConfig.%w", err)
 	}
-	switch c.DocsURL, err = docsURL(c.DocsURL); {
+	switch c.DocsURL, err = resolveDocsURL(c.DocsURL); {
 	case err != nil:
 		return c, fmt.Errorf("SubmitConfig.%w", err)
 	case c.Principal == nil:
@@ -182,7 +182,7 @@ func SubmitOnce(locker Locker, cfg SubmitConfig) (func(http.Handler) http.Handle
 	if locker == nil {
 		return nil, errors.New("locker is nil: want a lock, such as httpguard.Quorum(locker)")
 	}
-	s := &submitOnce{SubmitConfig: cfg, questions: questions{open: map[string]*question{}}}
+	s := &submitOnce{SubmitConfig: cfg, attempts: attemptTable{open: map[string]*lockAttempt{}}}
 	if cfg.Window {
 		// It is released when the window ends. A lease that ended at the same time
 		// would be reported as lost.
@@ -198,39 +198,39 @@ func SubmitOnce(locker Locker, cfg SubmitConfig) (func(http.Handler) http.Handle
 
 type submitOnce struct {
 	SubmitConfig
-	locker Locker
-	margin time.Duration // by which a lease is longer than what it guards
-	questions
+	locker   Locker
+	margin   time.Duration // by which a lease is longer than what it guards
+	attempts attemptTable
 }
 
 func (s *submitOnce) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	if changesNothing(r.Method) || !s.Keyed && len(r.Header[s.KeyHeader]) > 0 {
+	if isSafeMethod(r.Method) || !s.Keyed && len(r.Header[s.KeyHeader]) > 0 {
 		next.ServeHTTP(w, r)
 		return
 	}
 	user := s.Principal(r)
 	if user == "" {
-		noPrincipal().write(w, s.DocsURL)
+		principalMissingProblem().write(w, s.DocsURL)
 		return
 	}
-	body, r, err := takeBody(w, r, s.MaxBody)
+	body, r, err := bufferBody(w, r, s.MaxBody)
 	if err != nil {
 		bodyProblem(r, err).write(w, s.DocsURL)
 		return
 	}
-	v, lease := s.ask(r.Context(), submitKey(user, r, s.Intent(r, body)))
+	adm, lease := s.admit(r.Context(), submitKey(user, r, s.Intent(r, body)))
 	if lease != nil { // from here on, as Decided may panic
-		defer s.guard(r.Context(), lease)()
+		defer s.holdLease(r.Context(), lease)()
 	}
-	s.Decided(r, v.Decision, v.err)
+	s.Decided(r, adm.Decision, adm.err)
 	if lease == nil {
 		RunOf(r.Context()).Means(NoEffect) // for an Idempotent around this
 	}
-	switch v.Decision {
+	switch adm.Decision {
 	case Refused:
-		s.tooFast(time.Until(v.until)).write(w, s.DocsURL)
+		s.submittedTwiceProblem(time.Until(adm.until)).write(w, s.DocsURL)
 	case Unavailable, Abandoned:
-		lockDown().write(w, s.DocsURL)
+		guardUnavailableProblem().write(w, s.DocsURL)
 	case Bypassed, Admitted:
 		next.ServeHTTP(w, r)
 	}
@@ -251,9 +251,9 @@ func (s *submitOnce) decide(ctx context.Context, err error) Decision {
 	return Bypassed
 }
 
-// guard keeps the lease for as long as its submission is guarded. The returned
-// function is called when the handler is done.
-func (s *submitOnce) guard(ctx context.Context, lease Lease) (done func()) {
+// holdLease holds lease for as long as duplicates must be rejected. The caller must
+// call done when the handler finishes.
+func (s *submitOnce) holdLease(ctx context.Context, lease Lease) (done func()) {
 	// The locker waits for it: its Close returns when every lease is released.
 	release := func() { lease.Release(ctx) }
 	if s.Window {
@@ -263,29 +263,29 @@ func (s *submitOnce) guard(ctx context.Context, lease Lease) (done func()) {
 	if s.Renew {
 		lease.KeepAlive()
 	}
-	if _, here := lease.(*unguarded); here {
+	if _, local := lease.(*localLease); local {
 		return release
 	}
 	return func() { go release() }
 }
 
-func (s *submitOnce) tooFast(remaining time.Duration) problem {
+func (s *submitOnce) submittedTwiceProblem(remaining time.Duration) problem {
 	return problem{
 		status: http.StatusTooManyRequests, name: "submitted-twice", title: "The same request is already being processed",
 		detail: s.Message, retryAfter: max(time.Second, remaining-s.margin),
 	}
 }
 
-func lockDown() problem {
+func guardUnavailableProblem() problem {
 	return problem{
 		status: http.StatusServiceUnavailable, name: "guard-unavailable", title: "Duplicates cannot be checked now",
 		detail: "Nothing has been done; send it again later.", retryAfter: time.Second,
 	}
 }
 
-// changesNothing is whether method is safe: RFC 9110, section 9.2.1. None is GET, as
-// everywhere in net/http.
-func changesNothing(method string) bool {
+// isSafeMethod reports whether method is safe (RFC 9110, section 9.2.1). As in
+// net/http, an empty method means GET.
+func isSafeMethod(method string) bool {
 	switch method {
 	case "", http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace:
 		return true
