@@ -10,13 +10,13 @@ func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 	if err := k.Validate(); err != nil {
 		return Record{}, Result{}, err
 	}
-	record, err := read(ctx, g, k.Operation, "get", g.thrice(), func(ctx context.Context) (Record, error) {
+	record, err := queryStore(ctx, g, k.Operation, "get", g.defaultRetry(), func(ctx context.Context) (Record, error) {
 		return g.store.Get(ctx, k)
 	})
 	if err != nil || record.State != StateSuccess {
 		return record, Result{}, err
 	}
-	result, err := g.config.Seal.load(k, record.Response)
+	result, err := g.config.Seal.decodeResult(k, record.Response)
 	return record, result, err
 }
 
@@ -34,16 +34,16 @@ func (g *Guard) Resolve(ctx context.Context, k Key, attempt int64, v Verdict) er
 	}
 	resolver, ok := g.store.(Resolver)
 	if !ok {
-		return invalid("the store cannot resolve: %T", g.store)
+		return invalidf("the store cannot resolve: %T", g.store)
 	}
 	if v.kind == cannotTell {
-		return invalid("the decision is %v: want Happened or DidNotHappen", v)
+		return invalidf("the decision is %v: want Happened or DidNotHappen", v)
 	}
 	r := Resolution{Key: k, Attempt: attempt, Happened: v.kind == happened, Retention: g.config.Retention}
 	if r.Happened {
-		r.Response = g.config.Seal.store(k, v.result)
+		r.Response = g.config.Seal.encodeResult(k, v.result)
 	}
-	return g.step(ctx, k.Operation, "resolve", patience{1, g.config.StoreTimeout}, func(ctx context.Context) error {
+	return g.callStore(ctx, k.Operation, "resolve", retryPolicy{1, g.config.StoreTimeout}, func(ctx context.Context) error {
 		return resolver.Resolve(ctx, r)
 	})
 }

@@ -8,66 +8,66 @@ import (
 	"time"
 )
 
-// grace is how long after the end of its context a call still waits for the store:
-// one that heeds contexts has said by then how it ended. It is short beside the
-// margin that a run has when its lease ends.
-func (g *Guard) grace() time.Duration {
-	return min(50*time.Millisecond, margin(g.config.Lease)/2)
+// gracePeriod returns how long a call still waits for the store after its context
+// is done. That is enough for a store that honors contexts to return its own
+// result, and short compared with leaseMargin.
+func (g *Guard) gracePeriod() time.Duration {
+	return min(50*time.Millisecond, leaseMargin(g.config.Lease)/2)
 }
 
 // await returns what f returns, or grace after the end of ctx an error that wraps
 // ctx's: not every driver heeds a context. Then f goes on in its goroutine, for
 // which [Guard.Wait] waits.
 func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, error)) (none T, _ error) {
-	came := make(chan outcome[T], 1)
+	came := make(chan callResult[T], 1)
 	g.calls.begin()
 	go func() {
 		defer g.calls.end()
-		o := outcome[T]{broken: true}
+		res := callResult[T]{broken: true}
 		defer func() {
-			o.panicked = recover() // it is the caller's, and nobody's once that has gone
-			came <- o
+			res.panicked = recover() // it is the caller's, and nobody's once that has gone
+			came <- res
 		}()
-		o.value, o.err = f(ctx)
-		o.broken = false
+		res.value, res.err = f(ctx)
+		res.broken = false
 	}()
 	select {
-	case o := <-came:
-		return o.get()
+	case res := <-came:
+		return res.propagate()
 	case <-ctx.Done():
 	}
-	t := g.config.Clock.NewTimer(g.grace())
+	t := g.config.Clock.NewTimer(g.gracePeriod())
 	defer t.Stop()
 	select {
-	case o := <-came:
-		return o.get()
+	case res := <-came:
+		return res.propagate()
 	case <-t.C():
 		return none, fmt.Errorf("no answer: %w", ctx.Err())
 	}
 }
 
-// outcome is how a function has ended.
-type outcome[T any] struct {
+// callResult records how a function call ended.
+type callResult[T any] struct {
 	value    T
 	err      error
 	broken   bool // it did not return
 	panicked any  // why, unless it ended its goroutine
 }
 
-// get ends as the function did.
-func (o outcome[T]) get() (T, error) {
+// propagate returns, panics or exits the goroutine, as the original call did.
+func (res callResult[T]) propagate() (T, error) {
 	switch {
-	case o.panicked != nil:
-		panic(o.panicked)
-	case o.broken:
+	case res.panicked != nil:
+		panic(res.panicked)
+	case res.broken:
 		runtime.Goexit()
 	}
-	return o.value, o.err
+	return res.value, res.err
 }
 
-// later runs f after d, in a goroutine for which [Guard.Wait] waits. Until then there
-// is none: a caller may look for what it has left behind.
-func (g *Guard) later(ctx context.Context, d time.Duration, f func()) {
+// runAfter runs f after d in a goroutine that [Guard.Wait] waits for. No goroutine
+// exists during the delay, so a caller's leak check does not report one.
+func (g *Guard) runAfter(ctx context.Context, d time.Duration, f func()) {
 	g.calls.begin()
 	pause, cancel := context.WithTimeout(ctx, d)
 	context.AfterFunc(pause, func() {
@@ -78,44 +78,44 @@ func (g *Guard) later(ctx context.Context, d time.Duration, f func()) {
 	})
 }
 
-// underway counts what is under way.
-type underway struct {
+// callTracker counts the calls in progress.
+type callTracker struct {
 	mu   sync.Mutex // guards what follows
 	n    int
 	none chan struct{} // closed when n comes to 0; nil unless somebody waits
 }
 
-func (u *underway) begin() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.n++
+func (c *callTracker) begin() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.n++
 }
 
-func (u *underway) end() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.n--; u.n == 0 && u.none != nil {
-		close(u.none)
-		u.none = nil
+func (c *callTracker) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.n--; c.n == 0 && c.none != nil {
+		close(c.none)
+		c.none = nil
 	}
 }
 
-func (u *underway) wait(ctx context.Context) error {
-	u.mu.Lock()
-	if u.n == 0 {
-		u.mu.Unlock()
+func (c *callTracker) wait(ctx context.Context) error {
+	c.mu.Lock()
+	if c.n == 0 {
+		c.mu.Unlock()
 		return nil
 	}
-	if u.none == nil {
-		u.none = make(chan struct{})
+	if c.none == nil {
+		c.none = make(chan struct{})
 	}
-	none := u.none
-	u.mu.Unlock()
+	none := c.none
+	c.mu.Unlock()
 	select {
 	case <-none:
 		return nil
 	case <-ctx.Done():
-		return ended(ctx)
+		return contextError(ctx)
 	}
 }
 

@@ -80,7 +80,7 @@ func (c Config) withDefaults() Config {
 		host, _ := os.Hostname() // without one the process id has to do
 		c.Holder = fmt.Sprintf("%s/%d", host, os.Getpid())
 	}
-	c.Holder = clean(c.Holder)
+	c.Holder = sanitizeText(c.Holder)
 	if c.Clock == nil {
 		c.Clock = clock.System{}
 	}
@@ -94,22 +94,22 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	var errs []error
 	if c.Lease < 10*time.Millisecond {
-		errs = append(errs, invalid("Config.Lease is %v: want at least 10ms", c.Lease))
+		errs = append(errs, invalidf("Config.Lease is %v: want at least 10ms", c.Lease))
 	}
 	if c.ExecTimeout < 0 {
-		errs = append(errs, invalid("Config.ExecTimeout is %v: want more than 0", c.ExecTimeout))
+		errs = append(errs, invalidf("Config.ExecTimeout is %v: want more than 0", c.ExecTimeout))
 	}
 	if c.Retention < c.Lease || c.Retention-c.Lease < c.ExecTimeout {
-		errs = append(errs, invalid("Config.Retention is %v: want at least ExecTimeout, %v, and Lease, %v, together", c.Retention, c.ExecTimeout, c.Lease))
+		errs = append(errs, invalidf("Config.Retention is %v: want at least ExecTimeout, %v, and Lease, %v, together", c.Retention, c.ExecTimeout, c.Lease))
 	}
 	if c.UnknownRetry < time.Millisecond || c.UnknownRetry >= c.Retention {
-		errs = append(errs, invalid("Config.UnknownRetry is %v: want 1ms or more and less than the Retention, %v, after which it would be forgotten", c.UnknownRetry, c.Retention))
+		errs = append(errs, invalidf("Config.UnknownRetry is %v: want 1ms or more and less than the Retention, %v, after which it would be forgotten", c.UnknownRetry, c.Retention))
 	}
 	if c.StoreTimeout < time.Millisecond || c.StoreTimeout >= c.Lease {
-		errs = append(errs, invalid("Config.StoreTimeout is %v: want 1ms or more and less than the Lease, %v", c.StoreTimeout, c.Lease))
+		errs = append(errs, invalidf("Config.StoreTimeout is %v: want 1ms or more and less than the Lease, %v", c.StoreTimeout, c.Lease))
 	}
 	if c.MaxResponse < 0 {
-		errs = append(errs, invalid("Config.MaxResponse is %d: want 0 for the default, or more", c.MaxResponse))
+		errs = append(errs, invalidf("Config.MaxResponse is %d: want 0 for the default, or more", c.MaxResponse))
 	}
 	return errors.Join(errs...)
 }

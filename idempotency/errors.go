@@ -46,13 +46,14 @@ var (
 	ErrInvalid = errors.New("invalid")
 )
 
-func invalid(format string, args ...any) error {
+func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
 }
 
-// ended is why ctx is done: its error, and its cause if that is another. A cause that is
-// this package's own is about another call: it is quoted, and found by no errors.Is.
-func ended(ctx context.Context) error {
+// contextError returns ctx's error, combined with its cause if that differs. A
+// cause that matches one of this package's sentinels belongs to another call, so it
+// is included as text but not wrapped.
+func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	for _, own := range []error{ErrInProgress, ErrMismatch, ErrUnknown, ErrNotReplayable, ErrLeaseLost, ErrStoreUnavailable, ErrNotFound, ErrNotUnknown, ErrInvalid} {
 		if errors.Is(cause, own) {
@@ -130,13 +131,13 @@ func (e *noEffectError) Error() string  { return e.err.Error() }
 func (e *noEffectError) Unwrap() error  { return e.err }
 func (e *noEffectError) noEffect() bool { return true }
 
-// insideError is the error of a run as its caller gets it. That the run had no effect says
-// nothing of another around it, which may return the same error.
-type insideError struct{ err error }
+// maskedNoEffectError hides the NoEffect marker of an error returned by Do. An
+// enclosing execution may return the same error after having an effect of its own.
+type maskedNoEffectError struct{ err error }
 
-func (e *insideError) Error() string  { return e.err.Error() }
-func (e *insideError) Unwrap() error  { return e.err }
-func (e *insideError) noEffect() bool { return false }
+func (e *maskedNoEffectError) Error() string  { return e.err.Error() }
+func (e *maskedNoEffectError) Unwrap() error  { return e.err }
+func (e *maskedNoEffectError) noEffect() bool { return false }
 
 func hadNoEffect(err error) bool {
 	var e interface{ noEffect() bool }

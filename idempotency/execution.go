@@ -36,7 +36,7 @@ func (ex *Execution) Completion(r Result) CompleteRequest {
 		r = Result{Tombstone: true}
 	}
 	return CompleteRequest{
-		Key: ex.Key, Owner: ex.owner, Response: ex.guard.config.Seal.store(ex.Key, r),
+		Key: ex.Key, Owner: ex.owner, Response: ex.guard.config.Seal.encodeResult(ex.Key, r),
 		Retention: ex.guard.config.Retention, Fingerprint: ex.fingerprint,
 		Attempt: max(ex.Attempt, 1), StartedAt: ex.startedAt,
 	}

@@ -13,14 +13,14 @@ import (
 type Guard struct {
 	store  Store
 	config Config
-	calls  underway // of the store, and what goes with them
+	calls  callTracker // of the store, and what goes with them
 }
 
 // New returns a Guard that keeps its records in s. An error wraps [ErrInvalid]
 // and names what is wrong in c.
 func New(s Store, c Config) (*Guard, error) {
 	if s == nil {
-		return nil, invalid("the store is nil")
+		return nil, invalidf("the store is nil")
 	}
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -49,9 +49,9 @@ type Request struct {
 
 func (r Request) validate() error {
 	if r.Fingerprint == "" {
-		return errors.Join(r.Key.Validate(), invalid("Request.Fingerprint is empty"))
+		return errors.Join(r.Key.Validate(), invalidf("Request.Fingerprint is empty"))
 	}
-	return errors.Join(r.Key.Validate(), areText(r.Fingerprint, r.Alternates))
+	return errors.Join(r.Key.Validate(), validateFingerprints(r.Fingerprint, r.Alternates))
 }
 
 // Func is what is to be run once. It may outlive the call's context, which does
@@ -121,7 +121,7 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 		return Result{}, Info{}, err
 	}
 	if err := ctx.Err(); err != nil {
-		return Result{}, Info{}, ended(ctx)
+		return Result{}, Info{}, contextError(ctx)
 	}
 	g.calls.begin()
 	defer g.calls.end()
@@ -130,7 +130,7 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 	told := false
 	defer func() {
 		if !told { // a hook has panicked, and nobody runs
-			g.unclaim(ctx, ex)
+			g.abandonUncertainClaim(ctx, ex)
 		}
 	}()
 	claim, err := g.claim(ctx, r, ex.owner)
@@ -140,7 +140,7 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 			ex.Degraded = true
 			return g.run(ctx, ex, claimed, fn)
 		}
-		g.unclaim(ctx, ex)
+		g.abandonUncertainClaim(ctx, ex)
 		return Result{}, Info{StoreErr: err}, err
 	}
 	info := Info{Outcome: claim.Outcome, Attempt: claim.Record.Attempt, Stored: true}
@@ -153,7 +153,7 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 		ex.Takeover = true
 		return g.takeOver(ctx, ex, claimed, claim.Record, fn)
 	case Replay:
-		result, err := g.config.Seal.load(r.Key, claim.Record.Response)
+		result, err := g.config.Seal.decodeResult(r.Key, claim.Record.Response)
 		if err == nil && result.Tombstone {
 			err = ErrNotReplayable
 		}
@@ -164,11 +164,12 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 	case Undecided:
 		return Result{}, info, &UnknownError{claim.Record.Reason, claim.Left, claim.Record.Attempt}
 	}
-	return Result{}, info, inProgress(claim)
+	return Result{}, info, newInProgressError(claim)
 }
 
-// inProgress is the error for a claim that met another's lease.
-func inProgress(c Claim) *InProgressError {
+// newInProgressError returns the error for a claim on a record leased by another
+// owner.
+func newInProgressError(c Claim) *InProgressError {
 	return &InProgressError{
 		RetryAfter: max(min(c.Age, c.Left), minRetryAfter),
 		Age:        c.Age, StartedAt: c.Record.StartedAt, Attempt: c.Record.Attempt,
@@ -176,14 +177,14 @@ func inProgress(c Claim) *InProgressError {
 }
 
 func (g *Guard) claim(ctx context.Context, r Request, owner Token) (claim Claim, err error) {
-	claim, err = g.ownClaim(ctx, r, owner)
+	claim, err = g.claimUntraced(ctx, r, owner)
 	g.config.Trace.claimed(ctx, r.Key, claim, err)
 	return claim, err
 }
 
-// ownClaim is claim without a word to the hook.
-func (g *Guard) ownClaim(ctx context.Context, r Request, owner Token) (Claim, error) {
-	return read(ctx, g, r.Key.Operation, "claim", g.thrice(), func(ctx context.Context) (Claim, error) {
+// claimUntraced is like claim but does not call the Claimed hook.
+func (g *Guard) claimUntraced(ctx context.Context, r Request, owner Token) (Claim, error) {
+	return queryStore(ctx, g, r.Key.Operation, "claim", g.defaultRetry(), func(ctx context.Context) (Claim, error) {
 		return g.store.Claim(ctx, ClaimRequest{
 			Key: r.Key, Fingerprint: r.Fingerprint, Alternates: r.Alternates, Owner: owner,
 			Lease: g.config.Lease, Retention: g.config.Retention, Holder: g.config.Holder,
@@ -191,18 +192,17 @@ func (g *Guard) ownClaim(ctx context.Context, r Request, owner Token) (Claim, er
 	})
 }
 
-// unclaim gives up a claim that got no answer. It may have been carried out, and
-// would keep the key in progress for a lease although nothing runs. Once the
-// caller's context has ended, the store has a moment to say so, and what it has not
-// answered is seen to later.
-func (g *Guard) unclaim(ctx context.Context, ex *Execution) {
-	outlives := context.WithoutCancel(ctx)
-	while, once := ctx, patience{1, g.config.StoreTimeout / 4}
+// abandonUncertainClaim abandons a claim that received no reply. The store may have
+// applied it, which would block the key for a whole lease with nothing running. If
+// ctx is done, it waits only briefly for the store and retries in the background.
+func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
+	detached := context.WithoutCancel(ctx)
+	while, once := ctx, retryPolicy{1, g.config.StoreTimeout / 4}
 	if ctx.Err() != nil {
-		while, once = outlives, patience{1, g.grace()}
+		while, once = detached, retryPolicy{1, g.gracePeriod()}
 	}
 	err := g.abandon(while, ex, once)
-	if err != nil && !definite(err) && ctx.Err() != nil {
-		g.later(outlives, g.config.StoreTimeout/4, func() { g.abandon(outlives, ex, g.thrice()) })
+	if err != nil && !isDefinite(err) && ctx.Err() != nil {
+		g.runAfter(detached, g.config.StoreTimeout/4, func() { g.abandon(detached, ex, g.defaultRetry()) })
 	}
 }

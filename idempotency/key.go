@@ -34,10 +34,10 @@ func (k Key) Validate() error {
 		{"Operation", k.Operation}, {"Principal", k.Principal}, {"Value", k.Value},
 	} {
 		if part.text == "" {
-			return invalid("Key.%s is empty", part.name)
+			return invalidf("Key.%s is empty", part.name)
 		}
 		if len(part.text) > maxPart {
-			return invalid("Key.%s has %d bytes: at most %d are allowed", part.name, len(part.text), maxPart)
+			return invalidf("Key.%s has %d bytes: at most %d are allowed", part.name, len(part.text), maxPart)
 		}
 	}
 	return nil
@@ -67,10 +67,10 @@ func (k Key) Digest() string {
 func ParseKey(text string) (Key, error) {
 	parts := strings.Split(text, ":")
 	if len(parts) != 3 {
-		return Key{}, invalid("%q is no key: want three parts with a colon between them", text)
+		return Key{}, invalidf("%q is no key: want three parts with a colon between them", text)
 	}
 	for i, part := range parts {
-		plain, err := unescaped(part)
+		plain, err := unescapePart(part)
 		if err != nil {
 			return Key{}, err
 		}
@@ -78,7 +78,7 @@ func ParseKey(text string) (Key, error) {
 	}
 	k := Key{parts[0], parts[1], parts[2]}
 	if k.String() != text {
-		return Key{}, invalid("%q is no key: it would be written as %q", text, k.String())
+		return Key{}, invalidf("%q is no key: it would be written as %q", text, k.String())
 	}
 	return k, k.Validate()
 }
@@ -96,7 +96,7 @@ func appendEscaped(b []byte, part string) []byte {
 	return b
 }
 
-func unescaped(part string) (string, error) {
+func unescapePart(part string) (string, error) {
 	var b strings.Builder
 	for part != "" {
 		before, after, found := strings.Cut(part, "%")
@@ -105,7 +105,7 @@ func unescaped(part string) (string, error) {
 			break
 		}
 		if len(after) < 2 {
-			return "", invalid("%q ends within an escape", part)
+			return "", invalidf("%q ends within an escape", part)
 		}
 		c, err := hex.DecodeString(after[:2])
 		if err != nil {

@@ -27,15 +27,15 @@ type Reconciler func(ctx context.Context, r Record) (Verdict, error)
 
 // Verdict is what became of the earlier attempts. The zero Verdict is CannotTell.
 type Verdict struct {
-	kind   verdict
+	kind   verdictKind
 	result Result
 	reason string
 }
 
-type verdict uint8
+type verdictKind uint8
 
 const (
-	cannotTell verdict = iota
+	cannotTell verdictKind = iota
 	happened
 	didNotHappen
 )
@@ -65,8 +65,9 @@ func (v Verdict) String() string {
 
 const noReconciler = "there is no Reconciler to ask"
 
-// ask is the verdict on r. Without a Reconciler nobody can tell.
-func (g *Guard) ask(ctx context.Context, r Record) Verdict {
+// reconcile returns the Reconciler's verdict on r, or CannotTell if there is no
+// Reconciler.
+func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 	begun := g.config.Clock.Now()
 	v, err := CannotTell(noReconciler), error(nil)
 	if g.config.Reconciler != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// keeper renews the lease of one run, and ends the run's context when the lease
-// is lost or the run has taken too long.
-type keeper struct {
+// renewer renews the lease of one execution. It cancels the execution's context
+// when the lease is lost or ExecTimeout elapses.
+type renewer struct {
 	guard *Guard
 	ex    *Execution
 	end   context.CancelCauseFunc // ends the run's context
@@ -22,13 +22,13 @@ type keeper struct {
 	late  bool          // that one got no answer
 }
 
-// keep returns the context of a run whose lease was claimed by a request sent
-// after claimed, and what stops the keeping of it and waits until its goroutine
-// has ended.
-func (g *Guard) keep(ctx context.Context, ex *Execution, claimed clock.Instant) (run context.Context, stop func()) {
+// startRenewal starts renewing ex's lease, which was requested no earlier than
+// claimed. It returns the execution's context and a function that stops renewal and
+// waits for the goroutine to exit.
+func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.Instant) (run context.Context, stop func()) {
 	run, end := context.WithCancelCause(ctx)
 	work, done := context.WithCancel(ctx)
-	k := &keeper{guard: g, ex: ex, end: end, begun: g.config.Clock.Now(), held: claimed, tried: claimed}
+	r := &renewer{guard: g, ex: ex, end: end, begun: g.config.Clock.Now(), held: claimed, tried: claimed}
 	var wait sync.WaitGroup
 	wait.Go(func() {
 		defer func() { // nobody could recover from it here, and the process would end
@@ -36,7 +36,7 @@ func (g *Guard) keep(ctx context.Context, ex *Execution, claimed clock.Instant) 
 				end(fmt.Errorf("%w: there was a panic when it was renewed: %v", ErrLeaseLost, p))
 			}
 		}()
-		k.keep(work)
+		r.run(work)
 	})
 	return run, func() {
 		done()
@@ -45,56 +45,57 @@ func (g *Guard) keep(ctx context.Context, ex *Execution, claimed clock.Instant) 
 	}
 }
 
-func (k *keeper) keep(work context.Context) {
+func (r *renewer) run(work context.Context) {
 	for {
-		next, wait := k.due(k.guard.config.Clock.Now())
+		next, wait := r.nextAction(r.guard.config.Clock.Now())
 		switch next {
 		case timeout:
-			k.end(fmt.Errorf("after %v: %w", k.guard.config.ExecTimeout, context.DeadlineExceeded))
+			r.end(fmt.Errorf("after %v: %w", r.guard.config.ExecTimeout, context.DeadlineExceeded))
 			return
 		case lapsed:
-			k.lose(work, fmt.Errorf("%w: it could not be renewed in time", ErrLeaseLost))
+			r.reportLoss(work, fmt.Errorf("%w: it could not be renewed in time", ErrLeaseLost))
 			return
 		case renew:
-			if err := k.renew(work); err != nil {
-				k.lose(work, err)
+			if err := r.renew(work); err != nil {
+				r.reportLoss(work, err)
 				return
 			}
 		case idle:
-			if clock.Sleep(work, k.guard.config.Clock, wait) != nil {
+			if clock.Sleep(work, r.guard.config.Clock, wait) != nil {
 				return
 			}
 		}
 	}
 }
 
-type duty uint8
+type renewerAction uint8
 
 const (
-	idle duty = iota
+	idle renewerAction = iota
 	renew
 	lapsed
 	timeout
 )
 
-// margin is how long before its lease can have ended a run is told that it has:
-// the store's clock may run faster than this one, and the run needs time to stop.
-func margin(lease time.Duration) time.Duration { return lease / 10 }
+// leaseMargin returns how long before the earliest possible lease expiry an
+// execution is canceled. The store's clock may run faster than the local one, and
+// the execution needs time to stop.
+func leaseMargin(lease time.Duration) time.Duration { return lease / 10 }
 
-// due is what there is to do now, or how long there is nothing.
-func (k *keeper) due(now clock.Instant) (duty, time.Duration) {
-	c := &k.guard.config
+// nextAction returns the action that is due now, or idle and the time to wait.
+func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
+	c := &r.guard.config
 	every := c.Lease / 3
-	if k.late {
+	if r.late {
 		every = c.Lease / 12
 	}
-	untilTimeout := c.ExecTimeout - now.Lower(k.begun)
-	untilLapse := c.Lease - margin(c.Lease) - now.Upper(k.held)
-	untilRenewal := every - now.Lower(k.tried)
+	untilTimeout := c.ExecTimeout - now.Lower(r.begun)
+	untilLapse := c.Lease - leaseMargin(c.Lease) - now.Upper(r.held)
+	untilRenewal := every - now.Lower(r.tried)
 	switch {
 	case untilTimeout <= 0:
 		return timeout, 0
-	case k.ex.Degraded: // there is no lease
+	case r.ex.Degraded: // there is no lease
 		return idle, untilTimeout
 	case untilLapse <= 0:
 		return lapsed, 0
@@ -106,25 +107,25 @@ func (k *keeper) due(now clock.Instant) (duty, time.Duration) {
 
 // renew returns an error if the lease is known to be lost. No answer is none: the
 // lease may be there, for as long as it was last known to last.
-func (k *keeper) renew(ctx context.Context) error {
-	c := &k.guard.config
+func (r *renewer) renew(ctx context.Context) error {
+	c := &r.guard.config
 	sent := c.Clock.Now()
-	k.tried = sent
-	once := patience{1, min(c.StoreTimeout, c.Lease/3, c.Lease-margin(c.Lease)-sent.Upper(k.held))}
-	err := k.guard.step(ctx, k.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
-		return k.guard.store.Renew(ctx, RenewRequest{k.ex.Key, k.ex.owner, c.Lease, c.Retention})
+	r.tried = sent
+	once := retryPolicy{1, min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.held))}
+	err := r.guard.callStore(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
+		return r.guard.store.Renew(ctx, RenewRequest{r.ex.Key, r.ex.owner, c.Lease, c.Retention})
 	})
-	k.late = err != nil
+	r.late = err != nil
 	switch {
 	case err == nil:
-		k.held = sent
-	case definite(err):
+		r.held = sent
+	case isDefinite(err):
 		return err
 	}
 	return nil
 }
 
-func (k *keeper) lose(ctx context.Context, err error) {
-	k.end(err)
-	k.guard.config.Trace.lost(ctx, k.ex, err)
+func (r *renewer) reportLoss(ctx context.Context, err error) {
+	r.end(err)
+	r.guard.config.Trace.lost(ctx, r.ex, err)
 }

@@ -33,7 +33,7 @@ func (r Result) encode() []byte {
 	return append([]byte{form}, r.Response...)
 }
 
-func decode(b []byte) (Result, error) {
+func decodeResult(b []byte) (Result, error) {
 	if len(b) > 0 && (b[0] == replayable || b[0] == tombstone) {
 		return Result{Response: bytes.Clone(b[1:]), Tombstone: b[0] == tombstone}, nil
 	}

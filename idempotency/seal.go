@@ -29,14 +29,14 @@ func NewSeal(first SealKey, older ...SealKey) (*Seal, error) {
 	s := &Seal{first: first.ID, aeads: map[string]cipher.AEAD{}}
 	for _, k := range append([]SealKey{first}, older...) {
 		if k.ID == "" || len(k.ID) > 255 {
-			return nil, invalid("SealKey.ID has %d bytes: want 1 to 255", len(k.ID))
+			return nil, invalidf("SealKey.ID has %d bytes: want 1 to 255", len(k.ID))
 		}
 		if s.aeads[k.ID] != nil {
-			return nil, invalid("SealKey.ID %q is there twice", k.ID)
+			return nil, invalidf("SealKey.ID %q is there twice", k.ID)
 		}
 		block, err := aes.NewCipher(k.Key)
 		if err != nil {
-			return nil, invalid("SealKey.Key of %q has %d bytes: want 16, 24 or 32", k.ID, len(k.Key))
+			return nil, invalidf("SealKey.Key of %q has %d bytes: want 16, 24 or 32", k.ID, len(k.Key))
 		}
 		if s.aeads[k.ID], err = cipher.NewGCMWithRandomNonce(block); err != nil {
 			return nil, fmt.Errorf("seal with %q: %w", k.ID, err)
@@ -68,26 +68,26 @@ func (s *Seal) open(k Key, b []byte) ([]byte, error) {
 	return plain, nil
 }
 
-// store is the form in which r is stored under k.
-func (s *Seal) store(k Key, r Result) []byte {
+// encodeResult returns the bytes to store for r under k, encrypted unless s is nil.
+func (s *Seal) encodeResult(k Key, r Result) []byte {
 	if s == nil {
 		return r.encode()
 	}
 	return s.seal(k, r.encode())
 }
 
-// load is the Result that is stored under k as b. Once sealing is on, nothing
-// else is believed.
-func (s *Seal) load(k Key, b []byte) (Result, error) {
+// decodeResult parses the bytes b stored under k. If s is not nil, it rejects
+// unencrypted data.
+func (s *Seal) decodeResult(k Key, b []byte) (Result, error) {
 	switch {
 	case len(b) > 0 && b[0] == sealed:
 		plain, err := s.open(k, b)
 		if err != nil {
 			return Result{}, err
 		}
-		return decode(plain)
+		return decodeResult(plain)
 	case s != nil:
 		return Result{}, fmt.Errorf("%w: it is not sealed", ErrNotReplayable)
 	}
-	return decode(b)
+	return decodeResult(b)
 }

@@ -109,34 +109,34 @@ func (r ClaimRequest) Validate() error {
 	}
 	switch {
 	case r.Fingerprint == "":
-		return invalid("ClaimRequest.Fingerprint is empty")
+		return invalidf("ClaimRequest.Fingerprint is empty")
 	case r.Owner == "":
-		return invalid("ClaimRequest.Owner is empty")
+		return invalidf("ClaimRequest.Owner is empty")
 	case r.Lease < time.Millisecond:
-		return invalid("ClaimRequest.Lease is %v: want at least 1ms", r.Lease)
+		return invalidf("ClaimRequest.Lease is %v: want at least 1ms", r.Lease)
 	case r.Retention < r.Lease:
-		return invalid("ClaimRequest.Retention is %v: want at least the lease, %v", r.Retention, r.Lease)
+		return invalidf("ClaimRequest.Retention is %v: want at least the lease, %v", r.Retention, r.Lease)
 	}
-	return areText(r.Fingerprint, r.Alternates)
+	return validateFingerprints(r.Fingerprint, r.Alternates)
 }
 
-// areText returns an error if one of a request's fingerprints is not what every
-// store can keep. One that a store refused would pass for a store that is away.
-func areText(current fingerprint.Print, alternates []fingerprint.Print) error {
-	if err := isText(current); err != nil {
+// validateFingerprints returns an error unless every store can hold all the
+// fingerprints. A rejection by the store would be mistaken for an outage.
+func validateFingerprints(current fingerprint.Print, alternates []fingerprint.Print) error {
+	if err := validateFingerprint(current); err != nil {
 		return err
 	}
 	for _, p := range alternates {
-		if err := isText(p); err != nil {
+		if err := validateFingerprint(p); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func isText(p fingerprint.Print) error {
+func validateFingerprint(p fingerprint.Print) error {
 	if !utf8.ValidString(string(p)) || strings.Contains(string(p), "\x00") {
-		return invalid("the fingerprint %q is no text: want UTF-8 without NUL, such as hexadecimal digits", string(p))
+		return invalidf("the fingerprint %q is no text: want UTF-8 without NUL, such as hexadecimal digits", string(p))
 	}
 	return nil
 }

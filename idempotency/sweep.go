@@ -30,27 +30,27 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	lister, ok := g.store.(Lister)
 	switch {
 	case !ok:
-		return report, invalid("the store cannot list: %T", g.store)
+		return report, invalidf("the store cannot list: %T", g.store)
 	case limit < 1:
-		return report, invalid("the limit is %d: want at least 1", limit)
+		return report, invalidf("the limit is %d: want at least 1", limit)
 	case g.config.Reconciler == nil:
-		return report, invalid("Config.Reconciler is nil: %s", noReconciler)
+		return report, invalidf("Config.Reconciler is nil: %s", noReconciler)
 	}
-	due, err := await(ctx, g, func(ctx context.Context) ([]Record, error) { return list(ctx, lister, limit) })
+	due, err := await(ctx, g, func(ctx context.Context) ([]Record, error) { return listDue(ctx, lister, limit) })
 	if err != nil {
 		return report, fmt.Errorf("list: %w: %w", ErrStoreUnavailable, err)
 	}
 	for _, record := range due {
-		if err := g.look(ctx, record, &report); err != nil {
+		if err := g.sweepRecord(ctx, record, &report); err != nil {
 			return report, err
 		}
 	}
 	return report, nil
 }
 
-// list is up to limit of the records that a claim would take over. They are those that
-// have been due for longest: else the same that nobody can tell about would come each time.
-func list(ctx context.Context, lister Lister, limit int) ([]Record, error) {
+// listDue returns up to limit records that are eligible for takeover, longest
+// overdue first, so that unresolvable records do not starve the others.
+func listDue(ctx context.Context, lister Lister, limit int) ([]Record, error) {
 	due := make([]Record, 0, min(limit, 1024))
 	for record, err := range lister.List(ctx, Filter{Due: true}) {
 		if err != nil {
@@ -68,21 +68,22 @@ func list(ctx context.Context, lister Lister, limit int) ([]Record, error) {
 	return due, nil
 }
 
-// errUnrun is what Sweep returns in place of running.
-var errUnrun = NoEffect(errors.New("sweeps run nothing"))
+// errNotExecuted is returned by the Func that Sweep passes to Do in place of the
+// operation.
+var errNotExecuted = NoEffect(errors.New("sweeps run nothing"))
 
-// look takes one record over as a retry would, except that it runs nothing.
-func (g *Guard) look(ctx context.Context, r Record, report *SweepReport) error {
+// sweepRecord takes over r as a retry would, but does not execute the operation.
+func (g *Guard) sweepRecord(ctx context.Context, r Record, report *SweepReport) error {
 	request := Request{Key: r.Key, Fingerprint: r.Fingerprint}
 	_, info, err := g.Do(ctx, request, func(context.Context, *Execution) (Result, error) {
-		return Result{}, errUnrun
+		return Result{}, errNotExecuted
 	})
 	if errors.Is(info.StoreErr, ErrStoreUnavailable) {
 		return info.StoreErr // what the Reconciler has said is not stored
 	}
 	switch {
 	case info.Outcome == Created && info.Ran: // it had gone, and has again
-	case errors.Is(err, errUnrun) && info.Stored:
+	case errors.Is(err, errNotExecuted) && info.Stored:
 		report.Freed++
 	case errors.Is(err, ErrUnknown) && info.Outcome == Takeover:
 		report.Unknown++

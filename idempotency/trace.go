@@ -94,15 +94,15 @@ func Join(a, b *Trace) *Trace {
 		return cmp.Or(a, b)
 	}
 	return &Trace{
-		Claimed:    both(a.Claimed, b.Claimed),
-		Ran:        both(a.Ran, b.Ran),
-		Reconciled: both(a.Reconciled, b.Reconciled),
-		Lost:       both(a.Lost, b.Lost),
-		Called:     both(a.Called, b.Called),
+		Claimed:    joinHooks(a.Claimed, b.Claimed),
+		Ran:        joinHooks(a.Ran, b.Ran),
+		Reconciled: joinHooks(a.Reconciled, b.Reconciled),
+		Lost:       joinHooks(a.Lost, b.Lost),
+		Called:     joinHooks(a.Called, b.Called),
 	}
 }
 
-func both[E any](a, b func(E)) func(E) {
+func joinHooks[E any](a, b func(E)) func(E) {
 	switch {
 	case a == nil:
 		return b

@@ -10,7 +10,7 @@ import (
 
 // Complete implements [idempotency.Store].
 func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (done idempotency.Completion, err error) {
-	err = s.with(ctx, r.Key, func(rec *record, now time.Time) error {
+	err = s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		switch {
 		case rec == nil:
 			rec = &record{owner: r.Owner, Record: idempotency.Record{
@@ -29,33 +29,33 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (do
 		default:
 			done = idempotency.Stored
 		}
-		rec.succeed(r.Response, now, r.Retention)
+		rec.markSuccess(r.Response, now, r.Retention)
 		return nil
 	})
 	return done, err
 }
 
-func (rec *record) succeed(response []byte, now time.Time, retention time.Duration) {
+func (rec *record) markSuccess(response []byte, now time.Time, retention time.Duration) {
 	rec.State, rec.Response = idempotency.StateSuccess, bytes.Clone(response)
 	rec.Reason, rec.LeaseUntil, rec.taken = "", time.Time{}, 0
-	rec.keep(now, retention)
+	rec.extendRetention(now, retention)
 }
 
 // MarkUnknown implements [idempotency.Store].
 func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
-	return s.with(ctx, r.Key, func(rec *record, now time.Time) error {
+	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		if rec == nil || rec.owner != r.Owner || rec.State == idempotency.StateSuccess {
 			return idempotency.ErrLeaseLost
 		}
 		rec.State, rec.Reason = idempotency.StateUnknown, r.Reason
-		rec.lease(now, r.Pause, r.Retention)
+		rec.setLease(now, r.Pause, r.Retention)
 		return nil
 	})
 }
 
 // Abandon implements [idempotency.Store].
 func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
-	return s.with(ctx, r.Key, func(rec *record, now time.Time) error {
+	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		switch {
 		case rec == nil:
 			return nil
@@ -73,7 +73,7 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 
 // Resolve implements [idempotency.Resolver].
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
-	return s.with(ctx, r.Key, func(rec *record, now time.Time) error {
+	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		if rec == nil || rec.State != idempotency.StateUnknown || rec.Attempt != r.Attempt {
 			return idempotency.ErrNotUnknown
 		}
@@ -82,7 +82,7 @@ func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 			return nil
 		}
 		rec.owner = ""
-		rec.succeed(r.Response, now, r.Retention)
+		rec.markSuccess(r.Response, now, r.Retention)
 		return nil
 	})
 }

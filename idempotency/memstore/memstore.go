@@ -46,8 +46,9 @@ func (s *Store) now() time.Time {
 	return s.begun.Wall().Add(s.clock.Now().Lower(s.begun))
 }
 
-// at is the record of k, or nil.
-func (s *Store) at(k idempotency.Key, now time.Time) *record {
+// lookup returns the record for k, or nil if there is none. It deletes an expired
+// record and returns nil. s.mu must be held.
+func (s *Store) lookup(k idempotency.Key, now time.Time) *record {
 	r := s.records[k]
 	if r != nil && !now.Before(r.ExpiresAt) {
 		delete(s.records, k)
@@ -56,17 +57,17 @@ func (s *Store) at(k idempotency.Key, now time.Time) *record {
 	return r
 }
 
-// examined is how many records a claim looks at, to forget those that have
-// expired. More are forgotten than come to be, as one claim makes one at most.
-const examined = 4
+// evictionSampleSize is the number of records that each claim checks for expiry. A
+// claim adds at most one record, so eviction outpaces growth.
+const evictionSampleSize = 4
 
-func (s *Store) forget(now time.Time) {
+func (s *Store) evictExpired(now time.Time) {
 	n := 0
 	for k := range s.records {
-		if n++; n > examined {
+		if n++; n > evictionSampleSize {
 			return
 		}
-		s.at(k, now)
+		s.lookup(k, now)
 	}
 }
 
@@ -81,59 +82,60 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	s.forget(now)
-	rec := s.at(r.Key, now)
+	s.evictExpired(now)
+	rec := s.lookup(r.Key, now)
 	if rec == nil {
 		rec = &record{Record: idempotency.Record{Key: r.Key, Fingerprint: r.Fingerprint, StartedAt: now}}
 		s.records[r.Key] = rec
-		rec.own(r, now)
-		return rec.claim(idempotency.Created, now), nil
+		rec.assignOwner(r, now)
+		return rec.toClaim(idempotency.Created, now), nil
 	}
 	live := now.Before(rec.LeaseUntil)
 	switch {
 	case rec.Fingerprint != r.Fingerprint && !slices.Contains(r.Alternates, rec.Fingerprint):
 		return idempotency.Claim{Outcome: idempotency.Mismatch}, nil
 	case rec.State == idempotency.StateSuccess:
-		return rec.claim(idempotency.Replay, now), nil
+		return rec.toClaim(idempotency.Replay, now), nil
 	case rec.State == idempotency.StateInProgress && rec.owner == r.Owner:
-		rec.lease(now, r.Lease, r.Retention)
+		rec.setLease(now, r.Lease, r.Retention)
 	case live && rec.State == idempotency.StateInProgress:
-		return rec.claim(idempotency.InProgress, now), nil
+		return rec.toClaim(idempotency.InProgress, now), nil
 	case live:
-		return rec.claim(idempotency.Undecided, now), nil
+		return rec.toClaim(idempotency.Undecided, now), nil
 	default:
 		rec.taken = rec.State
-		rec.own(r, now)
+		rec.assignOwner(r, now)
 	}
 	if rec.taken == 0 {
-		return rec.claim(idempotency.Created, now), nil
+		return rec.toClaim(idempotency.Created, now), nil
 	}
-	c := rec.claim(idempotency.Takeover, now)
+	c := rec.toClaim(idempotency.Takeover, now)
 	c.Record.State = rec.taken
 	return c, nil
 }
 
-// own makes the record that of a claim's owner.
-func (rec *record) own(r idempotency.ClaimRequest, now time.Time) {
+// assignOwner starts a new attempt owned by r.Owner.
+func (rec *record) assignOwner(r idempotency.ClaimRequest, now time.Time) {
 	rec.owner, rec.Holder = r.Owner, r.Holder
 	rec.State = idempotency.StateInProgress
 	rec.Attempt++
-	rec.lease(now, r.Lease, r.Retention)
+	rec.setLease(now, r.Lease, r.Retention)
 }
 
-func (rec *record) lease(now time.Time, lease, retention time.Duration) {
-	rec.LeaseUntil = now.Add(lease)
-	rec.keep(now, retention)
+func (rec *record) setLease(now time.Time, setLease, retention time.Duration) {
+	rec.LeaseUntil = now.Add(setLease)
+	rec.extendRetention(now, retention)
 }
 
-// keep makes the record live for at least retention from now.
-func (rec *record) keep(now time.Time, retention time.Duration) {
+// extendRetention ensures that the record expires no earlier than retention after
+// now.
+func (rec *record) extendRetention(now time.Time, retention time.Duration) {
 	if until := now.Add(retention); until.After(rec.ExpiresAt) {
 		rec.ExpiresAt = until
 	}
 }
 
-func (rec *record) claim(o idempotency.Outcome, now time.Time) idempotency.Claim {
+func (rec *record) toClaim(o idempotency.Outcome, now time.Time) idempotency.Claim {
 	return idempotency.Claim{
 		Outcome: o, Record: rec.copy(), Age: now.Sub(rec.StartedAt), Left: max(0, rec.LeaseUntil.Sub(now)),
 	}
@@ -145,31 +147,31 @@ func (rec *record) copy() idempotency.Record {
 	return r
 }
 
-// with runs f on the record of k, or nil, while nobody else has the records.
-func (s *Store) with(ctx context.Context, k idempotency.Key, f func(rec *record, now time.Time) error) error {
+// withRecord calls f with the record for k, or nil, while holding s.mu.
+func (s *Store) withRecord(ctx context.Context, k idempotency.Key, f func(rec *record, now time.Time) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	return f(s.at(k, now), now)
+	return f(s.lookup(k, now), now)
 }
 
 // Renew implements [idempotency.Store].
 func (s *Store) Renew(ctx context.Context, r idempotency.RenewRequest) error {
-	return s.with(ctx, r.Key, func(rec *record, now time.Time) error {
+	return s.withRecord(ctx, r.Key, func(rec *record, now time.Time) error {
 		if rec == nil || rec.owner != r.Owner || rec.State != idempotency.StateInProgress {
 			return idempotency.ErrLeaseLost
 		}
-		rec.lease(now, r.Lease, r.Retention)
+		rec.setLease(now, r.Lease, r.Retention)
 		return nil
 	})
 }
 
 // Get implements [idempotency.Store].
 func (s *Store) Get(ctx context.Context, k idempotency.Key) (found idempotency.Record, err error) {
-	err = s.with(ctx, k, func(rec *record, _ time.Time) error {
+	err = s.withRecord(ctx, k, func(rec *record, _ time.Time) error {
 		if rec == nil {
 			return idempotency.ErrNotFound
 		}
@@ -183,7 +185,7 @@ func (s *Store) Get(ctx context.Context, k idempotency.Key) (found idempotency.R
 // it began.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
-		for _, r := range s.matching(f) {
+		for _, r := range s.listMatching(f) {
 			if err := ctx.Err(); err != nil {
 				yield(idempotency.Record{}, err)
 				return
@@ -195,13 +197,13 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 	}
 }
 
-func (s *Store) matching(f idempotency.Filter) []idempotency.Record {
+func (s *Store) listMatching(f idempotency.Filter) []idempotency.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
 	var found []idempotency.Record
 	for k := range s.records {
-		rec := s.at(k, now)
+		rec := s.lookup(k, now)
 		if rec == nil || f.State != 0 && rec.State != f.State {
 			continue
 		}

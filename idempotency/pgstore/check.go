@@ -10,11 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// oldest is the first version that has what the statements use.
-const oldest = 120000
+// minVersion is the oldest PostgreSQL version that supports the statements.
+const minVersion = 120000
 
-// server is what check.sql reads.
-type server struct {
+// serverInfo holds the result of check.sql.
+type serverInfo struct {
 	version                                                    int
 	standby                                                    bool
 	readOnly, isolation, commit, fsync, fullPages, path, names string
@@ -34,27 +34,28 @@ type server struct {
 // transaction another session, with a driver that relies on keeping its own. Where
 // the pool has only one connection, that may not show.
 func (s *Store) Check(ctx context.Context) error {
-	var f server
-	err := s.db.QueryRowContext(ctx, s.say.check, s.say.table).Scan(&f.version, &f.standby, &f.readOnly,
+	var f serverInfo
+	err := s.db.QueryRowContext(ctx, s.stmts.check, s.stmts.table).Scan(&f.version, &f.standby, &f.readOnly,
 		&f.isolation, &f.commit, &f.fsync, &f.fullPages, &f.path, &f.standbys, &f.names, &f.table)
 	if err != nil {
-		return advised(err)
+		return addRemedy(err)
 	}
-	errs := f.judge(s.say.table)
+	errs := f.validate(s.stmts.table)
 	if !f.standby && f.readOnly == "off" && f.table != "" {
-		errs = append(errs, s.rehearse(ctx))
+		errs = append(errs, s.probePool(ctx))
 	}
 	return errors.Join(errs...)
 }
 
-// judge says what is wrong with a server that is so, for the table of that name.
-func (f server) judge(table string) (errs []error) {
+// validate returns the reasons why the server is unsuitable for storing records in
+// table.
+func (f serverInfo) validate(table string) (errs []error) {
 	wrong := func(is bool, format string, args ...any) {
 		if is {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	wrong(f.version < oldest, "its version is %d: want %d or later", f.version, oldest)
+	wrong(f.version < minVersion, "its version is %d: want %d or later", f.version, minVersion)
 	wrong(f.standby, "it is a standby: want the primary")
 	wrong(!f.standby && f.readOnly != "off", "transactions are read only: set default_transaction_read_only to off for this user and database")
 	wrong(f.isolation != "read committed", "default_transaction_isolation is %q: claims at once would fail, want read committed", f.isolation)
@@ -68,24 +69,25 @@ func (f server) judge(table string) (errs []error) {
 	return errs
 }
 
-// A rehearsal is as many connections at once, and requests on each, as show a
-// pooler: two that meet in one session are enough.
+// The probe uses enough connections and requests to detect a pooler, which shows
+// as soon as two connections share a server session.
 const (
-	sides    = 4
-	requests = 8
+	probeConns    = 4
+	probesPerConn = 8
 )
 
 // errMixed is what a statement leaves that was not the one that was sent.
 var errMixed = errors.New("sessions are mixed up")
 
-// rehearse makes the calls of requests, and returns the first error, if any.
-func (s *Store) rehearse(ctx context.Context) error {
+// probePool simulates requests on several connections concurrently and returns the
+// first error.
+func (s *Store) probePool(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var all sync.WaitGroup
-	for range sides {
+	for range probeConns {
 		all.Go(func() {
-			if err := s.side(ctx); err != nil {
+			if err := s.probeConn(ctx); err != nil {
 				stop(err) // the others' errors come of that
 			}
 		})
@@ -94,31 +96,31 @@ func (s *Store) rehearse(ctx context.Context) error {
 	err := context.Cause(ctx)
 	for _, odd := range []error{errMixed, idempotency.ErrLeaseLost, idempotency.ErrNotFound, idempotency.ErrNotUnknown} {
 		if errors.Is(err, odd) { // nobody else knows these records
-			return fmt.Errorf("%w: %s", err, pooled)
+			return fmt.Errorf("%w: %s", err, poolerRemedy)
 		}
 	}
 	return err
 }
 
-// side makes requests on a connection of its own.
-func (s *Store) side(ctx context.Context) error {
+// probeConn simulates requests on a dedicated connection.
+func (s *Store) probeConn(ctx context.Context) error {
 	conn, err := s.pool.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	alone := &Store{s.pool, conn, s.say}
-	for range requests {
-		if err := alone.request(ctx); err != nil {
+	alone := &Store{s.pool, conn, s.stmts}
+	for range probesPerConn {
+		if err := alone.probeLifecycle(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// request makes the calls of a request on a record of its own, the last of which
-// removes it.
-func (s *Store) request(ctx context.Context) error {
+// probeLifecycle makes the store calls of one request on a temporary record. The
+// last call deletes the record.
+func (s *Store) probeLifecycle(ctx context.Context) error {
 	const lease = time.Minute
 	owner := idempotency.NewToken()
 	k := idempotency.Key{Operation: "pgstore.Check", Principal: "pgstore", Value: string(owner)}
@@ -140,7 +142,7 @@ func (s *Store) request(ctx context.Context) error {
 		return err
 	}
 	defer tx.Rollback()
-	if err := changed(tx.ExecContext(ctx, s.say.completeTx, k.String(), micros(lease), []byte{}, string(owner))); err != nil {
+	if err := checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, k.String(), micros(lease), []byte{}, string(owner))); err != nil {
 		return err
 	}
 	if err := tx.Rollback(); err != nil {

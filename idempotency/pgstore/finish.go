@@ -8,14 +8,15 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// errRestless is no answer: the call may be made again.
-var errRestless = errors.New("the record changed every time it was looked at")
+// errConcurrentUpdate is not a definite result; the call may be retried.
+var errConcurrentUpdate = errors.New("the record changed every time it was looked at")
 
-// before is what a call that changed nothing had met when it began.
-type before struct{ owner, state sql.NullString }
+// priorRow is the owner and state that a statement saw when it began. It explains
+// why the statement changed nothing.
+type priorRow struct{ owner, state sql.NullString }
 
-func (b before) is(owner idempotency.Token, state idempotency.State) bool {
-	return b.owner.String == string(owner) && b.state.String == state.String()
+func (p priorRow) matches(owner idempotency.Token, state idempotency.State) bool {
+	return p.owner.String == string(owner) && p.state.String == state.String()
 }
 
 // Complete implements [idempotency.Store].
@@ -25,27 +26,27 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 	if response == nil {
 		response = []byte{} // null is for records that have none
 	}
-	for range rounds {
+	for range maxAttempts {
 		var done bool
-		var met before
-		err := s.db.QueryRowContext(ctx, s.say.complete, r.Key.String(), string(r.Owner), response,
+		var prior priorRow
+		err := s.db.QueryRowContext(ctx, s.stmts.complete, r.Key.String(), string(r.Owner), response,
 			micros(r.Retention), string(r.Fingerprint), r.Attempt, began,
-		).Scan(&done, &met.owner, &met.state)
+		).Scan(&done, &prior.owner, &prior.state)
 		switch {
 		case err != nil:
-			return 0, advised(err)
-		case done && !met.owner.Valid:
+			return 0, addRemedy(err)
+		case done && !prior.owner.Valid:
 			return idempotency.Restored, nil
 		case done:
 			return idempotency.Stored, nil
-		case met.is(r.Owner, idempotency.StateSuccess):
+		case prior.matches(r.Owner, idempotency.StateSuccess):
 			return idempotency.AlreadyStored, nil
-		case met.owner.Valid && met.owner.String != string(r.Owner):
+		case prior.owner.Valid && prior.owner.String != string(r.Owner):
 			return 0, idempotency.ErrLeaseLost
 		}
 		// What was there when the statement began has changed since.
 	}
-	return 0, errRestless
+	return 0, errConcurrentUpdate
 }
 
 // CompleteTx completes the record of a run with the result, in a transaction of
@@ -63,27 +64,27 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 // SQLSTATE 40001. The transaction is rolled back, and may be begun again.
 func (s *Store) CompleteTx(ctx context.Context, tx *sql.Tx, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
-	return changed(tx.ExecContext(ctx, s.say.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
+	return checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
 }
 
 // Abandon implements [idempotency.Store].
 func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
-	for range rounds {
+	for range maxAttempts {
 		var done bool
-		var met before
-		err := s.db.QueryRowContext(ctx, s.say.abandon, r.Key.String(), string(r.Owner), r.Reconciled).
-			Scan(&done, &met.owner, &met.state)
+		var prior priorRow
+		err := s.db.QueryRowContext(ctx, s.stmts.abandon, r.Key.String(), string(r.Owner), r.Reconciled).
+			Scan(&done, &prior.owner, &prior.state)
 		switch {
 		case err != nil:
-			return advised(err)
-		case done || !met.owner.Valid || met.is(r.Owner, idempotency.StateUnknown):
+			return addRemedy(err)
+		case done || !prior.owner.Valid || prior.matches(r.Owner, idempotency.StateUnknown):
 			return nil
-		case !met.is(r.Owner, idempotency.StateInProgress):
+		case !prior.matches(r.Owner, idempotency.StateInProgress):
 			return idempotency.ErrLeaseLost
 		}
 		// What was there when the statement began has changed since.
 	}
-	return errRestless
+	return errConcurrentUpdate
 }
 
 // Resolve implements [idempotency.Resolver].
@@ -93,12 +94,12 @@ func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 		response = []byte{}
 	}
 	var n int
-	err := s.db.QueryRowContext(ctx, s.say.resolve,
+	err := s.db.QueryRowContext(ctx, s.stmts.resolve,
 		r.Key.String(), r.Attempt, r.Happened, response, micros(r.Retention)).Scan(&n)
 	if err == nil && n == 0 {
 		return idempotency.ErrNotUnknown
 	}
-	return advised(err)
+	return addRemedy(err)
 }
 
 // DeleteExpired deletes records that have expired, up to limit of them, and
@@ -106,9 +107,9 @@ func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 // for a ticker of the caller's, with a limit such as 1000, again at once while as
 // many are deleted. Any number of processes may do it at once.
 func (s *Store) DeleteExpired(ctx context.Context, limit int) (int, error) {
-	result, err := s.db.ExecContext(ctx, s.say.expired, limit)
+	result, err := s.db.ExecContext(ctx, s.stmts.expired, limit)
 	if err != nil {
-		return 0, advised(err)
+		return 0, addRemedy(err)
 	}
 	n, err := result.RowsAffected()
 	return int(n), err

@@ -7,15 +7,15 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// page is how many records are read at a time.
-const page = 200
+// pageSize is the number of records that List reads per query.
+const pageSize = 200
 
 // List implements [idempotency.Lister], in the order of keys. It reads page by
 // page and holds no connection while the caller looks at a record.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		for after := ""; ; {
-			names, records, err := s.page(ctx, after, f)
+			names, records, err := s.readPage(ctx, after, f)
 			for _, r := range records {
 				if !yield(r, nil) {
 					return
@@ -25,7 +25,7 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 				yield(idempotency.Record{}, err)
 				return
 			}
-			if len(names) < page {
+			if len(names) < pageSize {
 				return
 			}
 			after = names[len(names)-1]
@@ -33,23 +33,23 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 	}
 }
 
-func (s *Store) page(ctx context.Context, after string, f idempotency.Filter) (names []string, records []idempotency.Record, err error) {
-	statement, state := s.say.list, ""
+func (s *Store) readPage(ctx context.Context, after string, f idempotency.Filter) (names []string, records []idempotency.Record, err error) {
+	statement, state := s.stmts.list, ""
 	if f.State != 0 {
 		state = f.State.String()
 	}
 	if f.Due || f.State == idempotency.StateUnknown || f.State == idempotency.StateInProgress {
-		statement = s.say.listOpen
+		statement = s.stmts.listOpen
 	}
-	rows, err := s.db.QueryContext(ctx, statement, after, state, f.Due, page)
+	rows, err := s.db.QueryContext(ctx, statement, after, state, f.Due, pageSize)
 	if err != nil {
-		return nil, nil, advised(err)
+		return nil, nil, addRemedy(err)
 	}
 	defer rows.Close()
 	for rows.Next() {
 		var name string
 		var r row
-		if err := rows.Scan(append([]any{&name}, r.into()...)...); err != nil {
+		if err := rows.Scan(append([]any{&name}, r.scanTargets()...)...); err != nil {
 			return nil, nil, err
 		}
 		names = append(names, name)
@@ -57,7 +57,7 @@ func (s *Store) page(ctx context.Context, after string, f idempotency.Filter) (n
 		if err != nil {
 			continue // nobody can claim it, so nobody can settle it either
 		}
-		records = append(records, r.record(k))
+		records = append(records, r.toRecord(k))
 	}
-	return names, records, advised(rows.Err())
+	return names, records, addRemedy(rows.Err())
 }

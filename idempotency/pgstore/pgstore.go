@@ -41,13 +41,13 @@ type Config struct {
 // [idempotency.Lister] and [idempotency.Resolver]; its methods may be called
 // concurrently.
 type Store struct {
-	pool *sql.DB
-	db   sessions // the pool, or one connection of it
-	say  statements
+	pool  *sql.DB
+	db    querier // the pool, or one connection of it
+	stmts statements
 }
 
-// sessions are what a [sql.DB] and a [sql.Conn] have in common.
-type sessions interface {
+// querier holds the methods common to [sql.DB] and [sql.Conn].
+type querier interface {
 	ExecContext(ctx context.Context, statement string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, statement string, args ...any) (*sql.Rows, error)
 	QueryRowContext(ctx context.Context, statement string, args ...any) *sql.Row
@@ -60,16 +60,16 @@ func New(db *sql.DB, c Config) (*Store, error) {
 	if c.Table == "" {
 		c.Table = "idempotency_record"
 	}
-	say, err := statementsFor(c.Table)
+	stmts, err := buildStatements(c.Table)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", idempotency.ErrInvalid, err)
 	}
-	return &Store{db, db, say}, nil
+	return &Store{db, db, stmts}, nil
 }
 
 // Schema is the statements that make the table and its indexes if they are not
 // there.
-func (s *Store) Schema() string { return s.say.schema }
+func (s *Store) Schema() string { return s.stmts.schema }
 
 // row is a record as it is in the table.
 type row struct {
@@ -80,17 +80,17 @@ type row struct {
 	response                                  []byte
 }
 
-// into is where the columns go, in their order.
-func (r *row) into() []any {
+// scanTargets returns the arguments for Scan, in column order.
+func (r *row) scanTargets() []any {
 	return []any{
 		&r.fingerprint, &r.state, &r.owner, &r.leaseUntil, &r.attempt, &r.startedAt, &r.takenOver,
 		&r.holder, &r.reason, &r.response, &r.expiresAt,
 	}
 }
 
-func (r *row) record(k idempotency.Key) idempotency.Record {
+func (r *row) toRecord(k idempotency.Key) idempotency.Record {
 	rec := idempotency.Record{
-		Key: k, Fingerprint: fingerprint.Print(r.fingerprint), State: stateOf(r.state), Attempt: r.attempt,
+		Key: k, Fingerprint: fingerprint.Print(r.fingerprint), State: parseState(r.state), Attempt: r.attempt,
 		Holder: r.holder, Reason: r.reason, StartedAt: r.startedAt, LeaseUntil: r.leaseUntil, ExpiresAt: r.expiresAt,
 		Response: r.response,
 	}
@@ -100,7 +100,7 @@ func (r *row) record(k idempotency.Key) idempotency.Record {
 	return rec
 }
 
-func stateOf(name string) idempotency.State {
+func parseState(name string) idempotency.State {
 	for _, s := range []idempotency.State{idempotency.StateInProgress, idempotency.StateSuccess, idempotency.StateUnknown} {
 		if s.String() == name {
 			return s
@@ -109,9 +109,9 @@ func stateOf(name string) idempotency.State {
 	return 0
 }
 
-// rounds is how often a call is made if what it met had changed by the time it
-// looked.
-const rounds = 3
+// maxAttempts limits how many times a statement is run when the record changes
+// concurrently.
+const maxAttempts = 3
 
 // Claim implements [idempotency.Store]. It is one statement, and waits for a
 // transaction that has completed the record and not ended.
@@ -121,20 +121,20 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	}
 	prints := append([]fingerprint.Print{r.Fingerprint}, r.Alternates...)
 	var last idempotency.Claim
-	for range rounds {
+	for range maxAttempts {
 		var claimed bool
 		var got row
 		var now time.Time
-		err := s.db.QueryRowContext(ctx, s.say.claim, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
-			micros(r.Lease), micros(r.Retention), array(prints),
-		).Scan(append(append([]any{&claimed}, got.into()...), &now)...)
+		err := s.db.QueryRowContext(ctx, s.stmts.claim, r.Key.String(), string(r.Fingerprint), string(r.Owner), r.Holder,
+			micros(r.Lease), micros(r.Retention), formatArray(prints),
+		).Scan(append(append([]any{&claimed}, got.scanTargets()...), &now)...)
 		switch {
 		case errors.Is(err, sql.ErrNoRows): // it has come to be meanwhile
 			continue
 		case err != nil:
-			return idempotency.Claim{}, advised(err)
+			return idempotency.Claim{}, addRemedy(err)
 		}
-		c, settled := answer(r.Key, got, now, claimed, slices.Contains(prints, fingerprint.Print(got.fingerprint)))
+		c, settled := claimFromRow(r.Key, got, now, claimed, slices.Contains(prints, fingerprint.Print(got.fingerprint)))
 		if settled {
 			return c, nil
 		}
@@ -145,16 +145,16 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	return last, nil
 }
 
-// answer is what a row means to a claim, and whether it says all there is to say:
-// one that was lapsed when the statement began, and was not claimed by it, has
-// been taken over by another since.
-func answer(k idempotency.Key, r row, now time.Time, claimed, same bool) (idempotency.Claim, bool) {
+// claimFromRow converts a row to a Claim and reports whether that result is final.
+// It is not if the lease had expired when the statement began and the statement did
+// not claim the row: another owner has since taken it over.
+func claimFromRow(k idempotency.Key, r row, now time.Time, claimed, same bool) (idempotency.Claim, bool) {
 	c := idempotency.Claim{
-		Record: r.record(k), Age: max(0, now.Sub(r.startedAt)), Left: max(0, r.leaseUntil.Sub(now)),
+		Record: r.toRecord(k), Age: max(0, now.Sub(r.startedAt)), Left: max(0, r.leaseUntil.Sub(now)),
 	}
 	switch {
 	case claimed && r.takenOver.Valid:
-		c.Outcome, c.Record.State = idempotency.Takeover, stateOf(r.takenOver.String)
+		c.Outcome, c.Record.State = idempotency.Takeover, parseState(r.takenOver.String)
 	case claimed:
 		c.Outcome = idempotency.Created
 	case !same:
@@ -170,14 +170,14 @@ func answer(k idempotency.Key, r row, now time.Time, claimed, same bool) (idempo
 	return c, !open || c.Left > 0
 }
 
-// change runs a statement that changes the one record that is the caller's.
-func (s *Store) change(ctx context.Context, statement string, args ...any) error {
-	return changed(s.db.ExecContext(ctx, statement, args...))
+// updateOwned executes a statement that updates the record owned by the caller.
+func (s *Store) updateOwned(ctx context.Context, statement string, args ...any) error {
+	return checkUpdated(s.db.ExecContext(ctx, statement, args...))
 }
 
-func changed(result sql.Result, err error) error {
+func checkUpdated(result sql.Result, err error) error {
 	if err != nil {
-		return advised(err)
+		return addRemedy(err)
 	}
 	switch n, err := result.RowsAffected(); {
 	case err != nil:
@@ -190,22 +190,22 @@ func changed(result sql.Result, err error) error {
 
 // Renew implements [idempotency.Store].
 func (s *Store) Renew(ctx context.Context, r idempotency.RenewRequest) error {
-	return s.change(ctx, s.say.renew, r.Key.String(), string(r.Owner), micros(r.Lease), micros(r.Retention))
+	return s.updateOwned(ctx, s.stmts.renew, r.Key.String(), string(r.Owner), micros(r.Lease), micros(r.Retention))
 }
 
 // MarkUnknown implements [idempotency.Store].
 func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
-	return s.change(ctx, s.say.unknown, r.Key.String(), string(r.Owner), r.Reason, micros(r.Pause), micros(r.Retention))
+	return s.updateOwned(ctx, s.stmts.unknown, r.Key.String(), string(r.Owner), r.Reason, micros(r.Pause), micros(r.Retention))
 }
 
 // Get implements [idempotency.Store].
 func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
 	var r row
-	err := s.db.QueryRowContext(ctx, s.say.get, k.String()).Scan(r.into()...)
+	err := s.db.QueryRowContext(ctx, s.stmts.get, k.String()).Scan(r.scanTargets()...)
 	if errors.Is(err, sql.ErrNoRows) {
 		return idempotency.Record{}, idempotency.ErrNotFound
 	}
-	return r.record(k), advised(err)
+	return r.toRecord(k), addRemedy(err)
 }
 
 // micros is d as statements take it, rounded up, unless it is the longest there is.
@@ -214,9 +214,9 @@ func micros(d time.Duration) int64 {
 	return int64((d + time.Microsecond - 1) / time.Microsecond)
 }
 
-// array is prints as the text of an array: drivers differ in what else they take
-// for one.
-func array(prints []fingerprint.Print) string {
+// formatArray returns prints as a PostgreSQL array literal, the only array form
+// that all drivers accept.
+func formatArray(prints []fingerprint.Print) string {
 	quote := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 	texts := make([]string, len(prints))
 	for i, p := range prints {

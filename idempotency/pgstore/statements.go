@@ -41,12 +41,12 @@ type statements struct {
 	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, listOpen, expired, check string
 }
 
-func statementsFor(table string) (statements, error) {
+func buildStatements(table string) (statements, error) {
 	schema, name, qualified := strings.Cut(table, ".")
 	if !qualified {
 		schema, name = "", table
 	}
-	if !plain(name) || qualified && !plain(schema) {
+	if !isValidIdentifier(name) || qualified && !isValidIdentifier(schema) {
 		return statements{}, fmt.Errorf("Config.Table is %q: want letters, digits and _ of ASCII, no digit first, 1 to %d of them, and the same with a dot before it for a schema", table, longestName)
 	}
 	full := `"` + name + `"`
@@ -72,8 +72,9 @@ func statementsFor(table string) (statements, error) {
 // names off after 63 bytes without an error.
 const longestName = 50
 
-// plain reports whether name, in quotes, is that name and nothing else.
-func plain(name string) bool {
+// isValidIdentifier reports whether name can be quoted as an identifier without
+// escaping or truncation.
+func isValidIdentifier(name string) bool {
 	odd := func(r rune) bool {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '_')
 	}

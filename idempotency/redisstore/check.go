@@ -10,9 +10,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// oldest is the first version of Redis in which scripts may read the clock and
-// write.
-const oldest = 5
+// minVersion is the oldest major version of Redis in which a script can write after
+// reading the clock.
+const minVersion = 5
 
 // Check asks the server, or every master of a cluster, whether it is fit to keep
 // records, and returns nil or what is wrong, all of it: it evicts keys, is a
@@ -27,7 +27,7 @@ func (s *Store) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	errs := []error{timeouts(s.client)}
+	errs := []error{checkClientTimeouts(s.client)}
 	for _, master := range masters {
 		// Each section on its own: servers before 7.0 take one argument.
 		var info strings.Builder
@@ -38,13 +38,14 @@ func (s *Store) Check(ctx context.Context) error {
 			}
 			info.WriteString(text)
 		}
-		errs = append(errs, judge(facts(info.String())))
+		errs = append(errs, checkServerInfo(parseInfo(info.String())))
 	}
 	return errors.Join(errs...)
 }
 
-// timeouts says what is wrong with the client's own settings, where they show.
-func timeouts(client redis.UniversalClient) error {
+// checkClientTimeouts returns an error if client is known to ignore context
+// deadlines.
+func checkClientTimeouts(client redis.UniversalClient) error {
 	enabled := true
 	switch c := client.(type) {
 	case *redis.Client:
@@ -58,13 +59,14 @@ func timeouts(client redis.UniversalClient) error {
 	return nil
 }
 
-// judge says what is wrong with a server that says this of itself.
-func judge(fact map[string]string) error {
+// checkServerInfo returns an error if the INFO fields show that the server is
+// unsuitable for storing records.
+func checkServerInfo(fact map[string]string) error {
 	var errs []error
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	major, _, _ := strings.Cut(fact["redis_version"], ".")
-	if v, err := strconv.Atoi(major); err != nil || v < oldest {
-		wrong("its version is %q: want %d or later", fact["redis_version"], oldest)
+	if v, err := strconv.Atoi(major); err != nil || v < minVersion {
+		wrong("its version is %q: want %d or later", fact["redis_version"], minVersion)
 	}
 	if fact["role"] != "master" {
 		wrong("its role is %q: want master", fact["role"])
@@ -78,8 +80,8 @@ func judge(fact map[string]string) error {
 	return errors.Join(errs...)
 }
 
-// facts are the lines of INFO.
-func facts(info string) map[string]string {
+// parseInfo returns the fields of an INFO reply.
+func parseInfo(info string) map[string]string {
 	fact := map[string]string{}
 	for line := range strings.Lines(info) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {

@@ -34,7 +34,7 @@ func TestAServerIsJudgedByWhatItSays(t *testing.T) {
 			}
 			info += name + ":" + value + "\r\n"
 		}
-		err := judge(facts(info))
+		err := checkServerInfo(parseInfo(info))
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s is %q: %v, want %q", c.fact, c.value, err, c.want)
 		}

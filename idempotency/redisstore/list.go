@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/reason"
 )
 
-// scanned is how many keys the server looks at in one step of a scan.
-const scanned = 500
+// scanCount is the number of keys that the server examines per SCAN call.
+const scanCount = 500
 
 // List implements [idempotency.Lister]. It scans all keys of the server, or of
 // every master of a cluster, in small steps, and reads those that are records: it
@@ -28,27 +28,28 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 			return
 		}
 		for _, master := range masters {
-			if !s.list(ctx, master, f, yield) {
+			if !s.listMaster(ctx, master, f, yield) {
 				return
 			}
 		}
 	}
 }
 
-// list yields the records of one server, and returns whether there is to be more.
-func (s *Store) list(ctx context.Context, master redis.Cmdable, f idempotency.Filter, yield func(idempotency.Record, error) bool) bool {
+// listMaster yields the records on one server and reports whether iteration should
+// continue.
+func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempotency.Filter, yield func(idempotency.Record, error) bool) bool {
 	for cursor := uint64(0); ; {
-		names, next, err := master.Scan(ctx, cursor, glob(s.prefix)+"*", scanned).Result()
+		names, next, err := master.Scan(ctx, cursor, escapeGlob(s.prefix)+"*", scanCount).Result()
 		if err != nil {
 			yield(idempotency.Record{}, err)
 			return false
 		}
-		for _, name := range wanted(ctx, master, names, f) {
-			k, ours := s.keyOf(name)
+		for _, name := range skipCompleted(ctx, master, names, f) {
+			k, ours := s.parseKey(name)
 			if !ours {
 				continue
 			}
-			r, err := s.matching(ctx, master, k, f)
+			r, err := s.getIfMatches(ctx, master, k, f)
 			switch {
 			case errors.Is(err, idempotency.ErrNotFound):
 			case err != nil:
@@ -64,9 +65,9 @@ func (s *Store) list(ctx context.Context, master redis.Cmdable, f idempotency.Fi
 	}
 }
 
-// wanted are the names without those of records that are done, unless f asks for such. Nearly
-// all are, and their responses are long.
-func wanted(ctx context.Context, master redis.Cmdable, names []string, f idempotency.Filter) []string {
+// skipCompleted returns names without those of completed records, unless f can
+// match them. Most records are completed, and their responses are large.
+func skipCompleted(ctx context.Context, master redis.Cmdable, names []string, f idempotency.Filter) []string {
 	if !f.Due && (f.State == 0 || f.State == idempotency.StateSuccess) || len(names) == 0 {
 		return names
 	}
@@ -86,16 +87,16 @@ func wanted(ctx context.Context, master redis.Cmdable, names []string, f idempot
 	return open
 }
 
-// matching is the record of k if it matches f, else ErrNotFound. What is under a
-// record's name and is none is passed over, as is one that is just moving to another
-// server: neither must end a sweep.
-func (s *Store) matching(ctx context.Context, master redis.Cmdable, k idempotency.Key, f idempotency.Filter) (idempotency.Record, error) {
+// getIfMatches returns the record for k if it matches f, and ErrNotFound otherwise.
+// Keys that hold other data or are migrating to another server also yield
+// ErrNotFound, so that they do not abort a sweep.
+func (s *Store) getIfMatches(ctx context.Context, master redis.Cmdable, k idempotency.Key, f idempotency.Filter) (idempotency.Record, error) {
 	answer, err := getScript.Run(ctx, master, []string{s.prefix + k.String()}).Slice()
-	if says(err, "MOVED", "ASK") { // its slot moves, and a client of the whole cluster finds it
-		answer, err = s.run(ctx, getScript, k).Slice()
+	if hasErrorCode(err, "MOVED", "ASK") { // its slot moves, and a client of the whole cluster finds it
+		answer, err = s.runScript(ctx, getScript, k).Slice()
 	}
 	switch {
-	case says(err, "WRONGTYPE", "MOVED", "ASK") || err == nil && len(answer) == 0:
+	case hasErrorCode(err, "WRONGTYPE", "MOVED", "ASK") || err == nil && len(answer) == 0:
 		return idempotency.Record{}, idempotency.ErrNotFound
 	case err != nil:
 		return idempotency.Record{}, err
@@ -111,8 +112,8 @@ func (s *Store) matching(ctx context.Context, master redis.Cmdable, k idempotenc
 	return r, nil
 }
 
-// says reports whether err is a server's, with one of these codes.
-func says(err error, codes ...string) bool {
+// hasErrorCode reports whether err is a Redis error with one of the codes.
+func hasErrorCode(err error, codes ...string) bool {
 	var reply redis.Error
 	if !errors.As(err, &reply) {
 		return false
@@ -142,7 +143,7 @@ func (s *Store) masters(ctx context.Context) ([]redis.UniversalClient, error) {
 	return []redis.UniversalClient{s.client}, nil
 }
 
-// glob is text as a pattern that matches nothing else.
-func glob(text string) string {
+// escapeGlob returns a pattern that matches only text.
+func escapeGlob(text string) string {
 	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, `]`, `\]`).Replace(text)
 }

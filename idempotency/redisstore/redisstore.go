@@ -72,27 +72,27 @@ func New(client redis.UniversalClient, c Config) *Store {
 	return &Store{client, c.KeyPrefix + ":"}
 }
 
-func (s *Store) run(ctx context.Context, script *redis.Script, k idempotency.Key, args ...any) *redis.Cmd {
+func (s *Store) runScript(ctx context.Context, script *redis.Script, k idempotency.Key, args ...any) *redis.Cmd {
 	// An answer that is lost is asked for again by the client itself, which is
 	// harmless: every script may run twice.
 	cmd := script.Run(ctx, s.client, []string{s.prefix + k.String()}, args...)
 	if err := cmd.Err(); err != nil {
-		cmd.SetErr(wordless{err})
+		cmd.SetErr(redactedError{err})
 	}
 	return cmd
 }
 
-// wordless is a server's error without the words of the command that it repeats: among them
-// are the caller's key and the owner's token.
-type wordless struct{ error }
+// redactedError omits the command arguments echoed in a server error, which include
+// the caller's key and the owner's token.
+type redactedError struct{ error }
 
-func (e wordless) Error() string { return reason.WithoutWords(e.error.Error()) }
-func (e wordless) Unwrap() error { return e.error }
+func (e redactedError) Error() string { return reason.WithoutWords(e.error.Error()) }
+func (e redactedError) Unwrap() error { return e.error }
 
-// ask runs a script that answers with a number, of which 0 means that the record
-// is not the caller's.
-func (s *Store) ask(ctx context.Context, script *redis.Script, k idempotency.Key, args ...any) (int, error) {
-	code, err := s.run(ctx, script, k, args...).Int()
+// runOwnerScript runs a script that returns an integer. Zero means that the caller
+// does not own the record and is reported as ErrLeaseLost.
+func (s *Store) runOwnerScript(ctx context.Context, script *redis.Script, k idempotency.Key, args ...any) (int, error) {
+	code, err := s.runScript(ctx, script, k, args...).Int()
 	if err == nil && code == 0 {
 		err = idempotency.ErrLeaseLost
 	}
@@ -108,7 +108,7 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	for _, print := range r.Alternates {
 		args = append(args, string(print))
 	}
-	answer, err := s.run(ctx, claimScript, r.Key, args...).Slice()
+	answer, err := s.runScript(ctx, claimScript, r.Key, args...).Slice()
 	if err != nil {
 		return idempotency.Claim{}, err
 	}
@@ -117,7 +117,7 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 
 // Renew implements [idempotency.Store].
 func (s *Store) Renew(ctx context.Context, r idempotency.RenewRequest) error {
-	_, err := s.ask(ctx, renewScript, r.Key, string(r.Owner), millis(r.Lease), millis(r.Retention))
+	_, err := s.runOwnerScript(ctx, renewScript, r.Key, string(r.Owner), millis(r.Lease), millis(r.Retention))
 	return err
 }
 
@@ -127,26 +127,26 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 	if !r.StartedAt.IsZero() {
 		began = fmt.Sprint(r.StartedAt.UnixMilli())
 	}
-	code, err := s.ask(ctx, completeScript, r.Key,
+	code, err := s.runOwnerScript(ctx, completeScript, r.Key,
 		string(r.Owner), millis(r.Retention), r.Response, string(r.Fingerprint), r.Attempt, began)
 	return idempotency.Completion(code), err
 }
 
 // MarkUnknown implements [idempotency.Store].
 func (s *Store) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
-	_, err := s.ask(ctx, unknownScript, r.Key, string(r.Owner), r.Reason, millis(r.Pause), millis(r.Retention))
+	_, err := s.runOwnerScript(ctx, unknownScript, r.Key, string(r.Owner), r.Reason, millis(r.Pause), millis(r.Retention))
 	return err
 }
 
 // Abandon implements [idempotency.Store].
 func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
-	_, err := s.ask(ctx, abandonScript, r.Key, string(r.Owner), flag(r.Reconciled))
+	_, err := s.runOwnerScript(ctx, abandonScript, r.Key, string(r.Owner), formatBool(r.Reconciled))
 	return err
 }
 
 // Resolve implements [idempotency.Resolver].
 func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
-	code, err := s.run(ctx, resolveScript, r.Key, r.Attempt, flag(r.Happened), r.Response, millis(r.Retention)).Int()
+	code, err := s.runScript(ctx, resolveScript, r.Key, r.Attempt, formatBool(r.Happened), r.Response, millis(r.Retention)).Int()
 	if err == nil && code == 0 {
 		return idempotency.ErrNotUnknown
 	}
@@ -155,7 +155,7 @@ func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 
 // Get implements [idempotency.Store].
 func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
-	answer, err := s.run(ctx, getScript, k).Slice()
+	answer, err := s.runScript(ctx, getScript, k).Slice()
 	if err != nil {
 		return idempotency.Record{}, err
 	}
@@ -166,7 +166,7 @@ func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record,
 	return record, err
 }
 
-func flag(b bool) string {
+func formatBool(b bool) string {
 	if b {
 		return "1"
 	}
@@ -183,13 +183,13 @@ func millis(d time.Duration) int64 {
 
 func readClaim(k idempotency.Key, answer []any) (idempotency.Claim, error) {
 	if len(answer) < 2 {
-		return idempotency.Claim{}, unreadable(answer)
+		return idempotency.Claim{}, malformedReplyError(answer)
 	}
 	code, ok := answer[0].(int64)
 	outcome := idempotency.Outcome(code)
 	switch {
 	case !ok || code < 0 || outcome > idempotency.Undecided:
-		return idempotency.Claim{}, unreadable(answer)
+		return idempotency.Claim{}, malformedReplyError(answer)
 	case outcome == idempotency.Mismatch:
 		return idempotency.Claim{Outcome: outcome}, nil
 	}
@@ -207,7 +207,7 @@ var states = map[string]idempotency.State{
 // time.
 func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time, error) {
 	if len(answer) != 10 {
-		return idempotency.Record{}, time.Time{}, unreadable(answer)
+		return idempotency.Record{}, time.Time{}, malformedReplyError(answer)
 	}
 	texts, numbers := map[int]string{}, map[int]int64{}
 	for i, a := range answer {
@@ -220,7 +220,7 @@ func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time,
 	}
 	state := states[texts[0]]
 	if state == 0 || len(texts) != 5 || len(numbers) != 5 {
-		return idempotency.Record{}, time.Time{}, unreadable(answer)
+		return idempotency.Record{}, time.Time{}, malformedReplyError(answer)
 	}
 	now := time.UnixMilli(numbers[7])
 	r := idempotency.Record{
@@ -236,12 +236,13 @@ func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time,
 	return r, now, nil
 }
 
-func unreadable(answer []any) error {
+func malformedReplyError(answer []any) error {
 	return fmt.Errorf("the script's answer has %d parts and makes no sense", len(answer))
 }
 
-// keyOf is the record's key that is kept under name.
-func (s *Store) keyOf(name string) (idempotency.Key, bool) {
+// parseKey returns the record key for the Redis key name, and whether name belongs
+// to this store.
+func (s *Store) parseKey(name string) (idempotency.Key, bool) {
 	text, ours := strings.CutPrefix(name, s.prefix)
 	k, err := idempotency.ParseKey(text)
 	return k, ours && err == nil

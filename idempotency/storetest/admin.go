@@ -7,7 +7,7 @@ import (
 )
 
 // list is which of keys are listed, and in which state.
-func (t *trial) list(lister idempotency.Lister, f idempotency.Filter, keys map[string]idempotency.Key) map[string]idempotency.State {
+func (t *fixture) list(lister idempotency.Lister, f idempotency.Filter, keys map[string]idempotency.Key) map[string]idempotency.State {
 	t.Helper()
 	found := map[string]idempotency.State{}
 	for r, err := range lister.List(t.Context(), f) {
@@ -21,7 +21,7 @@ func (t *trial) list(lister idempotency.Lister, f idempotency.Filter, keys map[s
 	return found
 }
 
-func listed(t *trial) {
+func testList(t *fixture) {
 	lister, ok := t.Store.(idempotency.Lister)
 	if !ok {
 		return // it says of itself that it cannot
@@ -40,8 +40,8 @@ func listed(t *trial) {
 		_, err := t.complete("a", "o1001")
 		t.must(err)
 	})
-	as("pausing", time.Minute, func() { t.must(t.unknown("a")) })
-	as("unknown", pause+time.Minute, func() { t.must(t.unknown("a")) })
+	as("pausing", time.Minute, func() { t.must(t.markUnknown("a")) })
+	as("unknown", pause+time.Minute, func() { t.must(t.markUnknown("a")) })
 	as("expired", retention+time.Hour, func() {})
 
 	const (
@@ -74,7 +74,7 @@ func listed(t *trial) {
 	}
 }
 
-func resolved(t *trial) {
+func testResolve(t *fixture) {
 	resolver, ok := t.Store.(idempotency.Resolver)
 	if !ok {
 		return // it says of itself that it cannot
@@ -84,24 +84,24 @@ func resolved(t *trial) {
 			Key: t.key, Attempt: attempt, Happened: happened, Response: []byte("by hand"), Retention: retention,
 		})
 	}
-	t.is("no record", resolve(1, true), idempotency.ErrNotUnknown)
+	t.wantError("no record", resolve(1, true), idempotency.ErrNotUnknown)
 	t.claim("a", idempotency.Created)
-	t.unchanged(func() { t.is("in progress", resolve(1, true), idempotency.ErrNotUnknown) })
-	t.must(t.unknown("a"))
-	t.unchanged(func() { t.is("another attempt", resolve(2, false), idempotency.ErrNotUnknown) })
+	t.wantUnchanged(func() { t.wantError("in progress", resolve(1, true), idempotency.ErrNotUnknown) })
+	t.must(t.markUnknown("a"))
+	t.wantUnchanged(func() { t.wantError("another attempt", resolve(2, false), idempotency.ErrNotUnknown) })
 	t.must(resolve(1, true))
 	if c := t.claim("b", idempotency.Replay); string(c.Record.Response) != "by hand" || c.Record.Reason != "" {
 		t.Errorf("replayed: %+v", c.Record)
 	}
-	t.unchanged(func() {
+	t.wantUnchanged(func() {
 		_, err := t.complete("a", "late")
-		t.is("its owner, late", err, idempotency.ErrLeaseLost)
-		t.is("success", resolve(1, false), idempotency.ErrNotUnknown)
+		t.wantError("its owner, late", err, idempotency.ErrLeaseLost)
+		t.wantError("success", resolve(1, false), idempotency.ErrNotUnknown)
 	})
 
 	t.key = newKey("orders")
 	t.claim("a", idempotency.Created)
-	t.must(t.unknown("a"))
+	t.must(t.markUnknown("a"))
 	t.must(resolve(1, false))
 	t.claim("b", idempotency.Created)
 }

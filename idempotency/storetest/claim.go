@@ -13,7 +13,7 @@ import (
 
 const claimants = 100
 
-func fourAnswers(t *trial) {
+func testClaimOutcomes(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.claim("b", idempotency.InProgress)
 	_, err := t.complete("a", "o1001")
@@ -21,7 +21,7 @@ func fourAnswers(t *trial) {
 	if c := t.claim("c", idempotency.Replay); string(c.Record.Response) != "o1001" || c.Record.State != idempotency.StateSuccess {
 		t.Errorf("replayed: %+v", c.Record)
 	}
-	other := t.request("d")
+	other := t.newClaimRequest("d")
 	other.Fingerprint = printY
 	c, err := t.Store.Claim(t.Context(), other)
 	if err != nil || c.Outcome != idempotency.Mismatch {
@@ -36,8 +36,8 @@ func fourAnswers(t *trial) {
 	}
 }
 
-// outcomes counts the answers to claims of many owners at once.
-func (t *trial) outcomes() map[idempotency.Outcome]int {
+// claimConcurrently claims the key for many owners at once and counts the outcomes.
+func (t *fixture) claimConcurrently() map[idempotency.Outcome]int {
 	t.Helper()
 	var mu sync.Mutex // guards counts and errs
 	counts := map[idempotency.Outcome]int{}
@@ -47,7 +47,7 @@ func (t *trial) outcomes() map[idempotency.Outcome]int {
 	for i := range claimants {
 		all.Go(func() {
 			<-start
-			c, err := t.Store.Claim(t.Context(), t.request(idempotency.Token(fmt.Sprintf("owner %d", i))))
+			c, err := t.Store.Claim(t.Context(), t.newClaimRequest(idempotency.Token(fmt.Sprintf("owner %d", i))))
 			mu.Lock()
 			defer mu.Unlock()
 			counts[c.Outcome]++
@@ -60,17 +60,17 @@ func (t *trial) outcomes() map[idempotency.Outcome]int {
 	return counts
 }
 
-func oneOfManyClaimsIsFirst(t *trial) {
-	got := t.outcomes()
+func testConcurrentCreate(t *fixture) {
+	got := t.claimConcurrently()
 	if got[idempotency.Created] != 1 || got[idempotency.InProgress] != claimants-1 {
 		t.Errorf("%v, want one CREATED and the rest IN_PROGRESS", got)
 	}
 }
 
-func oneOfManyClaimsTakesOver(t *trial) {
+func testConcurrentTakeover(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
-	got := t.outcomes()
+	got := t.claimConcurrently()
 	if got[idempotency.Takeover] != 1 || got[idempotency.InProgress] != claimants-1 {
 		t.Errorf("%v, want one TAKEOVER and the rest IN_PROGRESS", got)
 	}
@@ -79,9 +79,9 @@ func oneOfManyClaimsTakesOver(t *trial) {
 	}
 }
 
-// Many want it again and again, and it is free again each time: a claim meets
-// every moment of another's end.
-func ownersTakeTurns(t *trial) {
+// testClaimRacesWithAbandon has many owners claim and abandon one key repeatedly,
+// so that claims overlap every stage of another owner's Abandon.
+func testClaimRacesWithAbandon(t *fixture) {
 	const owners, turns = 8, 40
 	var inside, ran atomic.Int32
 	var all sync.WaitGroup
@@ -89,7 +89,7 @@ func ownersTakeTurns(t *trial) {
 		all.Go(func() {
 			for turn := range turns {
 				owner := idempotency.Token(fmt.Sprint("owner ", i, " turn ", turn))
-				c, err := t.Store.Claim(t.Context(), t.request(owner))
+				c, err := t.Store.Claim(t.Context(), t.newClaimRequest(owner))
 				if err != nil || c.Outcome != idempotency.Created && c.Outcome != idempotency.InProgress {
 					t.Errorf("claim: %v, %v", c.Outcome, err)
 					return
@@ -114,14 +114,14 @@ func ownersTakeTurns(t *trial) {
 	}
 }
 
-// mismatched claims for request Y and fails the test unless that is refused and
-// changes nothing.
-func (t *trial) mismatched(state string) {
+// wantMismatch checks that claims with printY are rejected and leave the record
+// unchanged.
+func (t *fixture) wantMismatch(state string) {
 	t.Helper()
-	t.unchanged(func() {
+	t.wantUnchanged(func() {
 		t.Helper()
 		for _, owner := range []idempotency.Token{"a", "y"} {
-			other := t.request(owner)
+			other := t.newClaimRequest(owner)
 			other.Fingerprint = printY
 			c, err := t.Store.Claim(t.Context(), other)
 			if err != nil || c.Outcome != idempotency.Mismatch {
@@ -131,35 +131,35 @@ func (t *trial) mismatched(state string) {
 	})
 }
 
-func fingerprintComesFirst(t *trial) {
+func testMismatchInEveryState(t *fixture) {
 	t.claim("a", idempotency.Created)
-	t.mismatched("in progress")
+	t.wantMismatch("in progress")
 	t.elapse(lease + time.Minute)
-	t.mismatched("lapsed")
+	t.wantMismatch("lapsed")
 	t.claim("a", idempotency.Created) // its own, late
-	t.must(t.unknown("a"))
-	t.mismatched("unknown")
+	t.must(t.markUnknown("a"))
+	t.wantMismatch("unknown")
 	t.elapse(pause + time.Minute)
-	t.mismatched("unknown, after the pause")
+	t.wantMismatch("unknown, after the pause")
 	t.claim("b", idempotency.Takeover)
-	t.mismatched("taken over")
+	t.wantMismatch("taken over")
 	_, err := t.complete("b", "o1001")
 	t.must(err)
-	t.mismatched("success")
+	t.wantMismatch("success")
 }
 
-func mismatchLeavesALapsedRecord(t *trial) {
+func testMismatchAfterLeaseExpiry(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
-	t.mismatched("lapsed")
+	t.wantMismatch("lapsed")
 	if c := t.claim("c", idempotency.Takeover); c.Record.Fingerprint != printX || c.Record.Attempt != 2 {
 		t.Errorf("taken over: %+v", c.Record)
 	}
 }
 
-func alternatesMatch(t *trial) {
+func testAlternateFingerprints(t *fixture) {
 	t.claim("a", idempotency.Created)
-	newer := t.request("b")
+	newer := t.newClaimRequest("b")
 	newer.Fingerprint, newer.Alternates = "v2:x", []fingerprint.Print{"v0:x", printX}
 	for _, want := range []idempotency.Outcome{idempotency.InProgress, idempotency.Takeover} {
 		c, err := t.Store.Claim(t.Context(), newer)
@@ -173,7 +173,7 @@ func alternatesMatch(t *trial) {
 	}
 }
 
-func claimsThatLackSomethingAreRefused(t *trial) {
+func testInvalidClaims(t *fixture) {
 	for name, lacking := range map[string]func(*idempotency.ClaimRequest){
 		"no lease":       func(r *idempotency.ClaimRequest) { r.Lease = 0 },
 		"no retention":   func(r *idempotency.ClaimRequest) { r.Retention = 0 },
@@ -183,16 +183,16 @@ func claimsThatLackSomethingAreRefused(t *trial) {
 		"no text":        func(r *idempotency.ClaimRequest) { r.Fingerprint = "v1:\x00" },
 		"no UTF-8":       func(r *idempotency.ClaimRequest) { r.Alternates = []fingerprint.Print{"v1:\xff"} },
 	} {
-		r := t.request("a")
+		r := t.newClaimRequest("a")
 		lacking(&r)
 		_, err := t.Store.Claim(t.Context(), r)
-		t.is(name, err, idempotency.ErrInvalid)
+		t.wantError(name, err, idempotency.ErrInvalid)
 	}
 	_, err := t.Store.Get(t.Context(), t.key)
-	t.is("afterwards", err, idempotency.ErrNotFound)
+	t.wantError("afterwards", err, idempotency.ErrNotFound)
 
 	// What may be left out does not make a claim look free.
-	bare := t.request("a")
+	bare := t.newClaimRequest("a")
 	bare.Holder, bare.Alternates = "", nil
 	c, err := t.Store.Claim(t.Context(), bare)
 	if err != nil || c.Outcome != idempotency.Created {
@@ -207,7 +207,7 @@ func claimsThatLackSomethingAreRefused(t *trial) {
 	}
 }
 
-func aRenewedLeaseLasts(t *trial) {
+func testRenew(t *fixture) {
 	first := t.claim("a", idempotency.Created)
 	if off := (first.Left - lease).Abs(); off > time.Minute {
 		t.Errorf("its lease lasts %v, want %v", first.Left, lease)
@@ -223,10 +223,10 @@ func aRenewedLeaseLasts(t *trial) {
 	if off := (c.Age - 2*lease).Abs(); off > time.Minute {
 		t.Errorf("it is %v old, want %v", c.Age, 2*lease)
 	}
-	t.is("renewal by another", t.renew("b"), idempotency.ErrLeaseLost)
+	t.wantError("renewal by another", t.renew("b"), idempotency.ErrLeaseLost)
 }
 
-func keysDoNotMeet(t *trial) {
+func testKeysDoNotCollide(t *fixture) {
 	// Shifted, escaped and odd names that a careless join would mix up.
 	keys := []idempotency.Key{
 		{Operation: "a:b", Principal: "c", Value: t.key.Value},
@@ -253,7 +253,7 @@ func keysDoNotMeet(t *trial) {
 	}
 }
 
-func aRecordShowsWhatIsKnown(t *trial) {
+func testRecordFields(t *fixture) {
 	c := t.claim("a", idempotency.Created)
 	r := t.get()
 	if r.Key != t.key || r.Fingerprint != printX || r.State != idempotency.StateInProgress || r.Attempt != 1 || r.Holder != "host/a" {
@@ -265,7 +265,7 @@ func aRecordShowsWhatIsKnown(t *trial) {
 	if off := r.ExpiresAt.Sub(r.StartedAt) - retention; off.Abs() > time.Minute {
 		t.Errorf("it began at %v and expires at %v", r.StartedAt, r.ExpiresAt)
 	}
-	t.must(t.unknown("a"))
+	t.must(t.markUnknown("a"))
 	if r := t.get(); r.State != idempotency.StateUnknown || r.Reason != "the gateway was silent" {
 		t.Errorf("unknown: %+v", r)
 	}

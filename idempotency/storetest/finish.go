@@ -9,18 +9,18 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func aLateOwnerOverwritesNothing(t *trial) {
+func testStaleOwnerRejected(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
 	t.claim("b", idempotency.Takeover)
 	late := func(state string) {
-		t.unchanged(func() {
+		t.wantUnchanged(func() {
 			_, err := t.complete("a", "late")
-			t.is(state+": complete", err, idempotency.ErrLeaseLost)
-			t.is(state+": renew", t.renew("a"), idempotency.ErrLeaseLost)
-			t.is(state+": unknown", t.unknown("a"), idempotency.ErrLeaseLost)
-			t.is(state+": abandon", t.abandon("a", false), idempotency.ErrLeaseLost)
-			t.is(state+": abandon, reconciled", t.abandon("a", true), idempotency.ErrLeaseLost)
+			t.wantError(state+": complete", err, idempotency.ErrLeaseLost)
+			t.wantError(state+": renew", t.renew("a"), idempotency.ErrLeaseLost)
+			t.wantError(state+": unknown", t.markUnknown("a"), idempotency.ErrLeaseLost)
+			t.wantError(state+": abandon", t.abandon("a", false), idempotency.ErrLeaseLost)
+			t.wantError(state+": abandon, reconciled", t.abandon("a", true), idempotency.ErrLeaseLost)
 		})
 	}
 	late("taken over")
@@ -33,7 +33,7 @@ func aLateOwnerOverwritesNothing(t *trial) {
 	}
 }
 
-func aLateOwnerCompletesIfNobodyTookOver(t *trial) {
+func testCompleteAfterLeaseExpiry(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
 	done, err := t.complete("a", "late, and first")
@@ -43,8 +43,8 @@ func aLateOwnerCompletesIfNobodyTookOver(t *trial) {
 	t.claim("b", idempotency.Replay)
 }
 
-// A call is sent again when its answer was lost.
-func callsMayBeSentTwice(t *trial) {
+// testRepeatedCalls sends each call twice, as a client does after a lost reply.
+func testRepeatedCalls(t *fixture) {
 	for range 2 {
 		if c := t.claim("a", idempotency.Created); c.Record.Attempt != 1 {
 			t.Errorf("the first claim is attempt %d", c.Record.Attempt)
@@ -54,7 +54,7 @@ func callsMayBeSentTwice(t *trial) {
 		t.must(t.renew("a"))
 	}
 	for range 2 {
-		t.must(t.unknown("a"))
+		t.must(t.markUnknown("a"))
 	}
 	t.elapse(pause + time.Minute)
 	for range 2 {
@@ -74,7 +74,7 @@ func callsMayBeSentTwice(t *trial) {
 			t.Errorf("complete: %v, %v, want %v", done, err, want)
 		}
 	}
-	t.unchanged(func() {
+	t.wantUnchanged(func() {
 		done, err := t.complete("c", "something else")
 		if done != idempotency.AlreadyStored || err != nil {
 			t.Errorf("complete: %v, %v", done, err)
@@ -89,11 +89,11 @@ func callsMayBeSentTwice(t *trial) {
 	t.claim("b", idempotency.Created)
 }
 
-func whatWasLostIsPutBack(t *trial) {
+func testCompleteRestoresLostRecord(t *fixture) {
 	c := t.claim("a", idempotency.Created)
 	t.must(t.Forget(t.Context(), t.key))
-	t.is("renew", t.renew("a"), idempotency.ErrLeaseLost)
-	t.is("unknown", t.unknown("a"), idempotency.ErrLeaseLost)
+	t.wantError("renew", t.renew("a"), idempotency.ErrLeaseLost)
+	t.wantError("unknown", t.markUnknown("a"), idempotency.ErrLeaseLost)
 	request := idempotency.CompleteRequest{
 		Key: t.key, Owner: "a", Response: []byte("o1001"), Retention: retention,
 		Fingerprint: printX, Attempt: c.Record.Attempt, StartedAt: c.Record.StartedAt,
@@ -107,7 +107,7 @@ func whatWasLostIsPutBack(t *trial) {
 	if string(r.Response) != "o1001" || r.Attempt != 1 || !r.StartedAt.Equal(c.Record.StartedAt) {
 		t.Errorf("put back: %+v", r)
 	}
-	t.mismatched("put back")
+	t.wantMismatch("put back")
 
 	t.key = newKey("orders")
 	if done, err := t.complete("degraded", "without a claim"); done != idempotency.Restored || err != nil {
@@ -116,26 +116,26 @@ func whatWasLostIsPutBack(t *trial) {
 	t.claim("b", idempotency.Replay)
 }
 
-func aLostRecordIsNotPutBackOverAnother(t *trial) {
+func testRestoreDoesNotOverwrite(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.must(t.Forget(t.Context(), t.key))
 	t.claim("b", idempotency.Created)
-	t.unchanged(func() {
+	t.wantUnchanged(func() {
 		_, err := t.complete("a", "late")
-		t.is("complete", err, idempotency.ErrLeaseLost)
+		t.wantError("complete", err, idempotency.ErrLeaseLost)
 	})
 }
 
-func unknownPausesAndIsTakenOverOnce(t *trial) {
+func testMarkUnknown(t *fixture) {
 	t.claim("a", idempotency.Created)
-	t.must(t.unknown("a"))
+	t.must(t.markUnknown("a"))
 	c := t.claim("b", idempotency.Undecided)
 	if off := (c.Left - pause).Abs(); off > time.Minute || c.Record.Reason != "the gateway was silent" {
 		t.Errorf("%v left, %q", c.Left, c.Record.Reason)
 	}
-	t.is("renewal of what was let go", t.renew("a"), idempotency.ErrLeaseLost)
+	t.wantError("renewal of what was let go", t.renew("a"), idempotency.ErrLeaseLost)
 	t.elapse(pause + time.Minute)
-	got := t.outcomes()
+	got := t.claimConcurrently()
 	if got[idempotency.Takeover] != 1 || got[idempotency.InProgress] != claimants-1 {
 		t.Errorf("after the pause: %v", got)
 	}
@@ -152,22 +152,22 @@ func unknownPausesAndIsTakenOverOnce(t *trial) {
 	}
 }
 
-func abandonedIsFree(t *trial) {
+func testAbandon(t *fixture) {
 	t.claim("a", idempotency.Created)
-	t.unchanged(func() { t.is("by another", t.abandon("b", true), idempotency.ErrLeaseLost) })
+	t.wantUnchanged(func() { t.wantError("by another", t.abandon("b", true), idempotency.ErrLeaseLost) })
 	t.must(t.abandon("a", false))
 	_, err := t.Store.Get(t.Context(), t.key)
-	t.is("abandoned", err, idempotency.ErrNotFound)
+	t.wantError("abandoned", err, idempotency.ErrNotFound)
 	c := t.claim("b", idempotency.Created)
 	if c.Record.Attempt != 1 {
 		t.Errorf("attempt %d", c.Record.Attempt)
 	}
 	_, err = t.complete("b", "o1001")
 	t.must(err)
-	t.unchanged(func() { t.is("of what is done", t.abandon("b", true), idempotency.ErrLeaseLost) })
+	t.wantUnchanged(func() { t.wantError("of what is done", t.abandon("b", true), idempotency.ErrLeaseLost) })
 }
 
-func abandoningATakeoverLeavesTheQuestion(t *trial) {
+func testAbandonAfterTakeover(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
 	t.claim("b", idempotency.Takeover)
@@ -179,7 +179,7 @@ func abandoningATakeoverLeavesTheQuestion(t *trial) {
 	t.claim("d", idempotency.Created)
 }
 
-func completionLeavesTheRest(t *trial) {
+func testCompletePreservesMetadata(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
 	before := t.claim("b", idempotency.Takeover).Record
@@ -194,7 +194,7 @@ func completionLeavesTheRest(t *trial) {
 	}
 }
 
-func responsesAreBytes(t *trial) {
+func testBinaryResponses(t *fixture) {
 	every := make([]byte, 256)
 	for i := range every {
 		every[i] = byte(i)
@@ -215,7 +215,7 @@ func responsesAreBytes(t *trial) {
 	}
 }
 
-func aCallWhoseContextHasEndedChangesNothing(t *trial) {
+func testCanceledContext(t *fixture) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	late := func(name string, err error) {
@@ -224,15 +224,15 @@ func aCallWhoseContextHasEndedChangesNothing(t *trial) {
 			t.Errorf("%s: %v, want %v", name, err, context.Canceled)
 		}
 	}
-	_, err := t.Store.Claim(ended, t.request("a"))
+	_, err := t.Store.Claim(ended, t.newClaimRequest("a"))
 	late("claim", err)
 	_, err = t.Store.Get(t.Context(), t.key)
-	t.is("afterwards", err, idempotency.ErrNotFound)
+	t.wantError("afterwards", err, idempotency.ErrNotFound)
 
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
-	t.unchanged(func() {
-		_, err := t.Store.Claim(ended, t.request("b"))
+	t.wantUnchanged(func() {
+		_, err := t.Store.Claim(ended, t.newClaimRequest("b"))
 		late("claim", err)
 		late("renew", t.Store.Renew(ended, idempotency.RenewRequest{Key: t.key, Owner: "a", Lease: lease, Retention: retention}))
 		_, err = t.Store.Complete(ended, idempotency.CompleteRequest{Key: t.key, Owner: "a", Retention: retention, Fingerprint: printX, Attempt: 1})

@@ -23,8 +23,8 @@ type model struct {
 	response string
 }
 
-// owned is whether a call of owner's finds the record in one of states.
-func (m *model) owned(owner idempotency.Token, states ...idempotency.State) bool {
+// isOwnedBy reports whether the record belongs to owner and is in one of states.
+func (m *model) isOwnedBy(owner idempotency.Token, states ...idempotency.State) bool {
 	for _, s := range states {
 		if m.there && m.owner == owner && m.state == s {
 			return true
@@ -33,21 +33,21 @@ func (m *model) owned(owner idempotency.Token, states ...idempotency.State) bool
 	return false
 }
 
-func (m *model) keep(retention time.Duration) { m.expires = max(m.expires, m.now+retention) }
+func (m *model) extendRetention(retention time.Duration) { m.expires = max(m.expires, m.now+retention) }
 
 // elapse lets d go by.
 func (m *model) elapse(d time.Duration) {
 	m.now += d
 	if m.there && m.expires <= m.now {
-		m.forget()
+		m.deleteRecord()
 	}
 }
 
-func (m *model) forget() { *m = model{now: m.now} }
+func (m *model) deleteRecord() { *m = model{now: m.now} }
 
 // claim returns the outcome, and the attempt and the state that come with it.
 func (m *model) claim(owner idempotency.Token, print fingerprint.Print) (idempotency.Outcome, int64, idempotency.State) {
-	again := m.owned(owner, idempotency.StateInProgress)
+	again := m.isOwnedBy(owner, idempotency.StateInProgress)
 	switch {
 	case !m.there:
 		*m = model{now: m.now, there: true, print: print}
@@ -67,7 +67,7 @@ func (m *model) claim(owner idempotency.Token, print fingerprint.Print) (idempot
 		m.attempt++
 	}
 	m.state, m.owner, m.free = idempotency.StateInProgress, owner, m.now+lease
-	m.keep(retention)
+	m.extendRetention(retention)
 	if m.taken != 0 {
 		return idempotency.Takeover, m.attempt, m.taken
 	}
@@ -75,11 +75,11 @@ func (m *model) claim(owner idempotency.Token, print fingerprint.Print) (idempot
 }
 
 func (m *model) renew(owner idempotency.Token) error {
-	if !m.owned(owner, idempotency.StateInProgress) {
+	if !m.isOwnedBy(owner, idempotency.StateInProgress) {
 		return idempotency.ErrLeaseLost
 	}
 	m.free = m.now + lease
-	m.keep(retention)
+	m.extendRetention(retention)
 	return nil
 }
 
@@ -89,33 +89,33 @@ func (m *model) complete(owner idempotency.Token, response string) (idempotency.
 	case !m.there:
 		*m = model{now: m.now, there: true, print: printX, owner: owner, attempt: 1}
 		done = idempotency.Restored
-	case m.owned(owner, idempotency.StateSuccess):
+	case m.isOwnedBy(owner, idempotency.StateSuccess):
 		return idempotency.AlreadyStored, nil
 	case m.owner != owner:
 		return 0, idempotency.ErrLeaseLost
 	}
 	m.state, m.response = idempotency.StateSuccess, response
-	m.keep(retention)
+	m.extendRetention(retention)
 	return done, nil
 }
 
-func (m *model) unknown(owner idempotency.Token) error {
-	if !m.owned(owner, idempotency.StateInProgress, idempotency.StateUnknown) {
+func (m *model) markUnknown(owner idempotency.Token) error {
+	if !m.isOwnedBy(owner, idempotency.StateInProgress, idempotency.StateUnknown) {
 		return idempotency.ErrLeaseLost
 	}
 	m.state, m.free = idempotency.StateUnknown, m.now+pause
-	m.keep(retention)
+	m.extendRetention(retention)
 	return nil
 }
 
 func (m *model) abandon(owner idempotency.Token, reconciled bool) error {
 	switch {
-	case !m.there || m.owned(owner, idempotency.StateUnknown):
+	case !m.there || m.isOwnedBy(owner, idempotency.StateUnknown):
 		return nil
-	case !m.owned(owner, idempotency.StateInProgress):
+	case !m.isOwnedBy(owner, idempotency.StateInProgress):
 		return idempotency.ErrLeaseLost
 	case m.taken == 0 || reconciled:
-		m.forget()
+		m.deleteRecord()
 	default:
 		m.state, m.free = idempotency.StateUnknown, m.now
 	}
@@ -127,10 +127,10 @@ func (m *model) resolve(attempt int64, happened bool) error {
 	case !m.there || m.state != idempotency.StateUnknown || m.attempt != attempt:
 		return idempotency.ErrNotUnknown
 	case !happened:
-		m.forget()
+		m.deleteRecord()
 	default:
 		m.state, m.owner, m.response = idempotency.StateSuccess, "", "by hand"
-		m.keep(retention)
+		m.extendRetention(retention)
 	}
 	return nil
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func lifeIsNeverShortened(t *trial) {
-	long := t.request("a")
+func testRetentionNeverShrinks(t *fixture) {
+	long := t.newClaimRequest("a")
 	long.Retention = 30 * retention
 	_, err := t.Store.Claim(t.Context(), long)
 	t.must(err)
@@ -21,7 +21,7 @@ func lifeIsNeverShortened(t *trial) {
 	}
 	t.must(t.renew("a"))
 	kept("renewed")
-	t.must(t.unknown("a"))
+	t.must(t.markUnknown("a"))
 	kept("unknown")
 	t.elapse(pause + time.Minute)
 	until = t.get().ExpiresAt
@@ -32,7 +32,7 @@ func lifeIsNeverShortened(t *trial) {
 	kept("completed")
 }
 
-func retentionCountsFromCompletion(t *trial) {
+func testRetentionFromCompletion(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(retention - time.Hour)
 	_, err := t.complete("a", "o1001")
@@ -51,17 +51,17 @@ func retentionCountsFromCompletion(t *trial) {
 	t.claim("b", idempotency.Takeover)
 }
 
-func anExpiredRecordIsNone(t *trial) {
+func testExpiredRecord(t *fixture) {
 	expired := func(name string) {
 		t.elapse(retention + time.Hour)
 		_, err := t.Store.Get(t.Context(), t.key)
-		t.is(name, err, idempotency.ErrNotFound)
+		t.wantError(name, err, idempotency.ErrNotFound)
 	}
 	t.claim("a", idempotency.Created)
 	expired("in progress")
-	t.is("renew", t.renew("a"), idempotency.ErrLeaseLost)
+	t.wantError("renew", t.renew("a"), idempotency.ErrLeaseLost)
 	t.must(t.abandon("a", false))
-	other := t.request("b")
+	other := t.newClaimRequest("b")
 	other.Fingerprint = printY
 	c, err := t.Store.Claim(t.Context(), other)
 	if err != nil || c.Outcome != idempotency.Created || c.Record.Attempt != 1 || c.Record.Fingerprint != printY {
@@ -86,8 +86,8 @@ func anExpiredRecordIsNone(t *trial) {
 	}
 }
 
-// The longest time there is does not come out as one that is over.
-func foreverIsLong(t *trial) {
+// testMaxDuration checks that the largest Duration does not overflow into the past.
+func testMaxDuration(t *fixture) {
 	const forever = time.Duration(math.MaxInt64)
 	const far = 100 * 365 * 24 * time.Hour
 	kept := func(what string) {
@@ -96,7 +96,7 @@ func foreverIsLong(t *trial) {
 			t.Errorf("%s: it expires at %v", what, r.ExpiresAt)
 		}
 	}
-	r := t.request("a")
+	r := t.newClaimRequest("a")
 	r.Lease, r.Retention = forever, forever
 	_, err := t.Store.Claim(t.Context(), r)
 	t.must(err)

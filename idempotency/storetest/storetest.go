@@ -51,39 +51,39 @@ func Run(t *testing.T, s Subject) {
 	if err := s.validate(); err != nil {
 		t.Fatal(err)
 	}
-	for name, test := range map[string]func(*trial){
-		"FourAnswers":                             fourAnswers,
-		"OneOfManyClaimsIsFirst":                  oneOfManyClaimsIsFirst,
-		"OneOfManyClaimsTakesOver":                oneOfManyClaimsTakesOver,
-		"OwnersTakeTurns":                         ownersTakeTurns,
-		"FingerprintComesFirst":                   fingerprintComesFirst,
-		"AlternatesMatch":                         alternatesMatch,
-		"MismatchLeavesALapsedRecord":             mismatchLeavesALapsedRecord,
-		"ClaimsThatLackSomethingAreRefused":       claimsThatLackSomethingAreRefused,
-		"ARenewedLeaseLasts":                      aRenewedLeaseLasts,
-		"ALateOwnerOverwritesNothing":             aLateOwnerOverwritesNothing,
-		"ALateOwnerCompletesIfNobodyTookOver":     aLateOwnerCompletesIfNobodyTookOver,
-		"CallsMayBeSentTwice":                     callsMayBeSentTwice,
-		"WhatWasLostIsPutBack":                    whatWasLostIsPutBack,
-		"ALostRecordIsNotPutBackOverAnother":      aLostRecordIsNotPutBackOverAnother,
-		"UnknownPausesAndIsTakenOverOnce":         unknownPausesAndIsTakenOverOnce,
-		"AbandonedIsFree":                         abandonedIsFree,
-		"AbandoningATakeoverLeavesTheQuestion":    abandoningATakeoverLeavesTheQuestion,
-		"LifeIsNeverShortened":                    lifeIsNeverShortened,
-		"RetentionCountsFromCompletion":           retentionCountsFromCompletion,
-		"ForeverIsLong":                           foreverIsLong,
-		"CompletionLeavesTheRest":                 completionLeavesTheRest,
-		"ResponsesAreBytes":                       responsesAreBytes,
-		"KeysDoNotMeet":                           keysDoNotMeet,
-		"AnExpiredRecordIsNone":                   anExpiredRecordIsNone,
-		"ACallWhoseContextHasEndedChangesNothing": aCallWhoseContextHasEndedChangesNothing,
-		"ARecordShowsWhatIsKnown":                 aRecordShowsWhatIsKnown,
-		"Listed":                                  listed,
-		"Resolved":                                resolved,
-		"AnyOrderOfCallsIsAsTheModelSays":         anyOrderOfCallsIsAsTheModelSays,
+	for name, test := range map[string]func(*fixture){
+		"FourAnswers":                             testClaimOutcomes,
+		"OneOfManyClaimsIsFirst":                  testConcurrentCreate,
+		"OneOfManyClaimsTakesOver":                testConcurrentTakeover,
+		"OwnersTakeTurns":                         testClaimRacesWithAbandon,
+		"FingerprintComesFirst":                   testMismatchInEveryState,
+		"AlternatesMatch":                         testAlternateFingerprints,
+		"MismatchLeavesALapsedRecord":             testMismatchAfterLeaseExpiry,
+		"ClaimsThatLackSomethingAreRefused":       testInvalidClaims,
+		"ARenewedLeaseLasts":                      testRenew,
+		"ALateOwnerOverwritesNothing":             testStaleOwnerRejected,
+		"ALateOwnerCompletesIfNobodyTookOver":     testCompleteAfterLeaseExpiry,
+		"CallsMayBeSentTwice":                     testRepeatedCalls,
+		"WhatWasLostIsPutBack":                    testCompleteRestoresLostRecord,
+		"ALostRecordIsNotPutBackOverAnother":      testRestoreDoesNotOverwrite,
+		"UnknownPausesAndIsTakenOverOnce":         testMarkUnknown,
+		"AbandonedIsFree":                         testAbandon,
+		"AbandoningATakeoverLeavesTheQuestion":    testAbandonAfterTakeover,
+		"LifeIsNeverShortened":                    testRetentionNeverShrinks,
+		"RetentionCountsFromCompletion":           testRetentionFromCompletion,
+		"ForeverIsLong":                           testMaxDuration,
+		"CompletionLeavesTheRest":                 testCompletePreservesMetadata,
+		"ResponsesAreBytes":                       testBinaryResponses,
+		"KeysDoNotMeet":                           testKeysDoNotCollide,
+		"AnExpiredRecordIsNone":                   testExpiredRecord,
+		"ACallWhoseContextHasEndedChangesNothing": testCanceledContext,
+		"ARecordShowsWhatIsKnown":                 testRecordFields,
+		"Listed":                                  testList,
+		"Resolved":                                testResolve,
+		"AnyOrderOfCallsIsAsTheModelSays":         testRandomCallsMatchModel,
 	} {
 		t.Run(name, func(t *testing.T) {
-			test(&trial{T: t, Subject: s, key: newKey("orders")})
+			test(&fixture{T: t, Subject: s, key: newKey("orders")})
 		})
 	}
 }
@@ -97,8 +97,8 @@ const (
 	printY = fingerprint.Print("v1:y")
 )
 
-// trial is one test, with a key of its own.
-type trial struct {
+// fixture holds the state of one subtest, including its unique key.
+type fixture struct {
 	*testing.T
 	Subject
 	key idempotency.Key
@@ -108,17 +108,17 @@ func newKey(operation string) idempotency.Key {
 	return idempotency.Key{Operation: operation, Principal: "u1001", Value: rand.Text()}
 }
 
-// request is a claim by owner for request X.
-func (t *trial) request(owner idempotency.Token) idempotency.ClaimRequest {
+// newClaimRequest returns a request by owner with fingerprint printX.
+func (t *fixture) newClaimRequest(owner idempotency.Token) idempotency.ClaimRequest {
 	return idempotency.ClaimRequest{
 		Key: t.key, Fingerprint: printX, Owner: owner, Lease: lease, Retention: retention, Holder: "host/" + string(owner),
 	}
 }
 
 // claim claims for owner and fails the test unless the outcome is want.
-func (t *trial) claim(owner idempotency.Token, want idempotency.Outcome) idempotency.Claim {
+func (t *fixture) claim(owner idempotency.Token, want idempotency.Outcome) idempotency.Claim {
 	t.Helper()
-	c, err := t.Store.Claim(t.Context(), t.request(owner))
+	c, err := t.Store.Claim(t.Context(), t.newClaimRequest(owner))
 	if err != nil {
 		t.Fatalf("claim by %s: %v", owner, err)
 	}
@@ -128,66 +128,66 @@ func (t *trial) claim(owner idempotency.Token, want idempotency.Outcome) idempot
 	return c
 }
 
-func (t *trial) complete(owner idempotency.Token, response string) (idempotency.Completion, error) {
+func (t *fixture) complete(owner idempotency.Token, response string) (idempotency.Completion, error) {
 	return t.Store.Complete(t.Context(), idempotency.CompleteRequest{
 		Key: t.key, Owner: owner, Response: []byte(response), Retention: retention, Fingerprint: printX, Attempt: 1,
 	})
 }
 
-func (t *trial) renew(owner idempotency.Token) error {
+func (t *fixture) renew(owner idempotency.Token) error {
 	return t.Store.Renew(t.Context(), idempotency.RenewRequest{Key: t.key, Owner: owner, Lease: lease, Retention: retention})
 }
 
-func (t *trial) unknown(owner idempotency.Token) error {
+func (t *fixture) markUnknown(owner idempotency.Token) error {
 	return t.Store.MarkUnknown(t.Context(), idempotency.UnknownRequest{
 		Key: t.key, Owner: owner, Reason: "the gateway was silent", Pause: pause, Retention: retention,
 	})
 }
 
-func (t *trial) abandon(owner idempotency.Token, reconciled bool) error {
+func (t *fixture) abandon(owner idempotency.Token, reconciled bool) error {
 	return t.Store.Abandon(t.Context(), idempotency.AbandonRequest{Key: t.key, Owner: owner, Reconciled: reconciled})
 }
 
-func (t *trial) elapse(d time.Duration) {
+func (t *fixture) elapse(d time.Duration) {
 	t.Helper()
 	t.must(t.Elapse(t.Context(), t.key, d))
 }
 
-func (t *trial) get() idempotency.Record {
+func (t *fixture) get() idempotency.Record {
 	t.Helper()
 	r, err := t.Store.Get(t.Context(), t.key)
 	t.must(err)
 	return r
 }
 
-func (t *trial) must(err error) {
+func (t *fixture) must(err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// is fails the test unless err is want.
-func (t *trial) is(what string, err, want error) {
+// wantError fails the test unless err matches want.
+func (t *fixture) wantError(what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Errorf("%s: %v, want %v", what, err, want)
 	}
 }
 
-// unchanged runs f and fails the test if it changes the record.
-func (t *trial) unchanged(f func()) {
+// wantUnchanged fails the test if calling f changes the record.
+func (t *fixture) wantUnchanged(f func()) {
 	t.Helper()
 	before := t.get()
 	f()
-	if after := t.get(); !same(before, after) {
+	if after := t.get(); !equalRecords(before, after) {
 		t.Errorf("the record was %+v and is %+v", before, after)
 	}
 }
 
-// same compares records, their expiry to the second: a store may tell it by what
-// is left.
-func same(a, b idempotency.Record) bool {
+// equalRecords reports whether a and b are equal. Their expiry times may differ by
+// less than a minute, because a store may derive them from the remaining TTL.
+func equalRecords(a, b idempotency.Record) bool {
 	near := a.ExpiresAt.Sub(b.ExpiresAt).Abs() < time.Minute
 	return near && a.Key == b.Key && a.Fingerprint == b.Fingerprint && a.State == b.State && a.Attempt == b.Attempt &&
 		a.Holder == b.Holder && a.Reason == b.Reason && a.StartedAt.Equal(b.StartedAt) &&
