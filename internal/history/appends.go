@@ -39,12 +39,12 @@ type list struct {
 	latest  *Append // the one of all so far that was called last
 }
 
-// audit compares what clients asked a guarded store for with its log. What was
-// acknowledged is there, once, under the fence of the lease that appended it. What
-// certainly failed is not. Along a list fences do not fall, so that the elements
-// of one fence are next to each other, and they are of one lease. What was called
-// after something had been acknowledged is behind it.
-func audit(appends []Append, log []Entry) (faults []Misplaced) {
+// checkAppends compares the appends that clients made with a fenced store's log. An
+// acknowledged append must appear exactly once, with the fencing token of its
+// lease, and a definitely failed one must not appear. Tokens must not decrease
+// along a list, so elements with the same token are adjacent; they must also belong
+// to one lease. An append called after another was acknowledged must follow it.
+func checkAppends(appends []Append, log []Entry) (faults []Misplaced) {
 	asked := make(map[place]*Append, len(appends))
 	for i := range appends {
 		a := &appends[i]

@@ -89,7 +89,7 @@ func (r Run) Judge() Verdict {
 		v.Misordered = append(v.Misordered, misordered...)
 		holds = holds[n:]
 	}
-	v.Misplaced = audit(r.Appends, r.Log)
+	v.Misplaced = checkAppends(r.Appends, r.Log)
 	return v
 }
 
