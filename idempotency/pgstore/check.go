@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 )
@@ -82,18 +83,14 @@ var errMixed = errors.New("sessions are mixed up")
 // probePool simulates requests on several connections concurrently and returns the
 // first error.
 func (s *Store) probePool(ctx context.Context) error {
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	var all sync.WaitGroup
+	g, ctx := errgroup.WithContext(ctx)
 	for range probeConns {
-		all.Go(func() {
-			if err := s.probeConn(ctx); err != nil {
-				stop(err) // the others' errors come of that
-			}
-		})
+		g.Go(func() error { return s.probeConn(ctx) })
 	}
-	all.Wait()
-	err := context.Cause(ctx)
+	if g.Wait() == nil {
+		return nil
+	}
+	err := context.Cause(ctx) // the first error, or the caller's cause if it canceled first
 	for _, odd := range []error{errMixed, idempotency.ErrLeaseLost, idempotency.ErrNotFound, idempotency.ErrNotUnknown} {
 		if errors.Is(err, odd) { // nobody else knows these records
 			return fmt.Errorf("%w: %s", err, poolerRemedy)
