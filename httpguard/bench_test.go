@@ -15,15 +15,9 @@ import (
 // that cost nothing: what is left is theirs.
 func BenchmarkMiddleware(b *testing.B) {
 	body := `{"productId":1234567890123456789,"quantity":1,"addressVersion":"7","couponId":null,"note":"` + strings.Repeat("x", 400) + `"}`
-	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	wrap, err := Idempotent(guard, IdempotentConfig{Principal: user})
-	if err != nil {
-		b.Fatal(err)
-	}
+	guard := newGuard(b, memstore.New(nil), idempotency.Config{})
 	next := http.HandlerFunc(created)
+	idempotent := idempotentOn(b, guard, IdempotentConfig{}, next)
 	once := submitOnceOn(b, newMemoryLock(), SubmitConfig{}, next)
 	for _, c := range []struct {
 		name string
@@ -32,9 +26,9 @@ func BenchmarkMiddleware(b *testing.B) {
 	}{
 		{"none", next, nil},
 		{"submitonce", once, nil},
-		{"idempotent/first", wrap(next), func(i int) string { return fmt.Sprint(i) }},
-		{"idempotent/replay", wrap(next), func(int) string { return "same" }},
-		{"idempotent/no key", wrap(next), nil},
+		{"idempotent/first", idempotent, func(i int) string { return fmt.Sprint(i) }},
+		{"idempotent/replay", idempotent, func(int) string { return "same" }},
+		{"idempotent/no key", idempotent, nil},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()

@@ -142,11 +142,7 @@ func TestTooLargeABodyEndsNoOtherRequest(t *testing.T) {
 // A compressed body is compared by what is in it.
 func TestCompressedBodyIsTaken(t *testing.T) {
 	zipped := func(text string) *http.Request {
-		var b bytes.Buffer
-		z := gzip.NewWriter(&b)
-		io.WriteString(z, text)
-		z.Close()
-		r := keyed("k1", b.String())
+		r := keyed("k1", gzipped(t, text, gzip.DefaultCompression))
 		r.Header.Set("Content-Encoding", "gzip")
 		return r
 	}

@@ -126,8 +126,12 @@ func wantProblem(t testing.TB, a answer, status int, name string) {
 	if a.status != status || got.Status != status || got.Type != defaultDocs+"#"+name || got.Title == "" || got.Detail == "" {
 		t.Errorf("%d %s, want %d and type …#%s", a.status, a.body, status, name)
 	}
-	if kind := a.header.Get("Content-Type"); kind != "application/problem+json" {
-		t.Errorf("Content-Type %q", kind)
+	wantType := "application/problem+json"
+	if status < 400 { // the Accepted preset
+		wantType = "application/json"
+	}
+	if kind := a.header.Get("Content-Type"); kind != wantType {
+		t.Errorf("Content-Type %q, want %q", kind, wantType)
 	}
 	if link := a.header.Get("Link"); link != "<"+defaultDocs+"#"+name+`>; rel="describedby"` {
 		t.Errorf("Link %q", link)
@@ -190,18 +194,8 @@ func newService(t testing.TB, cfg IdempotentConfig, of idempotency.Config) *serv
 func (s *service) instance(cfg IdempotentConfig, of idempotency.Config, c clock.Clock) (*idempotency.Guard, http.Handler) {
 	s.t.Helper()
 	of.Clock = c
-	guard, err := idempotency.New(s.store, of)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	if cfg.Principal == nil {
-		cfg.Principal = user
-	}
-	wrap, err := Idempotent(guard, cfg)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return guard, wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	guard := newGuard(s.t, s.store, of)
+	return guard, idempotentOn(s.t, guard, cfg, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.runs.Add(1)
 		if run := RunOf(r.Context()); run != nil {
 			s.attempt.Store(run.Attempt)
@@ -267,19 +261,6 @@ func isOrder(t testing.TB, a answer, replayed bool) {
 	if got := a.header.Get("Idempotent-Replayed"); got != want {
 		t.Errorf("Idempotent-Replayed is %q, want %q", got, want)
 	}
-}
-
-// isProblem checks that a is a problem; in the accepted preset one with a status
-// of success has another type.
-func isProblem(t testing.TB, a answer, status int, name string) {
-	t.Helper()
-	if status < 400 {
-		if kind := a.header.Get("Content-Type"); kind != "application/json" {
-			t.Errorf("Content-Type %q with %d", kind, status)
-		}
-		a.header.Set("Content-Type", "application/problem+json")
-	}
-	wantProblem(t, a, status, name)
 }
 
 // recorded is what h answers, and what it panicked with.
@@ -406,6 +387,28 @@ func (s *faultyStore) MarkUnknown(ctx context.Context, r idempotency.UnknownRequ
 func (s *faultyStore) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
 	_, err := through(ctx, s, "abandon", func() (struct{}, error) { return struct{}{}, s.Store.Abandon(ctx, r) })
 	return err
+}
+
+func newGuard(t testing.TB, store idempotency.Store, cfg idempotency.Config) *idempotency.Guard {
+	t.Helper()
+	guard, err := idempotency.New(store, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return guard
+}
+
+// idempotentOn wraps next in the Idempotent middleware. Principal defaults to user.
+func idempotentOn(t testing.TB, guard *idempotency.Guard, cfg IdempotentConfig, next http.Handler) http.Handler {
+	t.Helper()
+	if cfg.Principal == nil {
+		cfg.Principal = user
+	}
+	wrap, err := Idempotent(guard, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return wrap(next)
 }
 
 func submitOnceOn(t testing.TB, lock Locker, cfg SubmitConfig, next http.Handler) http.Handler {

@@ -33,17 +33,10 @@ func TestAHundredAtOnceOnTwoInstancesRunOnce(t *testing.T) {
 	instance := func() http.Handler {
 		client := redis.NewClient(&redis.Options{Addr: shared.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1, DialerRetries: 1})
 		t.Cleanup(func() { client.Close() })
-		guard, err := idempotency.New(redisstore.New(client, redisstore.Config{}), idempotency.Config{
+		guard := newGuard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{
 			Lease: time.Minute, StoreTimeout: 10 * time.Second, // patience with the machine, not with the store
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		wrap, err := Idempotent(guard, IdempotentConfig{Principal: user})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return wrap(handler)
+		return idempotentOn(t, guard, IdempotentConfig{}, handler)
 	}
 	a, b := serve(t, instance(), false), serve(t, instance(), true)
 

@@ -12,10 +12,7 @@ import (
 )
 
 func TestIdempotentConfigIsChecked(t *testing.T) {
-	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	guard := newGuard(t, memstore.New(nil), idempotency.Config{})
 	for want, cfg := range map[string]IdempotentConfig{
 		"Principal":   {},
 		"Methods":     {Principal: user, Methods: []string{"POST", "GET"}},

@@ -383,7 +383,7 @@ func checkAnswer(t *testing.T, a answer, want string) {
 			t.Errorf("%d %s, want the handler's %d", a.status, a.body, status)
 		}
 	default:
-		isProblem(t, a, status, name)
+		wantProblem(t, a, status, name)
 	}
 }
 

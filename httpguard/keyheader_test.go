@@ -98,10 +98,7 @@ func TestQuotedAndBareAreTheSameKey(t *testing.T) {
 
 // An API whose clients have sent another header for years keeps it.
 func TestTheKeyMayComeInAnotherHeader(t *testing.T) {
-	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	guard := newGuard(t, memstore.New(nil), idempotency.Config{})
 	idempotent, err := Idempotent(guard, IdempotentConfig{Principal: user, Required: true, KeyHeader: "x-request-id"})
 	if err != nil {
 		t.Fatal(err)
