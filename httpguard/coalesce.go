@@ -1,0 +1,158 @@
+package httpguard
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// errHeldLocally rejects a duplicate of a submission that this process is handling.
+var errHeldLocally = fmt.Errorf("%w in this process", redlock.ErrHeld)
+
+// lockAttempt is one attempt to acquire the lock for a submission. Concurrent
+// duplicates in this process share its result. Separate attempts would queue behind
+// each other until the lock appeared to be unavailable.
+type lockAttempt struct {
+	done      chan struct{} // closed once admission is set
+	admission               // result for the waiting duplicates
+}
+
+// admission is the decision about a submission, with its cause.
+type admission struct {
+	Decision
+	err   error
+	until time.Time // if Refused, when the conflicting lease may expire
+}
+
+// attemptTable holds the open lock attempts of one SubmitOnce middleware.
+type attemptTable struct {
+	mu   sync.Mutex // guards open
+	open map[string]*lockAttempt
+}
+
+// loadOrCreate returns the open attempt for key. If there is none, it creates one,
+// which the caller must run.
+func (t *attemptTable) loadOrCreate(key string) (attempt *lockAttempt, created bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if attempt = t.open[key]; attempt != nil {
+		return attempt, false
+	}
+	attempt = &lockAttempt{done: make(chan struct{}), admission: admission{Decision: Abandoned}}
+	t.open[key] = attempt
+	return attempt, true
+}
+
+func (t *attemptTable) remove(key string, attempt *lockAttempt) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.open[key] == attempt {
+		delete(t.open, key)
+	}
+}
+
+// admit decides whether the submission identified by key may proceed. If so, it
+// also returns a lease, which may be local to this process.
+func (s *submitOnce) admit(ctx context.Context, key string) (admission, Lease) {
+	for {
+		attempt, created := s.attempts.loadOrCreate(key)
+		if created {
+			return s.runAttempt(ctx, key, attempt)
+		}
+		select {
+		case <-attempt.done:
+		case <-ctx.Done():
+			return admission{Decision: Abandoned, err: ctx.Err()}, nil
+		}
+		if attempt.Decision != Abandoned { // otherwise that attempt's client disconnected; retry
+			return attempt.admission, nil
+		}
+	}
+}
+
+// runAttempt tries to acquire the lock and publishes the result to the duplicates
+// waiting for attempt.
+func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAttempt) (adm admission, lease Lease) {
+	leaveOpen := false
+	defer func() { // also if the lock panics
+		if !leaveOpen {
+			s.attempts.remove(key, attempt)
+		}
+		close(attempt.done)
+	}()
+	begun := time.Now()
+	// Do not cancel the attempt when its client disconnects. A canceled attempt could
+	// briefly leave the key locked without a holder, rejecting the next submission.
+	lockCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.TTL)
+	defer cancel()
+	err := ctx.Err()
+	if err == nil {
+		lease, err = s.locker.TryAcquire(lockCtx, key)
+	}
+	if err == nil && ctx.Err() != nil {
+		lease.Release(lockCtx)
+		lease, err = nil, ctx.Err()
+	}
+	adm = admission{Decision: s.decide(ctx, err), err: err}
+	switch adm.Decision {
+	case Refused:
+		adm.until = time.Now().Add(s.locker.Remaining(lockCtx, key))
+	case Admitted, Bypassed:
+		attempt.admission = admission{Refused, errHeldLocally, begun.Add(s.TTL + s.margin)}
+		// This process knows what it does itself, also where nobody can say what others do,
+		// or where that comes to be so while it works.
+		switch {
+		case adm.Decision == Bypassed:
+			leaveOpen, lease = true, s.newLocalLease(key, attempt)
+		case s.Renew:
+			leaveOpen, lease = true, &combinedLease{lease, s.newLocalLease(key, attempt)}
+		}
+		return adm, lease
+	}
+	attempt.admission = adm
+	return adm, nil
+}
+
+// combinedLease pairs a distributed lease with a local one, which remains in effect
+// if the distributed lease is lost.
+type combinedLease struct {
+	lease Lease
+	local *localLease
+}
+
+// KeepAlive implements Lease.
+func (l *combinedLease) KeepAlive() {
+	l.local.KeepAlive()
+	l.lease.KeepAlive()
+}
+
+// Release implements Lease.
+func (l *combinedLease) Release(ctx context.Context) error {
+	l.local.Release(ctx)
+	return l.lease.Release(ctx)
+}
+
+// localLease holds a lockAttempt open, so that this process rejects duplicates even
+// while the lock is unavailable.
+type localLease struct {
+	end   func()
+	timer *time.Timer
+}
+
+func (s *submitOnce) newLocalLease(key string, attempt *lockAttempt) *localLease {
+	end := func() { s.attempts.remove(key, attempt) }
+	return &localLease{end, time.AfterFunc(s.TTL+s.margin, end)}
+}
+
+// KeepAlive implements Lease.
+func (l *localLease) KeepAlive() { l.timer.Stop() }
+
+// Release implements Lease.
+func (l *localLease) Release(context.Context) error {
+	l.timer.Stop()
+	l.end()
+	return nil
+}

@@ -1,0 +1,156 @@
+package httpguard
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// Many equal submissions come at once, to three instances: one runs, whatever the nodes'
+// distance, and whether it had begun before the others came.
+func TestOfABurstAtThreeInstancesOneIsHandled(t *testing.T) {
+	const tries = 5
+	for _, roundTrip := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond} {
+		for _, begun := range []bool{true, false} {
+			t.Run(fmt.Sprint(roundTrip, begun), func(t *testing.T) {
+				var wrong int
+				for range tries {
+					synctest.Test(t, func(t *testing.T) {
+						if runs, decided := burst(t, roundTrip, begun); runs != 1 {
+							wrong++
+							t.Logf("%d runs, %v", runs, decided)
+						}
+					})
+				}
+				if wrong > 0 {
+					t.Errorf("%d of %d went wrong", wrong, tries)
+				}
+			})
+		}
+	}
+}
+
+func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decided map[string]int64) {
+	nodes := nodesInABubble()
+	var count atomic.Int64
+	var told decisions
+	var instances []http.Handler
+	for range 3 {
+		locker := lockerOn(t, nodes, nil)
+		instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true, Decided: told.count},
+			http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				count.Add(1)
+				time.Sleep(4 * time.Second)
+			})))
+	}
+	time.Sleep(time.Second) // all are connected
+	for _, n := range nodes {
+		n.Set(func(b *nodetest.Behaviour) { b.Lag = roundTrip })
+	}
+	var all sync.WaitGroup
+	if begun {
+		all.Go(func() { status(instances[0]) })
+		time.Sleep(time.Second)
+	}
+	for n := range 200 {
+		all.Go(func() { status(instances[n%3]) })
+	}
+	all.Wait()
+	decided = map[string]int64{}
+	for d := range told {
+		decided[Decision(d).String()] = told[d].Load()
+	}
+	return count.Load(), decided
+}
+
+// Where the lock is away for long, each instance still knows what it does itself.
+func TestWithoutALockEachInstanceHandlesOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lock := newMemoryLock()
+		lock.fails = redlock.ErrNoQuorum
+		var told decisions
+		h := submitOnceOn(t, lock, SubmitConfig{Decided: told.count}, slow(3*time.Second))
+		var all sync.WaitGroup
+		for range 100 {
+			all.Go(func() { status(h) })
+		}
+		time.Sleep(time.Second)
+		late := record(h, request("POST", "/orders", "{}"))
+		wantProblem(t, late, http.StatusTooManyRequests, "submitted-twice")
+		if after := late.header.Get("Retry-After"); after != "4" {
+			t.Errorf("Retry-After %s", after)
+		}
+		all.Wait()
+		if told[Bypassed].Load() != 1 || told[Refused].Load() != 100 {
+			t.Errorf("%d let through, %d refused", told[Bypassed].Load(), told[Refused].Load())
+		}
+		if got := status(h); got != http.StatusOK {
+			t.Errorf("afterwards: %d", got)
+		}
+		go record(h, request("POST", "/slow", "{}"))
+		time.Sleep(time.Second)
+		lock.mu.Lock()
+		lock.fails = nil
+		lock.mu.Unlock()
+		if got := record(h, request("POST", "/slow", "{}")); got.status != http.StatusTooManyRequests {
+			t.Errorf("with the lock back: %d", got.status)
+		}
+		time.Sleep(10 * time.Second)
+	})
+}
+
+// With Renew this instance knows what it works on also when the lock has gone meanwhile.
+func TestAnInstanceKnowsItsOwnWorkWhenTheLockGoes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lock := newMemoryLock()
+		h := submitOnceOn(t, lock, SubmitConfig{Renew: true}, slow(time.Minute))
+		go status(h)
+		time.Sleep(time.Second)
+		lock.mu.Lock()
+		clear(lock.held)
+		lock.fails = redlock.ErrNoQuorum
+		lock.mu.Unlock()
+		time.Sleep(20 * time.Second)
+		if got := status(h); got != http.StatusTooManyRequests {
+			t.Errorf("the same again: %d", got)
+		}
+		time.Sleep(time.Minute)
+		if got := status(h); got != http.StatusOK {
+			t.Errorf("afterwards: %d", got)
+		}
+	})
+}
+
+// The browser gives up the first of two clicks while the lock is asked: the second is the
+// one that counts.
+func TestTheNextAsksWhenTheFirstHasGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := nodesInABubble()
+		locker := lockerOn(t, nodes, nil)
+		time.Sleep(time.Second)
+		for _, n := range nodes {
+			n.Set(func(b *nodetest.Behaviour) { b.Lag = 10 * time.Millisecond })
+		}
+		var told decisions
+		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Decided: told.count}, slow(time.Second))
+		ctx, giveUp := context.WithTimeout(t.Context(), 5*time.Millisecond)
+		defer giveUp()
+		go h.ServeHTTP(httptest.NewRecorder(), request("POST", "/orders", "{}").WithContext(ctx))
+		time.Sleep(time.Millisecond)
+		if got := status(h); got != http.StatusOK {
+			t.Errorf("%d", got)
+		}
+		if told[Abandoned].Load() != 1 || told[Admitted].Load() != 1 {
+			t.Errorf("%d abandoned, %d admitted", told[Abandoned].Load(), told[Admitted].Load())
+		}
+	})
+}

@@ -1,0 +1,373 @@
+package httpguard
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+// zipping is what many a service has: middleware that compresses whatever is written,
+// and knows nothing of lengths.
+func zipping(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Encoding", "gzip")
+		w.Header().Set("Content-Type", "text/plain")
+		z := gzip.NewWriter(w)
+		defer z.Close()
+		next.ServeHTTP(zipped{w, z}, r)
+	})
+}
+
+type zipped struct {
+	http.ResponseWriter
+	io.Writer
+}
+
+func (z zipped) Write(p []byte) (int, error) { return z.Writer.Write(p) }
+
+// plainly sends a request, and reads the answer as the server has sent it: the client
+// neither asks for compression nor undoes it.
+func plainly(t testing.TB, s *httptest.Server, method, path string, header ...string) (*http.Response, []byte) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, s.URL+path, strings.NewReader("{}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("User", "u1")
+	r.Header.Set("Accept-Encoding", "identity")
+	for i := 0; i < len(header); i += 2 {
+		r.Header.Set(header[i], header[i+1])
+	}
+	res, err := s.Client().Do(r)
+	if err != nil {
+		t.Fatalf("%s %s: %v", method, path, err)
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if err != nil {
+		t.Errorf("%s %s: %v after %d bytes", method, path, err, len(body))
+	}
+	return res, body
+}
+
+// answering are handlers that answer in every way that http.Handler has.
+var answering = map[string]http.HandlerFunc{
+	"nothing":     func(w http.ResponseWriter, r *http.Request) {},
+	"short":       func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<html>") },
+	"long":        func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("long ", 2000)) },
+	"in pieces":   func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<ht"); io.WriteString(w, "ml>") },
+	"201":         created,
+	"204":         func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNoContent) },
+	"304":         func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNotModified) },
+	"status only": func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusAccepted) },
+	"error":       func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusNotFound) },
+	"redirect":    func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/orders/o1", http.StatusSeeOther) },
+	"its length": func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", "5000")
+		io.WriteString(w, strings.Repeat("x", 5000))
+	},
+	"flushed": func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusCreated)
+		io.WriteString(w, "<html>")
+		http.NewResponseController(w).Flush()
+		io.WriteString(w, "flushed")
+	},
+	"flushed before anything": func(w http.ResponseWriter, r *http.Request) {
+		http.NewResponseController(w).Flush()
+		io.WriteString(w, "<html>")
+	},
+	"flushed within its type": func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, "<ht")
+		http.NewResponseController(w).Flush()
+		io.WriteString(w, "ml>")
+	},
+	"no type": func(w http.ResponseWriter, r *http.Request) {
+		w.Header()["Content-Type"] = nil
+		io.WriteString(w, "<html>")
+	},
+	"no date": func(w http.ResponseWriter, r *http.Request) {
+		w.Header()["Date"] = nil
+		io.WriteString(w, "x")
+	},
+	"its own date": func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Date", "Mon, 30 Nov 2026 00:00:00 GMT")
+		io.WriteString(w, "x")
+	},
+	"hints": func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Link", "</style.css>; rel=preload")
+		w.WriteHeader(http.StatusEarlyHints)
+		io.WriteString(w, "x")
+	},
+	"trailers": func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Trailer", "Sum")
+		io.WriteString(w, "x")
+		w.Header().Set("Sum", "1")
+	},
+	"more than it said": func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", "2")
+		io.WriteString(w, "ab")
+		io.WriteString(w, "cd") // an error, and the client has what came before
+	},
+}
+
+// What a client gets through Idempotent has the headers that it has without, those of
+// a replay too, save what is never stored and that it says that it is one.
+func TestAnswerHasTheHeadersOfTheHandler(t *testing.T) {
+	overEach(t, func(t *testing.T, http2 bool) {
+		for name, handler := range answering {
+			if name == "more than it said" && http2 {
+				continue // the server itself sends it, and clients refuse it
+			}
+			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s.create = handler
+			server := serve(t, s.handler, http2)
+			server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+			want, wantBody := plainly(t, server, "POST", "/orders")
+			for _, what := range []string{"first", "replay"} {
+				got, body := plainly(t, server, "POST", "/orders", "Idempotency-Key", "k1")
+				if !bytes.Equal(body, wantBody) {
+					t.Errorf("%s, %s: %q, want %q", name, what, body, wantBody)
+				}
+				a, b := maps.Clone(got.Header), maps.Clone(want.Header)
+				trailer := want.Trailer
+				if what == "replay" {
+					if a.Get("Idempotent-Replayed") != "true" {
+						t.Errorf("%s: %v is no replay", name, a)
+					}
+					delete(a, "Idempotent-Replayed")
+					trailer = nil
+				}
+				if a.Get("Date") == "" && what == "replay" {
+					t.Errorf("%s: a replay without a date", name)
+				}
+				if name != "its own date" || what == "replay" {
+					delete(a, "Date")
+					delete(b, "Date")
+				}
+				same := got.ContentLength == want.ContentLength && slices.Equal(got.TransferEncoding, want.TransferEncoding)
+				if name == "trailers" && what == "replay" { // which has none, and so has a length
+					same = true
+					delete(a, "Content-Length")
+					delete(b, "Content-Length")
+				}
+				if !maps.EqualFunc(a, b, slices.Equal) || !same || got.StatusCode != want.StatusCode ||
+					!maps.EqualFunc(got.Trailer, trailer, slices.Equal) {
+					t.Errorf("%s, %s: %d %v %d %v trailer %v\nwithout: %d %v %d %v trailer %v", name, what,
+						got.StatusCode, a, got.ContentLength, got.TransferEncoding, got.Trailer,
+						want.StatusCode, b, want.ContentLength, want.TransferEncoding, trailer)
+				}
+			}
+		}
+	})
+}
+
+// further are kinds of middleware further out that say something themselves when an answer
+// begins: a session's cookie comes with the status, a type is guessed from the first bytes.
+var further = map[string]func(http.Handler, http.ResponseWriter, *http.Request){
+	"session": func(h http.Handler, w http.ResponseWriter, r *http.Request) {
+		s := &session{ResponseWriter: w}
+		h.ServeHTTP(s, r)
+		s.begin()
+	},
+	"compression": func(h http.Handler, w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Encoding", "upper")
+		h.ServeHTTP(guessing{w}, r)
+	},
+}
+
+type session struct {
+	http.ResponseWriter
+	begun bool
+}
+
+func (s *session) begin() {
+	if !s.begun {
+		s.begun = true
+		s.Header().Add("Set-Cookie", "session=1")
+	}
+}
+
+func (s *session) WriteHeader(status int) { s.begin(); s.ResponseWriter.WriteHeader(status) }
+
+func (s *session) Write(p []byte) (int, error) { s.begin(); return s.ResponseWriter.Write(p) }
+
+type guessing struct{ http.ResponseWriter }
+
+func (g guessing) Write(p []byte) (int, error) {
+	if g.Header().Get("Content-Type") == "" {
+		g.Header().Set("Content-Type", http.DetectContentType(p))
+	}
+	return g.ResponseWriter.Write(bytes.ToUpper(p))
+}
+
+func TestAnswerHasWhatMiddlewareFurtherOutAdds(t *testing.T) {
+	for name, around := range further {
+		for how, handler := range answering {
+			if strings.Contains(how, "flushed") || how == "in pieces" || how == "more than it said" {
+				continue // here it counts in which pieces an answer comes, and it comes in one
+			}
+			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			s.create = handler
+			// TimeoutHandler sends headers when the handler is done, as they are then.
+			server := serve(t, http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				around(s.handler, w, r)
+			}), time.Minute, ""), false)
+			server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+			want, _ := plainly(t, server, "POST", "/orders")
+			for _, what := range []string{"first", "replay"} {
+				got, _ := plainly(t, server, "POST", "/orders", "Idempotency-Key", "k1")
+				for _, header := range []string{"Set-Cookie", "Content-Type", "Content-Encoding"} {
+					if !slices.Equal(got.Header[header], want.Header[header]) {
+						t.Errorf("%s, %s, %s: %s is %q, and without a key %q", name, how, what, header, got.Header[header], want.Header[header])
+					}
+				}
+			}
+		}
+	}
+}
+
+// Whatever is further out may make the answer shorter than it was written: the handler's,
+// a replay, and the problems of both middlewares.
+func TestAnswersPassMiddlewareThatCompresses(t *testing.T) {
+	overEach(t, func(t *testing.T, http2 bool) {
+		s := newService(t, IdempotentConfig{MaxBody: 100}, idempotency.Config{})
+		s.create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("tea ", 5000)) }
+		lock := newMemoryLock()
+		server := serve(t, zipping(submitOnceOn(t, lock, SubmitConfig{}, s.handler)), http2)
+		read := func(want string, header ...string) {
+			t.Helper()
+			_, body := plainly(t, server, "POST", "/orders", header...)
+			z, err := gzip.NewReader(bytes.NewReader(body))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if text, err := io.ReadAll(z); err != nil || !strings.Contains(string(text), want) {
+				t.Errorf("%.100q, %v; want %s", text, err, want)
+			}
+		}
+		read("tea tea", "Idempotency-Key", "k1")
+		read("tea tea", "Idempotency-Key", "k1")
+		read("#key-invalid", "Idempotency-Key", `"k1`)
+		if _, err := lock.TryAcquire(context.Background(), "submit:u1:POST:/orders:44136fa355b3678a"); err != nil {
+			t.Fatal(err)
+		}
+		lock.mu.Lock()
+		lock.held["submit:u1:POST:/orders:44136fa355b3678a"].kept = true
+		lock.mu.Unlock()
+		read("#submitted-twice")
+	})
+}
+
+func TestReplayHasTheSameBytesAndNoHeadersOfItsOwnTime(t *testing.T) {
+	overEach(t, func(t *testing.T, http2 bool) {
+		const body = "\x00\xff\r\n\r\nresponse/1 200\r\n<html>"
+		s := newService(t, IdempotentConfig{StoreHeaders: []string{
+			"X-Total", "X-Hop", "X-Outer", "Set-Cookie", "date", "traceparent", "proxy-authenticate", "X-B3-TraceId"}}, idempotency.Config{})
+		s.create = func(w http.ResponseWriter, r *http.Request) {
+			h := w.Header()
+			for name, value := range map[string]string{
+				"Content-Type": "application/x-order", "Content-Language": "de", "Content-Encoding": "x", "Content-Disposition": "inline",
+				"Content-Location": "/o1", "Location": "/orders/o1", "ETag": `"1"`, "Last-Modified": "Mon, 30 Nov 2026 00:00:00 GMT",
+				"Link": "</a>; rel=next", "X-Total": "7",
+				"Set-Cookie": "session=secret", "WWW-Authenticate": "Basic", "Proxy-Authenticate": "Basic", "Authorization": "x",
+				"Date": "Mon, 30 Nov 2026 00:00:00 GMT", "Age": "1", "Server": "x", "Traceparent": "00-1-1-00", "X-Request-Id": "r1", "X-B3-TraceId": "1",
+				"X-Unlisted": "x", "X-Hop": "x", "Connection": "x-hop, x-other", "Idempotent-Replayed": "true",
+			} {
+				h.Set(name, value)
+			}
+			h.Add("Vary", "Accept")
+			h.Add("Vary", "Accept-Language")
+			h.Del("X-Outer-Deleted")
+			w.WriteHeader(http.StatusCreated)
+			io.WriteString(w, body[:5])
+			io.WriteString(w, body[5:])
+		}
+		outer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Outer", r.Header.Get("X-Request-Id"))
+			w.Header().Set("X-Outer-Deleted", "x")
+			w.Header().Set("Content-Language", "en")
+			w.Header().Set("Vary", "Origin")
+			s.handler.ServeHTTP(w, r)
+		})
+		server := serve(t, outer, http2)
+		first := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r1")
+		again := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1", "X-Request-Id", "r2")
+		if first.status != 201 || again.status != 201 || first.body != body || again.body != body {
+			t.Errorf("%d %q, then %d %q", first.status, first.body, again.status, again.body)
+		}
+		for _, name := range []string{"Content-Type", "Content-Language", "Content-Encoding", "Content-Disposition", "Content-Location",
+			"Location", "ETag", "Last-Modified", "Link", "Vary", "X-Total", "Content-Length"} {
+			if a, b := first.header.Values(name), again.header.Values(name); len(a) == 0 || !slices.Equal(a, b) {
+				t.Errorf("%s is %q, then %q", name, a, b)
+			}
+		}
+		for _, name := range []string{"Set-Cookie", "WWW-Authenticate", "Proxy-Authenticate", "Authorization", "Age", "Server",
+			"Traceparent", "X-B3-TraceId", "X-Request-Id", "X-Unlisted", "X-Hop"} {
+			if values := again.header.Values(name); len(values) > 0 {
+				t.Errorf("%s is replayed: %q", name, values)
+			}
+		}
+		if first.header.Get("Set-Cookie") == "" || first.header.Get("X-Unlisted") == "" || first.header.Get("X-Outer-Deleted") != "" {
+			t.Errorf("the first answer lacks what the handler said: %v", first.header)
+		}
+		if again.header.Get("X-Outer") != "r2" || len(again.header.Values("Date")) != 1 || again.header.Get("Date") == "Mon, 30 Nov 2026 00:00:00 GMT" {
+			t.Errorf("the replay's own headers: %v", again.header)
+		}
+		if again.header.Get("Idempotent-Replayed") != "true" {
+			t.Error("the replay does not say that it is one")
+		}
+	})
+}
+
+// A type that middleware further out has set is the handler's too, and each time.
+func TestReplayKeepsTheTypeThatWasSetFurtherOut(t *testing.T) {
+	for name, typed := range map[string]string{"left alone": "", "set again": "application/json", "set to another": "text/plain"} {
+		s := newService(t, IdempotentConfig{}, idempotency.Config{})
+		s.create = func(w http.ResponseWriter, _ *http.Request) {
+			if typed != "" {
+				w.Header().Set("Content-Type", typed)
+			}
+			io.WriteString(w, "{}")
+		}
+		server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			s.handler.ServeHTTP(w, r)
+		}), false)
+		for range 2 {
+			a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1")
+			if got, want := a.header.Get("Content-Type"), cmp.Or(typed, "application/json"); got != want {
+				t.Errorf("%s: %q, want %q", name, got, want)
+			}
+		}
+	}
+}
+
+// What does not come from a handler is held to the same rules.
+func TestReconciledAnswerHasNoHeadersThatAreNotStored(t *testing.T) {
+	s := newService(t, IdempotentConfig{StoreHeaders: []string{"X-Total"}}, idempotency.Config{
+		Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+			return idempotency.Happened(Response{
+				Status: http.StatusCreated,
+				Header: http.Header{"Location": {"/orders/o1"}, "X-Total": {"7"}, "Set-Cookie": {"session=secret"}, "X-Other": {"x"}},
+			}.Result()), nil
+		},
+	})
+	s.create = answers(500)
+	s.post()
+	a := s.post()
+	if a.status != http.StatusCreated || a.header.Get("Location") == "" || a.header.Get("X-Total") != "7" ||
+		a.header.Get("Set-Cookie") != "" || a.header.Get("X-Other") != "" {
+		t.Errorf("%d %v", a.status, a.header)
+	}
+}

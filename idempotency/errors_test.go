@@ -1,0 +1,61 @@
+package idempotency_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+// What is logged of an error or a run says when to come back, and shows no key.
+func TestErrorsAndRunsShowNoKey(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		g := guard(t, memory(), idempotency.Config{})
+		var seen []string
+		g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			seen = append(seen, fmt.Sprint(ex))
+			time.Sleep(2 * time.Second)
+			_, _, err := g.Do(ctx, asked, nil)
+			seen = append(seen, err.Error())
+			return idempotency.Result{}, errors.New("500")
+		})
+		_, _, err := g.Do(t.Context(), asked, nil)
+		seen = append(seen, err.Error())
+		want := []string{
+			"orders " + order.Digest() + " attempt 1",
+			"in progress: attempt 1, for 2s; try again in 2s",
+			"outcome of an earlier attempt unknown: after attempt 1: the run failed: 500; try again in 30s",
+		}
+		if fmt.Sprint(seen) != fmt.Sprint(want) {
+			t.Errorf("%q\nwant %q", seen, want)
+		}
+		if all := strings.Join(seen, " "); strings.Contains(all, order.Value) || strings.Contains(all, order.Principal) {
+			t.Errorf("a key is in %q", seen)
+		}
+	})
+}
+
+// That the work of one guard had no effect says nothing of the work around it.
+func TestNoEffectIsSaidOfOneRunAlone(t *testing.T) {
+	payments, orders := guard(t, memory(), idempotency.Config{}), guard(t, memory(), idempotency.Config{})
+	expired := errors.New("the card has expired")
+	var paid, ordered counter
+	order := func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
+		ordered.n.Add(1) // and committed
+		_, _, err := payments.Do(ctx, asked, paid.failing(idempotency.NoEffect(expired)))
+		return idempotency.Result{}, err
+	}
+	if _, _, err := orders.Do(t.Context(), asked, order); !errors.Is(err, expired) {
+		t.Errorf("it says %v", err)
+	}
+	if _, _, err := orders.Do(t.Context(), asked, order); !errors.Is(err, idempotency.ErrUnknown) || ordered.runs() != 1 {
+		t.Errorf("%d orders, and %v", ordered.runs(), err)
+	}
+	if payments.Do(t.Context(), asked, paid.failing(expired)); paid.runs() != 2 {
+		t.Errorf("%d payments were tried", paid.runs())
+	}
+}

@@ -1,0 +1,227 @@
+package idempotency_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
+)
+
+var (
+	order = idempotency.Key{Operation: "orders", Principal: "u1001", Value: "req-001"}
+	asked = idempotency.Request{Key: order, Fingerprint: "v1:x"}
+)
+
+func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency.Guard {
+	t.Helper()
+	if c.Clock == nil {
+		c.Clock = clock.NewSkewed(1) // as virtual as the bubble, if there is one
+	}
+	g, err := idempotency.New(s, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+func memory() *memstore.Store { return memstore.New(clock.NewSkewed(1)) }
+
+// bubble runs f with time of its own.
+func bubble(t *testing.T, f func(t *testing.T)) { t.Helper(); synctest.Test(t, f) }
+
+// counter counts runs.
+type counter struct{ n atomic.Int32 }
+
+func (c *counter) runs() int { return int(c.n.Load()) }
+
+// answering is a run that answers text after d.
+func (c *counter) answering(text string, d time.Duration) idempotency.Func {
+	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		c.n.Add(1)
+		time.Sleep(d)
+		return idempotency.Result{Response: []byte(text)}, nil
+	}
+}
+
+// failing is a run that fails.
+func (c *counter) failing(err error) idempotency.Func {
+	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		c.n.Add(1)
+		return idempotency.Result{}, err
+	}
+}
+
+// interrupted leaves the record of asked as a process does that has claimed it and
+// is gone, with its lease over.
+func interrupted(t *testing.T, s idempotency.Store) {
+	t.Helper()
+	c, err := s.Claim(t.Context(), idempotency.ClaimRequest{
+		Key: order, Fingerprint: asked.Fingerprint, Owner: idempotency.NewToken(),
+		Lease: 15 * time.Second, Retention: 24 * time.Hour, Holder: "gone/1",
+	})
+	if err != nil || c.Outcome != idempotency.Created {
+		t.Fatalf("%v, %v", c.Outcome, err)
+	}
+	time.Sleep(15 * time.Second)
+}
+
+func state(t *testing.T, s idempotency.Store) idempotency.State {
+	t.Helper()
+	r, err := s.Get(t.Context(), order)
+	if errors.Is(err, idempotency.ErrNotFound) {
+		return 0
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r.State
+}
+
+// attempt calls Do in a goroutine of its own, as a server does that recovers from
+// panics, and returns what it panicked with.
+func attempt(t *testing.T, g *idempotency.Guard, fn idempotency.Func) (info idempotency.Info, panicked any, err error) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer func() { panicked = recover() }()
+		_, info, err = g.Do(t.Context(), asked, fn)
+	}()
+	<-done
+	return info, panicked, err
+}
+
+// saying is a Reconciler that remembers what it was asked and says v.
+func saying(v idempotency.Verdict, err error, asked *[]idempotency.Record) idempotency.Reconciler {
+	return func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
+		*asked = append(*asked, r)
+		return v, err
+	}
+}
+
+var errCut = errors.New("connection reset")
+
+// fault is what happens to a call of a store.
+type fault uint8
+
+const (
+	fine         fault = iota
+	unsent             // it never reaches the store
+	unheard            // it is carried out, and its answer is lost
+	hanging            // it never reaches the store, and nobody says so
+	hangingAfter       // it is carried out, and nothing comes back
+	late               // it is carried out long after its caller has given up
+)
+
+func (f fault) String() string {
+	return [...]string{"fine", "unsent", "unheard", "hanging", "hanging after", "late"}[f]
+}
+
+// lateness is longer than any caller waits, and shorter than leases.
+const lateness = 4 * time.Second
+
+// way is a store as one process sees it: what is between them fails as fails says,
+// and takes takes in each direction. A dead process reaches it no more.
+type way struct {
+	idempotency.Store
+	fails func(call int, step string) fault
+	takes func(step string) time.Duration
+
+	under sync.WaitGroup // calls that are still on their way
+
+	mu    sync.Mutex // guards what follows
+	calls int
+	dead  bool
+}
+
+func (w *way) die() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.dead = true
+}
+
+func (w *way) number() (int, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.calls++
+	return w.calls, w.dead
+}
+
+// pass makes a call over the way and returns its answer, if that comes back.
+func pass[T any](ctx context.Context, w *way, step string, call func(context.Context) (T, error)) (none T, _ error) {
+	n, dead := w.number()
+	f := fine
+	if w.fails != nil {
+		f = w.fails(n, step)
+	}
+	if dead {
+		f = unsent
+	}
+	travel := func() error {
+		if w.takes == nil {
+			return nil
+		}
+		return clock.Sleep(ctx, clock.NewSkewed(1), w.takes(step))
+	}
+	if err := travel(); err != nil {
+		return none, err
+	}
+	switch f {
+	case unsent:
+		return none, errCut
+	case late:
+		w.under.Go(func() {
+			time.Sleep(lateness)
+			call(context.WithoutCancel(ctx))
+		})
+		fallthrough
+	case hanging:
+		<-ctx.Done()
+		return none, ctx.Err()
+	}
+	answer, err := call(ctx)
+	if err := travel(); err != nil {
+		return none, err
+	}
+	switch f {
+	case unheard:
+		return none, errCut
+	case hangingAfter:
+		<-ctx.Done()
+		return none, ctx.Err()
+	}
+	return answer, err
+}
+
+// passAlone is pass for a call that answers with an error alone.
+func passAlone(ctx context.Context, w *way, step string, call func(context.Context) error) error {
+	_, err := pass(ctx, w, step, func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
+	return err
+}
+
+func (w *way) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+	return pass(ctx, w, "claim", func(ctx context.Context) (idempotency.Claim, error) { return w.Store.Claim(ctx, r) })
+}
+
+func (w *way) Renew(ctx context.Context, r idempotency.RenewRequest) error {
+	return passAlone(ctx, w, "renew", func(ctx context.Context) error { return w.Store.Renew(ctx, r) })
+}
+
+func (w *way) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
+	return pass(ctx, w, "complete", func(ctx context.Context) (idempotency.Completion, error) { return w.Store.Complete(ctx, r) })
+}
+
+func (w *way) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
+	return passAlone(ctx, w, "unknown", func(ctx context.Context) error { return w.Store.MarkUnknown(ctx, r) })
+}
+
+func (w *way) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
+	return passAlone(ctx, w, "abandon", func(ctx context.Context) error { return w.Store.Abandon(ctx, r) })
+}

@@ -1,0 +1,188 @@
+package redisstore_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+// hang is when a test that still waits is given up.
+const hang = time.Minute
+
+const (
+	lease     = time.Minute
+	retention = time.Hour
+)
+
+var (
+	order    = idempotency.Key{Operation: "orders", Principal: "u1001", Value: "req-001"}
+	printOfX = fingerprint.Print("v1:x")
+	asked    = idempotency.Request{Key: order, Fingerprint: printOfX}
+)
+
+func serve(t testing.TB, args ...string) *redisproc.Server {
+	t.Helper()
+	redisproc.Require(t)
+	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	defer cancel()
+	server, err := redisproc.Start(ctx, redisproc.Options{Args: args})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := server.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return server
+}
+
+func dial(t testing.TB, addr string) *redis.Client {
+	t.Helper()
+	client := redis.NewClient(&redis.Options{Addr: addr, ContextTimeoutEnabled: true})
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+func claim(owner idempotency.Token) idempotency.ClaimRequest {
+	return idempotency.ClaimRequest{
+		Key: order, Fingerprint: printOfX, Owner: owner, Lease: lease, Retention: retention, Holder: "host/1",
+	}
+}
+
+func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency.Guard {
+	t.Helper()
+	g, err := idempotency.New(s, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// elapse moves a record's times back, which is all of the server's clock that
+// there is to it.
+func elapse(client redis.UniversalClient) func(context.Context, idempotency.Key, time.Duration) error {
+	back := redis.NewScript(`
+		local left = redis.call('PTTL', KEYS[1]) - ARGV[1]
+		if left <= 0 then
+			return redis.call('DEL', KEYS[1])
+		end
+		for _, field in ipairs({'lu', 'sa'}) do
+			if redis.call('HEXISTS', KEYS[1], field) == 1 then
+				redis.call('HINCRBY', KEYS[1], field, -ARGV[1])
+			end
+		end
+		return redis.call('PEXPIRE', KEYS[1], left)`)
+	return func(ctx context.Context, k idempotency.Key, d time.Duration) error {
+		return back.Run(ctx, client, []string{"idem:" + k.String()}, d.Milliseconds()).Err()
+	}
+}
+
+func forget(client redis.UniversalClient) func(context.Context, idempotency.Key) error {
+	return func(ctx context.Context, k idempotency.Key) error {
+		return client.Del(ctx, "idem:"+k.String()).Err()
+	}
+}
+
+// member is a server that is a whole cluster by itself.
+func member(t *testing.T) *redis.ClusterClient {
+	t.Helper()
+	client, _ := cluster(t, 1)
+	return client
+}
+
+// cluster is one of so many masters, of which the first has all slots.
+func cluster(t *testing.T, masters int) (*redis.ClusterClient, []*redis.Client) {
+	t.Helper()
+	redisproc.Require(t)
+	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	defer cancel()
+	var nodes []*redis.Client
+	for range masters {
+		nodes = append(nodes, dial(t, serveInCluster(ctx, t).Addr()))
+	}
+	slots := make([]int, 16384)
+	for i := range slots {
+		slots[i] = i
+	}
+	must(t, nodes[0].ClusterAddSlots(ctx, slots...).Err())
+	host, port, _ := net.SplitHostPort(nodes[0].Options().Addr)
+	for _, other := range nodes[1:] {
+		must(t, other.ClusterMeet(ctx, host, port).Err())
+	}
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for _, node := range nodes {
+		for up := false; !up; <-tick.C {
+			info, err := node.ClusterInfo(ctx).Result()
+			must(t, err)
+			up = strings.Contains(info, "cluster_state:ok") && strings.Contains(info, fmt.Sprint("cluster_known_nodes:", masters))
+		}
+	}
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{nodes[0].Options().Addr}, ContextTimeoutEnabled: true})
+	t.Cleanup(func() { client.Close() })
+	return client, nodes
+}
+
+// serveInCluster starts a server in cluster mode. Members talk on a port 10000 above the
+// other, which must not be past the last there is, and which somebody may have.
+func serveInCluster(ctx context.Context, t *testing.T) *redisproc.Server {
+	t.Helper()
+	var err error
+	for range 100 {
+		l, listens := net.Listen("tcp", "127.0.0.1:0")
+		must(t, listens)
+		port := l.Addr().(*net.TCPAddr).Port
+		must(t, l.Close())
+		if port > 55535 {
+			continue
+		}
+		var server *redisproc.Server
+		if server, err = redisproc.Start(ctx, redisproc.Options{Port: port, Args: []string{"--cluster-enabled", "yes"}}); err == nil {
+			t.Cleanup(func() { server.Close() })
+			return server
+		}
+	}
+	t.Fatal(err)
+	return nil
+}
+
+// info is one line of a section of the server's INFO.
+func info(t *testing.T, client *redis.Client, section, name string) string {
+	t.Helper()
+	text, err := client.Info(t.Context(), section).Result()
+	must(t, err)
+	for line := range strings.Lines(text) {
+		if value, ok := strings.CutPrefix(strings.TrimSpace(line), name+":"); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// answers is a run that counts itself and answers text.
+func answers(runs *atomic.Int32, text string) idempotency.Func {
+	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
+		if runs != nil {
+			runs.Add(1)
+		}
+		return idempotency.Result{Response: []byte(text)}, nil
+	}
+}

@@ -1,0 +1,131 @@
+package idempotency
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
+
+// renewer renews the lease of one execution. It cancels the execution's context
+// when the lease is lost or ExecTimeout elapses.
+type renewer struct {
+	guard *Guard
+	ex    *Execution
+	end   context.CancelCauseFunc // ends the run's context
+
+	begun clock.Instant // when the run began
+	held  clock.Instant // before the last request was sent that prolonged the lease
+	tried clock.Instant // when a renewal was last tried
+	late  bool          // that one got no answer
+}
+
+// startRenewal starts renewing ex's lease, which was requested no earlier than
+// claimed. It returns the execution's context and a function that stops renewal and
+// waits for the goroutine to exit.
+func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.Instant) (run context.Context, stop func()) {
+	run, end := context.WithCancelCause(ctx)
+	work, done := context.WithCancel(ctx)
+	r := &renewer{guard: g, ex: ex, end: end, begun: g.config.Clock.Now(), held: claimed, tried: claimed}
+	var wait sync.WaitGroup
+	wait.Go(func() {
+		defer func() { // nobody could recover from it here, and the process would end
+			if p := recover(); p != nil {
+				end(fmt.Errorf("%w: there was a panic when it was renewed: %v", ErrLeaseLost, p))
+			}
+		}()
+		r.run(work)
+	})
+	return run, func() {
+		done()
+		wait.Wait()
+		end(nil)
+	}
+}
+
+func (r *renewer) run(work context.Context) {
+	for {
+		next, wait := r.nextAction(r.guard.config.Clock.Now())
+		switch next {
+		case timeout:
+			r.end(fmt.Errorf("after %v: %w", r.guard.config.ExecTimeout, context.DeadlineExceeded))
+			return
+		case lapsed:
+			r.reportLoss(work, fmt.Errorf("%w: it could not be renewed in time", ErrLeaseLost))
+			return
+		case renew:
+			if err := r.renew(work); err != nil {
+				r.reportLoss(work, err)
+				return
+			}
+		case idle:
+			if clock.Sleep(work, r.guard.config.Clock, wait) != nil {
+				return
+			}
+		}
+	}
+}
+
+type renewerAction uint8
+
+const (
+	idle renewerAction = iota
+	renew
+	lapsed
+	timeout
+)
+
+// leaseMargin returns how long before the earliest possible lease expiry an
+// execution is canceled. The store's clock may run faster than the local one, and
+// the execution needs time to stop.
+func leaseMargin(lease time.Duration) time.Duration { return lease / 10 }
+
+// nextAction returns the action that is due now, or idle and the time to wait.
+func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
+	c := &r.guard.config
+	every := c.Lease / 3
+	if r.late {
+		every = c.Lease / 12
+	}
+	untilTimeout := c.ExecTimeout - now.Lower(r.begun)
+	untilLapse := c.Lease - leaseMargin(c.Lease) - now.Upper(r.held)
+	untilRenewal := every - now.Lower(r.tried)
+	switch {
+	case untilTimeout <= 0:
+		return timeout, 0
+	case r.ex.Degraded: // there is no lease
+		return idle, untilTimeout
+	case untilLapse <= 0:
+		return lapsed, 0
+	case untilRenewal <= 0:
+		return renew, 0
+	}
+	return idle, min(untilTimeout, untilLapse, untilRenewal)
+}
+
+// renew returns an error if the lease is known to be lost. No answer is none: the
+// lease may be there, for as long as it was last known to last.
+func (r *renewer) renew(ctx context.Context) error {
+	c := &r.guard.config
+	sent := c.Clock.Now()
+	r.tried = sent
+	once := retryPolicy{1, min(c.StoreTimeout, c.Lease/3, c.Lease-leaseMargin(c.Lease)-sent.Upper(r.held))}
+	err := r.guard.callStore(ctx, r.ex.Key.Operation, "renew", once, func(ctx context.Context) error {
+		return r.guard.store.Renew(ctx, RenewRequest{r.ex.Key, r.ex.owner, c.Lease, c.Retention})
+	})
+	r.late = err != nil
+	switch {
+	case err == nil:
+		r.held = sent
+	case isDefinite(err):
+		return err
+	}
+	return nil
+}
+
+func (r *renewer) reportLoss(ctx context.Context, err error) {
+	r.end(err)
+	r.guard.config.Trace.lost(ctx, r.ex, err)
+}

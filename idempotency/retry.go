@@ -1,0 +1,71 @@
+package idempotency
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
+
+// retryPolicy limits the number of tries and the total duration of a store call.
+type retryPolicy struct {
+	tries   int
+	timeout time.Duration
+}
+
+// defaultRetry returns the policy for store calls whose outcome matters.
+func (g *Guard) defaultRetry() retryPolicy { return retryPolicy{3, g.config.StoreTimeout} }
+
+// callStore performs a store call, retrying within the limits of p until the result
+// is definite. Store calls are safe to repeat. Without a definite result, the error
+// wraps ErrStoreUnavailable, or the context's error if ctx is done.
+func (g *Guard) callStore(ctx context.Context, operation, name string, p retryPolicy, call func(context.Context) error) error {
+	_, err := queryStore(ctx, g, operation, name, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
+	return err
+}
+
+// queryStore is like callStore for a call that returns a value. A try that timed
+// out may still finish, so tries must not return values through a shared variable.
+func queryStore[T any](ctx context.Context, g *Guard, operation, name string, p retryPolicy, call func(context.Context) (T, error)) (T, error) {
+	begun := g.config.Clock.Now()
+	pause := p.timeout / 64
+	for try := 1; ; try++ {
+		left := p.timeout - g.config.Clock.Now().Lower(begun)
+		if try < p.tries {
+			left /= 2 // an answer that was lost does not use up the tries that are left
+		}
+		answer, err := awaitWithTimeout(ctx, g, left, call)
+		if err != nil && !isDefinite(err) && try < p.tries &&
+			g.config.Clock.Now().Lower(begun)+pause < p.timeout && clock.Sleep(ctx, g.config.Clock, pause) == nil {
+			pause *= 4
+			continue
+		}
+		g.config.Trace.called(ctx, operation, name, try, g.config.Clock.Now().Lower(begun), err)
+		switch {
+		case err == nil || isDefinite(err):
+			return answer, err
+		case ctx.Err() != nil:
+			return answer, fmt.Errorf("%s: %w: %w", name, contextError(ctx), err)
+		}
+		return answer, fmt.Errorf("%s: %w: %w", name, ErrStoreUnavailable, err)
+	}
+}
+
+func awaitWithTimeout[T any](ctx context.Context, g *Guard, d time.Duration, call func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	return await(ctx, g, call)
+}
+
+// isDefinite reports whether err is a reply from the store, as opposed to a failure
+// to get one.
+func isDefinite(err error) bool {
+	for _, answer := range []error{ErrLeaseLost, ErrNotFound, ErrNotUnknown, ErrInvalid} {
+		if errors.Is(err, answer) {
+			return true
+		}
+	}
+	return false
+}
