@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
@@ -239,6 +241,14 @@ func TestLateGrantOfAFailedAttemptIsReleased(t *testing.T) {
 			t.Errorf("nodes hold %s", got)
 		}
 	})
+}
+
+func TestTokensIgnoreUUIDSource(t *testing.T) {
+	uuid.SetRand(strings.NewReader(strings.Repeat("x", 1024)))
+	defer uuid.SetRand(nil)
+	if a, b := newToken(), newToken(); a == b {
+		t.Errorf("token %s was generated twice", a)
+	}
 }
 
 func TestEveryAttemptHasItsOwnToken(t *testing.T) {

@@ -59,14 +59,10 @@ func isForeign(t Token) bool {
 // errForeign: what a key holds was not written by this library.
 var errForeign = errors.New("a value that no lock of this library has written, but the application or another program")
 
-// newToken makes a token that nobody has used before. It asks the system each
-// time, also in programs that have given uuid a pool.
+// newToken returns a random token. It avoids uuid.New, whose source of randomness
+// an application can replace or pool.
 func newToken() Token {
-	var id uuid.UUID
-	rand.Read(id[:])          // ends the program rather than fail
-	id[6] = id[6]&0x0f | 0x40 // version 4
-	id[8] = id[8]&0x3f | 0x80 // variant of the RFC
-	return Token(id.String())
+	return Token(uuid.Must(uuid.NewRandomFromReader(rand.Reader)).String())
 }
 
 var digest = regexp.MustCompile(`^[0-9a-f]{8}$`)
