@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// startRedisNodes starts three real servers and returns their clients and URLs.
-func startRedisNodes(t *testing.T) (clients []*redis.Client, urls []string) {
+// StartRedis starts three real servers and returns their clients and URLs.
+func StartRedis(t *testing.T) (clients []*redis.Client, urls []string) {
 	t.Helper()
 	redisproc.Require(t)
 	for range 3 {
@@ -40,14 +40,14 @@ func checkCommand(t *testing.T, status int, want string, args ...string) string 
 }
 
 func TestRepeatedNodesAccumulate(t *testing.T) {
-	clients, urls := startRedisNodes(t)
+	clients, urls := StartRedis(t)
 	var flags []string
 	for i, c := range clients {
-		put(t, c, "k", mine, time.Hour)
+		SetKey(t, c, "k", mine, time.Hour)
 		flags = append(flags, "-nodes", urls[i])
 	}
-	checkCommand(t, exitClean, "3 of 3", append([]string{"locks"}, flags...)...)
-	checkCommand(t, exitClean, "freed on 3 of 3", append(append([]string{"free", "-yes"}, flags...), "k")...)
+	checkCommand(t, ExitOK, "3 of 3", append([]string{"locks"}, flags...)...)
+	checkCommand(t, ExitOK, "freed on 3 of 3", append(append([]string{"free", "-yes"}, flags...), "k")...)
 	run, _ := parseRun(flags)
 	doctor, _ := parseDoctor(flags)
 	compare, _ := parseCompare(flags)
@@ -57,20 +57,20 @@ func TestRepeatedNodesAccumulate(t *testing.T) {
 }
 
 func TestNodesAcceptCommonAddressForms(t *testing.T) {
-	clients, urls := startRedisNodes(t)
+	clients, urls := StartRedis(t)
 	list := clients[0].Options().Addr + " valkey://" + clients[1].Options().Addr + "\n" + strings.ToUpper(urls[2]) + "\n"
-	checkCommand(t, exitClean, "no locks", "locks", "-nodes", list, "-nodes", list)
-	checkCommand(t, exitClean, "verdict: clean", "run", "-durable", "-n", "4", "-c", "1", "-nodes", list)
-	checkCommand(t, exitUsage, "duplicate", "locks", "-nodes", list, "-nodes", urls[0])
-	checkCommand(t, exitUsage, "empty", "locks", "-nodes", "", "-nodes", list)
-	checkCommand(t, exitUsage, "database number", "locks", "-nodes", urls[0]+"/x")
+	checkCommand(t, ExitOK, "no locks", "locks", "-nodes", list, "-nodes", list)
+	checkCommand(t, ExitOK, "verdict: clean", "run", "-durable", "-n", "4", "-c", "1", "-nodes", list)
+	checkCommand(t, ExitUsage, "duplicate", "locks", "-nodes", list, "-nodes", urls[0])
+	checkCommand(t, ExitUsage, "empty", "locks", "-nodes", "", "-nodes", list)
+	checkCommand(t, ExitUsage, "database number", "locks", "-nodes", urls[0]+"/x")
 }
 
 func TestUsageErrorsHidePasswords(t *testing.T) {
 	const url = "redis://:hunter2=@127.0.0.1:1"
 	for _, name := range []string{"run", "drill", "compare", "doctor", "locks", "free"} {
 		for _, args := range [][]string{{"-nodes", "spawn:3," + url}, {"-nodes " + url}, {"-c", url}} {
-			if text := checkCommand(t, exitUsage, "", append([]string{name}, args...)...); strings.Contains(text, "hunter2") {
+			if text := checkCommand(t, ExitUsage, "", append([]string{name}, args...)...); strings.Contains(text, "hunter2") {
 				t.Errorf("%s prints the password: %s", name, text)
 			}
 		}
@@ -78,16 +78,16 @@ func TestUsageErrorsHidePasswords(t *testing.T) {
 }
 
 func TestCommandsExplainTLSMismatch(t *testing.T) {
-	clients, _ := startRedisNodes(t)
+	clients, _ := StartRedis(t)
 	secure := httptest.NewTLSServer(nil)
 	defer secure.Close()
 	for url, want := range map[string]string{
 		"redis://" + secure.Listener.Addr().String():                 "use rediss://",
 		"rediss://" + clients[0].Options().Addr + "?dial_timeout=1s": "use redis://",
 	} {
-		checkCommand(t, exitProblems, want, "locks", "-nodes", url)
-		checkCommand(t, exitProblems, want, "doctor", "-nodes", url)
-		checkCommand(t, exitFailed, want, "free", "-nodes", url, "k")
-		checkCommand(t, exitFailed, want, "run", "-nodes", url)
+		checkCommand(t, ExitProblems, want, "locks", "-nodes", url)
+		checkCommand(t, ExitProblems, want, "doctor", "-nodes", url)
+		checkCommand(t, ExitFailure, want, "free", "-nodes", url, "k")
+		checkCommand(t, ExitFailure, want, "run", "-nodes", url)
 	}
 }

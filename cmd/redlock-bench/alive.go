@@ -16,7 +16,7 @@ type renewals struct {
 
 	mu        sync.Mutex // guards what follows
 	last      map[string]time.Time
-	intervals times // nil histogram: nobody counts yet
+	intervals Durations // nil histogram: nobody counts yet
 }
 
 func (r *renewals) renewed(key string, err error) {
@@ -28,13 +28,13 @@ func (r *renewals) renewed(key string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if before, is := r.last[key]; is && r.intervals.Histogram != nil {
-		r.intervals.add(now.Sub(before))
+		r.intervals.Add(now.Sub(before))
 	}
 	r.last[key] = now
 }
 
 // count begins to count renewals, or ends that and returns them.
-func (r *renewals) count(to times) times {
+func (r *renewals) count(to Durations) Durations {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	from := r.intervals
@@ -52,25 +52,25 @@ func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers 
 		return nil, f, err
 	}
 	lockers = []rival.Locker{l}
-	if err := warmUp(ctx, lockers, introPatience); err != nil {
+	if err := WarmUp(ctx, lockers, ConnectTimeout); err != nil {
 		return lockers, f, err
 	}
 	due := t.TTL / 3 // between two renewals
-	c := load{
-		name: t.Mode, lockers: lockers, workers: t.Leases, renew: true, hold: time.Hour, keys: oneEach,
+	c := Config{
+		Name: t.Mode, Lockers: lockers, Workers: t.Leases, Renew: true, Hold: time.Hour, Keys: SingleKey,
 		// Evenly over that time: those that are acquired in a burst are renewed in one for ever after.
-		rate: max(1, int(float64(t.Leases)/due.Seconds())),
-	}.start(ctx, time.Now())
+		Rate: max(1, int(float64(t.Leases)/due.Seconds())),
+	}.Start(ctx, time.Now())
 	runtime.GC() // garbage is left aside
 	bare := heap()
-	c.pass(due + t.WarmUp)
-	r.count(newTimes())
+	c.Sleep(due + t.WarmUp)
+	r.count(NewDurations())
 	from := m.read(ctx, c, true)
-	c.pass(t.Length)
+	c.Sleep(t.Length)
 	to := m.read(ctx, c, false)
 	runtime.GC()
-	intervals, full := r.count(times{}), heap()
-	f.Cut = c.stop(patience)
+	intervals, full := r.count(Durations{}), heap()
+	f.Cut = c.Stop(patience)
 
 	took, renewed := (to.at - from.at).Seconds(), intervals.TotalCount()
 	f.Seconds, f.Cycles, f.Rate, f.Failed = took, renewed, float64(renewed)/took, r.failed.Load()
@@ -83,13 +83,13 @@ func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers 
 	if from.served >= 0 && to.served >= 0 {
 		f.Alive["server_cores"] = (to.served - from.served) / took
 	}
-	if l := intervals.latency(); l != nil {
+	if l := intervals.Latency(); l != nil {
 		f.Alive["interval_p50_s"], f.Alive["interval_p99_s"], f.Alive["interval_longest_s"] = l.P50/1e6, l.P99/1e6, l.Max/1e6
 		f.Alive["least_left_s"], f.Alive["client_cpu_us_per_renewal"] = t.TTL.Seconds()-l.Max/1e6, f.Cost["client_cpu_us"]
 	}
 	var last time.Duration
-	for _, x := range c.between(0, forever) {
-		last = max(last, x.acquired)
+	for _, x := range c.Between(0, Forever) {
+		last = max(last, x.Acquired)
 	}
 	f.Alive["acquire_s"] = last.Seconds()
 	return lockers, f, ctx.Err()

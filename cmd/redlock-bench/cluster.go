@@ -20,65 +20,66 @@ import (
 )
 
 const (
-	// introPatience is how long a node may take to connect and say who it is.
-	introPatience = 3 * time.Second
-	// lookPatience is how long the whole look at it may take. Going through all its
-	// keys, that is many millions.
-	lookPatience = 30 * time.Second
-	// closePatience is how long everything may take to be released at the end.
-	closePatience = 15 * time.Second
+	// ConnectTimeout limits the time to connect to a node and identify it.
+	ConnectTimeout = 3 * time.Second
+	// inspectTimeout limits Inspect. It is enough to scan many millions of keys.
+	inspectTimeout = 30 * time.Second
 )
 
-// cluster is a set of running nodes.
-type cluster struct {
-	urls    []string       // by which lockers reach them
-	harmed  []*nodes.Node  // the same, where they may be
-	stop    []func() error // of what this program runs
-	lead    time.Duration  // how far a node's timers may run ahead in one step
-	durable bool           // no node forgets anything while it is used
+// CloseTimeout limits the time that a command spends releasing resources at exit.
+const CloseTimeout = 15 * time.Second
+
+// Cluster is a set of running nodes.
+type Cluster struct {
+	URLs      []string      // addresses for lockers
+	Nodes     []*nodes.Node // for fault injection; nil if the nodes are embedded or remote
+	ClockLead time.Duration // how far a node's timers may jump ahead in one step
+	Durable   bool          // no node loses data while the cluster is in use
+
+	stop []func() error // cleanup functions, called in reverse order
 }
 
 // up starts the nodes of a set, or takes them as they are. Those that are started write
 // everything to disk if onDisk says so.
-func (set nodeSet) up(ctx context.Context, onDisk bool) (c *cluster, err error) {
-	c = &cluster{durable: set.Kind != kindRemote} // what this program runs it does not restart
+func (set NodeSet) up(ctx context.Context, onDisk bool) (c *Cluster, err error) {
+	c = &Cluster{Durable: set.Kind != KindRemote} // what this program runs it does not restart
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, c.down())
+			err = errors.Join(err, c.Close())
 		}
 	}()
 	switch set.Kind {
-	case kindRemote:
-		c.urls = set.URLs
-	case kindCompose:
-		c.harmed, err = nodes.Composed(ctx, set.Project)
-	case kindEmbedded:
-		c.lead = embedded.Tick
+	case KindRemote:
+		c.URLs = set.URLs
+	case KindCompose:
+		c.Nodes, err = nodes.Composed(ctx, set.Project)
+	case KindEmbedded:
+		c.ClockLead = embedded.Tick
 		for range set.Count {
 			e, err := embedded.Start(embedded.Options{})
 			if err != nil {
 				return c, err
 			}
-			c.urls, c.stop = append(c.urls, "redis://"+e.Addr().String()), append(c.stop, e.Close)
+			c.URLs, c.stop = append(c.URLs, "redis://"+e.Addr().String()), append(c.stop, e.Close)
 		}
-	case kindSpawn:
+	case KindSpawn:
 		for i := range set.Count {
 			n, err := nodes.Start(ctx, nodes.Processes{}, onDisk)
 			if err != nil {
 				return c, fmt.Errorf("node %d of %d: %w", i+1, set.Count, err)
 			}
-			c.harmed = append(c.harmed, n)
+			c.Nodes = append(c.Nodes, n)
 		}
 	}
-	for _, n := range c.harmed {
-		c.urls = append(c.urls, "redis://"+n.Addr())
+	for _, n := range c.Nodes {
+		c.URLs = append(c.URLs, "redis://"+n.Addr())
 		c.stop = append(c.stop, func() error { return n.Close(context.WithoutCancel(ctx)) })
 	}
 	return c, err
 }
 
-// down ends the nodes that this program runs.
-func (c *cluster) down() error {
+// Close stops the nodes and proxies that this process started.
+func (c *Cluster) Close() error {
 	var errs []error
 	for _, stop := range slices.Backward(c.stop) {
 		errs = append(errs, stop())
@@ -86,23 +87,23 @@ func (c *cluster) down() error {
 	return errors.Join(errs...)
 }
 
-// relay puts a proxy before each node, which makes round trips longer by rtt. Everybody
-// goes through it from now on.
-func (c *cluster) relay(rtt []time.Duration) error {
-	through := make([]string, len(c.urls))
-	for i, u := range c.urls {
+// AddProxies puts a proxy in front of each node and points URLs at the proxies. The
+// delays in rtt are added to the nodes' round trips in rotation.
+func (c *Cluster) AddProxies(rtt []time.Duration) error {
+	through := make([]string, len(c.URLs))
+	for i, u := range c.URLs {
 		p, err := redisproc.NewProxy(strings.TrimPrefix(u, "redis://"))
 		if err != nil {
 			return err
 		}
 		p.Lag(away(rtt, i))
-		if c.harmed != nil {
-			c.harmed[i].Proxy, c.harmed[i].Far = p, away(rtt, i)
+		if c.Nodes != nil {
+			c.Nodes[i].Proxy, c.Nodes[i].Far = p, away(rtt, i)
 		}
 		through[i] = "redis://" + p.Addr()
 		c.stop = append(c.stop, func() error { p.Close(); return nil })
 	}
-	c.urls = through
+	c.URLs = through
 	return nil
 }
 
@@ -114,36 +115,37 @@ func away(rtt []time.Duration, node int) time.Duration {
 	return rtt[node%len(rtt)]
 }
 
-// seen is what a look at one node found.
-type seen struct {
-	url      string // masked
-	server   string // such as "redis 7.0.15"
-	keys     []string
-	counters []string // more keys, of fences, which outlive their locks
-	err      error    // why it could not be looked at
+// NodeState is the result of inspecting one node.
+type NodeState struct {
+	URL    string   // redacted
+	Server string   // such as "redis 7.0.15"
+	Keys   []string // lock keys
+	Err    error    // why the inspection failed
+
+	counters []string // keys of fencing token counters, which outlive their locks
 }
 
-// look asks every node, past the lock and all at once, who it is and which keys with a
-// prefix it has.
-func (c *cluster) look(ctx context.Context, prefix string) []seen {
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
+// Inspect queries all nodes directly and concurrently for their server version and
+// their keys that start with prefix. The results are in the order of URLs.
+func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	found := make([]seen, len(c.urls))
+	found := make([]NodeState, len(c.URLs))
 	var group sync.WaitGroup
-	for i, u := range c.urls {
+	for i, u := range c.URLs {
 		group.Go(func() {
 			s := &found[i]
-			s.url = masked(u)
-			d, err := direct(u)
-			if s.err = err; err != nil {
+			s.URL = RedactURL(u)
+			d, err := NewClient(u)
+			if s.Err = err; err != nil {
 				return
 			}
 			defer d.Close()
-			intro, cancel := context.WithTimeout(ctx, introPatience)
+			intro, cancel := context.WithTimeout(ctx, ConnectTimeout)
 			defer cancel()
-			s.server, err = d.Name(intro)
-			if s.err = redisaddr.ExplainTLS(err, d.Options()); s.err == nil {
-				s.keys, s.counters, s.err = d.Keys(ctx, prefix)
+			s.Server, err = d.Name(intro)
+			if s.Err = redisaddr.ExplainTLS(err, d.Options()); s.Err == nil {
+				s.Keys, s.counters, s.Err = d.Keys(ctx, prefix)
 			}
 		})
 	}
@@ -151,11 +153,11 @@ func (c *cluster) look(ctx context.Context, prefix string) []seen {
 	return found
 }
 
-// forget removes the counters of fences that were found. Where it cannot, they end by
-// themselves.
-func (c *cluster) forget(ctx context.Context, found []seen) {
+// DeleteCounters deletes the fencing token counters that Inspect found. It ignores
+// errors, because the counters expire anyway.
+func (c *Cluster) DeleteCounters(ctx context.Context, found []NodeState) {
 	for i, s := range found {
-		d, err := direct(c.urls[i])
+		d, err := NewClient(c.URLs[i])
 		if err != nil {
 			continue
 		}
@@ -166,40 +168,41 @@ func (c *cluster) forget(ctx context.Context, found []seen) {
 	}
 }
 
-// direct is a client of one node that has nothing to do with a lock's.
-func direct(nodeURL string) (nodes.Direct, error) {
+// NewClient returns a client for one node that is independent of any locker.
+func NewClient(nodeURL string) (nodes.Direct, error) {
 	opts, err := redis.ParseURL(nodeURL)
 	if err != nil {
-		return nodes.Direct{}, fmt.Errorf("%s cannot be read", masked(nodeURL))
+		return nodes.Direct{}, fmt.Errorf("%s cannot be read", RedactURL(nodeURL))
 	}
-	opts.DialTimeout = introPatience
+	opts.DialTimeout = ConnectTimeout
 	return nodes.Reach(opts), nil
 }
 
-// left are the keys that were found, node by node, and notAsked the nodes that could not
-// be looked at.
-func left(found []seen) (keys []history.Left, notAsked []seen) {
+// Leftovers returns the lock keys in found, node by node, and the nodes that could not
+// be inspected.
+func Leftovers(found []NodeState) (keys []history.Left, failed []NodeState) {
 	for _, s := range found {
-		if s.err != nil {
-			notAsked = append(notAsked, s)
+		if s.Err != nil {
+			failed = append(failed, s)
 		}
-		for _, k := range s.keys {
-			keys = append(keys, history.Left{Node: s.url, Key: k})
+		for _, k := range s.Keys {
+			keys = append(keys, history.Left{Node: s.URL, Key: k})
 		}
 	}
-	return keys, notAsked
+	return keys, failed
 }
 
-// usable says why nothing can be measured on these nodes.
-func usable(found []seen) error {
-	keys, notAsked := left(found)
+// CheckUsable returns an error if a node already has a lock key under the inspected
+// prefix, or if fewer than a majority of the nodes responded.
+func CheckUsable(found []NodeState) error {
+	keys, notAsked := Leftovers(found)
 	if len(keys) > 0 {
 		return fmt.Errorf("%s has key %q, which this run did not make: it is not touched, and nothing was run", keys[0].Node, keys[0].Key)
 	}
 	if need := quorum.Majority(len(found)); len(found)-len(notAsked) < need {
 		errs := []error{fmt.Errorf("%d of %d nodes answer, and %d are needed", len(found)-len(notAsked), len(found), need)}
 		for _, s := range notAsked {
-			errs = append(errs, fmt.Errorf("%s: %w", s.url, s.err))
+			errs = append(errs, fmt.Errorf("%s: %w", s.URL, s.Err))
 		}
 		return errors.Join(errs...)
 	}

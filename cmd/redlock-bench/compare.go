@@ -42,13 +42,13 @@ func parseCompare(args []string) (compareSettings, error) {
 	some(fs, &names, "with", all)
 	numbers(fs, &s.workers, "c", 4096)
 	numbers(fs, &s.leases, "leases", 1_000_000)
-	whole(fs, &s.reps, "reps", 100)
-	span(fs, &s.length, "d", 100*time.Millisecond, 10*time.Minute)
+	IntFlag(fs, &s.reps, "reps", 100)
+	DurationFlag(fs, &s.length, "d", 100*time.Millisecond, 10*time.Minute)
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	fs.StringVar(&s.html, "html", "", "")
 	fs.StringVar(&s.write, "write", "", "")
-	given, err := parse(fs, args)
+	given, err := ParseFlags(fs, args)
 	if err != nil {
 		return s, err
 	}
@@ -70,7 +70,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	if !given["nodes"] {
 		*nodes = []string{"spawn:5"}
 	}
-	if s.settings.nodes, err = parseNodes(*nodes...); err != nil {
+	if s.settings.nodes, err = ParseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	return s, errors.Join(s.distinctFiles(), s.possible(given["modes"]))
@@ -94,10 +94,10 @@ func (s *compareSettings) distinctFiles() error {
 // possible says what cannot be done with these nodes, and takes it out unless it was asked
 // for by name.
 func (s *compareSettings) possible(named bool) error {
-	if s.write != "" && s.nodes.Kind == kindEmbedded {
+	if s.write != "" && s.nodes.Kind == KindEmbedded {
 		return errors.New("flag -write: figures of embedded servers have no place in documentation: give -nodes spawn:5")
 	}
-	if s.nodes.Kind == kindSpawn {
+	if s.nodes.Kind == KindSpawn {
 		return nil
 	}
 	needed := []string{modeFault, modeRTT}
@@ -112,23 +112,23 @@ func (s *compareSettings) possible(named bool) error {
 
 // compareCommand makes a comparison. What cannot be written is refused before anything is
 // measured.
-func compareCommand(args []string, c console) (int, error) {
+func compareCommand(args []string, c Console) (int, error) {
 	s, err := parseCompare(args)
 	if err != nil {
 		return 0, err
 	}
-	return perform(s.json, c, func(ctx context.Context, text io.Writer) (r comparison, err error) {
+	return Run(s.json, c, func(ctx context.Context, text io.Writer) (r comparison, err error) {
 		if err := hasPlace(s.write); err != nil {
 			return r, err
 		}
 		var page *os.File
 		if s.html != "" {
-			if page, err = create("html", s.html); err != nil {
+			if page, err = CreateFile("html", s.html); err != nil {
 				return r, err
 			}
 			defer page.Close()
 		}
-		if r, err = (contest{compareSettings: s, say: c.stderr, measure: inChild}).report(ctx); err != nil {
+		if r, err = (contest{compareSettings: s, say: c.Stderr, measure: inChild}).report(ctx); err != nil {
 			return r, err
 		}
 		say(text, "comparison", r)
@@ -143,11 +143,11 @@ func compareCommand(args []string, c console) (int, error) {
 func (r comparison) status(err error, interrupted bool) int {
 	switch {
 	case err != nil && !errors.Is(err, context.Canceled) || r.overlaps() > 0:
-		return exitFailed
+		return ExitFailure
 	case interrupted:
-		return exitInterrupted
+		return ExitInterrupted
 	case !slices.ContainsFunc(r.Taken, func(t taken) bool { return t.Figures != nil }):
-		return exitFailed
+		return ExitFailure
 	}
-	return exitClean
+	return ExitOK
 }

@@ -24,11 +24,11 @@ func compared(t *testing.T, args ...string) (c comparison, stdout, stderr string
 	file := filepath.Join(t.TempDir(), "c.json")
 	stdout, stderr, status := outcome(append([]string{"compare", "-reps", "1", "-d", "100ms", "-json", file}, args...)...)
 	object, err := os.ReadFile(file)
-	if err != nil || json.Unmarshal(object, &c) != nil || status != exitClean {
+	if err != nil || json.Unmarshal(object, &c) != nil || status != ExitOK {
 		t.Fatalf("exit status %d, %v\n%s%s", status, err, stdout, stderr)
 	}
 	for line := range strings.Lines(stdout + stderr) {
-		if n := utf8.RuneCountInString(strings.TrimSpace(line)); n > screen {
+		if n := utf8.RuneCountInString(strings.TrimSpace(line)); n > LineWidth {
 			t.Errorf("%d columns: %s", n, line)
 		}
 	}
@@ -57,7 +57,7 @@ func TestComparisonOnEmbeddedServers(t *testing.T) {
 	if len(c.Aims) != 0 {
 		t.Errorf("embedded servers are compared with aims: %+v", c.Aims)
 	}
-	for _, part := range []string{embeddedNote[1:], "miniredis", "redsync, v4.18.1", "A busy key beside others", "Other programs used "} {
+	for _, part := range []string{EmbeddedNote[1:], "miniredis", "redsync, v4.18.1", "A busy key beside others", "Other programs used "} {
 		if !strings.Contains(stdout, part) {
 			t.Errorf("the text has no %q:\n%s", part, stdout)
 		}
@@ -136,7 +136,7 @@ func checkPage(t *testing.T, name string) {
 
 func TestMeasurementsAreInterleavedAndInAnotherOrderEachTime(t *testing.T) {
 	s := twoReps(t)
-	s.modes, s.nodes = []string{modeUncontended}, nodeSet{Kind: kindEmbedded, Count: 1}
+	s.modes, s.nodes = []string{modeUncontended}, NodeSet{Kind: KindEmbedded, Count: 1}
 	var order []string
 	c := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, task task) (figures, error) {
 		order = append(order, task.Who)
@@ -159,7 +159,7 @@ func TestMeasurementsAreInterleavedAndInAnotherOrderEachTime(t *testing.T) {
 
 func TestInterruptEndsAComparisonWithWhatThereIs(t *testing.T) {
 	s := twoReps(t)
-	s.modes, s.nodes = []string{modeUncontended}, nodeSet{Kind: kindEmbedded, Count: 1}
+	s.modes, s.nodes = []string{modeUncontended}, NodeSet{Kind: KindEmbedded, Count: 1}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := 0
 	r, err := contest{compareSettings: s, say: io.Discard, measure: func(context.Context, task) (figures, error) {
@@ -181,11 +181,11 @@ func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
 		interrupted bool
 		want        int
 	}{
-		{measurements{{Figures: &figures{}}, {Error: "gone"}}, false, exitClean},
-		{nil, true, exitInterrupted},
-		{measurements{{Error: "gone"}}, false, exitFailed},
-		{measurements{broken}, false, exitFailed},
-		{measurements{broken, broken}, true, exitFailed},
+		{measurements{{Figures: &figures{}}, {Error: "gone"}}, false, ExitOK},
+		{nil, true, ExitInterrupted},
+		{measurements{{Error: "gone"}}, false, ExitFailure},
+		{measurements{broken}, false, ExitFailure},
+		{measurements{broken, broken}, true, ExitFailure},
 	} {
 		r := comparison{Taken: test.taken}
 		if got := r.status(nil, test.interrupted); got != test.want {
@@ -201,18 +201,18 @@ func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
 
 // A parent that was killed closes the pipe, and nobody else ends its children.
 func TestMeasurementEndsWithItsParent(t *testing.T) {
-	on, err := nodeSet{Kind: kindEmbedded, Count: 1}.up(t.Context(), false)
+	on, err := NodeSet{Kind: KindEmbedded, Count: 1}.up(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer on.down()
+	defer on.Close()
 	var in task
-	in.Who, in.Workers, in.Length, in.Site.URLs, in.Site.Fresh = "quorumlock", 2, 2*hang, on.urls, true
+	in.Who, in.Workers, in.Length, in.Site.URLs, in.Site.Fresh = "quorumlock", 2, 2*hang, on.URLs, true
 	text, err := json.Marshal(in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := program(t, measuring)
+	c := program(t, MeasureName)
 	c.Stdin = bytes.NewReader(text)
 	out, err := c.Output()
 	if t.Context().Err() != nil || err == nil || !strings.Contains(string(out), "context canceled") {

@@ -11,7 +11,7 @@ import (
 
 func TestFlagsOfAComparisonAreRead(t *testing.T) {
 	defaults := compareSettings{
-		settings: settings{nodes: nodeSet{Kind: kindSpawn, Count: 5}, length: 3 * time.Second}, modes: modes, workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000},
+		settings: settings{nodes: NodeSet{Kind: KindSpawn, Count: 5}, length: 3 * time.Second}, modes: modes, workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000},
 		reps: 3,
 	}
 	for _, test := range []struct {
@@ -31,11 +31,11 @@ func TestFlagsOfAComparisonAreRead(t *testing.T) {
 			s.quick, s.reps, s.length, s.workers, s.leases = true, 5, time.Second, []int{2}, []int{7}
 		}},
 		{"-nodes embedded:3", func(s *compareSettings) {
-			s.nodes = nodeSet{Kind: kindEmbedded, Count: 3}
+			s.nodes = NodeSet{Kind: KindEmbedded, Count: 3}
 			s.modes = []string{"limit", "uncontended", "busy", "contended", "alive"}
 		}},
 		{"-nodes redis://h -durable", func(s *compareSettings) {
-			s.nodes, s.durable = nodeSet{Kind: kindRemote, Count: 1, URLs: []string{"redis://h"}}, true
+			s.nodes, s.durable = NodeSet{Kind: KindRemote, Count: 1, URLs: []string{"redis://h"}}, true
 			s.modes = []string{"limit", "uncontended", "busy", "contended", "alive"}
 		}},
 	} {

@@ -12,19 +12,20 @@ import (
 	"unicode/utf8"
 )
 
-// console is where a command prints, and what interrupts it.
-type console struct {
-	stdout, stderr io.Writer
-	signals        <-chan os.Signal
+// Console holds a command's output streams and the signals that interrupt it.
+type Console struct {
+	Stdout, Stderr io.Writer
+	Signals        <-chan os.Signal
 }
 
-// output is a file that people read, and says when nobody does any more.
-type output struct {
+// pipeWriter writes to a file and reports on unread when the reader has closed the
+// pipe.
+type pipeWriter struct {
 	to     *os.File
 	unread chan<- os.Signal
 }
 
-func (o output) Write(p []byte) (int, error) {
+func (o pipeWriter) Write(p []byte) (int, error) {
 	n, err := o.to.Write(p)
 	if errors.Is(err, syscall.EPIPE) {
 		select {
@@ -37,27 +38,28 @@ func (o output) Write(p []byte) (int, error) {
 
 // outputs are where the text goes, in lines that fit the screen, and where the JSON
 // object does if there is to be one.
-func (c console) outputs(name string) (text io.Writer, object io.WriteCloser, err error) {
+func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, err error) {
 	switch name {
 	case "":
-		return folder{c.stdout}, nil, nil
+		return wrapWriter{c.Stdout}, nil, nil
 	case "-":
-		return folder{c.stderr}, lasting{c.stdout}, nil
+		return wrapWriter{c.Stderr}, lasting{c.Stdout}, nil
 	}
-	f, err := create("json", name)
-	return folder{c.stdout}, f, err
+	f, err := CreateFile("json", name)
+	return wrapWriter{c.Stdout}, f, err
 }
 
-// badFlag is an error of a flag that was noticed only at work.
-type badFlag struct{ error }
+// FlagError reports an invalid flag value that was detected after parsing.
+type FlagError struct{ error }
 
-func (e badFlag) Unwrap() error { return e.error }
+func (e FlagError) Unwrap() error { return e.error }
 
-// create makes the file that a flag names.
-func create(option, name string) (*os.File, error) {
+// CreateFile creates the file name, which is the value of the flag option. Errors are
+// of type FlagError.
+func CreateFile(option, name string) (*os.File, error) {
 	f, err := os.Create(name)
 	if err != nil {
-		return nil, badFlag{fmt.Errorf("flag -%s: %w: want a file that can be written", option, err)}
+		return nil, FlagError{fmt.Errorf("flag -%s: %w: want a file that can be written", option, err)}
 	}
 	return f, nil
 }
@@ -67,22 +69,22 @@ type lasting struct{ io.Writer }
 
 func (lasting) Close() error { return nil }
 
-// writeJSON writes an object, indented.
-func writeJSON(w io.Writer, object any) error {
+// WriteJSON writes object to w as indented JSON.
+func WriteJSON(w io.Writer, object any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	return e.Encode(object)
 }
 
-// screen is how many columns a line may take.
-const screen = 100
+// LineWidth is the column at which text is wrapped.
+const LineWidth = 100
 
 // narrow is the space between the thousands of a number.
 const narrow = "\u202f"
 
-// inLine is text from others as it may stand in a line: it does nothing else to a terminal
-// than to be read.
-func inLine(text string) string {
+// Printable replaces unprintable characters with '?', so that untrusted text cannot
+// control the terminal.
+func Printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if string(r) != narrow && !unicode.IsPrint(r) {
 			return '?'
@@ -91,14 +93,15 @@ func inLine(text string) string {
 	}, text)
 }
 
-// folder breaks long lines, and lets nothing but lines through. Each write is of whole ones.
-type folder struct{ to io.Writer }
+// wrapWriter wraps long lines and replaces unprintable characters. Each write must
+// consist of whole lines.
+type wrapWriter struct{ to io.Writer }
 
-func (f folder) Write(p []byte) (int, error) {
+func (f wrapWriter) Write(p []byte) (int, error) {
 	var b strings.Builder
 	for line := range strings.Lines(string(p)) {
 		text, ended := strings.CutSuffix(line, "\n")
-		b.WriteString(folded(inLine(text)))
+		b.WriteString(Wrap(Printable(text)))
 		if ended {
 			b.WriteByte('\n')
 		}
@@ -107,16 +110,16 @@ func (f folder) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// folded is a line broken at spaces. What follows is indented by two more than its
-// beginning. The rows of a table stay whole.
-func folded(line string) string {
+// Wrap breaks line at spaces to fit LineWidth and indents continuation lines by two
+// more spaces. Table rows, recognized by consecutive spaces, are not wrapped.
+func Wrap(line string) string {
 	if strings.Contains(strings.TrimSpace(line), "  ") {
 		return line
 	}
 	indent := strings.Repeat(" ", len(line)-len(strings.TrimLeft(line, " "))+2)
 	var b strings.Builder
-	for utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > screen {
-		fits := string([]rune(line)[:screen+1])
+	for utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > LineWidth {
+		fits := string([]rune(line)[:LineWidth+1])
 		at := strings.LastIndexByte(fits, ' ')
 		if at < len(indent) { // one long word: it stays whole
 			next := strings.IndexByte(line[len(fits):], ' ')

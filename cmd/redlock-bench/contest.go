@@ -25,7 +25,7 @@ type contest struct {
 
 // report makes the comparison.
 func (c contest) report(ctx context.Context) (comparison, error) {
-	r := comparison{heading: newHeading(), Settings: comparisonSettings{
+	r := comparison{Heading: NewHeading(), Settings: comparisonSettings{
 		Nodes: c.nodes.Kind, Count: c.nodes.Count, Repetitions: c.reps, LengthS: c.length.Seconds(), Quick: c.quick,
 	}}
 	for _, l := range c.rivals {
@@ -35,15 +35,15 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	if err != nil {
 		return r, err
 	}
-	found := on.look(ctx, namespace())
-	if err := errors.Join(usable(found), on.down()); err != nil {
+	found := on.Inspect(ctx, NewKeyPrefix())
+	if err := errors.Join(CheckUsable(found), on.Close()); err != nil {
 		return r, err
 	}
-	r.Server = found[0].server
+	r.Server = found[0].Server
 	r.Taken = c.run(ctx)
 	r.Interrupted, r.Took = ctx.Err() != nil, time.Since(r.Started).Seconds()
 	r.Scenes = c.score(r.Taken)
-	if c.nodes.Kind != kindEmbedded { // which show nothing of how fast it is
+	if c.nodes.Kind != KindEmbedded { // which show nothing of how fast it is
 		r.Aims = r.Taken.aims()
 	}
 	return r, nil
@@ -78,11 +78,11 @@ func (c contest) run(ctx context.Context) (all measurements) {
 				}
 				said := gist(&f)
 				if t.Figures = &f; err != nil {
-					t.Figures, t.Error, said = nil, err.Error(), shortened(err.Error(), 60)
+					t.Figures, t.Error, said = nil, err.Error(), Truncate(err.Error(), 60)
 				}
 				all = append(all, t)
 				left := time.Since(began) / time.Duration(len(all)) * time.Duration(total-len(all))
-				fmt.Fprint(c.say, folded(fmt.Sprintf("%3d of %d, %v left: %s: %s: %s\n",
+				fmt.Fprint(c.say, Wrap(fmt.Sprintf("%3d of %d, %v left: %s: %s: %s\n",
 					len(all), total, left.Round(time.Second), sc.Title, titleOf(who), said)))
 			}
 		}
@@ -112,27 +112,27 @@ func (c contest) stage(ctx context.Context, sc scene, who string) (f figures, er
 	if err != nil {
 		return f, err
 	}
-	defer func() { err = errors.Join(err, on.down()) }()
-	prefix := namespace()
-	if c.nodes.Kind == kindRemote {
+	defer func() { err = errors.Join(err, on.Close()) }()
+	prefix := NewKeyPrefix()
+	if c.nodes.Kind == KindRemote {
 		defer func() {
 			after := context.WithoutCancel(ctx)
-			on.forget(after, on.look(after, prefix))
+			on.DeleteCounters(after, on.Inspect(after, prefix))
 		}()
 	}
 	if sc.Mode == modeLimit {
 		return sc.limit(ctx, on, prefix)
 	}
 	t := task{scene: sc, Who: who}
-	for _, n := range on.harmed {
+	for _, n := range on.Nodes {
 		t.PIDs = append(t.PIDs, n.Server.(interface{ PID() int }).PID())
 	}
 	if sc.rtt > 0 {
-		if err := on.relay([]time.Duration{sc.rtt}); err != nil {
+		if err := on.AddProxies([]time.Duration{sc.rtt}); err != nil {
 			return f, err
 		}
 	}
-	t.Site = rival.Site{URLs: on.urls, Prefix: prefix, Fresh: on.durable || c.durable, Lead: on.lead}
+	t.Site = rival.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead}
 	return c.measure(ctx, t)
 }
 
@@ -155,7 +155,7 @@ func inChild(ctx context.Context, t task) (f figures, err error) {
 	limit := t.WarmUp + t.Length + t.Faulty + t.After + t.TTL/3 + childGrace
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errHung)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, self, measuring)
+	cmd := exec.CommandContext(ctx, self, MeasureName)
 	nodes.Apart(cmd) // an interrupt at the terminal is passed on, once
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = childEnd
@@ -175,7 +175,7 @@ func inChild(ctx context.Context, t task) (f figures, err error) {
 	case context.Cause(ctx) == errHung:
 		return f, fmt.Errorf("%w: it has not ended after %v", errHung, limit)
 	case err != nil:
-		return f, errors.Join(told, ended, errors.New(shortened(complaints.String(), 1000)))
+		return f, errors.Join(told, ended, errors.New(Truncate(complaints.String(), 1000)))
 	case a.Error != "":
 		return f, errors.New(a.Error)
 	}

@@ -13,35 +13,37 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// cycle is one acquire and what came of it, as the worker saw it. What did not happen is
-// 0. There is no pointer in it: there are millions, and the collector would go through
-// them while something is measured.
-type cycle struct {
-	key    int32 // which of the worker's
-	result result
-	fence  fence.Token
+// Cycle records one acquire and its outcome, as seen by the worker. The time of an
+// event that did not occur is zero. Cycle has no pointers, so that the garbage
+// collector does not scan millions of them during a measurement.
+type Cycle struct {
+	key    int32 // index into the worker's keys
+	Result Result
+	Fence  fence.Token
 
-	due, called, acquired, until, lost, released, ended time.Duration
+	Due, Called, Acquired, Until, Lost, Released, Ended time.Duration
 }
 
-// result is what became of a cycle.
-type result uint8
+// Result classifies the outcome of a cycle.
+type Result uint8
 
+// Results of a cycle. Held and all later values are failures.
 const (
-	ok       result = iota
-	cutShort        // by the end of the load
-	held            // and these are failures
-	noQuorum
-	tooSlow
-	lost
-	timedOut
-	closed
-	other
-	results // how many there are
+	OK          Result = iota
+	Interrupted        // the workload ended during the cycle
+	Held
+	NoQuorum
+	TooSlow
+	Lost
+	TimedOut
+	Closed
+	Other
+	numResults
 )
 
-// failureNames are the words for failures, from held on, in the text and in JSON.
-var failureNames = [results - held]string{"held", "no_quorum", "too_slow", "lost", "timeout", "closed", "other"}
+// FailureNames are the names of the failures in text and JSON, indexed by Result minus
+// Held.
+var FailureNames = [numResults - Held]string{"held", "no_quorum", "too_slow", "lost", "timeout", "closed", "other"}
 
 // Why a cycle ended before its time.
 var (
@@ -53,41 +55,42 @@ var (
 // classify says which result an error is. A node's own error is among the causes of a
 // failed attempt, so contexts come last: a node that was too slow is not a caller who
 // gave up.
-func classify(err error) result {
+func classify(err error) Result {
 	if err == nil {
-		return ok
+		return OK
 	}
 	for _, c := range []struct {
 		cause error
-		is    result
+		is    Result
 	}{
-		{errLost, lost},
-		{errOver, cutShort},
-		{errWaited, timedOut},
-		{redlock.ErrClosed, closed},
-		{redlock.ErrLost, lost},
-		{redlock.ErrHeld, held},
-		{redlock.ErrTooSlow, tooSlow},
-		{redlock.ErrNoQuorum, noQuorum},
-		{context.DeadlineExceeded, timedOut},
-		{context.Canceled, timedOut},
+		{errLost, Lost},
+		{errOver, Interrupted},
+		{errWaited, TimedOut},
+		{redlock.ErrClosed, Closed},
+		{redlock.ErrLost, Lost},
+		{redlock.ErrHeld, Held},
+		{redlock.ErrTooSlow, TooSlow},
+		{redlock.ErrNoQuorum, NoQuorum},
+		{context.DeadlineExceeded, TimedOut},
+		{context.Canceled, TimedOut},
 	} {
 		if errors.Is(err, c.cause) {
 			return c.is
 		}
 	}
-	return other
+	return Other
 }
 
-// between are the cycles that ended from one moment to another, the latest first.
-func (c *crew) between(from, to time.Duration) iter.Seq2[*worker, cycle] {
-	return func(yield func(*worker, cycle) bool) {
+// Between yields the cycles that ended in [from, to), each with the index of its
+// worker. Each worker's cycles are yielded newest first.
+func (c *Pool) Between(from, to time.Duration) iter.Seq2[*worker, Cycle] {
+	return func(yield func(*worker, Cycle) bool) {
 		for _, w := range c.workers {
 			w.mu.Lock()
 			own := w.cycles // what is in it does not change any more
 			w.mu.Unlock()
-			for i := len(own) - 1; i >= 0 && own[i].ended >= from; i-- {
-				if own[i].ended < to && !yield(w, own[i]) {
+			for i := len(own) - 1; i >= 0 && own[i].Ended >= from; i-- {
+				if own[i].Ended < to && !yield(w, own[i]) {
 					return
 				}
 			}
@@ -95,16 +98,16 @@ func (c *crew) between(from, to time.Duration) iter.Seq2[*worker, cycle] {
 	}
 }
 
-// forever is later than every cycle.
-const forever = time.Duration(1<<63 - 1)
+// Forever is a time after the end of every cycle.
+const Forever = time.Duration(1<<63 - 1)
 
-// recorded is what was held and written, for the judge.
-func (c *crew) recorded() (run history.Run) {
-	for w, x := range c.between(0, forever) {
-		if x.acquired != 0 {
+// History returns the recorded leases and writes for the history checker.
+func (c *Pool) History() (run history.Run) {
+	for w, x := range c.Between(0, Forever) {
+		if x.Acquired != 0 {
 			run.Holds = append(run.Holds, history.Hold{
-				Key: w.names[x.key], Holder: w.id, Fence: x.fence,
-				Called: x.called, Acquired: x.acquired, Until: x.until, Released: x.released, Lost: x.lost,
+				Key: w.names[x.key], Holder: w.id, Fence: x.Fence,
+				Called: x.Called, Acquired: x.Acquired, Until: x.Until, Released: x.Released, Lost: x.Lost,
 			})
 		}
 	}
@@ -116,13 +119,13 @@ func (c *crew) recorded() (run history.Run) {
 	return run
 }
 
-// firstErrors are the first error of each failure, by its name.
-func (c *crew) firstErrors() map[string]string {
+// FirstErrors returns the first error of each kind of failure, keyed by its name.
+func (c *Pool) FirstErrors() map[string]string {
 	errs := make(map[string]string)
 	for _, w := range c.workers {
 		w.mu.Lock()
-		for i, name := range failureNames {
-			if err := w.firstError[held+result(i)]; err != nil && errs[name] == "" {
+		for i, name := range FailureNames {
+			if err := w.firstError[Held+Result(i)]; err != nil && errs[name] == "" {
 				errs[name] = err.Error()
 			}
 		}
@@ -138,59 +141,64 @@ const (
 	longest  = 10 * time.Minute
 )
 
-// times are how long something took, many times.
-type times struct{ *hdrhistogram.Histogram }
+// Durations is a histogram of durations.
+type Durations struct{ *hdrhistogram.Histogram }
 
-func newTimes() times { return times{hdrhistogram.New(int64(shortest), int64(longest), 2)} }
+// NewDurations returns an empty histogram.
+func NewDurations() Durations { return Durations{hdrhistogram.New(int64(shortest), int64(longest), 2)} }
 
-func (t times) add(d time.Duration) { t.RecordValue(int64(min(max(d, 0), longest))) } // never out of range
+// Add records d, clamped to the range of the histogram.
+func (t Durations) Add(d time.Duration) { t.RecordValue(int64(min(max(d, 0), longest))) } // never out of range
 
-// latency is how long something took, in microseconds, to about 1 %.
-type latency struct {
+// Latency holds percentiles in microseconds, accurate to about 1%.
+type Latency struct {
 	P50  float64 `json:"p50_us"`
 	P99  float64 `json:"p99_us"`
 	P999 float64 `json:"p99_9_us"`
 	Max  float64 `json:"max_us"`
 }
 
-// latency is nil where nothing was taken.
-func (t times) latency() *latency {
+// Latency returns the percentiles, or nil if the histogram is empty.
+func (t Durations) Latency() *Latency {
 	if t.TotalCount() == 0 {
 		return nil
 	}
 	at := func(p float64) float64 { return micros(time.Duration(t.ValueAtPercentile(p))) }
-	return &latency{P50: at(50), P99: at(99), P999: at(99.9), Max: micros(time.Duration(t.Max()))}
+	return &Latency{P50: at(50), P99: at(99), P999: at(99.9), Max: micros(time.Duration(t.Max()))}
 }
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// tally is what some cycles came to.
-type tally struct {
-	ok, cut, failed int64
-	by              map[string]int64 // failures by name, all of them
-	// Of cycles that were ok. Acquire counts from when it was due.
-	acquire, hold, release, cycle times
+// Millis returns d in milliseconds.
+func Millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// Summary aggregates a set of cycles.
+type Summary struct {
+	OK, Interrupted, Failed int64
+	Failures                map[string]int64 // has an entry for each of FailureNames
+	// Durations of successful cycles. Acquire and Cycle count from the scheduled start.
+	Acquire, Hold, Release, Cycle Durations
 }
 
-func count(cycles iter.Seq2[*worker, cycle]) tally {
-	t := tally{by: make(map[string]int64), acquire: newTimes(), hold: newTimes(), release: newTimes(), cycle: newTimes()}
-	for _, name := range failureNames {
-		t.by[name] = 0
+// Summarize counts cycles by result and collects the durations of the successful ones.
+func Summarize(cycles iter.Seq2[*worker, Cycle]) Summary {
+	t := Summary{Failures: make(map[string]int64), Acquire: NewDurations(), Hold: NewDurations(), Release: NewDurations(), Cycle: NewDurations()}
+	for _, name := range FailureNames {
+		t.Failures[name] = 0
 	}
 	for _, c := range cycles {
-		switch c.result {
-		case ok:
-			t.ok++
-			t.acquire.add(c.acquired - c.due)
-			t.hold.add(c.released - c.acquired)
-			t.release.add(c.ended - c.released)
-			t.cycle.add(c.ended - c.due)
-		case cutShort:
-			t.cut++
+		switch c.Result {
+		case OK:
+			t.OK++
+			t.Acquire.Add(c.Acquired - c.Due)
+			t.Hold.Add(c.Released - c.Acquired)
+			t.Release.Add(c.Ended - c.Released)
+			t.Cycle.Add(c.Ended - c.Due)
+		case Interrupted:
+			t.Interrupted++
 		default:
-			t.failed++
-			t.by[failureNames[c.result-held]]++
+			t.Failed++
+			t.Failures[FailureNames[c.Result-Held]]++
 		}
 	}
 	return t

@@ -15,9 +15,9 @@ import (
 // and by 64 for each processor, each on keys of its own; without fences and with
 // them. Embedded servers run in this process: their allocations are counted too.
 func BenchmarkCycle(b *testing.B) {
-	for _, kind := range []string{kindEmbedded, kindSpawn} {
+	for _, kind := range []string{KindEmbedded, KindSpawn} {
 		b.Run(kind, func(b *testing.B) {
-			if kind == kindSpawn {
+			if kind == KindSpawn {
 				redisproc.Require(b)
 			}
 			for _, fenced := range []bool{false, true} {
@@ -27,9 +27,9 @@ func BenchmarkCycle(b *testing.B) {
 				}
 				b.Run("sequential"+name, func(b *testing.B) {
 					l := lockerOn(b, kind, fenced)
-					keys := numbered("own:0:", ownKeys)
+					keys := NumberedKeys("own:0:", KeysPerWorker)
 					for i := 0; b.Loop(); i++ {
-						oneCycle(b, l, keys[i%ownKeys])
+						oneCycle(b, l, keys[i%KeysPerWorker])
 					}
 				})
 				b.Run("parallel"+name, func(b *testing.B) {
@@ -37,9 +37,9 @@ func BenchmarkCycle(b *testing.B) {
 					var workers atomic.Int64
 					b.SetParallelism(64)
 					b.RunParallel(func(pb *testing.PB) {
-						keys := numbered(fmt.Sprintf("own:%d:", workers.Add(1)), ownKeys)
+						keys := NumberedKeys(fmt.Sprintf("own:%d:", workers.Add(1)), KeysPerWorker)
 						for i := 0; pb.Next(); i++ {
-							oneCycle(b, l, keys[i%ownKeys])
+							oneCycle(b, l, keys[i%KeysPerWorker])
 						}
 					})
 				})
@@ -63,19 +63,19 @@ func oneCycle(b *testing.B, l *redlock.Locker, key string) {
 // there is not counted.
 func lockerOn(b *testing.B, kind string, fenced bool) *redlock.Locker {
 	b.Helper()
-	c, err := nodeSet{Kind: kind, Count: 5}.up(b.Context(), false)
+	c, err := NodeSet{Kind: kind, Count: 5}.up(b.Context(), false)
 	if err != nil {
 		b.Fatal(err)
 	}
 	cfg := settings{ttl: 10 * time.Second, fenced: fenced}.config(c, "bench:")
 	cfg.NodeTimeout = cfg.TTL / 4 // a busy machine makes no cycle fail
-	l, err := redlock.Dial(c.urls, cfg)
+	l, err := redlock.Dial(c.URLs, cfg)
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() {
 		l.Close(context.Background())
-		if err := c.down(); err != nil {
+		if err := c.Close(); err != nil {
 			b.Error(err)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 
 // doctorSettings are what the doctor was asked for.
 type doctorSettings struct {
-	nodes       nodeSet
+	nodes       NodeSet
 	maxTTL      time.Duration
 	nodeTimeout time.Duration // 0: the lock's own
 	prefix      string
@@ -27,7 +27,7 @@ type doctorSettings struct {
 // are; fields may be added.
 type diagnosis struct {
 	Checked  time.Time       `json:"checked"`
-	Software software        `json:"software"`
+	Software Software        `json:"software"`
 	Settings doctorReportSet `json:"settings"`
 	redlock.Report
 }
@@ -47,35 +47,35 @@ func parseDoctor(args []string) (doctorSettings, error) {
 	s := doctorSettings{maxTTL: 30 * time.Second}
 	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
-	span(fs, &s.maxTTL, "max-ttl", 20*time.Millisecond, 24*time.Hour)
-	span(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
+	DurationFlag(fs, &s.maxTTL, "max-ttl", 20*time.Millisecond, 24*time.Hour)
+	DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
 	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.BoolVar(&s.fenced, "fenced", false, "")
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.StringVar(&s.json, "json", "", "")
-	_, err := parse(fs, args)
+	_, err := ParseFlags(fs, args)
 	if err != nil {
 		return s, err
 	}
-	if err := most("node-timeout", s.nodeTimeout, "a quarter", "max-ttl", s.maxTTL, s.maxTTL/4); err != nil {
+	if err := CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "max-ttl", s.maxTTL, s.maxTTL/4); err != nil {
 		return s, err
 	}
-	if s.nodes, err = parseNodes(*nodes...); err != nil {
+	if s.nodes, err = ParseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	return s, nil
 }
 
 // doctorCommand examines nodes.
-func doctorCommand(args []string, c console) (int, error) {
+func doctorCommand(args []string, c Console) (int, error) {
 	s, err := parseDoctor(args)
 	if err != nil {
 		return 0, err
 	}
-	return perform(s.json, c, func(ctx context.Context, text io.Writer) (diagnosis, error) {
+	return Run(s.json, c, func(ctx context.Context, text io.Writer) (diagnosis, error) {
 		d, err := s.examine(ctx)
 		if err == nil {
-			fmt.Fprint(text, d.text())
+			fmt.Fprint(text, d.text("redlock-bench "+d.Software.Bench))
 		}
 		return d, err
 	}, health), nil
@@ -85,15 +85,15 @@ func doctorCommand(args []string, c console) (int, error) {
 func health(d diagnosis, err error, interrupted bool) int {
 	switch {
 	case errors.Is(err, redlock.ErrInvalid):
-		return exitUsage // a flag's value that only the library knows to be wrong
+		return ExitUsage // a flag's value that only the library knows to be wrong
 	case err != nil && interrupted:
-		return exitInterrupted
+		return ExitInterrupted
 	case err != nil || d.worst() == redlock.Problem:
-		return exitProblems
+		return ExitProblems
 	case d.worst() == redlock.Warning:
-		return exitWarned
+		return ExitWarnings
 	}
-	return exitClean
+	return ExitOK
 }
 
 // worst is the severity of the worst finding, which comes first; "" of none.
@@ -111,13 +111,13 @@ func (s doctorSettings) examine(ctx context.Context) (d diagnosis, err error) {
 	if err != nil {
 		return d, err
 	}
-	defer func() { err = errors.Join(err, c.down()) }()
-	l, err := redlock.Dial(c.urls, s.config())
+	defer func() { err = errors.Join(err, c.Close()) }()
+	l, err := redlock.Dial(c.URLs, s.config())
 	if err != nil {
 		return d, err
 	}
 	defer func() {
-		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience)
+		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), CloseTimeout)
 		defer cancel()
 		err = errors.Join(err, l.Close(after))
 	}()
@@ -125,7 +125,7 @@ func (s doctorSettings) examine(ctx context.Context) (d diagnosis, err error) {
 	if err != nil {
 		return d, err
 	}
-	return diagnosis{Checked: time.Now(), Software: thisSoftware(), Settings: s.reported(), Report: *r}, nil
+	return diagnosis{Checked: time.Now(), Software: CurrentSoftware(), Settings: s.reported(), Report: *r}, nil
 }
 
 // config is that of a Locker that would be used as the flags say.
@@ -138,7 +138,7 @@ func (s doctorSettings) config() redlock.Config {
 
 func (s doctorSettings) reported() doctorReportSet {
 	return doctorReportSet{
-		Nodes: s.nodes.Kind, MaxTTLMS: millis(s.maxTTL), NodeTimeoutMS: millis(s.nodeTimeout),
+		Nodes: s.nodes.Kind, MaxTTLMS: Millis(s.maxTTL), NodeTimeoutMS: Millis(s.nodeTimeout),
 		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable,
 	}
 }

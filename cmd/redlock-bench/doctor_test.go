@@ -28,8 +28,8 @@ func illness() diagnosis {
 	}
 	return diagnosis{
 		Checked:  time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
-		Software: software{Bench: "v0.1.0", Library: "v0.1.0", GoRedis: "v9.23.0"},
-		Settings: doctorSettings{nodes: nodeSet{Kind: kindRemote}, maxTTL: 30 * time.Second, nodeTimeout: 20 * time.Millisecond, prefix: "lock:", fenced: true, durable: true}.reported(),
+		Software: Software{Bench: "v0.1.0", Library: "v0.1.0", GoRedis: "v9.23.0"},
+		Settings: doctorSettings{nodes: NodeSet{Kind: KindRemote}, maxTTL: 30 * time.Second, nodeTimeout: 20 * time.Millisecond, prefix: "lock:", fenced: true, durable: true}.reported(),
 		Report: redlock.Report{
 			Voters: 2, Quorum: 4,
 			Nodes: []redlock.NodeReport{
@@ -75,19 +75,19 @@ func healthy(worst redlock.Severity) diagnosis {
 }
 
 func TestDiagnosisAsText(t *testing.T) {
-	texts := []string{illness().text()}
+	texts := []string{illness().text("redlock-bench v0.1.0")}
 	for _, worst := range []redlock.Severity{redlock.Problem, redlock.Warning, redlock.Note, ""} {
-		texts = append(texts, healthy(worst).text())
+		texts = append(texts, healthy(worst).text("redlock-bench v0.1.0"))
 	}
-	golden(t, "doctor.txt", []byte(strings.Join(texts, "\n")))
+	Golden(t, "doctor.txt", []byte(strings.Join(texts, "\n")))
 }
 
 func TestDiagnosisAsJSON(t *testing.T) {
 	var b bytes.Buffer
-	if err := writeJSON(&b, illness()); err != nil {
+	if err := WriteJSON(&b, illness()); err != nil {
 		t.Fatal(err)
 	}
-	golden(t, "doctor.json", b.Bytes())
+	Golden(t, "doctor.json", b.Bytes())
 }
 
 func TestVerdictSaysWhenThereIsAQuorumAgain(t *testing.T) {
@@ -105,7 +105,7 @@ func TestVerdictSaysWhenThereIsAQuorumAgain(t *testing.T) {
 			d.Nodes = append(d.Nodes, redlock.NodeReport{QuarantinedS: s})
 		}
 		d.Quorum, d.Voters = 2, test.voters
-		if got := d.Verdict(); got != test.want {
+		if got := d.verdict(); got != test.want {
 			t.Errorf("%v: %s, want %s", test.quarantined, got, test.want)
 		}
 	}
@@ -169,11 +169,11 @@ func TestDoctorOnRealServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	var d diagnosis
-	if err := json.Unmarshal(object, &d); err != nil || status != exitClean || d.Voters != 3 || len(d.Findings) != 0 || !strings.HasSuffix(text, "verdict: fine, 3 of 3 nodes may vote, 2 are needed\n") {
+	if err := json.Unmarshal(object, &d); err != nil || status != ExitOK || d.Voters != 3 || len(d.Findings) != 0 || !strings.HasSuffix(text, "verdict: fine, 3 of 3 nodes may vote, 2 are needed\n") {
 		t.Errorf("exit status %d, %v\n%s%s%s", status, err, text, errs, object)
 	}
 	wrong := strings.ReplaceAll(strings.Join(urls, ","), "hunter2", "hunter3")
-	if text, errs, status := outcome("doctor", "-nodes", wrong); status != exitProblems || strings.Contains(text+errs, "hunter") || !strings.Contains(text, "WRONGPASS") {
+	if text, errs, status := outcome("doctor", "-nodes", wrong); status != ExitProblems || strings.Contains(text+errs, "hunter") || !strings.Contains(text, "WRONGPASS") {
 		t.Errorf("exit status %d\n%s%s", status, text, errs)
 	}
 	var open []string
@@ -181,7 +181,7 @@ func TestDoctorOnRealServers(t *testing.T) {
 		_, addr, _ := strings.Cut(u, "@")
 		open = append(open, "redis://"+addr)
 	}
-	if text, _, status := outcome("doctor", "-nodes", strings.Join(open, ",")); status != exitProblems || strings.Contains(text, "is up") || !strings.Contains(strings.Join(strings.Fields(text), " "), "give this client the node's password") {
+	if text, _, status := outcome("doctor", "-nodes", strings.Join(open, ",")); status != ExitProblems || strings.Contains(text, "is up") || !strings.Contains(strings.Join(strings.Fields(text), " "), "give this client the node's password") {
 		t.Errorf("exit status %d\n%s", status, text)
 	}
 	if strings.Contains(text+errs+string(object), "hunter") {

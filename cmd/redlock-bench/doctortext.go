@@ -3,28 +3,50 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strings"
+	"text/tabwriter"
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// text is the diagnosis for people: the nodes, what to do, and a verdict.
-func (d diagnosis) text() string {
+// text formats the nodes, the findings and the verdict under the given title.
+func (d diagnosis) text(title string) string {
 	var b strings.Builder
-	say(&b, "doctor", d)
+	fmt.Fprintf(&b, "%s doctor: MaxTTL %s", title, FormatMillis(d.Settings.MaxTTLMS))
+	if d.Settings.Fenced {
+		b.WriteString(", with fences")
+	}
+	if d.Settings.Durable {
+		b.WriteString(", nodes said to be durable")
+	}
+	b.WriteString("\n\n")
+	d.writeNodes(&b)
+	for _, a := range d.advice() {
+		fmt.Fprintf(&b, "\n%ss:\n", a.Severity)
+		for _, text := range a.Texts {
+			fmt.Fprintf(&b, "  %s\n", Indent(text))
+		}
+	}
+	fmt.Fprintf(&b, "\nverdict: %s\n", d.verdict())
 	return b.String()
 }
 
-// Table has a row for each node.
-func (d diagnosis) Table() table {
-	t := table{Head: []string{"node", "server", "role", "votes", "up", "durable", "memory", "rtt", "clock"}, Words: 9}
+// writeNodes writes a table with a row for each node.
+func (d diagnosis) writeNodes(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "  node\tserver\trole\tvotes\tup\tdurable\tmemory\trtt\tclock")
 	for _, n := range d.Nodes {
-		t.Rows = append(t.Rows, nodeRow(n))
+		row := nodeRow(n)
+		for i, cell := range row {
+			row[i] = Printable(cell)
+		}
+		fmt.Fprintf(w, "  %s\n", strings.Join(row, "\t"))
 	}
-	return t
+	w.Flush()
 }
 
 func nodeRow(n redlock.NodeReport) []string {
@@ -35,7 +57,7 @@ func nodeRow(n redlock.NodeReport) []string {
 		if !strings.HasPrefix(n.WhyNot, "does not answer") {
 			says = unknown // it has said why
 		}
-		return []string{n.Node, says, absent, "no", absent, absent, absent, absent, absent}
+		return []string{n.Node, says, NoValue, "no", NoValue, NoValue, NoValue, NoValue, NoValue}
 	}
 	role, votes, up, memory, clock := cmp.Or(f.Role, unknown), "no", unknown, cmp.Or(f.MaxMemoryPolicy, unknown), unknown
 	if f.Cluster {
@@ -53,14 +75,14 @@ func nodeRow(n redlock.NodeReport) []string {
 		memory = "no limit"
 	}
 	if c := n.ClockOffset; c != nil {
-		if clock = us(c.AheadMS * 1000); c.AheadMS > 0 {
+		if clock = FormatMicros(c.AheadMS * 1000); c.AheadMS > 0 {
 			clock = "+" + clock
 		}
 		if math.Abs(c.AheadMS) <= c.WithinMS { // it is no further off than the round trip leaves open
-			clock = "±" + us(c.WithinMS*1000)
+			clock = "±" + FormatMicros(c.WithinMS*1000)
 		}
 	}
-	return []string{n.Node, inLine(cmp.Or(strings.TrimSpace(f.Server+" "+f.Version), unknown)), role, votes, up, string(n.Durable), memory, us(f.RoundTripMS * 1000), clock}
+	return []string{n.Node, cmp.Or(strings.TrimSpace(f.Server+" "+f.Version), unknown), role, votes, up, string(n.Durable), memory, FormatMicros(f.RoundTripMS * 1000), clock}
 }
 
 // wholeSeconds is a number of seconds, rounded up.
@@ -83,9 +105,9 @@ type advice struct {
 	Texts    []string
 }
 
-// Advice is what was found, the worst first, and what is to be said of several nodes but
-// once.
-func (d diagnosis) Advice() (all []advice) {
+// advice returns the findings grouped by severity, worst first. Identical findings on
+// several nodes are merged.
+func (d diagnosis) advice() (all []advice) {
 	about := make(map[string][]string) // nodes, by text
 	for _, f := range d.Findings {
 		about[f.Text] = append(about[f.Text], f.Node)
@@ -112,8 +134,8 @@ func (d diagnosis) Advice() (all []advice) {
 	return all
 }
 
-// Verdict is the diagnosis in one line.
-func (d diagnosis) Verdict() string {
+// verdict returns a one-line summary of the diagnosis.
+func (d diagnosis) verdict() string {
 	counts := fmt.Sprintf("%d of %d nodes may vote, %d are needed", d.Voters, len(d.Nodes), d.Quorum)
 	switch {
 	case !d.QuorumMayVote:

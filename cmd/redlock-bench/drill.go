@@ -19,11 +19,11 @@ func parseDrill(args []string) (settings, error) {
 	s := settings{workers: 16, lockers: 3, length: 10 * time.Second, ttl: 2 * time.Second, keys: 4, hold: 5 * time.Millisecond, seed: 1}
 	fs := flag.NewFlagSet("drill", flag.ContinueOnError)
 	set := s.define(fs, 100*time.Millisecond)
-	whole(fs, &s.lockers, "lockers", 64)
-	span(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, time.Minute)
+	IntFlag(fs, &s.lockers, "lockers", 64)
+	DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, time.Minute)
 	fs.StringVar(&s.schedule, "fault", "", "")
 	named := fs.String("preset", "minority", "")
-	given, err := parse(fs, args)
+	given, err := ParseFlags(fs, args)
 	if err != nil {
 		return s, err
 	}
@@ -47,8 +47,8 @@ func parseDrill(args []string) (settings, error) {
 	if err != nil {
 		return s, fmt.Errorf("flag %s: %w", from, err)
 	}
-	return s, errors.Join(most("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2),
-		most("node-timeout", s.nodeTimeout, "a quarter", "ttl", s.ttl, s.ttl/4))
+	return s, errors.Join(CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2),
+		CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "ttl", s.ttl, s.ttl/4))
 }
 
 // arrange makes the plan, and without -d the length that goes with it.
@@ -57,7 +57,7 @@ func (s *settings) arrange(lengthGiven bool) (err error) {
 		return err
 	}
 	cannot := nodes.Unplug // processes have no network of their own
-	if s.nodes.Kind == kindCompose {
+	if s.nodes.Kind == KindCompose {
 		cannot = nodes.Wipe // the data of a container are in a volume
 	}
 	harm, restarts := false, false
@@ -65,7 +65,7 @@ func (s *settings) arrange(lengthGiven bool) (err error) {
 		switch {
 		case a.Fault == cannot:
 			can := slices.DeleteFunc(slices.Clone(nodes.Faults), func(f nodes.Fault) bool { return f == cannot })
-			return fmt.Errorf("%q: nodes of -nodes %s cannot have that: want %s", a.Text, s.nodes.Kind, oneOf(can))
+			return fmt.Errorf("%q: nodes of -nodes %s cannot have that: want %s", a.Text, s.nodes.Kind, OneOf(can))
 		case a.Fault == nodes.Wipe && s.durable:
 			return fmt.Errorf("%q: a wiped node forgets, and -durable says that none does: leave one of them out", a.Text)
 		case lengthGiven && a.At >= s.length:
@@ -101,12 +101,14 @@ func (s settings) quarantine() time.Duration {
 	return need
 }
 
-func drillCommand(args []string, c console) (int, error) {
+// DrillCommand implements the drill command, which checks the lock under load while
+// injecting faults.
+func DrillCommand(args []string, c Console) (int, error) {
 	s, err := parseDrill(args)
 	if err != nil {
 		return 0, err
 	}
-	return perform(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newDrill(s, text).run(ctx) }, report.status), nil
+	return Run(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newDrill(s, text).run(ctx) }, report.status), nil
 }
 
 // newDrill is a drill of the quorum lock.
@@ -125,21 +127,21 @@ const (
 
 // together are the loads of a drill, all at the same time: the two of a run, and a worker
 // for each locker that holds a lease for long and renews it.
-func (s settings) together(lockers []rival.Locker) []load {
+func (s settings) together(lockers []rival.Locker) []Config {
 	all := s.phases()
-	all[0].workers, all[0].hold = s.workers/2, s.hold
-	all[1].workers = s.workers - all[0].workers
-	all = append(all, load{
-		name: "kept", workers: s.lockers, seed: s.seed + 2, wait: s.ttl, hold: keptTTLs * s.ttl, renew: true,
-		keys: oneEach,
+	all[0].Workers, all[0].Hold = s.workers/2, s.hold
+	all[1].Workers = s.workers - all[0].Workers
+	all = append(all, Config{
+		Name: "kept", Workers: s.lockers, Seed: s.seed + 2, Wait: s.ttl, Hold: keptTTLs * s.ttl, Renew: true,
+		Keys: SingleKey,
 	})
 	first, store := 0, (*history.Store)(nil)
 	if s.fenced {
 		store = new(history.Store)
 	}
 	for i := range all {
-		all[i].lockers, all[i].first, all[i].store = lockers, first, store
-		first += all[i].workers
+		all[i].Lockers, all[i].FirstID, all[i].Store = lockers, first, store
+		first += all[i].Workers
 	}
 	return all
 }
@@ -149,17 +151,17 @@ func (s settings) throughFaults(ctx context.Context, on stage, r *report, text i
 	if need := s.quarantine(); need > 0 {
 		fmt.Fprintf(text, "\nwaiting until nodes vote: one that has just started does so %v later\n", need)
 	}
-	err = warmUp(ctx, on.lockers, s.quarantine()+readyPatience)
+	err = WarmUp(ctx, on.lockers, s.quarantine()+readyPatience)
 	if ctx.Err() != nil {
 		return run, fmt.Errorf("interrupted before it began: %w", ctx.Err())
 	}
 	if err != nil {
 		return run, fmt.Errorf("no lock can be had before anything is at fault: %w", err)
 	}
-	t := timeline{out: text, epoch: time.Now(), fault: make([]nodes.Fault, len(on.urls))}
+	t := timeline{out: text, epoch: time.Now(), fault: make([]nodes.Fault, len(on.URLs))}
 	loads := s.together(on.lockers)
 	for _, l := range loads {
-		t.crews = append(t.crews, l.start(ctx, t.epoch))
+		t.crews = append(t.crews, l.Start(ctx, t.epoch))
 	}
 	acts, calm := make(chan nodes.Played), make(chan struct{})
 	playing, stop := context.WithCancel(ctx)
@@ -167,7 +169,7 @@ func (s settings) throughFaults(ctx context.Context, on stage, r *report, text i
 	steps := 0
 	go func() { // until everything has been healed
 		defer close(acts)
-		p := nodes.Player{Nodes: on.harmed, Plan: s.plan, Epoch: t.epoch, Tell: func(a nodes.Played) { acts <- a }}
+		p := nodes.Player{Nodes: on.Nodes, Plan: s.plan, Epoch: t.epoch, Tell: func(a nodes.Played) { acts <- a }}
 		steps = p.Play(playing)
 		<-calm
 		p.HealAll(ctx)
@@ -175,12 +177,12 @@ func (s settings) throughFaults(ctx context.Context, on stage, r *report, text i
 	end := t.follow(ctx, s.length, acts, func() { stop(); close(calm) })
 
 	for _, c := range t.crews {
-		own := c.recorded()
+		own := c.History()
 		run.Holds, run.Appends = append(run.Holds, own.Holds...), append(run.Appends, own.Appends...)
 		r.Phases = append(r.Phases, c.phase(end))
 		say(text, "phase", r.Phases[len(r.Phases)-1])
 	}
-	if store := loads[0].store; store != nil {
+	if store := loads[0].Store; store != nil {
 		run.Log = store.Log()
 	}
 	r.Timeline = t.beats

@@ -105,7 +105,7 @@ func TestGrantsGoOnWhileAMinorityIsDead(t *testing.T) {
 	if r.Check.Fenced != r.Check.Holds || r.Check.Appended == 0 {
 		t.Errorf("check %+v", r.Check)
 	}
-	if !r.Interrupted || r.status(err, true) != exitInterrupted || !strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
+	if !r.Interrupted || r.status(err, true) != ExitInterrupted || !strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
 		t.Errorf("the text ends otherwise:\n%s", text)
 	}
 }
@@ -155,12 +155,12 @@ func TestFaultsOnTheWayAreSeen(t *testing.T) {
 func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-keys", "1", "-hold", "5ms", "-d", "1h", "-fault", "restart:1@50ms")
-	d.open = func([]string, redlock.Config) (rival.Locker, error) { return &fakeLocker{broken: true}, nil }
+	d.open = func([]string, redlock.Config) (rival.Locker, error) { return &FakeLocker{Broken: true}, nil }
 	r, err := d.run(until(t, &d, text, "another run_id"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Check.Clean || r.Check.Overlaps == 0 || r.status(nil, false) != exitFailed {
+	if r.Check.Clean || r.Check.Overlaps == 0 || r.status(nil, false) != ExitFailure {
 		t.Errorf("check %+v", r.Check)
 	}
 	if !strings.Contains(text.String(), "FAULT: two holders at once: holder ") || !strings.Contains(text.String(), "verdict: FAILED") {
@@ -172,13 +172,13 @@ func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 func TestGrantWithoutAQuorumFailsTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", "kill:1@50ms")
-	all := &fakeLocker{}
+	all := &FakeLocker{}
 	d.open = func([]string, redlock.Config) (rival.Locker, error) { return all, nil }
 	r, err := d.run(until(t, &d, text, "PING is not answered"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, true) != exitFailed {
+	if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, true) != ExitFailure {
 		t.Errorf("check %+v", r.Check)
 	}
 	if !strings.Contains(text.String(), "FAULT: granted without a quorum: holder ") {
@@ -195,12 +195,12 @@ func TestLieAboutDurabilityFailsTheDrill(t *testing.T) {
 		return rival.Dial(urls, cfg)
 	}
 	ctx, up := until(t, &d, text, "a key put there before is gone"), d.up
-	d.up = func(ctx context.Context, _ bool) (*cluster, error) { return up(ctx, true) } // they say that they have a file, and lose it
+	d.up = func(ctx context.Context, _ bool) (*Cluster, error) { return up(ctx, true) } // they say that they have a file, and lose it
 	r, err := d.run(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Check.Clean || r.status(nil, true) != exitFailed || !strings.Contains(text.String(), "FAULT: granted without a quorum: holder ") {
+	if r.Check.Clean || r.status(nil, true) != ExitFailure || !strings.Contains(text.String(), "FAULT: granted without a quorum: holder ") {
 		t.Errorf("check %+v\n%s", r.Check, text)
 	}
 }
@@ -208,16 +208,16 @@ func TestLieAboutDurabilityFailsTheDrill(t *testing.T) {
 // What the drill takes for the quarantine is what the lock says of it.
 func TestQuarantineIsTheLocks(t *testing.T) {
 	redisproc.Require(t)
-	c, err := nodeSet{Kind: kindSpawn, Count: 1}.up(t.Context(), false)
+	c, err := NodeSet{Kind: KindSpawn, Count: 1}.up(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.down() })
-	c.durable = false
+	t.Cleanup(func() { c.Close() })
+	c.Durable = false
 	for _, args := range []string{"-ttl 2s", "-ttl 2s -fenced", "-ttl 9.95s", "-ttl 9.85s -fenced"} {
 		d, _ := testDrill(t, strings.Fields(args)...)
 		cfg := d.config(c, "")
-		l, err := redlock.Dial(c.urls, cfg)
+		l, err := redlock.Dial(c.URLs, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -257,7 +257,7 @@ func TestInterruptEndsADrill(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Wait()
-	if got := c.ProcessState.ExitCode(); got != exitInterrupted || !strings.Contains(text.String(), "heal n2: PING is answered") ||
+	if got := c.ProcessState.ExitCode(); got != ExitInterrupted || !strings.Contains(text.String(), "heal n2: PING is answered") ||
 		!strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
 		t.Errorf("exit status %d\n%s%s", got, &text, &errs)
 	}
@@ -288,19 +288,19 @@ func TestFaultThatDidNotHappenFailsTheDrill(t *testing.T) {
 		{"stop:n1@1ms", errors.New("no such process"), "no such process"},
 	} {
 		d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", test.fault)
-		sound := &fakeLocker{} // with which nothing else is wrong
+		sound := &FakeLocker{} // with which nothing else is wrong
 		d.open = func([]string, redlock.Config) (rival.Locker, error) { return sound, nil }
 		ctx := until(t, &d, text, "DID NOT HAPPEN")
-		d.up = func(ctx context.Context, _ bool) (*cluster, error) {
-			c, err := nodeSet{Kind: kindEmbedded, Count: 1}.up(ctx, false)
-			c.harmed = []*nodes.Node{nodes.Of(unharmed{addr: strings.TrimPrefix(c.urls[0], "redis://"), err: test.err})}
+		d.up = func(ctx context.Context, _ bool) (*Cluster, error) {
+			c, err := NodeSet{Kind: KindEmbedded, Count: 1}.up(ctx, false)
+			c.Nodes = []*nodes.Node{nodes.Of(unharmed{addr: strings.TrimPrefix(c.URLs[0], "redis://"), err: test.err})}
 			return c, err
 		}
 		r, err := d.run(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, false) != exitFailed || len(r.Faults) == 0 || !strings.Contains(r.Faults[0].Error, test.want) {
+		if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, false) != ExitFailure || len(r.Faults) == 0 || !strings.Contains(r.Faults[0].Error, test.want) {
 			t.Errorf("%s: %+v", test.fault, r.Faults)
 		}
 		if !strings.Contains(text.String(), test.want) || !strings.Contains(text.String(), "verdict: FAILED") {

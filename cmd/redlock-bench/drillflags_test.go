@@ -12,7 +12,7 @@ import (
 func TestDrillsFlagsAreRead(t *testing.T) {
 	const schedule = "kill:n1@2s"
 	defaults := settings{
-		nodes: nodeSet{Kind: kindSpawn, Count: 5}, schedule: schedule,
+		nodes: NodeSet{Kind: KindSpawn, Count: 5}, schedule: schedule,
 		plan:    []nodes.Act{{Text: schedule, Fault: nodes.Kill, Nodes: []int{0}, At: 2 * time.Second}},
 		workers: 16, lockers: 3, length: 9 * time.Second, ttl: 2 * time.Second, keys: 4, hold: 5 * time.Millisecond, seed: 1,
 	}
@@ -22,8 +22,8 @@ func TestDrillsFlagsAreRead(t *testing.T) {
 	}{
 		{"", func(*settings) {}},
 		{"-nodes spawn:3", func(s *settings) { s.nodes.Count = 3 }},
-		{"-nodes compose", func(s *settings) { s.nodes = nodeSet{Kind: kindCompose, Count: 5} }},
-		{"-nodes compose:mine", func(s *settings) { s.nodes = nodeSet{Kind: kindCompose, Count: 5, Project: "mine"} }},
+		{"-nodes compose", func(s *settings) { s.nodes = NodeSet{Kind: KindCompose, Count: 5} }},
+		{"-nodes compose:mine", func(s *settings) { s.nodes = NodeSet{Kind: KindCompose, Count: 5, Project: "mine"} }},
 		{"-c 2 -lockers 1 -keys 1", func(s *settings) { s.workers, s.lockers, s.keys = 2, 1, 1 }},
 		{"-d 2001ms", func(s *settings) { s.length = 2001 * time.Millisecond }},
 		{"-fenced", func(s *settings) { s.fenced, s.length = true, 10*time.Second }},

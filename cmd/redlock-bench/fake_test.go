@@ -14,26 +14,27 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// fakeLocker is a lock inside this process, with faults.
-type fakeLocker struct {
+// FakeLocker is an in-process lock with injectable faults. The zero value is a correct
+// lock.
+type FakeLocker struct {
 	mu     sync.Mutex // guards what follows
 	held   map[string]bool
 	leases int64 // how many there were
 
-	broken   bool                                  // grants what is held
-	grant    func(n int64) error                   // why the nth attempt fails
-	release  error                                 // why each release fails
-	lifetime time.Duration                         // of a lease; 0 is for long
-	refused  func(waiting int64)                   // told when a waiting acquire finds the key in somebody's hands
-	left     func(ctx context.Context, key string) // told of each release
-	fence    func(n int64) fence.Token             // of the nth lease
+	Broken     bool                                  // grant keys that are already held
+	AcquireErr func(n int64) error                   // returns the error of the nth attempt, if any
+	ReleaseErr error                                 // returned by every release
+	Lifetime   time.Duration                         // lease duration; 0 means one hour
+	OnBlocked  func(waiting int64)                   // called when a waiting Acquire finds the key held
+	OnRelease  func(ctx context.Context, key string) // called on each release
+	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
 
 	n, waiting atomic.Int64
 	relied     atomic.Bool // a holder has looked at its lease
 }
 
 type fakeLease struct {
-	*fakeLocker
+	*FakeLocker
 	key   string
 	fence fence.Token
 	ctx   context.Context
@@ -41,43 +42,43 @@ type fakeLease struct {
 	ends  time.Time
 }
 
-func (f *fakeLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
+func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
 	n := f.n.Add(1)
-	if f.grant != nil {
-		if err := f.grant(n); err != nil {
+	if f.AcquireErr != nil {
+		if err := f.AcquireErr(n); err != nil {
 			return nil, err
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.held[key] && !f.broken {
+	if f.held[key] && !f.Broken {
 		return nil, redlock.ErrHeld
 	}
 	if f.held == nil {
 		f.held = make(map[string]bool)
 	}
 	f.held[key] = true
-	life := f.lifetime
+	life := f.Lifetime
 	if life == 0 {
 		life = time.Hour
 	}
-	l := &fakeLease{fakeLocker: f, key: key, ends: time.Now().Add(life)}
-	if f.leases++; f.fence != nil {
-		l.fence = f.fence(f.leases)
+	l := &fakeLease{FakeLocker: f, key: key, ends: time.Now().Add(life)}
+	if f.leases++; f.NextFence != nil {
+		l.fence = f.NextFence(f.leases)
 	}
 	l.ctx, l.stop = context.WithDeadlineCause(context.Background(), l.ends, redlock.ErrLost)
 	return l, nil
 }
 
-func (f *fakeLocker) Acquire(ctx context.Context, key string) (rival.Lease, error) {
+func (f *FakeLocker) Acquire(ctx context.Context, key string) (rival.Lease, error) {
 	defer f.waiting.Add(-1)
 	for f.waiting.Add(1); ; {
 		l, err := f.TryAcquire(ctx, key)
 		if !errors.Is(err, redlock.ErrHeld) {
 			return l, err
 		}
-		if f.refused != nil && f.relied.Load() {
-			f.refused(f.waiting.Load())
+		if f.OnBlocked != nil && f.relied.Load() {
+			f.OnBlocked(f.waiting.Load())
 		}
 		select {
 		case <-ctx.Done():
@@ -87,7 +88,7 @@ func (f *fakeLocker) Acquire(ctx context.Context, key string) (rival.Lease, erro
 	}
 }
 
-func (f *fakeLocker) Close(context.Context) error { return nil }
+func (f *FakeLocker) Close(context.Context) error { return nil }
 
 func (l *fakeLease) Context() context.Context { return l.ctx }
 
@@ -105,23 +106,23 @@ func (l *fakeLease) Release(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.held, l.key)
-	if l.left != nil {
-		l.left(ctx, l.key)
+	if l.OnRelease != nil {
+		l.OnRelease(ctx, l.key)
 	}
-	return l.release
+	return l.ReleaseErr
 }
 
 // doLoad has a load done and returns what the workers saw.
-func doLoad(t *testing.T, ctx context.Context, l load, locker rival.Locker) *crew {
+func doLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *Pool {
 	t.Helper()
-	l.lockers = []rival.Locker{locker}
-	c := l.start(ctx, time.Now().Add(-time.Second))
+	l.Lockers = []rival.Locker{locker}
+	c := l.Start(ctx, time.Now().Add(-time.Second))
 	select {
 	case <-c.done:
 	case <-ctx.Done():
 	case <-time.After(hang):
 		t.Error("it hangs")
 	}
-	c.stop(0)
+	c.Stop(0)
 	return c
 }

@@ -14,7 +14,7 @@ import (
 func fencesOf(t *testing.T, of func(n int64) fence.Token, args ...string) (report, string) {
 	t.Helper()
 	s, text := testSession(t, "embedded:1", args...)
-	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &fakeLocker{fence: of}, nil }
+	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &FakeLocker{NextFence: of}, nil }
 	r, err := s.run(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func TestFencesThatDoNotRiseFailTheRun(t *testing.T) {
 	} {
 		// One key, so that any two leases can be compared.
 		r, text := fencesOf(t, test.of, "-fenced", "-keys", "1", "-c", "1")
-		if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, false) != exitFailed {
+		if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, false) != ExitFailure {
 			t.Errorf("%s: check %+v", test.name, r.Check)
 		}
 		for _, want := range []string{"FAULT: ", test.fault, "verdict: FAILED\n"} {

@@ -19,9 +19,9 @@ type figures struct {
 	Overlaps   int     `json:"overlaps"`          // two holders at once
 	Left       *int    `json:"left"`              // keys on the nodes after all releases had returned; null if nobody could look
 
-	Acquire *latency `json:"acquire,omitempty"`
-	Release *latency `json:"release,omitempty"`
-	Cycle   *latency `json:"cycle,omitempty"`
+	Acquire *Latency `json:"acquire,omitempty"`
+	Release *Latency `json:"release,omitempty"`
+	Cycle   *Latency `json:"cycle,omitempty"`
 
 	Cost      part `json:"cost_per_cycle,omitempty"`
 	Others    part `json:"others,omitempty"` // who else used the processors

@@ -16,7 +16,7 @@ import (
 
 // settings are what a run or a drill was asked for.
 type settings struct {
-	nodes   nodeSet
+	nodes   NodeSet
 	workers int
 	length  time.Duration
 	ttl     time.Duration
@@ -44,13 +44,13 @@ type settings struct {
 // define defines the flags that a run and a drill have both. What is set already is what
 // they are unless they are given. It returns the values of -nodes.
 func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]string) {
-	whole(fs, &s.workers, "c", 4096)
-	span(fs, &s.length, "d", time.Millisecond, 24*time.Hour)
-	span(fs, &s.ttl, "ttl", leastTTL, time.Hour)
-	whole(fs, &s.keys, "keys", 100_000)
-	span(fs, &s.hold, "hold", 0, time.Hour)
+	IntFlag(fs, &s.workers, "c", 4096)
+	DurationFlag(fs, &s.length, "d", time.Millisecond, 24*time.Hour)
+	DurationFlag(fs, &s.ttl, "ttl", leastTTL, time.Hour)
+	IntFlag(fs, &s.keys, "keys", 100_000)
+	DurationFlag(fs, &s.hold, "hold", 0, time.Hour)
 	fs.Func("rtt", "", s.parseRTT)
-	whole(fs, &s.rate, "rate", 10_000_000)
+	IntFlag(fs, &s.rate, "rate", 10_000_000)
 	fs.Func("seed", "", func(text string) (err error) {
 		if s.seed, err = strconv.ParseUint(text, 10, 64); err != nil {
 			return errors.New("want a whole number from 0 to 18446744073709551615")
@@ -78,18 +78,20 @@ func (s *settings) parseRTT(text string) error {
 	return nil
 }
 
-// most says that a flag's time may be only a part of another's.
-func most(name string, value time.Duration, part string, of string, whole, limit time.Duration) error {
+// CheckFraction returns an error if value, the duration of the flag name, exceeds
+// limit. The error describes limit as a part, such as "half", of the flag named by of,
+// whose value is whole.
+func CheckFraction(name string, value time.Duration, part string, of string, whole, limit time.Duration) error {
 	if value <= limit {
 		return nil
 	}
 	return fmt.Errorf("invalid value %v for flag -%s: want at most %s of -%s %v, %v", value, name, part, of, whole, limit)
 }
 
-// parse reads the arguments of a command and says which flags they give. The error is
-// flag.ErrHelp when help was asked for, and otherwise names the flag, what was wrong with
-// it and what would be right.
-func parse(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
+// ParseFlags parses args and returns the set of flags that were given. It returns
+// flag.ErrHelp if help was requested and an ArgError for a positional argument. Other
+// errors name the flag, the problem and the valid values.
+func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
 	fs.SetOutput(io.Discard) // the caller prints the error, once
 	if err := redisaddr.ParseFlags(fs, args); err != nil {
 		return nil, err
@@ -106,8 +108,8 @@ func parse(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
 	return nil, errors.New("an argument that is no flag: every flag starts with -, and servers go to -nodes (quote a list that contains spaces)")
 }
 
-// whole defines a flag that is a whole number from 1 to most.
-func whole(fs *flag.FlagSet, p *int, name string, most int) {
+// IntFlag defines an integer flag with a value from 1 to most.
+func IntFlag(fs *flag.FlagSet, p *int, name string, most int) {
 	fs.Func(name, "", func(text string) error {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > most {
@@ -118,8 +120,8 @@ func whole(fs *flag.FlagSet, p *int, name string, most int) {
 	})
 }
 
-// span defines a flag that is a time from least to most.
-func span(fs *flag.FlagSet, p *time.Duration, name string, least, most time.Duration) {
+// DurationFlag defines a duration flag with a value from least to most.
+func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most time.Duration) {
 	example := min(max(*p, 50*time.Millisecond), most)
 	fs.Func(name, "", func(text string) error {
 		d, err := time.ParseDuration(text)
@@ -164,8 +166,8 @@ func numbers(fs *flag.FlagSet, p *[]int, name string, most int) {
 	})
 }
 
-// oneOf are words as a choice: a, b or c.
-func oneOf[S ~string](words []S) string {
+// OneOf formats words as a list of alternatives: "a, b or c".
+func OneOf[S ~string](words []S) string {
 	texts := make([]string, len(words))
 	for i, w := range words {
 		texts[i] = string(w)

@@ -11,7 +11,7 @@ import (
 
 func TestFlagsAreRead(t *testing.T) {
 	defaults := settings{
-		nodes: nodeSet{Kind: kindEmbedded, Count: 5}, workers: 64, length: 5 * time.Second,
+		nodes: NodeSet{Kind: KindEmbedded, Count: 5}, workers: 64, length: 5 * time.Second,
 		ttl: 10 * time.Second, keys: 4, hold: time.Millisecond, seed: 1, lockers: 1,
 	}
 	for _, test := range []struct {
@@ -32,7 +32,7 @@ func TestFlagsAreRead(t *testing.T) {
 		{"-seed 0", func(s *settings) { s.seed = 0 }},
 		{"-json -", func(s *settings) { s.json = "-" }},
 		{"-history x", func(s *settings) { s.history = "x" }},
-		{"-nodes spawn:3", func(s *settings) { s.nodes = nodeSet{Kind: kindSpawn, Count: 3} }},
+		{"-nodes spawn:3", func(s *settings) { s.nodes = NodeSet{Kind: KindSpawn, Count: 3} }},
 		{"-c 1 -keys 2 -seed 3", func(s *settings) { s.workers, s.keys, s.seed = 1, 2, 3 }},
 	} {
 		want := defaults
@@ -93,7 +93,7 @@ func TestHelpIsNotAnError(t *testing.T) {
 }
 
 func TestDoctorsFlagsAreRead(t *testing.T) {
-	defaults := doctorSettings{nodes: nodeSet{Kind: kindEmbedded, Count: 3}, maxTTL: 30 * time.Second}
+	defaults := doctorSettings{nodes: NodeSet{Kind: KindEmbedded, Count: 3}, maxTTL: 30 * time.Second}
 	for _, test := range []struct {
 		args string
 		want func(*doctorSettings)
@@ -105,7 +105,7 @@ func TestDoctorsFlagsAreRead(t *testing.T) {
 		{"-max-ttl 1m", func(s *doctorSettings) { s.maxTTL = time.Minute }},
 		{"-node-timeout 7.5s", func(s *doctorSettings) { s.nodeTimeout = 7500 * time.Millisecond }},
 		{"-json x", func(s *doctorSettings) { s.json = "x" }},
-		{"-nodes redis://h", func(s *doctorSettings) { s.nodes = nodeSet{Kind: kindRemote, Count: 1, URLs: []string{"redis://h"}} }},
+		{"-nodes redis://h", func(s *doctorSettings) { s.nodes = NodeSet{Kind: KindRemote, Count: 1, URLs: []string{"redis://h"}} }},
 	} {
 		want := defaults
 		test.want(&want)

@@ -30,26 +30,28 @@ var (
 	errStillHeld  = errors.New("the lock may still be held")
 )
 
-// freeCommand takes a lock from its holder.
-func freeCommand(args []string, c console) (int, error) {
+// Free implements the free command, which force-releases a lock. Unless -yes is given,
+// it reads a confirmation from standard input.
+func Free(args []string, c Console) (int, error) {
 	s, err := parseFree(args)
 	if err != nil {
 		return 0, err
 	}
-	return s.perform(os.Stdin, c), nil
+	return s.runFree(os.Stdin, c), nil
 }
 
-func (s lockSettings) perform(stdin io.Reader, c console) int {
-	return perform("", c, func(ctx context.Context, text io.Writer) (struct{}, error) {
+// runFree runs the free command and returns its exit status.
+func (s lockSettings) runFree(stdin io.Reader, c Console) int {
+	return Run("", c, func(ctx context.Context, text io.Writer) (struct{}, error) {
 		return struct{}{}, s.free(ctx, stdin, text)
 	}, func(_ struct{}, err error, interrupted bool) int {
 		switch {
 		case interrupted:
-			return exitInterrupted
+			return ExitInterrupted
 		case err != nil:
-			return exitFailed
+			return ExitFailure
 		}
-		return exitClean
+		return ExitOK
 	})
 }
 
@@ -120,7 +122,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 			defer c.Close()
 			n, err := c.Eval(ctx, deleteIf, []string{lock.Key}, lock.token).Int()
 			if freed.Add(int32(n)); err != nil {
-				errs[i] = fmt.Errorf("%s: %w", masked(u), err)
+				errs[i] = fmt.Errorf("%s: %w", RedactURL(u), err)
 			}
 		})
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
 )
 
-func checkCopies(t *testing.T, clients []*redis.Client, key string, want int64) {
+// CheckCopies checks that key exists on exactly want of the servers.
+func CheckCopies(t *testing.T, clients []*redis.Client, key string, want int64) {
 	t.Helper()
 	var got int64
 	for _, c := range clients {
@@ -40,10 +41,10 @@ func acquireWith(t *testing.T, name string, urls []string, key string) rival.Lea
 }
 
 func TestLocksShowsForeignHolders(t *testing.T) {
-	clients, urls := startRedisNodes(t)
+	clients, urls := StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	acquireWith(t, "redsync", urls, "k")
-	checkCommand(t, exitClean, "k another library", "locks", "-nodes", nodes)
+	checkCommand(t, ExitOK, "k another library", "locks", "-nodes", nodes)
 	out, text, _ := outcome("locks", "-nodes", nodes, "-json", "-")
 	var list struct {
 		Locks []struct{ Held, Foreign bool }
@@ -57,64 +58,64 @@ func TestLocksShowsForeignHolders(t *testing.T) {
 }
 
 func TestLocksIgnoresFenceCounters(t *testing.T) {
-	_, urls := startRedisNodes(t)
+	_, urls := StartRedis(t)
 	for _, key := range []string{"k", "{tag}:k"} {
 		if err := acquireWith(t, "quorumlock-fenced", urls[:1], key).Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	checkCommand(t, exitClean, "no locks", "locks", "-nodes", urls[0])
+	checkCommand(t, ExitOK, "no locks", "locks", "-nodes", urls[0])
 }
 
 func TestFreeKeepsForeignValues(t *testing.T) {
-	clients, urls := startRedisNodes(t)
+	clients, urls := StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	acquireWith(t, "redsync", urls, "redsync")
 	acquireWith(t, "redsync", urls, "mixed")
-	put(t, clients[0], "mixed", mine, time.Hour)
+	SetKey(t, clients[0], "mixed", mine, time.Hour)
 	for _, c := range clients {
-		put(t, c, "data:custom", "worker-1", time.Hour)
-		put(t, c, "data:empty", "", time.Hour)
-		put(t, c, "data:persistent", theirs, 0)
+		SetKey(t, c, "data:custom", "worker-1", time.Hour)
+		SetKey(t, c, "data:empty", "", time.Hour)
+		SetKey(t, c, "data:persistent", theirs, 0)
 		c.HSet(t.Context(), "data:hash", "a", "b")
 	}
-	if text := checkCommand(t, exitClean, "4 other keys", "locks", "-nodes", nodes, "-match", "data:*"); strings.Contains(text, "no locks") {
+	if text := checkCommand(t, ExitOK, "4 other keys", "locks", "-nodes", nodes, "-match", "data:*"); strings.Contains(text, "no locks") {
 		t.Error(text)
 	}
 	for _, key := range []string{"redsync", "mixed", "data:custom", "data:empty", "data:persistent", "data:hash"} {
-		checkCommand(t, exitClean, key, "locks", "-nodes", nodes, "-all")
-		checkCommand(t, exitClean, key, "locks", "-nodes", nodes, "-match", key)
-		checkCommand(t, exitFailed, "not a quorumlock lease", "free", "-yes", "-nodes", nodes, key)
-		checkCopies(t, clients, key, 3)
+		checkCommand(t, ExitOK, key, "locks", "-nodes", nodes, "-all")
+		checkCommand(t, ExitOK, key, "locks", "-nodes", nodes, "-match", key)
+		checkCommand(t, ExitFailure, "not a quorumlock lease", "free", "-yes", "-nodes", nodes, key)
+		CheckCopies(t, clients, key, 3)
 	}
 }
 
 func TestMissingPrefixSuggestsKey(t *testing.T) {
-	clients, urls := startRedisNodes(t)
+	clients, urls := StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	const key = "app[1]:stock:42"
 	for _, c := range clients {
-		put(t, c, key, mine, time.Hour)
+		SetKey(t, c, key, mine, time.Hour)
 	}
-	text := checkCommand(t, exitFailed, key, "free", "-yes", "-nodes", nodes, "stock:42") +
-		checkCommand(t, exitClean, key, "locks", "-nodes", nodes, "-match", "stock:*") +
-		checkCommand(t, exitClean, key, "locks", "-nodes", nodes, "-match", key) +
-		checkCommand(t, exitClean, "3 of 3", "locks", "-nodes", nodes, "-prefix", "app[1]:")
+	text := checkCommand(t, ExitFailure, key, "free", "-yes", "-nodes", nodes, "stock:42") +
+		checkCommand(t, ExitOK, key, "locks", "-nodes", nodes, "-match", "stock:*") +
+		checkCommand(t, ExitOK, key, "locks", "-nodes", nodes, "-match", key) +
+		checkCommand(t, ExitOK, "3 of 3", "locks", "-nodes", nodes, "-prefix", "app[1]:")
 	for _, c := range clients {
 		c.Do(t.Context(), "acl", "setuser", "default", "-scan")
 	}
-	text += checkCommand(t, exitFailed, "-prefix", "free", "-yes", "-nodes", nodes, "stock:42")
+	text += checkCommand(t, ExitFailure, "-prefix", "free", "-yes", "-nodes", nodes, "stock:42")
 	if strings.Contains(text, "no locks") || strings.Contains(text, "nobody") {
 		t.Errorf("reported as free: %s", text)
 	}
-	checkCopies(t, clients, key, 3)
-	checkCommand(t, exitClean, "freed on 3", "free", "-yes", "-nodes", nodes, "-prefix", "app[1]:", "stock:42")
+	CheckCopies(t, clients, key, 3)
+	checkCommand(t, ExitOK, "freed on 3", "free", "-yes", "-nodes", nodes, "-prefix", "app[1]:", "stock:42")
 }
 
 func TestFreeAcceptsPastedKeys(t *testing.T) {
-	clients, urls := startRedisNodes(t)
+	clients, urls := StartRedis(t)
 	for _, key := range []string{"a\nb", "a\x00b", "\xff'", "a\u00a0b", " a b ", "it's", `"a"`, `"a\n"`, `a\n`, "$HOME*", "-a", "größe"} {
-		put(t, clients[0], key, mine, time.Hour)
+		SetKey(t, clients[0], key, mine, time.Hour)
 		out, _, _ := outcome("locks", "-nodes", urls[0])
 		shown, _, _ := strings.Cut(strings.Split(out, "\n")[1], "  ")
 		pasted, err := exec.Command("sh", "-c", "printf %s "+shown).Output()
@@ -122,27 +123,27 @@ func TestFreeAcceptsPastedKeys(t *testing.T) {
 			t.Errorf("%s: %v", shown, err)
 		}
 		for _, arg := range []string{string(pasted), shown} {
-			put(t, clients[0], key, mine, time.Hour)
-			checkCommand(t, exitClean, shown, "locks", "-nodes", urls[0], "-match", arg)
-			checkCommand(t, exitClean, "freed on 1", "free", "-yes", "-nodes", urls[0], arg)
+			SetKey(t, clients[0], key, mine, time.Hour)
+			checkCommand(t, ExitOK, shown, "locks", "-nodes", urls[0], "-match", arg)
+			checkCommand(t, ExitOK, "freed on 1", "free", "-yes", "-nodes", urls[0], arg)
 		}
 		clients[0].Del(t.Context(), key)
 	}
 }
 
 func TestUnreadableNodesAreNotFree(t *testing.T) {
-	clients, urls := startRedisNodes(t)
+	clients, urls := StartRedis(t)
 	for _, c := range clients {
-		put(t, c, "k", mine, time.Hour)
+		SetKey(t, c, "k", mine, time.Hour)
 	}
-	checkCommand(t, exitFailed, "WRONGPASS", "free", "-nodes", "redis://u:p@"+clients[0].Options().Addr, "k")
-	checkCommand(t, exitFailed, "out of range", "free", "-nodes", urls[0]+"/99", "k")
+	checkCommand(t, ExitFailure, "WRONGPASS", "free", "-nodes", "redis://u:p@"+clients[0].Options().Addr, "k")
+	checkCommand(t, ExitFailure, "out of range", "free", "-nodes", urls[0]+"/99", "k")
 	clients[2].Do(t.Context(), "acl", "setuser", "default", "-eval")
-	checkCommand(t, exitFailed, "may still be held", "free", "-yes", "-nodes", urls[2], "k")
+	checkCommand(t, ExitFailure, "may still be held", "free", "-yes", "-nodes", urls[2], "k")
 	for _, c := range clients[1:] {
 		c.ConfigSet(t.Context(), "requirepass", "p")
 	}
 	nodes := strings.Join(urls, ",")
-	checkCommand(t, exitProblems, "1 of 3, may be held", "locks", "-nodes", nodes)
-	checkCommand(t, exitFailed, "may still be held", "free", "-yes", "-nodes", nodes, "k")
+	checkCommand(t, ExitProblems, "1 of 3, may be held", "locks", "-nodes", nodes)
+	checkCommand(t, ExitFailure, "may still be held", "free", "-yes", "-nodes", nodes, "k")
 }

@@ -112,7 +112,7 @@ func namedKeys(keys ...string) keySource {
 
 // clientOf returns a client that does not retry.
 func clientOf(nodeURL string) *redis.Client {
-	options := mustParseURL(nodeURL)
+	options := MustParseURL(nodeURL)
 	options.ContextTimeoutEnabled, options.MaxRetries, options.DialerRetries = true, -1, 1
 	return redis.NewClient(options)
 }

@@ -20,7 +20,7 @@ const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redi
 
 // limit is how many cycles a second the nodes can do: a SET and a script to release on each
 // of them, sent by redis-benchmark to all at once.
-func (sc scene) limit(ctx context.Context, c *cluster, prefix string) (f figures, err error) {
+func (sc scene) limit(ctx context.Context, c *Cluster, prefix string) (f figures, err error) {
 	program, err := exec.LookPath(benchmark)
 	if err != nil {
 		program, err = exec.LookPath("valkey-benchmark")
@@ -31,9 +31,9 @@ func (sc scene) limit(ctx context.Context, c *cluster, prefix string) (f figures
 	key := prefix + "__rand_int__"
 	began := time.Now()
 	slowest := make([]float64, sc.Nodes)
-	err = atOnce(sc.Nodes, func(i int) error {
+	err = Parallel(sc.Nodes, func(i int) error {
 		for _, command := range [][]string{{"SET", key, "token", "NX", "PX", "1000"}, {"EVAL", releaseScript, "1", key, "token"}} {
-			rate, err := sc.pump(ctx, program, c.urls[i], command)
+			rate, err := sc.pump(ctx, program, c.URLs[i], command)
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ func (sc scene) limit(ctx context.Context, c *cluster, prefix string) (f figures
 func (sc scene) pump(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
 	u, err := url.Parse(nodeURL)
 	if err != nil || u.Scheme != "redis" || u.User != nil || u.Port() == "" {
-		return 0, fmt.Errorf("%s is given no passwords, and cannot reach %s", benchmark, masked(nodeURL))
+		return 0, fmt.Errorf("%s is given no passwords, and cannot reach %s", benchmark, RedactURL(nodeURL))
 	}
 	for n := 1000; ; n *= 8 {
 		args := []string{

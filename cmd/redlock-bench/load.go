@@ -14,42 +14,45 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// load is what some workers do: acquire a lock, hold it, release it, and again. Every
-// command that measures does it with this.
-type load struct {
-	name    string
-	lockers []rival.Locker // that the workers share
-	workers int
-	cycles  int // of all workers together; 0: until they are stopped
-	seed    uint64
+// Config describes a workload in which each worker repeatedly acquires, holds and
+// releases a lock.
+type Config struct {
+	Name    string
+	Lockers []rival.Locker // shared by the workers
+	Workers int
+	Cycles  int // total for all workers; 0 means until stopped
+	Seed    uint64
 
-	keys  func(worker int) []string // what a worker draws from
-	try   bool                      // one attempt, without waiting for a holder
-	wait  time.Duration             // how long to wait for a key; 0: as long as it takes
-	hold  time.Duration
-	renew bool          // what is held is renewed meanwhile
-	rate  int           // cycles that all together are to begin a second; 0: one after the other
-	pause time.Duration // at most, between a failure and the next try; 0: failurePause
+	Keys    func(worker int) []string // returns the keys that a worker picks from
+	Try     bool                      // make one attempt instead of waiting for the holder
+	Wait    time.Duration             // maximum wait for a key; 0 means no limit
+	Hold    time.Duration
+	Renew   bool          // keep leases alive while they are held
+	Rate    int           // cycles started per second by all workers; 0 means back to back
+	Backoff time.Duration // maximum pause after a failure; 0 means failurePause
 
-	first int            // number of the first worker, where several loads run
-	store *history.Store // what is appended to under every fence; nil: nothing
+	FirstID int            // ID of the first worker, to keep concurrent workloads apart
+	Store   *history.Store // if not nil, receives one append per fenced lease
 }
 
 const (
-	// ownKeys is how many keys each worker has where they do not fight.
-	ownKeys = 8
+	// KeysPerWorker is the number of keys that DistinctKeys returns.
+	KeysPerWorker = 8
 	// failurePause keeps nodes that are down, and answer at once, from being asked all
 	// the time.
 	failurePause = 10 * time.Millisecond
 )
 
-// distinct are the keys of a worker that nobody else wants.
-func distinct(worker int) []string { return numbered(fmt.Sprintf("own:%d:", worker), ownKeys) }
+// DistinctKeys returns KeysPerWorker keys that no other worker uses.
+func DistinctKeys(worker int) []string {
+	return NumberedKeys(fmt.Sprintf("own:%d:", worker), KeysPerWorker)
+}
 
-// oneEach is a key of its own for each worker.
-func oneEach(worker int) []string { return []string{fmt.Sprint("kept:", worker)} }
+// SingleKey returns one key that no other worker uses.
+func SingleKey(worker int) []string { return []string{fmt.Sprint("kept:", worker)} }
 
-func numbered(prefix string, n int) []string {
+// NumberedKeys returns n keys that consist of prefix and a number, starting at 0.
+func NumberedKeys(prefix string, n int) []string {
 	keys := make([]string, n)
 	for i := range keys {
 		keys[i] = fmt.Sprint(prefix, i)
@@ -57,9 +60,10 @@ func numbered(prefix string, n int) []string {
 	return keys
 }
 
-// crew are the workers of a load. Moments are counted from its epoch.
-type crew struct {
-	load
+// Pool is the set of workers running a workload. All its times are offsets from the
+// epoch passed to Start.
+type Pool struct {
+	Config
 	epoch   time.Time
 	workers []*worker
 	ctx     context.Context // ends when calls are given up
@@ -70,7 +74,7 @@ type crew struct {
 
 // worker is one of a crew.
 type worker struct {
-	*crew
+	*Pool
 	id, place int // among all workers, and among the crew's
 	locker    rival.Locker
 	names     []string
@@ -82,27 +86,27 @@ type worker struct {
 	releasing atomic.Bool  // which call that is
 
 	mu         sync.Mutex // guards what follows, which others read while it works
-	cycles     []cycle
+	cycles     []Cycle
 	appends    []history.Append
-	firstError [results]error
+	firstError [numResults]error
 }
 
-// start sets the workers to work. They stop when ctx ends, when the cycles are done, or
-// when they are told to.
-func (l load) start(ctx context.Context, epoch time.Time) *crew {
-	l.pause = cmp.Or(l.pause, failurePause)
-	c := &crew{load: l, epoch: epoch, over: make(chan struct{}), done: make(chan struct{})}
+// Start starts the workers. They run until ctx is canceled, all cycles are done, or
+// Stop is called.
+func (l Config) Start(ctx context.Context, epoch time.Time) *Pool {
+	l.Backoff = cmp.Or(l.Backoff, failurePause)
+	c := &Pool{Config: l, epoch: epoch, over: make(chan struct{}), done: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	var group sync.WaitGroup
-	for i := range l.workers {
+	for i := range l.Workers {
 		w := &worker{
-			crew: c, id: l.first + i, place: i, locker: l.lockers[i%len(l.lockers)], names: l.keys(i),
-			rand: rand.New(rand.NewPCG(l.seed, uint64(i))), timer: time.NewTimer(time.Hour),
+			Pool: c, id: l.FirstID + i, place: i, locker: l.Lockers[i%len(l.Lockers)], names: l.Keys(i),
+			rand: rand.New(rand.NewPCG(l.Seed, uint64(i))), timer: time.NewTimer(time.Hour),
 		}
 		c.workers = append(c.workers, w)
 		todo := -1
-		if l.cycles > 0 {
-			todo = (l.cycles + l.workers - 1 - i) / l.workers
+		if l.Cycles > 0 {
+			todo = (l.Cycles + l.Workers - 1 - i) / l.Workers
 		}
 		group.Go(func() { w.work(todo) })
 	}
@@ -113,24 +117,26 @@ func (l load) start(ctx context.Context, epoch time.Time) *crew {
 	return c
 }
 
-func (c *crew) now() time.Duration { return time.Since(c.epoch) }
+// Now returns the time since the epoch.
+func (c *Pool) Now() time.Duration { return time.Since(c.epoch) }
 
-// stop has everybody finish the cycle they are in. Calls that take longer than patience
-// are given up, and counted; some may never return.
-func (c *crew) stop(patience time.Duration) (hanging int) {
+// Stop lets the workers finish their current cycle. It cancels the calls that are still
+// in flight after timeout and returns their number; some of them may never return. Stop
+// must be called only once.
+func (c *Pool) Stop(timeout time.Duration) (abandoned int) {
 	defer c.cancel()
 	close(c.over)
-	if c.ended(patience) {
+	if c.ended(timeout) {
 		return 0
 	}
-	hanging = len(c.underWay())
+	abandoned = len(c.InFlight())
 	c.cancel()
-	c.ended(closePatience)
-	return hanging
+	c.ended(CloseTimeout)
+	return abandoned
 }
 
 // ended waits until all have stopped, or for so long.
-func (c *crew) ended(patience time.Duration) bool {
+func (c *Pool) ended(patience time.Duration) bool {
 	select {
 	case <-c.done:
 		return true
@@ -139,16 +145,17 @@ func (c *crew) ended(patience time.Duration) bool {
 	}
 }
 
-// call is one that has not returned.
-type call struct {
-	releasing bool
-	began     time.Duration
+// Call is an acquire or release that is in flight.
+type Call struct {
+	Releasing bool
+	Began     time.Duration
 }
 
-func (c *crew) underWay() (calls []call) {
+// InFlight returns the calls that have not returned yet.
+func (c *Pool) InFlight() (calls []Call) {
 	for _, w := range c.workers {
 		if since := w.calling.Load(); since != 0 {
-			calls = append(calls, call{w.releasing.Load(), time.Duration(since)})
+			calls = append(calls, Call{w.releasing.Load(), time.Duration(since)})
 		}
 	}
 	return calls
@@ -157,14 +164,14 @@ func (c *crew) underWay() (calls []call) {
 // work does so many cycles, or with a negative number as many as there is time for.
 func (w *worker) work(todo int) {
 	defer w.timer.Stop()
-	began := w.now()
+	began := w.Now()
 	for n := 0; n != todo && w.ctx.Err() == nil; n++ {
-		due := w.now()
-		if w.rate > 0 {
+		due := w.Now()
+		if w.Rate > 0 {
 			// What is late is not left out: who wants a lock does not wait with that
 			// until others have one.
-			due = began + time.Duration(float64(n*w.load.workers+w.place)/float64(w.rate)*float64(time.Second))
-			w.rest(due - w.now())
+			due = began + time.Duration(float64(n*w.Config.Workers+w.place)/float64(w.Rate)*float64(time.Second))
+			w.rest(due - w.Now())
 		}
 		select {
 		case <-w.over:
@@ -189,7 +196,7 @@ func (w *worker) rest(d time.Duration) {
 }
 
 func (w *worker) begin(releasing bool) time.Duration {
-	now := max(w.now(), 1)
+	now := max(w.Now(), 1)
 	w.releasing.Store(releasing)
 	w.calling.Store(int64(now))
 	return now
@@ -197,40 +204,40 @@ func (w *worker) begin(releasing bool) time.Duration {
 
 func (w *worker) returned() time.Duration {
 	w.calling.Store(0)
-	return w.now()
+	return w.Now()
 }
 
 // once does one cycle, which was due at a moment.
 func (w *worker) once(due time.Duration) {
-	c := cycle{key: int32(w.rand.IntN(len(w.names))), due: due, called: w.begin(false)}
+	c := Cycle{key: int32(w.rand.IntN(len(w.names))), Due: due, Called: w.begin(false)}
 	lease, err := w.acquire(w.names[c.key])
-	c.acquired = w.returned()
+	c.Acquired = w.returned()
 	if err != nil {
-		c.acquired, c.ended = 0, c.acquired
+		c.Acquired, c.Ended = 0, c.Acquired
 		w.record(c, err)
 		return
 	}
 	known, _ := lease.(rival.Known)
 	if known != nil {
-		c.fence, c.until = known.Fence(), c.acquired+known.Remaining()
-		if w.renew {
+		c.Fence, c.Until = known.Fence(), c.Acquired+known.Remaining()
+		if w.Renew {
 			known.KeepAlive()
 		}
 	}
 	end := w.keep(known)
 	if errors.Is(end, errLost) {
-		c.lost = w.now()
+		c.Lost = w.Now()
 	}
-	if known != nil && w.renew {
-		c.until = 0 // of one that was lost it is not known, and the loss is what ended it
-		if c.lost == 0 {
-			c.until = w.now() + known.Remaining()
+	if known != nil && w.Renew {
+		c.Until = 0 // of one that was lost it is not known, and the loss is what ended it
+		if c.Lost == 0 {
+			c.Until = w.Now() + known.Remaining()
 		}
 	}
 	w.write(c)
-	c.released = w.begin(true)
+	c.Released = w.begin(true)
 	err = lease.Release(context.WithoutCancel(w.ctx))
-	c.ended = w.returned()
+	c.Ended = w.returned()
 	if err != nil && errors.Is(end, errOver) {
 		end = nil // a release that failed did so whenever it was
 	}
@@ -239,34 +246,34 @@ func (w *worker) once(due time.Duration) {
 
 // record keeps a cycle, and pauses after a failure. Only one that succeeded from acquire
 // to release, and whose lease lasted, is ok.
-func (w *worker) record(c cycle, err error) {
-	c.result = classify(err)
+func (w *worker) record(c Cycle, err error) {
+	c.Result = classify(err)
 	w.mu.Lock()
 	w.cycles = append(w.cycles, c)
-	if w.firstError[c.result] == nil {
-		w.firstError[c.result] = err
+	if w.firstError[c.Result] == nil {
+		w.firstError[c.Result] = err
 	}
 	w.mu.Unlock()
-	if c.result >= held {
-		w.rest(rand.N(w.pause))
+	if c.Result >= Held {
+		w.rest(rand.N(w.Backoff))
 	}
 }
 
 // write appends to the guarded store under a lease's fence, if there are both: at the end
 // of the lease, also when it was lost, since that is when a write may come too late.
-func (w *worker) write(c cycle) {
-	if w.store == nil || !c.fence.Valid() {
+func (w *worker) write(c Cycle) {
+	if w.Store == nil || !c.Fence.Valid() {
 		return
 	}
 	w.leases++
 	a := history.Append{
-		Entry:  history.Entry{Key: w.names[c.key], Fence: c.fence, Element: fmt.Sprintf("%d/%d", w.id, w.leases)},
-		Holder: w.id, Lease: w.leases, Called: w.now(), Outcome: history.OK,
+		Entry:  history.Entry{Key: w.names[c.key], Fence: c.Fence, Element: fmt.Sprintf("%d/%d", w.id, w.leases)},
+		Holder: w.id, Lease: w.leases, Called: w.Now(), Outcome: history.OK,
 	}
-	if err := w.store.Append(a.Key, a.Fence, a.Element); err != nil {
+	if err := w.Store.Append(a.Key, a.Fence, a.Element); err != nil {
 		a.Outcome = history.Fail // the store refuses what is late, and nothing else goes wrong in it
 	}
-	a.Returned = w.now()
+	a.Returned = w.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.appends = append(w.appends, a)
@@ -275,12 +282,12 @@ func (w *worker) write(c cycle) {
 // acquire tries once or waits, as the load says.
 func (w *worker) acquire(key string) (lease rival.Lease, err error) {
 	ctx := w.ctx
-	if trier, can := w.locker.(rival.Trier); can && w.try {
+	if trier, can := w.locker.(rival.Trier); can && w.Try {
 		lease, err = trier.TryAcquire(ctx, key)
 	} else {
-		if w.wait > 0 {
+		if w.Wait > 0 {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, w.wait)
+			ctx, cancel = context.WithTimeout(ctx, w.Wait)
 			defer cancel()
 		}
 		lease, err = w.locker.Acquire(ctx, key)
@@ -298,14 +305,14 @@ func (w *worker) acquire(key string) (lease rival.Lease, err error) {
 
 // keep holds a lease for as long as the load says, and says why if it was shorter.
 func (w *worker) keep(lease rival.Known) error {
-	if w.hold == 0 {
+	if w.Hold == 0 {
 		return nil
 	}
 	var lost <-chan struct{}
 	if lease != nil {
 		lost = lease.Context().Done()
 	}
-	w.timer.Reset(w.hold)
+	w.timer.Reset(w.Hold)
 	select {
 	case <-w.timer.C:
 		return nil

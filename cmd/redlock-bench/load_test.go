@@ -15,16 +15,16 @@ import (
 )
 
 // short is a load of so many cycles.
-func short(cycles int) load {
-	return load{workers: 4, cycles: cycles, try: true, pause: time.Millisecond, keys: func(w int) []string { return numbered(fmt.Sprint(w), 2) }}
+func short(cycles int) Config {
+	return Config{Workers: 4, Cycles: cycles, Try: true, Backoff: time.Millisecond, Keys: func(w int) []string { return NumberedKeys(fmt.Sprint(w), 2) }}
 }
 
 func TestLoadDoesItsCycles(t *testing.T) {
 	for _, n := range []int{1, 3, 4, 101} {
-		c := doLoad(t, t.Context(), short(n), &fakeLocker{})
-		all, holds := count(c.between(0, forever)), c.recorded().Holds
-		if all.ok != int64(n) || len(holds) != n || all.cycle.TotalCount() != int64(n) {
-			t.Errorf("%d cycles, %d holds and %d times, want %d", all.ok, len(holds), all.cycle.TotalCount(), n)
+		c := doLoad(t, t.Context(), short(n), &FakeLocker{})
+		all, holds := Summarize(c.Between(0, Forever)), c.History().Holds
+		if all.OK != int64(n) || len(holds) != n || all.Cycle.TotalCount() != int64(n) {
+			t.Errorf("%d cycles, %d holds and %d times, want %d", all.OK, len(holds), all.Cycle.TotalCount(), n)
 		}
 		for _, h := range holds {
 			if h.Called < time.Second || h.Acquired < h.Called || h.Released < h.Acquired || h.Until < h.Released {
@@ -38,29 +38,29 @@ func TestLoadDoesItsCycles(t *testing.T) {
 // time taken.
 func TestFailuresAreToldApart(t *testing.T) {
 	node := fmt.Errorf("node timed out: %w", context.DeadlineExceeded)
-	for want, err := range map[result]error{
-		held: redlock.ErrHeld, noQuorum: errors.Join(redlock.ErrNoQuorum, node), tooSlow: redlock.ErrTooSlow, lost: redlock.ErrLost,
-		closed: redlock.ErrClosed, timedOut: context.DeadlineExceeded, other: errors.New("what is this"),
+	for want, err := range map[Result]error{
+		Held: redlock.ErrHeld, NoQuorum: errors.Join(redlock.ErrNoQuorum, node), TooSlow: redlock.ErrTooSlow, Lost: redlock.ErrLost,
+		Closed: redlock.ErrClosed, TimedOut: context.DeadlineExceeded, Other: errors.New("what is this"),
 	} {
-		c := doLoad(t, t.Context(), short(20), &fakeLocker{grant: func(n int64) error {
+		c := doLoad(t, t.Context(), short(20), &FakeLocker{AcquireErr: func(n int64) error {
 			if n%4 == 0 {
 				return fmt.Errorf("acquire: %w", err)
 			}
 			return nil
 		}})
-		all, name := count(c.between(0, forever)), failureNames[want-held]
-		if all.ok != 15 || all.failed != 5 || all.by[name] != 5 || all.cycle.TotalCount() != 15 {
+		all, name := Summarize(c.Between(0, Forever)), FailureNames[want-Held]
+		if all.OK != 15 || all.Failed != 5 || all.Failures[name] != 5 || all.Cycle.TotalCount() != 15 {
 			t.Errorf("%v: %+v, want 15 ok and 5 %s", err, all, name)
 		}
-		if got := c.firstErrors(); len(got) != 1 || got[name] != "acquire: "+err.Error() {
+		if got := c.FirstErrors(); len(got) != 1 || got[name] != "acquire: "+err.Error() {
 			t.Errorf("%v: first errors %q", err, got)
 		}
 	}
 }
 
 func TestFailedReleaseIsAFailedCycle(t *testing.T) {
-	c := doLoad(t, t.Context(), short(10), &fakeLocker{release: redlock.ErrLost})
-	if all := count(c.between(0, forever)); all.ok != 0 || all.by["lost"] != 10 || len(c.recorded().Holds) != 10 {
+	c := doLoad(t, t.Context(), short(10), &FakeLocker{ReleaseErr: redlock.ErrLost})
+	if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 10 || len(c.History().Holds) != 10 {
 		t.Errorf("%+v", all)
 	}
 }
@@ -70,20 +70,20 @@ func TestFailedReleaseIsAFailedCycle(t *testing.T) {
 func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 	for _, renew := range []bool{false, true} {
 		l := short(4)
-		l.hold, l.renew = time.Hour, renew
-		c := doLoad(t, t.Context(), l, &fakeLocker{lifetime: time.Millisecond})
-		if all := count(c.between(0, forever)); all.ok != 0 || all.by["lost"] != 4 {
+		l.Hold, l.Renew = time.Hour, renew
+		c := doLoad(t, t.Context(), l, &FakeLocker{Lifetime: time.Millisecond})
+		if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 4 {
 			t.Errorf("%+v", all)
 		}
-		for _, h := range c.recorded().Holds {
+		for _, h := range c.History().Holds {
 			if h.Lost == 0 || h.Until > h.Lost || renew && h.Until != 0 {
 				t.Errorf("hold %+v", h)
 			}
 		}
 	}
 	l := short(4)
-	l.hold, l.renew = time.Millisecond, true
-	for _, h := range doLoad(t, t.Context(), l, &fakeLocker{}).recorded().Holds {
+	l.Hold, l.Renew = time.Millisecond, true
+	for _, h := range doLoad(t, t.Context(), l, &FakeLocker{}).History().Holds {
 		if h.Lost != 0 || h.Until < h.Released {
 			t.Errorf("hold %+v", h)
 		}
@@ -92,9 +92,9 @@ func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 
 func TestWaitIsBounded(t *testing.T) {
 	l := short(4)
-	l.try, l.wait = false, time.Millisecond
-	c := doLoad(t, t.Context(), l, &fakeLocker{grant: func(int64) error { return redlock.ErrHeld }})
-	if all := count(c.between(0, forever)); all.by["timeout"] != 4 || all.failed != 4 {
+	l.Try, l.Wait = false, time.Millisecond
+	c := doLoad(t, t.Context(), l, &FakeLocker{AcquireErr: func(int64) error { return redlock.ErrHeld }})
+	if all := Summarize(c.Between(0, Forever)); all.Failures["timeout"] != 4 || all.Failed != 4 {
 		t.Errorf("%+v", all)
 	}
 }
@@ -104,17 +104,17 @@ func TestWaitIsBounded(t *testing.T) {
 func TestEndCutsCyclesShort(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	l := &fakeLocker{refused: func(waiting int64) {
+	l := &FakeLocker{OnBlocked: func(waiting int64) {
 		if waiting == 3 { // the fourth holds
 			cancel()
 		}
 	}}
-	c := doLoad(t, ctx, load{workers: 4, hold: time.Hour, keys: func(int) []string { return []string{"k"} }}, l)
-	if all := count(c.between(0, forever)); all.cut != 4 || all.ok != 0 || all.failed != 0 {
+	c := doLoad(t, ctx, Config{Workers: 4, Hold: time.Hour, Keys: func(int) []string { return []string{"k"} }}, l)
+	if all := Summarize(c.Between(0, Forever)); all.Interrupted != 4 || all.OK != 0 || all.Failed != 0 {
 		t.Errorf("%+v", all)
 	}
-	if len(l.held) > 0 || len(c.recorded().Holds) == 0 {
-		t.Errorf("still held: %v; holds %v", l.held, c.recorded().Holds)
+	if len(l.held) > 0 || len(c.History().Holds) == 0 {
+		t.Errorf("still held: %v; holds %v", l.held, c.History().Holds)
 	}
 }
 
@@ -140,16 +140,16 @@ func (slowLocker) Close(context.Context) error   { return nil }
 func TestCallsThatHangAreGivenUpAndCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deaf := make(chan struct{})
-		l := load{workers: 4, keys: distinct, lockers: []rival.Locker{slowLocker{takes: 9 * time.Millisecond}, slowLocker{deaf: deaf}}}
-		c := l.start(t.Context(), time.Now())
-		c.pass(905 * time.Millisecond)
-		if calls := c.underWay(); len(calls) != 4 {
+		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []rival.Locker{slowLocker{takes: 9 * time.Millisecond}, slowLocker{deaf: deaf}}}
+		c := l.Start(t.Context(), time.Now())
+		c.Sleep(905 * time.Millisecond)
+		if calls := c.InFlight(); len(calls) != 4 {
 			t.Errorf("%d calls are under way", len(calls))
 		}
-		if hanging := c.stop(time.Second); hanging != 2 {
+		if hanging := c.Stop(time.Second); hanging != 2 {
 			t.Errorf("%d hang, want 2", hanging)
 		}
-		if all := count(c.between(0, forever)); all.ok != 2*101 || all.cut+all.failed != 0 {
+		if all := Summarize(c.Between(0, Forever)); all.OK != 2*101 || all.Interrupted+all.Failed != 0 {
 			t.Errorf("%+v", all)
 		}
 		close(deaf)
@@ -163,10 +163,10 @@ func TestAStallIsSeenAtAFixedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		l := settings{workers: 2, ttl: 10 * time.Second, rate: 100}.phases()[0]
-		l.lockers = []rival.Locker{stalled{began.Add(time.Second), began.Add(2 * time.Second)}}
-		c := l.start(t.Context(), began)
-		c.pass(4 * time.Second)
-		c.stop(time.Second)
+		l.Lockers = []rival.Locker{stalled{began.Add(time.Second), began.Add(2 * time.Second)}}
+		c := l.Start(t.Context(), began)
+		c.Sleep(4 * time.Second)
+		c.Stop(time.Second)
 		r := c.phase(4 * time.Second)
 		if r.Due != 400 || r.OK < 400 || r.OK > 401 { // one may be due at the very end
 			t.Errorf("%d done of %d due, want 400", r.OK, r.Due)
@@ -191,9 +191,9 @@ func (stalled) Close(context.Context) error   { return nil }
 
 func TestHolderWritesUnderItsFence(t *testing.T) {
 	store := new(history.Store)
-	l := &fakeLocker{fence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
-	one := load{workers: 1, cycles: 3, store: store, first: 7, keys: func(int) []string { return []string{"k"} }}
-	run := doLoad(t, t.Context(), one, l).recorded()
+	l := &FakeLocker{NextFence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
+	one := Config{Workers: 1, Cycles: 3, Store: store, FirstID: 7, Keys: func(int) []string { return []string{"k"} }}
+	run := doLoad(t, t.Context(), one, l).History()
 	run.Log = store.Log()
 	if v := run.Judge(); !v.Clean() || v.Appended != 3 || len(run.Appends) != 3 {
 		t.Errorf("%d of %d appends are there: %v", v.Appended, len(run.Appends), v.Faults())
@@ -205,8 +205,8 @@ func TestHolderWritesUnderItsFence(t *testing.T) {
 	if err := store.Append("k", 5000, "theirs"); err != nil {
 		t.Fatal(err)
 	}
-	one.cycles = 1
-	if a := doLoad(t, t.Context(), one, l).recorded().Appends[0]; a.Outcome != history.Fail {
+	one.Cycles = 1
+	if a := doLoad(t, t.Context(), one, l).History().Appends[0]; a.Outcome != history.Fail {
 		t.Errorf("append %+v", a)
 	}
 }
@@ -216,14 +216,14 @@ func TestWorkersDoNotShareTheirOwnKeys(t *testing.T) {
 	p := s.phases()
 	seen := make(map[string]bool)
 	for w := range s.workers {
-		for _, k := range p[0].keys(w) {
+		for _, k := range p[0].Keys(w) {
 			if seen[k] {
 				t.Errorf("%s is in two hands", k)
 			}
 			seen[k] = true
 		}
 	}
-	if a, b := p[1].keys(0), p[1].keys(99); len(a) != 3 || a[0] != b[0] {
+	if a, b := p[1].Keys(0), p[1].Keys(99); len(a) != 3 || a[0] != b[0] {
 		t.Errorf("contended keys %v and %v", a, b)
 	}
 }
@@ -232,7 +232,7 @@ func TestWorkersDoNotShareTheirOwnKeys(t *testing.T) {
 func TestSeedRepeats(t *testing.T) {
 	keys := func(seed uint64) (drawn []string) {
 		l := settings{workers: 1, cycles: 50, keys: 9, seed: seed, ttl: time.Second}.phases()[1]
-		for _, h := range doLoad(t, t.Context(), l, &fakeLocker{}).recorded().Holds {
+		for _, h := range doLoad(t, t.Context(), l, &FakeLocker{}).History().Holds {
 			drawn = append(drawn, h.Key)
 		}
 		return drawn

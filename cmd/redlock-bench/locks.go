@@ -53,38 +53,38 @@ type foundLock struct {
 	left  map[int]time.Duration // by node: a scan may name a key twice
 }
 
-// locksCommand prints the locks that nodes hold.
-func locksCommand(args []string, c console) (int, error) {
+// Locks implements the locks command, which lists the locks that the nodes hold.
+func Locks(args []string, c Console) (int, error) {
 	s, err := parseLocks(args)
 	if err != nil {
 		return 0, err
 	}
-	return perform(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
+	return Run(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
 		l := find(ctx, s.nodes, matchingKeys(escapeGlob(s.prefix)+s.match), s.all || !strings.ContainsAny(s.match, "*?["))
 		if l.empty() && s.match != "*" {
 			l.findSimilar(ctx, s.nodes, append(suffixPatterns(s.match), "*"+s.match))
 		}
 		fmt.Fprint(text, l.text())
 		if l.OtherKeys > 0 {
-			fmt.Fprintf(c.stderr, "%s not shown (data, or locks in an unknown format); use -all\n", plural(l.OtherKeys, "other key"))
+			fmt.Fprintf(c.Stderr, "%s not shown (data, or locks in an unknown format); use -all\n", Plural(l.OtherKeys, "other key"))
 		}
 		return l, context.Cause(ctx)
 	}, func(l lockList, err error, interrupted bool) int {
 		switch {
 		case interrupted:
-			return exitInterrupted
+			return ExitInterrupted
 		case err != nil || l.untold():
-			return exitProblems
+			return ExitProblems
 		case l.silent() > 0:
-			return exitWarned
+			return ExitWarnings
 		}
-		return exitClean
+		return ExitOK
 	}), nil
 }
 
 // find reads keys from all nodes concurrently and groups them by holder. Unless
 // all is set, it lists only the keys that it recognizes as locks.
-func find(ctx context.Context, set nodeSet, keys keySource, all bool) lockList {
+func find(ctx context.Context, set NodeSet, keys keySource, all bool) lockList {
 	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.URLs)), Quorum: len(set.URLs)/2 + 1, Locks: []foundLock{}}
 	type lockID struct {
 		key  string
@@ -99,7 +99,7 @@ func find(ctx context.Context, set nodeSet, keys keySource, all bool) lockList {
 		group.Go(func() {
 			c := clientOf(u)
 			defer c.Close()
-			l.Nodes[i].Node = masked(u)
+			l.Nodes[i].Node = RedactURL(u)
 			err := keys(ctx, c, func(k storedKey) {
 				switch kind := k.kind(); {
 				case all || kind == keyLease || kind == keyForeign:
@@ -148,7 +148,7 @@ func (l *lockList) addLock(f foundLock) {
 	f.Held = f.Votes >= l.Quorum
 	f.LeftMS = -1
 	if ttl := ttls[max(0, f.Votes-l.Quorum)]; ttl != noTTL { // when the majority expires
-		f.LeftMS = millis(ttl)
+		f.LeftMS = Millis(ttl)
 	}
 	possible := 0
 	for i, n := range l.Nodes {
@@ -165,7 +165,7 @@ const maxSimilar = 10
 
 // findSimilar records keys that match patterns as suggestions. It prefers
 // recognized locks to other keys.
-func (l *lockList) findSimilar(ctx context.Context, set nodeSet, patterns []string) {
+func (l *lockList) findSimilar(ctx context.Context, set NodeSet, patterns []string) {
 	keys := matchingKeys(slices.Compact(patterns)...)
 	similar := find(ctx, set, keys, false)
 	if len(similar.Locks) == 0 && similar.OtherKeys > 0 {

@@ -39,7 +39,8 @@ const (
 	theirs = "1c7b3c6f-69b2-4b1d-8e1d-704c4c2b3d5e"
 )
 
-func put(t *testing.T, c *redis.Client, key, value string, ttl time.Duration) {
+// SetKey sets key to value, or fails the test. A ttl of zero means no expiry.
+func SetKey(t *testing.T, c *redis.Client, key, value string, ttl time.Duration) {
 	t.Helper()
 	if err := c.Set(context.Background(), key, value, ttl).Err(); err != nil {
 		t.Fatal(err)
@@ -49,17 +50,17 @@ func put(t *testing.T, c *redis.Client, key, value string, ttl time.Duration) {
 func TestLocksAreListedWithTheirHolders(t *testing.T) {
 	stop, clients, nodes := threeServers(t)
 	for i, c := range clients {
-		put(t, c, "stock:42", mine, time.Duration(i+1)*100*time.Second)
-		put(t, c, "stock:42:fence", "1797874312630948", time.Hour)
-		put(t, c, "stock:a page", "<html>", time.Hour)
-		put(t, c, "stock:for ever", theirs, 0)
-		put(t, c, "cart:\x1b[2J", theirs, time.Hour)
+		SetKey(t, c, "stock:42", mine, time.Duration(i+1)*100*time.Second)
+		SetKey(t, c, "stock:42:fence", "1797874312630948", time.Hour)
+		SetKey(t, c, "stock:a page", "<html>", time.Hour)
+		SetKey(t, c, "stock:for ever", theirs, 0)
+		SetKey(t, c, "cart:\x1b[2J", theirs, time.Hour)
 		c.LPush(context.Background(), "stock:list", theirs)
 	}
-	put(t, clients[1], "stock:7", theirs, time.Hour)
+	SetKey(t, clients[1], "stock:7", theirs, time.Hour)
 
 	var out, errs bytes.Buffer
-	if status := execute([]string{"locks", "-nodes", nodes, "-match", "stock:*"}, console{&out, &errs, nil}); status != exitClean {
+	if status := execute([]string{"locks", "-nodes", nodes, "-match", "stock:*"}, Console{&out, &errs, nil}); status != ExitOK {
 		t.Fatalf("exit status %d: %s", status, &errs)
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
@@ -79,19 +80,19 @@ func TestLocksAreListedWithTheirHolders(t *testing.T) {
 	}
 
 	out.Reset()
-	if status := execute([]string{"locks", "-nodes", nodes, "-match", "cart*"}, console{&out, &errs, nil}); status != exitClean || strings.Contains(out.String(), "\x1b") {
+	if status := execute([]string{"locks", "-nodes", nodes, "-match", "cart*"}, Console{&out, &errs, nil}); status != ExitOK || strings.Contains(out.String(), "\x1b") {
 		t.Errorf("exit status %d, %q", status, &out)
 	}
 	out.Reset()
-	execute([]string{"locks", "-nodes", nodes, "-json", "-"}, console{&out, &errs, nil})
+	execute([]string{"locks", "-nodes", nodes, "-json", "-"}, Console{&out, &errs, nil})
 	var list lockList
 	if err := json.Unmarshal(out.Bytes(), &list); err != nil || len(list.Locks) != 3 || strings.Contains(out.String(), mine[:36]) {
 		t.Errorf("%v: %s", err, &out)
 	}
 
-	for i, want := range []int{exitWarned, exitProblems} {
+	for i, want := range []int{ExitWarnings, ExitProblems} {
 		stop[i]()
-		if status := execute([]string{"locks", "-nodes", nodes}, console{&out, &errs, nil}); status != want {
+		if status := execute([]string{"locks", "-nodes", nodes}, Console{&out, &errs, nil}); status != want {
 			t.Errorf("with %d nodes that do not answer the exit status is %d, want %d", i+1, status, want)
 		}
 	}
@@ -116,22 +117,22 @@ func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 		status       int
 		left         string
 	}{
-		{"yes", "yes\n", false, nil, exitClean, ",,"},
-		{"no", "\n", false, nil, exitFailed, mine + "," + mine + "," + mine},
-		{"no answer", "", false, nil, exitFailed, mine + "," + mine + "," + mine},
-		{"-yes", "", true, nil, exitClean, ",,"},
+		{"yes", "yes\n", false, nil, ExitOK, ",,"},
+		{"no", "\n", false, nil, ExitFailure, mine + "," + mine + "," + mine},
+		{"no answer", "", false, nil, ExitFailure, mine + "," + mine + "," + mine},
+		{"-yes", "", true, nil, ExitOK, ",,"},
 		{"another has come", "y\n", false, func() {
 			for _, c := range clients {
-				put(t, c, "stock:42", theirs, time.Hour)
+				SetKey(t, c, "stock:42", theirs, time.Hour)
 			}
-		}, exitFailed, theirs + "," + theirs + "," + theirs},
+		}, ExitFailure, theirs + "," + theirs + "," + theirs},
 	} {
 		for _, c := range clients {
-			put(t, c, "stock:42", mine, time.Hour)
+			SetKey(t, c, "stock:42", mine, time.Hour)
 		}
 		var out, errs bytes.Buffer
 		s.yes = test.yes
-		status := s.perform(&answering{test.meanwhile, strings.NewReader(test.answer)}, console{&out, &errs, nil})
+		status := s.runFree(&answering{test.meanwhile, strings.NewReader(test.answer)}, Console{&out, &errs, nil})
 		if left := strings.Join(holders(), ","); status != test.status || left != test.left {
 			t.Errorf("%s: exit status %d, and nodes hold %q\n%s%s", test.name, status, left, &out, &errs)
 		}
@@ -143,7 +144,7 @@ func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 	clients[1].FlushAll(context.Background())
 	clients[2].FlushAll(context.Background())
 	var out, errs bytes.Buffer
-	if status := s.perform(strings.NewReader("y\n"), console{&out, &errs, nil}); status != exitFailed || !strings.Contains(errs.String(), "nobody holds it") {
+	if status := s.runFree(strings.NewReader("y\n"), Console{&out, &errs, nil}); status != ExitFailure || !strings.Contains(errs.String(), "nobody holds it") {
 		t.Errorf("of a free key it says %s", &errs)
 	}
 }
@@ -163,8 +164,8 @@ func TestRefusalIsNoFreeLock(t *testing.T) {
 	nodes := strings.Join(urls, ",")
 	for _, args := range [][]string{{"free", "-yes", "-nodes", nodes, "stock:7"}, {"locks", "-nodes", nodes}} {
 		var out, errs bytes.Buffer
-		status := execute(args, console{&out, &errs, nil})
-		if status == exitClean || !strings.Contains(out.String(), "NOAUTH") || strings.Contains(out.String()+errs.String(), "no locks") || strings.Contains(errs.String(), "nobody") {
+		status := execute(args, Console{&out, &errs, nil})
+		if status == ExitOK || !strings.Contains(out.String(), "NOAUTH") || strings.Contains(out.String()+errs.String(), "no locks") || strings.Contains(errs.String(), "nobody") {
 			t.Errorf("%s: exit status %d\n%s%s", args[0], status, &out, &errs)
 		}
 	}
@@ -174,7 +175,7 @@ func TestRefusalIsNoFreeLock(t *testing.T) {
 func TestRunWithoutALockIsNotClean(t *testing.T) {
 	_, _, nodes := threeServers(t) // all in quarantine, as they have just started
 	var out, errs bytes.Buffer
-	if status := execute([]string{"run", "-nodes", nodes, "-d", "50ms", "-ttl", "10s"}, console{&out, &errs, nil}); status != exitFailed || !strings.Contains(out.String(), "no lock was to be had") {
+	if status := execute([]string{"run", "-nodes", nodes, "-d", "50ms", "-ttl", "10s"}, Console{&out, &errs, nil}); status != ExitFailure || !strings.Contains(out.String(), "no lock was to be had") {
 		t.Errorf("exit status %d\n%s%s", status, &out, &errs)
 	}
 }
@@ -200,7 +201,7 @@ func TestLocksAndFreeRefuseWhatIsNoUse(t *testing.T) {
 	} {
 		var out, errs bytes.Buffer
 		name, _, _ := strings.Cut(args, " ")
-		if status := execute(strings.Fields(args), console{&out, &errs, nil}); status != exitUsage || !strings.Contains(errs.String(), "help "+name) {
+		if status := execute(strings.Fields(args), Console{&out, &errs, nil}); status != ExitUsage || !strings.Contains(errs.String(), "help "+name) {
 			t.Errorf("%s: exit status %d, %s", args, status, &errs)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // lockSettings are what locks and free were asked for.
 type lockSettings struct {
-	nodes  nodeSet
+	nodes  NodeSet
 	prefix string
 	all    bool   // of locks
 	match  string // of locks
@@ -29,10 +29,10 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	fs.StringVar(&s.match, "match", "*", "")
 	fs.BoolVar(&s.all, "all", false, "")
 	fs.StringVar(&s.json, "json", "", "")
-	if _, err = parse(fs, args); err != nil {
+	if _, err = ParseFlags(fs, args); err != nil {
 		return s, err
 	}
-	s.nodes, err = parseServers(*nodes)
+	s.nodes, err = ParseRemoteNodes(*nodes)
 	return s, err
 }
 
@@ -50,15 +50,15 @@ func parseFree(args []string) (s lockSettings, err error) {
 		return s, errors.New("want one key after the flags, as \"redlock-bench locks\" shows it")
 	}
 	s.key = fs.Arg(0)
-	s.nodes, err = parseServers(*nodes)
+	s.nodes, err = ParseRemoteNodes(*nodes)
 	return s, err
 }
 
-// parseServers is like parseNodes but accepts only addresses. It rejects
+// ParseRemoteNodes is like ParseNodes but accepts only addresses. It rejects
 // duplicates, which would be counted twice toward the quorum.
-func parseServers(values []string) (nodeSet, error) {
+func ParseRemoteNodes(values []string) (NodeSet, error) {
 	if len(values) == 0 || isLocalSet(values[len(values)-1]) {
-		return nodeSet{}, errors.New("flag -nodes: want the addresses of all your nodes")
+		return NodeSet{}, errors.New("flag -nodes: want the addresses of all your nodes")
 	}
 	set, err := parseRemoteSet(values)
 	if err != nil {
@@ -66,7 +66,7 @@ func parseServers(values []string) (nodeSet, error) {
 	}
 	seen := map[string]int{}
 	for i, u := range set.URLs {
-		opts := mustParseURL(u)
+		opts := MustParseURL(u)
 		node := fmt.Sprintf("%s/%d", opts.Addr, opts.DB)
 		if opts.Network == "tcp" {
 			node = strings.ToLower(node)

@@ -26,11 +26,11 @@ func (l lockList) text() string {
 	}
 	for _, n := range l.Nodes {
 		if n.Error != "" {
-			fmt.Fprintf(&b, "cannot read %s: %s\n", n.Node, inLine(n.Error))
+			fmt.Fprintf(&b, "cannot read %s: %s\n", n.Node, Printable(n.Error))
 		}
 	}
 	for _, key := range l.Similar {
-		// Two spaces keep folded from wrapping the key.
+		// Two spaces keep cli.Wrap from wrapping the key.
 		fmt.Fprintf(&b, "no exact match; similar key:  %s\n", key)
 	}
 	if l.searchFailed {
@@ -50,7 +50,7 @@ func (f foundLock) who() string {
 	case f.Foreign:
 		return "unknown lock or data"
 	case f.Name != "":
-		return fmt.Sprintf("%s (%s)", inLine(f.Name), f.Holder)
+		return fmt.Sprintf("%s (%s)", Printable(f.Name), f.Holder)
 	}
 	return f.Holder
 }

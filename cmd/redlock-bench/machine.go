@@ -18,20 +18,21 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
 )
 
-// heading is what every report begins with.
-type heading struct {
+// Heading holds the fields that every report starts with.
+type Heading struct {
 	Started     time.Time `json:"started"`
 	Interrupted bool      `json:"interrupted"`
-	Software    software  `json:"software"`
-	Machine     machine   `json:"machine"`
+	Software    Software  `json:"software"`
+	Machine     Machine   `json:"machine"`
 }
 
-func newHeading() heading {
-	return heading{Started: time.Now(), Software: thisSoftware(), Machine: thisMachine()}
+// NewHeading returns the heading for a report that starts now.
+func NewHeading() Heading {
+	return Heading{Started: time.Now(), Software: CurrentSoftware(), Machine: thisMachine()}
 }
 
-// machine is what was measured on.
-type machine struct {
+// Machine describes the host that a benchmark ran on.
+type Machine struct {
 	CPUs       int    `json:"cpus"`
 	CPU        string `json:"cpu,omitempty"`
 	GOMAXPROCS int    `json:"gomaxprocs"`
@@ -41,8 +42,8 @@ type machine struct {
 	Go         string `json:"go"`
 }
 
-func thisMachine() machine {
-	m := machine{
+func thisMachine() Machine {
+	m := Machine{
 		CPUs: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0), OS: runtime.GOOS, Arch: runtime.GOARCH, Go: runtime.Version(),
 	}
 	if all, err := cpu.Info(); err == nil && len(all) > 0 {
@@ -52,21 +53,22 @@ func thisMachine() machine {
 	return m
 }
 
-func (m machine) String() string {
+func (m Machine) String() string {
 	return fmt.Sprintf("%d CPUs (%s), GOMAXPROCS %d, %s/%s %s, %s", m.CPUs, cmp.Or(m.CPU, "unknown"), m.GOMAXPROCS, m.OS, m.Arch, m.Kernel, m.Go)
 }
 
-// software is what was measured with.
-type software struct {
+// Software lists the versions that a benchmark was built from.
+type Software struct {
 	Bench   string `json:"redlock_bench"`
 	Commit  string `json:"commit,omitempty"`
 	Library string `json:"quorumlock"`
 	GoRedis string `json:"go_redis"`
 }
 
-// thisSoftware asks once: it may take another program to know the commit.
-var thisSoftware = sync.OnceValue(func() software {
-	s := software{
+// CurrentSoftware returns the versions in this executable. The result is cached,
+// because finding the commit may require running git.
+var CurrentSoftware = sync.OnceValue(func() Software {
+	s := Software{
 		Bench: "unknown", Library: rival.Version("github.com/quorumlock/quorumlock"), GoRedis: rival.Version("github.com/redis/go-redis/v9"),
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {

@@ -29,7 +29,7 @@ func TestCommitIsKnownFromTheBuild(t *testing.T) {
 
 func TestNodesAtADistance(t *testing.T) {
 	stdout, stderr, status := outcome(strings.Fields("-nodes embedded:3 -n 8 -c 2 -rtt 30ms,31ms -busy 3")...)
-	if status != exitClean || !strings.Contains(stdout, "round trips take 30ms longer") || !strings.Contains(stdout, "busy key: tried ") {
+	if status != ExitOK || !strings.Contains(stdout, "round trips take 30ms longer") || !strings.Contains(stdout, "busy key: tried ") {
 		t.Errorf("exit status %d\n%s%s", status, stdout, stderr)
 	}
 	for args, want := range map[string]string{

@@ -28,7 +28,7 @@ const mainEnv = "REDLOCK_BENCH_TEST_MAIN"
 
 func TestMain(m *testing.M) {
 	// A child that measures is this program too, and must not run the tests again.
-	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == measuring {
+	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == MeasureName {
 		main()
 	}
 	logging.Disable()
@@ -61,7 +61,7 @@ func begin(t *testing.T, c *exec.Cmd) io.ReadCloser {
 // outcome does what the command does.
 func outcome(args ...string) (stdout, stderr string, status int) {
 	var out, errs bytes.Buffer
-	status = execute(args, console{&out, &errs, nil})
+	status = execute(args, Console{&out, &errs, nil})
 	return out.String(), errs.String(), status
 }
 
@@ -142,7 +142,7 @@ func TestJSONGoesWhereItIsWanted(t *testing.T) {
 			text = stdout
 		}
 		var r report
-		if err := json.Unmarshal(object, &r); err != nil || status != exitClean || !r.Check.Clean {
+		if err := json.Unmarshal(object, &r); err != nil || status != ExitOK || !r.Check.Clean {
 			t.Errorf("-json %s: exit status %d, %v:\n%s", name, status, err, object)
 		}
 		if !strings.Contains(text, "verdict: clean") {
@@ -168,7 +168,7 @@ func TestInterruptEndsARunCleanly(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Wait()
-	if got := c.ProcessState.ExitCode(); got != exitInterrupted || !strings.HasSuffix(string(text), "verdict: clean, interrupted\n") {
+	if got := c.ProcessState.ExitCode(); got != ExitInterrupted || !strings.HasSuffix(string(text), "verdict: clean, interrupted\n") {
 		t.Errorf("exit status %d\n%s", got, text)
 	}
 }
@@ -176,7 +176,7 @@ func TestInterruptEndsARunCleanly(t *testing.T) {
 func TestSecondInterruptEndsTheProgramAtOnce(t *testing.T) {
 	signals := make(chan os.Signal)
 	cancelled, exited := make(chan struct{}), make(chan int)
-	go heed(signals, func() { close(cancelled) }, func(status int) { exited <- status }, io.Discard)
+	go HandleSignals(signals, func() { close(cancelled) }, func(status int) { exited <- status }, io.Discard)
 	signals <- os.Interrupt
 	<-cancelled
 	select {
@@ -185,7 +185,7 @@ func TestSecondInterruptEndsTheProgramAtOnce(t *testing.T) {
 	default:
 	}
 	signals <- os.Interrupt
-	if got := <-exited; got != exitInterrupted {
+	if got := <-exited; got != ExitInterrupted {
 		t.Errorf("exit status %d", got)
 	}
 }

@@ -14,9 +14,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// measuring is how this program calls itself for one measurement. It is no command for
-// people.
-const measuring = "measure"
+// MeasureName is the name under which the program must register MeasureCommand. Command
+// runs each measurement in a child process with this argument. It is not meant for
+// users.
+const MeasureName = "measure"
 
 // task is one measurement, taken in a process that does nothing else.
 type task struct {
@@ -40,11 +41,12 @@ const (
 	settling = 300 * time.Millisecond
 )
 
-// measureCommand takes the measurement that standard input names.
-func measureCommand(args []string, c console) (int, error) {
+// MeasureCommand reads one task from standard input, measures it and writes the result
+// to standard output as JSON.
+func MeasureCommand(args []string, c Console) (int, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	go heed(c.signals, cancel, os.Exit, c.stderr)
+	go HandleSignals(c.Signals, cancel, os.Exit, c.Stderr)
 	var t task
 	if err := json.NewDecoder(os.Stdin).Decode(&t); err != nil {
 		return 0, errors.New("measure is how compare calls itself, and no command for people")
@@ -58,10 +60,10 @@ func measureCommand(args []string, c console) (int, error) {
 	if err != nil {
 		a = answer{Error: err.Error()}
 	}
-	if json.NewEncoder(c.stdout).Encode(a) != nil || err != nil {
-		return exitFailed, nil
+	if json.NewEncoder(c.Stdout).Encode(a) != nil || err != nil {
+		return ExitFailure, nil
 	}
-	return exitClean, nil
+	return ExitOK, nil
 }
 
 // measure does the task. When ctx ends it stops early, with an error.
@@ -75,7 +77,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	}
 	m := meter{pids: t.PIDs}
 	for _, u := range t.Site.URLs {
-		d, err := direct(u)
+		d, err := NewClient(u)
 		if err != nil {
 			return f, err
 		}
@@ -102,7 +104,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	// What closing complains of is no reason to throw the figures away. Who hangs in it is
 	// left to the end of the process.
 	closed := make(chan error, 1)
-	go func() { closed <- closeAll(ctx, lockers) }()
+	go func() { closed <- CloseAll(ctx, lockers) }()
 	select {
 	case complaint := <-closed:
 		if complaint != nil {
@@ -133,41 +135,41 @@ func (t task) left(ctx context.Context, m meter) *int {
 
 // underLoad has workers do cycles, and counts what ends within the time.
 func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f figures, err error) {
-	l := load{name: t.Mode, lockers: lockers, workers: t.Workers, seed: 1, hold: t.Hold, keys: distinct}
+	l := Config{Name: t.Mode, Lockers: lockers, Workers: t.Workers, Seed: 1, Hold: t.Hold, Keys: DistinctKeys}
 	shared := func(int) []string { return []string{"shared"} }
 	if t.Mode == modeContended {
-		l.keys = shared
+		l.Keys = shared
 	}
 	epoch := time.Now()
 	if t.Beside > 0 {
 		last := len(lockers) - 1
-		l.lockers = lockers[:last]
-		_, end, err := load{lockers: l.lockers, workers: t.Beside, first: t.Workers}.beset(ctx, lockers[last], epoch)
+		l.Lockers = lockers[:last]
+		_, end, err := Config{Lockers: l.Lockers, Workers: t.Beside, FirstID: t.Workers}.StartBlocked(ctx, lockers[last], epoch)
 		if err != nil {
 			return f, err
 		}
 		defer end()
 	}
-	c := l.start(ctx, epoch)
-	c.pass(t.WarmUp)
+	c := l.Start(ctx, epoch)
+	c.Sleep(t.WarmUp)
 	from := m.read(ctx, c, true)
-	c.pass(t.Length)
+	c.Sleep(t.Length)
 	to := m.read(ctx, c, false)
-	waiting := c.underWay()
+	waiting := c.InFlight()
 	if t.Act != "" {
 		f.Fault, err = t.throughFault(c, from.at, to.at)
 	}
-	f.Cut = c.stop(patience)
+	f.Cut = c.Stop(patience)
 
 	took := to.at - from.at
-	x := count(c.between(from.at, to.at))
-	f.Seconds, f.Cycles, f.Rate, f.Failed = took.Seconds(), x.ok, float64(x.ok)/took.Seconds(), x.failed
-	f.Acquire, f.Release, f.Cycle = x.acquire.latency(), x.release.latency(), x.cycle.latency()
+	x := Summarize(c.Between(from.at, to.at))
+	f.Seconds, f.Cycles, f.Rate, f.Failed = took.Seconds(), x.OK, float64(x.OK)/took.Seconds(), x.Failed
+	f.Acquire, f.Release, f.Cycle = x.Acquire.Latency(), x.Release.Latency(), x.Cycle.Latency()
 	f.Others = othersOf(from, to)
 	if t.Act == "" {
-		f.Cost = costOf(from, to, x.ok)
+		f.Cost = costOf(from, to, x.OK)
 	}
-	for _, e := range c.firstErrors() {
+	for _, e := range c.FirstErrors() {
 		f.FirstError = cmp.Or(f.FirstError, e)
 	}
 	if t.Mode == modeContended {
@@ -177,12 +179,12 @@ func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f
 			f.Contended["commands_per_handover"] = commands
 		}
 	}
-	f.Overlaps = len(c.recorded().Judge().Overlaps)
+	f.Overlaps = len(c.History().Judge().Overlaps)
 	return f, errors.Join(err, ctx.Err())
 }
 
-// pass lets the crew work for a time.
-func (c *crew) pass(d time.Duration) {
+// Sleep blocks for d, or until the pool is canceled.
+func (c *Pool) Sleep(d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-c.ctx.Done():
@@ -192,22 +194,22 @@ func (c *crew) pass(d time.Duration) {
 // fairness is how a crew shared its one key from one moment to another. A handover is to
 // another worker; back to the same does not count. Waits that had not ended count with
 // their age.
-func (c *crew) fairness(waiting []call, from, to time.Duration) (f part, handovers int64) {
+func (c *Pool) fairness(waiting []Call, from, to time.Duration) (f part, handovers int64) {
 	type turn struct {
 		worker int
 		at     time.Duration
 	}
 	var turns []turn
-	waits := newTimes()
-	for w, x := range c.between(from, forever) {
-		if x.acquired >= from && x.acquired < to {
-			turns = append(turns, turn{w.place, x.acquired})
-			waits.add(x.acquired - x.called)
+	waits := NewDurations()
+	for w, x := range c.Between(from, Forever) {
+		if x.Acquired >= from && x.Acquired < to {
+			turns = append(turns, turn{w.place, x.Acquired})
+			waits.Add(x.Acquired - x.Called)
 		}
 	}
 	for _, call := range waiting {
-		if !call.releasing {
-			waits.add(to - max(call.began, from))
+		if !call.Releasing {
+			waits.Add(to - max(call.Began, from))
 		}
 	}
 	slices.SortFunc(turns, func(a, b turn) int { return cmp.Compare(a.at, b.at) })
@@ -220,7 +222,7 @@ func (c *crew) fairness(waiting []call, from, to time.Duration) (f part, handove
 	}
 	slices.SortFunc(shares, func(a, b int64) int { return cmp.Compare(b, a) })
 	f = part{"handovers": handovers, "handovers_per_s": float64(handovers) / (to - from).Seconds(), "jain": jain(shares), "shares": shares}
-	if l := waits.latency(); l != nil {
+	if l := waits.Latency(); l != nil {
 		f["wait_p50_us"], f["wait_p99_us"], f["longest_wait_us"], f["longest_over_median_wait"] = l.P50, l.P99, l.Max, l.Max/max(l.P50, 1)
 	}
 	return f, handovers

@@ -11,7 +11,7 @@ import (
 
 // throughFault does something to nodes while the crew works, and follows what becomes of
 // the load, which was healthy from one moment to another.
-func (t task) throughFault(c *crew, from, healthy time.Duration) (part, error) {
+func (t task) throughFault(c *Pool, from, healthy time.Duration) (part, error) {
 	before := c.spell(from, healthy, nil)
 	x := part{"healthy": before}
 	goroutines := runtime.NumGoroutine()
@@ -23,16 +23,16 @@ func (t task) throughFault(c *crew, from, healthy time.Duration) (part, error) {
 	if err := t.each(act); err != nil {
 		return nil, err
 	}
-	began := c.now()
-	c.pass(t.Faulty)
-	over, hanging := c.now(), c.underWay()
+	began := c.Now()
+	c.Sleep(t.Faulty)
+	over, hanging := c.Now(), c.InFlight()
 	x["goroutines_at_end_of_fault"], x["heap_at_end_of_fault_mb"] = runtime.NumGoroutine(), heap()/(1<<20)
 	x["goroutines_more"] = runtime.NumGoroutine() - goroutines
 	var undone error
 	if t.Act == nodes.Stop {
 		undone = t.each((*process.Process).Resume)
-		c.pass(t.After)
-		x["after"] = c.spell(over, c.now(), nil)
+		c.Sleep(t.After)
+		x["after"] = c.spell(over, c.Now(), nil)
 	}
 	x["fault_began_s"], x["fault_ended_s"] = (began - from).Seconds(), (over - from).Seconds()
 	during := c.spell(began, over, hanging)
@@ -46,7 +46,7 @@ func (t task) throughFault(c *crew, from, healthy time.Duration) (part, error) {
 	c.extremes(x, hanging, began, over)
 	const tenth = time.Second / 10
 	var timeline []part
-	for at := from; at+tenth <= c.now(); at += tenth {
+	for at := from; at+tenth <= c.Now(); at += tenth {
 		s := c.spell(at, at+tenth, nil)
 		moment := part{"at_s": (at - from).Seconds(), "cycles_per_s": s.Rate, "failed": s.Failed}
 		if s.Acquire != nil {
@@ -60,7 +60,7 @@ func (t task) throughFault(c *crew, from, healthy time.Duration) (part, error) {
 
 // each does something to the processes of the nodes that a fault is for.
 func (t task) each(do func(*process.Process) error) error {
-	return atOnce(min(t.Nodes, len(t.PIDs)), func(i int) error {
+	return Parallel(min(t.Nodes, len(t.PIDs)), func(i int) error {
 		p, err := process.NewProcess(int32(t.PIDs[i]))
 		if err != nil {
 			return err
@@ -75,42 +75,42 @@ type spell struct {
 	Cycles  int64    `json:"cycles"` // that ended in it
 	Rate    float64  `json:"cycles_per_s"`
 	Failed  int64    `json:"failed"`
-	Acquire *latency `json:"acquire,omitempty"`
+	Acquire *Latency `json:"acquire,omitempty"`
 }
 
 // spell is what ended from one moment to another. Acquires that hung then are as old as
 // they were.
-func (c *crew) spell(from, to time.Duration, hanging []call) spell {
-	x := count(c.between(from, to))
+func (c *Pool) spell(from, to time.Duration, hanging []Call) spell {
+	x := Summarize(c.Between(from, to))
 	for _, h := range hanging {
-		if !h.releasing && h.began >= from {
-			x.acquire.add(to - h.began)
+		if !h.Releasing && h.Began >= from {
+			x.Acquire.Add(to - h.Began)
 		}
 	}
 	took := (to - from).Seconds()
-	return spell{Seconds: took, Cycles: x.ok, Rate: float64(x.ok) / took, Failed: x.failed, Acquire: x.acquire.latency()}
+	return spell{Seconds: took, Cycles: x.OK, Rate: float64(x.OK) / took, Failed: x.Failed, Acquire: x.Acquire.Latency()}
 }
 
 // extremes are the longest calls in a fault, also those that had not returned by its end,
 // and how many of these had lasted a second or more.
-func (c *crew) extremes(x part, hanging []call, from, to time.Duration) {
+func (c *Pool) extremes(x part, hanging []Call, from, to time.Duration) {
 	acquire, release, unfinished := time.Duration(0), time.Duration(0), 0
-	for _, y := range c.between(from, to) {
-		if y.acquired == 0 { // it failed
-			y.acquired, y.released = y.ended, y.ended
+	for _, y := range c.Between(from, to) {
+		if y.Acquired == 0 { // it failed
+			y.Acquired, y.Released = y.Ended, y.Ended
 		}
-		acquire, release = max(acquire, y.acquired-max(y.called, from)), max(release, y.ended-max(y.released, from))
+		acquire, release = max(acquire, y.Acquired-max(y.Called, from)), max(release, y.Ended-max(y.Released, from))
 	}
 	for _, h := range hanging {
-		if age := to - max(h.began, from); h.releasing {
+		if age := to - max(h.Began, from); h.Releasing {
 			release = max(release, age)
 		} else {
 			acquire = max(acquire, age)
 		}
-		if to-h.began >= time.Second {
+		if to-h.Began >= time.Second {
 			unfinished++
 		}
 	}
-	x["longest_acquire_ms"], x["longest_release_ms"], x["longest_call_ms"] = millis(acquire), millis(release), millis(max(acquire, release))
+	x["longest_acquire_ms"], x["longest_release_ms"], x["longest_call_ms"] = Millis(acquire), Millis(release), Millis(max(acquire, release))
 	x["unfinished"] = unfinished
 }

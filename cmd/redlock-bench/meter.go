@@ -34,14 +34,14 @@ const unknown = -1
 
 // read asks the servers last where the reading begins a measurement, so that nothing which
 // the meter does is in it, and first where it ends one.
-func (m meter) read(ctx context.Context, c *crew, begins bool) (r reading) {
+func (m meter) read(ctx context.Context, c *Pool, begins bool) (r reading) {
 	if begins {
 		r.commands, r.wire = m.traffic(ctx, true)
 	}
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)
 	r.allocs, r.bytes = mem.Mallocs, mem.TotalAlloc
-	r.at = c.now()
+	r.at = c.Now()
 	r.own, r.served = used(os.Getpid()), unknown
 	if len(m.pids) > 0 {
 		r.served = used(m.pids...)
@@ -77,7 +77,7 @@ func used(pids ...int) (sum float64) {
 // traffic is how many commands the servers have run and how many bytes went over the wire,
 // with what it takes to ask, which counts later, or without.
 func (m meter) traffic(ctx context.Context, asking bool) (commands, wire int64) {
-	ctx, cancel := context.WithTimeout(ctx, introPatience)
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 	for _, d := range m.servers {
 		fields, err := d.Fields(ctx, "stats")

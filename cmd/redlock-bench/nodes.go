@@ -16,29 +16,29 @@ import (
 
 // Kinds of nodes.
 const (
-	kindEmbedded = "embedded"
-	kindSpawn    = "spawn"
-	kindRemote   = "remote"
-	kindCompose  = "compose" // of a drill
+	KindEmbedded = "embedded"
+	KindSpawn    = "spawn"
+	KindRemote   = "remote"
+	KindCompose  = "compose" // drills only
 )
 
-// mostNodes is how many nodes a Locker takes.
-const mostNodes = 15
+// MaxNodes is the largest number of nodes that a Locker accepts.
+const MaxNodes = 15
 
-// nodeSet says which nodes are meant.
-type nodeSet struct {
+// NodeSet is the parsed value of the -nodes flag.
+type NodeSet struct {
 	Kind    string
 	Count   int
-	URLs    []string // of remote nodes, with their passwords
-	Project string   // of Compose
+	URLs    []string // remote nodes only; may contain passwords
+	Project string   // Docker Compose project
 }
 
-// parseNodes parses the values of -nodes. Address lists accumulate; embedded:N
+// ParseNodes parses the values of -nodes. Address lists accumulate; embedded:N
 // and spawn:N apply only as the last value. Errors never contain a password.
-func parseNodes(values ...string) (nodeSet, error) {
+func ParseNodes(values ...string) (NodeSet, error) {
 	const want = "want embedded:N, spawn:N, or URLs"
 	if len(values) == 0 {
-		return nodeSet{}, errors.New(want)
+		return NodeSet{}, errors.New(want)
 	}
 	if last := values[len(values)-1]; isLocalSet(last) {
 		return parseLocalSet(strings.TrimSpace(last))
@@ -53,49 +53,50 @@ func parseNodes(values ...string) (nodeSet, error) {
 // isLocalSet reports whether text names nodes that this program starts.
 func isLocalSet(text string) bool {
 	kind, _, _ := strings.Cut(strings.TrimSpace(text), ":")
-	return kind == kindEmbedded || kind == kindSpawn
+	return kind == KindEmbedded || kind == KindSpawn
 }
 
 // parseLocalSet parses embedded[:N] or spawn[:N].
-func parseLocalSet(text string) (nodeSet, error) {
+func parseLocalSet(text string) (NodeSet, error) {
 	kind, number, found := strings.Cut(text, ":")
 	if !found {
 		number = "5"
 	}
 	if strings.ContainsAny(number, ":@") {
-		return nodeSet{}, fmt.Errorf("%s:N cannot be combined with addresses", kind)
+		return NodeSet{}, fmt.Errorf("%s:N cannot be combined with addresses", kind)
 	}
 	n, err := strconv.Atoi(number)
-	if err != nil || n < 1 || n > mostNodes {
-		return nodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", text, kind, mostNodes)
+	if err != nil || n < 1 || n > MaxNodes {
+		return NodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", text, kind, MaxNodes)
 	}
-	return nodeSet{Kind: kind, Count: n}, nil
+	return NodeSet{Kind: kind, Count: n}, nil
 }
 
 // parseRemoteSet combines the address lists among values.
-func parseRemoteSet(values []string) (nodeSet, error) {
+func parseRemoteSet(values []string) (NodeSet, error) {
 	urls, err := redisaddr.URLs(slices.DeleteFunc(slices.Clone(values), isLocalSet)...)
-	if len(urls) > mostNodes {
-		err = fmt.Errorf("%d URLs: want 1 to %d", len(urls), mostNodes)
+	if len(urls) > MaxNodes {
+		err = fmt.Errorf("%d URLs: want 1 to %d", len(urls), MaxNodes)
 	}
-	return nodeSet{Kind: kindRemote, Count: len(urls), URLs: urls}, err
+	return NodeSet{Kind: KindRemote, Count: len(urls), URLs: urls}, err
 }
 
 // parseHarmed reads the value of -nodes for a drill, which takes only nodes that it may
 // harm.
-func parseHarmed(text string) (nodeSet, error) {
+func parseHarmed(text string) (NodeSet, error) {
 	kind, project, named := strings.Cut(strings.TrimSpace(text), ":")
-	if kind == kindCompose && named == (project != "") && !strings.ContainsAny(project, ":@") {
-		return nodeSet{Kind: kindCompose, Count: nodes.ComposeNodes, Project: project}, nil
+	if kind == KindCompose && named == (project != "") && !strings.ContainsAny(project, ":@") {
+		return NodeSet{Kind: KindCompose, Count: nodes.ComposeNodes, Project: project}, nil
 	}
-	if set, err := parseNodes(text); err == nil && set.Kind == kindSpawn {
+	if set, err := ParseNodes(text); err == nil && set.Kind == KindSpawn {
 		return set, nil
 	}
-	return nodeSet{}, fmt.Errorf("want spawn:N with N from 1 to %d, compose or compose:PROJECT: a drill harms its nodes, so it takes none but these", mostNodes)
+	return NodeSet{}, fmt.Errorf("want spawn:N with N from 1 to %d, compose or compose:PROJECT: a drill harms its nodes, so it takes none but these", MaxNodes)
 }
 
-// mustParseURL returns the options of a URL from a nodeSet.
-func mustParseURL(nodeURL string) *redis.Options {
+// MustParseURL returns the options of a URL from a NodeSet. It panics if the URL is
+// invalid.
+func MustParseURL(nodeURL string) *redis.Options {
 	opts, err := redis.ParseURL(nodeURL)
 	if err != nil {
 		panic("node URL was not validated")
@@ -103,12 +104,11 @@ func mustParseURL(nodeURL string) *redis.Options {
 	return opts
 }
 
-// masked is a node's URL for people: without its password, and without its
-// parameters.
-func masked(nodeURL string) string {
+// RedactURL returns nodeURL for display, without its password and parameters.
+func RedactURL(nodeURL string) string {
 	u, err := url.Parse(nodeURL)
 	if err != nil {
-		return "a node" // parseNodes has excluded it
+		return "a node" // unreachable: ParseNodes rejects such URLs
 	}
 	u.RawQuery, u.Fragment = "", ""
 	return u.Redacted()

@@ -15,8 +15,8 @@ func TestNodeURLsAreRead(t *testing.T) {
 		"redis://[::1]:7000,unix:///run/r.s":   {"redis://[::1]:7000", "unix:///run/r.s"},
 		"redis://u:p@h,redis://:p,q@h2:6380/1": {"redis://u:p@h", "redis://:p,q@h2:6380/1"},
 	} {
-		set, err := parseNodes(text)
-		if err != nil || set.Kind != kindRemote || set.Count != len(want) || !slices.Equal(set.URLs, want) {
+		set, err := ParseNodes(text)
+		if err != nil || set.Kind != KindRemote || set.Count != len(want) || !slices.Equal(set.URLs, want) {
 			t.Errorf("%q: %+v, %v", text, set, err)
 		}
 	}
@@ -32,7 +32,7 @@ func TestPasswordsAreMasked(t *testing.T) {
 		"unix://user:hunter2@/run/r.s?db=1":     "unix://user:xxxxx@/run/r.s",
 		"redis://h:1?client_name=hunter2#hunt2": "redis://h:1",
 	} {
-		if got := masked(u); got != want {
+		if got := RedactURL(u); got != want {
 			t.Errorf("%s is shown as %s, want %s", u, got, want)
 		}
 	}

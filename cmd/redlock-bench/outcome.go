@@ -43,7 +43,7 @@ func (b beyond) String() string {
 	if b.Grants == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%s of %d, at %s", us(b.LongestMS*1000), b.Grants, seconds(b.AtS))
+	return fmt.Sprintf("%s of %d, at %s", FormatMicros(b.LongestMS*1000), b.Grants, seconds(b.AtS))
 }
 
 // recovery is a majority that was silent and came back.
@@ -65,13 +65,13 @@ func (r *report) take(acts []nodes.Played, holds []history.Hold, s settings, end
 	r.Outcome = measure(holds, out, end)
 	r.Outcome.AimFirstGrantS = (max(s.ttl, need) + time.Second).Seconds()
 	for _, a := range acts {
-		ra := reportAct{Kind: string(a.Fault), LagMS: millis(a.Lag), BeganS: a.Began.Seconds(), DoneS: a.Done.Seconds(), Proof: a.Proof}
+		ra := reportAct{Kind: string(a.Fault), LagMS: Millis(a.Lag), BeganS: a.Began.Seconds(), DoneS: a.Done.Seconds(), Proof: a.Proof}
 		for _, n := range a.Nodes {
 			ra.Nodes = append(ra.Nodes, fmt.Sprint("n", n+1))
 		}
 		if a.Err != nil {
 			ra.Error = a.Err.Error()
-			r.Check.fault("%v at %.1fs did not happen, so this drill says nothing of it: %s", a.Act, ra.BeganS, oneLine(ra.Error))
+			r.Check.fault("%v at %.1fs did not happen, so this drill says nothing of it: %s", a.Act, ra.BeganS, OneLine(ra.Error))
 		}
 		r.Faults = append(r.Faults, ra)
 	}
@@ -87,7 +87,7 @@ func (r *report) take(acts []nodes.Played, holds []history.Hold, s settings, end
 
 // measure is what the faults did to the lock, by what was held. It sorts holds.
 func measure(holds []history.Hold, out history.Outages, end time.Duration) *outcomes {
-	o := &outcomes{Grants: len(holds), Recoveries: []recovery{}, AimBeyondMS: millis(aimBeyond)}
+	o := &outcomes{Grants: len(holds), Recoveries: []recovery{}, AimBeyondMS: Millis(aimBeyond)}
 	for i, took := range history.Waits(holds) {
 		b, at := &o.Calm, holds[i].Acquired
 		if atFault := out.AtFault(at-took, at); atFault >= out.TooMany() {
@@ -96,7 +96,7 @@ func measure(holds []history.Hold, out history.Outages, end time.Duration) *outc
 			b = &o.Minority
 		}
 		b.Grants++
-		if ms := millis(took); ms > b.LongestMS {
+		if ms := Millis(took); ms > b.LongestMS {
 			b.LongestMS, b.AtS = ms, at.Seconds()
 		}
 	}

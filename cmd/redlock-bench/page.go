@@ -14,7 +14,7 @@ import (
 // chapterPage is a chapter of the page.
 type chapterPage struct {
 	Title  string
-	Tables []table
+	Tables []Table
 	Bars   []bars
 	Curves []curve
 }
@@ -57,7 +57,7 @@ func (r comparison) html(w io.Writer) error {
 	}
 	return htmlPage.Execute(w, map[string]any{
 		"Title": "Locks compared: " + strings.Join(names, ", "), "Where": r.where(), "Warnings": r.Warnings(), "About": r.About(),
-		"Parts": append(parts, chapterPage{Title: r.contestants().Title, Tables: []table{r.contestants()}}),
+		"Parts": append(parts, chapterPage{Title: r.contestants().Title, Tables: []Table{r.contestants()}}),
 	})
 }
 
@@ -127,7 +127,7 @@ func hasPlace(name string) error {
 		}
 	}
 	if err != nil {
-		return badFlag{fmt.Errorf("flag -write: %w (%s)", err, name)}
+		return FlagError{fmt.Errorf("flag -write: %w (%s)", err, name)}
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func (r comparison) document(name string) error {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "\n%s\n%s\n", r.where(), strings.Join(slices.Concat(r.About(), r.Warnings()), "\n"))
 	for _, t := range r.Tables() {
-		t.markdown(&b)
+		t.WriteMarkdown(&b)
 	}
 	b.WriteString("\n")
 	if text, err = between(text, b.Bytes()); err != nil {

@@ -38,7 +38,7 @@ func TestDocumentIsLeftAloneWhenThereIsNothingToSay(t *testing.T) {
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := comparison{heading: heading{Interrupted: true}}
+	c := comparison{Heading: Heading{Interrupted: true}}
 	if err := c.document(name); err == nil || !strings.Contains(err.Error(), "interrupted") {
 		t.Error(err)
 	}

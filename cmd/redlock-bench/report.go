@@ -14,7 +14,7 @@ import (
 // report is the outcome of a run or a drill. As JSON its field names stay what they are;
 // fields may be added. Times are in the unit that the name ends with.
 type report struct {
-	heading
+	Heading
 	Settings reportSettings `json:"settings"`
 	Nodes    []reportNode   `json:"nodes"`
 	Faults   []reportAct    `json:"faults,omitempty"`   // of a drill, in the order in which they were made
@@ -62,9 +62,9 @@ type reportPhase struct {
 	OK       int64               `json:"ok"` // cycles that succeeded
 	Rate     float64             `json:"cycles_per_s"`
 	Due      int64               `json:"due,omitempty"` // cycles that were, at a fixed rate
-	Failed   map[string]int64    `json:"failed"`        // by failureNames, all of them
+	Failed   map[string]int64    `json:"failed"`        // by load.FailureNames, all of them
 	CutShort int64               `json:"cut_short"`
-	Took     map[string]*latency `json:"latency"` // by steps, of cycles that succeeded
+	Took     map[string]*Latency `json:"latency"` // by steps, of cycles that succeeded
 	Errors   map[string]string   `json:"first_errors,omitempty"`
 }
 
@@ -73,10 +73,10 @@ var steps = []string{"acquire", "hold", "release", "cycle"}
 
 // Latencies are a table, unless there are none.
 func (p reportPhase) Latencies() string {
-	t := table{Head: []string{"", "p50", "p99", "p99.9", "max"}, Words: 1}
+	t := Table{Head: []string{"", "p50", "p99", "p99.9", "max"}, TextColumns: 1}
 	for _, name := range steps {
 		if l := p.Took[name]; l != nil && p.OK > 0 {
-			t.Rows = append(t.Rows, []string{name, us(l.P50), us(l.P99), us(l.P999), us(l.Max)})
+			t.Rows = append(t.Rows, []string{name, FormatMicros(l.P50), FormatMicros(l.P99), FormatMicros(l.P999), FormatMicros(l.Max)})
 		}
 	}
 	if t.Rows == nil {
@@ -103,10 +103,10 @@ type reportCheck struct {
 }
 
 // report begins the report of a session on the nodes that were found.
-func (s settings) report(found []seen, durable bool) report {
-	r := report{heading: newHeading(), Settings: reportSettings{
-		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: millis(s.ttl),
-		NodeTimeoutMS: millis(s.nodeTimeout), Keys: s.keys, HoldMS: millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
+func (s settings) report(found []NodeState, durable bool) report {
+	r := report{Heading: NewHeading(), Settings: reportSettings{
+		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: Millis(s.ttl),
+		NodeTimeoutMS: Millis(s.nodeTimeout), Keys: s.keys, HoldMS: Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
 		Proxied: s.relayed(), Rate: s.rate,
 	}}
 	switch {
@@ -116,12 +116,12 @@ func (s settings) report(found []seen, durable bool) report {
 		r.Settings.PhaseS = s.length.Seconds()
 	}
 	for _, d := range s.rtt {
-		r.Settings.RTTMS = append(r.Settings.RTTMS, millis(d))
+		r.Settings.RTTMS = append(r.Settings.RTTMS, Millis(d))
 	}
 	for i, f := range found {
-		n := reportNode{Name: fmt.Sprint("n", i+1), URL: f.url, Server: f.server}
-		if f.err != nil {
-			n.Error = f.err.Error()
+		n := reportNode{Name: fmt.Sprint("n", i+1), URL: f.URL, Server: f.Server}
+		if f.Err != nil {
+			n.Error = f.Err.Error()
 		}
 		r.Nodes = append(r.Nodes, n)
 	}
@@ -129,20 +129,20 @@ func (s settings) report(found []seen, durable bool) report {
 }
 
 // phase sums up what a crew did in a time.
-func (c *crew) phase(took time.Duration) reportPhase {
-	t := count(c.between(0, forever))
+func (c *Pool) phase(took time.Duration) reportPhase {
+	t := Summarize(c.Between(0, Forever))
 	r := reportPhase{
-		Name: c.name, Seconds: took.Seconds(), OK: t.ok, Rate: float64(t.ok) / max(took, 1).Seconds(), CutShort: t.cut, Failed: t.by,
-		Took: make(map[string]*latency), Errors: c.firstErrors(),
+		Name: c.Name, Seconds: took.Seconds(), OK: t.OK, Rate: float64(t.OK) / max(took, 1).Seconds(), CutShort: t.Interrupted, Failed: t.Failures,
+		Took: make(map[string]*Latency), Errors: c.FirstErrors(),
 	}
-	if r.Due = int64(took.Seconds() * float64(c.rate)); c.rate > 0 && c.cycles > 0 {
-		r.Due = int64(c.cycles)
+	if r.Due = int64(took.Seconds() * float64(c.Rate)); c.Rate > 0 && c.Cycles > 0 {
+		r.Due = int64(c.Cycles)
 	}
-	for i, took := range []times{t.acquire, t.hold, t.release, t.cycle} {
-		if steps[i] == "hold" && c.hold == 0 {
+	for i, took := range []Durations{t.Acquire, t.Hold, t.Release, t.Cycle} {
+		if steps[i] == "hold" && c.Hold == 0 {
 			continue // nothing was held any longer than it takes to let go
 		}
-		r.Took[steps[i]] = took.latency()
+		r.Took[steps[i]] = took.Latency()
 	}
 	return r
 }
@@ -151,8 +151,8 @@ func (c *crew) phase(took time.Duration) reportPhase {
 // were asked for, every lease must have one. A node that cannot be asked is named and does
 // not make a run unclean, as long as a majority can: losing some is what the lock is for.
 // What was found wrong before counts as well.
-func (r *report) judge(run history.Run, found []seen, closing error) {
-	keys, notAsked := left(found)
+func (r *report) judge(run history.Run, found []NodeState, closing error) {
+	keys, notAsked := Leftovers(found)
 	run.Left = keys
 	v := run.Judge()
 	c := reportCheck{
@@ -161,7 +161,7 @@ func (r *report) judge(run history.Run, found []seen, closing error) {
 		Asked: len(found) - len(notAsked), Faults: append(v.Faults(), r.Check.Faults...),
 	}
 	for _, s := range notAsked {
-		c.NotAsked = append(c.NotAsked, s.url+": "+s.err.Error())
+		c.NotAsked = append(c.NotAsked, s.URL+": "+s.Err.Error())
 	}
 	if closing != nil {
 		c.Close = closing.Error()
@@ -186,11 +186,11 @@ func (c *reportCheck) fault(format string, args ...any) {
 func (r report) status(err error, interrupted bool) int {
 	switch {
 	case errors.Is(err, redlock.ErrInvalid):
-		return exitUsage // a flag's value that only the library knows to be wrong
+		return ExitUsage // a flag's value that only the library knows to be wrong
 	case interrupted && (r.Check.Clean || errors.Is(err, context.Canceled)):
-		return exitInterrupted
+		return ExitInterrupted
 	case err != nil || !r.Check.Clean:
-		return exitFailed
+		return ExitFailure
 	}
-	return exitClean
+	return ExitOK
 }

@@ -15,8 +15,9 @@ import (
 
 var update = flag.Bool("update", false, "write what the tests got into testdata")
 
-// golden compares with a file of testdata.
-func golden(t *testing.T, name string, got []byte) {
+// Golden compares got with the named file in testdata. With -update, it rewrites the
+// file first.
+func Golden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
 	if *update {
@@ -38,33 +39,33 @@ const millisecond = time.Millisecond
 // sample is a report with a bit of everything, made as a run or a drill makes it.
 func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 	t.Helper()
-	r := s.report([]seen{
-		{url: "redis://127.0.0.1:7001", server: "redis 7.0.15"},
-		{url: "redis://user:xxxxx@10.0.0.2:7002/3", server: "valkey 9.1.2"},
-		{url: "redis://127.0.0.1:7003", err: errors.New("connection refused")},
+	r := s.report([]NodeState{
+		{URL: "redis://127.0.0.1:7001", Server: "redis 7.0.15"},
+		{URL: "redis://user:xxxxx@10.0.0.2:7002/3", Server: "valkey 9.1.2"},
+		{URL: "redis://127.0.0.1:7003", Err: errors.New("connection refused")},
 	}, s.durable)
 	r.Started = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	r.Machine = machine{CPUs: 2, CPU: "Some CPU", GOMAXPROCS: 2, OS: "linux", Arch: "amd64", Kernel: "6.1", Go: "go1.26"}
-	r.Software = software{Bench: "v0.1.0", Library: "v0.1.0", GoRedis: "v9.23.0"}
+	r.Machine = Machine{CPUs: 2, CPU: "Some CPU", GOMAXPROCS: 2, OS: "linux", Arch: "amd64", Kernel: "6.1", Go: "go1.26"}
+	r.Software = Software{Bench: "v0.1.0", Library: "v0.1.0", GoRedis: "v9.23.0"}
 	say(text, "head", struct {
 		report
 		Plan []nodes.Act
 	}{r, s.plan})
 
-	own := &worker{names: []string{"own:0:1"}, cycles: []cycle{
-		{fence: 1001, due: 400 * millisecond, called: 400 * millisecond, acquired: 401 * millisecond, until: 2 * time.Second, released: 406 * millisecond, ended: 407 * millisecond},
-		{result: noQuorum, called: 500 * millisecond, ended: 600 * millisecond},
-		{fence: 1002, due: 1400 * millisecond, called: 1400 * millisecond, acquired: 1480 * millisecond, until: 3 * time.Second, released: 1500 * millisecond, ended: 1501 * millisecond},
+	own := &worker{names: []string{"own:0:1"}, cycles: []Cycle{
+		{Fence: 1001, Due: 400 * millisecond, Called: 400 * millisecond, Acquired: 401 * millisecond, Until: 2 * time.Second, Released: 406 * millisecond, Ended: 407 * millisecond},
+		{Result: NoQuorum, Called: 500 * millisecond, Ended: 600 * millisecond},
+		{Fence: 1002, Due: 1400 * millisecond, Called: 1400 * millisecond, Acquired: 1480 * millisecond, Until: 3 * time.Second, Released: 1500 * millisecond, Ended: 1501 * millisecond},
 	}}
-	own.firstError[noQuorum] = errors.New("acquire: no quorum")
-	shared := &worker{id: 1, names: []string{"shared:1"}, cycles: []cycle{
-		{result: cutShort, called: 2400 * millisecond, ended: 2500 * millisecond},
-		{fence: 1003, due: 8100 * millisecond, called: 8100 * millisecond, acquired: 8101 * millisecond, until: 9900 * millisecond, released: 8106 * millisecond, ended: 8110 * millisecond},
+	own.firstError[NoQuorum] = errors.New("acquire: no quorum")
+	shared := &worker{id: 1, names: []string{"shared:1"}, cycles: []Cycle{
+		{Result: Interrupted, Called: 2400 * millisecond, Ended: 2500 * millisecond},
+		{Fence: 1003, Due: 8100 * millisecond, Called: 8100 * millisecond, Acquired: 8101 * millisecond, Until: 9900 * millisecond, Released: 8106 * millisecond, Ended: 8110 * millisecond},
 	}}
 	var run history.Run
 	for i, w := range []*worker{own, shared} {
-		c := &crew{load: s.phases()[i], workers: []*worker{w}}
-		run.Holds = append(run.Holds, c.recorded().Holds...)
+		c := &Pool{Config: s.phases()[i], workers: []*worker{w}}
+		run.Holds = append(run.Holds, c.History().Holds...)
 		r.Phases = append(r.Phases, c.phase(10*time.Second))
 		say(text, "phase", r.Phases[i])
 	}
@@ -88,7 +89,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 	} else {
 		run.Holds = append(run.Holds, history.Hold{Key: "shared:1", Holder: 2, Called: 8 * time.Second, Acquired: 8102 * millisecond, Until: 9 * time.Second})
 	}
-	r.judge(run, []seen{{url: "redis://127.0.0.1:7001", keys: []string{"redlock-bench:{1}:shared:2"}}, {}, {url: "redis://127.0.0.1:7003", err: errors.New("connection refused")}},
+	r.judge(run, []NodeState{{URL: "redis://127.0.0.1:7001", Keys: []string{"redlock-bench:{1}:shared:2"}}, {}, {URL: "redis://127.0.0.1:7003", Err: errors.New("connection refused")}},
 		errors.New("context deadline exceeded\n127.0.0.1:7003: 1 keys may be left"))
 	say(text, "foot", r)
 	return r
@@ -107,27 +108,27 @@ func TestReportsAsTextAndJSON(t *testing.T) {
 	for name, s := range map[string]settings{"run": run, "drill": drill} {
 		text.Reset()
 		r := sample(t, s, &text)
-		golden(t, name+".txt", text.Bytes())
+		Golden(t, name+".txt", text.Bytes())
 		var object bytes.Buffer
-		if err := writeJSON(&object, r); err != nil {
+		if err := WriteJSON(&object, r); err != nil {
 			t.Fatal(err)
 		}
-		golden(t, name+".json", object.Bytes())
+		Golden(t, name+".json", object.Bytes())
 	}
 	text.Reset()
 	good := report{Nodes: make([]reportNode, 2)}
 	good.Interrupted = true
-	good.judge(history.Run{Holds: []history.Hold{{Key: "own:0:1", Fence: 1000, Acquired: 1, Until: 9}}}, make([]seen, 2), nil)
+	good.judge(history.Run{Holds: []history.Hold{{Key: "own:0:1", Fence: 1000, Acquired: 1, Until: 9}}}, make([]NodeState, 2), nil)
 	say(&text, "foot", good)
-	golden(t, "clean.txt", text.Bytes())
+	Golden(t, "clean.txt", text.Bytes())
 }
 
 func TestWriteThatIsLostIsNotClean(t *testing.T) {
 	a := history.Append{Entry: history.Entry{Key: "k", Fence: 1001, Element: "0/1"}, Lease: 1, Called: 1, Returned: 2, Outcome: history.OK}
-	if c := judged(history.Run{Appends: []history.Append{a}, Log: []history.Entry{a.Entry}}, true, make([]seen, 3), nil); !c.Clean || c.Appended != 1 || c.StoreFaults != 0 {
+	if c := judged(history.Run{Appends: []history.Append{a}, Log: []history.Entry{a.Entry}}, true, make([]NodeState, 3), nil); !c.Clean || c.Appended != 1 || c.StoreFaults != 0 {
 		t.Errorf("%+v", c)
 	}
-	if c := judged(history.Run{Appends: []history.Append{a}}, true, make([]seen, 3), nil); c.Clean || c.StoreFaults != 1 || len(c.Faults) != 1 {
+	if c := judged(history.Run{Appends: []history.Append{a}}, true, make([]NodeState, 3), nil); c.Clean || c.StoreFaults != 1 || len(c.Faults) != 1 {
 		t.Errorf("%+v", c)
 	}
 }
@@ -137,7 +138,7 @@ func TestTimesHaveThreeDigits(t *testing.T) {
 		0: "0 µs", 0.5: "0.50 µs", 9.994: "9.99 µs", 12.34: "12.3 µs", 866.4: "866 µs",
 		1000: "1.00 ms", 45_600: "45.6 ms", 999_000: "999 ms", 1_000_000: "1.00 s", 61_500_000: "61.5 s",
 	} {
-		if got := us(n); got != want {
+		if got := FormatMicros(n); got != want {
 			t.Errorf("%v: %q, want %q", n, got, want)
 		}
 	}

@@ -17,10 +17,10 @@ func parseRun(args []string) (settings, error) {
 	s := settings{workers: 64, length: 5 * time.Second, ttl: 10 * time.Second, keys: 4, hold: time.Millisecond, seed: 1, lockers: 1}
 	fs := flag.NewFlagSet("run", flag.ContinueOnError)
 	nodes := s.define(fs, 20*time.Millisecond)
-	whole(fs, &s.cycles, "n", 1_000_000_000)
-	whole(fs, &s.busy, "busy", 100_000)
+	IntFlag(fs, &s.cycles, "n", 1_000_000_000)
+	IntFlag(fs, &s.busy, "busy", 100_000)
 	fs.StringVar(&s.history, "history", "", "")
-	given, err := parse(fs, args)
+	given, err := ParseFlags(fs, args)
 	if err != nil {
 		return s, err
 	}
@@ -30,21 +30,21 @@ func parseRun(args []string) (settings, error) {
 	if !given["nodes"] {
 		*nodes = []string{"embedded:5"}
 	}
-	if s.nodes, err = parseNodes(*nodes...); err != nil {
+	if s.nodes, err = ParseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
-	if s.nodes.Kind == kindRemote && len(s.rtt) > 0 {
+	if s.nodes.Kind == KindRemote && len(s.rtt) > 0 {
 		return s, errors.New("flag -rtt: servers at URLs are as far as they are: want -nodes embedded:N or spawn:N with it")
 	}
-	return s, most("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2)
+	return s, CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2)
 }
 
-func runCommand(args []string, c console) (int, error) {
+func runCommand(args []string, c Console) (int, error) {
 	s, err := parseRun(args)
 	if err != nil {
 		return 0, err
 	}
-	return perform(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newRun(s, text).run(ctx) }, report.status), nil
+	return Run(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newRun(s, text).run(ctx) }, report.status), nil
 }
 
 // newRun is a run of the quorum lock.
@@ -56,12 +56,12 @@ func newRun(s settings, text io.Writer) session {
 
 // inTurn does the phases of a run one after the other, and beside them what -busy says.
 func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Writer) (all history.Run, err error) {
-	warmUp(ctx, on.lockers, introPatience) // if it fails, so will the first that counts
+	WarmUp(ctx, on.lockers, ConnectTimeout) // if it fails, so will the first that counts
 	t := timeline{out: text, epoch: time.Now()}
 	if s.busy > 0 {
 		last := len(on.lockers) - 1
-		l := load{lockers: on.lockers[:last], workers: s.busy, try: true, pause: 2 * time.Millisecond}
-		busy, end, err := l.beset(ctx, on.lockers[last], t.epoch)
+		l := Config{Lockers: on.lockers[:last], Workers: s.busy, Try: true, Backoff: 2 * time.Millisecond}
+		busy, end, err := l.StartBlocked(ctx, on.lockers[last], t.epoch)
 		if err != nil {
 			return all, err
 		}
@@ -76,11 +76,11 @@ func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Write
 		if ctx.Err() != nil {
 			break
 		}
-		l.lockers = on.lockers
-		t.crews = []*crew{l.start(ctx, t.epoch)}
+		l.Lockers = on.lockers
+		t.crews = []*Pool{l.Start(ctx, t.epoch)}
 		began := t.last
 		took := t.follow(ctx, s.length, nil, func() {}) - began
-		all.Holds = append(all.Holds, t.crews[0].recorded().Holds...)
+		all.Holds = append(all.Holds, t.crews[0].History().Holds...)
 		r.Phases = append(r.Phases, t.crews[0].phase(took))
 		say(text, "phase", r.Phases[len(r.Phases)-1])
 	}
@@ -91,19 +91,19 @@ func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Write
 	return all, nil
 }
 
-// endPatience is how long calls may take to return when a load is over.
-const endPatience = 200 * time.Millisecond
+// StopTimeout is how long calls may take to return when a workload ends.
+const StopTimeout = 200 * time.Millisecond
 
 // phases are the two kinds of load: each worker on keys of its own, and all on a few.
-func (s settings) phases() []load {
-	own := load{name: "distinct", workers: s.workers, cycles: s.cycles, seed: s.seed, keys: distinct, try: s.rate == 0, rate: s.rate}
+func (s settings) phases() []Config {
+	own := Config{Name: "distinct", Workers: s.workers, Cycles: s.cycles, Seed: s.seed, Keys: DistinctKeys, Try: s.rate == 0, Rate: s.rate}
 	if s.rate > 0 {
-		own.wait = s.ttl // what is due is due until it is done
+		own.Wait = s.ttl // what is due is due until it is done
 	}
-	shared := numbered("shared:", s.keys)
-	return []load{own, {
-		name: "contended", workers: s.workers, cycles: s.cycles, seed: s.seed + 1,
-		keys: func(int) []string { return shared }, wait: s.ttl, hold: s.hold,
+	shared := NumberedKeys("shared:", s.keys)
+	return []Config{own, {
+		Name: "contended", Workers: s.workers, Cycles: s.cycles, Seed: s.seed + 1,
+		Keys: func(int) []string { return shared }, Wait: s.ttl, Hold: s.hold,
 	}}
 }
 
@@ -111,21 +111,22 @@ func (s settings) phases() []load {
 type reportBusy struct {
 	Goroutines int               `json:"goroutines"`
 	Tries      int64             `json:"tries"`
-	Failed     map[string]int64  `json:"failed"` // by failureNames; held is as it should be
+	Failed     map[string]int64  `json:"failed"` // by load.FailureNames; held is as it should be
 	Errors     map[string]string `json:"first_errors,omitempty"`
 }
 
-func (c *crew) asBusy() *reportBusy {
-	t := count(c.between(0, forever))
-	r := &reportBusy{Goroutines: len(c.workers), Tries: t.ok + t.failed, Failed: t.by, Errors: c.firstErrors()}
-	delete(r.Errors, failureNames[0])
+func (c *Pool) asBusy() *reportBusy {
+	t := Summarize(c.Between(0, Forever))
+	r := &reportBusy{Goroutines: len(c.workers), Tries: t.OK + t.Failed, Failed: t.Failures, Errors: c.FirstErrors()}
+	delete(r.Errors, FailureNames[0])
 	return r
 }
 
-// beset has so many workers of a load want a key that another locker, which is for nothing
-// else, holds until the end.
-func (l load) beset(ctx context.Context, holder rival.Locker, epoch time.Time) (c *crew, end func(), err error) {
-	in, cancel := context.WithTimeout(ctx, introPatience)
+// StartBlocked acquires one key with holder, which must not be used for anything else,
+// and starts workers that all compete for that key. Calling end stops the workers and
+// releases the key.
+func (l Config) StartBlocked(ctx context.Context, holder rival.Locker, epoch time.Time) (c *Pool, end func(), err error) {
+	in, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
 	lease, err := holder.Acquire(in, "busy")
 	if err != nil {
@@ -134,10 +135,10 @@ func (l load) beset(ctx context.Context, holder rival.Locker, epoch time.Time) (
 	if known, is := lease.(rival.Known); is {
 		known.KeepAlive()
 	}
-	l.name, l.keys = "busy", func(int) []string { return []string{"busy"} }
-	c = l.start(ctx, epoch)
+	l.Name, l.Keys = "busy", func(int) []string { return []string{"busy"} }
+	c = l.Start(ctx, epoch)
 	return c, func() {
-		c.stop(endPatience)
+		c.Stop(StopTimeout)
 		lease.Release(context.WithoutCancel(ctx))
 	}, nil
 }

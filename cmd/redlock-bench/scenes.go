@@ -85,7 +85,7 @@ func (s compareSettings) limits() (all []scene) {
 	for _, nodes := range slices.Compact([]int{s.nodes.Count, 1}) {
 		for _, c := range []int{1, crowd} {
 			all = append(all, scene{
-				Name: limitName(nodes, c), Title: fmt.Sprintf("%s, c = %d", plural(nodes, "node"), c), Workers: c, Nodes: nodes, cast: []string{benchmark},
+				Name: limitName(nodes, c), Title: fmt.Sprintf("%s, c = %d", Plural(nodes, "node"), c), Workers: c, Nodes: nodes, cast: []string{benchmark},
 			})
 		}
 	}
@@ -131,7 +131,7 @@ func (s compareSettings) busy() []scene {
 func (s compareSettings) contended() (all []scene) {
 	for _, lockers := range []int{1, 8} {
 		sc := scene{
-			Name: fmt.Sprintf("contended lockers=%d", lockers), Title: fmt.Sprintf("one key, %s", plural(lockers, "process")), Workers: crowd, Lockers: lockers, Hold: time.Millisecond,
+			Name: fmt.Sprintf("contended lockers=%d", lockers), Title: fmt.Sprintf("one key, %s", Plural(lockers, "process")), Workers: crowd, Lockers: lockers, Hold: time.Millisecond,
 			Length: 2 * s.length, // how fairly a lock is shared shows in many handovers only
 		}
 		if s.quick {
@@ -170,7 +170,7 @@ func (s compareSettings) alive() (all []scene) {
 	}
 	for _, n := range s.leases {
 		all = append(all, scene{
-			Name: fmt.Sprintf("alive %d", n), Title: plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
+			Name: fmt.Sprintf("alive %d", n), Title: Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
 			// Two renewals of each, after the first of those that were acquired last.
 			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, cast: s.who(func(l rival.Lock) bool { return l.Renews }),
 		})

@@ -13,7 +13,7 @@ import (
 // comparison is the outcome of a comparison. As JSON its field names stay what
 // they are; fields may be added.
 type comparison struct {
-	heading
+	Heading
 	Took     float64            `json:"took_s"`
 	Server   string             `json:"server"` // such as "redis 7.0.15"
 	Settings comparisonSettings `json:"settings"`
@@ -134,7 +134,7 @@ func ratio(mine, theirs map[int]map[string]float64, metric string) *float64 {
 // score makes rows of what was measured.
 func (s compareSettings) score(all measurements) (results []scored) {
 	for _, sc := range s.scenes() {
-		r := scored{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: millis(sc.rtt)}
+		r := scored{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: Millis(sc.rtt)}
 		for _, who := range sc.cast {
 			row := all.row(sc.Name, who)
 			if sc.Mode == modeUncontended {

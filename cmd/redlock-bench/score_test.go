@@ -85,7 +85,7 @@ func TestWhoHungIsSaidToHaveHung(t *testing.T) {
 
 // Every column and every aim is of a metric that some measurement has.
 func TestMetricsAreInTheFigures(t *testing.T) {
-	l := &latency{1, 1, 1, 1}
+	l := &Latency{1, 1, 1, 1}
 	one := 1
 	f := figures{
 		Rate: 1, Left: &one, Acquire: l, Release: l, Cycle: l, Others: part{"cores": 1},
@@ -109,7 +109,7 @@ func TestMetricsAreInTheFigures(t *testing.T) {
 	for _, ch := range fromPages[[]chapter]("tables.json") {
 		for _, columns := range ch.Tables {
 			for _, c := range columns {
-				if got := row.cell(c[1], scored{Title: "x"}, comparison{}); got == absent && c[1] != "limit" && c[1] != "alone" {
+				if got := row.cell(c[1], scored{Title: "x"}, comparison{}); got == NoValue && c[1] != "limit" && c[1] != "alone" {
 					t.Errorf("%s: nothing is in the column %q of %s", ch.Title, c[0], c[1])
 				}
 			}
@@ -157,11 +157,11 @@ func TestFairness(t *testing.T) {
 	}
 	// Worker 0 gets the key, again, then worker 1, then 0; and 1 waits for long.
 	const s = time.Second
-	turn := func(called, acquired time.Duration) cycle {
-		return cycle{called: called * s, acquired: acquired * s, released: acquired * s, ended: acquired * s}
+	turn := func(called, acquired time.Duration) Cycle {
+		return Cycle{Called: called * s, Acquired: acquired * s, Released: acquired * s, Ended: acquired * s}
 	}
-	c := &crew{workers: []*worker{{cycles: []cycle{turn(1, 1), turn(1, 2), turn(3, 4)}}, {place: 1, cycles: []cycle{turn(1, 3)}}}}
-	f, handovers := c.fairness([]call{{began: 2 * s}, {releasing: true}}, 0, 10*s)
+	c := &Pool{workers: []*worker{{cycles: []Cycle{turn(1, 1), turn(1, 2), turn(3, 4)}}, {place: 1, cycles: []Cycle{turn(1, 3)}}}}
+	f, handovers := c.fairness([]Call{{Began: 2 * s}, {Releasing: true}}, 0, 10*s)
 	if handovers != 3 || !reflect.DeepEqual(f["shares"], []int64{2, 1}) || f["jain"] != 0.9 || math.Abs(f["longest_wait_us"].(float64)-8e6) > 1e5 {
 		t.Errorf("%v, %v", handovers, f)
 	}
@@ -170,12 +170,12 @@ func TestFairness(t *testing.T) {
 // What hangs through the whole fault must not vanish from its figures.
 func TestCallsThatHangInAFaultCountWithTheirAge(t *testing.T) {
 	const ms = time.Millisecond
-	c := &crew{workers: []*worker{{cycles: []cycle{
-		{called: 900 * ms, acquired: 1010 * ms, released: 1010 * ms, ended: 1030 * ms}, // its acquire began before
-		{result: other, called: 1100 * ms, ended: 1150 * ms},
-		{called: 2990 * ms, acquired: 4000 * ms, released: 4000 * ms, ended: 4001 * ms}, // ended after it
+	c := &Pool{workers: []*worker{{cycles: []Cycle{
+		{Called: 900 * ms, Acquired: 1010 * ms, Released: 1010 * ms, Ended: 1030 * ms}, // its acquire began before
+		{Result: Other, Called: 1100 * ms, Ended: 1150 * ms},
+		{Called: 2990 * ms, Acquired: 4000 * ms, Released: 4000 * ms, Ended: 4001 * ms}, // ended after it
 	}}}}
-	hanging := []call{{releasing: true, began: 2300 * ms}, {began: 0}, {began: 1500 * ms}}
+	hanging := []Call{{Releasing: true, Began: 2300 * ms}, {Began: 0}, {Began: 1500 * ms}}
 	x := part{}
 	c.extremes(x, hanging, 1000*ms, 3000*ms)
 	if x["longest_acquire_ms"] != 2000.0 || x["longest_release_ms"] != 700.0 || x["longest_call_ms"] != 2000.0 || x["unfinished"] != 2 {

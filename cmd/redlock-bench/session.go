@@ -23,7 +23,7 @@ import (
 type session struct {
 	settings
 	text io.Writer
-	up   func(ctx context.Context, onDisk bool) (*cluster, error)      // what it is on
+	up   func(ctx context.Context, onDisk bool) (*Cluster, error)      // what it is on
 	open func(urls []string, cfg redlock.Config) (rival.Locker, error) // what is measured
 
 	// load puts the load on, adds what it did to the report, and returns what was held.
@@ -32,7 +32,7 @@ type session struct {
 
 // stage is where the load of a session runs.
 type stage struct {
-	*cluster
+	*Cluster
 	lockers []rival.Locker // with -busy the last is to hold the key
 }
 
@@ -49,48 +49,48 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	if err != nil {
 		return r, err
 	}
-	defer func() { err = errors.Join(err, c.down()) }()
-	c.durable = s.durable || c.durable && !s.harms()
+	defer func() { err = errors.Join(err, c.Close()) }()
+	c.Durable = s.durable || c.Durable && !s.harms()
 	if s.relayed() {
-		if err := c.relay(s.rtt); err != nil {
+		if err := c.AddProxies(s.rtt); err != nil {
 			return r, err
 		}
 	}
-	prefix := namespace()
-	found := c.look(ctx, prefix)
+	prefix := NewKeyPrefix()
+	found := c.Inspect(ctx, prefix)
 	if ctx.Err() != nil {
 		return r, fmt.Errorf("interrupted before it began: %w", ctx.Err())
 	}
-	if err := usable(found); err != nil {
+	if err := CheckUsable(found); err != nil {
 		return r, err
 	}
-	r = s.report(found, c.durable)
+	r = s.report(found, c.Durable)
 	say(s.text, "head", struct {
 		report
 		Plan []nodes.Act
 	}{r, s.plan})
 
-	on := stage{cluster: c}
+	on := stage{Cluster: c}
 	for range s.lockers + min(1, s.busy) {
-		l, err := s.open(c.urls, s.config(c, prefix))
+		l, err := s.open(c.URLs, s.config(c, prefix))
 		if err != nil {
-			return r, errors.Join(err, closeAll(ctx, on.lockers))
+			return r, errors.Join(err, CloseAll(ctx, on.lockers))
 		}
 		on.lockers = append(on.lockers, l)
 	}
 	run, err := s.load(ctx, on, &r)
 	if err != nil {
-		return r, errors.Join(err, closeAll(ctx, on.lockers))
+		return r, errors.Join(err, CloseAll(ctx, on.lockers))
 	}
 	r.Interrupted = ctx.Err() != nil
 
 	// An interrupt ends the load, not the cleaning up after it.
-	closing := closeAll(ctx, on.lockers)
-	found = c.look(context.WithoutCancel(ctx), prefix)
+	closing := CloseAll(ctx, on.lockers)
+	found = c.Inspect(context.WithoutCancel(ctx), prefix)
 	r.judge(run, found, closing)
-	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience)
+	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), CloseTimeout)
 	defer cancel()
-	c.forget(after, found)
+	c.DeleteCounters(after, found)
 	say(s.text, "foot", r)
 	return r, writeHistory(written, run.Holds)
 }
@@ -103,25 +103,27 @@ func (s settings) maxTTL() time.Duration {
 	return max(s.ttl, 30*time.Second)
 }
 
-func (s settings) config(c *cluster, prefix string) redlock.Config {
+func (s settings) config(c *Cluster, prefix string) redlock.Config {
 	return redlock.Config{
 		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced,
 		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the least there may be: nobody needs these fences afterwards
-		DurableNodes: c.durable,
-		Drift:        rival.Drift(c.lead),
+		DurableNodes: c.Durable,
+		Drift:        rival.Drift(c.ClockLead),
 		KeyPrefix:    prefix,
 	}
 }
 
-// closeAll closes lockers, which releases what they hold.
-func closeAll(ctx context.Context, lockers []rival.Locker) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience)
+// CloseAll closes lockers concurrently, which releases their leases. It does so even if
+// ctx is canceled.
+func CloseAll(ctx context.Context, lockers []rival.Locker) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CloseTimeout)
 	defer cancel()
-	return atOnce(len(lockers), func(i int) error { return lockers[i].Close(ctx) })
+	return Parallel(len(lockers), func(i int) error { return lockers[i].Close(ctx) })
 }
 
-// atOnce does so many things at once and waits for all.
-func atOnce(n int, do func(i int) error) error {
+// Parallel calls do(0) through do(n-1) concurrently, waits for all calls and joins
+// their errors.
+func Parallel(n int, do func(i int) error) error {
 	errs := make([]error, n)
 	var group sync.WaitGroup
 	for i := range n {
@@ -131,12 +133,12 @@ func atOnce(n int, do func(i int) error) error {
 	return errors.Join(errs...)
 }
 
-// warmUp has every locker get a lock, so that connections are there before anything is
-// measured.
-func warmUp(ctx context.Context, lockers []rival.Locker, patience time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// WarmUp acquires and releases a lock with each locker, to establish connections before
+// a measurement.
+func WarmUp(ctx context.Context, lockers []rival.Locker, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return atOnce(len(lockers), func(i int) error {
+	return Parallel(len(lockers), func(i int) error {
 		lease, err := lockers[i].Acquire(ctx, fmt.Sprint("warm-up:", i))
 		if err == nil {
 			lease.Release(ctx) // or it runs out
@@ -145,9 +147,9 @@ func warmUp(ctx context.Context, lockers []rival.Locker, patience time.Duration)
 	})
 }
 
-// namespace is what all keys of a run begin with. No other run has the same.
-// On a node in cluster mode the braces keep them in one slot.
-func namespace() string {
+// NewKeyPrefix returns a unique prefix for the keys of one run. Its hash tag keeps the
+// keys in one slot on a node in cluster mode.
+func NewKeyPrefix() string {
 	b := make([]byte, 8)
 	rand.Read(b) // never fails
 	return "redlock-bench:{" + hex.EncodeToString(b) + "}:"
@@ -167,7 +169,7 @@ func createHistory(name string) (*os.File, error) {
 	if name == "" {
 		return nil, nil
 	}
-	return create("history", name)
+	return CreateFile("history", name)
 }
 
 // writeHistory writes the events of all leases to a file, if there is one, and

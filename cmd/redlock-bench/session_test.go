@@ -61,7 +61,7 @@ func TestRunOnEmbeddedServersIsClean(t *testing.T) {
 		s, text := testSession(t, nodes)
 		r, err := s.run(t.Context())
 		wantClean(t, r, err, text.String(), 80)
-		if got := strings.Count(text.String(), embeddedNote); got != 1 {
+		if got := strings.Count(text.String(), EmbeddedNote); got != 1 {
 			t.Errorf("figures of embedded servers are labelled %d times:\n%s", got, text)
 		}
 	}
@@ -96,7 +96,7 @@ func TestRunOnRemoteServersIsClean(t *testing.T) {
 		t.Cleanup(func() { p.Close() })
 		u := "redis://default:hunter2%20and%3A%20more%2F%40@" + p.Addr() + "/1"
 		urls = append(urls, u)
-		client, err := direct(u)
+		client, err := NewClient(u)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +110,7 @@ func TestRunOnRemoteServersIsClean(t *testing.T) {
 	r, err := s.run(t.Context())
 	wantClean(t, r, err, text.String(), 80)
 	var object bytes.Buffer
-	if err := writeJSON(&object, r); err != nil {
+	if err := WriteJSON(&object, r); err != nil {
 		t.Fatal(err)
 	}
 	for _, out := range []string{text.String(), object.String()} {
@@ -118,21 +118,21 @@ func TestRunOnRemoteServersIsClean(t *testing.T) {
 			t.Errorf("nodes are not shown as they should be:\n%s", out)
 		}
 	}
-	for i, n := range (&cluster{urls: urls}).look(t.Context(), "") {
-		if n.err != nil || len(n.keys) != 1 || n.keys[0] != "theirs" {
-			t.Errorf("node %d has %q (%v)", i, n.keys, n.err)
+	for i, n := range (&Cluster{URLs: urls}).Inspect(t.Context(), "") {
+		if n.Err != nil || len(n.Keys) != 1 || n.Keys[0] != "theirs" {
+			t.Errorf("node %d has %q (%v)", i, n.Keys, n.Err)
 		}
 	}
 }
 
 func TestTwoHoldersAtOnceFailTheRun(t *testing.T) {
 	s, text := testSession(t, "embedded:1", "-keys", "1", "-hold", "5ms")
-	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &fakeLocker{broken: true}, nil }
+	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &FakeLocker{Broken: true}, nil }
 	r, err := s.run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Check.Clean || r.Check.Overlaps == 0 || r.status(nil, false) != exitFailed {
+	if r.Check.Clean || r.Check.Overlaps == 0 || r.status(nil, false) != ExitFailure {
 		t.Errorf("check %+v", r.Check)
 	}
 	for _, want := range []string{"FAULT: two holders at once: holder ", `"shared:0"`, "verdict: FAILED\n"} {
@@ -145,8 +145,8 @@ func TestTwoHoldersAtOnceFailTheRun(t *testing.T) {
 func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
 	s, text := testSession(t, "embedded:3")
 	s.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
-		return &fakeLocker{left: func(ctx context.Context, key string) {
-			client, err := direct(urls[1])
+		return &FakeLocker{OnRelease: func(ctx context.Context, key string) {
+			client, err := NewClient(urls[1])
 			if err == nil {
 				err = client.Set(ctx, cfg.KeyPrefix+key, "token", time.Minute).Err()
 				client.Close()
@@ -160,7 +160,7 @@ func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.Check.Clean || r.Check.Left == 0 || r.Check.Overlaps != 0 || r.status(nil, false) != exitFailed {
+	if r.Check.Clean || r.Check.Left == 0 || r.Check.Overlaps != 0 || r.status(nil, false) != ExitFailure {
 		t.Errorf("check %+v", r.Check)
 	}
 	if want := "was left on " + r.Nodes[1].URL; !strings.Contains(text.String(), want) {
@@ -185,7 +185,7 @@ func TestInterruptedRunIsJudged(t *testing.T) {
 	if !r.Interrupted || !r.Check.Clean || len(r.Phases) != 1 || r.Phases[0].OK == 0 || r.Check.Holds == 0 {
 		t.Errorf("report %+v", r)
 	}
-	if got := r.status(nil, true); got != exitInterrupted {
+	if got := r.status(nil, true); got != ExitInterrupted {
 		t.Errorf("exit status %d", got)
 	}
 	if !strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
@@ -208,24 +208,24 @@ func (i *interrupting) TryAcquire(ctx context.Context, key string) (rival.Lease,
 }
 
 func TestForeignKeysAreNotTouched(t *testing.T) {
-	err := usable([]seen{{url: "redis://a"}, {url: "redis://b", keys: []string{"redlock-bench:{1}:k"}}})
+	err := CheckUsable([]NodeState{{URL: "redis://a"}, {URL: "redis://b", Keys: []string{"redlock-bench:{1}:k"}}})
 	if err == nil || !strings.Contains(err.Error(), `redis://b has key "redlock-bench:{1}:k", which this run did not make`) {
 		t.Errorf("error %v", err)
 	}
 }
 
 func TestRunNeedsAMajorityOfNodes(t *testing.T) {
-	down := seen{url: "redis://c", err: errors.New("connection refused")}
-	if err := usable([]seen{{}, {}, down}); err != nil {
+	down := NodeState{URL: "redis://c", Err: errors.New("connection refused")}
+	if err := CheckUsable([]NodeState{{}, {}, down}); err != nil {
 		t.Errorf("two of three: %v", err)
 	}
-	err := usable([]seen{{}, down, down})
+	err := CheckUsable([]NodeState{{}, down, down})
 	if err == nil || !strings.Contains(err.Error(), "1 of 3 nodes answer, and 2 are needed\nredis://c: connection refused") {
 		t.Errorf("one of three: %v", err)
 	}
 }
 
-func judged(run history.Run, fenced bool, found []seen, closing error) reportCheck {
+func judged(run history.Run, fenced bool, found []NodeState, closing error) reportCheck {
 	r := report{Settings: reportSettings{Fenced: fenced}}
 	r.judge(run, found, closing)
 	return r.Check
@@ -234,17 +234,17 @@ func judged(run history.Run, fenced bool, found []seen, closing error) reportChe
 // A node that is down at the end is named. The run stays clean as long as a
 // majority could be searched.
 func TestVerdictOnNodesThatCannotBeAsked(t *testing.T) {
-	down := seen{url: "redis://c", err: errors.New("connection refused")}
-	if c := judged(history.Run{}, false, []seen{{}, {}, down}, nil); !c.Clean || c.Asked != 2 || len(c.NotAsked) != 1 {
+	down := NodeState{URL: "redis://c", Err: errors.New("connection refused")}
+	if c := judged(history.Run{}, false, []NodeState{{}, {}, down}, nil); !c.Clean || c.Asked != 2 || len(c.NotAsked) != 1 {
 		t.Errorf("one of three down: %+v", c)
 	}
-	if c := judged(history.Run{}, false, []seen{{}, down, down}, nil); c.Clean || c.Asked != 1 || len(c.Faults) != 1 {
+	if c := judged(history.Run{}, false, []NodeState{{}, down, down}, nil); c.Clean || c.Asked != 1 || len(c.Faults) != 1 {
 		t.Errorf("two of three down: %+v", c)
 	}
-	if c := judged(history.Run{}, false, []seen{{}, {keys: []string{"k"}, err: errors.New("cut off")}, {}}, nil); c.Clean || c.Left != 1 {
+	if c := judged(history.Run{}, false, []NodeState{{}, {Keys: []string{"k"}, Err: errors.New("cut off")}, {}}, nil); c.Clean || c.Left != 1 {
 		t.Errorf("a key left on a node that was then cut off: %+v", c)
 	}
-	if c := judged(history.Run{}, false, []seen{{}}, errors.New("slow")); !c.Clean || c.Close != "slow" {
+	if c := judged(history.Run{}, false, []NodeState{{}}, errors.New("slow")); !c.Clean || c.Close != "slow" {
 		t.Errorf("closing complained: %+v", c)
 	}
 }
@@ -256,7 +256,7 @@ func TestJSONParses(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	if err := writeJSON(&b, r); err != nil {
+	if err := WriteJSON(&b, r); err != nil {
 		t.Fatal(err)
 	}
 	var back report

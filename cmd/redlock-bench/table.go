@@ -10,18 +10,18 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 )
 
-// table is figures for people, the same in text, in Markdown and in HTML.
-type table struct {
-	Title string
-	Head  []string
-	Words int // so many columns at the left are words, the others numbers
-	Rows  [][]string
-	Notes []string // each a sentence
-	Width int      // of a cell of words in text, which is broken there; 0: as wide as it is
+// Table is a table of results that can be rendered as text, Markdown or HTML.
+type Table struct {
+	Title       string
+	Head        []string
+	TextColumns int // number of leading columns that hold text; the rest hold numbers
+	Rows        [][]string
+	Notes       []string // one sentence each
+	Width       int      // String wraps text cells at this width; 0 means no limit
 }
 
 // writer is the table as the library wants it, its cells of words no wider than width.
-func (t table) writer(width int) pretty.Writer {
+func (t Table) writer(width int) pretty.Writer {
 	w := pretty.NewWriter()
 	style := pretty.StyleDefault
 	style.Options, style.Format.Header = pretty.OptionsNoBordersAndSeparators, text.FormatDefault
@@ -41,7 +41,7 @@ func (t table) writer(width int) pretty.Writer {
 	var columns []pretty.ColumnConfig
 	for i := range t.Head {
 		c := pretty.ColumnConfig{Number: i + 1, Align: text.AlignRight, AlignHeader: text.AlignRight}
-		if i < t.Words {
+		if i < t.TextColumns {
 			c = pretty.ColumnConfig{Number: i + 1, WidthMax: width, WidthMaxEnforcer: text.WrapSoft}
 		}
 		columns = append(columns, c)
@@ -50,8 +50,8 @@ func (t table) writer(width int) pretty.Writer {
 	return w
 }
 
-// String is the table and its notes as text.
-func (t table) String() string {
+// String returns the table, with its title and notes, as text.
+func (t Table) String() string {
 	var b strings.Builder
 	if t.Title != "" {
 		fmt.Fprintf(&b, "\n%s\n", t.Title)
@@ -65,13 +65,13 @@ func (t table) String() string {
 	return b.String()
 }
 
-// markdown prints it as a part of a document.
-func (t table) markdown(w io.Writer) {
+// WriteMarkdown writes the table, with its title and notes, as a Markdown section.
+func (t Table) WriteMarkdown(w io.Writer) {
 	fmt.Fprintf(w, "\n### %s\n\n%s\n", t.Title, t.writer(0).RenderMarkdown())
 	for _, n := range t.Notes {
 		fmt.Fprintf(w, "\n%s\n", n)
 	}
 }
 
-// HTML is the table without title and notes.
-func (t table) HTML() template.HTML { return template.HTML(t.writer(0).RenderHTML()) }
+// HTML returns the table without its title and notes.
+func (t Table) HTML() template.HTML { return template.HTML(t.writer(0).RenderHTML()) }

@@ -8,19 +8,19 @@ import (
 )
 
 func TestTableAsTextAndMarkdown(t *testing.T) {
-	tab := table{
-		Title: "Title", Head: []string{"", "µs", "n"}, Words: 1, Notes: []string{"A note."},
+	tab := Table{
+		Title: "Title", Head: []string{"", "µs", "n"}, TextColumns: 1, Notes: []string{"A note."},
 		Rows: [][]string{{"a|b", "1 µs", "12345"}, {"longer", "10 µs", "1"}},
 	}
 	if got, want := tab.String(), "\nTitle\n             µs      n\n  a|b      1 µs  12345\n  longer  10 µs      1\n  A note.\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 	var b strings.Builder
-	tab.markdown(&b)
+	tab.WriteMarkdown(&b)
 	if want := "\n### Title\n\n|  | µs | n |\n| --- | ---:| ---:|\n| a\\|b | 1 µs | 12345 |\n| longer | 10 µs | 1 |\n\nA note.\n"; b.String() != want {
 		t.Errorf("%q, want %q", b.String(), want)
 	}
-	if html := string(tab.HTML()); !strings.Contains(html, "<td>a|b</td>") || strings.Contains(string(table{Head: []string{"<b>"}}.HTML()), "<b>") {
+	if html := string(tab.HTML()); !strings.Contains(html, "<td>a|b</td>") || strings.Contains(string(Table{Head: []string{"<b>"}}.HTML()), "<b>") {
 		t.Errorf("%s", html)
 	}
 }
@@ -30,7 +30,7 @@ func TestNumbersForPeople(t *testing.T) {
 		-110: "−110", 0: "0", 0.0333: "0.033", 0.125: "0.12", 1: "1.00", 9.996: "10.0", 12.34: "12.3", 99.96: "100", 640: "640",
 		1234: "1\u202f234", 1234567.4: "1\u202f234\u202f567",
 	} {
-		if got := digits(n); got != want {
+		if got := FormatNumber(n); got != want {
 			t.Errorf("%v: %q, want %q", n, got, want)
 		}
 	}
@@ -40,9 +40,9 @@ func TestNumbersForPeople(t *testing.T) {
 func TestLinesFitTheScreen(t *testing.T) {
 	var b strings.Builder
 	long := strings.Repeat("much ", 50) + strings.Repeat("x", 120) + " and more\n"
-	fmt.Fprint(folder{&b}, "short\n  "+long)
+	fmt.Fprint(wrapWriter{&b}, "short\n  "+long)
 	for line := range strings.Lines(b.String()) {
-		if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > screen && !strings.Contains(line, "xxx") {
+		if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > LineWidth && !strings.Contains(line, "xxx") {
 			t.Errorf("%d columns: %s", n, line)
 		}
 	}
@@ -58,7 +58,7 @@ func TestLinesFitTheScreen(t *testing.T) {
 func TestRowsStayWholeAndTextStaysText(t *testing.T) {
 	var b strings.Builder
 	row := strings.Repeat("k", 90) + "  orders-1  3 of 3\n"
-	fmt.Fprint(folder{&b}, row+"clock +3"+narrow+"600 s, \x1b[2J\r\u202e\n")
+	fmt.Fprint(wrapWriter{&b}, row+"clock +3"+narrow+"600 s, \x1b[2J\r\u202e\n")
 	if want := row + "clock +3" + narrow + "600 s, ?[2J??\n"; b.String() != want {
 		t.Errorf("%q, want %q", b.String(), want)
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// absent stands where there is no figure.
-const absent = "–"
+// NoValue is the placeholder for a missing value in a table.
+const NoValue = "–"
 
 // chapter is what a report says of a mode; pages/tables.json has all.
 type chapter struct {
@@ -38,13 +38,13 @@ func (r comparison) of(mode string) []scored {
 
 // tables are the chapter's, with a row for everybody in every scene. What went wrong stands
 // under the last.
-func (ch chapter) tables(r comparison) (all []table) {
+func (ch chapter) tables(r comparison) (all []Table) {
 	for _, columns := range ch.Tables {
-		t := table{Title: ch.Title, Words: 1}
+		t := Table{Title: ch.Title, TextColumns: 1}
 		for i, c := range columns {
 			t.Head = append(t.Head, c[0])
 			if c[1] == "lock" {
-				t.Words = i + 1
+				t.TextColumns = i + 1
 			}
 		}
 		for _, sc := range r.of(ch.Mode) {
@@ -82,24 +82,24 @@ func (r row) cell(column string, sc scored, c comparison) string {
 	case "lockers":
 		return fmt.Sprint(sc.Lockers)
 	case "leases":
-		return digits(float64(sc.Leases))
+		return FormatNumber(float64(sc.Leases))
 	case "away":
-		return ms(sc.RTTMS)
+		return FormatMillis(sc.RTTMS)
 	case "limit":
 		return shown("_rate", r.OfLimit)
 	case "alone": // without the busy key
 		return shown("", median(c.Taken.of(at(crowd), r.Who), "cycles_per_s"))
 	case "range":
 		if s, ok := r.Figures["cycles_per_s"]; ok && r.Runs > 1 {
-			return digits(s.Min) + "–" + digits(s.Max)
+			return FormatNumber(s.Min) + "–" + FormatNumber(s.Max)
 		}
-		return absent
+		return NoValue
 	}
 	if metric, against := strings.CutPrefix(column, "× "); against {
 		if q, ok := r.VsRedsync[metric]; ok {
-			return digits(q) + "×"
+			return FormatNumber(q) + "×"
 		}
-		return absent
+		return NoValue
 	}
 	if s, ok := r.Figures[column]; ok {
 		return shown(column, &s.Median)
@@ -107,7 +107,7 @@ func (r row) cell(column string, sc scored, c comparison) string {
 	if r.Hung > 0 {
 		return "hung"
 	}
-	return absent
+	return NoValue
 }
 
 // shown is a value in the unit that its metric's name ends with.
@@ -115,19 +115,19 @@ func shown(metric string, v *float64) string {
 	ends := func(with string) bool { return strings.HasSuffix(metric, with) }
 	switch {
 	case v == nil:
-		return absent
+		return NoValue
 	case ends("_rate"):
 		return fmt.Sprintf("%.0f %%", 100**v)
 	case ends("_us"):
-		return us(*v)
+		return FormatMicros(*v)
 	case ends("_ms"):
-		return us(*v * 1000)
+		return FormatMicros(*v * 1000)
 	case ends("_s") && !ends("_per_s"):
-		return us(*v * 1e6)
+		return FormatMicros(*v * 1e6)
 	case strings.Contains(metric, "bytes"):
-		return digits(*v) + " B"
+		return FormatNumber(*v) + " B"
 	}
-	return digits(*v)
+	return FormatNumber(*v)
 }
 
 // wentWrong says what did, "" for nothing.
@@ -146,13 +146,13 @@ func (r row) wentWrong() string {
 		say(*r.Left, "%d keys left on the nodes")
 	}
 	if len(r.Errors) > 0 {
-		what = append(what, "first error: "+shortened(r.Errors[0], 160))
+		what = append(what, "first error: "+Truncate(r.Errors[0], 160))
 	}
 	return strings.Join(what, "; ")
 }
 
 // Tables are what a comparison says in figures.
-func (r comparison) Tables() (all []table) {
+func (r comparison) Tables() (all []Table) {
 	for _, ch := range r.chapters() {
 		all = append(all, ch.tables(r)...)
 	}
@@ -165,8 +165,8 @@ func (r comparison) chapters() []chapter {
 }
 
 // contestants are who was compared, and what can be expected of each.
-func (r comparison) contestants() table {
-	t := table{Title: "What was compared", Words: 4, Width: 23, Head: []string{"lock", "set up with", "promises", "does not promise"}}
+func (r comparison) contestants() Table {
+	t := Table{Title: "What was compared", TextColumns: 4, Width: 23, Head: []string{"lock", "set up with", "promises", "does not promise"}}
 	for _, c := range r.Rivals {
 		t.Rows = append(t.Rows, []string{c.Title + ", " + c.Version, c.Setup, strings.Join(c.Does, "; "), strings.Join(c.DoesNot, "; ")})
 	}
@@ -177,7 +177,7 @@ func (r comparison) contestants() table {
 func (r comparison) About() []string {
 	s := r.Settings
 	lines := []string{fmt.Sprintf("%d × %s (%s). %s of %v each, in a process of its own. Figures are medians; × is the median of the ratios within a repetition.",
-		s.Count, r.Server, s.Nodes, plural(s.Repetitions, "repetition"), time.Duration(s.LengthS*float64(time.Second)))}
+		s.Count, r.Server, s.Nodes, Plural(s.Repetitions, "repetition"), time.Duration(s.LengthS*float64(time.Second)))}
 	var cores []float64
 	for _, t := range r.Taken {
 		if t.Figures != nil && t.Figures.Others != nil {
@@ -186,7 +186,7 @@ func (r comparison) About() []string {
 	}
 	if m := medianOf(cores); m != nil {
 		who := "Other programs"
-		if s.Nodes == kindRemote {
+		if s.Nodes == KindRemote {
 			who += ", and the servers if they are on this machine,"
 		}
 		lines = append(lines, fmt.Sprintf("%s used %.2f of %d processors meanwhile (median; at most %.2f).", who, *m, r.Machine.CPUs, slices.Max(cores)))
@@ -196,8 +196,8 @@ func (r comparison) About() []string {
 
 // Warnings are what nobody may overlook.
 func (r comparison) Warnings() (all []string) {
-	if r.Settings.Nodes == kindEmbedded {
-		all = append(all, "E"+embeddedNote[1:]+".")
+	if r.Settings.Nodes == KindEmbedded {
+		all = append(all, "E"+EmbeddedNote[1:]+".")
 	}
 	if r.Settings.Quick {
 		all = append(all, "A quick run with short measurements: the figures are rough.")
@@ -206,7 +206,7 @@ func (r comparison) Warnings() (all []string) {
 		all = append(all, fmt.Sprintf("TWO HELD A KEY AT ONCE, %d times.", n))
 	}
 	if r.Interrupted {
-		all = append(all, fmt.Sprintf("Interrupted after %s: not everything was measured.", plural(len(r.Taken), "measurement")))
+		all = append(all, fmt.Sprintf("Interrupted after %s: not everything was measured.", Plural(len(r.Taken), "measurement")))
 	}
 	return all
 }

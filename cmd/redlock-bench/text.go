@@ -15,8 +15,8 @@ var pages embed.FS
 
 // inPages are what the texts call.
 var inPages = map[string]any{
-	"plural": plural, "ms": ms, "seconds": seconds, "words": words, "indented": indented, "shortened": shortened, "failures": failuresText,
-	"embeddedNote": func() string { return embeddedNote },
+	"plural": Plural, "ms": FormatMillis, "seconds": seconds, "words": words, "indented": Indent, "shortened": Truncate, "failures": failuresText,
+	"embeddedNote": func() string { return EmbeddedNote },
 }
 
 var (
@@ -33,12 +33,12 @@ func say(w io.Writer, text string, about any) {
 	io.WriteString(w, b.String())
 }
 
-// embeddedNote stands wherever figures from embedded servers do.
-const embeddedNote = "embedded servers: this shows that it works, not how fast Redis is"
+// EmbeddedNote is the caveat printed with all results from embedded servers.
+const EmbeddedNote = "embedded servers: this shows that it works, not how fast Redis is"
 
 func failuresText(failed map[string]int64) string {
 	var kinds []string
-	for _, name := range failureNames {
+	for _, name := range FailureNames {
 		if n := failed[name]; n > 0 {
 			kinds = append(kinds, fmt.Sprintf("%s %d", words(name), n))
 		}
@@ -52,57 +52,59 @@ func failuresText(failed map[string]int64) string {
 // words are a name from JSON as text.
 func words(name string) string { return strings.ReplaceAll(name, "_", " ") }
 
-// indented keeps an error of several lines together.
-func indented(e string) string { return strings.ReplaceAll(e, "\n", "\n      ") }
+// Indent indents all lines of e but the first, to keep a multi-line error together.
+func Indent(e string) string { return strings.ReplaceAll(e, "\n", "\n      ") }
 
-// oneLine is what an error of several lines says.
-func oneLine(e string) string { return strings.ReplaceAll(e, "\n", "; ") }
+// OneLine joins the lines of e with semicolons.
+func OneLine(e string) string { return strings.ReplaceAll(e, "\n", "; ") }
 
-// shortened is an error in one line that is not too long; JSON has all of it.
-func shortened(e string, most int) string {
-	runes := []rune(strings.TrimSpace(oneLine(e)))
-	if len(runes) > most {
-		return string(runes[:most]) + "…"
+// Truncate returns e on one line, cut off with an ellipsis after limit runes.
+func Truncate(e string, limit int) string {
+	runes := []rune(strings.TrimSpace(OneLine(e)))
+	if len(runes) > limit {
+		return string(runes[:limit]) + "…"
 	}
 	return string(runes)
 }
 
-func plural(n int, what string) string {
+// Plural returns n followed by noun, in the plural unless n is 1.
+func Plural(n int, noun string) string {
 	switch {
 	case n == 1:
-		return "1 " + what
-	case strings.HasSuffix(what, "s"):
-		return fmt.Sprintf("%d %ses", n, what)
+		return "1 " + noun
+	case strings.HasSuffix(noun, "s"):
+		return fmt.Sprintf("%d %ses", n, noun)
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-func ms(n float64) string { return time.Duration(n * float64(time.Millisecond)).String() }
+// FormatMillis formats n milliseconds like a time.Duration.
+func FormatMillis(n float64) string { return time.Duration(n * float64(time.Millisecond)).String() }
 
 // seconds is a number of seconds to three digits after the point.
 func seconds(s float64) string {
 	return time.Duration(s * float64(time.Second)).Round(time.Millisecond).String()
 }
 
-// us is a number of microseconds with three digits and a unit.
-func us(n float64) string {
+// FormatMicros formats n microseconds with three significant digits and a unit.
+func FormatMicros(n float64) string {
 	switch {
 	case n < 0:
-		return "−" + us(-n)
+		return "−" + FormatMicros(-n)
 	case n >= 999.5e3:
-		return digits(n/1e6) + " s"
+		return FormatNumber(n/1e6) + " s"
 	case n >= 999.5:
-		return digits(n/1e3) + " ms"
+		return FormatNumber(n/1e3) + " ms"
 	}
-	return digits(n) + " µs"
+	return FormatNumber(n) + " µs"
 }
 
-// digits is a number with three digits, or with as many as it has before the point, in
-// groups of three.
-func digits(n float64) string {
+// FormatNumber formats n with three digits, or with its whole integer part if that is
+// longer. Thousands are separated by a narrow space.
+func FormatNumber(n float64) string {
 	switch {
 	case n < 0:
-		return "−" + digits(-n)
+		return "−" + FormatNumber(-n)
 	case n == 0:
 		return "0"
 	case n < 0.0995:

@@ -15,7 +15,7 @@ import (
 type timeline struct {
 	out   io.Writer
 	epoch time.Time
-	crews []*crew
+	crews []*Pool
 	beats []beat
 	acts  []nodes.Played
 	fault []nodes.Fault // of each node
@@ -30,7 +30,7 @@ type beat struct {
 	Rate      float64          `json:"grants_per_s"`
 	P99Own    float64          `json:"p99_own_us,omitempty"`    // of acquires on keys that nobody else wants
 	P99Shared float64          `json:"p99_shared_us,omitempty"` // on keys that are waited for
-	Failed    map[string]int64 `json:"failed,omitempty"`        // by failureNames, those there were
+	Failed    map[string]int64 `json:"failed,omitempty"`        // by load.FailureNames, those there were
 	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that had a fault at its end
 }
 
@@ -42,7 +42,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	tick, interrupted, done, last := ticker.C, ctx.Done(), t.crews[0].done, time.After(length)
-	if t.crews[0].cycles > 0 {
+	if t.crews[0].Cycles > 0 {
 		last = nil
 	}
 	for {
@@ -61,7 +61,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		case <-last:
 		}
 		tick, interrupted, done, last = nil, nil, nil, nil
-		atOnce(len(t.crews), func(i int) error { t.crews[i].stop(endPatience); return nil })
+		Parallel(len(t.crews), func(i int) error { t.crews[i].Stop(StopTimeout); return nil })
 		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.beats) == 0 {
 			t.beat()
 		}
@@ -75,27 +75,27 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 func (t *timeline) beat() {
 	now := time.Since(t.epoch)
 	b := beat{UntilS: now.Seconds(), Failed: make(map[string]int64)}
-	own, shared := newTimes(), newTimes()
+	own, shared := NewDurations(), NewDurations()
 	for _, c := range t.crews {
 		to := own
-		if !c.try && c.rate == 0 {
+		if !c.Try && c.Rate == 0 {
 			to = shared
 		}
-		for _, x := range c.between(t.last, now) {
-			if x.acquired != 0 && !c.renew { // those that are renewed are few, and held for long
+		for _, x := range c.Between(t.last, now) {
+			if x.Acquired != 0 && !c.Renew { // those that are renewed are few, and held for long
 				b.Grants++
-				to.add(x.acquired - x.due)
+				to.Add(x.Acquired - x.Due)
 			}
-			if x.result >= held {
-				b.Failed[failureNames[x.result-held]]++
+			if x.Result >= Held {
+				b.Failed[FailureNames[x.Result-Held]]++
 			}
 		}
 	}
 	b.Rate = float64(b.Grants) / (now - t.last).Seconds()
-	if l := own.latency(); l != nil {
+	if l := own.Latency(); l != nil {
 		b.P99Own = l.P99
 	}
-	if l := shared.latency(); l != nil {
+	if l := shared.Latency(); l != nil {
 		b.P99Shared = l.P99
 	}
 	for n, f := range t.fault {
@@ -123,12 +123,12 @@ func (t *timeline) act(a nodes.Played) {
 
 // line is a second in one line.
 func (b beat) line() string {
-	own, shared := absent, absent
+	own, shared := NoValue, NoValue
 	if b.P99Own > 0 {
-		own = us(b.P99Own)
+		own = FormatMicros(b.P99Own)
 	}
 	if b.P99Shared > 0 {
-		shared = us(b.P99Shared)
+		shared = FormatMicros(b.P99Shared)
 	}
 	var notes []string
 	if len(b.Failed) > 0 {
@@ -147,7 +147,7 @@ func lineOf(p nodes.Played) string {
 	case p.Seen == 0:
 		return fmt.Sprintf("%7.1fs * %v", p.Began.Seconds(), p.Act)
 	case p.Err != nil:
-		return fmt.Sprintf("%7.1fs   %v DID NOT HAPPEN: %s", p.Seen.Seconds(), p.Act, oneLine(p.Err.Error()))
+		return fmt.Sprintf("%7.1fs   %v DID NOT HAPPEN: %s", p.Seen.Seconds(), p.Act, OneLine(p.Err.Error()))
 	case p.Fault.Lasts():
 		return fmt.Sprintf("%7.1fs   %v: %s", p.Seen.Seconds(), p.Act, p.Proof)
 	}

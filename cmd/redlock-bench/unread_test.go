@@ -40,7 +40,7 @@ func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
 			}
 			io.Copy(io.Discard, text)
 			c.Wait()
-			if got := c.ProcessState.ExitCode(); got != exitInterrupted {
+			if got := c.ProcessState.ExitCode(); got != ExitInterrupted {
 				t.Errorf("it ended with %v", c.ProcessState)
 			}
 			if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
@@ -66,7 +66,7 @@ func TestBrokenConnectionInterruptsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Wait()
-	if got := c.ProcessState.ExitCode(); got != exitClean || !strings.HasSuffix(string(rest), "verdict: clean\n") {
+	if got := c.ProcessState.ExitCode(); got != ExitOK || !strings.HasSuffix(string(rest), "verdict: clean\n") {
 		t.Errorf("exit status %d\n%s", got, rest)
 	}
 }
