@@ -48,12 +48,10 @@ func TestRepeatedNodesAccumulate(t *testing.T) {
 	}
 	checkCommand(t, ExitOK, "3 of 3", append([]string{"locks"}, flags...)...)
 	checkCommand(t, ExitOK, "freed on 3 of 3", append(append([]string{"free", "-yes"}, flags...), "k")...)
-	run, _ := parseRun(flags)
-	doctor, _ := parseDoctor(flags)
-	compare, _ := parseCompare(flags)
-	if run.nodes.Count != 3 || doctor.nodes.Count != 3 || compare.nodes.Count != 3 {
-		t.Errorf("run has %v, doctor %v, compare %v; want 3 nodes each", run.nodes, doctor.nodes, compare.nodes)
-	}
+	checkCommand(t, ExitProblems, "of 3 nodes may vote", append([]string{"doctor"}, flags...)...)
+	checkCommand(t, ExitOK, "no lock left on 3 of 3 nodes", append([]string{"run", "-durable", "-n", "4", "-c", "1"}, flags...)...)
+	dead := []string{"compare", "-nodes", deadNode(t), "-nodes", deadNode(t), "-nodes", deadNode(t)}
+	checkCommand(t, ExitFailure, "0 of 3 nodes answer", dead...)
 }
 
 func TestNodesAcceptCommonAddressForms(t *testing.T) {
@@ -67,7 +65,7 @@ func TestNodesAcceptCommonAddressForms(t *testing.T) {
 }
 
 func TestUsageErrorsHidePasswords(t *testing.T) {
-	const url = "redis://:hunter2=@127.0.0.1:1"
+	url := "redis://:hunter2=@" + deadNode(t)
 	for _, name := range []string{"run", "drill", "compare", "doctor", "locks", "free"} {
 		for _, args := range [][]string{{"-nodes", "spawn:3," + url}, {"-nodes " + url}, {"-c", url}} {
 			if text := checkCommand(t, ExitUsage, "", append([]string{name}, args...)...); strings.Contains(text, "hunter2") {

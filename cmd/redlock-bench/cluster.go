@@ -39,9 +39,9 @@ type Cluster struct {
 	stop []func() error // cleanup functions, called in reverse order
 }
 
-// up starts the nodes of a set, or takes them as they are. Those that are started write
-// everything to disk if onDisk says so.
-func (set NodeSet) up(ctx context.Context, onDisk bool) (c *Cluster, err error) {
+// Start starts the nodes of set, or attaches to them if they already run. If onDisk is
+// set, spawned nodes persist every write. On success, the caller must call Close.
+func Start(ctx context.Context, set NodeSet, onDisk bool) (c *Cluster, err error) {
 	c = &Cluster{Durable: set.Kind != KindRemote} // what this program runs it does not restart
 	defer func() {
 		if err != nil {

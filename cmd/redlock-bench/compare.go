@@ -16,21 +16,23 @@ import (
 
 // compareSettings are what a comparison was asked for.
 type compareSettings struct {
-	settings // of which it has but few
-	modes    []string
-	rivals   []rival.Lock
-	workers  []int // where they do not fight, a scene each
-	reps     int
-	leases   []int // that are kept alive, a scene each
-	quick    bool
-	html     string // a file name, "" for none
-	write    string // a file name, "" for none
+	nodes   NodeSet
+	length  time.Duration
+	durable bool   // nodes lose no data in a restart
+	json    string // a file name, "-" for stdout, "" for none
+	modes   []string
+	rivals  []rival.Lock
+	workers []int // where they do not fight, a scene each
+	reps    int
+	leases  []int // that are kept alive, a scene each
+	quick   bool
+	html    string // a file name, "" for none
+	write   string // a file name, "" for none
 }
 
 // parseCompare reads the arguments of the compare command.
 func parseCompare(args []string) (compareSettings, error) {
-	s := compareSettings{workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000}, reps: 3}
-	s.length = 3 * time.Second
+	s := compareSettings{workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000}, reps: 3, length: 3 * time.Second}
 	fs := flag.NewFlagSet("compare", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	fs.BoolVar(&s.quick, "quick", false, "")
@@ -70,7 +72,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	if !given["nodes"] {
 		*nodes = []string{"spawn:5"}
 	}
-	if s.settings.nodes, err = ParseNodes(*nodes...); err != nil {
+	if s.nodes, err = ParseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	return s, errors.Join(s.distinctFiles(), s.possible(given["modes"]))
@@ -131,7 +133,7 @@ func compareCommand(args []string, c Console) (int, error) {
 		if r, err = (contest{compareSettings: s, say: c.Stderr, measure: inChild}).report(ctx); err != nil {
 			return r, err
 		}
-		say(text, "comparison", r)
+		r.writeText(text)
 		if page != nil {
 			err = r.html(page)
 		}

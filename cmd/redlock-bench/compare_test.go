@@ -192,7 +192,7 @@ func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
 			t.Errorf("%+v: %d, want %d", r, got, test.want)
 		}
 		var b bytes.Buffer
-		say(&b, "comparison", r)
+		r.writeText(&b)
 		if said := strings.Contains(b.String(), "TWO HELD A KEY AT ONCE"); said != (r.overlaps() > 0) {
 			t.Errorf("it says so: %v\n%s", said, b.String())
 		}
@@ -201,7 +201,7 @@ func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
 
 // A parent that was killed closes the pipe, and nobody else ends its children.
 func TestMeasurementEndsWithItsParent(t *testing.T) {
-	on, err := NodeSet{Kind: KindEmbedded, Count: 1}.up(t.Context(), false)
+	on, err := Start(t.Context(), NodeSet{Kind: KindEmbedded, Count: 1}, false)
 	if err != nil {
 		t.Fatal(err)
 	}

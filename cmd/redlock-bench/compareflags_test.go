@@ -11,7 +11,7 @@ import (
 
 func TestFlagsOfAComparisonAreRead(t *testing.T) {
 	defaults := compareSettings{
-		settings: settings{nodes: NodeSet{Kind: KindSpawn, Count: 5}, length: 3 * time.Second}, modes: modes, workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000},
+		nodes: NodeSet{Kind: KindSpawn, Count: 5}, length: 3 * time.Second, modes: modes, workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000},
 		reps: 3,
 	}
 	for _, test := range []struct {
@@ -80,7 +80,6 @@ func TestBadFlagsOfAComparisonNameTheRightValue(t *testing.T) {
 		"-write a -json a":                      `flag -write: another flag writes a too: want a file for each`,
 		"-write a -html a":                      `flag -write: another flag writes a too: want a file for each`,
 		"-quick=perhaps":                        `"perhaps" for -quick`,
-		"-quick compare":                        `"compare" stands after the flags`,
 		"-quick redis://:hunter2@127.0.0.1:700": `an argument that is no flag: every flag starts with -`,
 	} {
 		_, err := parseCompare(strings.Fields(args))

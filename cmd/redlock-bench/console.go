@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"strings"
 	"syscall"
 	"unicode"
@@ -14,8 +15,26 @@ import (
 
 // Console holds a command's output streams and the signals that interrupt it.
 type Console struct {
+	Program        string // name of the executable, for messages
 	Stdout, Stderr io.Writer
 	Signals        <-chan os.Signal
+}
+
+// NewConsole returns the console of this process and installs its signal handlers.
+// SIGINT, SIGTERM, SIGHUP and a closed output pipe all count as interrupts. Call it
+// only once.
+func NewConsole(program string) Console {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	// Connections to dead nodes also raise SIGPIPE, so detect a closed output pipe from
+	// write errors instead. Forward only the first: a second signal would skip cleanup.
+	signal.Ignore(syscall.SIGPIPE)
+	unread := make(chan os.Signal, 1)
+	go func() { signals <- <-unread }()
+	return Console{program, pipeWriter{os.Stdout, unread}, pipeWriter{os.Stderr, unread}, signals}
 }
 
 // pipeWriter writes to a file and reports on unread when the reader has closed the
@@ -50,16 +69,17 @@ func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, er
 }
 
 // FlagError reports an invalid flag value that was detected after parsing.
-type FlagError struct{ error }
+type FlagError struct{ Err error }
 
-func (e FlagError) Unwrap() error { return e.error }
+func (e FlagError) Error() string { return e.Err.Error() }
+func (e FlagError) Unwrap() error { return e.Err }
 
 // CreateFile creates the file name, which is the value of the flag option. Errors are
 // of type FlagError.
 func CreateFile(option, name string) (*os.File, error) {
 	f, err := os.Create(name)
 	if err != nil {
-		return nil, FlagError{fmt.Errorf("flag -%s: %w: want a file that can be written", option, err)}
+		return nil, FlagError{Err: fmt.Errorf("flag -%s: %w: want a file that can be written", option, err)}
 	}
 	return f, nil
 }

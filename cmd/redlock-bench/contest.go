@@ -31,7 +31,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	for _, l := range c.rivals {
 		r.Rivals = append(r.Rivals, contestant{Lock: l, Version: rival.Version(l.Module)})
 	}
-	on, err := c.nodes.up(ctx, false)
+	on, err := Start(ctx, c.nodes, false)
 	if err != nil {
 		return r, err
 	}
@@ -108,7 +108,7 @@ func gist(f *figures) string {
 // stage sets a scene up, with servers that have just been started if they are ours, and
 // measures one in it.
 func (c contest) stage(ctx context.Context, sc scene, who string) (f figures, err error) {
-	on, err := c.nodes.up(ctx, false)
+	on, err := Start(ctx, c.nodes, false)
 	if err != nil {
 		return f, err
 	}

@@ -83,14 +83,14 @@ func classify(err error) Result {
 
 // Between yields the cycles that ended in [from, to), each with the index of its
 // worker. Each worker's cycles are yielded newest first.
-func (c *Pool) Between(from, to time.Duration) iter.Seq2[*worker, Cycle] {
-	return func(yield func(*worker, Cycle) bool) {
+func (c *Pool) Between(from, to time.Duration) iter.Seq2[int, Cycle] {
+	return func(yield func(int, Cycle) bool) {
 		for _, w := range c.workers {
 			w.mu.Lock()
 			own := w.cycles // what is in it does not change any more
 			w.mu.Unlock()
 			for i := len(own) - 1; i >= 0 && own[i].Ended >= from; i-- {
-				if own[i].Ended < to && !yield(w, own[i]) {
+				if own[i].Ended < to && !yield(w.place, own[i]) {
 					return
 				}
 			}
@@ -103,8 +103,8 @@ const Forever = time.Duration(1<<63 - 1)
 
 // History returns the recorded leases and writes for the history checker.
 func (c *Pool) History() (run history.Run) {
-	for w, x := range c.Between(0, Forever) {
-		if x.Acquired != 0 {
+	for i, x := range c.Between(0, Forever) {
+		if w := c.workers[i]; x.Acquired != 0 {
 			run.Holds = append(run.Holds, history.Hold{
 				Key: w.names[x.key], Holder: w.id, Fence: x.Fence,
 				Called: x.Called, Acquired: x.Acquired, Until: x.Until, Released: x.Released, Lost: x.Lost,
@@ -181,7 +181,7 @@ type Summary struct {
 }
 
 // Summarize counts cycles by result and collects the durations of the successful ones.
-func Summarize(cycles iter.Seq2[*worker, Cycle]) Summary {
+func Summarize(cycles iter.Seq2[int, Cycle]) Summary {
 	t := Summary{Failures: make(map[string]int64), Acquire: NewDurations(), Hold: NewDurations(), Release: NewDurations(), Cycle: NewDurations()}
 	for _, name := range FailureNames {
 		t.Failures[name] = 0
@@ -202,4 +202,24 @@ func Summarize(cycles iter.Seq2[*worker, Cycle]) Summary {
 		}
 	}
 	return t
+}
+
+// WorkerLog holds the results of one worker, for Replay.
+type WorkerLog struct {
+	Key         string // used by all cycles
+	Cycles      []Cycle
+	FirstErrors [numResults]error // indexed by Result
+}
+
+// Replay returns a Pool with fixed results, for testing code that reports them. The
+// pool does not run and supports only Between, History and FirstErrors.
+func Replay(cfg Config, logs ...WorkerLog) *Pool {
+	c := &Pool{Config: cfg}
+	c.Workers = len(logs)
+	for i, log := range logs {
+		c.workers = append(c.workers, &worker{
+			id: cfg.FirstID + i, place: i, names: []string{log.Key}, cycles: log.Cycles, firstError: log.FirstErrors,
+		})
+	}
+	return c
 }

@@ -63,7 +63,7 @@ func oneCycle(b *testing.B, l *redlock.Locker, key string) {
 // there is not counted.
 func lockerOn(b *testing.B, kind string, fenced bool) *redlock.Locker {
 	b.Helper()
-	c, err := NodeSet{Kind: kind, Count: 5}.up(b.Context(), false)
+	c, err := Start(b.Context(), NodeSet{Kind: kind, Count: 5}, false)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -12,6 +12,17 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
+// Doctor implements the doctor command, which audits a set of nodes.
+type Doctor struct {
+	// Version returns the program's version, and a value to report as "software" in
+	// JSON. It must not be nil.
+	Version func() (version string, software any)
+
+	// StartNodes starts the nodes for -nodes embedded:N or spawn:N. It returns their
+	// URLs and a function that stops them. If nil, -nodes accepts only addresses.
+	StartNodes func(ctx context.Context, set NodeSet) (urls []string, stop func() error, err error)
+}
+
 // doctorSettings are what the doctor was asked for.
 type doctorSettings struct {
 	nodes       NodeSet
@@ -27,7 +38,7 @@ type doctorSettings struct {
 // are; fields may be added.
 type diagnosis struct {
 	Checked  time.Time       `json:"checked"`
-	Software Software        `json:"software"`
+	Software any             `json:"software"`
 	Settings doctorReportSet `json:"settings"`
 	redlock.Report
 }
@@ -42,8 +53,8 @@ type doctorReportSet struct {
 	Durable       bool    `json:"durable"`
 }
 
-// parseDoctor reads the arguments of the doctor command.
-func parseDoctor(args []string) (doctorSettings, error) {
+// parseFlags parses the arguments of the command.
+func (doc Doctor) parseFlags(args []string) (doctorSettings, error) {
 	s := doctorSettings{maxTTL: 30 * time.Second}
 	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
@@ -60,22 +71,28 @@ func parseDoctor(args []string) (doctorSettings, error) {
 	if err := CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "max-ttl", s.maxTTL, s.maxTTL/4); err != nil {
 		return s, err
 	}
+	if doc.StartNodes == nil {
+		s.nodes, err = ParseRemoteNodes(*nodes)
+		return s, err
+	}
 	if s.nodes, err = ParseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	return s, nil
 }
 
-// doctorCommand examines nodes.
-func doctorCommand(args []string, c Console) (int, error) {
-	s, err := parseDoctor(args)
+// Run runs the command.
+func (doc Doctor) Run(args []string, c Console) (int, error) {
+	s, err := doc.parseFlags(args)
 	if err != nil {
 		return 0, err
 	}
 	return Run(s.json, c, func(ctx context.Context, text io.Writer) (diagnosis, error) {
-		d, err := s.examine(ctx)
+		d, err := doc.examine(ctx, s)
 		if err == nil {
-			fmt.Fprint(text, d.text("redlock-bench "+d.Software.Bench))
+			version, software := doc.Version()
+			d.Software = software
+			fmt.Fprint(text, d.text(c.Program+" "+version))
 		}
 		return d, err
 	}, health), nil
@@ -104,15 +121,18 @@ func (d diagnosis) worst() redlock.Severity {
 	return d.Findings[0].Severity
 }
 
-// examine asks the nodes, having started them if it is to. An error means that
-// there is nothing to tell.
-func (s doctorSettings) examine(ctx context.Context) (d diagnosis, err error) {
-	c, err := s.nodes.up(ctx, false)
-	if err != nil {
-		return d, err
+// examine audits the nodes, starting them first if necessary. If it returns an error,
+// there is no diagnosis to report.
+func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, err error) {
+	urls := s.nodes.URLs
+	if s.nodes.Kind != KindRemote {
+		var stop func() error
+		if urls, stop, err = doc.StartNodes(ctx, s.nodes); err != nil {
+			return d, err
+		}
+		defer func() { err = errors.Join(err, stop()) }()
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	l, err := redlock.Dial(c.URLs, s.config())
+	l, err := redlock.Dial(urls, s.config())
 	if err != nil {
 		return d, err
 	}
@@ -125,7 +145,7 @@ func (s doctorSettings) examine(ctx context.Context) (d diagnosis, err error) {
 	if err != nil {
 		return d, err
 	}
-	return diagnosis{Checked: time.Now(), Software: CurrentSoftware(), Settings: s.reported(), Report: *r}, nil
+	return diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}, nil
 }
 
 // config is that of a Locker that would be used as the flags say.

@@ -113,7 +113,7 @@ func DrillCommand(args []string, c Console) (int, error) {
 
 // newDrill is a drill of the quorum lock.
 func newDrill(s settings, text io.Writer) session {
-	return session{settings: s, text: text, up: s.nodes.up, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
+	return session{settings: s, text: text, up: Start, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
 		return s.throughFaults(ctx, on, r, text)
 	}}
 }
@@ -161,7 +161,7 @@ func (s settings) throughFaults(ctx context.Context, on stage, r *report, text i
 	t := timeline{out: text, epoch: time.Now(), fault: make([]nodes.Fault, len(on.URLs))}
 	loads := s.together(on.lockers)
 	for _, l := range loads {
-		t.crews = append(t.crews, l.Start(ctx, t.epoch))
+		t.pools = append(t.pools, l.Start(ctx, t.epoch))
 	}
 	acts, calm := make(chan nodes.Played), make(chan struct{})
 	playing, stop := context.WithCancel(ctx)
@@ -176,10 +176,10 @@ func (s settings) throughFaults(ctx context.Context, on stage, r *report, text i
 	}()
 	end := t.follow(ctx, s.length, acts, func() { stop(); close(calm) })
 
-	for _, c := range t.crews {
+	for _, c := range t.pools {
 		own := c.History()
 		run.Holds, run.Appends = append(run.Holds, own.Holds...), append(run.Appends, own.Appends...)
-		r.Phases = append(r.Phases, c.phase(end))
+		r.Phases = append(r.Phases, summarizePhase(c, end))
 		say(text, "phase", r.Phases[len(r.Phases)-1])
 	}
 	if store := loads[0].Store; store != nil {

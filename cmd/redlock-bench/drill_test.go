@@ -194,8 +194,10 @@ func TestLieAboutDurabilityFailsTheDrill(t *testing.T) {
 		cfg.DurableNodes = true
 		return rival.Dial(urls, cfg)
 	}
-	ctx, up := until(t, &d, text, "a key put there before is gone"), d.up
-	d.up = func(ctx context.Context, _ bool) (*Cluster, error) { return up(ctx, true) } // they say that they have a file, and lose it
+	ctx := until(t, &d, text, "a key put there before is gone")
+	d.up = func(ctx context.Context, set NodeSet, _ bool) (*Cluster, error) {
+		return Start(ctx, set, true) // the nodes report persistence, but the wipe deletes their files
+	}
 	r, err := d.run(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -208,7 +210,7 @@ func TestLieAboutDurabilityFailsTheDrill(t *testing.T) {
 // What the drill takes for the quarantine is what the lock says of it.
 func TestQuarantineIsTheLocks(t *testing.T) {
 	redisproc.Require(t)
-	c, err := NodeSet{Kind: KindSpawn, Count: 1}.up(t.Context(), false)
+	c, err := Start(t.Context(), NodeSet{Kind: KindSpawn, Count: 1}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,8 +293,8 @@ func TestFaultThatDidNotHappenFailsTheDrill(t *testing.T) {
 		sound := &FakeLocker{} // with which nothing else is wrong
 		d.open = func([]string, redlock.Config) (rival.Locker, error) { return sound, nil }
 		ctx := until(t, &d, text, "DID NOT HAPPEN")
-		d.up = func(ctx context.Context, _ bool) (*Cluster, error) {
-			c, err := NodeSet{Kind: KindEmbedded, Count: 1}.up(ctx, false)
+		d.up = func(ctx context.Context, _ NodeSet, _ bool) (*Cluster, error) {
+			c, err := Start(ctx, NodeSet{Kind: KindEmbedded, Count: 1}, false)
 			c.Nodes = []*nodes.Node{nodes.Of(unharmed{addr: strings.TrimPrefix(c.URLs[0], "redis://"), err: test.err})}
 			return c, err
 		}

@@ -80,7 +80,6 @@ func TestBadFlagsOfADrillNameTheRightValue(t *testing.T) {
 		"-ttl 50ms":                        `"50ms" for flag -ttl: want a time with its unit from 100ms to 1h0m0s, such as 2s`,
 		"-ttl 1s -hold 501ms":              `501ms for flag -hold: want at most half of -ttl 1s, 500ms`,
 		"-ttl 1s -node-timeout 251ms":      `251ms for flag -node-timeout: want at most a quarter of -ttl 1s, 250ms`,
-		"-c 3 drill":                       `"drill" stands after the flags: the command comes first, redlock-bench drill [flags]`,
 	} {
 		_, err := parseDrill(strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) {

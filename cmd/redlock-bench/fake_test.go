@@ -118,11 +118,18 @@ func doLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *P
 	l.Lockers = []rival.Locker{locker}
 	c := l.Start(ctx, time.Now().Add(-time.Second))
 	select {
-	case <-c.done:
+	case <-c.Done():
 	case <-ctx.Done():
 	case <-time.After(hang):
 		t.Error("it hangs")
 	}
 	c.Stop(0)
 	return c
+}
+
+// Held returns the number of keys that are currently held.
+func (f *FakeLocker) Held() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.held)
 }

@@ -98,14 +98,18 @@ func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err err
 	}
 	given = make(map[string]bool)
 	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	switch stray := fs.Arg(0); {
-	case stray == "":
-		return given, nil
-	case help(stray) != "":
-		return nil, fmt.Errorf("%q stands after the flags: the command comes first, redlock-bench %s [flags]", stray, stray)
+	if arg := fs.Arg(0); arg != "" {
+		return nil, ArgError{arg}
 	}
-	// It is not repeated: it may be a URL with a password.
-	return nil, errors.New("an argument that is no flag: every flag starts with -, and servers go to -nodes (quote a list that contains spaces)")
+	return given, nil
+}
+
+// ArgError reports an unexpected positional argument. Its message omits the argument,
+// which may be a URL with a password.
+type ArgError struct{ Arg string }
+
+func (ArgError) Error() string {
+	return "an argument that is no flag: every flag starts with -, and servers go to -nodes (quote a list that contains spaces)"
 }
 
 // IntFlag defines an integer flag with a value from 1 to most.

@@ -50,32 +50,37 @@ func TestFlagsAreRead(t *testing.T) {
 
 func TestBadFlagsNameTheRightValue(t *testing.T) {
 	for args, want := range map[string]string{
-		"-c 0":                            `"0" for flag -c: want a whole number from 1 to 4096`,
-		"-c many":                         `"many" for flag -c: want a whole number from 1 to 4096`,
-		"-c 5000":                         `"5000" for flag -c: want a whole number from 1 to 4096`,
-		"-d 5":                            `"5" for flag -d: want a time with its unit from 1ms to 24h0m0s, such as 5s`,
-		"-d -1s":                          `"-1s" for flag -d: want a time`,
-		"-n 0":                            `"0" for flag -n: want a whole number from 1 to`,
-		"-d 1s -n 5":                      `flags -d and -n: give one of them`,
-		"-ttl 1ms":                        `"1ms" for flag -ttl: want a time with its unit from 20ms to 1h0m0s`,
-		"-keys 0":                         `"0" for flag -keys: want a whole number from 1 to`,
-		"-hold -1ms":                      `"-1ms" for flag -hold: want a time with its unit from 0s`,
-		"-hold 6s":                        `6s for flag -hold: want at most half of -ttl 10s, 5s`,
-		"-ttl 1s -hold 501ms":             `501ms for flag -hold: want at most half of -ttl 1s, 500ms`,
-		"-seed -1":                        `"-1" for flag -seed: want a whole number from 0`,
-		"-json":                           `flag needs an argument: -json`,
-		"-frobnicate":                     `flag provided but not defined: -frobnicate`,
-		"-nodes embedded:0":               `flag -nodes: "embedded:0": want embedded:N with N from 1 to 15`,
-		"-nodes embedded:":                `flag -nodes: "embedded:": want embedded:N with N from 1 to 15`,
-		"-nodes spawn:16":                 `flag -nodes: "spawn:16": want spawn:N with N from 1 to 15`,
-		"-nodes spawn:x":                  `flag -nodes: "spawn:x": want spawn:N with N from 1 to 15`,
-		"-nodes localhost":                `flag -nodes: want embedded:N, spawn:N, or URLs`,
-		"-nodes http://h":                 `flag -nodes: want embedded:N, spawn:N, or URLs`,
-		"-nodes redis://h/x":              `flag -nodes: URL 1 of 1 cannot be read: want redis://user:password@host:port/db`,
-		"-nodes redis://a:1,,redis://b:2": `flag -nodes: there is nothing between two commas behind URL 1`,
-		"-nodes redis://a,h":              `URL 2 of 2 cannot be read`,
-		"-c 3 run":                        `"run" stands after the flags: the command comes first, redlock-bench run [flags]`,
-		"-c 3 more":                       `an argument that is no flag: every flag starts with -`,
+		"-c 0":                                `"0" for flag -c: want a whole number from 1 to 4096`,
+		"-c many":                             `"many" for flag -c: want a whole number from 1 to 4096`,
+		"-c 5000":                             `"5000" for flag -c: want a whole number from 1 to 4096`,
+		"-d 5":                                `"5" for flag -d: want a time with its unit from 1ms to 24h0m0s, such as 5s`,
+		"-d -1s":                              `"-1s" for flag -d: want a time`,
+		"-n 0":                                `"0" for flag -n: want a whole number from 1 to`,
+		"-d 1s -n 5":                          `flags -d and -n: give one of them`,
+		"-ttl 1ms":                            `"1ms" for flag -ttl: want a time with its unit from 20ms to 1h0m0s`,
+		"-keys 0":                             `"0" for flag -keys: want a whole number from 1 to`,
+		"-hold -1ms":                          `"-1ms" for flag -hold: want a time with its unit from 0s`,
+		"-hold 6s":                            `6s for flag -hold: want at most half of -ttl 10s, 5s`,
+		"-ttl 1s -hold 501ms":                 `501ms for flag -hold: want at most half of -ttl 1s, 500ms`,
+		"-seed -1":                            `"-1" for flag -seed: want a whole number from 0`,
+		"-json":                               `flag needs an argument: -json`,
+		"-frobnicate":                         `flag provided but not defined: -frobnicate`,
+		"-nodes embedded:0":                   `flag -nodes: "embedded:0": want embedded:N with N from 1 to 15`,
+		"-nodes embedded:":                    `flag -nodes: "embedded:": want embedded:N with N from 1 to 15`,
+		"-nodes spawn:16":                     `flag -nodes: "spawn:16": want spawn:N with N from 1 to 15`,
+		"-nodes spawn:x":                      `flag -nodes: "spawn:x": want spawn:N with N from 1 to 15`,
+		"-nodes localhost":                    `flag -nodes: want embedded:N, spawn:N, or URLs`,
+		"-nodes http://h":                     `flag -nodes: want embedded:N, spawn:N, or URLs`,
+		"-nodes redis://h/x":                  `flag -nodes: URL 1 of 1 cannot be read: want redis://user:password@host:port/db`,
+		"-nodes redis://a:1,,redis://b:2":     `flag -nodes: there is nothing between two commas behind URL 1`,
+		"-nodes redis://a,h":                  `URL 2 of 2 cannot be read`,
+		"-rtt 3":                              "want a time with its unit",
+		"-rtt 1ms,,2ms":                       "want a time with its unit",
+		"-rtt -1ms":                           "want a time with its unit",
+		"-rtt 1ms -nodes redis://127.0.0.1:1": "servers at URLs are as far as they are",
+		"-rate 0":                             "want a whole number from 1",
+		"-busy x":                             "want a whole number from 1",
+		"-c 3 more":                           `an argument that is no flag: every flag starts with -`,
 	} {
 		_, err := parseRun(strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -109,7 +114,7 @@ func TestDoctorsFlagsAreRead(t *testing.T) {
 	} {
 		want := defaults
 		test.want(&want)
-		got, err := parseDoctor(append([]string{"-nodes", "embedded:3"}, strings.Fields(test.args)...))
+		got, err := doctor.parseFlags(append([]string{"-nodes", "embedded:3"}, strings.Fields(test.args)...))
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: %+v, %v, want %+v", test.args, got, err, want)
 		}
@@ -125,11 +130,10 @@ func TestBadFlagsOfTheDoctorNameTheRightValue(t *testing.T) {
 		"-durable=perhaps":      `"perhaps" for -durable`,
 		"-c 3":                  `flag provided but not defined: -c`,
 		"-json":                 `flag needs an argument: -json`,
-		"-durable doctor":       `"doctor" stands after the flags: the command comes first, redlock-bench doctor [flags]`,
 		"-nodes redis://h more": `an argument that is no flag: every flag starts with -`,
 		"-nodes embedded:16":    `flag -nodes: "embedded:16": want embedded:N with N from 1 to 15`,
 	} {
-		_, err := parseDoctor(strings.Fields(args))
+		_, err := doctor.parseFlags(strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want …%s…", args, err, want)
 		}

@@ -33,7 +33,7 @@ var (
 // Free implements the free command, which force-releases a lock. Unless -yes is given,
 // it reads a confirmation from standard input.
 func Free(args []string, c Console) (int, error) {
-	s, err := parseFree(args)
+	s, err := parseFree(c.Program, args)
 	if err != nil {
 		return 0, err
 	}

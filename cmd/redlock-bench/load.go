@@ -72,10 +72,10 @@ type Pool struct {
 	done    chan struct{} // closed when all have stopped
 }
 
-// worker is one of a crew.
+// worker is one of a pool.
 type worker struct {
 	*Pool
-	id, place int // among all workers, and among the crew's
+	id, place int // among all workers, and among the pool's
 	locker    rival.Locker
 	names     []string
 	rand      *rand.Rand
@@ -119,6 +119,9 @@ func (l Config) Start(ctx context.Context, epoch time.Time) *Pool {
 
 // Now returns the time since the epoch.
 func (c *Pool) Now() time.Duration { return time.Since(c.epoch) }
+
+// Done returns a channel that is closed when all workers have stopped.
+func (c *Pool) Done() <-chan struct{} { return c.done }
 
 // Stop lets the workers finish their current cycle. It cancels the calls that are still
 // in flight after timeout and returns their number; some of them may never return. Stop
@@ -170,7 +173,7 @@ func (w *worker) work(todo int) {
 		if w.Rate > 0 {
 			// What is late is not left out: who wants a lock does not wait with that
 			// until others have one.
-			due = began + time.Duration(float64(n*w.Config.Workers+w.place)/float64(w.Rate)*float64(time.Second))
+			due = began + time.Duration(float64(n*w.Workers+w.place)/float64(w.Rate)*float64(time.Second))
 			w.rest(due - w.Now())
 		}
 		select {

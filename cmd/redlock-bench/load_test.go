@@ -113,8 +113,8 @@ func TestEndCutsCyclesShort(t *testing.T) {
 	if all := Summarize(c.Between(0, Forever)); all.Interrupted != 4 || all.OK != 0 || all.Failed != 0 {
 		t.Errorf("%+v", all)
 	}
-	if len(l.held) > 0 || len(c.History().Holds) == 0 {
-		t.Errorf("still held: %v; holds %v", l.held, c.History().Holds)
+	if l.Held() > 0 || len(c.History().Holds) == 0 {
+		t.Errorf("still held: %v; holds %v", l.Held(), c.History().Holds)
 	}
 }
 
@@ -167,7 +167,7 @@ func TestAStallIsSeenAtAFixedRate(t *testing.T) {
 		c := l.Start(t.Context(), began)
 		c.Sleep(4 * time.Second)
 		c.Stop(time.Second)
-		r := c.phase(4 * time.Second)
+		r := summarizePhase(c, 4*time.Second)
 		if r.Due != 400 || r.OK < 400 || r.OK > 401 { // one may be due at the very end
 			t.Errorf("%d done of %d due, want 400", r.OK, r.Due)
 		}
@@ -232,7 +232,10 @@ func TestWorkersDoNotShareTheirOwnKeys(t *testing.T) {
 func TestSeedRepeats(t *testing.T) {
 	keys := func(seed uint64) (drawn []string) {
 		l := settings{workers: 1, cycles: 50, keys: 9, seed: seed, ttl: time.Second}.phases()[1]
-		for _, h := range doLoad(t, t.Context(), l, &FakeLocker{}).History().Holds {
+		l.Lockers = []rival.Locker{&FakeLocker{}}
+		c := l.Start(t.Context(), time.Now().Add(-time.Second))
+		<-c.Done()
+		for _, h := range c.History().Holds {
 			drawn = append(drawn, h.Key)
 		}
 		return drawn

@@ -60,7 +60,7 @@ func TestLocksAreListedWithTheirHolders(t *testing.T) {
 	SetKey(t, clients[1], "stock:7", theirs, time.Hour)
 
 	var out, errs bytes.Buffer
-	if status := execute([]string{"locks", "-nodes", nodes, "-match", "stock:*"}, Console{&out, &errs, nil}); status != ExitOK {
+	if status := execute([]string{"locks", "-nodes", nodes, "-match", "stock:*"}, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs}); status != ExitOK {
 		t.Fatalf("exit status %d: %s", status, &errs)
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
@@ -80,11 +80,11 @@ func TestLocksAreListedWithTheirHolders(t *testing.T) {
 	}
 
 	out.Reset()
-	if status := execute([]string{"locks", "-nodes", nodes, "-match", "cart*"}, Console{&out, &errs, nil}); status != ExitOK || strings.Contains(out.String(), "\x1b") {
+	if status := execute([]string{"locks", "-nodes", nodes, "-match", "cart*"}, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs}); status != ExitOK || strings.Contains(out.String(), "\x1b") {
 		t.Errorf("exit status %d, %q", status, &out)
 	}
 	out.Reset()
-	execute([]string{"locks", "-nodes", nodes, "-json", "-"}, Console{&out, &errs, nil})
+	execute([]string{"locks", "-nodes", nodes, "-json", "-"}, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs})
 	var list lockList
 	if err := json.Unmarshal(out.Bytes(), &list); err != nil || len(list.Locks) != 3 || strings.Contains(out.String(), mine[:36]) {
 		t.Errorf("%v: %s", err, &out)
@@ -92,7 +92,7 @@ func TestLocksAreListedWithTheirHolders(t *testing.T) {
 
 	for i, want := range []int{ExitWarnings, ExitProblems} {
 		stop[i]()
-		if status := execute([]string{"locks", "-nodes", nodes}, Console{&out, &errs, nil}); status != want {
+		if status := execute([]string{"locks", "-nodes", nodes}, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs}); status != want {
 			t.Errorf("with %d nodes that do not answer the exit status is %d, want %d", i+1, status, want)
 		}
 	}
@@ -100,7 +100,7 @@ func TestLocksAreListedWithTheirHolders(t *testing.T) {
 
 func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 	_, clients, nodes := threeServers(t)
-	s, err := parseFree([]string{"-nodes", nodes, "stock:42"})
+	s, err := parseFree("prog", []string{"-nodes", nodes, "stock:42"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 		}
 		var out, errs bytes.Buffer
 		s.yes = test.yes
-		status := s.runFree(&answering{test.meanwhile, strings.NewReader(test.answer)}, Console{&out, &errs, nil})
+		status := s.runFree(&answering{test.meanwhile, strings.NewReader(test.answer)}, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs})
 		if left := strings.Join(holders(), ","); status != test.status || left != test.left {
 			t.Errorf("%s: exit status %d, and nodes hold %q\n%s%s", test.name, status, left, &out, &errs)
 		}
@@ -144,7 +144,7 @@ func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 	clients[1].FlushAll(context.Background())
 	clients[2].FlushAll(context.Background())
 	var out, errs bytes.Buffer
-	if status := s.runFree(strings.NewReader("y\n"), Console{&out, &errs, nil}); status != ExitFailure || !strings.Contains(errs.String(), "nobody holds it") {
+	if status := s.runFree(strings.NewReader("y\n"), Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs}); status != ExitFailure || !strings.Contains(errs.String(), "nobody holds it") {
 		t.Errorf("of a free key it says %s", &errs)
 	}
 }
@@ -164,7 +164,7 @@ func TestRefusalIsNoFreeLock(t *testing.T) {
 	nodes := strings.Join(urls, ",")
 	for _, args := range [][]string{{"free", "-yes", "-nodes", nodes, "stock:7"}, {"locks", "-nodes", nodes}} {
 		var out, errs bytes.Buffer
-		status := execute(args, Console{&out, &errs, nil})
+		status := execute(args, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs})
 		if status == ExitOK || !strings.Contains(out.String(), "NOAUTH") || strings.Contains(out.String()+errs.String(), "no locks") || strings.Contains(errs.String(), "nobody") {
 			t.Errorf("%s: exit status %d\n%s%s", args[0], status, &out, &errs)
 		}
@@ -175,7 +175,7 @@ func TestRefusalIsNoFreeLock(t *testing.T) {
 func TestRunWithoutALockIsNotClean(t *testing.T) {
 	_, _, nodes := threeServers(t) // all in quarantine, as they have just started
 	var out, errs bytes.Buffer
-	if status := execute([]string{"run", "-nodes", nodes, "-d", "50ms", "-ttl", "10s"}, Console{&out, &errs, nil}); status != ExitFailure || !strings.Contains(out.String(), "no lock was to be had") {
+	if status := execute([]string{"run", "-nodes", nodes, "-d", "50ms", "-ttl", "10s"}, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs}); status != ExitFailure || !strings.Contains(out.String(), "no lock was to be had") {
 		t.Errorf("exit status %d\n%s%s", status, &out, &errs)
 	}
 }
@@ -196,12 +196,12 @@ func (a *answering) Read(p []byte) (int, error) {
 
 func TestLocksAndFreeRefuseWhatIsNoUse(t *testing.T) {
 	for _, args := range []string{
-		"locks", "locks -nodes embedded:3", "locks -nodes redis://h stock:42",
-		"free -nodes redis://h", "free -nodes redis://h a b", "free stock:42", "free -nodes spawn:3 stock:42",
+		"locks", "locks -nodes embedded:3", "locks -nodes redis://ADDR stock:42",
+		"free -nodes redis://ADDR", "free -nodes redis://ADDR a b", "free stock:42", "free -nodes spawn:3 stock:42",
 	} {
 		var out, errs bytes.Buffer
 		name, _, _ := strings.Cut(args, " ")
-		if status := execute(strings.Fields(args), Console{&out, &errs, nil}); status != ExitUsage || !strings.Contains(errs.String(), "help "+name) {
+		if status := execute(strings.Fields(strings.ReplaceAll(args, "ADDR", deadNode(t))), Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs}); status != ExitUsage || !strings.Contains(errs.String(), "help "+name) {
 			t.Errorf("%s: exit status %d, %s", args, status, &errs)
 		}
 	}

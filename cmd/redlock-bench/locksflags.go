@@ -21,7 +21,7 @@ type lockSettings struct {
 	yes    bool   // of free
 }
 
-// parseLocks reads the arguments of the locks command, as parseDoctor does.
+// parseLocks parses the arguments of the locks command.
 func parseLocks(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
@@ -37,7 +37,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 }
 
 // parseFree reads the arguments of the free command.
-func parseFree(args []string) (s lockSettings, err error) {
+func parseFree(program string, args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	nodes := redisaddr.Flag(fs, "nodes")
@@ -47,7 +47,7 @@ func parseFree(args []string) (s lockSettings, err error) {
 		return s, err
 	}
 	if fs.NArg() != 1 || fs.Arg(0) == "" {
-		return s, errors.New("want one key after the flags, as \"redlock-bench locks\" shows it")
+		return s, fmt.Errorf("want one key after the flags, as \"%s locks\" shows it", program)
 	}
 	s.key = fs.Arg(0)
 	s.nodes, err = ParseRemoteNodes(*nodes)

@@ -31,6 +31,12 @@ func NewHeading() Heading {
 	return Heading{Started: time.Now(), Software: CurrentSoftware(), Machine: thisMachine()}
 }
 
+// Banner returns the opening lines of a text report.
+func (h Heading) Banner() string {
+	return fmt.Sprintf("redlock-bench %s\n\nmachine   %v\nlibrary   quorumlock %s, go-redis %s\n",
+		h.Software.Bench, h.Machine, h.Software.Library, h.Software.GoRedis)
+}
+
 // Machine describes the host that a benchmark ran on.
 type Machine struct {
 	CPUs       int    `json:"cpus"`

@@ -32,16 +32,4 @@ func TestNodesAtADistance(t *testing.T) {
 	if status != ExitOK || !strings.Contains(stdout, "round trips take 30ms longer") || !strings.Contains(stdout, "busy key: tried ") {
 		t.Errorf("exit status %d\n%s%s", status, stdout, stderr)
 	}
-	for args, want := range map[string]string{
-		"-rtt 3":                              "want a time with its unit",
-		"-rtt 1ms,,2ms":                       "want a time with its unit",
-		"-rtt -1ms":                           "want a time with its unit",
-		"-rtt 1ms -nodes redis://127.0.0.1:1": "servers at URLs are as far as they are",
-		"-rate 0":                             "want a whole number from 1",
-		"-busy x":                             "want a whole number from 1",
-	} {
-		if _, err := parseRun(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", args, err, want)
-		}
-	}
 }

@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -61,11 +63,12 @@ func begin(t *testing.T, c *exec.Cmd) io.ReadCloser {
 // outcome does what the command does.
 func outcome(args ...string) (stdout, stderr string, status int) {
 	var out, errs bytes.Buffer
-	status = execute(args, Console{&out, &errs, nil})
+	status = execute(args, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs})
 	return out.String(), errs.String(), status
 }
 
 func TestCommands(t *testing.T) {
+	expand := strings.NewReplacer("ADDR", deadNode(t)).Replace
 	for _, test := range []struct {
 		args   string
 		status int
@@ -83,11 +86,11 @@ func TestCommands(t *testing.T) {
 		{"help compare", 0, "Usage: redlock-bench compare", ""},
 		{"compare -h", 0, "Usage: redlock-bench compare", ""},
 		{"compare -reps 0", 2, "", "\"redlock-bench help compare\" says more"},
-		{"compare -nodes redis://u:hunter2@127.0.0.1:1", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@127.0.0.1:1: "},
-		{"compare -nodes redis://127.0.0.1:1 -html /no/such/dir/x", 2, "", "flag -html: open /no/such/dir/x: "},
-		{"compare -nodes redis://127.0.0.1:1 -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x: "},
-		{"compare -nodes redis://127.0.0.1:1 -write /no/such/dir/x", 2, "", "flag -write: open /no/such/dir/x: "},
-		{"compare -nodes redis://127.0.0.1:1 -write main_test.go", 2, "", "flag -write: want a line " + markerFrom},
+		{"compare -nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@ADDR: "},
+		{"compare -nodes redis://ADDR -html /no/such/dir/x", 2, "", "flag -html: open /no/such/dir/x: "},
+		{"compare -nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x: "},
+		{"compare -nodes redis://ADDR -write /no/such/dir/x", 2, "", "flag -write: open /no/such/dir/x: "},
+		{"compare -nodes redis://ADDR -write main_test.go", 2, "", "flag -write: want a line <!-- redlock-bench compare: from here -->"},
 		{"help drill", 0, "Usage: redlock-bench drill", ""},
 		{"drill -h", 0, "Usage: redlock-bench drill", ""},
 		{"doctor -h", 0, "Usage: redlock-bench doctor", ""},
@@ -96,33 +99,35 @@ func TestCommands(t *testing.T) {
 		{"--help", 0, "Usage: redlock-bench [run]", ""},
 		{"-c 3 -help", 0, "Usage: redlock-bench [run]", ""},
 		{"walk", 2, "", "unknown command: want compare, "},
-		{"redis://:hunter2@h", 2, "", "servers go to -nodes"},
-		{"redis://:hunter2@h -c 3", 2, "", "\"redlock-bench help run\" says more"},
+		{"redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"redis://:hunter2@ADDR -c 3", 2, "", "\"redlock-bench help run\" says more"},
 		{"version now", 2, "", "an argument that is no flag"},
 		{"help walk", 2, "", "help takes the name of a command, or json"},
 		{"-c 0", 2, "", `invalid value "0" for flag -c: want a whole number from 1 to 4096`},
 		{"run -c 0", 2, "", `invalid value "0" for flag -c`},
-		{"-c 3 run", 2, "", `"run" stands after the flags`},
-		{"-nodes redis://127.0.0.1:1 -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x"},
-		{"-nodes redis://127.0.0.1:1 -history /no/such/dir/x", 2, "", "flag -history: open /no/such/dir/x"},
-		{"-nodes redis://u:hunter2@127.0.0.1:1", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@127.0.0.1:1: "},
+		{"-c 3 run", 2, "", `"run" stands after the flags: the command comes first, redlock-bench run [flags]`},
+		{"doctor -durable doctor", 2, "", `"doctor" stands after the flags: the command comes first, redlock-bench doctor [flags]`},
+		{"compare -quick compare", 2, "", `"compare" stands after the flags`},
+		{"-nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x"},
+		{"-nodes redis://ADDR -history /no/such/dir/x", 2, "", "flag -history: open /no/such/dir/x"},
+		{"-nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@ADDR: "},
 		{"doctor", 2, "", "flag -nodes: want embedded:N, spawn:N, or URLs"},
 		{"doctor -c 3", 2, "", "\"redlock-bench help doctor\" says more"},
-		{"doctor redis://:hunter2@h", 2, "", "servers go to -nodes"},
-		{"doctor -nodes redis://h,redis://:hunter2@h", 2, "", "nodes 1 and 2 are both h:6379"},
-		{"doctor -nodes redis://u:hunter2@127.0.0.1:1", 3, "redlock-bench ", ""},
+		{"doctor redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"doctor -nodes redis://ADDR,redis://:hunter2@ADDR", 2, "", "nodes 1 and 2 are both ADDR"},
+		{"doctor -nodes redis://u:hunter2@ADDR", 3, "redlock-bench ", ""},
 		{"doctor -nodes embedded:1 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
 		{"doctor -nodes embedded:1 -durable -json -", 1, "{\n", "verdict: works, with warnings, 1 of 1 nodes may vote, 1 are needed\n"},
 		{"drill -fault kil:2@3s", 2, "", "flag -fault: \"kil:2@3s\": unknown fault \"kil\""},
 		{"drill -c 0", 2, "", "\"redlock-bench help drill\" says more"},
-		{"drill -nodes redis://:hunter2@h", 2, "", "flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT"},
-		{"drill redis://:hunter2@h", 2, "", "servers go to -nodes"},
-		{"drill -nodes compose -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
+		{"drill -nodes redis://:hunter2@ADDR", 2, "", "flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT"},
+		{"drill redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"drill -nodes spawn:3 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
 		{"-nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 		{"run -nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 	} {
-		stdout, stderr, status := outcome(strings.Fields(test.args)...)
-		if status != test.status || !strings.HasPrefix(stdout, test.stdout) || !strings.Contains(stderr, test.stderr) ||
+		stdout, stderr, status := outcome(strings.Fields(expand(test.args))...)
+		if status != test.status || !strings.HasPrefix(stdout, test.stdout) || !strings.Contains(stderr, expand(test.stderr)) ||
 			test.stdout == "" && stdout != "" || strings.Contains(stdout+stderr, "hunter2") {
 			t.Errorf("%q: exit status %d, want %d\nstdout:\n%s\nstderr:\n%s", test.args, status, test.status, stdout, stderr)
 		}
@@ -141,7 +146,7 @@ func TestJSONGoesWhereItIsWanted(t *testing.T) {
 			}
 			text = stdout
 		}
-		var r report
+		var r struct{ Check struct{ Clean bool } }
 		if err := json.Unmarshal(object, &r); err != nil || status != ExitOK || !r.Check.Clean {
 			t.Errorf("-json %s: exit status %d, %v:\n%s", name, status, err, object)
 		}
@@ -212,4 +217,21 @@ func TestExitStatus(t *testing.T) {
 			t.Errorf("%s: %d, want %d", test.name, got, test.want)
 		}
 	}
+}
+
+// deadNode returns the address of a listener that closes every connection.
+func deadNode(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var accepting sync.WaitGroup
+	accepting.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			c.Close()
+		}
+	})
+	t.Cleanup(func() { l.Close(); accepting.Wait() })
+	return l.Addr().String()
 }

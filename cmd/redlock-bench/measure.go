@@ -174,7 +174,7 @@ func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f
 	}
 	if t.Mode == modeContended {
 		var handovers int64
-		f.Contended, handovers = c.fairness(waiting, from.at, to.at)
+		f.Contended, handovers = fairness(c, waiting, from.at, to.at)
 		if commands, is := costOf(from, to, handovers)["server_commands"]; is {
 			f.Contended["commands_per_handover"] = commands
 		}
@@ -191,10 +191,10 @@ func (c *Pool) Sleep(d time.Duration) {
 	}
 }
 
-// fairness is how a crew shared its one key from one moment to another. A handover is to
-// another worker; back to the same does not count. Waits that had not ended count with
-// their age.
-func (c *Pool) fairness(waiting []Call, from, to time.Duration) (f part, handovers int64) {
+// fairness measures how the workers shared their one key in [from, to). A handover is a
+// grant to a different worker than the previous one. Unfinished waits count with their
+// age.
+func fairness(c *Pool, waiting []Call, from, to time.Duration) (f part, handovers int64) {
 	type turn struct {
 		worker int
 		at     time.Duration
@@ -203,7 +203,7 @@ func (c *Pool) fairness(waiting []Call, from, to time.Duration) (f part, handove
 	waits := NewDurations()
 	for w, x := range c.Between(from, Forever) {
 		if x.Acquired >= from && x.Acquired < to {
-			turns = append(turns, turn{w.place, x.Acquired})
+			turns = append(turns, turn{w, x.Acquired})
 			waits.Add(x.Acquired - x.Called)
 		}
 	}
@@ -213,7 +213,7 @@ func (c *Pool) fairness(waiting []Call, from, to time.Duration) (f part, handove
 		}
 	}
 	slices.SortFunc(turns, func(a, b turn) int { return cmp.Compare(a.at, b.at) })
-	shares := make([]int64, len(c.workers))
+	shares := make([]int64, c.Workers)
 	for i, t := range turns {
 		if i == 0 || turns[i-1].worker != t.worker {
 			shares[t.worker]++

@@ -9,10 +9,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// throughFault does something to nodes while the crew works, and follows what becomes of
+// throughFault does something to nodes while the pool works, and follows what becomes of
 // the load, which was healthy from one moment to another.
 func (t task) throughFault(c *Pool, from, healthy time.Duration) (part, error) {
-	before := c.spell(from, healthy, nil)
+	before := summarizeInterval(c, from, healthy, nil)
 	x := part{"healthy": before}
 	goroutines := runtime.NumGoroutine()
 	x["goroutines_before"], x["heap_before_mb"] = goroutines, heap()/(1<<20)
@@ -32,10 +32,10 @@ func (t task) throughFault(c *Pool, from, healthy time.Duration) (part, error) {
 	if t.Act == nodes.Stop {
 		undone = t.each((*process.Process).Resume)
 		c.Sleep(t.After)
-		x["after"] = c.spell(over, c.Now(), nil)
+		x["after"] = summarizeInterval(c, over, c.Now(), nil)
 	}
 	x["fault_began_s"], x["fault_ended_s"] = (began - from).Seconds(), (over - from).Seconds()
-	during := c.spell(began, over, hanging)
+	during := summarizeInterval(c, began, over, hanging)
 	x["faulty"] = during
 	if before.Rate > 0 {
 		x["faulty_over_healthy_rate"] = during.Rate / before.Rate
@@ -43,11 +43,11 @@ func (t task) throughFault(c *Pool, from, healthy time.Duration) (part, error) {
 	if before.Acquire != nil && during.Acquire != nil {
 		x["faulty_over_healthy_acquire_p99"] = during.Acquire.P99 / max(before.Acquire.P99, 1)
 	}
-	c.extremes(x, hanging, began, over)
+	addExtremes(c, x, hanging, began, over)
 	const tenth = time.Second / 10
 	var timeline []part
 	for at := from; at+tenth <= c.Now(); at += tenth {
-		s := c.spell(at, at+tenth, nil)
+		s := summarizeInterval(c, at, at+tenth, nil)
 		moment := part{"at_s": (at - from).Seconds(), "cycles_per_s": s.Rate, "failed": s.Failed}
 		if s.Acquire != nil {
 			moment["acquire_p99_us"] = s.Acquire.P99
@@ -69,8 +69,8 @@ func (t task) each(do func(*process.Process) error) error {
 	})
 }
 
-// spell is a part of the time.
-type spell struct {
+// interval summarizes a part of a measurement.
+type interval struct {
 	Seconds float64  `json:"seconds"`
 	Cycles  int64    `json:"cycles"` // that ended in it
 	Rate    float64  `json:"cycles_per_s"`
@@ -78,9 +78,9 @@ type spell struct {
 	Acquire *Latency `json:"acquire,omitempty"`
 }
 
-// spell is what ended from one moment to another. Acquires that hung then are as old as
-// they were.
-func (c *Pool) spell(from, to time.Duration, hanging []Call) spell {
+// summarizeInterval summarizes the cycles that ended in [from, to). Acquires that were
+// still in flight count with their age.
+func summarizeInterval(c *Pool, from, to time.Duration, hanging []Call) interval {
 	x := Summarize(c.Between(from, to))
 	for _, h := range hanging {
 		if !h.Releasing && h.Began >= from {
@@ -88,12 +88,12 @@ func (c *Pool) spell(from, to time.Duration, hanging []Call) spell {
 		}
 	}
 	took := (to - from).Seconds()
-	return spell{Seconds: took, Cycles: x.OK, Rate: float64(x.OK) / took, Failed: x.Failed, Acquire: x.Acquire.Latency()}
+	return interval{Seconds: took, Cycles: x.OK, Rate: float64(x.OK) / took, Failed: x.Failed, Acquire: x.Acquire.Latency()}
 }
 
-// extremes are the longest calls in a fault, also those that had not returned by its end,
-// and how many of these had lasted a second or more.
-func (c *Pool) extremes(x part, hanging []Call, from, to time.Duration) {
+// addExtremes adds to x the longest calls during a fault, including those still in
+// flight at its end, and how many of the latter had lasted at least a second.
+func addExtremes(c *Pool, x part, hanging []Call, from, to time.Duration) {
 	acquire, release, unfinished := time.Duration(0), time.Duration(0), 0
 	for _, y := range c.Between(from, to) {
 		if y.Acquired == 0 { // it failed

@@ -127,7 +127,7 @@ func hasPlace(name string) error {
 		}
 	}
 	if err != nil {
-		return FlagError{fmt.Errorf("flag -write: %w (%s)", err, name)}
+		return FlagError{Err: fmt.Errorf("flag -write: %w (%s)", err, name)}
 	}
 	return nil
 }

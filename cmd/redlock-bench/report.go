@@ -128,8 +128,8 @@ func (s settings) report(found []NodeState, durable bool) report {
 	return r
 }
 
-// phase sums up what a crew did in a time.
-func (c *Pool) phase(took time.Duration) reportPhase {
+// summarizePhase reports the results of a pool that ran for the duration took.
+func summarizePhase(c *Pool, took time.Duration) reportPhase {
 	t := Summarize(c.Between(0, Forever))
 	r := reportPhase{
 		Name: c.Name, Seconds: took.Seconds(), OK: t.OK, Rate: float64(t.OK) / max(took, 1).Seconds(), CutShort: t.Interrupted, Failed: t.Failures,

@@ -52,21 +52,23 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		Plan []nodes.Act
 	}{r, s.plan})
 
-	own := &worker{names: []string{"own:0:1"}, cycles: []Cycle{
+	own := WorkerLog{Key: "own:0:1", Cycles: []Cycle{
 		{Fence: 1001, Due: 400 * millisecond, Called: 400 * millisecond, Acquired: 401 * millisecond, Until: 2 * time.Second, Released: 406 * millisecond, Ended: 407 * millisecond},
 		{Result: NoQuorum, Called: 500 * millisecond, Ended: 600 * millisecond},
 		{Fence: 1002, Due: 1400 * millisecond, Called: 1400 * millisecond, Acquired: 1480 * millisecond, Until: 3 * time.Second, Released: 1500 * millisecond, Ended: 1501 * millisecond},
 	}}
-	own.firstError[NoQuorum] = errors.New("acquire: no quorum")
-	shared := &worker{id: 1, names: []string{"shared:1"}, cycles: []Cycle{
+	own.FirstErrors[NoQuorum] = errors.New("acquire: no quorum")
+	shared := WorkerLog{Key: "shared:1", Cycles: []Cycle{
 		{Result: Interrupted, Called: 2400 * millisecond, Ended: 2500 * millisecond},
 		{Fence: 1003, Due: 8100 * millisecond, Called: 8100 * millisecond, Acquired: 8101 * millisecond, Until: 9900 * millisecond, Released: 8106 * millisecond, Ended: 8110 * millisecond},
 	}}
 	var run history.Run
-	for i, w := range []*worker{own, shared} {
-		c := &Pool{Config: s.phases()[i], workers: []*worker{w}}
+	for i, w := range []WorkerLog{own, shared} {
+		cfg := s.phases()[i]
+		cfg.FirstID = i
+		c := Replay(cfg, w)
 		run.Holds = append(run.Holds, c.History().Holds...)
-		r.Phases = append(r.Phases, c.phase(10*time.Second))
+		r.Phases = append(r.Phases, summarizePhase(c, 10*time.Second))
 		say(text, "phase", r.Phases[i])
 	}
 	if s.harms() {

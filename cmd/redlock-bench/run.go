@@ -49,7 +49,7 @@ func runCommand(args []string, c Console) (int, error) {
 
 // newRun is a run of the quorum lock.
 func newRun(s settings, text io.Writer) session {
-	return session{settings: s, text: text, up: s.nodes.up, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
+	return session{settings: s, text: text, up: Start, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
 		return s.inTurn(ctx, on, r, text)
 	}}
 }
@@ -68,7 +68,7 @@ func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Write
 		on.lockers = on.lockers[:last]
 		defer func() {
 			end()
-			r.Busy = busy.asBusy()
+			r.Busy = summarizeBusy(busy)
 			say(text, "busy", r.Busy)
 		}()
 	}
@@ -77,11 +77,11 @@ func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Write
 			break
 		}
 		l.Lockers = on.lockers
-		t.crews = []*Pool{l.Start(ctx, t.epoch)}
+		t.pools = []*Pool{l.Start(ctx, t.epoch)}
 		began := t.last
 		took := t.follow(ctx, s.length, nil, func() {}) - began
-		all.Holds = append(all.Holds, t.crews[0].History().Holds...)
-		r.Phases = append(r.Phases, t.crews[0].phase(took))
+		all.Holds = append(all.Holds, t.pools[0].History().Holds...)
+		r.Phases = append(r.Phases, summarizePhase(t.pools[0], took))
 		say(text, "phase", r.Phases[len(r.Phases)-1])
 	}
 	r.Timeline = t.beats
@@ -115,9 +115,10 @@ type reportBusy struct {
 	Errors     map[string]string `json:"first_errors,omitempty"`
 }
 
-func (c *Pool) asBusy() *reportBusy {
+// summarizeBusy reports the results of the workers started by -busy.
+func summarizeBusy(c *Pool) *reportBusy {
 	t := Summarize(c.Between(0, Forever))
-	r := &reportBusy{Goroutines: len(c.workers), Tries: t.OK + t.Failed, Failed: t.Failures, Errors: c.FirstErrors()}
+	r := &reportBusy{Goroutines: c.Workers, Tries: t.OK + t.Failed, Failed: t.Failures, Errors: c.FirstErrors()}
 	delete(r.Errors, FailureNames[0])
 	return r
 }

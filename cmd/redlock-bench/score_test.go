@@ -92,7 +92,7 @@ func TestMetricsAreInTheFigures(t *testing.T) {
 		Cost:      part{"client_cpu_us": 1, "server_cpu_us": 1, "allocations": 1, "allocated_bytes": 1, "server_commands": 1, "wire_bytes": 1},
 		Contended: part{"handovers_per_s": 1, "jain": 1, "wait_p50_us": 1, "wait_p99_us": 1, "longest_wait_us": 1, "commands_per_handover": 1},
 		Fault: part{
-			"healthy": spell{Acquire: l}, "faulty": spell{Acquire: l}, "faulty_over_healthy_rate": 1, "faulty_over_healthy_acquire_p99": 1,
+			"healthy": interval{Acquire: l}, "faulty": interval{Acquire: l}, "faulty_over_healthy_rate": 1, "faulty_over_healthy_acquire_p99": 1,
 			"longest_call_ms": 1, "unfinished": 1, "goroutines_more": 1,
 		},
 		Alive: part{"planned_interval_s": 1, "interval_longest_s": 1, "lost": 1, "client_cores": 1, "heap_bytes_per_lease": 1},
@@ -160,8 +160,8 @@ func TestFairness(t *testing.T) {
 	turn := func(called, acquired time.Duration) Cycle {
 		return Cycle{Called: called * s, Acquired: acquired * s, Released: acquired * s, Ended: acquired * s}
 	}
-	c := &Pool{workers: []*worker{{cycles: []Cycle{turn(1, 1), turn(1, 2), turn(3, 4)}}, {place: 1, cycles: []Cycle{turn(1, 3)}}}}
-	f, handovers := c.fairness([]Call{{Began: 2 * s}, {Releasing: true}}, 0, 10*s)
+	c := Replay(Config{}, WorkerLog{Cycles: []Cycle{turn(1, 1), turn(1, 2), turn(3, 4)}}, WorkerLog{Cycles: []Cycle{turn(1, 3)}})
+	f, handovers := fairness(c, []Call{{Began: 2 * s}, {Releasing: true}}, 0, 10*s)
 	if handovers != 3 || !reflect.DeepEqual(f["shares"], []int64{2, 1}) || f["jain"] != 0.9 || math.Abs(f["longest_wait_us"].(float64)-8e6) > 1e5 {
 		t.Errorf("%v, %v", handovers, f)
 	}
@@ -170,18 +170,18 @@ func TestFairness(t *testing.T) {
 // What hangs through the whole fault must not vanish from its figures.
 func TestCallsThatHangInAFaultCountWithTheirAge(t *testing.T) {
 	const ms = time.Millisecond
-	c := &Pool{workers: []*worker{{cycles: []Cycle{
+	c := Replay(Config{}, WorkerLog{Cycles: []Cycle{
 		{Called: 900 * ms, Acquired: 1010 * ms, Released: 1010 * ms, Ended: 1030 * ms}, // its acquire began before
 		{Result: Other, Called: 1100 * ms, Ended: 1150 * ms},
 		{Called: 2990 * ms, Acquired: 4000 * ms, Released: 4000 * ms, Ended: 4001 * ms}, // ended after it
-	}}}}
+	}})
 	hanging := []Call{{Releasing: true, Began: 2300 * ms}, {Began: 0}, {Began: 1500 * ms}}
 	x := part{}
-	c.extremes(x, hanging, 1000*ms, 3000*ms)
+	addExtremes(c, x, hanging, 1000*ms, 3000*ms)
 	if x["longest_acquire_ms"] != 2000.0 || x["longest_release_ms"] != 700.0 || x["longest_call_ms"] != 2000.0 || x["unfinished"] != 2 {
 		t.Errorf("%v", x)
 	}
-	s := c.spell(1000*ms, 3000*ms, hanging)
+	s := summarizeInterval(c, 1000*ms, 3000*ms, hanging)
 	if s.Cycles != 1 || s.Failed != 1 || s.Rate != 0.5 || s.Acquire == nil || s.Acquire.Max < 1.48e6 || s.Acquire.Max > 1.52e6 {
 		t.Errorf("%+v, %+v", s, s.Acquire)
 	}

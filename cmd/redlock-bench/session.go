@@ -23,8 +23,8 @@ import (
 type session struct {
 	settings
 	text io.Writer
-	up   func(ctx context.Context, onDisk bool) (*Cluster, error)      // what it is on
-	open func(urls []string, cfg redlock.Config) (rival.Locker, error) // what is measured
+	up   func(ctx context.Context, set NodeSet, onDisk bool) (*Cluster, error) // what it is on
+	open func(urls []string, cfg redlock.Config) (rival.Locker, error)         // what is measured
 
 	// load puts the load on, adds what it did to the report, and returns what was held.
 	load func(ctx context.Context, on stage, r *report) (history.Run, error)
@@ -45,7 +45,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, err
 	}
 	defer written.Close()
-	c, err := s.up(ctx, s.durable)
+	c, err := s.up(ctx, s.nodes, s.durable)
 	if err != nil {
 		return r, err
 	}

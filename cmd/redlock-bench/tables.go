@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -209,4 +210,15 @@ func (r comparison) Warnings() (all []string) {
 		all = append(all, fmt.Sprintf("Interrupted after %s: not everything was measured.", Plural(len(r.Taken), "measurement")))
 	}
 	return all
+}
+
+// writeText prints the comparison for a terminal.
+func (r comparison) writeText(w io.Writer) {
+	fmt.Fprint(w, r.Banner())
+	for _, line := range slices.Concat(r.About(), r.Warnings()) {
+		fmt.Fprintln(w, line)
+	}
+	for _, t := range r.Tables() {
+		fmt.Fprint(w, t)
+	}
 }

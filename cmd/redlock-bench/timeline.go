@@ -15,7 +15,7 @@ import (
 type timeline struct {
 	out   io.Writer
 	epoch time.Time
-	crews []*Pool
+	pools []*Pool
 	beats []beat
 	acts  []nodes.Played
 	fault []nodes.Fault // of each node
@@ -41,8 +41,8 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 	fmt.Fprintf(t.out, "\n%8s %9s %10s %10s  %s\n", "time", "leases/s", "own p99", "shared p99", "failures")
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
-	tick, interrupted, done, last := ticker.C, ctx.Done(), t.crews[0].done, time.After(length)
-	if t.crews[0].Cycles > 0 {
+	tick, interrupted, done, last := ticker.C, ctx.Done(), t.pools[0].Done(), time.After(length)
+	if t.pools[0].Cycles > 0 {
 		last = nil
 	}
 	for {
@@ -61,7 +61,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		case <-last:
 		}
 		tick, interrupted, done, last = nil, nil, nil, nil
-		Parallel(len(t.crews), func(i int) error { t.crews[i].Stop(StopTimeout); return nil })
+		Parallel(len(t.pools), func(i int) error { t.pools[i].Stop(StopTimeout); return nil })
 		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.beats) == 0 {
 			t.beat()
 		}
@@ -76,7 +76,7 @@ func (t *timeline) beat() {
 	now := time.Since(t.epoch)
 	b := beat{UntilS: now.Seconds(), Failed: make(map[string]int64)}
 	own, shared := NewDurations(), NewDurations()
-	for _, c := range t.crews {
+	for _, c := range t.pools {
 		to := own
 		if !c.Try && c.Rate == 0 {
 			to = shared
