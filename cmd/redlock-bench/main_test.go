@@ -1,12 +1,8 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -19,7 +15,10 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
-	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/compare"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 )
 
 // hang is how long anything may take before a test gives it up for hung.
@@ -30,7 +29,7 @@ const mainEnv = "REDLOCK_BENCH_TEST_MAIN"
 
 func TestMain(m *testing.M) {
 	// A child that measures is this program too, and must not run the tests again.
-	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == MeasureName {
+	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == compare.MeasureName {
 		main()
 	}
 	logging.Disable()
@@ -60,12 +59,7 @@ func begin(t *testing.T, c *exec.Cmd) io.ReadCloser {
 	return out
 }
 
-// outcome does what the command does.
-func outcome(args ...string) (stdout, stderr string, status int) {
-	var out, errs bytes.Buffer
-	status = execute(args, Console{Program: "redlock-bench", Stdout: &out, Stderr: &errs})
-	return out.String(), errs.String(), status
-}
+var bench = clitest.Program{Name: programName, Main: execute}
 
 func TestCommands(t *testing.T) {
 	expand := strings.NewReplacer("ADDR", deadNode(t)).Replace
@@ -126,7 +120,7 @@ func TestCommands(t *testing.T) {
 		{"-nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 		{"run -nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 	} {
-		stdout, stderr, status := outcome(strings.Fields(expand(test.args))...)
+		stdout, stderr, status := bench.Run(strings.Fields(expand(test.args))...)
 		if status != test.status || !strings.HasPrefix(stdout, test.stdout) || !strings.Contains(stderr, expand(test.stderr)) ||
 			test.stdout == "" && stdout != "" || strings.Contains(stdout+stderr, "hunter2") {
 			t.Errorf("%q: exit status %d, want %d\nstdout:\n%s\nstderr:\n%s", test.args, status, test.status, stdout, stderr)
@@ -137,7 +131,7 @@ func TestCommands(t *testing.T) {
 func TestJSONGoesWhereItIsWanted(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "out.json")
 	for _, name := range []string{file, "-"} {
-		stdout, stderr, status := outcome("-nodes", "embedded:1", "-n", "8", "-c", "4", "-json", name)
+		stdout, stderr, status := bench.Run("-nodes", "embedded:1", "-n", "8", "-c", "4", "-json", name)
 		object, text := []byte(stdout), stderr
 		if name == file {
 			var err error
@@ -147,74 +141,11 @@ func TestJSONGoesWhereItIsWanted(t *testing.T) {
 			text = stdout
 		}
 		var r struct{ Check struct{ Clean bool } }
-		if err := json.Unmarshal(object, &r); err != nil || status != ExitOK || !r.Check.Clean {
+		if err := json.Unmarshal(object, &r); err != nil || status != cli.ExitOK || !r.Check.Clean {
 			t.Errorf("-json %s: exit status %d, %v:\n%s", name, status, err, object)
 		}
 		if !strings.Contains(text, "verdict: clean") {
 			t.Errorf("-json %s: the text is not where it should be:\n%s", name, text)
-		}
-	}
-}
-
-func TestInterruptEndsARunCleanly(t *testing.T) {
-	c := program(t, "-nodes", "embedded:3", "-c", "8", "-d", "1h")
-	out := bufio.NewReader(begin(t, c))
-	for line := ""; !strings.HasPrefix(line, "    1."); { // a second of the load
-		var err error
-		if line, err = out.ReadString('\n'); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := c.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
-	text, err := io.ReadAll(out)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Wait()
-	if got := c.ProcessState.ExitCode(); got != ExitInterrupted || !strings.HasSuffix(string(text), "verdict: clean, interrupted\n") {
-		t.Errorf("exit status %d\n%s", got, text)
-	}
-}
-
-func TestSecondInterruptEndsTheProgramAtOnce(t *testing.T) {
-	signals := make(chan os.Signal)
-	cancelled, exited := make(chan struct{}), make(chan int)
-	go HandleSignals(signals, func() { close(cancelled) }, func(status int) { exited <- status }, io.Discard)
-	signals <- os.Interrupt
-	<-cancelled
-	select {
-	case status := <-exited:
-		t.Fatalf("one interrupt ends the program with %d", status)
-	default:
-	}
-	signals <- os.Interrupt
-	if got := <-exited; got != ExitInterrupted {
-		t.Errorf("exit status %d", got)
-	}
-}
-
-func TestExitStatus(t *testing.T) {
-	clean, dirty := report{Check: reportCheck{Clean: true}}, report{}
-	for _, test := range []struct {
-		name        string
-		r           report
-		err         error
-		interrupted bool
-		want        int
-	}{
-		{"clean", clean, nil, false, 0},
-		{"not clean", dirty, nil, false, 1},
-		{"clean, interrupted", clean, nil, true, 130},
-		{"not clean, interrupted", dirty, nil, true, 1},
-		{"no run", dirty, errors.New("no server"), false, 1},
-		{"clean, but not written", clean, errors.New("disk full"), false, 1},
-		{"refused by the library", dirty, fmt.Errorf("%w: twice the same node", redlock.ErrInvalid), false, 2},
-		{"interrupted before it began", dirty, fmt.Errorf("interrupted: %w", context.Canceled), true, 130},
-	} {
-		if got := test.r.status(test.err, test.interrupted); got != test.want {
-			t.Errorf("%s: %d, want %d", test.name, got, test.want)
 		}
 	}
 }
@@ -234,4 +165,47 @@ func deadNode(t *testing.T) string {
 	})
 	t.Cleanup(func() { l.Close(); accepting.Wait() })
 	return l.Addr().String()
+}
+
+// Every flag is explained, and nothing else is.
+func TestUsageKnowsTheFlags(t *testing.T) {
+	for usage, flags := range map[string]string{
+		help("run"):     "nodes c d n ttl keys hold seed fenced durable json history rtt rate busy",
+		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced durable seed json rtt rate",
+		help("compare"): "nodes durable modes with c leases d reps quick json html write",
+		help("doctor"):  "nodes durable fenced max-ttl node-timeout prefix json",
+	} {
+		for name := range strings.FieldsSeq(flags) {
+			if !strings.Contains(usage, "\n  -"+name+" ") {
+				t.Errorf("-%s is not explained", name)
+			}
+		}
+		if got, want := strings.Count(usage, "\n  -"), len(strings.Fields(flags)); got != want {
+			t.Errorf("%d flags are explained, want %d", got, want)
+		}
+	}
+}
+
+func TestNodesAtADistance(t *testing.T) {
+	stdout, stderr, status := bench.Run(strings.Fields("-nodes embedded:3 -n 8 -c 2 -rtt 30ms,31ms -busy 3")...)
+	if status != cli.ExitOK || !strings.Contains(stdout, "round trips take 30ms longer") || !strings.Contains(stdout, "busy key: tried ") {
+		t.Errorf("exit status %d\n%s%s", status, stdout, stderr)
+	}
+}
+
+// A run that had no lock has checked nothing, and does not end as if it had.
+func TestRunWithoutALockIsNotClean(t *testing.T) {
+	c, err := cluster.Start(t.Context(), cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	// The nodes have just started, so all of them are quarantined.
+	bench.Check(t, cli.ExitFailure, "no lock was to be had", "run", "-nodes", strings.Join(c.URLs, ","), "-d", "50ms", "-ttl", "10s")
+}
+
+// Only the test binary of a main package records the versions of its dependencies.
+func TestCompareReportsLibraryVersions(t *testing.T) {
+	args := "compare -nodes embedded:1 -modes uncontended -with quorumlock,redsync -c 1 -reps 1 -d 100ms"
+	bench.Check(t, cli.ExitOK, "redsync, v4.18.1", strings.Fields(args)...)
 }

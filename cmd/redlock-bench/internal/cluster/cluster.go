@@ -1,0 +1,210 @@
+// Package cluster starts the nodes of a benchmark, or attaches to running ones, and
+// inspects their keys.
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/embedded"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/quorum"
+)
+
+const (
+	// ConnectTimeout limits the time to connect to a node and identify it.
+	ConnectTimeout = 3 * time.Second
+	// inspectTimeout limits Inspect. It is enough to scan many millions of keys.
+	inspectTimeout = 30 * time.Second
+)
+
+// Cluster is a set of running nodes.
+type Cluster struct {
+	URLs      []string      // addresses for lockers
+	Nodes     []*nodes.Node // for fault injection; nil if the nodes are embedded or remote
+	ClockLead time.Duration // how far a node's timers may jump ahead in one step
+	Durable   bool          // no node loses data while the cluster is in use
+
+	stop []func() error // cleanup functions, called in reverse order
+}
+
+// Start starts the nodes of set, or attaches to them if they already run. If onDisk is
+// set, spawned nodes persist every write. On success, the caller must call Close.
+func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err error) {
+	c = &Cluster{Durable: set.Kind != cli.KindRemote} // what this program runs it does not restart
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, c.Close())
+		}
+	}()
+	switch set.Kind {
+	case cli.KindRemote:
+		c.URLs = set.URLs
+	case cli.KindCompose:
+		c.Nodes, err = nodes.Composed(ctx, set.Project)
+	case cli.KindEmbedded:
+		c.ClockLead = embedded.Tick
+		for range set.Count {
+			e, err := embedded.Start(embedded.Options{})
+			if err != nil {
+				return c, err
+			}
+			c.URLs, c.stop = append(c.URLs, "redis://"+e.Addr().String()), append(c.stop, e.Close)
+		}
+	case cli.KindSpawn:
+		for i := range set.Count {
+			n, err := nodes.Start(ctx, nodes.Processes{}, onDisk)
+			if err != nil {
+				return c, fmt.Errorf("node %d of %d: %w", i+1, set.Count, err)
+			}
+			c.Nodes = append(c.Nodes, n)
+		}
+	}
+	for _, n := range c.Nodes {
+		c.URLs = append(c.URLs, "redis://"+n.Addr())
+		c.stop = append(c.stop, func() error { return n.Close(context.WithoutCancel(ctx)) })
+	}
+	return c, err
+}
+
+// Close stops the nodes and proxies that this process started.
+func (c *Cluster) Close() error {
+	var errs []error
+	for _, stop := range slices.Backward(c.stop) {
+		errs = append(errs, stop())
+	}
+	return errors.Join(errs...)
+}
+
+// AddProxies puts a proxy in front of each node and points URLs at the proxies. The
+// delays in rtt are added to the nodes' round trips in rotation.
+func (c *Cluster) AddProxies(rtt []time.Duration) error {
+	through := make([]string, len(c.URLs))
+	for i, u := range c.URLs {
+		p, err := redisproc.NewProxy(strings.TrimPrefix(u, "redis://"))
+		if err != nil {
+			return err
+		}
+		p.Lag(away(rtt, i))
+		if c.Nodes != nil {
+			c.Nodes[i].Proxy, c.Nodes[i].Far = p, away(rtt, i)
+		}
+		through[i] = "redis://" + p.Addr()
+		c.stop = append(c.stop, func() error { p.Close(); return nil })
+	}
+	c.URLs = through
+	return nil
+}
+
+// away is what is added to round trips to a node: each is given one in turn.
+func away(rtt []time.Duration, node int) time.Duration {
+	if len(rtt) == 0 {
+		return 0
+	}
+	return rtt[node%len(rtt)]
+}
+
+// NodeState is the result of inspecting one node.
+type NodeState struct {
+	URL    string   // redacted
+	Server string   // such as "redis 7.0.15"
+	Keys   []string // lock keys
+	Err    error    // why the inspection failed
+
+	counters []string // keys of fencing token counters, which outlive their locks
+}
+
+// Inspect queries all nodes directly and concurrently for their server version and
+// their keys that start with prefix. The results are in the order of URLs.
+func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	found := make([]NodeState, len(c.URLs))
+	var group sync.WaitGroup
+	for i, u := range c.URLs {
+		group.Go(func() {
+			s := &found[i]
+			s.URL = cli.RedactURL(u)
+			d, err := NewClient(u)
+			if s.Err = err; err != nil {
+				return
+			}
+			defer d.Close()
+			intro, cancel := context.WithTimeout(ctx, ConnectTimeout)
+			defer cancel()
+			s.Server, err = d.Name(intro)
+			if s.Err = redisaddr.ExplainTLS(err, d.Options()); s.Err == nil {
+				s.Keys, s.counters, s.Err = d.Keys(ctx, prefix)
+			}
+		})
+	}
+	group.Wait()
+	return found
+}
+
+// DeleteCounters deletes the fencing token counters that Inspect found. It ignores
+// errors, because the counters expire anyway.
+func (c *Cluster) DeleteCounters(ctx context.Context, found []NodeState) {
+	for i, s := range found {
+		d, err := NewClient(c.URLs[i])
+		if err != nil {
+			continue
+		}
+		for some := range slices.Chunk(s.counters, 1000) {
+			d.Unlink(ctx, some...)
+		}
+		d.Close()
+	}
+}
+
+// NewClient returns a client for one node that is independent of any locker.
+func NewClient(nodeURL string) (nodes.Direct, error) {
+	opts, err := redis.ParseURL(nodeURL)
+	if err != nil {
+		return nodes.Direct{}, fmt.Errorf("%s cannot be read", cli.RedactURL(nodeURL))
+	}
+	opts.DialTimeout = ConnectTimeout
+	return nodes.Reach(opts), nil
+}
+
+// Leftovers returns the lock keys in found, node by node, and the nodes that could not
+// be inspected.
+func Leftovers(found []NodeState) (keys []history.Left, failed []NodeState) {
+	for _, s := range found {
+		if s.Err != nil {
+			failed = append(failed, s)
+		}
+		for _, k := range s.Keys {
+			keys = append(keys, history.Left{Node: s.URL, Key: k})
+		}
+	}
+	return keys, failed
+}
+
+// CheckUsable returns an error if a node already has a lock key under the inspected
+// prefix, or if fewer than a majority of the nodes responded.
+func CheckUsable(found []NodeState) error {
+	keys, notAsked := Leftovers(found)
+	if len(keys) > 0 {
+		return fmt.Errorf("%s has key %q, which this run did not make: it is not touched, and nothing was run", keys[0].Node, keys[0].Key)
+	}
+	if need := quorum.Majority(len(found)); len(found)-len(notAsked) < need {
+		errs := []error{fmt.Errorf("%d of %d nodes answer, and %d are needed", len(found)-len(notAsked), len(found), need)}
+		for _, s := range notAsked {
+			errs = append(errs, fmt.Errorf("%s: %w", s.URL, s.Err))
+		}
+		return errors.Join(errs...)
+	}
+	return nil
+}

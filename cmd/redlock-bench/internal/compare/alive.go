@@ -1,0 +1,105 @@
+package compare
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+)
+
+// renewals are when leases were renewed.
+type renewals struct {
+	lost, failed atomic.Int64
+
+	mu        sync.Mutex // guards what follows
+	last      map[string]time.Time
+	intervals load.Durations // nil histogram: nobody counts yet
+}
+
+func (r *renewals) renewed(key string, err error) {
+	if err != nil {
+		r.failed.Add(1)
+		return
+	}
+	now := time.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if before, is := r.last[key]; is && r.intervals.Histogram != nil {
+		r.intervals.Add(now.Sub(before))
+	}
+	r.last[key] = now
+}
+
+// count begins to count renewals, or ends that and returns them.
+func (r *renewals) count(to load.Durations) load.Durations {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	from := r.intervals
+	r.intervals = to
+	return from
+}
+
+// keepAlive has as many workers as there are leases acquire one each, and watches the locker
+// renew them.
+func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers []rival.Locker, f figures, err error) {
+	r := &renewals{last: make(map[string]time.Time, t.Leases)}
+	t.Site.TTL, t.Site.Trace = t.TTL, rival.Trace{Renewed: r.renewed, Lost: func() { r.lost.Add(1) }}
+	l, err := lock.Open(t.Site)
+	if err != nil {
+		return nil, f, err
+	}
+	lockers = []rival.Locker{l}
+	if err := load.WarmUp(ctx, lockers, cluster.ConnectTimeout); err != nil {
+		return lockers, f, err
+	}
+	due := t.TTL / 3 // between two renewals
+	c := load.Config{
+		Name: t.Mode, Lockers: lockers, Workers: t.Leases, Renew: true, Hold: time.Hour, Keys: load.SingleKey,
+		// Evenly over that time: those that are acquired in a burst are renewed in one for ever after.
+		Rate: max(1, int(float64(t.Leases)/due.Seconds())),
+	}.Start(ctx, time.Now())
+	runtime.GC() // garbage is left aside
+	bare := heap()
+	c.Sleep(due + t.WarmUp)
+	r.count(load.NewDurations())
+	from := m.read(ctx, c, true)
+	c.Sleep(t.Length)
+	to := m.read(ctx, c, false)
+	runtime.GC()
+	intervals, full := r.count(load.Durations{}), heap()
+	f.Cut = c.Stop(patience)
+
+	took, renewed := (to.at - from.at).Seconds(), intervals.TotalCount()
+	f.Seconds, f.Cycles, f.Rate, f.Failed = took, renewed, float64(renewed)/took, r.failed.Load()
+	f.Cost, f.Others = costOf(from, to, renewed), othersOf(from, to)
+	f.Alive = part{
+		"leases": t.Leases, "ttl_s": t.TTL.Seconds(), "watched_s": took, "renewals": renewed, "failed_renewals": f.Failed, "lost": r.lost.Load(),
+		"planned_interval_s": due.Seconds(), "client_cores": (to.own - from.own) / took,
+		"heap_mb": (full - bare) / (1 << 20), "heap_bytes_per_lease": (full - bare) / float64(t.Leases),
+	}
+	if from.served >= 0 && to.served >= 0 {
+		f.Alive["server_cores"] = (to.served - from.served) / took
+	}
+	if l := intervals.Latency(); l != nil {
+		f.Alive["interval_p50_s"], f.Alive["interval_p99_s"], f.Alive["interval_longest_s"] = l.P50/1e6, l.P99/1e6, l.Max/1e6
+		f.Alive["least_left_s"], f.Alive["client_cpu_us_per_renewal"] = t.TTL.Seconds()-l.Max/1e6, f.Cost["client_cpu_us"]
+	}
+	var last time.Duration
+	for _, x := range c.Between(0, load.Forever) {
+		last = max(last, x.Acquired)
+	}
+	f.Alive["acquire_s"] = last.Seconds()
+	return lockers, f, ctx.Err()
+}
+
+// heap is how much is in use.
+func heap() float64 {
+	var mem runtime.MemStats
+	runtime.ReadMemStats(&mem)
+	return float64(mem.HeapAlloc)
+}

@@ -1,0 +1,194 @@
+// Package compare implements the compare command, which benchmarks several lock
+// libraries in the same scenarios and reports the results as text, JSON, Markdown or
+// HTML.
+package compare
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+)
+
+// compareSettings are what a comparison was asked for.
+type compareSettings struct {
+	nodes   cli.NodeSet
+	length  time.Duration
+	durable bool   // nodes lose no data in a restart
+	json    string // a file name, "-" for stdout, "" for none
+	modes   []string
+	rivals  []rival.Lock
+	workers []int // where they do not fight, a scene each
+	reps    int
+	leases  []int // that are kept alive, a scene each
+	quick   bool
+	html    string // a file name, "" for none
+	write   string // a file name, "" for none
+}
+
+// parseCompare reads the arguments of the compare command.
+func parseCompare(args []string) (compareSettings, error) {
+	s := compareSettings{workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000}, reps: 3, length: 3 * time.Second}
+	fs := flag.NewFlagSet("compare", flag.ContinueOnError)
+	nodes := redisaddr.Flag(fs, "nodes")
+	fs.BoolVar(&s.quick, "quick", false, "")
+	some(fs, &s.modes, "modes", modes)
+	var all, names []string
+	for _, l := range rival.All {
+		all = append(all, l.Name)
+	}
+	some(fs, &names, "with", all)
+	numbers(fs, &s.workers, "c", 4096)
+	numbers(fs, &s.leases, "leases", 1_000_000)
+	cli.IntFlag(fs, &s.reps, "reps", 100)
+	cli.DurationFlag(fs, &s.length, "d", 100*time.Millisecond, 10*time.Minute)
+	fs.BoolVar(&s.durable, "durable", false, "")
+	fs.StringVar(&s.json, "json", "", "")
+	fs.StringVar(&s.html, "html", "", "")
+	fs.StringVar(&s.write, "write", "", "")
+	given, err := cli.ParseFlags(fs, args)
+	if err != nil {
+		return s, err
+	}
+	if s.quick { // unless a flag says otherwise
+		for name, hurry := range map[string]func(){
+			"reps": func() { s.reps = 1 }, "d": func() { s.length = 500 * time.Millisecond },
+			"c": func() { s.workers = []int{1, crowd} }, "leases": func() { s.leases = []int{1000} },
+		} {
+			if !given[name] {
+				hurry()
+			}
+		}
+	}
+	for _, l := range rival.All {
+		if slices.Contains(names, l.Name) {
+			s.rivals = append(s.rivals, l)
+		}
+	}
+	if !given["nodes"] {
+		*nodes = []string{"spawn:5"}
+	}
+	if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
+		return s, fmt.Errorf("flag -nodes: %w", err)
+	}
+	return s, errors.Join(s.distinctFiles(), s.possible(given["modes"]))
+}
+
+// distinctFiles says which file would be written twice, or be called -.
+func (s *compareSettings) distinctFiles() error {
+	written := map[string]bool{s.json: true}
+	for _, f := range [][2]string{{"html", s.html}, {"write", s.write}} {
+		switch name := f[1]; {
+		case name == "-":
+			return fmt.Errorf("flag -%s: want the name of a file: only -json writes to standard output", f[0])
+		case name != "" && written[name]:
+			return fmt.Errorf("flag -%s: another flag writes %s too: want a file for each", f[0], name)
+		}
+		written[f[1]] = true
+	}
+	return nil
+}
+
+// possible says what cannot be done with these nodes, and takes it out unless it was asked
+// for by name.
+func (s *compareSettings) possible(named bool) error {
+	if s.write != "" && s.nodes.Kind == cli.KindEmbedded {
+		return errors.New("flag -write: figures of embedded servers have no place in documentation: give -nodes spawn:5")
+	}
+	if s.nodes.Kind == cli.KindSpawn {
+		return nil
+	}
+	needed := []string{modeFault, modeRTT}
+	for _, mode := range needed {
+		if named && slices.Contains(s.modes, mode) {
+			return fmt.Errorf("flag -modes: %s needs servers that this program starts: give -nodes spawn:5", mode)
+		}
+	}
+	s.modes = slices.DeleteFunc(slices.Clone(s.modes), func(m string) bool { return slices.Contains(needed, m) })
+	return nil
+}
+
+// Command implements the compare command. It checks that the output files are writable
+// before it measures anything.
+func Command(args []string, c cli.Console) (int, error) {
+	s, err := parseCompare(args)
+	if err != nil {
+		return 0, err
+	}
+	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (r comparison, err error) {
+		if err := hasPlace(s.write); err != nil {
+			return r, err
+		}
+		var page *os.File
+		if s.html != "" {
+			if page, err = cli.CreateFile("html", s.html); err != nil {
+				return r, err
+			}
+			defer page.Close()
+		}
+		if r, err = (contest{compareSettings: s, say: c.Stderr, measure: inChild}).report(ctx); err != nil {
+			return r, err
+		}
+		r.writeText(text)
+		if page != nil {
+			err = r.html(page)
+		}
+		return r, errors.Join(err, r.document(s.write))
+	}, comparison.status), nil
+}
+
+// status is the exit status of a comparison. How fast anything was has no part in it.
+func (r comparison) status(err error, interrupted bool) int {
+	switch {
+	case err != nil && !errors.Is(err, context.Canceled) || r.overlaps() > 0:
+		return cli.ExitFailure
+	case interrupted:
+		return cli.ExitInterrupted
+	case !slices.ContainsFunc(r.Taken, func(t taken) bool { return t.Figures != nil }):
+		return cli.ExitFailure
+	}
+	return cli.ExitOK
+}
+
+// some defines a flag that is a choice of words with a comma between them, all of
+// them unless it is given. They keep their order.
+func some(fs *flag.FlagSet, p *[]string, name string, all []string) {
+	*p = all
+	fs.Func(name, "", func(text string) error {
+		asked := strings.Split(text, ",")
+		for _, word := range asked {
+			if !slices.Contains(all, word) {
+				return fmt.Errorf("%q is none of them: want some of %s, with a comma between them", word, strings.Join(all, ", "))
+			}
+		}
+		*p = slices.DeleteFunc(slices.Clone(all), func(word string) bool { return !slices.Contains(asked, word) })
+		return nil
+	})
+}
+
+// numbers defines a flag that is some whole numbers from 1 to most, rising.
+func numbers(fs *flag.FlagSet, p *[]int, name string, most int) {
+	fs.Func(name, "", func(text string) error {
+		*p = nil
+		for part := range strings.SplitSeq(text, ",") {
+			n, err := strconv.Atoi(part)
+			if err != nil || n < 1 || n > most {
+				return fmt.Errorf("want whole numbers from 1 to %d with a comma between them", most)
+			}
+			*p = append(*p, n)
+		}
+		slices.Sort(*p)
+		*p = slices.Compact(*p)
+		return nil
+	})
+}

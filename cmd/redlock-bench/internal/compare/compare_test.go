@@ -1,0 +1,264 @@
+package compare
+
+import (
+	"bytes"
+	"encoding/json"
+	"encoding/xml"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+func TestMain(m *testing.M) {
+	logging.Disable()
+	// Command re-executes this binary for each measurement.
+	if len(os.Args) > 1 && os.Args[1] == MeasureName {
+		status, err := MeasureCommand(nil, cli.NewConsole("test"))
+		if err != nil {
+			log.Fatal(err)
+		}
+		os.Exit(status)
+	}
+	m.Run()
+}
+
+// compared makes a small comparison, its children being this program.
+func compared(t *testing.T, args ...string) (c comparison, stdout, stderr string) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "c.json")
+	var out, errs bytes.Buffer
+	status, err := Command(append([]string{"-reps", "1", "-d", "100ms", "-json", file}, args...), cli.Console{Stdout: &out, Stderr: &errs})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stdout, stderr = out.String(), errs.String()
+	object, err := os.ReadFile(file)
+	if err != nil || json.Unmarshal(object, &c) != nil || status != cli.ExitOK {
+		t.Fatalf("exit status %d, %v\n%s%s", status, err, stdout, stderr)
+	}
+	for line := range strings.Lines(stdout + stderr) {
+		if n := utf8.RuneCountInString(strings.TrimSpace(line)); n > cli.LineWidth {
+			t.Errorf("%d columns: %s", n, line)
+		}
+	}
+	return c, stdout, stderr
+}
+
+func TestComparisonOnEmbeddedServers(t *testing.T) {
+	c, stdout, stderr := compared(t, "-nodes", "embedded:3", "-modes", "uncontended,busy,contended,alive", "-with", "quorumlock,redsync", "-c", "4", "-leases", "20", "-quick")
+	want := map[string]int{modeUncontended: 2, modeBusy: 2, modeContended: 2, modeAlive: 1}
+	for _, m := range c.Taken {
+		// What becomes of others is no test of ours.
+		if m.Who == "quorumlock" && (m.Error != "" || m.Figures.Cycles == 0 || m.Figures.Left == nil || *m.Figures.Left != 0 || m.Figures.Overlaps != 0) {
+			t.Errorf("%s, %s: %s %+v", m.Scene, m.Who, m.Error, m.Figures)
+		}
+		for mode := range want {
+			if strings.HasPrefix(m.Scene, mode) {
+				want[mode]--
+			}
+		}
+	}
+	for mode, missing := range want {
+		if missing != 0 {
+			t.Errorf("%s: %d are missing", mode, missing)
+		}
+	}
+	if len(c.Aims) != 0 {
+		t.Errorf("embedded servers are compared with aims: %+v", c.Aims)
+	}
+	for _, part := range []string{output.EmbeddedNote[1:], "miniredis", "A busy key beside others", "Other programs used "} {
+		if !strings.Contains(stdout, part) {
+			t.Errorf("the text has no %q:\n%s", part, stdout)
+		}
+	}
+	if !strings.Contains(stderr, "  1 of 7, ") || !strings.Contains(stderr, "  7 of 7, ") {
+		t.Errorf("the progress does not count:\n%s", stderr)
+	}
+}
+
+func TestComparisonHarmsItsServers(t *testing.T) {
+	redisproc.Require(t)
+	page := filepath.Join(t.TempDir(), "c.html")
+	document := filepath.Join(t.TempDir(), "c.md")
+	if err := os.WriteFile(document, []byte(markerFrom+"\n"+markerTo+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, stdout, _ := compared(t, "-nodes", "spawn:3", "-modes", "fault,rtt", "-with", "quorumlock,redsync", "-c", "64", "-html", page, "-write", document)
+	faults := 0
+	for _, m := range c.Taken {
+		if m.Who != "quorumlock" {
+			continue
+		}
+		if m.Error != "" {
+			t.Errorf("%s: %s", m.Scene, m.Error)
+			continue
+		}
+		all := m.Figures.metrics()
+		if began, is := all["fault_began_s"]; is {
+			faults++
+			if timeline, _ := m.Figures.Fault["timeline"].([]any); len(timeline) < 3 || all["fault_ended_s"] <= began {
+				t.Errorf("%s: %+v", m.Scene, m.Figures.Fault)
+			}
+			continue
+		}
+		// A round trip there and one back take as long as the way that was added.
+		if strings.Contains(m.Scene, "2ms") && all["acquire_p50_us"] < 1900 {
+			t.Errorf("%s: no way was added: %+v", m.Scene, m.Figures.Acquire)
+		}
+	}
+	if faults != 2 {
+		t.Errorf("%d faults, want one killed and one stopped:\n%s", faults, stdout)
+	}
+	checkPage(t, page)
+	text, err := os.ReadFile(document)
+	if err != nil || !bytes.Contains(text, []byte("### Nodes fail under load")) || !bytes.Contains(text, []byte("Measured on ")) {
+		t.Errorf("%v\n%s", err, text)
+	}
+}
+
+var elsewhere = regexp.MustCompile(`(?i)<script|<link|<img|<iframe|\bsrc=|\bhref=|url\(|@import|https?://`)
+
+// checkPage sees that a page needs nothing from elsewhere and that its tags match.
+func checkPage(t *testing.T, name string) {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	without := string(text)
+	if found := elsewhere.FindString(without); found != "" {
+		t.Errorf("the page has %q", found)
+	}
+	if strings.Count(without, "<svg") < 2 || !strings.Contains(without, "<title>Locks compared: quorumlock, redsync</title>") {
+		t.Errorf("no curves, or no title that says what is compared")
+	}
+	d := xml.NewDecoder(strings.NewReader(without))
+	d.Strict, d.AutoClose, d.Entity = false, xml.HTMLAutoClose, xml.HTMLEntity
+	for {
+		if _, err := d.Token(); errors.Is(err, io.EOF) {
+			return
+		} else if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
+	broken := taken{Scene: "contended lockers=8", Figures: &figures{Overlaps: 2}}
+	for _, test := range []struct {
+		taken       measurements
+		interrupted bool
+		want        int
+	}{
+		{measurements{{Figures: &figures{}}, {Error: "gone"}}, false, cli.ExitOK},
+		{nil, true, cli.ExitInterrupted},
+		{measurements{{Error: "gone"}}, false, cli.ExitFailure},
+		{measurements{broken}, false, cli.ExitFailure},
+		{measurements{broken, broken}, true, cli.ExitFailure},
+	} {
+		r := comparison{Taken: test.taken}
+		if got := r.status(nil, test.interrupted); got != test.want {
+			t.Errorf("%+v: %d, want %d", r, got, test.want)
+		}
+		var b bytes.Buffer
+		r.writeText(&b)
+		if said := strings.Contains(b.String(), "TWO HELD A KEY AT ONCE"); said != (r.overlaps() > 0) {
+			t.Errorf("it says so: %v\n%s", said, b.String())
+		}
+	}
+}
+
+func TestFlagsOfAComparisonAreRead(t *testing.T) {
+	defaults := compareSettings{
+		nodes: cli.NodeSet{Kind: cli.KindSpawn, Count: 5}, length: 3 * time.Second, modes: modes, workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000},
+		reps: 3,
+	}
+	for _, test := range []struct {
+		args string
+		want func(*compareSettings)
+	}{
+		{"", func(*compareSettings) {}},
+		{"-modes fault,limit", func(s *compareSettings) { s.modes = []string{"limit", "fault"} }},
+		{"-c 8,1,8", func(s *compareSettings) { s.workers = []int{1, 8} }},
+		{"-leases 5", func(s *compareSettings) { s.leases = []int{5} }},
+		{"-reps 1 -d 200ms", func(s *compareSettings) { s.reps, s.length = 1, 200*time.Millisecond }},
+		{"-html a -json b -write c", func(s *compareSettings) { s.html, s.json, s.write = "a", "b", "c" }},
+		{"-quick", func(s *compareSettings) {
+			s.quick, s.reps, s.length, s.workers, s.leases = true, 1, 500*time.Millisecond, []int{1, 64}, []int{1000}
+		}},
+		{"-c 2 -quick -reps 5 -leases 7 -d 1s", func(s *compareSettings) {
+			s.quick, s.reps, s.length, s.workers, s.leases = true, 5, time.Second, []int{2}, []int{7}
+		}},
+		{"-nodes embedded:3", func(s *compareSettings) {
+			s.nodes = cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}
+			s.modes = []string{"limit", "uncontended", "busy", "contended", "alive"}
+		}},
+		{"-nodes redis://h -durable", func(s *compareSettings) {
+			s.nodes, s.durable = cli.NodeSet{Kind: cli.KindRemote, Count: 1, URLs: []string{"redis://h"}}, true
+			s.modes = []string{"limit", "uncontended", "busy", "contended", "alive"}
+		}},
+	} {
+		want := defaults
+		test.want(&want)
+		got, err := parseCompare(strings.Fields(test.args))
+		if err != nil {
+			t.Errorf("%q: %v", test.args, err)
+			continue
+		}
+		if len(got.rivals) != len(rival.All) {
+			t.Errorf("%q: %d implementations", test.args, len(got.rivals))
+		}
+		got.rivals = nil // they hold funcs
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: %+v, want %+v", test.args, got, want)
+		}
+	}
+	if s, err := parseCompare([]string{"-with", "redislock,quorumlock"}); err != nil || len(s.rivals) != 2 || s.rivals[0].Name != "quorumlock" || s.rivals[1].Name != "redislock" {
+		t.Errorf("%v, %v", s.rivals, err)
+	}
+}
+
+func TestBadFlagsOfAComparisonNameTheRightValue(t *testing.T) {
+	for args, want := range map[string]string{
+		"-modes speed":                          `"speed" for flag -modes: "speed" is none of them: want some of limit, uncontended, rtt, busy, contended, fault, alive`,
+		"-modes limit,":                         `"limit," for flag -modes: "" is none of them`,
+		"-with redlock":                         `"redlock" for flag -with: "redlock" is none of them: want some of quorumlock, quorumlock-fenced, redsync, redislock, rueidislock`,
+		"-c 0":                                  `"0" for flag -c: want whole numbers from 1 to 4096 with a comma between them`,
+		"-c 1,x":                                `"1,x" for flag -c: want whole numbers`,
+		"-leases 2000000":                       `"2000000" for flag -leases: want whole numbers from 1 to 1000000`,
+		"-reps 0":                               `"0" for flag -reps: want a whole number from 1 to 100`,
+		"-d 5":                                  `"5" for flag -d: want a time with its unit from 100ms to 10m0s, such as 3s`,
+		"-nodes spawn:0":                        `flag -nodes: "spawn:0": want spawn:N with N from 1 to 15`,
+		"-nodes redis://:hunter2@h/x":           `flag -nodes: URL 1 of 1 cannot be read`,
+		"-nodes embedded:3 -modes fault":        `flag -modes: fault needs servers that this program starts: give -nodes spawn:5`,
+		"-nodes redis://h -modes rtt":           `flag -modes: rtt needs servers`,
+		"-nodes embedded:3 -write perf.md":      `flag -write: figures of embedded servers have no place in documentation`,
+		"-html -":                               `flag -html: want the name of a file: only -json writes to standard output`,
+		"-write -":                              `flag -write: want the name of a file`,
+		"-html a -json a":                       `flag -html: another flag writes a too: want a file for each`,
+		"-write a -json a":                      `flag -write: another flag writes a too: want a file for each`,
+		"-write a -html a":                      `flag -write: another flag writes a too: want a file for each`,
+		"-quick=perhaps":                        `"perhaps" for -quick`,
+		"-quick redis://:hunter2@127.0.0.1:700": `an argument that is no flag: every flag starts with -`,
+	} {
+		_, err := parseCompare(strings.Fields(args))
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: error %v, want …%s…", args, err, want)
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package compare
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/nodes"
+)
+
+// contest is a comparison under way.
+type contest struct {
+	compareSettings
+	say io.Writer // how far it is
+
+	measure func(ctx context.Context, t task) (figures, error)
+}
+
+// report makes the comparison.
+func (c contest) report(ctx context.Context) (comparison, error) {
+	r := comparison{Heading: output.NewHeading(), Settings: comparisonSettings{
+		Nodes: c.nodes.Kind, Count: c.nodes.Count, Repetitions: c.reps, LengthS: c.length.Seconds(), Quick: c.quick,
+	}}
+	for _, l := range c.rivals {
+		r.Rivals = append(r.Rivals, contestant{Lock: l, Version: rival.Version(l.Module)})
+	}
+	on, err := cluster.Start(ctx, c.nodes, false)
+	if err != nil {
+		return r, err
+	}
+	found := on.Inspect(ctx, load.NewKeyPrefix())
+	if err := errors.Join(cluster.CheckUsable(found), on.Close()); err != nil {
+		return r, err
+	}
+	r.Server = found[0].Server
+	r.Taken = c.run(ctx)
+	r.Interrupted, r.Took = ctx.Err() != nil, time.Since(r.Started).Seconds()
+	r.Scenes = c.score(r.Taken)
+	if c.nodes.Kind != cli.KindEmbedded { // which show nothing of how fast it is
+		r.Aims = r.Taken.aims()
+	}
+	return r, nil
+}
+
+// run takes all measurements, in each repetition all scenes and in each scene all who are in
+// it, in another order each time. When ctx ends it stops with what there is.
+func (c contest) run(ctx context.Context) (all measurements) {
+	scenes := c.scenes()
+	reps := func(sc scene) int {
+		if sc.Mode == modeAlive { // which takes long, and is about whether leases are renewed in time
+			return 1
+		}
+		return c.reps
+	}
+	total := 0
+	for _, sc := range scenes {
+		total += len(sc.cast) * reps(sc)
+	}
+	began := time.Now()
+	for rep := 1; rep <= c.reps; rep++ {
+		for _, sc := range scenes {
+			for i := range sc.cast {
+				if rep > reps(sc) {
+					break
+				}
+				who := sc.cast[(i+rep-1)%len(sc.cast)]
+				t := taken{Scene: sc.Name, Who: who, Repetition: rep}
+				f, err := c.stage(ctx, sc, who)
+				if ctx.Err() != nil {
+					return all // the last was cut short by the interrupt
+				}
+				said := gist(&f)
+				if t.Figures = &f; err != nil {
+					t.Figures, t.Error, said = nil, err.Error(), output.Truncate(err.Error(), 60)
+				}
+				all = append(all, t)
+				left := time.Since(began) / time.Duration(len(all)) * time.Duration(total-len(all))
+				fmt.Fprint(c.say, cli.Wrap(fmt.Sprintf("%3d of %d, %v left: %s: %s: %s\n",
+					len(all), total, left.Round(time.Second), sc.Title, titleOf(who), said)))
+			}
+		}
+	}
+	return all
+}
+
+// gist is the one figure of a measurement that people look for first.
+func gist(f *figures) string {
+	if f.hung() {
+		return "hung"
+	}
+	all := f.metrics()
+	if during, is := all["faulty_cycles_per_s"]; is {
+		return fmt.Sprintf("%.0f cycles/s, %.0f in the fault", f.Rate, during)
+	}
+	if handovers, is := all["handovers_per_s"]; is {
+		return fmt.Sprintf("%.0f handovers/s", handovers)
+	}
+	return fmt.Sprintf("%.0f cycles/s", f.Rate)
+}
+
+// stage sets a scene up, with servers that have just been started if they are ours, and
+// measures one in it.
+func (c contest) stage(ctx context.Context, sc scene, who string) (f figures, err error) {
+	on, err := cluster.Start(ctx, c.nodes, false)
+	if err != nil {
+		return f, err
+	}
+	defer func() { err = errors.Join(err, on.Close()) }()
+	prefix := load.NewKeyPrefix()
+	if c.nodes.Kind == cli.KindRemote {
+		defer func() {
+			after := context.WithoutCancel(ctx)
+			on.DeleteCounters(after, on.Inspect(after, prefix))
+		}()
+	}
+	if sc.Mode == modeLimit {
+		return sc.limit(ctx, on, prefix)
+	}
+	t := task{scene: sc, Who: who}
+	for _, n := range on.Nodes {
+		t.PIDs = append(t.PIDs, n.Server.(interface{ PID() int }).PID())
+	}
+	if sc.rtt > 0 {
+		if err := on.AddProxies([]time.Duration{sc.rtt}); err != nil {
+			return f, err
+		}
+	}
+	t.Site = rival.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead}
+	return c.measure(ctx, t)
+}
+
+const (
+	// childGrace is how long a measurement may take besides what it measures.
+	childGrace = time.Minute
+	// childEnd is how long a child that was told to end may take to release what it holds.
+	childEnd = 10 * time.Second
+)
+
+// errHung is for a measurement that did not end.
+var errHung = errors.New("hung")
+
+// inChild takes a measurement in a process of its own.
+func inChild(ctx context.Context, t task) (f figures, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return f, err
+	}
+	limit := t.WarmUp + t.Length + t.Faulty + t.After + t.TTL/3 + childGrace
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, errHung)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, self, MeasureName)
+	nodes.Apart(cmd) // an interrupt at the terminal is passed on, once
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = childEnd
+	var out, complaints bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &complaints
+	in, err := cmd.StdinPipe() // open until the child has ended, so that it sees if we do first
+	if err != nil {
+		return f, err
+	}
+	if err := cmd.Start(); err != nil {
+		return f, err
+	}
+	told := json.NewEncoder(in).Encode(t)
+	ended := cmd.Wait()
+	var a answer
+	switch err := json.Unmarshal(out.Bytes(), &a); {
+	case context.Cause(ctx) == errHung:
+		return f, fmt.Errorf("%w: it has not ended after %v", errHung, limit)
+	case err != nil:
+		return f, errors.Join(told, ended, errors.New(output.Truncate(complaints.String(), 1000)))
+	case a.Error != "":
+		return f, errors.New(a.Error)
+	}
+	return *a.Figures, nil
+}

@@ -1,0 +1,51 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+func TestMeasurementsAreInterleavedAndInAnotherOrderEachTime(t *testing.T) {
+	s := twoReps(t)
+	s.modes, s.nodes = []string{modeUncontended}, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}
+	var order []string
+	c := contest{compareSettings: s, say: io.Discard, measure: func(_ context.Context, task task) (figures, error) {
+		order = append(order, task.Who)
+		if len(task.Site.URLs) != 1 || task.Site.Prefix == "" || !task.Site.Fresh || task.Workers != 64 {
+			t.Errorf("%+v", task)
+		}
+		if task.Who == "redsync" {
+			return figures{}, errors.New("it fell over")
+		}
+		return figures{Seconds: 1, Rate: 5}, nil
+	}}
+	all := c.run(t.Context())
+	if got := strings.Join(order, " "); got != "quorumlock redsync redislock redsync redislock quorumlock" {
+		t.Errorf("%s", got)
+	}
+	if len(all) != 6 || all[1].Error != "it fell over" || all[1].Figures != nil || all[0].Figures.Rate != 5 {
+		t.Errorf("%+v", all)
+	}
+}
+
+func TestInterruptEndsAComparisonWithWhatThereIs(t *testing.T) {
+	s := twoReps(t)
+	s.modes, s.nodes = []string{modeUncontended}, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := 0
+	r, err := contest{compareSettings: s, say: io.Discard, measure: func(context.Context, task) (figures, error) {
+		if done++; done == 3 {
+			cancel()
+			return figures{}, ctx.Err()
+		}
+		return figures{Seconds: 1, Rate: 5}, nil
+	}}.report(ctx)
+	if err != nil || !r.Interrupted || len(r.Taken) != 2 || len(r.Scenes) != 1 {
+		t.Errorf("%v, %+v", err, r)
+	}
+}

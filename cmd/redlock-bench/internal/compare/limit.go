@@ -1,0 +1,89 @@
+package compare
+
+import (
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"net/url"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+// benchmark is who measures what the machine can do: the tool that comes with the server.
+const benchmark = "redis-benchmark"
+
+// releaseScript is what a lock on one node releases with.
+const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
+
+// limit is how many cycles a second the nodes can do: a SET and a script to release on each
+// of them, sent by redis-benchmark to all at once.
+func (sc scene) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
+	program, err := exec.LookPath(benchmark)
+	if err != nil {
+		program, err = exec.LookPath("valkey-benchmark")
+	}
+	if err != nil {
+		return f, errors.New("neither redis-benchmark nor valkey-benchmark is installed")
+	}
+	key := prefix + "__rand_int__"
+	began := time.Now()
+	slowest := make([]float64, sc.Nodes)
+	err = load.Parallel(sc.Nodes, func(i int) error {
+		for _, command := range [][]string{{"SET", key, "token", "NX", "PX", "1000"}, {"EVAL", releaseScript, "1", key, "token"}} {
+			rate, err := sc.pump(ctx, program, c.URLs[i], command)
+			if err != nil {
+				return err
+			}
+			slowest[i] += 1 / rate
+		}
+		return nil
+	})
+	if err != nil {
+		return f, err
+	}
+	for _, each := range slowest {
+		if rate := 1 / each; f.Rate == 0 || rate < f.Rate {
+			f.Rate = rate
+		}
+	}
+	f.Seconds = time.Since(began).Seconds()
+	f.Cycles = int64(f.Rate * f.Seconds)
+	return f, nil
+}
+
+// pump sends one command over and over, more often each time until that takes long enough,
+// and returns how many were answered a second.
+func (sc scene) pump(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
+	u, err := url.Parse(nodeURL)
+	if err != nil || u.Scheme != "redis" || u.User != nil || u.Port() == "" {
+		return 0, fmt.Errorf("%s is given no passwords, and cannot reach %s", benchmark, cli.RedactURL(nodeURL))
+	}
+	for n := 1000; ; n *= 8 {
+		args := []string{
+			"-h", u.Hostname(), "-p", u.Port(), "-r", "100000", "--csv", "-n", strconv.Itoa(n),
+			"-c", strconv.Itoa(min(sc.Workers, 4)), "-P", strconv.Itoa(max(1, sc.Workers/4)),
+		}
+		began := time.Now()
+		out, err := exec.CommandContext(ctx, program, append(args, command...)...).Output()
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", benchmark, err)
+		}
+		lines, err := csv.NewReader(strings.NewReader(string(out))).ReadAll()
+		if err == nil {
+			rate, err = strconv.ParseFloat(lines[len(lines)-1][1], 64)
+		}
+		if err != nil || rate <= 0 {
+			return 0, fmt.Errorf("%s said something else than expected: %.100q", benchmark, out)
+		}
+		if time.Since(began) >= sc.Length/4 {
+			return rate, nil
+		}
+	}
+}

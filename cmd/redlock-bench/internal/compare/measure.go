@@ -1,0 +1,239 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/nodes"
+)
+
+// MeasureName is the name under which the program must register MeasureCommand. Command
+// runs each measurement in a child process with this argument. It is not meant for
+// users.
+const MeasureName = "measure"
+
+// task is one measurement, taken in a process that does nothing else.
+type task struct {
+	scene
+	Who  string
+	Site rival.Site
+	PIDs []int // of the servers, where they are ours
+}
+
+// answer is what came of it.
+type answer struct {
+	Figures *figures
+	Error   string
+}
+
+const (
+	// patience is how long calls are waited for at the end before they are given up.
+	patience = 3 * time.Second
+	// settling is how long after the last release nodes may still be at it before a
+	// key that is there counts as left behind.
+	settling = 300 * time.Millisecond
+)
+
+// MeasureCommand reads one task from standard input, measures it and writes the result
+// to standard output as JSON.
+func MeasureCommand(args []string, c cli.Console) (int, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go cli.HandleSignals(c.Signals, cancel, os.Exit, c.Stderr)
+	var t task
+	if err := json.NewDecoder(os.Stdin).Decode(&t); err != nil {
+		return 0, errors.New("measure is how compare calls itself, and no command for people")
+	}
+	go func() { // nobody waits for the figures any more when the other end has gone
+		json.NewDecoder(os.Stdin).Decode(new(any))
+		cancel()
+	}()
+	f, err := t.measure(ctx)
+	a := answer{Figures: &f}
+	if err != nil {
+		a = answer{Error: err.Error()}
+	}
+	if json.NewEncoder(c.Stdout).Encode(a) != nil || err != nil {
+		return cli.ExitFailure, nil
+	}
+	return cli.ExitOK, nil
+}
+
+// measure does the task. When ctx ends it stops early, with an error.
+func (t task) measure(ctx context.Context) (f figures, err error) {
+	lock, known := rival.Named(t.Who)
+	if !known {
+		return f, fmt.Errorf("no lock is called %q", t.Who)
+	}
+	if lock.Single { // the other servers have nothing to do, and no share in the cost
+		t.Site.URLs, t.PIDs = t.Site.URLs[:1], t.PIDs[:min(1, len(t.PIDs))]
+	}
+	m := meter{pids: t.PIDs}
+	for _, u := range t.Site.URLs {
+		d, err := cluster.NewClient(u)
+		if err != nil {
+			return f, err
+		}
+		defer d.Close()
+		m.servers = append(m.servers, d)
+	}
+	var lockers []rival.Locker
+	if t.Leases > 0 {
+		lockers, f, err = t.keepAlive(ctx, lock, m)
+	} else {
+		for range max(1, t.Lockers) + min(1, t.Beside) { // one more to hold the busy key
+			l, err := lock.Open(t.Site)
+			if err != nil {
+				return f, err
+			}
+			lockers = append(lockers, l)
+		}
+		f, err = t.underLoad(ctx, lockers, m)
+	}
+	if err == nil {
+		time.Sleep(settling)
+		f.Left = t.left(ctx, m)
+	}
+	// What closing complains of is no reason to throw the figures away. Who hangs in it is
+	// left to the end of the process.
+	closed := make(chan error, 1)
+	go func() { closed <- load.CloseAll(ctx, lockers) }()
+	select {
+	case complaint := <-closed:
+		if complaint != nil {
+			f.Closing = complaint.Error()
+		}
+	case <-time.After(patience):
+		f.Closing = "closing has not ended"
+	}
+	return f, err
+}
+
+// left counts the keys on the servers that have not been killed; nil if one could not be
+// asked.
+func (t task) left(ctx context.Context, m meter) *int {
+	count := 0
+	for i, d := range m.servers {
+		if t.Act == nodes.Kill && i < t.Nodes {
+			continue
+		}
+		locks, _, err := d.Keys(ctx, t.Site.Prefix)
+		if err != nil {
+			return nil
+		}
+		count += len(locks)
+	}
+	return &count
+}
+
+// underLoad has workers do cycles, and counts what ends within the time.
+func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f figures, err error) {
+	l := load.Config{Name: t.Mode, Lockers: lockers, Workers: t.Workers, Seed: 1, Hold: t.Hold, Keys: load.DistinctKeys}
+	shared := func(int) []string { return []string{"shared"} }
+	if t.Mode == modeContended {
+		l.Keys = shared
+	}
+	epoch := time.Now()
+	if t.Beside > 0 {
+		last := len(lockers) - 1
+		l.Lockers = lockers[:last]
+		_, end, err := load.Config{Lockers: l.Lockers, Workers: t.Beside, FirstID: t.Workers}.StartBlocked(ctx, lockers[last], epoch)
+		if err != nil {
+			return f, err
+		}
+		defer end()
+	}
+	c := l.Start(ctx, epoch)
+	c.Sleep(t.WarmUp)
+	from := m.read(ctx, c, true)
+	c.Sleep(t.Length)
+	to := m.read(ctx, c, false)
+	waiting := c.InFlight()
+	if t.Act != "" {
+		f.Fault, err = t.throughFault(c, from.at, to.at)
+	}
+	f.Cut = c.Stop(patience)
+
+	took := to.at - from.at
+	x := load.Summarize(c.Between(from.at, to.at))
+	f.Seconds, f.Cycles, f.Rate, f.Failed = took.Seconds(), x.OK, float64(x.OK)/took.Seconds(), x.Failed
+	f.Acquire, f.Release, f.Cycle = x.Acquire.Latency(), x.Release.Latency(), x.Cycle.Latency()
+	f.Others = othersOf(from, to)
+	if t.Act == "" {
+		f.Cost = costOf(from, to, x.OK)
+	}
+	for _, e := range c.FirstErrors() {
+		f.FirstError = cmp.Or(f.FirstError, e)
+	}
+	if t.Mode == modeContended {
+		var handovers int64
+		f.Contended, handovers = fairness(c, waiting, from.at, to.at)
+		if commands, is := costOf(from, to, handovers)["server_commands"]; is {
+			f.Contended["commands_per_handover"] = commands
+		}
+	}
+	f.Overlaps = len(c.History().Judge().Overlaps)
+	return f, errors.Join(err, ctx.Err())
+}
+
+// fairness measures how the workers shared their one key in [from, to). A handover is a
+// grant to a different worker than the previous one. Unfinished waits count with their
+// age.
+func fairness(c *load.Pool, waiting []load.Call, from, to time.Duration) (f part, handovers int64) {
+	type turn struct {
+		worker int
+		at     time.Duration
+	}
+	var turns []turn
+	waits := load.NewDurations()
+	for w, x := range c.Between(from, load.Forever) {
+		if x.Acquired >= from && x.Acquired < to {
+			turns = append(turns, turn{w, x.Acquired})
+			waits.Add(x.Acquired - x.Called)
+		}
+	}
+	for _, call := range waiting {
+		if !call.Releasing {
+			waits.Add(to - max(call.Began, from))
+		}
+	}
+	slices.SortFunc(turns, func(a, b turn) int { return cmp.Compare(a.at, b.at) })
+	shares := make([]int64, c.Workers)
+	for i, t := range turns {
+		if i == 0 || turns[i-1].worker != t.worker {
+			shares[t.worker]++
+			handovers++
+		}
+	}
+	slices.SortFunc(shares, func(a, b int64) int { return cmp.Compare(b, a) })
+	f = part{"handovers": handovers, "handovers_per_s": float64(handovers) / (to - from).Seconds(), "jain": jain(shares), "shares": shares}
+	if l := waits.Latency(); l != nil {
+		f["wait_p50_us"], f["wait_p99_us"], f["longest_wait_us"], f["longest_over_median_wait"] = l.P50, l.P99, l.Max, l.Max/max(l.P50, 1)
+	}
+	return f, handovers
+}
+
+// jain is how evenly something was shared: 1 if all have the same, 1/n if one of n has it
+// all. It is 0 if there was nothing to share. (R. Jain, D. Chiu, W. Hawe, "A quantitative
+// measure of fairness and discrimination", 1984.)
+func jain(shares []int64) float64 {
+	var sum, squares float64
+	for _, s := range shares {
+		sum += float64(s)
+		squares += float64(s) * float64(s)
+	}
+	if squares == 0 {
+		return 0
+	}
+	return sum * sum / (float64(len(shares)) * squares)
+}

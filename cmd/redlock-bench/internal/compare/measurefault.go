@@ -1,0 +1,118 @@
+package compare
+
+import (
+	"runtime"
+	"time"
+
+	"github.com/shirou/gopsutil/v4/process"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/nodes"
+)
+
+// throughFault does something to nodes while the pool works, and follows what becomes of
+// the load, which was healthy from one moment to another.
+func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, error) {
+	before := summarizeInterval(c, from, healthy, nil)
+	x := part{"healthy": before}
+	goroutines := runtime.NumGoroutine()
+	x["goroutines_before"], x["heap_before_mb"] = goroutines, heap()/(1<<20)
+	act := (*process.Process).Kill
+	if t.Act == nodes.Stop {
+		act = (*process.Process).Suspend
+	}
+	if err := t.each(act); err != nil {
+		return nil, err
+	}
+	began := c.Now()
+	c.Sleep(t.Faulty)
+	over, hanging := c.Now(), c.InFlight()
+	x["goroutines_at_end_of_fault"], x["heap_at_end_of_fault_mb"] = runtime.NumGoroutine(), heap()/(1<<20)
+	x["goroutines_more"] = runtime.NumGoroutine() - goroutines
+	var undone error
+	if t.Act == nodes.Stop {
+		undone = t.each((*process.Process).Resume)
+		c.Sleep(t.After)
+		x["after"] = summarizeInterval(c, over, c.Now(), nil)
+	}
+	x["fault_began_s"], x["fault_ended_s"] = (began - from).Seconds(), (over - from).Seconds()
+	during := summarizeInterval(c, began, over, hanging)
+	x["faulty"] = during
+	if before.Rate > 0 {
+		x["faulty_over_healthy_rate"] = during.Rate / before.Rate
+	}
+	if before.Acquire != nil && during.Acquire != nil {
+		x["faulty_over_healthy_acquire_p99"] = during.Acquire.P99 / max(before.Acquire.P99, 1)
+	}
+	addExtremes(c, x, hanging, began, over)
+	const tenth = time.Second / 10
+	var timeline []part
+	for at := from; at+tenth <= c.Now(); at += tenth {
+		s := summarizeInterval(c, at, at+tenth, nil)
+		moment := part{"at_s": (at - from).Seconds(), "cycles_per_s": s.Rate, "failed": s.Failed}
+		if s.Acquire != nil {
+			moment["acquire_p99_us"] = s.Acquire.P99
+		}
+		timeline = append(timeline, moment)
+	}
+	x["timeline"] = timeline
+	return x, undone
+}
+
+// each does something to the processes of the nodes that a fault is for.
+func (t task) each(do func(*process.Process) error) error {
+	return load.Parallel(min(t.Nodes, len(t.PIDs)), func(i int) error {
+		p, err := process.NewProcess(int32(t.PIDs[i]))
+		if err != nil {
+			return err
+		}
+		return do(p)
+	})
+}
+
+// interval summarizes a part of a measurement.
+type interval struct {
+	Seconds float64       `json:"seconds"`
+	Cycles  int64         `json:"cycles"` // that ended in it
+	Rate    float64       `json:"cycles_per_s"`
+	Failed  int64         `json:"failed"`
+	Acquire *load.Latency `json:"acquire,omitempty"`
+}
+
+// summarizeInterval summarizes the cycles that ended in [from, to). Acquires that were
+// still in flight count with their age.
+func summarizeInterval(c *load.Pool, from, to time.Duration, hanging []load.Call) interval {
+	x := load.Summarize(c.Between(from, to))
+	for _, h := range hanging {
+		if !h.Releasing && h.Began >= from {
+			x.Acquire.Add(to - h.Began)
+		}
+	}
+	took := (to - from).Seconds()
+	return interval{Seconds: took, Cycles: x.OK, Rate: float64(x.OK) / took, Failed: x.Failed, Acquire: x.Acquire.Latency()}
+}
+
+// addExtremes adds to x the longest calls during a fault, including those still in
+// flight at its end, and how many of the latter had lasted at least a second.
+func addExtremes(c *load.Pool, x part, hanging []load.Call, from, to time.Duration) {
+	acquire, release, unfinished := time.Duration(0), time.Duration(0), 0
+	for _, y := range c.Between(from, to) {
+		if y.Acquired == 0 { // it failed
+			y.Acquired, y.Released = y.Ended, y.Ended
+		}
+		acquire, release = max(acquire, y.Acquired-max(y.Called, from)), max(release, y.Ended-max(y.Released, from))
+	}
+	for _, h := range hanging {
+		if age := to - max(h.Began, from); h.Releasing {
+			release = max(release, age)
+		} else {
+			acquire = max(acquire, age)
+		}
+		if to-h.Began >= time.Second {
+			unfinished++
+		}
+	}
+	x["longest_acquire_ms"], x["longest_release_ms"], x["longest_call_ms"] = cli.Millis(acquire), cli.Millis(release), cli.Millis(max(acquire, release))
+	x["unfinished"] = unfinished
+}

@@ -1,0 +1,177 @@
+package compare
+
+import (
+	"bytes"
+	"embed"
+	"errors"
+	"fmt"
+	"html/template"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+//go:embed pages
+var pages embed.FS
+
+var htmlPage = template.Must(template.ParseFS(pages, "pages/compare.html"))
+
+// chapterPage is a chapter of the page.
+type chapterPage struct {
+	Title  string
+	Tables []output.Table
+	Bars   []bars
+	Curves []curve
+}
+
+// bars are how everybody did in a scene.
+type bars struct {
+	Title string
+	Each  []bar
+}
+
+type bar struct {
+	Lock, Value string
+	Percent     float64 // of the longest
+}
+
+// curve is a rate as time passes, in a field of 300 by 60.
+type curve struct {
+	Title, Points string
+	From, Width   float64 // of the fault
+}
+
+// html writes a comparison as one page that needs no other file.
+func (r comparison) html(w io.Writer) error {
+	var names []string
+	for _, c := range r.Rivals {
+		names = append(names, c.Name)
+	}
+	var parts []chapterPage
+	for _, ch := range r.chapters() {
+		p := chapterPage{Title: ch.Title, Tables: ch.tables(r)}
+		for _, sc := range r.of(ch.Mode) {
+			if ch.Bars != "" {
+				p.Bars = append(p.Bars, sc.bars(ch.Bars))
+			}
+			if ch.Mode == modeFault {
+				p.Curves = append(p.Curves, r.curves(sc)...)
+			}
+		}
+		parts = append(parts, p)
+	}
+	return htmlPage.Execute(w, map[string]any{
+		"Title": "Locks compared: " + strings.Join(names, ", "), "Where": r.where(), "Warnings": r.Warnings(), "About": r.About(),
+		"Parts": append(parts, chapterPage{Title: r.contestants().Title, Tables: []output.Table{r.contestants()}}),
+	})
+}
+
+func (sc scored) bars(metric string) bars {
+	b := bars{Title: sc.Title + ", " + strings.Replace(metric, "_per_s", "/s", 1)}
+	longest := 0.0
+	for _, r := range sc.Rows {
+		longest = max(longest, r.Figures[metric].Median)
+	}
+	for _, r := range sc.Rows {
+		b.Each = append(b.Each, bar{r.Title, r.cell(metric, sc, comparison{}), 100 * r.Figures[metric].Median / max(longest, 1)})
+	}
+	return b
+}
+
+// curves are those of the first repetition.
+func (r comparison) curves(sc scored) (all []curve) {
+	for _, t := range r.Taken {
+		if t.Scene != sc.Name || t.Repetition > 1 || t.Figures == nil {
+			continue
+		}
+		number := func(of any, name string) float64 {
+			v, _ := of.(map[string]any)[name].(float64)
+			return v
+		}
+		fault := map[string]any(t.Figures.Fault)
+		timeline, _ := fault["timeline"].([]any)
+		top, across := 1.0, 300/max(1, float64(len(timeline))) // in a field of 300 by 60
+		for _, moment := range timeline {
+			top = max(top, number(moment, "cycles_per_s"))
+		}
+		began, ended := number(fault, "fault_began_s"), number(fault, "fault_ended_s")
+		c := curve{Title: titleOf(t.Who) + ", " + sc.Title, From: 10 * began * across, Width: 10 * (ended - began) * across}
+		for i, moment := range timeline {
+			c.Points += fmt.Sprintf("%.1f,%.1f ", float64(i)*across, 60-58*number(moment, "cycles_per_s")/top)
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// where says when it was measured, on what and with what.
+func (r comparison) where() string {
+	m := r.Machine
+	return fmt.Sprintf("Measured on %s on %d CPUs (%s), %s/%s %s, with %s and go-redis %s.",
+		r.Started.UTC().Format("2 January 2006"), m.CPUs, m.CPU, m.OS, m.Arch, m.Kernel, m.Go, r.Software.GoRedis)
+}
+
+// Markers are the lines of a document between which figures stand. What is outside of them
+// is people's.
+const (
+	markerFrom = "<!-- redlock-bench compare: from here -->"
+	markerTo   = "<!-- redlock-bench compare: to here -->"
+)
+
+// hasPlace says why a comparison cannot be written into a document, if that is wanted.
+func hasPlace(name string) error {
+	if name == "" {
+		return nil
+	}
+	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	if err == nil {
+		defer f.Close()
+		var text []byte
+		if text, err = io.ReadAll(f); err == nil {
+			_, err = between(text, nil)
+		}
+	}
+	if err != nil {
+		return cli.FlagError{Err: fmt.Errorf("flag -write: %w (%s)", err, name)}
+	}
+	return nil
+}
+
+// document writes the figures of a comparison into a document, if that is wanted.
+func (r comparison) document(name string) error {
+	if name == "" {
+		return nil
+	}
+	if r.Interrupted {
+		return fmt.Errorf("%s is left as it is: the comparison was interrupted", name)
+	}
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "\n%s\n%s\n", r.where(), strings.Join(slices.Concat(r.About(), r.Warnings()), "\n"))
+	for _, t := range r.Tables() {
+		t.WriteMarkdown(&b)
+	}
+	b.WriteString("\n")
+	if text, err = between(text, b.Bytes()); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return os.WriteFile(name, text, 0o644)
+}
+
+// between is a text with something else between its markers.
+func between(text, figures []byte) ([]byte, error) {
+	from, to := []byte(markerFrom+"\n"), []byte(markerTo+"\n")
+	before, rest, begins := bytes.Cut(text, from)
+	_, after, ends := bytes.Cut(rest, to)
+	if !begins || !ends || bytes.Count(text, from) != 1 || bytes.Count(text, to) != 1 {
+		return nil, errors.New("want a line " + markerFrom + " and after it a line " + markerTo + ", each once")
+	}
+	return bytes.Join([][]byte{before, from, figures, to, after}, nil), nil
+}

@@ -1,0 +1,148 @@
+package compare
+
+import (
+	"math"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+// rated is a measurement with a rate.
+func rated(scene, who string, rep int, rate float64) taken {
+	return taken{Scene: scene, Who: who, Repetition: rep, Figures: &figures{Seconds: 1, Rate: rate}}
+}
+
+// twoReps are settings for one scene in each of two modes.
+func twoReps(t *testing.T) compareSettings {
+	t.Helper()
+	s, err := parseCompare([]string{"-modes", "limit,uncontended", "-with", "quorumlock,redsync,redislock", "-c", "64", "-reps", "2"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func TestScoresAreMediansAndSameRepetitionRatios(t *testing.T) {
+	s := twoReps(t)
+	left := 3
+	worse := rated(at(64), "redsync", 2, 20) // the machine was busy
+	worse.Figures.Left, worse.Figures.Failed, worse.Figures.Cut, worse.Figures.FirstError = &left, 2, 1, "slow"
+	worse.Figures.Others = part{"cores": 0.5}
+	all := measurements{
+		rated(limitName(5, 64), benchmark, 1, 1000), rated(limitName(5, 64), benchmark, 2, 500), rated(limitName(1, 64), benchmark, 1, 2000),
+		rated(at(64), "quorumlock", 1, 400), rated(at(64), "redsync", 1, 40), rated(at(64), "redislock", 1, 200),
+		rated(at(64), "quorumlock", 2, 400), worse, {Scene: at(64), Who: "redislock", Repetition: 2, Error: "gone"},
+	}
+	scenes := s.score(all)
+	sc := scenes[len(scenes)-1]
+	if sc.Name != at(64) || len(sc.Rows) != 3 {
+		t.Fatalf("%+v", scenes)
+	}
+	mine, theirs, single := sc.Rows[0], sc.Rows[1], sc.Rows[2]
+	if got := mine.Figures["cycles_per_s"]; got != (spread{400, 400, 400}) || mine.Runs != 2 {
+		t.Errorf("%+v of %d runs", got, mine.Runs)
+	}
+	if got := mine.VsRedsync["cycles_per_s"]; got != 15 { // of 10 and 20, where the ratio of medians is 13.3
+		t.Errorf("%v times redsync", got)
+	}
+	if got := *mine.OfLimit; math.Abs(got-0.6) > 1e-9 { // of 0.4 and 0.8
+		t.Errorf("%v of the limit", got)
+	}
+	if got := *single.OfLimit; got != 0.1 {
+		t.Errorf("who uses one node has %v of the limit of one", got)
+	}
+	if theirs.Failed != 2 || theirs.Cut != 1 || *theirs.Left != 3 || *theirs.Foreign != 0.5 || !reflect.DeepEqual(theirs.Errors, []string{"slow"}) {
+		t.Errorf("%+v", theirs)
+	}
+	if single.Runs != 1 || !reflect.DeepEqual(single.Errors, []string{"gone"}) {
+		t.Errorf("%+v", single)
+	}
+	// Without redis-benchmark there is no limit, and nobody has a share of it.
+	c := comparison{Scenes: s.score(all[3:])}
+	if text := c.Tables()[0].String(); !strings.Contains(text, "–") || strings.Contains(text, "%") {
+		t.Errorf("%s", text)
+	}
+	if aims := all.aims(); len(aims) != 2 || *aims[0].Value != 15 || aims[0].Goal != 12 || *aims[0].Stretch != 20 || !aims[0].AtLeast {
+		t.Errorf("%+v", aims)
+	}
+}
+
+// Who hung has no speed, and is not said to be slow.
+func TestWhoHungIsSaidToHaveHung(t *testing.T) {
+	for _, all := range []measurements{
+		{{Scene: at(1), Who: "redsync", Repetition: 1, Figures: &figures{Cut: 3}}},
+		{{Scene: at(1), Who: "redsync", Repetition: 1, Error: errHung.Error() + ": it has not ended"}},
+	} {
+		r := all.row(at(1), "redsync")
+		if got := r.cell("cycles_per_s", scored{}, comparison{}); got != "hung" || r.Hung != 1 {
+			t.Errorf("%q, %+v", got, r)
+		}
+	}
+}
+
+// Every column and every aim is of a metric that some measurement has.
+func TestMetricsAreInTheFigures(t *testing.T) {
+	l := &load.Latency{P50: 1, P99: 1, P999: 1, Max: 1}
+	one := 1
+	f := figures{
+		Rate: 1, Left: &one, Acquire: l, Release: l, Cycle: l, Others: part{"cores": 1},
+		Cost:      part{"client_cpu_us": 1, "server_cpu_us": 1, "allocations": 1, "allocated_bytes": 1, "server_commands": 1, "wire_bytes": 1},
+		Contended: part{"handovers_per_s": 1, "jain": 1, "wait_p50_us": 1, "wait_p99_us": 1, "longest_wait_us": 1, "commands_per_handover": 1},
+		Fault: part{
+			"healthy": interval{Acquire: l}, "faulty": interval{Acquire: l}, "faulty_over_healthy_rate": 1, "faulty_over_healthy_acquire_p99": 1,
+			"longest_call_ms": 1, "unfinished": 1, "goroutines_more": 1,
+		},
+		Alive: part{"planned_interval_s": 1, "interval_longest_s": 1, "lost": 1, "client_cores": 1, "heap_bytes_per_lease": 1},
+	}
+	known := f.metrics()
+	for _, a := range fromPages[[]aim]("aims.json") {
+		if _, is := known[a.Metric]; !is {
+			t.Errorf("the aim %q is of %s, which is nowhere", a.What, a.Metric)
+		}
+	}
+	all := measurements{{Scene: "x", Who: "redsync", Repetition: 1, Figures: &f}}
+	row := all.row("x", "redsync")
+	row.Runs = 2
+	for _, ch := range fromPages[[]chapter]("tables.json") {
+		for _, columns := range ch.Tables {
+			for _, c := range columns {
+				if got := row.cell(c[1], scored{Title: "x"}, comparison{}); got == cli.NoValue && c[1] != "limit" && c[1] != "alone" {
+					t.Errorf("%s: nothing is in the column %q of %s", ch.Title, c[0], c[1])
+				}
+			}
+		}
+	}
+}
+
+func TestScenesAreNamedOnceAndHaveACast(t *testing.T) {
+	for _, args := range [][]string{{}, {"-quick"}, {"-nodes", "spawn:1"}, {"-nodes", "embedded:3"}} {
+		s, err := parseCompare(args)
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen, modes := make(map[string]bool), make(map[string]bool)
+		for _, sc := range s.scenes() {
+			if seen[sc.Name] || sc.Title == "" || len(sc.cast) == 0 || sc.Length <= 0 {
+				t.Errorf("%v: %+v", args, sc)
+			}
+			seen[sc.Name], modes[sc.Mode] = true, true
+			for _, who := range sc.cast {
+				if lock, _ := rival.Named(who); sc.Mode == modeFault && lock.Single {
+					t.Errorf("%s is in %s, and has only one node", who, sc.Name)
+				}
+			}
+		}
+		for _, m := range s.modes {
+			if !modes[m] && !(m == modeFault && s.nodes.Count == 1) {
+				t.Errorf("%v: nothing for mode %s", args, m)
+			}
+		}
+		if want := len(args) == 0 || args[len(args)-1] == "spawn:1"; seen["rtt 1ms c=64"] != want || seen["rtt 5ms c=64"] != want {
+			t.Errorf("%v: scenes %v", args, seen)
+		}
+	}
+}

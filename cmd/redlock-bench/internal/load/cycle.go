@@ -1,0 +1,222 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// Cycle records one acquire and its outcome, as seen by the worker. The time of an
+// event that did not occur is zero. Cycle has no pointers, so that the garbage
+// collector does not scan millions of them during a measurement.
+type Cycle struct {
+	key    int32 // index into the worker's keys
+	Result Result
+	Fence  fence.Token
+
+	Due, Called, Acquired, Until, Lost, Released, Ended time.Duration
+}
+
+// Result classifies the outcome of a cycle.
+type Result uint8
+
+// Results of a cycle. Held and all later values are failures.
+const (
+	OK          Result = iota
+	Interrupted        // the workload ended during the cycle
+	Held
+	NoQuorum
+	TooSlow
+	Lost
+	TimedOut
+	Closed
+	Other
+	numResults
+)
+
+// FailureNames are the names of the failures in text and JSON, indexed by Result minus
+// Held.
+var FailureNames = [numResults - Held]string{"held", "no_quorum", "too_slow", "lost", "timeout", "closed", "other"}
+
+// Why a cycle ended before its time.
+var (
+	errOver   = errors.New("the load was over")
+	errWaited = errors.New("waited in vain")
+	errLost   = errors.New("the lease ended while it was held")
+)
+
+// classify says which result an error is. A node's own error is among the causes of a
+// failed attempt, so contexts come last: a node that was too slow is not a caller who
+// gave up.
+func classify(err error) Result {
+	if err == nil {
+		return OK
+	}
+	for _, c := range []struct {
+		cause error
+		is    Result
+	}{
+		{errLost, Lost},
+		{errOver, Interrupted},
+		{errWaited, TimedOut},
+		{redlock.ErrClosed, Closed},
+		{redlock.ErrLost, Lost},
+		{redlock.ErrHeld, Held},
+		{redlock.ErrTooSlow, TooSlow},
+		{redlock.ErrNoQuorum, NoQuorum},
+		{context.DeadlineExceeded, TimedOut},
+		{context.Canceled, TimedOut},
+	} {
+		if errors.Is(err, c.cause) {
+			return c.is
+		}
+	}
+	return Other
+}
+
+// Between yields the cycles that ended in [from, to), each with the index of its
+// worker. Each worker's cycles are yielded newest first.
+func (c *Pool) Between(from, to time.Duration) iter.Seq2[int, Cycle] {
+	return func(yield func(int, Cycle) bool) {
+		for _, w := range c.workers {
+			w.mu.Lock()
+			own := w.cycles // what is in it does not change any more
+			w.mu.Unlock()
+			for i := len(own) - 1; i >= 0 && own[i].Ended >= from; i-- {
+				if own[i].Ended < to && !yield(w.place, own[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Forever is a time after the end of every cycle.
+const Forever = time.Duration(1<<63 - 1)
+
+// History returns the recorded leases and writes for the history checker.
+func (c *Pool) History() (run history.Run) {
+	for i, x := range c.Between(0, Forever) {
+		if w := c.workers[i]; x.Acquired != 0 {
+			run.Holds = append(run.Holds, history.Hold{
+				Key: w.names[x.key], Holder: w.id, Fence: x.Fence,
+				Called: x.Called, Acquired: x.Acquired, Until: x.Until, Released: x.Released, Lost: x.Lost,
+			})
+		}
+	}
+	for _, w := range c.workers {
+		w.mu.Lock()
+		run.Appends = append(run.Appends, w.appends...)
+		w.mu.Unlock()
+	}
+	return run
+}
+
+// FirstErrors returns the first error of each kind of failure, keyed by its name.
+func (c *Pool) FirstErrors() map[string]string {
+	errs := make(map[string]string)
+	for _, w := range c.workers {
+		w.mu.Lock()
+		for i, name := range FailureNames {
+			if err := w.firstError[Held+Result(i)]; err != nil && errs[name] == "" {
+				errs[name] = err.Error()
+			}
+		}
+		w.mu.Unlock()
+	}
+	return errs
+}
+
+// Latencies are kept to two digits: about 1 %, which is closer than two runs come to
+// each other.
+const (
+	shortest = time.Microsecond
+	longest  = 10 * time.Minute
+)
+
+// Durations is a histogram of durations.
+type Durations struct{ *hdrhistogram.Histogram }
+
+// NewDurations returns an empty histogram.
+func NewDurations() Durations { return Durations{hdrhistogram.New(int64(shortest), int64(longest), 2)} }
+
+// Add records d, clamped to the range of the histogram.
+func (t Durations) Add(d time.Duration) { t.RecordValue(int64(min(max(d, 0), longest))) } // never out of range
+
+// Latency holds percentiles in microseconds, accurate to about 1%.
+type Latency struct {
+	P50  float64 `json:"p50_us"`
+	P99  float64 `json:"p99_us"`
+	P999 float64 `json:"p99_9_us"`
+	Max  float64 `json:"max_us"`
+}
+
+// Latency returns the percentiles, or nil if the histogram is empty.
+func (t Durations) Latency() *Latency {
+	if t.TotalCount() == 0 {
+		return nil
+	}
+	at := func(p float64) float64 { return micros(time.Duration(t.ValueAtPercentile(p))) }
+	return &Latency{P50: at(50), P99: at(99), P999: at(99.9), Max: micros(time.Duration(t.Max()))}
+}
+
+func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+
+// Summary aggregates a set of cycles.
+type Summary struct {
+	OK, Interrupted, Failed int64
+	Failures                map[string]int64 // has an entry for each of FailureNames
+	// Durations of successful cycles. Acquire and Cycle count from the scheduled start.
+	Acquire, Hold, Release, Cycle Durations
+}
+
+// Summarize counts cycles by result and collects the durations of the successful ones.
+func Summarize(cycles iter.Seq2[int, Cycle]) Summary {
+	t := Summary{Failures: make(map[string]int64), Acquire: NewDurations(), Hold: NewDurations(), Release: NewDurations(), Cycle: NewDurations()}
+	for _, name := range FailureNames {
+		t.Failures[name] = 0
+	}
+	for _, c := range cycles {
+		switch c.Result {
+		case OK:
+			t.OK++
+			t.Acquire.Add(c.Acquired - c.Due)
+			t.Hold.Add(c.Released - c.Acquired)
+			t.Release.Add(c.Ended - c.Released)
+			t.Cycle.Add(c.Ended - c.Due)
+		case Interrupted:
+			t.Interrupted++
+		default:
+			t.Failed++
+			t.Failures[FailureNames[c.Result-Held]]++
+		}
+	}
+	return t
+}
+
+// WorkerLog holds the results of one worker, for Replay.
+type WorkerLog struct {
+	Key         string // used by all cycles
+	Cycles      []Cycle
+	FirstErrors [numResults]error // indexed by Result
+}
+
+// Replay returns a Pool with fixed results, for testing code that reports them. The
+// pool does not run and supports only Between, History and FirstErrors.
+func Replay(cfg Config, logs ...WorkerLog) *Pool {
+	c := &Pool{Config: cfg}
+	c.Workers = len(logs)
+	for i, log := range logs {
+		c.workers = append(c.workers, &worker{
+			id: cfg.FirstID + i, place: i, names: []string{log.Key}, cycles: log.Cycles, firstError: log.FirstErrors,
+		})
+	}
+	return c
+}

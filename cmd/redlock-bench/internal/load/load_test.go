@@ -1,0 +1,196 @@
+package load
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival/rivaltest"
+	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// short is a load of so many cycles.
+func short(cycles int) Config {
+	return Config{Workers: 4, Cycles: cycles, Try: true, Backoff: time.Millisecond, Keys: func(w int) []string { return NumberedKeys(fmt.Sprint(w), 2) }}
+}
+
+func TestLoadDoesItsCycles(t *testing.T) {
+	for _, n := range []int{1, 3, 4, 101} {
+		c := doLoad(t, t.Context(), short(n), &rivaltest.FakeLocker{})
+		all, holds := Summarize(c.Between(0, Forever)), c.History().Holds
+		if all.OK != int64(n) || len(holds) != n || all.Cycle.TotalCount() != int64(n) {
+			t.Errorf("%d cycles, %d holds and %d times, want %d", all.OK, len(holds), all.Cycle.TotalCount(), n)
+		}
+		for _, h := range holds {
+			if h.Called < time.Second || h.Acquired < h.Called || h.Released < h.Acquired || h.Until < h.Released {
+				t.Errorf("hold %+v", h)
+			}
+		}
+	}
+}
+
+// Cycles are counted by how they ended, and only those that succeeded count as done or as
+// time taken.
+func TestFailuresAreToldApart(t *testing.T) {
+	node := fmt.Errorf("node timed out: %w", context.DeadlineExceeded)
+	for want, err := range map[Result]error{
+		Held: redlock.ErrHeld, NoQuorum: errors.Join(redlock.ErrNoQuorum, node), TooSlow: redlock.ErrTooSlow, Lost: redlock.ErrLost,
+		Closed: redlock.ErrClosed, TimedOut: context.DeadlineExceeded, Other: errors.New("what is this"),
+	} {
+		c := doLoad(t, t.Context(), short(20), &rivaltest.FakeLocker{AcquireErr: func(n int64) error {
+			if n%4 == 0 {
+				return fmt.Errorf("acquire: %w", err)
+			}
+			return nil
+		}})
+		all, name := Summarize(c.Between(0, Forever)), FailureNames[want-Held]
+		if all.OK != 15 || all.Failed != 5 || all.Failures[name] != 5 || all.Cycle.TotalCount() != 15 {
+			t.Errorf("%v: %+v, want 15 ok and 5 %s", err, all, name)
+		}
+		if got := c.FirstErrors(); len(got) != 1 || got[name] != "acquire: "+err.Error() {
+			t.Errorf("%v: first errors %q", err, got)
+		}
+	}
+}
+
+func TestFailedReleaseIsAFailedCycle(t *testing.T) {
+	c := doLoad(t, t.Context(), short(10), &rivaltest.FakeLocker{ReleaseErr: redlock.ErrLost})
+	if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 10 || len(c.History().Holds) != 10 {
+		t.Errorf("%+v", all)
+	}
+}
+
+// A lease that is renewed lasts until its last extension, and one that is lost until its
+// holder is told.
+func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
+	for _, renew := range []bool{false, true} {
+		l := short(4)
+		l.Hold, l.Renew = time.Hour, renew
+		c := doLoad(t, t.Context(), l, &rivaltest.FakeLocker{Lifetime: time.Millisecond})
+		if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 4 {
+			t.Errorf("%+v", all)
+		}
+		for _, h := range c.History().Holds {
+			if h.Lost == 0 || h.Until > h.Lost || renew && h.Until != 0 {
+				t.Errorf("hold %+v", h)
+			}
+		}
+	}
+	l := short(4)
+	l.Hold, l.Renew = time.Millisecond, true
+	for _, h := range doLoad(t, t.Context(), l, &rivaltest.FakeLocker{}).History().Holds {
+		if h.Lost != 0 || h.Until < h.Released {
+			t.Errorf("hold %+v", h)
+		}
+	}
+}
+
+func TestWaitIsBounded(t *testing.T) {
+	l := short(4)
+	l.Try, l.Wait = false, time.Millisecond
+	c := doLoad(t, t.Context(), l, &rivaltest.FakeLocker{AcquireErr: func(int64) error { return redlock.ErrHeld }})
+	if all := Summarize(c.Between(0, Forever)); all.Failures["timeout"] != 4 || all.Failed != 4 {
+		t.Errorf("%+v", all)
+	}
+}
+
+// A load that ends while a worker waits or holds has cut that cycle short; it has not
+// failed. What was held is released.
+func TestEndCutsCyclesShort(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	l := &rivaltest.FakeLocker{OnBlocked: func(waiting int64) {
+		if waiting == 3 { // the fourth holds
+			cancel()
+		}
+	}}
+	c := doLoad(t, ctx, Config{Workers: 4, Hold: time.Hour, Keys: func(int) []string { return []string{"k"} }}, l)
+	if all := Summarize(c.Between(0, Forever)); all.Interrupted != 4 || all.OK != 0 || all.Failed != 0 {
+		t.Errorf("%+v", all)
+	}
+	if l.Held() > 0 || len(c.History().Holds) == 0 {
+		t.Errorf("still held: %v; holds %v", l.Held(), c.History().Holds)
+	}
+}
+
+// slowLocker takes its time, or hangs whatever its context does.
+type slowLocker struct {
+	takes time.Duration
+	deaf  chan struct{} // nil: it does not hang
+}
+
+func (l slowLocker) Acquire(context.Context, string) (rival.Lease, error) {
+	if l.deaf != nil {
+		<-l.deaf
+		return nil, errors.New("too late")
+	}
+	time.Sleep(l.takes)
+	return l, nil
+}
+
+func (slowLocker) Release(context.Context) error { return nil }
+func (slowLocker) Close(context.Context) error   { return nil }
+
+// Who is about to be served is, and who hangs does not hold up the rest.
+func TestCallsThatHangAreGivenUpAndCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		deaf := make(chan struct{})
+		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []rival.Locker{slowLocker{takes: 9 * time.Millisecond}, slowLocker{deaf: deaf}}}
+		c := l.Start(t.Context(), time.Now())
+		c.Sleep(905 * time.Millisecond)
+		if calls := c.InFlight(); len(calls) != 4 {
+			t.Errorf("%d calls are under way", len(calls))
+		}
+		if hanging := c.Stop(time.Second); hanging != 2 {
+			t.Errorf("%d hang, want 2", hanging)
+		}
+		if all := Summarize(c.Between(0, Forever)); all.OK != 2*101 || all.Interrupted+all.Failed != 0 {
+			t.Errorf("%+v", all)
+		}
+		close(deaf)
+		synctest.Wait()
+	})
+}
+
+func TestHolderWritesUnderItsFence(t *testing.T) {
+	store := new(history.Store)
+	l := &rivaltest.FakeLocker{NextFence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
+	one := Config{Workers: 1, Cycles: 3, Store: store, FirstID: 7, Keys: func(int) []string { return []string{"k"} }}
+	run := doLoad(t, t.Context(), one, l).History()
+	run.Log = store.Log()
+	if v := run.Judge(); !v.Clean() || v.Appended != 3 || len(run.Appends) != 3 {
+		t.Errorf("%d of %d appends are there: %v", v.Appended, len(run.Appends), v.Faults())
+	}
+	if a := run.Appends[2]; a.Holder != 7 || a.Lease != 3 || a.Fence != 1003 || a.Outcome != history.OK || a.Returned < a.Called {
+		t.Errorf("append %+v", a)
+	}
+	// Somebody with a larger fence has been there.
+	if err := store.Append("k", 5000, "theirs"); err != nil {
+		t.Fatal(err)
+	}
+	one.Cycles = 1
+	if a := doLoad(t, t.Context(), one, l).History().Appends[0]; a.Outcome != history.Fail {
+		t.Errorf("append %+v", a)
+	}
+}
+
+// doLoad has a load done and returns what the workers saw.
+func doLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *Pool {
+	t.Helper()
+	l.Lockers = []rival.Locker{locker}
+	c := l.Start(ctx, time.Now().Add(-time.Second))
+	select {
+	case <-c.Done():
+	case <-ctx.Done():
+	case <-time.After(30 * time.Second):
+		t.Error("it hangs")
+	}
+	c.Stop(0)
+	return c
+}

@@ -1,0 +1,81 @@
+package load
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+// NewKeyPrefix returns a unique prefix for the keys of one run. Its hash tag keeps the
+// keys in one slot on a node in cluster mode.
+func NewKeyPrefix() string {
+	b := make([]byte, 8)
+	rand.Read(b) // never fails
+	return "redlock-bench:{" + hex.EncodeToString(b) + "}:"
+}
+
+// WarmUp acquires and releases a lock with each locker, to establish connections before
+// a measurement.
+func WarmUp(ctx context.Context, lockers []rival.Locker, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return Parallel(len(lockers), func(i int) error {
+		lease, err := lockers[i].Acquire(ctx, fmt.Sprint("warm-up:", i))
+		if err == nil {
+			lease.Release(ctx) // or it runs out
+		}
+		return err
+	})
+}
+
+// CloseAll closes lockers concurrently, which releases their leases. It does so even if
+// ctx is canceled.
+func CloseAll(ctx context.Context, lockers []rival.Locker) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
+	defer cancel()
+	return Parallel(len(lockers), func(i int) error { return lockers[i].Close(ctx) })
+}
+
+// Parallel calls do(0) through do(n-1) concurrently, waits for all calls and joins
+// their errors.
+func Parallel(n int, do func(i int) error) error {
+	errs := make([]error, n)
+	var group sync.WaitGroup
+	for i := range n {
+		group.Go(func() { errs[i] = do(i) })
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}
+
+// StopTimeout is how long calls may take to return when a workload ends.
+const StopTimeout = 200 * time.Millisecond
+
+// StartBlocked acquires one key with holder, which must not be used for anything else,
+// and starts workers that all compete for that key. Calling end stops the workers and
+// releases the key.
+func (l Config) StartBlocked(ctx context.Context, holder rival.Locker, epoch time.Time) (c *Pool, end func(), err error) {
+	in, cancel := context.WithTimeout(ctx, cluster.ConnectTimeout)
+	defer cancel()
+	lease, err := holder.Acquire(in, "busy")
+	if err != nil {
+		return nil, nil, fmt.Errorf("hold the busy key: %w", err)
+	}
+	if known, is := lease.(rival.Known); is {
+		known.KeepAlive()
+	}
+	l.Name, l.Keys = "busy", func(int) []string { return []string{"busy"} }
+	c = l.Start(ctx, epoch)
+	return c, func() {
+		c.Stop(StopTimeout)
+		lease.Release(context.WithoutCancel(ctx))
+	}, nil
+}

@@ -1,0 +1,120 @@
+// Package rivaltest provides a fake rival.Locker for tests.
+package rivaltest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// FakeLocker is an in-process lock with injectable faults. The zero value is a correct
+// lock.
+type FakeLocker struct {
+	mu     sync.Mutex // guards what follows
+	held   map[string]bool
+	leases int64 // how many there were
+
+	Broken     bool                                  // grant keys that are already held
+	AcquireErr func(n int64) error                   // returns the error of the nth attempt, if any
+	ReleaseErr error                                 // returned by every release
+	Lifetime   time.Duration                         // lease duration; 0 means one hour
+	OnBlocked  func(waiting int64)                   // called when a waiting Acquire finds the key held
+	OnRelease  func(ctx context.Context, key string) // called on each release
+	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
+
+	n, waiting atomic.Int64
+	relied     atomic.Bool // a holder has looked at its lease
+}
+
+type fakeLease struct {
+	*FakeLocker
+	key   string
+	fence fence.Token
+	ctx   context.Context
+	stop  context.CancelFunc
+	ends  time.Time
+}
+
+func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
+	n := f.n.Add(1)
+	if f.AcquireErr != nil {
+		if err := f.AcquireErr(n); err != nil {
+			return nil, err
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.held[key] && !f.Broken {
+		return nil, redlock.ErrHeld
+	}
+	if f.held == nil {
+		f.held = make(map[string]bool)
+	}
+	f.held[key] = true
+	life := f.Lifetime
+	if life == 0 {
+		life = time.Hour
+	}
+	l := &fakeLease{FakeLocker: f, key: key, ends: time.Now().Add(life)}
+	if f.leases++; f.NextFence != nil {
+		l.fence = f.NextFence(f.leases)
+	}
+	l.ctx, l.stop = context.WithDeadlineCause(context.Background(), l.ends, redlock.ErrLost)
+	return l, nil
+}
+
+func (f *FakeLocker) Acquire(ctx context.Context, key string) (rival.Lease, error) {
+	defer f.waiting.Add(-1)
+	for f.waiting.Add(1); ; {
+		l, err := f.TryAcquire(ctx, key)
+		if !errors.Is(err, redlock.ErrHeld) {
+			return l, err
+		}
+		if f.OnBlocked != nil && f.relied.Load() {
+			f.OnBlocked(f.waiting.Load())
+		}
+		select {
+		case <-ctx.Done():
+			return nil, fmt.Errorf("acquire %q: %w: %w", key, ctx.Err(), err)
+		case <-time.After(100 * time.Microsecond):
+		}
+	}
+}
+
+func (f *FakeLocker) Close(context.Context) error { return nil }
+
+func (l *fakeLease) Context() context.Context { return l.ctx }
+
+func (l *fakeLease) KeepAlive() {}
+
+func (l *fakeLease) Fence() fence.Token { return l.fence }
+
+func (l *fakeLease) Remaining() time.Duration {
+	l.relied.Store(true)
+	return time.Until(l.ends)
+}
+
+func (l *fakeLease) Release(ctx context.Context) error {
+	l.stop()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.held, l.key)
+	if l.OnRelease != nil {
+		l.OnRelease(ctx, l.key)
+	}
+	return l.ReleaseErr
+}
+
+// Held returns the number of keys that are currently held.
+func (f *FakeLocker) Held() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.held)
+}

@@ -1,0 +1,212 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/nodes"
+)
+
+// parseDrill reads the arguments of the drill command.
+func parseDrill(args []string) (settings, error) {
+	s := settings{workers: 16, lockers: 3, length: 10 * time.Second, ttl: 2 * time.Second, keys: 4, hold: 5 * time.Millisecond, seed: 1}
+	fs := flag.NewFlagSet("drill", flag.ContinueOnError)
+	set := s.define(fs, 100*time.Millisecond)
+	cli.IntFlag(fs, &s.lockers, "lockers", 64)
+	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, time.Minute)
+	fs.StringVar(&s.schedule, "fault", "", "")
+	named := fs.String("preset", "minority", "")
+	given, err := cli.ParseFlags(fs, args)
+	if err != nil {
+		return s, err
+	}
+	if given["fault"] && given["preset"] {
+		return s, errors.New("flags -fault and -preset: give one of them, a schedule or the name of one")
+	}
+	if !given["nodes"] {
+		*set = []string{"spawn:5"}
+	}
+	if s.nodes, err = parseHarmed((*set)[len(*set)-1]); err != nil {
+		return s, fmt.Errorf("flag -nodes: %w", err)
+	}
+	from := "-fault"
+	if !given["fault"] {
+		from = "-preset"
+		s.schedule, err = nodes.Preset(*named, s.nodes.Count, s.quarantine())
+	}
+	if err == nil {
+		err = s.arrange(given["d"])
+	}
+	if err != nil {
+		return s, fmt.Errorf("flag %s: %w", from, err)
+	}
+	return s, errors.Join(cli.CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2),
+		cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "ttl", s.ttl, s.ttl/4))
+}
+
+// arrange makes the plan, and without -d the length that goes with it.
+func (s *settings) arrange(lengthGiven bool) (err error) {
+	if s.plan, err = nodes.Schedule(s.schedule, s.nodes.Count); err != nil {
+		return err
+	}
+	cannot := nodes.Unplug // processes have no network of their own
+	if s.nodes.Kind == cli.KindCompose {
+		cannot = nodes.Wipe // the data of a container are in a volume
+	}
+	harm, restarts := false, false
+	for _, a := range s.plan {
+		switch {
+		case a.Fault == cannot:
+			can := slices.DeleteFunc(slices.Clone(nodes.Faults), func(f nodes.Fault) bool { return f == cannot })
+			return fmt.Errorf("%q: nodes of -nodes %s cannot have that: want %s", a.Text, s.nodes.Kind, cli.OneOf(can))
+		case a.Fault == nodes.Wipe && s.durable:
+			return fmt.Errorf("%q: a wiped node forgets, and -durable says that none does: leave one of them out", a.Text)
+		case lengthGiven && a.At >= s.length:
+			return fmt.Errorf("%q: at %v the drill is over: want less than -d %v, or a longer -d", a.Text, a.At, s.length)
+		}
+		harm, restarts = harm || a.Fault != nodes.Heal, restarts || a.Fault.Restarts()
+	}
+	if !lengthGiven {
+		// Long enough to see what comes of the last.
+		s.length = s.plan[len(s.plan)-1].At + s.ttl + 3*time.Second
+		if restarts {
+			s.length += max(0, s.quarantine()-s.ttl)
+		}
+	}
+	if err := nodes.Choose(s.plan, s.nodes.Count, s.seed); err != nil || harm {
+		return err
+	}
+	return errors.New("nothing goes wrong in it: want a fault, such as kill:2@3s")
+}
+
+// quarantine is how long a node that has restarted does not vote, by the lock's own
+// rule: until every lock that it may have forgotten has ended. It counts uptime in
+// whole seconds, and with fences it is not less than 5 s.
+func (s settings) quarantine() time.Duration {
+	if s.durable {
+		return 0
+	}
+	need := s.ttl + rival.Drift(0).Over(s.ttl)
+	need = (need + time.Second - 1).Truncate(time.Second) + time.Second
+	if s.fenced {
+		need = max(need, 5*time.Second)
+	}
+	return need
+}
+
+// DrillCommand implements the drill command, which checks the lock under load while
+// injecting faults.
+func DrillCommand(args []string, c cli.Console) (int, error) {
+	s, err := parseDrill(args)
+	if err != nil {
+		return 0, err
+	}
+	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newDrill(s, text).run(ctx) }, report.status), nil
+}
+
+// newDrill is a drill of the quorum lock.
+func newDrill(s settings, text io.Writer) session {
+	return session{settings: s, text: text, up: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
+		return s.throughFaults(ctx, on, r, text)
+	}}
+}
+
+const (
+	// keptTTLs is for how many TTLs a lease is held that is renewed.
+	keptTTLs = 3
+	// readyPatience is how long the first locks may take to come, beyond a quarantine.
+	readyPatience = 20 * time.Second
+)
+
+// together are the loads of a drill, all at the same time: the two of a run, and a worker
+// for each locker that holds a lease for long and renews it.
+func (s settings) together(lockers []rival.Locker) []load.Config {
+	all := s.phases()
+	all[0].Workers, all[0].Hold = s.workers/2, s.hold
+	all[1].Workers = s.workers - all[0].Workers
+	all = append(all, load.Config{
+		Name: "kept", Workers: s.lockers, Seed: s.seed + 2, Wait: s.ttl, Hold: keptTTLs * s.ttl, Renew: true,
+		Keys: load.SingleKey,
+	})
+	first, store := 0, (*history.Store)(nil)
+	if s.fenced {
+		store = new(history.Store)
+	}
+	for i := range all {
+		all[i].Lockers, all[i].FirstID, all[i].Store = lockers, first, store
+		first += all[i].Workers
+	}
+	return all
+}
+
+// throughFaults puts the load on while the plan is played, and heals all nodes afterwards.
+func (s settings) throughFaults(ctx context.Context, on stage, r *report, text io.Writer) (run history.Run, err error) {
+	if need := s.quarantine(); need > 0 {
+		fmt.Fprintf(text, "\nwaiting until nodes vote: one that has just started does so %v later\n", need)
+	}
+	err = load.WarmUp(ctx, on.lockers, s.quarantine()+readyPatience)
+	if ctx.Err() != nil {
+		return run, fmt.Errorf("interrupted before it began: %w", ctx.Err())
+	}
+	if err != nil {
+		return run, fmt.Errorf("no lock can be had before anything is at fault: %w", err)
+	}
+	t := timeline{out: text, epoch: time.Now(), fault: make([]nodes.Fault, len(on.URLs))}
+	loads := s.together(on.lockers)
+	for _, l := range loads {
+		t.pools = append(t.pools, l.Start(ctx, t.epoch))
+	}
+	acts, calm := make(chan nodes.Played), make(chan struct{})
+	playing, stop := context.WithCancel(ctx)
+	defer stop()
+	steps := 0
+	go func() { // until everything has been healed
+		defer close(acts)
+		p := nodes.Player{Nodes: on.Nodes, Plan: s.plan, Epoch: t.epoch, Tell: func(a nodes.Played) { acts <- a }}
+		steps = p.Play(playing)
+		<-calm
+		p.HealAll(ctx)
+	}()
+	end := t.follow(ctx, s.length, acts, func() { stop(); close(calm) })
+
+	for _, c := range t.pools {
+		own := c.History()
+		run.Holds, run.Appends = append(run.Holds, own.Holds...), append(run.Appends, own.Appends...)
+		r.Phases = append(r.Phases, summarizePhase(c, end))
+		say(text, "phase", r.Phases[len(r.Phases)-1])
+	}
+	if store := loads[0].Store; store != nil {
+		run.Log = store.Log()
+	}
+	r.Timeline = t.beats
+	if steps < len(s.plan) && ctx.Err() == nil {
+		r.Check.fault("only %d of %d faults were made before the end came: want a longer -d", steps, len(s.plan))
+	}
+	r.take(t.acts, run.Holds, s, end)
+	say(text, "outcome", r.Outcome)
+	return run, nil
+}
+
+// parseHarmed reads the value of -nodes for a drill, which takes only nodes that it may
+// harm.
+func parseHarmed(text string) (cli.NodeSet, error) {
+	kind, project, named := strings.Cut(strings.TrimSpace(text), ":")
+	if kind == cli.KindCompose && named == (project != "") && !strings.ContainsAny(project, ":@") {
+		return cli.NodeSet{Kind: cli.KindCompose, Count: nodes.ComposeNodes, Project: project}, nil
+	}
+	if set, err := cli.ParseNodes(text); err == nil && set.Kind == cli.KindSpawn {
+		return set, nil
+	}
+	return cli.NodeSet{}, fmt.Errorf("want spawn:N with N from 1 to %d, compose or compose:PROJECT: a drill harms its nodes, so it takes none but these", cli.MaxNodes)
+}

@@ -1,0 +1,127 @@
+// Package run implements the run and drill commands. Both put load on the lock and
+// check the recorded history; a drill also injects faults into the nodes.
+package run
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/history"
+)
+
+// parseRun reads the arguments of the run command.
+func parseRun(args []string) (settings, error) {
+	s := settings{workers: 64, length: 5 * time.Second, ttl: 10 * time.Second, keys: 4, hold: time.Millisecond, seed: 1, lockers: 1}
+	fs := flag.NewFlagSet("run", flag.ContinueOnError)
+	nodes := s.define(fs, 20*time.Millisecond)
+	cli.IntFlag(fs, &s.cycles, "n", 1_000_000_000)
+	cli.IntFlag(fs, &s.busy, "busy", 100_000)
+	fs.StringVar(&s.history, "history", "", "")
+	given, err := cli.ParseFlags(fs, args)
+	if err != nil {
+		return s, err
+	}
+	if given["d"] && given["n"] {
+		return s, errors.New("flags -d and -n: give one of them, a time or a number of cycles")
+	}
+	if !given["nodes"] {
+		*nodes = []string{"embedded:5"}
+	}
+	if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
+		return s, fmt.Errorf("flag -nodes: %w", err)
+	}
+	if s.nodes.Kind == cli.KindRemote && len(s.rtt) > 0 {
+		return s, errors.New("flag -rtt: servers at URLs are as far as they are: want -nodes embedded:N or spawn:N with it")
+	}
+	return s, cli.CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2)
+}
+
+// Command implements the run command, which measures and checks the lock under load.
+func Command(args []string, c cli.Console) (int, error) {
+	s, err := parseRun(args)
+	if err != nil {
+		return 0, err
+	}
+	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newRun(s, text).run(ctx) }, report.status), nil
+}
+
+// newRun is a run of the quorum lock.
+func newRun(s settings, text io.Writer) session {
+	return session{settings: s, text: text, up: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
+		return s.inTurn(ctx, on, r, text)
+	}}
+}
+
+// inTurn does the phases of a run one after the other, and beside them what -busy says.
+func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Writer) (all history.Run, err error) {
+	load.WarmUp(ctx, on.lockers, cluster.ConnectTimeout) // if it fails, so will the first that counts
+	t := timeline{out: text, epoch: time.Now()}
+	if s.busy > 0 {
+		last := len(on.lockers) - 1
+		l := load.Config{Lockers: on.lockers[:last], Workers: s.busy, Try: true, Backoff: 2 * time.Millisecond}
+		busy, end, err := l.StartBlocked(ctx, on.lockers[last], t.epoch)
+		if err != nil {
+			return all, err
+		}
+		on.lockers = on.lockers[:last]
+		defer func() {
+			end()
+			r.Busy = summarizeBusy(busy)
+			say(text, "busy", r.Busy)
+		}()
+	}
+	for _, l := range s.phases() {
+		if ctx.Err() != nil {
+			break
+		}
+		l.Lockers = on.lockers
+		t.pools = []*load.Pool{l.Start(ctx, t.epoch)}
+		began := t.last
+		took := t.follow(ctx, s.length, nil, func() {}) - began
+		all.Holds = append(all.Holds, t.pools[0].History().Holds...)
+		r.Phases = append(r.Phases, summarizePhase(t.pools[0], took))
+		say(text, "phase", r.Phases[len(r.Phases)-1])
+	}
+	r.Timeline = t.beats
+	if len(all.Holds) == 0 && ctx.Err() == nil {
+		r.Check.fault("no lock was to be had, so there was nothing to check")
+	}
+	return all, nil
+}
+
+// phases are the two kinds of load: each worker on keys of its own, and all on a few.
+func (s settings) phases() []load.Config {
+	own := load.Config{Name: "distinct", Workers: s.workers, Cycles: s.cycles, Seed: s.seed, Keys: load.DistinctKeys, Try: s.rate == 0, Rate: s.rate}
+	if s.rate > 0 {
+		own.Wait = s.ttl // what is due is due until it is done
+	}
+	shared := load.NumberedKeys("shared:", s.keys)
+	return []load.Config{own, {
+		Name: "contended", Workers: s.workers, Cycles: s.cycles, Seed: s.seed + 1,
+		Keys: func(int) []string { return shared }, Wait: s.ttl, Hold: s.hold,
+	}}
+}
+
+// reportBusy is what became of the goroutines that -busy has want one key.
+type reportBusy struct {
+	Goroutines int               `json:"goroutines"`
+	Tries      int64             `json:"tries"`
+	Failed     map[string]int64  `json:"failed"` // by load.FailureNames; held is as it should be
+	Errors     map[string]string `json:"first_errors,omitempty"`
+}
+
+// summarizeBusy reports the results of the workers started by -busy.
+func summarizeBusy(c *load.Pool) *reportBusy {
+	t := load.Summarize(c.Between(0, load.Forever))
+	r := &reportBusy{Goroutines: c.Workers, Tries: t.OK + t.Failed, Failed: t.Failures, Errors: c.FirstErrors()}
+	delete(r.Errors, load.FailureNames[0])
+	return r
+}

@@ -1,0 +1,88 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival/rivaltest"
+)
+
+func TestMain(m *testing.M) {
+	logging.Disable()
+	m.Run()
+}
+
+// At a fixed rate a second in which the lock stands still is in the latencies of all that
+// was due in it.
+func TestAStallIsSeenAtAFixedRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		l := settings{workers: 2, ttl: 10 * time.Second, rate: 100}.phases()[0]
+		l.Lockers = []rival.Locker{stalled{began.Add(time.Second), began.Add(2 * time.Second)}}
+		c := l.Start(t.Context(), began)
+		c.Sleep(4 * time.Second)
+		c.Stop(time.Second)
+		r := summarizePhase(c, 4*time.Second)
+		if r.Due != 400 || r.OK < 400 || r.OK > 401 { // one may be due at the very end
+			t.Errorf("%d done of %d due, want 400", r.OK, r.Due)
+		}
+		if a := r.Took["acquire"]; a.Max < 0.97e6 || a.P99 < 0.9e6 || a.P50 > 10 {
+			t.Errorf("acquire: %+v", a)
+		}
+	})
+}
+
+// stalled is a locker that stands still from one moment to another.
+type stalled struct{ from, until time.Time }
+
+func (s stalled) Acquire(context.Context, string) (rival.Lease, error) {
+	if now := time.Now(); now.After(s.from) && now.Before(s.until) {
+		time.Sleep(s.until.Sub(now))
+	}
+	return s, nil
+}
+
+func (stalled) Release(context.Context) error { return nil }
+
+func (stalled) Close(context.Context) error { return nil }
+
+func TestWorkersDoNotShareTheirOwnKeys(t *testing.T) {
+	s := settings{workers: 100, keys: 3}
+	p := s.phases()
+	seen := make(map[string]bool)
+	for w := range s.workers {
+		for _, k := range p[0].Keys(w) {
+			if seen[k] {
+				t.Errorf("%s is in two hands", k)
+			}
+			seen[k] = true
+		}
+	}
+	if a, b := p[1].Keys(0), p[1].Keys(99); len(a) != 3 || a[0] != b[0] {
+		t.Errorf("contended keys %v and %v", a, b)
+	}
+}
+
+// The same seed draws the same keys.
+func TestSeedRepeats(t *testing.T) {
+	keys := func(seed uint64) (drawn []string) {
+		l := settings{workers: 1, cycles: 50, keys: 9, seed: seed, ttl: time.Second}.phases()[1]
+		l.Lockers = []rival.Locker{&rivaltest.FakeLocker{}}
+		c := l.Start(t.Context(), time.Now().Add(-time.Second))
+		<-c.Done()
+		for _, h := range c.History().Holds {
+			drawn = append(drawn, h.Key)
+		}
+		return drawn
+	}
+	one, again, two := fmt.Sprint(keys(1)), fmt.Sprint(keys(1)), fmt.Sprint(keys(2))
+	if one != again || one == two {
+		t.Errorf("seed 1: %s\nagain:  %s\nseed 2: %s", one, again, two)
+	}
+}

@@ -1,0 +1,374 @@
+package run
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival/rivaltest"
+	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// testSession is a session of few cycles whose text can be read.
+func testSession(t *testing.T, nodes string, args ...string) (session, *bytes.Buffer) {
+	t.Helper()
+	s, err := parseRun(append([]string{"-nodes", nodes, "-c", "8", "-n", "80", "-keys", "2", "-hold", "0.2ms", "-ttl", "1m"}, args...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var text bytes.Buffer
+	run := newRun(s, &text)
+	run.open = patientLocker
+	return run, &text
+}
+
+// patientLocker is the quorum lock with all the time that a busy machine may take.
+func patientLocker(urls []string, cfg redlock.Config) (rival.Locker, error) {
+	cfg.NodeTimeout = cfg.TTL / 4
+	return rival.Dial(urls, cfg)
+}
+
+func wantClean(t *testing.T, r report, err error, text string, cycles int64) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !r.Check.Clean || r.Check.Asked != len(r.Nodes) || len(r.Phases) != 2 {
+		t.Fatalf("not clean:\n%s", text)
+	}
+	for _, p := range r.Phases {
+		if p.OK != cycles {
+			t.Errorf("%s: %d of %d cycles succeeded, %v failed: %v", p.Name, p.OK, cycles, p.Failed, p.Errors)
+		}
+	}
+	if int64(r.Check.Holds) != 2*cycles {
+		t.Errorf("%d holds were judged, want %d", r.Check.Holds, 2*cycles)
+	}
+	if !strings.HasSuffix(text, "verdict: clean\n") {
+		t.Errorf("the text ends otherwise:\n%s", text)
+	}
+}
+
+func TestRunOnEmbeddedServersIsClean(t *testing.T) {
+	for _, nodes := range []string{"embedded:1", "embedded:3", "embedded:5"} {
+		s, text := testSession(t, nodes)
+		r, err := s.run(t.Context())
+		wantClean(t, r, err, text.String(), 80)
+		if got := strings.Count(text.String(), output.EmbeddedNote); got != 1 {
+			t.Errorf("figures of embedded servers are labelled %d times:\n%s", got, text)
+		}
+	}
+}
+
+func TestRunOnSpawnedServersIsClean(t *testing.T) {
+	redisproc.Require(t)
+	s, text := testSession(t, "spawn:3")
+	r, err := s.run(t.Context())
+	wantClean(t, r, err, text.String(), 80)
+	if strings.Contains(text.String(), "embedded") {
+		t.Errorf("real servers are called embedded:\n%s", text)
+	}
+	for _, n := range r.Nodes {
+		if !strings.HasPrefix(n.Server, "redis ") && !strings.HasPrefix(n.Server, "valkey ") {
+			t.Errorf("server %q", n.Server)
+		}
+	}
+}
+
+// A run on servers of somebody else's takes a password, repeats it nowhere, and
+// leaves what is theirs.
+func TestRunOnRemoteServersIsClean(t *testing.T) {
+	redisproc.Require(t)
+	const password = "hunter2 and: more/@"
+	var urls []string
+	for range 3 {
+		p, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--requirepass", password}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { p.Close() })
+		u := "redis://default:hunter2%20and%3A%20more%2F%40@" + p.Addr() + "/1"
+		urls = append(urls, u)
+		client, err := cluster.NewClient(u)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := client.Set(t.Context(), "theirs", "v", 0).Err(); err != nil {
+			t.Fatal(err)
+		}
+		client.Close()
+	}
+	s, text := testSession(t, strings.Join(urls, ","))
+	s.settings.durable = true
+	r, err := s.run(t.Context())
+	wantClean(t, r, err, text.String(), 80)
+	var object bytes.Buffer
+	if err := cli.WriteJSON(&object, r); err != nil {
+		t.Fatal(err)
+	}
+	for _, out := range []string{text.String(), object.String()} {
+		if strings.Contains(out, "hunter2") || !strings.Contains(out, "redis://default:xxxxx@127.0.0.1:") {
+			t.Errorf("nodes are not shown as they should be:\n%s", out)
+		}
+	}
+	for i, n := range (&cluster.Cluster{URLs: urls}).Inspect(t.Context(), "") {
+		if n.Err != nil || len(n.Keys) != 1 || n.Keys[0] != "theirs" {
+			t.Errorf("node %d has %q (%v)", i, n.Keys, n.Err)
+		}
+	}
+}
+
+func TestTwoHoldersAtOnceFailTheRun(t *testing.T) {
+	s, text := testSession(t, "embedded:1", "-keys", "1", "-hold", "5ms")
+	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{Broken: true}, nil }
+	r, err := s.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Check.Clean || r.Check.Overlaps == 0 || r.status(nil, false) != cli.ExitFailure {
+		t.Errorf("check %+v", r.Check)
+	}
+	for _, want := range []string{"FAULT: two holders at once: holder ", `"shared:0"`, "verdict: FAILED\n"} {
+		if !strings.Contains(text.String(), want) {
+			t.Errorf("no %q in:\n%s", want, text)
+		}
+	}
+}
+
+func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
+	s, text := testSession(t, "embedded:3")
+	s.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
+		return &rivaltest.FakeLocker{OnRelease: func(ctx context.Context, key string) {
+			client, err := cluster.NewClient(urls[1])
+			if err == nil {
+				err = client.Set(ctx, cfg.KeyPrefix+key, "token", time.Minute).Err()
+				client.Close()
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		}}, nil
+	}
+	r, err := s.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Check.Clean || r.Check.Left == 0 || r.Check.Overlaps != 0 || r.status(nil, false) != cli.ExitFailure {
+		t.Errorf("check %+v", r.Check)
+	}
+	if want := "was left on " + r.Nodes[1].URL; !strings.Contains(text.String(), want) {
+		t.Errorf("no %q in:\n%s", want, text)
+	}
+}
+
+// An interrupted run releases what it holds, and is judged.
+func TestInterruptedRunIsJudged(t *testing.T) {
+	s, text := testSession(t, "embedded:3")
+	s = newRun(func() settings { s := s.settings; s.cycles, s.length = 0, time.Hour; return s }(), text)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	s.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
+		l, err := patientLocker(urls, cfg)
+		return &interrupting{Locker: l, cancel: cancel}, err
+	}
+	r, err := s.run(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !r.Interrupted || !r.Check.Clean || len(r.Phases) != 1 || r.Phases[0].OK == 0 || r.Check.Holds == 0 {
+		t.Errorf("report %+v", r)
+	}
+	if got := r.status(nil, true); got != cli.ExitInterrupted {
+		t.Errorf("exit status %d", got)
+	}
+	if !strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
+		t.Errorf("the text ends otherwise:\n%s", text)
+	}
+}
+
+// interrupting is a locker in whose run somebody presses Ctrl-C.
+type interrupting struct {
+	rival.Locker
+	cancel func()
+	n      atomic.Int64
+}
+
+func (i *interrupting) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
+	if i.n.Add(1) == 100 {
+		i.cancel()
+	}
+	return i.Locker.(rival.Trier).TryAcquire(ctx, key)
+}
+
+func judged(run history.Run, fenced bool, found []cluster.NodeState, closing error) reportCheck {
+	r := report{Settings: reportSettings{Fenced: fenced}}
+	r.judge(run, found, closing)
+	return r.Check
+}
+
+// A node that is down at the end is named. The run stays clean as long as a
+// majority could be searched.
+func TestVerdictOnNodesThatCannotBeAsked(t *testing.T) {
+	down := cluster.NodeState{URL: "redis://c", Err: errors.New("connection refused")}
+	if c := judged(history.Run{}, false, []cluster.NodeState{{}, {}, down}, nil); !c.Clean || c.Asked != 2 || len(c.NotAsked) != 1 {
+		t.Errorf("one of three down: %+v", c)
+	}
+	if c := judged(history.Run{}, false, []cluster.NodeState{{}, down, down}, nil); c.Clean || c.Asked != 1 || len(c.Faults) != 1 {
+		t.Errorf("two of three down: %+v", c)
+	}
+	if c := judged(history.Run{}, false, []cluster.NodeState{{}, {Keys: []string{"k"}, Err: errors.New("cut off")}, {}}, nil); c.Clean || c.Left != 1 {
+		t.Errorf("a key left on a node that was then cut off: %+v", c)
+	}
+	if c := judged(history.Run{}, false, []cluster.NodeState{{}}, errors.New("slow")); !c.Clean || c.Close != "slow" {
+		t.Errorf("closing complained: %+v", c)
+	}
+}
+
+func TestJSONParses(t *testing.T) {
+	s, _ := testSession(t, "embedded:1")
+	r, err := s.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b bytes.Buffer
+	if err := cli.WriteJSON(&b, r); err != nil {
+		t.Fatal(err)
+	}
+	var back report
+	d := json.NewDecoder(&b)
+	d.DisallowUnknownFields()
+	if err := d.Decode(&back); err != nil {
+		t.Fatal(err)
+	}
+	if back.Phases[0].OK != r.Phases[0].OK || back.Check.Holds != r.Check.Holds || !back.Started.Equal(r.Started) {
+		t.Errorf("read back %+v, want %+v", back, r)
+	}
+}
+
+// fencesOf runs a session on a lock inside this process with such fences.
+func fencesOf(t *testing.T, of func(n int64) fence.Token, args ...string) (report, string) {
+	t.Helper()
+	s, text := testSession(t, "embedded:1", args...)
+	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{NextFence: of}, nil }
+	r, err := s.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r, text.String()
+}
+
+func TestFencesThatDoNotRiseFailTheRun(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		of    func(n int64) fence.Token
+		fault string
+	}{
+		{"one repeats", func(n int64) fence.Token { return fence.Token(n - n/100) }, "one fence for two leases: 99 for "},
+		{"all are the same", func(int64) fence.Token { return 7 }, "one fence for two leases: 7 for "},
+		{"they fall", func(n int64) fence.Token { return fence.Token(1000 - n) }, "a fence went back: holder "},
+		{"one lease has none", func(n int64) fence.Token { return fence.Token(n * (n % 100)) }, "1 leases came without a fence"},
+		{"no lease has one", func(int64) fence.Token { return 0 }, "160 leases came without a fence"},
+		{"they are none", func(n int64) fence.Token { return fence.Token(1<<53 + n) }, " is none"},
+	} {
+		// One key, so that any two leases can be compared.
+		r, text := fencesOf(t, test.of, "-fenced", "-keys", "1", "-c", "1")
+		if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, false) != cli.ExitFailure {
+			t.Errorf("%s: check %+v", test.name, r.Check)
+		}
+		for _, want := range []string{"FAULT: ", test.fault, "verdict: FAILED\n"} {
+			if !strings.Contains(text, want) {
+				t.Errorf("%s: no %q in:\n%s", test.name, want, text)
+			}
+		}
+	}
+}
+
+func TestRunSaysHowManyFencesWereJudged(t *testing.T) {
+	rising := func(n int64) fence.Token { return fence.Token(n) }
+	r, text := fencesOf(t, rising, "-fenced")
+	if !r.Check.Clean || r.Check.Fenced != 160 || r.Check.FenceFaults != 0 || !strings.Contains(text, "\n  fences rise: 160 checked\n") {
+		t.Errorf("check %+v\n%s", r.Check, text)
+	}
+	r, text = fencesOf(t, nil)
+	if !r.Check.Clean || r.Check.Fenced != 0 || strings.Contains(text, "fence") {
+		t.Errorf("without fences: check %+v\n%s", r.Check, text)
+	}
+}
+
+func TestFencedRunIsClean(t *testing.T) {
+	for _, nodes := range []string{"embedded:3", "spawn:3"} {
+		t.Run(nodes, func(t *testing.T) {
+			if nodes == "spawn:3" {
+				redisproc.Require(t)
+			}
+			s, text := testSession(t, nodes, "-fenced")
+			r, err := s.run(t.Context())
+			wantClean(t, r, err, text.String(), 80)
+			if r.Check.Fenced != r.Check.Holds || r.Check.FenceFaults != 0 {
+				t.Errorf("check %+v", r.Check)
+			}
+		})
+	}
+}
+
+// What others read is what the run's own check judged.
+func TestHistoryIsReadBackAsItWasHeld(t *testing.T) {
+	holds := []history.Hold{
+		{Key: "a", Holder: 0, Fence: 7, Called: 1, Acquired: 2, Until: 9, Released: 3},
+		{Key: "a", Holder: 1, Called: 2, Acquired: 4, Until: 12, Lost: 5, Released: 6},
+		{Key: "b", Holder: 0, Fence: 1, Called: 7, Acquired: 8, Until: 20},
+	}
+	name := filepath.Join(t.TempDir(), "history")
+	file, err := createHistory(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := writeHistory(file, holds); err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	events, err := history.Read(bytes.NewReader(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	run, err := history.Recorded(events)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !reflect.DeepEqual(run.Holds, holds) {
+		t.Errorf("got  %+v\nwant %+v", run.Holds, holds)
+	}
+}
+
+func TestHistoryThatCannotBeWrittenIsAnError(t *testing.T) {
+	if _, err := createHistory(filepath.Join(t.TempDir(), "no", "such")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("error %v", err)
+	}
+	file, err := createHistory(filepath.Join(t.TempDir(), "history"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	impossible := []history.Hold{{Key: "a", Called: 1, Acquired: 2}} // it never ends
+	if err := writeHistory(file, impossible); err == nil {
+		t.Error("no error")
+	}
+}

@@ -1,0 +1,55 @@
+package run
+
+import (
+	_ "embed"
+	"fmt"
+	"io"
+	"strings"
+	"text/template"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+//go:embed text.txt
+var textSource string
+
+// textFuncs are the functions available to the templates.
+var textFuncs = map[string]any{
+	"plural": cli.Plural, "ms": cli.FormatMillis, "seconds": seconds, "words": words, "indented": cli.Indent, "shortened": output.Truncate, "failures": failuresText,
+	"embeddedNote": func() string { return output.EmbeddedNote },
+}
+
+var texts = template.Must(template.New("").Funcs(textFuncs).Parse(textSource))
+
+// say prints one of the texts.
+func say(w io.Writer, text string, about any) {
+	var b strings.Builder
+	if err := texts.ExecuteTemplate(&b, text, about); err != nil {
+		panic(err) // a name that is wrong, which every test of it finds
+	}
+	io.WriteString(w, b.String())
+}
+
+func failuresText(failed map[string]int64) string {
+	var kinds []string
+	for _, name := range load.FailureNames {
+		if n := failed[name]; n > 0 {
+			kinds = append(kinds, fmt.Sprintf("%s %d", words(name), n))
+		}
+	}
+	if len(kinds) == 0 {
+		return "none"
+	}
+	return strings.Join(kinds, ", ")
+}
+
+// words are a name from JSON as text.
+func words(name string) string { return strings.ReplaceAll(name, "_", " ") }
+
+// seconds is a number of seconds to three digits after the point.
+func seconds(s float64) string {
+	return time.Duration(s * float64(time.Second)).Round(time.Millisecond).String()
+}

@@ -1,0 +1,158 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/nodes"
+)
+
+// timeline tells people what happens while it happens, a line for each second and one for
+// each act, and keeps it for the report.
+type timeline struct {
+	out   io.Writer
+	epoch time.Time
+	pools []*load.Pool
+	beats []beat
+	acts  []nodes.Played
+	fault []nodes.Fault // of each node
+	last  time.Duration
+}
+
+// beat is a stretch of the timeline, about a second long. As JSON its field names stay
+// what they are; fields may be added.
+type beat struct {
+	UntilS    float64          `json:"until_s"` // since the load began; from where the last ended
+	Grants    int64            `json:"grants"`
+	Rate      float64          `json:"grants_per_s"`
+	P99Own    float64          `json:"p99_own_us,omitempty"`    // of acquires on keys that nobody else wants
+	P99Shared float64          `json:"p99_shared_us,omitempty"` // on keys that are waited for
+	Failed    map[string]int64 `json:"failed,omitempty"`        // by load.FailureNames, those there were
+	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that had a fault at its end
+}
+
+// follow tells of seconds until the load has lasted for its length, or has done its cycles,
+// and of acts until there are no more. It ends the load, calls over, and returns when the
+// load was over.
+func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan nodes.Played, over func()) (end time.Duration) {
+	fmt.Fprintf(t.out, "\n%8s %9s %10s %10s  %s\n", "time", "leases/s", "own p99", "shared p99", "failures")
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	tick, interrupted, done, last := ticker.C, ctx.Done(), t.pools[0].Done(), time.After(length)
+	if t.pools[0].Cycles > 0 {
+		last = nil
+	}
+	for {
+		select {
+		case <-tick:
+			t.beat()
+			continue
+		case a, more := <-acts:
+			if !more {
+				return end
+			}
+			t.act(a)
+			continue
+		case <-interrupted:
+		case <-done:
+		case <-last:
+		}
+		tick, interrupted, done, last = nil, nil, nil, nil
+		load.Parallel(len(t.pools), func(i int) error { t.pools[i].Stop(load.StopTimeout); return nil })
+		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.beats) == 0 {
+			t.beat()
+		}
+		over()
+		if acts == nil {
+			return end
+		}
+	}
+}
+
+func (t *timeline) beat() {
+	now := time.Since(t.epoch)
+	b := beat{UntilS: now.Seconds(), Failed: make(map[string]int64)}
+	own, shared := load.NewDurations(), load.NewDurations()
+	for _, c := range t.pools {
+		to := own
+		if !c.Try && c.Rate == 0 {
+			to = shared
+		}
+		for _, x := range c.Between(t.last, now) {
+			if x.Acquired != 0 && !c.Renew { // those that are renewed are few, and held for long
+				b.Grants++
+				to.Add(x.Acquired - x.Due)
+			}
+			if x.Result >= load.Held {
+				b.Failed[load.FailureNames[x.Result-load.Held]]++
+			}
+		}
+	}
+	b.Rate = float64(b.Grants) / (now - t.last).Seconds()
+	if l := own.Latency(); l != nil {
+		b.P99Own = l.P99
+	}
+	if l := shared.Latency(); l != nil {
+		b.P99Shared = l.P99
+	}
+	for n, f := range t.fault {
+		if f != "" {
+			b.AtFault = append(b.AtFault, fmt.Sprint("n", n+1))
+		}
+	}
+	t.last = now
+	t.beats = append(t.beats, b)
+	fmt.Fprintln(t.out, b.line())
+}
+
+func (t *timeline) act(a nodes.Played) {
+	for _, n := range a.Nodes {
+		t.fault[n] = ""
+		if a.Fault.Lasts() {
+			t.fault[n] = a.Fault
+		}
+	}
+	if a.Seen > 0 {
+		t.acts = append(t.acts, a)
+	}
+	fmt.Fprintln(t.out, lineOf(a))
+}
+
+// line is a second in one line.
+func (b beat) line() string {
+	own, shared := cli.NoValue, cli.NoValue
+	if b.P99Own > 0 {
+		own = cli.FormatMicros(b.P99Own)
+	}
+	if b.P99Shared > 0 {
+		shared = cli.FormatMicros(b.P99Shared)
+	}
+	var notes []string
+	if len(b.Failed) > 0 {
+		notes = append(notes, failuresText(b.Failed))
+	}
+	if len(b.AtFault) > 0 {
+		notes = append(notes, strings.Join(b.AtFault, ", ")+" at fault")
+	}
+	line := fmt.Sprintf("%7.1fs %9.0f %10s %10s  %s", b.UntilS, b.Rate, own, shared, strings.Join(notes, "; "))
+	return strings.TrimRight(line, " ")
+}
+
+// line is an act in one line, when it has begun or when it was seen to have happened.
+func lineOf(p nodes.Played) string {
+	switch {
+	case p.Seen == 0:
+		return fmt.Sprintf("%7.1fs * %v", p.Began.Seconds(), p.Act)
+	case p.Err != nil:
+		return fmt.Sprintf("%7.1fs   %v DID NOT HAPPEN: %s", p.Seen.Seconds(), p.Act, output.OneLine(p.Err.Error()))
+	case p.Fault.Lasts():
+		return fmt.Sprintf("%7.1fs   %v: %s", p.Seen.Seconds(), p.Act, p.Proof)
+	}
+	return fmt.Sprintf("%7.1fs   %v: %s, %v later", p.Seen.Seconds(), p.Act, p.Proof, (p.Done - p.Began).Round(time.Millisecond))
+}

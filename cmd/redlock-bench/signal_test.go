@@ -1,0 +1,124 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+// Neither a terminal that is closed nor a reader that has seen enough, as in
+// "| head", leaves servers or their directories behind.
+func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
+	redisproc.Require(t)
+	for name, leave := range map[string]func(*exec.Cmd, io.Closer) error{
+		"hang-up":     func(c *exec.Cmd, _ io.Closer) error { return c.Process.Signal(syscall.SIGHUP) },
+		"closed pipe": func(_ *exec.Cmd, out io.Closer) error { return out.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			c := program(t, "drill", "-nodes", "spawn:3", "-durable", "-d", "1h", "-fault", "stop:n2@0s")
+			c.Env = append(c.Env, "TMPDIR="+dir)
+			out := begin(t, c)
+			text := bufio.NewReader(out)
+			for line := ""; !strings.Contains(line, "PING is not answered"); {
+				var err error
+				if line, err = text.ReadString('\n'); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if left, err := os.ReadDir(dir); err != nil || len(left) == 0 {
+				t.Fatalf("servers keep nothing in %s: %v", dir, err)
+			}
+			if err := leave(c, out); err != nil {
+				t.Fatal(err)
+			}
+			io.Copy(io.Discard, text)
+			c.Wait()
+			if got := c.ProcessState.ExitCode(); got != cli.ExitInterrupted {
+				t.Errorf("it ended with %v", c.ProcessState)
+			}
+			if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
+				t.Errorf("left behind: %v, %v", left, err)
+			}
+		})
+	}
+}
+
+// A connection that is written to after its node has died makes the system send
+// the same signal as a pipe that nobody reads.
+func TestBrokenConnectionInterruptsNothing(t *testing.T) {
+	c := program(t, "-nodes", "embedded:1", "-d", "1s")
+	text := bufio.NewReader(begin(t, c))
+	if _, err := text.ReadString('\n'); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Process.Signal(syscall.SIGPIPE); err != nil {
+		t.Fatal(err)
+	}
+	rest, err := io.ReadAll(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Wait()
+	if got := c.ProcessState.ExitCode(); got != cli.ExitOK || !strings.HasSuffix(string(rest), "verdict: clean\n") {
+		t.Errorf("exit status %d\n%s", got, rest)
+	}
+}
+
+func TestInterruptEndsARunCleanly(t *testing.T) {
+	c := program(t, "-nodes", "embedded:3", "-c", "8", "-d", "1h")
+	out := bufio.NewReader(begin(t, c))
+	for line := ""; !strings.HasPrefix(line, "    1."); { // a second of the load
+		var err error
+		if line, err = out.ReadString('\n'); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := c.Process.Signal(os.Interrupt); err != nil {
+		t.Fatal(err)
+	}
+	text, err := io.ReadAll(out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Wait()
+	if got := c.ProcessState.ExitCode(); got != cli.ExitInterrupted || !strings.HasSuffix(string(text), "verdict: clean, interrupted\n") {
+		t.Errorf("exit status %d\n%s", got, text)
+	}
+}
+
+// Ctrl-C in a drill ends it, heals its nodes, and leaves no server behind.
+func TestInterruptEndsADrill(t *testing.T) {
+	redisproc.Require(t)
+	c := program(t, "drill", "-nodes", "spawn:3", "-durable", "-ttl", "4s", "-node-timeout", "1s", "-d", "1h", "-fault", "stop:n2@0s")
+	var errs bytes.Buffer
+	c.Stderr = &errs
+	out := begin(t, c)
+	var text bytes.Buffer
+	line := make([]byte, 1<<16)
+	for !strings.Contains(text.String(), "PING is not answered") {
+		n, err := out.Read(line)
+		if text.Write(line[:n]); err != nil {
+			t.Fatalf("%v\n%s%s", err, &text, &errs)
+		}
+	}
+	if err := c.Process.Signal(os.Interrupt); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := text.ReadFrom(out); err != nil {
+		t.Fatal(err)
+	}
+	c.Wait()
+	if got := c.ProcessState.ExitCode(); got != cli.ExitInterrupted || !strings.Contains(text.String(), "heal n2: PING is answered") ||
+		!strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
+		t.Errorf("exit status %d\n%s%s", got, &text, &errs)
+	}
+}

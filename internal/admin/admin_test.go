@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+)
+
+var prog = clitest.Program{Name: "prog", Main: execute}
+
+// execute is a minimal program built on this package. It cannot start nodes.
+func execute(args []string, c cli.Console) int {
+	doctor := Doctor{Version: func() (string, any) { return "v1", nil }}
+	commands := map[string]func([]string, cli.Console) (int, error){"doctor": doctor.Run, "locks": Locks, "free": Free}
+	status, err := commands[args[0]](args[1:], c)
+	if err != nil {
+		fmt.Fprintln(c.Stderr, err)
+		return cli.ExitUsage
+	}
+	return status
+}
+
+func TestOutputUsesProgramName(t *testing.T) {
+	for _, command := range []string{"doctor", "locks", "free"} {
+		if text := Help("prog", command); !strings.HasPrefix(text, "Usage: prog "+command) || strings.Contains(text, "bench") {
+			t.Errorf("help for %s:\n%s", command, text)
+		}
+	}
+	node := "unix://" + filepath.Join(t.TempDir(), "missing")
+	prog.Check(t, cli.ExitUsage, `"prog locks"`, "free")
+	prog.Check(t, cli.ExitFailure, "prog: too few nodes", "free", "-nodes", node, "k")
+	prog.Check(t, cli.ExitProblems, "prog v1 doctor:", "doctor", "-nodes", node)
+}

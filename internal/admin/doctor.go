@@ -1,0 +1,165 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// Doctor implements the doctor command, which audits a set of nodes.
+type Doctor struct {
+	// Version returns the program's version, and a value to report as "software" in
+	// JSON. It must not be nil.
+	Version func() (version string, software any)
+
+	// StartNodes starts the nodes for -nodes embedded:N or spawn:N. It returns their
+	// URLs and a function that stops them. If nil, -nodes accepts only addresses.
+	StartNodes func(ctx context.Context, set cli.NodeSet) (urls []string, stop func() error, err error)
+}
+
+// doctorSettings are what the doctor was asked for.
+type doctorSettings struct {
+	nodes       cli.NodeSet
+	maxTTL      time.Duration
+	nodeTimeout time.Duration // 0: the lock's own
+	prefix      string
+	fenced      bool
+	durable     bool
+	json        string // a file name, "-" for stdout, "" for none
+}
+
+// diagnosis is what the doctor found out. As JSON its field names stay what they
+// are; fields may be added.
+type diagnosis struct {
+	Checked  time.Time       `json:"checked"`
+	Software any             `json:"software"`
+	Settings doctorReportSet `json:"settings"`
+	redlock.Report
+}
+
+// doctorReportSet are the flags that nodes were judged by.
+type doctorReportSet struct {
+	Nodes         string  `json:"nodes"` // embedded, spawn or remote
+	MaxTTLMS      float64 `json:"max_ttl_ms"`
+	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // unless it is the lock's own
+	Prefix        string  `json:"prefix,omitempty"`
+	Fenced        bool    `json:"fenced"`
+	Durable       bool    `json:"durable"`
+}
+
+// parseFlags parses the arguments of the command.
+func (doc Doctor) parseFlags(args []string) (doctorSettings, error) {
+	s := doctorSettings{maxTTL: 30 * time.Second}
+	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
+	nodes := redisaddr.Flag(fs, "nodes")
+	cli.DurationFlag(fs, &s.maxTTL, "max-ttl", 20*time.Millisecond, 24*time.Hour)
+	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
+	fs.StringVar(&s.prefix, "prefix", "", "")
+	fs.BoolVar(&s.fenced, "fenced", false, "")
+	fs.BoolVar(&s.durable, "durable", false, "")
+	fs.StringVar(&s.json, "json", "", "")
+	_, err := cli.ParseFlags(fs, args)
+	if err != nil {
+		return s, err
+	}
+	if err := cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "max-ttl", s.maxTTL, s.maxTTL/4); err != nil {
+		return s, err
+	}
+	if doc.StartNodes == nil {
+		s.nodes, err = cli.ParseRemoteNodes(*nodes)
+		return s, err
+	}
+	if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
+		return s, fmt.Errorf("flag -nodes: %w", err)
+	}
+	return s, nil
+}
+
+// Run runs the command.
+func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
+	s, err := doc.parseFlags(args)
+	if err != nil {
+		return 0, err
+	}
+	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (diagnosis, error) {
+		d, err := doc.examine(ctx, s)
+		if err == nil {
+			version, software := doc.Version()
+			d.Software = software
+			fmt.Fprint(text, d.text(c.Program+" "+version))
+		}
+		return d, err
+	}, health), nil
+}
+
+// health is the exit status of an examination.
+func health(d diagnosis, err error, interrupted bool) int {
+	switch {
+	case errors.Is(err, redlock.ErrInvalid):
+		return cli.ExitUsage // a flag's value that only the library knows to be wrong
+	case err != nil && interrupted:
+		return cli.ExitInterrupted
+	case err != nil || d.worst() == redlock.Problem:
+		return cli.ExitProblems
+	case d.worst() == redlock.Warning:
+		return cli.ExitWarnings
+	}
+	return cli.ExitOK
+}
+
+// worst is the severity of the worst finding, which comes first; "" of none.
+func (d diagnosis) worst() redlock.Severity {
+	if len(d.Findings) == 0 {
+		return ""
+	}
+	return d.Findings[0].Severity
+}
+
+// examine audits the nodes, starting them first if necessary. If it returns an error,
+// there is no diagnosis to report.
+func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, err error) {
+	urls := s.nodes.URLs
+	if s.nodes.Kind != cli.KindRemote {
+		var stop func() error
+		if urls, stop, err = doc.StartNodes(ctx, s.nodes); err != nil {
+			return d, err
+		}
+		defer func() { err = errors.Join(err, stop()) }()
+	}
+	l, err := redlock.Dial(urls, s.config())
+	if err != nil {
+		return d, err
+	}
+	defer func() {
+		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
+		defer cancel()
+		err = errors.Join(err, l.Close(after))
+	}()
+	r, err := l.Audit(ctx)
+	if err != nil {
+		return d, err
+	}
+	return diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}, nil
+}
+
+// config is that of a Locker that would be used as the flags say.
+func (s doctorSettings) config() redlock.Config {
+	return redlock.Config{
+		TTL: s.maxTTL, MaxTTL: s.maxTTL, NodeTimeout: s.nodeTimeout, KeyPrefix: s.prefix,
+		Fenced: s.fenced, DurableNodes: s.durable,
+	}
+}
+
+func (s doctorSettings) reported() doctorReportSet {
+	return doctorReportSet{
+		Nodes: s.nodes.Kind, MaxTTLMS: cli.Millis(s.maxTTL), NodeTimeoutMS: cli.Millis(s.nodeTimeout),
+		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable,
+	}
+}

@@ -1,0 +1,160 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// text formats the nodes, the findings and the verdict under the given title.
+func (d diagnosis) text(title string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s doctor: MaxTTL %s", title, cli.FormatMillis(d.Settings.MaxTTLMS))
+	if d.Settings.Fenced {
+		b.WriteString(", with fences")
+	}
+	if d.Settings.Durable {
+		b.WriteString(", nodes said to be durable")
+	}
+	b.WriteString("\n\n")
+	d.writeNodes(&b)
+	for _, a := range d.advice() {
+		fmt.Fprintf(&b, "\n%ss:\n", a.Severity)
+		for _, text := range a.Texts {
+			fmt.Fprintf(&b, "  %s\n", cli.Indent(text))
+		}
+	}
+	fmt.Fprintf(&b, "\nverdict: %s\n", d.verdict())
+	return b.String()
+}
+
+// writeNodes writes a table with a row for each node.
+func (d diagnosis) writeNodes(out io.Writer) {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "  node\tserver\trole\tvotes\tup\tdurable\tmemory\trtt\tclock")
+	for _, n := range d.Nodes {
+		row := nodeRow(n)
+		for i, cell := range row {
+			row[i] = cli.Printable(cell)
+		}
+		fmt.Fprintf(w, "  %s\n", strings.Join(row, "\t"))
+	}
+	w.Flush()
+}
+
+func nodeRow(n redlock.NodeReport) []string {
+	const unknown = "unknown"
+	f := n.Facts
+	if f == nil {
+		says := "no answer"
+		if !strings.HasPrefix(n.WhyNot, "does not answer") {
+			says = unknown // it has said why
+		}
+		return []string{n.Node, says, cli.NoValue, "no", cli.NoValue, cli.NoValue, cli.NoValue, cli.NoValue, cli.NoValue}
+	}
+	role, votes, up, memory, clock := cmp.Or(f.Role, unknown), "no", unknown, cmp.Or(f.MaxMemoryPolicy, unknown), unknown
+	if f.Cluster {
+		role += fmt.Sprintf(", cluster of %d", f.ClusterNodes)
+	}
+	if n.Votes {
+		votes = "yes"
+	} else if n.QuarantinedS > 0 {
+		votes = "in " + wholeSeconds(n.QuarantinedS).String()
+	}
+	if f.RedisVersion != "" {
+		up = uptime(f.UptimeS)
+	}
+	if f.MaxMemory == 0 && f.MaxMemoryPolicy != "" {
+		memory = "no limit"
+	}
+	if c := n.ClockOffset; c != nil {
+		if clock = cli.FormatMicros(c.AheadMS * 1000); c.AheadMS > 0 {
+			clock = "+" + clock
+		}
+		if math.Abs(c.AheadMS) <= c.WithinMS { // it is no further off than the round trip leaves open
+			clock = "±" + cli.FormatMicros(c.WithinMS*1000)
+		}
+	}
+	return []string{n.Node, cmp.Or(strings.TrimSpace(f.Server+" "+f.Version), unknown), role, votes, up, string(n.Durable), memory, cli.FormatMicros(f.RoundTripMS * 1000), clock}
+}
+
+// wholeSeconds is a number of seconds, rounded up.
+func wholeSeconds(s float64) time.Duration { return time.Duration(math.Ceil(s)) * time.Second }
+
+// uptime is a time in its two largest units.
+func uptime(s int64) string {
+	switch {
+	case s >= 86400:
+		return fmt.Sprintf("%dd%dh", s/86400, s/3600%24)
+	case s >= 3600:
+		return fmt.Sprintf("%dh%dm", s/3600, s/60%60)
+	}
+	return (time.Duration(s) * time.Second).String()
+}
+
+// advice is all that was found of one severity.
+type advice struct {
+	Severity redlock.Severity
+	Texts    []string
+}
+
+// advice returns the findings grouped by severity, worst first. Identical findings on
+// several nodes are merged.
+func (d diagnosis) advice() (all []advice) {
+	about := make(map[string][]string) // nodes, by text
+	for _, f := range d.Findings {
+		about[f.Text] = append(about[f.Text], f.Node)
+		if len(all) == 0 || all[len(all)-1].Severity != f.Severity {
+			all = append(all, advice{Severity: f.Severity})
+		}
+		if a := &all[len(all)-1]; len(about[f.Text]) == 1 {
+			a.Texts = append(a.Texts, f.Text)
+		}
+	}
+	for _, a := range all {
+		for i, text := range a.Texts {
+			nodes := about[text]
+			who := strings.Join(nodes, ", ")
+			switch {
+			case len(nodes) == len(d.Nodes) && len(nodes) > 1:
+				who = "each node"
+			case len(nodes) > 1:
+				who = "each of " + who
+			}
+			a.Texts[i] = strings.TrimSpace(who + " " + text)
+		}
+	}
+	return all
+}
+
+// verdict returns a one-line summary of the diagnosis.
+func (d diagnosis) verdict() string {
+	counts := fmt.Sprintf("%d of %d nodes may vote, %d are needed", d.Voters, len(d.Nodes), d.Quorum)
+	switch {
+	case !d.QuorumMayVote:
+		var ends []float64 // of quarantines
+		for _, n := range d.Nodes {
+			if n.QuarantinedS > 0 {
+				ends = append(ends, n.QuarantinedS)
+			}
+		}
+		slices.Sort(ends)
+		if missing := d.Quorum - d.Voters; missing <= len(ends) {
+			counts += fmt.Sprintf("; after quarantine, in %v, there are enough", wholeSeconds(ends[missing-1]))
+		}
+		return "NO QUORUM, " + counts
+	case d.worst() == redlock.Problem:
+		return "PROBLEMS, " + counts
+	case d.worst() == redlock.Warning:
+		return "works, with warnings, " + counts
+	}
+	return "fine, " + counts
+}

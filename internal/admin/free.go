@@ -1,0 +1,158 @@
+package admin
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+// deleteIf deletes a key if it still holds a token and has a TTL.
+const deleteIf = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 and redis.call('DEL', KEYS[1]) or 0`
+
+const risk = `The holder may still be running. It notices the loss only when it renews the lock, after
+a third of the TTL, or releases it; until then two processes may do the same work. If
+possible, stop the holder and let the lock expire instead.
+`
+
+var (
+	errNotFreed   = errors.New("nothing was freed")
+	errNobody     = errors.New("nobody holds it")
+	errUntold     = errors.New("too few nodes replied to determine the holder")
+	errNoExactKey = errors.New("key not found: give its full name, or set -prefix to the clients' KeyPrefix")
+	errForeign    = errors.New("nothing was freed: the value is not a quorumlock lease and may be application data")
+	errStillHeld  = errors.New("the lock may still be held")
+)
+
+// Free implements the free command, which force-releases a lock. Unless -yes is given,
+// it reads a confirmation from standard input.
+func Free(args []string, c cli.Console) (int, error) {
+	s, err := parseFree(c.Program, args)
+	if err != nil {
+		return 0, err
+	}
+	return s.runFree(os.Stdin, c), nil
+}
+
+// runFree runs the free command and returns its exit status.
+func (s lockSettings) runFree(stdin io.Reader, c cli.Console) int {
+	return cli.Run("", c, func(ctx context.Context, text io.Writer) (struct{}, error) {
+		return struct{}{}, s.free(ctx, stdin, text)
+	}, func(_ struct{}, err error, interrupted bool) int {
+		switch {
+		case interrupted:
+			return cli.ExitInterrupted
+		case err != nil:
+			return cli.ExitFailure
+		}
+		return cli.ExitOK
+	})
+}
+
+// findKey reads the key named on the command line, or suggests similar keys.
+func (s lockSettings) findKey(ctx context.Context) (l lockList) {
+	for _, key := range keyCandidates(s.key) {
+		// Continue after errors: an ACL may deny the quoted form of a permitted key.
+		if l = find(ctx, s.nodes, namedKeys(s.prefix+key), true); len(l.Locks) > 0 {
+			break
+		}
+	}
+	if l.empty() {
+		l.findSimilar(ctx, s.nodes, suffixPatterns(s.key))
+	}
+	return l
+}
+
+// chooseLease returns the quorumlock lease with the most votes, unless a
+// foreign value holds the key.
+func (l lockList) chooseLease() (foundLock, error) {
+	i := slices.IndexFunc(l.Locks, func(f foundLock) bool { return !f.Foreign || f.Held })
+	switch {
+	case i >= 0 && !l.Locks[i].Foreign:
+		return l.Locks[i], nil
+	case len(l.Locks) > 0:
+		return foundLock{}, errForeign
+	case l.untold():
+		return foundLock{}, errUntold
+	case !l.empty():
+		return foundLock{}, errNoExactKey
+	}
+	return foundLock{}, errNobody
+}
+
+// mayRemainHeld reports whether the key may still be held after deleting lease,
+// given each node's error.
+func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
+	remaining := 0
+	for i, err := range errs {
+		if _, had := lease.left[i]; err != nil && (had || l.Nodes[i].Error != "") {
+			remaining++
+		}
+	}
+	return remaining >= l.Quorum || slices.ContainsFunc(l.Locks, func(f foundLock) bool {
+		return f.token != lease.token && f.Uncertain
+	})
+}
+
+func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
+	l := s.findKey(ctx)
+	fmt.Fprint(text, l.text())
+	lock, err := l.chooseLease()
+	if err != nil {
+		return err
+	}
+	if !s.yes {
+		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", risk, lock.QuotedKey, lock.who())
+		if !agrees(ctx, stdin) {
+			return errNotFreed
+		}
+	}
+	var freed atomic.Int32
+	errs := make([]error, len(s.nodes.URLs))
+	var all sync.WaitGroup
+	for i, u := range s.nodes.URLs {
+		all.Go(func() {
+			c := clientOf(u)
+			defer c.Close()
+			n, err := c.Eval(ctx, deleteIf, []string{lock.Key}, lock.token).Int()
+			if freed.Add(int32(n)); err != nil {
+				errs[i] = fmt.Errorf("%s: %w", cli.RedactURL(u), err)
+			}
+		})
+	}
+	all.Wait()
+	if freed.Load() > 0 {
+		fmt.Fprintf(text, "freed on %d of %d nodes\n", freed.Load(), len(l.Nodes))
+	}
+	switch err := errors.Join(errs...); {
+	case l.mayRemainHeld(lock, errs):
+		return errors.Join(errStillHeld, err)
+	case freed.Load() == 0 || lock.Votes-int(freed.Load()) >= l.Quorum:
+		return errors.Join(errors.New("the lease no longer holds the lock; another client may have acquired it"), err)
+	}
+	return nil
+}
+
+// agrees reads whether somebody says yes, unless ctx ends before.
+func agrees(ctx context.Context, stdin io.Reader) bool {
+	line := make(chan string, 1)
+	go func() { // it ends with the program, since reading cannot be interrupted
+		text, _ := bufio.NewReader(stdin).ReadString('\n')
+		line <- text
+	}()
+	select {
+	case text := <-line:
+		answer := strings.ToLower(strings.TrimSpace(text))
+		return answer == "y" || answer == "yes"
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,137 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+)
+
+func TestMissingPrefixSuggestsKey(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	nodes := strings.Join(urls, ",")
+	const key = "app[1]:stock:42"
+	for _, c := range clients {
+		clitest.SetKey(t, c, key, mine, time.Hour)
+	}
+	text := prog.Check(t, cli.ExitFailure, key, "free", "-yes", "-nodes", nodes, "stock:42") +
+		prog.Check(t, cli.ExitOK, key, "locks", "-nodes", nodes, "-match", "stock:*") +
+		prog.Check(t, cli.ExitOK, key, "locks", "-nodes", nodes, "-match", key) +
+		prog.Check(t, cli.ExitOK, "3 of 3", "locks", "-nodes", nodes, "-prefix", "app[1]:")
+	for _, c := range clients {
+		c.Do(t.Context(), "acl", "setuser", "default", "-scan")
+	}
+	text += prog.Check(t, cli.ExitFailure, "-prefix", "free", "-yes", "-nodes", nodes, "stock:42")
+	if strings.Contains(text, "no locks") || strings.Contains(text, "nobody") {
+		t.Errorf("reported as free: %s", text)
+	}
+	clitest.CheckCopies(t, clients, key, 3)
+	prog.Check(t, cli.ExitOK, "freed on 3", "free", "-yes", "-nodes", nodes, "-prefix", "app[1]:", "stock:42")
+}
+
+func TestFreeAcceptsPastedKeys(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	for _, key := range []string{"a\nb", "a\x00b", "\xff'", "a\u00a0b", " a b ", "it's", `"a"`, `"a\n"`, `a\n`, "$HOME*", "-a", "größe"} {
+		clitest.SetKey(t, clients[0], key, mine, time.Hour)
+		out, _, _ := prog.Run("locks", "-nodes", urls[0])
+		shown, _, _ := strings.Cut(strings.Split(out, "\n")[1], "  ")
+		pasted, err := exec.Command("sh", "-c", "printf %s "+shown).Output()
+		if err != nil {
+			t.Errorf("%s: %v", shown, err)
+		}
+		for _, arg := range []string{string(pasted), shown} {
+			clitest.SetKey(t, clients[0], key, mine, time.Hour)
+			prog.Check(t, cli.ExitOK, shown, "locks", "-nodes", urls[0], "-match", arg)
+			prog.Check(t, cli.ExitOK, "freed on 1", "free", "-yes", "-nodes", urls[0], arg)
+		}
+		clients[0].Del(t.Context(), key)
+	}
+}
+
+func TestUnreadableNodesAreNotFree(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	for _, c := range clients {
+		clitest.SetKey(t, c, "k", mine, time.Hour)
+	}
+	prog.Check(t, cli.ExitFailure, "WRONGPASS", "free", "-nodes", "redis://u:p@"+clients[0].Options().Addr, "k")
+	prog.Check(t, cli.ExitFailure, "out of range", "free", "-nodes", urls[0]+"/99", "k")
+	clients[2].Do(t.Context(), "acl", "setuser", "default", "-eval")
+	prog.Check(t, cli.ExitFailure, "may still be held", "free", "-yes", "-nodes", urls[2], "k")
+	for _, c := range clients[1:] {
+		c.ConfigSet(t.Context(), "requirepass", "p")
+	}
+	nodes := strings.Join(urls, ",")
+	prog.Check(t, cli.ExitProblems, "1 of 3, may be held", "locks", "-nodes", nodes)
+	prog.Check(t, cli.ExitFailure, "may still be held", "free", "-yes", "-nodes", nodes, "k")
+}
+
+func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	nodes := strings.Join(urls, ",")
+	s, err := parseFree("prog", []string{"-nodes", nodes, "stock:42"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	holders := func() (held []string) {
+		for _, c := range clients {
+			held = append(held, c.Get(context.Background(), "stock:42").Val())
+		}
+		return held
+	}
+	for _, test := range []struct {
+		name, answer string
+		yes          bool
+		meanwhile    func() // between the question and the answer
+		status       int
+		left         string
+	}{
+		{"yes", "yes\n", false, nil, cli.ExitOK, ",,"},
+		{"no", "\n", false, nil, cli.ExitFailure, mine + "," + mine + "," + mine},
+		{"no answer", "", false, nil, cli.ExitFailure, mine + "," + mine + "," + mine},
+		{"-yes", "", true, nil, cli.ExitOK, ",,"},
+		{"another has come", "y\n", false, func() {
+			for _, c := range clients {
+				clitest.SetKey(t, c, "stock:42", theirs, time.Hour)
+			}
+		}, cli.ExitFailure, theirs + "," + theirs + "," + theirs},
+	} {
+		for _, c := range clients {
+			clitest.SetKey(t, c, "stock:42", mine, time.Hour)
+		}
+		var out, errs bytes.Buffer
+		s.yes = test.yes
+		status := s.runFree(&answering{test.meanwhile, strings.NewReader(test.answer)}, cli.Console{Stdout: &out, Stderr: &errs})
+		if left := strings.Join(holders(), ","); status != test.status || left != test.left {
+			t.Errorf("%s: exit status %d, and nodes hold %q\n%s%s", test.name, status, left, &out, &errs)
+		}
+		if asked := strings.Contains(out.String(), "Free stock:42, held by orders-7f9c4"); asked == test.yes {
+			t.Errorf("%s: it says %s", test.name, &out)
+		}
+	}
+	clients[0].FlushAll(context.Background())
+	clients[1].FlushAll(context.Background())
+	clients[2].FlushAll(context.Background())
+	var out, errs bytes.Buffer
+	if status := s.runFree(strings.NewReader("y\n"), cli.Console{Stdout: &out, Stderr: &errs}); status != cli.ExitFailure || !strings.Contains(errs.String(), "nobody holds it") {
+		t.Errorf("of a free key it says %s", &errs)
+	}
+}
+
+// answering is somebody who takes his time.
+type answering struct {
+	meanwhile func()
+	*strings.Reader
+}
+
+func (a *answering) Read(p []byte) (int, error) {
+	if a.meanwhile != nil {
+		a.meanwhile()
+		a.meanwhile = nil
+	}
+	return a.Reader.Read(p)
+}

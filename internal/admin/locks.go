@@ -1,0 +1,207 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// lockList is which locks nodes hold. As JSON its field names stay what they are; fields
+// may be added.
+type lockList struct {
+	Asked  time.Time   `json:"asked"`
+	Nodes  []askedNode `json:"nodes"`
+	Quorum int         `json:"quorum"`
+	Locks  []foundLock `json:"locks"`
+
+	OtherKeys int      `json:"other_keys,omitempty"`   // largest number of unlisted keys on a node
+	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
+
+	searchFailed bool // Similar is incomplete
+}
+
+type askedNode struct {
+	Node  string `json:"node"`
+	Error string `json:"error,omitempty"`
+}
+
+// foundLock is what nodes hold for one lease.
+type foundLock struct {
+	Key    string  `json:"key"`
+	Holder string  `json:"holder"`         // the token's digest
+	Name   string  `json:"name,omitempty"` // the holder's Config.Name
+	LeftMS float64 `json:"left_ms"`        // on a majority, or on as many as there are
+	Votes  int     `json:"votes"`          // how many nodes hold it
+	Held   bool    `json:"held"`           // they are a majority
+
+	QuotedKey string `json:"quoted_key"`          // unlike Key, preserves invalid UTF-8 in JSON
+	Foreign   bool   `json:"foreign,omitempty"`   // not a quorumlock lease
+	Uncertain bool   `json:"uncertain,omitempty"` // unreadable nodes could complete a majority
+
+	kind  keyKind
+	token string                // empty for keyOther and keyCounter
+	left  map[int]time.Duration // by node: a scan may name a key twice
+}
+
+// Locks implements the locks command, which lists the locks that the nodes hold.
+func Locks(args []string, c cli.Console) (int, error) {
+	s, err := parseLocks(args)
+	if err != nil {
+		return 0, err
+	}
+	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
+		l := find(ctx, s.nodes, matchingKeys(escapeGlob(s.prefix)+s.match), s.all || !strings.ContainsAny(s.match, "*?["))
+		if l.empty() && s.match != "*" {
+			l.findSimilar(ctx, s.nodes, append(suffixPatterns(s.match), "*"+s.match))
+		}
+		fmt.Fprint(text, l.text())
+		if l.OtherKeys > 0 {
+			fmt.Fprintf(c.Stderr, "%s not shown (data, or locks in an unknown format); use -all\n", cli.Plural(l.OtherKeys, "other key"))
+		}
+		return l, context.Cause(ctx)
+	}, func(l lockList, err error, interrupted bool) int {
+		switch {
+		case interrupted:
+			return cli.ExitInterrupted
+		case err != nil || l.untold():
+			return cli.ExitProblems
+		case l.silent() > 0:
+			return cli.ExitWarnings
+		}
+		return cli.ExitOK
+	}), nil
+}
+
+// find reads keys from all nodes concurrently and groups them by holder. Unless
+// all is set, it lists only the keys that it recognizes as locks.
+func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockList {
+	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.URLs)), Quorum: len(set.URLs)/2 + 1, Locks: []foundLock{}}
+	type lockID struct {
+		key  string
+		kind keyKind
+		sum  [sha256.Size]byte // of the value, which may be large
+	}
+	found := map[lockID]*foundLock{}
+	others := make([]int, len(set.URLs))
+	var mu sync.Mutex // guards found
+	var group sync.WaitGroup
+	for i, u := range set.URLs {
+		group.Go(func() {
+			c := clientOf(u)
+			defer c.Close()
+			l.Nodes[i].Node = cli.RedactURL(u)
+			err := keys(ctx, c, func(k storedKey) {
+				switch kind := k.kind(); {
+				case all || kind == keyLease || kind == keyForeign:
+					id := lockID{k.key, kind, sha256.Sum256([]byte(k.value))}
+					mu.Lock()
+					defer mu.Unlock()
+					if found[id] == nil {
+						found[id] = newFoundLock(k)
+					}
+					found[id].left[i] = k.ttl
+				case kind == keyOther:
+					others[i]++
+				}
+			})
+			if err != nil {
+				l.Nodes[i].Error = redisaddr.ExplainTLS(err, c.Options()).Error()
+			}
+		})
+	}
+	group.Wait()
+	l.OtherKeys = slices.Max(others)
+	for _, f := range found {
+		l.addLock(*f)
+	}
+	slices.SortFunc(l.Locks, func(a, b foundLock) int {
+		return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder))
+	})
+	return l
+}
+
+func newFoundLock(k storedKey) *foundLock {
+	f := &foundLock{Key: k.key, QuotedKey: quoteKey(k.key), Foreign: true, kind: k.kind(), left: map[int]time.Duration{}}
+	if f.kind == keyLease || f.kind == keyForeign {
+		f.token, f.Holder = k.value, redlock.Token(k.value).Digest()
+	}
+	if f.kind == keyLease {
+		f.Foreign, f.Name = false, leaseToken.FindStringSubmatch(k.value)[1]
+	}
+	return f
+}
+
+// addLock counts the votes of f and appends it to the list.
+func (l *lockList) addLock(f foundLock) {
+	ttls := slices.Sorted(maps.Values(f.left))
+	f.Votes = len(ttls)
+	f.Held = f.Votes >= l.Quorum
+	f.LeftMS = -1
+	if ttl := ttls[max(0, f.Votes-l.Quorum)]; ttl != noTTL { // when the majority expires
+		f.LeftMS = cli.Millis(ttl)
+	}
+	possible := 0
+	for i, n := range l.Nodes {
+		if _, ok := f.left[i]; ok || n.Error != "" {
+			possible++
+		}
+	}
+	f.Uncertain = !f.Held && possible >= l.Quorum
+	l.Locks = append(l.Locks, f)
+}
+
+// maxSimilar limits the number of suggested keys.
+const maxSimilar = 10
+
+// findSimilar records keys that match patterns as suggestions. It prefers
+// recognized locks to other keys.
+func (l *lockList) findSimilar(ctx context.Context, set cli.NodeSet, patterns []string) {
+	keys := matchingKeys(slices.Compact(patterns)...)
+	similar := find(ctx, set, keys, false)
+	if len(similar.Locks) == 0 && similar.OtherKeys > 0 {
+		similar = find(ctx, set, keys, true)
+	}
+	for _, f := range similar.Locks {
+		if len(l.Similar) < maxSimilar && !slices.Contains(l.Similar, f.QuotedKey) {
+			l.Similar = append(l.Similar, f.QuotedKey)
+		}
+	}
+	l.searchFailed = similar.untold()
+}
+
+// suffixPatterns returns SCAN patterns that match the key arg under any prefix.
+func suffixPatterns(arg string) (patterns []string) {
+	for _, key := range keyCandidates(arg) {
+		patterns = append(patterns, "*"+escapeGlob(key))
+	}
+	return patterns
+}
+
+// empty reports whether a majority of nodes was read and no possible lock was found.
+func (l lockList) empty() bool {
+	return len(l.Locks)+len(l.Similar)+l.OtherKeys == 0 && !l.untold() && !l.searchFailed
+}
+
+// silent is how many nodes have not told all.
+func (l lockList) silent() (n int) {
+	for _, node := range l.Nodes {
+		if node.Error != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// untold reports whether too few nodes have told all to say that there is no lock.
+func (l lockList) untold() bool { return l.silent() > len(l.Nodes)-l.Quorum }

@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"flag"
+	"fmt"
+	"io"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+)
+
+// lockSettings are what locks and free were asked for.
+type lockSettings struct {
+	nodes  cli.NodeSet
+	prefix string
+	all    bool   // of locks
+	match  string // of locks
+	json   string // of locks: a file name, "-" for stdout, "" for none
+	key    string // of free
+	yes    bool   // of free
+}
+
+// parseLocks parses the arguments of the locks command.
+func parseLocks(args []string) (s lockSettings, err error) {
+	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
+	nodes := redisaddr.Flag(fs, "nodes")
+	fs.StringVar(&s.prefix, "prefix", "", "")
+	fs.StringVar(&s.match, "match", "*", "")
+	fs.BoolVar(&s.all, "all", false, "")
+	fs.StringVar(&s.json, "json", "", "")
+	if _, err = cli.ParseFlags(fs, args); err != nil {
+		return s, err
+	}
+	s.nodes, err = cli.ParseRemoteNodes(*nodes)
+	return s, err
+}
+
+// parseFree reads the arguments of the free command.
+func parseFree(program string, args []string) (s lockSettings, err error) {
+	fs := flag.NewFlagSet("free", flag.ContinueOnError)
+	fs.SetOutput(io.Discard)
+	nodes := redisaddr.Flag(fs, "nodes")
+	fs.StringVar(&s.prefix, "prefix", "", "")
+	fs.BoolVar(&s.yes, "yes", false, "")
+	if err = redisaddr.ParseFlags(fs, args); err != nil {
+		return s, err
+	}
+	if fs.NArg() != 1 || fs.Arg(0) == "" {
+		return s, fmt.Errorf("want one key after the flags, as \"%s locks\" shows it", program)
+	}
+	s.key = fs.Arg(0)
+	s.nodes, err = cli.ParseRemoteNodes(*nodes)
+	return s, err
+}

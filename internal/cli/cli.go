@@ -1,0 +1,61 @@
+// Package cli provides the parts that the command-line programs share: exit statuses,
+// signal handling, flag parsing, and text and JSON output.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+)
+
+// Exit statuses. Each command's help says when it uses them.
+const (
+	ExitOK          = 0
+	ExitFailure     = 1
+	ExitWarnings    = 1 // doctor and locks only
+	ExitUsage       = 2
+	ExitProblems    = 3 // doctor and locks only
+	ExitInterrupted = 130
+)
+
+// CloseTimeout limits the time that a command spends releasing resources at exit.
+const CloseTimeout = 15 * time.Second
+
+// Run calls work with a context that the first signal cancels, and returns the exit
+// status that status derives from the outcome. If work succeeds, Run writes its result
+// as JSON to jsonPath: a file name, "-" for standard output, or "" for no JSON. Run
+// prints any error; a FlagError always yields ExitUsage.
+func Run[R any](jsonPath string, c Console, work func(ctx context.Context, text io.Writer) (R, error), status func(r R, err error, interrupted bool) int) int {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go HandleSignals(c.Signals, cancel, os.Exit, c.Stderr)
+
+	var r R
+	text, object, err := c.outputs(jsonPath)
+	if err == nil {
+		r, err = work(ctx, text)
+	}
+	if err == nil && object != nil {
+		err = errors.Join(WriteJSON(object, r), object.Close())
+	}
+	if err != nil {
+		fmt.Fprintln(wrapWriter{c.Stderr}, c.Program+":", err)
+	}
+	if errors.As(err, new(FlagError)) {
+		return ExitUsage
+	}
+	return status(r, err, ctx.Err() != nil)
+}
+
+// HandleSignals calls cancel on the first signal and exit on the second. It blocks
+// until then, so run it in a goroutine that lasts as long as the process.
+func HandleSignals(signals <-chan os.Signal, cancel func(), exit func(int), stderr io.Writer) {
+	<-signals
+	fmt.Fprintln(stderr, "\ninterrupted: releasing what is held and reporting; interrupt again to quit at once")
+	cancel()
+	<-signals
+	exit(ExitInterrupted)
+}

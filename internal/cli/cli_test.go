@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"testing"
+)
+
+func TestSecondInterruptEndsTheProgramAtOnce(t *testing.T) {
+	signals := make(chan os.Signal)
+	cancelled, exited := make(chan struct{}), make(chan int)
+	go HandleSignals(signals, func() { close(cancelled) }, func(status int) { exited <- status }, io.Discard)
+	signals <- os.Interrupt
+	<-cancelled
+	select {
+	case status := <-exited:
+		t.Fatalf("one interrupt ends the program with %d", status)
+	default:
+	}
+	signals <- os.Interrupt
+	if got := <-exited; got != ExitInterrupted {
+		t.Errorf("exit status %d", got)
+	}
+}

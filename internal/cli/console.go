@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Console holds a command's output streams and the signals that interrupt it.
+type Console struct {
+	Program        string // name of the executable, for messages
+	Stdout, Stderr io.Writer
+	Signals        <-chan os.Signal
+}
+
+// NewConsole returns the console of this process and installs its signal handlers.
+// SIGINT, SIGTERM, SIGHUP and a closed output pipe all count as interrupts. Call it
+// only once.
+func NewConsole(program string) Console {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	// Connections to dead nodes also raise SIGPIPE, so detect a closed output pipe from
+	// write errors instead. Forward only the first: a second signal would skip cleanup.
+	signal.Ignore(syscall.SIGPIPE)
+	unread := make(chan os.Signal, 1)
+	go func() { signals <- <-unread }()
+	return Console{program, pipeWriter{os.Stdout, unread}, pipeWriter{os.Stderr, unread}, signals}
+}
+
+// pipeWriter writes to a file and reports on unread when the reader has closed the
+// pipe.
+type pipeWriter struct {
+	to     *os.File
+	unread chan<- os.Signal
+}
+
+func (o pipeWriter) Write(p []byte) (int, error) {
+	n, err := o.to.Write(p)
+	if errors.Is(err, syscall.EPIPE) {
+		select {
+		case o.unread <- syscall.SIGPIPE:
+		default:
+		}
+	}
+	return n, err
+}
+
+// outputs are where the text goes, in lines that fit the screen, and where the JSON
+// object does if there is to be one.
+func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, err error) {
+	switch name {
+	case "":
+		return wrapWriter{c.Stdout}, nil, nil
+	case "-":
+		return wrapWriter{c.Stderr}, lasting{c.Stdout}, nil
+	}
+	f, err := CreateFile("json", name)
+	return wrapWriter{c.Stdout}, f, err
+}
+
+// FlagError reports an invalid flag value that was detected after parsing.
+type FlagError struct{ Err error }
+
+func (e FlagError) Error() string { return e.Err.Error() }
+func (e FlagError) Unwrap() error { return e.Err }
+
+// CreateFile creates the file name, which is the value of the flag option. Errors are
+// of type FlagError.
+func CreateFile(option, name string) (*os.File, error) {
+	f, err := os.Create(name)
+	if err != nil {
+		return nil, FlagError{Err: fmt.Errorf("flag -%s: %w: want a file that can be written", option, err)}
+	}
+	return f, nil
+}
+
+// lasting is a writer that others go on using.
+type lasting struct{ io.Writer }
+
+func (lasting) Close() error { return nil }
+
+// WriteJSON writes object to w as indented JSON.
+func WriteJSON(w io.Writer, object any) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	return e.Encode(object)
+}
+
+// LineWidth is the column at which text is wrapped.
+const LineWidth = 100
+
+// narrow is the space between the thousands of a number.
+const narrow = "\u202f"
+
+// Printable replaces unprintable characters with '?', so that untrusted text cannot
+// control the terminal.
+func Printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if string(r) != narrow && !unicode.IsPrint(r) {
+			return '?'
+		}
+		return r
+	}, text)
+}
+
+// wrapWriter wraps long lines and replaces unprintable characters. Each write must
+// consist of whole lines.
+type wrapWriter struct{ to io.Writer }
+
+func (f wrapWriter) Write(p []byte) (int, error) {
+	var b strings.Builder
+	for line := range strings.Lines(string(p)) {
+		text, ended := strings.CutSuffix(line, "\n")
+		b.WriteString(Wrap(Printable(text)))
+		if ended {
+			b.WriteByte('\n')
+		}
+	}
+	_, err := io.WriteString(f.to, b.String())
+	return len(p), err
+}
+
+// Wrap breaks line at spaces to fit LineWidth and indents continuation lines by two
+// more spaces. Table rows, recognized by consecutive spaces, are not wrapped.
+func Wrap(line string) string {
+	if strings.Contains(strings.TrimSpace(line), "  ") {
+		return line
+	}
+	indent := strings.Repeat(" ", len(line)-len(strings.TrimLeft(line, " "))+2)
+	var b strings.Builder
+	for utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > LineWidth {
+		fits := string([]rune(line)[:LineWidth+1])
+		at := strings.LastIndexByte(fits, ' ')
+		if at < len(indent) { // one long word: it stays whole
+			next := strings.IndexByte(line[len(fits):], ' ')
+			if next < 0 {
+				break
+			}
+			at = len(fits) + next
+		}
+		b.WriteString(strings.TrimRight(line[:at], " ") + "\n")
+		line = indent + strings.TrimLeft(line[at:], " ")
+	}
+	return b.String() + line
+}

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+// Whatever is printed fits the screen, unless a word is longer.
+func TestLinesFitTheScreen(t *testing.T) {
+	var b strings.Builder
+	long := strings.Repeat("much ", 50) + strings.Repeat("x", 120) + " and more\n"
+	fmt.Fprint(wrapWriter{&b}, "short\n  "+long)
+	for line := range strings.Lines(b.String()) {
+		if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > LineWidth && !strings.Contains(line, "xxx") {
+			t.Errorf("%d columns: %s", n, line)
+		}
+	}
+	if got := strings.Join(strings.Fields(b.String()), " "); got != "short "+strings.TrimSpace(long) {
+		t.Errorf("%q", got)
+	}
+	if !strings.Contains(b.String(), "\n    much") {
+		t.Errorf("what follows is not indented:\n%s", b.String())
+	}
+}
+
+// A row of a table can be searched for, and what others wrote moves no cursor.
+func TestRowsStayWholeAndTextStaysText(t *testing.T) {
+	var b strings.Builder
+	row := strings.Repeat("k", 90) + "  orders-1  3 of 3\n"
+	fmt.Fprint(wrapWriter{&b}, row+"clock +3"+narrow+"600 s, \x1b[2J\r\u202e\n")
+	if want := row + "clock +3" + narrow + "600 s, ?[2J??\n"; b.String() != want {
+		t.Errorf("%q, want %q", b.String(), want)
+	}
+}

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+)
+
+// ParseFlags parses args and returns the set of flags that were given. It returns
+// flag.ErrHelp if help was requested and an ArgError for a positional argument. Other
+// errors name the flag, the problem and the valid values.
+func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err error) {
+	fs.SetOutput(io.Discard) // the caller prints the error, once
+	if err := redisaddr.ParseFlags(fs, args); err != nil {
+		return nil, err
+	}
+	given = make(map[string]bool)
+	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	if arg := fs.Arg(0); arg != "" {
+		return nil, ArgError{arg}
+	}
+	return given, nil
+}
+
+// ArgError reports an unexpected positional argument. Its message omits the argument,
+// which may be a URL with a password.
+type ArgError struct{ Arg string }
+
+func (ArgError) Error() string {
+	return "an argument that is no flag: every flag starts with -, and servers go to -nodes (quote a list that contains spaces)"
+}
+
+// IntFlag defines an integer flag with a value from 1 to most.
+func IntFlag(fs *flag.FlagSet, p *int, name string, most int) {
+	fs.Func(name, "", func(text string) error {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 1 || n > most {
+			return fmt.Errorf("want a whole number from 1 to %d", most)
+		}
+		*p = n
+		return nil
+	})
+}
+
+// DurationFlag defines a duration flag with a value from least to most.
+func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most time.Duration) {
+	example := min(max(*p, 50*time.Millisecond), most)
+	fs.Func(name, "", func(text string) error {
+		d, err := time.ParseDuration(text)
+		if err != nil || d < least || d > most {
+			return fmt.Errorf("want a time with its unit from %v to %v, such as %v", least, most, example)
+		}
+		*p = d
+		return nil
+	})
+}
+
+// CheckFraction returns an error if value, the duration of the flag name, exceeds
+// limit. The error describes limit as a part, such as "half", of the flag named by of,
+// whose value is whole.
+func CheckFraction(name string, value time.Duration, part string, of string, whole, limit time.Duration) error {
+	if value <= limit {
+		return nil
+	}
+	return fmt.Errorf("invalid value %v for flag -%s: want at most %s of -%s %v, %v", value, name, part, of, whole, limit)
+}

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+)
+
+// Kinds of nodes.
+const (
+	KindEmbedded = "embedded"
+	KindSpawn    = "spawn"
+	KindRemote   = "remote"
+	KindCompose  = "compose" // drills only
+)
+
+// MaxNodes is the largest number of nodes that a Locker accepts.
+const MaxNodes = 15
+
+// NodeSet is the parsed value of the -nodes flag.
+type NodeSet struct {
+	Kind    string
+	Count   int
+	URLs    []string // remote nodes only; may contain passwords
+	Project string   // Docker Compose project
+}
+
+// ParseNodes parses the values of -nodes. Address lists accumulate; embedded:N
+// and spawn:N apply only as the last value. Errors never contain a password.
+func ParseNodes(values ...string) (NodeSet, error) {
+	const want = "want embedded:N, spawn:N, or URLs"
+	if len(values) == 0 {
+		return NodeSet{}, errors.New(want)
+	}
+	if last := values[len(values)-1]; isLocalSet(last) {
+		return parseLocalSet(strings.TrimSpace(last))
+	}
+	set, err := parseRemoteSet(values)
+	if errors.Is(err, redisaddr.ErrScheme) {
+		err = fmt.Errorf("%s: %w", want, err)
+	}
+	return set, err
+}
+
+// isLocalSet reports whether text names nodes that this program starts.
+func isLocalSet(text string) bool {
+	kind, _, _ := strings.Cut(strings.TrimSpace(text), ":")
+	return kind == KindEmbedded || kind == KindSpawn
+}
+
+// parseLocalSet parses embedded[:N] or spawn[:N].
+func parseLocalSet(text string) (NodeSet, error) {
+	kind, number, found := strings.Cut(text, ":")
+	if !found {
+		number = "5"
+	}
+	if strings.ContainsAny(number, ":@") {
+		return NodeSet{}, fmt.Errorf("%s:N cannot be combined with addresses", kind)
+	}
+	n, err := strconv.Atoi(number)
+	if err != nil || n < 1 || n > MaxNodes {
+		return NodeSet{}, fmt.Errorf("%q: want %s:N with N from 1 to %d", text, kind, MaxNodes)
+	}
+	return NodeSet{Kind: kind, Count: n}, nil
+}
+
+// parseRemoteSet combines the address lists among values.
+func parseRemoteSet(values []string) (NodeSet, error) {
+	urls, err := redisaddr.URLs(slices.DeleteFunc(slices.Clone(values), isLocalSet)...)
+	if len(urls) > MaxNodes {
+		err = fmt.Errorf("%d URLs: want 1 to %d", len(urls), MaxNodes)
+	}
+	return NodeSet{Kind: KindRemote, Count: len(urls), URLs: urls}, err
+}
+
+// MustParseURL returns the options of a URL from a NodeSet. It panics if the URL is
+// invalid.
+func MustParseURL(nodeURL string) *redis.Options {
+	opts, err := redis.ParseURL(nodeURL)
+	if err != nil {
+		panic("node URL was not validated")
+	}
+	return opts
+}
+
+// RedactURL returns nodeURL for display, without its password and parameters.
+func RedactURL(nodeURL string) string {
+	u, err := url.Parse(nodeURL)
+	if err != nil {
+		return "a node" // unreachable: ParseNodes rejects such URLs
+	}
+	u.RawQuery, u.Fragment = "", ""
+	return u.Redacted()
+}
+
+// ParseRemoteNodes is like ParseNodes but accepts only addresses. It rejects
+// duplicates, which would be counted twice toward the quorum.
+func ParseRemoteNodes(values []string) (NodeSet, error) {
+	if len(values) == 0 || isLocalSet(values[len(values)-1]) {
+		return NodeSet{}, errors.New("flag -nodes: want the addresses of all your nodes")
+	}
+	set, err := parseRemoteSet(values)
+	if err != nil {
+		return set, fmt.Errorf("flag -nodes: %w", err)
+	}
+	seen := map[string]int{}
+	for i, u := range set.URLs {
+		opts := MustParseURL(u)
+		node := fmt.Sprintf("%s/%d", opts.Addr, opts.DB)
+		if opts.Network == "tcp" {
+			node = strings.ToLower(node)
+		}
+		if j, ok := seen[node]; ok {
+			return set, fmt.Errorf("flag -nodes: duplicate node %s (entries %d and %d)", opts.Addr, j+1, i+1)
+		}
+		seen[node] = i
+	}
+	return set, nil
+}

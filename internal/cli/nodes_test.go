@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestNodeURLsAreRead(t *testing.T) {
+	for text, want := range map[string][]string{
+		"redis://h":                            {"redis://h"},
+		"redis://a:1,redis://b:2":              {"redis://a:1", "redis://b:2"},
+		"redis://a:1, rediss://b:2/3":          {"redis://a:1", "rediss://b:2/3"},
+		"redis://a:1,redis://b:2,":             {"redis://a:1", "redis://b:2"},
+		"redis://[::1]:7000,unix:///run/r.s":   {"redis://[::1]:7000", "unix:///run/r.s"},
+		"redis://u:p@h,redis://:p,q@h2:6380/1": {"redis://u:p@h", "redis://:p,q@h2:6380/1"},
+	} {
+		set, err := ParseNodes(text)
+		if err != nil || set.Kind != KindRemote || set.Count != len(want) || !slices.Equal(set.URLs, want) {
+			t.Errorf("%q: %+v, %v", text, set, err)
+		}
+	}
+}
+
+func TestPasswordsAreMasked(t *testing.T) {
+	for u, want := range map[string]string{
+		"redis://h:1":                           "redis://h:1",
+		"redis://user:hunter2@h:1/2":            "redis://user:xxxxx@h:1/2",
+		"redis://:hunter2@h:1":                  "redis://:xxxxx@h:1",
+		"redis://user@h:1":                      "redis://user@h:1",
+		"rediss://user:hun%40ter2@[::1]:1/0":    "rediss://user:xxxxx@[::1]:1/0",
+		"unix://user:hunter2@/run/r.s?db=1":     "unix://user:xxxxx@/run/r.s",
+		"redis://h:1?client_name=hunter2#hunt2": "redis://h:1",
+	} {
+		if got := RedactURL(u); got != want {
+			t.Errorf("%s is shown as %s, want %s", u, got, want)
+		}
+	}
+}
