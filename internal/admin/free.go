@@ -9,7 +9,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
@@ -116,19 +115,16 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		}
 	}
 	var freed atomic.Int32
-	errs := make([]error, len(s.nodes.URLs))
-	var all sync.WaitGroup
-	for i, u := range s.nodes.URLs {
-		all.Go(func() {
-			c := clientOf(u)
-			defer c.Close()
-			n, err := c.Eval(ctx, deleteIf, []string{lock.Key}, lock.token).Int()
-			if freed.Add(int32(n)); err != nil {
-				errs[i] = fmt.Errorf("%s: %w", cli.RedactURL(u), err)
-			}
-		})
-	}
-	all.Wait()
+	errs := cli.FanOut(len(s.nodes.URLs), func(i int) error {
+		c := clientOf(s.nodes.URLs[i])
+		defer c.Close()
+		n, err := c.Eval(ctx, deleteIf, []string{lock.Key}, lock.token).Int()
+		if err != nil {
+			return fmt.Errorf("%s: %w", l.Nodes[i].Node, err)
+		}
+		freed.Add(int32(n))
+		return nil
+	})
 	if freed.Load() > 0 {
 		fmt.Fprintf(text, "freed on %d of %d nodes\n", freed.Load(), len(l.Nodes))
 	}

@@ -95,32 +95,31 @@ func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockLi
 	found := map[lockID]*foundLock{}
 	others := make([]int, len(set.URLs))
 	var mu sync.Mutex // guards found
-	var group sync.WaitGroup
-	for i, u := range set.URLs {
-		group.Go(func() {
-			c := clientOf(u)
-			defer c.Close()
-			l.Nodes[i].Node = cli.RedactURL(u)
-			err := keys(ctx, c, func(k storedKey) {
-				switch kind := k.kind(); {
-				case all || kind == keyLease || kind == keyForeign:
-					id := lockID{k.key, kind, sha256.Sum256([]byte(k.value))}
-					mu.Lock()
-					defer mu.Unlock()
-					if found[id] == nil {
-						found[id] = newFoundLock(k)
-					}
-					found[id].left[i] = k.ttl
-				case kind == keyOther:
-					others[i]++
+	errs := cli.FanOut(len(set.URLs), func(i int) error {
+		c := clientOf(set.URLs[i])
+		defer c.Close()
+		l.Nodes[i].Node = cli.RedactURL(set.URLs[i])
+		err := keys(ctx, c, func(k storedKey) {
+			switch kind := k.kind(); {
+			case all || kind == keyLease || kind == keyForeign:
+				id := lockID{k.key, kind, sha256.Sum256([]byte(k.value))}
+				mu.Lock()
+				defer mu.Unlock()
+				if found[id] == nil {
+					found[id] = newFoundLock(k)
 				}
-			})
-			if err != nil {
-				l.Nodes[i].Error = redisaddr.ExplainTLS(err, c.Options()).Error()
+				found[id].left[i] = k.ttl
+			case kind == keyOther:
+				others[i]++
 			}
 		})
+		return redisaddr.ExplainTLS(err, c.Options())
+	})
+	for i, err := range errs {
+		if err != nil {
+			l.Nodes[i].Error = err.Error()
+		}
 	}
-	group.Wait()
 	l.OtherKeys = slices.Max(others)
 	for _, f := range found {
 		l.addLock(*f)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -131,25 +130,25 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	found := make([]NodeState, len(c.URLs))
-	var group sync.WaitGroup
-	for i, u := range c.URLs {
-		group.Go(func() {
-			s := &found[i]
-			s.URL = cli.RedactURL(u)
-			d, err := NewClient(u)
-			if s.Err = err; err != nil {
-				return
-			}
-			defer d.Close()
-			intro, cancel := context.WithTimeout(ctx, ConnectTimeout)
-			defer cancel()
-			s.Server, err = d.Name(intro)
-			if s.Err = redisaddr.ExplainTLS(err, d.Options()); s.Err == nil {
-				s.Keys, s.counters, s.Err = d.Keys(ctx, prefix)
-			}
-		})
+	errs := cli.FanOut(len(c.URLs), func(i int) error {
+		s := &found[i]
+		s.URL = cli.RedactURL(c.URLs[i])
+		d, err := NewClient(c.URLs[i])
+		if err != nil {
+			return err
+		}
+		defer d.Close()
+		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
+		defer cancel()
+		if s.Server, err = d.Name(connectCtx); err != nil {
+			return redisaddr.ExplainTLS(err, d.Options())
+		}
+		s.Keys, s.counters, err = d.Keys(ctx, prefix)
+		return err
+	})
+	for i, err := range errs {
+		found[i].Err = err
 	}
-	group.Wait()
 	return found
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
@@ -47,13 +46,7 @@ func CloseAll(ctx context.Context, lockers []rival.Locker) error {
 // Parallel calls do(0) through do(n-1) concurrently, waits for all calls and joins
 // their errors.
 func Parallel(n int, do func(i int) error) error {
-	errs := make([]error, n)
-	var group sync.WaitGroup
-	for i := range n {
-		group.Go(func() { errs[i] = do(i) })
-	}
-	group.Wait()
-	return errors.Join(errs...)
+	return errors.Join(cli.FanOut(n, do)...)
 }
 
 // StopTimeout is how long calls may take to return when a workload ends.
