@@ -47,6 +47,9 @@ func TestUsageErrorsHidePasswords(t *testing.T) {
 }
 
 func TestCommandsExplainTLSMismatch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	clients, _ := clitest.StartRedis(t)
 	secure := httptest.NewTLSServer(nil)
 	defer secure.Close()

@@ -195,6 +195,9 @@ func TestNodesAtADistance(t *testing.T) {
 
 // A run that had no lock has checked nothing, and does not end as if it had.
 func TestRunWithoutALockIsNotClean(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	c, err := cluster.Start(t.Context(), cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, false)
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,9 @@ import (
 // Neither a terminal that is closed nor a reader that has seen enough, as in
 // "| head", leaves servers or their directories behind.
 func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	redisproc.Require(t)
 	for name, leave := range map[string]func(*exec.Cmd, io.Closer) error{
 		"hang-up":     func(c *exec.Cmd, _ io.Closer) error { return c.Process.Signal(syscall.SIGHUP) },
@@ -55,6 +58,9 @@ func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
 // A connection that is written to after its node has died makes the system send
 // the same signal as a pipe that nobody reads.
 func TestBrokenConnectionInterruptsNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	c := program(t, "-nodes", "embedded:1", "-d", "1s")
 	text := bufio.NewReader(begin(t, c))
 	if _, err := text.ReadString('\n'); err != nil {

@@ -60,6 +60,9 @@ func compared(t *testing.T, args ...string) (c comparison, stdout, stderr string
 }
 
 func TestComparisonOnEmbeddedServers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	c, stdout, stderr := compared(t, "-nodes", "embedded:3", "-modes", "uncontended,busy,contended,alive", "-with", "quorumlock,redsync", "-c", "4", "-leases", "20", "-quick")
 	want := map[string]int{modeUncontended: 2, modeBusy: 2, modeContended: 2, modeAlive: 1}
 	for _, m := range c.Taken {
@@ -92,6 +95,9 @@ func TestComparisonOnEmbeddedServers(t *testing.T) {
 }
 
 func TestComparisonHarmsItsServers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	redisproc.Require(t)
 	page := filepath.Join(t.TempDir(), "c.html")
 	document := filepath.Join(t.TempDir(), "c.md")

@@ -129,6 +129,9 @@ func TestGrantsComeBackWithAMajority(t *testing.T) {
 
 // Servers that have just started, or have just lost what they knew, are waited for.
 func TestWipedMajorityIsInQuarantine(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "500ms", "-d", "1h", "-fault", "wipe:majority@100ms")
 	r, err := d.run(until(t, &d, text, "a key put there before is gone"))
@@ -142,6 +145,9 @@ func TestWipedMajorityIsInQuarantine(t *testing.T) {
 }
 
 func TestFaultsOnTheWayAreSeen(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	redisproc.Require(t)
 	d, text := testDrill(t, "-durable", "-d", "1h", "-nodes", "spawn:5", "-fault",
 		"cut:n1@0s,hole:n2@0s,heal@1ms,mute:n3@2ms,stop:n4@2ms,heal@3ms,lag:n5=300ms@4ms,restart:n1@5ms,heal:n5@6ms")
