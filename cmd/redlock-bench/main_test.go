@@ -1,23 +1,24 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9/logging"
 
-	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/compare"
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 )
 
 // hang is how long anything may take before a test gives it up for hung.
@@ -28,7 +29,7 @@ const mainEnv = "REDLOCK_BENCH_TEST_MAIN"
 
 func TestMain(m *testing.M) {
 	// A child that measures is this program too, and must not run the tests again.
-	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == measuring {
+	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == compare.MeasureName {
 		main()
 	}
 	logging.Disable()
@@ -58,14 +59,10 @@ func begin(t *testing.T, c *exec.Cmd) io.ReadCloser {
 	return out
 }
 
-// outcome does what the command does.
-func outcome(args ...string) (stdout, stderr string, status int) {
-	var out, errs bytes.Buffer
-	status = execute(args, console{&out, &errs, nil})
-	return out.String(), errs.String(), status
-}
+var bench = clitest.Program{Name: programName, Main: execute}
 
 func TestCommands(t *testing.T) {
+	expand := strings.NewReplacer("ADDR", deadNode(t)).Replace
 	for _, test := range []struct {
 		args   string
 		status int
@@ -83,11 +80,11 @@ func TestCommands(t *testing.T) {
 		{"help compare", 0, "Usage: redlock-bench compare", ""},
 		{"compare -h", 0, "Usage: redlock-bench compare", ""},
 		{"compare -reps 0", 2, "", "\"redlock-bench help compare\" says more"},
-		{"compare -nodes redis://u:hunter2@127.0.0.1:1", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@127.0.0.1:1: "},
-		{"compare -nodes redis://127.0.0.1:1 -html /no/such/dir/x", 2, "", "flag -html: open /no/such/dir/x: "},
-		{"compare -nodes redis://127.0.0.1:1 -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x: "},
-		{"compare -nodes redis://127.0.0.1:1 -write /no/such/dir/x", 2, "", "flag -write: open /no/such/dir/x: "},
-		{"compare -nodes redis://127.0.0.1:1 -write main_test.go", 2, "", "flag -write: want a line " + markerFrom},
+		{"compare -nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@ADDR: "},
+		{"compare -nodes redis://ADDR -html /no/such/dir/x", 2, "", "flag -html: open /no/such/dir/x: "},
+		{"compare -nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x: "},
+		{"compare -nodes redis://ADDR -write /no/such/dir/x", 2, "", "flag -write: open /no/such/dir/x: "},
+		{"compare -nodes redis://ADDR -write main_test.go", 2, "", "flag -write: want a line <!-- redlock-bench compare: from here -->"},
 		{"help drill", 0, "Usage: redlock-bench drill", ""},
 		{"drill -h", 0, "Usage: redlock-bench drill", ""},
 		{"doctor -h", 0, "Usage: redlock-bench doctor", ""},
@@ -96,33 +93,35 @@ func TestCommands(t *testing.T) {
 		{"--help", 0, "Usage: redlock-bench [run]", ""},
 		{"-c 3 -help", 0, "Usage: redlock-bench [run]", ""},
 		{"walk", 2, "", "unknown command: want compare, "},
-		{"redis://:hunter2@h", 2, "", "servers go to -nodes"},
-		{"redis://:hunter2@h -c 3", 2, "", "\"redlock-bench help run\" says more"},
+		{"redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"redis://:hunter2@ADDR -c 3", 2, "", "\"redlock-bench help run\" says more"},
 		{"version now", 2, "", "an argument that is no flag"},
 		{"help walk", 2, "", "help takes the name of a command, or json"},
 		{"-c 0", 2, "", `invalid value "0" for flag -c: want a whole number from 1 to 4096`},
 		{"run -c 0", 2, "", `invalid value "0" for flag -c`},
-		{"-c 3 run", 2, "", `"run" stands after the flags`},
-		{"-nodes redis://127.0.0.1:1 -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x"},
-		{"-nodes redis://127.0.0.1:1 -history /no/such/dir/x", 2, "", "flag -history: open /no/such/dir/x"},
-		{"-nodes redis://u:hunter2@127.0.0.1:1", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@127.0.0.1:1: "},
+		{"-c 3 run", 2, "", `"run" stands after the flags: the command comes first, redlock-bench run [flags]`},
+		{"doctor -durable doctor", 2, "", `"doctor" stands after the flags: the command comes first, redlock-bench doctor [flags]`},
+		{"compare -quick compare", 2, "", `"compare" stands after the flags`},
+		{"-nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x"},
+		{"-nodes redis://ADDR -history /no/such/dir/x", 2, "", "flag -history: open /no/such/dir/x"},
+		{"-nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@ADDR: "},
 		{"doctor", 2, "", "flag -nodes: want embedded:N, spawn:N, or URLs"},
 		{"doctor -c 3", 2, "", "\"redlock-bench help doctor\" says more"},
-		{"doctor redis://:hunter2@h", 2, "", "servers go to -nodes"},
-		{"doctor -nodes redis://h,redis://:hunter2@h", 2, "", "nodes 1 and 2 are both h:6379"},
-		{"doctor -nodes redis://u:hunter2@127.0.0.1:1", 3, "redlock-bench ", ""},
+		{"doctor redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"doctor -nodes redis://ADDR,redis://:hunter2@ADDR", 2, "", "nodes 1 and 2 are both ADDR"},
+		{"doctor -nodes redis://u:hunter2@ADDR", 3, "redlock-bench ", ""},
 		{"doctor -nodes embedded:1 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
 		{"doctor -nodes embedded:1 -durable -json -", 1, "{\n", "verdict: works, with warnings, 1 of 1 nodes may vote, 1 are needed\n"},
 		{"drill -fault kil:2@3s", 2, "", "flag -fault: \"kil:2@3s\": unknown fault \"kil\""},
 		{"drill -c 0", 2, "", "\"redlock-bench help drill\" says more"},
-		{"drill -nodes redis://:hunter2@h", 2, "", "flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT"},
-		{"drill redis://:hunter2@h", 2, "", "servers go to -nodes"},
-		{"drill -nodes compose -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
+		{"drill -nodes redis://:hunter2@ADDR", 2, "", "flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT"},
+		{"drill redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"drill -nodes spawn:3 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
 		{"-nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 		{"run -nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 	} {
-		stdout, stderr, status := outcome(strings.Fields(test.args)...)
-		if status != test.status || !strings.HasPrefix(stdout, test.stdout) || !strings.Contains(stderr, test.stderr) ||
+		stdout, stderr, status := bench.Run(strings.Fields(expand(test.args))...)
+		if status != test.status || !strings.HasPrefix(stdout, test.stdout) || !strings.Contains(stderr, expand(test.stderr)) ||
 			test.stdout == "" && stdout != "" || strings.Contains(stdout+stderr, "hunter2") {
 			t.Errorf("%q: exit status %d, want %d\nstdout:\n%s\nstderr:\n%s", test.args, status, test.status, stdout, stderr)
 		}
@@ -132,7 +131,7 @@ func TestCommands(t *testing.T) {
 func TestJSONGoesWhereItIsWanted(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "out.json")
 	for _, name := range []string{file, "-"} {
-		stdout, stderr, status := outcome("-nodes", "embedded:1", "-n", "8", "-c", "4", "-json", name)
+		stdout, stderr, status := bench.Run("-nodes", "embedded:1", "-n", "8", "-c", "4", "-json", name)
 		object, text := []byte(stdout), stderr
 		if name == file {
 			var err error
@@ -141,8 +140,8 @@ func TestJSONGoesWhereItIsWanted(t *testing.T) {
 			}
 			text = stdout
 		}
-		var r report
-		if err := json.Unmarshal(object, &r); err != nil || status != exitClean || !r.Check.Clean {
+		var r struct{ Check struct{ Clean bool } }
+		if err := json.Unmarshal(object, &r); err != nil || status != cli.ExitOK || !r.Check.Clean {
 			t.Errorf("-json %s: exit status %d, %v:\n%s", name, status, err, object)
 		}
 		if !strings.Contains(text, "verdict: clean") {
@@ -151,65 +150,65 @@ func TestJSONGoesWhereItIsWanted(t *testing.T) {
 	}
 }
 
-func TestInterruptEndsARunCleanly(t *testing.T) {
-	c := program(t, "-nodes", "embedded:3", "-c", "8", "-d", "1h")
-	out := bufio.NewReader(begin(t, c))
-	for line := ""; !strings.HasPrefix(line, "    1."); { // a second of the load
-		var err error
-		if line, err = out.ReadString('\n'); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := c.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
-	text, err := io.ReadAll(out)
+// deadNode returns the address of a listener that closes every connection.
+func deadNode(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Wait()
-	if got := c.ProcessState.ExitCode(); got != exitInterrupted || !strings.HasSuffix(string(text), "verdict: clean, interrupted\n") {
-		t.Errorf("exit status %d\n%s", got, text)
-	}
+	var accepting sync.WaitGroup
+	accepting.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			c.Close()
+		}
+	})
+	t.Cleanup(func() { l.Close(); accepting.Wait() })
+	return l.Addr().String()
 }
 
-func TestSecondInterruptEndsTheProgramAtOnce(t *testing.T) {
-	signals := make(chan os.Signal)
-	cancelled, exited := make(chan struct{}), make(chan int)
-	go heed(signals, func() { close(cancelled) }, func(status int) { exited <- status }, io.Discard)
-	signals <- os.Interrupt
-	<-cancelled
-	select {
-	case status := <-exited:
-		t.Fatalf("one interrupt ends the program with %d", status)
-	default:
-	}
-	signals <- os.Interrupt
-	if got := <-exited; got != exitInterrupted {
-		t.Errorf("exit status %d", got)
-	}
-}
-
-func TestExitStatus(t *testing.T) {
-	clean, dirty := report{Check: reportCheck{Clean: true}}, report{}
-	for _, test := range []struct {
-		name        string
-		r           report
-		err         error
-		interrupted bool
-		want        int
-	}{
-		{"clean", clean, nil, false, 0},
-		{"not clean", dirty, nil, false, 1},
-		{"clean, interrupted", clean, nil, true, 130},
-		{"not clean, interrupted", dirty, nil, true, 1},
-		{"no run", dirty, errors.New("no server"), false, 1},
-		{"clean, but not written", clean, errors.New("disk full"), false, 1},
-		{"refused by the library", dirty, fmt.Errorf("%w: twice the same node", redlock.ErrInvalid), false, 2},
-		{"interrupted before it began", dirty, fmt.Errorf("interrupted: %w", context.Canceled), true, 130},
+// Every flag is explained, and nothing else is.
+func TestUsageKnowsTheFlags(t *testing.T) {
+	for usage, flags := range map[string]string{
+		help("run"):     "nodes c d n ttl keys hold seed fenced durable json history rtt rate busy",
+		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced durable seed json rtt rate",
+		help("compare"): "nodes durable modes with c leases d reps quick json html write",
+		help("doctor"):  "nodes durable fenced max-ttl node-timeout prefix json",
 	} {
-		if got := test.r.status(test.err, test.interrupted); got != test.want {
-			t.Errorf("%s: %d, want %d", test.name, got, test.want)
+		for name := range strings.FieldsSeq(flags) {
+			if !strings.Contains(usage, "\n  -"+name+" ") {
+				t.Errorf("-%s is not explained", name)
+			}
+		}
+		if got, want := strings.Count(usage, "\n  -"), len(strings.Fields(flags)); got != want {
+			t.Errorf("%d flags are explained, want %d", got, want)
 		}
 	}
+}
+
+func TestNodesAtADistance(t *testing.T) {
+	stdout, stderr, status := bench.Run(strings.Fields("-nodes embedded:3 -n 8 -c 2 -rtt 30ms,31ms -busy 3")...)
+	if status != cli.ExitOK || !strings.Contains(stdout, "round trips take 30ms longer") || !strings.Contains(stdout, "busy key: tried ") {
+		t.Errorf("exit status %d\n%s%s", status, stdout, stderr)
+	}
+}
+
+// A run that had no lock has checked nothing, and does not end as if it had.
+func TestRunWithoutALockIsNotClean(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	c, err := cluster.Start(t.Context(), cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	// The nodes have just started, so all of them are quarantined.
+	bench.Check(t, cli.ExitFailure, "no lock was to be had", "run", "-nodes", strings.Join(c.URLs, ","), "-d", "50ms", "-ttl", "10s")
+}
+
+// Only the test binary of a main package records the versions of its dependencies.
+func TestCompareReportsLibraryVersions(t *testing.T) {
+	args := "compare -nodes embedded:1 -modes uncontended -with quorumlock,redsync -c 1 -reps 1 -d 100ms"
+	bench.Check(t, cli.ExitOK, "redsync, v4.18.1", strings.Fields(args)...)
 }
