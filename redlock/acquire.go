@@ -37,7 +37,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 
 	// Undo. Release the token wherever it may be, ahead of later operations.
 	failure := l.attemptError(ctx, &r.round, outcome, votes, now)
-	r.onReply(nil) // do not stamp nodes that grant late
+	r.onReply(nil) // stop sending the fencing token to nodes that grant late
 	r.undo(l.lanes)
 	return nil, failure
 }
@@ -99,7 +99,10 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
 	}
-	defer l.endOp()
+	defer l.endCall()
+
+	// Wait for the goroutines of this process that came first. Their latest failure
+	// explains the wait if ctx ends it.
 	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
 	latest, _ := t.Latest.(*AttemptError) // shared with other callers
 	if t.Latest == turn.ErrHeldLocally {
@@ -116,6 +119,9 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 			l.queue.Hold(key, (*holder)(won), won.won, won.attempts)
 		}
 	}()
+
+	// rivals tracks competing processes, to choose the backoff and the node to query
+	// first. If this process has kept the key for long, let them go first.
 	rivals := turn.NewRivals(l.prefixedKey(key))
 	if t.Yield > 0 {
 		if err := l.yield(ctx, t.Yield); err != nil {
@@ -145,7 +151,7 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 }
 
 // beginAcquire waits for the Locker's first connections and rejects a call that
-// cannot succeed. If it returns nil, the caller must call endOp.
+// cannot succeed. If it returns nil, the caller must call endCall.
 func (l *Locker) beginAcquire(ctx context.Context, key string) *AttemptError {
 	if l.isClosing() {
 		return newAttemptError(ErrClosed)
@@ -156,7 +162,7 @@ func (l *Locker) beginAcquire(ctx context.Context, key string) *AttemptError {
 	if l.isReentrant(ctx, key) {
 		return &AttemptError{Local: true, causes: []error{errReentrant}}
 	}
-	if !l.beginOp() {
+	if !l.beginCall() {
 		return newAttemptError(ErrClosed)
 	}
 	return nil

@@ -22,10 +22,10 @@ import (
 // second, or twice NodeTimeout if that is more, from then on. The error is ctx's if
 // that is done first, or ErrClosed; there is no report then.
 func (l *Locker) Audit(ctx context.Context) (*Report, error) {
-	if !l.beginOp() {
+	if !l.beginCall() {
 		return nil, fmt.Errorf("audit: %w", ErrClosed)
 	}
-	defer l.endOp()
+	defer l.endCall()
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("audit: %w", contextError(ctx))
 	}

@@ -35,7 +35,7 @@ func (l *Locker) Close(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { l.cancel(context.Cause(ctx)) })
 
 	abandoned := l.closeLeases(ctx)
-	l.endOp()
+	l.endCall()
 	<-l.idle
 	for _, lane := range l.lanes {
 		lane.Close()
@@ -61,7 +61,7 @@ func (l *Locker) Close(ctx context.Context) error {
 func (l *Locker) closeLeases(ctx context.Context) error {
 	var idle, running, abandoned []*Lease
 	for _, lease := range sortByKey(l.watchdog.leases()) {
-		if lease.interrupt() {
+		if lease.endIfRunning() {
 			running = append(running, lease)
 		} else {
 			idle = append(idle, lease)
@@ -85,9 +85,9 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 
 var errAbandoned = errors.New("left to expire: function still running")
 
-// interrupt reports whether a function runs under the lease. If so, it ends the
+// endIfRunning reports whether a function runs under the lease. If so, it ends the
 // lease with ErrClosed but leaves the key on the nodes.
-func (l *Lease) interrupt() bool {
+func (l *Lease) endIfRunning() bool {
 	l.mu.Lock()
 	running := l.running
 	l.mu.Unlock()

@@ -69,7 +69,7 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 		return leases[0].opError("acquire", leases[0].won, nil, ErrClosed)
 	}
 	defer func() {
-		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.sendAfterDo(ctx) }); ended != nil {
+		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.releaseAfterDo(ctx) }); ended != nil {
 			err = joinErrors(err, ended)
 		}
 		if err != nil && containsLockError(err) {
@@ -81,10 +81,10 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 	return fn(work)
 }
 
-// sendAfterDo releases the lease of a Do whose work has ended. It returns why the work may
+// releaseAfterDo releases the lease of a Do whose work has ended. It returns why the work may
 // have run without the lock, or nil: what becomes of the release has no part in that, and
 // a caller that was told of it would do again what has been done.
-func (p pendingRelease) sendAfterDo(ctx context.Context) error {
+func (p pendingRelease) releaseAfterDo(ctx context.Context) error {
 	if err := p.send(ctx); errors.Is(err, ErrLost) {
 		return err // with the nodes' answers
 	}

@@ -27,10 +27,10 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := l.locker.cfg.checkTTL("ttl", ttl); err != nil {
 		return err
 	}
-	if !l.locker.beginLeaseOp() {
+	if !l.locker.beginLeaseCall() {
 		return l.opError("extend", l.locker.clock.Now(), nil, ErrClosed)
 	}
-	defer l.locker.endOp()
+	defer l.locker.endCall()
 	return l.extend(ctx, ttl, false)
 }
 
@@ -60,10 +60,10 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 	if ctx.Err() != nil {
 		return l.opError("extend", start, nil, contextError(ctx))
 	}
-	r := l.acquire.nextRound(l.locker.core, OpExtend, ttl, start)
+	r := l.acquire.deriveRound(l.locker.core, OpExtend, ttl, start)
 	held := l.Context() // nothing is extended once the lease has ended
 	r.send(l.locker.lanes)
-	l.locker.awaitRoundUntil(r, patience, false, ctx.Done(), held.Done())
+	l.locker.awaitRoundOrStop(r, patience, false, ctx.Done(), held.Done())
 	outcome, votes := r.finish(l.locker.lanes)
 
 	now := l.locker.clock.Now()

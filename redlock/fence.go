@@ -25,12 +25,12 @@ func (l *Locker) agreeOnFence(ctx context.Context, acquire *acquireRound, limit 
 	top, agreed := acquire.highestFence()
 	m := &fenceAgreement{locker: l, acquire: acquire, fence: top}
 	if agreed {
-		acquire.onReply(m.handleReply)
+		acquire.onReply(m.raiseNodeFence)
 		return top, quorum.Won, nil
 	}
 	m.votes = l.newRound(acquire.deriveOp(OpStamp, 0, top), acquire.start)
 	m.votes.ahead = acquire.ahead
-	acquire.onReply(m.handleReply)
+	acquire.onReply(m.raiseNodeFence)
 	l.awaitRound(ctx, m.votes, limit)
 	outcome, votes := m.votes.finish(l.lanes)
 	return top, outcome, votes
@@ -61,9 +61,9 @@ type fenceAgreement struct {
 	votes   *round // nil if it is agreed on already
 }
 
-// handleReply sees to it that node i, which has answered the acquire, comes to the fence,
+// raiseNodeFence sees to it that node i, which has answered the acquire, comes to the fence,
 // and that this is voted on if it counts.
-func (m *fenceAgreement) handleReply(i int, acquired Reply) {
+func (m *fenceAgreement) raiseNodeFence(i int, acquired Reply) {
 	below := acquired.Fence != 0 && acquired.Fence < m.fence
 	counts := m.votes != nil && acquired.Vote == quorum.Granted
 	if below && counts {

@@ -84,7 +84,7 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
 	}
-	defer l.endOp()
+	defer l.endCall()
 	for {
 		mine, other := l.queue.Begin(key, now, true)
 		if mine {
@@ -163,9 +163,9 @@ func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.To
 
 var errNotExtended = errors.New("not asked for the fence, since it had not extended the lease")
 
-// adoptToken stands for the acquire of a lease that this process has not made: any
+// newInheritedRound stands for the acquire of a lease that this process has not made: any
 // node may have the key, for as long as another process may have asked for.
-func (l *Locker) adoptToken(key string, token Token) *acquireRound {
+func (l *Locker) newInheritedRound(key string, token Token) *acquireRound {
 	start := l.clock.Now()
 	acquire := l.newAcquireRound(key, token, l.cfg.MaxTTL, start)
 	for i, lane := range l.lanes {

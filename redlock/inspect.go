@@ -46,10 +46,10 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 			Elapsed: l.clock.Now().Lower(begun), causes: []error{cause},
 		}
 	}
-	if !l.beginOp() {
+	if !l.beginCall() {
 		return nil, failure(nil, ErrClosed)
 	}
-	defer l.endOp()
+	defer l.endCall()
 	if err := l.awaitSignal(ctx, l.ready); err != nil {
 		return nil, failure(nil, err)
 	}

@@ -168,7 +168,7 @@ func (l *Lease) validityLeft(now clock.Instant) time.Duration {
 // checkExpiry ends the lease if its time has come, and returns what is left.
 func (l *Lease) checkExpiry(now clock.Instant) time.Duration { return l.checkExpiryWith(now, callNow) }
 
-// checkExpiryWith is check for whoever has the hook called by others.
+// checkExpiryWith is like checkExpiry, but passes the call of Trace.Lost to tell.
 func (l *Lease) checkExpiryWith(now clock.Instant, tell func(hook func())) time.Duration {
 	l.mu.Lock()
 	ended, left := l.ended != nil, l.validityLeft(now)

@@ -12,7 +12,7 @@ type lifetime struct {
 	result  error         // what it returned; set before closed is closed
 
 	stateMu sync.Mutex // guards what follows
-	ops     int        // operations under way
+	calls   int        // operations under way
 	ending  bool
 }
 
@@ -24,36 +24,36 @@ func newLifetime() lifetime {
 	}
 }
 
-// beginOp starts an operation, unless the Locker is closing. After true, endOp
+// beginCall starts an operation, unless the Locker is closing. After true, endCall
 // must be called.
-func (l *lifetime) beginOp() bool {
+func (l *lifetime) beginCall() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
 	if l.ending {
 		return false
 	}
-	l.ops++
+	l.calls++
 	return true
 }
 
-// beginLeaseOp starts an operation on a lease, which may still be released while the
-// Locker is closing. After true, endOp must be called.
-func (l *lifetime) beginLeaseOp() bool {
+// beginLeaseCall starts an operation on a lease, which may still be released while the
+// Locker is closing. After true, endCall must be called.
+func (l *lifetime) beginLeaseCall() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
-	if l.ending && l.ops == 0 {
+	if l.ending && l.calls == 0 {
 		return false
 	}
-	l.ops++
+	l.calls++
 	return true
 }
 
-// endOp ends an operation.
-func (l *lifetime) endOp() {
+// endCall ends an operation.
+func (l *lifetime) endCall() {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
-	l.ops--
-	if l.ending && l.ops == 0 {
+	l.calls--
+	if l.ending && l.calls == 0 {
 		close(l.idle)
 	}
 }
@@ -67,7 +67,7 @@ func (l *lifetime) beginClose() bool {
 		return false
 	}
 	l.ending = true
-	l.ops++
+	l.calls++
 	close(l.closing)
 	return true
 }

@@ -144,13 +144,13 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	for len(s.held) < len(s.keys) {
 		failure := s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
 		if failure != nil && !failure.interrupted {
-			if hasResult(failure) {
+			if hasAttemptResult(failure) {
 				latest = failure
 			}
 			failure = s.tryBatch(ctx, len(s.held)+1, l.tryInTurn)
 		}
 		switch {
-		case failure != nil && !hasResult(failure) && latest != nil && latest.Key == failure.Key:
+		case failure != nil && !hasAttemptResult(failure) && latest != nil && latest.Key == failure.Key:
 			return latest.interruptedBy(failure.causes[0])
 		case failure != nil:
 			return failure
@@ -161,8 +161,8 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	return nil
 }
 
-// hasResult reports whether err says more than that the call was interrupted.
-func hasResult(err error) bool {
+// hasAttemptResult reports whether err says more than that the call was interrupted.
+func hasAttemptResult(err error) bool {
 	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
 }
 

@@ -48,7 +48,7 @@ func (l *Lease) beginRelease(cause error) pendingRelease {
 	}
 	p := pendingRelease{lease: l, start: l.locker.clock.Now(), first: true}
 	p.left = l.checkExpiry(p.start)
-	p.joined = l.locker.beginLeaseOp() // before Close could miss the lease
+	p.joined = l.locker.beginLeaseCall() // before Close could miss the lease
 	if !l.end(cause, true) {
 		p.left, p.first = l.markReleased(p.start)
 		if why := l.endCause(); errors.Is(why, ErrLost) {
@@ -63,7 +63,7 @@ func (l *Lease) beginRelease(cause error) pendingRelease {
 func (p pendingRelease) send(ctx context.Context) (err error) {
 	l := p.lease
 	if p.joined {
-		defer l.locker.endOp()
+		defer l.locker.endCall()
 	}
 	switch {
 	case l == nil:
@@ -93,11 +93,11 @@ func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time
 
 // deleteKey runs the round of a release. lost is why the lease was lost, or nil.
 func (l *Lease) deleteKey(start clock.Instant, lost error) error {
-	r := l.acquire.nextRound(l.locker.core, OpRelease, 0, start)
+	r := l.acquire.deriveRound(l.locker.core, OpRelease, 0, start)
 	r.send(l.locker.lanes)
 	// The next one of this process may go now: the lanes keep the order.
 	freed := l.endTurn(start, false)
-	l.locker.awaitRoundUntil(r, l.locker.nodeTimeout, false, nil, nil)
+	l.locker.awaitRoundOrStop(r, l.locker.nodeTimeout, false, nil, nil)
 	if !freed {
 		l.endTurn(l.locker.clock.Now(), true)
 	}

@@ -32,7 +32,7 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 
 // resume is one attempt to go on with the lease that has token, and this fence if it is known.
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) (lease *Lease, failure *AttemptError) {
-	acquire := l.adoptToken(key, token)
+	acquire := l.newInheritedRound(key, token)
 	start, number, outcome, votes := l.extendInherited(ctx, acquire, known, false)
 	if outcome == quorum.Won && l.cfg.Fenced && number == 0 { // some node may have another counter: the others know
 		start, number, outcome, votes = l.extendInherited(ctx, acquire, known, true)
@@ -61,7 +61,7 @@ func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
 // known; 0 if no quorum agrees on one. all: it waits for every node, not for a quorum.
 func (l *Locker) extendInherited(ctx context.Context, acquire *acquireRound, known fence.Token, all bool) (start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) {
 	start = l.clock.Now()
-	extended := acquire.nextRound(l.core, OpExtend, l.ttl, start)
+	extended := acquire.deriveRound(l.core, OpExtend, l.ttl, start)
 	if all {
 		extended.until = allVoted
 	}

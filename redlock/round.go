@@ -89,7 +89,7 @@ func (r *round) send(lanes []*lane.Lane) {
 func (r *round) sendOne(lanes []*lane.Lane, i int) {
 	switch err := lanes[i].Submit(&r.calls[i], r.start); {
 	case err == lane.ErrTakenBack:
-		r.setAside(i)
+		r.deferVote(i)
 	case err != nil:
 		r.Answer(i, &Reply{Vote: quorum.Unsent, Err: err}, r.start)
 	}
@@ -109,10 +109,10 @@ func (r *round) anyDenied() bool {
 	return r.ballot.Tally().Denied > 0
 }
 
-// setAside keeps the vote of a node that has nothing to release until the others
+// deferVote keeps the vote of a node that has nothing to release until the others
 // have voted: the key is as free there as if it had been deleted, but a node that
 // was not reached says nothing of those that still hold it.
-func (r *round) setAside(i int) {
+func (r *round) deferVote(i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.reachedGoal()
@@ -166,7 +166,8 @@ func (r *round) onReply(f func(i int, reply Reply)) {
 	}
 }
 
-// countVote is Answer. r.mu is held.
+// countVote records node i's reply and wakes the waiter if the round has reached
+// its goal. r.mu must be held.
 func (r *round) countVote(i int, reply *Reply, rtt time.Duration) {
 	before := r.reachedGoal()
 	r.ballot.Cast(i, reply.Vote)
@@ -287,8 +288,8 @@ func (a *acquireRound) deriveOp(kind OpKind, ttl time.Duration, number fence.Tok
 	return op
 }
 
-// nextRound prepares an extension or the release of the round's key on all nodes.
-func (a *acquireRound) nextRound(c *core, kind OpKind, ttl time.Duration, start clock.Instant) *round {
+// deriveRound prepares an extension or the release of the round's key on all nodes.
+func (a *acquireRound) deriveRound(c *core, kind OpKind, ttl time.Duration, start clock.Instant) *round {
 	r := c.newRound(a.deriveOp(kind, ttl, 0), start)
 	for i := range r.calls {
 		r.calls[i].Grant = &a.grants[i]

@@ -80,7 +80,7 @@ func (l *Lease) releasePrevious() {
 	if l.acquire.op.Kind != OpSwap {
 		return
 	}
-	previous := l.locker.adoptToken(l.key, l.acquire.op.Previous)
+	previous := l.locker.newInheritedRound(l.key, l.acquire.op.Previous)
 	for i, lane := range l.locker.lanes {
 		if l.acquire.vote(i) != quorum.Granted {
 			lane.Undo(&previous.grants[i])

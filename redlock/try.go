@@ -21,13 +21,14 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
 	}
-	defer l.endOp()
-	limit, shared, begun := l.beginTry(ctx, key, now, o.limit)
-	if !begun {
+	defer l.endCall()
+	limit, shared, ok := l.beginTry(ctx, key, now, o.limit)
+	if !ok {
 		return nil, shared
 	}
 	defer func() {
-		if l.endTry(key, lease, failure); failure != nil {
+		l.endTry(key, lease, failure)
+		if failure != nil {
 			failure = failure.orPrevious(shared)
 		}
 	}()
@@ -86,8 +87,8 @@ func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, to
 		}
 		now = l.clock.Now()
 		limit = total - now.Lower(begun)
-		failure, ok := other.Failure.(*AttemptError)
-		if !ok {
+		failure, _ := other.Failure.(*AttemptError)
+		if failure == nil {
 			continue
 		}
 		hasty := failure.timeout < limit && failure.timedOut()

@@ -15,7 +15,7 @@ type waiter struct {
 
 	// What follows belongs to the waiters.
 	due          time.Duration
-	opens        bool // it waits only as long as the Locker is open
+	wakeOnClose  bool // it waits only as long as the Locker is open
 	before, next *waiter
 }
 
@@ -48,16 +48,16 @@ func newWaiters(c clock.Clock) *waiters {
 }
 
 // add has w told at due at the latest.
-func (s *waiters) add(w *waiter, due time.Duration, opens bool) {
+func (s *waiters) add(w *waiter, due time.Duration, wakeOnClose bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.ring.before
 	for before != &s.ring && before.due > due { // hardly ever: most have one NodeTimeout
 		before = before.before
 	}
-	*w = waiter{woken: w.woken, due: due, opens: opens, before: before, next: before.next}
+	*w = waiter{woken: w.woken, due: due, wakeOnClose: wakeOnClose, before: before, next: before.next}
 	w.before.next, w.next.before = w, w
-	if opens && s.closing {
+	if wakeOnClose && s.closing {
 		w.wake()
 	}
 	if s.next == 0 || due < s.next {
@@ -83,7 +83,7 @@ func (s *waiters) close() {
 	defer s.mu.Unlock()
 	s.closing = true
 	for w := s.ring.next; w != &s.ring; w = w.next {
-		if w.opens {
+		if w.wakeOnClose {
 			w.wake()
 		}
 	}
@@ -126,17 +126,18 @@ func (s *waiters) wakeDue(at time.Duration) time.Duration {
 // awaitRound waits for r to be decided, until limit has passed since it began at most, and only
 // as long as ctx is not done and the Locker is open.
 func (l *Locker) awaitRound(ctx context.Context, r *round, limit time.Duration) {
-	l.awaitRoundUntil(r, limit, true, ctx.Done(), nil)
+	l.awaitRoundOrStop(r, limit, true, ctx.Done(), nil)
 }
 
-// awaitRoundUntil is wait that ends with one of the channels; opens: and with the Locker's closing.
-func (l *Locker) awaitRoundUntil(r *round, limit time.Duration, opens bool, done, stop <-chan struct{}) {
+// awaitRoundOrStop is like awaitRound, but returns early if done or stop is closed
+// or, with wakeOnClose, if the Locker is.
+func (l *Locker) awaitRoundOrStop(r *round, limit time.Duration, wakeOnClose bool, done, stop <-chan struct{}) {
 	w := l.waiters.unused.Get().(*waiter)
 	defer l.waiters.unused.Put(w)
 	if !r.setWaiter(w.woken) {
 		return
 	}
-	l.waiters.add(w, r.start.Lower(l.waiters.born)+r.ahead+limit, opens)
+	l.waiters.add(w, r.start.Lower(l.waiters.born)+r.ahead+limit, wakeOnClose)
 	if done == nil && stop == nil { // as nearly always, and for half the price
 		<-w.woken
 	} else {

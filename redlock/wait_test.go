@@ -66,7 +66,7 @@ func TestEveryWaitHasItsOwnEnd(t *testing.T) {
 		took := func(limit time.Duration, opens bool) chan time.Duration {
 			ended := make(chan time.Duration, 1)
 			go func() {
-				l.awaitRoundUntil(newRound(1, acquireOp("k", "t", time.Minute), begun), limit, opens, nil, nil)
+				l.awaitRoundOrStop(newRound(1, acquireOp("k", "t", time.Minute), begun), limit, opens, nil, nil)
 				ended <- l.clock.Now().Lower(begun)
 			}()
 			synctest.Wait()
@@ -119,7 +119,7 @@ func TestARoundThatWasOverTellsNobody(t *testing.T) {
 	told := make(chan struct{}, 1)
 	r := newRound(3, releaseOp("k", "t"), l.clock.Now())
 	for i := range 3 {
-		r.setAside(i)
+		r.deferVote(i)
 	}
 	if r.setWaiter(told) {
 		t.Error("it is to be waited for, though nothing is missing")

@@ -214,13 +214,13 @@ func (l *Lease) handleDue(now clock.Instant) {
 	}
 	l.mu.Lock()
 	after := l.renewAfter(now)
-	renew := after > 0 && now.Upper(l.start) >= after && l.locker.beginOp()
+	renew := after > 0 && now.Upper(l.start) >= after && l.locker.beginCall()
 	l.renewing = l.renewing || renew
 	l.mu.Unlock()
 	l.locker.watchdog.watch(l, now)
 	if renew {
 		l.locker.renewals.submit(func() {
-			defer l.locker.endOp()
+			defer l.locker.endCall()
 			l.renew()
 		})
 	}

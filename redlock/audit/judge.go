@@ -54,7 +54,7 @@ func Judge(answers []Answer, r Rules) *Report {
 		add := func(s Severity, format string, args ...any) {
 			report.Findings = append(report.Findings, Finding{s, a.Node, fmt.Sprintf(format, args...)})
 		}
-		if b := r.findBar(a, barred[i]); b != nil {
+		if b := r.findExclusion(a, barred[i]); b != nil {
 			n.Votes, n.WhyNot, n.QuarantinedS = false, b.why, b.quarantine.Seconds()
 			add(Problem, "%s", b.text())
 		}
@@ -82,13 +82,13 @@ func Judge(answers []Answer, r Rules) *Report {
 	return report
 }
 
-// bar is what keeps a node from voting, and what to do about it.
-type bar struct {
+// exclusion is what keeps a node from voting, and what to do about it.
+type exclusion struct {
 	why, todo  string        // todo is "" if nobody knows
 	quarantine time.Duration // 0: not that
 }
 
-func (b *bar) text() string {
+func (b *exclusion) text() string {
 	if b.todo == "" || strings.Contains(b.why, b.todo) {
 		return b.why
 	}
@@ -130,83 +130,83 @@ func peerFromFacts(f *node.Facts) node.Peer {
 	return p
 }
 
-// findBar is what keeps a node from voting, or nil. elected is what an electorate says of it.
-func (r Rules) findBar(a Answer, elected error) *bar {
+// findExclusion is what keeps a node from voting, or nil. elected is what an electorate says of it.
+func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 	f := a.Facts
 	if f == nil {
 		why := "does not answer"
 		if rediserr.Is(a.Err) {
 			why = "takes no work from this client"
 		}
-		return &bar{why: fmt.Sprintf("%s: %v", why, a.Err), todo: rediserr.Remedy(a.Err)}
+		return &exclusion{why: fmt.Sprintf("%s: %v", why, a.Err), todo: rediserr.Remedy(a.Err)}
 	}
 	var barred *protocol.BarredError
 	if errors.As(elected, &barred) {
-		return permanentBar(f, barred)
+		return permanentExclusion(f, barred)
 	}
 	var quarantined *node.QuarantineError
 	switch {
 	case errors.As(a.Standing, &quarantined):
-		return quarantineBar(quarantined)
+		return quarantineExclusion(quarantined)
 	case a.Run != "" && a.Run != f.RunID && !r.Durable:
-		return quarantineBar(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last asked", MaxTTL: r.MaxTTL})
+		return quarantineExclusion(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last asked", MaxTTL: r.MaxTTL})
 	case a.Hung:
-		return &bar{why: a.Standing.Error(), todo: "ask again in a moment"}
+		return &exclusion{why: a.Standing.Error(), todo: "ask again in a moment"}
 	case a.Standing != nil: // not connected, or no voter when it was
-		return &bar{why: "is " + a.Standing.Error(), todo: "ask again in a moment"}
+		return &exclusion{why: "is " + a.Standing.Error(), todo: "ask again in a moment"}
 	case errors.As(elected, &quarantined):
-		return quarantineBar(quarantined)
+		return quarantineExclusion(quarantined)
 	case f.Loading:
-		return &bar{why: "is loading its data", todo: "wait until it has; it answers nothing else before"}
+		return &exclusion{why: "is loading its data", todo: "wait until it has; it answers nothing else before"}
 	case f.RefusedWrites != "":
-		return &bar{why: "writes nothing (" + f.RefusedWrites + ")", todo: rediserr.Remedy(rediserr.Error(f.RefusedWrites))}
+		return &exclusion{why: "writes nothing (" + f.RefusedWrites + ")", todo: rediserr.Remedy(rediserr.Error(f.RefusedWrites))}
 	case f.RefusedKey != "" && r.Prefixed:
-		return &bar{
+		return &exclusion{
 			why:  "does not let its user touch the keys of the lock (" + f.RefusedKey + ")",
 			todo: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",
 		}
 	}
 	if missing := r.missingCommands(f); slices.ContainsFunc(missing, r.neededToVote) {
-		return &bar{why: "does not let its user run " + strings.Join(missing, ", "), todo: permissionFix(f, missing...)}
+		return &exclusion{why: "does not let its user run " + strings.Join(missing, ", "), todo: permissionFix(f, missing...)}
 	}
 	return nil
 }
 
-// permanentBar is what keeps a node from ever voting as it is.
-func permanentBar(f *node.Facts, e *protocol.BarredError) *bar {
+// permanentExclusion is what keeps a node from ever voting as it is.
+func permanentExclusion(f *node.Facts, e *protocol.BarredError) *exclusion {
 	switch {
 	case e.Bar == protocol.SameServer:
-		return &bar{
+		return &exclusion{
 			why:  "is the same server as " + e.Twin,
 			todo: "take one of the two off the list of every client, and put a server of its own in its place; one server has one vote",
 		}
 	case e.Bar == protocol.Member:
-		return &bar{
+		return &exclusion{
 			why:  fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes),
 			todo: "put a server of its own in its place; a cluster moves keys, and lets replicas take over. One node alone in its cluster is fine",
 		}
 	case f.Role == "sentinel":
-		return &bar{why: "is a sentinel", todo: "put a master in its place, on a port of its own"}
+		return &exclusion{why: "is a sentinel", todo: "put a master in its place, on a port of its own"}
 	case e.Bar == protocol.Replica:
-		return &bar{
+		return &exclusion{
 			why:  "is a " + f.Role,
 			todo: "put a master of its own in its place; a copy lags behind, and forgets what it had not copied",
 		}
 	case f.RunID != "":
-		return &bar{why: "is in cluster mode, and does not say whether it is alone there", todo: permissionFix(f, "cluster|info")}
+		return &exclusion{why: "is in cluster mode, and does not say whether it is alone there", todo: permissionFix(f, "cluster|info")}
 	}
 	reason := "INFO names no run_id, as behind a proxy"
 	if f.RefusedInfo != "" {
 		reason = "INFO: " + f.RefusedInfo
 	}
-	return &bar{
+	return &exclusion{
 		why:  "does not say what it is (" + reason + ")",
 		todo: identityFix(f) + "; otherwise a restart that forgot every lock would go unnoticed",
 	}
 }
 
-func quarantineBar(q *node.QuarantineError) *bar {
-	return &bar{
+func quarantineExclusion(q *node.QuarantineError) *exclusion {
+	return &exclusion{
 		why:        "is " + q.Error(),
 		todo:       "wait; a lock that it may have forgotten could still be held until then",
 		quarantine: q.For,

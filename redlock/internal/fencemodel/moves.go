@@ -5,7 +5,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-func raised(c Counter) fence.Token { return fence.Token(c) }
+func toFence(c Counter) fence.Token { return fence.Token(c) }
 
 // move is one thing that may happen, and the state it leads to.
 type move struct {
@@ -94,7 +94,7 @@ func (at *attempt) recordGrant(n int, fence Counter) {
 	switch {
 	case at.phase != stamping:
 		at.at[n].heard = fence
-	case protocol.Joins(raised(fence), raised(at.fence)):
+	case protocol.Joins(toFence(fence), toFence(at.fence)):
 		at.at[n].heard = at.fence
 	}
 }

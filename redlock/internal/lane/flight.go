@@ -91,9 +91,9 @@ func (c *flightBuilder) reset(flights []flight) {
 	}
 }
 
-// arrange appends the calls that fitted to dst, as the flight is to carry them: each half
+// appendInOrder appends the calls that fitted to dst, as the flight is to carry them: each half
 // in the order of its kinds, each kind in the order of queueing.
-func (c *flightBuilder) arrange(dst, calls []*Call) []*Call {
+func (c *flightBuilder) appendInOrder(dst, calls []*Call) []*Call {
 	for _, half := range [2][]*Call{calls[:c.half], calls[c.half:]} {
 		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
 			for _, c := range half {
@@ -219,7 +219,7 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	}
 	clear(l.queue[len(rest):])
 	l.queue = rest
-	f.calls = l.builder.arrange(f.calls[:0], l.filling)
+	f.calls = l.builder.appendInOrder(f.calls[:0], l.filling)
 	if len(f.calls) > 0 {
 		l.underway += len(f.calls)
 		l.beginFlight(f, now)

@@ -24,7 +24,7 @@ func fly(queue []*Call) (flights []arranged) {
 		for n < len(queue) && n < MaxFlight && c.fits(queue[n].Op) {
 			n++
 		}
-		flights = append(flights, arranged{c.arrange(nil, queue[:n]), c.half})
+		flights = append(flights, arranged{c.appendInOrder(nil, queue[:n]), c.half})
 		queue = queue[n:]
 	}
 	return flights
@@ -131,6 +131,6 @@ func BenchmarkFlight(b *testing.B) {
 		for _, q := range queue {
 			c.fits(q.Op)
 		}
-		flight = c.arrange(flight[:0], queue)
+		flight = c.appendInOrder(flight[:0], queue)
 	}
 }
