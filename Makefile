@@ -1,5 +1,5 @@
 # Every target works on all modules of the workspace: `work` is go's pattern
-# for them, and with GOWORK=off it means the root module alone.
+# for them.
 
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.1
 
@@ -24,7 +24,7 @@ START = 1
 .PHONY: help test test-all images bench soak mutants tidy lint imports
 
 help: ## Say what there is to make (this)
-	@sed -n 's/^\([a-z]*\):.*## /make \1	/p' Makefile
+	@sed -n 's/^\([a-z-]*\):.*## /make \1	/p' Makefile
 
 test: ## Run the quick tests, including those that kill Redis masters; obtains a server if needed
 	@go run ./test/runner -- $(ARGS)

@@ -3,7 +3,10 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -65,6 +68,7 @@ func compose(t *testing.T) []backend {
 	e := engine(t)
 	all := images(t, e)
 	image := all[len(all)-1]
+	requireCompose(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*hang)
 	defer cancel()
 	c, err := nodes.NewCompose(ctx, e, "../../docker-compose.cluster.yml", image)
@@ -76,7 +80,23 @@ func compose(t *testing.T) []backend {
 		}
 	})
 	if err != nil {
-		required(t, "no cluster of docker-compose.cluster.yml: %v", err)
+		t.Fatal(err)
 	}
 	return []backend{{onCompose, c, nodes.Containers{Engine: e, Image: image, Run: startContainer}}}
+}
+
+// requireCompose ends the test unless Compose is installed and the ports of
+// docker-compose.cluster.yml are free.
+func requireCompose(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("docker-compose"); err != nil && exec.Command("docker", "compose", "version").Run() != nil {
+		required(t, "Docker Compose is not installed")
+	}
+	for i := range nodes.ComposeNodes {
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7101+i))
+		if err != nil {
+			required(t, "the ports of %s are not free: %v", nodes.ComposeFile, err)
+		}
+		l.Close()
+	}
 }

@@ -50,8 +50,8 @@ const (
 func main() {
 	all := flag.Bool("all", false, "add the slow tests, the race detector, the server matrix and the large models")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	context.AfterFunc(ctx, stop) // a second signal skips the cleanup
 
 	r := &runner{report: newReport(os.Stdout), flags: flag.Args()}
 	if err := r.run(ctx, *all); err != nil {
@@ -93,7 +93,7 @@ func (r *runner) run(ctx context.Context, all bool) error {
 }
 
 func (r *runner) runQuick(ctx context.Context, packages []string) {
-	r.omit("left to make test-all: the race detector, the server matrix, the large models, " + strings.Join(slowPackages, ", "))
+	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + strings.Join(slowPackages, ", "))
 	packages = slices.DeleteFunc(packages, func(p string) bool { return slices.Contains(slowPackages, p) })
 	r.test(ctx, suite{name: "quick", packages: packages, flags: []string{"-short", skipPeers}})
 }
@@ -154,6 +154,9 @@ func output(ctx context.Context, name string, args ...string) (string, error) {
 	cmd := command(ctx, name, args...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	}
 	if text := strings.TrimSpace(stderr.String()); err != nil && text != "" {
 		err = fmt.Errorf("%w: %s", err, text[strings.LastIndex(text, "\n")+1:])
 	}

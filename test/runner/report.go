@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -52,6 +54,9 @@ func (r *report) fail(what string) { r.appendTo(&r.failures, what) }
 
 // lack records that tests cannot run because obtaining a prerequisite failed.
 func (r *report) lack(what string, err error) {
+	if errors.Is(err, context.Canceled) {
+		return
+	}
 	r.logf("skipping %s (%v)", what, err)
 	r.appendTo(&r.lacking, what)
 }
@@ -85,7 +90,7 @@ func (r *report) activity() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.running) == 0 {
-		return "building"
+		return "downloading and building"
 	}
 	text := "running"
 	for _, p := range r.running {

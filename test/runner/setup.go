@@ -82,6 +82,9 @@ func (r *runner) unpack(ctx context.Context, servers ...server) (program string,
 				return program, nil
 			}
 		}
+		if ctx.Err() != nil {
+			return "", ctx.Err()
+		}
 		reasons = append(reasons, s.source+": "+err.Error())
 	}
 	return "", errors.New(strings.Join(reasons, "; "))
@@ -100,7 +103,9 @@ func findProgram(ctx context.Context, dir string) (string, error) {
 // setUpImages sets QUORUMLOCK_IMAGES unless the user has, and reports whether
 // Docker is available.
 func (r *runner) setUpImages(ctx context.Context, all bool) bool {
-	if _, err := output(ctx, "docker", "info"); err != nil {
+	probe, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	if _, err := output(probe, "docker", "info"); err != nil {
 		r.lack("the tests on containers: install or start Docker", err)
 		return false
 	}
@@ -129,8 +134,10 @@ func (r *runner) setUpImages(ctx context.Context, all bool) bool {
 
 // anyImage returns a local image of a server. It builds or pulls one if necessary.
 func (r *runner) anyImage(ctx context.Context) (string, error) {
-	if hasImage(ctx, officialImage) {
-		return officialImage, nil
+	for _, image := range []string{officialImage, redis80.image} {
+		if hasImage(ctx, image) {
+			return image, nil
+		}
 	}
 	buildErr := r.buildImage(ctx, hostServer)
 	if buildErr == nil {

@@ -49,6 +49,7 @@ func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []
 		r.readEvents(events, func(p *packageResult) {
 			explained = explained || p.failed
 			if mayRerun && p.crashed() {
+				r.print(p.failureOutput())
 				crashed = append(crashed, p.dir)
 			} else if ctx.Err() == nil {
 				r.add(s.name, p)
@@ -113,7 +114,7 @@ type packageResult struct {
 
 var (
 	logLine     = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
-	crashLine   = regexp.MustCompile(`ThreadSanitizer: CHECK failed|^SIG[A-Z]+: |^fatal error: (unexpected signal|fault)`)
+	crashLine   = regexp.MustCompile(`ThreadSanitizer: CHECK failed|^SIG(SEGV|BUS|ILL|ABRT|TRAP): |^fatal error: (unexpected signal|fault)`)
 	failureLine = regexp.MustCompile(`^\s*--- FAIL|^panic: |DATA RACE|^fatal error: `)
 )
 
