@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
@@ -23,7 +24,7 @@ const Label = "quorumlock.test"
 func docker(ctx context.Context, args ...string) (string, error) {
 	var out, complaint bytes.Buffer
 	cmd := exec.CommandContext(ctx, "docker", args...)
-	Apart(cmd)
+	proc.SetProcessGroup(cmd)
 	cmd.Stdout, cmd.Stderr = &out, &complaint
 	if err := cmd.Run(); err != nil {
 		if said := strings.TrimSpace(complaint.String()); said != "" {
@@ -219,3 +220,6 @@ func (m *made) Close(ctx context.Context) error {
 	}
 	return do(ctx, "rm", "--force", "--volumes", m.id)
 }
+
+// Apart calls [proc.SetProcessGroup].
+func Apart(cmd *exec.Cmd) { proc.SetProcessGroup(cmd) }

@@ -8,12 +8,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // A Bouncer is a PgBouncer process in front of a server.
 type Bouncer struct {
-	dir string
-	*process
+	dir     string
+	process *proc.Process
 }
 
 // FindBouncer is the path of pgbouncer: that on PATH, else where Debian's package
@@ -84,4 +86,4 @@ pool_mode = %s
 func (b *Bouncer) DSN(database string) string { return dsn(b.dir, database) }
 
 // Close ends the process and removes its directory.
-func (b *Bouncer) Close() error { return errors.Join(b.end(), os.RemoveAll(b.dir)) }
+func (b *Bouncer) Close() error { return errors.Join(b.process.Kill(), os.RemoveAll(b.dir)) }

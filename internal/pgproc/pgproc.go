@@ -13,12 +13,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // A Server is one server process and the directory that it lives in.
 type Server struct {
-	dir string
-	*process
+	dir     string
+	process *proc.Process
 }
 
 // Start makes a cluster, runs a server on it and returns once that takes
@@ -71,8 +73,8 @@ func (s *Server) start(ctx context.Context, words, program string, args ...strin
 		return cmd
 	}
 	data := filepath.Join(s.dir, "data")
-	if out, err := command(ctx, program, append(args, data)...).CombinedOutput(); err != nil {
-		return errors.Join(fmt.Errorf("%s: %w\n%s", filepath.Base(program), err, out), ctx.Err())
+	if err := run(command(ctx, program, append(args, data)...)); err != nil {
+		return errors.Join(err, ctx.Err())
 	}
 	s.process, err = launch(ctx, command(context.WithoutCancel(ctx), filepath.Join(filepath.Dir(program), "postgres"),
 		"-D", data, "-k", s.dir, "-c", "listen_addresses=", "-c", "shared_buffers=16MB", "-c", "max_connections=300"), words)
@@ -89,5 +91,5 @@ func dsn(dir, database string) string {
 
 // Close ends the server and all sessions on it, and removes its directory.
 func (s *Server) Close() error {
-	return errors.Join(s.end(), os.RemoveAll(s.dir))
+	return errors.Join(s.process.Kill(), os.RemoveAll(s.dir))
 }

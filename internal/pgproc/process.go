@@ -4,64 +4,46 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"os/exec"
-	"runtime"
+	"path/filepath"
+	"strings"
 	"syscall"
+
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// process is one that runs until it is ended.
-type process struct {
-	cmd   *exec.Cmd
-	log   *tail
-	ended chan struct{} // closed when the process is gone and has been waited for
+// startCommand starts cmd in its own process group. The kill signal is SIGQUIT,
+// on which PostgreSQL terminates all sessions immediately.
+func startCommand(cmd *exec.Cmd, output io.Writer) (*proc.Process, error) {
+	cmd.Stdout, cmd.Stderr = output, output
+	proc.SetProcessGroup(cmd)
+	return proc.Start(cmd, syscall.SIGQUIT)
 }
 
-// launch starts cmd and returns once it has written the words that say that it is
-// ready. It leaves nothing running if it returns an error.
-func launch(ctx context.Context, cmd *exec.Cmd, words string) (*process, error) {
-	p := &process{cmd, newTail(words), make(chan struct{})}
-	cmd.Stdout, cmd.Stderr = p.log, p.log
-	if err := p.run(); err != nil {
-		return nil, err
+// run runs cmd to completion. If cmd fails, the error includes its output.
+func run(cmd *exec.Cmd) error {
+	var output strings.Builder
+	p, err := startCommand(cmd, &output)
+	if err == nil {
+		err = p.Wait()
 	}
-	select {
-	case <-p.log.ready:
-		return p, nil
-	case <-p.ended:
-		return nil, fmt.Errorf("it ended: %v\n%s", cmd.ProcessState, p.log)
-	case <-ctx.Done():
-		return nil, errors.Join(fmt.Errorf("%w\n%s", ctx.Err(), p.log), p.end())
+	if err != nil {
+		return fmt.Errorf("%s: %w\n%s", filepath.Base(cmd.Path), err, &output)
 	}
-}
-
-// run starts the process and leaves it to a goroutine that ends with it, for
-// which end waits.
-func (p *process) run() error {
-	started := make(chan error, 1)
-	go func() {
-		// The signal that ends the process with its parent is sent when the thread
-		// that started it ends, so that thread must outlive the process.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := p.cmd.Start()
-		started <- err
-		if err == nil {
-			p.cmd.Wait() // How it ended does not matter.
-			close(p.ended)
-		}
-	}()
-	return <-started
-}
-
-// end tells the process to end all sessions at once, and waits until it is gone.
-func (p *process) end() error {
-	if err := p.cmd.Process.Signal(syscall.SIGQUIT); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	<-p.ended
 	return nil
 }
 
-// Log is the end of what the process has written about itself.
-func (p *process) Log() string { return p.log.String() }
+// launch starts cmd and waits until it logs readyMessage. It leaves nothing
+// running if it returns an error.
+func launch(ctx context.Context, cmd *exec.Cmd, readyMessage string) (*proc.Process, error) {
+	log := proc.NewLog(readyMessage)
+	p, err := startCommand(cmd, log)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.WaitReady(ctx, log); err != nil {
+		return nil, errors.Join(err, p.Kill())
+	}
+	return p, nil
+}

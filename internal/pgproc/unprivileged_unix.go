@@ -10,12 +10,10 @@ import (
 	"syscall"
 )
 
-// unprivileged are the attributes of a process that is not root's, to whom dir is
-// given. The process is in a group of its own, so that an interrupt typed at the
-// terminal reaches only its parent, who may still need it.
+// unprivileged returns the attributes for running a process as a user other than
+// root. If the caller is root, it selects the user postgres and gives it dir.
 func unprivileged(dir string) (*syscall.SysProcAttr, error) {
-	attributes := &syscall.SysProcAttr{Setpgid: true}
-	endWithParent(attributes)
+	attributes := new(syscall.SysProcAttr)
 	if os.Geteuid() != 0 {
 		return attributes, nil
 	}

@@ -18,8 +18,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // Options say what Start starts. The zero value is a server on a free port
@@ -31,6 +35,10 @@ type Options struct {
 	// UnixSocket makes the server listen on a Unix socket as well; see
 	// [Server.Socket].
 	UnixSocket bool
+
+	// Cluster enables cluster mode, with no slots assigned. The cluster bus
+	// listens on the server's port plus 10000.
+	Cluster bool
 
 	// Dir is where the server's own directory is made. Empty means the
 	// system's directory for temporary files. A long Dir may be too long for
@@ -58,13 +66,17 @@ type Server struct {
 	socket string
 
 	mu     sync.Mutex // guards what follows
-	child  *child
+	child  *proc.Process
+	log    *proc.Log
 	clock  *wallClock // nil for the machine's
 	closed bool
 }
 
 // ErrClosed says that the server has been closed and cannot run again.
 var ErrClosed = errors.New("redisproc: server closed")
+
+// errPortTaken reports that the server exited because its port was in use.
+var errPortTaken = errors.New("port in use")
 
 // portTries is how many free ports Start tries before it gives up: another
 // process may take a port between its choice and the server's use of it.
@@ -101,6 +113,11 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{binary: binary, args: o.Args, port: o.Port, dir: dir}
+	maxPort := 65535
+	if o.Cluster {
+		s.args = append([]string{"--cluster-enabled", "yes"}, o.Args...)
+		maxPort -= 10000
+	}
 	if o.UnixSocket {
 		s.socket = filepath.Join(dir, "redis.sock")
 	}
@@ -111,7 +128,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	}
 	for try := 1; ; try++ {
 		if o.Port == 0 {
-			if s.port, err = freePort(); err != nil {
+			if s.port, err = freePortUpTo(maxPort); err != nil {
 				break
 			}
 		}
@@ -135,7 +152,7 @@ func (s *Server) Socket() string { return s.socket }
 func (s *Server) PID() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.child.pid()
+	return s.child.OS().Pid
 }
 
 // Log is the end of what the child that runs now, or the last that ran, has
@@ -143,7 +160,7 @@ func (s *Server) PID() int {
 func (s *Server) Log() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.child.log.String()
+	return s.log.String()
 }
 
 // Stop halts the process as SIGSTOP does: connections stay open and the kernel
@@ -152,7 +169,11 @@ func (s *Server) Log() string {
 func (s *Server) Stop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.child.stop()
+	if err := proc.Stop(s.child.OS()); err != nil {
+		return fmt.Errorf("stop: %w", err)
+	}
+	s.child.WaitStopped()
+	return nil
 }
 
 // Cont lets a stopped process run again. For one that was not stopped it does
@@ -160,7 +181,10 @@ func (s *Server) Stop() error {
 func (s *Server) Cont() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.child.cont()
+	if err := proc.Continue(s.child.OS()); err != nil {
+		return fmt.Errorf("continue: %w", err)
+	}
+	return nil
 }
 
 // Kill ends the process as SIGKILL does, stopped or not, and returns when it is
@@ -168,7 +192,7 @@ func (s *Server) Cont() error {
 func (s *Server) Kill() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.child.kill()
+	return s.child.Kill()
 }
 
 // Data says what a restarted server finds of what it held before.
@@ -193,12 +217,12 @@ func (s *Server) Restart(ctx context.Context, data Data) error {
 	if s.closed {
 		return ErrClosed
 	}
-	if data == Keep && s.child.running() {
+	if data == Keep && s.child.Running() {
 		if err := save(ctx, s.Addr()); err != nil {
-			return errors.Join(fmt.Errorf("restart %s: snapshot: %w", s.Addr(), err), s.child.kill())
+			return errors.Join(fmt.Errorf("restart %s: snapshot: %w", s.Addr(), err), s.child.Kill())
 		}
 	}
-	if err := s.child.kill(); err != nil {
+	if err := s.child.Kill(); err != nil {
 		return err
 	}
 	if data == Wipe {
@@ -229,7 +253,7 @@ func (s *Server) Close() error {
 		return nil
 	}
 	s.closed = true
-	return errors.Join(s.child.kill(), s.remove())
+	return errors.Join(s.child.Kill(), s.remove())
 }
 
 // remove takes away what the server has on disk.
@@ -255,24 +279,45 @@ func (s *Server) launch(ctx context.Context) error {
 	if s.clock != nil {
 		env = s.clock.environment()
 	}
-	c, err := spawn(s.binary, append(args, s.args...), env)
+	// Every version of Redis and Valkey logs this message; some append a transport.
+	log := proc.NewLog("Ready to accept connections")
+	cmd := exec.Command(s.binary, append(args, s.args...)...)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Env = append(os.Environ(), env...)
+	cmd.WaitDelay = time.Second // a fork that writes a snapshot inherits the pipe
+	proc.SetProcessGroup(cmd)
+	child, err := proc.Start(cmd, syscall.SIGKILL)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", s.binary, err)
 	}
-	s.child = c
-	if err := c.ready(ctx, s.Addr()); err != nil {
-		return errors.Join(fmt.Errorf("start %s on %s: %w", s.binary, s.Addr(), err), c.kill())
+	s.child, s.log = child, log
+	if err := s.waitReady(ctx); err != nil {
+		return errors.Join(fmt.Errorf("start %s on %s: %w", s.binary, s.Addr(), err), child.Kill())
 	}
 	return nil
 }
 
-// freePort is a port nobody listened on a moment ago.
-func freePort() (int, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return 0, err
+// waitReady waits until the child logs that it is listening and replies to PING.
+// The message proves that the reply is not from another process on the port.
+func (s *Server) waitReady(ctx context.Context) error {
+	err := s.child.WaitReady(ctx, s.log)
+	switch {
+	case err == nil:
+		return ping(ctx, s.Addr())
+	case !s.child.Running() && strings.Contains(s.log.String(), "Address already in use"):
+		return errPortTaken
 	}
-	return l.Addr().(*net.TCPAddr).Port, l.Close()
+	return err
+}
+
+// freePortUpTo returns an unused port that does not exceed limit.
+func freePortUpTo(limit int) (int, error) {
+	for range 1 << 16 { // some systems assign ports in sequence
+		if port, err := proc.FreePort(); err != nil || port <= limit {
+			return port, err
+		}
+	}
+	return 0, fmt.Errorf("no free port up to %d", limit)
 }
 
 // empty removes what is in dir, and leaves dir.

@@ -18,7 +18,7 @@ import (
 func (s *Server) Tear(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.child.running() {
+	if s.child.Running() {
 		return errors.New("tear: the server still runs")
 	}
 	path, err := newestLog(s.dir)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
@@ -39,7 +40,7 @@ func lateWrite(s *stage) {
 	if a.status != 201 {
 		failf("the next got %d %s", a.status, a.body)
 	}
-	must(goOn(late.Process()))
+	must(proc.Continue(late.Process()))
 	b := <-answered
 	var refused []local.Line // the line comes after the answer
 	s.until("the fence refuses the late write", func() bool {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // bodies are what clients send, and what they get. With each goes the same key: one that
@@ -114,7 +116,7 @@ func memoryLock(s *stage) {
 		s.reached(i)
 	}
 	for n, i := range s.instances { // all of them are in their transactions now
-		must(goOn(i.Process()))
+		must(proc.Continue(i.Process()))
 		<-answers[n]
 	}
 	if n := s.sold(); n != len(s.instances) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // An experiment counts something that must be small, with some layers away.
@@ -147,7 +148,7 @@ func holderPaused(s *stage, without string) int {
 	answered := s.aside(func() answer { return s.knock(late, "u1001", "req-001", one) })
 	s.reached(late)
 	s.insist([]*local.Instance{next}, "u1002", "req-001", one)
-	must(goOn(late.Process()))
+	must(proc.Continue(late.Process()))
 	<-answered
 	return s.sold()
 }

@@ -16,5 +16,3 @@ func stopSelf() {
 	syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 	<-goesOn // the signal may be taken by another thread, and this one run on for a moment
 }
-
-func goOn(p *os.Process) error { return p.Signal(syscall.SIGCONT) }

@@ -7,15 +7,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // errNoPostgres says how to get one.
@@ -84,7 +85,7 @@ func startContainer(ctx context.Context) (*Database, error) {
 	if name == "" {
 		name = image
 	}
-	port, err := freePort()
+	port, err := proc.FreePort()
 	if err != nil {
 		return nil, err
 	}
@@ -95,12 +96,10 @@ func startContainer(ctx context.Context) (*Database, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd.SysProcAttr = child() // an interrupt at the terminal is not for it
-	if err := cmd.Start(); err != nil {
+	client, err := proc.Start(cmd, syscall.SIGKILL)
+	if err != nil {
 		return nil, err
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }() // close waits for it
 	d := &Database{
 		DSN:  fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres", port),
 		From: name + " in Docker", client: cmd.Process,
@@ -108,14 +107,14 @@ func startContainer(ctx context.Context) (*Database, error) {
 			stdin.Close()
 			late := time.AfterFunc(5*time.Second, func() { cmd.Process.Kill() }) // while it downloads it does not read
 			defer late.Stop()
-			<-ended
+			<-client.Done()
 			return nil
 		},
 	}
 	for {
 		select {
-		case err := <-ended:
-			return nil, fmt.Errorf("PostgreSQL in Docker ended: %w\n%s", err, strings.TrimSpace(said.String()))
+		case <-client.Done():
+			return nil, fmt.Errorf("PostgreSQL in Docker ended: %w\n%s", client.Wait(), strings.TrimSpace(said.String()))
 		case <-ctx.Done():
 			return nil, errors.Join(ctx.Err(), d.Close())
 		case <-time.After(100 * time.Millisecond):
@@ -135,13 +134,4 @@ func answers(ctx context.Context, dsn string) bool {
 	}
 	defer conn.Close(ctx)
 	return conn.Ping(ctx) == nil
-}
-
-func freePort() (int, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return 0, err
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/embedded"
+	"github.com/quorumlock/quorumlock/internal/proc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -197,10 +198,12 @@ func (d *demo) instance(_ context.Context, p Process) error {
 		i.Kill() // the page looks once it is gone, and before the crew has started another
 		return nil
 	case p.Do == "stop":
-		if err := halt(i.Process()); err != nil {
+		if err := proc.Stop(i.Process()); errors.Is(err, errors.ErrUnsupported) {
+			return errors.New("this system cannot stop a process for a while")
+		} else if err != nil {
 			return err
 		}
-		time.AfterFunc(standstill, func() { goOn(i.Process()) }) // of one that has ended it is an error, and no matter
+		time.AfterFunc(standstill, func() { proc.Continue(i.Process()) }) // fails harmlessly if it has exited
 		return nil
 	}
 	return wanted("do: kill or stop")

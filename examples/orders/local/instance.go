@@ -1,7 +1,6 @@
 package local
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -14,15 +13,16 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // Instance is a process of the service.
 type Instance struct {
 	Addr string // host and port that it listens on
 
-	cmd   *exec.Cmd
-	ended chan struct{}
-	err   error // how it ended, once it has
+	process *proc.Process
+	stderr  strings.Builder // read only after the process has exited
 
 	mu    sync.Mutex // guards what follows
 	lines []Line
@@ -39,42 +39,16 @@ func StartInstance(ctx context.Context, tell func(Line), args ...string) (*Insta
 	if err != nil {
 		return nil, err
 	}
-	i := &Instance{cmd: exec.Command(program, args...), ended: make(chan struct{}), more: make(chan struct{})}
-	i.cmd.SysProcAttr = child()
-	out, err := i.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	var complaint strings.Builder
-	i.cmd.Stderr = &complaint
-	started := make(chan error, 1)
-	go func() { // ends with the process; Wait waits for it
-		// What ends the child with its parent looks at the thread that started it.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := i.cmd.Start()
-		started <- err
-		if err != nil {
-			return
+	i := &Instance{more: make(chan struct{})}
+	cmd := exec.Command(program, args...)
+	cmd.Stderr = &i.stderr
+	cmd.Stdout = &logWriter{emit: func(line Line) {
+		if tell != nil {
+			tell(line)
 		}
-		for scan := bufio.NewScanner(out); scan.Scan(); {
-			line := Line{}
-			read := json.NewDecoder(bytes.NewReader(scan.Bytes()))
-			read.UseNumber() // a fence has more digits than a float64
-			if read.Decode(&line) != nil {
-				line["msg"] = scan.Text()
-			}
-			if tell != nil {
-				tell(line)
-			}
-			i.add(line)
-		}
-		if i.err = i.cmd.Wait(); complaint.Len() > 0 {
-			i.err = errors.Join(i.err, errors.New(strings.TrimSpace(complaint.String())))
-		}
-		close(i.ended)
-	}()
-	if err := <-started; err != nil {
+		i.add(line)
+	}}
+	if i.process, err = proc.Start(cmd, syscall.SIGKILL); err != nil {
 		return nil, err
 	}
 	line, err := i.Await(ctx, func(l Line) bool { return l["msg"] == "listening" })
@@ -84,6 +58,30 @@ func StartInstance(ctx context.Context, tell func(Line), args ...string) (*Insta
 	}
 	i.Addr, _ = line["addr"].(string)
 	return i, nil
+}
+
+// A logWriter decodes JSON log lines and calls emit for each complete one.
+type logWriter struct {
+	emit    func(Line)
+	partial []byte
+}
+
+func (w *logWriter) Write(b []byte) (int, error) {
+	w.partial = append(w.partial, b...)
+	for {
+		text, rest, complete := bytes.Cut(w.partial, []byte("\n"))
+		if !complete {
+			return len(b), nil
+		}
+		w.partial = rest
+		line := Line{}
+		decoder := json.NewDecoder(bytes.NewReader(text))
+		decoder.UseNumber() // a fencing token has more digits than a float64
+		if decoder.Decode(&line) != nil {
+			line["msg"] = string(text)
+		}
+		w.emit(line)
+	}
 }
 
 func (i *Instance) add(line Line) {
@@ -112,12 +110,12 @@ func (i *Instance) Await(ctx context.Context, is func(Line) bool) (Line, error) 
 		}
 		select {
 		case <-more:
-		case <-i.ended:
+		case <-i.Ended():
 			i.mu.Lock()
 			left := len(i.lines) > seen
 			i.mu.Unlock()
 			if !left {
-				return nil, fmt.Errorf("the process ended: %w", i.err)
+				return nil, fmt.Errorf("the process ended: %w", i.Err())
 			}
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -139,26 +137,33 @@ func (i *Instance) Lines(is func(Line) bool) []Line {
 }
 
 // Process is for signals.
-func (i *Instance) Process() *os.Process { return i.cmd.Process }
+func (i *Instance) Process() *os.Process { return i.process.OS() }
 
 // Ended is closed when the process is gone.
-func (i *Instance) Ended() <-chan struct{} { return i.ended }
+func (i *Instance) Ended() <-chan struct{} { return i.process.Done() }
 
-// Err is how it ended. It is for after that.
-func (i *Instance) Err() error { return i.err }
+// Err returns the process's exit error, joined with its standard error output.
+// It returns nil until Ended is closed.
+func (i *Instance) Err() error {
+	if i.process.Running() {
+		return nil
+	}
+	err := i.process.Wait()
+	if i.stderr.Len() > 0 {
+		err = errors.Join(err, errors.New(strings.TrimSpace(i.stderr.String())))
+	}
+	return err
+}
 
 // Kill ends the process at once and waits until it is gone.
-func (i *Instance) Kill() {
-	i.cmd.Process.Kill()
-	<-i.ended
-}
+func (i *Instance) Kill() { i.process.Kill() }
 
 // Close asks the process to end, and kills it if it has not done so soon.
 func (i *Instance) Close() {
 	// Not an interrupt: one from the terminal may have come already, and a second ends it at once.
-	i.cmd.Process.Signal(syscall.SIGTERM) // which Windows does not have: it is killed there
+	i.process.OS().Signal(syscall.SIGTERM) // which Windows does not have: it is killed there
 	select {
-	case <-i.ended:
+	case <-i.Ended():
 	case <-time.After(closeTime()):
 		i.Kill()
 	}

@@ -1,8 +1,0 @@
-//go:build !unix
-
-package nodes
-
-import "os/exec"
-
-// Apart does nothing: see the file for Unix.
-func Apart(*exec.Cmd) {}
