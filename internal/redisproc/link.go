@@ -8,15 +8,15 @@ import (
 )
 
 // link is one connection through a proxy. For each direction a goroutine reads
-// flights and one delivers them, so that many are under way at once. They end
+// chunks and one delivers them, so that many are under way at once. They end
 // with ctx, which ends when the sockets are closed; Close of the proxy waits.
 type link struct {
 	proxy    *Proxy
 	client   net.Conn
 	ctx      context.Context
 	end      context.CancelFunc
-	requests chan flight
-	replies  chan flight
+	requests chan chunk
+	replies  chan chunk
 
 	// The following is guarded by the proxy's mu.
 	server net.Conn // nil before the first request
@@ -26,8 +26,8 @@ type link struct {
 	silent bool     // all that comes does
 }
 
-// flight is what arrived together: whole values, or an end.
-type flight struct {
+// A chunk holds the RESP values of one read, or marks the end of the stream.
+type chunk struct {
 	due   time.Time
 	parts [][]byte
 	end   bool // nothing follows
@@ -42,11 +42,11 @@ const (
 	muted
 )
 
-// maxFlights bounds what a direction holds in memory.
-const maxFlights = 256
+// maxChunks limits the number of chunks queued in each direction.
+const maxChunks = 256
 
 func newLink(p *Proxy, client net.Conn) *link {
-	l := &link{proxy: p, client: client, requests: make(chan flight, maxFlights), replies: make(chan flight, maxFlights)}
+	l := &link{proxy: p, client: client, requests: make(chan chunk, maxChunks), replies: make(chan chunk, maxChunks)}
 	l.ctx, l.end = context.WithCancel(context.Background())
 	return l
 }
@@ -77,7 +77,7 @@ func (l *link) hangUp() {
 }
 
 // queue is where what goes this way waits until it is due.
-func (l *link) queue(way Way) chan flight {
+func (l *link) queue(way Way) chan chunk {
 	if way == Requests {
 		return l.requests
 	}
@@ -87,25 +87,25 @@ func (l *link) queue(way Way) chan flight {
 // read takes what comes from one end, and notes when it is due at the other.
 func (l *link) read(from net.Conn, way Way) {
 	var rest []byte
-	chunk := make([]byte, 64<<10)
+	buf := make([]byte, 64<<10)
 	for {
-		n, err := from.Read(chunk)
-		// A copy, as the flights still use what came before.
-		parts, left := frames(append(append([]byte(nil), rest...), chunk[:n]...))
+		n, err := from.Read(buf)
+		// Copy, because queued chunks still refer to earlier data.
+		parts, left := frames(append(append([]byte(nil), rest...), buf[:n]...))
 		if rest = left; err != nil && len(rest) > 0 {
 			parts, rest = append(parts, rest), nil // it broke off there, and so it passes
 		}
 		if len(parts) > 0 {
-			f := flight{due: l.due(way, len(parts)), parts: parts}
+			c := chunk{due: l.due(way, len(parts)), parts: parts}
 			if way == Replies {
-				f = l.answer(f)
+				c = l.answer(c)
 			}
-			if !l.put(way, f) || f.end {
+			if !l.put(way, c) || c.end {
 				return
 			}
 		}
 		if err != nil {
-			l.put(way, flight{due: l.due(way, 0), end: true})
+			l.put(way, chunk{due: l.due(way, 0), end: true})
 			return
 		}
 	}
@@ -127,22 +127,22 @@ func (l *link) due(way Way, values int) time.Time {
 	return time.Now().Add(delay + p.trip/2)
 }
 
-func (l *link) put(way Way, f flight) bool {
+func (l *link) put(way Way, c chunk) bool {
 	select {
-	case l.queue(way) <- f:
+	case l.queue(way) <- c:
 		return true
 	case <-l.ctx.Done():
 		return false
 	}
 }
 
-// answer takes from a flight of replies those that are not to arrive.
-func (l *link) answer(f flight) flight {
+// answer removes lost and muted replies from c.
+func (l *link) answer(c chunk) chunk {
 	p := l.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var parts [][]byte
-	for _, reply := range f.parts {
+	for _, reply := range c.parts {
 		of := answered
 		if reply[0] != '>' && len(l.asked) > 0 { // a push answers nobody
 			of, l.asked = l.asked[0], l.asked[1:]
@@ -154,11 +154,11 @@ func (l *link) answer(f flight) flight {
 			p.tally.Muted++
 		case lost:
 			p.tally.Lost++
-			f.end = f.end || len(l.asked) == 0
+			c.end = c.end || len(l.asked) == 0
 		}
 	}
-	f.parts = parts
-	return f
+	c.parts = parts
+	return c
 }
 
 // deliver takes what goes this way to its end when it is due.
@@ -166,41 +166,41 @@ func (l *link) deliver(way Way) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		var f flight
+		var c chunk
 		select {
-		case f = <-l.queue(way):
+		case c = <-l.queue(way):
 		case <-l.ctx.Done():
 			return
 		}
-		timer.Reset(time.Until(f.due))
+		timer.Reset(time.Until(c.due))
 		select {
 		case <-timer.C:
 		case <-l.ctx.Done():
 			return
 		}
-		if through, open := l.passes(f, way); !open {
+		if through, open := l.passes(c, way); !open {
 			return
 		} else if !through {
 			continue
 		}
 		if way == Replies {
-			l.toClient(f)
+			l.toClient(c)
 		} else {
-			l.toServer(f)
+			l.toServer(c)
 		}
 	}
 }
 
 // passes waits at a hold. Not through is what falls into a hole, and not open the
 // link when it has ended meanwhile.
-func (l *link) passes(f flight, way Way) (through, open bool) {
+func (l *link) passes(c chunk, way Way) (through, open bool) {
 	p := l.proxy
 	for first := true; ; first = false {
 		p.mu.Lock()
 		hole, hold, changed := l.silent || p.holes&way != 0, p.holds&way != 0, p.changed
 		if hole {
 			l.gap = true
-			for _, part := range f.parts {
+			for _, part := range c.parts {
 				p.tally.Swallowed += len(part)
 			}
 		} else if hold && first {
@@ -218,25 +218,25 @@ func (l *link) passes(f flight, way Way) (through, open bool) {
 	}
 }
 
-// toClient delivers a flight of replies.
-func (l *link) toClient(f flight) {
-	l.client.Write(bytes.Join(f.parts, nil)) // lost if the client has gone
-	if f.end {
+// toClient delivers a chunk of replies.
+func (l *link) toClient(c chunk) {
+	l.client.Write(bytes.Join(c.parts, nil)) // lost if the client has gone
+	if c.end {
 		l.proxy.mu.Lock()
 		defer l.proxy.mu.Unlock()
 		l.hangUp()
 	}
 }
 
-// toServer delivers a flight of requests, and decides what becomes of each.
-func (l *link) toServer(f flight) {
-	if !l.reach(f.end) {
+// toServer delivers a chunk of requests, and decides what becomes of each.
+func (l *link) toServer(c chunk) {
+	if !l.reach(c.end) {
 		return
 	}
 	var requests []byte
 	p := l.proxy
 	p.mu.Lock()
-	for _, request := range f.parts {
+	for _, request := range c.parts {
 		of := answered
 		switch {
 		case p.lose.take(request):
@@ -253,7 +253,7 @@ func (l *link) toServer(f flight) {
 	p.mu.Unlock()
 	// At once, so that the server does not answer the first of them alone.
 	server.Write(requests) // lost if the server has gone
-	if f.end {
+	if c.end {
 		server.(*net.TCPConn).CloseWrite()
 	}
 }

@@ -13,9 +13,8 @@ import (
 //
 // It reads RESP without TLS, so a request is a command, however many arrive
 // together, and each must have one answer: no subscriptions, no CLIENT REPLY.
-// What arrives together passes together. Nothing overtakes anything in its
-// direction. At most 256 such flights are under way in a direction; then whoever
-// sends has to wait.
+// Values that are read together are forwarded together, as one chunk. Each
+// direction preserves order, and blocks the sender once 256 chunks are queued.
 //
 // Faults add up, and each lasts until it is replaced by another of its kind or
 // healed. The methods may be called from several goroutines at once.
@@ -53,7 +52,7 @@ type Tally struct {
 	Forgotten int // connections that have gone silent
 	Refused   int // connections reset as soon as they were made
 	Swallowed int // bytes that have fallen into a hole
-	Held      int // flights that have been stopped by a hold, at the head of their queue
+	Held      int // chunks that Hold blocked at the head of their queue
 	Late      int // requests that were made late
 	Lagged    int // replies that were made late
 	Lost      int // requests that ran on connections that ended instead of an answer
