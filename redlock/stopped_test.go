@@ -92,8 +92,9 @@ func stopAndGo(t *testing.T, cycles int, control bool) (total tally) {
 	var wg sync.WaitGroup
 	for team := range teams {
 		s := startServer(t, redisproc.Options{})
+		proxy := proxyTo(t, s)
 		wg.Go(func() {
-			n := (&stopped{realServer: s, draw: rand.New(rand.NewPCG(1, uint64(team)))}).run(t, cycles/teams, control)
+			n := (&stopped{realServer: s, proxy: proxy, draw: rand.New(rand.NewPCG(1, uint64(team)))}).run(t, cycles/teams, control)
 			mu.Lock()
 			defer mu.Unlock()
 			total.cycles += n.cycles
@@ -110,14 +111,14 @@ func stopAndGo(t *testing.T, cycles int, control bool) (total tally) {
 // stopped is a real server that is not there all the time.
 type stopped struct {
 	*realServer
-	link slowLink
-	draw *rand.Rand
-	lane *lane.Lane
+	proxy *redisproc.Proxy
+	draw  *rand.Rand
+	lane  *lane.Lane
 }
 
 // run has a Locker lock on three nodes of which the server is one.
 func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
-	s.options.Dialer = s.link.dial
+	s.options.Addr = s.proxy.Addr()
 	node := s.node()
 	if control {
 		node = sparing{node}
@@ -132,7 +133,6 @@ func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 		t.Error(err)
 		return n
 	}
-	defer s.link.conns.Wait()
 	defer shut(t, l)
 	s.lane = l.lanes[0]
 	cycle(t, l, "warm")
@@ -176,7 +176,7 @@ func (s *stopped) disturb(t *testing.T, l *Locker, name string) (keys []string, 
 	if stop && before {
 		halt()
 	}
-	s.link.set(random(150*time.Millisecond) * time.Duration(s.draw.IntN(2)))
+	s.proxy.Late(random(150*time.Millisecond) * time.Duration(s.draw.IntN(2)))
 	for j := range 1 + s.draw.IntN(3) {
 		keys = append(keys, fmt.Sprint(name, "/", j))
 		// On a busy machine the others may be late too. What is undone then must leave
@@ -196,7 +196,7 @@ func (s *stopped) disturb(t *testing.T, l *Locker, name string) (keys []string, 
 	if stop && !before {
 		halt()
 	}
-	s.link.set(0)
+	s.proxy.Late(0)
 	time.Sleep(random(100 * time.Millisecond))
 	if stop {
 		if err := s.Cont(); err != nil {
@@ -213,7 +213,7 @@ func (s *stopped) settle(ctx context.Context) bool {
 		queued, due, open := peek(s.lane)
 		return s.lane.Standing(clock.System{}.Now()) == nil && queued+due+open == 0
 	}
-	for !idle() || !s.link.clear() {
+	for !idle() || s.proxy.Pending() > 0 {
 		if ctx.Err() != nil {
 			return false
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,6 +18,7 @@ type link struct {
 	end      context.CancelFunc
 	requests chan chunk
 	replies  chan chunk
+	pending  atomic.Int64 // see Proxy.Pending
 
 	// The following is guarded by the proxy's mu.
 	server net.Conn // nil before the first request
@@ -96,6 +98,9 @@ func (l *link) read(from net.Conn, way Way) {
 			parts, rest = append(parts, rest), nil // it broke off there, and so it passes
 		}
 		if len(parts) > 0 {
+			if way == Requests {
+				l.pending.Add(int64(len(parts)))
+			}
 			c := chunk{due: l.due(way, len(parts)), parts: parts}
 			if way == Replies {
 				c = l.answer(c)
@@ -178,15 +183,17 @@ func (l *link) deliver(way Way) {
 		case <-l.ctx.Done():
 			return
 		}
-		if through, open := l.passes(c, way); !open {
+		through, open := l.passes(c, way)
+		switch {
+		case !open:
 			return
-		} else if !through {
-			continue
-		}
-		if way == Replies {
+		case through && way == Replies:
 			l.toClient(c)
-		} else {
+		case through:
 			l.toServer(c)
+		}
+		if way == Requests {
+			l.pending.Add(-int64(len(c.parts)))
 		}
 	}
 }

@@ -197,6 +197,18 @@ func (p *Proxy) Tally() Tally {
 	return p.tally
 }
 
+// Pending returns the number of requests that the proxy has read and has not yet
+// forwarded or dropped, including those of clients that have disconnected.
+func (p *Proxy) Pending() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n := 0
+	for l := range p.links {
+		n += int(l.pending.Load())
+	}
+	return n
+}
+
 // Close resets all connections, accepts no more, and returns when nothing of the
 // proxy runs any longer. Closing twice is harmless.
 func (p *Proxy) Close() {

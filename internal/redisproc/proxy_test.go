@@ -258,6 +258,35 @@ func TestLateRequestsArriveWhenTheirClientHasGone(t *testing.T) {
 	}
 }
 
+func TestPendingCountsRequestsUntilForwardedOrDropped(t *testing.T) {
+	for name, finish := range map[string]func(*Proxy){
+		"heal":  (*Proxy).Heal,
+		"reset": (*Proxy).Reset,
+		"hole":  func(p *Proxy) { p.Hole(Requests) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, far, _ := behindProxy(t)
+			waitPending := func(want int) {
+				t.Helper()
+				for deadline := time.Now().Add(hang); p.Pending() != want; time.Sleep(time.Millisecond) {
+					if time.Now().After(deadline) {
+						t.Fatalf("Pending = %d, want %d", p.Pending(), want)
+					}
+				}
+			}
+			p.Hold(Requests)
+			far.send("PING")
+			far.send("PING")
+			if name != "heal" { // with "heal", closing would also clear the count
+				far.conn.Close()
+			}
+			waitPending(2)
+			finish(p)
+			waitPending(0)
+		})
+	}
+}
+
 func TestLostRequestHasRunOnceAndItsConnectionEnds(t *testing.T) {
 	p, far, near := behindProxy(t)
 	near.ask("SET", "k", "5")
