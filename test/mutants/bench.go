@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // bench is where mutants are tried.
@@ -137,32 +139,23 @@ func (b *bench) run(t trial, program string) (output string, status int, err err
 	return out.String(), 0, err
 }
 
-// each calls do for 0 to n-1, a few at once, and then after for each in order, as
-// soon as all before it are done. It returns when all are.
+// each calls do for 0 to n-1, with at most atOnce calls in progress. It calls
+// after(i) in order, as soon as do has returned for 0 to i, and waits for all calls.
 func each(n, atOnce int, do, after func(i int)) {
-	done := make([]chan struct{}, n)
-	for i := range done {
-		done[i] = make(chan struct{})
-	}
-	next := make(chan int)
-	var workers sync.WaitGroup
-	for range max(1, atOnce) {
-		workers.Go(func() {
-			for i := range next {
-				do(i)
-				close(done[i])
+	var group errgroup.Group
+	group.SetLimit(max(1, atOnce))
+	var mu sync.Mutex // guards done and next
+	done, next := make([]bool, n), 0
+	for i := range n {
+		group.Go(func() error {
+			do(i)
+			mu.Lock()
+			defer mu.Unlock()
+			for done[i] = true; next < n && done[next]; next++ {
+				after(next)
 			}
+			return nil
 		})
 	}
-	workers.Go(func() {
-		defer close(next)
-		for i := range n {
-			next <- i
-		}
-	})
-	for i := range done {
-		<-done[i]
-		after(i)
-	}
-	workers.Wait()
+	group.Wait()
 }

@@ -11,26 +11,19 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 )
 
 // abreast does something n times, a few at a time: drills mostly wait.
 func abreast(n int, do func(int)) {
-	const width = 3
-	next := make(chan int)
-	var all sync.WaitGroup
-	for range width {
-		all.Go(func() {
-			for i := range next {
-				do(i)
-			}
-		})
-	}
+	var group errgroup.Group
+	group.SetLimit(3)
 	for i := range n {
-		next <- i
+		group.Go(func() error { do(i); return nil })
 	}
-	close(next)
-	all.Wait()
+	group.Wait()
 }
 
 // UsageError is what somebody typed.
