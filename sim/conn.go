@@ -61,7 +61,12 @@ const (
 )
 
 // Peer implements redlock.Conn.
-func (c *conn) Peer() redlock.Peer { return c.peer }
+func (c *conn) Peer() redlock.Peer {
+	if c.link.node.unidentified() {
+		return redlock.Peer{RoundTrip: c.peer.RoundTrip}
+	}
+	return c.peer
+}
 
 // Gather implements redlock.Conn: it returns when nothing else moves in the world.
 func (c *conn) Gather() {

@@ -24,6 +24,7 @@
 //	callers                     # the workload of DrawCallers
 //	zones                       # each client is near one node and far from the rest
 //	nodes 5                     # also clients, keys, workers, acts; before lines that name them
+//	unidentified 2              # n1 and n2 report no IDs or uptime; sets AllowUnidentified
 //	ttl 1s                      # also maxttl, timeout, skew, near, far, delay
 //	slow 0.1                    # a share of requests; also lost, mute, twice
 //	at 10ms c1 acquire stock    # also try, keep, extend, write, release

@@ -28,7 +28,7 @@ func (w *world) epilogue() {
 	if !p.Timely { // the limit of a call is set by a clock that may run at half its rate then
 		wait += p.limit()
 	}
-	if w.counts["nokill"] > 0 { // then releases are repeated until nothing old can come any more
+	if w.counts["nokill"] > 0 || p.Unidentified > 0 { // then releases are repeated until nothing old can come any more
 		wait += 2 * p.MaxTTL // an extension may come at the key's last moment
 	}
 	w.pass(wait)

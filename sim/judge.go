@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ type judge struct {
 	byToken    map[redlock.Token]*hold
 	releases   map[release]*conn // the latest on which it came
 	holds      []*hold           // all
+	ended      []*hold           // leases whose Remaining must stay zero
 	store      history.Store
 	appends    []history.Append
 	violations []string
@@ -100,6 +102,9 @@ func (j *judge) granted(h *hold) {
 	w.say("%s holds %s for %v, fence %d, token %s", h.client.name, h.name, h.left, h.fence, h.digest)
 	if h.left <= 0 {
 		w.violates("%s holds nothing: its acquire of %s has succeeded, and its lease is over", h.client.name, h.name)
+	}
+	if h.fence.Valid() != p.Fenced && !p.Callers {
+		w.violates("%s holds %s with fence %d, and Fenced is %t", h.client.name, h.name, h.fence, p.Fenced)
 	}
 	if p.exclusive() {
 		j.alone(r, h)
@@ -231,10 +236,25 @@ func (j *judge) lost(c *client, e redlock.LostEvent) {
 	}
 	h.outvoted = errors.Is(e.Err, redlock.ErrLost) && strings.Contains(e.Err.Error(), "majority")
 	h.lost = max(w.now, 1)
+	j.ended = append(j.ended, h)
 	for _, k := range c.workers {
 		if k.heeds == h && k.asleep {
 			k.rest.at = w.now + 1
 			w.agenda.set(&k.rest)
+		}
+	}
+}
+
+// checkEndedLeases checks that Remaining never rises from zero. It leaves other
+// leases alone, because Remaining ends an expired lease and would hide a watchdog
+// that failed to. The driver calls it while all goroutines are blocked, and
+// without world.mu, because Remaining can call hooks.
+func (j *judge) checkEndedLeases() {
+	for i, h := range j.ended {
+		if left := h.lease.Remaining(); left != 0 {
+			h.client.violates("ended lease on %s has %v remaining", h.name, left)
+			j.ended = slices.Delete(j.ended, i, i+1) // report it once
+			return
 		}
 	}
 }

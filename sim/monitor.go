@@ -24,7 +24,7 @@ func (j *judge) did(n *node, on *conn, op *redlock.Op) {
 	case setsToken(op) && op.Reply.Vote == quorum.Granted:
 		// Where no connection can be killed, releases are repeated instead.
 		later := j.releases[release{n, c, op.Token}]
-		if later != nil && later.run == on.run && later.peer.ID > on.peer.ID && w.counts["nokill"] == 0 {
+		if later != nil && later.run == on.run && later.peer.ID > on.peer.ID && w.counts["nokill"] == 0 && !n.unidentified() {
 			w.violates("%s has %s with token %s, which %s has released there before, on a later connection", n.name, op.Key, op.Token.Digest(), c.name)
 		}
 	case op.Kind == redlock.OpRelease:

@@ -60,6 +60,12 @@ type Plan struct {
 	// Callers replaces the default workload with simultaneous calls, redelivered
 	// hand-overs and Close during work, and checks the results of those calls.
 	Callers bool
+
+	// Unidentified is the number of nodes, starting with the first, that report no
+	// connection ID, run ID or uptime. If it is positive, clients set
+	// Config.AllowUnidentified. They cannot detect restarts of these nodes, so
+	// Draw sets it only together with Durable.
+	Unidentified int
 }
 
 // Weather is what happens to any request now and then.
@@ -113,6 +119,7 @@ func (p *Plan) config() redlock.Config {
 	return redlock.Config{
 		TTL: p.TTL, MaxTTL: p.MaxTTL, MaxHold: p.MaxHold, NodeTimeout: p.Timeout,
 		Fenced: p.Fenced, FenceTTL: max(61*time.Second, 10*p.MaxTTL), DurableNodes: p.Durable, KeyPrefix: prefix,
+		AllowUnidentified: p.Unidentified > 0,
 	}
 }
 
@@ -163,6 +170,9 @@ func Draw(seed uint64) Plan {
 	p.Long = pick(&d, 0.03, 0.2, 0.7)
 	p.Length = d.about(p.beat(), 9*time.Second)
 	p.Weather = drawWeather(&d, p.nodeTimeout(p.TTL))
+	if d := dice(mix(seed)).on(forUnidentified); p.Durable && d.chance(0.15) {
+		p.Unidentified = 1 + d.below(p.Nodes)
+	}
 	p.Faults = drawFaults(&p)
 	return p
 }

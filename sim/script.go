@@ -22,6 +22,9 @@ func (p Plan) String() string {
 	line("clients %d", p.Clients)
 	line("keys %d", p.Keys)
 	line("workers %d", max(1, p.Workers))
+	if p.Unidentified > 0 {
+		line("unidentified %d", p.Unidentified)
+	}
 	for _, flag := range p.flags() {
 		if *flag.is {
 			line("%s", flag.name)
@@ -73,7 +76,10 @@ func (p *Plan) shares() []setting[float64] {
 }
 
 func (p *Plan) numbers() []setting[int] {
-	return []setting[int]{{"nodes", &p.Nodes}, {"clients", &p.Clients}, {"keys", &p.Keys}, {"workers", &p.Workers}, {"acts", &p.Acts}}
+	return []setting[int]{
+		{"nodes", &p.Nodes}, {"clients", &p.Clients}, {"keys", &p.Keys}, {"workers", &p.Workers}, {"acts", &p.Acts},
+		{"unidentified", &p.Unidentified},
+	}
 }
 
 // Parse reads a script. What it does not set is as for three nodes and two clients

@@ -72,6 +72,9 @@ func (n *node) setClock(rate float64, step time.Duration) {
 	}
 }
 
+// unidentified reports whether n is one of the nodes of Plan.Unidentified.
+func (n *node) unidentified() bool { return n.id < n.world.plan.Unidentified }
+
 // uptime is as INFO says it.
 func (n *node) uptime() time.Duration {
 	return (n.wall().Truncate(time.Second) - n.booted.Truncate(time.Second))
@@ -94,6 +97,9 @@ func (n *node) reads(r *request) {
 	switch r.kind {
 	case asksHello:
 		n.lastID++
+		if n.unidentified() {
+			w.count("unidentified")
+		}
 		c.peer = redlock.Peer{ID: n.lastID, RunID: fmt.Sprintf("%s-%d", n.name, n.run), Uptime: n.uptime()}
 		w.say("%s is connected to by %s: %+v", n.name, c.link.client.name, c.peer)
 	case asksEnd:

@@ -40,6 +40,11 @@ func (p Plan) shorter() (all []Plan) {
 		q.MaxHold = 0
 		all = append(all, q)
 	}
+	if p.Unidentified > 0 {
+		q := p
+		q.Unidentified--
+		all = append(all, q)
+	}
 	if p.Acts > 1 {
 		q := p
 		q.Acts--

@@ -24,10 +24,22 @@ var (
 
 // TestSwarmHoldsNoKeyTwice runs schedules until one violates something. It says so
 // with the command that runs that one again, and with what of it is enough.
-func TestSwarmHoldsNoKeyTwice(t *testing.T) { runSwarm(t, Draw) }
+func TestSwarmHoldsNoKeyTwice(t *testing.T) { runSwarm(t, Draw, "unidentified") }
+
+// Draw never picks two nodes, where a quorum requires both.
+func TestTwoNodesKeepGuarantees(t *testing.T) {
+	for seed := range uint64(100 / slower) {
+		p := Draw(seed)
+		p.Nodes = 2
+		p.Faults = drawFaults(&p)
+		if r := Run(t, p); len(r.Violations) > 0 {
+			t.Fatalf("violations %q in this plan:\n%s", r.Violations, p)
+		}
+	}
+}
 
 func TestSwarmKeepsCallerGuarantees(t *testing.T) {
-	runSwarm(t, DrawCallers, "close during work", "rejected takeover")
+	runSwarm(t, DrawCallers, "close during work", "rejected takeover", "unidentified")
 }
 
 // runSwarm runs the plans of draw. A long run must include every kind of fault,

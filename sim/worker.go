@@ -145,8 +145,11 @@ func (c *worker) act(d *dice) {
 	switch d.below(5) {
 	case 0:
 		c.timed("Do", -1, func() error {
-			began := c.world.clockNow()
+			// Limit the time before and after the function, but not the function itself.
+			began, stop := c.world.clockNow(), c.startTimer("Do's acquire", patience+timeout)
+			defer func() { stop() }()
 			return locker.Do(ctx, name, func(_ context.Context, lease *redlock.Lease) error {
+				stop()
 				h := c.won(lease, name, began, timeout)
 				h.kept, h.long = true, d.chance(p.Long)
 				c.hold(d, h)
@@ -154,6 +157,7 @@ func (c *worker) act(d *dice) {
 					c.release(h)
 				}
 				c.releasing(h)
+				stop = c.startTimer("Do's release", timeout)
 				return nil
 			})
 		})
@@ -172,7 +176,9 @@ func (c *worker) keep(d *dice, name string, timeout, limit time.Duration, get fu
 		limit += dialTimeout
 	}
 	err := c.timed("acquire", limit, func() (err error) {
-		lease, err = get()
+		if lease, err = get(); lease != nil && err != nil {
+			c.violates("acquire returned both a lease and %v", err)
+		}
 		return err
 	})
 	if err != nil {
@@ -234,6 +240,7 @@ func (c *worker) release(h *hold) {
 	w := c.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.judge.ended = append(w.judge.ended, h)
 	if err == nil && !c.gone {
 		w.judge.released(h)
 	}
@@ -242,28 +249,44 @@ func (c *worker) release(h *hold) {
 // pause lets the library's own goroutines come to rest before the worker goes on.
 func (c *worker) pause(d *dice) { c.sleep(d.between(1, 20*time.Microsecond)) }
 
-// timed makes a call, and checks how long it took, by the process's clock and
-// without the time in which it was halted. A negative limit is none.
+// timed makes a call and traces its result. It checks the duration as startTimer
+// does, and that an error belongs to one of the documented classes.
 func (c *worker) timed(what string, limit time.Duration, call func() error) error {
 	w := c.world
-	w.mu.Lock()
-	began, away := w.now, c.away
-	w.mu.Unlock()
+	stop := c.startTimer(what, limit)
 	err := call()
+	took := stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if c.gone {
 		return errHungUp
 	}
-	took := w.now - began - (c.away - away)
 	w.trace.add(trResult, uint64(c.id), hashOf(what), class(err))
 	w.say("%s %s: %v (after %v)", c.name, what, err, took)
-	// A hundredth for a clock whose rate has changed, and what it may take to go on
-	// after a halt.
-	if limit >= 0 && c.clock.real(limit)*101/100+50*time.Microsecond < took && w.plan.Timely {
-		w.violates("%s: %s took %v, want %v at most", c.name, what, took, limit)
+	if class(err) == classOther {
+		w.violates("%s: wrong cause: %s returned %v", c.name, what, err)
 	}
 	return err
+}
+
+// startTimer starts to measure a call. stop returns the elapsed time, excluding
+// pauses of the process, and checks it against limit on the process's clock. A
+// negative limit disables the check.
+func (c *worker) startTimer(what string, limit time.Duration) (stop func() time.Duration) {
+	w := c.world
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	began, away := w.now, c.away
+	return func() time.Duration {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		took := w.now - began - (c.away - away)
+		// Allow 1% for a change of the clock's rate, and 50µs to resume after a pause.
+		if limit >= 0 && c.clock.real(limit)*101/100+50*time.Microsecond < took && w.plan.Timely && !c.gone {
+			w.violates("%s: %s took %v, want %v at most", c.name, what, took, limit)
+		}
+		return took
+	}
 }
 
 // won registers a lease.

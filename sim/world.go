@@ -29,6 +29,7 @@ const (
 	forSkew
 	forDistance
 	forCallers
+	forUnidentified
 )
 
 // Which of two events at one nanosecond comes first.
@@ -168,6 +169,7 @@ func (w *world) play() {
 func (w *world) drive(done func() bool) {
 	for {
 		w.settle()
+		w.judge.checkEndedLeases()
 		for moved := false; !moved; {
 			if done() {
 				return

@@ -77,6 +77,7 @@ var invariants = []invariant{
 	{"C4", "functions overlap", regexp.MustCompile(`^functions overlap`)},
 	{"I1", "two hold a key", regexp.MustCompile(`^two hold|^two holders at once`)},
 	{"I1", "a context outlives its lease", regexp.MustCompile(`context has not ended`)},
+	{"I1", "an ended lease is valid again", regexp.MustCompile(`ended lease on`)},
 	{"I2", "a lease is on too few nodes", regexp.MustCompile(`nodes of \d+ have it$|holds \S+ by \d+ nodes of|holds nothing`)},
 	{"I10", "a node in quarantine decides", regexp.MustCompile(`of them in quarantine`)},
 	{"I3", "a fence goes back, or comes twice", regexp.MustCompile(`^a fence went back|^one fence for two leases`)},
