@@ -1,0 +1,273 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+const (
+	crowd  = 100 // goroutines after the busy key
+	cycles = 100 // of other keys
+)
+
+// tally is what became of cycles that were due at a fixed rate.
+type tally struct {
+	done int
+	p99  time.Duration // until an acquire has returned, from when it was due
+}
+
+// besides counts cycles of keys that nobody else wants, in a process of which so many
+// goroutines try a key that another process holds, each again after 4 ms at most. The
+// way to each node and back takes exactly trip.
+func besides(t *testing.T, goroutines int, trip time.Duration) (sum tally) {
+	t.Helper()
+	p, err := Parse(fmt.Sprintf("seed 1\nnodes 3\nclients 2\nworkers %d\nttl 10s\nmaxttl 10s\ndelay 0s\nnear %v\nfar %v", 1+crowd+cycles, trip, trip))
+	if err != nil {
+		t.Fatal(err)
+	}
+	run(t, p, func(w *world) {
+		ctx := context.Background()
+		w.all(func(c *worker) { c.locker.Inspect(ctx, "connected") })
+		here, there := w.clients[0], w.clients[1]
+		w.call(func() {
+			if _, err := there.locker.TryAcquire(ctx, "busy"); err != nil {
+				t.Error(err)
+			}
+		})
+		began := w.now
+		// Somewhat longer than a cycle, so that few flights are needed at once.
+		every := max(time.Millisecond, trip*146/100)
+		var waits []time.Duration
+		left := cycles
+		goesOn := func() bool {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return left > 0
+		}
+		for _, c := range here.workers[1 : 1+goroutines] {
+			d := w.dice.on(forWork, uint64(c.number))
+			go func() {
+				for goesOn() {
+					c.sleep(d.between(0, 4*time.Millisecond))
+					if lease, err := c.locker.TryAcquire(ctx, "busy"); err == nil {
+						t.Error("two hold the busy key")
+						lease.Release(ctx)
+					}
+				}
+			}()
+		}
+		for i, c := range here.workers[1+crowd:] {
+			go func() {
+				due := time.Duration(i+1) * every
+				c.sleep(due)
+				lease, err := c.locker.TryAcquire(ctx, fmt.Sprint("own", i))
+				wait := w.clockNow() - began - due
+				if err == nil {
+					err = lease.Release(ctx)
+				}
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				left--
+				if err == nil {
+					sum.done++
+				}
+				waits = append(waits, wait)
+			}()
+		}
+		w.drive(func() bool { return left == 0 })
+		slices.Sort(waits)
+		sum.p99 = waits[len(waits)*99/100-1]
+	})
+	return sum
+}
+
+// run has do play in the world of a plan whose clients have a Locker, and no work.
+func run(t *testing.T, p Plan, do func(w *world)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(p)
+		for _, c := range w.clients {
+			c.open()
+		}
+		do(w)
+		w.pass(100 * time.Millisecond)
+		w.close()
+		for _, v := range w.judge.violations {
+			t.Error(v)
+		}
+	})
+}
+
+// A key that another process holds costs those who want it, and nobody else: with a
+// hundred goroutines after it the other keys of the process are had at least 0.9 times as
+// often, and the slowest in a hundred within a tenth of the time more, or a tenth of a
+// millisecond.
+func TestABusyKeyDelaysNoOther(t *testing.T) {
+	const loopback = 50 * time.Microsecond
+	for _, trip := range []time.Duration{loopback, time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond} {
+		t.Run(trip.String(), func(t *testing.T) {
+			without, with := besides(t, 0, trip), besides(t, crowd, trip)
+			t.Logf("of %d cycles %d without the busy key, %d with it; p99 %v and %v", cycles, without.done, with.done, without.p99, with.p99)
+			if without.done < cycles {
+				t.Errorf("%d of %d cycles without the busy key", without.done, cycles)
+			}
+			if 10*with.done < 9*without.done {
+				t.Errorf("%d cycles with the busy key, want 0.9 of %d at least", with.done, without.done)
+			}
+			if limit := without.p99 + max(without.p99/10, 100*time.Microsecond); with.p99 > limit {
+				t.Errorf("p99 is %v with the busy key, want %v at most", with.p99, limit)
+			}
+		})
+	}
+}
+
+// An attempt that was given up is still on its way when the next one for its key is made,
+// which has to wait for it. Who wants another key does not wait, and has it after one
+// round trip.
+func TestAGivenUpAttemptDelaysNoOtherKey(t *testing.T) {
+	const trip = 10 * time.Millisecond
+	p, err := Parse("nodes 3\nclients 1\nworkers 3\ndelay 0s\nnear 10ms\nfar 10ms")
+	if err != nil {
+		t.Fatal(err)
+	}
+	attempts := []struct {
+		key             string
+		after, patience time.Duration
+		took            time.Duration
+		err             error
+	}{
+		{key: "busy", after: 0, patience: trip / 10},
+		{key: "busy", after: trip / 5, patience: time.Second},
+		{key: "other", after: trip / 3, patience: time.Second},
+	}
+	run(t, p, func(w *world) {
+		w.all(func(c *worker) { c.locker.Inspect(context.Background(), "connected") })
+		left := len(attempts)
+		for i, c := range w.clients[0].workers {
+			a := &attempts[i]
+			go func() {
+				c.sleep(a.after)
+				ctx, cancel := c.within(a.patience)
+				defer cancel()
+				began := w.clockNow()
+				_, a.err = c.locker.TryAcquire(ctx, a.key)
+				a.took = w.clockNow() - began
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				left--
+			}()
+		}
+		w.drive(func() bool { return left == 0 })
+	})
+	first, second, other := attempts[0], attempts[1], attempts[2]
+	if !errors.Is(first.err, context.DeadlineExceeded) || second.err != nil || second.took < trip*3/2 {
+		t.Errorf("the second attempt does not wait for one that was given up: %v; %v after %v", first.err, second.err, second.took)
+	}
+	if other.err != nil || other.took > trip*11/10 {
+		t.Errorf("another key: %v after %v, want it after %v", other.err, other.took, trip)
+	}
+}
+
+// lockStep is three rivals, each with a node of its own nearby, who begin in one
+// nanosecond: each has a node before the others, and nobody a quorum.
+func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) Result {
+	t.Helper()
+	script := "timely\nkeeping\nnodes 3\nclients 3\nttl 1s\ndelay 8ms\napart\n" + nodes
+	for c := 1; c <= 3; c++ {
+		script += fmt.Sprintf("at 50ms c%d acquire k 10s\nat 60ms c%d release k\n", c, c)
+	}
+	p, err := Parse(script)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Backoff = backoff
+	r := Run(t, p)
+	for _, v := range r.Violations {
+		t.Error(v)
+	}
+	return r
+}
+
+// TestRivalsInLockStepComeThrough: those who failed together must not try again
+// together (I7). The world draws waits by the seed; here they are the library's.
+func TestRivalsInLockStepComeThrough(t *testing.T) {
+	first, limit := 2*time.Millisecond, 250*time.Millisecond
+	if r := lockStep(t, "terse\n", redlock.FullJitter(first, limit)); r.Grants != 3 {
+		t.Errorf("%d of 3 have come through:\n%q", r.Grants, r.Story)
+	}
+	inStep := func(n int) time.Duration { return min(first<<min(n, 10), limit) }
+	// Lock step it is: where all wait as long, nobody comes through.
+	if r := lockStep(t, "terse\n", inStep); r.Grants != 0 {
+		t.Errorf("%d have come through although nobody is spread:\n%q", r.Grants, r.Story)
+	}
+	// Where nodes say who was before them, rivals ask one node first, and only the
+	// one that it grants asks the others.
+	if r := lockStep(t, "", inStep); r.Grants != 3 {
+		t.Errorf("%d of 3 have come through with a gate:\n%q", r.Grants, r.Story)
+	}
+}
+
+// Goroutines of three processes want some of four keys each, in any order: every one
+// gets what it wants, again and again, and no key has two holders.
+func TestOverlappingSetsComeThrough(t *testing.T) {
+	for seed := *start; seed < *start+uint64(max(1, *seeds/50)); seed++ {
+		p, err := Parse(fmt.Sprintf("seed %d\ntimely\nkeeping\nfenced\nnodes 3\nclients 3\nworkers 3\nttl 1s\nmaxttl 1s\nslow 0.05\nslowest 100ms\nlost 0.01", seed))
+		if err != nil {
+			t.Fatal(err)
+		}
+		run(t, p, func(w *world) {
+			left := 0
+			for _, c := range w.clients {
+				for _, k := range c.workers {
+					left++
+					go func() {
+						d := w.dice.on(forWork, uint64(k.id)|uint64(k.number)<<32)
+						for range 4 {
+							k.takesSeveral(&d)
+							k.sleep(d.between(1, time.Millisecond))
+						}
+						w.mu.Lock()
+						defer w.mu.Unlock()
+						left--
+					}()
+				}
+			}
+			w.drive(func() bool { return left == 0 })
+		})
+	}
+}
+
+// takesSeveral has some keys for a while.
+func (c *worker) takesSeveral(d *dice) {
+	keys := []string{keyName(0), keyName(1), keyName(2), keyName(3)}
+	for i := range keys {
+		j := i + d.below(len(keys)-i)
+		keys[i], keys[j] = keys[j], keys[i]
+	}
+	ctx, cancel := c.within(time.Minute)
+	defer cancel()
+	began := c.world.clockNow()
+	leases, err := c.locker.AcquireAll(ctx, keys[:2+d.below(2)])
+	if err != nil {
+		c.violates("all is well, and several keys cannot be had in a minute: %v", err)
+		return
+	}
+	var holds []*hold
+	for _, name := range keys {
+		if lease := leases[name]; lease != nil {
+			holds = append(holds, c.won(lease, name, began, 0))
+		}
+	}
+	c.sleep(d.between(0, 20*time.Millisecond))
+	for _, h := range holds {
+		c.releasing(h)
+	}
+	leases.Release(ctx)
+}
