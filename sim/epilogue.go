@@ -185,7 +185,7 @@ func (w *world) leftovers(when string) {
 			token := redlock.Token(k.Text)
 			h := w.judge.byToken[token]
 			held := h != nil && h.onNodes(w.now)
-			if o := w.owners[token]; o == nil || !o.gone && !held {
+			if o := w.owners[token]; o == nil || !o.gone && !held && !slices.Contains(n.overdue, token) {
 				w.violates("%s has %s with token %s %s", n.name, name, token, when)
 			}
 		}

@@ -36,6 +36,11 @@ type node struct {
 	noKill  int     // not 0: CLIENT KILL is not permitted
 	fails   []error // not empty: what it answers instead of the first of these
 
+	// overdue lists the tokens that reached an unidentified node more than their TTL
+	// after they were sent. The client cannot kill the old connection and repeats a
+	// release for only one TTL, so these keys may be left to expire.
+	overdue []redlock.Token
+
 	// What it has forgotten.
 	lost     time.Duration // when its process began that had forgotten something
 	forgot   bool
@@ -156,6 +161,9 @@ func (n *node) serves(r *request) bool {
 	for i := range ops {
 		if i == part {
 			break
+		}
+		if n.unidentified() && setsToken(&ops[i]) && w.now-r.sent > ops[i].TTL {
+			n.overdue = append(n.overdue, ops[i].Token)
 		}
 		n.does(c, &ops[i])
 	}
