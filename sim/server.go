@@ -36,6 +36,11 @@ type node struct {
 	noKill  int     // not 0: CLIENT KILL is not permitted
 	fails   []error // not empty: what it answers instead of the first of these
 
+	// overdue lists the tokens that reached an unidentified node more than their TTL
+	// after they were sent. The client cannot kill the old connection and repeats a
+	// release for only one TTL, so these keys may be left to expire.
+	overdue []redlock.Token
+
 	// What it has forgotten.
 	lost     time.Duration // when its process began that had forgotten something
 	forgot   bool
@@ -72,6 +77,9 @@ func (n *node) setClock(rate float64, step time.Duration) {
 	}
 }
 
+// unidentified reports whether n is one of the nodes of Plan.Unidentified.
+func (n *node) unidentified() bool { return n.id < n.world.plan.Unidentified }
+
 // uptime is as INFO says it.
 func (n *node) uptime() time.Duration {
 	return (n.wall().Truncate(time.Second) - n.booted.Truncate(time.Second))
@@ -94,6 +102,9 @@ func (n *node) reads(r *request) {
 	switch r.kind {
 	case asksHello:
 		n.lastID++
+		if n.unidentified() {
+			w.count("unidentified")
+		}
 		c.peer = redlock.Peer{ID: n.lastID, RunID: fmt.Sprintf("%s-%d", n.name, n.run), Uptime: n.uptime()}
 		w.say("%s is connected to by %s: %+v", n.name, c.link.client.name, c.peer)
 	case asksEnd:
@@ -150,6 +161,9 @@ func (n *node) serves(r *request) bool {
 	for i := range ops {
 		if i == part {
 			break
+		}
+		if n.unidentified() && setsToken(&ops[i]) && w.now-r.sent > ops[i].TTL {
+			n.overdue = append(n.overdue, ops[i].Token)
 		}
 		n.does(c, &ops[i])
 	}
