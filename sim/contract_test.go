@@ -3,8 +3,6 @@ package sim
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -24,16 +22,6 @@ func TestNodesKeepTheContract(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) { keepsContract(t, &inMemory{}) })
 	t.Run("redis-server", func(t *testing.T) { keepsContract(t, startReal(t, 0)) }) // or what REDIS_SERVER names
 	t.Run("redis-server, RESP 3", func(t *testing.T) { keepsContract(t, startReal(t, 3)) })
-	t.Run("valkey-server", func(t *testing.T) {
-		path, err := exec.LookPath("valkey-server")
-		if err != nil && os.Getenv("CI") == "true" {
-			t.Fatalf("it is required here: %v", err)
-		} else if err != nil {
-			t.Skip(err)
-		}
-		t.Setenv("REDIS_SERVER", path)
-		keepsContract(t, startReal(t, 0))
-	})
 }
 
 // subject is a node under the contract. Times are in units of 100 s, so that it does

@@ -141,27 +141,13 @@ func cluster(t *testing.T, masters int) (*redis.ClusterClient, []*redis.Client) 
 	return client, nodes
 }
 
-// serveInCluster starts a server in cluster mode. Members talk on a port 10000 above the
-// other, which must not be past the last there is, and which somebody may have.
+// serveInCluster starts a server in cluster mode.
 func serveInCluster(ctx context.Context, t *testing.T) *redisproc.Server {
 	t.Helper()
-	var err error
-	for range 100 {
-		l, listens := net.Listen("tcp", "127.0.0.1:0")
-		must(t, listens)
-		port := l.Addr().(*net.TCPAddr).Port
-		must(t, l.Close())
-		if port > 55535 {
-			continue
-		}
-		var server *redisproc.Server
-		if server, err = redisproc.Start(ctx, redisproc.Options{Port: port, Args: []string{"--cluster-enabled", "yes"}}); err == nil {
-			t.Cleanup(func() { server.Close() })
-			return server
-		}
-	}
-	t.Fatal(err)
-	return nil
+	server, err := redisproc.Start(ctx, redisproc.Options{Cluster: true})
+	must(t, err)
+	t.Cleanup(func() { server.Close() })
+	return server
 }
 
 // info is one line of a section of the server's INFO.

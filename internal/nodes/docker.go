@@ -225,6 +225,3 @@ func (m *made) Close(ctx context.Context) error {
 	}
 	return do(ctx, "rm", "--force", "--volumes", m.id)
 }
-
-// Apart calls [proc.SetProcessGroup].
-func Apart(cmd *exec.Cmd) { proc.SetProcessGroup(cmd) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -74,6 +75,10 @@ func (p *process) cont() { proc.Continue(p.child.OS()) }
 
 // halted says whether all of its threads have.
 func (p *process) halted() bool {
+	if runtime.GOOS != "linux" {
+		state, err := exec.Command("ps", "-o", "state=", "-p", fmt.Sprint(p.child.OS().Pid)).Output()
+		return err == nil && bytes.HasPrefix(state, []byte("T"))
+	}
 	dir := fmt.Sprintf("/proc/%d/task/", p.child.OS().Pid)
 	threads, err := os.ReadDir(dir)
 	for _, thread := range threads {

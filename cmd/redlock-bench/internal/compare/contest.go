@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // contest is a comparison under way.
@@ -160,7 +160,7 @@ func inChild(ctx context.Context, t task) (f figures, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errHung)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self, MeasureName)
-	nodes.Apart(cmd) // an interrupt at the terminal is passed on, once
+	proc.SetProcessGroup(cmd) // an interrupt at the terminal is passed on, once
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = childEnd
 	var out, complaints bytes.Buffer
