@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -95,7 +96,9 @@ func (r *runner) run(ctx context.Context, all bool) error {
 func (r *runner) runQuick(ctx context.Context, packages []string) {
 	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + strings.Join(slowPackages, ", "))
 	packages = slices.DeleteFunc(packages, func(p string) bool { return slices.Contains(slowPackages, p) })
-	r.test(ctx, suite{name: "quick", packages: packages, flags: []string{"-short", skipPeers}})
+	// Most packages wait for servers, so run several even on a small machine.
+	parallel := fmt.Sprint("-p=", max(4, runtime.GOMAXPROCS(0)))
+	r.test(ctx, suite{name: "quick", packages: packages, flags: []string{"-short", parallel, skipPeers}})
 }
 
 func (r *runner) runAll(ctx context.Context, packages []string) {
