@@ -193,9 +193,9 @@ func (c *client) replace() {
 	}()
 }
 
-// turn sets the clock's rate, and with it the moment at which what was promised by
+// setClockRate sets the clock's rate, and with it the moment at which what was promised by
 // it is over, and those at which timers fire: they go by the same clock.
-func (c *client) turn(rate float64) {
+func (c *client) setClockRate(rate float64) {
 	w := c.world
 	w.judge.turned(c, rate)
 	if c.suspended > 0 {

@@ -32,8 +32,8 @@ func (c *client) halt(suspend bool) {
 	c.suspended++
 }
 
-// resume ends one halt. What has come meanwhile is dealt with in any order.
-func (c *client) resume(suspend bool) {
+// unpause ends one halt. What has come meanwhile is dealt with in any order.
+func (c *client) unpause(suspend bool) {
 	w := c.world
 	if suspend {
 		if c.suspended--; c.suspended == 0 {

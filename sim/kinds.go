@@ -140,7 +140,7 @@ func cut(out, back int) func(w *world, f Fault) func() {
 func halt(suspend bool) func(w *world, f Fault) func() {
 	return onClient(func(c *client, _ Fault) func() {
 		c.halt(suspend)
-		return func() { c.resume(suspend) }
+		return func() { c.unpause(suspend) }
 	})
 }
 
@@ -159,8 +159,8 @@ func stepNode(sign time.Duration) func(w *world, f Fault) func() {
 
 func turnClient(w *world, f Fault) func() {
 	return onClient(func(c *client, f Fault) func() {
-		c.turn(1 + f.Rate)
-		return func() { c.turn(1) }
+		c.setClockRate(1 + f.Rate)
+		return func() { c.setClockRate(1) }
 	})(w, f)
 }
 

@@ -162,14 +162,14 @@ func (c *worker) act(d *dice) {
 			})
 		})
 	case 1, 2:
-		c.keep(d, name, timeout, patience+timeout, func() (*redlock.Lease, error) { return locker.Acquire(ctx, name) })
+		c.acquireAndHold(d, name, timeout, patience+timeout, func() (*redlock.Lease, error) { return locker.Acquire(ctx, name) })
 	default:
-		c.keep(d, name, timeout, min(patience, timeout), func() (*redlock.Lease, error) { return locker.TryAcquire(ctx, name) })
+		c.acquireAndHold(d, name, timeout, min(patience, timeout), func() (*redlock.Lease, error) { return locker.TryAcquire(ctx, name) })
 	}
 }
 
-// keep gets a lease, has it for a while and gives it back, or not.
-func (c *worker) keep(d *dice, name string, timeout, limit time.Duration, get func() (*redlock.Lease, error)) {
+// acquireAndHold gets a lease, has it for a while and gives it back, or not.
+func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Duration, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	var lease *redlock.Lease
 	if began-c.born < dialTimeout { // the first connections are waited for

@@ -156,7 +156,7 @@ func nameOf(n int) string { return string(rune('a' + n)) }
 func (c *crew) start(ctx context.Context) error {
 	first := make(chan error, instances)
 	for n := range instances {
-		c.all.Go(func() { c.keep(ctx, n, first) })
+		c.all.Go(func() { c.supervise(ctx, n, first) })
 	}
 	var errs []error
 	for range instances {
@@ -170,8 +170,8 @@ func (c *crew) start(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// keep runs instance n, and again when it ends.
-func (c *crew) keep(ctx context.Context, n int, first chan<- error) {
+// supervise runs instance n, and again when it ends.
+func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
 	name := nameOf(n)
 	for again := false; ctx.Err() == nil; again = true {
 		i, err := StartInstance(ctx, c.tell, append([]string{"serve", "-name", name}, c.flags...)...)

@@ -33,7 +33,7 @@ func (s *Shop) Work(ctx context.Context) {
 	}
 	all.Go(func() { job(200*time.Millisecond, s.payNext) })
 	all.Go(func() { job(200*time.Millisecond, s.sendNext) })
-	all.Go(func() { job(10*time.Second, s.audit) })
+	all.Go(func() { job(10*time.Second, s.checkInvariants) })
 }
 
 // sendNext sends the oldest event of the outbox and marks it afterwards. So each is
@@ -67,8 +67,8 @@ func (s *Shop) Check(ctx context.Context, since time.Time) (found []Violation, e
 	return found, json.Unmarshal(rows, &found)
 }
 
-// audit looks at a day's orders, however many there are in all.
-func (s *Shop) audit(ctx context.Context) error {
+// checkInvariants looks at a day's orders, however many there are in all.
+func (s *Shop) checkInvariants(ctx context.Context) error {
 	s.Checked(s.Check(ctx, time.Now().AddDate(0, 0, -1)))
 	return sql.ErrNoRows // nothing is due until the next time
 }

@@ -238,7 +238,7 @@ func (w *worker) once(due time.Duration) {
 			known.KeepAlive()
 		}
 	}
-	end := w.keep(known)
+	end := w.holdLease(known)
 	if errors.Is(end, errLost) {
 		c.Lost = w.Now()
 	}
@@ -317,8 +317,8 @@ func (w *worker) acquire(key string) (lease rival.Lease, err error) {
 	return nil, err
 }
 
-// keep holds a lease for as long as the load says, and says why if it was shorter.
-func (w *worker) keep(lease rival.Known) error {
+// holdLease holds a lease for as long as the load says, and says why if it was shorter.
+func (w *worker) holdLease(lease rival.Known) error {
 	if w.Hold == 0 {
 		return nil
 	}

@@ -75,7 +75,7 @@ func (a *Ask) answer(t *testing.T) Answer {
 	}
 	s.Down = slices.Clone(s.Down)
 	for name, value := range a.Turn {
-		s.turn(name, value)
+		s.setValue(name, value)
 	}
 	if a.Press != nil {
 		s = s.press(a.Press.Node, a.Press.At)
@@ -99,9 +99,9 @@ func (a *Ask) answer(t *testing.T) Answer {
 	return Answer{Scene: scene}
 }
 
-// turn sets one of the dials to about a value. The end of the pause is a handle too: it
+// setValue sets one of the dials to about a value. The end of the pause is a handle too: it
 // sets its length.
-func (s *Settings) turn(name string, value float64) {
+func (s *Settings) setValue(name string, value float64) {
 	for _, d := range s.dials() {
 		if d.name == name && !math.IsNaN(value) {
 			*d.is = math.Round(min(max(value, d.least), d.most)*10) / 10
