@@ -927,8 +927,10 @@ func TestReplicaForAMomentIsQuarantined(t *testing.T) {
 					if err := noQuorum(t, l, "k"); !strings.Contains(err.Error(), "READONLY You can't write") || strings.Contains(err.Error(), "script") {
 						t.Errorf("as a replica: %v", err)
 					}
-					servers[0].SetInfo("role", "master")
+					// Redis changes both at once. Set the ID first, so that a reconnect in
+					// between cannot see a master with the old ID.
 					servers[0].SetInfo("master_replid", "another's")
+					servers[0].SetInfo("role", "master")
 					time.Sleep(lane.BarredPause + lane.LaterPause) // the lane may have looked while it was a replica
 					if err := noQuorum(t, l, "k"); !strings.Contains(err.Error(), "quarantined") {
 						t.Errorf("afterwards: %v", err)
