@@ -1,16 +1,3 @@
-// Command mutants breaks the library in known ways, one at a time, and wants the
-// tests that are named for each to notice. A mutant is a patch in this directory;
-// its head says what is wrong and what is to find it. Nothing in the tree changes.
-//
-//	go run ./test/mutants                  # all
-//	go run ./test/mutants M03 M26          # those whose names begin so
-//	go run ./test/mutants -quick           # those that are found fast, as CI does
-//
-// The tests of the rule itself are left out: a mutant has to be found by a layer that
-// does not know of it, such as the simulator, the exhaustive search of fences or real
-// servers. It is found if they fail, do not merely crash, and what they name is what the
-// mutant violates; the tree as it is has to pass them. What I3 and its like stand
-// for is in verdict.go; a number of seeds is that of the first one that finds the mutant.
 package main
 
 import (

@@ -1,4 +1,46 @@
 // Package released tests the working tree for compatibility with earlier
 // releases: exported API, behavior, stored data, command-line flags, JSON output,
 // HTTP routes, metrics, and mutual exclusion between versions.
+//
+// The releases are listed in past/past.go. The tests require the full history
+// (git fetch --unshallow), Redis, PostgreSQL, and a module proxy from which to
+// run apidiff. They check the following:
+//
+//   - apidiff finds no incompatible change in the root, telemetry and bench
+//     modules since the latest release.
+//   - Each release's black-box tests and examples pass against the working
+//     tree. This covers behavior and the library's metrics.
+//   - Released and current processes that compete for a lock exclude each other.
+//   - The locks, handover tokens and idempotency records in testdata/stored
+//     remain usable.
+//   - redlock-bench still has the flags and JSON fields in testdata/bench.
+//   - examples/orders still has the flags, routes and metrics in testdata/orders.
+//
+// # Intentional changes
+//
+// If a released test expects behavior that you changed deliberately, add an entry
+// for that release to corrections in corrections_test.go. An entry gives the file,
+// the old text, its replacement and the reason. The old text must occur exactly
+// once. Replace the one expectation instead of skipping the test. To run selected
+// tests of one release:
+//
+//	go test ./test/released -run ReleasedTests/9c63929 -released.run TestDo
+//
+// apidiff also reports some compatible changes, such as moving a type to another
+// package and leaving an alias. Add the reported line and the reason to
+// allowedAPIChanges in api_test.go.
+//
+// # Adding a release
+//
+// Follow these steps with the library at the released commit. NAME is the first
+// seven digits of its hash. Never regenerate the fixtures of an earlier release.
+//
+//  1. Append the commit to Releases in past/past.go and clear allowedAPIChanges.
+//  2. Record stored data with
+//     "go run ./test/released/record test/released/testdata/stored/NAME".
+//  3. Build the bench and record its JSON fields with
+//     "go test ./test/released -run Fields -bench.record PROGRAM".
+//  4. List new flags, routes and metrics in testdata/bench/NAME and
+//     testdata/orders/NAME.
+//  5. Copy the entries of corrections that also apply to the new release.
 package released

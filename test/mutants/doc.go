@@ -1,0 +1,32 @@
+// Command mutants introduces known bugs, one at a time, and checks that tests
+// detect each of them. A mutant is a patch in this directory, with a header that
+// describes the bug and names the tests. The working tree is not modified.
+//
+//	go run ./test/mutants           # all mutants
+//	go run ./test/mutants M03 M26   # mutants with these name prefixes
+//	go run ./test/mutants -quick    # mutants that are detected quickly, as in CI
+//
+// Unit tests of the broken rule do not count. A mutant must be detected by an
+// independent check, such as the simulator, the model checker or tests on real
+// servers. The tests must pass without the mutant. With it, they must fail, not
+// merely crash, and report the invariant that the header names. Invariants such as
+// I3 are defined in verdict.go. A seed count is the number of seeds up to the
+// first that detects the mutant.
+//
+// # Writing a mutant
+//
+// A mutant is a header followed by a unified diff. The runner ignores line numbers
+// and locates each hunk by its text, which must occur exactly once in the file. Use
+// as little context as possible, so that nearby edits do not break the patch.
+//
+//  1. Copy the header of a similar patch and edit it. readMutant in mutant.go
+//     documents the fields.
+//  2. Introduce the bug, append the output of "git diff -U0 FILE | tail -n +3" to
+//     the patch, and revert the file.
+//  3. If a hunk only adds lines, or the lines it removes are not unique, add
+//     adjacent lines as context until it is unique. Prefer code to comments.
+//  4. Run "go test ./test/mutants" to check that every patch applies, then
+//     "make mutants MUTANTS=NAME" to check that the bug is detected.
+//
+// When you change a line that a patch contains, update the patch in the same commit.
+package main
