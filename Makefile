@@ -1,15 +1,14 @@
-# Every target works on all modules of the workspace: `work` is go's pattern
-# for them.
+# Every target covers all modules of the workspace, through the pattern `work`.
 
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.1
 
-# More for go test: make test ARGS='-run Release -v'
+# Extra flags for go test: make test ARGS='-run Release -v'
 ARGS =
 
-# Which mutants are tried: make mutants MUTANTS='M03 M26'. Empty means all.
+# The mutants to run: make mutants MUTANTS='M03 M26'. Empty means all.
 MUTANTS =
 
-# Which benchmarks make bench runs, and how often.
+# The benchmark pattern and number of runs for make bench.
 BENCH = .
 COUNT = 10
 
@@ -23,7 +22,7 @@ START = 1
 
 .PHONY: help test test-all images bench soak mutants tidy lint imports
 
-help: ## Say what there is to make (this)
+help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /make \1	/p' Makefile
 
 test: ## Run the quick tests, including those that kill Redis masters; obtains a server if needed
@@ -32,28 +31,28 @@ test: ## Run the quick tests, including those that kill Redis masters; obtains a
 test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix and the large models
 	@go run ./test/runner -all -- $(ARGS)
 
-images: ## Build images of Redis and Valkey for the tests on containers, on a Debian machine
+images: ## Build Redis and Valkey images for the container tests; requires Debian
 	@bash test/cluster/image/build bookworm redis-server quorumlock-test/redis:7.0
 	@bash test/cluster/image/build trixie redis-server quorumlock-test/redis:8.0
 	@bash test/cluster/image/build sid valkey-server quorumlock-test/valkey:9
 
-bench: ## Run the benchmarks on main, or on BASE=COMMIT, and on this tree, and have benchstat compare: make bench BASE=… BENCH=… COUNT=…
+bench: ## Compare benchmarks of this tree with main or another commit: make bench BASE=… BENCH=… COUNT=…
 	@BASE='$(BASE)' sh .ci/bench $(COUNT) '$(BENCH)' $(ARGS)
 
-soak: ## Run the simulator for long: make soak SEEDS=… START=…
+soak: ## Run many simulator schedules: make soak SEEDS=… START=…
 	@sh .ci/soak $(SEEDS) $(START)
 
-mutants: ## Break the library in known ways, and have tests notice
+mutants: ## Check that the tests detect known bugs
 	go run ./test/mutants $(MUTANTS)
 
-tidy: ## Tidy every module; a tidy tree stays as it is
+tidy: ## Tidy every module
 	@sh .ci/tidy
 
-lint: imports ## gofmt, go vet, staticcheck, import rules; links and snippets of the documentation
+lint: imports ## Run gofmt, vet and staticcheck; check imports and the documentation's links and snippets
 	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "gofmt would change:" $$files; exit 1; fi
 	go vet work
 	go run $(STATICCHECK) work
 	go test -count=1 ./.ci
 
-imports: ## Check which package may import which
+imports: ## Check the import rules
 	@sh .ci/imports

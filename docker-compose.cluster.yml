@@ -1,48 +1,46 @@
-# Five independent masters that lose no key when they are killed: what the
-# quorum lock wants to run on, on one machine, to try it.
+# Five independent, durable Redis masters for trying the lock on one machine.
 #
 #   docker compose -f docker-compose.cluster.yml up -d
-#   docker compose -f docker-compose.cluster.yml ps       until all are healthy
-#   docker compose -f docker-compose.cluster.yml down -v  and forget everything
+#   docker compose -f docker-compose.cluster.yml ps       repeat until all are healthy
+#   docker compose -f docker-compose.cluster.yml down -v  stop them and delete their data
 #
-# They answer on 127.0.0.1, ports 7101 to 7105. QUORUMLOCK_IMAGE names another
-# server: Redis from 7.0 on, or Valkey, with redis-server and redis-cli on the
-# path of the image (Valkey installs links of these names).
+# They listen on 127.0.0.1, ports 7101 to 7105. Set QUORUMLOCK_IMAGE to use another
+# image: Redis 7.0 or later, or Valkey. It must have redis-server and redis-cli on
+# its path; Valkey installs links with these names.
 #
-# Compose 2 and docker-compose 1.29 both read it. That is why there is no
-# `version:` line, which the one calls obsolete and the other does not need.
+# This file works with Compose 2 and docker-compose 1.29. It has no `version:` line,
+# which is obsolete in the former and optional in the latter.
 
 x-node: &node
   image: ${QUORUMLOCK_IMAGE:-redis:8}
-  # Spelled out, program first: an image without an entrypoint runs it as it is,
-  # and the entrypoints of the official images take it for their own server.
+  # Naming the program works both in the official images and in images that have
+  # no entrypoint.
   command:
     - redis-server
     - --dir
     - /data
-    # A key that was granted must be on disk before the grant is answered. With
-    # everysec a node that loses power forgets up to a second of locks and may
-    # grant them again; with no-appendfsync-on-rewrite it may during a rewrite.
+    # A key must be on disk before the node replies. With everysec, a power failure
+    # loses recent locks, which the node may then grant again. The same applies to
+    # no-appendfsync-on-rewrite during a rewrite.
     - --appendonly
     - "yes"
     - --appendfsync
     - always
     - --no-appendfsync-on-rewrite
     - "no"
-    # The log alone is read at a restart; snapshots would only cost time.
+    # A restart reads only the append-only file, so snapshots are unnecessary.
     - --save
     - ""
-    # A node that runs out of memory must refuse a lock, not drop another's.
+    # When memory is full, reject new locks instead of evicting held ones.
     - --maxmemory-policy
     - noeviction
-    # Connections through a published port come from the bridge's address, and
-    # a server without a password refuses all but loopback unless told so. The
-    # ports below are published on loopback alone.
+    # Protected mode would reject connections through a published port, because
+    # they come from the bridge's address. The ports are published only on loopback.
     - --protected-mode
     - "no"
   healthcheck:
-    # -e: a server that is still loading answers PING with an error, and
-    # without it redis-cli ends with 0 all the same.
+    # Without -e, redis-cli exits with 0 even if the server replies with an error,
+    # as it does while loading.
     test: [CMD, redis-cli, -e, ping]
     interval: 5s
     timeout: 2s

@@ -1,6 +1,6 @@
-// Package docs checks the documentation: every link to a file or heading leads
-// somewhere, every test that is named exists, and every Go snippet compiles. Run it
-// with go test ./.ci, as ./... leaves out directories that begin with a dot.
+// Package docs checks that the documentation's links resolve, that the tests it
+// names exist, and that its Go snippets compile. Run it with go test ./.ci, because
+// ./... skips directories that begin with a dot.
 package docs
 
 import (
@@ -18,21 +18,21 @@ import (
 	"unicode"
 )
 
-func TestDocumentationIsWhole(t *testing.T) {
+func TestDocumentationLinksAndSnippets(t *testing.T) {
 	out, err := exec.Command("git", "-C", "..", "ls-files", "--cached", "--others", "--exclude-standard", "*.md").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	pages := strings.Fields(string(out))
 	if len(pages) < 5 {
-		t.Fatalf("only these pages were found: %q", pages)
+		t.Fatalf("found pages %q, want at least 5", pages)
 	}
 	for _, name := range pages {
 		if strings.Contains(name, "testdata/") {
 			continue
 		}
 		if _, err := os.Stat(filepath.Join("..", name)); os.IsNotExist(err) {
-			continue // removed, and not committed yet
+			continue // deleted but not yet committed
 		}
 		for _, p := range problems(t, filepath.Join("..", name)) {
 			t.Error(p)
@@ -40,8 +40,7 @@ func TestDocumentationIsWhole(t *testing.T) {
 	}
 }
 
-// What nothing is found in may be whole, or not looked at.
-func TestWhatIsBrokenIsFound(t *testing.T) {
+func TestProblemsFindsBrokenReferences(t *testing.T) {
 	found := problems(t, "testdata/broken.md")
 	for _, want := range []string{
 		`testdata/broken.md:3: link to gone.md: no such file`,
@@ -50,7 +49,7 @@ func TestWhatIsBrokenIsFound(t *testing.T) {
 		`testdata/broken.md:5: TestOfNothing: no such test`,
 		`testdata/broken.md:8: snippet: `,
 		`testdata/broken.md:14: snippet: `,
-		`testdata/broken.md:18: snippet: unknown is declared nowhere`,
+		`testdata/broken.md:18: snippet: unknown is undefined`,
 		`testdata/broken.md:22: snippet: `,
 	} {
 		i := slices.IndexFunc(found, func(p string) bool { return strings.HasPrefix(p, want) })
@@ -61,7 +60,7 @@ func TestWhatIsBrokenIsFound(t *testing.T) {
 		found = slices.Delete(found, i, i+1)
 	}
 	if len(found) > 0 {
-		t.Errorf("found, and nothing is wrong there: %q", found)
+		t.Errorf("false positives: %q", found)
 	}
 }
 
@@ -70,7 +69,7 @@ var (
 	cited = regexp.MustCompile("`(Test[A-Z]\\w*)`")
 )
 
-// problems are what is wrong with a page, each with its line.
+// problems returns a page's broken links, test names and snippets, with line numbers.
 func problems(t *testing.T, name string) (found []string) {
 	report := func(line int, format string, args ...any) {
 		found = append(found, fmt.Sprintf("%s:%d: ", name, line)+fmt.Sprintf(format, args...))
@@ -115,7 +114,7 @@ func lines(t *testing.T, name string) []string {
 	return strings.Split(string(text), "\n")
 }
 
-// follow says why a link leads nowhere, or nothing. Links to other sites are not tried.
+// follow returns the reason that a link is broken, or "". It skips external links.
 func follow(t *testing.T, from, to string) string {
 	if strings.Contains(to, "://") || strings.HasPrefix(to, "mailto:") {
 		return ""
@@ -134,7 +133,7 @@ func follow(t *testing.T, from, to string) string {
 	return ""
 }
 
-// anchors are the names under which GitHub shows the headings of a page.
+// anchors returns the anchors that GitHub generates for a page's headings.
 func anchors(page []string) (names []string) {
 	seen := map[string]int{}
 	block := false
@@ -163,7 +162,7 @@ func anchors(page []string) (names []string) {
 	return names
 }
 
-// packages are what snippets may use without importing it.
+// packages lists the packages that snippets may use without an import.
 var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
 	"synctest": "testing/synctest", "testing": "testing", "time": "time",
@@ -180,8 +179,8 @@ var packages = map[string]string{
 	"telemetry":   "github.com/quorumlock/quorumlock/telemetry",
 }
 
-// compile says why a snippet does not compile. It is a file, or declarations: then it
-// gets a package clause and its imports.
+// compile vets a snippet and returns the errors, or "". A snippet without a package
+// clause is given one, along with its imports.
 func compile(t *testing.T, snippet string, begin int) string {
 	head := ""
 	if !strings.HasPrefix(snippet, "package ") {
@@ -194,7 +193,7 @@ func compile(t *testing.T, snippet string, begin int) string {
 			if path := packages[name.Name]; path != "" {
 				imports[fmt.Sprintf("import %q\n", path)] = true
 			} else if types.Universe.Lookup(name.Name) == nil {
-				return name.Name + " is declared nowhere; a package to import is added to .ci/docs_test.go"
+				return name.Name + " is undefined; if it is a package, add it to .ci/docs_test.go"
 			}
 		}
 		head = "package p\n"
@@ -202,13 +201,13 @@ func compile(t *testing.T, snippet string, begin int) string {
 			head += line
 		}
 	}
-	// Errors then have the lines of the page.
+	// Report errors with the page's line numbers.
 	snippet = head + fmt.Sprintf("//line snippet:%d\n", begin) + snippet
 	file := filepath.Join(t.TempDir(), "snippet.go")
 	if err := os.WriteFile(file, []byte(snippet), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// Files by name belong to no module, and see all that this one and the workspace do.
+	// A file passed by name can import any package that the workspace provides.
 	if out, err := exec.Command("go", "vet", file).CombinedOutput(); err != nil {
 		return strings.TrimSpace(string(out))
 	}
