@@ -24,19 +24,19 @@ type Doctor struct {
 	StartNodes func(ctx context.Context, set cli.NodeSet) (urls []string, stop func() error, err error)
 }
 
-// doctorSettings are what the doctor was asked for.
+// doctorSettings holds the flags of the doctor command.
 type doctorSettings struct {
 	nodes       cli.NodeSet
 	maxTTL      time.Duration
-	nodeTimeout time.Duration // 0: the lock's own
+	nodeTimeout time.Duration // if zero, the library's default
 	prefix      string
 	fenced      bool
 	durable     bool
 	json        string // a file name, "-" for stdout, "" for none
 }
 
-// diagnosis is what the doctor found out. As JSON its field names stay what they
-// are; fields may be added.
+// A diagnosis is the result of the doctor command. Its JSON field names are
+// stable; new fields may be added.
 type diagnosis struct {
 	Checked  time.Time       `json:"checked"`
 	Software any             `json:"software"`
@@ -44,11 +44,11 @@ type diagnosis struct {
 	redlock.Report
 }
 
-// doctorReportSet are the flags that nodes were judged by.
+// doctorReportSet records in the JSON report which flags the audit used.
 type doctorReportSet struct {
 	Nodes         string  `json:"nodes"` // embedded, spawn or remote
 	MaxTTLMS      float64 `json:"max_ttl_ms"`
-	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // unless it is the lock's own
+	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // omitted for the library's default
 	Prefix        string  `json:"prefix,omitempty"`
 	Fenced        bool    `json:"fenced"`
 	Durable       bool    `json:"durable"`
@@ -82,7 +82,8 @@ func (doc Doctor) parseFlags(args []string) (doctorSettings, error) {
 	return s, nil
 }
 
-// Run runs the command.
+// Run audits the nodes named in args, prints a report and returns the exit
+// status. It returns an error only for invalid arguments or a help request.
 func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
 	s, err := doc.parseFlags(args)
 	if err != nil {
@@ -99,11 +100,11 @@ func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
 	}, health), nil
 }
 
-// health is the exit status of an examination.
+// health returns the exit status of the doctor command.
 func health(d diagnosis, err error, interrupted bool) int {
 	switch {
 	case errors.Is(err, redlock.ErrInvalid):
-		return cli.ExitUsage // a flag's value that only the library knows to be wrong
+		return cli.ExitUsage // the library rejected a flag value
 	case err != nil && interrupted:
 		return cli.ExitInterrupted
 	case err != nil || d.worst() == redlock.Problem:
@@ -114,7 +115,8 @@ func health(d diagnosis, err error, interrupted bool) int {
 	return cli.ExitOK
 }
 
-// worst is the severity of the worst finding, which comes first; "" of none.
+// worst returns the highest severity among the findings, or "" if there are
+// none. Findings are sorted worst first.
 func (d diagnosis) worst() redlock.Severity {
 	if len(d.Findings) == 0 {
 		return ""
@@ -149,7 +151,7 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 	return diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}, nil
 }
 
-// config is that of a Locker that would be used as the flags say.
+// config returns the Locker configuration that the flags describe.
 func (s doctorSettings) config() redlock.Config {
 	return redlock.Config{
 		TTL: s.maxTTL, MaxTTL: s.maxTTL, NodeTimeout: s.nodeTimeout, KeyPrefix: s.prefix,

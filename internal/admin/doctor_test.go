@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// illness is a diagnosis with a bit of everything.
+// illness returns a diagnosis with a variety of node states and findings.
 func illness() diagnosis {
 	facts := func(change func(f *redlock.Facts)) *redlock.Facts {
 		f := &redlock.Facts{
@@ -49,12 +49,12 @@ func illness() diagnosis {
 				{Node: "10.0.0.6:6379", WhyNot: "is quarantined for 31s more: restarted 1s ago, MaxTTL 30s", QuarantinedS: 31, Durable: "no", Facts: &redlock.Facts{Version: "\x1b[2Jevil"}},
 			},
 			Findings: []redlock.Finding{
-				{Severity: redlock.Problem, Node: "10.0.0.2:6379", Text: "does not answer: connection refused\nand more: see whether it is up"},
-				{Severity: redlock.Problem, Node: "10.0.0.3:6379", Text: "forgets locks"},
-				{Severity: redlock.Problem, Node: "10.0.0.5:6379", Text: "forgets locks"},
+				{Severity: redlock.Problem, Node: "10.0.0.2:6379", Text: "does not answer: connection refused\nsecond line: check that the server is running"},
+				{Severity: redlock.Problem, Node: "10.0.0.3:6379", Text: "loses locks on restart"},
+				{Severity: redlock.Problem, Node: "10.0.0.5:6379", Text: "loses locks on restart"},
 				{Severity: redlock.Problem, Text: "2 of 6 nodes may vote and 4 are needed"},
-				{Severity: redlock.Warning, Node: "/run/r.sock", Text: "forgets keys when its memory is full"},
-				{Severity: redlock.Note, Text: "6 nodes bear the loss of no more than 5 do"},
+				{Severity: redlock.Warning, Node: "/run/r.sock", Text: "evicts keys when its memory is full"},
+				{Severity: redlock.Note, Text: "6 nodes tolerate no more failures than 5"},
 				{Severity: redlock.Note, Node: "10.0.0.1:6379", Text: "is old"},
 				{Severity: redlock.Note, Node: "10.0.0.2:6379", Text: "is old"},
 				{Severity: redlock.Note, Node: "10.0.0.3:6379", Text: "is old"},
@@ -66,7 +66,8 @@ func illness() diagnosis {
 	}
 }
 
-// healthy is a diagnosis with no finding but those of at most this severity.
+// healthy returns a one-node diagnosis with a single finding of severity worst,
+// or with no findings if worst is empty.
 func healthy(worst redlock.Severity) diagnosis {
 	d := illness()
 	d.Settings.Fenced, d.Settings.Durable = false, false
@@ -93,7 +94,7 @@ func TestDiagnosisAsJSON(t *testing.T) {
 	clitest.Golden(t, "doctor.json", b.Bytes())
 }
 
-func TestVerdictSaysWhenThereIsAQuorumAgain(t *testing.T) {
+func TestVerdictReportsTimeUntilQuorum(t *testing.T) {
 	for _, test := range []struct {
 		quarantined []float64
 		voters      int
@@ -114,7 +115,7 @@ func TestVerdictSaysWhenThereIsAQuorumAgain(t *testing.T) {
 	}
 }
 
-func TestExitStatusOfTheDoctor(t *testing.T) {
+func TestDoctorExitStatus(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		d           diagnosis
@@ -122,16 +123,16 @@ func TestExitStatusOfTheDoctor(t *testing.T) {
 		interrupted bool
 		want        int
 	}{
-		{"fine", healthy(""), nil, false, 0},
+		{"healthy", healthy(""), nil, false, 0},
 		{"notes", healthy(redlock.Note), nil, false, 0},
 		{"warnings", healthy(redlock.Warning), nil, false, 1},
 		{"problems", healthy(redlock.Problem), nil, false, 3},
 		{"no quorum", illness(), nil, false, 3},
-		{"nothing asked", diagnosis{}, errors.New("no server"), false, 3},
-		{"fine, but not written", healthy(""), errors.New("disk full"), false, 3},
-		{"refused by the library", diagnosis{}, fmt.Errorf("%w: twice the same node", redlock.ErrInvalid), false, 2},
+		{"audit failed", diagnosis{}, errors.New("no server"), false, 3},
+		{"healthy, write failed", healthy(""), errors.New("disk full"), false, 3},
+		{"rejected by the library", diagnosis{}, fmt.Errorf("%w: duplicate node", redlock.ErrInvalid), false, 2},
 		{"interrupted", diagnosis{}, fmt.Errorf("audit: %w", context.Canceled), true, 130},
-		{"interrupted too late", healthy(redlock.Problem), nil, true, 3},
+		{"interrupted after the audit", healthy(redlock.Problem), nil, true, 3},
 	} {
 		if got := health(test.d, test.err, test.interrupted); got != test.want {
 			t.Errorf("%s: %d, want %d", test.name, got, test.want)
@@ -139,7 +140,7 @@ func TestExitStatusOfTheDoctor(t *testing.T) {
 	}
 }
 
-func TestUptimesAreShort(t *testing.T) {
+func TestUptimeUsesTwoUnits(t *testing.T) {
 	for s, want := range map[int64]string{
 		-3: "-3s", 0: "0s", 59: "59s", 60: "1m0s", 3599: "59m59s", 3600: "1h0m", 86399: "23h59m", 86400: "1d0h", 1_000_000: "11d13h",
 	} {
@@ -149,8 +150,8 @@ func TestUptimesAreShort(t *testing.T) {
 	}
 }
 
-// Real servers that are as they should be are fine, with the passwords that they
-// ask for, which appear nowhere.
+// Correctly configured servers pass the audit, and their passwords never appear
+// in the output.
 func TestDoctorOnRealServers(t *testing.T) {
 	redisproc.Require(t)
 	const password = "hunter2 and: more/@"
@@ -164,7 +165,7 @@ func TestDoctorOnRealServers(t *testing.T) {
 		urls = append(urls, "redis://default:hunter2%20and%3A%20more%2F%40@"+p.Addr()+"/1")
 	}
 	file := t.TempDir() + "/out.json"
-	// A busy machine may take its time.
+	// The long node timeout allows for a busy machine.
 	args := []string{"doctor", "-durable", "-fenced", "-node-timeout", "7s", "-prefix", "p:", "-json", file, "-nodes"}
 	text, errs, status := prog.Run(append(args, strings.Join(urls, ","))...)
 	object, err := os.ReadFile(file)
@@ -188,7 +189,7 @@ func TestDoctorOnRealServers(t *testing.T) {
 		t.Errorf("exit status %d\n%s", status, text)
 	}
 	if strings.Contains(text+errs+string(object), "hunter") {
-		t.Errorf("a password is in\n%s%s%s", text, errs, object)
+		t.Errorf("output contains a password:\n%s%s%s", text, errs, object)
 	}
 }
 
@@ -203,7 +204,7 @@ var localDoctor = Doctor{StartNodes: func(context.Context, cli.NodeSet) ([]strin
 	return nil, nil, errors.ErrUnsupported
 }}
 
-func TestDoctorsFlagsAreRead(t *testing.T) {
+func TestDoctorParsesFlags(t *testing.T) {
 	defaults := doctorSettings{nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, maxTTL: 30 * time.Second}
 	for _, test := range []struct {
 		args string
@@ -229,16 +230,16 @@ func TestDoctorsFlagsAreRead(t *testing.T) {
 	}
 }
 
-func TestBadFlagsOfTheDoctorNameTheRightValue(t *testing.T) {
+func TestDoctorFlagErrorsNameValidValues(t *testing.T) {
 	for args, want := range map[string]string{
 		"":                      `flag -nodes: want embedded:N, spawn:N, or URLs`,
-		"-max-ttl 30":           `"30" for flag -max-ttl: want a time with its unit from 20ms to 24h0m0s, such as 30s`,
-		"-node-timeout 0s":      `"0s" for flag -node-timeout: want a time with its unit from 1ms to 6h0m0s, such as 50ms`,
-		"-node-timeout 8s":      `8s for flag -node-timeout: want at most a quarter of -max-ttl 30s, 7.5s`,
+		"-max-ttl 30":           `"30" for flag -max-ttl: want a duration from 20ms to 24h0m0s, such as 30s`,
+		"-node-timeout 0s":      `"0s" for flag -node-timeout: want a duration from 1ms to 6h0m0s, such as 50ms`,
+		"-node-timeout 8s":      `8s for flag -node-timeout: want at most a quarter of -max-ttl 30s (7.5s)`,
 		"-durable=perhaps":      `"perhaps" for -durable`,
 		"-c 3":                  `flag provided but not defined: -c`,
 		"-json":                 `flag needs an argument: -json`,
-		"-nodes redis://h more": `an argument that is no flag: every flag starts with -`,
+		"-nodes redis://h more": `unexpected argument: flags must start with -`,
 		"-nodes embedded:16":    `flag -nodes: "embedded:16": want embedded:N with N from 1 to 15`,
 	} {
 		_, err := localDoctor.parseFlags(strings.Fields(args))

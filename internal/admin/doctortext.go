@@ -19,10 +19,10 @@ func (d diagnosis) text(title string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s doctor: MaxTTL %s", title, cli.FormatMillis(d.Settings.MaxTTLMS))
 	if d.Settings.Fenced {
-		b.WriteString(", with fences")
+		b.WriteString(", fencing tokens enabled")
 	}
 	if d.Settings.Durable {
-		b.WriteString(", nodes said to be durable")
+		b.WriteString(", nodes declared durable")
 	}
 	b.WriteString("\n\n")
 	d.writeNodes(&b)
@@ -54,9 +54,9 @@ func nodeRow(n redlock.NodeReport) []string {
 	const unknown = "unknown"
 	f := n.Facts
 	if f == nil {
-		says := "no answer"
+		says := "no reply"
 		if !strings.HasPrefix(n.WhyNot, "does not answer") {
-			says = unknown // it has said why
+			says = unknown // the node replied with an error
 		}
 		return []string{n.Node, says, cli.NoValue, "no", cli.NoValue, cli.NoValue, cli.NoValue, cli.NoValue, cli.NoValue}
 	}
@@ -79,17 +79,17 @@ func nodeRow(n redlock.NodeReport) []string {
 		if clock = cli.FormatMicros(c.AheadMS * 1000); c.AheadMS > 0 {
 			clock = "+" + clock
 		}
-		if math.Abs(c.AheadMS) <= c.WithinMS { // it is no further off than the round trip leaves open
+		if math.Abs(c.AheadMS) <= c.WithinMS { // within the measurement error
 			clock = "±" + cli.FormatMicros(c.WithinMS*1000)
 		}
 	}
 	return []string{n.Node, cmp.Or(strings.TrimSpace(f.Server+" "+f.Version), unknown), role, votes, up, string(n.Durable), memory, cli.FormatMicros(f.RoundTripMS * 1000), clock}
 }
 
-// wholeSeconds is a number of seconds, rounded up.
+// wholeSeconds converts s seconds to a Duration, rounding up to a whole second.
 func wholeSeconds(s float64) time.Duration { return time.Duration(math.Ceil(s)) * time.Second }
 
-// uptime is a time in its two largest units.
+// uptime formats s seconds using the two largest units, as in "11d13h".
 func uptime(s int64) string {
 	switch {
 	case s >= 86400:
@@ -100,7 +100,7 @@ func uptime(s int64) string {
 	return (time.Duration(s) * time.Second).String()
 }
 
-// advice is all that was found of one severity.
+// advice holds the text of all findings of one severity.
 type advice struct {
 	Severity redlock.Severity
 	Texts    []string
@@ -140,7 +140,7 @@ func (d diagnosis) verdict() string {
 	counts := fmt.Sprintf("%d of %d nodes may vote, %d are needed", d.Voters, len(d.Nodes), d.Quorum)
 	switch {
 	case !d.QuorumMayVote:
-		var ends []float64 // of quarantines
+		var ends []float64 // remaining quarantine times, in seconds
 		for _, n := range d.Nodes {
 			if n.QuarantinedS > 0 {
 				ends = append(ends, n.QuarantinedS)

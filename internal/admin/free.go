@@ -24,7 +24,7 @@ possible, stop the holder and let the lock expire instead.
 
 var (
 	errNotFreed   = errors.New("nothing was freed")
-	errNobody     = errors.New("nobody holds it")
+	errNobody     = errors.New("the lock is not held")
 	errUntold     = errors.New("too few nodes replied to determine the holder")
 	errNoExactKey = errors.New("key not found: give its full name, or set -prefix to the clients' KeyPrefix")
 	errForeign    = errors.New("nothing was freed: the value is not a quorumlock lease and may be application data")
@@ -137,10 +137,11 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	return nil
 }
 
-// agrees reads whether somebody says yes, unless ctx ends before.
+// agrees reads a line from stdin and reports whether it is "y" or "yes". It
+// returns false if ctx is done first.
 func agrees(ctx context.Context, stdin io.Reader) bool {
 	line := make(chan string, 1)
-	go func() { // it ends with the program, since reading cannot be interrupted
+	go func() { // the read cannot be interrupted, so this may run until exit
 		text, _ := bufio.NewReader(stdin).ReadString('\n')
 		line <- text
 	}()

@@ -27,7 +27,7 @@ func TestMissingPrefixSuggestsKey(t *testing.T) {
 		c.Do(t.Context(), "acl", "setuser", "default", "-scan")
 	}
 	text += prog.Check(t, cli.ExitFailure, "-prefix", "free", "-yes", "-nodes", nodes, "stock:42")
-	if strings.Contains(text, "no locks") || strings.Contains(text, "nobody") {
+	if strings.Contains(text, "no locks") || strings.Contains(text, "not held") {
 		t.Errorf("reported as free: %s", text)
 	}
 	clitest.CheckCopies(t, clients, key, 3)
@@ -70,7 +70,7 @@ func TestUnreadableNodesAreNotFree(t *testing.T) {
 	prog.Check(t, cli.ExitFailure, "may still be held", "free", "-yes", "-nodes", nodes, "k")
 }
 
-func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
+func TestFreeDeletesOnlyConfirmedLease(t *testing.T) {
 	clients, urls := clitest.StartRedis(t)
 	nodes := strings.Join(urls, ",")
 	s, err := parseFree("prog", []string{"-nodes", nodes, "stock:42"})
@@ -86,7 +86,7 @@ func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 	for _, test := range []struct {
 		name, answer string
 		yes          bool
-		meanwhile    func() // between the question and the answer
+		meanwhile    func() // runs between the prompt and the confirmation
 		status       int
 		left         string
 	}{
@@ -94,7 +94,7 @@ func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 		{"no", "\n", false, nil, cli.ExitFailure, mine + "," + mine + "," + mine},
 		{"no answer", "", false, nil, cli.ExitFailure, mine + "," + mine + "," + mine},
 		{"-yes", "", true, nil, cli.ExitOK, ",,"},
-		{"another has come", "y\n", false, func() {
+		{"holder changed", "y\n", false, func() {
 			for _, c := range clients {
 				clitest.SetKey(t, c, "stock:42", theirs, time.Hour)
 			}
@@ -110,19 +110,20 @@ func TestFreeTakesWhatWasShownAndNothingElse(t *testing.T) {
 			t.Errorf("%s: exit status %d, and nodes hold %q\n%s%s", test.name, status, left, &out, &errs)
 		}
 		if asked := strings.Contains(out.String(), "Free stock:42, held by orders-7f9c4"); asked == test.yes {
-			t.Errorf("%s: it says %s", test.name, &out)
+			t.Errorf("%s: want a prompt only without -yes, got %s", test.name, &out)
 		}
 	}
 	clients[0].FlushAll(context.Background())
 	clients[1].FlushAll(context.Background())
 	clients[2].FlushAll(context.Background())
 	var out, errs bytes.Buffer
-	if status := s.runFree(strings.NewReader("y\n"), cli.Console{Stdout: &out, Stderr: &errs}); status != cli.ExitFailure || !strings.Contains(errs.String(), "nobody holds it") {
-		t.Errorf("of a free key it says %s", &errs)
+	if status := s.runFree(strings.NewReader("y\n"), cli.Console{Stdout: &out, Stderr: &errs}); status != cli.ExitFailure || !strings.Contains(errs.String(), "the lock is not held") {
+		t.Errorf("unexpected result for a missing key: %s", &errs)
 	}
 }
 
-// answering is somebody who takes his time.
+// answering is a reader that calls meanwhile before its first read, to simulate
+// a change while the user is deciding.
 type answering struct {
 	meanwhile func()
 	*strings.Reader

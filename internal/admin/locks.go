@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// lockList is which locks nodes hold. As JSON its field names stay what they are; fields
-// may be added.
+// A lockList lists the locks found on a set of nodes. Its JSON field names are
+// stable; new fields may be added.
 type lockList struct {
 	Asked  time.Time   `json:"asked"`
 	Nodes  []askedNode `json:"nodes"`
@@ -36,14 +36,14 @@ type askedNode struct {
 	Error string `json:"error,omitempty"`
 }
 
-// foundLock is what nodes hold for one lease.
+// A foundLock combines all nodes' copies of a key that have the same value.
 type foundLock struct {
 	Key    string  `json:"key"`
 	Holder string  `json:"holder"`         // the token's digest
 	Name   string  `json:"name,omitempty"` // the holder's Config.Name
-	LeftMS float64 `json:"left_ms"`        // on a majority, or on as many as there are
-	Votes  int     `json:"votes"`          // how many nodes hold it
-	Held   bool    `json:"held"`           // they are a majority
+	LeftMS float64 `json:"left_ms"`        // time until the majority expires, or shortest TTL if !Held; -1 for no TTL
+	Votes  int     `json:"votes"`          // number of nodes that store this value
+	Held   bool    `json:"held"`           // Votes reaches the quorum
 
 	QuotedKey string `json:"quoted_key"`          // unlike Key, preserves invalid UTF-8 in JSON
 	Foreign   bool   `json:"foreign,omitempty"`   // not a quorumlock lease
@@ -51,7 +51,7 @@ type foundLock struct {
 
 	kind  keyKind
 	token string                // empty for keyOther and keyCounter
-	left  map[int]time.Duration // by node: a scan may name a key twice
+	left  map[int]time.Duration // TTL by node index; SCAN may return a key twice
 }
 
 // Locks implements the locks command, which lists the locks that the nodes hold.
@@ -192,7 +192,7 @@ func (l lockList) empty() bool {
 	return len(l.Locks)+len(l.Similar)+l.OtherKeys == 0 && !l.untold() && !l.searchFailed
 }
 
-// silent is how many nodes have not told all.
+// silent returns the number of nodes that could not be read completely.
 func (l lockList) silent() (n int) {
 	for _, node := range l.Nodes {
 		if node.Error != "" {
@@ -202,5 +202,6 @@ func (l lockList) silent() (n int) {
 	return n
 }
 
-// untold reports whether too few nodes have told all to say that there is no lock.
+// untold reports whether fewer than a quorum of nodes were read completely, in
+// which case a held lock may be missing from the list.
 func (l lockList) untold() bool { return l.silent() > len(l.Nodes)-l.Quorum }

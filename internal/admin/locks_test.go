@@ -38,11 +38,11 @@ func TestLocksAreListedWithTheirHolders(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 	if len(lines) != 3 {
-		t.Fatalf("it prints\n%s", &out)
+		t.Fatalf("want 3 lines, got:\n%s", &out)
 	}
 	digest := redlock.Token(mine).Digest()
 	for i, want := range [][]string{
-		{"stock:42 ", "orders-7f9c4 (" + digest + ")", " 3m", "3 of 3"}, // the majority ends with the second
+		{"stock:42 ", "orders-7f9c4 (" + digest + ")", " 3m", "3 of 3"}, // the majority expires with the second node's key
 		{"stock:7 ", redlock.Token(theirs).Digest(), "1 of 3, no majority"},
 	} {
 		for _, word := range want {
@@ -67,7 +67,7 @@ func TestLocksAreListedWithTheirHolders(t *testing.T) {
 		urls[i] = "unix://" + filepath.Join(t.TempDir(), "missing")
 		nodes = strings.Join(urls, ",")
 		if status := execute([]string{"locks", "-nodes", nodes}, cli.Console{Stdout: &out, Stderr: &errs}); status != want {
-			t.Errorf("with %d nodes that do not answer the exit status is %d, want %d", i+1, status, want)
+			t.Errorf("%d unreachable nodes: exit status %d, want %d", i+1, status, want)
 		}
 	}
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// lockSettings are what locks and free were asked for.
+// lockSettings holds the arguments of the locks and free commands.
 type lockSettings struct {
 	nodes  cli.NodeSet
 	prefix string
-	all    bool   // of locks
-	match  string // of locks
-	json   string // of locks: a file name, "-" for stdout, "" for none
-	key    string // of free
-	yes    bool   // of free
+	all    bool   // locks only
+	match  string // locks only
+	json   string // locks only: a file name, "-" for stdout, "" for none
+	key    string // free only
+	yes    bool   // free only
 }
 
 // parseLocks parses the arguments of the locks command.
@@ -35,7 +35,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	return s, err
 }
 
-// parseFree reads the arguments of the free command.
+// parseFree parses the arguments of the free command.
 func parseFree(program string, args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
