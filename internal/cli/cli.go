@@ -13,12 +13,12 @@ import (
 
 // Exit statuses. Each command's help says when it uses them.
 const (
-	ExitOK          = 0
-	ExitFailure     = 1
-	ExitWarnings    = 1 // doctor and locks only
-	ExitUsage       = 2
-	ExitProblems    = 3 // doctor and locks only
-	ExitInterrupted = 130
+	ExitOK          = 0   // success
+	ExitFailure     = 1   // the command failed
+	ExitWarnings    = 1   // doctor or locks reported warnings
+	ExitUsage       = 2   // invalid flags or arguments
+	ExitProblems    = 3   // doctor or locks reported problems
+	ExitInterrupted = 130 // interrupted by a signal
 )
 
 // CloseTimeout limits the time that a command spends releasing resources at exit.
@@ -54,7 +54,7 @@ func Run[R any](jsonPath string, c Console, work func(ctx context.Context, text 
 // until then, so run it in a goroutine that lasts as long as the process.
 func HandleSignals(signals <-chan os.Signal, cancel func(), exit func(int), stderr io.Writer) {
 	<-signals
-	fmt.Fprintln(stderr, "\ninterrupted: releasing what is held and reporting; interrupt again to quit at once")
+	fmt.Fprintln(stderr, "\ninterrupted: cleaning up and reporting; interrupt again to quit immediately")
 	cancel()
 	<-signals
 	exit(ExitInterrupted)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestSecondInterruptEndsTheProgramAtOnce(t *testing.T) {
+func TestSecondInterruptExitsImmediately(t *testing.T) {
 	signals := make(chan os.Signal)
 	cancelled, exited := make(chan struct{}), make(chan int)
 	go HandleSignals(signals, func() { close(cancelled) }, func(status int) { exited <- status }, io.Discard)
@@ -14,7 +14,7 @@ func TestSecondInterruptEndsTheProgramAtOnce(t *testing.T) {
 	<-cancelled
 	select {
 	case status := <-exited:
-		t.Fatalf("one interrupt ends the program with %d", status)
+		t.Fatalf("exited with status %d after the first interrupt", status)
 	default:
 	}
 	signals <- os.Interrupt

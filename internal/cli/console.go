@@ -15,9 +15,9 @@ import (
 
 // Console holds a command's output streams and the signals that interrupt it.
 type Console struct {
-	Program        string // name of the executable, for messages
-	Stdout, Stderr io.Writer
-	Signals        <-chan os.Signal
+	Program        string           // name of the executable, for messages
+	Stdout, Stderr io.Writer        // output streams
+	Signals        <-chan os.Signal // delivers interrupts; may be nil
 }
 
 // NewConsole returns the console of this process and installs its signal handlers.
@@ -26,7 +26,7 @@ type Console struct {
 func NewConsole(program string) Console {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // by nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	// Connections to dead nodes also raise SIGPIPE, so detect a closed output pipe from
@@ -55,8 +55,8 @@ func (o pipeWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// outputs are where the text goes, in lines that fit the screen, and where the JSON
-// object does if there is to be one.
+// outputs returns the writers for text and JSON, given the value of -json. The
+// text writer wraps long lines. The JSON writer is nil if name is empty.
 func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, err error) {
 	switch name {
 	case "":
@@ -71,7 +71,10 @@ func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, er
 // FlagError reports an invalid flag value that was detected after parsing.
 type FlagError struct{ Err error }
 
+// Error returns the message of e.Err.
 func (e FlagError) Error() string { return e.Err.Error() }
+
+// Unwrap returns e.Err.
 func (e FlagError) Unwrap() error { return e.Err }
 
 // CreateFile creates the file name, which is the value of the flag option. Errors are
@@ -79,12 +82,12 @@ func (e FlagError) Unwrap() error { return e.Err }
 func CreateFile(option, name string) (*os.File, error) {
 	f, err := os.Create(name)
 	if err != nil {
-		return nil, FlagError{Err: fmt.Errorf("flag -%s: %w: want a file that can be written", option, err)}
+		return nil, FlagError{Err: fmt.Errorf("flag -%s: %w: want a writable file", option, err)}
 	}
 	return f, nil
 }
 
-// lasting is a writer that others go on using.
+// lasting adds a no-op Close method to a writer that must stay open.
 type lasting struct{ io.Writer }
 
 func (lasting) Close() error { return nil }
@@ -99,7 +102,7 @@ func WriteJSON(w io.Writer, object any) error {
 // LineWidth is the column at which text is wrapped.
 const LineWidth = 100
 
-// narrow is the space between the thousands of a number.
+// narrow is the narrow no-break space used as a thousands separator.
 const narrow = "\u202f"
 
 // Printable replaces unprintable characters with '?', so that untrusted text cannot
@@ -141,7 +144,7 @@ func Wrap(line string) string {
 	for utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > LineWidth {
 		fits := string([]rune(line)[:LineWidth+1])
 		at := strings.LastIndexByte(fits, ' ')
-		if at < len(indent) { // one long word: it stays whole
+		if at < len(indent) { // never split a long word
 			next := strings.IndexByte(line[len(fits):], ' ')
 			if next < 0 {
 				break

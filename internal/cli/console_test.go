@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// Whatever is printed fits the screen, unless a word is longer.
-func TestLinesFitTheScreen(t *testing.T) {
+// Only a line with an overlong word may exceed LineWidth.
+func TestWrapWriterLimitsLineWidth(t *testing.T) {
 	var b strings.Builder
 	long := strings.Repeat("much ", 50) + strings.Repeat("x", 120) + " and more\n"
 	fmt.Fprint(wrapWriter{&b}, "short\n  "+long)
@@ -21,12 +21,13 @@ func TestLinesFitTheScreen(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	if !strings.Contains(b.String(), "\n    much") {
-		t.Errorf("what follows is not indented:\n%s", b.String())
+		t.Errorf("continuation lines are not indented:\n%s", b.String())
 	}
 }
 
-// A row of a table can be searched for, and what others wrote moves no cursor.
-func TestRowsStayWholeAndTextStaysText(t *testing.T) {
+// Table rows must stay on one line for grep, and untrusted text must not
+// control the terminal.
+func TestWrapWriterKeepsRowsAndReplacesControlCharacters(t *testing.T) {
 	var b strings.Builder
 	row := strings.Repeat("k", 90) + "  orders-1  3 of 3\n"
 	fmt.Fprint(wrapWriter{&b}, row+"clock +3"+narrow+"600 s, \x1b[2J\r\u202e\n")

@@ -30,8 +30,9 @@ func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err err
 // which may be a URL with a password.
 type ArgError struct{ Arg string }
 
+// Error returns a message that does not include the argument.
 func (ArgError) Error() string {
-	return "an argument that is no flag: every flag starts with -, and servers go to -nodes (quote a list that contains spaces)"
+	return "unexpected argument: flags must start with -, and addresses belong in -nodes (quote a list that contains spaces)"
 }
 
 // IntFlag defines an integer flag with a value from 1 to most.
@@ -52,7 +53,7 @@ func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most t
 	fs.Func(name, "", func(text string) error {
 		d, err := time.ParseDuration(text)
 		if err != nil || d < least || d > most {
-			return fmt.Errorf("want a time with its unit from %v to %v, such as %v", least, most, example)
+			return fmt.Errorf("want a duration from %v to %v, such as %v", least, most, example)
 		}
 		*p = d
 		return nil
@@ -66,5 +67,5 @@ func CheckFraction(name string, value time.Duration, part string, of string, who
 	if value <= limit {
 		return nil
 	}
-	return fmt.Errorf("invalid value %v for flag -%s: want at most %s of -%s %v, %v", value, name, part, of, whole, limit)
+	return fmt.Errorf("invalid value %v for flag -%s: want at most %s of -%s %v (%v)", value, name, part, of, whole, limit)
 }

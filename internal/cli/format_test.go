@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestNumbersForPeople(t *testing.T) {
+func TestFormatNumber(t *testing.T) {
 	for n, want := range map[float64]string{
 		-110: "−110", 0: "0", 0.0333: "0.033", 0.125: "0.12", 1: "1.00", 9.996: "10.0", 12.34: "12.3", 99.96: "100", 640: "640",
 		1234: "1\u202f234", 1234567.4: "1\u202f234\u202f567",
@@ -15,7 +15,7 @@ func TestNumbersForPeople(t *testing.T) {
 	}
 }
 
-func TestTimesHaveThreeDigits(t *testing.T) {
+func TestFormatMicrosUsesThreeDigits(t *testing.T) {
 	for n, want := range map[float64]string{
 		0: "0 µs", 0.5: "0.50 µs", 9.994: "9.99 µs", 12.34: "12.3 µs", 866.4: "866 µs",
 		1000: "1.00 ms", 45_600: "45.6 ms", 999_000: "999 ms", 1_000_000: "1.00 s", 61_500_000: "61.5 s",

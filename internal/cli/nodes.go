@@ -13,12 +13,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// Kinds of nodes.
+// Values of [NodeSet.Kind].
 const (
-	KindEmbedded = "embedded"
-	KindSpawn    = "spawn"
-	KindRemote   = "remote"
-	KindCompose  = "compose" // drills only
+	KindEmbedded = "embedded" // servers inside this process
+	KindSpawn    = "spawn"    // child processes
+	KindRemote   = "remote"   // existing servers, given by address
+	KindCompose  = "compose"  // Docker Compose containers; drills only
 )
 
 // MaxNodes is the largest number of nodes that a Locker accepts.
@@ -26,8 +26,8 @@ const MaxNodes = 15
 
 // NodeSet is the parsed value of the -nodes flag.
 type NodeSet struct {
-	Kind    string
-	Count   int
+	Kind    string   // one of the Kind constants
+	Count   int      // number of nodes
 	URLs    []string // remote nodes only; may contain passwords
 	Project string   // Docker Compose project
 }

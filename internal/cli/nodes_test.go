@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNodeURLsAreRead(t *testing.T) {
+func TestParseNodesSplitsURLs(t *testing.T) {
 	for text, want := range map[string][]string{
 		"redis://h":                            {"redis://h"},
 		"redis://a:1,redis://b:2":              {"redis://a:1", "redis://b:2"},

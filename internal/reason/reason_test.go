@@ -4,7 +4,7 @@ import "testing"
 
 const sha = "ff967d0ae0e68b4f9e360fa91c54598bc25ad9b6"
 
-// As Redis 6.0, 7.0 and 8.0 and Valkey 9 have said it.
+// The inputs are error replies from Redis 6.0, 7.0 and 8.0 and Valkey 9.
 func TestReasonIsTheSameInEveryVersion(t *testing.T) {
 	for want, texts := range map[string][]string{
 		"READONLY You can't write against a read only replica.": {
@@ -39,7 +39,7 @@ func TestReasonIsTheSameInEveryVersion(t *testing.T) {
 	} {
 		for _, text := range texts {
 			if got := Of(text); got != want {
-				t.Errorf("%s\nis %q,\nwant %q", text, got, want)
+				t.Errorf("%s\ngot %q,\nwant %q", text, got, want)
 			}
 		}
 	}

@@ -13,8 +13,8 @@ import (
 
 // An Address identifies a server. Both fields may contain a password.
 type Address struct {
-	URL     string // normalized to a form that redis.ParseURL accepts
-	Options *redis.Options
+	URL     string         // normalized to a form that redis.ParseURL accepts
+	Options *redis.Options // parsed from URL
 }
 
 // ErrScheme reports an address that is neither host:port nor a URL with a

@@ -38,14 +38,14 @@ func Parse(lists ...string) ([]Address, error) {
 		for i, entry := range entries {
 			n := len(addrs)
 			if entry == "" && i > 0 {
-				return nil, fmt.Errorf("there is nothing between two commas behind URL %d", n)
+				return nil, fmt.Errorf("empty entry after URL %d", n)
 			}
 			addr, err := parseAddress(entry)
 			if i > 0 && hostPort.MatchString(entry) && !plainURL.MatchString(addrs[n-1].URL) {
 				err = errAmbiguous
 			}
 			if err != nil {
-				return nil, fmt.Errorf("URL %d of %d cannot be read: %w", n+1, total, err)
+				return nil, fmt.Errorf("URL %d of %d is invalid: %w", n+1, total, err)
 			}
 			addrs = append(addrs, addr)
 		}

@@ -19,8 +19,8 @@ import (
 
 // Program runs a command-line program in the test's process.
 type Program struct {
-	Name string
-	Main func(args []string, c cli.Console) (status int)
+	Name string                                          // name of the executable, for messages
+	Main func(args []string, c cli.Console) (status int) // entry point
 }
 
 // Run runs the program and returns its output and exit status.
