@@ -14,19 +14,22 @@ import (
 	"strings"
 )
 
-// ComposeFile describes five masters, node1 to node5. They are durable.
 const (
-	ComposeFile  = "docker-compose.cluster.yml"
+	// ComposeFile is the Compose file that defines the durable masters node1 to
+	// node5.
+	ComposeFile = "docker-compose.cluster.yml"
+	// ComposeNodes is the number of masters in ComposeFile.
 	ComposeNodes = 5
 )
 
-// inside is the port of a master in its container.
+// inside is the port that a master listens on within its container.
 const inside = "6379/tcp"
 
-// Composed finds the masters of a Compose project, or without a name those of the only
-// one there is of ComposeFile. They run already, and Close leaves them as they are.
+// Composed returns the masters of a running Compose project. If project is
+// empty, exactly one project must use [ComposeFile], and Composed selects it.
+// Closing the nodes does not stop or remove their containers.
 func Composed(ctx context.Context, project string) (all []*Node, err error) {
-	// docker ps has a label for each thing that Compose knows of a container.
+	// Compose stores its metadata in container labels.
 	listing, err := docker(ctx, "ps", "-a", "--no-trunc", "--filter", "label=com.docker.compose.project", "--format",
 		`{{.ID}},{{.Label "com.docker.compose.project"}},{{.Label "com.docker.compose.service"}},{{.Label "com.docker.compose.project.config_files"}}`)
 	if err != nil {
@@ -52,7 +55,8 @@ func Composed(ctx context.Context, project string) (all []*Node, err error) {
 	return all, nil
 }
 
-// mastersOf finds in a listing the containers node1 to node5 of a project.
+// mastersOf returns the container IDs of a project's node1 to node5, given the
+// output of docker ps.
 func mastersOf(listing, project string) (ids []string, err error) {
 	projects := make(map[string]map[string]string) // ids by project and service
 	for line := range strings.Lines(listing) {
@@ -68,25 +72,25 @@ func mastersOf(listing, project string) (ids []string, err error) {
 	names := slices.Sorted(maps.Keys(projects))
 	switch {
 	case len(names) == 0 && project == "":
-		return nil, fmt.Errorf("there are no containers of %s: docker compose -f %s up -d", ComposeFile, ComposeFile)
+		return nil, fmt.Errorf("no containers found for %s: run docker compose -f %s up -d", ComposeFile, ComposeFile)
 	case len(names) == 0:
-		return nil, fmt.Errorf("there are no containers of the project %q: docker compose -p %s -f %s up -d", project, project, ComposeFile)
+		return nil, fmt.Errorf("no containers found for project %q: run docker compose -p %s -f %s up -d", project, project, ComposeFile)
 	case len(names) > 1:
-		return nil, fmt.Errorf("%s runs several times: want compose:PROJECT with one of %s", ComposeFile, strings.Join(names, ", "))
+		return nil, fmt.Errorf("%s is used by several projects: want compose:PROJECT with one of %s", ComposeFile, strings.Join(names, ", "))
 	}
 	for i := range ComposeNodes {
 		name := fmt.Sprint("node", i+1)
 		id := projects[names[0]][name]
 		if id == "" {
-			return nil, fmt.Errorf("the project %q has no %s: want node1 to node%d, as in %s", names[0], name, ComposeNodes, ComposeFile)
+			return nil, fmt.Errorf("project %q has no %s: want node1 to node%d, as in %s", names[0], name, ComposeNodes, ComposeFile)
 		}
 		ids = append(ids, id)
 	}
 	return ids, nil
 }
 
-// master finds in what docker inspect says where a master is reached from here and
-// which networks it is in.
+// master extracts a running container's published address and networks from the
+// output of docker inspect.
 func master(text string) (*container, error) {
 	var found []struct {
 		State      struct{ Status string }
@@ -99,15 +103,15 @@ func master(text string) (*container, error) {
 		NetworkSettings struct{ Networks map[string]any }
 	}
 	if err := json.Unmarshal([]byte(text), &found); err != nil || len(found) != 1 {
-		return nil, errors.New("docker inspect says something else than expected")
+		return nil, errors.New("unexpected output from docker inspect")
 	}
 	c := found[0]
 	if c.State.Status != "running" {
-		return nil, fmt.Errorf("it is %s: want all nodes running at the start", c.State.Status)
+		return nil, fmt.Errorf("container is %s: all nodes must be running at the start", c.State.Status)
 	}
 	ports := c.HostConfig.PortBindings[inside]
 	if len(ports) == 0 || ports[0].HostPort == "" || ports[0].HostPort == "0" {
-		return nil, fmt.Errorf("port %s is not published on a port of its own, so it would not be found again", inside)
+		return nil, fmt.Errorf("port %s is not published on a fixed host port, which is needed to reconnect after a restart", inside)
 	}
 	host := ports[0].HostIP
 	if host == "" || host == "0.0.0.0" {
@@ -116,10 +120,10 @@ func master(text string) (*container, error) {
 	return &container{addr: net.JoinHostPort(host, ports[0].HostPort), networks: slices.Sorted(maps.Keys(c.NetworkSettings.Networks))}, nil
 }
 
-// lent is a master of a cluster, which outlives its users.
+// lent is a Compose master. Its container keeps running after Close.
 type lent struct {
 	container
-	back chan<- *lent // where it goes when it is closed; nil for nowhere
+	back chan<- *lent // pool that Close returns it to; may be nil
 }
 
 func (l *lent) Close(context.Context) error {
@@ -129,14 +133,15 @@ func (l *lent) Close(context.Context) error {
 	return nil
 }
 
-// Compose is a cluster of ComposeFile that was brought up here. Its masters stay from
-// one user to the next.
+// Compose is a [Backend] that runs the cluster in [ComposeFile] and reuses its
+// masters across tests.
 type Compose struct {
 	file, image, project string
 	free                 chan *lent
 }
 
-// NewCompose brings the cluster up. The caller closes it, also after an error.
+// NewCompose starts the cluster defined in file, using the given server image.
+// The caller must close the result, even if there is an error.
 func NewCompose(ctx context.Context, e *Engine, file, image string) (*Compose, error) {
 	c := &Compose{file: file, image: image, project: e.network, free: make(chan *lent, ComposeNodes)}
 	if err := c.run(ctx, "up", "-d"); err != nil {
@@ -151,10 +156,11 @@ func NewCompose(ctx context.Context, e *Engine, file, image string) (*Compose, e
 	return c, err
 }
 
-// Close takes the cluster down.
+// Close stops the cluster and removes its containers and volumes.
 func (c *Compose) Close(ctx context.Context) error { return c.run(ctx, "down", "-v", "--timeout", "1") }
 
-// run runs Compose, 1 or 2, whichever there is.
+// run runs a Compose command with docker-compose if it is installed, and with
+// "docker compose" otherwise.
 func (c *Compose) run(ctx context.Context, args ...string) error {
 	command := []string{"docker-compose"}
 	if _, err := exec.LookPath(command[0]); err != nil {
@@ -169,11 +175,12 @@ func (c *Compose) run(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// Start implements Backend: it lends a master, whatever has been done to it. When
-// all are lent, it waits.
+// Start implements [Backend]. It takes a master from the pool, waiting until
+// one is free or ctx is done, and resumes or starts it if necessary. Data from
+// earlier tests is not cleared. Start fails unless durable is true.
 func (c *Compose) Start(ctx context.Context, durable bool) (Server, error) {
 	if !durable {
-		return nil, fmt.Errorf("the masters of %s are durable", ComposeFile)
+		return nil, fmt.Errorf("%s provides only durable masters", ComposeFile)
 	}
 	select {
 	case l := <-c.free:
@@ -183,7 +190,7 @@ func (c *Compose) Start(ctx context.Context, durable bool) (Server, error) {
 	}
 }
 
-// repair starts a master that a failed test has left halted or down.
+// repair resumes or starts a master that a failed test left paused or stopped.
 func (l *lent) repair(ctx context.Context) error {
 	state, err := l.state(ctx)
 	switch {
@@ -199,7 +206,7 @@ func (l *lent) repair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// As arguments has it.
+	// Use the same keepalive interval as the other backends.
 	admin := Client(l.addr)
 	defer admin.Close()
 	return admin.ConfigSet(ctx, "tcp-keepalive", "1").Err()

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// composeListing is what docker ps lists of a project of the file, of another that
-// has only a part of it, and of one that has nothing to do with it.
+// composeListing is docker ps output for three projects: a complete cluster, an
+// incomplete cluster and an unrelated application.
 const composeListing = `a1,mine,node1,/home/me/docker-compose.cluster.yml
 a2,mine,node2,/home/me/docker-compose.cluster.yml
 a3,mine,node3,/home/me/docker-compose.cluster.yml
@@ -26,10 +26,10 @@ func TestContainersOfAProjectAreFound(t *testing.T) {
 	}
 	second := strings.NewReplacer("a", "d", "mine", "other").Replace("a1,mine,node1,") + "docker-compose.cluster.yml\n"
 	for _, test := range []struct{ listing, project, want string }{
-		{"", "", "there are no containers of docker-compose.cluster.yml: docker compose -f docker-compose.cluster.yml up -d"},
-		{composeListing, "yours", `there are no containers of the project "yours": docker compose -p yours -f docker-compose.cluster.yml up -d`},
-		{composeListing, "half", `the project "half" has no node2: want node1 to node5`},
-		{composeListing + second, "", "docker-compose.cluster.yml runs several times: want compose:PROJECT with one of mine, other"},
+		{"", "", "no containers found for docker-compose.cluster.yml: run docker compose -f docker-compose.cluster.yml up -d"},
+		{composeListing, "yours", `no containers found for project "yours": run docker compose -p yours -f docker-compose.cluster.yml up -d`},
+		{composeListing, "half", `project "half" has no node2: want node1 to node5`},
+		{composeListing + second, "", "docker-compose.cluster.yml is used by several projects: want compose:PROJECT with one of mine, other"},
 	} {
 		if _, err := mastersOf(test.listing, test.project); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%q: error %v, want …%s…", test.project, err, test.want)
@@ -37,7 +37,7 @@ func TestContainersOfAProjectAreFound(t *testing.T) {
 	}
 }
 
-func TestContainersAreRead(t *testing.T) {
+func TestContainersAreParsedFromInspectOutput(t *testing.T) {
 	const good = `[{"State": {"Status": "running"}, "HostConfig": {"PortBindings": {"6379/tcp": [{"HostIp": "127.0.0.1", "HostPort": "7101"}]}},
 		"NetworkSettings": {"Networks": {"mine_default": {"IPAddress": "172.18.0.2"}, "back": {}}}}]`
 	c, err := master(good)
@@ -50,10 +50,10 @@ func TestContainersAreRead(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "docker inspect says something else than expected",
-		strings.Replace(good, "running", "paused", 1):  "it is paused: want all nodes running at the start",
-		strings.Replace(good, "7101", "", 1):           "port 6379/tcp is not published on a port of its own",
-		strings.Replace(good, "6379/tcp", "80/tcp", 1): "port 6379/tcp is not published on a port of its own",
+		"": "unexpected output from docker inspect",
+		strings.Replace(good, "running", "paused", 1):  "container is paused: all nodes must be running at the start",
+		strings.Replace(good, "7101", "", 1):           "port 6379/tcp is not published on a fixed host port",
+		strings.Replace(good, "6379/tcp", "80/tcp", 1): "port 6379/tcp is not published on a fixed host port",
 	} {
 		if _, err := master(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want …%s…", err, want)

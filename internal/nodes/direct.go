@@ -9,11 +9,12 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// Direct is one who asks a server directly, past every lock: by one connection, and
-// nothing is sent twice.
+// Direct is a Redis client for inspecting a server without going through a
+// Locker. It uses a single connection and never retries a command.
 type Direct struct{ *redis.Client }
 
-// Reach makes one of options that say where the server is.
+// Reach returns a client for the server that o specifies. It overwrites the
+// pool, retry, timeout and handshake settings in o.
 func Reach(o *redis.Options) Direct {
 	o.PoolSize, o.PipelinePoolSize, o.MaxRetries, o.DialerRetries = 1, -1, -1, 1
 	o.DisableIdentity, o.ContextTimeoutEnabled, o.ReadTimeout = true, true, hang
@@ -21,10 +22,10 @@ func Reach(o *redis.Options) Direct {
 	return Direct{redis.NewClient(o)}
 }
 
-// Client is one for the server at an address.
+// Client returns a client for the server at addr.
 func Client(addr string) Direct { return Reach(&redis.Options{Addr: addr}) }
 
-// Fields are what a section of INFO says.
+// Fields returns the fields of an INFO section, keyed by name.
 func (d Direct) Fields(ctx context.Context, section string) (map[string]string, error) {
 	text, err := d.Info(ctx, section).Result()
 	fields := make(map[string]string)
@@ -35,8 +36,9 @@ func (d Direct) Fields(ctx context.Context, section string) (map[string]string, 
 	return fields, err
 }
 
-// Name is which server it is, such as "redis 7.0.15". Redis gives a version; what is not
-// Redis gives that of the Redis it is like, its own name, and its own version under that.
+// Name returns the server's product name and version, such as "redis 7.0.15".
+// For a compatible server such as Valkey, it returns that product's own version
+// rather than the Redis version that it emulates.
 func (d Direct) Name(ctx context.Context) (string, error) {
 	fields, err := d.Fields(ctx, "server")
 	if name := fields["server_name"]; name != "" && name != "redis" {
@@ -45,8 +47,8 @@ func (d Direct) Name(ctx context.Context) (string, error) {
 	return "redis " + fields["redis_version"], err
 }
 
-// Keys are those that begin with a prefix: of locks, and the counters of fences, which
-// outlive them.
+// Keys returns the keys that start with prefix, split into lock keys and fence
+// counters. A counter outlives its lock.
 func (d Direct) Keys(ctx context.Context, prefix string) (locks, counters []string, err error) {
 	keys := d.Scan(ctx, 0, prefix+"*", 1000).Iterator()
 	for key := range keys.Vals(ctx) {
@@ -59,9 +61,9 @@ func (d Direct) Keys(ctx context.Context, prefix string) (locks, counters []stri
 	return locks, counters, keys.Err()
 }
 
-// RoundTrip is how long PING takes on a connection that is there.
+// RoundTrip returns the latency of a PING, excluding connection setup.
 func (d Direct) RoundTrip(ctx context.Context) (time.Duration, error) {
-	if err := d.Ping(ctx).Err(); err != nil { // with which the connection begins
+	if err := d.Ping(ctx).Err(); err != nil { // establish the connection
 		return 0, err
 	}
 	began := time.Now()

@@ -17,15 +17,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// Label is on every container and network that tests have made, so that what a
-// run leaves that was killed can be found and removed.
+// Label is the Docker label on test containers and networks. It identifies the
+// leftovers of a killed test run for cleanup.
 const Label = "quorumlock.test"
 
 // RunID returns the ID by which test/runner finds the containers and networks of
 // its own run. It is empty under a plain go test.
 func RunID() string { return os.Getenv("QUORUMLOCK_RUN") }
 
-// docker runs the docker program and returns what it prints.
+// docker runs the docker command and returns its trimmed standard output.
 func docker(ctx context.Context, args ...string) (string, error) {
 	var out, complaint bytes.Buffer
 	cmd := exec.CommandContext(ctx, "docker", args...)
@@ -45,32 +45,34 @@ func do(ctx context.Context, args ...string) error {
 	return err
 }
 
-// container is a server in a container, whoever has made it.
+// A container is a server in a Docker container. It is shared by the Containers
+// and Compose backends.
 type container struct {
 	id       string
 	addr     string
 	peer     string
-	alias    string // its name on its networks, besides those that every container has
+	alias    string // additional network alias; may be empty
 	networks []string
 }
 
 func (c *container) Addr() string { return c.addr }
 func (c *container) Peer() string { return c.peer }
 
-// state is what the engine calls it: running, paused, exited.
+// state returns the container's status, such as "running", "paused" or
+// "exited".
 func (c *container) state(ctx context.Context) (string, error) {
 	return docker(ctx, "inspect", "-f", "{{.State.Status}}", c.id)
 }
 
 func (c *container) Kill(ctx context.Context) error {
-	err := do(ctx, "kill", c.id) // which waits until it has ended
+	err := do(ctx, "kill", c.id) // blocks until the container exits
 	if err != nil && strings.Contains(err.Error(), "is not running") {
 		return nil
 	}
 	return err
 }
 
-// Restart implements Server; what it has written is kept.
+// Restart implements [Server]. It supports only [redisproc.Keep].
 func (c *container) Restart(ctx context.Context, data redisproc.Data) error {
 	if data != redisproc.Keep {
 		return errors.ErrUnsupported
@@ -84,8 +86,8 @@ func (c *container) Restart(ctx context.Context, data redisproc.Data) error {
 	return answering(ctx, c.addr)
 }
 
-// Pause asks again where a busy machine was too slow: with the first version of
-// control groups the engine tries for a while only to catch all threads at rest.
+// Pause implements [Server]. It retries if Docker is unable to freeze the
+// container: with cgroup v1, freezing can time out on a busy machine.
 func (c *container) Pause(ctx context.Context) error {
 	for {
 		err := do(ctx, "pause", c.id)
@@ -117,22 +119,22 @@ func (c *container) Connect(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Engine is a Docker engine, with a network for the containers of a run.
+// An Engine owns the Docker network for the containers of one test run.
 type Engine struct{ network string }
 
-// NewEngine finds the engine and makes the network. The caller closes it.
+// NewEngine creates a Docker network. The caller must close the Engine.
 func NewEngine(ctx context.Context) (*Engine, error) {
 	e := &Engine{network: "quorumlock-test-" + RunID() + strings.ToLower(rand.Text()[:8])}
 	return e, do(ctx, "network", "create", "--label", Label, e.network)
 }
 
-// Has says why there is no such image.
+// Has returns nil if image is available locally, and Docker's error otherwise.
 func (e *Engine) Has(ctx context.Context, image string) error {
 	return do(ctx, "image", "inspect", image)
 }
 
-// Close removes the network. All that were on it must be gone; an endpoint that the
-// engine still counts for one that is gone is removed with it.
+// Close removes the network, including stale endpoints of removed containers.
+// All containers on the network must be removed first.
 func (e *Engine) Close(ctx context.Context) error {
 	var err error
 	for range 50 {
@@ -145,35 +147,35 @@ func (e *Engine) Close(ctx context.Context) error {
 		}
 		for _, name := range strings.Fields(names) {
 			if do(ctx, "inspect", name) == nil {
-				err = errors.Join(err, fmt.Errorf("container %s is still there", name))
+				err = errors.Join(err, fmt.Errorf("container %s still exists", name))
 				continue
 			}
 			err = errors.Join(err, do(ctx, "network", "disconnect", "-f", e.network, name))
 		}
-		time.Sleep(100 * time.Millisecond) // what is being removed takes a moment
+		time.Sleep(100 * time.Millisecond) // wait for removals in progress
 	}
 	return err
 }
 
-// Containers are servers in containers of an image, which must be there.
+// Containers is a [Backend] that runs each server in a new container.
 type Containers struct {
-	Engine *Engine
-	Image  string
-	Run    func(context.Context, Wanted) (id string, err error) // makes and starts a container
+	Engine *Engine                                              // provides the network
+	Image  string                                               // must be available locally
+	Run    func(context.Context, Wanted) (id string, err error) // creates and starts a container
 }
 
-// Wanted is a container that is to run, without being pulled.
+// Wanted specifies a container for [Containers.Run] to start.
 type Wanted struct {
-	Image   string
-	Command []string
-	Volume  string // since the layers of an image may be slow to sync
-	Port    string // of the server, inside
-	Publish int    // the same on 127.0.0.1
-	Network string
-	Label   string
+	Image   string   // local image; must not be pulled
+	Command []string // server command line
+	Volume  string   // data volume path; fsync on image layers can be slow
+	Port    string   // server port inside the container
+	Publish int      // port on 127.0.0.1 that maps to Port
+	Network string   // network to join
+	Label   string   // label to set on the container
 }
 
-// Start implements Backend.
+// Start implements [Backend].
 func (c Containers) Start(ctx context.Context, durable bool) (Server, error) {
 	port, err := port()
 	if err != nil {
@@ -188,7 +190,7 @@ func (c Containers) Start(ctx context.Context, durable bool) (Server, error) {
 	return m, m.create(ctx)
 }
 
-// made is a container that was made by Containers.
+// made is a container created by [Containers]. Close removes it.
 type made struct {
 	container
 	run     func(context.Context, Wanted) (string, error)
@@ -199,16 +201,17 @@ type made struct {
 func (m *made) create(ctx context.Context) error {
 	var err error
 	if m.id, err = m.run(ctx, m.wanted); err == nil {
-		m.peer = net.JoinHostPort(m.id[:12], m.wanted.Port) // the name that the network gives every container
+		m.peer = net.JoinHostPort(m.id[:12], m.wanted.Port) // Docker's DNS resolves the short ID
 		err = answering(ctx, m.addr)
 	}
 	if err != nil {
-		return fmt.Errorf("container of %s: %w", m.wanted.Image, err)
+		return fmt.Errorf("start container from %s: %w", m.wanted.Image, err)
 	}
 	return nil
 }
 
-// Restart implements Server. What a container has written goes with it.
+// Restart implements [Server]. It wipes a durable server by replacing the
+// container and its volume.
 func (m *made) Restart(ctx context.Context, data redisproc.Data) error {
 	if data == redisproc.Keep || !m.durable {
 		return m.container.Restart(ctx, redisproc.Keep)

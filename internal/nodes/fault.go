@@ -9,57 +9,57 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// Fault is what happens to a node, by its name.
+// A Fault names a failure that can be injected into a node.
 type Fault string
 
-// Faults, and Heal, which ends them.
+// The supported faults.
 const (
-	Kill    Fault = "kill"    // the process is killed; Heal starts it again
-	Restart Fault = "restart" // it is killed and started again at once
-	Wipe    Fault = "wipe"    // the same, and it comes back empty
-	Stop    Fault = "stop"    // the process hangs
-	Unplug  Fault = "unplug"  // a container has no network
-	Cut     Fault = "cut"     // connections are reset, new ones too
-	Hole    Fault = "hole"    // what is sent to it disappears
-	Mute    Fault = "mute"    // it does what it is told, and its answers disappear
-	Lag     Fault = "lag"     // its answers come late
-	Heal    Fault = "heal"
+	Kill    Fault = "kill"    // kill the process; Heal restarts it
+	Restart Fault = "restart" // kill the process and restart it immediately
+	Wipe    Fault = "wipe"    // like Restart, but delete the data
+	Stop    Fault = "stop"    // pause the process
+	Unplug  Fault = "unplug"  // disconnect the container from its networks
+	Cut     Fault = "cut"     // reset existing and new connections
+	Hole    Fault = "hole"    // drop requests
+	Mute    Fault = "mute"    // execute requests but drop the replies
+	Lag     Fault = "lag"     // delay replies
+	Heal    Fault = "heal"    // end the node's current fault
 )
 
-// Faults are all of them, in the order in which people are told.
+// Faults lists every Fault, including Heal, in display order.
 var Faults = []Fault{Kill, Restart, Wipe, Stop, Unplug, Cut, Hole, Mute, Lag, Heal}
 
-// Lasts says whether a node has the fault until it is healed.
+// Lasts reports whether f persists until the node is healed.
 func (f Fault) Lasts() bool { return f != Restart && f != Wipe && f != Heal }
 
-// Restarts says whether the server process is another one afterwards.
+// Restarts reports whether f replaces the server process.
 func (f Fault) Restarts() bool { return f == Kill || f == Restart || f == Wipe }
 
-// Silences says whether a node with the fault cannot answer.
+// Silences reports whether f prevents a node from replying.
 func (f Fault) Silences() bool { return f != Lag && f != Heal }
 
-// OnTheWay says whether it is the network that is at fault, which takes a Proxy.
+// OnTheWay reports whether f is a network fault that requires [Node.Proxy].
 func (f Fault) OnTheWay() bool { return f == Cut || f == Hole || f == Mute || f == Lag }
 
 const (
-	// silence is how long a node must not answer to be called silent. One that is merely
-	// late would answer sooner, however busy the machine.
+	// silence is how long a PING must go unanswered to confirm a fault. It is
+	// long enough for a healthy node on a busy machine to reply.
 	silence = 300 * time.Millisecond
-	// marker is a key to put where everything is to be forgotten.
+	// marker is a key written before a Wipe to verify that the data is lost.
 	marker = "quorumlock:to-be-forgotten"
 )
 
-// Fault is what the node suffers from, "" for nothing.
+// Fault returns the node's current fault, or "" if it has none.
 func (n *Node) Fault() Fault { return n.fault }
 
-// suffer has a fault happen to the node, or ends the one it has. A lag is how late answers
-// are.
+// suffer injects f into the node or, if f is Heal, ends its current fault. lag
+// is the reply delay for Lag.
 func (n *Node) suffer(ctx context.Context, f Fault, lag time.Duration) error {
 	if f == Heal {
 		f, n.fault = n.fault, ""
 		return n.heal(ctx, f)
 	}
-	n.fault = f // also if it fails halfway: then there is something to heal
+	n.fault = f // set first: a partly injected fault also needs healing
 	var err error
 	switch f {
 	case Kill:
@@ -87,7 +87,7 @@ func (n *Node) suffer(ctx context.Context, f Fault, lag time.Duration) error {
 	return err
 }
 
-// heal ends a fault that lasts. The node may take a moment to answer again.
+// heal ends the fault f. The node may not be reachable immediately afterward.
 func (n *Node) heal(ctx context.Context, f Fault) error {
 	switch f {
 	case "":
@@ -104,7 +104,8 @@ func (n *Node) heal(ctx context.Context, f Fault) error {
 	return nil
 }
 
-// look is called before a node suffers something, so that proof can tell.
+// look records the state needed to verify a restart: the run ID and, for Wipe,
+// a marker key. Call it before injecting f.
 func (n *Node) look(ctx context.Context, f Fault) (err error) {
 	n.marked = f == Wipe && n.fault != Kill
 	if !f.Restarts() || n.fault == Kill {
@@ -120,15 +121,15 @@ func (n *Node) look(ctx context.Context, f Fault) (err error) {
 	})
 }
 
-// proof says in words what shows that something has happened to the node. The error says
-// that it has not.
+// proof verifies that f took effect and returns a description of the evidence.
+// It returns an error if the effect cannot be observed.
 func (n *Node) proof(ctx context.Context, f Fault, lag time.Duration) (proof string, err error) {
 	switch {
 	case f == Lag:
 		err = n.ask(func(d Direct) error {
 			took, err := d.RoundTrip(ctx)
 			if err == nil && took < lag {
-				err = fmt.Errorf("it is not late: PING took %v", took)
+				err = fmt.Errorf("replies are not delayed: PING took %v", took)
 			}
 			proof = fmt.Sprintf("PING takes %v", took.Round(time.Millisecond))
 			return err
@@ -138,32 +139,33 @@ func (n *Node) proof(ctx context.Context, f Fault, lag time.Duration) (proof str
 		ctx, cancel := context.WithTimeout(ctx, silence)
 		defer cancel()
 		if n.Answers(ctx) {
-			return "", errors.New("it still answers")
+			return "", errors.New("node still replies to PING")
 		}
 		return "PING is not answered", nil
 	}
 	if err := answering(ctx, n.Way()); err != nil || f == Heal {
 		return "PING is answered", err
 	}
-	proof = "another run_id"
+	proof = "new run_id"
 	return proof, n.ask(func(d Direct) error {
 		fields, err := d.Fields(ctx, "server")
 		if err == nil && fields["run_id"] == n.run {
-			err = errors.New("it is still the same process")
+			err = errors.New("node did not restart: run_id is unchanged")
 		}
 		if err != nil || !n.marked {
 			return err
 		}
-		proof += ", and a key put there before is gone"
+		proof += ", and the marker key is gone"
 		kept, err := d.Exists(ctx, marker).Result()
 		if kept != 0 {
-			err = errors.New("it has kept a key")
+			err = errors.New("node was not wiped: the marker key still exists")
 		}
 		return err
 	})
 }
 
-// ask asks the node by the way that its clients go, on a connection of its own.
+// ask calls question with a temporary client that connects through the node's
+// proxy, if it has one.
 func (n *Node) ask(question func(Direct) error) error {
 	d := Client(n.Way())
 	defer d.Close()

@@ -8,16 +8,18 @@ import (
 	"time"
 )
 
-// Happening is something that has been done to some nodes at once.
+// A Happening records the injection of one fault into a group of nodes.
 type Happening struct {
-	Began time.Time   // just before
-	Done  time.Time   // it was there, or where it does not last the nodes answered again
-	Back  []time.Time // when each of them did
-	Proof string      // what showed that it had happened
+	Began time.Time   // just before injection
+	Done  time.Time   // when a lasting fault was in place, or else when all nodes replied again
+	Back  []time.Time // when each node replied again; nil for a lasting fault
+	Proof string      // evidence that the fault took effect on the first node
 }
 
-// Happen has a fault happen to nodes, or heals them, and sees that it has. begun is called
-// when everything is ready. The error says of which node it was not seen, and why.
+// Happen injects f into the given nodes concurrently, or heals them if f is
+// [Heal], and verifies the effect. It requires at least one node. lag is the
+// reply delay for [Lag]. Happen calls begun just before the injection. The
+// error names each node on which a step failed, with the cause.
 func Happen(ctx context.Context, which []*Node, f Fault, lag time.Duration, begun func(time.Time)) (h Happening, err error) {
 	each := func(do func(i int, n *Node) error) error {
 		errs := make([]error, len(which))

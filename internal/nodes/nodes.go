@@ -1,5 +1,6 @@
-// Package nodes is servers to lock on, with everything that can be done to a server:
-// processes of this machine, containers, and the masters of docker-compose.cluster.yml.
+// Package nodes runs Redis servers for tests and drills and injects faults into
+// them. A server is a local process, a container, or one of the masters in
+// docker-compose.cluster.yml.
 package nodes
 
 import (
@@ -19,7 +20,7 @@ import (
 )
 
 func init() {
-	// A server that is gone is not worth a line each time it is asked.
+	// Stop go-redis from logging every failed connection to a faulted server.
 	redis.SetLogger(nobody{})
 }
 
@@ -27,57 +28,64 @@ type nobody struct{}
 
 func (nobody) Printf(context.Context, string, ...any) {}
 
-// Server is a server of a backend. What is done to it has happened when the
-// method returns; then all else is up to the server.
+// A Server controls a Redis server started by a [Backend]. Each method's action
+// has taken effect by the time the method returns.
 type Server interface {
-	// Addr is where it answers, also after it has been started again.
+	// Addr returns the server's address, which is stable across restarts.
 	Addr() string
-	// Peer is where other servers of its backend find it.
+	// Peer returns the address at which other servers of the same backend reach
+	// this server.
 	Peer() string
-	// Kill ends it as SIGKILL does, paused or not.
+	// Kill terminates the server with SIGKILL, even if it is paused.
 	Kill(ctx context.Context) error
-	// Restart starts it again, after it has been ended if it still runs, and
-	// returns once it answers.
+	// Restart kills the server if it is running, starts it again and waits
+	// until it replies.
 	Restart(ctx context.Context, data redisproc.Data) error
-	// Pause halts it, with its connections; Resume lets it go on.
+	// Pause suspends the server. Its connections stay open.
 	Pause(ctx context.Context) error
+	// Resume continues a paused server.
 	Resume(ctx context.Context) error
-	// Disconnect takes it off its network, and Connect puts it back there. The
-	// error is errors.ErrUnsupported where it has no network of its own.
+	// Disconnect detaches the server from its network. It returns
+	// [errors.ErrUnsupported] if the server uses the host's network.
 	Disconnect(ctx context.Context) error
+	// Connect undoes Disconnect and has the same restriction.
 	Connect(ctx context.Context) error
-	// Close ends it and removes all that it has left.
+	// Close terminates the server and removes its files.
 	Close(ctx context.Context) error
 }
 
-// Clocked is a Server whose wall clock can be set.
+// Clocked is implemented by servers with an adjustable wall clock.
 type Clocked interface {
+	// StepClock moves the wall clock forward, or backward if by is negative.
 	StepClock(by time.Duration) error
 }
 
-// Backend starts servers. One that is durable writes each command to its disk
-// before it answers; another keeps nothing on disk.
+// A Backend starts servers.
 type Backend interface {
+	// Start starts a server. A durable server syncs each write to disk before
+	// replying; otherwise persistence is disabled.
 	Start(ctx context.Context, durable bool) (Server, error)
 }
 
-// Node is a server, and someone who may do everything there.
+// A Node is a [Server] with an administrative client and an optional proxy for
+// network faults.
 type Node struct {
 	Server
-	Admin Direct
+	Admin Direct // unrestricted client that bypasses Proxy
 
-	Proxy *redisproc.Proxy // on the way to it; nil for none
-	Far   time.Duration    // how much longer the proxy makes a round trip while all is well
+	Proxy *redisproc.Proxy // set by Relay; otherwise nil
+	Far   time.Duration    // round-trip latency that Proxy adds when there is no fault
 
-	fault  Fault  // that it has, "" for none
-	run    string // the process before something happened to it
-	marked bool   // it had a key then that is to be forgotten
+	fault  Fault  // current fault, or ""
+	run    string // run ID before the last restart fault
+	marked bool   // the marker key was written before the fault
 }
 
-// Of is a server as a node.
+// Of returns a Node for s.
 func Of(s Server) *Node { return &Node{Server: s, Admin: Client(s.Addr())} }
 
-// Relay puts a proxy on the way to the node that makes round trips longer.
+// Relay starts a proxy in front of the node that adds the given latency to each
+// round trip.
 func (n *Node) Relay(by time.Duration) (err error) {
 	if n.Proxy, err = redisproc.NewProxy(n.Addr()); err == nil {
 		n.Far = by
@@ -86,7 +94,8 @@ func (n *Node) Relay(by time.Duration) (err error) {
 	return err
 }
 
-// Way is the address by which clients reach it.
+// Way returns the address that clients should dial: the proxy's address if
+// there is a proxy, and the server's otherwise.
 func (n *Node) Way() string {
 	if n.Proxy != nil {
 		return n.Proxy.Addr()
@@ -94,7 +103,8 @@ func (n *Node) Way() string {
 	return n.Addr()
 }
 
-// Start starts a node.
+// Start starts a server on b and returns it as a Node, which the caller must
+// close.
 func Start(ctx context.Context, b Backend, durable bool) (*Node, error) {
 	s, err := b.Start(ctx, durable)
 	if err != nil {
@@ -103,11 +113,11 @@ func Start(ctx context.Context, b Backend, durable bool) (*Node, error) {
 	return Of(s), nil
 }
 
-// hang is when an answer is no longer waited for.
+// hang is the read timeout of a Direct client.
 const hang = 30 * time.Second
 
-// Disconnect implements Server. The administrator hangs up first: a connection that
-// is open now will never be closed at the other end.
+// Disconnect implements [Server]. It first closes and replaces n.Admin, because
+// a connection that is open during the disconnect would linger on the server.
 func (n *Node) Disconnect(ctx context.Context) error {
 	if err := n.Admin.Close(); err != nil {
 		return err
@@ -116,7 +126,7 @@ func (n *Node) Disconnect(ctx context.Context) error {
 	return n.Server.Disconnect(ctx)
 }
 
-// Close ends the server.
+// Close closes the proxy, the administrative client and the server.
 func (n *Node) Close(ctx context.Context) error {
 	if n.Proxy != nil {
 		n.Proxy.Close()
@@ -124,14 +134,14 @@ func (n *Node) Close(ctx context.Context) error {
 	return errors.Join(n.Admin.Close(), n.Server.Close(ctx))
 }
 
-// Info is a field of INFO, "" if there is none.
+// Info returns a field of an INFO section, or "" if the field is missing.
 func (n *Node) Info(ctx context.Context, section, field string) (string, error) {
 	fields, err := n.Admin.Fields(ctx, section)
 	return fields[field], err
 }
 
-// Refused is how many commands the server has answered with an error of this
-// code since it was started.
+// Refused returns the number of error replies with the given code, such as
+// "OOM", that the server has sent since it started.
 func (n *Node) Refused(ctx context.Context, code string) (int, error) {
 	count, err := n.Info(ctx, "errorstats", "errorstat_"+code)
 	if err != nil || count == "" {
@@ -140,26 +150,28 @@ func (n *Node) Refused(ctx context.Context, code string) (int, error) {
 	return strconv.Atoi(strings.TrimPrefix(count, "count="))
 }
 
-// Answers says whether the server answers a new connection before ctx ends.
+// Answers reports whether the server replies to PING on a new connection to
+// [Node.Way] before ctx is done. A NOAUTH error counts as a reply.
 func (n *Node) Answers(ctx context.Context) bool {
 	err := n.ask(func(d Direct) error { return d.Ping(ctx).Err() })
 	return err == nil || strings.HasPrefix(err.Error(), "NOAUTH")
 }
 
-// Locks are the keys of locks that are still there.
+// Locks returns all keys on the server except fence counters.
 func (n *Node) Locks(ctx context.Context) ([]string, error) {
 	locks, _, err := n.Admin.Keys(ctx, "")
 	return locks, err
 }
 
-// Connections is how many there are, but for that of the one who asks.
+// Connections returns the number of client connections, excluding n.Admin's.
 func (n *Node) Connections(ctx context.Context) (int, error) {
 	list, err := n.Admin.ClientList(ctx).Result()
 	return strings.Count(list, "\n") - 1, err
 }
 
-// answering waits until the server answers as one does that has loaded its data. What was
-// sent while a container had no network yet may get lost, so each try is short at first.
+// answering waits until the server has loaded its data and replies to PING. The
+// timeout per attempt starts short, because packets sent before a container's
+// network is up may be lost.
 func answering(ctx context.Context, addr string) error {
 	c := Client(addr)
 	defer c.Close()
@@ -175,16 +187,15 @@ func answering(ctx context.Context, addr string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not answer: %w: %w", addr, ctx.Err(), err)
+			return fmt.Errorf("wait for a reply from %s: %w: %w", addr, ctx.Err(), err)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }
 
-// arguments are what a server is started with, besides where it listens. It soon
-// notices that a client has gone of whom it hears nothing any more, as when that was
-// killed while the server was off its network: whoever counts connections waits for
-// that.
+// arguments returns the server's command-line options, except for its address.
+// The short TCP keepalive makes the server drop dead clients quickly, such as
+// one killed during a partition. Tests that count connections wait for this.
 func arguments(durable bool) []string {
 	args := []string{"--save", "", "--tcp-keepalive", "1"}
 	if !durable {
@@ -193,14 +204,14 @@ func arguments(durable bool) []string {
 	return append(args, "--appendonly", "yes", "--appendfsync", "always", "--no-appendfsync-on-rewrite", "no")
 }
 
-var ports sync.Map // those that were chosen
+var ports sync.Map // set of ports already chosen by this process
 
-// port is one to listen on. It is chosen here, and not by the system, which would give
-// it to somebody else while the server is down: to a listener, or to an outgoing
-// connection, even to one that is meant for this very port and so reaches itself.
-// None is chosen twice: a server may not have begun to listen.
+// port returns a free port below the ephemeral range. While the server is down,
+// the kernel could assign an ephemeral port to another listener or to an
+// outgoing connection; a client dialing the port could even connect to itself.
+// No port is returned twice, because its server may not be listening yet.
 func port() (port int, err error) {
-	const first, many = 20000, 10000 // below those that systems choose from
+	const first, many = 20000, 10000
 	for range 100 {
 		port = first + rand.IntN(many)
 		if _, taken := ports.LoadOrStore(port, true); taken {

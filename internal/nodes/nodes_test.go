@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-func TestDirectToldLocksFromCounters(t *testing.T) {
+func TestDirectKeysSeparatesLocksFromCounters(t *testing.T) {
 	redisproc.Require(t)
 	n, err := Start(t.Context(), Processes{}, false)
 	if err != nil {
@@ -28,12 +28,13 @@ func TestDirectToldLocksFromCounters(t *testing.T) {
 		t.Errorf("locks %q, counters %q, %v", locks, counters, err)
 	}
 	if took, err := n.Admin.RoundTrip(t.Context()); err != nil || took <= 0 {
-		t.Errorf("a round trip of %v, %v", took, err)
+		t.Errorf("RoundTrip = %v, %v; want a positive duration", took, err)
 	}
 }
 
-// What happens to a node is seen, and what does not is an error.
-func TestWhatHappensIsSeen(t *testing.T) {
+// Happen returns evidence for each fault, and an error if a fault has no
+// effect.
+func TestHappenVerifiesFaults(t *testing.T) {
 	redisproc.Require(t)
 	n, err := Start(t.Context(), Processes{}, false)
 	if err != nil {
@@ -52,25 +53,25 @@ func TestWhatHappensIsSeen(t *testing.T) {
 		fault Fault
 		proof string
 	}{
-		{Kill, "PING is not answered"}, {Wipe, "another run_id"}, {Wipe, "another run_id, and a key put there before is gone"}, {Restart, "another run_id"},
+		{Kill, "PING is not answered"}, {Wipe, "new run_id"}, {Wipe, "new run_id, and the marker key is gone"}, {Restart, "new run_id"},
 		{Stop, "PING is not answered"}, {Heal, "PING is answered"}, {Cut, "PING is not answered"}, {Heal, "PING is answered"},
 		{Hole, "PING is not answered"}, {Heal, "PING is answered"}, {Mute, "PING is not answered"}, {Heal, "PING is answered"},
 		{Lag, "PING takes "}, {Heal, "PING is answered"},
 	} {
 		h, err := happen(f.fault, 50*time.Millisecond)
 		if err != nil || !strings.HasPrefix(h.Proof, f.proof) || (n.Fault() != "") != f.fault.Lasts() || len(h.Back) > 0 == f.fault.Lasts() {
-			t.Errorf("%s: %+v, %v, and then it has %q", f.fault, h, err, n.Fault())
+			t.Errorf("%s: %+v, %v; current fault %q", f.fault, h, err, n.Fault())
 		}
 	}
 	n.Server = unharmed{n.Server}
-	for fault, want := range map[Fault]string{Stop: "it still answers", Restart: "it is still the same process", Wipe: "it is still the same process"} {
+	for fault, want := range map[Fault]string{Stop: "node still replies to PING", Restart: "node did not restart: run_id is unchanged", Wipe: "node did not restart: run_id is unchanged"} {
 		if _, err := happen(fault, 0); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s that does nothing: %v", fault, err)
+			t.Errorf("%s without effect: got error %v", fault, err)
 		}
 	}
 }
 
-// unharmed is a server to which nothing can be done.
+// unharmed is a Server that ignores Kill, Pause and Restart.
 type unharmed struct{ Server }
 
 func (unharmed) Kill(context.Context) error                    { return nil }

@@ -7,30 +7,31 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// faultPatience is how long one act of a drill may take, its proof included.
+// faultPatience limits the time to inject and verify one fault.
 const faultPatience = 30 * time.Second
 
-// Played is an act that has been played. Times are counted from the beginning.
+// Played is the result of executing an [Act]. Its times are relative to
+// [Player.Epoch].
 type Played struct {
 	Act
-	Began time.Duration   // just before
-	Done  time.Duration   // it was there, or for Heal the nodes answered again
-	Back  []time.Duration // when each of the nodes answered again, if they were to
-	Seen  time.Duration   // whether it had happened was known; 0 until then
-	Proof string          // what showed that it had happened
-	Err   error           // why it did not, or why that was not seen
+	Began time.Duration   // just before injection
+	Done  time.Duration   // when a lasting fault was in place, or else when all nodes replied again
+	Back  []time.Duration // when each node replied again; nil for a lasting fault
+	Seen  time.Duration   // when verification finished; zero until then
+	Proof string          // evidence that the fault took effect
+	Err   error           // injection or verification error
 }
 
-// Player plays a plan on nodes.
+// A Player executes a fault schedule on a set of nodes.
 type Player struct {
-	Nodes []*Node
-	Plan  []Act
-	Epoch time.Time    // the beginning
-	Tell  func(Played) // called when an act has begun, and when it was seen to have happened
+	Nodes []*Node      // indexed by Act.Nodes
+	Plan  []Act        // sorted by time, with nodes selected by Choose
+	Epoch time.Time    // start of the schedule
+	Tell  func(Played) // called when each act starts and again when it finishes
 }
 
-// Play does what is planned, each act at its time. It ends early when ctx does, but not in
-// the middle of an act, and returns how many there were.
+// Play executes each act at its scheduled time and returns the number of acts
+// executed. If ctx is canceled, Play finishes the current act and returns.
 func (p Player) Play(ctx context.Context) int {
 	for n, a := range p.Plan {
 		select {
@@ -45,7 +46,7 @@ func (p Player) Play(ctx context.Context) int {
 	return len(p.Plan)
 }
 
-// HealAll ends all faults that there are, also when ctx has ended.
+// HealAll heals every faulted node, even if ctx is canceled.
 func (p Player) HealAll(ctx context.Context) {
 	a := Act{Fault: Heal, At: time.Since(p.Epoch)}
 	for i, n := range p.Nodes {
@@ -77,12 +78,12 @@ func (p Player) do(ctx context.Context, a Act) {
 	p.Tell(r)
 }
 
-// Outages are what acts that were played did to so many nodes. What nothing has ended lasts
-// until the end. A node that has restarted does not vote for need, and not for maxTTL from
-// when its process began.
+// Outages converts executed acts into the outage intervals of count nodes. A
+// fault that was never healed lasts until end. need is the quarantine period of
+// a restarted node, which also must not vote within maxTTL of its start.
 func Outages(acts []Played, count int, need, maxTTL, end time.Duration) history.Outages {
 	o := history.Outages{Nodes: count}
-	open := make([]int, count) // the absence of each node that still lasts, from 1
+	open := make([]int, count) // per node, 1-based index of its ongoing absence, or 0
 	for _, a := range acts {
 		for i, n := range a.Nodes {
 			back := a.Done

@@ -7,12 +7,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// Processes are servers that are processes of this machine.
+// Processes is a [Backend] that runs servers as local child processes.
 type Processes struct {
-	Clocks bool // each has a wall clock of its own
+	Clocks bool // give each server an adjustable wall clock
 }
 
-// Start implements Backend.
+// Start implements [Backend].
 func (p Processes) Start(ctx context.Context, durable bool) (Server, error) {
 	at, err := port()
 	if err != nil {

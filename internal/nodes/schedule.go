@@ -13,17 +13,17 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// Act is what a schedule wants done at one moment.
+// An Act is one step of a fault schedule.
 type Act struct {
-	Text  string // as it was written
-	Fault Fault
-	Nodes []int         // from 0, in order
-	count int           // so many are to be chosen; 0 without nodes is all that have a fault
-	Lag   time.Duration // how late answers are
-	At    time.Duration // since the beginning
+	Text  string        // source text, such as "kill:2@3s"
+	Fault Fault         // fault to inject, or Heal
+	Nodes []int         // sorted zero-based indexes of the target nodes
+	count int           // number of nodes to choose; if 0 and Nodes is empty, all faulted nodes
+	Lag   time.Duration // reply delay of a Lag fault
+	At    time.Duration // offset from the start of the schedule
 }
 
-// String is the act as people are told.
+// String returns a description of the act, such as "lag n1, n4 by 80ms".
 func (a Act) String() string {
 	names := make([]string, len(a.Nodes))
 	for i, n := range a.Nodes {
@@ -36,13 +36,13 @@ func (a Act) String() string {
 	return text
 }
 
-// Schedule reads a schedule, such as kill:2@3s,heal@6s, for so many nodes. Acts come back in
-// the order of their times, those of one time as they were written.
+// Schedule parses a fault schedule, such as "kill:2@3s,heal@6s", for count
+// nodes. It sorts the acts by time; simultaneous acts keep their written order.
 func Schedule(text string, count int) ([]Act, error) {
 	var acts []Act
 	for part := range strings.SplitSeq(text, ",") {
 		if part = strings.TrimSpace(part); part == "" {
-			return nil, errors.New("nothing stands before, between or after some comma: want faults such as kill:2@3s,heal@6s")
+			return nil, errors.New("empty schedule entry: want faults such as kill:2@3s,heal@6s")
 		}
 		a, err := parseAct(part, count)
 		if err != nil {
@@ -54,7 +54,8 @@ func Schedule(text string, count int) ([]Act, error) {
 	return acts, nil
 }
 
-// mostLag is the largest lag. A node that is later than that is as good as hung.
+// mostLag is the longest allowed reply delay. A slower node is effectively
+// hung.
 const mostLag = time.Minute
 
 func parseAct(text string, count int) (Act, error) {
@@ -66,35 +67,35 @@ func parseAct(text string, count int) (Act, error) {
 		return a, fmt.Errorf("unknown fault %q: want one of %v", word, Faults)
 	}
 	if !timed {
-		return a, fmt.Errorf("no time: want %s@TIME, such as %s@3s", what, what)
+		return a, fmt.Errorf("missing time: want %s@TIME, such as %s@3s", what, what)
 	}
 	var err error
 	if a.At, err = time.ParseDuration(at); err != nil || a.At < 0 {
-		return a, fmt.Errorf("time %q: want one with its unit after the @, such as 3s or 2.5s", at)
+		return a, fmt.Errorf("invalid time %q: want a duration after the @, such as 3s or 2.5s", at)
 	}
 	if a.Fault == Lag {
 		var late string
 		who, late, _ = strings.Cut(who, "=")
 		if a.Lag, err = time.ParseDuration(late); err != nil || a.Lag < time.Millisecond || a.Lag > mostLag {
-			return a, fmt.Errorf("how late? want lag:WHO=TIME@TIME with 1ms to %v, such as lag:2=80ms@%s", mostLag, at)
+			return a, fmt.Errorf("missing or invalid delay: want lag:WHO=TIME@TIME with 1ms to %v, such as lag:2=80ms@%s", mostLag, at)
 		}
 	} else if strings.Contains(what, "=") {
-		return a, fmt.Errorf("only lag takes a =: want %s:WHO@TIME", word)
+		return a, fmt.Errorf("only lag accepts =TIME: want %s:WHO@TIME", word)
 	}
 	return a, a.parseWho(who, count)
 }
 
-// parseWho reads which nodes an act is about.
+// parseWho parses the WHO part of an act, which selects the target nodes.
 func (a *Act) parseWho(who string, count int) (err error) {
 	switch who {
 	case "":
 		if a.Fault != Heal {
-			return fmt.Errorf("which nodes? want a number of nodes (%[1]s:2), their names (%[1]s:n1+n4), minority, majority or all", a.Fault)
+			return fmt.Errorf("missing nodes: want a number of nodes (%[1]s:2), their names (%[1]s:n1+n4), minority, majority or all", a.Fault)
 		}
 		return nil
 	case "minority":
 		if a.count = count - quorum.Majority(count); a.count == 0 {
-			return fmt.Errorf("of %d nodes none may be missing, so there is no minority to harm", count)
+			return fmt.Errorf("a minority requires at least 3 nodes, got %d", count)
 		}
 		return nil
 	case "majority":
@@ -106,7 +107,7 @@ func (a *Act) parseWho(who string, count int) (err error) {
 	}
 	if a.count, err = strconv.Atoi(who); err == nil {
 		if a.count < 1 || a.count > count {
-			return fmt.Errorf("%d nodes: want 1 to %d of them", a.count, count)
+			return fmt.Errorf("invalid node count %d: want 1 to %d", a.count, count)
 		}
 		return nil
 	}
@@ -114,11 +115,11 @@ func (a *Act) parseWho(who string, count int) (err error) {
 		n, err := strconv.Atoi(strings.TrimPrefix(name, "n"))
 		switch {
 		case err != nil || !strings.HasPrefix(name, "n"):
-			return fmt.Errorf("%q is no node: want a number of nodes, n1 to n%d with a + between them, minority, majority or all", name, count)
+			return fmt.Errorf("invalid node %q: want a number of nodes, n1 to n%d joined by +, minority, majority or all", name, count)
 		case n < 1 || n > count:
-			return fmt.Errorf("there is no %s: nodes are n1 to n%d", name, count)
+			return fmt.Errorf("unknown node %s: nodes are n1 to n%d", name, count)
 		case slices.Contains(a.Nodes, n-1):
-			return fmt.Errorf("%s is there twice", name)
+			return fmt.Errorf("duplicate node %s", name)
 		}
 		a.Nodes = append(a.Nodes, n-1)
 	}
@@ -126,12 +127,16 @@ func (a *Act) parseWho(who string, count int) (err error) {
 	return nil
 }
 
-// Choose chooses the nodes of acts that give but a number, always the same for one seed. A
-// node has one fault at a time: it is chosen among those that have none, and for heal among
-// those that have one. Only a killed node may be restarted or wiped without being healed.
+// Choose fills in Nodes for the acts that do not name their nodes. The choice
+// is deterministic for a given seed. It picks healthy nodes for a fault and
+// faulted nodes for [Heal].
+//
+// A node can have only one fault at a time, except that a killed node may be
+// restarted or wiped by name. Choose returns an error if an act breaks this
+// rule or too few nodes are eligible.
 func Choose(acts []Act, count int, seed uint64) error {
 	chance := rand.New(rand.NewPCG(seed, 0))
-	fault := make([]Fault, count) // of each node; "" for none
+	fault := make([]Fault, count) // current fault of each node, or ""
 	for i := range acts {
 		a := &acts[i]
 		if err := a.choose(fault, chance); err != nil {
@@ -159,20 +164,20 @@ func (a *Act) choose(fault []Fault, chance *rand.Rand) error {
 		switch {
 		case slices.Contains(able, n) || revived:
 		case healing:
-			return fmt.Errorf("n%d has no fault then", n+1)
+			return fmt.Errorf("n%d has no fault at that time", n+1)
 		default:
-			return fmt.Errorf("n%d has a fault then already, %s: heal it first", n+1, fault[n])
+			return fmt.Errorf("n%d already has a fault (%s): heal it first", n+1, fault[n])
 		}
 	}
 	switch {
 	case len(a.Nodes) > 0:
 		return nil
 	case healing && len(able) == 0:
-		return errors.New("no node has a fault then")
+		return errors.New("no node has a fault at that time")
 	case healing && a.count > len(able):
-		return fmt.Errorf("%d nodes to heal, and only %d have a fault then", a.count, len(able))
+		return fmt.Errorf("cannot heal %d nodes: only %d faulted at that time", a.count, len(able))
 	case a.count > len(able):
-		return fmt.Errorf("%d nodes wanted, and only %d of %d have no fault then", a.count, len(able), len(fault))
+		return fmt.Errorf("cannot fault %d nodes: only %d of %d healthy at that time", a.count, len(able), len(fault))
 	case a.count > 0:
 		chance.Shuffle(len(able), func(i, j int) { able[i], able[j] = able[j], able[i] })
 		able = able[:a.count]
@@ -181,8 +186,8 @@ func (a *Act) choose(fault []Fault, chance *rand.Rand) error {
 	return nil
 }
 
-// presets are schedules with a name. rolling and wipe do something to one node after the
-// other.
+// presets maps names to schedules. The entries for rolling and wipe name a
+// fault that Preset applies to each node in turn.
 var presets = map[string]string{
 	"minority": "kill:minority@2s,heal@5s",
 	"majority": "kill:majority@2s,heal@5s",
@@ -193,7 +198,8 @@ var presets = map[string]string{
 	"wipe":     "wipe",
 }
 
-// Preset is the schedule of that name. A node that has restarted votes again after need.
+// Preset returns the named schedule for count nodes. need is the quarantine
+// period of a restarted node; successive restarts are spaced further apart.
 func Preset(name string, count int, need time.Duration) (string, error) {
 	schedule, known := presets[name]
 	if !known {

@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-func TestSchedulesAreRead(t *testing.T) {
+func TestScheduleParsesActs(t *testing.T) {
 	s := time.Second
 	for text, want := range map[string][]Act{
 		"kill:2@3s,heal@6s":           {{Fault: Kill, count: 2, At: 3 * s}, {Fault: Heal, At: 6 * s}},
@@ -39,40 +39,40 @@ func TestSchedulesAreRead(t *testing.T) {
 	}
 }
 
-func TestBadSchedulesNameTheRightOne(t *testing.T) {
+func TestScheduleErrorsNameValidValues(t *testing.T) {
 	for text, want := range map[string]string{
 		"kil:2@3s":              `"kil:2@3s": unknown fault "kil": want one of [kill restart wipe stop unplug cut hole mute lag heal]`,
-		"":                      `nothing stands before, between or after some comma: want faults such as kill:2@3s,heal@6s`,
-		"kill:2@3s,":            `nothing stands`,
-		"kill:2@3s, ,heal@6s":   `nothing stands`,
-		"kill:2":                `"kill:2": no time: want kill:2@TIME, such as kill:2@3s`,
-		"kill:2@":               `time "": want one with its unit after the @, such as 3s`,
-		"kill:2@3":              `time "3": want one with its unit`,
-		"kill:2@-3s":            `time "-3s": want one with its unit`,
-		"kill:2@3s@4s":          `time "3s@4s": want one`,
-		"kill@3s":               `which nodes? want a number of nodes (kill:2), their names (kill:n1+n4), minority, majority or all`,
-		"kill:@3s":              `which nodes?`,
-		"kill:0@3s":             `0 nodes: want 1 to 5 of them`,
-		"kill:6@3s":             `6 nodes: want 1 to 5 of them`,
-		"kill:-1@3s":            `-1 nodes: want 1 to 5`,
-		"kill:n6@3s":            `there is no n6: nodes are n1 to n5`,
-		"kill:n0@3s":            `there is no n0: nodes are n1 to n5`,
-		"kill:n1+n1@3s":         `n1 is there twice`,
-		"kill:n1+@3s":           `"" is no node`,
-		"kill:some@3s":          `"some" is no node: want a number of nodes, n1 to n5 with a + between them, minority, majority or all`,
-		"kill:2=3s@3s":          `only lag takes a =: want kill:WHO@TIME`,
-		"lag:2@3s":              `how late? want lag:WHO=TIME@TIME with 1ms to 1m0s, such as lag:2=80ms@3s`,
-		"lag:2=80@3s":           `how late?`,
-		"lag:2=2m@3s":           `how late?`,
-		"lag=80ms@3s":           `how late? want lag:WHO=TIME@TIME`,
-		"heal@3s":               `"heal@3s": no node has a fault then`,
-		"kill:2@3s,heal:3@4s":   `"heal:3@4s": 3 nodes to heal, and only 2 have a fault then`,
-		"kill:n1@3s,heal:n2@4s": `"heal:n2@4s": n2 has no fault then`,
-		"kill:n1@3s,stop:n1@4s": `"stop:n1@4s": n1 has a fault then already, kill: heal it first`,
-		"stop:n1@3s,wipe:n1@4s": `"wipe:n1@4s": n1 has a fault then already, stop: heal it first`,
-		"kill:n1@3s,kill:n1@4s": `n1 has a fault then already, kill`,
-		"kill:4@3s,stop:2@4s":   `"stop:2@4s": 2 nodes wanted, and only 1 of 5 have no fault then`,
-		"wipe:n1@3s,heal@4s":    `no node has a fault then`,
+		"":                      `empty schedule entry: want faults such as kill:2@3s,heal@6s`,
+		"kill:2@3s,":            `empty schedule entry`,
+		"kill:2@3s, ,heal@6s":   `empty schedule entry`,
+		"kill:2":                `"kill:2": missing time: want kill:2@TIME, such as kill:2@3s`,
+		"kill:2@":               `invalid time "": want a duration after the @, such as 3s`,
+		"kill:2@3":              `invalid time "3": want a duration`,
+		"kill:2@-3s":            `invalid time "-3s": want a duration`,
+		"kill:2@3s@4s":          `invalid time "3s@4s": want a duration`,
+		"kill@3s":               `missing nodes: want a number of nodes (kill:2), their names (kill:n1+n4), minority, majority or all`,
+		"kill:@3s":              `missing nodes:`,
+		"kill:0@3s":             `invalid node count 0: want 1 to 5`,
+		"kill:6@3s":             `invalid node count 6: want 1 to 5`,
+		"kill:-1@3s":            `invalid node count -1: want 1 to 5`,
+		"kill:n6@3s":            `unknown node n6: nodes are n1 to n5`,
+		"kill:n0@3s":            `unknown node n0: nodes are n1 to n5`,
+		"kill:n1+n1@3s":         `duplicate node n1`,
+		"kill:n1+@3s":           `invalid node ""`,
+		"kill:some@3s":          `invalid node "some": want a number of nodes, n1 to n5 joined by +, minority, majority or all`,
+		"kill:2=3s@3s":          `only lag accepts =TIME: want kill:WHO@TIME`,
+		"lag:2@3s":              `missing or invalid delay: want lag:WHO=TIME@TIME with 1ms to 1m0s, such as lag:2=80ms@3s`,
+		"lag:2=80@3s":           `missing or invalid delay:`,
+		"lag:2=2m@3s":           `missing or invalid delay:`,
+		"lag=80ms@3s":           `missing or invalid delay: want lag:WHO=TIME@TIME`,
+		"heal@3s":               `"heal@3s": no node has a fault at that time`,
+		"kill:2@3s,heal:3@4s":   `"heal:3@4s": cannot heal 3 nodes: only 2 faulted at that time`,
+		"kill:n1@3s,heal:n2@4s": `"heal:n2@4s": n2 has no fault at that time`,
+		"kill:n1@3s,stop:n1@4s": `"stop:n1@4s": n1 already has a fault (kill): heal it first`,
+		"stop:n1@3s,wipe:n1@4s": `"wipe:n1@4s": n1 already has a fault (stop): heal it first`,
+		"kill:n1@3s,kill:n1@4s": `n1 already has a fault (kill)`,
+		"kill:4@3s,stop:2@4s":   `"stop:2@4s": cannot fault 2 nodes: only 1 of 5 healthy at that time`,
+		"wipe:n1@3s,heal@4s":    `no node has a fault at that time`,
 	} {
 		cues, err := Schedule(text, 5)
 		if err == nil {
@@ -82,14 +82,14 @@ func TestBadSchedulesNameTheRightOne(t *testing.T) {
 			t.Errorf("%q: error %v, want …%s…", text, err, want)
 		}
 	}
-	if _, err := Schedule("stop:minority@1s", 2); err == nil || !strings.Contains(err.Error(), "of 2 nodes none may be missing") {
+	if _, err := Schedule("stop:minority@1s", 2); err == nil || !strings.Contains(err.Error(), "a minority requires at least 3 nodes, got 2") {
 		t.Errorf("a minority of two nodes: %v", err)
 	}
 }
 
-// Nodes are chosen among those that can have the fault, the same for one seed, and
-// every one of them by some seed.
-func TestPlanChoosesNodes(t *testing.T) {
+// Choose picks only eligible nodes, is deterministic for a seed, and picks
+// every node for some seed.
+func TestChooseSelectsEligibleNodes(t *testing.T) {
 	chosen := func(seed uint64) []Act {
 		acts, err := Schedule("kill:2@1s,stop:2@2s,heal:1@3s", 5)
 		if err == nil {
@@ -119,7 +119,7 @@ func TestPlanChoosesNodes(t *testing.T) {
 			}
 		}
 		if !slices.Contains(kill, heal[0]) && !slices.Contains(stop, heal[0]) {
-			t.Errorf("seed %d: n%d is healed and had nothing", seed, heal[0]+1)
+			t.Errorf("seed %d: n%d is healed but had no fault", seed, heal[0]+1)
 		}
 	}
 	if len(killed) != 5 {
@@ -127,7 +127,7 @@ func TestPlanChoosesNodes(t *testing.T) {
 	}
 }
 
-func TestKilledNodeMayComeBackAnotherWay(t *testing.T) {
+func TestKilledNodeCanBeRestartedOrWiped(t *testing.T) {
 	for _, text := range []string{"kill:n1@1s,wipe:n1@2s,stop:n1@3s", "kill:n1@1s,restart:n1@2s,kill:n1@3s"} {
 		cues, err := Schedule(text, 5)
 		if err == nil {
@@ -139,9 +139,9 @@ func TestKilledNodeMayComeBackAnotherWay(t *testing.T) {
 	}
 }
 
-// Whatever the number of nodes, a preset is a schedule, unless it wants a minority
-// that there is not.
-func TestPresetsAreSchedules(t *testing.T) {
+// Every preset is valid for any number of nodes, except that presets that
+// target a minority need at least three.
+func TestPresetsAreValidSchedules(t *testing.T) {
 	for name := range presets {
 		for nodes := 1; nodes <= 15; nodes++ {
 			text, err := Preset(name, nodes, 5*time.Second)
