@@ -18,7 +18,7 @@ import (
 type conn struct {
 	node  *Node
 	way   *Way
-	id    int64 // which a shy node has not told
+	id    int64 // client ID; set even if Behaviour.Shy hides it from peer
 	peer  node.Peer
 	limit time.Duration
 	ended chan struct{}
@@ -26,21 +26,21 @@ type conn struct {
 	last  *flight // guarded by node.mu
 }
 
-// flight is carried out, and answered, after the one that was sent before it on the
-// same connection.
+// A flight is the batch of operations in one Send call. Batches on a connection
+// execute, and receive their replies, in the order they were sent.
 type flight struct {
 	conn      *conn
 	ops       []*node.Op
 	copies    []node.Op
 	before    *flight
-	stopped   bool // the node was when it came
+	stopped   bool // the node was stopped when the batch was sent
 	late, lag time.Duration
 	mute      bool
-	done      chan struct{} // closed when it has been carried out
+	done      chan struct{} // closed once the batch has executed
 	answered  chan struct{} // closed when its replies are filled in
 }
 
-// newConn is the node's last connection. n.mu is held.
+// newConn returns a connection with the ID n.lastID. n.mu must be held.
 func newConn(n *Node, way *Way, p node.Peer, limit time.Duration) *conn {
 	c := &conn{node: n, way: way, id: n.lastID, peer: p, limit: limit, ended: make(chan struct{})}
 	c.last = newFlight(c, nil)
@@ -63,7 +63,8 @@ func (c *conn) Peer() node.Peer { return c.peer }
 // Gather implements [node.Conn].
 func (c *conn) Gather() { runtime.Gosched() }
 
-// Close implements [node.Conn]. What a stopped node has not read stays in its socket.
+// Close implements [node.Conn]. Batches that a stopped node has not read remain
+// queued, as they would in a socket buffer.
 func (c *conn) Close() error {
 	c.end()
 	n := c.node
@@ -86,7 +87,8 @@ func (c *conn) hasEnded() bool {
 	}
 }
 
-// Idle is what a connection may have besides: it notices its end.
+// Idle implements the optional method that detects a dropped idle connection.
+// It returns an error when the connection closes, or nil when ctx is done.
 func (c *conn) Idle(ctx context.Context) error {
 	select {
 	case <-c.ended:
@@ -129,7 +131,7 @@ func (c *conn) Send(_ context.Context, ops []*node.Op) error {
 	return c.fetch(f)
 }
 
-// post sends a flight.
+// post queues ops on the node as one batch.
 func (c *conn) post(ops []*node.Op) (*flight, error) {
 	n := c.node
 	n.mu.Lock()
@@ -145,7 +147,8 @@ func (c *conn) post(ops []*node.Op) (*flight, error) {
 	return f, nil
 }
 
-// fetch waits for the answers.
+// fetch waits for f to execute and copies its replies to the caller's
+// operations.
 func (c *conn) fetch(f *flight) error {
 	limit := time.NewTimer(c.limit)
 	defer limit.Stop()
@@ -171,7 +174,7 @@ func (c *conn) fetch(f *flight) error {
 	if err := c.await(f.before.answered, limit.C); err != nil {
 		return err
 	}
-	f.before = nil // or all flights would be kept
+	f.before = nil // let earlier batches be garbage collected
 	for i, op := range f.ops {
 		op.Reply = f.copies[i].Reply
 	}
@@ -179,7 +182,8 @@ func (c *conn) fetch(f *flight) error {
 	return nil
 }
 
-// await waits for something, for as long as there is a connection.
+// await waits for the given channel to close. It returns an error if the
+// connection closes or limit fires first; a timeout closes the connection.
 func (c *conn) await(what <-chan struct{}, limit <-chan time.Time) error {
 	select {
 	case <-what:
@@ -202,13 +206,13 @@ func (c *conn) sleep(d time.Duration, limit <-chan time.Time) error {
 	return c.await(over, limit)
 }
 
-// carryOut runs a flight that is still waiting, unless the node is stopped.
+// carryOut executes f if it is still queued and the node is not stopped.
 func (n *Node) carryOut(f *flight) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	i := slices.Index(n.waiting, f)
 	if i < 0 || n.resume != nil {
-		return // killed, or it waits for the node to go on
+		return // killed, or deferred until the node resumes
 	}
 	n.waiting = slices.Delete(n.waiting, i, i+1)
 	for i := range f.copies {
@@ -229,7 +233,7 @@ func (n *Node) carryOut(f *flight) {
 	close(f.done)
 }
 
-// Facts implements [node.Conn]: a healthy master.
+// Facts implements [node.Conn]. It always describes a healthy master.
 func (c *conn) Facts(ctx context.Context, _ string, _ clock.Clock) (*node.Facts, error) {
 	if err := c.Send(ctx, nil); err != nil {
 		return nil, err

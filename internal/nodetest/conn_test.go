@@ -13,14 +13,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// What is sent at once on a connection arrives, and is answered, in the order of
-// sending, though what comes later would be faster; the end of the connection is that
-// of all of it.
-func TestFlightsAreCarriedOutAndAnsweredInTheOrderOfSending(t *testing.T) {
+// Concurrent batches on one connection execute and complete in the order sent,
+// even if later batches have shorter delays. When the connection times out, all
+// pending batches fail.
+func TestConnPreservesBatchOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New("n1")
 		way := n.Way()
-		for name, to := range map[string]node.Node{"the node": n, "a way to it": way} {
+		for name, to := range map[string]node.Node{"Node": n, "Way": way} {
 			c, err := to.Connect(t.Context(), time.Second)
 			if err != nil {
 				t.Fatal(err)
@@ -43,14 +43,14 @@ func TestFlightsAreCarriedOutAndAnsweredInTheOrderOfSending(t *testing.T) {
 					}
 					for _, earlier := range before {
 						if earlier.Reply.Vote != quorum.Granted {
-							t.Errorf("%s: the answer to %s comes before that to %s", name, op.Key, earlier.Key)
+							t.Errorf("%s: reply to %s arrived before reply to %s", name, op.Key, earlier.Key)
 						}
 					}
 				})
 				synctest.Wait()
 			}
 			done := len(n.Log())
-			for i := range 4 { // each is faster than the one before it, on its way and back
+			for i := range 4 { // each batch has shorter request and reply delays than the last
 				faster := time.Duration(4-i) * 10 * time.Millisecond
 				n.Set(func(b *Behaviour) { b.Late, b.Lag = faster, faster })
 				way.Set(faster, false)
@@ -62,18 +62,18 @@ func TestFlightsAreCarriedOutAndAnsweredInTheOrderOfSending(t *testing.T) {
 				carried = append(carried, op.Key)
 			}
 			if failed > 0 {
-				t.Errorf("%s: %d have failed", name, failed)
+				t.Errorf("%s: %d sends failed, want 0", name, failed)
 			}
 			if !slices.IsSorted(carried) || len(carried) != 4 {
-				t.Errorf("%s: %q are carried out in this order", name, carried)
+				t.Errorf("%s: executed %q, want 4 keys in sorted order", name, carried)
 			}
 
 			resume := n.Stop()
 			send(4)
 			send(5)
-			sends.Wait() // for the limit
+			sends.Wait() // until the connection times out
 			if failed != 2 {
-				t.Errorf("%s: %d have failed on a node that is stopped, want 2", name, failed)
+				t.Errorf("%s: %d sends failed on a stopped node, want 2", name, failed)
 			}
 			resume()
 			c.Close()

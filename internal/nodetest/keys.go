@@ -12,15 +12,15 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Keys are what a node keeps, locks and their counters alike: strings that expire by
-// its wall clock, in whole milliseconds, as Redis has them.
+// Keys is a node's keyspace, holding both locks and fence counters. As in
+// Redis, keys expire by the node's wall clock, with millisecond precision.
 type Keys map[string]Value
 
-// Value is what a key holds.
+// A Value is the content and expiry time of a key.
 type Value struct {
-	Text  string
-	List  bool  // it is no string
-	Until int64 // it is there up to this millisecond since 1970; 0: for ever
+	Text  string // string value
+	List  bool   // the key holds a list instead of a string
+	Until int64  // last Unix millisecond at which the key exists; 0 for no TTL
 }
 
 const (
@@ -29,12 +29,13 @@ const (
 )
 
 var (
-	errNoLock    = errors.New("the key holds something that is no lock")
+	errNoLock    = errors.New("key holds a value that is not a lock")
 	errWrongType = errors.New("WRONGTYPE Operation against a key holding the wrong kind of value")
-	errBroken    = errors.New("its fences cannot be counted")
+	errBroken    = errors.New("invalid fence counter")
 )
 
-// Find is what is there at now.
+// Find returns the named key's value and reports whether the key exists at now.
+// It deletes the key if it has expired.
 func (k Keys) Find(name string, now time.Time) (Value, bool) {
 	v, there := k[name]
 	if there && v.Until != 0 && now.UnixMilli() > v.Until {
@@ -44,12 +45,12 @@ func (k Keys) Find(name string, now time.Time) (Value, bool) {
 	return v, there
 }
 
-// in is the last millisecond of a time to live that begins now.
+// in returns the Unix millisecond ttl after now, rounding ttl up.
 func in(ttl time.Duration, now time.Time) int64 {
 	return now.UnixMilli() + int64((ttl+time.Millisecond-1)/time.Millisecond)
 }
 
-// number is what a counter says, or false if it is none.
+// number parses v as a fence counter and reports whether it is valid.
 func (v Value) number() (fence.Token, bool) {
 	n, err := strconv.ParseUint(v.Text, 10, 63)
 	return fence.Token(n), err == nil
@@ -59,16 +60,17 @@ func (k Keys) setCounter(op *node.Op, f fence.Token, now time.Time) {
 	k[op.Counter] = Value{Text: strconv.FormatInt(int64(f), 10), Until: in(op.CounterTTL, now)}
 }
 
-// CarryOut does what op asks, at now by the node's wall clock: what the commands and
-// scripts of package redlock do on a server. refuse, if not nil, is what that answers
-// to commands that write, such as READONLY, or to those that need memory, if it is OOM.
+// CarryOut executes op at the wall-clock time now and returns its reply,
+// mirroring the commands and scripts of package redlock. If refuse is not nil,
+// writes fail with that error, such as READONLY. An OOM error affects only
+// writes that allocate memory.
 func (k Keys) CarryOut(op *node.Op, now time.Time, refuse error) node.Reply {
 	v, there := k.Find(op.Key, now)
 	ours := there && !v.List && v.Text == string(op.Token)
 	denied := node.Reply{Vote: quorum.Denied, Holder: node.Token(v.Text)}
 	granted := node.Reply{Vote: quorum.Granted}
 	if refuse != nil && op.Kind != node.OpStamp && op.Kind != node.OpAcquire && op.Kind != node.OpSwap && strings.HasPrefix(refuse.Error(), "OOM") {
-		refuse = nil // it needs no memory
+		refuse = nil // this operation allocates no memory
 	}
 	switch op.Kind {
 	case node.OpAcquire:
@@ -131,13 +133,13 @@ func (k Keys) CarryOut(op *node.Op, now time.Time, refuse error) node.Reply {
 		delete(k, op.Key)
 		return granted
 	}
-	panic(fmt.Sprintf("nodetest: an operation of kind %d", op.Kind))
+	panic(fmt.Sprintf("nodetest: unknown operation kind %d", op.Kind))
 }
 
 func (k Keys) acquire(op *node.Op, now time.Time, refuse error, v Value, there, ours bool) node.Reply {
 	refused := node.Reply{Vote: quorum.Unknown, Err: refuse, Nothing: true}
 	switch {
-	case refuse != nil && op.Counter == "": // the command is, before it looks at the key
+	case refuse != nil && op.Counter == "": // Redis rejects a plain SET before reading the key
 		return refused
 	case there && v.List && op.Counter == "":
 		return node.Reply{Vote: quorum.Denied, Err: errWrongType}

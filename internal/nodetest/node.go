@@ -1,7 +1,7 @@
-// Package nodetest has a node in memory, for tests: what it does with an operation is
-// what a Redis server does, and it can be stopped, cut off, slowed, refused and
-// restarted. All its time is package time's, so that it lives in the bubbles of
-// testing/synctest too, together with the Locker that uses it.
+// Package nodetest provides an in-memory lock node for tests. The node executes
+// operations as a Redis server would, and can simulate pauses, disconnects,
+// latency, errors and restarts. It relies only on package time for timing, so
+// it can run in a [testing/synctest] bubble with the Locker under test.
 package nodetest
 
 import (
@@ -17,68 +17,71 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Node implements [node.Node]. Its methods may be called concurrently.
+// A Node is an in-memory [node.Node]. It is safe for concurrent use.
 type Node struct {
 	name string
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	does    Behaviour
 	keys    Keys
 	conns   map[int64]*conn
 	lastID  int64
-	run     int           // the number of its process
-	data    int           // and of its data set
-	booted  time.Time     // by its wall clock
+	run     int           // process generation, for the run ID
+	data    int           // data set generation, for the replication ID
+	booted  time.Time     // process start time
 	resume  chan struct{} // not nil while stopped
-	waiting []*flight     // what has come and is not carried out, in order
+	waiting []*flight     // batches received but not yet executed, in order
 	log     []node.Op
 	noLog   bool
 	asked   int
 	kills   []int64
 }
 
-// Behaviour is how a node serves. The zero value is a healthy one that answers at once.
+// Behaviour configures a node's faults. The zero value is a healthy node that
+// replies immediately.
 type Behaviour struct {
-	Refuse error         // the answer to Connect
-	Silent bool          // Connect gets no answer
-	Late   time.Duration // before a flight is carried out
-	Lag    time.Duration // between that and its answers
-	Mute   int           // so many flights are carried out, and end their connections instead of an answer
-	Fail   error         // the answer to every operation, which is not carried out
+	Refuse error         // if not nil, Connect fails with this error
+	Silent bool          // Connect blocks until it times out
+	Late   time.Duration // delay before a batch executes
+	Lag    time.Duration // delay between execution and the replies
+	Mute   int           // number of upcoming batches that execute, then disconnect without replying
+	Fail   error         // if not nil, every operation fails with this error without executing
 
-	NoKill       bool          // Kill is not permitted
-	KillsNothing bool          // Kill says it has, and has not
-	Shy          bool          // it tells neither its connections' ids nor what it is
-	Is           node.Peer     // what it says of itself besides
-	Step         time.Duration // how far its wall clock has been stepped
+	NoKill       bool          // Conn.Kill fails with NOPERM
+	KillsNothing bool          // Conn.Kill succeeds but has no effect
+	Shy          bool          // Conn.Peer is zero, hiding the client ID and the server's identity
+	Is           node.Peer     // additional properties for Conn.Peer to report
+	Step         time.Duration // offset of the node's wall clock
 }
 
-// New returns a node that has been up for a year, and so has a vote.
+// New returns an empty node with an uptime of one year, so that it is not
+// quarantined.
 func New(name string) *Node {
 	return &Node{name: name, keys: Keys{}, conns: map[int64]*conn{}, booted: time.Now().AddDate(-1, 0, 0)}
 }
 
-// String is the node's name.
+// String returns the node's name.
 func (n *Node) String() string { return n.name }
 
 // CanSwap implements [node.Swapper].
 func (n *Node) CanSwap() bool { return true }
 
-// Set changes how the node serves from now on.
+// Set calls change to modify the node's behavior. The node is locked during the
+// call, so change must not call its methods.
 func (n *Node) Set(change func(*Behaviour)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change(&n.does)
 }
 
-// Behaviour is how the node serves at present.
+// Behaviour returns the node's current behavior.
 func (n *Node) Behaviour() Behaviour {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.does
 }
 
-// dialTimeout is how long Connect waits for a node that does not answer.
+// dialTimeout limits how long Connect waits for an unresponsive node.
 const dialTimeout = time.Second
 
 // Connect implements [node.Node].
@@ -92,7 +95,7 @@ func (n *Node) connect(ctx context.Context, limit time.Duration, way *Way) (node
 	n.mu.Lock()
 	slow := n.does.Late + n.does.Lag
 	if n.lastID == 0 {
-		slow = 0 // tests begin with nodes that are connected
+		slow = 0 // let tests start with connected nodes
 	}
 	n.mu.Unlock()
 	if err := clock.Sleep(ctx, clock.System{}, slow); err != nil {
@@ -124,7 +127,8 @@ func (n *Node) connect(ctx context.Context, limit time.Duration, way *Way) (node
 	return c, nil
 }
 
-// peer is what the node says to its last connection. n.mu is held.
+// peer returns the handshake result for the newest connection. n.mu must be
+// held.
 func (n *Node) peer() node.Peer {
 	if n.does.Shy {
 		return node.Peer{}
@@ -140,9 +144,9 @@ func (n *Node) peer() node.Peer {
 	return p
 }
 
-// Stop makes the node do nothing until the returned function is called. Then
-// it accepts connections at once, and a millisecond later carries out what lies
-// in its sockets, those of clients that have gone included.
+// Stop pauses the node until resume is called. A resumed node accepts
+// connections immediately. One millisecond later, it executes all queued
+// batches, including those of clients that have disconnected.
 func (n *Node) Stop() (resume func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -159,15 +163,16 @@ func (n *Node) Stop() (resume func()) {
 			}
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			if n.resume == nil { // it has read of their end too
+			if n.resume == nil { // the node has now seen these connections close
 				maps.DeleteFunc(n.conns, func(_ int64, c *conn) bool { return c.hasEnded() })
 			}
 		})
 	}
 }
 
-// Restart ends all connections and starts another process, which has forgotten all
-// keys unless keep.
+// Restart simulates a server restart: it closes all connections, resets the
+// uptime, and changes the run and replication IDs. It deletes all keys unless
+// keep is true.
 func (n *Node) Restart(keep bool) {
 	n.mu.Lock()
 	conns := n.conns
@@ -185,7 +190,7 @@ func (n *Node) Restart(keep bool) {
 	}
 }
 
-// Cut ends all connections; the process lives on.
+// Cut closes all connections without restarting the node.
 func (n *Node) Cut() {
 	n.mu.Lock()
 	conns := slices.Collect(maps.Values(n.conns))
@@ -195,12 +200,12 @@ func (n *Node) Cut() {
 	}
 }
 
-// Put sets a key to a text, for ttl, or for ever if that is 0.
+// Put sets key to text with the given TTL. A ttl of zero means no expiry.
 func (n *Node) Put(key, text string, ttl time.Duration) {
 	n.put(key, Value{Text: text}, ttl)
 }
 
-// PutList sets a key to something that is no string.
+// PutList stores a list at key, to provoke wrong-type errors.
 func (n *Node) PutList(key string) { n.put(key, Value{List: true}, 0) }
 
 func (n *Node) put(key string, v Value, ttl time.Duration) {
@@ -212,15 +217,15 @@ func (n *Node) put(key string, v Value, ttl time.Duration) {
 	n.keys[key] = v
 }
 
-// Delete removes a key, as somebody does by hand.
+// Delete removes key, like a manual DEL.
 func (n *Node) Delete(key string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.keys, key)
 }
 
-// Get is what the key holds, and for how much longer: "" for no key, 0 for one
-// that has no end.
+// Get returns the value and remaining TTL of key. The value is "" for a missing
+// key and "[]" for a list. The TTL is zero if the key does not expire.
 func (n *Node) Get(key string) (text string, left time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -234,13 +239,14 @@ func (n *Node) Get(key string) (text string, left time.Duration) {
 	return v.Text, left
 }
 
-// Holder is the token that the key holds, "" for no key.
+// Holder returns the lock token stored at key, or "" if the key does not exist.
 func (n *Node) Holder(key string) node.Token {
 	text, _ := n.Get(key)
 	return node.Token(text)
 }
 
-// Keys are the names of all keys that are there, counters of fences included.
+// Keys returns the sorted names of all unexpired keys, including fence
+// counters.
 func (n *Node) Keys() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -254,28 +260,29 @@ func (n *Node) Keys() []string {
 	return names
 }
 
-// Log is what the node has carried out, in order, with its replies.
+// Log returns the operations that the node has processed, in order, with their
+// replies.
 func (n *Node) Log() []node.Op {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.log)
 }
 
-// KeepNoLog has the node note nothing of what it does from now on.
+// KeepNoLog stops the node from adding operations to its log.
 func (n *Node) KeepNoLog() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.noLog = true
 }
 
-// ForgetLog empties the log, for tests that count memory.
+// ForgetLog clears the operation log, for tests that measure memory use.
 func (n *Node) ForgetLog() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.log = nil
 }
 
-// Carried is how many operations of a kind the node has carried out.
+// Carried returns the number of operations of the given kind in [Node.Log].
 func (n *Node) Carried(kind node.OpKind) int {
 	count := 0
 	for _, op := range n.Log() {
@@ -286,36 +293,37 @@ func (n *Node) Carried(kind node.OpKind) int {
 	return count
 }
 
-// Asked is how many operations the node has been sent.
+// Asked returns the number of operations sent to the node, executed or not.
 func (n *Node) Asked() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.asked
 }
 
-// Kills are the ids of the connections that it was told to end.
+// Kills returns the client IDs passed to Conn.Kill, except in calls that NoKill
+// or KillsNothing suppressed.
 func (n *Node) Kills() []int64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.kills)
 }
 
-// Conns is how many connections are open.
+// Conns returns the number of open connections.
 func (n *Node) Conns() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.conns)
 }
 
-// Accepted is how many connections its process has accepted.
+// Accepted returns the number of connections accepted since the last restart.
 func (n *Node) Accepted() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return int(n.lastID)
 }
 
-// wall is the node's wall clock. n.mu is held.
+// wall returns the node's wall-clock time. n.mu must be held.
 func (n *Node) wall() time.Time { return time.Now().Add(n.does.Step) }
 
-// errEnded is why a connection can no longer be used.
+// errEnded is returned by operations on a closed connection.
 var errEnded = errors.New("nodetest: connection reset")

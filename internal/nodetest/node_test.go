@@ -24,7 +24,7 @@ func acquire(token redlock.Token) []*redlock.Op {
 	return []*redlock.Op{{Kind: redlock.OpAcquire, Key: "k", Token: token, TTL: time.Minute}}
 }
 
-func TestWhatAStoppedNodeHasInItsSocketsIsCarriedOutLaterUnlessKilled(t *testing.T) {
+func TestResumedNodeExecutesQueuedBatchesUnlessKilled(t *testing.T) {
 	for _, c := range []struct{ goesOnFirst, kill bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			n := New("n1")
@@ -38,7 +38,7 @@ func TestWhatAStoppedNodeHasInItsSocketsIsCarriedOutLaterUnlessKilled(t *testing
 			}
 			old.Close()
 			if err := <-sent; err == nil {
-				t.Fatal("it has answered, though it was stopped")
+				t.Fatal("Send succeeded on a stopped node")
 			}
 			if !c.goesOnFirst {
 				resume()
@@ -56,7 +56,7 @@ func TestWhatAStoppedNodeHasInItsSocketsIsCarriedOutLaterUnlessKilled(t *testing
 	}
 }
 
-func TestARestartedNodeIsAnotherProcessWithoutKeys(t *testing.T) {
+func TestRestartChangesRunIDAndOptionallyKeepsKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New("n1")
 		c := connect(t, n)
@@ -65,23 +65,23 @@ func TestARestartedNodeIsAnotherProcessWithoutKeys(t *testing.T) {
 		}
 		n.Restart(true)
 		if token, _ := n.Get("k"); token != "t" {
-			t.Error("it should have kept its keys")
+			t.Error("Restart(true) lost the key")
 		}
 		n.Restart(false)
 		if names := n.Keys(); len(names) > 0 {
-			t.Errorf("it still has %q", names)
+			t.Errorf("Restart(false) kept keys %q", names)
 		}
 		if err := c.Send(context.Background(), nil); !errors.Is(err, errEnded) {
-			t.Errorf("a connection of before says %v", err)
+			t.Errorf("Send on an old connection = %v, want a reset", err)
 		}
 		now := connect(t, n).Peer()
 		if was := c.Peer(); now.RunID == was.RunID || now.Uptime >= was.Uptime {
-			t.Errorf("it says %+v, and said %+v before", now, was)
+			t.Errorf("Peer = %+v, want a new run ID and less uptime than %+v", now, was)
 		}
 	})
 }
 
-func TestALockerLivesOnNodesInABubble(t *testing.T) {
+func TestLockerRunsUnderSynctest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := []*Node{New("n1"), New("n2"), New("n3")}
 		locker, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{Fenced: true})

@@ -8,20 +8,21 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Way is one client's own way to a node, which can be long, or shut, while others reach
-// the node as ever. It implements [node.Node].
+// A Way is one client's network path to a [Node]. It can be delayed or blocked
+// without affecting other clients. It implements [node.Node].
 type Way struct {
 	node *Node
-	late time.Duration // before a flight gets there; guarded by node.mu, as is shut
-	shut bool          // connections end when they are used, and there are no new ones
+	late time.Duration // request delay; guarded by node.mu
+	shut bool          // the path is blocked; guarded by node.mu
 }
 
 var errShut = errors.New("nodetest: no route to the node")
 
-// Way returns another way to the node.
+// Way returns a new, independent network path to the node.
 func (n *Node) Way() *Way { return &Way{node: n} }
 
-// Set makes flights from now on take so long to the node, or shuts the way.
+// Set delays subsequent batches by late. If shut is true, it blocks the path:
+// Connect fails, and existing connections close on their next Send.
 func (w *Way) Set(late time.Duration, shut bool) {
 	w.node.mu.Lock()
 	defer w.node.mu.Unlock()
@@ -34,7 +35,7 @@ func (w *Way) isShut() bool {
 	return w.shut
 }
 
-// String is the name of the node.
+// String returns the node's name.
 func (w *Way) String() string { return w.node.name }
 
 // Connect implements [node.Node].
