@@ -18,8 +18,8 @@ type Bouncer struct {
 	process *proc.Process
 }
 
-// FindBouncer is the path of pgbouncer: that on PATH, else where Debian's package
-// puts it, which is on root's PATH alone.
+// FindBouncer returns the path of pgbouncer. It searches PATH and then
+// /usr/sbin, where Debian installs it and which only root has in PATH.
 func FindBouncer() (string, error) {
 	if path, err := exec.LookPath("pgbouncer"); err == nil {
 		return path, nil
@@ -27,7 +27,7 @@ func FindBouncer() (string, error) {
 	return exec.LookPath("/usr/sbin/pgbouncer")
 }
 
-// RequireBouncer is [Require] for a test that needs PgBouncer too.
+// RequireBouncer is like [Require] but also requires PgBouncer.
 func RequireBouncer(tb testing.TB) {
 	tb.Helper()
 	Require(tb)
@@ -35,15 +35,15 @@ func RequireBouncer(tb testing.TB) {
 	switch {
 	case err == nil:
 	case os.Getenv("CI") == "true":
-		tb.Fatalf("PgBouncer is required here: %v", err)
+		tb.Fatalf("PgBouncer is required in CI: %v", err)
 	default:
 		tb.Skipf("no PgBouncer: %v", err)
 	}
 }
 
-// Pool starts a PgBouncer for the server that gives away sessions as mode says:
-// session, transaction or statement. It listens on a Unix socket of its own and
-// nowhere else. The caller closes it, before the server.
+// Pool starts PgBouncer in front of s with the given pool mode: "session",
+// "transaction" or "statement". It listens only on a private Unix socket. The
+// caller must close the Bouncer before closing s.
 func (s *Server) Pool(ctx context.Context, mode string) (*Bouncer, error) {
 	path, err := FindBouncer()
 	if err != nil {
@@ -82,8 +82,8 @@ pool_mode = %s
 	return err
 }
 
-// DSN names a database of the server, as [Server.DSN] does.
+// DSN is like [Server.DSN] but connects through PgBouncer.
 func (b *Bouncer) DSN(database string) string { return dsn(b.dir, database) }
 
-// Close ends the process and removes its directory.
+// Close terminates PgBouncer and removes its directory.
 func (b *Bouncer) Close() error { return errors.Join(b.process.Kill(), os.RemoveAll(b.dir)) }

@@ -11,8 +11,9 @@ import (
 	"strings"
 )
 
-// places are where packages put the programs without a path to them: Debian's,
-// PostgreSQL's own for Red Hat, Homebrew's on both kinds of Mac, and Postgres.app.
+// places lists install locations of initdb that are usually not in PATH:
+// Debian, PostgreSQL's Red Hat packages, Homebrew (ARM and Intel) and
+// Postgres.app.
 var places = []string{
 	"/usr/lib/postgresql/*/bin/initdb",
 	"/usr/pgsql-*/bin/initdb",
@@ -21,11 +22,12 @@ var places = []string{
 	"/Applications/Postgres.app/Contents/Versions/*/bin/initdb",
 }
 
-// Find is the directory of the server's programs: that of initdb on PATH, else
-// the one of the highest version where packages put them.
+// Find returns the directory that contains the PostgreSQL executables. It looks
+// for initdb in PATH, then picks the highest version in the usual install
+// locations.
 func Find() (string, error) {
 	if path, err := exec.LookPath("initdb"); err == nil {
-		// Where it is a link, postgres is beside what it leads to.
+		// If initdb is a symlink, postgres is next to its target.
 		path, err = filepath.EvalSymlinks(path)
 		return filepath.Dir(path), err
 	}
@@ -38,36 +40,37 @@ func Find() (string, error) {
 		found = append(found, there...)
 	}
 	if len(found) == 0 {
-		return "", errors.New("no initdb, neither on PATH nor where packages put it, such as /usr/lib/postgresql/*/bin")
+		return "", errors.New("initdb not found in PATH or in the usual install locations, such as /usr/lib/postgresql/*/bin")
 	}
 	return filepath.Dir(slices.MaxFunc(found, func(a, b string) int { return cmp.Compare(version(a), version(b)) })), nil
 }
 
-// version is what the directory above bin ends with, 15 for /usr/lib/postgresql/15/bin/initdb
-// and for /usr/pgsql-15/bin/initdb.
+// version returns the major version in an install path, such as 15 for
+// /usr/lib/postgresql/15/bin/initdb or /usr/pgsql-15/bin/initdb. It returns 0
+// if the version is not an integer.
 func version(path string) int {
 	name := filepath.Base(filepath.Dir(filepath.Dir(path)))
 	v, _ := strconv.Atoi(name[strings.LastIndexAny(name, "@-")+1:])
 	return v
 }
 
-// TB is what Require needs of a testing.TB. Naming that type here would link the
-// testing package into every program that runs a server.
+// TB is the subset of testing.TB that [Require] uses. It avoids linking package
+// testing into programs that import this package.
 type TB interface {
 	Helper()
 	Skipf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// Require ends a test that needs PostgreSQL when there is none: it is skipped,
-// with the reason, or fails where CI is "true".
+// Require skips the test if PostgreSQL is not installed. If the environment
+// variable CI is "true", it fails the test instead.
 func Require(tb TB) {
 	tb.Helper()
 	_, err := Find()
 	switch {
 	case err == nil:
 	case os.Getenv("CI") == "true":
-		tb.Fatalf("PostgreSQL is required here: %v", err)
+		tb.Fatalf("PostgreSQL is required in CI: %v", err)
 	default:
 		tb.Skipf("no PostgreSQL: %v", err)
 	}

@@ -1,9 +1,9 @@
 // Package pgproc runs a real PostgreSQL server as a child process.
 //
-// A server has a data directory of its own, which is made for it and removed with
-// it, and listens on a Unix socket beside that and nowhere else. Its settings are
-// PostgreSQL's own, so that it passes for one that keeps its data. On Linux it ends
-// with the process that started it, however that one ends.
+// Each server has a temporary data directory and listens only on a Unix socket
+// next to it. It keeps PostgreSQL's default durability settings, so it passes
+// durability checks. On Linux, the server terminates when its parent process
+// exits for any reason.
 package pgproc
 
 import (
@@ -17,37 +17,38 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// A Server is one server process and the directory that it lives in.
+// A Server is a PostgreSQL process and its temporary directory.
 type Server struct {
 	dir     string
 	process *proc.Process
 }
 
-// Start makes a cluster, runs a server on it and returns once that takes
-// connections. PostgreSQL refuses to run as root: for a caller who is root it
-// runs as the user postgres, whom its packages make. When ctx ends first, the
-// server is ended and the error wraps the context's. The caller closes the
-// server.
+// Start initializes a database cluster, starts a server and waits until it
+// accepts connections. If ctx is done first, Start kills the server and returns
+// an error that wraps ctx.Err. The caller must close the server.
+//
+// PostgreSQL cannot run as root. If the caller is root, the server runs as the
+// user postgres, which the PostgreSQL packages create.
 func Start(ctx context.Context) (*Server, error) {
 	return start(ctx, "database system is ready to accept connections",
 		"initdb", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync", "-D")
 }
 
-// Standby copies the server and runs the copy as a standby that follows it, and is
-// not waited for by commits. The caller closes it.
+// Standby starts an asynchronous streaming replica from a base backup of s. The
+// caller must close it.
 func (s *Server) Standby(ctx context.Context) (*Server, error) {
 	return start(ctx, "database system is ready to accept read",
 		"pg_basebackup", "--write-recovery-conf", "--checkpoint=fast", "--no-sync", "-d", s.DSN("postgres"), "-D")
 }
 
-// start runs a server on what a program makes in the directory that is its last
-// argument, and returns once the server has written the words.
+// start runs program to create a data directory, whose path it appends to args.
+// It then starts a server there and waits until the log contains words.
 func start(ctx context.Context, words, program string, args ...string) (*Server, error) {
 	programs, err := Find()
 	if err != nil {
 		return nil, err
 	}
-	// Straight into the system's directory: the path of a socket is short.
+	// Use the system's temporary directory, because socket paths must be short.
 	dir, err := os.MkdirTemp("", "pgproc-")
 	if err != nil {
 		return nil, err
@@ -67,7 +68,7 @@ func (s *Server) start(ctx context.Context, words, program string, args ...strin
 	}
 	command := func(ctx context.Context, path string, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, path, args...)
-		cmd.Dir = s.dir // the caller's may be closed to the other user
+		cmd.Dir = s.dir // the user postgres may lack access to the current directory
 		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}
 		cmd.SysProcAttr = attributes
 		return cmd
@@ -81,15 +82,15 @@ func (s *Server) start(ctx context.Context, words, program string, args ...strin
 	return err
 }
 
-// DSN names a database of the server in the form of libpq, which pgx and lib/pq
-// understand. The database postgres is there from the beginning.
+// DSN returns a libpq connection string for database, suitable for pgx and
+// lib/pq. A new server has a database named "postgres".
 func (s *Server) DSN(database string) string { return dsn(s.dir, database) }
 
 func dsn(dir, database string) string {
 	return fmt.Sprintf("host=%s port=5432 user=postgres dbname=%s", dir, database)
 }
 
-// Close ends the server and all sessions on it, and removes its directory.
+// Close terminates the server and its sessions, and removes its directory.
 func (s *Server) Close() error {
 	return errors.Join(s.process.Kill(), os.RemoveAll(s.dir))
 }

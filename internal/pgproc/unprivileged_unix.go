@@ -19,7 +19,7 @@ func unprivileged(dir string) (*syscall.SysProcAttr, error) {
 	}
 	postgres, err := user.Lookup("postgres")
 	if err != nil {
-		return nil, fmt.Errorf("root needs another user to run it as: %w", err)
+		return nil, fmt.Errorf("cannot run as root: look up user postgres: %w", err)
 	}
 	uid, err := strconv.ParseUint(postgres.Uid, 10, 32)
 	if err != nil {

@@ -56,7 +56,7 @@ func (p *Process) WaitReady(ctx context.Context, log *Log) error {
 	case <-log.ready:
 		return nil
 	case <-p.done:
-		return fmt.Errorf("it ended: %v\n%s", p.cmd.ProcessState, log)
+		return fmt.Errorf("process exited before it was ready: %v\n%s", p.cmd.ProcessState, log)
 	case <-ctx.Done():
 		return fmt.Errorf("%w\n%s", ctx.Err(), log)
 	}

@@ -8,26 +8,25 @@ import (
 	"strings"
 )
 
-// ping asks whether the server answers. One that wants a password first does.
+// ping returns nil if the server replies to PING with PONG or NOAUTH.
 func ping(ctx context.Context, addr string) error {
 	answer, err := ask(ctx, addr, "PING")
 	if err != nil || answer == "+PONG" || strings.HasPrefix(answer, "-NOAUTH") {
 		return err
 	}
-	return fmt.Errorf("PING was answered %q", answer)
+	return fmt.Errorf("unexpected reply to PING: %q", answer)
 }
 
-// save makes the server write all it holds to its directory.
+// save makes the server write a snapshot to its directory.
 func save(ctx context.Context, addr string) error {
 	answer, err := ask(ctx, addr, "SAVE")
 	if err != nil || answer == "+OK" {
 		return err
 	}
-	return fmt.Errorf("SAVE was answered %q", answer)
+	return fmt.Errorf("unexpected reply to SAVE: %q", answer)
 }
 
-// ask sends one command that has a one-line answer, over a connection of its
-// own, and returns that line.
+// ask sends command on a new connection and returns its single-line reply.
 func ask(ctx context.Context, addr, command string) (string, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", addr)
@@ -35,7 +34,7 @@ func ask(ctx context.Context, addr, command string) (string, error) {
 		return "", err
 	}
 	defer conn.Close()
-	// Closing is what ends a read that nobody answers.
+	// Close the connection on cancellation to unblock the read.
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	if _, err := fmt.Fprintf(conn, "%s\r\n", command); err != nil {
@@ -48,7 +47,7 @@ func ask(ctx context.Context, addr, command string) (string, error) {
 	return strings.TrimRight(line, "\r\n"), nil
 }
 
-// orContext is the context's error if that is why err came, else err.
+// orContext returns ctx.Err if ctx is done, and err otherwise.
 func orContext(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()

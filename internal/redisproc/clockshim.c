@@ -1,13 +1,13 @@
 //go:build ignore
 
-// Preloaded into a server, this moves the wall clock that the process sees, as
-// the page that QUORUMLOCK_CLOCK names says. Go builds it no more than its first
-// line lets it; skew.go does.
+// This LD_PRELOAD library skews a server's wall clock according to the shared
+// file named by QUORUMLOCK_CLOCK. The build constraint above hides it from the
+// go command; skew.go compiles it at run time.
 //
-// A server's keys and its uptime go by the wall clock: clock_gettime of
-// CLOCK_REALTIME, gettimeofday and time. Its own timers go by CLOCK_MONOTONIC,
-// which nobody can set, so that is left alone. The kernel is asked without the C
-// library: an allocator may want the time before that is ready.
+// Key expiry and uptime use the wall clock: clock_gettime with CLOCK_REALTIME,
+// gettimeofday and time. The server's timers use CLOCK_MONOTONIC, which cannot
+// be set and so is not skewed. The library makes raw system calls, because an
+// allocator may read the time before libc is initialized.
 
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -21,17 +21,17 @@
 
 #define SECOND 1000000000LL
 
-_Static_assert(sizeof(long) == 8, "struct timespec is the kernel's");
+_Static_assert(sizeof(long) == 8, "struct timespec must match the kernel's layout");
 
-// From the moment when the real clock showed real, this one shows shown and runs
-// at rate. Nanoseconds since 1970.
+// A setting defines the skewed time as shown + (now - real) * rate. Times are
+// in Unix nanoseconds.
 struct setting {
 	int64_t real, shown;
 	double rate;
 };
 
-// A change is written to a setting that nobody reads, and then made the current
-// one, so that half of it is never seen.
+// The writer fills an unused slot before updating current, so readers never see
+// a partial update.
 static const struct page {
 	uint8_t current;
 	struct setting settings[128] __attribute__((aligned(64)));

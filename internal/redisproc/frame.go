@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// frame is the length of the RESP value or inline command that b begins with, or
-// 0 if its end is not there yet. What is no RESP is taken line by line.
+// frame returns the length of the first RESP value or inline command in b, or 0
+// if it is incomplete. Input that is not RESP is split into lines.
 func frame(b []byte) int {
 	end := bytes.IndexByte(b, '\n') + 1
 	if end == 0 {
@@ -27,13 +27,14 @@ func frame(b []byte) int {
 		return elements(b, end, n)
 	case '%':
 		return elements(b, end, 2*n)
-	case '|': // an attribute, and the value that it belongs to
+	case '|': // attribute pairs, followed by the annotated value
 		return elements(b, end, 2*n+1)
 	}
 	return end
 }
 
-// elements is the length of an aggregate of n values whose first begins at from.
+// elements returns the offset just past the n values that start at b[from], or
+// 0 if they are incomplete.
 func elements(b []byte, from, n int) int {
 	for range n {
 		length := frame(b[from:])
@@ -45,7 +46,7 @@ func elements(b []byte, from, n int) int {
 	return from
 }
 
-// frames cuts b into the values that are there as a whole, and what is left.
+// frames splits b into complete values and an incomplete remainder.
 func frames(b []byte) (whole [][]byte, rest []byte) {
 	for {
 		n := frame(b)
@@ -56,7 +57,7 @@ func frames(b []byte) (whole [][]byte, rest []byte) {
 	}
 }
 
-// command is the name in a request, in lower case.
+// command returns the lowercase command name of a request.
 func command(request []byte) string {
 	text := string(request)
 	if strings.HasPrefix(text, "*") {

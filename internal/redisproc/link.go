@@ -8,9 +8,10 @@ import (
 	"time"
 )
 
-// link is one connection through a proxy. For each direction a goroutine reads
-// chunks and one delivers them, so that many are under way at once. They end
-// with ctx, which ends when the sockets are closed; Close of the proxy waits.
+// A link is one proxied connection. Each direction has one goroutine that reads
+// chunks and one that delivers them, so many chunks can be in flight. The
+// goroutines exit when the sockets are closed and ctx is canceled. Proxy.Close
+// waits for them.
 type link struct {
 	proxy    *Proxy
 	client   net.Conn
@@ -20,22 +21,22 @@ type link struct {
 	replies  chan chunk
 	pending  atomic.Int64 // see Proxy.Pending
 
-	// The following is guarded by the proxy's mu.
+	// proxy.mu guards the fields below.
 	server net.Conn // nil before the first request
-	asked  []fate   // of the requests that the server has not answered
-	doomed bool     // a request is to be lost, so only those to be lost follow
-	gap    bool     // something has fallen into a hole
-	silent bool     // all that comes does
+	asked  []fate   // one entry per forwarded request that awaits a reply
+	doomed bool     // Lose matched a request; forward only further matches
+	gap    bool     // part of the stream was dropped
+	silent bool     // set by Forget: drop all traffic
 }
 
 // A chunk holds the RESP values of one read, or marks the end of the stream.
 type chunk struct {
 	due   time.Time
 	parts [][]byte
-	end   bool // nothing follows
+	end   bool // end of stream
 }
 
-// fate is what becomes of the answer to a request.
+// A fate specifies how the proxy handles the reply to a request.
 type fate int
 
 const (
@@ -53,13 +54,14 @@ func newLink(p *Proxy, client net.Conn) *link {
 	return l
 }
 
-// start sets the requests off. Replies follow when there is a server.
+// start starts the goroutines that forward requests. The goroutines for replies
+// start once the server is dialed.
 func (l *link) start() {
 	l.proxy.work.Go(func() { l.read(l.client, Requests) })
 	l.proxy.work.Go(func() { l.deliver(Requests) })
 }
 
-// reset ends both ends as abruptly as TCP can. The proxy's mu is held.
+// reset closes both connections with a TCP RST. l.proxy.mu must be held.
 func (l *link) reset() {
 	l.client.(*net.TCPConn).SetLinger(0)
 	if l.server != nil {
@@ -68,7 +70,7 @@ func (l *link) reset() {
 	l.hangUp()
 }
 
-// hangUp closes both ends. The proxy's mu is held.
+// hangUp closes both connections. l.proxy.mu must be held.
 func (l *link) hangUp() {
 	delete(l.proxy.links, l)
 	l.end()
@@ -78,7 +80,7 @@ func (l *link) hangUp() {
 	}
 }
 
-// queue is where what goes this way waits until it is due.
+// queue returns the delivery queue for the given direction.
 func (l *link) queue(way Way) chan chunk {
 	if way == Requests {
 		return l.requests
@@ -86,7 +88,7 @@ func (l *link) queue(way Way) chan chunk {
 	return l.replies
 }
 
-// read takes what comes from one end, and notes when it is due at the other.
+// read splits the stream into chunks and queues each with its delivery time.
 func (l *link) read(from net.Conn, way Way) {
 	var rest []byte
 	buf := make([]byte, 64<<10)
@@ -95,7 +97,7 @@ func (l *link) read(from net.Conn, way Way) {
 		// Copy, because queued chunks still refer to earlier data.
 		parts, left := frames(append(append([]byte(nil), rest...), buf[:n]...))
 		if rest = left; err != nil && len(rest) > 0 {
-			parts, rest = append(parts, rest), nil // it broke off there, and so it passes
+			parts, rest = append(parts, rest), nil // forward the truncated value as is
 		}
 		if len(parts) > 0 {
 			if way == Requests {
@@ -116,8 +118,8 @@ func (l *link) read(from net.Conn, way Way) {
 	}
 }
 
-// due is when this many values that come now are to arrive, if what came before
-// them has arrived by then.
+// due returns the earliest delivery time for values read now, and adds them to
+// the tally if a fault delays them.
 func (l *link) due(way Way, values int) time.Time {
 	p := l.proxy
 	p.mu.Lock()
@@ -149,7 +151,7 @@ func (l *link) answer(c chunk) chunk {
 	var parts [][]byte
 	for _, reply := range c.parts {
 		of := answered
-		if reply[0] != '>' && len(l.asked) > 0 { // a push answers nobody
+		if reply[0] != '>' && len(l.asked) > 0 { // a RESP3 push is not a reply to a request
 			of, l.asked = l.asked[0], l.asked[1:]
 		}
 		switch of {
@@ -166,7 +168,7 @@ func (l *link) answer(c chunk) chunk {
 	return c
 }
 
-// deliver takes what goes this way to its end when it is due.
+// deliver forwards the chunks queued in one direction as they become due.
 func (l *link) deliver(way Way) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -198,8 +200,9 @@ func (l *link) deliver(way Way) {
 	}
 }
 
-// passes waits at a hold. Not through is what falls into a hole, and not open the
-// link when it has ended meanwhile.
+// passes blocks while Hold applies to the direction. through reports whether to
+// forward c rather than drop it. open is false if the link closed while
+// waiting.
 func (l *link) passes(c chunk, way Way) (through, open bool) {
 	p := l.proxy
 	for first := true; ; first = false {
@@ -227,7 +230,7 @@ func (l *link) passes(c chunk, way Way) (through, open bool) {
 
 // toClient delivers a chunk of replies.
 func (l *link) toClient(c chunk) {
-	l.client.Write(bytes.Join(c.parts, nil)) // lost if the client has gone
+	l.client.Write(bytes.Join(c.parts, nil)) // ignore errors: the client may have disconnected
 	if c.end {
 		l.proxy.mu.Lock()
 		defer l.proxy.mu.Unlock()
@@ -235,7 +238,7 @@ func (l *link) toClient(c chunk) {
 	}
 }
 
-// toServer delivers a chunk of requests, and decides what becomes of each.
+// toServer forwards a chunk of requests and records how to handle each reply.
 func (l *link) toServer(c chunk) {
 	if !l.reach(c.end) {
 		return
@@ -258,15 +261,17 @@ func (l *link) toServer(c chunk) {
 	}
 	server := l.server
 	p.mu.Unlock()
-	// At once, so that the server does not answer the first of them alone.
-	server.Write(requests) // lost if the server has gone
+	// Use a single write so that the server processes the requests as one
+	// batch.
+	server.Write(requests) // ignore errors: the server may have disconnected
 	if c.end {
 		server.(*net.TCPConn).CloseWrite()
 	}
 }
 
-// reach connects to the server if that has not been done yet. If it cannot be, or
-// the client has gone before it asked for anything, the link ends.
+// reach dials the server if necessary and reports whether it is connected. It
+// closes the link if the dial fails, or if the client disconnected (gone)
+// before sending any request.
 func (l *link) reach(gone bool) bool {
 	p := l.proxy
 	p.mu.Lock()

@@ -7,60 +7,61 @@ import (
 	"time"
 )
 
-// A Proxy stands between a client and a server, as the network does, and does to
-// what passes what networks do. One for each client and server lets each pair
-// have faults of its own.
+// A Proxy is a TCP proxy that injects network faults between clients and a
+// Redis server. Use one Proxy per client and server to fault each pair
+// independently.
 //
-// It reads RESP without TLS, so a request is a command, however many arrive
-// together, and each must have one answer: no subscriptions, no CLIENT REPLY.
-// Values that are read together are forwarded together, as one chunk. Each
-// direction preserves order, and blocks the sender once 256 chunks are queued.
+// The proxy parses RESP and does not support TLS. Each command in a pipeline
+// counts as one request and must have exactly one reply, which rules out
+// subscriptions and CLIENT REPLY. Values that are read together are forwarded
+// together, as one chunk. Each direction preserves order, and blocks the sender
+// once 256 chunks are queued.
 //
-// Faults add up, and each lasts until it is replaced by another of its kind or
-// healed. The methods may be called from several goroutines at once.
+// Different faults can be combined. Each lasts until it is healed or replaced
+// by a fault of the same kind. A Proxy is safe for concurrent use.
 type Proxy struct {
 	listener net.Listener
 	server   string
-	work     sync.WaitGroup // what it has started; Close waits for it
+	work     sync.WaitGroup // all goroutines; Close waits for them
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	closed     bool
 	cut        bool
 	holes      Way
 	holds      Way
 	late, lag  time.Duration
-	trip       time.Duration // of a round trip, on top of what faults do
+	trip       time.Duration // base round-trip latency, added to late and lag
 	lose, mute ration
 	links      map[*link]bool
-	changed    chan struct{} // closed when what is held may pass
+	changed    chan struct{} // closed and replaced to wake deliveries blocked by Hold
 	tally      Tally
 }
 
-// Way is a direction through a proxy, or both of them.
+// A Way is a set of traffic directions through a [Proxy].
 type Way int
 
 const (
-	Requests Way = 1 << iota // from the client to the server
-	Replies                  // from the server to the client
-	Both     = Requests | Replies
+	Requests Way                  = 1 << iota // from the client to the server
+	Replies                                   // from the server to the client
+	Both     = Requests | Replies             // both directions
 )
 
-// A Tally is what the faults of a proxy have done so far: a test that wants to
-// show something under a fault sees here that there was one.
+// A Tally counts the effects of a proxy's faults. Tests use it to verify that a
+// fault occurred.
 type Tally struct {
-	Cut       int // connections reset by Cut or Reset, or by Heal behind a hole
-	Forgotten int // connections that have gone silent
-	Refused   int // connections reset as soon as they were made
-	Swallowed int // bytes that have fallen into a hole
+	Cut       int // connections reset by Cut or Reset, or by Heal after dropped traffic
+	Forgotten int // connections silenced by Forget
+	Refused   int // new connections that were reset immediately
+	Swallowed int // bytes dropped by Hole or Forget
 	Held      int // chunks that Hold blocked at the head of their queue
-	Late      int // requests that were made late
-	Lagged    int // replies that were made late
-	Lost      int // requests that ran on connections that ended instead of an answer
-	Muted     int // requests that ran and whose reply was dropped
+	Late      int // requests delayed by Late
+	Lagged    int // replies delayed by Lag
+	Lost      int // executed requests whose replies Lose dropped
+	Muted     int // executed requests whose replies Mute dropped
 }
 
-// NewProxy starts a proxy to the server at this TCP address. Nothing is sent to
-// the server before a client sends something. The caller closes the proxy.
+// NewProxy starts a proxy for the server at the given TCP address. It dials the
+// server only after a client sends a request. The caller must close the proxy.
 func NewProxy(server string) (*Proxy, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -71,11 +72,11 @@ func NewProxy(server string) (*Proxy, error) {
 	return p, nil
 }
 
-// Addr is where the client is to connect to.
+// Addr returns the address that clients should dial.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
-// Cut resets all connections at both ends, and new ones as they come. What was
-// under way is lost.
+// Cut resets both ends of all connections, and resets new connections until
+// [Proxy.Heal] is called. Data in flight is lost.
 func (p *Proxy) Cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,7 +86,8 @@ func (p *Proxy) Cut() {
 	}
 }
 
-// Reset resets all connections at both ends, as Cut does, and lets new ones work.
+// Reset resets both ends of all existing connections. Unlike [Proxy.Cut], it
+// does not affect new connections.
 func (p *Proxy) Reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,8 +96,8 @@ func (p *Proxy) Reset() {
 	}
 }
 
-// Forget has the connections that there are go silent, both ways and for good, while new
-// ones work: a firewall that has lost its table does that. Nobody is told.
+// Forget silently and permanently drops all traffic on existing connections,
+// like a firewall that has lost its connection table. New connections work.
 func (p *Proxy) Forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,18 +110,19 @@ func (p *Proxy) Forget() {
 	p.rouse()
 }
 
-// Away makes a round trip take so much longer, half of it each way. It is how far the
-// server is, and no fault: Heal leaves it, and the tally does not count it.
+// Away adds trip to the round-trip time, half in each direction. It models
+// distance rather than a fault: Heal does not undo it, and Tally does not count
+// it.
 func (p *Proxy) Away(trip time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.trip = trip
 }
 
-// Hole swallows what goes this way, ends of connections included; new ones are
-// accepted, and nobody is told. A hole for requests lets the replies to earlier
-// ones through; in one for replies requests run. It takes the place of another
-// hole.
+// Hole silently drops all traffic in the given direction, including connection
+// closes, but still accepts new connections. With [Requests], replies to
+// earlier requests still arrive. With [Replies], requests still execute. Each
+// call replaces the previous direction.
 func (p *Proxy) Hole(way Way) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,10 +130,10 @@ func (p *Proxy) Hole(way Way) {
 	p.rouse()
 }
 
-// Hold stops what goes this way, ends of connections included; new ones are
-// accepted, and nobody is told. Unlike what falls into a hole it arrives when
-// healed, as what TCP sends again after an outage does. It takes the place of
-// another hold.
+// Hold silently queues all traffic in the given direction, including connection
+// closes, but still accepts new connections. [Proxy.Heal] delivers the queued
+// traffic, as TCP retransmission would after an outage. Each call replaces the
+// previous direction.
 func (p *Proxy) Hold(way Way) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -138,17 +141,17 @@ func (p *Proxy) Hold(way Way) {
 	p.rouse()
 }
 
-// Late makes requests reach the server d late, and ends of connections as well:
-// what a client has sent arrives even if it hangs up. It applies to what
-// comes from now on; what is under way keeps its time.
+// Late delays requests and client disconnects by d. A delayed request reaches
+// the server even if its client has disconnected. Requests already in flight
+// keep their delivery times.
 func (p *Proxy) Late(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.late = d
 }
 
-// Lag makes replies arrive d late; their requests run at once. It applies to what
-// comes from now on; what is under way keeps its time.
+// Lag delays replies by d without delaying requests. Replies already in flight
+// keep their delivery times.
 func (p *Proxy) Lag(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -165,9 +168,9 @@ func (p *Proxy) Lose(n int, commands ...string) {
 	p.lose = ration{n, commands}
 }
 
-// Mute lets the next n requests run and drops their replies; the connections
-// stay. So who waits for the answer may take that to a later request for it.
-// Commands are as for Lose.
+// Mute forwards the next n requests but drops their replies. The connections
+// stay open, so a client may mistake a later reply for the missing one. The
+// commands filter works as in [Proxy.Lose].
 func (p *Proxy) Mute(n int, commands ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -190,7 +193,7 @@ func (p *Proxy) Heal() {
 	p.rouse()
 }
 
-// Tally is what has really happened.
+// Tally returns the counts of fault effects so far.
 func (p *Proxy) Tally() Tally {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -209,8 +212,8 @@ func (p *Proxy) Pending() int {
 	return n
 }
 
-// Close resets all connections, accepts no more, and returns when nothing of the
-// proxy runs any longer. Closing twice is harmless.
+// Close resets all connections, stops listening and waits for the proxy's
+// goroutines to exit. It may be called more than once.
 func (p *Proxy) Close() {
 	p.mu.Lock()
 	p.closed = true
@@ -222,7 +225,7 @@ func (p *Proxy) Close() {
 	p.work.Wait()
 }
 
-// accept takes connections until the listener is closed.
+// accept accepts connections until the listener is closed.
 func (p *Proxy) accept() {
 	for {
 		client, err := p.listener.Accept()
@@ -246,26 +249,28 @@ func (p *Proxy) welcome(client net.Conn) {
 	l.start()
 }
 
-// reset ends a connection that a fault has ended. p.mu is held.
+// reset resets l and counts it in Tally.Cut. p.mu must be held.
 func (p *Proxy) reset(l *link) {
 	p.tally.Cut++
 	delete(p.links, l)
 	l.reset()
 }
 
-// rouse has everything that is held look again. p.mu is held.
+// rouse wakes deliveries blocked by Hold so that they recheck the faults. p.mu
+// must be held.
 func (p *Proxy) rouse() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-// A ration is a number of requests that something happens to.
+// A ration selects a limited number of requests for a fault.
 type ration struct {
 	left     int
-	commands []string // none: any
+	commands []string // if empty, all commands match
 }
 
-// take says whether it happens to this one.
+// take reports whether the fault applies to request and, if so, decrements
+// r.left.
 func (r *ration) take(request []byte) bool {
 	if r.left <= 0 || len(r.commands) > 0 && !slices.Contains(r.commands, command(request)) {
 		return false

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// behindProxy is a server, a proxy to it, and a client of each: one that the
-// faults reach and one that sees what really is.
+// behindProxy starts a server and a proxy. The client far connects through the
+// proxy, and near connects directly.
 func behindProxy(t *testing.T) (p *Proxy, far, near *client) {
 	t.Helper()
 	s := start(t, Options{})
@@ -27,12 +27,12 @@ func behindProxy(t *testing.T) (p *Proxy, far, near *client) {
 		t.Fatalf("PING: %q", got)
 	}
 	if tally := p.Tally(); tally != (Tally{}) {
-		t.Fatalf("no fault yet: %+v", tally)
+		t.Fatalf("nonzero tally before any fault: %+v", tally)
 	}
 	return p, far, near
 }
 
-// settles waits until the proxy has done what is wanted.
+// settles waits until the proxy's tally equals want.
 func settles(t *testing.T, p *Proxy, want Tally) {
 	t.Helper()
 	for deadline := time.Now().Add(hang); p.Tally() != want; time.Sleep(time.Millisecond) {
@@ -42,7 +42,7 @@ func settles(t *testing.T, p *Proxy, want Tally) {
 	}
 }
 
-// becomes waits until a key has a value.
+// becomes waits until key has the value want.
 func becomes(t *testing.T, c *client, key, want string) {
 	t.Helper()
 	for deadline := time.Now().Add(hang); ; time.Sleep(time.Millisecond) {
@@ -55,7 +55,7 @@ func becomes(t *testing.T, c *client, key, want string) {
 	}
 }
 
-// is checks a key's value.
+// is checks that key has the value want.
 func is(t *testing.T, c *client, key, want string) {
 	t.Helper()
 	c.send("GET", key)
@@ -64,8 +64,8 @@ func is(t *testing.T, c *client, key, want string) {
 	}
 }
 
-// silent checks that nothing comes. For how long is no matter: it is seen beside
-// what the proxy says of it.
+// silent checks that no data arrives. A short wait is enough, because tests
+// also check the proxy's tally.
 func (c *client) silent() {
 	c.t.Helper()
 	c.conn.SetReadDeadline(time.Now().Add(30 * time.Millisecond))
@@ -77,7 +77,7 @@ func (c *client) silent() {
 	c.conn.SetReadDeadline(time.Now().Add(hang))
 }
 
-// ended is how the connection has ended.
+// ended waits for the connection to close and returns the read error.
 func (c *client) ended() error {
 	c.t.Helper()
 	line, err := c.in.ReadString('\n')
@@ -91,7 +91,7 @@ func TestCutResetsConnectionsAndRefusesNewOnes(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Cut()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want ECONNRESET", err)
 	}
 	if tally := p.Tally(); tally != (Tally{Cut: 1}) {
 		t.Errorf("%+v", tally)
@@ -100,7 +100,7 @@ func TestCutResetsConnectionsAndRefusesNewOnes(t *testing.T) {
 		defer conn.Close()
 		conn.SetDeadline(time.Now().Add(hang))
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("a new one ended with %v", err)
+			t.Errorf("read on a new connection: got %v, want ECONNRESET", err)
 		}
 	}
 	settles(t, p, Tally{Cut: 1, Refused: 1})
@@ -109,11 +109,11 @@ func TestCutResetsConnectionsAndRefusesNewOnes(t *testing.T) {
 		t.Errorf("PING: %q", got)
 	}
 	if got := near.ask("PING"); got != "+PONG" {
-		t.Errorf("PING past the proxy: %q", got)
+		t.Errorf("direct PING: %q", got)
 	}
 }
 
-func TestHoleSwallowsRequests(t *testing.T) {
+func TestHoleDropsRequests(t *testing.T) {
 	for _, way := range []Way{Requests, Both} {
 		p, far, near := behindProxy(t)
 		near.ask("SET", "k", "5")
@@ -130,7 +130,7 @@ func TestHoleSwallowsRequests(t *testing.T) {
 		p.Heal()
 		for _, c := range []*client{far, young} {
 			if err := c.ended(); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("it ended with %v", err)
+				t.Errorf("read: got %v, want ECONNRESET", err)
 			}
 		}
 		settles(t, p, Tally{Swallowed: 2 * sent, Cut: 2})
@@ -140,7 +140,7 @@ func TestHoleSwallowsRequests(t *testing.T) {
 	}
 }
 
-func TestHoleSwallowsRepliesAndTheRequestsRun(t *testing.T) {
+func TestHoleDropsRepliesButForwardsRequests(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Hole(Replies)
 	far.send("SET", "k", "v")
@@ -149,11 +149,11 @@ func TestHoleSwallowsRepliesAndTheRequestsRun(t *testing.T) {
 	far.silent()
 	p.Heal()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want ECONNRESET", err)
 	}
 }
 
-func TestRepliesComeThroughAHoleForRequests(t *testing.T) {
+func TestRequestHoleForwardsReplies(t *testing.T) {
 	p, far, _ := behindProxy(t)
 	p.Lag(200 * time.Millisecond)
 	far.send("PING")
@@ -166,7 +166,7 @@ func TestRepliesComeThroughAHoleForRequests(t *testing.T) {
 	settles(t, p, Tally{Lagged: 1, Swallowed: len("*1\r\n$4\r\nPING\r\n")})
 }
 
-func TestHoleSwallowsTheEndOfAConnection(t *testing.T) {
+func TestHoleHidesDisconnect(t *testing.T) {
 	s := start(t, Options{})
 	p, err := NewProxy(s.Addr())
 	if err != nil {
@@ -196,7 +196,7 @@ func TestHeldRequestsArriveWhenHealed(t *testing.T) {
 	settles(t, p, Tally{Held: 1})
 	far.silent()
 	is(t, near, "k", "5")
-	far.conn.Close() // which does not take back what was sent
+	far.conn.Close() // closing does not cancel the held request
 	p.Heal()
 	becomes(t, near, "k", "6")
 	settles(t, p, Tally{Held: 1})
@@ -216,7 +216,7 @@ func TestHeldRepliesArriveWhenHealed(t *testing.T) {
 	settles(t, p, Tally{Held: 1})
 }
 
-func TestLaggingRepliesComeLateAndTogether(t *testing.T) {
+func TestLagDelaysRepliesWithoutBlockingRequests(t *testing.T) {
 	p, far, near := behindProxy(t)
 	const lag, count = 300 * time.Millisecond, 50
 	near.ask("SET", "k", "0")
@@ -224,7 +224,7 @@ func TestLaggingRepliesComeLateAndTogether(t *testing.T) {
 	p.Lag(lag)
 	for i := range count {
 		far.send("INCR", "k")
-		becomes(t, near, "k", fmt.Sprint(i+1)) // none waits for the reply before
+		becomes(t, near, "k", fmt.Sprint(i+1)) // requests do not wait for earlier replies
 	}
 	settles(t, p, Tally{Lagged: count})
 	for i := range count {
@@ -232,7 +232,7 @@ func TestLaggingRepliesComeLateAndTogether(t *testing.T) {
 			t.Fatalf("INCR: %q", got)
 		}
 		if i == 0 && time.Since(began) < lag {
-			t.Errorf("the first came after %v", time.Since(began))
+			t.Errorf("first reply arrived too early, after %v", time.Since(began))
 		}
 	}
 	p.Heal()
@@ -240,7 +240,7 @@ func TestLaggingRepliesComeLateAndTogether(t *testing.T) {
 	settles(t, p, Tally{Lagged: count})
 }
 
-func TestLateRequestsArriveWhenTheirClientHasGone(t *testing.T) {
+func TestLateRequestsArriveAfterClientDisconnects(t *testing.T) {
 	p, far, near := behindProxy(t)
 	const late = 200 * time.Millisecond
 	began := time.Now()
@@ -248,13 +248,13 @@ func TestLateRequestsArriveWhenTheirClientHasGone(t *testing.T) {
 	far.send("SET", "k", "v")
 	settles(t, p, Tally{Late: 1})
 	far.conn.Close()
-	p.Heal() // and it keeps its time
+	p.Heal() // the request in flight stays delayed
 	if got := dial(t, "tcp", p.Addr()).ask("SETNX", "k", "overtook"); got != ":1" && time.Since(began) < late {
 		t.Errorf("SETNX: %q", got)
 	}
 	becomes(t, near, "k", "v")
 	if took := time.Since(began); took < late {
-		t.Errorf("it arrived after %v", took)
+		t.Errorf("request arrived too early, after %v", took)
 	}
 }
 
@@ -287,13 +287,13 @@ func TestPendingCountsRequestsUntilForwardedOrDropped(t *testing.T) {
 	}
 }
 
-func TestLostRequestHasRunOnceAndItsConnectionEnds(t *testing.T) {
+func TestLoseExecutesRequestOnceAndDisconnects(t *testing.T) {
 	p, far, near := behindProxy(t)
 	near.ask("SET", "k", "5")
 	p.Lose(1)
 	far.send("INCR", "k")
 	if err := far.ended(); err != io.EOF {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want EOF", err)
 	}
 	is(t, near, "k", "6")
 	settles(t, p, Tally{Lost: 1})
@@ -315,7 +315,7 @@ func TestLateRequestIsNotOvertakenOnItsConnection(t *testing.T) {
 	settles(t, p, Tally{Late: 1})
 }
 
-func TestConnectionEndsWhenAllThatIsLostHasRun(t *testing.T) {
+func TestLoseDisconnectsAfterAllMatchesExecute(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Lose(2)
 	fmt.Fprintf(far.conn, "INCR k\r\nBLPOP list 0\r\n")
@@ -329,7 +329,7 @@ func TestConnectionEndsWhenAllThatIsLostHasRun(t *testing.T) {
 	}
 }
 
-func TestWhatComesBehindALostRequestDoesNotRun(t *testing.T) {
+func TestLoseDropsLaterUnmatchedRequests(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Lose(2, "incr")
 	fmt.Fprintf(far.conn, "PING\r\nINCR a\r\nPING\r\nINCR b\r\nINCR c\r\n")
@@ -344,7 +344,7 @@ func TestWhatComesBehindALostRequestDoesNotRun(t *testing.T) {
 	}
 }
 
-func TestMutedRequestHasRunAndItsConnectionStays(t *testing.T) {
+func TestMuteExecutesRequestAndKeepsConnection(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Mute(1, "incr")
 	if got := far.ask("PING"); got != "+PONG" {
@@ -358,7 +358,7 @@ func TestMutedRequestHasRunAndItsConnectionStays(t *testing.T) {
 	}
 }
 
-func TestServerThatDiesEndsTheConnection(t *testing.T) {
+func TestProxyDisconnectsWhenServerDies(t *testing.T) {
 	s := start(t, Options{})
 	p, err := NewProxy(s.Addr())
 	if err != nil {
@@ -374,7 +374,7 @@ func TestServerThatDiesEndsTheConnection(t *testing.T) {
 	young := dial(t, "tcp", p.Addr())
 	young.send("PING")
 	if err := young.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("with nobody there it ended with %v", err)
+		t.Errorf("read with the server down: got %v, want ECONNRESET", err)
 	}
 }
 
@@ -394,23 +394,23 @@ func TestClosedProxyLeavesNoGoroutine(t *testing.T) {
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			p, far, _ := behindProxy(t)
-			dial(t, "tcp", p.Addr()) // which asks for nothing
+			dial(t, "tcp", p.Addr()) // an idle connection
 			if proxyGoroutines() == 0 {
-				t.Fatal("none while it works: the test shows nothing")
+				t.Fatal("found no proxy goroutines before Close; cannot detect leaks")
 			}
 			fault(p)
 			far.send("PING")
 			p.Close()
 			p.Close()
 			if n := proxyGoroutines(); n > 0 {
-				t.Errorf("%d are left", n)
+				t.Errorf("%d goroutines leaked", n)
 			}
 			far.conn.Close()
 		})
 	}
 }
 
-// proxyGoroutines counts those of proxies.
+// proxyGoroutines returns the number of running proxy goroutines.
 func proxyGoroutines() (count int) {
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
@@ -426,31 +426,31 @@ func TestResetLetsNewConnectionsWork(t *testing.T) {
 	p, far, _ := behindProxy(t)
 	p.Reset()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want ECONNRESET", err)
 	}
 	if got := dial(t, "tcp", p.Addr()).ask("PING"); got != "+PONG" {
-		t.Errorf("PING on a new one: %q", got)
+		t.Errorf("PING on a new connection: %q", got)
 	}
 	settles(t, p, Tally{Cut: 1})
 }
 
-func TestForgottenConnectionsAreSilentAndNewOnesWork(t *testing.T) {
+func TestForgetSilencesOnlyExistingConnections(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Forget()
 	far.send("SET", "k", "lost")
 	settles(t, p, Tally{Forgotten: 1, Swallowed: len("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\nlost\r\n")})
 	far.silent()
 	if got := dial(t, "tcp", p.Addr()).ask("SET", "k", "new"); got != "+OK" {
-		t.Errorf("SET on a new one: %q", got)
+		t.Errorf("SET on a new connection: %q", got)
 	}
 	is(t, near, "k", "new")
 	p.Heal()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("with a gap in it, it ended with %v", err)
+		t.Errorf("read after Heal: got %v, want ECONNRESET", err)
 	}
 }
 
-func TestAwayIsNoFault(t *testing.T) {
+func TestAwaySurvivesHealAndIsNotTallied(t *testing.T) {
 	const trip = 40 * time.Millisecond
 	p, far, _ := behindProxy(t)
 	p.Away(trip)
@@ -460,7 +460,7 @@ func TestAwayIsNoFault(t *testing.T) {
 		t.Errorf("PING: %q", got)
 	}
 	if took := time.Since(began); took < trip {
-		t.Errorf("a round trip took %v, want %v at least", took, trip)
+		t.Errorf("a round trip took %v, want at least %v", took, trip)
 	}
 	settles(t, p, Tally{})
 }

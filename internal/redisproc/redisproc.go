@@ -1,12 +1,11 @@
-// Package redisproc runs a real redis-server or valkey-server as a child
-// process, so that what happens to servers can be done to one: it can be
-// stopped and continued, killed, and restarted with its data, without, or with
-// the tail of its append-only file torn off; its clock can be set and run wrong.
-// A [Proxy] does to its clients' connections what networks do.
+// Package redisproc runs redis-server or valkey-server as a child process for
+// fault testing. A [Server] can be paused, killed, and restarted with its data
+// intact, wiped or truncated. Its wall clock can be stepped or made to drift. A
+// [Proxy] injects network faults.
 //
-// A server listens on 127.0.0.1 only, in a directory of its own, and keeps
-// nothing on disk unless it is asked to. On Linux it ends with the process
-// that started it, however that one ends.
+// Each server binds only to 127.0.0.1, uses a temporary directory, and has
+// persistence disabled by default. On Linux, it terminates when its parent
+// process exits for any reason.
 package redisproc
 
 import (
@@ -26,10 +25,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// Options say what Start starts. The zero value is a server on a free port
-// that keeps nothing on disk.
+// Options configures [Start]. The zero value selects a free port and no
+// persistence.
 type Options struct {
-	// Port is the TCP port to listen on. Zero means one that is free.
+	// Port is the TCP port to listen on. If zero, a free port is chosen.
 	Port int
 
 	// UnixSocket makes the server listen on a Unix socket as well; see
@@ -40,24 +39,25 @@ type Options struct {
 	// listens on the server's port plus 10000.
 	Cluster bool
 
-	// Dir is where the server's own directory is made. Empty means the
-	// system's directory for temporary files. A long Dir may be too long for
-	// a Unix socket.
+	// Dir is the parent of the server's temporary directory. If empty,
+	// [os.TempDir] is used. A long Dir may exceed the length limit for Unix
+	// socket paths.
 	Dir string
 
-	// SkewedClock gives the server a wall clock of its own, which is right until
-	// [Server.StepClock] or [Server.SetClockRate] says otherwise. It takes Linux,
-	// a C compiler, and a server that is linked dynamically; see [RequireClock].
+	// SkewedClock lets [Server.StepClock] and [Server.SetClockRate] adjust the
+	// server's wall clock, which initially matches the system clock. It
+	// requires Linux, a C compiler and a dynamically linked server; see
+	// [RequireClock].
 	SkewedClock bool
 
-	// Args come last on the server's command line, so they win over what this
-	// package sets: "--appendonly", "yes". They must not change the port, the
-	// directory, the log or its level, which this package reads.
+	// Args holds extra command-line arguments, such as "--appendonly", "yes".
+	// They override this package's defaults, but must not change the port,
+	// directory, log file or log level.
 	Args []string
 }
 
-// A Server is one child process, or the place of one that has been killed.
-// Its methods may be called from several goroutines at once; they take turns.
+// A Server manages a server process across kills and restarts. It is safe for
+// concurrent use; operations on the process are serialized.
 type Server struct {
 	binary string
 	args   []string
@@ -65,25 +65,27 @@ type Server struct {
 	dir    string
 	socket string
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	child  *proc.Process
 	log    *proc.Log
-	clock  *wallClock // nil for the machine's
+	clock  *wallClock // nil unless Options.SkewedClock is set
 	closed bool
 }
 
-// ErrClosed says that the server has been closed and cannot run again.
+// ErrClosed is returned by attempts to restart a closed server or adjust its
+// clock.
 var ErrClosed = errors.New("redisproc: server closed")
 
 // errPortTaken reports that the server exited because its port was in use.
 var errPortTaken = errors.New("port in use")
 
-// portTries is how many free ports Start tries before it gives up: another
-// process may take a port between its choice and the server's use of it.
+// portTries limits how many ports Start tries. Another process may take a free
+// port before the server binds to it.
 const portTries = 20
 
-// Find is the path of the server program: that in the environment variable
-// REDIS_SERVER, else redis-server, else valkey-server from PATH.
+// Find returns the path of the server executable. It uses the environment
+// variable REDIS_SERVER if set, and otherwise searches PATH for redis-server
+// and then valkey-server.
 func Find() (string, error) {
 	if named := os.Getenv("REDIS_SERVER"); named != "" {
 		path, err := exec.LookPath(named)
@@ -100,9 +102,9 @@ func Find() (string, error) {
 	return "", errors.New("neither redis-server nor valkey-server is in PATH, and REDIS_SERVER is not set")
 }
 
-// Start runs a server and returns once it answers PING over TCP. When ctx ends
-// first, the server is ended and the error wraps the context's. The caller
-// closes the server.
+// Start starts a server and waits until it replies to PING over TCP. If ctx is
+// done first, Start kills the server and returns an error that wraps ctx.Err.
+// The caller must close the server.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	binary, err := Find()
 	if err != nil {
@@ -123,7 +125,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	}
 	if o.SkewedClock {
 		if s.clock, err = newWallClock(o.Dir); err != nil {
-			return nil, errors.Join(fmt.Errorf("a clock of its own: %w", err), s.remove())
+			return nil, errors.Join(fmt.Errorf("set up skewed clock: %w", err), s.remove())
 		}
 	}
 	for try := 1; ; try++ {
@@ -142,30 +144,31 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	return nil, errors.Join(err, s.remove())
 }
 
-// Addr is the server's TCP address. It stays the same through restarts.
+// Addr returns the server's TCP address, which is stable across restarts.
 func (s *Server) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
-// Socket is the path of the Unix socket, empty without [Options.UnixSocket].
+// Socket returns the path of the Unix socket, or "" if [Options.UnixSocket] is
+// false.
 func (s *Server) Socket() string { return s.socket }
 
-// PID is the process id of the child that runs now, or of the last that ran.
+// PID returns the ID of the most recently started server process.
 func (s *Server) PID() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.child.OS().Pid
 }
 
-// Log is the end of what the child that runs now, or the last that ran, has
-// written about itself.
+// Log returns the last 64 KiB of output of the most recently started server
+// process.
 func (s *Server) Log() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.log.String()
 }
 
-// Stop halts the process as SIGSTOP does: connections stay open and the kernel
-// still accepts new ones, but nothing is read or answered. On Linux the process
-// has come to a halt when Stop returns.
+// Stop pauses the process with SIGSTOP. Connections stay open and the kernel
+// accepts new ones, but the server does not read or reply. On Linux, Stop waits
+// until the process has stopped.
 func (s *Server) Stop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,8 +179,7 @@ func (s *Server) Stop() error {
 	return nil
 }
 
-// Cont lets a stopped process run again. For one that was not stopped it does
-// nothing.
+// Cont resumes a stopped process. It has no effect on a running process.
 func (s *Server) Cont() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -187,30 +189,30 @@ func (s *Server) Cont() error {
 	return nil
 }
 
-// Kill ends the process as SIGKILL does, stopped or not, and returns when it is
-// gone. Killing a dead one does nothing.
+// Kill sends SIGKILL to the process, even if it is stopped, and waits for it to
+// exit. It does nothing if the process has already exited.
 func (s *Server) Kill() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.child.Kill()
 }
 
-// Data says what a restarted server finds of what it held before.
+// Data specifies whether [Server.Restart] preserves the server's data.
 type Data int
 
 const (
-	// Keep restarts with the data. A server that still runs writes a snapshot
-	// first; one that was killed comes back with what its own settings made it
-	// write while it ran, which by default is nothing.
+	// Keep preserves the data. A running server writes a snapshot first. A
+	// killed server recovers only the data that it had persisted, which by
+	// default is none.
 	Keep Data = iota
 
-	// Wipe restarts empty, as after the loss of a disk.
+	// Wipe deletes the data, simulating the loss of a disk.
 	Wipe
 )
 
-// Restart ends the process if it still runs and starts it again on the same
-// port with the same arguments. It returns once the new process answers, or
-// with an error that wraps the context's; then none runs.
+// Restart kills the process if it is running, starts a new one with the same
+// port and arguments, and waits until it replies. If ctx is done first, Restart
+// leaves no process running and returns an error that wraps ctx.Err.
 func (s *Server) Restart(ctx context.Context, data Data) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,8 +237,8 @@ func (s *Server) Restart(ctx context.Context, data Data) error {
 		if !errors.Is(err, errPortTaken) {
 			return err
 		}
-		// While the server was gone, somebody's outgoing connection may have
-		// been given its port. Such connections end.
+		// The kernel may have assigned the port to an outgoing connection while
+		// the server was down. Retry until that connection closes.
 		select {
 		case <-ctx.Done():
 			return errors.Join(err, ctx.Err())
@@ -245,7 +247,8 @@ func (s *Server) Restart(ctx context.Context, data Data) error {
 	}
 }
 
-// Close ends the process and removes its directory. Closing twice is harmless.
+// Close kills the process and removes its directory. It may be called more than
+// once.
 func (s *Server) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -256,7 +259,7 @@ func (s *Server) Close() error {
 	return errors.Join(s.child.Kill(), s.remove())
 }
 
-// remove takes away what the server has on disk.
+// remove deletes the server's files.
 func (s *Server) remove() error {
 	err := os.RemoveAll(s.dir)
 	if s.clock != nil {
@@ -265,7 +268,8 @@ func (s *Server) remove() error {
 	return err
 }
 
-// launch starts a child and waits until it answers. With an error none runs.
+// launch starts a server process and waits until it replies. It leaves nothing
+// running if it returns an error.
 func (s *Server) launch(ctx context.Context) error {
 	args := []string{
 		"--port", strconv.Itoa(s.port), "--bind", "127.0.0.1", "--protected-mode", "yes",
@@ -320,7 +324,7 @@ func freePortUpTo(limit int) (int, error) {
 	return 0, fmt.Errorf("no free port up to %d", limit)
 }
 
-// empty removes what is in dir, and leaves dir.
+// empty removes the contents of dir.
 func empty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {

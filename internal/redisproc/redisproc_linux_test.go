@@ -13,14 +13,15 @@ import (
 	"time"
 )
 
-// state is the letter Linux gives a process: T means stopped.
+// state returns the process state from /proc, such as "T" for stopped.
 func state(t *testing.T, pid int) string {
 	t.Helper()
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The name before it is in brackets and may hold anything.
+	// The state follows the parenthesized command name, which may contain any
+	// character.
 	return strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))[0]
 }
 
@@ -32,7 +33,7 @@ func TestStoppedServerAnswersWhenContinued(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := state(t, s.PID()); got != "T" {
-			t.Fatalf("stopped, its state is %q", got)
+			t.Fatalf("state after Stop = %q, want T", got)
 		}
 		c.send("PING")
 		if err := s.Cont(); err != nil {
@@ -53,7 +54,7 @@ func TestStoppedServerCanBeKilledAndRestarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.Stop(); err == nil {
-		t.Error("a dead server was stopped")
+		t.Error("Stop succeeded on a killed server")
 	}
 	if err := s.Restart(patience(t), Wipe); err != nil {
 		t.Fatal(err)
@@ -70,11 +71,11 @@ func TestServerIsNotInOurProcessGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if group == syscall.Getpgrp() {
-		t.Error("an interrupt at the terminal would end it")
+		t.Error("server shares the test's process group and would receive terminal interrupts")
 	}
 }
 
-func TestServerOutlivesTheThreadThatAskedForIt(t *testing.T) {
+func TestServerOutlivesStartingThread(t *testing.T) {
 	Require(t)
 	started := make(chan *Server)
 	go func() {
@@ -91,7 +92,7 @@ func TestServerOutlivesTheThreadThatAskedForIt(t *testing.T) {
 		return
 	}
 	t.Cleanup(func() { s.Close() })
-	// Other threads come and go as well.
+	// Terminate other threads too, in case one of them started the child.
 	for range 20 {
 		gone := make(chan struct{})
 		go func() {
@@ -105,8 +106,7 @@ func TestServerOutlivesTheThreadThatAskedForIt(t *testing.T) {
 	}
 }
 
-// parentEnv makes this test program a parent that starts a server and waits
-// for its own end.
+// parentEnv makes the test binary start a server and block until it is killed.
 const parentEnv = "REDISPROC_TEST_PARENT_DIR"
 
 func TestServerEndsWithItsParent(t *testing.T) {

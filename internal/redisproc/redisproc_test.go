@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// hang is how long anything may take before a test gives it up for hung.
+// hang is the timeout after which a test considers an operation hung.
 const hang = 30 * time.Second
 
 func TestStartedServerAnswers(t *testing.T) {
@@ -25,7 +25,7 @@ func TestStartedServerAnswers(t *testing.T) {
 	}
 	c.send("INFO", "server")
 	if info := c.bulk(); !strings.Contains(info, fmt.Sprintf("process_id:%d\r\n", s.PID())) {
-		t.Errorf("the process that answers is not %d:\n%s", s.PID(), info)
+		t.Errorf("INFO does not report process ID %d:\n%s", s.PID(), info)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestServerListensOnLoopbackOnly(t *testing.T) {
 	}
 }
 
-func TestServersLiveSideBySide(t *testing.T) {
+func TestServersAreIndependent(t *testing.T) {
 	a, b := start(t, Options{}), start(t, Options{})
 	if a.Addr() == b.Addr() || a.PID() == b.PID() {
 		t.Fatalf("%s (%d) and %s (%d)", a.Addr(), a.PID(), b.Addr(), b.PID())
@@ -53,7 +53,7 @@ func TestServersLiveSideBySide(t *testing.T) {
 		t.Fatal(got)
 	}
 	if got := dial(t, "tcp", b.Addr()).ask("GET", "k"); got != "$-1" {
-		t.Errorf("b knows what a was told: %q", got)
+		t.Errorf("GET on the second server = %q, want nil", got)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestServerListensOnAUnixSocketToo(t *testing.T) {
 	}
 }
 
-func TestExtraArgumentsWin(t *testing.T) {
+func TestArgsOverrideDefaults(t *testing.T) {
 	s := start(t, Options{Args: []string{"--appendonly", "yes", "--maxmemory", "7mb"}})
 	c := dial(t, "tcp", s.Addr())
 	c.send("CONFIG", "GET", "maxmemory")
@@ -106,21 +106,21 @@ func TestTakenPortIsAnError(t *testing.T) {
 	leftNothingIn(t, dir)
 }
 
-func TestKilledServerIsGone(t *testing.T) {
+func TestKillClosesConnectionsAndListener(t *testing.T) {
 	s := start(t, Options{})
 	c := dial(t, "tcp", s.Addr())
 	if err := s.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	if line, err := c.in.ReadString('\n'); err == nil {
-		t.Errorf("its connection still says %q", line)
+		t.Errorf("read %q after Kill, want an error", line)
 	}
 	if conn, err := net.Dial("tcp", s.Addr()); err == nil {
 		conn.Close()
-		t.Error("it still accepts connections")
+		t.Error("server accepts connections after Kill")
 	}
 	if err := s.Kill(); err != nil {
-		t.Errorf("killed again: %v", err)
+		t.Errorf("second Kill: %v", err)
 	}
 }
 
@@ -182,7 +182,8 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- s.Restart(ctx, Keep) }()
-	// Readiness must never be mistaken: whoever has the port answers nothing.
+	// Restart must not mistake the listener that holds the port for a ready
+	// server.
 	cancel()
 	select {
 	case err := <-done:
@@ -211,7 +212,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 		}
 	}
 	if _, err := c.in.ReadString('\n'); err == nil {
-		t.Error("it still runs")
+		t.Error("connection is still open after Close")
 	}
 	leftNothingIn(t, dir)
 	if err := s.Restart(patience(t), Keep); !errors.Is(err, ErrClosed) {
@@ -223,11 +224,11 @@ func leftNothingIn(t *testing.T, dir string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) > 0 {
-		t.Errorf("left in its directory: %v (%v)", entries, err)
+		t.Errorf("leftover files: %v (%v)", entries, err)
 	}
 }
 
-// patience is a context that ends when something hangs.
+// patience returns a context with a timeout that catches hung operations.
 func patience(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	t.Cleanup(cancel)
@@ -249,7 +250,7 @@ func start(t *testing.T, o Options) *Server {
 	return s
 }
 
-// client speaks RESP as far as these tests need it.
+// client is a minimal RESP client.
 type client struct {
 	t    *testing.T
 	conn net.Conn
@@ -274,7 +275,7 @@ func (c *client) send(words ...string) {
 	}
 }
 
-// line is the first line of the next answer.
+// line reads one line of a reply.
 func (c *client) line() string {
 	c.t.Helper()
 	line, err := c.in.ReadString('\n')
@@ -306,11 +307,11 @@ func (c *client) bulk() string {
 	return string(b[:n])
 }
 
-// pair is the second of an answer of two, as CONFIG GET gives it.
+// pair reads a name-value reply, as sent by CONFIG GET, and returns the value.
 func (c *client) pair() string {
 	c.t.Helper()
 	if got := c.line(); got != "*2" {
-		c.t.Fatalf("answer %q", got)
+		c.t.Fatalf("got reply %q, want *2", got)
 	}
 	c.bulk()
 	return c.bulk()

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// script makes Start run a shell script in a server's stead.
+// script makes Start run a shell script instead of a server.
 func script(t *testing.T, text string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "server")
@@ -38,11 +38,11 @@ func TestStartTriesAnotherPortWhenOneIsTaken(t *testing.T) {
 		t.Fatal("the first try did not fail")
 	}
 	if port := strings.TrimSpace(string(taken)); strings.HasSuffix(s.Addr(), ":"+port) {
-		t.Errorf("it runs on %s, the port that was taken", s.Addr())
+		t.Errorf("server listens on %s, the port that was taken", s.Addr())
 	}
 }
 
-func TestServerThatEndsAtOnceIsReportedInItsWords(t *testing.T) {
+func TestStartReportsOutputOnEarlyExit(t *testing.T) {
 	script(t, "echo no such option; exit 3")
 	dir := t.TempDir()
 	_, err := Start(patience(t), Options{Dir: dir})
@@ -52,7 +52,7 @@ func TestServerThatEndsAtOnceIsReportedInItsWords(t *testing.T) {
 	leftNothingIn(t, dir)
 }
 
-func TestStartGivesUpWithItsContext(t *testing.T) {
+func TestStartHonorsContext(t *testing.T) {
 	script(t, "exec sleep 600")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -76,9 +76,9 @@ func TestFind(t *testing.T) {
 	t.Setenv("PATH", bin)
 	t.Setenv("REDIS_SERVER", "")
 	if path, err := Find(); err == nil {
-		t.Errorf("found %q where there is none", path)
+		t.Errorf("found %q in an empty directory", path)
 	}
-	for _, name := range []string{"valkey-server", "redis-server"} { // the later wins
+	for _, name := range []string{"valkey-server", "redis-server"} { // redis-server takes precedence
 		want := put(name)
 		if path, err := Find(); err != nil || path != want {
 			t.Errorf("found %q (%v), want %q", path, err, want)
@@ -91,11 +91,11 @@ func TestFind(t *testing.T) {
 	}
 	t.Setenv("REDIS_SERVER", filepath.Join(bin, "none"))
 	if path, err := Find(); err == nil {
-		t.Errorf("found %q though REDIS_SERVER names nothing", path)
+		t.Errorf("found %q though REDIS_SERVER names a missing file", path)
 	}
 }
 
-// fakeTB remembers how a test was ended.
+// fakeTB records whether a test was skipped or failed.
 type fakeTB struct{ ended string }
 
 func (f *fakeTB) Helper()               {}

@@ -15,19 +15,19 @@ import (
 	"time"
 )
 
-// StepClock sets the server's wall clock by this much, forward or, below zero,
-// back. It needs [Options.SkewedClock]. The server's monotonic clock is left alone, as
-// when a machine's time is set: keys end by the wall clock, and uptime is
-// counted by it, while the server's own timers go by the other.
+// StepClock moves the server's wall clock forward, or backward if by is
+// negative. It requires [Options.SkewedClock]. Like setting a machine's time,
+// it affects key expiry and uptime, but not the server's timers, which use the
+// monotonic clock.
 //
-// The clock is the machine's, not the process's: it stays as it is through
-// restarts, and may be set while no process runs.
+// The clock persists across restarts and can be set while the server is down.
 func (s *Server) StepClock(by time.Duration) error {
 	return s.setClock(func(now *setting) { now.shown += int64(by) })
 }
 
-// SetClockRate makes the server's wall clock run at this rate from now on: 1 is
-// right, 2 is twice as fast. Otherwise it is as [Server.StepClock].
+// SetClockRate sets the speed of the server's wall clock: 1 is real time and 2
+// is twice as fast. Like [Server.StepClock], it requires [Options.SkewedClock]
+// and persists across restarts.
 func (s *Server) SetClockRate(rate float64) error {
 	return s.setClock(func(now *setting) { now.rate = rate })
 }
@@ -39,32 +39,33 @@ func (s *Server) setClock(change func(now *setting)) error {
 	case s.closed:
 		return ErrClosed
 	case s.clock == nil:
-		return errors.New("the server was started without a clock of its own")
+		return errors.New("set clock: server was started without Options.SkewedClock")
 	}
 	return s.clock.set(change)
 }
 
-// RequireClock ends a test that needs [Options.SkewedClock] where that cannot be
-// had, with the reason: it is skipped, and where CI is "true" it fails.
+// RequireClock skips the test if [Options.SkewedClock] is unavailable. If the
+// environment variable CI is "true", it fails the test instead.
 func RequireClock(tb TB) {
 	tb.Helper()
 	_, err := shim()
 	switch {
 	case err == nil:
 	case os.Getenv("CI") == "true":
-		tb.Fatalf("a clock of its own is required here: %v", err)
+		tb.Fatalf("clock skew support is required in CI: %v", err)
 	default:
-		tb.Skipf("no clock of its own: %v", err)
+		tb.Skipf("clock skew is unavailable: %v", err)
 	}
 }
 
 //go:embed clockshim.c
 var shimSource []byte
 
-// shim is the library built from clockshim.c, by CC or the system's compiler.
+// shim compiles clockshim.c once and returns the contents of the shared
+// library.
 var shim = sync.OnceValues(func() ([]byte, error) {
 	if runtime.GOOS != "linux" {
-		return nil, fmt.Errorf("%w: it takes Linux", errors.ErrUnsupported)
+		return nil, fmt.Errorf("%w: requires Linux", errors.ErrUnsupported)
 	}
 	dir, err := os.MkdirTemp("", "redisproc-")
 	if err != nil {
@@ -83,7 +84,7 @@ var shim = sync.OnceValues(func() ([]byte, error) {
 	return os.ReadFile(library)
 })
 
-// compiler is the command that CC names, else the system's C compiler.
+// compiler returns the C compiler command: $CC if set, otherwise cc or gcc.
 func compiler() []string {
 	if named := strings.Fields(os.Getenv("CC")); len(named) > 0 {
 		return named
@@ -94,23 +95,23 @@ func compiler() []string {
 	return []string{"cc"}
 }
 
-// wallClock is a clock that a server shows in the stead of the machine's. Its
-// directory is not the server's, which may lose all it has.
+// A wallClock controls a server's skewed clock. Its files are in a separate
+// directory so that they survive a Wipe.
 type wallClock struct {
 	dir  string
-	page *os.File // as clockshim.c has it
-	slot byte     // of the current setting there
+	page *os.File // layout matches struct page in clockshim.c
+	slot byte     // index of the current setting in page
 	now  setting
 }
 
-// setting says what a clock shows, in nanoseconds since 1970: shown when the real
-// one shows real, and from there on it runs at rate.
+// A setting defines the skewed time as shown + (now - real) * rate. Times are
+// in Unix nanoseconds.
 type setting struct {
 	real, shown int64
 	rate        float64
 }
 
-// newWallClock is a clock that is right so far.
+// newWallClock returns a clock that initially matches the system clock.
 func newWallClock(dir string) (*wallClock, error) {
 	library, err := shim()
 	if err != nil {
@@ -135,10 +136,10 @@ func newWallClock(dir string) (*wallClock, error) {
 	return c, nil
 }
 
-// Where clockshim.c finds the settings, and how large one is.
+// Offset, length and element size of the settings array in clockshim.c.
 const settingsAt, settings, settingSize = 64, 128, 24
 
-// set changes what the clock shows from now on.
+// set applies change to the clock's current setting and publishes the result.
 func (c *wallClock) set(change func(now *setting)) error {
 	real := time.Now().UnixNano()
 	next := setting{real, c.now.shown + int64(float64(real-c.now.real)*c.now.rate), c.now.rate}
@@ -158,7 +159,7 @@ func (c *wallClock) set(change func(now *setting)) error {
 	return nil
 }
 
-// environment is what a process needs to go by this clock.
+// environment returns the environment variables that make a process use c.
 func (c *wallClock) environment() []string {
 	return []string{"LD_PRELOAD=" + c.library(), "QUORUMLOCK_CLOCK=" + filepath.Join(c.dir, "page")}
 }

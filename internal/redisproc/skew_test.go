@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// skewed starts a server with a clock of its own, and a client of it.
+// skewed starts a server with an adjustable clock and connects a client to it.
 func skewed(t *testing.T) (*Server, *client) {
 	t.Helper()
 	RequireClock(t)
@@ -26,7 +26,8 @@ func skewed(t *testing.T) (*Server, *client) {
 // can extrapolate from a recent reading, and so misses a change for a short time.
 func awaitClockRefresh() { time.Sleep(5 * time.Millisecond) }
 
-// clock asks for the server's time, and brackets the moment by ours.
+// clock returns the server's time and the local times before and after the
+// query.
 func (c *client) clock() (shown, before, after time.Time) {
 	c.t.Helper()
 	awaitClockRefresh()
@@ -38,13 +39,13 @@ func (c *client) clock() (shown, before, after time.Time) {
 	return time.Unix(sec, usec*1000), before, time.Now()
 }
 
-// ahead checks that a server's clock is ahead by this much.
+// ahead checks that the server's clock is ahead of the local clock by want.
 func (c *client) ahead(want time.Duration) {
 	c.t.Helper()
 	shown, before, after := c.clock()
-	const unit = time.Microsecond // of what the server says
+	const unit = time.Microsecond // resolution of TIME
 	if shown.Before(before.Add(want-unit)) || shown.After(after.Add(want+unit)) {
-		c.t.Errorf("it shows %v between %v and %v: want it ahead by %v", shown, before, after, want)
+		c.t.Errorf("server time %v at local time %v to %v, want an offset of %v", shown, before, after, want)
 	}
 }
 
@@ -57,7 +58,7 @@ func (c *client) number(words ...string) int {
 	return n
 }
 
-func TestStepForwardEndsKeysAtOnce(t *testing.T) {
+func TestStepForwardExpiresKeys(t *testing.T) {
 	s, c := skewed(t)
 	c.ahead(0)
 	c.ask("SET", "short", "v", "EX", "3000")
@@ -67,15 +68,15 @@ func TestStepForwardEndsKeysAtOnce(t *testing.T) {
 	}
 	awaitClockRefresh()
 	if got := c.number("PTTL", "short"); got != -2 {
-		t.Errorf("the short one has %d ms more", got)
+		t.Errorf("PTTL short = %d, want -2", got)
 	}
 	if got := c.number("PTTL", "long"); got <= 0 || got > 5400_000 {
-		t.Errorf("the long one has %d ms more", got)
+		t.Errorf("PTTL long = %d, want 1 to 5,400,000", got)
 	}
 	c.ahead(time.Hour)
 }
 
-func TestStepBackMakesKeysLast(t *testing.T) {
+func TestStepBackExtendsTTL(t *testing.T) {
 	s, c := skewed(t)
 	c.ask("SET", "k", "v", "EX", "3000")
 	if err := s.StepClock(-time.Hour); err != nil {
@@ -83,7 +84,7 @@ func TestStepBackMakesKeysLast(t *testing.T) {
 	}
 	awaitClockRefresh()
 	if got := c.number("PTTL", "k"); got <= 3600_000 || got > 6600_000 {
-		t.Errorf("it has %d ms more", got)
+		t.Errorf("PTTL = %d, want 3,600,001 to 6,600,000", got)
 	}
 	c.ahead(-time.Hour)
 }
@@ -105,15 +106,15 @@ func TestClockRunsAtItsRate(t *testing.T) {
 		const unit = float64(time.Microsecond)
 		least, most := float64(before2.Sub(after1))*rate-unit, float64(after2.Sub(before1))*rate+unit
 		if passed < least || passed > most {
-			t.Errorf("at %v times the rate %v passed, want %v to %v", rate, time.Duration(passed), time.Duration(least), time.Duration(most))
+			t.Errorf("rate %v: %v elapsed, want %v to %v", rate, time.Duration(passed), time.Duration(least), time.Duration(most))
 		}
 		if shown1.Before(stepped.Add(time.Minute)) {
-			t.Error("the change of rate has set the clock back")
+			t.Error("SetClockRate moved the clock backward")
 		}
 	}
 }
 
-func TestClockStaysThroughRestartsAndMovesTheUptime(t *testing.T) {
+func TestClockSurvivesRestartsAndAffectsUptime(t *testing.T) {
 	s, _ := skewed(t)
 	if err := s.StepClock(time.Hour); err != nil {
 		t.Fatal(err)
@@ -136,15 +137,15 @@ func TestClockStaysThroughRestartsAndMovesTheUptime(t *testing.T) {
 	c := dial(t, "tcp", s.Addr())
 	c.ahead(2 * time.Hour)
 	if up := c.uptime(); up >= 3600 {
-		t.Errorf("it has been up for %d s", up)
+		t.Errorf("uptime = %d s, want less than 3600", up)
 	}
 	if err := s.StepClock(time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	// The server looks at its clock now and then.
+	// The server refreshes its cached time only periodically.
 	for deadline := time.Now().Add(hang); c.uptime() < 3600; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("it has been up for %d s", c.uptime())
+			t.Fatalf("uptime = %d s, want at least 3600", c.uptime())
 		}
 	}
 }
@@ -195,22 +196,22 @@ func TestOnlyWallClocksAreMoved(t *testing.T) {
 				t.Errorf("%s: want %d to %d", line, before, after)
 			}
 		} else if words != 4 || n[0] > n[1] || n[1] > n[2] {
-			t.Errorf("%s: want them to rise", line)
+			t.Errorf("%s: want nondecreasing readings", line)
 		}
 	}
 }
 
-func TestClockOfItsOwnIsAskedFor(t *testing.T) {
+func TestClockChangesRequireSkewedClock(t *testing.T) {
 	s := start(t, Options{})
 	if err := s.StepClock(time.Hour); err == nil {
-		t.Error("the machine's clock was set")
+		t.Error("StepClock succeeded without SkewedClock")
 	}
 	if err := s.SetClockRate(2); err == nil {
-		t.Error("the machine's clock runs at another rate")
+		t.Error("SetClockRate succeeded without SkewedClock")
 	}
 }
 
-func TestCloseLeavesNoClock(t *testing.T) {
+func TestCloseRemovesClockFiles(t *testing.T) {
 	RequireClock(t)
 	dir := t.TempDir()
 	s := start(t, Options{SkewedClock: true, Dir: dir})
@@ -224,12 +225,12 @@ func TestCloseLeavesNoClock(t *testing.T) {
 	script(t, "exit 3")
 	if s, err := Start(patience(t), Options{SkewedClock: true, Dir: dir}); err == nil {
 		s.Close()
-		t.Fatal("it started")
+		t.Fatal("Start succeeded, want an error")
 	}
 	leftNothingIn(t, dir)
 }
 
-// noCompilerEnv makes this test program one that finds no compiler.
+// noCompilerEnv marks the test subprocess that runs without a C compiler.
 const noCompilerEnv = "REDISPROC_TEST_NO_COMPILER"
 
 func TestMissingCompilerIsASkipAndInCIAFailure(t *testing.T) {
@@ -245,7 +246,7 @@ func TestMissingCompilerIsASkipAndInCIAFailure(t *testing.T) {
 		cmd := exec.Command(os.Args[0], "-test.run=^TestMissingCompilerIsASkipAndInCIAFailure$")
 		cmd.Env = append(os.Environ(), noCompilerEnv+"=1", "CC=/no/such/compiler", "CI="+ci)
 		out, err := cmd.Output()
-		if err != nil || !strings.HasPrefix(string(out), want+" a clock of its own: ") || !strings.Contains(string(out), "/no/such/compiler") {
+		if err != nil || !strings.HasPrefix(string(out), want+" set up skewed clock: ") || !strings.Contains(string(out), "/no/such/compiler") {
 			t.Errorf("CI=%q: %v\n%s", ci, err, out)
 		}
 	}

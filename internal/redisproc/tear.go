@@ -11,15 +11,15 @@ import (
 	"strings"
 )
 
-// Tear cuts the last n bytes off the append-only file of a server that has been
-// killed, as a loss of power does to what the disk had not been given yet. One
-// byte is enough to lose the last command. The next Restart with [Keep] loads
-// what is left: by default a server takes a cut tail for what it is.
+// Tear removes the last n bytes of a killed server's append-only file,
+// simulating a power failure that loses unsynced writes. Removing one byte is
+// enough to lose the last command. The next Restart with [Keep] loads the rest,
+// because servers accept a truncated file by default.
 func (s *Server) Tear(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.child.Running() {
-		return errors.New("tear: the server still runs")
+		return errors.New("tear: server is still running")
 	}
 	path, err := newestLog(s.dir)
 	if err != nil {
@@ -30,26 +30,26 @@ func (s *Server) Tear(n int64) error {
 		return fmt.Errorf("tear: %w", err)
 	}
 	if n < 0 || n > file.Size() {
-		return fmt.Errorf("tear: %d bytes of the %d in %s", n, file.Size(), path)
+		return fmt.Errorf("tear: cannot remove %d of %d bytes from %s", n, file.Size(), path)
 	}
 	return os.Truncate(path, file.Size()-n)
 }
 
-// newestLog is the file that a server with this directory appended to last. Since
-// Redis 7 there is one for each rewrite, appendonly.aof.7.incr.aof; before, there
-// was only one.
+// newestLog returns the path of the latest append-only file in dir. Redis 7 and
+// later create one per rewrite, such as appendonly.aof.7.incr.aof; older
+// versions use a single file.
 func newestLog(dir string) (string, error) {
 	logs, err := filepath.Glob(filepath.Join(dir, "*", "*.incr.aof"))
 	if err == nil && len(logs) == 0 {
 		logs, err = filepath.Glob(filepath.Join(dir, "*.aof"))
 	}
 	if err != nil || len(logs) == 0 {
-		return "", errors.Join(errors.New("there is no append-only file"), err)
+		return "", errors.Join(errors.New("no append-only file found"), err)
 	}
 	return slices.MaxFunc(logs, func(a, b string) int { return cmp.Compare(rewrite(a), rewrite(b)) }), nil
 }
 
-// rewrite is the number in the name of an append-only file.
+// rewrite returns the sequence number in the name of an append-only file.
 func rewrite(path string) int {
 	words := strings.Split(filepath.Base(path), ".")
 	n, _ := strconv.Atoi(words[max(0, len(words)-3)])

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-func TestTornTailLosesWhatWasWrittenLast(t *testing.T) {
+func TestTearLosesLastWrite(t *testing.T) {
 	for name, rewrites := range map[string]int{"never rewritten": 0, "rewritten": 1} {
 		t.Run(name, func(t *testing.T) {
-			// With everysec a write may be put off while a sync goes on, so that more
-			// than the tail would be lost.
+			// Avoid everysec: it can postpone writes during an fsync, which
+			// would lose more than the truncated tail.
 			s := start(t, Options{Args: []string{"--appendonly", "yes", "--appendfsync", "no"}})
 			c := dial(t, "tcp", s.Addr())
 			for range rewrites {
@@ -31,7 +31,7 @@ func TestTornTailLosesWhatWasWrittenLast(t *testing.T) {
 				}
 			}
 			if err := s.Tear(1); err == nil {
-				t.Error("it tore the file of a server that runs")
+				t.Error("Tear succeeded on a running server")
 			}
 			if err := s.Kill(); err != nil {
 				t.Fatal(err)
@@ -43,20 +43,20 @@ func TestTornTailLosesWhatWasWrittenLast(t *testing.T) {
 				t.Fatal(err)
 			}
 			if log := s.Log(); !strings.Contains(log, "runcat") {
-				t.Errorf("it has not noticed:\n%s", log)
+				t.Errorf("server log does not mention truncation:\n%s", log)
 			}
 			c = dial(t, "tcp", s.Addr())
 			is(t, c, "a", "v")
 			is(t, c, "b", "v")
 			if got := c.ask("GET", "c"); got != "$-1" {
-				t.Errorf("the last key is there: %q", got)
+				t.Errorf("GET of the last key = %q, want nil", got)
 			}
 		})
 	}
 }
 
-func TestTearTakesOnlyWhatIsThere(t *testing.T) {
-	for name, o := range map[string]Options{"no file": {}, "a short one": {Args: []string{"--appendonly", "yes"}}} {
+func TestTearRejectsInvalidLength(t *testing.T) {
+	for name, o := range map[string]Options{"no file": {}, "short file": {Args: []string{"--appendonly", "yes"}}} {
 		s := start(t, o)
 		dial(t, "tcp", s.Addr()).ask("SET", "k", "v")
 		if err := s.Kill(); err != nil {
@@ -64,13 +64,13 @@ func TestTearTakesOnlyWhatIsThere(t *testing.T) {
 		}
 		for _, n := range []int64{-1, 1 << 20} {
 			if err := s.Tear(n); err == nil {
-				t.Errorf("%s: it tore %d bytes off", name, n)
+				t.Errorf("%s: Tear(%d) succeeded, want an error", name, n)
 			}
 		}
 	}
 }
 
-func TestNewestLogIsThatOfTheLastRewrite(t *testing.T) {
+func TestNewestLogSelectsLastRewrite(t *testing.T) {
 	for want, names := range map[string][]string{
 		"":                            {"dump.rdb"},
 		"appendonly.aof":              {"appendonly.aof", "dump.rdb"},
@@ -88,7 +88,7 @@ func TestNewestLogIsThatOfTheLastRewrite(t *testing.T) {
 		}
 		got, err := newestLog(dir)
 		if (err == nil) != (want != "") || err == nil && got != filepath.Join(dir, want) {
-			t.Errorf("of %q: %q, %v", names, got, err)
+			t.Errorf("files %q: got %q, %v", names, got, err)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Prints what the clocks of a process show, in nanoseconds, and what the kernel
-// says of the monotonic ones before and after.
+// Prints the process's clocks in nanoseconds. Each monotonic reading is
+// bracketed by two readings taken directly from the kernel.
 #define _GNU_SOURCE
 #include <stdio.h>
 #include <sys/syscall.h>
