@@ -50,7 +50,8 @@ type Server interface {
 	Disconnect(ctx context.Context) error
 	// Connect undoes Disconnect and has the same restriction.
 	Connect(ctx context.Context) error
-	// Close terminates the server and removes its files.
+	// Close terminates the server and removes its files. The exception is a
+	// Compose master, which keeps running for reuse.
 	Close(ctx context.Context) error
 }
 

@@ -158,10 +158,10 @@ func (p *Proxy) Lag(d time.Duration) {
 	p.lag = d
 }
 
-// Lose lets the next n requests run and closes their connections instead of
-// answering. What comes behind them on their connection does not run. When
-// commands are named, only those count. A new call replaces what is left of the
-// one before.
+// Lose forwards the next n requests, then closes their connections without
+// replying. Later requests on those connections are dropped, unless they are
+// also among the n. If commands are given (in lowercase), only requests for
+// those commands count. Each call replaces the previous one.
 func (p *Proxy) Lose(n int, commands ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -177,9 +177,9 @@ func (p *Proxy) Mute(n int, commands ...string) {
 	p.mute = ration{n, commands}
 }
 
-// Heal ends all faults. What was held arrives now, what is late keeps its time.
-// Connections that a hole has swallowed something of are reset: a stream with a
-// gap in it is no connection.
+// Heal ends all faults except [Proxy.Forget]. Held traffic is released, and
+// delayed traffic keeps its delivery time. Connections that lost traffic to
+// Hole or Forget are reset, because their streams have gaps.
 func (p *Proxy) Heal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
