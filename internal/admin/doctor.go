@@ -38,14 +38,14 @@ type doctorSettings struct {
 // A diagnosis is the result of the doctor command. Its JSON field names are
 // stable; new fields may be added.
 type diagnosis struct {
-	Checked  time.Time       `json:"checked"`
-	Software any             `json:"software"`
-	Settings doctorReportSet `json:"settings"`
+	Checked  time.Time      `json:"checked"`
+	Software any            `json:"software"`
+	Settings reportSettings `json:"settings"`
 	redlock.Report
 }
 
-// doctorReportSet records in the JSON report which flags the audit used.
-type doctorReportSet struct {
+// reportSettings records in the JSON report which flags the audit used.
+type reportSettings struct {
 	Nodes         string  `json:"nodes"` // embedded, spawn or remote
 	MaxTTLMS      float64 `json:"max_ttl_ms"`
 	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // omitted for the library's default
@@ -97,11 +97,11 @@ func (doc Doctor) Run(args []string, c cli.Console) (int, error) {
 			fmt.Fprint(text, d.text(c.Program+" "+version))
 		}
 		return d, err
-	}, health), nil
+	}, doctorExitStatus), nil
 }
 
-// health returns the exit status of the doctor command.
-func health(d diagnosis, err error, interrupted bool) int {
+// doctorExitStatus returns the exit status of the doctor command.
+func doctorExitStatus(d diagnosis, err error, interrupted bool) int {
 	switch {
 	case errors.Is(err, redlock.ErrInvalid):
 		return cli.ExitUsage // the library rejected a flag value
@@ -159,8 +159,8 @@ func (s doctorSettings) config() redlock.Config {
 	}
 }
 
-func (s doctorSettings) reported() doctorReportSet {
-	return doctorReportSet{
+func (s doctorSettings) reported() reportSettings {
+	return reportSettings{
 		Nodes: s.nodes.Kind, MaxTTLMS: cli.Millis(s.maxTTL), NodeTimeoutMS: cli.Millis(s.nodeTimeout),
 		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable,
 	}

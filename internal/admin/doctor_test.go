@@ -18,8 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// illness returns a diagnosis with a variety of node states and findings.
-func illness() diagnosis {
+// sampleDiagnosis returns a diagnosis with a variety of node states and findings.
+func sampleDiagnosis() diagnosis {
 	facts := func(change func(f *redlock.Facts)) *redlock.Facts {
 		f := &redlock.Facts{
 			Server: "redis", Version: "7.0.15", RedisVersion: "7.0.15", UptimeS: 1_000_000, Role: "master", MaxMemoryPolicy: "noeviction",
@@ -69,7 +69,7 @@ func illness() diagnosis {
 // healthy returns a one-node diagnosis with a single finding of severity worst,
 // or with no findings if worst is empty.
 func healthy(worst redlock.Severity) diagnosis {
-	d := illness()
+	d := sampleDiagnosis()
 	d.Settings.Fenced, d.Settings.Durable = false, false
 	d.Nodes, d.Voters, d.Quorum, d.QuorumMayVote, d.Findings = d.Nodes[:1], 1, 1, true, nil
 	if worst != "" {
@@ -79,7 +79,7 @@ func healthy(worst redlock.Severity) diagnosis {
 }
 
 func TestDiagnosisAsText(t *testing.T) {
-	texts := []string{illness().text("redlock-bench v0.1.0")}
+	texts := []string{sampleDiagnosis().text("redlock-bench v0.1.0")}
 	for _, worst := range []redlock.Severity{redlock.Problem, redlock.Warning, redlock.Note, ""} {
 		texts = append(texts, healthy(worst).text("redlock-bench v0.1.0"))
 	}
@@ -88,7 +88,7 @@ func TestDiagnosisAsText(t *testing.T) {
 
 func TestDiagnosisAsJSON(t *testing.T) {
 	var b bytes.Buffer
-	if err := cli.WriteJSON(&b, illness()); err != nil {
+	if err := cli.WriteJSON(&b, sampleDiagnosis()); err != nil {
 		t.Fatal(err)
 	}
 	clitest.Golden(t, "doctor.json", b.Bytes())
@@ -127,14 +127,14 @@ func TestDoctorExitStatus(t *testing.T) {
 		{"notes", healthy(redlock.Note), nil, false, 0},
 		{"warnings", healthy(redlock.Warning), nil, false, 1},
 		{"problems", healthy(redlock.Problem), nil, false, 3},
-		{"no quorum", illness(), nil, false, 3},
+		{"no quorum", sampleDiagnosis(), nil, false, 3},
 		{"audit failed", diagnosis{}, errors.New("no server"), false, 3},
 		{"healthy, write failed", healthy(""), errors.New("disk full"), false, 3},
 		{"rejected by the library", diagnosis{}, fmt.Errorf("%w: duplicate node", redlock.ErrInvalid), false, 2},
 		{"interrupted", diagnosis{}, fmt.Errorf("audit: %w", context.Canceled), true, 130},
 		{"interrupted after the audit", healthy(redlock.Problem), nil, true, 3},
 	} {
-		if got := health(test.d, test.err, test.interrupted); got != test.want {
+		if got := doctorExitStatus(test.d, test.err, test.interrupted); got != test.want {
 			t.Errorf("%s: %d, want %d", test.name, got, test.want)
 		}
 	}

@@ -24,8 +24,8 @@ possible, stop the holder and let the lock expire instead.
 
 var (
 	errNotFreed   = errors.New("nothing was freed")
-	errNobody     = errors.New("the lock is not held")
-	errUntold     = errors.New("too few nodes replied to determine the holder")
+	errNotHeld    = errors.New("the lock is not held")
+	errNoQuorum   = errors.New("too few nodes replied to determine the holder")
 	errNoExactKey = errors.New("key not found: give its full name, or set -prefix to the clients' KeyPrefix")
 	errForeign    = errors.New("nothing was freed: the value is not a quorumlock lease and may be application data")
 	errStillHeld  = errors.New("the lock may still be held")
@@ -79,12 +79,12 @@ func (l lockList) chooseLease() (foundLock, error) {
 		return l.Locks[i], nil
 	case len(l.Locks) > 0:
 		return foundLock{}, errForeign
-	case l.untold():
-		return foundLock{}, errUntold
+	case l.lacksQuorum():
+		return foundLock{}, errNoQuorum
 	case !l.empty():
 		return foundLock{}, errNoExactKey
 	}
-	return foundLock{}, errNobody
+	return foundLock{}, errNotHeld
 }
 
 // mayRemainHeld reports whether the key may still be held after deleting lease,
@@ -110,7 +110,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	}
 	if !s.yes {
 		fmt.Fprintf(text, "\n%s\nFree %s, held by %s? [y/N] ", risk, lock.QuotedKey, lock.who())
-		if !agrees(ctx, stdin) {
+		if !readConfirmation(ctx, stdin) {
 			return errNotFreed
 		}
 	}
@@ -137,9 +137,9 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	return nil
 }
 
-// agrees reads a line from stdin and reports whether it is "y" or "yes". It
+// readConfirmation reads a line from stdin and reports whether it is "y" or "yes". It
 // returns false if ctx is done first.
-func agrees(ctx context.Context, stdin io.Reader) bool {
+func readConfirmation(ctx context.Context, stdin io.Reader) bool {
 	line := make(chan string, 1)
 	go func() { // the read cannot be interrupted, so this may run until exit
 		text, _ := bufio.NewReader(stdin).ReadString('\n')

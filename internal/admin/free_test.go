@@ -105,7 +105,7 @@ func TestFreeDeletesOnlyConfirmedLease(t *testing.T) {
 		}
 		var out, errs bytes.Buffer
 		s.yes = test.yes
-		status := s.runFree(&answering{test.meanwhile, strings.NewReader(test.answer)}, cli.Console{Stdout: &out, Stderr: &errs})
+		status := s.runFree(&hookReader{test.meanwhile, strings.NewReader(test.answer)}, cli.Console{Stdout: &out, Stderr: &errs})
 		if left := strings.Join(holders(), ","); status != test.status || left != test.left {
 			t.Errorf("%s: exit status %d, and nodes hold %q\n%s%s", test.name, status, left, &out, &errs)
 		}
@@ -122,14 +122,14 @@ func TestFreeDeletesOnlyConfirmedLease(t *testing.T) {
 	}
 }
 
-// answering is a reader that calls meanwhile before its first read, to simulate
+// hookReader is a reader that calls meanwhile before its first read, to simulate
 // a change while the user is deciding.
-type answering struct {
+type hookReader struct {
 	meanwhile func()
 	*strings.Reader
 }
 
-func (a *answering) Read(p []byte) (int, error) {
+func (a *hookReader) Read(p []byte) (int, error) {
 	if a.meanwhile != nil {
 		a.meanwhile()
 		a.meanwhile = nil

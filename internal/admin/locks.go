@@ -74,9 +74,9 @@ func Locks(args []string, c cli.Console) (int, error) {
 		switch {
 		case interrupted:
 			return cli.ExitInterrupted
-		case err != nil || l.untold():
+		case err != nil || l.lacksQuorum():
 			return cli.ExitProblems
-		case l.silent() > 0:
+		case l.unreadableNodes() > 0:
 			return cli.ExitWarnings
 		}
 		return cli.ExitOK
@@ -176,7 +176,7 @@ func (l *lockList) findSimilar(ctx context.Context, set cli.NodeSet, patterns []
 			l.Similar = append(l.Similar, f.QuotedKey)
 		}
 	}
-	l.searchFailed = similar.untold()
+	l.searchFailed = similar.lacksQuorum()
 }
 
 // suffixPatterns returns SCAN patterns that match the key arg under any prefix.
@@ -189,11 +189,11 @@ func suffixPatterns(arg string) (patterns []string) {
 
 // empty reports whether a majority of nodes was read and no possible lock was found.
 func (l lockList) empty() bool {
-	return len(l.Locks)+len(l.Similar)+l.OtherKeys == 0 && !l.untold() && !l.searchFailed
+	return len(l.Locks)+len(l.Similar)+l.OtherKeys == 0 && !l.lacksQuorum() && !l.searchFailed
 }
 
-// silent returns the number of nodes that could not be read completely.
-func (l lockList) silent() (n int) {
+// unreadableNodes returns the number of nodes that could not be read completely.
+func (l lockList) unreadableNodes() (n int) {
 	for _, node := range l.Nodes {
 		if node.Error != "" {
 			n++
@@ -202,6 +202,6 @@ func (l lockList) silent() (n int) {
 	return n
 }
 
-// untold reports whether fewer than a quorum of nodes were read completely, in
+// lacksQuorum reports whether fewer than a quorum of nodes were read completely, in
 // which case a held lock may be missing from the list.
-func (l lockList) untold() bool { return l.silent() > len(l.Nodes)-l.Quorum }
+func (l lockList) lacksQuorum() bool { return l.unreadableNodes() > len(l.Nodes)-l.Quorum }

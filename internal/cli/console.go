@@ -62,7 +62,7 @@ func (c Console) outputs(name string) (text io.Writer, object io.WriteCloser, er
 	case "":
 		return wrapWriter{c.Stdout}, nil, nil
 	case "-":
-		return wrapWriter{c.Stderr}, lasting{c.Stdout}, nil
+		return wrapWriter{c.Stderr}, nopCloser{c.Stdout}, nil
 	}
 	f, err := CreateFile("json", name)
 	return wrapWriter{c.Stdout}, f, err
@@ -87,10 +87,10 @@ func CreateFile(option, name string) (*os.File, error) {
 	return f, nil
 }
 
-// lasting adds a no-op Close method to a writer that must stay open.
-type lasting struct{ io.Writer }
+// nopCloser adds a no-op Close method to a writer that must stay open.
+type nopCloser struct{ io.Writer }
 
-func (lasting) Close() error { return nil }
+func (nopCloser) Close() error { return nil }
 
 // WriteJSON writes object to w as indented JSON.
 func WriteJSON(w io.Writer, object any) error {

@@ -22,8 +22,8 @@ const (
 	ComposeNodes = 5
 )
 
-// inside is the port that a master listens on within its container.
-const inside = "6379/tcp"
+// containerPort is the port that a master listens on within its container.
+const containerPort = "6379/tcp"
 
 // Composed returns the masters of a running Compose project. If project is
 // empty, exactly one project must use [ComposeFile], and Composed selects it.
@@ -44,13 +44,13 @@ func Composed(ctx context.Context, project string) (all []*Node, err error) {
 		if err != nil {
 			return nil, err
 		}
-		c, err := master(text)
+		c, err := parseInspect(text)
 		if err != nil {
 			return nil, fmt.Errorf("node%d: %w", i+1, err)
 		}
 		c.id, c.alias = id, fmt.Sprint("node", i+1)
 		c.peer = c.alias + ":6379"
-		all = append(all, Of(&lent{container: *c}))
+		all = append(all, Of(&composeMaster{container: *c}))
 	}
 	return all, nil
 }
@@ -89,9 +89,9 @@ func mastersOf(listing, project string) (ids []string, err error) {
 	return ids, nil
 }
 
-// master extracts a running container's published address and networks from the
+// parseInspect extracts a running container's published address and networks from the
 // output of docker inspect.
-func master(text string) (*container, error) {
+func parseInspect(text string) (*container, error) {
 	var found []struct {
 		State      struct{ Status string }
 		HostConfig struct {
@@ -109,9 +109,9 @@ func master(text string) (*container, error) {
 	if c.State.Status != "running" {
 		return nil, fmt.Errorf("container is %s: all nodes must be running at the start", c.State.Status)
 	}
-	ports := c.HostConfig.PortBindings[inside]
+	ports := c.HostConfig.PortBindings[containerPort]
 	if len(ports) == 0 || ports[0].HostPort == "" || ports[0].HostPort == "0" {
-		return nil, fmt.Errorf("port %s is not published on a fixed host port, which is needed to reconnect after a restart", inside)
+		return nil, fmt.Errorf("port %s is not published on a fixed host port, which is needed to reconnect after a restart", containerPort)
 	}
 	host := ports[0].HostIP
 	if host == "" || host == "0.0.0.0" {
@@ -120,13 +120,13 @@ func master(text string) (*container, error) {
 	return &container{addr: net.JoinHostPort(host, ports[0].HostPort), networks: slices.Sorted(maps.Keys(c.NetworkSettings.Networks))}, nil
 }
 
-// lent is a Compose master. Its container keeps running after Close.
-type lent struct {
+// composeMaster is a Compose master. Its container keeps running after Close.
+type composeMaster struct {
 	container
-	back chan<- *lent // pool that Close returns it to; may be nil
+	back chan<- *composeMaster // pool that Close returns it to; may be nil
 }
 
-func (l *lent) Close(context.Context) error {
+func (l *composeMaster) Close(context.Context) error {
 	if l.back != nil {
 		l.back <- l
 	}
@@ -137,19 +137,19 @@ func (l *lent) Close(context.Context) error {
 // masters across tests.
 type Compose struct {
 	file, image, project string
-	free                 chan *lent
+	free                 chan *composeMaster
 }
 
 // NewCompose starts the cluster defined in file, using the given server image.
 // The caller must close the result, even if there is an error.
 func NewCompose(ctx context.Context, e *Engine, file, image string) (*Compose, error) {
-	c := &Compose{file: file, image: image, project: e.network, free: make(chan *lent, ComposeNodes)}
+	c := &Compose{file: file, image: image, project: e.network, free: make(chan *composeMaster, ComposeNodes)}
 	if err := c.run(ctx, "up", "-d"); err != nil {
 		return c, err
 	}
 	all, err := Composed(ctx, c.project)
 	for _, n := range all {
-		l := n.Server.(*lent)
+		l := n.Server.(*composeMaster)
 		l.back = c.free
 		c.free <- l
 	}
@@ -191,7 +191,7 @@ func (c *Compose) Start(ctx context.Context, durable bool) (Server, error) {
 }
 
 // repair resumes or starts a master that a failed test left paused or stopped.
-func (l *lent) repair(ctx context.Context) error {
+func (l *composeMaster) repair(ctx context.Context) error {
 	state, err := l.state(ctx)
 	switch {
 	case err != nil:
@@ -201,7 +201,7 @@ func (l *lent) repair(ctx context.Context) error {
 		err = do(ctx, "start", l.id)
 	}
 	if err == nil {
-		err = answering(ctx, l.addr)
+		err = waitReady(ctx, l.addr)
 	}
 	if err != nil {
 		return err

@@ -40,12 +40,12 @@ func TestContainersOfAProjectAreFound(t *testing.T) {
 func TestContainersAreParsedFromInspectOutput(t *testing.T) {
 	const good = `[{"State": {"Status": "running"}, "HostConfig": {"PortBindings": {"6379/tcp": [{"HostIp": "127.0.0.1", "HostPort": "7101"}]}},
 		"NetworkSettings": {"Networks": {"mine_default": {"IPAddress": "172.18.0.2"}, "back": {}}}}]`
-	c, err := master(good)
+	c, err := parseInspect(good)
 	if err != nil || c.addr != "127.0.0.1:7101" || !slices.Equal(c.networks, []string{"back", "mine_default"}) {
 		t.Errorf("%+v, %v", c, err)
 	}
 	for _, host := range []string{`""`, `"0.0.0.0"`} {
-		if c, err := master(strings.Replace(good, `"127.0.0.1"`, host, 1)); err != nil || c.addr != "127.0.0.1:7101" {
+		if c, err := parseInspect(strings.Replace(good, `"127.0.0.1"`, host, 1)); err != nil || c.addr != "127.0.0.1:7101" {
 			t.Errorf("published on %s: %+v, %v", host, c, err)
 		}
 	}
@@ -55,7 +55,7 @@ func TestContainersAreParsedFromInspectOutput(t *testing.T) {
 		strings.Replace(good, "7101", "", 1):           "port 6379/tcp is not published on a fixed host port",
 		strings.Replace(good, "6379/tcp", "80/tcp", 1): "port 6379/tcp is not published on a fixed host port",
 	} {
-		if _, err := master(text); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parseInspect(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want …%s…", err, want)
 		}
 	}

@@ -17,7 +17,7 @@ type Direct struct{ *redis.Client }
 // pool, retry, timeout and handshake settings in o.
 func Reach(o *redis.Options) Direct {
 	o.PoolSize, o.PipelinePoolSize, o.MaxRetries, o.DialerRetries = 1, -1, -1, 1
-	o.DisableIdentity, o.ContextTimeoutEnabled, o.ReadTimeout = true, true, hang
+	o.DisableIdentity, o.ContextTimeoutEnabled, o.ReadTimeout = true, true, readTimeout
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	return Direct{redis.NewClient(o)}
 }

@@ -27,12 +27,12 @@ func RunID() string { return os.Getenv("QUORUMLOCK_RUN") }
 
 // docker runs the docker command and returns its trimmed standard output.
 func docker(ctx context.Context, args ...string) (string, error) {
-	var out, complaint bytes.Buffer
+	var out, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, "docker", args...)
 	proc.SetProcessGroup(cmd)
-	cmd.Stdout, cmd.Stderr = &out, &complaint
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		if said := strings.TrimSpace(complaint.String()); said != "" {
+		if said := strings.TrimSpace(stderr.String()); said != "" {
 			err = errors.New(said)
 		}
 		return "", fmt.Errorf("docker %s: %w", args[0], err)
@@ -83,7 +83,7 @@ func (c *container) Restart(ctx context.Context, data redisproc.Data) error {
 	if err := do(ctx, "start", c.id); err != nil {
 		return err
 	}
-	return answering(ctx, c.addr)
+	return waitReady(ctx, c.addr)
 }
 
 // Pause implements [Server]. It retries if Docker is unable to freeze the
@@ -181,7 +181,7 @@ func (c Containers) Start(ctx context.Context, durable bool) (Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &made{run: c.Run, durable: durable}
+	m := &ownedContainer{run: c.Run, durable: durable}
 	m.wanted = Wanted{
 		Image: c.Image, Command: append([]string{"redis-server", "--dir", "/data", "--protected-mode", "no"}, arguments(durable)...),
 		Volume: "/data", Port: "6379", Publish: port, Network: c.Engine.network, Label: Label,
@@ -190,19 +190,19 @@ func (c Containers) Start(ctx context.Context, durable bool) (Server, error) {
 	return m, m.create(ctx)
 }
 
-// made is a container created by [Containers]. Close removes it.
-type made struct {
+// ownedContainer is a container created by [Containers]. Close removes it.
+type ownedContainer struct {
 	container
 	run     func(context.Context, Wanted) (string, error)
 	wanted  Wanted
 	durable bool
 }
 
-func (m *made) create(ctx context.Context) error {
+func (m *ownedContainer) create(ctx context.Context) error {
 	var err error
 	if m.id, err = m.run(ctx, m.wanted); err == nil {
 		m.peer = net.JoinHostPort(m.id[:12], m.wanted.Port) // Docker's DNS resolves the short ID
-		err = answering(ctx, m.addr)
+		err = waitReady(ctx, m.addr)
 	}
 	if err != nil {
 		return fmt.Errorf("start container from %s: %w", m.wanted.Image, err)
@@ -212,7 +212,7 @@ func (m *made) create(ctx context.Context) error {
 
 // Restart implements [Server]. It wipes a durable server by replacing the
 // container and its volume.
-func (m *made) Restart(ctx context.Context, data redisproc.Data) error {
+func (m *ownedContainer) Restart(ctx context.Context, data redisproc.Data) error {
 	if data == redisproc.Keep || !m.durable {
 		return m.container.Restart(ctx, redisproc.Keep)
 	}
@@ -222,7 +222,7 @@ func (m *made) Restart(ctx context.Context, data redisproc.Data) error {
 	return m.create(ctx)
 }
 
-func (m *made) Close(ctx context.Context) error {
+func (m *ownedContainer) Close(ctx context.Context) error {
 	if m.id == "" {
 		return nil
 	}

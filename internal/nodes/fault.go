@@ -42,9 +42,9 @@ func (f Fault) Silences() bool { return f != Lag && f != Heal }
 func (f Fault) OnTheWay() bool { return f == Cut || f == Hole || f == Mute || f == Lag }
 
 const (
-	// silence is how long a PING must go unanswered to confirm a fault. It is
+	// probeTimeout is how long a PING must go unanswered to confirm a fault. It is
 	// long enough for a healthy node on a busy machine to reply.
-	silence = 300 * time.Millisecond
+	probeTimeout = 300 * time.Millisecond
 	// marker is a key written before a Wipe to verify that the data is lost.
 	marker = "quorumlock:to-be-forgotten"
 )
@@ -52,9 +52,9 @@ const (
 // Fault returns the node's current fault, or "" if it has none.
 func (n *Node) Fault() Fault { return n.fault }
 
-// suffer injects f into the node or, if f is Heal, ends its current fault. lag
+// inject injects f into the node or, if f is Heal, ends its current fault. lag
 // is the reply delay for Lag.
-func (n *Node) suffer(ctx context.Context, f Fault, lag time.Duration) error {
+func (n *Node) inject(ctx context.Context, f Fault, lag time.Duration) error {
 	if f == Heal {
 		f, n.fault = n.fault, ""
 		return n.heal(ctx, f)
@@ -104,14 +104,14 @@ func (n *Node) heal(ctx context.Context, f Fault) error {
 	return nil
 }
 
-// look records the state needed to verify a restart: the run ID and, for Wipe,
+// recordBaseline records the state needed to verify a restart: the run ID and, for Wipe,
 // a marker key. Call it before injecting f.
-func (n *Node) look(ctx context.Context, f Fault) (err error) {
+func (n *Node) recordBaseline(ctx context.Context, f Fault) (err error) {
 	n.marked = f == Wipe && n.fault != Kill
 	if !f.Restarts() || n.fault == Kill {
 		return nil
 	}
-	return n.ask(func(d Direct) error {
+	return n.withClient(func(d Direct) error {
 		fields, err := d.Fields(ctx, "server")
 		n.run = fields["run_id"]
 		if err == nil && n.marked {
@@ -126,7 +126,7 @@ func (n *Node) look(ctx context.Context, f Fault) (err error) {
 func (n *Node) proof(ctx context.Context, f Fault, lag time.Duration) (proof string, err error) {
 	switch {
 	case f == Lag:
-		err = n.ask(func(d Direct) error {
+		err = n.withClient(func(d Direct) error {
 			took, err := d.RoundTrip(ctx)
 			if err == nil && took < lag {
 				err = fmt.Errorf("replies are not delayed: PING took %v", took)
@@ -136,18 +136,18 @@ func (n *Node) proof(ctx context.Context, f Fault, lag time.Duration) (proof str
 		})
 		return proof, err
 	case f.Lasts():
-		ctx, cancel := context.WithTimeout(ctx, silence)
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
 		if n.Answers(ctx) {
 			return "", errors.New("node still replies to PING")
 		}
 		return "PING is not answered", nil
 	}
-	if err := answering(ctx, n.Way()); err != nil || f == Heal {
+	if err := waitReady(ctx, n.Way()); err != nil || f == Heal {
 		return "PING is answered", err
 	}
 	proof = "new run_id"
-	return proof, n.ask(func(d Direct) error {
+	return proof, n.withClient(func(d Direct) error {
 		fields, err := d.Fields(ctx, "server")
 		if err == nil && fields["run_id"] == n.run {
 			err = errors.New("node did not restart: run_id is unchanged")
@@ -164,10 +164,10 @@ func (n *Node) proof(ctx context.Context, f Fault, lag time.Duration) (proof str
 	})
 }
 
-// ask calls question with a temporary client that connects through the node's
+// withClient calls fn with a temporary client that connects through the node's
 // proxy, if it has one.
-func (n *Node) ask(question func(Direct) error) error {
+func (n *Node) withClient(fn func(Direct) error) error {
 	d := Client(n.Way())
 	defer d.Close()
-	return question(d)
+	return fn(d)
 }

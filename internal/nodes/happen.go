@@ -34,11 +34,11 @@ func Happen(ctx context.Context, which []*Node, f Fault, lag time.Duration, begu
 		group.Wait()
 		return errors.Join(errs...)
 	}
-	err = each(func(_ int, n *Node) error { return n.look(ctx, f) })
+	err = each(func(_ int, n *Node) error { return n.recordBaseline(ctx, f) })
 	h.Began = time.Now()
 	begun(h.Began)
 	if err == nil {
-		err = each(func(_ int, n *Node) error { return n.suffer(ctx, f, lag) })
+		err = each(func(_ int, n *Node) error { return n.inject(ctx, f, lag) })
 	}
 	h.Done = time.Now()
 	if err != nil {

@@ -21,12 +21,12 @@ import (
 
 func init() {
 	// Stop go-redis from logging every failed connection to a faulted server.
-	redis.SetLogger(nobody{})
+	redis.SetLogger(discardLogger{})
 }
 
-type nobody struct{}
+type discardLogger struct{}
 
-func (nobody) Printf(context.Context, string, ...any) {}
+func (discardLogger) Printf(context.Context, string, ...any) {}
 
 // A Server controls a Redis server started by a [Backend]. Each method's action
 // has taken effect by the time the method returns.
@@ -114,8 +114,8 @@ func Start(ctx context.Context, b Backend, durable bool) (*Node, error) {
 	return Of(s), nil
 }
 
-// hang is the read timeout of a Direct client.
-const hang = 30 * time.Second
+// readTimeout is the read timeout of a Direct client.
+const readTimeout = 30 * time.Second
 
 // Disconnect implements [Server]. It first closes and replaces n.Admin, because
 // a connection that is open during the disconnect would linger on the server.
@@ -154,7 +154,7 @@ func (n *Node) Refused(ctx context.Context, code string) (int, error) {
 // Answers reports whether the server replies to PING on a new connection to
 // [Node.Way] before ctx is done. A NOAUTH error counts as a reply.
 func (n *Node) Answers(ctx context.Context) bool {
-	err := n.ask(func(d Direct) error { return d.Ping(ctx).Err() })
+	err := n.withClient(func(d Direct) error { return d.Ping(ctx).Err() })
 	return err == nil || strings.HasPrefix(err.Error(), "NOAUTH")
 }
 
@@ -170,17 +170,17 @@ func (n *Node) Connections(ctx context.Context) (int, error) {
 	return strings.Count(list, "\n") - 1, err
 }
 
-// answering waits until the server has loaded its data and replies to PING. The
+// waitReady waits until the server has loaded its data and replies to PING. The
 // timeout per attempt starts short, because packets sent before a container's
 // network is up may be lost.
-func answering(ctx context.Context, addr string) error {
+func waitReady(ctx context.Context, addr string) error {
 	c := Client(addr)
 	defer c.Close()
-	for patience := 250 * time.Millisecond; ; {
-		try, cancel := context.WithTimeout(ctx, patience)
+	for timeout := 250 * time.Millisecond; ; {
+		try, cancel := context.WithTimeout(ctx, timeout)
 		err := c.Ping(try).Err()
 		if try.Err() != nil {
-			patience *= 2
+			timeout *= 2
 		}
 		cancel()
 		if err == nil {

@@ -63,7 +63,7 @@ func TestHappenVerifiesFaults(t *testing.T) {
 			t.Errorf("%s: %+v, %v; current fault %q", f.fault, h, err, n.Fault())
 		}
 	}
-	n.Server = unharmed{n.Server}
+	n.Server = noopServer{n.Server}
 	for fault, want := range map[Fault]string{Stop: "node still replies to PING", Restart: "node did not restart: run_id is unchanged", Wipe: "node did not restart: run_id is unchanged"} {
 		if _, err := happen(fault, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s without effect: got error %v", fault, err)
@@ -71,9 +71,9 @@ func TestHappenVerifiesFaults(t *testing.T) {
 	}
 }
 
-// unharmed is a Server that ignores Kill, Pause and Restart.
-type unharmed struct{ Server }
+// noopServer is a Server that ignores Kill, Pause and Restart.
+type noopServer struct{ Server }
 
-func (unharmed) Kill(context.Context) error                    { return nil }
-func (unharmed) Pause(context.Context) error                   { return nil }
-func (unharmed) Restart(context.Context, redisproc.Data) error { return nil }
+func (noopServer) Kill(context.Context) error                    { return nil }
+func (noopServer) Pause(context.Context) error                   { return nil }
+func (noopServer) Restart(context.Context, redisproc.Data) error { return nil }

@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// faultPatience limits the time to inject and verify one fault.
-const faultPatience = 30 * time.Second
+// faultTimeout limits the time to inject and verify one fault.
+const faultTimeout = 30 * time.Second
 
 // Played is the result of executing an [Act]. Its times are relative to
 // [Player.Epoch].
@@ -60,7 +60,7 @@ func (p Player) HealAll(ctx context.Context) {
 }
 
 func (p Player) do(ctx context.Context, a Act) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), faultPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), faultTimeout)
 	defer cancel()
 	var which []*Node
 	for _, n := range a.Nodes {

@@ -54,9 +54,9 @@ func Schedule(text string, count int) ([]Act, error) {
 	return acts, nil
 }
 
-// mostLag is the longest allowed reply delay. A slower node is effectively
+// maxLag is the longest allowed reply delay. A slower node is effectively
 // hung.
-const mostLag = time.Minute
+const maxLag = time.Minute
 
 func parseAct(text string, count int) (Act, error) {
 	a := Act{Text: text}
@@ -76,8 +76,8 @@ func parseAct(text string, count int) (Act, error) {
 	if a.Fault == Lag {
 		var late string
 		who, late, _ = strings.Cut(who, "=")
-		if a.Lag, err = time.ParseDuration(late); err != nil || a.Lag < time.Millisecond || a.Lag > mostLag {
-			return a, fmt.Errorf("missing or invalid delay: want lag:WHO=TIME@TIME with 1ms to %v, such as lag:2=80ms@%s", mostLag, at)
+		if a.Lag, err = time.ParseDuration(late); err != nil || a.Lag < time.Millisecond || a.Lag > maxLag {
+			return a, fmt.Errorf("missing or invalid delay: want lag:WHO=TIME@TIME with 1ms to %v, such as lag:2=80ms@%s", maxLag, at)
 		}
 	} else if strings.Contains(what, "=") {
 		return a, fmt.Errorf("only lag accepts =TIME: want %s:WHO@TIME", word)

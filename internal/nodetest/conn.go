@@ -23,16 +23,16 @@ type conn struct {
 	limit time.Duration
 	ended chan struct{}
 	once  sync.Once
-	last  *flight // guarded by node.mu
+	last  *batch // guarded by node.mu
 }
 
-// A flight is the batch of operations in one Send call. Batches on a connection
+// A batch holds the operations of one Send call. Batches on a connection
 // execute, and receive their replies, in the order they were sent.
-type flight struct {
+type batch struct {
 	conn      *conn
 	ops       []*node.Op
 	copies    []node.Op
-	before    *flight
+	before    *batch
 	stopped   bool // the node was stopped when the batch was sent
 	late, lag time.Duration
 	mute      bool
@@ -43,14 +43,14 @@ type flight struct {
 // newConn returns a connection with the ID n.lastID. n.mu must be held.
 func newConn(n *Node, way *Way, p node.Peer, limit time.Duration) *conn {
 	c := &conn{node: n, way: way, id: n.lastID, peer: p, limit: limit, ended: make(chan struct{})}
-	c.last = newFlight(c, nil)
+	c.last = newBatch(c, nil)
 	close(c.last.done)
 	close(c.last.answered)
 	return c
 }
 
-func newFlight(c *conn, ops []*node.Op) *flight {
-	f := &flight{conn: c, ops: ops, before: c.last, done: make(chan struct{}), answered: make(chan struct{})}
+func newBatch(c *conn, ops []*node.Op) *batch {
+	f := &batch{conn: c, ops: ops, before: c.last, done: make(chan struct{}), answered: make(chan struct{})}
 	for _, op := range ops {
 		f.copies = append(f.copies, *op)
 	}
@@ -114,7 +114,7 @@ func (c *conn) Kill(_ context.Context, id int64) error {
 		victim.end()
 		delete(n.conns, id)
 	}
-	n.waiting = slices.DeleteFunc(n.waiting, func(f *flight) bool { return f.conn.id == id })
+	n.waiting = slices.DeleteFunc(n.waiting, func(f *batch) bool { return f.conn.id == id })
 	return nil
 }
 
@@ -132,14 +132,14 @@ func (c *conn) Send(_ context.Context, ops []*node.Op) error {
 }
 
 // post queues ops on the node as one batch.
-func (c *conn) post(ops []*node.Op) (*flight, error) {
+func (c *conn) post(ops []*node.Op) (*batch, error) {
 	n := c.node
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if c.hasEnded() {
 		return nil, errEnded
 	}
-	f := newFlight(c, ops)
+	f := newBatch(c, ops)
 	f.stopped, f.late, f.lag = n.resume != nil, c.way.late+n.does.Late, n.does.Lag
 	c.last = f
 	n.asked += len(ops)
@@ -149,7 +149,7 @@ func (c *conn) post(ops []*node.Op) (*flight, error) {
 
 // fetch waits for f to execute and copies its replies to the caller's
 // operations.
-func (c *conn) fetch(f *flight) error {
+func (c *conn) fetch(f *batch) error {
 	limit := time.NewTimer(c.limit)
 	defer limit.Stop()
 	if !f.stopped {
@@ -207,7 +207,7 @@ func (c *conn) sleep(d time.Duration, limit <-chan time.Time) error {
 }
 
 // carryOut executes f if it is still queued and the node is not stopped.
-func (n *Node) carryOut(f *flight) {
+func (n *Node) carryOut(f *batch) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	i := slices.Index(n.waiting, f)

@@ -30,7 +30,7 @@ type Node struct {
 	data    int           // data set generation, for the replication ID
 	booted  time.Time     // process start time
 	resume  chan struct{} // not nil while stopped
-	waiting []*flight     // batches received but not yet executed, in order
+	waiting []*batch      // batches received but not yet executed, in order
 	log     []node.Op
 	noLog   bool
 	asked   int

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// places lists install locations of initdb that are usually not in PATH:
+// installPatterns lists install locations of initdb that are usually not in PATH:
 // Debian, PostgreSQL's Red Hat packages, Homebrew (ARM and Intel) and
 // Postgres.app.
-var places = []string{
+var installPatterns = []string{
 	"/usr/lib/postgresql/*/bin/initdb",
 	"/usr/pgsql-*/bin/initdb",
 	"/opt/homebrew/opt/postgresql@*/bin/initdb",
@@ -32,7 +32,7 @@ func Find() (string, error) {
 		return filepath.Dir(path), err
 	}
 	var found []string
-	for _, place := range places {
+	for _, place := range installPatterns {
 		there, err := filepath.Glob(place)
 		if err != nil {
 			return "", err

@@ -42,8 +42,8 @@ func (s *Server) Standby(ctx context.Context) (*Server, error) {
 }
 
 // start runs program to create a data directory, whose path it appends to args.
-// It then starts a server there and waits until the log contains words.
-func start(ctx context.Context, words, program string, args ...string) (*Server, error) {
+// It then starts a server there and waits until the log contains readyMessage.
+func start(ctx context.Context, readyMessage, program string, args ...string) (*Server, error) {
 	programs, err := Find()
 	if err != nil {
 		return nil, err
@@ -54,14 +54,14 @@ func start(ctx context.Context, words, program string, args ...string) (*Server,
 		return nil, err
 	}
 	s := &Server{dir: dir}
-	if err := s.start(ctx, words, filepath.Join(programs, program), args...); err != nil {
+	if err := s.start(ctx, readyMessage, filepath.Join(programs, program), args...); err != nil {
 		return nil, errors.Join(fmt.Errorf("start PostgreSQL: %w", err), os.RemoveAll(dir))
 	}
 	return s, nil
 }
 
 // start leaves nothing running if it returns an error.
-func (s *Server) start(ctx context.Context, words, program string, args ...string) error {
+func (s *Server) start(ctx context.Context, readyMessage, program string, args ...string) error {
 	attributes, err := unprivileged(s.dir)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (s *Server) start(ctx context.Context, words, program string, args ...strin
 		return errors.Join(err, ctx.Err())
 	}
 	s.process, err = launch(ctx, command(context.WithoutCancel(ctx), filepath.Join(filepath.Dir(program), "postgres"),
-		"-D", data, "-k", s.dir, "-c", "listen_addresses=", "-c", "shared_buffers=16MB", "-c", "max_connections=300"), words)
+		"-D", data, "-k", s.dir, "-c", "listen_addresses=", "-c", "shared_buffers=16MB", "-c", "max_connections=300"), readyMessage)
 	return err
 }
 

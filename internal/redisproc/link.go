@@ -22,11 +22,11 @@ type link struct {
 	pending  atomic.Int64 // see Proxy.Pending
 
 	// proxy.mu guards the fields below.
-	server net.Conn // nil before the first request
-	asked  []fate   // one entry per forwarded request that awaits a reply
-	doomed bool     // Lose matched a request; forward only further matches
-	gap    bool     // part of the stream was dropped
-	silent bool     // set by Forget: drop all traffic
+	server net.Conn      // nil before the first request
+	asked  []replyAction // one entry per forwarded request that awaits a reply
+	doomed bool          // Lose matched a request; forward only further matches
+	gap    bool          // part of the stream was dropped
+	silent bool          // set by Forget: drop all traffic
 }
 
 // A chunk holds the RESP values of one read, or marks the end of the stream.
@@ -36,11 +36,11 @@ type chunk struct {
 	end   bool // end of stream
 }
 
-// A fate specifies how the proxy handles the reply to a request.
-type fate int
+// A replyAction specifies how the proxy handles the reply to a request.
+type replyAction int
 
 const (
-	answered fate = iota
+	answered replyAction = iota
 	lost
 	muted
 )
@@ -105,7 +105,7 @@ func (l *link) read(from net.Conn, way Way) {
 			}
 			c := chunk{due: l.due(way, len(parts)), parts: parts}
 			if way == Replies {
-				c = l.answer(c)
+				c = l.filterReplies(c)
 			}
 			if !l.put(way, c) || c.end {
 				return
@@ -143,8 +143,8 @@ func (l *link) put(way Way, c chunk) bool {
 	}
 }
 
-// answer removes lost and muted replies from c.
-func (l *link) answer(c chunk) chunk {
+// filterReplies removes lost and muted replies from c.
+func (l *link) filterReplies(c chunk) chunk {
 	p := l.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -240,7 +240,7 @@ func (l *link) toClient(c chunk) {
 
 // toServer forwards a chunk of requests and records how to handle each reply.
 func (l *link) toServer(c chunk) {
-	if !l.reach(c.end) {
+	if !l.dialServer(c.end) {
 		return
 	}
 	var requests []byte
@@ -269,10 +269,10 @@ func (l *link) toServer(c chunk) {
 	}
 }
 
-// reach dials the server if necessary and reports whether it is connected. It
+// dialServer dials the server if necessary and reports whether it is connected. It
 // closes the link if the dial fails, or if the client disconnected (gone)
 // before sending any request.
-func (l *link) reach(gone bool) bool {
+func (l *link) dialServer(gone bool) bool {
 	p := l.proxy
 	p.mu.Lock()
 	there := l.server != nil

@@ -31,7 +31,7 @@ type Proxy struct {
 	holds      Way
 	late, lag  time.Duration
 	trip       time.Duration // base round-trip latency, added to late and lag
-	lose, mute ration
+	lose, mute requestQuota
 	links      map[*link]bool
 	changed    chan struct{} // closed and replaced to wake deliveries blocked by Hold
 	tally      Tally
@@ -107,7 +107,7 @@ func (p *Proxy) Forget() {
 			p.tally.Forgotten++
 		}
 	}
-	p.rouse()
+	p.wakeHeld()
 }
 
 // Away adds trip to the round-trip time, half in each direction. It models
@@ -127,7 +127,7 @@ func (p *Proxy) Hole(way Way) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.holes = way
-	p.rouse()
+	p.wakeHeld()
 }
 
 // Hold silently queues all traffic in the given direction, including connection
@@ -138,7 +138,7 @@ func (p *Proxy) Hold(way Way) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.holds = way
-	p.rouse()
+	p.wakeHeld()
 }
 
 // Late delays requests and client disconnects by d. A delayed request reaches
@@ -165,7 +165,7 @@ func (p *Proxy) Lag(d time.Duration) {
 func (p *Proxy) Lose(n int, commands ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lose = ration{n, commands}
+	p.lose = requestQuota{n, commands}
 }
 
 // Mute forwards the next n requests but drops their replies. The connections
@@ -174,7 +174,7 @@ func (p *Proxy) Lose(n int, commands ...string) {
 func (p *Proxy) Mute(n int, commands ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mute = ration{n, commands}
+	p.mute = requestQuota{n, commands}
 }
 
 // Heal ends all faults except [Proxy.Forget]. Held traffic is released, and
@@ -184,13 +184,13 @@ func (p *Proxy) Heal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.cut, p.holes, p.holds, p.late, p.lag = false, 0, 0, 0, 0
-	p.lose, p.mute = ration{}, ration{}
+	p.lose, p.mute = requestQuota{}, requestQuota{}
 	for l := range p.links {
 		if l.gap {
 			p.reset(l)
 		}
 	}
-	p.rouse()
+	p.wakeHeld()
 }
 
 // Tally returns the counts of fault effects so far.
@@ -232,11 +232,11 @@ func (p *Proxy) accept() {
 		if err != nil {
 			return
 		}
-		p.welcome(client)
+		p.addClient(client)
 	}
 }
 
-func (p *Proxy) welcome(client net.Conn) {
+func (p *Proxy) addClient(client net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := newLink(p, client)
@@ -256,22 +256,22 @@ func (p *Proxy) reset(l *link) {
 	l.reset()
 }
 
-// rouse wakes deliveries blocked by Hold so that they recheck the faults. p.mu
+// wakeHeld wakes deliveries blocked by Hold so that they recheck the faults. p.mu
 // must be held.
-func (p *Proxy) rouse() {
+func (p *Proxy) wakeHeld() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-// A ration selects a limited number of requests for a fault.
-type ration struct {
+// A requestQuota selects a limited number of requests for a fault.
+type requestQuota struct {
 	left     int
 	commands []string // if empty, all commands match
 }
 
 // take reports whether the fault applies to request and, if so, decrements
 // r.left.
-func (r *ration) take(request []byte) bool {
+func (r *requestQuota) take(request []byte) bool {
 	if r.left <= 0 || len(r.commands) > 0 && !slices.Contains(r.commands, command(request)) {
 		return false
 	}

@@ -32,20 +32,20 @@ func behindProxy(t *testing.T) (p *Proxy, far, near *client) {
 	return p, far, near
 }
 
-// settles waits until the proxy's tally equals want.
-func settles(t *testing.T, p *Proxy, want Tally) {
+// waitTally waits until the proxy's tally equals want.
+func waitTally(t *testing.T, p *Proxy, want Tally) {
 	t.Helper()
-	for deadline := time.Now().Add(hang); p.Tally() != want; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); p.Tally() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("got  %+v\nwant %+v", p.Tally(), want)
 		}
 	}
 }
 
-// becomes waits until key has the value want.
-func becomes(t *testing.T, c *client, key, want string) {
+// waitValue waits until key has the value want.
+func waitValue(t *testing.T, c *client, key, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(hang); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(time.Millisecond) {
 		c.send("GET", key)
 		if got := c.bulk(); got == want {
 			return
@@ -55,8 +55,8 @@ func becomes(t *testing.T, c *client, key, want string) {
 	}
 }
 
-// is checks that key has the value want.
-func is(t *testing.T, c *client, key, want string) {
+// checkValue checks that key has the value want.
+func checkValue(t *testing.T, c *client, key, want string) {
 	t.Helper()
 	c.send("GET", key)
 	if got := c.bulk(); got != want {
@@ -74,7 +74,7 @@ func (c *client) silent() {
 	if !errors.As(err, &late) || !late.Timeout() {
 		c.t.Errorf("read %q, %v", b, err)
 	}
-	c.conn.SetReadDeadline(time.Now().Add(hang))
+	c.conn.SetReadDeadline(time.Now().Add(testTimeout))
 }
 
 // ended waits for the connection to close and returns the read error.
@@ -98,12 +98,12 @@ func TestCutResetsConnectionsAndRefusesNewOnes(t *testing.T) {
 	}
 	if conn, err := net.Dial("tcp", p.Addr()); err == nil {
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(hang))
+		conn.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("read on a new connection: got %v, want ECONNRESET", err)
 		}
 	}
-	settles(t, p, Tally{Cut: 1, Refused: 1})
+	waitTally(t, p, Tally{Cut: 1, Refused: 1})
 	p.Heal()
 	if got := dial(t, "tcp", p.Addr()).ask("PING"); got != "+PONG" {
 		t.Errorf("PING: %q", got)
@@ -120,20 +120,20 @@ func TestHoleDropsRequests(t *testing.T) {
 		p.Hole(way)
 		far.send("INCR", "k")
 		sent := len("*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n")
-		settles(t, p, Tally{Swallowed: sent})
+		waitTally(t, p, Tally{Swallowed: sent})
 		young := dial(t, "tcp", p.Addr())
 		young.send("INCR", "k")
-		settles(t, p, Tally{Swallowed: 2 * sent})
+		waitTally(t, p, Tally{Swallowed: 2 * sent})
 		far.silent()
 		young.silent()
-		is(t, near, "k", "5")
+		checkValue(t, near, "k", "5")
 		p.Heal()
 		for _, c := range []*client{far, young} {
 			if err := c.ended(); !errors.Is(err, syscall.ECONNRESET) {
 				t.Errorf("read: got %v, want ECONNRESET", err)
 			}
 		}
-		settles(t, p, Tally{Swallowed: 2 * sent, Cut: 2})
+		waitTally(t, p, Tally{Swallowed: 2 * sent, Cut: 2})
 		if got := dial(t, "tcp", p.Addr()).ask("INCR", "k"); got != ":6" {
 			t.Errorf("INCR: %q", got)
 		}
@@ -144,8 +144,8 @@ func TestHoleDropsRepliesButForwardsRequests(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Hole(Replies)
 	far.send("SET", "k", "v")
-	settles(t, p, Tally{Swallowed: len("+OK\r\n")})
-	is(t, near, "k", "v")
+	waitTally(t, p, Tally{Swallowed: len("+OK\r\n")})
+	checkValue(t, near, "k", "v")
 	far.silent()
 	p.Heal()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
@@ -157,13 +157,13 @@ func TestRequestHoleForwardsReplies(t *testing.T) {
 	p, far, _ := behindProxy(t)
 	p.Lag(200 * time.Millisecond)
 	far.send("PING")
-	settles(t, p, Tally{Lagged: 1})
+	waitTally(t, p, Tally{Lagged: 1})
 	p.Hole(Requests)
 	if got := far.line(); got != "+PONG" {
 		t.Errorf("PING: %q", got)
 	}
 	far.send("PING")
-	settles(t, p, Tally{Lagged: 1, Swallowed: len("*1\r\n$4\r\nPING\r\n")})
+	waitTally(t, p, Tally{Lagged: 1, Swallowed: len("*1\r\n$4\r\nPING\r\n")})
 }
 
 func TestHoleHidesDisconnect(t *testing.T) {
@@ -193,27 +193,27 @@ func TestHeldRequestsArriveWhenHealed(t *testing.T) {
 	near.ask("SET", "k", "5")
 	p.Hold(Requests)
 	far.send("INCR", "k")
-	settles(t, p, Tally{Held: 1})
+	waitTally(t, p, Tally{Held: 1})
 	far.silent()
-	is(t, near, "k", "5")
+	checkValue(t, near, "k", "5")
 	far.conn.Close() // closing does not cancel the held request
 	p.Heal()
-	becomes(t, near, "k", "6")
-	settles(t, p, Tally{Held: 1})
+	waitValue(t, near, "k", "6")
+	waitTally(t, p, Tally{Held: 1})
 }
 
 func TestHeldRepliesArriveWhenHealed(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Hold(Replies)
 	far.send("INCR", "k")
-	settles(t, p, Tally{Held: 1})
-	is(t, near, "k", "1")
+	waitTally(t, p, Tally{Held: 1})
+	checkValue(t, near, "k", "1")
 	far.silent()
 	p.Heal()
 	if got := far.line(); got != ":1" {
 		t.Errorf("INCR: %q", got)
 	}
-	settles(t, p, Tally{Held: 1})
+	waitTally(t, p, Tally{Held: 1})
 }
 
 func TestLagDelaysRepliesWithoutBlockingRequests(t *testing.T) {
@@ -224,9 +224,9 @@ func TestLagDelaysRepliesWithoutBlockingRequests(t *testing.T) {
 	p.Lag(lag)
 	for i := range count {
 		far.send("INCR", "k")
-		becomes(t, near, "k", fmt.Sprint(i+1)) // requests do not wait for earlier replies
+		waitValue(t, near, "k", fmt.Sprint(i+1)) // requests do not wait for earlier replies
 	}
-	settles(t, p, Tally{Lagged: count})
+	waitTally(t, p, Tally{Lagged: count})
 	for i := range count {
 		if got := far.line(); got != fmt.Sprintf(":%d", i+1) {
 			t.Fatalf("INCR: %q", got)
@@ -237,7 +237,7 @@ func TestLagDelaysRepliesWithoutBlockingRequests(t *testing.T) {
 	}
 	p.Heal()
 	far.ask("PING")
-	settles(t, p, Tally{Lagged: count})
+	waitTally(t, p, Tally{Lagged: count})
 }
 
 func TestLateRequestsArriveAfterClientDisconnects(t *testing.T) {
@@ -246,13 +246,13 @@ func TestLateRequestsArriveAfterClientDisconnects(t *testing.T) {
 	began := time.Now()
 	p.Late(late)
 	far.send("SET", "k", "v")
-	settles(t, p, Tally{Late: 1})
+	waitTally(t, p, Tally{Late: 1})
 	far.conn.Close()
 	p.Heal() // the request in flight stays delayed
 	if got := dial(t, "tcp", p.Addr()).ask("SETNX", "k", "overtook"); got != ":1" && time.Since(began) < late {
 		t.Errorf("SETNX: %q", got)
 	}
-	becomes(t, near, "k", "v")
+	waitValue(t, near, "k", "v")
 	if took := time.Since(began); took < late {
 		t.Errorf("request arrived too early, after %v", took)
 	}
@@ -268,7 +268,7 @@ func TestPendingCountsRequestsUntilForwardedOrDropped(t *testing.T) {
 			p, far, _ := behindProxy(t)
 			waitPending := func(want int) {
 				t.Helper()
-				for deadline := time.Now().Add(hang); p.Pending() != want; time.Sleep(time.Millisecond) {
+				for deadline := time.Now().Add(testTimeout); p.Pending() != want; time.Sleep(time.Millisecond) {
 					if time.Now().After(deadline) {
 						t.Fatalf("Pending = %d, want %d", p.Pending(), want)
 					}
@@ -295,8 +295,8 @@ func TestLoseExecutesRequestOnceAndDisconnects(t *testing.T) {
 	if err := far.ended(); err != io.EOF {
 		t.Errorf("read: got %v, want EOF", err)
 	}
-	is(t, near, "k", "6")
-	settles(t, p, Tally{Lost: 1})
+	checkValue(t, near, "k", "6")
+	waitTally(t, p, Tally{Lost: 1})
 	if got := dial(t, "tcp", p.Addr()).ask("INCR", "k"); got != ":7" {
 		t.Errorf("the next INCR: %q", got)
 	}
@@ -306,24 +306,24 @@ func TestLateRequestIsNotOvertakenOnItsConnection(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Late(100 * time.Millisecond)
 	far.send("SET", "k", "first")
-	settles(t, p, Tally{Late: 1})
+	waitTally(t, p, Tally{Late: 1})
 	p.Late(0)
 	if got := far.ask("SET", "k", "second") + far.line(); got != "+OK+OK" {
 		t.Errorf("SET: %q", got)
 	}
-	is(t, near, "k", "second")
-	settles(t, p, Tally{Late: 1})
+	checkValue(t, near, "k", "second")
+	waitTally(t, p, Tally{Late: 1})
 }
 
 func TestLoseDisconnectsAfterAllMatchesExecute(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Lose(2)
 	fmt.Fprintf(far.conn, "INCR k\r\nBLPOP list 0\r\n")
-	settles(t, p, Tally{Lost: 1})
+	waitTally(t, p, Tally{Lost: 1})
 	far.silent()
 	near.ask("RPUSH", "list", "v")
 	far.ended()
-	settles(t, p, Tally{Lost: 2})
+	waitTally(t, p, Tally{Lost: 2})
 	if got := near.ask("LLEN", "list"); got != ":0" {
 		t.Errorf("LLEN: %q", got)
 	}
@@ -337,7 +337,7 @@ func TestLoseDropsLaterUnmatchedRequests(t *testing.T) {
 		t.Errorf("PING: %q", got)
 	}
 	far.ended()
-	settles(t, p, Tally{Lost: 2})
+	waitTally(t, p, Tally{Lost: 2})
 	near.send("MGET", "a", "b", "c")
 	if got := near.line() + near.bulk() + near.bulk() + near.line(); got != "*311$-1" {
 		t.Errorf("MGET: %q", got)
@@ -351,8 +351,8 @@ func TestMuteExecutesRequestAndKeepsConnection(t *testing.T) {
 		t.Errorf("PING: %q", got)
 	}
 	far.send("INCR", "k")
-	settles(t, p, Tally{Muted: 1})
-	is(t, near, "k", "1")
+	waitTally(t, p, Tally{Muted: 1})
+	checkValue(t, near, "k", "1")
 	if got := far.ask("INCR", "k"); got != ":2" {
 		t.Errorf("the next INCR: %q", got)
 	}
@@ -431,19 +431,19 @@ func TestResetLetsNewConnectionsWork(t *testing.T) {
 	if got := dial(t, "tcp", p.Addr()).ask("PING"); got != "+PONG" {
 		t.Errorf("PING on a new connection: %q", got)
 	}
-	settles(t, p, Tally{Cut: 1})
+	waitTally(t, p, Tally{Cut: 1})
 }
 
 func TestForgetSilencesOnlyExistingConnections(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Forget()
 	far.send("SET", "k", "lost")
-	settles(t, p, Tally{Forgotten: 1, Swallowed: len("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\nlost\r\n")})
+	waitTally(t, p, Tally{Forgotten: 1, Swallowed: len("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\nlost\r\n")})
 	far.silent()
 	if got := dial(t, "tcp", p.Addr()).ask("SET", "k", "new"); got != "+OK" {
 		t.Errorf("SET on a new connection: %q", got)
 	}
-	is(t, near, "k", "new")
+	checkValue(t, near, "k", "new")
 	p.Heal()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("read after Heal: got %v, want ECONNRESET", err)
@@ -462,5 +462,5 @@ func TestAwaySurvivesHealAndIsNotTallied(t *testing.T) {
 	if took := time.Since(began); took < trip {
 		t.Errorf("a round trip took %v, want at least %v", took, trip)
 	}
-	settles(t, p, Tally{})
+	waitTally(t, p, Tally{})
 }

@@ -56,7 +56,7 @@ func TestStoppedServerCanBeKilledAndRestarted(t *testing.T) {
 	if err := s.Stop(); err == nil {
 		t.Error("Stop succeeded on a killed server")
 	}
-	if err := s.Restart(patience(t), Wipe); err != nil {
+	if err := s.Restart(timeoutContext(t), Wipe); err != nil {
 		t.Fatal(err)
 	}
 	if got := dial(t, "tcp", s.Addr()).ask("PING"); got != "+PONG" {
@@ -81,7 +81,7 @@ func TestServerOutlivesStartingThread(t *testing.T) {
 	go func() {
 		// Never unlocked, so the thread ends with this goroutine.
 		runtime.LockOSThread()
-		s, err := Start(patience(t), Options{})
+		s, err := Start(timeoutContext(t), Options{})
 		if err != nil {
 			t.Error(err)
 		}
@@ -131,7 +131,7 @@ func TestServerEndsWithItsParent(t *testing.T) {
 	}
 	defer parent.Wait()
 	defer parent.Process.Kill()
-	giveUp := time.AfterFunc(hang, func() { parent.Process.Kill() })
+	giveUp := time.AfterFunc(testTimeout, func() { parent.Process.Kill() })
 	defer giveUp.Stop()
 
 	line, err := bufio.NewReader(out).ReadString('\n')

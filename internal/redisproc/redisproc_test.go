@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// hang is the timeout after which a test considers an operation hung.
-const hang = 30 * time.Second
+// testTimeout is the timeout after which a test considers an operation hung.
+const testTimeout = 30 * time.Second
 
 func TestStartedServerAnswers(t *testing.T) {
 	s := start(t, Options{})
@@ -96,7 +96,7 @@ func TestTakenPortIsAnError(t *testing.T) {
 	}
 	defer l.Close()
 	dir := t.TempDir()
-	s, err := Start(patience(t), Options{Port: l.Addr().(*net.TCPAddr).Port, Dir: dir})
+	s, err := Start(timeoutContext(t), Options{Port: l.Addr().(*net.TCPAddr).Port, Dir: dir})
 	if err == nil {
 		s.Close()
 	}
@@ -152,7 +152,7 @@ func TestRestart(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := s.Restart(patience(t), test.data); err != nil {
+			if err := s.Restart(timeoutContext(t), test.data); err != nil {
 				t.Fatal(err)
 			}
 			if s.Addr() != addr || s.PID() == pid {
@@ -190,11 +190,11 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 		if !errors.Is(err, context.Canceled) {
 			t.Fatalf("error %v", err)
 		}
-	case <-time.After(hang):
+	case <-time.After(testTimeout):
 		t.Fatal("Restart hangs")
 	}
 	l.Close()
-	if err := s.Restart(patience(t), Keep); err != nil {
+	if err := s.Restart(timeoutContext(t), Keep); err != nil {
 		t.Fatal(err)
 	}
 	if got := dial(t, "tcp", s.Addr()).ask("PING"); got != "+PONG" {
@@ -215,7 +215,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 		t.Error("connection is still open after Close")
 	}
 	leftNothingIn(t, dir)
-	if err := s.Restart(patience(t), Keep); !errors.Is(err, ErrClosed) {
+	if err := s.Restart(timeoutContext(t), Keep); !errors.Is(err, ErrClosed) {
 		t.Errorf("Restart after Close: %v", err)
 	}
 }
@@ -228,9 +228,9 @@ func leftNothingIn(t *testing.T, dir string) {
 	}
 }
 
-// patience returns a context with a timeout that catches hung operations.
-func patience(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+// timeoutContext returns a context with a timeout that catches hung operations.
+func timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -238,7 +238,7 @@ func patience(t *testing.T) context.Context {
 func start(t *testing.T, o Options) *Server {
 	t.Helper()
 	Require(t)
-	s, err := Start(patience(t), o)
+	s, err := Start(timeoutContext(t), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,7 +263,7 @@ func dial(t *testing.T, network, addr string) *client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn.SetDeadline(time.Now().Add(hang))
+	conn.SetDeadline(time.Now().Add(testTimeout))
 	t.Cleanup(func() { conn.Close() })
 	return &client{t, conn, bufio.NewReader(conn)}
 }

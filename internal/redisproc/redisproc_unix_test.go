@@ -45,7 +45,7 @@ func TestStartTriesAnotherPortWhenOneIsTaken(t *testing.T) {
 func TestStartReportsOutputOnEarlyExit(t *testing.T) {
 	script(t, "echo no such option; exit 3")
 	dir := t.TempDir()
-	_, err := Start(patience(t), Options{Dir: dir})
+	_, err := Start(timeoutContext(t), Options{Dir: dir})
 	if err == nil || !strings.Contains(err.Error(), "no such option") || !strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("error %v", err)
 	}

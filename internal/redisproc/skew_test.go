@@ -120,7 +120,7 @@ func TestClockSurvivesRestartsAndAffectsUptime(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, data := range []Data{Wipe, Keep} {
-		if err := s.Restart(patience(t), data); err != nil {
+		if err := s.Restart(timeoutContext(t), data); err != nil {
 			t.Fatal(err)
 		}
 		dial(t, "tcp", s.Addr()).ahead(time.Hour)
@@ -131,7 +131,7 @@ func TestClockSurvivesRestartsAndAffectsUptime(t *testing.T) {
 	if err := s.StepClock(time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Restart(patience(t), Wipe); err != nil {
+	if err := s.Restart(timeoutContext(t), Wipe); err != nil {
 		t.Fatal(err)
 	}
 	c := dial(t, "tcp", s.Addr())
@@ -143,7 +143,7 @@ func TestClockSurvivesRestartsAndAffectsUptime(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The server refreshes its cached time only periodically.
-	for deadline := time.Now().Add(hang); c.uptime() < 3600; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); c.uptime() < 3600; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("uptime = %d s, want at least 3600", c.uptime())
 		}
@@ -223,7 +223,7 @@ func TestCloseRemovesClockFiles(t *testing.T) {
 		t.Errorf("StepClock after Close: %v", err)
 	}
 	script(t, "exit 3")
-	if s, err := Start(patience(t), Options{SkewedClock: true, Dir: dir}); err == nil {
+	if s, err := Start(timeoutContext(t), Options{SkewedClock: true, Dir: dir}); err == nil {
 		s.Close()
 		t.Fatal("Start succeeded, want an error")
 	}

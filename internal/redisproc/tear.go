@@ -46,11 +46,11 @@ func newestLog(dir string) (string, error) {
 	if err != nil || len(logs) == 0 {
 		return "", errors.Join(errors.New("no append-only file found"), err)
 	}
-	return slices.MaxFunc(logs, func(a, b string) int { return cmp.Compare(rewrite(a), rewrite(b)) }), nil
+	return slices.MaxFunc(logs, func(a, b string) int { return cmp.Compare(aofSequence(a), aofSequence(b)) }), nil
 }
 
-// rewrite returns the sequence number in the name of an append-only file.
-func rewrite(path string) int {
+// aofSequence returns the sequence number in the name of an append-only file.
+func aofSequence(path string) int {
 	words := strings.Split(filepath.Base(path), ".")
 	n, _ := strconv.Atoi(words[max(0, len(words)-3)])
 	return n

@@ -39,15 +39,15 @@ func TestTearLosesLastWrite(t *testing.T) {
 			if err := s.Tear(1); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Restart(patience(t), Keep); err != nil {
+			if err := s.Restart(timeoutContext(t), Keep); err != nil {
 				t.Fatal(err)
 			}
 			if log := s.Log(); !strings.Contains(log, "runcat") {
 				t.Errorf("server log does not mention truncation:\n%s", log)
 			}
 			c = dial(t, "tcp", s.Addr())
-			is(t, c, "a", "v")
-			is(t, c, "b", "v")
+			checkValue(t, c, "a", "v")
+			checkValue(t, c, "b", "v")
 			if got := c.ask("GET", "c"); got != "$-1" {
 				t.Errorf("GET of the last key = %q, want nil", got)
 			}
