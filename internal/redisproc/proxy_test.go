@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// behindProxy is a server, a proxy to it, and a client of each: one that the
-// faults reach and one that sees what really is.
+// behindProxy starts a server and a proxy. The client far connects through the
+// proxy, and near connects directly.
 func behindProxy(t *testing.T) (p *Proxy, far, near *client) {
 	t.Helper()
 	s := start(t, Options{})
@@ -27,25 +27,25 @@ func behindProxy(t *testing.T) (p *Proxy, far, near *client) {
 		t.Fatalf("PING: %q", got)
 	}
 	if tally := p.Tally(); tally != (Tally{}) {
-		t.Fatalf("no fault yet: %+v", tally)
+		t.Fatalf("nonzero tally before any fault: %+v", tally)
 	}
 	return p, far, near
 }
 
-// settles waits until the proxy has done what is wanted.
-func settles(t *testing.T, p *Proxy, want Tally) {
+// waitTally waits until the proxy's tally equals want.
+func waitTally(t *testing.T, p *Proxy, want Tally) {
 	t.Helper()
-	for deadline := time.Now().Add(hang); p.Tally() != want; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); p.Tally() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("got  %+v\nwant %+v", p.Tally(), want)
 		}
 	}
 }
 
-// becomes waits until a key has a value.
-func becomes(t *testing.T, c *client, key, want string) {
+// waitValue waits until key has the value want.
+func waitValue(t *testing.T, c *client, key, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(hang); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(time.Millisecond) {
 		c.send("GET", key)
 		if got := c.bulk(); got == want {
 			return
@@ -55,8 +55,8 @@ func becomes(t *testing.T, c *client, key, want string) {
 	}
 }
 
-// is checks a key's value.
-func is(t *testing.T, c *client, key, want string) {
+// checkValue checks that key has the value want.
+func checkValue(t *testing.T, c *client, key, want string) {
 	t.Helper()
 	c.send("GET", key)
 	if got := c.bulk(); got != want {
@@ -64,8 +64,8 @@ func is(t *testing.T, c *client, key, want string) {
 	}
 }
 
-// silent checks that nothing comes. For how long is no matter: it is seen beside
-// what the proxy says of it.
+// silent checks that no data arrives. A short wait is enough, because tests
+// also check the proxy's tally.
 func (c *client) silent() {
 	c.t.Helper()
 	c.conn.SetReadDeadline(time.Now().Add(30 * time.Millisecond))
@@ -74,10 +74,10 @@ func (c *client) silent() {
 	if !errors.As(err, &late) || !late.Timeout() {
 		c.t.Errorf("read %q, %v", b, err)
 	}
-	c.conn.SetReadDeadline(time.Now().Add(hang))
+	c.conn.SetReadDeadline(time.Now().Add(testTimeout))
 }
 
-// ended is how the connection has ended.
+// ended waits for the connection to close and returns the read error.
 func (c *client) ended() error {
 	c.t.Helper()
 	line, err := c.in.ReadString('\n')
@@ -91,82 +91,82 @@ func TestCutResetsConnectionsAndRefusesNewOnes(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Cut()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want ECONNRESET", err)
 	}
 	if tally := p.Tally(); tally != (Tally{Cut: 1}) {
 		t.Errorf("%+v", tally)
 	}
 	if conn, err := net.Dial("tcp", p.Addr()); err == nil {
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(hang))
+		conn.SetDeadline(time.Now().Add(testTimeout))
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("a new one ended with %v", err)
+			t.Errorf("read on a new connection: got %v, want ECONNRESET", err)
 		}
 	}
-	settles(t, p, Tally{Cut: 1, Refused: 1})
+	waitTally(t, p, Tally{Cut: 1, Refused: 1})
 	p.Heal()
 	if got := dial(t, "tcp", p.Addr()).ask("PING"); got != "+PONG" {
 		t.Errorf("PING: %q", got)
 	}
 	if got := near.ask("PING"); got != "+PONG" {
-		t.Errorf("PING past the proxy: %q", got)
+		t.Errorf("direct PING: %q", got)
 	}
 }
 
-func TestHoleSwallowsRequests(t *testing.T) {
+func TestHoleDropsRequests(t *testing.T) {
 	for _, way := range []Way{Requests, Both} {
 		p, far, near := behindProxy(t)
 		near.ask("SET", "k", "5")
 		p.Hole(way)
 		far.send("INCR", "k")
 		sent := len("*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n")
-		settles(t, p, Tally{Swallowed: sent})
+		waitTally(t, p, Tally{Swallowed: sent})
 		young := dial(t, "tcp", p.Addr())
 		young.send("INCR", "k")
-		settles(t, p, Tally{Swallowed: 2 * sent})
+		waitTally(t, p, Tally{Swallowed: 2 * sent})
 		far.silent()
 		young.silent()
-		is(t, near, "k", "5")
+		checkValue(t, near, "k", "5")
 		p.Heal()
 		for _, c := range []*client{far, young} {
 			if err := c.ended(); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("it ended with %v", err)
+				t.Errorf("read: got %v, want ECONNRESET", err)
 			}
 		}
-		settles(t, p, Tally{Swallowed: 2 * sent, Cut: 2})
+		waitTally(t, p, Tally{Swallowed: 2 * sent, Cut: 2})
 		if got := dial(t, "tcp", p.Addr()).ask("INCR", "k"); got != ":6" {
 			t.Errorf("INCR: %q", got)
 		}
 	}
 }
 
-func TestHoleSwallowsRepliesAndTheRequestsRun(t *testing.T) {
+func TestHoleDropsRepliesButForwardsRequests(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Hole(Replies)
 	far.send("SET", "k", "v")
-	settles(t, p, Tally{Swallowed: len("+OK\r\n")})
-	is(t, near, "k", "v")
+	waitTally(t, p, Tally{Swallowed: len("+OK\r\n")})
+	checkValue(t, near, "k", "v")
 	far.silent()
 	p.Heal()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want ECONNRESET", err)
 	}
 }
 
-func TestRepliesComeThroughAHoleForRequests(t *testing.T) {
+func TestRequestHoleForwardsReplies(t *testing.T) {
 	p, far, _ := behindProxy(t)
 	p.Lag(200 * time.Millisecond)
 	far.send("PING")
-	settles(t, p, Tally{Lagged: 1})
+	waitTally(t, p, Tally{Lagged: 1})
 	p.Hole(Requests)
 	if got := far.line(); got != "+PONG" {
 		t.Errorf("PING: %q", got)
 	}
 	far.send("PING")
-	settles(t, p, Tally{Lagged: 1, Swallowed: len("*1\r\n$4\r\nPING\r\n")})
+	waitTally(t, p, Tally{Lagged: 1, Swallowed: len("*1\r\n$4\r\nPING\r\n")})
 }
 
-func TestHoleSwallowsTheEndOfAConnection(t *testing.T) {
+func TestHoleHidesDisconnect(t *testing.T) {
 	s := start(t, Options{})
 	p, err := NewProxy(s.Addr())
 	if err != nil {
@@ -193,30 +193,30 @@ func TestHeldRequestsArriveWhenHealed(t *testing.T) {
 	near.ask("SET", "k", "5")
 	p.Hold(Requests)
 	far.send("INCR", "k")
-	settles(t, p, Tally{Held: 1})
+	waitTally(t, p, Tally{Held: 1})
 	far.silent()
-	is(t, near, "k", "5")
-	far.conn.Close() // which does not take back what was sent
+	checkValue(t, near, "k", "5")
+	far.conn.Close() // closing does not cancel the held request
 	p.Heal()
-	becomes(t, near, "k", "6")
-	settles(t, p, Tally{Held: 1})
+	waitValue(t, near, "k", "6")
+	waitTally(t, p, Tally{Held: 1})
 }
 
 func TestHeldRepliesArriveWhenHealed(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Hold(Replies)
 	far.send("INCR", "k")
-	settles(t, p, Tally{Held: 1})
-	is(t, near, "k", "1")
+	waitTally(t, p, Tally{Held: 1})
+	checkValue(t, near, "k", "1")
 	far.silent()
 	p.Heal()
 	if got := far.line(); got != ":1" {
 		t.Errorf("INCR: %q", got)
 	}
-	settles(t, p, Tally{Held: 1})
+	waitTally(t, p, Tally{Held: 1})
 }
 
-func TestLaggingRepliesComeLateAndTogether(t *testing.T) {
+func TestLagDelaysRepliesWithoutBlockingRequests(t *testing.T) {
 	p, far, near := behindProxy(t)
 	const lag, count = 300 * time.Millisecond, 50
 	near.ask("SET", "k", "0")
@@ -224,37 +224,37 @@ func TestLaggingRepliesComeLateAndTogether(t *testing.T) {
 	p.Lag(lag)
 	for i := range count {
 		far.send("INCR", "k")
-		becomes(t, near, "k", fmt.Sprint(i+1)) // none waits for the reply before
+		waitValue(t, near, "k", fmt.Sprint(i+1)) // requests do not wait for earlier replies
 	}
-	settles(t, p, Tally{Lagged: count})
+	waitTally(t, p, Tally{Lagged: count})
 	for i := range count {
 		if got := far.line(); got != fmt.Sprintf(":%d", i+1) {
 			t.Fatalf("INCR: %q", got)
 		}
 		if i == 0 && time.Since(began) < lag {
-			t.Errorf("the first came after %v", time.Since(began))
+			t.Errorf("first reply arrived too early, after %v", time.Since(began))
 		}
 	}
 	p.Heal()
 	far.ask("PING")
-	settles(t, p, Tally{Lagged: count})
+	waitTally(t, p, Tally{Lagged: count})
 }
 
-func TestLateRequestsArriveWhenTheirClientHasGone(t *testing.T) {
+func TestLateRequestsArriveAfterClientDisconnects(t *testing.T) {
 	p, far, near := behindProxy(t)
 	const late = 200 * time.Millisecond
 	began := time.Now()
 	p.Late(late)
 	far.send("SET", "k", "v")
-	settles(t, p, Tally{Late: 1})
+	waitTally(t, p, Tally{Late: 1})
 	far.conn.Close()
-	p.Heal() // and it keeps its time
+	p.Heal() // the request in flight stays delayed
 	if got := dial(t, "tcp", p.Addr()).ask("SETNX", "k", "overtook"); got != ":1" && time.Since(began) < late {
 		t.Errorf("SETNX: %q", got)
 	}
-	becomes(t, near, "k", "v")
+	waitValue(t, near, "k", "v")
 	if took := time.Since(began); took < late {
-		t.Errorf("it arrived after %v", took)
+		t.Errorf("request arrived too early, after %v", took)
 	}
 }
 
@@ -268,7 +268,7 @@ func TestPendingCountsRequestsUntilForwardedOrDropped(t *testing.T) {
 			p, far, _ := behindProxy(t)
 			waitPending := func(want int) {
 				t.Helper()
-				for deadline := time.Now().Add(hang); p.Pending() != want; time.Sleep(time.Millisecond) {
+				for deadline := time.Now().Add(testTimeout); p.Pending() != want; time.Sleep(time.Millisecond) {
 					if time.Now().After(deadline) {
 						t.Fatalf("Pending = %d, want %d", p.Pending(), want)
 					}
@@ -287,16 +287,16 @@ func TestPendingCountsRequestsUntilForwardedOrDropped(t *testing.T) {
 	}
 }
 
-func TestLostRequestHasRunOnceAndItsConnectionEnds(t *testing.T) {
+func TestLoseExecutesRequestOnceAndDisconnects(t *testing.T) {
 	p, far, near := behindProxy(t)
 	near.ask("SET", "k", "5")
 	p.Lose(1)
 	far.send("INCR", "k")
 	if err := far.ended(); err != io.EOF {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want EOF", err)
 	}
-	is(t, near, "k", "6")
-	settles(t, p, Tally{Lost: 1})
+	checkValue(t, near, "k", "6")
+	waitTally(t, p, Tally{Lost: 1})
 	if got := dial(t, "tcp", p.Addr()).ask("INCR", "k"); got != ":7" {
 		t.Errorf("the next INCR: %q", got)
 	}
@@ -306,30 +306,30 @@ func TestLateRequestIsNotOvertakenOnItsConnection(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Late(100 * time.Millisecond)
 	far.send("SET", "k", "first")
-	settles(t, p, Tally{Late: 1})
+	waitTally(t, p, Tally{Late: 1})
 	p.Late(0)
 	if got := far.ask("SET", "k", "second") + far.line(); got != "+OK+OK" {
 		t.Errorf("SET: %q", got)
 	}
-	is(t, near, "k", "second")
-	settles(t, p, Tally{Late: 1})
+	checkValue(t, near, "k", "second")
+	waitTally(t, p, Tally{Late: 1})
 }
 
-func TestConnectionEndsWhenAllThatIsLostHasRun(t *testing.T) {
+func TestLoseDisconnectsAfterAllMatchesExecute(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Lose(2)
 	fmt.Fprintf(far.conn, "INCR k\r\nBLPOP list 0\r\n")
-	settles(t, p, Tally{Lost: 1})
+	waitTally(t, p, Tally{Lost: 1})
 	far.silent()
 	near.ask("RPUSH", "list", "v")
 	far.ended()
-	settles(t, p, Tally{Lost: 2})
+	waitTally(t, p, Tally{Lost: 2})
 	if got := near.ask("LLEN", "list"); got != ":0" {
 		t.Errorf("LLEN: %q", got)
 	}
 }
 
-func TestWhatComesBehindALostRequestDoesNotRun(t *testing.T) {
+func TestLoseDropsLaterUnmatchedRequests(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Lose(2, "incr")
 	fmt.Fprintf(far.conn, "PING\r\nINCR a\r\nPING\r\nINCR b\r\nINCR c\r\n")
@@ -337,28 +337,28 @@ func TestWhatComesBehindALostRequestDoesNotRun(t *testing.T) {
 		t.Errorf("PING: %q", got)
 	}
 	far.ended()
-	settles(t, p, Tally{Lost: 2})
+	waitTally(t, p, Tally{Lost: 2})
 	near.send("MGET", "a", "b", "c")
 	if got := near.line() + near.bulk() + near.bulk() + near.line(); got != "*311$-1" {
 		t.Errorf("MGET: %q", got)
 	}
 }
 
-func TestMutedRequestHasRunAndItsConnectionStays(t *testing.T) {
+func TestMuteExecutesRequestAndKeepsConnection(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Mute(1, "incr")
 	if got := far.ask("PING"); got != "+PONG" {
 		t.Errorf("PING: %q", got)
 	}
 	far.send("INCR", "k")
-	settles(t, p, Tally{Muted: 1})
-	is(t, near, "k", "1")
+	waitTally(t, p, Tally{Muted: 1})
+	checkValue(t, near, "k", "1")
 	if got := far.ask("INCR", "k"); got != ":2" {
 		t.Errorf("the next INCR: %q", got)
 	}
 }
 
-func TestServerThatDiesEndsTheConnection(t *testing.T) {
+func TestProxyDisconnectsWhenServerDies(t *testing.T) {
 	s := start(t, Options{})
 	p, err := NewProxy(s.Addr())
 	if err != nil {
@@ -374,7 +374,7 @@ func TestServerThatDiesEndsTheConnection(t *testing.T) {
 	young := dial(t, "tcp", p.Addr())
 	young.send("PING")
 	if err := young.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("with nobody there it ended with %v", err)
+		t.Errorf("read with the server down: got %v, want ECONNRESET", err)
 	}
 }
 
@@ -394,23 +394,23 @@ func TestClosedProxyLeavesNoGoroutine(t *testing.T) {
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			p, far, _ := behindProxy(t)
-			dial(t, "tcp", p.Addr()) // which asks for nothing
+			dial(t, "tcp", p.Addr()) // an idle connection
 			if proxyGoroutines() == 0 {
-				t.Fatal("none while it works: the test shows nothing")
+				t.Fatal("found no proxy goroutines before Close; cannot detect leaks")
 			}
 			fault(p)
 			far.send("PING")
 			p.Close()
 			p.Close()
 			if n := proxyGoroutines(); n > 0 {
-				t.Errorf("%d are left", n)
+				t.Errorf("%d goroutines leaked", n)
 			}
 			far.conn.Close()
 		})
 	}
 }
 
-// proxyGoroutines counts those of proxies.
+// proxyGoroutines returns the number of running proxy goroutines.
 func proxyGoroutines() (count int) {
 	stacks := make([]byte, 1<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]
@@ -426,31 +426,31 @@ func TestResetLetsNewConnectionsWork(t *testing.T) {
 	p, far, _ := behindProxy(t)
 	p.Reset()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("read: got %v, want ECONNRESET", err)
 	}
 	if got := dial(t, "tcp", p.Addr()).ask("PING"); got != "+PONG" {
-		t.Errorf("PING on a new one: %q", got)
+		t.Errorf("PING on a new connection: %q", got)
 	}
-	settles(t, p, Tally{Cut: 1})
+	waitTally(t, p, Tally{Cut: 1})
 }
 
-func TestForgottenConnectionsAreSilentAndNewOnesWork(t *testing.T) {
+func TestForgetSilencesOnlyExistingConnections(t *testing.T) {
 	p, far, near := behindProxy(t)
 	p.Forget()
 	far.send("SET", "k", "lost")
-	settles(t, p, Tally{Forgotten: 1, Swallowed: len("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\nlost\r\n")})
+	waitTally(t, p, Tally{Forgotten: 1, Swallowed: len("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\nlost\r\n")})
 	far.silent()
 	if got := dial(t, "tcp", p.Addr()).ask("SET", "k", "new"); got != "+OK" {
-		t.Errorf("SET on a new one: %q", got)
+		t.Errorf("SET on a new connection: %q", got)
 	}
-	is(t, near, "k", "new")
+	checkValue(t, near, "k", "new")
 	p.Heal()
 	if err := far.ended(); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("with a gap in it, it ended with %v", err)
+		t.Errorf("read after Heal: got %v, want ECONNRESET", err)
 	}
 }
 
-func TestAwayIsNoFault(t *testing.T) {
+func TestAwaySurvivesHealAndIsNotTallied(t *testing.T) {
 	const trip = 40 * time.Millisecond
 	p, far, _ := behindProxy(t)
 	p.Away(trip)
@@ -460,7 +460,7 @@ func TestAwayIsNoFault(t *testing.T) {
 		t.Errorf("PING: %q", got)
 	}
 	if took := time.Since(began); took < trip {
-		t.Errorf("a round trip took %v, want %v at least", took, trip)
+		t.Errorf("a round trip took %v, want at least %v", took, trip)
 	}
-	settles(t, p, Tally{})
+	waitTally(t, p, Tally{})
 }

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// hang is how long anything may take before a test gives it up for hung.
-const hang = 30 * time.Second
+// testTimeout is the timeout after which a test considers an operation hung.
+const testTimeout = 30 * time.Second
 
 func TestStartedServerAnswers(t *testing.T) {
 	s := start(t, Options{})
@@ -25,7 +25,7 @@ func TestStartedServerAnswers(t *testing.T) {
 	}
 	c.send("INFO", "server")
 	if info := c.bulk(); !strings.Contains(info, fmt.Sprintf("process_id:%d\r\n", s.PID())) {
-		t.Errorf("the process that answers is not %d:\n%s", s.PID(), info)
+		t.Errorf("INFO does not report process ID %d:\n%s", s.PID(), info)
 	}
 }
 
@@ -44,7 +44,7 @@ func TestServerListensOnLoopbackOnly(t *testing.T) {
 	}
 }
 
-func TestServersLiveSideBySide(t *testing.T) {
+func TestServersAreIndependent(t *testing.T) {
 	a, b := start(t, Options{}), start(t, Options{})
 	if a.Addr() == b.Addr() || a.PID() == b.PID() {
 		t.Fatalf("%s (%d) and %s (%d)", a.Addr(), a.PID(), b.Addr(), b.PID())
@@ -53,7 +53,7 @@ func TestServersLiveSideBySide(t *testing.T) {
 		t.Fatal(got)
 	}
 	if got := dial(t, "tcp", b.Addr()).ask("GET", "k"); got != "$-1" {
-		t.Errorf("b knows what a was told: %q", got)
+		t.Errorf("GET on the second server = %q, want nil", got)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestServerListensOnAUnixSocketToo(t *testing.T) {
 	}
 }
 
-func TestExtraArgumentsWin(t *testing.T) {
+func TestArgsOverrideDefaults(t *testing.T) {
 	s := start(t, Options{Args: []string{"--appendonly", "yes", "--maxmemory", "7mb"}})
 	c := dial(t, "tcp", s.Addr())
 	c.send("CONFIG", "GET", "maxmemory")
@@ -96,7 +96,7 @@ func TestTakenPortIsAnError(t *testing.T) {
 	}
 	defer l.Close()
 	dir := t.TempDir()
-	s, err := Start(patience(t), Options{Port: l.Addr().(*net.TCPAddr).Port, Dir: dir})
+	s, err := Start(timeoutContext(t), Options{Port: l.Addr().(*net.TCPAddr).Port, Dir: dir})
 	if err == nil {
 		s.Close()
 	}
@@ -106,21 +106,21 @@ func TestTakenPortIsAnError(t *testing.T) {
 	leftNothingIn(t, dir)
 }
 
-func TestKilledServerIsGone(t *testing.T) {
+func TestKillClosesConnectionsAndListener(t *testing.T) {
 	s := start(t, Options{})
 	c := dial(t, "tcp", s.Addr())
 	if err := s.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	if line, err := c.in.ReadString('\n'); err == nil {
-		t.Errorf("its connection still says %q", line)
+		t.Errorf("read %q after Kill, want an error", line)
 	}
 	if conn, err := net.Dial("tcp", s.Addr()); err == nil {
 		conn.Close()
-		t.Error("it still accepts connections")
+		t.Error("server accepts connections after Kill")
 	}
 	if err := s.Kill(); err != nil {
-		t.Errorf("killed again: %v", err)
+		t.Errorf("second Kill: %v", err)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestRestart(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := s.Restart(patience(t), test.data); err != nil {
+			if err := s.Restart(timeoutContext(t), test.data); err != nil {
 				t.Fatal(err)
 			}
 			if s.Addr() != addr || s.PID() == pid {
@@ -182,18 +182,19 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- s.Restart(ctx, Keep) }()
-	// Readiness must never be mistaken: whoever has the port answers nothing.
+	// Restart must not mistake the listener that holds the port for a ready
+	// server.
 	cancel()
 	select {
 	case err := <-done:
 		if !errors.Is(err, context.Canceled) {
 			t.Fatalf("error %v", err)
 		}
-	case <-time.After(hang):
+	case <-time.After(testTimeout):
 		t.Fatal("Restart hangs")
 	}
 	l.Close()
-	if err := s.Restart(patience(t), Keep); err != nil {
+	if err := s.Restart(timeoutContext(t), Keep); err != nil {
 		t.Fatal(err)
 	}
 	if got := dial(t, "tcp", s.Addr()).ask("PING"); got != "+PONG" {
@@ -211,10 +212,10 @@ func TestCloseLeavesNothing(t *testing.T) {
 		}
 	}
 	if _, err := c.in.ReadString('\n'); err == nil {
-		t.Error("it still runs")
+		t.Error("connection is still open after Close")
 	}
 	leftNothingIn(t, dir)
-	if err := s.Restart(patience(t), Keep); !errors.Is(err, ErrClosed) {
+	if err := s.Restart(timeoutContext(t), Keep); !errors.Is(err, ErrClosed) {
 		t.Errorf("Restart after Close: %v", err)
 	}
 }
@@ -223,13 +224,13 @@ func leftNothingIn(t *testing.T, dir string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) > 0 {
-		t.Errorf("left in its directory: %v (%v)", entries, err)
+		t.Errorf("leftover files: %v (%v)", entries, err)
 	}
 }
 
-// patience is a context that ends when something hangs.
-func patience(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+// timeoutContext returns a context with a timeout that catches hung operations.
+func timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -237,7 +238,7 @@ func patience(t *testing.T) context.Context {
 func start(t *testing.T, o Options) *Server {
 	t.Helper()
 	Require(t)
-	s, err := Start(patience(t), o)
+	s, err := Start(timeoutContext(t), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -249,7 +250,7 @@ func start(t *testing.T, o Options) *Server {
 	return s
 }
 
-// client speaks RESP as far as these tests need it.
+// client is a minimal RESP client.
 type client struct {
 	t    *testing.T
 	conn net.Conn
@@ -262,7 +263,7 @@ func dial(t *testing.T, network, addr string) *client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn.SetDeadline(time.Now().Add(hang))
+	conn.SetDeadline(time.Now().Add(testTimeout))
 	t.Cleanup(func() { conn.Close() })
 	return &client{t, conn, bufio.NewReader(conn)}
 }
@@ -274,7 +275,7 @@ func (c *client) send(words ...string) {
 	}
 }
 
-// line is the first line of the next answer.
+// line reads one line of a reply.
 func (c *client) line() string {
 	c.t.Helper()
 	line, err := c.in.ReadString('\n')
@@ -306,11 +307,11 @@ func (c *client) bulk() string {
 	return string(b[:n])
 }
 
-// pair is the second of an answer of two, as CONFIG GET gives it.
+// pair reads a name-value reply, as sent by CONFIG GET, and returns the value.
 func (c *client) pair() string {
 	c.t.Helper()
 	if got := c.line(); got != "*2" {
-		c.t.Fatalf("answer %q", got)
+		c.t.Fatalf("got reply %q, want *2", got)
 	}
 	c.bulk()
 	return c.bulk()
