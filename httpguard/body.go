@@ -16,7 +16,7 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 	}
 	var body []byte
 	var err error
-	if r.Body != nil { // only net/http's server promises one
+	if r.Body != nil { // may be nil unless the request came from an http.Server
 		body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	}
 	closed := errors.Is(err, http.ErrBodyReadAfterClose)
@@ -33,7 +33,7 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 	return body, again, nil
 }
 
-var errBodyConsumed = errors.New("the body has been read before")
+var errBodyConsumed = errors.New("httpguard: request body already consumed")
 
 // recoverConsumedBody reconstructs a body that outer middleware has already parsed
 // as a form. Otherwise all such requests would appear empty and therefore equal. It
@@ -49,7 +49,7 @@ func recoverConsumedBody(r *http.Request, wasOne bool, limit int64) ([]byte, err
 	return body, nil
 }
 
-// bodyProblem is what the client of r is told if its body could not be read.
+// bodyProblem returns the problem for an error from bufferBody.
 func bodyProblem(r *http.Request, err error) problem {
 	var tooLong *http.MaxBytesError
 	if errors.As(err, &tooLong) {
@@ -59,7 +59,7 @@ func bodyProblem(r *http.Request, err error) problem {
 		return misconfiguredProblem()
 	}
 	return problem{
-		status: http.StatusBadRequest, name: "body-unreadable", title: "The body could not be read",
-		detail: "The request's body ended early or was malformed. Nothing has been done; send it again.",
+		status: http.StatusBadRequest, name: "body-unreadable", title: "The request body could not be read",
+		detail: "The request body was truncated or malformed, so the request was not processed. Retry the request.",
 	}
 }

@@ -102,8 +102,8 @@ func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAt
 		adm.until = time.Now().Add(s.locker.Remaining(lockCtx, key))
 	case Admitted, Bypassed:
 		attempt.admission = admission{Refused, errHeldLocally, begun.Add(s.TTL + s.margin)}
-		// This process knows what it does itself, also where nobody can say what others do,
-		// or where that comes to be so while it works.
+		// Use a local lease to reject duplicates in this process if the lock is
+		// unavailable now or, with Renew, is lost while the handler runs.
 		switch {
 		case adm.Decision == Bypassed:
 			leaveOpen, lease = true, s.newLocalLease(key, attempt)

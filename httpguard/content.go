@@ -12,29 +12,31 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// content is what a body says. The same comes out however it was packed: in which order
-// the names of an object or a form came, what the boundary between the parts of an upload
-// was, how well it was compressed.
+// content is a normalized request body. It does not depend on the order of JSON
+// members or form fields, the multipart boundary, or the compression level.
 type content struct {
-	kind string // the media type; empty if there is none that can be read
-	text []byte // the body as it is compared
+	kind string // media type; empty if missing or malformed
+	text []byte // bytes to compare
 
-	// form is what text is, if not a body of this kind. It keeps fingerprints apart.
+	// form names the representation of text ("parts" or "bytes") if it is not
+	// the usual one for kind. It is hashed so that different representations
+	// cannot collide.
 	form string
 
-	// repacked: what was made of the body is not what it was compared by once, and
-	// records may have that fingerprint.
+	// repacked reports whether the fingerprint may differ from the legacy
+	// fingerprint of the raw body, which stored records may have.
 	repacked bool
 
-	// opaque: other bytes may say the same, and nobody here can tell.
+	// opaque reports whether the body could not be normalized, so that a body
+	// with different bytes may still be equivalent.
 	opaque bool
 }
 
 // normalizer converts request bodies to a form in which equivalent bodies are
 // equal.
 type normalizer struct {
-	scheme *fingerprint.Scheme // how texts are compared
-	depth  int                 // how many levels of parts within parts may still come
+	scheme *fingerprint.Scheme // normalizes JSON and Unicode text
+	depth  int                 // remaining levels of multipart nesting
 }
 
 // minJSONDepth is the JSON nesting depth that is accepted even if the scheme's
@@ -45,7 +47,7 @@ const minJSONDepth = 64
 // returns a [*fingerprint.InputError] for JSON that fails strict parsing.
 func (n normalizer) normalize(contentType, encoding string, body []byte) (content, error) {
 	kind, parameters, err := mime.ParseMediaType(contentType)
-	odd := errors.Is(err, mime.ErrInvalidMediaParameter) // as in "application/json; utf-8", once taken for no type
+	odd := errors.Is(err, mime.ErrInvalidMediaParameter) // e.g. "application/json; utf-8"; legacy fingerprints omit such a type
 	if err != nil && !odd {
 		kind = ""
 	}
@@ -54,8 +56,8 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 		return c, nil
 	}
 	if isJSON(kind) {
-		// Even if it is said to be compressed: middleware may have unpacked it, and left
-		// the header as it was.
+		// Try JSON regardless of Content-Encoding: outer middleware may have
+		// decompressed the body without removing the header.
 		limits := fingerprint.Limits{Bytes: len(body), Depth: max(minJSONDepth, n.scheme.Limits().Depth)}
 		canonical, err := n.scheme.Canonical(nil, body, limits)
 		switch {
@@ -63,7 +65,7 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 			c.text = canonical
 			return c, nil
 		case odd && encoding == "":
-			return content{text: body, opaque: true}, nil // the handler may take it all the same
+			return content{text: body, opaque: true}, nil // the handler may still accept it
 		case encoding == "":
 			return c, err
 		}
@@ -99,7 +101,7 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 }
 
 // normalizeDecompressed returns the content of a decompressed body. Compressed
-// bodies have never had to be strict JSON, so rejecting one is left to the handler.
+// bodies need not be strict JSON; rejecting one is left to the handler.
 func (n normalizer) normalizeDecompressed(contentType string, plain []byte) content {
 	c, err := n.normalize(contentType, "", plain)
 	if err != nil {
@@ -121,7 +123,7 @@ func (n normalizer) normalizeForm(body []byte) (text []byte, opaque bool) {
 		return body, true
 	}
 	normal := make(url.Values, len(values))
-	for _, name := range slices.Sorted(maps.Keys(values)) { // two may become one
+	for _, name := range slices.Sorted(maps.Keys(values)) { // sorted because normalization may merge names
 		for _, value := range values[name] {
 			normal.Add(n.normalizeText(name), n.normalizeText(value))
 		}

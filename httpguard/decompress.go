@@ -15,8 +15,8 @@ type decompressStatus uint8
 
 const (
 	decompressed  decompressStatus = iota
-	unreadable                     // it is damaged, too large, or in an encoding that is not known here
-	notCompressed                  // it is not encoded, whatever the header says
+	unreadable                     // corrupt, too large, or in an unsupported encoding
+	notCompressed                  // not compressed, despite Content-Encoding
 )
 
 // decompress reverses the encodings listed in a Content-Encoding header: gzip,
@@ -35,7 +35,7 @@ func decompress(encoding string, body []byte) ([]byte, decompressStatus) {
 			out, err = gzip.NewReader(in)
 		case "deflate":
 			if out, err = zlib.NewReader(in); err == zlib.ErrHeader {
-				in.Reset(body) // some clients leave out what is around it
+				in.Reset(body) // some clients omit the zlib wrapper
 				out, err = flate.NewReader(in), nil
 			}
 		default:
@@ -45,7 +45,7 @@ func decompress(encoding string, body []byte) ([]byte, decompressStatus) {
 			return nil, notCompressed
 		}
 		plain, err := io.ReadAll(io.LimitReader(out, int64(limit)+1))
-		if err != nil || in.Len() > 0 { // it is too much, or there is something behind it
+		if err != nil || in.Len() > 0 { // unread input means oversized output or trailing data
 			return nil, unreadable
 		}
 		body = plain

@@ -18,7 +18,7 @@ import (
 
 type userKey struct{}
 
-// login stands for authentication, which knows the user and comes first.
+// login is a stand-in for authentication middleware, which must run first.
 func login(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), userKey{}, "u1001")))
@@ -30,8 +30,9 @@ func user(r *http.Request) string {
 	return id
 }
 
-// Both in front of one handler: who sends a key gets the first answer again, who
-// sends none and clicks twice gets 429. It needs three Redis masters to run.
+// This example wraps one handler in both middlewares. A retry with a key
+// receives the original response, and a double click without a key receives
+// 429. It requires three Redis masters.
 func Example() {
 	locker, err := redlock.Dial([]string{"redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379"}, redlock.Config{})
 	if err != nil {
@@ -42,7 +43,7 @@ func Example() {
 		Principal: user,
 		Decided: func(r *http.Request, d httpguard.Decision, err error) {
 			if d == httpguard.Bypassed {
-				log.Print("unguarded: ", err) // and count it: somebody has to look at the lock
+				log.Print("unguarded: ", err) // also record a metric and alert on it
 			}
 		},
 	})
@@ -50,7 +51,7 @@ func Example() {
 		log.Fatal(err)
 	}
 
-	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{}) // one that is shared, in earnest
+	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{}) // use a shared store in production
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -121,16 +122,17 @@ func ExampleIdempotent() {
 	// 400 Bad Request
 }
 
-// A process has died after it had inserted an order and before it could say so. The
-// next retry asks the table, and repairs the record.
+// In this example, a handler crashes after inserting an order but before its
+// response is stored. On the next retry, the Reconciler finds the order and
+// supplies the response.
 func ExampleResponse_Result() {
-	orderByKey := map[string]string{"req-001": "o1001"} // the table of orders
+	orderByKey := map[string]string{"req-001": "o1001"} // stand-in for the orders table
 	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{
 		Reconciler: func(ctx context.Context, r idempotency.Record) (idempotency.Verdict, error) {
 			id, there := orderByKey[r.Key.Value]
 			if !there {
-				// Safe only since user and key are unique together in the table, which
-				// refuses the late writer, if there is one.
+				// This is safe only because a unique constraint on (user, key)
+				// rejects a stale write from the earlier attempt.
 				return idempotency.DidNotHappen(), nil
 			}
 			return idempotency.Happened(httpguard.Response{
@@ -164,33 +166,34 @@ func ExampleResponse_Result() {
 	// 201 /orders/o1001 o1001
 }
 
-// A handler knows better than its status what has happened.
+// This example reports the handler's effect explicitly where the status code
+// would be misleading.
 func ExampleRun_Means() {
 	reserve := func(context.Context) error { return nil }
 	commit := func(context.Context) error { return nil }
 	notify := func(context.Context) error { return nil }
 	_ = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		run := httpguard.RunOf(r.Context()) // nil without a key, which Means allows
+		run := httpguard.RunOf(r.Context()) // nil without a key; Means accepts a nil receiver
 		if err := reserve(r.Context()); err != nil {
-			run.Means(httpguard.NoEffect) // a retry may run at once
-			http.Error(w, "nothing was done", http.StatusServiceUnavailable)
+			run.Means(httpguard.NoEffect) // a retry may run immediately
+			http.Error(w, "reservation failed", http.StatusServiceUnavailable)
 			return
 		}
 		if err := commit(r.Context()); err != nil {
-			http.Error(w, "maybe", http.StatusInternalServerError) // Ambiguous, as every 5xx
+			http.Error(w, "order status unknown", http.StatusInternalServerError) // 5xx is Ambiguous by default
 			return
 		}
 		run.Means(httpguard.Final)
 		if err := notify(r.Context()); err != nil {
-			http.Error(w, "ordered, but nobody was told", http.StatusInternalServerError)
+			http.Error(w, "order placed, but notification failed", http.StatusInternalServerError)
 			return
 		}
 		w.WriteHeader(http.StatusCreated)
 	})
 }
 
-// Clients that have sent a request id with every request, the same with each retry, need not
-// change for a service that becomes idempotent.
+// If clients already send a request ID that stays the same across retries, it
+// can serve as the idempotency key without client changes.
 func ExampleIdempotentConfig_anotherHeader() {
 	guard, err := idempotency.New(memstore.New(nil), idempotency.Config{})
 	if err != nil {

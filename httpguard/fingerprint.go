@@ -7,18 +7,25 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// Fingerprint is what tells requests under one key apart by default: the method, the path,
-// the query, the type of the body, and what the body says, as far as its type tells.
+// Fingerprint returns a digest of r's method, path, query and media type and of
+// the normalized body, computed with s. By default, [Idempotent] uses it to
+// detect that a key was reused for a different request.
 //
-//   - JSON is compared by its value, a url-encoded form by its names and values, and an
-//     upload (multipart) part by part, in order, without the boundary between them.
-//   - What is compressed with gzip or deflate is unpacked first, as long as it becomes no
-//     more than 16 times as long, or 1 MiB.
-//   - The rest is compared by its bytes: other types, other encodings, and what is not what
-//     its type says, has more than 1000 parts or is too long once it is unpacked.
+// Bodies are compared as follows:
 //
-// Headers, such as those of a trace, don't count. The error, for JSON that is not strict and
-// not compressed, is a [*fingerprint.InputError].
+//   - JSON is compared by value, and URL-encoded forms by field names and
+//     values. Multipart bodies are compared part by part, in order, ignoring
+//     the boundary.
+//   - Bodies encoded with gzip or deflate are decompressed first, up to 1 MiB
+//     or 16 times the compressed size, whichever is larger.
+//   - Everything else is compared byte for byte: other media types and
+//     encodings, bodies that do not match their media type or exceed the
+//     decompression limit, and multipart content with more than 1,000 parts or
+//     nested more than four levels deep.
+//
+// Headers other than Content-Type and Content-Encoding are ignored. If an
+// uncompressed JSON body fails strict parsing, Fingerprint returns a
+// [*fingerprint.InputError].
 func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
 	contentType, encoding := r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding")
 	c, err := normalizer{s, maxLevels}.normalize(contentType, encoding, body)
@@ -44,15 +51,16 @@ func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerpri
 // fingerprintState passes data between Idempotent and Fingerprint. It is stored in
 // the request context because a user-supplied function may wrap Fingerprint.
 type fingerprintState struct {
-	asSent   bool // wanted is the fingerprint over the bytes as they came
-	repacked bool // there is one, and it is another
-	opaque   bool // other bytes may say the same
+	asSent   bool // input: compute the legacy fingerprint of the raw body
+	repacked bool // output: the legacy fingerprint may differ from the normalized one
+	opaque   bool // output: a body with different bytes may be equivalent
 }
 
 type fingerprintStateKey struct{}
 
-// fingerprints are those that a record of this request may have, and first the one that it
-// gets. opaque: the body of another may say the same although they differ.
+// fingerprints returns every fingerprint that an existing record of r may have.
+// The first is the one to store in a new record. If opaque is true, a request
+// with a different fingerprint may still be equivalent to r.
 func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []fingerprint.Print, opaque bool, err error) {
 	var state fingerprintState
 	r = r.WithContext(context.WithValue(r.Context(), fingerprintStateKey{}, &state))

@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// storable are headers that describe the result rather than this exchange.
+// storable is the set of headers stored by default. They describe the result
+// rather than a particular HTTP exchange.
 var storable = headerSet("Content-Type", "X-Content-Type-Options", "Content-Language", "Content-Encoding", "Content-Disposition",
 	"Content-Location", "Location", "Etag", "Last-Modified", "Link", "Vary")
 
-// unstorable are headers that are not shown a second time, whatever
-// IdempotentConfig.StoreHeaders says: they belong to one connection, one moment, one trace or
-// one login.
+// unstorable is the set of headers that are never replayed, even if listed in
+// IdempotentConfig.StoreHeaders, because they are specific to a connection,
+// time, trace or session.
 var unstorable = headerSet("Set-Cookie", "Set-Cookie2", "Authorization", "Authentication-Info", "Www-Authenticate",
 	"Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
 	"Date", "Age", "Server", "Content-Length",
@@ -27,9 +28,9 @@ func headerSet(names ...string) map[string]bool {
 	return set
 }
 
-// storedHeader is what of a response's headers is stored: those that may be and
-// that the handler has made different from before, when middleware further out had
-// set its own, which does so again.
+// storedHeader returns the headers in after that may be stored and that differ
+// from before. Unchanged headers came from outer middleware, which sets them
+// again on a replay.
 func storedHeader(before, after http.Header, listed map[string]bool) http.Header {
 	named := map[string]bool{}
 	for _, line := range after["Connection"] {

@@ -17,32 +17,39 @@ const (
 	degradedHeader = "Idempotency-Degraded"
 )
 
-// Idempotent is a middleware that runs a request with an Idempotency-Key once, and
-// answers each retry with what came of it. It is aligned with
-// draft-ietf-httpapi-idempotency-key-header-09, which is a draft and no RFC yet, and
-// with RFC 9457 in its own answers.
+// Idempotent returns middleware that executes a request with an Idempotency-Key
+// header once and replays the stored response to retries. It follows
+// draft-ietf-httpapi-idempotency-key-header-09, which is not yet an RFC, and
+// reports errors to clients as RFC 9457 problem details. Requests without a key
+// pass through unchanged unless cfg.Required is set.
 //
-// The handler's answer is kept back until it is stored, so that whatever a client
-// has seen can be replayed. What is flushed therefore waits as well, and nothing can be
-// hijacked; requests without a key are passed on as they are.
+// The handler's response, up to cfg.MaxResponse bytes, is buffered until it has
+// been stored, so that a response seen by a client can be replayed. Flushing
+// does not send it earlier, and the connection cannot be hijacked. The status
+// code determines whether the response is stored; see [EffectOf].
 //
-// A client that hangs up does not stop the handler. Its context ends after the guard's
-// ExecTimeout, and with [idempotency.ErrLeaseLost] as cause when the lease is lost.
-// A handler that returns then without having answered is taken to be ambiguous.
+// A client disconnect does not cancel the handler's context. The context is
+// canceled after the guard's ExecTimeout, or with cause
+// [idempotency.ErrLeaseLost] if the lease is lost. If the handler then returns
+// without writing a response, its effect is [Ambiguous]. If the handler panics,
+// the outcome is recorded as unknown and the panic propagates.
 //
-// A panic goes on after the record has been marked. What answers mean: [EffectOf].
+// Authentication and authorization must run before this middleware, so that a
+// caller who has lost access cannot obtain a replay. Compression middleware
+// must also wrap it. Middleware that reads the request body must run after it.
+// A request whose body was already consumed is rejected with status 500, with
+// two exceptions: a parsed URL-encoded form is reconstructed, and a body of
+// unknown length may be treated as empty.
 //
-// Authentication and authorization come before it, so that nobody is shown an answer
-// who may not see it any more; so does compression. What reads bodies comes behind it:
-// one that has been read before is refused with 500, save a form with a url-encoded
-// body, and one of unknown length, which passes for empty. The error names the field of cfg that is not valid and what would be right.
+// Idempotent returns an error if guard is nil or cfg is invalid. The error
+// names the invalid field and the accepted values.
 func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handler) http.Handler, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	if guard == nil {
-		return nil, errors.New("guard is nil: want one of idempotency.New")
+		return nil, errors.New("httpguard: guard is nil: create one with idempotency.New")
 	}
 	i := &idempotent{IdempotentConfig: cfg, guard: guard, listed: headerSet(cfg.StoreHeaders...)}
 	return func(next http.Handler) http.Handler {
@@ -53,7 +60,7 @@ func Idempotent(guard *idempotency.Guard, cfg IdempotentConfig) (func(http.Handl
 type idempotent struct {
 	IdempotentConfig
 	guard  *idempotency.Guard
-	listed map[string]bool // StoreHeaders
+	listed map[string]bool // set of StoreHeaders
 }
 
 func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
@@ -68,7 +75,7 @@ func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	}
 	value, err := parseKey(lines, i.StrictSyntax)
 	if err == nil && i.KeyPattern != nil && !i.KeyPattern.MatchString(value) {
-		err = fmt.Errorf("it does not match %s", i.KeyPattern)
+		err = fmt.Errorf("the key must match the pattern %s", i.KeyPattern)
 	}
 	if err != nil {
 		i.keyInvalidProblem(err).write(w, i.DocsURL)
@@ -141,7 +148,8 @@ func (i *idempotent) runOrReplay(w http.ResponseWriter, r *http.Request, request
 func (i *idempotent) classifyResponse(ctx context.Context, run *Run, rec *recorder) (idempotency.Result, error) {
 	effect := run.effect
 	if rec.status == 0 && ctx.Err() != nil {
-		// It has given up, which is no success although net/http would say 200.
+		// The handler was canceled before responding. The implicit 200 of
+		// net/http would wrongly report success.
 		i.outcomeUnknownProblem("", 0).write(rec, i.DocsURL)
 		if effect == Final || effect == 0 {
 			effect = Ambiguous
@@ -155,12 +163,12 @@ func (i *idempotent) classifyResponse(ctx context.Context, run *Run, rec *record
 	case Final:
 		return i.encodeResponse(rec), nil
 	case NoEffect:
-		return idempotency.Result{}, idempotency.NoEffect(fmt.Errorf("answered %d", rec.status))
+		return idempotency.Result{}, idempotency.NoEffect(fmt.Errorf("httpguard: response status %d", rec.status))
 	}
 	if cause := context.Cause(ctx); cause != nil {
-		return idempotency.Result{}, fmt.Errorf("answered %d: %w", rec.status, cause)
+		return idempotency.Result{}, fmt.Errorf("httpguard: response status %d: %w", rec.status, cause)
 	}
-	return idempotency.Result{}, fmt.Errorf("answered %d", rec.status)
+	return idempotency.Result{}, fmt.Errorf("httpguard: response status %d", rec.status)
 }
 
 // encodeResponse returns the recorded response in its stored form, or a tombstone
@@ -168,7 +176,7 @@ func (i *idempotent) classifyResponse(ctx context.Context, run *Run, rec *record
 func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
 	response, complete := rec.response(i.listed)
 	if i.Redact != nil {
-		response.Body = bytes.Clone(response.Body) // the client gets what the handler wrote
+		response.Body = bytes.Clone(response.Body) // Redact must not alter the first client's response
 		i.Redact(&response)
 	}
 	result := response.Result()
@@ -184,7 +192,7 @@ func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
 	return result
 }
 
-// replay answers with what is stored.
+// replay writes the stored response to w.
 func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, result idempotency.Result) {
 	response, err := decodeResponse(result)
 	if err != nil {
@@ -197,14 +205,15 @@ func (i *idempotent) replay(w http.ResponseWriter, r *http.Request, result idemp
 			return
 		}
 	}
-	// What a Reconciler or a transaction of the handler's has stored was not looked at.
+	// Filter the headers again: responses stored by a Reconciler or by the
+	// handler's own transaction have not been filtered.
 	length, flushed := response.Header["Content-Length"], response.Header["Transfer-Encoding"] != nil
 	if response.Header = storedHeader(nil, response.Header, i.listed); length != nil {
 		response.Header["Content-Length"] = length
 	}
 	w.Header().Set(replayedHeader, "true")
-	response.Send(w) // the client may have gone
-	if flushed {     // then the server adds no length, as it did not the first time
+	response.Send(w) // ignore the error: the client may have disconnected
+	if flushed {     // omit Content-Length, as the original response did
 		http.NewResponseController(w).Flush()
 	}
 }

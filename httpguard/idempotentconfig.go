@@ -10,128 +10,166 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// IdempotentConfig says whose keys Idempotent takes, which requests are the same,
-// and what is stored of an answer. All but Principal may be left out.
+// IdempotentConfig configures [Idempotent]. Only Principal is required.
 type IdempotentConfig struct {
-	// Principal is who sends a request: an id that authentication, which comes
-	// before, has put into the request's context. Two of them never meet, even with
-	// the same key. Empty means nobody, and the answer is 403.
+	// Principal returns the ID of the authenticated caller, typically from the
+	// request context. Keys are scoped to the principal, so different callers
+	// never share a record. If Principal returns "", the request is rejected
+	// with status 403.
 	Principal func(*http.Request) string
 
-	// Operation is what is asked for, and part of the key: the same key for two
-	// operations is two intents. nil means the method and the path, as in "POST
-	// /orders". It also labels what idempotency.Trace is told; where paths contain
-	// ids, r.Pattern makes a better label.
+	// Operation returns the name of the requested operation. Keys are scoped to
+	// this name, so the same key can be used independently for two operations.
+	// If nil, the name is the method and path, as in "POST /orders".
+	//
+	// The name also labels [idempotency.Trace] events. If paths contain IDs,
+	// [http.Request.Pattern] is a better label.
 	Operation func(*http.Request) string
 
-	// Methods are those that take a key; nil means POST and PATCH. Others pass.
+	// Methods lists the HTTP methods to guard. Requests with other methods pass
+	// through. Safe methods such as GET are not allowed. If nil, POST and PATCH
+	// are guarded.
 	Methods []string
 
-	// KeyHeader is the header that has the key, for an API whose clients send another than
-	// Idempotency-Key, which is what empty means.
+	// KeyHeader is the name of the request header that carries the idempotency
+	// key. If empty, "Idempotency-Key" is used.
 	KeyHeader string
 
-	// Required refuses requests without a key. Otherwise they pass, unguarded.
+	// Required rejects requests that have no key with status 400. If false,
+	// they reach the handler unguarded.
 	Required bool
 
-	// StrictSyntax takes only keys in quotes, which is what the draft says. Otherwise
-	// a key without them is the same key.
+	// StrictSyntax accepts only quoted keys, as the IETF draft requires. If
+	// false, the quoted and unquoted forms of a key are equivalent.
 	StrictSyntax bool
 
-	// KeyPattern is what a key, without quotes, must match, such as ^.{16,}$: ^ and $
-	// make it the whole key. nil means any of 1 to 255 printable characters. Whoever
-	// accepts short keys has users who use them twice.
+	// KeyPattern is an optional pattern that keys must match after unquoting.
+	// Anchor it to match the whole key. For example, ^.{16,}$ rejects short
+	// keys, which clients are likely to reuse by accident. If nil, any key of 1
+	// to 255 printable ASCII characters is accepted.
 	KeyPattern *regexp.Regexp
 
-	// Fingerprint tells requests under one key apart; nil means [Fingerprint]. It is
-	// called for each of Schemes, with the request as it came and its body, and again if
-	// records may have a fingerprint that Fingerprint made otherwise before. An error is
-	// the client's fault and answered 400.
+	// Fingerprint computes the digest used to detect that a key was reused for
+	// a different request. If it returns an error, the request is rejected with
+	// status 400. If nil, the package's [Fingerprint] function is used.
+	//
+	// It is called with the original request and its body once for each of
+	// Schemes. If it wraps the package's function, it may be called a second
+	// time per scheme to compute the legacy fingerprint of the raw body; see
+	// Upgrading.
 	Fingerprint func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error)
 
-	// Schemes make fingerprints: the first those that are stored, and all of them
-	// those that stored ones may equal, which is how a version is replaced: behind the old
-	// one first, and before it when all instances have it. nil means one of
-	// fingerprint.Config{}.
+	// Schemes lists the fingerprint schemes. New records use the first; an
+	// existing record may match any. If nil, one scheme with the zero
+	// [fingerprint.Config] is used.
+	//
+	// To treat different Unicode representations of a character such as é as
+	// equal, use a scheme with [fingerprint.Config.Normalize] set and a new
+	// Version.
+	//
+	// To change schemes, deploy {old, new} to every instance, then deploy {new,
+	// old}. An instance that lacks a record's scheme rejects retries as
+	// mismatches.
 	Schemes []*fingerprint.Scheme
 
-	// Upgrading is for as long as instances run beside this one that were built when forms,
-	// uploads and compressed bodies were still compared by their bytes: they would take a
-	// retry of what this one has begun for another request. While it is set, a retry has to
-	// have the same bytes here too.
+	// Upgrading stores legacy fingerprints, which cover the raw bytes of forms,
+	// multipart uploads and compressed bodies. Set it while the store is shared
+	// with older instances that compare such bodies byte for byte; otherwise
+	// they reject retries of this instance's requests as mismatches. While it
+	// is set, this instance also requires retries of such bodies to be
+	// byte-identical.
 	Upgrading bool
 
-	// Decide is what an answer with this status means; nil means [EffectOf].
-	// What the handler says itself (see [Run.Means]) comes first.
+	// Decide maps the handler's status code to an [Effect]. A call to
+	// [Run.Means] takes precedence. If nil, [EffectOf] is used.
 	Decide func(status int) Effect
 
-	// Statuses are those of the IETF draft or of an older custom.
+	// Statuses selects the status codes for in-progress, unknown-outcome and
+	// mismatched requests. The default is [Draft].
 	Statuses Statuses
 
-	// StatusURL is where the state of what r asks for can be seen, for a client that
-	// finds it in progress; nil means nowhere.
+	// StatusURL returns a URL where the client can check the status of the
+	// operation. It is sent as the Location header when a retry finds the
+	// operation in progress or its outcome unknown. If nil, the header is
+	// omitted.
 	StatusURL func(r *http.Request, k idempotency.Key) string
 
-	// Current makes the answer that is shown of the one that is stored: for an API
-	// whose contract says that a retry shows the order as it is now. Its error is
-	// answered 503. nil means that the stored one is shown, byte for byte.
+	// Current returns the response to replay in place of the stored one. Use it
+	// if retries must show the current state of a resource. If it returns an
+	// error, the client receives status 503. If nil, the stored response is
+	// replayed byte for byte.
 	Current func(r *http.Request, stored Response) (Response, error)
 
-	// RunDegraded runs handlers also while the store gives no answer, with
-	// Run.Degraded set and Idempotency-Degraded: true in the answer. It is for
-	// handlers that a unique key in the database keeps from doing anything twice.
-	// Otherwise the answer is 503 then, and nothing runs.
+	// RunDegraded runs the handler even if the store is unavailable. In that
+	// case Run.Degraded is true and the response has the header
+	// "Idempotency-Degraded: true". Use it only if a unique constraint in the
+	// database prevents duplicate effects. If false, such requests are rejected
+	// with status 503.
 	RunDegraded bool
 
-	// StrictPersist answers 503 where a handler has run and its answer could not be
-	// stored, unless it was longer than MaxResponse and has gone out already.
-	// Otherwise the client gets that answer, and a retry finds the key in progress until
-	// its lease ends and the Reconciler is asked. It cannot be combined with
-	// RunDegraded.
+	// StrictPersist replaces the handler's response with status 503 if storing
+	// it fails, unless it exceeded MaxResponse and was already sent. If false,
+	// the client receives the handler's response. Either way, retries find the
+	// key in progress until the lease expires, after which the Reconciler is
+	// called.
+	//
+	// StrictPersist cannot be combined with RunDegraded.
 	StrictPersist bool
 
-	// MaxBody is how many bytes a request's body may have; 0 means 1 MiB. More is
-	// answered 413.
+	// MaxBody is the maximum size of a request body in bytes. Larger requests
+	// are rejected with status 413. If zero, the limit is 1 MiB.
 	MaxBody int64
 
-	// MaxResponse is how many bytes of an answer are stored, headers included; 0 means
-	// 1 MiB, as in the guard's Config, which should have the same. Of a longer one the client gets all, as it is
-	// written, and a retry is told that it has been done and where (Location).
+	// MaxResponse is the maximum size of a stored response in bytes, including
+	// headers. It should equal the guard's [idempotency.Config.MaxResponse]. If
+	// zero, the limit is 1 MiB.
+	//
+	// A larger response is streamed to the first client in full. Retries
+	// receive a replay-unavailable problem (status 409) with the original
+	// Location header.
 	MaxResponse int64
 
-	// StoreHeaders are headers to store besides those that describe the result:
-	// Content-Type, -Language, -Encoding, -Disposition and -Location,
-	// X-Content-Type-Options, Location, ETag, Last-Modified, Link, Vary. What belongs to a connection, a moment, a trace or a
-	// login is never stored, though it is listed: Set-Cookie, Date and the like.
+	// StoreHeaders lists additional response headers to store and replay. The
+	// following are stored by default: Content-Type, Content-Language,
+	// Content-Encoding, Content-Disposition, Content-Location,
+	// X-Content-Type-Options, Location, ETag, Last-Modified, Link and Vary.
+	// Headers specific to a connection, time, trace or session, such as Date
+	// and Set-Cookie, are never stored, even if listed.
 	StoreHeaders []string
 
-	// Redact takes out of an answer what must not be stored, such as the number of a
-	// card. The first client still gets it, retries do not. nil means that nothing is
-	// taken out. What is stored can also be sealed: idempotency.Config.Seal.
+	// Redact, if non-nil, removes sensitive data such as card numbers from a
+	// response before it is stored. The first client receives the original
+	// response; retries receive the redacted one. To encrypt stored responses,
+	// see [idempotency.Config.Seal].
 	Redact func(*Response)
 
-	// DocsURL is the page that the types of problems are on, each under its name;
-	// empty means this project's.
+	// DocsURL is the absolute URL of the page that documents problem types. A
+	// problem's type is this URL with the problem name as its fragment. If
+	// empty, this project's docs/http.md is used.
 	DocsURL string
 }
 
-// Statuses is which statuses a client gets that meets its own key.
+// Statuses selects the HTTP status codes for in-progress, unknown-outcome and
+// mismatched requests.
 type Statuses uint8
 
 const (
-	// Draft has those of draft-ietf-httpapi-idempotency-key-header, which is at -09: 409 in
-	// progress, 422 for a key that was used for another request.
+	// Draft follows draft-ietf-httpapi-idempotency-key-header-09: 409 if the
+	// operation is in progress or its outcome is unknown, and 422 if the key
+	// was used for a different request.
 	Draft Statuses = iota
 
-	// Accepted has 202 in progress, with the StatusURL, and 409 for a key that was
-	// used for another request.
+	// Accepted follows an older convention: 202, with the StatusURL as
+	// Location, if the operation is in progress or its outcome is unknown, and
+	// 409 if the key was used for a different request.
 	Accepted
 
-	// Draft07 is Draft, by the name that it had when the draft was at -07.
+	// Draft07 is an alias for [Draft], named after revision 07 of the IETF
+	// draft.
 	Draft07 = Draft
 )
 
-// withDefaults is c with its defaults, or what is wrong with it.
+// withDefaults returns c with defaults applied, or an error if c is invalid.
 func (c IdempotentConfig) withDefaults() (IdempotentConfig, error) {
 	if c.Operation == nil {
 		c.Operation = func(r *http.Request) string { return r.Method + " " + r.URL.EscapedPath() }
@@ -163,33 +201,33 @@ func (c IdempotentConfig) withDefaults() (IdempotentConfig, error) {
 	}
 	var err error
 	if c.KeyHeader, err = resolveKeyHeader(c.KeyHeader); err != nil {
-		return c, fmt.Errorf("IdempotentConfig.%w", err)
+		return c, fmt.Errorf("httpguard: IdempotentConfig.%w", err)
 	}
 	if c.DocsURL, err = resolveDocsURL(c.DocsURL); err != nil {
-		return c, fmt.Errorf("IdempotentConfig.%w", err)
+		return c, fmt.Errorf("httpguard: IdempotentConfig.%w", err)
 	}
 	return c, c.validate()
 }
 
-// validate says what is wrong with a config, defaults filled in.
+// validate returns an error if c is invalid. Defaults must already be applied.
 func (c IdempotentConfig) validate() error {
 	switch {
 	case c.Principal == nil:
-		return errors.New("IdempotentConfig.Principal is nil: want who sends a request, as one user's key must not get another's answer")
+		return errors.New("httpguard: IdempotentConfig.Principal is nil: want a function that identifies the caller, so that users cannot receive each other's responses")
 	case c.Statuses > Accepted:
-		return fmt.Errorf("IdempotentConfig.Statuses is %d: want Draft or Accepted", c.Statuses)
+		return fmt.Errorf("httpguard: IdempotentConfig.Statuses is %d: want Draft or Accepted", c.Statuses)
 	case c.RunDegraded && c.StrictPersist:
-		return errors.New("IdempotentConfig.RunDegraded and StrictPersist are set: want one, as what runs without the store is not stored")
+		return errors.New("httpguard: IdempotentConfig.RunDegraded and StrictPersist cannot both be set: responses cannot be stored while the store is unavailable")
 	case c.MaxBody < 0:
-		return fmt.Errorf("IdempotentConfig.MaxBody is %d: want a number of bytes above 0, such as 1048576", c.MaxBody)
+		return fmt.Errorf("httpguard: IdempotentConfig.MaxBody is %d: want a positive size in bytes, or 0 for the default", c.MaxBody)
 	case c.MaxResponse < 0:
-		return fmt.Errorf("IdempotentConfig.MaxResponse is %d: want a number of bytes above 0, such as 1048576", c.MaxResponse)
+		return fmt.Errorf("httpguard: IdempotentConfig.MaxResponse is %d: want a positive size in bytes, or 0 for the default", c.MaxResponse)
 	case len(c.Schemes) == 0:
-		return errors.New("IdempotentConfig.Schemes is empty: want nil for the default, or a scheme")
+		return errors.New("httpguard: IdempotentConfig.Schemes is empty: want at least one scheme, or nil for the default")
 	}
 	for _, method := range c.Methods {
 		if isSafeMethod(method) {
-			return fmt.Errorf("IdempotentConfig.Methods has %s: want methods that change something", method)
+			return fmt.Errorf("httpguard: IdempotentConfig.Methods contains the safe method %s: want only methods that modify state, such as POST", method)
 		}
 	}
 	return nil

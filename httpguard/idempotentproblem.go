@@ -22,12 +22,12 @@ func (i *idempotent) problemForError(r *http.Request, k idempotency.Key, result 
 	case errors.Is(err, idempotency.ErrMismatch):
 		return i.mismatchProblem()
 	case errors.Is(err, idempotency.ErrNotReplayable):
-		tombstone, _ := decodeResponse(result) // without one there is no Location
+		tombstone, _ := decodeResponse(result) // on error, omit Location
 		return replayUnavailableProblem(tombstone.Header.Get("Location"))
 	case errors.Is(err, idempotency.ErrInvalid):
 		return misconfiguredProblem()
 	}
-	return storeUnavailableProblem() // or the client has gone, and nobody reads this
+	return storeUnavailableProblem() // also reached if the client disconnected
 }
 
 // selectStatus returns the status code for the configured Statuses preset.
@@ -41,7 +41,7 @@ func (i *idempotent) selectStatus(draft, accepted int) int {
 func (i *idempotent) inProgressProblem(location string, after time.Duration) problem {
 	return problem{
 		status: i.selectStatus(http.StatusConflict, http.StatusAccepted), name: "in-progress", title: "The request is in progress",
-		detail:     "The same request is being worked on. Send it again later, with the same key, for its result.",
+		detail:     "The original request is still being processed. Retry later with the same key to get its result.",
 		retryAfter: max(after, time.Second), location: location,
 	}
 }
@@ -49,17 +49,17 @@ func (i *idempotent) inProgressProblem(location string, after time.Duration) pro
 func (i *idempotent) outcomeUnknownProblem(location string, after time.Duration) problem {
 	return problem{
 		status: i.selectStatus(http.StatusConflict, http.StatusAccepted), name: "outcome-unknown", title: "The outcome is not known yet",
-		detail: "An earlier attempt may or may not have succeeded. Send the request again later, with the same key; " +
-			"do not send it with another.",
+		detail: "An earlier attempt may or may not have succeeded. Retry later with the same key. " +
+			"Do not use a new key, because the operation could be executed twice.",
 		retryAfter: max(after, time.Second), location: location,
 	}
 }
 
 func (i *idempotent) mismatchProblem() problem {
 	return problem{
-		status: i.selectStatus(http.StatusUnprocessableEntity, http.StatusConflict), name: "mismatch", title: "The key was used for another request",
-		detail: "This " + i.KeyHeader + " has been used for a request that differs. If this was to be a retry of that, " +
-			"send it as it was: with another key it may be done twice. Only a new request takes a key of its own.",
+		status: i.selectStatus(http.StatusUnprocessableEntity, http.StatusConflict), name: "mismatch", title: "The key was used for a different request",
+		detail: "This " + i.KeyHeader + " was already used for a different request. To retry, resend the original request unchanged. " +
+			"Use a new key only for a new operation; otherwise the operation could be executed twice.",
 	}
 }
 
@@ -69,55 +69,55 @@ func (i *idempotent) mismatchProblem() problem {
 func (i *idempotent) notComparableProblem() problem {
 	return problem{
 		status: i.selectStatus(http.StatusUnprocessableEntity, http.StatusConflict), name: "not-comparable",
-		title: "The body differs from the one that the key came with",
-		detail: "This " + i.KeyHeader + " has come with other bytes, and whether they say the same cannot be told from this type " +
-			"or encoding. If it is a retry, send the very bytes that were sent first, and do not change the key: it may be done twice.",
+		title: "The key was used with a different body",
+		detail: "This " + i.KeyHeader + " was already used with a different body, and the server cannot determine whether the two are equivalent " +
+			"for this content type or encoding. To retry, resend the original bytes with the same key. A new key could execute the operation twice.",
 	}
 }
 
 func (i *idempotent) keyMissingProblem() problem {
 	return problem{
 		status: http.StatusBadRequest, name: "key-missing", title: i.KeyHeader + " is missing",
-		detail: "This request needs the header " + i.KeyHeader + ": a fresh one for each request, and the same for each retry of it.",
+		detail: "This request requires the " + i.KeyHeader + " header. Use a new key for each operation and the same key for its retries.",
 	}
 }
 
 func (i *idempotent) keyInvalidProblem(why error) problem {
 	return problem{
-		status: http.StatusBadRequest, name: "key-invalid", title: i.KeyHeader + " cannot be used",
-		detail: "The " + i.KeyHeader + " cannot be used: " + why.Error() + ".",
+		status: http.StatusBadRequest, name: "key-invalid", title: i.KeyHeader + " is invalid",
+		detail: "The " + i.KeyHeader + " header is invalid: " + why.Error() + ".",
 	}
 }
 
 func notCanonicalProblem(err error) problem {
 	p := problem{
-		status: http.StatusBadRequest, name: "not-canonical", title: "The body is ambiguous or invalid",
-		detail: "The body is not what its type says, or two readers may understand it differently. Do not send it again as it is.",
+		status: http.StatusBadRequest, name: "not-canonical", title: "The request body is ambiguous or invalid",
+		detail: "The request body is invalid for its content type or can be parsed in more than one way. Correct it before retrying.",
 	}
 	var where *fingerprint.InputError
 	if errors.As(err, &where) {
-		p.detail += " At " + where.Error() + "."
+		p.detail += " Cause: " + where.Error() + "."
 	}
 	return p
 }
 
 func storeUnavailableProblem() problem {
 	return problem{
-		status: http.StatusServiceUnavailable, name: "store-unavailable", title: "Requests with a key cannot be taken now",
-		detail: "Nothing has been done by this request. Send it again later, with the same key.", retryAfter: time.Second,
+		status: http.StatusServiceUnavailable, name: "store-unavailable", title: "The idempotency store is unavailable",
+		detail: "This attempt was not processed. Retry later with the same key.", retryAfter: time.Second,
 	}
 }
 
 func notStoredProblem() problem {
 	p := storeUnavailableProblem()
-	p.detail = "The request may have been carried out, and its result could not be kept. Send it again later, with the same key."
+	p.detail = "The request may have been processed, but its result could not be stored. Retry later with the same key."
 	return p
 }
 
 func replayUnavailableProblem(location string) problem {
 	return problem{
-		status: http.StatusConflict, name: "replay-unavailable", title: "Done, but the answer cannot be repeated",
-		detail:   "The request has been carried out, and its answer was not kept. Do not send it again.",
+		status: http.StatusConflict, name: "replay-unavailable", title: "The original response is unavailable",
+		detail:   "The request was already processed, but its response cannot be replayed. Do not retry.",
 		location: location,
 	}
 }
@@ -125,6 +125,6 @@ func replayUnavailableProblem(location string) problem {
 func misconfiguredProblem() problem {
 	return problem{
 		status: http.StatusInternalServerError, name: "misconfigured", title: "The service is misconfigured",
-		detail: "The server could not build a key for this request. Nothing has been done.",
+		detail: "The server cannot check this request for duplicates because of a configuration error. The request was not processed.",
 	}
 }

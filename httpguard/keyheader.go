@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// standardHeader is the header of draft-ietf-httpapi-idempotency-key-header.
+// standardHeader is the header defined by
+// draft-ietf-httpapi-idempotency-key-header.
 const standardHeader = "Idempotency-Key"
 
 // resolveKeyHeader validates name and returns its canonical form, or the standard
@@ -18,22 +19,23 @@ func resolveKeyHeader(name string) (string, error) {
 		return standardHeader, nil
 	}
 	if !headerName.MatchString(name) {
-		return "", fmt.Errorf("KeyHeader is %q: want the name of a header, such as X-Request-Id", name)
+		return "", fmt.Errorf("KeyHeader is %q: want a valid header name, such as X-Request-Id", name)
 	}
 	return http.CanonicalHeaderKey(name), nil
 }
 
-// headerName is a token of RFC 9110, section 5.6.2.
+// headerName matches a token as defined in RFC 9110, section 5.6.2.
 var headerName = regexp.MustCompile("^[0-9A-Za-z!#$%&'*+.^_`|~-]+$")
 
 const maxKey = 255 // bytes, without quotes
 
-// parseKey is the key that the lines of its header have. The draft wants a
-// String of RFC 9651, "in quotes"; most clients send the bare key, and unless
-// strict is set that is the same key. The error is for the client.
+// parseKey returns the idempotency key in the given header values. The IETF
+// draft requires a quoted String (RFC 9651), but most clients omit the quotes,
+// so both forms are accepted unless strict is set. The error text is sent to
+// the client.
 func parseKey(lines []string, strict bool) (string, error) {
 	if len(lines) != 1 {
-		return "", fmt.Errorf("it is there %d times: want it once", len(lines))
+		return "", fmt.Errorf("it must appear exactly once, but appears %d times", len(lines))
 	}
 	text := strings.Trim(lines[0], " \t")
 	var key, rest string
@@ -41,7 +43,7 @@ func parseKey(lines []string, strict bool) (string, error) {
 	if strings.HasPrefix(text, `"`) {
 		key, rest, err = parseQuotedKey(text)
 	} else if strict {
-		err = errors.New(`it is not in quotes: want a string such as "8e03978e-40d5-43dd-bc93-6894a57f9324"`)
+		err = errors.New(`the key must be enclosed in double quotes, as in "8e03978e-40d5-43dd-bc93-6894a57f9324"`)
 	} else {
 		key, rest, err = parseUnquotedKey(text)
 	}
@@ -49,17 +51,18 @@ func parseKey(lines []string, strict bool) (string, error) {
 	case err != nil:
 		return "", err
 	case !parameters.MatchString(rest):
-		return "", errors.New("what follows the key is no parameter: want the key alone, or with parameters such as ;v=1")
+		return "", errors.New("the key may be followed only by parameters, such as ;v=1")
 	case key == "":
-		return "", errors.New("it is empty")
+		return "", errors.New("the key is empty")
 	case len(key) > maxKey:
-		return "", fmt.Errorf("it has %d bytes: at most %d are allowed", len(key), maxKey)
+		return "", fmt.Errorf("the key is %d bytes long, but the limit is %d", len(key), maxKey)
 	}
 	return key, nil
 }
 
-// parameters are those of RFC 9651, section 4.2.3.2. The draft defines none, and who gets
-// some that it does not know ignores them, so that others can be defined later.
+// parameters matches a parameter list (RFC 9651, section 4.2.3.2). The IETF
+// draft defines no parameters; unknown ones are ignored for forward
+// compatibility.
 var parameters = regexp.MustCompile(`^(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:` + strings.Join([]string{
 	`-?[0-9]{1,12}\.[0-9]{1,3}`, `@?-?[0-9]{1,15}`, // Decimal; Integer and Date
 	`"(?:[ !#-\[\]-~]|\\["\\])*"`, `%"(?:[ !#$&-~]|%[0-9a-f]{2})*"`, // String and Display String
@@ -74,7 +77,7 @@ func parseUnquotedKey(text string) (key, rest string, err error) {
 		case c == ';':
 			return text[:i], text[i:], nil
 		case c <= ' ' || c > '~' || strings.IndexByte(`",\`, c) >= 0:
-			return "", "", fmt.Errorf("%q at byte %d is not allowed without quotes", rune(c), i)
+			return "", "", fmt.Errorf("character %q at offset %d is not allowed in an unquoted key", rune(c), i)
 		}
 	}
 	return text, "", nil
@@ -90,11 +93,11 @@ func parseQuotedKey(text string) (key, rest string, err error) {
 			return b.String(), text[i+1:], nil
 		case c == '\\':
 			if i++; i == len(text) || text[i] != '"' && text[i] != '\\' {
-				return "", "", errors.New(`a backslash stands before neither a quote nor another: want \" or \\`)
+				return "", "", errors.New(`a backslash must be followed by a double quote or another backslash`)
 			}
 			b.WriteByte(text[i])
 		case c < ' ' || c > '~':
-			return "", "", fmt.Errorf("%q at byte %d is not allowed: want printable ASCII", rune(c), i)
+			return "", "", fmt.Errorf("character %q at offset %d is not printable ASCII", rune(c), i)
 		default:
 			b.WriteByte(c)
 		}

@@ -9,37 +9,45 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Locker is the lock that SubmitOnce stands on. [Quorum] makes one of a
-// [redlock.Locker]; whatever else is put here is shared by all instances of the
-// service, as a guard in one process does not see what comes to another. Its methods
-// are called concurrently, and return soon after their ctx has ended.
+// A Locker provides the locks used by [SubmitOnce]. [Quorum] adapts a
+// [redlock.Locker] to this interface.
+//
+// An implementation must share its locks among all instances of the service, or
+// duplicates sent to different instances go undetected. Its methods must be
+// safe for concurrent use and return promptly when ctx is done.
 type Locker interface {
-	// WithTTL is the same lock with leases of this ttl, or why it cannot be.
+	// WithTTL returns a Locker for the same locks whose leases last for ttl. It
+	// returns an error if ttl is not supported.
 	WithTTL(ttl time.Duration) (Locker, error)
 
-	// TryAcquire tries to hold key, and does not wait for another's lease to end. Its ctx
-	// ends after the TTL, and not with a client. The error is redlock.ErrHeld, by errors.Is, if another holds it, and
-	// only then: it is what refuses a request.
+	// TryAcquire attempts to lock key without waiting for the current holder.
+	// The error must match [redlock.ErrHeld] if and only if the key is already
+	// held, because that error marks the request as a duplicate. The context
+	// expires after the TTL and is not canceled when the HTTP client
+	// disconnects.
 	TryAcquire(ctx context.Context, key string) (Lease, error)
 
-	// Remaining is how long the lease that holds key has left, 0 if none does or
-	// nobody knows. It is for telling people when to come back.
+	// Remaining returns the time until the lease on key expires, or zero if key
+	// is not held or the time is unknown. It is used for the Retry-After
+	// header.
 	Remaining(ctx context.Context, key string) time.Duration
 }
 
-// Lease is what TryAcquire has won, and [redlock.Lease] is one.
+// A Lease is a lock acquired by [Locker.TryAcquire]. [*redlock.Lease]
+// implements it.
 type Lease interface {
 	// KeepAlive renews the lease until it is released or lost.
 	KeepAlive()
 
-	// Release gives the key back, if the lease still has it. It does so although
-	// ctx is done.
+	// Release unlocks the key if the lease still holds it, even if ctx is done.
 	Release(ctx context.Context) error
 }
 
-// Quorum is the quorum lock, for SubmitOnce. It counts as out of reach once it has had no
-// quorum for half a second; until it has one again, nobody waits that long. The locker
-// stays the caller's, who closes it once the server has been shut down.
+// Quorum returns a [Locker] for [SubmitOnce] that is backed by locker.
+//
+// If there is no quorum, TryAcquire retries for 500 ms before it returns an
+// error. Later calls fail after a single attempt until a quorum is available
+// again. The caller must close locker after shutting down the HTTP server.
 func Quorum(locker *redlock.Locker) Locker { return quorumLocker{locker, new(atomic.Bool)} }
 
 type quorumLocker struct {
@@ -84,7 +92,7 @@ func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error)
 		}
 		select {
 		case <-time.After(pause(n)):
-		case <-ctx.Done(): // which the next try says
+		case <-ctx.Done(): // the next attempt returns the context's error
 		}
 	}
 }

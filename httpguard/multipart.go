@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	maxParts  = 1000 // as many as net/http takes in a form
-	maxLevels = 4    // of parts within parts
+	maxParts  = 1000 // same as net/http's limit for forms
+	maxLevels = 4    // maximum multipart nesting depth
 )
 
 // normalizeMultipart returns the length-prefixed headers and content of each part,

@@ -7,31 +7,32 @@ import (
 	"time"
 )
 
-// recorder is what a handler writes to, so that its answer can be stored before
-// the client sees it. An answer with more than limit bytes cannot be kept, and from
-// there on goes to the client as it is written.
+// A recorder is an http.ResponseWriter that buffers a response so that it can
+// be stored before the client receives it. Once the body exceeds limit bytes,
+// the response cannot be stored and is streamed to the client instead.
 //
-// What is kept back is sent later as the handler has sent it, and nothing is added: how
-// long it is, and of which type, is for whoever is further out to say, who may compress
-// it.
+// The buffered response is sent as the handler wrote it. The recorder adds no
+// Content-Length or Content-Type, because outer middleware may compress the
+// body.
 //
-// It has neither Unwrap nor Hijack: through those the client would see an answer that
-// may come out differently. With Unwrap a Flush even sends a 200 ahead of the handler's
-// 201. Its own Flush says that all is well, as there are frameworks that panic otherwise.
+// It omits Unwrap and Hijack, which would expose a response that may still
+// change. With Unwrap, a flush could even send 200 ahead of the handler's 201.
+// Flushing a buffered response reports success because some frameworks panic
+// otherwise.
 type recorder struct {
 	w      http.ResponseWriter
-	before http.Header // of w, before the handler
-	header http.Header // the handler's
+	before http.Header // w's headers before the handler ran
+	header http.Header // headers that the handler modifies
 	limit  int64
 
-	status   int         // of the answer; 0 as long as there is none
-	implied  bool        // the handler has not written it
-	answered http.Header // as they were when the status was written
-	declared int64       // the length that the handler has promised; -1 if it has not
-	written  int64       // bytes of the body so far
+	status   int         // zero until a status is written
+	implied  bool        // the status defaulted to 200
+	answered http.Header // snapshot of header when the status was written
+	declared int64       // Content-Length set by the handler, or -1
+	written  int64       // body bytes written so far
 	body     bytes.Buffer
-	flushed  int  // how much of the body there was at the first Flush; -1 without one
-	sent     bool // the answer has begun to go to the client
+	flushed  int  // body length at the first Flush, or -1
+	sent     bool // sending to the client has started
 }
 
 func newRecorder(w http.ResponseWriter, limit int64) *recorder {
@@ -41,8 +42,9 @@ func newRecorder(w http.ResponseWriter, limit int64) *recorder {
 // Header implements http.ResponseWriter.
 func (r *recorder) Header() http.Header { return r.header }
 
-// WriteHeader implements http.ResponseWriter. The first one counts. Information such
-// as early hints goes to the client at once and is not stored.
+// WriteHeader implements http.ResponseWriter. Only the first final status is
+// recorded. Informational responses, such as 103 Early Hints, are sent
+// immediately and are not stored.
 func (r *recorder) WriteHeader(status int) {
 	switch {
 	case r.status != 0:
@@ -68,10 +70,10 @@ func (r *recorder) Write(p []byte) (int, error) {
 		return 0, http.ErrBodyNotAllowed
 	}
 	if len(p) == 0 {
-		r.implied = false // the headers are as they are now
+		r.implied = false // an empty write commits the current headers
 	}
 	if r.written += int64(len(p)); r.declared >= 0 && r.written > r.declared {
-		return 0, http.ErrContentLength // or the client would get nothing of what came before
+		return 0, http.ErrContentLength // buffering p would make the server reject the whole body
 	}
 	switch {
 	case r.sent:
@@ -97,17 +99,18 @@ func (r *recorder) setDefaultStatus() {
 func (r *recorder) sendBuffered() error {
 	r.sent = true
 	applyHeaderDiff(r.w.Header(), r.before, r.answered)
-	if !r.implied { // else it comes with the body, of which somebody may still guess the type
+	if !r.implied { // otherwise let Write set the status, so outer middleware can sniff the type
 		r.w.WriteHeader(r.status)
 	}
 	body := r.body.Bytes()
-	r.body = bytes.Buffer{} // it may be large, and the handler may go on for long
+	r.body = bytes.Buffer{} // free the buffer: the handler may run much longer
 	if r.flushed >= 0 {
-		// After a Flush the server no longer adds a length, and a type only to what came before.
+		// Reproduce the handler's flush, so that the server omits
+		// Content-Length and sniffs the type only from the preceding bytes.
 		if err := writeBody(r.w, body[:r.flushed]); err != nil {
 			return err
 		}
-		http.NewResponseController(r.w).Flush() // where it cannot be done, nothing is lost
+		http.NewResponseController(r.w).Flush() // harmless if unsupported
 		body = body[r.flushed:]
 	}
 	return writeBody(r.w, body)
@@ -123,18 +126,18 @@ func writeBody(w http.ResponseWriter, body []byte) error {
 	return err
 }
 
-// finish sends the answer, or what is left of it, once the handler is done.
+// finish sends any unsent part of the response after the handler returns.
 func (r *recorder) finish() {
 	r.setDefaultStatus()
 	if !r.sent {
-		r.sendBuffered() // the client may have gone, and nobody else is to be told
+		r.sendBuffered() // ignore the error: the client may have disconnected
 	}
-	// What has been set since the status was written counts for trailers alone.
+	// Headers set after the status was written take effect only as trailers.
 	applyHeaderDiff(r.w.Header(), r.answered, r.header)
 }
 
-// response is the answer as it is stored, once the handler is done. complete is
-// false if there was more of it than that.
+// response returns the response to store after the handler returns. complete is
+// false if the body exceeded the limit and was streamed.
 func (r *recorder) response(listed map[string]bool) (response Response, complete bool) {
 	r.setDefaultStatus()
 	response = Response{r.status, storedHeader(r.before, r.answered, listed), r.body.Bytes()}
@@ -165,8 +168,9 @@ func (r *recorder) sniffContentType() string {
 	return http.DetectContentType(first)
 }
 
-// FlushError sends nothing of an answer that is still to be stored. The client gets the
-// headers of one that was flushed all the same: its length was not known when it began.
+// FlushError flushes the response if it is being streamed. Otherwise it only
+// records the position of the first flush, so that the response is later sent
+// without a computed Content-Length, like any flushed response.
 func (r *recorder) FlushError() error {
 	switch {
 	case r.sent:
@@ -180,12 +184,14 @@ func (r *recorder) FlushError() error {
 // Flush implements http.Flusher.
 func (r *recorder) Flush() { r.FlushError() }
 
-// SetReadDeadline implements what http.ResponseController asks for.
+// SetReadDeadline sets the underlying writer's read deadline for
+// http.ResponseController.
 func (r *recorder) SetReadDeadline(t time.Time) error {
 	return http.NewResponseController(r.w).SetReadDeadline(t)
 }
 
-// SetWriteDeadline implements what http.ResponseController asks for.
+// SetWriteDeadline sets the underlying writer's write deadline for
+// http.ResponseController.
 func (r *recorder) SetWriteDeadline(t time.Time) error {
 	return http.NewResponseController(r.w).SetWriteDeadline(t)
 }

@@ -12,16 +12,23 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// Response is a handler's answer as it is stored and replayed.
+// A Response is an HTTP response that [Idempotent] stores and replays.
 type Response struct {
+	// Status is the HTTP status code, from 200 to 999.
 	Status int
+
+	// Header holds the response headers. Only those permitted by
+	// [IdempotentConfig.StoreHeaders] or stored by default are replayed.
 	Header http.Header
-	Body   []byte
+
+	// Body is the complete response body.
+	Body []byte
 }
 
-// Result is r in the form in which an [idempotency.Guard] stores it: what a Reconciler
-// returns with [idempotency.Happened], and what a handler completes its record
-// with in a transaction of its own. Control characters in headers become spaces.
+// Result encodes r for storage by an [idempotency.Guard]. Pass the result to
+// [idempotency.Happened] in a Reconciler, or use it to complete the record in
+// the handler's own transaction. Control characters other than tab in header
+// values are replaced with spaces.
 func (r Response) Result() idempotency.Result {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s %d\r\n", format, r.Status)
@@ -31,7 +38,7 @@ func (r Response) Result() idempotency.Result {
 			header[name] = append(header[name], replaceControlChars(value))
 		}
 	}
-	header.Write(&b) // in the order of names; into memory, so it cannot fail
+	header.Write(&b) // sorts by name; writing to a buffer cannot fail
 	b.WriteString("\r\n")
 	b.Write(r.Body)
 	return idempotency.Result{Response: b.Bytes()}
@@ -49,9 +56,11 @@ func replaceControlChars(value string) string {
 	return string(b)
 }
 
-// Send answers with r, as a handler does. It changes nothing of r. Where r.Header has a
-// Content-Length it becomes that of r.Body, and otherwise none is set: middleware that
-// compresses would send it with fewer bytes. The error is w's.
+// Send writes r to w and returns any write error. It does not modify r.
+//
+// If r.Header contains Content-Length, the value sent is len(r.Body). Otherwise
+// Send does not set that header, because compression middleware may change the
+// length.
 func (r Response) Send(w http.ResponseWriter) error {
 	for name, values := range r.Header {
 		w.Header()[name] = values
@@ -61,14 +70,15 @@ func (r Response) Send(w http.ResponseWriter) error {
 			w.Header().Set("Content-Length", strconv.Itoa(len(r.Body)))
 		}
 		if _, typed := w.Header()["Content-Type"]; !typed {
-			w.Header()["Content-Type"] = nil // there was none, and none is to be guessed
+			w.Header()["Content-Type"] = nil // disable content sniffing
 		}
 	}
 	w.WriteHeader(r.Status)
 	return writeBody(w, r.Body)
 }
 
-// format is of what Result writes: it resembles a response of HTTP/1.1.
+// format identifies the encoding written by Result, which resembles an HTTP/1.1
+// response.
 const format = "response/1"
 
 // decodeResponse parses the Response stored in result.
@@ -80,7 +90,7 @@ func decodeResponse(result idempotency.Result) (Response, error) {
 	}
 	var r Response
 	if n, _ := fmt.Sscanf(line, format+" %d", &r.Status); n != 1 || r.Status < 200 || r.Status > 999 {
-		return Response{}, fmt.Errorf("%w: it begins with %q: want %s and a status", idempotency.ErrNotReplayable, line, format)
+		return Response{}, fmt.Errorf("%w: stored response starts with %q: want %s and a status code", idempotency.ErrNotReplayable, line, format)
 	}
 	header, err := text.ReadMIMEHeader()
 	if err != nil {
@@ -91,8 +101,8 @@ func decodeResponse(result idempotency.Result) (Response, error) {
 	return r, err
 }
 
-// bodyAllowed is whether a response of this status may have a body: RFC 9110,
-// section 6.4.1.
+// bodyAllowed reports whether a response with the given status may have a body
+// (RFC 9110, section 6.4.1).
 func bodyAllowed(status int) bool {
 	return status >= 200 && status != http.StatusNoContent && status != http.StatusNotModified
 }

@@ -7,27 +7,35 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// Effect is what an answer means for the key of its request.
+// An Effect classifies the outcome of a handler. It determines how [Idempotent]
+// treats retries with the same key.
 type Effect uint8
 
 const (
-	// Final: the answer is what came of it. It is stored, and replayed from then on.
+	// Final means that the response is the operation's result. It is stored and
+	// replayed to retries.
 	Final Effect = iota + 1
 
-	// NoEffect: nothing has been changed anywhere. The key is freed, and a retry
-	// runs.
+	// NoEffect means that the handler changed nothing. The key is freed, so a
+	// retry runs the handler again.
 	NoEffect
 
-	// Ambiguous: it may have had its effect. The key is not freed, and the next
-	// attempt asks the guard's Reconciler before anything else.
+	// Ambiguous means that the operation may have taken effect. The key is not
+	// freed, and the next attempt first calls the guard's Reconciler.
 	Ambiguous
 )
 
-// EffectOf is what an answer with this status means, unless the handler or
-// IdempotentConfig.Decide says otherwise. 401, 403, 425 and 429 are not about the intent,
-// and have had no effect. Of 5xx nobody knows, nor of 408 and 499: the request had come
-// whole, so it was the handler's own time that was over, and its work may go on. The rest
-// is final, other refusals included: a retry gets them again.
+// EffectOf returns the default [Effect] for an HTTP status code:
+//
+//   - [NoEffect] for 401, 403, 425 and 429, which reject a request before the
+//     operation is attempted.
+//   - [Ambiguous] for 5xx, 408 and 499. The request was already read in full,
+//     so 408 and 499 mean that the handler timed out or was canceled, and its
+//     work may still be in flight.
+//   - [Final] for all others. Retries therefore receive other 4xx responses
+//     again.
+//
+// [Run.Means] and [IdempotentConfig.Decide] override this default.
 func EffectOf(status int) Effect {
 	switch {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden, status == http.StatusTooEarly, status == http.StatusTooManyRequests:
@@ -42,16 +50,18 @@ func EffectOf(status int) Effect {
 // context is canceled.
 const statusClientClosedRequest = 499
 
-// Run is one run of a handler behind [Idempotent]. It is valid until the handler
-// returns, and for use by one goroutine.
+// A Run represents one execution of a handler wrapped by [Idempotent]. It is
+// valid until the handler returns and is not safe for concurrent use.
 type Run struct {
+	// Execution identifies the key and attempt. If its Degraded field is true,
+	// the store was unavailable and only the handler's database can prevent
+	// duplicate effects.
 	*idempotency.Execution
-	effect Effect // 0 if the handler has not said
+	effect Effect // zero until Means is called
 }
 
-// RunOf is the run that a handler with this context is, and nil if its request has
-// no key. Degraded, in it, says that nothing but the handler's database keeps this
-// from being done twice.
+// RunOf returns the [Run] associated with a handler's context, or nil if the
+// request has no idempotency key.
 func RunOf(ctx context.Context) *Run {
 	run, _ := ctx.Value(runKey{}).(*Run)
 	return run
@@ -59,10 +69,12 @@ func RunOf(ctx context.Context) *Run {
 
 type runKey struct{}
 
-// Means says what the answer will mean, whatever its status: Final once the effect
-// has been committed, so that a 500 that comes after it is not taken for a reason to
-// run again; NoEffect with an error that came before anything was changed. The
-// last call counts. A panic is ambiguous all the same. On nil it does nothing.
+// Means sets the effect of the execution, regardless of the response status.
+// Pass [Final] after committing, so that a subsequent 500 cannot lead to a
+// second execution. Pass [NoEffect] if the handler fails before changing
+// anything. The last call takes precedence. If r is nil, Means does nothing.
+//
+// A panic is always [Ambiguous].
 func (r *Run) Means(e Effect) {
 	if r != nil {
 		r.effect = e

@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// submitKey names one submission: who sends what where. As a colon in user or
-// method is escaped and the digest has a fixed length, it tells apart whatever
-// differs in any of the parts.
+// submitKey returns the lock key for a submission, built from the user, method,
+// URL and a digest of intent. The parts are unambiguous because colons in the
+// user and method are escaped and the digest has a fixed length.
 func submitKey(user string, r *http.Request, intent []byte) string {
 	target := r.URL.EscapedPath()
 	if query := sortedQuery(r.URL.RawQuery); query != "" {
@@ -32,13 +32,13 @@ func defaultIntent(r *http.Request, body []byte) []byte {
 	if len(body) == 0 {
 		return []byte("{}")
 	}
-	// With an error it is the bytes: what is wrong with them is the handler's to say.
+	// On error, c.text is the raw body. Rejecting it is left to the handler.
 	c, _ := normalizer{new(fingerprint.Scheme), maxLevels}.normalize(r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding"), body)
 	return c.text
 }
 
-// mediaType is what Content-Type says, without parameters; empty if it says nothing
-// that can be read.
+// mediaType returns contentType without its parameters, or "" if it is
+// malformed.
 func mediaType(contentType string) string {
 	media, _, err := mime.ParseMediaType(contentType)
 	if err != nil {
@@ -51,8 +51,9 @@ func isJSON(media string) bool {
 	return media == "application/json" || strings.HasSuffix(media, "+json")
 }
 
-// sortedQuery is a query with its parameters in the order of their names. Those of
-// one name stay as they are: a=1&a=2 may mean something else than a=2&a=1.
+// sortedQuery returns the query with its parameters sorted by name. Parameters
+// with the same name keep their order, because a=1&a=2 may differ in meaning
+// from a=2&a=1.
 func sortedQuery(raw string) string {
 	if raw == "" {
 		return ""
@@ -66,8 +67,8 @@ func sortedQuery(raw string) string {
 	return strings.Join(parameters, "&")
 }
 
-// maxPart is how long a part may be as it is: with three of them a key stays
-// below the 1024 bytes that a lock takes, prefix included.
+// maxPart is the maximum length of an escaped key part. Three parts and a
+// prefix must fit in the 1,024-byte limit for lock keys.
 const maxPart = 256
 
 // escapeKeyPart percent-encodes non-printable bytes and those in special. Braces

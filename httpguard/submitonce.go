@@ -10,91 +10,96 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// SubmitConfig says how SubmitOnce tells submissions apart and what it does with
-// the second of two. All but Principal may be left out.
+// SubmitConfig configures [SubmitOnce]. Only Principal is required.
 type SubmitConfig struct {
-	// Principal is who sends a request: an id that authentication, which comes
-	// before, has put into the request's context. Two users never hinder each
-	// other. Empty means nobody, and the answer is 403.
+	// Principal returns the ID of the authenticated caller, typically from the
+	// request context. Requests from different principals never block each
+	// other. If Principal returns "", the request is rejected with status 403.
 	//
-	// The address of the client is no good principal: a whole office has one
-	// address, and a telephone has several in a minute. Who wants it all the same
-	// returns it here.
+	// The client's IP address can be used but is a poor choice: an office may
+	// share one address, and a phone may use several within a minute.
 	Principal func(*http.Request) string
 
-	// TTL is how long a submission is guarded at most, unless it is renewed; 0
-	// means 5 s. When the process dies, the user can submit again that much later.
+	// TTL limits how long a request holds its lock, unless Renew is set. If the
+	// process crashes, the user can resubmit after this time. If zero, it is 5
+	// seconds.
 	TTL time.Duration
 
-	// Window guards for the whole TTL from when a request came, whatever becomes
-	// of it, so that also what is sent again after the answer is refused. Otherwise
-	// a submission is guarded until its handler is done.
+	// Window holds the lock for the full TTL after the request arrives,
+	// regardless of the outcome, so that duplicates sent after the response are
+	// also rejected. If false, the lock is released when the handler returns.
 	Window bool
 
-	// Renew guards until the handler is done, also where that takes longer than
-	// the TTL. It cannot be combined with Window.
+	// Renew keeps renewing the lock until the handler returns, even beyond the
+	// TTL. It cannot be combined with Window.
 	Renew bool
 
-	// RequireLock answers 503 where the lock cannot be asked. Otherwise each instance
-	// lets the same request through once at a time, as the guard only saves people from
-	// their own haste, and the service is there for the rest of the time. Either way
-	// Decided is told.
+	// RequireLock rejects requests with status 503 while the [Locker] is
+	// unavailable. If false, requests proceed and each instance rejects only
+	// local duplicates, since availability usually matters more than catching
+	// every double click. Decided is called in both cases.
 	RequireLock bool
 
-	// MaxBody is how many bytes a body may have; 0 means 1 MiB. More is answered
-	// 413.
+	// MaxBody is the maximum size of a request body in bytes. Larger requests
+	// are rejected with status 413. If zero, the limit is 1 MiB.
 	MaxBody int64
 
-	// Intent is what of a body says what is asked for, and tells one submission from
-	// another; nil means all that it says, as in [Fingerprint]. Set it where bodies
-	// carry what differs from click to click, such as the time.
+	// Intent returns the part of body to compare when detecting duplicates. Set
+	// it to exclude data that changes between clicks, such as a timestamp. If
+	// nil, the whole body is compared, normalized as by [Fingerprint].
 	Intent func(r *http.Request, body []byte) []byte
 
-	// Message is what the second of two is told; empty means "Too fast: this has
-	// just been sent, and is being worked on. Do not send it again."
+	// Message is the problem detail of the 429 response to a duplicate. If
+	// empty, it is "An identical request was just submitted and is being
+	// processed. Do not resubmit it."
 	Message string
 
-	// Keyed guards requests with an Idempotency-Key too. Otherwise they pass, for
-	// [Idempotent] to answer a duplicate with the first one's result rather than with
-	// 429. Set it where no Idempotent takes them, or not with this method; behind one
-	// it stops a submission that comes twice with two keys.
+	// Keyed also guards requests that have an idempotency key. If false, they
+	// pass through so that [Idempotent] can replay the original response
+	// instead of returning 429. Set it if Idempotent does not cover the route
+	// or method. If Idempotent wraps SubmitOnce, Keyed rejects concurrent
+	// duplicates that have different keys.
 	Keyed bool
 
-	// KeyHeader is the header that has such a key; empty means Idempotency-Key. It is the
-	// same as in IdempotentConfig.
+	// KeyHeader is the name of the request header that carries the idempotency
+	// key. It should equal [IdempotentConfig.KeyHeader]. If empty,
+	// "Idempotency-Key" is used.
 	KeyHeader string
 
-	// DocsURL is the page that the types of problems are on, each under its name;
-	// empty means this project's.
+	// DocsURL is the absolute URL of the page that documents problem types. A
+	// problem's type is this URL with the problem name as its fragment. If
+	// empty, this project's docs/http.md is used.
 	DocsURL string
 
-	// Decided, if not nil, is told what became of each request that was to be
-	// guarded, before it is answered: for counting, and for an alarm when err is
-	// that the lock cannot be asked. It may be called concurrently and must not
-	// keep r.
+	// Decided, if non-nil, is called with the decision for each guarded request
+	// before the response is written. err is the reason the lock was not
+	// acquired, or nil. Use it to record metrics and to alert when the [Locker]
+	// is unavailable. It may be called concurrently and must not retain r.
 	Decided func(r *http.Request, d Decision, err error)
 }
 
-// Decision is what SubmitOnce does with a request.
+// A Decision describes how [SubmitOnce] handled a request.
 type Decision uint8
 
 const (
-	// Admitted: it holds the lock, and the handler runs.
+	// Admitted means that the request acquired the lock and the handler runs.
 	Admitted Decision = iota
-	// Refused: the same is being worked on. 429.
+	// Refused means that an identical request holds the lock. The response has
+	// status 429.
 	Refused
-	// Bypassed: the lock could not be asked, and the handler runs, guarded by this
-	// instance alone.
+	// Bypassed means that the [Locker] was unavailable. The handler runs, and
+	// only duplicates sent to this instance are rejected.
 	Bypassed
-	// Unavailable: the lock could not be asked, and RequireLock is set. 503.
+	// Unavailable means that the [Locker] was unavailable and RequireLock is
+	// set. The response has status 503.
 	Unavailable
-	// Abandoned: the client went while the lock was asked, and the handler does
-	// not run. The first request of a double click ends so in many a browser, and
-	// must not get past the guard.
+	// Abandoned means that the client disconnected while the lock was being
+	// acquired. The handler does not run. Many browsers cancel the first
+	// request of a double click, and that request must not bypass the lock.
 	Abandoned
 )
 
-// String is one lower-case word, to label metrics with.
+// String returns the decision's name in lowercase, for use as a metric label.
 func (d Decision) String() string {
 	switch d {
 	case Admitted:
@@ -114,10 +119,10 @@ func (d Decision) String() string {
 const (
 	defaultTTL     = 5 * time.Second
 	defaultMaxBody = 1 << 20
-	defaultMessage = "Too fast: this has just been sent, and is being worked on. Do not send it again."
+	defaultMessage = "An identical request was just submitted and is being processed. Do not resubmit it."
 )
 
-// withDefaults is c with its defaults, or what is wrong with it.
+// withDefaults returns c with defaults applied, or an error if c is invalid.
 func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 	if c.TTL == 0 {
 		c.TTL = defaultTTL
@@ -136,60 +141,65 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 	}
 	var err error
 	if c.KeyHeader, err = resolveKeyHeader(c.KeyHeader); err != nil {
-		return c, fmt.Errorf("SubmitConfig.%w", err)
+		return c, fmt.Errorf("httpguard: SubmitConfig.%w", err)
 	}
 	switch c.DocsURL, err = resolveDocsURL(c.DocsURL); {
 	case err != nil:
-		return c, fmt.Errorf("SubmitConfig.%w", err)
+		return c, fmt.Errorf("httpguard: SubmitConfig.%w", err)
 	case c.Principal == nil:
-		return c, errors.New("SubmitConfig.Principal is nil: want who sends a request, as one user's submissions must not hinder another's")
+		return c, errors.New("httpguard: SubmitConfig.Principal is nil: want a function that identifies the caller, so that users cannot block each other's requests")
 	case c.TTL < 0:
-		return c, fmt.Errorf("SubmitConfig.TTL is %v: want a time above 0, such as 5s", c.TTL)
+		return c, fmt.Errorf("httpguard: SubmitConfig.TTL is %v: want a positive duration, or 0 for the default", c.TTL)
 	case c.MaxBody < 0:
-		return c, fmt.Errorf("SubmitConfig.MaxBody is %d: want a number of bytes above 0, such as 1048576", c.MaxBody)
+		return c, fmt.Errorf("httpguard: SubmitConfig.MaxBody is %d: want a positive size in bytes, or 0 for the default", c.MaxBody)
 	case c.Window && c.Renew:
-		return c, errors.New("SubmitConfig.Window and Renew are set: want one, as a window has a fixed length")
+		return c, errors.New("httpguard: SubmitConfig.Window and Renew cannot both be set: a window has a fixed length")
 	}
 	return c, nil
 }
 
-// SubmitOnce is a middleware that lets the same submission in once at a time: of
-// two requests of one user with the same method, path, query and body, however
-// close to each other and on whichever instances of the service, one is handled,
-// and the other is answered 429 at once, as problem details with Retry-After.
+// SubmitOnce returns middleware that rejects concurrent duplicate requests
+// across all instances of a service. Requests are duplicates if they have the
+// same principal, method, path, query and body, with bodies compared as by
+// [Fingerprint]. One request runs; the others immediately receive status 429
+// with problem details and Retry-After. GET, HEAD, OPTIONS and TRACE requests
+// pass through.
 //
-// Bodies are the same if they say the same, as [Fingerprint] has it. What reads bodies
-// comes behind it: one that has been read before is refused
-// with 500, save a form with a url-encoded body. Requests that change nothing (GET,
-// HEAD, OPTIONS and TRACE) pass.
+// Unless cfg.Window is set, the lock is released in the background when the
+// handler returns or panics. The response does not wait for the release, so a
+// duplicate sent immediately afterward may still be rejected.
+// [redlock.Locker.Close] does wait for it.
 //
-// The lock is released as soon as the handler has returned or panicked, beside
-// the answer, which does not wait for it; the locker's Close does. So the same that
-// comes in the very moment of the answer may still be refused. Only redlock.ErrHeld
-// refuses a request: where the lock cannot be asked, it is let through, unless
-// RequireLock is set or this instance is working on the same.
+// Only [redlock.ErrHeld] marks a request as a duplicate. After any other error
+// from locker, the request proceeds unless cfg.RequireLock is set or this
+// instance is already handling an identical request.
 //
-// It stops what comes at the same time: double clicks, eager proxies. It does not
-// stop a repetition after the answer was lost: that takes [Idempotent], or a
-// unique key in the database.
+// SubmitOnce stops double clicks and premature proxy retries. It does not stop
+// a retry after a lost response; use [Idempotent] or a unique constraint in the
+// database for that.
 //
-// The error names the field that is not valid and what would be right.
+// Middleware that reads the request body must run after SubmitOnce. A request
+// whose body was already consumed is rejected with status 500, unless it is a
+// parsed URL-encoded form.
+//
+// SubmitOnce returns an error if locker is nil or cfg is invalid. The error
+// names the invalid field and the accepted values.
 func SubmitOnce(locker Locker, cfg SubmitConfig) (func(http.Handler) http.Handler, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	if locker == nil {
-		return nil, errors.New("locker is nil: want a lock, such as httpguard.Quorum(locker)")
+		return nil, errors.New("httpguard: locker is nil: create one with Quorum")
 	}
 	s := &submitOnce{SubmitConfig: cfg, attempts: attemptTable{open: map[string]*lockAttempt{}}}
 	if cfg.Window {
-		// It is released when the window ends. A lease that ended at the same time
-		// would be reported as lost.
+		// The lease must outlast the window. If it expired just as it was
+		// released, it would be reported as lost.
 		s.margin = cfg.TTL/8 + 50*time.Millisecond
 	}
 	if s.locker, err = locker.WithTTL(cfg.TTL + s.margin); err != nil {
-		return nil, fmt.Errorf("SubmitConfig.TTL is %v: %w", cfg.TTL, err)
+		return nil, fmt.Errorf("httpguard: SubmitConfig.TTL is %v: %w", cfg.TTL, err)
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, next) })
@@ -199,7 +209,7 @@ func SubmitOnce(locker Locker, cfg SubmitConfig) (func(http.Handler) http.Handle
 type submitOnce struct {
 	SubmitConfig
 	locker   Locker
-	margin   time.Duration // by which a lease is longer than what it guards
+	margin   time.Duration // extra lease time beyond TTL if Window is set
 	attempts attemptTable
 }
 
@@ -219,12 +229,12 @@ func (s *submitOnce) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		return
 	}
 	adm, lease := s.admit(r.Context(), submitKey(user, r, s.Intent(r, body)))
-	if lease != nil { // from here on, as Decided may panic
+	if lease != nil { // defer the release first, because Decided may panic
 		defer s.holdLease(r.Context(), lease)()
 	}
 	s.Decided(r, adm.Decision, adm.err)
 	if lease == nil {
-		RunOf(r.Context()).Means(NoEffect) // for an Idempotent around this
+		RunOf(r.Context()).Means(NoEffect) // free the key if Idempotent wraps this middleware
 	}
 	switch adm.Decision {
 	case Refused:
@@ -236,7 +246,7 @@ func (s *submitOnce) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	}
 }
 
-// decide is what to do with a request whose attempt at the lock ended with err.
+// decide returns the decision for a request whose lock attempt returned err.
 func (s *submitOnce) decide(ctx context.Context, err error) Decision {
 	switch {
 	case err == nil:
@@ -254,7 +264,8 @@ func (s *submitOnce) decide(ctx context.Context, err error) Decision {
 // holdLease holds lease for as long as duplicates must be rejected. The caller must
 // call done when the handler finishes.
 func (s *submitOnce) holdLease(ctx context.Context, lease Lease) (done func()) {
-	// The locker waits for it: its Close returns when every lease is released.
+	// The locker's Close waits for every lease, including those released in the
+	// background.
 	release := func() { lease.Release(ctx) }
 	if s.Window {
 		time.AfterFunc(s.TTL, release)
@@ -278,8 +289,8 @@ func (s *submitOnce) submittedTwiceProblem(remaining time.Duration) problem {
 
 func guardUnavailableProblem() problem {
 	return problem{
-		status: http.StatusServiceUnavailable, name: "guard-unavailable", title: "Duplicates cannot be checked now",
-		detail: "Nothing has been done; send it again later.", retryAfter: time.Second,
+		status: http.StatusServiceUnavailable, name: "guard-unavailable", title: "Duplicate detection is unavailable",
+		detail: "The request was not processed. Retry later.", retryAfter: time.Second,
 	}
 }
 
