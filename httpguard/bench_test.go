@@ -11,8 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-// What the middlewares cost a handler that answers at once, with stores and locks
-// that cost nothing: what is left is theirs.
+// BenchmarkMiddleware measures middleware overhead with a trivial handler and
+// an in-memory store and lock.
 func BenchmarkMiddleware(b *testing.B) {
 	body := `{"productId":1234567890123456789,"quantity":1,"addressVersion":"7","couponId":null,"note":"` + strings.Repeat("x", 400) + `"}`
 	guard := newGuard(b, memstore.New(nil), idempotency.Config{})
@@ -34,7 +34,7 @@ func BenchmarkMiddleware(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				r := request("POST", "/orders", body)
-				r.Header.Set("User", fmt.Sprint(i)) // as a guard is released beside its answer
+				r.Header.Set("User", fmt.Sprint(i)) // vary the lock key, because release is asynchronous
 				if c.key != nil {
 					r.Header.Set("User", "u1")
 					r.Header.Set("Idempotency-Key", c.key(i))

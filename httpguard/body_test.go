@@ -19,8 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// reading is h behind middleware that reads the request before, as a check of a token
-// against forgery does.
+// reading wraps h in middleware that reads the request first, as a CSRF check
+// does.
 func reading(h http.Handler, read func(r *http.Request)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		read(r)
@@ -34,13 +34,14 @@ func form(body string) *http.Request {
 	return r
 }
 
-// A form that has been read is still what tells requests apart, and can be read again.
-func TestFormThatWasReadBeforeTellsRequestsApart(t *testing.T) {
+// A form parsed by outer middleware is still fingerprinted, and the handler can
+// read it.
+func TestParsedFormIsFingerprinted(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil || string(body) != "count=1&skuId=a+b" || r.PostFormValue("skuId") != "a b" {
-			t.Errorf("the handler reads %q, %v, and %v", body, err, r.PostForm)
+			t.Errorf("handler got body %q, error %v, form %v", body, err, r.PostForm)
 		}
 		created(w, r)
 	}
@@ -50,8 +51,8 @@ func TestFormThatWasReadBeforeTellsRequestsApart(t *testing.T) {
 	wantProblem(t, record(h, form("skuId=a+b&count=2")), http.StatusUnprocessableEntity, "mismatch")
 }
 
-// What cannot be known any more is not taken for the same.
-func TestBodyThatWasReadBeforeIsRefused(t *testing.T) {
+// Consumed bodies that cannot be reconstructed must not be treated as equal.
+func TestConsumedBodyIsRejected(t *testing.T) {
 	var files bytes.Buffer
 	m := multipart.NewWriter(&files)
 	m.WriteField("skuId", "1")
@@ -66,7 +67,7 @@ func TestBodyThatWasReadBeforeIsRefused(t *testing.T) {
 		"read":  {keyed("k1", `{"skuId":1}`), func(r *http.Request) { io.Copy(io.Discard, r.Body) }},
 		"parts": {parts, func(r *http.Request) { r.ParseMultipartForm(1 << 20) }},
 		"read and closed": {keyed("k1", `{"skuId":1}`), func(r *http.Request) {
-			r.ContentLength, r.Body = -1, io.NopCloser(iotest.ErrReader(http.ErrBodyReadAfterClose)) // as the server has it
+			r.ContentLength, r.Body = -1, io.NopCloser(iotest.ErrReader(http.ErrBodyReadAfterClose)) // imitate http.Server
 		}},
 	} {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
@@ -76,9 +77,9 @@ func TestBodyThatWasReadBeforeIsRefused(t *testing.T) {
 	}
 }
 
-// Who calls a handler without a server leaves out what only a server promises: tests,
-// CGI, adapters of cloud functions.
-func TestRequestThatNoServerMade(t *testing.T) {
+// Tests, CGI and cloud function adapters may omit fields that http.Server
+// always sets.
+func TestRequestWithNilBodyIsAccepted(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		if body, err := io.ReadAll(r.Body); err != nil || len(body) > 0 {
@@ -97,15 +98,15 @@ func TestRequestThatNoServerMade(t *testing.T) {
 	if a := record(h, bare(nil)); a.status != http.StatusForbidden {
 		t.Errorf("without headers: %d %s", a.status, a.body)
 	}
-	// A form that is there without its body, as tests put it.
+	// Tests often set PostForm without a body.
 	form := bare(keyed)
 	form.PostForm = url.Values{"skuId": {"1"}}
 	wantProblem(t, record(h, form), http.StatusUnprocessableEntity, "mismatch")
 }
 
-// One body that is too large is one request's matter: in HTTP/2 the others on its
-// connection go on.
-func TestTooLargeABodyEndsNoOtherRequest(t *testing.T) {
+// In HTTP/2, an oversized body must not affect other requests on the
+// connection.
+func TestOversizedBodyKeepsHTTP2ConnectionOpen(t *testing.T) {
 	begun, end := make(chan struct{}), make(chan struct{})
 	s := newService(t, IdempotentConfig{MaxBody: 1000}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
@@ -114,7 +115,7 @@ func TestTooLargeABodyEndsNoOtherRequest(t *testing.T) {
 		created(w, r)
 	}
 	server := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{MaxBody: 1000}, s.handler), true)
-	var connections []bool // whether each was used before
+	var connections []bool // whether each connection was reused
 	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
 		GotConn: func(c httptrace.GotConnInfo) { connections = append(connections, c.Reused) },
 	})
@@ -139,8 +140,7 @@ func TestTooLargeABodyEndsNoOtherRequest(t *testing.T) {
 	}
 }
 
-// A compressed body is compared by what is in it.
-func TestCompressedBodyIsTaken(t *testing.T) {
+func TestCompressedBodyIsComparedByContent(t *testing.T) {
 	zipped := func(text string) *http.Request {
 		r := keyed("k1", gzipped(t, text, gzip.DefaultCompression))
 		r.Header.Set("Content-Encoding", "gzip")
@@ -159,12 +159,12 @@ func TestBodyIsReadUpToItsLimit(t *testing.T) {
 	s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{MaxBody: 1000}, o), false)
 	fits := strings.Repeat("x", 1000)
 	for name, body := range map[string]io.Reader{
-		"said to be too long": strings.NewReader(fits + "x"),
-		"a gigabyte, chunked": io.LimitReader(zeros{}, 1<<30),
+		"Content-Length over limit": strings.NewReader(fits + "x"),
+		"a gigabyte, chunked":       io.LimitReader(zeros{}, 1<<30),
 	} {
 		a, err := trySend(t.Context(), s, "POST", "/orders", body)
 		if err != nil {
-			continue // the server has hung up on a client that goes on sending
+			continue // the server closed the connection during the upload
 		}
 		wantProblem(t, a, http.StatusRequestEntityTooLarge, "body-too-large")
 		if !a.hangUp {
@@ -191,7 +191,7 @@ func TestHandlerReadsTheWholeBody(t *testing.T) {
 		}
 		twice, _ := io.ReadAll(again)
 		if !bytes.Equal(body, twice) {
-			t.Errorf("GetBody has %q", twice)
+			t.Errorf("GetBody returned %q", twice)
 		}
 		w.Write(body)
 	})), false)
@@ -205,12 +205,12 @@ func TestBodyWithAKeyIsReadUpToItsLimit(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	server := serve(t, s.handler, false)
 	for name, body := range map[string]io.Reader{
-		"a gigabyte, chunked": io.LimitReader(zeros{}, 1<<30),
-		"said to be too long": strings.NewReader(strings.Repeat("x", 1<<20+1)),
+		"a gigabyte, chunked":       io.LimitReader(zeros{}, 1<<30),
+		"Content-Length over limit": strings.NewReader(strings.Repeat("x", 1<<20+1)),
 	} {
 		a, err := trySend(t.Context(), server, "POST", "/orders", body, "Idempotency-Key", "k1")
 		if err != nil {
-			continue // the server has hung up on a client that goes on sending
+			continue // the server closed the connection during the upload
 		}
 		wantProblem(t, a, http.StatusRequestEntityTooLarge, "body-too-large")
 		if !a.hangUp {
@@ -220,7 +220,7 @@ func TestBodyWithAKeyIsReadUpToItsLimit(t *testing.T) {
 	if runs, claims := s.runs.Load(), s.store.called("claim"); runs != 0 || claims != 0 {
 		t.Errorf("%d runs, %d claims", runs, claims)
 	}
-	// Too much is said: nobody waits for it.
+	// An excessive Content-Length is rejected without waiting for the body.
 	large := dial(t, server)
 	io.WriteString(large, "POST /orders HTTP/1.1\r\nHost: x\r\nUser: u1\r\nIdempotency-Key: k2\r\nContent-Length: 1048577\r\n\r\n")
 	large.SetReadDeadline(time.Now().Add(20 * time.Second))
@@ -228,7 +228,7 @@ func TestBodyWithAKeyIsReadUpToItsLimit(t *testing.T) {
 	if _, err := io.ReadFull(large, status); err != nil || string(status) != "HTTP/1.1 413 " {
 		t.Errorf("%q, %v", status, err)
 	}
-	// Less than was said: it is no request.
+	// A body shorter than its Content-Length is rejected.
 	conn := dial(t, server)
 	io.WriteString(conn, "POST /orders HTTP/1.1\r\nHost: x\r\nUser: u1\r\nIdempotency-Key: k2\r\nContent-Length: 100\r\n\r\nshort")
 	conn.CloseWrite()
@@ -241,7 +241,7 @@ func TestBodyWithAKeyIsReadUpToItsLimit(t *testing.T) {
 	}
 }
 
-// dial is a bare connection to s.
+// dial opens a raw TCP connection to s.
 func dial(t *testing.T, s *httptest.Server) *net.TCPConn {
 	t.Helper()
 	conn, err := net.Dial("tcp", s.Listener.Addr().String())

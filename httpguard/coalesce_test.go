@@ -15,9 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Many equal submissions come at once, to three instances: one runs, whatever the nodes'
-// distance, and whether it had begun before the others came.
-func TestOfABurstAtThreeInstancesOneIsHandled(t *testing.T) {
+// Exactly one of many duplicates sent to three instances runs, regardless of
+// node latency and of whether it started before the others arrived.
+func TestBurstAcrossInstancesRunsOnce(t *testing.T) {
 	const tries = 5
 	for _, roundTrip := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond} {
 		for _, begun := range []bool{true, false} {
@@ -32,7 +32,7 @@ func TestOfABurstAtThreeInstancesOneIsHandled(t *testing.T) {
 					})
 				}
 				if wrong > 0 {
-					t.Errorf("%d of %d went wrong", wrong, tries)
+					t.Errorf("%d of %d bursts did not run the handler exactly once", wrong, tries)
 				}
 			})
 		}
@@ -52,7 +52,7 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 				time.Sleep(4 * time.Second)
 			})))
 	}
-	time.Sleep(time.Second) // all are connected
+	time.Sleep(time.Second) // wait for the lockers to connect
 	for _, n := range nodes {
 		n.Set(func(b *nodetest.Behaviour) { b.Lag = roundTrip })
 	}
@@ -72,8 +72,8 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 	return count.Load(), decided
 }
 
-// Where the lock is away for long, each instance still knows what it does itself.
-func TestWithoutALockEachInstanceHandlesOne(t *testing.T) {
+// During a lock outage, each instance still rejects local duplicates.
+func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
 		lock.fails = redlock.ErrNoQuorum
@@ -91,10 +91,10 @@ func TestWithoutALockEachInstanceHandlesOne(t *testing.T) {
 		}
 		all.Wait()
 		if told[Bypassed].Load() != 1 || told[Refused].Load() != 100 {
-			t.Errorf("%d let through, %d refused", told[Bypassed].Load(), told[Refused].Load())
+			t.Errorf("got %d bypassed and %d refused, want 1 and 100", told[Bypassed].Load(), told[Refused].Load())
 		}
 		if got := status(h); got != http.StatusOK {
-			t.Errorf("afterwards: %d", got)
+			t.Errorf("after the handler returned: got %d, want 200", got)
 		}
 		go record(h, request("POST", "/slow", "{}"))
 		time.Sleep(time.Second)
@@ -102,14 +102,15 @@ func TestWithoutALockEachInstanceHandlesOne(t *testing.T) {
 		lock.fails = nil
 		lock.mu.Unlock()
 		if got := record(h, request("POST", "/slow", "{}")); got.status != http.StatusTooManyRequests {
-			t.Errorf("with the lock back: %d", got.status)
+			t.Errorf("after the lock recovered: got %d, want 429", got.status)
 		}
 		time.Sleep(10 * time.Second)
 	})
 }
 
-// With Renew this instance knows what it works on also when the lock has gone meanwhile.
-func TestAnInstanceKnowsItsOwnWorkWhenTheLockGoes(t *testing.T) {
+// With Renew, an instance rejects local duplicates even after the distributed
+// lease is lost.
+func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
 		h := submitOnceOn(t, lock, SubmitConfig{Renew: true}, slow(time.Minute))
@@ -121,18 +122,18 @@ func TestAnInstanceKnowsItsOwnWorkWhenTheLockGoes(t *testing.T) {
 		lock.mu.Unlock()
 		time.Sleep(20 * time.Second)
 		if got := status(h); got != http.StatusTooManyRequests {
-			t.Errorf("the same again: %d", got)
+			t.Errorf("duplicate: got %d, want 429", got)
 		}
 		time.Sleep(time.Minute)
 		if got := status(h); got != http.StatusOK {
-			t.Errorf("afterwards: %d", got)
+			t.Errorf("after the handler returned: got %d, want 200", got)
 		}
 	})
 }
 
-// The browser gives up the first of two clicks while the lock is asked: the second is the
-// one that counts.
-func TestTheNextAsksWhenTheFirstHasGone(t *testing.T) {
+// If the browser cancels the first click during lock acquisition, the second
+// click must run.
+func TestDuplicateRunsAfterFirstClientDisconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := nodesInABubble()
 		locker := lockerOn(t, nodes, nil)

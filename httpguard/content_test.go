@@ -11,7 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// upload is a form with a field and a file, as clients write it: each %s is the boundary.
+// The upload templates encode a form with one field and one file as different
+// clients do. Their arguments are the boundary and the field value.
 const (
 	uploadOfBrowser = "--%[1]s\r\nContent-Disposition: form-data; name=\"skuId\"\r\n\r\n%[2]s\r\n" +
 		"--%[1]s\r\nContent-Disposition: form-data; name=\"file\"; filename=\"é.txt\"\r\nContent-Type: text/plain\r\n\r\nbytes\r\n\r\n--%[1]s--\r\n"
@@ -23,8 +24,8 @@ const (
 	fileOfJSON = "--x\r\nContent-Disposition: form-data; name=f; filename=a.json\r\nContent-Type: application/json\r\n\r\n%s\r\n--x--"
 )
 
-// spellings are requests, each packed in the ways that clients have for it. Within a row all
-// are one request, and no two rows are.
+// spellings returns groups of equivalent request bodies in different encodings.
+// Bodies in different groups are not equivalent.
 func spellings(t testing.TB) map[string][]packedAs {
 	upload := func(text, boundary, skuId string) packedAs {
 		return packedAs{"multipart/form-data; boundary=" + boundary, "", fmt.Sprintf(text, strings.Trim(boundary, `"`), skuId)}
@@ -44,7 +45,7 @@ func spellings(t testing.TB) map[string][]packedAs {
 			{"application/json", "deflate", wrapped},
 			{"application/json", "deflate", bare},
 			{"application/json", "deflate, gzip", gzipped(t, wrapped, 5)},
-			{"application/json", "gzip", order}, // unpacked further out
+			{"application/json", "gzip", order}, // decompressed by outer middleware
 		},
 		"other JSON": {{"application/json", "", `{"skuId":1,"count":3}`}, {"application/json", "gzip", gzipped(t, `{"count":3,"skuId":1}`, 5)}},
 		"a form": {
@@ -55,9 +56,9 @@ func spellings(t testing.TB) map[string][]packedAs {
 		},
 		"a form with its values in another order": {{form, "", "skuId=a+b&note=%C3%A9*~&tag=2&tag=1"}},
 		"a form with a plus":                      {{form, "", "skuId=a%2Bb&note=%C3%A9*~&tag=1&tag=2"}},
-		"no form":                                 {{form, "", `{"discount":"5%"}`}},
-		"JSON of curl":                            {{form, "", `{"phone":"+49"}`}},
-		"other JSON of curl":                      {{form, "", `{"phone":" 49"}`}},
+		"malformed form":                          {{form, "", `{"discount":"5%"}`}},
+		"JSON labeled as a form":                  {{form, "", `{"phone":"+49"}`}},
+		"other JSON labeled as a form":            {{form, "", `{"phone":" 49"}`}},
 		"an upload": {
 			upload(uploadOfBrowser, "----WebKitFormBoundaryA1B2C3", "1"),
 			upload(uploadOfBrowser, "------------------------d74496d66958873e", "1"), // curl
@@ -75,14 +76,14 @@ func spellings(t testing.TB) map[string][]packedAs {
 		"an upload in another order": {{"multipart/form-data; boundary=x", "", "--x\r\n" +
 			"Content-Disposition: form-data; name=\"file\"; filename=\"é.txt\"\r\nContent-Type: text/plain\r\n\r\nbytes\r\n\r\n--x\r\n" +
 			"Content-Disposition: form-data; name=\"skuId\"\r\n\r\n1\r\n--x--\r\n"}},
-		"an upload that breaks off": {{"multipart/form-data; boundary=x", "", "--x\r\nContent-Disposition: form-data; name=\"skuId\"\r\n\r\n1"}},
+		"a truncated upload": {{"multipart/form-data; boundary=x", "", "--x\r\nContent-Disposition: form-data; name=\"skuId\"\r\n\r\n1"}},
 		"parts with JSON in them": {
 			{"multipart/related; boundary=x", "", "--x\r\nContent-Type: application/json; charset=utf-8\r\n\r\n{\"a\": 1, \"b\": 2}\r\n--x--"},
 			{"multipart/related; boundary=y", "", "--y\r\nContent-Type: application/json; charset=UTF-8\r\n\r\n{\"b\":2,\"a\":1}\r\n--y--"},
 		},
 		"a file with JSON in it":    {{"multipart/form-data; boundary=x", "", fmt.Sprintf(fileOfJSON, `{"a":1}`)}},
 		"a file with the same JSON": {{"multipart/form-data; boundary=x", "", fmt.Sprintf(fileOfJSON, `{"a": 1}`)}},
-		"parts within parts": {
+		"nested multipart": {
 			{"multipart/mixed; boundary=x", "", "--x\r\nContent-Type: multipart/mixed; boundary=in\r\n\r\n--in\r\n\r\na\r\n--in--\r\n--x--"},
 			{"multipart/mixed; boundary=y", "", "--y\r\nContent-Type: multipart/mixed; boundary=on\r\n\r\n--on\r\n\r\na\r\n--on--\r\n--y--"},
 		},
@@ -92,7 +93,7 @@ func spellings(t testing.TB) map[string][]packedAs {
 	}
 }
 
-func TestSameRequestIsTheSameHoweverItIsPacked(t *testing.T) {
+func TestEquivalentBodiesShareFingerprint(t *testing.T) {
 	scheme, err := fingerprint.New(fingerprint.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -119,15 +120,15 @@ func TestSameRequestIsTheSameHoweverItIsPacked(t *testing.T) {
 				prints[now], keys[key] = name, name
 			}
 			if now != first || key != firstKey {
-				t.Errorf("%s, spelling %d: %s %s, want %s %s", name, n, now, key, first, firstKey)
+				t.Errorf("%s, variant %d: %s %s, want %s %s", name, n, now, key, first, firstKey)
 			}
 		}
 	}
 }
 
-// The whole way: what is sent again runs once, with a key and without, and what is another
-// request is told so.
-func TestUploadSentAgainIsAnsweredByTheFirst(t *testing.T) {
+// End to end, both middlewares recognize a re-encoded body as a duplicate, and
+// Idempotent reports a different body as a mismatch.
+func TestReencodedBodyIsDuplicate(t *testing.T) {
 	all := spellings(t)
 	for _, name := range []string{"JSON", "a form", "an upload"} {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
@@ -153,22 +154,22 @@ func TestUploadSentAgainIsAnsweredByTheFirst(t *testing.T) {
 	}
 }
 
-// Who is told that the key was used for another request takes a new one. So that is only
-// said where it is certain.
-func TestNobodyIsSentAwayWithWhatMayBeTheSame(t *testing.T) {
+// A client that receives a mismatch may switch to a new key, so mismatch is
+// reported only if the requests certainly differ.
+func TestOpaqueBodyIsNotComparable(t *testing.T) {
 	bomb := gzipped(t, strings.Repeat("0", 1<<20+1), 9)
 	parts := "--x" + strings.Repeat("\r\n\r\n\r\n--x", maxParts+1) + "--"
 	for name, p := range map[string]packedAs{
-		"brotli":        {"application/json", "br", "\x0b\x05\x80{}\x03"},
-		"zstd":          {"multipart/form-data; boundary=x", "zstd", "\x28\xb5\x2f\xfd"},
-		"damaged":       {"text/plain", "gzip", bomb[:100]},
-		"a bomb":        {"text/plain", "gzip", bomb},
-		"many parts":    {"multipart/mixed; boundary=x", "", parts},
-		"no boundary":   {"multipart/form-data", "", "--x\r\n\r\n--x--"},
-		"no form":       {"application/x-www-form-urlencoded", "", "5%"},
-		"a type of two": {"text/plain, text/plain", "", "x"},
-		"protobuf":      {"application/x-protobuf", "", "\x08\x01"},
-		"JSON, twice":   {"application/json", "gzip", gzipped(t, `{"a":1,"a":2}`, 5)},
+		"brotli":              {"application/json", "br", "\x0b\x05\x80{}\x03"},
+		"zstd":                {"multipart/form-data; boundary=x", "zstd", "\x28\xb5\x2f\xfd"},
+		"damaged":             {"text/plain", "gzip", bomb[:100]},
+		"a bomb":              {"text/plain", "gzip", bomb},
+		"many parts":          {"multipart/mixed; boundary=x", "", parts},
+		"no boundary":         {"multipart/form-data", "", "--x\r\n\r\n--x--"},
+		"malformed form":      {"application/x-www-form-urlencoded", "", "5%"},
+		"two media types":     {"text/plain, text/plain", "", "x"},
+		"protobuf":            {"application/x-protobuf", "", "\x08\x01"},
+		"duplicate JSON name": {"application/json", "gzip", gzipped(t, `{"a":1,"a":2}`, 5)},
 	} {
 		for _, statuses := range []Statuses{Draft, Accepted} {
 			s := newService(t, IdempotentConfig{Statuses: statuses}, idempotency.Config{})
@@ -189,9 +190,9 @@ func TestNobodyIsSentAwayWithWhatMayBeTheSame(t *testing.T) {
 	}
 }
 
-// How deep a JSON text may be is for the scheme to say, and odd JSON of an odd type for the
-// handler.
-func TestWhatIsJSONIsForTheSchemeToSay(t *testing.T) {
+// The scheme sets the JSON depth limit. Non-strict JSON with a malformed
+// Content-Type is left to the handler.
+func TestJSONValidationFollowsSchemeAndContentType(t *testing.T) {
 	deep := packedAs{"application/json", "", strings.Repeat("[", 100) + strings.Repeat("]", 100)}
 	for depth, fits := range map[int]bool{0: false, 200: true} {
 		scheme, err := fingerprint.New(fingerprint.Config{Limits: fingerprint.Limits{Depth: depth}})
@@ -209,7 +210,7 @@ func TestWhatIsJSONIsForTheSchemeToSay(t *testing.T) {
 	}
 }
 
-func TestNormalizedTextsAreOneInEveryKindOfBody(t *testing.T) {
+func TestNormalizeAppliesToJSONFormsAndUploads(t *testing.T) {
 	scheme, err := fingerprint.New(fingerprint.Config{Version: "v2", Normalize: func(text []byte) []byte {
 		return bytes.ReplaceAll(text, []byte("e\u0301"), []byte("é"))
 	}})

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestWhatTellsRequestsApart(t *testing.T) {
+func TestFingerprintDistinguishesRequests(t *testing.T) {
 	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
 	const body = `{"productId":1234567890123456789,"quantity":1}`
 	send := func(target, body string, header ...string) answer {
@@ -39,9 +39,9 @@ func TestWhatTellsRequestsApart(t *testing.T) {
 	}
 }
 
-// Records that were stored before bodies were compared by what they say are found by the
-// requests that made them. What was compared rightly has the very fingerprint that it had,
-// which instances of both kinds find while a fleet is upgraded.
+// Records with legacy raw-body fingerprints must still match their requests.
+// Unless a case is marked repacked, its fingerprint is unchanged, so old and
+// new instances agree on it during a rolling upgrade.
 func TestStoredFingerprintsStillMatch(t *testing.T) {
 	plain, err := fingerprint.New(fingerprint.Config{})
 	if err != nil {
@@ -90,7 +90,7 @@ func TestStoredFingerprintsStillMatch(t *testing.T) {
 			t.Errorf("%s %s %.40q: %v, %v; want %s and %s among them", c.contentType, c.encoding, c.body, prints, err, c.plain, c.own)
 		}
 		if now, err := Fingerprint(plain, r, []byte(c.body)); err != nil || (now != c.plain) != c.repacked {
-			t.Errorf("%s %s %.40q: is now %s, was %s, %v", c.contentType, c.encoding, c.body, now, c.plain, err)
+			t.Errorf("%s %s %.40q: got %s, legacy fingerprint %s, %v", c.contentType, c.encoding, c.body, now, c.plain, err)
 		}
 	}
 }
@@ -113,9 +113,9 @@ func TestReplacedSchemeStillFindsItsRecords(t *testing.T) {
 	wantProblem(t, record(only, keyed("k1", `{"skuId":1}`)), http.StatusUnprocessableEntity, "mismatch")
 }
 
-// While a fleet is upgraded both kinds of instances meet the same keys. One that compares
-// bytes is stood for by what it would store and ask for.
-func TestFleetIsUpgraded(t *testing.T) {
+// During a rolling upgrade, old and new instances share keys. byBytes simulates
+// the fingerprint of an old instance.
+func TestRollingUpgradeMatchesLegacyRecords(t *testing.T) {
 	scheme, err := fingerprint.New(fingerprint.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -135,7 +135,7 @@ func TestFleetIsUpgraded(t *testing.T) {
 		for name, same := range map[string][]packedAs{"a form": spellings(t)["a form"], "an upload": spellings(t)["an upload"]} {
 			isOrder(t, record(before, keyed(same[0], name+" before")), false)
 			isOrder(t, record(after, keyed(same[0], name+" before")), true)
-			a := record(after, keyed(same[1], name+" before")) // nobody can know
+			a := record(after, keyed(same[1], name+" before")) // a legacy fingerprint cannot match a re-encoded body
 			if a.status != http.StatusUnprocessableEntity || !strings.Contains(a.body, "retry") {
 				t.Errorf("%s: %d %s", name, a.status, a.body)
 			}
@@ -150,8 +150,9 @@ func TestFleetIsUpgraded(t *testing.T) {
 	}
 }
 
-// A function of the user's between the two changes nothing of that.
-func TestOwnFingerprintFindsItsOldRecordsToo(t *testing.T) {
+// A custom function that wraps Fingerprint also produces the legacy
+// fingerprint.
+func TestCustomFingerprintMatchesLegacyRecords(t *testing.T) {
 	own := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
 		p, err := Fingerprint(s, r, body)
 		return s.Sum([]byte(p), []byte(r.Header.Get("Tenant"))), err

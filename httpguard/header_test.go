@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// zipping is what many a service has: middleware that compresses whatever is written,
-// and knows nothing of lengths.
+// zipping wraps next in typical compression middleware that ignores
+// Content-Length.
 func zipping(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
@@ -36,8 +36,8 @@ type zipped struct {
 
 func (z zipped) Write(p []byte) (int, error) { return z.Writer.Write(p) }
 
-// plainly sends a request, and reads the answer as the server has sent it: the client
-// neither asks for compression nor undoes it.
+// plainly sends a request and returns the raw response, without requesting
+// compression or decompressing the body.
 func plainly(t testing.TB, s *httptest.Server, method, path string, header ...string) (*http.Response, []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.URL+path, strings.NewReader("{}"))
@@ -61,19 +61,19 @@ func plainly(t testing.TB, s *httptest.Server, method, path string, header ...st
 	return res, body
 }
 
-// answering are handlers that answer in every way that http.Handler has.
+// answering holds a handler for each way of writing a response.
 var answering = map[string]http.HandlerFunc{
-	"nothing":     func(w http.ResponseWriter, r *http.Request) {},
-	"short":       func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<html>") },
-	"long":        func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("long ", 2000)) },
-	"in pieces":   func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<ht"); io.WriteString(w, "ml>") },
-	"201":         created,
-	"204":         func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNoContent) },
-	"304":         func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNotModified) },
-	"status only": func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusAccepted) },
-	"error":       func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusNotFound) },
-	"redirect":    func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/orders/o1", http.StatusSeeOther) },
-	"its length": func(w http.ResponseWriter, r *http.Request) {
+	"nothing":         func(w http.ResponseWriter, r *http.Request) {},
+	"short":           func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<html>") },
+	"long":            func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("long ", 2000)) },
+	"multiple writes": func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<ht"); io.WriteString(w, "ml>") },
+	"201":             created,
+	"204":             func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNoContent) },
+	"304":             func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNotModified) },
+	"status only":     func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusAccepted) },
+	"error":           func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusNotFound) },
+	"redirect":        func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/orders/o1", http.StatusSeeOther) },
+	"explicit length": func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "5000")
 		io.WriteString(w, strings.Repeat("x", 5000))
 	},
@@ -83,11 +83,11 @@ var answering = map[string]http.HandlerFunc{
 		http.NewResponseController(w).Flush()
 		io.WriteString(w, "flushed")
 	},
-	"flushed before anything": func(w http.ResponseWriter, r *http.Request) {
+	"flushed before writing": func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).Flush()
 		io.WriteString(w, "<html>")
 	},
-	"flushed within its type": func(w http.ResponseWriter, r *http.Request) {
+	"flushed inside sniffed prefix": func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, "<ht")
 		http.NewResponseController(w).Flush()
 		io.WriteString(w, "ml>")
@@ -100,7 +100,7 @@ var answering = map[string]http.HandlerFunc{
 		w.Header()["Date"] = nil
 		io.WriteString(w, "x")
 	},
-	"its own date": func(w http.ResponseWriter, r *http.Request) {
+	"explicit date": func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Date", "Mon, 30 Nov 2026 00:00:00 GMT")
 		io.WriteString(w, "x")
 	},
@@ -114,20 +114,20 @@ var answering = map[string]http.HandlerFunc{
 		io.WriteString(w, "x")
 		w.Header().Set("Sum", "1")
 	},
-	"more than it said": func(w http.ResponseWriter, r *http.Request) {
+	"exceeds Content-Length": func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "2")
 		io.WriteString(w, "ab")
-		io.WriteString(w, "cd") // an error, and the client has what came before
+		io.WriteString(w, "cd") // fails; the client receives only the first write
 	},
 }
 
-// What a client gets through Idempotent has the headers that it has without, those of
-// a replay too, save what is never stored and that it says that it is one.
-func TestAnswerHasTheHeadersOfTheHandler(t *testing.T) {
+// Idempotent does not change response headers. A replay differs only by
+// omitting unstorable headers and adding Idempotent-Replayed.
+func TestResponseKeepsHandlerHeaders(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		for name, handler := range answering {
-			if name == "more than it said" && http2 {
-				continue // the server itself sends it, and clients refuse it
+			if name == "exceeds Content-Length" && http2 {
+				continue // the HTTP/2 server sends the excess, and the client rejects it
 			}
 			s := newService(t, IdempotentConfig{}, idempotency.Config{})
 			s.create = handler
@@ -143,27 +143,27 @@ func TestAnswerHasTheHeadersOfTheHandler(t *testing.T) {
 				trailer := want.Trailer
 				if what == "replay" {
 					if a.Get("Idempotent-Replayed") != "true" {
-						t.Errorf("%s: %v is no replay", name, a)
+						t.Errorf("%s: %v lacks Idempotent-Replayed", name, a)
 					}
 					delete(a, "Idempotent-Replayed")
 					trailer = nil
 				}
 				if a.Get("Date") == "" && what == "replay" {
-					t.Errorf("%s: a replay without a date", name)
+					t.Errorf("%s: replay has no Date header", name)
 				}
-				if name != "its own date" || what == "replay" {
+				if name != "explicit date" || what == "replay" {
 					delete(a, "Date")
 					delete(b, "Date")
 				}
 				same := got.ContentLength == want.ContentLength && slices.Equal(got.TransferEncoding, want.TransferEncoding)
-				if name == "trailers" && what == "replay" { // which has none, and so has a length
+				if name == "trailers" && what == "replay" { // a replay has no trailers, so it gets a Content-Length
 					same = true
 					delete(a, "Content-Length")
 					delete(b, "Content-Length")
 				}
 				if !maps.EqualFunc(a, b, slices.Equal) || !same || got.StatusCode != want.StatusCode ||
 					!maps.EqualFunc(got.Trailer, trailer, slices.Equal) {
-					t.Errorf("%s, %s: %d %v %d %v trailer %v\nwithout: %d %v %d %v trailer %v", name, what,
+					t.Errorf("%s, %s: %d %v %d %v trailer %v\nwant: %d %v %d %v trailer %v", name, what,
 						got.StatusCode, a, got.ContentLength, got.TransferEncoding, got.Trailer,
 						want.StatusCode, b, want.ContentLength, want.TransferEncoding, trailer)
 				}
@@ -172,8 +172,9 @@ func TestAnswerHasTheHeadersOfTheHandler(t *testing.T) {
 	})
 }
 
-// further are kinds of middleware further out that say something themselves when an answer
-// begins: a session's cookie comes with the status, a type is guessed from the first bytes.
+// further holds outer middleware that adds headers when a response starts: a
+// session cookie with the status, or a Content-Type sniffed from the first
+// write.
 var further = map[string]func(http.Handler, http.ResponseWriter, *http.Request){
 	"session": func(h http.Handler, w http.ResponseWriter, r *http.Request) {
 		s := &session{ResponseWriter: w}
@@ -211,15 +212,16 @@ func (g guessing) Write(p []byte) (int, error) {
 	return g.ResponseWriter.Write(bytes.ToUpper(p))
 }
 
-func TestAnswerHasWhatMiddlewareFurtherOutAdds(t *testing.T) {
+func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
 	for name, around := range further {
 		for how, handler := range answering {
-			if strings.Contains(how, "flushed") || how == "in pieces" || how == "more than it said" {
-				continue // here it counts in which pieces an answer comes, and it comes in one
+			if strings.Contains(how, "flushed") || how == "multiple writes" || how == "exceeds Content-Length" {
+				continue // these depend on write boundaries, which buffering removes
 			}
 			s := newService(t, IdempotentConfig{}, idempotency.Config{})
 			s.create = handler
-			// TimeoutHandler sends headers when the handler is done, as they are then.
+			// TimeoutHandler sends the headers as they are when the handler
+			// returns.
 			server := serve(t, http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				around(s.handler, w, r)
 			}), time.Minute, ""), false)
@@ -229,7 +231,7 @@ func TestAnswerHasWhatMiddlewareFurtherOutAdds(t *testing.T) {
 				got, _ := plainly(t, server, "POST", "/orders", "Idempotency-Key", "k1")
 				for _, header := range []string{"Set-Cookie", "Content-Type", "Content-Encoding"} {
 					if !slices.Equal(got.Header[header], want.Header[header]) {
-						t.Errorf("%s, %s, %s: %s is %q, and without a key %q", name, how, what, header, got.Header[header], want.Header[header])
+						t.Errorf("%s, %s, %s: %s is %q, want %q as without a key", name, how, what, header, got.Header[header], want.Header[header])
 					}
 				}
 			}
@@ -237,9 +239,9 @@ func TestAnswerHasWhatMiddlewareFurtherOutAdds(t *testing.T) {
 	}
 }
 
-// Whatever is further out may make the answer shorter than it was written: the handler's,
-// a replay, and the problems of both middlewares.
-func TestAnswersPassMiddlewareThatCompresses(t *testing.T) {
+// Outer middleware may compress any response: the handler's, a replay, or a
+// problem from either middleware.
+func TestResponsesSurviveCompressionMiddleware(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{MaxBody: 100}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("tea ", 5000)) }
@@ -269,7 +271,7 @@ func TestAnswersPassMiddlewareThatCompresses(t *testing.T) {
 	})
 }
 
-func TestReplayHasTheSameBytesAndNoHeadersOfItsOwnTime(t *testing.T) {
+func TestReplayKeepsBodyAndOmitsUnstorableHeaders(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		const body = "\x00\xff\r\n\r\nresponse/1 200\r\n<html>"
 		s := newService(t, IdempotentConfig{StoreHeaders: []string{
@@ -319,20 +321,21 @@ func TestReplayHasTheSameBytesAndNoHeadersOfItsOwnTime(t *testing.T) {
 			}
 		}
 		if first.header.Get("Set-Cookie") == "" || first.header.Get("X-Unlisted") == "" || first.header.Get("X-Outer-Deleted") != "" {
-			t.Errorf("the first answer lacks what the handler said: %v", first.header)
+			t.Errorf("first response lacks the handler's header changes: %v", first.header)
 		}
 		if again.header.Get("X-Outer") != "r2" || len(again.header.Values("Date")) != 1 || again.header.Get("Date") == "Mon, 30 Nov 2026 00:00:00 GMT" {
-			t.Errorf("the replay's own headers: %v", again.header)
+			t.Errorf("replay has headers %v, want fresh X-Outer and Date", again.header)
 		}
 		if again.header.Get("Idempotent-Replayed") != "true" {
-			t.Error("the replay does not say that it is one")
+			t.Error("replay lacks Idempotent-Replayed")
 		}
 	})
 }
 
-// A type that middleware further out has set is the handler's too, and each time.
-func TestReplayKeepsTheTypeThatWasSetFurtherOut(t *testing.T) {
-	for name, typed := range map[string]string{"left alone": "", "set again": "application/json", "set to another": "text/plain"} {
+// A Content-Type set by outer middleware applies to the first response and to
+// replays, unless the handler overrides it.
+func TestReplayKeepsOuterContentType(t *testing.T) {
+	for name, typed := range map[string]string{"unchanged": "", "set again": "application/json", "overridden": "text/plain"} {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, _ *http.Request) {
 			if typed != "" {
@@ -353,8 +356,8 @@ func TestReplayKeepsTheTypeThatWasSetFurtherOut(t *testing.T) {
 	}
 }
 
-// What does not come from a handler is held to the same rules.
-func TestReconciledAnswerHasNoHeadersThatAreNotStored(t *testing.T) {
+// Headers from a Reconciler are filtered like those from a handler.
+func TestReconciledResponseOmitsUnstorableHeaders(t *testing.T) {
 	s := newService(t, IdempotentConfig{StoreHeaders: []string{"X-Total"}}, idempotency.Config{
 		Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
 			return idempotency.Happened(Response{

@@ -26,10 +26,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// user is the principal in all tests.
+// user is the Principal function for all tests.
 func user(r *http.Request) string { return r.Header.Get("User") }
 
-// serve is a server on a real socket, which speaks HTTP/2 if http2 is set.
+// serve starts a test server for h, using HTTP/2 if http2 is set.
 func serve(t testing.TB, h http.Handler, http2 bool) *httptest.Server {
 	t.Helper()
 	s := httptest.NewUnstartedServer(h)
@@ -44,8 +44,8 @@ func serve(t testing.TB, h http.Handler, http2 bool) *httptest.Server {
 	return s
 }
 
-// complaints is what the server logs. Panics, and connections that tests give up,
-// are no failure; that the header was written twice is.
+// complaints receives the server's error log and fails the test on a
+// superfluous WriteHeader call. It ignores panics and aborted connections.
 type complaints struct{ testing.TB }
 
 func (c complaints) Write(line []byte) (int, error) {
@@ -55,24 +55,24 @@ func (c complaints) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// await is what comes from c, which is a failure if nothing does.
+// await returns the next value from c, or fails the test after 20 seconds.
 func await[T any](t testing.TB, c <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-c:
 	case <-time.After(20 * time.Second):
-		t.Fatal("nothing has come for 20s")
+		t.Fatal("timed out after 20s waiting on channel")
 	}
 	return v
 }
 
-// overEach runs test over both versions of HTTP.
+// overEach runs test over HTTP/1 and HTTP/2.
 func overEach(t *testing.T, test func(t *testing.T, http2 bool)) {
 	t.Run("http1", func(t *testing.T) { test(t, false) })
 	t.Run("http2", func(t *testing.T) { test(t, true) })
 }
 
-// answer is a response that has been read.
+// answer is a fully read HTTP response.
 type answer struct {
 	status int
 	header http.Header
@@ -80,12 +80,12 @@ type answer struct {
 	hangUp bool // the server closes the connection
 }
 
-// send sends a request with user u1 and a JSON body, and reads the answer.
+// send sends a JSON request, by default as user u1, and returns the response.
 func send(t testing.TB, s *httptest.Server, method, path, body string, header ...string) answer {
 	t.Helper()
 	a, err := trySend(t.Context(), s, method, path, strings.NewReader(body), header...)
 	if err != nil {
-		t.Error(err) // not Fatal, as it may be any goroutine
+		t.Error(err) // not Fatal: send may run outside the test goroutine
 	}
 	return a
 }
@@ -113,7 +113,7 @@ func trySend(ctx context.Context, s *httptest.Server, method, path string, body 
 	return answer{res.StatusCode, res.Header, string(text), res.Close}, err
 }
 
-// wantProblem checks that a is a problem of this status and name.
+// wantProblem checks that a is a problem with the given status and name.
 func wantProblem(t testing.TB, a answer, status int, name string) {
 	t.Helper()
 	var got struct {
@@ -145,8 +145,7 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// request is one of user u1 with a JSON body, for a handler that is called
-// directly.
+// request returns a JSON request from user u1 for calling a handler directly.
 func request(method, path, body string) *http.Request {
 	r := httptest.NewRequest(method, path, strings.NewReader(body))
 	r.Header.Set("User", "u1")
@@ -160,20 +159,20 @@ func record(h http.Handler, r *http.Request) answer {
 	return answer{status: w.Code, header: w.Header(), body: w.Body.String()}
 }
 
-// service creates orders behind Idempotent, on a store that can fail. In a
-// bubble time is the bubble's.
+// service is an order service wrapped in Idempotent, with a store that supports
+// fault injection. In a synctest bubble it uses the fake clock.
 type service struct {
 	t       testing.TB
 	store   *faultyStore
 	guard   *idempotency.Guard
 	handler http.Handler
 
-	runs    atomic.Int64 // of create
-	attempt atomic.Int64 // of the last one
+	runs    atomic.Int64 // number of calls to create
+	attempt atomic.Int64 // attempt number of the latest execution
 	create  http.HandlerFunc
 }
 
-// created answers as the first order of a shop does.
+// created responds with status 201 and order o1.
 func created(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Location", "/orders/o1")
@@ -190,7 +189,8 @@ func newService(t testing.TB, cfg IdempotentConfig, of idempotency.Config) *serv
 	return s
 }
 
-// instance is a further process of the service, with a clock of its own.
+// instance returns another instance of the service that shares its store and
+// uses clock c.
 func (s *service) instance(cfg IdempotentConfig, of idempotency.Config, c clock.Clock) (*idempotency.Guard, http.Handler) {
 	s.t.Helper()
 	of.Clock = c
@@ -204,17 +204,17 @@ func (s *service) instance(cfg IdempotentConfig, of idempotency.Config, c clock.
 	}))
 }
 
-// keyed is a request of user u1 with a key.
+// keyed returns a request from user u1 with the given idempotency key.
 func keyed(key, body string) *http.Request {
 	r := request("POST", "/orders", body)
 	r.Header.Set("Idempotency-Key", key)
 	return r
 }
 
-// post sends order k1 to the handler, and waits for the answer.
+// post submits an order with key k1 and returns the response.
 func (s *service) post() answer { return record(s.handler, keyed("k1", `{"skuId":1}`)) }
 
-// ownedByADeadProcess claims k1's record for a process that is not there any more.
+// ownedByADeadProcess claims key k1 on behalf of a crashed process.
 func (s *service) ownedByADeadProcess(lease time.Duration) {
 	s.t.Helper()
 	r := keyed("k1", `{"skuId":1}`)
@@ -247,7 +247,8 @@ func didNotHappen(context.Context, idempotency.Record) (idempotency.Verdict, err
 	return idempotency.DidNotHappen(), nil
 }
 
-// isOrder checks that a is the answer of created, replayed or not.
+// isOrder checks that a is the response written by created, and that it is
+// marked as a replay exactly if replayed is set.
 func isOrder(t testing.TB, a answer, replayed bool) {
 	t.Helper()
 	if a.status != http.StatusCreated || a.body != `{"orderId":"o1"}` || a.header.Get("Location") != "/orders/o1" ||
@@ -263,7 +264,7 @@ func isOrder(t testing.TB, a answer, replayed bool) {
 	}
 }
 
-// recorded is what h answers, and what it panicked with.
+// recorded calls h and returns its response and panic value, if any.
 func recorded(h http.Handler, r *http.Request) (a answer, panicked any) {
 	w := httptest.NewRecorder()
 	defer func() {
@@ -282,47 +283,47 @@ func problemName(a answer) string {
 
 func down(s *service) { s.store.set(dead, "claim", "renew", "complete", "unknown", "abandon") }
 
-// answers is a handler that answers with status.
+// answers returns a handler that responds with status.
 func answers(status int) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", status) }
 }
 
-// losesItsLease is a handler that goes on until its lease is lost to another, and
-// then does what end says.
+// losesItsLease posts an order whose handler blocks until another owner takes
+// over the record and then calls end. It returns the response.
 func losesItsLease(s *service, end func(w http.ResponseWriter)) answer {
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		s.store.set(dead, "renew")
 		<-r.Context().Done()
 		if cause := context.Cause(r.Context()); !errors.Is(cause, idempotency.ErrLeaseLost) {
-			s.t.Errorf("ended by %v, want the loss of the lease", cause)
+			s.t.Errorf("got cancellation cause %v, want ErrLeaseLost", cause)
 		}
-		time.Sleep(15 * time.Second) // it is told before the store would give the lease to another
+		time.Sleep(15 * time.Second) // the context is canceled before the lease expires in the store
 		s.ownedByADeadProcess(time.Hour)
 		end(w)
 	}
 	a := s.post()
 	if again := s.post(); problemName(again) != "409 in-progress" && problemName(again) != "202 in-progress" {
-		s.t.Errorf("the record of the one that took over became %s", problemName(again))
+		s.t.Errorf("retry after takeover: got %s, want in-progress", problemName(again))
 	}
 	return a
 }
 
-// fault is what happens to calls of a store.
+// A fault is a failure mode for store calls.
 type fault uint8
 
 const (
 	well   fault = iota
-	dead         // they are not carried out, and fail
-	lost         // they are carried out, and fail
-	silent       // they are carried out, and never answered
+	dead         // the call fails without being applied
+	lost         // the call is applied but returns an error
+	silent       // the call is applied but blocks until its context is done
 )
 
-var errDied = errors.New("the store has died")
+var errDied = errors.New("injected store failure")
 
-// faultyStore is a store in memory whose calls can be made to fail.
+// faultyStore is an in-memory store with fault injection.
 type faultyStore struct {
 	*memstore.Store
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards faults and calls
 	faults map[string]fault
 	calls  map[string]int
 }
@@ -331,7 +332,7 @@ func newFaultyStore(s *memstore.Store) *faultyStore {
 	return &faultyStore{Store: s, faults: map[string]fault{}, calls: map[string]int{}}
 }
 
-// set makes calls of this name fail, or all of them.
+// set injects f into the named store calls, or all calls.
 func (s *faultyStore) set(f fault, calls ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -340,7 +341,7 @@ func (s *faultyStore) set(f fault, calls ...string) {
 	}
 }
 
-// called is how many calls of this name there have been.
+// called returns how many times the named store call was made.
 func (s *faultyStore) called(call string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -423,7 +424,7 @@ func submitOnceOn(t testing.TB, lock Locker, cfg SubmitConfig, next http.Handler
 	return wrap(next)
 }
 
-// order is a handler that says when it has begun, and ends when it is told.
+// order is a handler that signals on begun and then blocks on end.
 type order struct {
 	begun, end chan struct{}
 	runs       atomic.Int64
@@ -439,27 +440,27 @@ func (o *order) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func newOrder() *order { return &order{begun: make(chan struct{}, 100), end: make(chan struct{})} }
 
-// slow is a handler that takes d.
+// slow returns a handler that sleeps for d.
 func slow(d time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { time.Sleep(d) })
 }
 
-// status is what a POST of the same order gets now.
+// status posts a fixed order to h and returns the status code.
 func status(h http.Handler) int { return record(h, request("POST", "/orders", "{}")).status }
 
-// memoryLock is a lock in this process, whose nodes can fail.
+// memoryLock is an in-memory Locker with fault injection.
 type memoryLock struct {
 	*memoryState
 	ttl time.Duration
 }
 
 type memoryState struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards held and fails
 	held  map[string]*memoryLease
-	fails error // what TryAcquire says instead
+	fails error // if non-nil, returned by TryAcquire
 
-	released chan string   // gets each key that was released, if not nil
-	hold     chan struct{} // Release waits until it is closed, if not nil
+	released chan string   // if non-nil, receives each released key
+	hold     chan struct{} // if non-nil, Release blocks until it is closed
 }
 
 type memoryLease struct {
@@ -503,7 +504,7 @@ func (m *memoryLock) Remaining(_ context.Context, key string) time.Duration {
 	return m.left(key)
 }
 
-// left is how long key is held. mu is held.
+// left returns the remaining lease time for key. The caller must hold m.mu.
 func (m *memoryState) left(key string) time.Duration {
 	lease := m.held[key]
 	switch {
@@ -515,7 +516,7 @@ func (m *memoryState) left(key string) time.Duration {
 	return time.Until(lease.until)
 }
 
-// keys is which keys are held.
+// keys returns the held keys.
 func (m *memoryState) keys() (keys []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -546,12 +547,12 @@ func (l *memoryLease) Release(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// nodesInABubble are three nodes in memory.
+// nodesInABubble returns three in-memory nodes.
 func nodesInABubble() []*nodetest.Node {
 	return []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
 }
 
-// lockerOn is one process' quorum lock on these. It is closed with the test.
+// lockerOn returns a Locker for nodes that is closed when the test ends.
 func lockerOn(t *testing.T, nodes []*nodetest.Node, trace *redlock.Trace) *redlock.Locker {
 	t.Helper()
 	var all []redlock.Node
@@ -570,7 +571,7 @@ func lockerOn(t *testing.T, nodes []*nodetest.Node, trace *redlock.Trace) *redlo
 	return locker
 }
 
-// packedAs is a body as a client packs it.
+// packedAs is a request body with its Content-Type and Content-Encoding.
 type packedAs struct{ contentType, encoding, body string }
 
 func (p packedAs) request(target string) *http.Request {
@@ -605,7 +606,7 @@ func gzipped(t testing.TB, text string, level int) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Name = fmt.Sprint("level ", level) // as gzip of a file has its name and time
+	w.Name = fmt.Sprint("level ", level) // vary the gzip header, as file names and timestamps do
 	return squeezed(t, w, text)
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// Two instances of a service, with one Redis for their records.
-func TestAHundredAtOnceOnTwoInstancesRunOnce(t *testing.T) {
+// Two service instances share one Redis store.
+func TestIdempotentRunsOnceAcrossInstances(t *testing.T) {
 	redisproc.Require(t)
 	shared, err := redisproc.Start(t.Context(), redisproc.Options{})
 	if err != nil {
@@ -34,7 +34,7 @@ func TestAHundredAtOnceOnTwoInstancesRunOnce(t *testing.T) {
 		client := redis.NewClient(&redis.Options{Addr: shared.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1, DialerRetries: 1})
 		t.Cleanup(func() { client.Close() })
 		guard := newGuard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{
-			Lease: time.Minute, StoreTimeout: 10 * time.Second, // patience with the machine, not with the store
+			Lease: time.Minute, StoreTimeout: 10 * time.Second, // tolerate a slow test machine
 		})
 		return idempotentOn(t, guard, IdempotentConfig{}, handler)
 	}
@@ -60,7 +60,8 @@ func TestAHundredAtOnceOnTwoInstancesRunOnce(t *testing.T) {
 		t.Errorf("%d runs", got)
 	}
 
-	// The order has been made before its record can be kept: the client gets it.
+	// If the store fails after the order is created, the client still receives
+	// the response.
 	dies := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := shared.Kill(); err != nil {
 			t.Error(err)

@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestOnlyTheSamePrincipalGetsTheAnswer(t *testing.T) {
+func TestKeysAreScopedToPrincipal(t *testing.T) {
 	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "orders" }}, idempotency.Config{})
 	for _, c := range []struct {
 		user, key string
@@ -39,9 +39,9 @@ func TestOnlyTheSamePrincipalGetsTheAnswer(t *testing.T) {
 	wantProblem(t, record(s.handler, r), http.StatusForbidden, "principal-missing")
 }
 
-// A principal that is too long for a key is shortened, and nobody else can have a name
-// that is shortened, or has been, to the same.
-func TestLongPrincipalsDoNotMeet(t *testing.T) {
+// A shortened principal must not collide with another long principal or with
+// one that equals its shortened form.
+func TestLongPrincipalsDoNotCollide(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	long := strings.Repeat("p", 300)
 	digest := sha256.Sum256([]byte(long))
@@ -57,7 +57,7 @@ func TestLongPrincipalsDoNotMeet(t *testing.T) {
 	}
 }
 
-func TestOneKeyForTwoOperationsIsTwoIntents(t *testing.T) {
+func TestKeysAreScopedToOperation(t *testing.T) {
 	s := newService(t, IdempotentConfig{Methods: []string{"POST", "PUT", "PATCH"}}, idempotency.Config{})
 	long := "/loc/" + strings.Repeat("x", 400)
 	for _, replayed := range []bool{false, true} {
@@ -71,8 +71,8 @@ func TestOneKeyForTwoOperationsIsTwoIntents(t *testing.T) {
 	}
 }
 
-// The handler changes the request as handlers do; its record is found all the same.
-func TestRequestIsNamedAsItCame(t *testing.T) {
+// The record is found even if the handler modifies the request.
+func TestRequestMutationDoesNotAffectRecord(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	var bodies []string
 	inner := http.StripPrefix("/api", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -108,11 +108,11 @@ func TestRequestIsNamedAsItCame(t *testing.T) {
 	}
 }
 
-func TestClientThatHangsUpStopsNothing(t *testing.T) {
+func TestClientDisconnectDoesNotCancelHandler(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		ctx, hangUp := context.WithCancel(t.Context())
-		gone := make(chan struct{}) // the server has seen that the client has gone
+		gone := make(chan struct{}) // closed when the server detects the disconnect
 		stored := make(chan struct{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
 			hangUp()
@@ -140,8 +140,8 @@ func TestClientThatHangsUpStopsNothing(t *testing.T) {
 	})
 }
 
-// All have arrived, and wait for the handler or have been answered, before it ends.
-func TestAHundredAtOnceRunOnce(t *testing.T) {
+// The handler blocks until every duplicate has received a response.
+func TestIdempotentRunsConcurrentDuplicatesOnce(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		const n = 100
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
@@ -190,7 +190,8 @@ func TestAHundredAtOnceRunOnce(t *testing.T) {
 	})
 }
 
-// An hour more or less, from the start or all at once: leases go by the store's clock.
+// Leases use the store's clock, so an offset or jump of one hour on an instance
+// has no effect.
 func TestClientsClockDoesNotMatter(t *testing.T) {
 	for _, by := range []time.Duration{-time.Hour, time.Hour} {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
@@ -220,12 +221,12 @@ func TestClientsClockDoesNotMatter(t *testing.T) {
 	}
 }
 
-// Marks say what the status does not.
+// Run.Means overrides the effect implied by the status code.
 func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		create http.HandlerFunc
-		want   string // what a retry gets
+		want   string // expected response to a retry
 		runs   int64
 	}{
 		{"500", answers(500), "409 outcome-unknown", 1},
@@ -234,11 +235,11 @@ func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
 			RunOf(r.Context()).Means(Final)
 			http.Error(w, "no", http.StatusInternalServerError)
 		}, "500", 1},
-		{"nothing done, then 500", func(w http.ResponseWriter, r *http.Request) {
+		{"NoEffect, then 500", func(w http.ResponseWriter, r *http.Request) {
 			RunOf(r.Context()).Means(NoEffect)
 			http.Error(w, "no", http.StatusInternalServerError)
 		}, "500", 2},
-		{"something done, then 409", func(w http.ResponseWriter, r *http.Request) {
+		{"Ambiguous, then 409", func(w http.ResponseWriter, r *http.Request) {
 			RunOf(r.Context()).Means(Ambiguous)
 			http.Error(w, "no", http.StatusConflict)
 		}, "409 outcome-unknown", 1},
@@ -254,15 +255,15 @@ func TestFailureAfterTheEffectIsNotRunAgain(t *testing.T) {
 		})
 	}
 	var none *Run
-	none.Means(Final) // where there is no key
+	none.Means(Final) // as for a request without a key
 }
 
-// Whatever way of answering ends a handler, its record is completed or freed when
-// it returns, and a retry never finds it in progress.
-func TestNoWayOfAnsweringLeavesTheKeyInProgress(t *testing.T) {
+// However the handler responds, its record is completed or freed when it
+// returns, so a retry never finds it in progress.
+func TestHandlerReturnLeavesNoKeyInProgress(t *testing.T) {
 	for name, c := range map[string]struct {
 		create http.HandlerFunc
-		status int // of the first and of the replay
+		status int // expected for both the first response and the replay
 	}{
 		"nothing": {func(http.ResponseWriter, *http.Request) {}, 200},
 		"status only": {func(w http.ResponseWriter, _ *http.Request) {
@@ -314,9 +315,10 @@ func TestGoexitLeavesNoKeyInProgress(t *testing.T) {
 	wantProblem(t, s.post(), http.StatusConflict, "outcome-unknown")
 }
 
-// The store dies at each of its calls, in each way, and comes back after the
-// answer. Nothing that may have had an effect runs again, as there is nobody to ask.
-func TestStoreThatDiesAtAnyCallRunsNothingTwice(t *testing.T) {
+// Each store call fails in each mode, and the store recovers after the
+// response. Without a Reconciler, an operation that may have taken effect never
+// runs again.
+func TestStoreFailureNeverRepeatsEffect(t *testing.T) {
 	slowly := func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(20 * time.Second) // longer than the lease
 		created(w, r)
@@ -325,9 +327,9 @@ func TestStoreThatDiesAtAnyCallRunsNothingTwice(t *testing.T) {
 		call    string
 		handler http.HandlerFunc
 		faults  []fault
-		first   string // the answer, as in the table of situations
-		retry   string // the answer at once, with the store as well as ever
-		later   string // the answer once the lease has ended
+		first   string // first response, in the format of checkAnswer
+		retry   string // response immediately after the store recovers
+		later   string // response after the lease expires
 		runs    int64
 	}{
 		{"claim", created, []fault{dead, lost, silent}, "503 store-unavailable", order201, replay201, 1},
@@ -371,8 +373,9 @@ func TestStoreThatDiesAtAnyCallRunsNothingTwice(t *testing.T) {
 	}
 }
 
-// Whoever has lost access is shown no answer, as authentication comes before.
-func TestReplayIsNotShownToWhoHasLostAccess(t *testing.T) {
+// Authorization runs first, so a caller who has lost access cannot obtain a
+// replay.
+func TestReplayRequiresAuthorization(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	allowed := true
 	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -389,7 +392,7 @@ func TestReplayIsNotShownToWhoHasLostAccess(t *testing.T) {
 	}
 }
 
-func TestNothingIsKeptPerKey(t *testing.T) {
+func TestMiddlewareRetainsNoMemoryPerKey(t *testing.T) {
 	lock := newMemoryLock()
 	lock.released = make(chan string, 1)
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})

@@ -31,7 +31,7 @@ func TestIdempotentConfigIsChecked(t *testing.T) {
 	}
 }
 
-func TestCurrentShowsWhatHasBecomeOfIt(t *testing.T) {
+func TestCurrentReplacesReplayedResponse(t *testing.T) {
 	var fails error
 	s := newService(t, IdempotentConfig{Current: func(r *http.Request, stored Response) (Response, error) {
 		stored.Body = []byte(`{"orderId":"o1","status":"PAID"}`)
@@ -45,7 +45,7 @@ func TestCurrentShowsWhatHasBecomeOfIt(t *testing.T) {
 	wantProblem(t, s.post(), http.StatusServiceUnavailable, "store-unavailable")
 }
 
-func TestRedactedIsShownOnce(t *testing.T) {
+func TestRedactAppliesOnlyToReplays(t *testing.T) {
 	s := newService(t, IdempotentConfig{Redact: func(r *Response) {
 		copy(r.Body, "****")
 		r.Header.Del("Location")
@@ -62,8 +62,8 @@ func TestRedactedIsShownOnce(t *testing.T) {
 	}
 }
 
-// Redact may change what it is given in place: the client gets none of that.
-func TestRedactingInPlaceLeavesTheAnswer(t *testing.T) {
+// In-place changes by Redact must not affect the first response.
+func TestRedactInPlaceKeepsFirstResponse(t *testing.T) {
 	s := newService(t, IdempotentConfig{Redact: func(r *Response) { r.Header["Location"][0] = "/cards/****" }}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Location", "/cards/4000") }
 	server := serve(t, s.handler, false)
@@ -74,7 +74,7 @@ func TestRedactingInPlaceLeavesTheAnswer(t *testing.T) {
 	}
 }
 
-// A service that cannot say what is asked for runs nothing.
+// The handler does not run if Operation returns an empty name.
 func TestOperationMustHaveAName(t *testing.T) {
 	s := newService(t, IdempotentConfig{Operation: func(*http.Request) string { return "" }}, idempotency.Config{})
 	wantProblem(t, s.post(), http.StatusInternalServerError, "misconfigured")

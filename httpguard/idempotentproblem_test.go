@@ -20,16 +20,16 @@ type situation struct {
 	name    string
 	cfg     IdempotentConfig
 	guard   idempotency.Config
-	meet    func(s *service) answer // brings it about; the answer is the one the row is about
-	draft   string                  // status, and a problem's name, order or replay
-	accept  string                  // the same with Accepted; empty if it is no other
-	headers []string                // must be there: "Name" or "Name: value"
-	runs    int64                   // of the handler
+	meet    func(s *service) answer // sets up the situation and returns the response to check
+	draft   string                  // expected response with Draft, in the format of checkAnswer
+	accept  string                  // expected response with Accepted, if different
+	headers []string                // required headers: "Name" or "Name: value"
+	runs    int64                   // expected number of handler calls
 }
 
 const (
-	order201  = "201 order"  // of this run
-	replay201 = "201 replay" // of an earlier one
+	order201  = "201 order"  // response from this execution
+	replay201 = "201 replay" // response from an earlier execution
 	docsLink  = "Link"
 	statusURL = "Location: /orders/by-key/k1"
 )
@@ -50,7 +50,7 @@ func situations() []situation {
 			draft: "409 in-progress", accept: "202 in-progress", headers: []string{"Retry-After: 6", statusURL}, runs: 1,
 		},
 		{
-			row: 4, name: "another request while it runs", meet: func(s *service) answer {
+			row: 4, name: "mismatch while in progress", meet: func(s *service) answer {
 				s.create = slow(10 * time.Second).ServeHTTP
 				go s.post()
 				time.Sleep(time.Second)
@@ -59,14 +59,14 @@ func situations() []situation {
 			draft: "422 mismatch", accept: "409 mismatch", headers: []string{docsLink}, runs: 1,
 		},
 		{
-			row: 4, name: "another request when it is done", meet: func(s *service) answer {
+			row: 4, name: "mismatch after completion", meet: func(s *service) answer {
 				s.post()
 				return record(s.handler, keyed("k1", `{"skuId":2}`))
 			},
 			draft: "422 mismatch", accept: "409 mismatch", headers: []string{docsLink}, runs: 1,
 		},
 		{
-			row: 4, name: "another request when it is unknown", meet: func(s *service) answer {
+			row: 4, name: "mismatch with unknown outcome", meet: func(s *service) answer {
 				s.create = answers(500)
 				s.post()
 				return record(s.handler, keyed("k1", `{"skuId":2}`))
@@ -74,7 +74,7 @@ func situations() []situation {
 			draft: "422 mismatch", accept: "409 mismatch", headers: []string{docsLink}, runs: 1,
 		},
 		{
-			row: 4, name: "another request when it may be taken over", guard: idempotency.Config{Reconciler: didNotHappen},
+			row: 4, name: "mismatch after lease expiry", guard: idempotency.Config{Reconciler: didNotHappen},
 			meet: func(s *service) answer {
 				s.ownedByADeadProcess(time.Second)
 				time.Sleep(2 * time.Second)
@@ -83,7 +83,7 @@ func situations() []situation {
 			draft: "422 mismatch", accept: "409 mismatch", headers: []string{docsLink},
 		},
 		{
-			row: 5, name: "no key where one is required", cfg: IdempotentConfig{Required: true},
+			row: 5, name: "required key missing", cfg: IdempotentConfig{Required: true},
 			meet:  func(s *service) answer { return record(s.handler, request("POST", "/orders", "{}")) },
 			draft: "400 key-missing", headers: []string{docsLink},
 		},
@@ -109,11 +109,11 @@ func situations() []situation {
 			draft: "413 body-too-large", headers: []string{"Connection: close"},
 		},
 		{
-			row: 8, name: "no strict JSON", meet: func(s *service) answer { return record(s.handler, keyed("k1", `{"a":1,"a":2}`)) },
+			row: 8, name: "ambiguous JSON", meet: func(s *service) answer { return record(s.handler, keyed("k1", `{"a":1,"a":2}`)) },
 			draft: "400 not-canonical",
 		},
 		{
-			row: 9, name: "its process has died, and it has happened", guard: idempotency.Config{Reconciler: happened},
+			row: 9, name: "owner crashed, Happened", guard: idempotency.Config{Reconciler: happened},
 			meet: func(s *service) answer {
 				s.ownedByADeadProcess(time.Second)
 				time.Sleep(2 * time.Second)
@@ -122,7 +122,7 @@ func situations() []situation {
 			draft: replay201,
 		},
 		{
-			row: 10, name: "its process has died, and it has not happened", guard: idempotency.Config{Reconciler: didNotHappen},
+			row: 10, name: "owner crashed, DidNotHappen", guard: idempotency.Config{Reconciler: didNotHappen},
 			meet: func(s *service) answer {
 				s.ownedByADeadProcess(time.Second)
 				time.Sleep(2 * time.Second)
@@ -135,7 +135,7 @@ func situations() []situation {
 			draft: order201, runs: 1,
 		},
 		{
-			row: 11, name: "its process has died, and nobody can tell", cfg: IdempotentConfig{StatusURL: byKey},
+			row: 11, name: "owner crashed, no Reconciler", cfg: IdempotentConfig{StatusURL: byKey},
 			meet: func(s *service) answer {
 				s.ownedByADeadProcess(time.Second)
 				time.Sleep(2 * time.Second)
@@ -144,7 +144,7 @@ func situations() []situation {
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30", statusURL},
 		},
 		{
-			row: 11, name: "unknown, before it is looked into again", cfg: IdempotentConfig{StatusURL: byKey},
+			row: 11, name: "unknown, before next reconciliation", cfg: IdempotentConfig{StatusURL: byKey},
 			meet: func(s *service) answer {
 				s.ownedByADeadProcess(time.Second)
 				time.Sleep(2 * time.Second)
@@ -155,16 +155,16 @@ func situations() []situation {
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 20", statusURL},
 		},
 		{
-			row: 12, name: "no store", meet: func(s *service) answer { down(s); return s.post() },
+			row: 12, name: "store unavailable", meet: func(s *service) answer { down(s); return s.post() },
 			draft: "503 store-unavailable", headers: []string{"Retry-After"},
 		},
 		{
-			row: 13, name: "no store, and the database arbitrates", cfg: IdempotentConfig{RunDegraded: true},
+			row: 13, name: "store unavailable with RunDegraded", cfg: IdempotentConfig{RunDegraded: true},
 			meet: func(s *service) answer {
 				down(s)
 				s.create = func(w http.ResponseWriter, r *http.Request) {
 					if !RunOf(r.Context()).Degraded {
-						s.t.Error("the handler is not told")
+						s.t.Error("Run.Degraded is false, want true")
 					}
 					created(w, r)
 				}
@@ -177,38 +177,38 @@ func situations() []situation {
 				s.store.set(dead, "complete")
 				a := s.post()
 				if again := s.post(); !strings.HasSuffix(problemName(again), "in-progress") {
-					s.t.Errorf("a retry at once: %s", problemName(again))
+					s.t.Errorf("immediate retry: got %s, want in-progress", problemName(again))
 				}
 				time.Sleep(15 * time.Second)
 				if again := s.post(); !strings.HasSuffix(problemName(again), "outcome-unknown") {
-					s.t.Errorf("a retry after the lease: %s", problemName(again))
+					s.t.Errorf("retry after lease expiry: got %s, want outcome-unknown", problemName(again))
 				}
 				return a
 			},
 			draft: order201, runs: 1,
 		},
 		{
-			row: 14, name: "not stored, and it must be", cfg: IdempotentConfig{StrictPersist: true},
+			row: 14, name: "not stored with StrictPersist", cfg: IdempotentConfig{StrictPersist: true},
 			meet:  func(s *service) answer { s.store.set(dead, "complete"); return s.post() },
 			draft: "503 store-unavailable", headers: []string{"Retry-After"}, runs: 1,
 		},
 		{
-			row: 14, name: "500, and not even that could be noted", cfg: IdempotentConfig{StrictPersist: true},
+			row: 14, name: "500 and MarkUnknown fails", cfg: IdempotentConfig{StrictPersist: true},
 			meet:  func(s *service) answer { s.store.set(dead, "unknown"); s.create = answers(500); return s.post() },
 			draft: "500", runs: 1,
 		},
 		{
-			row: 15, name: "lease lost, and answered", guard: idempotency.Config{ExecTimeout: time.Hour},
+			row: 15, name: "lease lost with response", guard: idempotency.Config{ExecTimeout: time.Hour},
 			meet:  func(s *service) answer { return losesItsLease(s, func(w http.ResponseWriter) { created(w, nil) }) },
 			draft: order201, runs: 1,
 		},
 		{
-			row: 15, name: "lease lost, and given up", guard: idempotency.Config{ExecTimeout: time.Hour},
+			row: 15, name: "lease lost without response", guard: idempotency.Config{ExecTimeout: time.Hour},
 			meet:  func(s *service) answer { return losesItsLease(s, func(http.ResponseWriter) {}) },
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After"}, runs: 1,
 		},
 		{
-			row: 15, name: "too slow, and given up", guard: idempotency.Config{ExecTimeout: time.Second},
+			row: 15, name: "timeout without response", guard: idempotency.Config{ExecTimeout: time.Second},
 			meet: func(s *service) answer {
 				s.create = func(w http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 				s.post()
@@ -228,7 +228,7 @@ func situations() []situation {
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
-			row: 16, name: "panic, and it has happened", guard: idempotency.Config{Reconciler: happened},
+			row: 16, name: "panic, Happened", guard: idempotency.Config{Reconciler: happened},
 			meet: func(s *service) answer {
 				s.create = func(http.ResponseWriter, *http.Request) { panic("after the effect") }
 				recorded(s.handler, keyed("k1", `{"skuId":1}`))
@@ -245,15 +245,15 @@ func situations() []situation {
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
-			row: 17, name: "after 408, of a handler whose time was over", meet: func(s *service) answer { s.create = answers(408); s.post(); return s.post() },
+			row: 17, name: "after 408 from handler timeout", meet: func(s *service) answer { s.create = answers(408); s.post(); return s.post() },
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
-			row: 17, name: "after 499, of one whose context had ended", meet: func(s *service) answer { s.create = answers(499); s.post(); return s.post() },
+			row: 17, name: "after 499 from canceled handler", meet: func(s *service) answer { s.create = answers(499); s.post(); return s.post() },
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
-			row: 17, name: "after 503 that did nothing", guard: idempotency.Config{Reconciler: didNotHappen},
+			row: 17, name: "after 503, DidNotHappen", guard: idempotency.Config{Reconciler: didNotHappen},
 			meet: func(s *service) answer {
 				s.create = answers(503)
 				s.post()
@@ -280,16 +280,16 @@ func situations() []situation {
 			draft: order201, runs: 5,
 		},
 		{
-			row: 19, name: "large answer", cfg: IdempotentConfig{MaxResponse: 10},
+			row: 19, name: "large response", cfg: IdempotentConfig{MaxResponse: 10},
 			meet: (*service).post, draft: order201, runs: 1,
 		},
 		{
-			row: 19, name: "after a large answer", cfg: IdempotentConfig{MaxResponse: 10},
+			row: 19, name: "after a large response", cfg: IdempotentConfig{MaxResponse: 10},
 			meet:  func(s *service) answer { s.post(); return s.post() },
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
 		{
-			row: 19, name: "after a large answer whose headers are small", cfg: IdempotentConfig{MaxResponse: 100},
+			row: 19, name: "after a large response whose headers are small", cfg: IdempotentConfig{MaxResponse: 100},
 			meet: func(s *service) answer {
 				s.create = func(w http.ResponseWriter, r *http.Request) {
 					w.Header().Set("Location", "/orders/o1")
@@ -301,7 +301,7 @@ func situations() []situation {
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
 		{
-			row: 19, name: "after an answer with large headers", cfg: IdempotentConfig{MaxResponse: 20},
+			row: 19, name: "after a response with large headers", cfg: IdempotentConfig{MaxResponse: 20},
 			meet:  func(s *service) answer { s.post(); return s.post() },
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
@@ -313,7 +313,7 @@ func situations() []situation {
 			draft: order201, runs: 2,
 		},
 		{
-			row: 20, name: "method without keys", meet: func(s *service) answer {
+			row: 20, name: "unguarded method", meet: func(s *service) answer {
 				r := keyed("k1", "{}")
 				r.Method = "PUT"
 				record(s.handler, r)
@@ -333,7 +333,7 @@ func situations() []situation {
 	}
 }
 
-func TestEachSituationHasItsAnswer(t *testing.T) {
+func TestResponsesMatchDocumentedTable(t *testing.T) {
 	for _, statuses := range []Statuses{Draft07, Accepted} {
 		seen := map[int]bool{}
 		for _, c := range situations() {
@@ -357,19 +357,20 @@ func TestEachSituationHasItsAnswer(t *testing.T) {
 					if runs := s.runs.Load(); runs != c.runs {
 						t.Errorf("the handler ran %d times, want %d", runs, c.runs)
 					}
-					time.Sleep(time.Hour) // for what still runs
+					time.Sleep(time.Hour) // let background handlers finish
 				})
 			})
 		}
 		for row := 1; row <= 20; row++ {
 			if !seen[row] {
-				t.Errorf("no situation of row %d", row)
+				t.Errorf("no test case for row %d", row)
 			}
 		}
 	}
 }
 
-// checkAnswer checks that a is what want says in short.
+// checkAnswer checks a against want, which is a status code optionally followed
+// by "order", "replay" or a problem name.
 func checkAnswer(t *testing.T, a answer, want string) {
 	t.Helper()
 	var status int
@@ -387,7 +388,7 @@ func checkAnswer(t *testing.T, a answer, want string) {
 	}
 }
 
-func TestClientsMistakesAreToldApart(t *testing.T) {
+func TestKeyInvalidProblemNamesCause(t *testing.T) {
 	long := strings.Repeat("k", 256)
 	for _, c := range []struct {
 		name, line, want string
@@ -398,11 +399,11 @@ func TestClientsMistakesAreToldApart(t *testing.T) {
 		{"longest", long[1:], "", IdempotentConfig{}},
 		{"too long", long, "256 bytes", IdempotentConfig{}},
 		{"parameters", `"k1"; a=1`, "", IdempotentConfig{}},
-		{"what is no parameter", `"k1"; A=1`, "parameters", IdempotentConfig{}},
-		{"no quotes where they are asked for", `k1`, "quotes", IdempotentConfig{StrictSyntax: true}},
-		{"shorter than the service wants", `"short"`, "match", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
-		{"as long as the service wants", `"0123456789abcdef"`, "", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
-		{"quotes where they are asked for", `"k1"`, "", IdempotentConfig{StrictSyntax: true}},
+		{"malformed parameter", `"k1"; A=1`, "parameters", IdempotentConfig{}},
+		{"unquoted with StrictSyntax", `k1`, "quotes", IdempotentConfig{StrictSyntax: true}},
+		{"violates KeyPattern", `"short"`, "match", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
+		{"matches KeyPattern", `"0123456789abcdef"`, "", IdempotentConfig{KeyPattern: regexp.MustCompile(`^.{16,}$`)}},
+		{"quoted with StrictSyntax", `"k1"`, "", IdempotentConfig{StrictSyntax: true}},
 	} {
 		s := newService(t, c.cfg, idempotency.Config{})
 		a := record(s.handler, keyed(c.line, "{}"))

@@ -10,11 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-func TestKeysAreReadAsTheDraftSays(t *testing.T) {
+func TestParseKeyFollowsDraft(t *testing.T) {
 	for _, c := range []struct {
 		lines []string
-		want  string // empty if it is refused
-		loose bool   // it is a key only without StrictSyntax
+		want  string // empty if the key is invalid
+		loose bool   // valid only without StrictSyntax
 	}{
 		{[]string{`"8e03978e-40d5"`}, "8e03978e-40d5", false},
 		{[]string{`8e03978e-40d5`}, "8e03978e-40d5", true},
@@ -69,7 +69,8 @@ func TestKeysAreReadAsTheDraftSays(t *testing.T) {
 	}
 }
 
-// FuzzParseKey: what is a key fits into a record's, and in quotes it is the same one.
+// FuzzParseKey checks that every accepted key is valid in a record and parses
+// to the same value when quoted.
 func FuzzParseKey(f *testing.F) {
 	f.Add(`"a\"b"`)
 	f.Add(`abc`)
@@ -80,7 +81,7 @@ func FuzzParseKey(f *testing.F) {
 			return
 		}
 		if len(key) == 0 || len(key) > 255 || strings.ContainsFunc(key, func(c rune) bool { return c < ' ' || c > '~' }) {
-			t.Errorf("%q is the key %q", line, key)
+			t.Errorf("%q parsed as invalid key %q", line, key)
 		}
 		quoted := `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(key) + `"`
 		if again, err := parseKey([]string{quoted}, true); again != key || err != nil {
@@ -96,8 +97,7 @@ func TestQuotedAndBareAreTheSameKey(t *testing.T) {
 	isOrder(t, record(s.handler, keyed(` "k1"	`, "{}")), true)
 }
 
-// An API whose clients have sent another header for years keeps it.
-func TestTheKeyMayComeInAnotherHeader(t *testing.T) {
+func TestKeyHeaderIsConfigurable(t *testing.T) {
 	guard := newGuard(t, memstore.New(nil), idempotency.Config{})
 	idempotent, err := Idempotent(guard, IdempotentConfig{Principal: user, Required: true, KeyHeader: "x-request-id"})
 	if err != nil {
@@ -108,7 +108,7 @@ func TestTheKeyMayComeInAnotherHeader(t *testing.T) {
 		Principal: user, KeyHeader: "X-Request-Id",
 		Decided: func(r *http.Request, _ Decision, _ error) {
 			if r.Header.Get("X-Request-Id") != "" {
-				t.Error("SubmitOnce guards a request with a key")
+				t.Error("SubmitOnce guarded a request with a key")
 			}
 		},
 	})
@@ -131,16 +131,16 @@ func TestTheKeyMayComeInAnotherHeader(t *testing.T) {
 		a := send(t, server, "POST", "/orders", "{}", other.header, other.key)
 		wantProblem(t, a, http.StatusBadRequest, other.problem)
 		if !strings.Contains(a.body, "X-Request-Id") || strings.Contains(a.body, "Idempotency-Key") {
-			t.Errorf("%s names another header: %s", other.problem, a.body)
+			t.Errorf("%s names the wrong header: %s", other.problem, a.body)
 		}
 	}
 
 	for _, name := range []string{"Idempotency Key", "Key:", "Schlüssel", " "} {
 		if _, err := Idempotent(guard, IdempotentConfig{Principal: user, KeyHeader: name}); err == nil || !strings.Contains(err.Error(), "IdempotentConfig.KeyHeader") {
-			t.Errorf("Idempotent takes the header %q: %v", name, err)
+			t.Errorf("Idempotent with KeyHeader %q: got %v, want a KeyHeader error", name, err)
 		}
 		if _, err := SubmitOnce(lock, SubmitConfig{Principal: user, KeyHeader: name}); err == nil || !strings.Contains(err.Error(), "SubmitConfig.KeyHeader") {
-			t.Errorf("SubmitOnce takes the header %q: %v", name, err)
+			t.Errorf("SubmitOnce with KeyHeader %q: got %v, want a KeyHeader error", name, err)
 		}
 	}
 }

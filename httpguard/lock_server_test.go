@@ -15,7 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// quorumOf is the quorum lock on three servers of its own.
+// quorumOf starts three Redis servers and returns them with a Locker that uses
+// them.
 func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 	t.Helper()
 	redisproc.Require(t)
@@ -30,13 +31,14 @@ func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 		servers = append(servers, s)
 		nodes = append(nodes, redlock.Redis(&redis.Options{Addr: s.Addr()}))
 	}
-	// Durable, as they have just been started; here they are never restarted.
+	// DurableNodes skips the quarantine of newly started servers. These tests
+	// never restart them.
 	locker, err := redlock.New(nodes, redlock.Config{TTL: 20 * time.Second, NodeTimeout: time.Second, DurableNodes: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second) // not for what dead nodes may hold
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second) // do not wait for releases on dead nodes
 		defer cancel()
 		locker.Close(ctx)
 	})
@@ -52,7 +54,7 @@ func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	await(t, o.begun)
 
 	const key = "submit:u1:POST:/orders:a8ab397176bbd8ce"
-	holding := 0 // the third may not have been asked yet
+	holding := 0 // the third node may not have received the command yet
 	for _, server := range servers {
 		client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 		ttl, err := client.PTTL(t.Context(), key).Result()
@@ -76,7 +78,7 @@ func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	if a := await(t, first); a.status != http.StatusCreated {
 		t.Errorf("first: %d %s", a.status, a.body)
 	}
-	// Acquire waits until it has been released, well before its TTL ends by itself.
+	// Acquire waits for the release, which occurs well before the TTL expires.
 	lease, err := locker.Acquire(t.Context(), key)
 	if err != nil {
 		t.Fatal(err)
@@ -84,8 +86,8 @@ func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	lease.Release(t.Context())
 }
 
-// Held by another is one answer, and a lock that cannot be asked another.
-func TestNoQuorumIsNotHeldByAnother(t *testing.T) {
+// A held lock and an unavailable lock produce different responses.
+func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 	servers, locker := quorumOf(t)
 	o := newOrder()
 	close(o.end)
@@ -108,13 +110,13 @@ func TestNoQuorumIsNotHeldByAnother(t *testing.T) {
 	held := record(strict, request("POST", "/orders", ""))
 	wantProblem(t, held, http.StatusTooManyRequests, "submitted-twice")
 	if after, _ := strconv.Atoi(held.header.Get("Retry-After")); after < 10 || after > 60 {
-		t.Errorf("Retry-After %q, want what is left of a minute", held.header.Get("Retry-After"))
+		t.Errorf("Retry-After %q, want 10 to 60", held.header.Get("Retry-After"))
 	}
 	if !errors.Is(last, redlock.ErrHeld) {
 		t.Errorf("two of three stolen: %v", last)
 	}
 
-	// One says no, one is dead, one would say yes: nobody knows.
+	// One node rejects, one is down and one would grant, so there is no quorum.
 	for _, server := range servers[1:] {
 		if err := server.Kill(); err != nil {
 			t.Fatal(err)
@@ -125,11 +127,11 @@ func TestNoQuorumIsNotHeldByAnother(t *testing.T) {
 		t.Errorf("one stolen, two dead: %v", last)
 	}
 	if got := record(lenient, request("POST", "/orders", "")); got.status != http.StatusCreated {
-		t.Errorf("let through: %d %s", got.status, got.body)
+		t.Errorf("without RequireLock: %d %s", got.status, got.body)
 	}
 }
 
-func TestQuorumRefusesATTLThatItsLockerDoes(t *testing.T) {
+func TestQuorumRejectsUnsupportedTTL(t *testing.T) {
 	_, locker := quorumOf(t)
 	_, err := SubmitOnce(Quorum(locker), SubmitConfig{Principal: user, TTL: time.Hour})
 	if !errors.Is(err, redlock.ErrInvalid) {
@@ -137,8 +139,8 @@ func TestQuorumRefusesATTLThatItsLockerDoes(t *testing.T) {
 	}
 }
 
-// Real servers, with a network in front of them.
-func TestOfABurstOverANetworkOneIsHandled(t *testing.T) {
+// This test uses real servers behind proxies that add latency.
+func TestBurstWithNetworkLatencyRunsOnce(t *testing.T) {
 	servers, _ := quorumOf(t)
 	for _, roundTrip := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond} {
 		var runs atomic.Int64
@@ -175,7 +177,7 @@ func TestOfABurstOverANetworkOneIsHandled(t *testing.T) {
 		close(end)
 		await(t, answered)
 		if runs.Load() != 1 {
-			t.Errorf("round trip %v: %d runs, %d admitted, %d let through", roundTrip, runs.Load(), told[Admitted].Load(), told[Bypassed].Load())
+			t.Errorf("round trip %v: %d runs, %d admitted, %d bypassed", roundTrip, runs.Load(), told[Admitted].Load(), told[Bypassed].Load())
 		}
 	}
 }

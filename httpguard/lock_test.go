@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// A window ends by a release, and no lease is reported as lost.
+// The lease is released at the end of the window and is not reported as lost.
 func TestWindowOnTheQuorumLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lost, released atomic.Int64
@@ -45,8 +45,8 @@ func TestWindowOnTheQuorumLock(t *testing.T) {
 	})
 }
 
-// Without renewal the lease ends under a handler that takes longer; with it, the
-// guard lasts as long as the handler.
+// Without Renew, the lease expires during a slow handler. With Renew, it lasts
+// until the handler returns.
 func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -70,9 +70,9 @@ func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 	}
 }
 
-// Instances that come at once may have a node each. If all of them were refused for it,
-// nobody would work on what was submitted.
-func TestASplitVoteIsNobodysLock(t *testing.T) {
+// Concurrent instances may each win one node. If all were rejected, the
+// submission would never be processed.
+func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := nodesInABubble()
 		locker := lockerOn(t, nodes, nil)
@@ -80,14 +80,13 @@ func TestASplitVoteIsNobodysLock(t *testing.T) {
 			n.Put("submit:u1:POST:/orders:44136fa355b3678a", fmt.Sprint("rival ", i), 20*time.Millisecond)
 		}
 		if got := status(submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))); got != http.StatusOK {
-			t.Errorf("%d, though nobody has a quorum", got)
+			t.Errorf("got %d, want 200 because no other client holds a quorum", got)
 		}
 	})
 }
 
-// Nodes that say nothing for a moment, or a process that is too busy to hear them, are no
-// outage.
-func TestAMomentOfSilenceIsNoOutage(t *testing.T) {
+// A brief stall of the nodes or of this process is not treated as an outage.
+func TestQuorumToleratesBriefStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := nodesInABubble()
 		var instances []http.Handler
@@ -102,7 +101,7 @@ func TestAMomentOfSilenceIsNoOutage(t *testing.T) {
 			time.AfterFunc(400*time.Millisecond, n.Stop())
 		}
 		if got := status(instances[1]); got != http.StatusTooManyRequests {
-			t.Errorf("%d while the first is working", got)
+			t.Errorf("concurrent duplicate: got %d, want 429", got)
 		}
 		if got := <-first; got != http.StatusOK {
 			t.Errorf("first: %d", got)
@@ -110,8 +109,8 @@ func TestAMomentOfSilenceIsNoOutage(t *testing.T) {
 	})
 }
 
-// Once a lock has been away for long nobody waits for it, until it is there again.
-func TestNobodyWaitsForALockThatIsAway(t *testing.T) {
+// Once an outage is detected, requests fail fast until the quorum returns.
+func TestQuorumFailsFastDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := nodesInABubble()
 		locker := lockerOn(t, nodes, nil)

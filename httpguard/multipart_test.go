@@ -10,7 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// FuzzUploads: two uploads have one fingerprint exactly if they have the same parts.
+// FuzzUploads checks that two uploads have the same fingerprint if and only if
+// they have the same parts.
 func FuzzUploads(f *testing.F) {
 	f.Add("a", "1", "b.txt", "x", "a", "1", "b.txt", "x")
 	f.Add("a", "1", "b.txt", "x", "a", "1x", "b.txt", "")
@@ -21,7 +22,7 @@ func FuzzUploads(f *testing.F) {
 	f.Add("A", "1", "B", "", "a", "1", "b", "")
 	f.Fuzz(func(t *testing.T, nameA, valueA, fileA, bytesA, nameB, valueB, fileB, bytesB string) {
 		if strings.ContainsAny(nameA+fileA+nameB+fileB, "%\r\n") {
-			return // the writer spells these in one way
+			return // multipart.Writer escapes these ambiguously
 		}
 		print := func(name, value, file, content string) fingerprint.Print {
 			var body bytes.Buffer
@@ -43,7 +44,7 @@ func FuzzUploads(f *testing.F) {
 		}
 		same := nameA == nameB && valueA == valueB && fileA == fileB && (bytesA == bytesB)
 		if got := print(nameA, valueA, fileA, bytesA) == print(nameB, valueB, fileB, bytesB); got != same {
-			t.Errorf("one fingerprint: %t, one upload: %t", got, same)
+			t.Errorf("fingerprints equal: got %t, want %t", got, same)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A problem's type is a link, and leads to an explanation.
+// Every problem type must link to a heading in docs/http.md, and vice versa.
 func TestEveryProblemIsExplained(t *testing.T) {
 	page, err := os.ReadFile("../docs/http.md")
 	if err != nil {
@@ -38,7 +38,7 @@ func TestEveryProblemIsExplained(t *testing.T) {
 	}
 	for _, match := range regexp.MustCompile(`(?m)^### (.+)$`).FindAllStringSubmatch(string(page), -1) {
 		if !found[match[1]] {
-			t.Errorf("docs/http.md explains %s, which nothing answers", match[1])
+			t.Errorf("docs/http.md documents the unused problem %s", match[1])
 		}
 	}
 	if len(found) < 10 {

@@ -15,7 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// What has a key is kept back, so that 201 stays 201; what has none streams.
+// With a key, the response is buffered and keeps its status despite a flush.
+// Without a key, it is streamed.
 func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
@@ -35,18 +36,18 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 			io.WriteString(w, "begun")
 			err := control.Flush()
 			if _, keyed := r.Header["Idempotency-Key"]; keyed {
-				if _, flusher := w.(http.Flusher); !flusher || err != nil { // or frameworks panic
-					t.Errorf("with a key: Flusher %t, Flush says %v", flusher, err)
+				if _, flusher := w.(http.Flusher); !flusher || err != nil { // some frameworks panic otherwise
+					t.Errorf("with a key: Flusher %t, Flush returned %v", flusher, err)
 				}
 			} else {
 				if err != nil {
-					t.Errorf("without a key: Flush says %v", err)
+					t.Errorf("without a key: Flush returned %v", err)
 				}
 				<-seen
 			}
 			io.WriteString(w, " and done")
 			if RunOf(r.Context()) != nil {
-				w.WriteHeader(http.StatusInternalServerError) // too late: the first one counts
+				w.WriteHeader(http.StatusInternalServerError) // ignored: the status is already set
 			}
 		}
 		server := serve(t, s.handler, http2)
@@ -82,7 +83,7 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 		if _, err := io.ReadFull(res.Body, begun); err != nil || string(begun) != "begun" {
 			t.Errorf("%q, %v", begun, err)
 		}
-		close(seen) // the handler is still inside
+		close(seen) // the handler is still running
 		rest, _ := io.ReadAll(res.Body)
 		if string(rest) != " and done" || res.StatusCode != 201 {
 			t.Errorf("%d …%q", res.StatusCode, rest)
@@ -90,8 +91,8 @@ func TestOptionalInterfacesOfTheWriter(t *testing.T) {
 	})
 }
 
-// The memory is that of the whole test, client included.
-func TestLargeAnswerIsPassedOnAndNotKept(t *testing.T) {
+// The memory measurement covers the whole process, including the client.
+func TestLargeResponseIsStreamedAndNotStored(t *testing.T) {
 	const size = 256 << 20
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	s.create = func(w http.ResponseWriter, r *http.Request) {
@@ -130,7 +131,7 @@ func TestLargeAnswerIsPassedOnAndNotKept(t *testing.T) {
 	}
 }
 
-// Trailers belong to the first answer, and are not stored.
+// Trailers are sent with the first response but are not stored.
 func TestTrailersGoToTheFirstClient(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
@@ -139,7 +140,7 @@ func TestTrailersGoToTheFirstClient(t *testing.T) {
 			io.WriteString(w, "body")
 			w.Header().Set("Sum", "1")
 			w.Header().Set(http.TrailerPrefix+"Late", "2")
-			w.Header().Set("Content-Language", "de") // too late, and no trailer
+			w.Header().Set("Content-Language", "de") // ignored: set after the body and not a trailer
 		}
 		server := serve(t, s.handler, http2)
 		for _, want := range []http.Header{{"Sum": {"1"}, "Late": {"2"}}, nil} {
@@ -162,8 +163,9 @@ func TestTrailersGoToTheFirstClient(t *testing.T) {
 	})
 }
 
-// What a handler hinted at is no part of an answer that takes its place.
-func TestHintsAreNotInAnotherAnswer(t *testing.T) {
+// Early Hints headers must not leak into a problem that replaces the handler's
+// response.
+func TestEarlyHintsDoNotLeakIntoProblem(t *testing.T) {
 	s := newService(t, IdempotentConfig{StrictPersist: true}, idempotency.Config{})
 	s.store.set(dead, "complete")
 	s.create = func(w http.ResponseWriter, r *http.Request) {
@@ -174,13 +176,14 @@ func TestHintsAreNotInAnotherAnswer(t *testing.T) {
 	wantProblem(t, send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k1"), http.StatusServiceUnavailable, "store-unavailable")
 }
 
-// An answer without a type gets the same one as without the middleware, each time.
-func TestTypeIsGuessedAsEver(t *testing.T) {
+// The sniffed Content-Type of first responses and replays is the same as
+// without the middleware.
+func TestContentTypeSniffingIsPreserved(t *testing.T) {
 	for name, c := range map[string]struct {
 		create http.HandlerFunc
 		want   string
 	}{
-		"guessed": {func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") }, "text/html; charset=utf-8"},
+		"sniffed": {func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") }, "text/html; charset=utf-8"},
 		"none": {func(w http.ResponseWriter, _ *http.Request) {
 			w.Header()["Content-Type"] = nil
 			io.WriteString(w, "<html>")
@@ -189,8 +192,8 @@ func TestTypeIsGuessedAsEver(t *testing.T) {
 			w.Header().Set("Content-Encoding", "br")
 			io.WriteString(w, "<html>")
 		}, ""},
-		"no body":  {func(w http.ResponseWriter, _ *http.Request) {}, ""},
-		"no reply": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) }, ""},
+		"no body":    {func(w http.ResponseWriter, _ *http.Request) {}, ""},
+		"no content": {func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) }, ""},
 	} {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		s.create = c.create

@@ -23,7 +23,7 @@ func TestResponseIsStoredInADocumentedForm(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoStoredResponseIsRefused(t *testing.T) {
+func TestDecodeResponseRejectsMalformedInput(t *testing.T) {
 	for _, text := range []string{
 		"", "response/1", "response/1 99\r\n\r\n", "response/1 100\r\n\r\n", "response/2 200\r\n\r\n", "response/1 200\r\nno header\r\n\r\n",
 		"response/1 200\r\nA: b\r\n", `{"orderId":"o1"}`,
@@ -34,7 +34,7 @@ func TestWhatIsNoStoredResponseIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzResponse: whatever the body, what is stored is what is read.
+// FuzzResponse checks that any status and body survive encoding and decoding.
 func FuzzResponse(f *testing.F) {
 	f.Add(201, "Content-Type", "text/plain", []byte("\r\n\r\nresponse/1 200\r\n"))
 	f.Add(204, "", "", []byte{})
@@ -50,7 +50,7 @@ func FuzzResponse(f *testing.F) {
 		if err != nil || got.Status != status || !bytes.Equal(got.Body, body) {
 			t.Fatalf("%v: %v, %v", r, got, err)
 		}
-		// A second time nothing is lost that was left the first time.
+		// A second round trip must be lossless.
 		again, err := decodeResponse(got.Result())
 		if err != nil || !reflect.DeepEqual(again, got) {
 			t.Errorf("%v, then %v, %v", got, again, err)
@@ -58,7 +58,7 @@ func FuzzResponse(f *testing.F) {
 	})
 }
 
-func TestHandlerCanSendTheResponseThatItHasStored(t *testing.T) {
+func TestSendWritesResponseUnchanged(t *testing.T) {
 	r := Response{Status: 201, Header: http.Header{"Location": {"/orders/o1"}}, Body: []byte("o1")}
 	w := httptest.NewRecorder()
 	if err := r.Send(w); err != nil {
@@ -68,6 +68,6 @@ func TestHandlerCanSendTheResponseThatItHasStored(t *testing.T) {
 		t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
 	}
 	if len(r.Header) != 1 {
-		t.Errorf("changed to %v", r.Header)
+		t.Errorf("Send changed r.Header to %v", r.Header)
 	}
 }

@@ -27,7 +27,7 @@ func TestSubmitKeyHasItsDocumentedForm(t *testing.T) {
 	}
 }
 
-// The limit is that of a key of the lock, less what a prefix may take.
+// The bound leaves room for a prefix within the maximum lock key length.
 func TestSubmitKeyIsNeverTooLongForTheLock(t *testing.T) {
 	r := httptest.NewRequest(strings.Repeat("M", 300), "/"+strings.Repeat("p", 3000), nil)
 	if key := submitKey(strings.Repeat("ü", 3000), r, nil); len(key) > 3*maxPart+32 {
@@ -35,8 +35,8 @@ func TestSubmitKeyIsNeverTooLongForTheLock(t *testing.T) {
 	}
 }
 
-// FuzzSubmitKeyTellsSubmissionsApart: a key is the same exactly if user, method,
-// target and body are.
+// FuzzSubmitKeyTellsSubmissionsApart checks that two keys are equal if and only
+// if the user, method, target and body are equal.
 func FuzzSubmitKeyTellsSubmissionsApart(f *testing.F) {
 	f.Add("a:b", "POST", "/c", "x", "a", "POST", "/b:c", "x")
 	f.Add("u", "PUT", "/c?a=1&b=2", "x", "u", "PUT", "/c?b=2&a=1", "x")
@@ -50,7 +50,7 @@ func FuzzSubmitKeyTellsSubmissionsApart(f *testing.F) {
 			return submitKey(user, r, defaultIntent(r, []byte(body)))
 		}
 		same := userA == userB && methodA == methodB && pathA == pathB &&
-			(bodyA == bodyB || bodyA+bodyB == "{}") // no body is the empty object
+			(bodyA == bodyB || bodyA+bodyB == "{}") // an empty body equals an empty object
 		if got := key(userA, methodA, pathA, bodyA) == key(userB, methodB, pathB, bodyB); got != same {
 			t.Errorf("same key: %t, same submission: %t", got, same)
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-func TestOfTwoAtOnceOneIsHandledAndAThirdLater(t *testing.T) {
+func TestSubmitOnceRejectsDuplicateUntilRelease(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		lock, o := newMemoryLock(), newOrder()
 		lock.released = make(chan string, 9)
@@ -33,7 +33,7 @@ func TestOfTwoAtOnceOneIsHandledAndAThirdLater(t *testing.T) {
 			t.Errorf("Retry-After %q, want 1 to 5", after)
 		}
 		if !strings.Contains(second.body, defaultMessage) {
-			t.Errorf("says %s", second.body)
+			t.Errorf("got body %s, want the default message", second.body)
 		}
 
 		close(o.end)
@@ -50,9 +50,9 @@ func TestOfTwoAtOnceOneIsHandledAndAThirdLater(t *testing.T) {
 	})
 }
 
-// All hundred have been answered or are inside when the handler ends, so no one
-// of them can have come late.
-func TestOfAHundredAtOnceOneIsHandled(t *testing.T) {
+// The handler blocks until all 99 duplicates are rejected, so none can arrive
+// after the release.
+func TestSubmitOnceAdmitsOneConcurrentRequest(t *testing.T) {
 	overEach(t, func(t *testing.T, http2 bool) {
 		var decided decisions
 		o := newOrder()
@@ -64,19 +64,19 @@ func TestOfAHundredAtOnceOneIsHandled(t *testing.T) {
 		}
 		for range 99 {
 			if status := await(t, statuses); status != http.StatusTooManyRequests {
-				t.Errorf("%d while one is inside", status)
+				t.Errorf("concurrent duplicate: got %d, want 429", status)
 			}
 		}
 		close(o.end)
 		all.Wait()
 		if status := await(t, statuses); status != http.StatusCreated {
-			t.Errorf("the one inside: %d", status)
+			t.Errorf("admitted request: got %d, want 201", status)
 		}
 		if runs := o.runs.Load(); runs != 1 {
 			t.Errorf("%d runs", runs)
 		}
 		if decided[Admitted].Load() != 1 || decided[Refused].Load() != 99 {
-			t.Errorf("told of %d admitted, %d refused", decided[Admitted].Load(), decided[Refused].Load())
+			t.Errorf("got %d admitted and %d refused, want 1 and 99", decided[Admitted].Load(), decided[Refused].Load())
 		}
 	})
 }
@@ -91,9 +91,9 @@ func TestOnlyTheSameSubmissionIsRefused(t *testing.T) {
 		name, user, method, path, body string
 		refused                        bool
 	}{
-		{"the first", "u1", "PATCH", "/loc/123", `{"a":1,"b":[2]}`, false},
-		{"the same", "u1", "PATCH", "/loc/123", `{"a":1,"b":[2]}`, true},
-		{"other order of names", "u1", "PATCH", "/loc/123", `{"b":[2.0], "a":1}`, true},
+		{"original", "u1", "PATCH", "/loc/123", `{"a":1,"b":[2]}`, false},
+		{"duplicate", "u1", "PATCH", "/loc/123", `{"a":1,"b":[2]}`, true},
+		{"reordered members", "u1", "PATCH", "/loc/123", `{"b":[2.0], "a":1}`, true},
 		{"another resource", "u1", "PATCH", "/loc/456", `{"a":1,"b":[2]}`, false},
 		{"another method", "u1", "PUT", "/loc/123", `{"a":1,"b":[2]}`, false},
 		{"another user", "u2", "PATCH", "/loc/123", `{"a":1,"b":[2]}`, false},
@@ -102,8 +102,8 @@ func TestOnlyTheSameSubmissionIsRefused(t *testing.T) {
 		{"the empty object", "u1", "PATCH", "/loc/123", `{}`, true},
 		{"a query", "u1", "PATCH", "/loc/123?x=1&y=2", `{"a":1,"b":[2]}`, false},
 		{"the query in another order", "u1", "PATCH", "/loc/123?y=2&x=1", `{"a":1,"b":[2]}`, true},
-		{"a body that is no JSON", "u1", "PATCH", "/loc/123", `{"a":`, false},
-		{"the same that is no JSON", "u1", "PATCH", "/loc/123", `{"a":`, true},
+		{"invalid JSON", "u1", "PATCH", "/loc/123", `{"a":`, false},
+		{"duplicate invalid JSON", "u1", "PATCH", "/loc/123", `{"a":`, true},
 	} {
 		answered := make(chan answer, 1)
 		inside.Go(func() {
@@ -126,7 +126,7 @@ func TestOnlyTheSameSubmissionIsRefused(t *testing.T) {
 	}
 }
 
-func TestIntentLeavesOutWhatDiffersFromClickToClick(t *testing.T) {
+func TestIntentExcludesVolatileData(t *testing.T) {
 	cfg := SubmitConfig{TTL: time.Minute, Intent: func(r *http.Request, body []byte) []byte {
 		order, _, _ := bytes.Cut(body, []byte(" at "))
 		return order
@@ -144,7 +144,7 @@ func TestIntentLeavesOutWhatDiffersFromClickToClick(t *testing.T) {
 	await(t, handled)
 }
 
-func TestGuardEndsHoweverTheHandlerDoes(t *testing.T) {
+func TestLockIsReleasedOnEveryHandlerExit(t *testing.T) {
 	for name, handler := range map[string]http.HandlerFunc{
 		"success":  func(w http.ResponseWriter, r *http.Request) {},
 		"error":    func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", http.StatusInternalServerError) },
@@ -158,7 +158,7 @@ func TestGuardEndsHoweverTheHandlerDoes(t *testing.T) {
 			s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, handler), false)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			go trySend(ctx, s, "POST", "/orders", strings.NewReader("{}")) // goexit is never answered
+			go trySend(ctx, s, "POST", "/orders", strings.NewReader("{}")) // the goexit case never responds
 			await(t, lock.released)
 			if keys := lock.keys(); len(keys) > 0 {
 				t.Errorf("still held: %q", keys)
@@ -167,7 +167,7 @@ func TestGuardEndsHoweverTheHandlerDoes(t *testing.T) {
 	}
 }
 
-func TestAPanicGoesOn(t *testing.T) {
+func TestSubmitOncePropagatesPanic(t *testing.T) {
 	boom := errors.New("boom")
 	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(boom) }))
 	defer func() {
@@ -178,7 +178,7 @@ func TestAPanicGoesOn(t *testing.T) {
 	h.ServeHTTP(httptest.NewRecorder(), request("POST", "/orders", "{}"))
 }
 
-func TestAnswerDoesNotWaitForTheRelease(t *testing.T) {
+func TestResponseDoesNotWaitForRelease(t *testing.T) {
 	lock := newMemoryLock()
 	lock.hold, lock.released = make(chan struct{}), make(chan string, 1)
 	s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {})), false)
@@ -186,13 +186,13 @@ func TestAnswerDoesNotWaitForTheRelease(t *testing.T) {
 		t.Errorf("%d", a.status)
 	}
 	if keys := lock.keys(); len(keys) != 1 {
-		t.Errorf("held: %q, although its release has not been let go on", keys)
+		t.Errorf("got held keys %q, want one while Release is blocked", keys)
 	}
 	close(lock.hold)
 	await(t, lock.released)
 }
 
-func TestGuardIsReleasedAfterTheClientHasGone(t *testing.T) {
+func TestLockIsReleasedAfterClientDisconnects(t *testing.T) {
 	lock, o := newMemoryLock(), newOrder()
 	lock.released = make(chan string, 1)
 	s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, o), false)
@@ -222,12 +222,12 @@ func TestSubmitConfigIsChecked(t *testing.T) {
 	}
 }
 
-// decisions is what SubmitOnce has decided, by decision.
+// decisions counts SubmitOnce decisions by kind.
 type decisions [Abandoned + 1]atomic.Int64
 
 func (d *decisions) count(_ *http.Request, decision Decision, _ error) { d[decision].Add(1) }
 
-func TestOnlyHeldByAnotherIs429(t *testing.T) {
+func TestOnlyErrHeldCauses429(t *testing.T) {
 	for _, err := range []error{
 		redlock.ErrNoQuorum, redlock.ErrTooSlow, redlock.ErrClosed, redlock.ErrInvalid, errors.New("some other"),
 		context.DeadlineExceeded,
@@ -253,7 +253,7 @@ func TestOnlyHeldByAnotherIs429(t *testing.T) {
 				t.Errorf("Retry-After %q, %d unavailable", got.header.Get("Retry-After"), decided[Unavailable].Load())
 			}
 			if len(told) != 2 || !errors.Is(told[0], err) || !errors.Is(told[1], err) {
-				t.Errorf("Decided was told %v", told)
+				t.Errorf("Decided received errors %v", told)
 			}
 			if runs := o.runs.Load(); runs != 1 {
 				t.Errorf("%d runs", runs)
@@ -262,9 +262,9 @@ func TestOnlyHeldByAnotherIs429(t *testing.T) {
 	}
 }
 
-// A browser gives up the first request of a double click. If that ran without
-// the lock, both would run.
-func TestClientThatHasGoneDoesNotGetPastTheGuard(t *testing.T) {
+// Browsers cancel the first request of a double click. If it bypassed the lock,
+// both requests would run.
+func TestCanceledRequestDoesNotBypassLock(t *testing.T) {
 	var decided decisions
 	o := newOrder()
 	close(o.end)
@@ -291,7 +291,7 @@ func TestRequestsWithAKeyAreLeftToIdempotent(t *testing.T) {
 	}
 }
 
-func TestRequestsThatChangeNothingPass(t *testing.T) {
+func TestSafeMethodsPassThrough(t *testing.T) {
 	lock, o := newMemoryLock(), newOrder()
 	lock.fails = redlock.ErrHeld
 	close(o.end)
@@ -308,7 +308,7 @@ func TestRequestsThatChangeNothingPass(t *testing.T) {
 	}
 }
 
-func TestNobodyIsNoPrincipal(t *testing.T) {
+func TestEmptyPrincipalIsRejected(t *testing.T) {
 	o := newOrder()
 	close(o.end)
 	h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Principal: func(*http.Request) string { return "" }}, o)
@@ -318,7 +318,7 @@ func TestNobodyIsNoPrincipal(t *testing.T) {
 	}
 }
 
-func TestADecidedThatPanicsLeavesNoLock(t *testing.T) {
+func TestDecidedPanicReleasesLock(t *testing.T) {
 	lock := newMemoryLock()
 	lock.released = make(chan string, 1)
 	h := submitOnceOn(t, lock, SubmitConfig{Decided: func(*http.Request, Decision, error) { panic("hook") }}, newOrder())
@@ -328,7 +328,7 @@ func TestADecidedThatPanicsLeavesNoLock(t *testing.T) {
 	await(t, lock.released)
 }
 
-func TestGuardEndsWithItsTTLUnlessItIsRenewed(t *testing.T) {
+func TestLockExpiresUnlessRenewed(t *testing.T) {
 	for _, c := range []struct {
 		renew bool
 		at    time.Duration
@@ -352,8 +352,9 @@ func TestGuardEndsWithItsTTLUnlessItIsRenewed(t *testing.T) {
 	}
 }
 
-// Retry-After is a whole number from 1 to what is left, rounded up.
-func TestWindowOutlastsTheAnswer(t *testing.T) {
+// Retry-After is the remaining window rounded up to whole seconds, and at least
+// 1.
+func TestWindowOutlastsResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
 		h := submitOnceOn(t, lock, SubmitConfig{Window: true}, slow(100*time.Millisecond))
@@ -385,9 +386,9 @@ func TestWindowOutlastsTheAnswer(t *testing.T) {
 	})
 }
 
-// The guard stops what comes at the same time, and not what comes again because an
-// answer was lost; with a key both are stopped, the second by the first's answer.
-func TestGuardStopsTheSimultaneousAndAKeyTheRepeatedToo(t *testing.T) {
+// SubmitOnce stops concurrent duplicates but not a retry after a lost response.
+// An idempotency key stops both, and the retry receives the original response.
+func TestOnlyIdempotencyKeyStopsSequentialDuplicates(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	lock := newMemoryLock()
 	lock.released = make(chan string, 9)
@@ -395,7 +396,7 @@ func TestGuardStopsTheSimultaneousAndAKeyTheRepeatedToo(t *testing.T) {
 	mux.Handle("POST /orders", submitOnceOn(t, lock, SubmitConfig{TTL: time.Minute}, s.handler))
 	server := serve(t, mux, false)
 	loseAnswer := func(header ...string) {
-		send(t, server, "POST", "/orders", `{"skuId":1}`, header...) // and nobody looks at it
+		send(t, server, "POST", "/orders", `{"skuId":1}`, header...) // discard the response
 	}
 
 	loseAnswer()
@@ -403,7 +404,7 @@ func TestGuardStopsTheSimultaneousAndAKeyTheRepeatedToo(t *testing.T) {
 	loseAnswer()
 	await(t, lock.released)
 	if runs := s.runs.Load(); runs != 2 {
-		t.Errorf("the guard alone: %d orders, want 2: it forgets as soon as the first is done", runs)
+		t.Errorf("without a key: got %d orders, want 2 because the first lock was released", runs)
 	}
 	loseAnswer("Idempotency-Key", "k1")
 	isOrder(t, send(t, server, "POST", "/orders", `{"skuId":1}`, "Idempotency-Key", "k1"), true)
@@ -429,8 +430,8 @@ func TestGuardStopsTheSimultaneousAndAKeyTheRepeatedToo(t *testing.T) {
 	isOrder(t, await(t, done), false)
 }
 
-// A double click whose every click makes a key of its own.
-func TestGuardBehindKeysStopsTwoKeysForOneSubmission(t *testing.T) {
+// Each click of a double click generates a different key.
+func TestKeyedRejectsDuplicateWithDifferentKey(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	o := newOrder()
 	lock := newMemoryLock()
@@ -444,14 +445,15 @@ func TestGuardBehindKeysStopsTwoKeysForOneSubmission(t *testing.T) {
 	close(o.end)
 	await(t, first)
 	await(t, lock.released)
-	// 429 has had no effect, so the key is free.
+	// 429 maps to NoEffect, so the key is free.
 	if a := send(t, server, "POST", "/orders", "{}", "Idempotency-Key", "k2"); a.status != http.StatusCreated {
 		t.Errorf("%d %s", a.status, a.body)
 	}
 }
 
-// A guard behind Idempotent that refuses a request has done nothing, and its key is free.
-func TestARefusalBehindAKeyLeavesItFree(t *testing.T) {
+// If SubmitOnce rejects a request inside Idempotent, the idempotency key is
+// freed.
+func TestSubmitOnceRejectionFreesIdempotencyKey(t *testing.T) {
 	s := newService(t, IdempotentConfig{}, idempotency.Config{})
 	lock := newMemoryLock()
 	inner := submitOnceOn(t, lock, SubmitConfig{Keyed: true, RequireLock: true}, http.HandlerFunc(created))
