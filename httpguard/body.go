@@ -38,10 +38,10 @@ var errBodyConsumed = errors.New("httpguard: request body already consumed")
 // recoverConsumedBody reconstructs a body that outer middleware has already parsed
 // as a form. Otherwise all such requests would appear empty and therefore equal. It
 // fails if r had a body that cannot be reconstructed.
-func recoverConsumedBody(r *http.Request, wasOne bool, limit int64) ([]byte, error) {
+func recoverConsumedBody(r *http.Request, hadBody bool, limit int64) ([]byte, error) {
 	body := []byte(r.PostForm.Encode())
 	switch {
-	case r.MultipartForm != nil, len(body) == 0 && wasOne:
+	case r.MultipartForm != nil, len(body) == 0 && hadBody:
 		return nil, errBodyConsumed
 	case int64(len(body)) > limit:
 		return nil, &http.MaxBytesError{Limit: limit}

@@ -40,7 +40,7 @@ func TestBurstAcrossInstancesRunsOnce(t *testing.T) {
 }
 
 func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decided map[string]int64) {
-	nodes := nodesInABubble()
+	nodes := newMemoryNodes()
 	var count atomic.Int64
 	var told decisions
 	var instances []http.Handler
@@ -135,7 +135,7 @@ func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
 // click must run.
 func TestDuplicateRunsAfterFirstClientDisconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := nodesInABubble()
+		nodes := newMemoryNodes()
 		locker := lockerOn(t, nodes, nil)
 		time.Sleep(time.Second)
 		for _, n := range nodes {

@@ -47,11 +47,11 @@ const minJSONDepth = 64
 // returns a [*fingerprint.InputError] for JSON that fails strict parsing.
 func (n normalizer) normalize(contentType, encoding string, body []byte) (content, error) {
 	kind, parameters, err := mime.ParseMediaType(contentType)
-	odd := errors.Is(err, mime.ErrInvalidMediaParameter) // e.g. "application/json; utf-8"; legacy fingerprints omit such a type
-	if err != nil && !odd {
+	badParams := errors.Is(err, mime.ErrInvalidMediaParameter) // e.g. "application/json; utf-8"; legacy fingerprints omit such a type
+	if err != nil && !badParams {
 		kind = ""
 	}
-	c := content{kind: kind, text: body, repacked: odd}
+	c := content{kind: kind, text: body, repacked: badParams}
 	if len(body) == 0 {
 		return c, nil
 	}
@@ -64,7 +64,7 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 		case err == nil:
 			c.text = canonical
 			return c, nil
-		case odd && encoding == "":
+		case badParams && encoding == "":
 			return content{text: body, opaque: true}, nil // the handler may still accept it
 		case encoding == "":
 			return c, err
@@ -86,7 +86,7 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 	switch {
 	case kind == "application/x-www-form-urlencoded":
 		c.text, c.opaque = n.normalizeForm(body)
-		c.repacked = odd || string(c.text) != string(body)
+		c.repacked = badParams || string(c.text) != string(body)
 	case strings.HasPrefix(kind, "multipart/"):
 		if parts, ok := n.normalizeMultipart(parameters["boundary"], body); ok {
 			c.text, c.form, c.repacked = parts, "parts", true
@@ -133,6 +133,6 @@ func (n normalizer) normalizeForm(body []byte) (text []byte, opaque bool) {
 
 const nonFormChars = "\"{}<>\\ \t\r\n"
 
-func (n normalizer) normalizeText(normalizeText string) string {
-	return string(n.scheme.Text([]byte(normalizeText)))
+func (n normalizer) normalizeText(text string) string {
+	return string(n.scheme.Text([]byte(text)))
 }

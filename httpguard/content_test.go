@@ -24,15 +24,15 @@ const (
 	fileOfJSON = "--x\r\nContent-Disposition: form-data; name=f; filename=a.json\r\nContent-Type: application/json\r\n\r\n%s\r\n--x--"
 )
 
-// spellings returns groups of equivalent request bodies in different encodings.
+// equivalentBodies returns groups of equivalent request bodies in different encodings.
 // Bodies in different groups are not equivalent.
-func spellings(t testing.TB) map[string][]packedAs {
-	upload := func(text, boundary, skuId string) packedAs {
-		return packedAs{"multipart/form-data; boundary=" + boundary, "", fmt.Sprintf(text, strings.Trim(boundary, `"`), skuId)}
+func equivalentBodies(t testing.TB) map[string][]encodedBody {
+	upload := func(text, boundary, skuId string) encodedBody {
+		return encodedBody{"multipart/form-data; boundary=" + boundary, "", fmt.Sprintf(text, strings.Trim(boundary, `"`), skuId)}
 	}
 	const order, form = `{"skuId":1,"count":2}`, "application/x-www-form-urlencoded"
 	wrapped, bare := deflated(t, order)
-	return map[string][]packedAs{
+	return map[string][]encodedBody{
 		"JSON": {
 			{"application/json", "", order},
 			{"application/json; charset=utf-8", "", "{\r\n  \"count\": 2,\r\n  \"skuId\": 1\r\n}\r\n"},
@@ -99,7 +99,7 @@ func TestEquivalentBodiesShareFingerprint(t *testing.T) {
 		t.Fatal(err)
 	}
 	prints, keys := map[fingerprint.Print]string{}, map[string]string{}
-	for name, same := range spellings(t) {
+	for name, same := range equivalentBodies(t) {
 		var first fingerprint.Print
 		var firstKey string
 		for n, p := range same {
@@ -129,7 +129,7 @@ func TestEquivalentBodiesShareFingerprint(t *testing.T) {
 // End to end, both middlewares recognize a re-encoded body as a duplicate, and
 // Idempotent reports a different body as a mismatch.
 func TestReencodedBodyIsDuplicate(t *testing.T) {
-	all := spellings(t)
+	all := equivalentBodies(t)
 	for _, name := range []string{"JSON", "a form", "an upload"} {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		o := newOrder()
@@ -159,7 +159,7 @@ func TestReencodedBodyIsDuplicate(t *testing.T) {
 func TestOpaqueBodyIsNotComparable(t *testing.T) {
 	bomb := gzipped(t, strings.Repeat("0", 1<<20+1), 9)
 	parts := "--x" + strings.Repeat("\r\n\r\n\r\n--x", maxParts+1) + "--"
-	for name, p := range map[string]packedAs{
+	for name, p := range map[string]encodedBody{
 		"brotli":              {"application/json", "br", "\x0b\x05\x80{}\x03"},
 		"zstd":                {"multipart/form-data; boundary=x", "zstd", "\x28\xb5\x2f\xfd"},
 		"damaged":             {"text/plain", "gzip", bomb[:100]},
@@ -173,7 +173,7 @@ func TestOpaqueBodyIsNotComparable(t *testing.T) {
 	} {
 		for _, statuses := range []Statuses{Draft, Accepted} {
 			s := newService(t, IdempotentConfig{Statuses: statuses}, idempotency.Config{})
-			send := func(p packedAs) answer {
+			send := func(p encodedBody) answer {
 				r := p.request("/orders")
 				r.Header.Set("Idempotency-Key", "k1")
 				return record(s.handler, r)
@@ -193,7 +193,7 @@ func TestOpaqueBodyIsNotComparable(t *testing.T) {
 // The scheme sets the JSON depth limit. Non-strict JSON with a malformed
 // Content-Type is left to the handler.
 func TestJSONValidationFollowsSchemeAndContentType(t *testing.T) {
-	deep := packedAs{"application/json", "", strings.Repeat("[", 100) + strings.Repeat("]", 100)}
+	deep := encodedBody{"application/json", "", strings.Repeat("[", 100) + strings.Repeat("]", 100)}
 	for depth, fits := range map[int]bool{0: false, 200: true} {
 		scheme, err := fingerprint.New(fingerprint.Config{Limits: fingerprint.Limits{Depth: depth}})
 		if err != nil {
@@ -203,7 +203,7 @@ func TestJSONValidationFollowsSchemeAndContentType(t *testing.T) {
 			t.Errorf("with a depth of %d: %v", depth, err)
 		}
 	}
-	odd := packedAs{"application/json; utf-8", "", `{"a":1,"a":2}`}
+	odd := encodedBody{"application/json; utf-8", "", `{"a":1,"a":2}`}
 	now, err := Fingerprint(new(fingerprint.Scheme), odd.request("/orders"), []byte(odd.body))
 	if was := new(fingerprint.Scheme).Sum([]byte("POST"), []byte("/orders"), nil, nil, []byte(odd.body)); now != was || err != nil {
 		t.Errorf("%s, %v; want %s", now, err, was)
@@ -217,7 +217,7 @@ func TestNormalizeAppliesToJSONFormsAndUploads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range []packedAs{
+	for _, p := range []encodedBody{
 		{"application/json", "", `{"é":"é"}`},
 		{"application/x-www-form-urlencoded", "", "é=é&é=f"},
 		{"multipart/form-data; boundary=x", "", "--x\r\nContent-Disposition: form-data; name=\"é\"\r\n\r\né\r\n--x--"},

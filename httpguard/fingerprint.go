@@ -34,7 +34,7 @@ func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerpri
 	}
 	if state, ok := r.Context().Value(fingerprintStateKey{}).(*fingerprintState); ok {
 		state.repacked, state.opaque = state.repacked || c.repacked, state.opaque || c.opaque
-		if state.asSent && c.repacked {
+		if state.wantLegacy && c.repacked {
 			c = content{kind: mediaType(contentType), text: body}
 			if isJSON(c.kind) {
 				c.kind += " " + encoding
@@ -51,9 +51,9 @@ func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerpri
 // fingerprintState passes data between Idempotent and Fingerprint. It is stored in
 // the request context because a user-supplied function may wrap Fingerprint.
 type fingerprintState struct {
-	asSent   bool // input: compute the legacy fingerprint of the raw body
-	repacked bool // output: the legacy fingerprint may differ from the normalized one
-	opaque   bool // output: a body with different bytes may be equivalent
+	wantLegacy bool // input: compute the legacy fingerprint of the raw body
+	repacked   bool // output: the legacy fingerprint may differ from the normalized one
+	opaque     bool // output: a body with different bytes may be equivalent
 }
 
 type fingerprintStateKey struct{}
@@ -65,21 +65,21 @@ func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []finger
 	var state fingerprintState
 	r = r.WithContext(context.WithValue(r.Context(), fingerprintStateKey{}, &state))
 	for _, scheme := range i.Schemes {
-		state.asSent = false
-		now, err := i.Fingerprint(scheme, r, body)
+		state.wantLegacy = false
+		current, err := i.Fingerprint(scheme, r, body)
 		if err != nil {
 			return nil, false, err
 		}
-		prints = append(prints, now)
+		prints = append(prints, current)
 		if !state.repacked {
 			continue
 		}
-		state.asSent = true
-		once, err := i.Fingerprint(scheme, r, body)
+		state.wantLegacy = true
+		legacy, err := i.Fingerprint(scheme, r, body)
 		if err != nil {
 			return nil, false, err
 		}
-		if prints = append(prints, once); i.Upgrading && len(prints) == 2 {
+		if prints = append(prints, legacy); i.Upgrading && len(prints) == 2 {
 			prints[0], prints[1] = prints[1], prints[0]
 		}
 	}

@@ -84,7 +84,7 @@ func TestStoredFingerprintsStillMatch(t *testing.T) {
 		{"/orders", "text/plain", "gzip", "\x1f\x8b\b\x00\x00\x00\x00\x00\x00\xff\xaaV*\xce.\xf5LQ\xb22\xac\x05\x04\x00\x00\xff\xff.\x8c\x18\x88\v\x00\x00\x00",
 			"v1:fc3879fc1be702414c72ef544644bc866a3a9049f9a99e70713896b5f848d6f8", "v7:feeffb397b0325a19b36c5fdec1e5a271c56cb3fc8d224828858570d1d25b7fa", true},
 	} {
-		r := packedAs{c.contentType, c.encoding, c.body}.request(c.target)
+		r := encodedBody{c.contentType, c.encoding, c.body}.request(c.target)
 		prints, _, err := i.fingerprints(r, []byte(c.body))
 		if err != nil || !slices.Contains(prints, c.plain) || !slices.Contains(prints, c.own) {
 			t.Errorf("%s %s %.40q: %v, %v; want %s and %s among them", c.contentType, c.encoding, c.body, prints, err, c.plain, c.own)
@@ -123,7 +123,7 @@ func TestRollingUpgradeMatchesLegacyRecords(t *testing.T) {
 	byBytes := func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
 		return s.Sum([]byte(r.Method), []byte(r.URL.EscapedPath()), nil, []byte(mediaType(r.Header.Get("Content-Type"))), body), nil
 	}
-	keyed := func(p packedAs, key string) *http.Request {
+	keyed := func(p encodedBody, key string) *http.Request {
 		r := p.request("/orders")
 		r.Header.Set("Idempotency-Key", `"`+key+`"`)
 		return r
@@ -132,7 +132,7 @@ func TestRollingUpgradeMatchesLegacyRecords(t *testing.T) {
 		s := newService(t, IdempotentConfig{Fingerprint: byBytes, Schemes: []*fingerprint.Scheme{scheme}}, idempotency.Config{})
 		before := s.handler
 		_, after := s.instance(IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, nil)
-		for name, same := range map[string][]packedAs{"a form": spellings(t)["a form"], "an upload": spellings(t)["an upload"]} {
+		for name, same := range map[string][]encodedBody{"a form": equivalentBodies(t)["a form"], "an upload": equivalentBodies(t)["an upload"]} {
 			isOrder(t, record(before, keyed(same[0], name+" before")), false)
 			isOrder(t, record(after, keyed(same[0], name+" before")), true)
 			a := record(after, keyed(same[1], name+" before")) // a legacy fingerprint cannot match a re-encoded body
@@ -158,7 +158,7 @@ func TestCustomFingerprintMatchesLegacyRecords(t *testing.T) {
 		return s.Sum([]byte(p), []byte(r.Header.Get("Tenant"))), err
 	}
 	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: own, Schemes: []*fingerprint.Scheme{new(fingerprint.Scheme)}}}
-	p := spellings(t)["an upload"][0]
+	p := equivalentBodies(t)["an upload"][0]
 	prints, _, err := i.fingerprints(p.request("/orders"), []byte(p.body))
 	was := i.Schemes[0].Sum([]byte(i.Schemes[0].Sum([]byte("POST"), []byte("/orders"), nil, []byte("multipart/form-data"), []byte(p.body))), nil)
 	if err != nil || len(prints) != 2 || prints[1] != was {

@@ -36,9 +36,9 @@ type zipped struct {
 
 func (z zipped) Write(p []byte) (int, error) { return z.Writer.Write(p) }
 
-// plainly sends a request and returns the raw response, without requesting
+// sendRaw sends a request and returns the raw response, without requesting
 // compression or decompressing the body.
-func plainly(t testing.TB, s *httptest.Server, method, path string, header ...string) (*http.Response, []byte) {
+func sendRaw(t testing.TB, s *httptest.Server, method, path string, header ...string) (*http.Response, []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, s.URL+path, strings.NewReader("{}"))
 	if err != nil {
@@ -61,8 +61,8 @@ func plainly(t testing.TB, s *httptest.Server, method, path string, header ...st
 	return res, body
 }
 
-// answering holds a handler for each way of writing a response.
-var answering = map[string]http.HandlerFunc{
+// responseHandlers holds a handler for each way of writing a response.
+var responseHandlers = map[string]http.HandlerFunc{
 	"nothing":         func(w http.ResponseWriter, r *http.Request) {},
 	"short":           func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<html>") },
 	"long":            func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("long ", 2000)) },
@@ -124,8 +124,8 @@ var answering = map[string]http.HandlerFunc{
 // Idempotent does not change response headers. A replay differs only by
 // omitting unstorable headers and adding Idempotent-Replayed.
 func TestResponseKeepsHandlerHeaders(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
-		for name, handler := range answering {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
+		for name, handler := range responseHandlers {
 			if name == "exceeds Content-Length" && http2 {
 				continue // the HTTP/2 server sends the excess, and the client rejects it
 			}
@@ -133,9 +133,9 @@ func TestResponseKeepsHandlerHeaders(t *testing.T) {
 			s.create = handler
 			server := serve(t, s.handler, http2)
 			server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-			want, wantBody := plainly(t, server, "POST", "/orders")
+			want, wantBody := sendRaw(t, server, "POST", "/orders")
 			for _, what := range []string{"first", "replay"} {
-				got, body := plainly(t, server, "POST", "/orders", "Idempotency-Key", "k1")
+				got, body := sendRaw(t, server, "POST", "/orders", "Idempotency-Key", "k1")
 				if !bytes.Equal(body, wantBody) {
 					t.Errorf("%s, %s: %q, want %q", name, what, body, wantBody)
 				}
@@ -172,10 +172,10 @@ func TestResponseKeepsHandlerHeaders(t *testing.T) {
 	})
 }
 
-// further holds outer middleware that adds headers when a response starts: a
+// outerMiddleware holds outer middleware that adds headers when a response starts: a
 // session cookie with the status, or a Content-Type sniffed from the first
 // write.
-var further = map[string]func(http.Handler, http.ResponseWriter, *http.Request){
+var outerMiddleware = map[string]func(http.Handler, http.ResponseWriter, *http.Request){
 	"session": func(h http.Handler, w http.ResponseWriter, r *http.Request) {
 		s := &session{ResponseWriter: w}
 		h.ServeHTTP(s, r)
@@ -213,8 +213,8 @@ func (g guessing) Write(p []byte) (int, error) {
 }
 
 func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
-	for name, around := range further {
-		for how, handler := range answering {
+	for name, around := range outerMiddleware {
+		for how, handler := range responseHandlers {
 			if strings.Contains(how, "flushed") || how == "multiple writes" || how == "exceeds Content-Length" {
 				continue // these depend on write boundaries, which buffering removes
 			}
@@ -226,9 +226,9 @@ func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
 				around(s.handler, w, r)
 			}), time.Minute, ""), false)
 			server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-			want, _ := plainly(t, server, "POST", "/orders")
+			want, _ := sendRaw(t, server, "POST", "/orders")
 			for _, what := range []string{"first", "replay"} {
-				got, _ := plainly(t, server, "POST", "/orders", "Idempotency-Key", "k1")
+				got, _ := sendRaw(t, server, "POST", "/orders", "Idempotency-Key", "k1")
 				for _, header := range []string{"Set-Cookie", "Content-Type", "Content-Encoding"} {
 					if !slices.Equal(got.Header[header], want.Header[header]) {
 						t.Errorf("%s, %s, %s: %s is %q, want %q as without a key", name, how, what, header, got.Header[header], want.Header[header])
@@ -242,14 +242,14 @@ func TestResponseKeepsOuterMiddlewareHeaders(t *testing.T) {
 // Outer middleware may compress any response: the handler's, a replay, or a
 // problem from either middleware.
 func TestResponsesSurviveCompressionMiddleware(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{MaxBody: 100}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, strings.Repeat("tea ", 5000)) }
 		lock := newMemoryLock()
 		server := serve(t, zipping(submitOnceOn(t, lock, SubmitConfig{}, s.handler)), http2)
 		read := func(want string, header ...string) {
 			t.Helper()
-			_, body := plainly(t, server, "POST", "/orders", header...)
+			_, body := sendRaw(t, server, "POST", "/orders", header...)
 			z, err := gzip.NewReader(bytes.NewReader(body))
 			if err != nil {
 				t.Fatal(err)
@@ -272,7 +272,7 @@ func TestResponsesSurviveCompressionMiddleware(t *testing.T) {
 }
 
 func TestReplayKeepsBodyAndOmitsUnstorableHeaders(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		const body = "\x00\xff\r\n\r\nresponse/1 200\r\n<html>"
 		s := newService(t, IdempotentConfig{StoreHeaders: []string{
 			"X-Total", "X-Hop", "X-Outer", "Set-Cookie", "date", "traceparent", "proxy-authenticate", "X-B3-TraceId"}}, idempotency.Config{})

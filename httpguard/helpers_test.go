@@ -33,7 +33,7 @@ func user(r *http.Request) string { return r.Header.Get("User") }
 func serve(t testing.TB, h http.Handler, http2 bool) *httptest.Server {
 	t.Helper()
 	s := httptest.NewUnstartedServer(h)
-	s.Config.ErrorLog = log.New(complaints{t}, "", 0)
+	s.Config.ErrorLog = log.New(serverErrorLog{t}, "", 0)
 	if http2 {
 		s.EnableHTTP2 = true
 		s.StartTLS()
@@ -44,11 +44,11 @@ func serve(t testing.TB, h http.Handler, http2 bool) *httptest.Server {
 	return s
 }
 
-// complaints receives the server's error log and fails the test on a
+// serverErrorLog receives the server's error log and fails the test on a
 // superfluous WriteHeader call. It ignores panics and aborted connections.
-type complaints struct{ testing.TB }
+type serverErrorLog struct{ testing.TB }
 
-func (c complaints) Write(line []byte) (int, error) {
+func (c serverErrorLog) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("superfluous")) {
 		c.Errorf("%s", line)
 	}
@@ -66,8 +66,8 @@ func await[T any](t testing.TB, c <-chan T) (v T) {
 	return v
 }
 
-// overEach runs test over HTTP/1 and HTTP/2.
-func overEach(t *testing.T, test func(t *testing.T, http2 bool)) {
+// forEachProtocol runs test over HTTP/1 and HTTP/2.
+func forEachProtocol(t *testing.T, test func(t *testing.T, http2 bool)) {
 	t.Run("http1", func(t *testing.T) { test(t, false) })
 	t.Run("http2", func(t *testing.T) { test(t, true) })
 }
@@ -214,8 +214,8 @@ func keyed(key, body string) *http.Request {
 // post submits an order with key k1 and returns the response.
 func (s *service) post() answer { return record(s.handler, keyed("k1", `{"skuId":1}`)) }
 
-// ownedByADeadProcess claims key k1 on behalf of a crashed process.
-func (s *service) ownedByADeadProcess(lease time.Duration) {
+// claimAsCrashedOwner claims key k1 on behalf of a crashed process.
+func (s *service) claimAsCrashedOwner(lease time.Duration) {
 	s.t.Helper()
 	r := keyed("k1", `{"skuId":1}`)
 	cfg, err := IdempotentConfig{Principal: user}.withDefaults()
@@ -288,9 +288,9 @@ func answers(status int) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { http.Error(w, "no", status) }
 }
 
-// losesItsLease posts an order whose handler blocks until another owner takes
+// postAndLoseLease posts an order whose handler blocks until another owner takes
 // over the record and then calls end. It returns the response.
-func losesItsLease(s *service, end func(w http.ResponseWriter)) answer {
+func postAndLoseLease(s *service, end func(w http.ResponseWriter)) answer {
 	s.create = func(w http.ResponseWriter, r *http.Request) {
 		s.store.set(dead, "renew")
 		<-r.Context().Done()
@@ -298,7 +298,7 @@ func losesItsLease(s *service, end func(w http.ResponseWriter)) answer {
 			s.t.Errorf("got cancellation cause %v, want ErrLeaseLost", cause)
 		}
 		time.Sleep(15 * time.Second) // the context is canceled before the lease expires in the store
-		s.ownedByADeadProcess(time.Hour)
+		s.claimAsCrashedOwner(time.Hour)
 		end(w)
 	}
 	a := s.post()
@@ -312,10 +312,10 @@ func losesItsLease(s *service, end func(w http.ResponseWriter)) answer {
 type fault uint8
 
 const (
-	well   fault = iota
-	dead         // the call fails without being applied
-	lost         // the call is applied but returns an error
-	silent       // the call is applied but blocks until its context is done
+	noFault fault = iota
+	dead          // the call fails without being applied
+	lost          // the call is applied but returns an error
+	silent        // the call is applied but blocks until its context is done
 )
 
 var errDied = errors.New("injected store failure")
@@ -547,8 +547,8 @@ func (l *memoryLease) Release(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// nodesInABubble returns three in-memory nodes.
-func nodesInABubble() []*nodetest.Node {
+// newMemoryNodes returns three in-memory nodes.
+func newMemoryNodes() []*nodetest.Node {
 	return []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
 }
 
@@ -571,10 +571,10 @@ func lockerOn(t *testing.T, nodes []*nodetest.Node, trace *redlock.Trace) *redlo
 	return locker
 }
 
-// packedAs is a request body with its Content-Type and Content-Encoding.
-type packedAs struct{ contentType, encoding, body string }
+// encodedBody is a request body with its Content-Type and Content-Encoding.
+type encodedBody struct{ contentType, encoding, body string }
 
-func (p packedAs) request(target string) *http.Request {
+func (p encodedBody) request(target string) *http.Request {
 	r := httptest.NewRequest("POST", target, strings.NewReader(p.body))
 	for name, value := range map[string]string{"User": "u1", "Content-Type": p.contentType, "Content-Encoding": p.encoding} {
 		if value != "" {
@@ -584,7 +584,7 @@ func (p packedAs) request(target string) *http.Request {
 	return r
 }
 
-func squeezed(t testing.TB, w interface {
+func compress(t testing.TB, w interface {
 	io.WriteCloser
 	Reset(io.Writer)
 }, text string) string {
@@ -607,7 +607,7 @@ func gzipped(t testing.TB, text string, level int) string {
 		t.Fatal(err)
 	}
 	w.Name = fmt.Sprint("level ", level) // vary the gzip header, as file names and timestamps do
-	return squeezed(t, w, text)
+	return compress(t, w, text)
 }
 
 func deflated(t testing.TB, text string) (wrapped, bare string) {
@@ -616,5 +616,5 @@ func deflated(t testing.TB, text string) (wrapped, bare string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return squeezed(t, zlib.NewWriter(nil), text), squeezed(t, w, text)
+	return compress(t, zlib.NewWriter(nil), text), compress(t, w, text)
 }

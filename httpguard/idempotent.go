@@ -109,8 +109,8 @@ func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Han
 // client cannot choose a name that collides with another client's.
 func shortenKeyPart(text string) string {
 	const kept, mark = 128, " ~"
-	looksSo := len(text) == kept+len(mark)+2*sha256.Size && text[kept:kept+len(mark)] == mark
-	if len(text) <= 255 && !looksSo {
+	looksShortened := len(text) == kept+len(mark)+2*sha256.Size && text[kept:kept+len(mark)] == mark
+	if len(text) <= 255 && !looksShortened {
 		return text
 	}
 	return fmt.Sprintf("%s%s%x", text[:kept], mark, sha256.Sum256([]byte(text)))

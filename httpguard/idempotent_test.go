@@ -109,7 +109,7 @@ func TestRequestMutationDoesNotAffectRecord(t *testing.T) {
 }
 
 func TestClientDisconnectDoesNotCancelHandler(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		ctx, hangUp := context.WithCancel(t.Context())
 		gone := make(chan struct{}) // closed when the server detects the disconnect
@@ -142,7 +142,7 @@ func TestClientDisconnectDoesNotCancelHandler(t *testing.T) {
 
 // The handler blocks until every duplicate has received a response.
 func TestIdempotentRunsConcurrentDuplicatesOnce(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		const n = 100
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		end := make(chan struct{})
@@ -359,7 +359,7 @@ func TestStoreFailureNeverRepeatsEffect(t *testing.T) {
 					if s.store.called(c.call) == 0 {
 						t.Fatal("the call was not made")
 					}
-					s.store.set(well, c.call)
+					s.store.set(noFault, c.call)
 					check("retry", c.retry)
 					time.Sleep(16 * time.Second)
 					check("later", c.later)

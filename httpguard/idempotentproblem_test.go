@@ -20,7 +20,7 @@ type situation struct {
 	name    string
 	cfg     IdempotentConfig
 	guard   idempotency.Config
-	meet    func(s *service) answer // sets up the situation and returns the response to check
+	run     func(s *service) answer // sets up the situation and returns the response to check
 	draft   string                  // expected response with Draft, in the format of checkAnswer
 	accept  string                  // expected response with Accepted, if different
 	headers []string                // required headers: "Name" or "Name: value"
@@ -38,10 +38,10 @@ func byKey(_ *http.Request, k idempotency.Key) string { return "/orders/by-key/"
 
 func situations() []situation {
 	return []situation{
-		{row: 1, name: "first request", meet: (*service).post, draft: order201, runs: 1},
-		{row: 2, name: "done", meet: func(s *service) answer { s.post(); return s.post() }, draft: replay201, runs: 1},
+		{row: 1, name: "first request", run: (*service).post, draft: order201, runs: 1},
+		{row: 2, name: "done", run: func(s *service) answer { s.post(); return s.post() }, draft: replay201, runs: 1},
 		{
-			row: 3, name: "running", cfg: IdempotentConfig{StatusURL: byKey}, meet: func(s *service) answer {
+			row: 3, name: "running", cfg: IdempotentConfig{StatusURL: byKey}, run: func(s *service) answer {
 				s.create = slow(10 * time.Second).ServeHTTP
 				go s.post()
 				time.Sleep(5500 * time.Millisecond)
@@ -50,7 +50,7 @@ func situations() []situation {
 			draft: "409 in-progress", accept: "202 in-progress", headers: []string{"Retry-After: 6", statusURL}, runs: 1,
 		},
 		{
-			row: 4, name: "mismatch while in progress", meet: func(s *service) answer {
+			row: 4, name: "mismatch while in progress", run: func(s *service) answer {
 				s.create = slow(10 * time.Second).ServeHTTP
 				go s.post()
 				time.Sleep(time.Second)
@@ -59,14 +59,14 @@ func situations() []situation {
 			draft: "422 mismatch", accept: "409 mismatch", headers: []string{docsLink}, runs: 1,
 		},
 		{
-			row: 4, name: "mismatch after completion", meet: func(s *service) answer {
+			row: 4, name: "mismatch after completion", run: func(s *service) answer {
 				s.post()
 				return record(s.handler, keyed("k1", `{"skuId":2}`))
 			},
 			draft: "422 mismatch", accept: "409 mismatch", headers: []string{docsLink}, runs: 1,
 		},
 		{
-			row: 4, name: "mismatch with unknown outcome", meet: func(s *service) answer {
+			row: 4, name: "mismatch with unknown outcome", run: func(s *service) answer {
 				s.create = answers(500)
 				s.post()
 				return record(s.handler, keyed("k1", `{"skuId":2}`))
@@ -75,8 +75,8 @@ func situations() []situation {
 		},
 		{
 			row: 4, name: "mismatch after lease expiry", guard: idempotency.Config{Reconciler: didNotHappen},
-			meet: func(s *service) answer {
-				s.ownedByADeadProcess(time.Second)
+			run: func(s *service) answer {
+				s.claimAsCrashedOwner(time.Second)
 				time.Sleep(2 * time.Second)
 				return record(s.handler, keyed("k1", `{"skuId":2}`))
 			},
@@ -84,15 +84,15 @@ func situations() []situation {
 		},
 		{
 			row: 5, name: "required key missing", cfg: IdempotentConfig{Required: true},
-			meet:  func(s *service) answer { return record(s.handler, request("POST", "/orders", "{}")) },
+			run:   func(s *service) answer { return record(s.handler, request("POST", "/orders", "{}")) },
 			draft: "400 key-missing", headers: []string{docsLink},
 		},
 		{
-			row: 6, name: "malformed key", meet: func(s *service) answer { return record(s.handler, keyed(`"k1`, "{}")) },
+			row: 6, name: "malformed key", run: func(s *service) answer { return record(s.handler, keyed(`"k1`, "{}")) },
 			draft: "400 key-invalid", headers: []string{docsLink},
 		},
 		{
-			row: 6, name: "two keys", meet: func(s *service) answer {
+			row: 6, name: "two keys", run: func(s *service) answer {
 				r := keyed("k1", "{}")
 				r.Header.Add("Idempotency-Key", "k1")
 				return record(s.handler, r)
@@ -100,22 +100,22 @@ func situations() []situation {
 			draft: "400 key-invalid", headers: []string{docsLink},
 		},
 		{
-			row: 6, name: "long key", meet: func(s *service) answer { return record(s.handler, keyed(strings.Repeat("k", 256), "{}")) },
+			row: 6, name: "long key", run: func(s *service) answer { return record(s.handler, keyed(strings.Repeat("k", 256), "{}")) },
 			draft: "400 key-invalid", headers: []string{docsLink},
 		},
 		{
 			row: 7, name: "large body", cfg: IdempotentConfig{MaxBody: 10},
-			meet:  func(s *service) answer { return record(s.handler, keyed("k1", `{"skuId":1234}`)) },
+			run:   func(s *service) answer { return record(s.handler, keyed("k1", `{"skuId":1234}`)) },
 			draft: "413 body-too-large", headers: []string{"Connection: close"},
 		},
 		{
-			row: 8, name: "ambiguous JSON", meet: func(s *service) answer { return record(s.handler, keyed("k1", `{"a":1,"a":2}`)) },
+			row: 8, name: "ambiguous JSON", run: func(s *service) answer { return record(s.handler, keyed("k1", `{"a":1,"a":2}`)) },
 			draft: "400 not-canonical",
 		},
 		{
 			row: 9, name: "owner crashed, Happened", guard: idempotency.Config{Reconciler: happened},
-			meet: func(s *service) answer {
-				s.ownedByADeadProcess(time.Second)
+			run: func(s *service) answer {
+				s.claimAsCrashedOwner(time.Second)
 				time.Sleep(2 * time.Second)
 				return s.post()
 			},
@@ -123,8 +123,8 @@ func situations() []situation {
 		},
 		{
 			row: 10, name: "owner crashed, DidNotHappen", guard: idempotency.Config{Reconciler: didNotHappen},
-			meet: func(s *service) answer {
-				s.ownedByADeadProcess(time.Second)
+			run: func(s *service) answer {
+				s.claimAsCrashedOwner(time.Second)
 				time.Sleep(2 * time.Second)
 				a := s.post()
 				if attempt := s.attempt.Load(); attempt != 2 {
@@ -136,8 +136,8 @@ func situations() []situation {
 		},
 		{
 			row: 11, name: "owner crashed, no Reconciler", cfg: IdempotentConfig{StatusURL: byKey},
-			meet: func(s *service) answer {
-				s.ownedByADeadProcess(time.Second)
+			run: func(s *service) answer {
+				s.claimAsCrashedOwner(time.Second)
 				time.Sleep(2 * time.Second)
 				return s.post()
 			},
@@ -145,8 +145,8 @@ func situations() []situation {
 		},
 		{
 			row: 11, name: "unknown, before next reconciliation", cfg: IdempotentConfig{StatusURL: byKey},
-			meet: func(s *service) answer {
-				s.ownedByADeadProcess(time.Second)
+			run: func(s *service) answer {
+				s.claimAsCrashedOwner(time.Second)
 				time.Sleep(2 * time.Second)
 				s.post()
 				time.Sleep(10 * time.Second)
@@ -155,12 +155,12 @@ func situations() []situation {
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 20", statusURL},
 		},
 		{
-			row: 12, name: "store unavailable", meet: func(s *service) answer { down(s); return s.post() },
+			row: 12, name: "store unavailable", run: func(s *service) answer { down(s); return s.post() },
 			draft: "503 store-unavailable", headers: []string{"Retry-After"},
 		},
 		{
 			row: 13, name: "store unavailable with RunDegraded", cfg: IdempotentConfig{RunDegraded: true},
-			meet: func(s *service) answer {
+			run: func(s *service) answer {
 				down(s)
 				s.create = func(w http.ResponseWriter, r *http.Request) {
 					if !RunOf(r.Context()).Degraded {
@@ -173,7 +173,7 @@ func situations() []situation {
 			draft: order201, headers: []string{"Idempotency-Degraded: true"}, runs: 1,
 		},
 		{
-			row: 14, name: "not stored", meet: func(s *service) answer {
+			row: 14, name: "not stored", run: func(s *service) answer {
 				s.store.set(dead, "complete")
 				a := s.post()
 				if again := s.post(); !strings.HasSuffix(problemName(again), "in-progress") {
@@ -189,27 +189,27 @@ func situations() []situation {
 		},
 		{
 			row: 14, name: "not stored with StrictPersist", cfg: IdempotentConfig{StrictPersist: true},
-			meet:  func(s *service) answer { s.store.set(dead, "complete"); return s.post() },
+			run:   func(s *service) answer { s.store.set(dead, "complete"); return s.post() },
 			draft: "503 store-unavailable", headers: []string{"Retry-After"}, runs: 1,
 		},
 		{
 			row: 14, name: "500 and MarkUnknown fails", cfg: IdempotentConfig{StrictPersist: true},
-			meet:  func(s *service) answer { s.store.set(dead, "unknown"); s.create = answers(500); return s.post() },
+			run:   func(s *service) answer { s.store.set(dead, "unknown"); s.create = answers(500); return s.post() },
 			draft: "500", runs: 1,
 		},
 		{
 			row: 15, name: "lease lost with response", guard: idempotency.Config{ExecTimeout: time.Hour},
-			meet:  func(s *service) answer { return losesItsLease(s, func(w http.ResponseWriter) { created(w, nil) }) },
+			run:   func(s *service) answer { return postAndLoseLease(s, func(w http.ResponseWriter) { created(w, nil) }) },
 			draft: order201, runs: 1,
 		},
 		{
 			row: 15, name: "lease lost without response", guard: idempotency.Config{ExecTimeout: time.Hour},
-			meet:  func(s *service) answer { return losesItsLease(s, func(http.ResponseWriter) {}) },
+			run:   func(s *service) answer { return postAndLoseLease(s, func(http.ResponseWriter) {}) },
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After"}, runs: 1,
 		},
 		{
 			row: 15, name: "timeout without response", guard: idempotency.Config{ExecTimeout: time.Second},
-			meet: func(s *service) answer {
+			run: func(s *service) answer {
 				s.create = func(w http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 				s.post()
 				return s.post()
@@ -217,7 +217,7 @@ func situations() []situation {
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
-			row: 16, name: "panic", meet: func(s *service) answer {
+			row: 16, name: "panic", run: func(s *service) answer {
 				s.create = func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 				first, panicked := recorded(s.handler, keyed("k1", `{"skuId":1}`))
 				if panicked != http.ErrAbortHandler || first.body != "" {
@@ -229,7 +229,7 @@ func situations() []situation {
 		},
 		{
 			row: 16, name: "panic, Happened", guard: idempotency.Config{Reconciler: happened},
-			meet: func(s *service) answer {
+			run: func(s *service) answer {
 				s.create = func(http.ResponseWriter, *http.Request) { panic("after the effect") }
 				recorded(s.handler, keyed("k1", `{"skuId":1}`))
 				return s.post()
@@ -237,24 +237,24 @@ func situations() []situation {
 			draft: replay201, runs: 1,
 		},
 		{
-			row: 17, name: "500", meet: func(s *service) answer { s.create = answers(500); return s.post() },
+			row: 17, name: "500", run: func(s *service) answer { s.create = answers(500); return s.post() },
 			draft: "500", runs: 1,
 		},
 		{
-			row: 17, name: "after 500", meet: func(s *service) answer { s.create = answers(500); s.post(); return s.post() },
+			row: 17, name: "after 500", run: func(s *service) answer { s.create = answers(500); s.post(); return s.post() },
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
-			row: 17, name: "after 408 from handler timeout", meet: func(s *service) answer { s.create = answers(408); s.post(); return s.post() },
+			row: 17, name: "after 408 from handler timeout", run: func(s *service) answer { s.create = answers(408); s.post(); return s.post() },
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
-			row: 17, name: "after 499 from canceled handler", meet: func(s *service) answer { s.create = answers(499); s.post(); return s.post() },
+			row: 17, name: "after 499 from canceled handler", run: func(s *service) answer { s.create = answers(499); s.post(); return s.post() },
 			draft: "409 outcome-unknown", accept: "202 outcome-unknown", headers: []string{"Retry-After: 30"}, runs: 1,
 		},
 		{
 			row: 17, name: "after 503, DidNotHappen", guard: idempotency.Config{Reconciler: didNotHappen},
-			meet: func(s *service) answer {
+			run: func(s *service) answer {
 				s.create = answers(503)
 				s.post()
 				s.create = created
@@ -263,11 +263,11 @@ func situations() []situation {
 			draft: order201, runs: 2,
 		},
 		{
-			row: 18, name: "429", meet: func(s *service) answer { s.create = answers(429); return s.post() },
+			row: 18, name: "429", run: func(s *service) answer { s.create = answers(429); return s.post() },
 			draft: "429", runs: 1,
 		},
 		{
-			row: 18, name: "after 401, 403, 425 and 429", meet: func(s *service) answer {
+			row: 18, name: "after 401, 403, 425 and 429", run: func(s *service) answer {
 				for _, status := range []int{401, 403, 425, 429} {
 					s.create = answers(status)
 					if a := s.post(); a.status != status {
@@ -281,16 +281,16 @@ func situations() []situation {
 		},
 		{
 			row: 19, name: "large response", cfg: IdempotentConfig{MaxResponse: 10},
-			meet: (*service).post, draft: order201, runs: 1,
+			run: (*service).post, draft: order201, runs: 1,
 		},
 		{
 			row: 19, name: "after a large response", cfg: IdempotentConfig{MaxResponse: 10},
-			meet:  func(s *service) answer { s.post(); return s.post() },
+			run:   func(s *service) answer { s.post(); return s.post() },
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
 		{
 			row: 19, name: "after a large response whose headers are small", cfg: IdempotentConfig{MaxResponse: 100},
-			meet: func(s *service) answer {
+			run: func(s *service) answer {
 				s.create = func(w http.ResponseWriter, r *http.Request) {
 					w.Header().Set("Location", "/orders/o1")
 					io.WriteString(w, strings.Repeat("x", 101))
@@ -302,18 +302,18 @@ func situations() []situation {
 		},
 		{
 			row: 19, name: "after a response with large headers", cfg: IdempotentConfig{MaxResponse: 20},
-			meet:  func(s *service) answer { s.post(); return s.post() },
+			run:   func(s *service) answer { s.post(); return s.post() },
 			draft: "409 replay-unavailable", headers: []string{"Location: /orders/o1"}, runs: 1,
 		},
 		{
-			row: 20, name: "no key", meet: func(s *service) answer {
+			row: 20, name: "no key", run: func(s *service) answer {
 				record(s.handler, request("POST", "/orders", "{}"))
 				return record(s.handler, request("POST", "/orders", "{}"))
 			},
 			draft: order201, runs: 2,
 		},
 		{
-			row: 20, name: "unguarded method", meet: func(s *service) answer {
+			row: 20, name: "unguarded method", run: func(s *service) answer {
 				r := keyed("k1", "{}")
 				r.Method = "PUT"
 				record(s.handler, r)
@@ -322,7 +322,7 @@ func situations() []situation {
 			draft: order201, runs: 2,
 		},
 		{
-			row: 20, name: "safe method", meet: func(s *service) answer {
+			row: 20, name: "safe method", run: func(s *service) answer {
 				r := httptest.NewRequest("GET", "/orders", nil)
 				r.Header.Set("Idempotency-Key", "k1")
 				record(s.handler, r)
@@ -342,7 +342,7 @@ func TestResponsesMatchDocumentedTable(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c.cfg.Statuses = statuses
 					s := newService(t, c.cfg, c.guard)
-					a := c.meet(s)
+					a := c.run(s)
 					want := c.draft
 					if statuses == Accepted && c.accept != "" {
 						want = c.accept

@@ -15,7 +15,7 @@ import (
 func TestWindowOnTheQuorumLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lost, released atomic.Int64
-		locker := lockerOn(t, nodesInABubble(), &redlock.Trace{
+		locker := lockerOn(t, newMemoryNodes(), &redlock.Trace{
 			Lost: func(redlock.LostEvent) { lost.Add(1) },
 			Released: func(e redlock.ReleaseEvent) {
 				if e.Err != nil {
@@ -50,7 +50,7 @@ func TestWindowOnTheQuorumLock(t *testing.T) {
 func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			locker := lockerOn(t, nodesInABubble(), nil)
+			locker := lockerOn(t, newMemoryNodes(), nil)
 			h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Renew: renewed}, slow(8*time.Second))
 			want := map[bool]int{false: http.StatusOK, true: http.StatusTooManyRequests}[renewed]
 			go status(h)
@@ -74,7 +74,7 @@ func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 // submission would never be processed.
 func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := nodesInABubble()
+		nodes := newMemoryNodes()
 		locker := lockerOn(t, nodes, nil)
 		for i, n := range nodes[:2] {
 			n.Put("submit:u1:POST:/orders:44136fa355b3678a", fmt.Sprint("rival ", i), 20*time.Millisecond)
@@ -88,7 +88,7 @@ func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
 // A brief stall of the nodes or of this process is not treated as an outage.
 func TestQuorumToleratesBriefStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := nodesInABubble()
+		nodes := newMemoryNodes()
 		var instances []http.Handler
 		for range 2 {
 			locker := lockerOn(t, nodes, nil)
@@ -112,7 +112,7 @@ func TestQuorumToleratesBriefStall(t *testing.T) {
 // Once an outage is detected, requests fail fast until the quorum returns.
 func TestQuorumFailsFastDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := nodesInABubble()
+		nodes := newMemoryNodes()
 		locker := lockerOn(t, nodes, nil)
 		time.Sleep(time.Second)
 		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, slow(0))

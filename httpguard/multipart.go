@@ -44,18 +44,18 @@ func (n normalizer) normalizeMultipart(boundary string, body []byte) ([]byte, bo
 
 // appendPart appends one part to text. Fields are normalized; files are copied
 // verbatim, regardless of their type.
-func (n normalizer) appendPart(text []byte, appendPart *multipart.Part, body []byte) []byte {
+func (n normalizer) appendPart(text []byte, part *multipart.Part, body []byte) []byte {
 	var header []byte
-	for _, name := range slices.Sorted(maps.Keys(appendPart.Header)) {
-		for _, value := range appendPart.Header[name] {
-			if value, counts := n.normalizePartHeader(name, value); counts {
+	for _, name := range slices.Sorted(maps.Keys(part.Header)) {
+		for _, value := range part.Header[name] {
+			if value, significant := n.normalizePartHeader(name, value); significant {
 				header = appendLengthPrefixed(appendLengthPrefixed(header, []byte(name)), []byte(value))
 			}
 		}
 	}
 	form := "bytes"
-	if appendPart.FileName() == "" {
-		if c, err := n.normalize(appendPart.Header.Get("Content-Type"), "", body); err == nil {
+	if part.FileName() == "" {
+		if c, err := n.normalize(part.Header.Get("Content-Type"), "", body); err == nil {
 			body, form = n.scheme.Text(c.text), c.form
 		}
 	}
@@ -65,7 +65,7 @@ func (n normalizer) appendPart(text []byte, appendPart *multipart.Part, body []b
 // normalizePartHeader returns the canonical value of a part's header and reports
 // whether the header is significant. Content-Length and identity transfer encodings
 // are not, because only some clients send them.
-func (n normalizer) normalizePartHeader(name, value string) (spelled string, counts bool) {
+func (n normalizer) normalizePartHeader(name, value string) (canonical string, significant bool) {
 	switch name {
 	case "Content-Length":
 		return "", false
@@ -83,8 +83,8 @@ func (n normalizer) normalizePartHeader(name, value string) (spelled string, cou
 				parameters[name] = strings.ToLower(value)
 			}
 		}
-		if spelled := mime.FormatMediaType(kind, parameters); spelled != "" {
-			return spelled, true
+		if canonical := mime.FormatMediaType(kind, parameters); canonical != "" {
+			return canonical, true
 		}
 	}
 	return value, true

@@ -23,7 +23,7 @@ type problem struct {
 	detail     string // states whether to retry
 	retryAfter time.Duration
 	location   string // optional URL of the result or its status
-	hangUp     bool   // close the connection because the body is not fully read
+	closeConn  bool   // close the connection because the body is not fully read
 }
 
 // write sends p to w. docs is the base URL of the problem type.
@@ -51,7 +51,7 @@ func (p problem) write(w http.ResponseWriter, docs string) {
 	if p.retryAfter > 0 {
 		h.Set("Retry-After", strconv.Itoa(ceilSeconds(p.retryAfter)))
 	}
-	if p.hangUp {
+	if p.closeConn {
 		h.Set("Connection", "close")
 	}
 	w.WriteHeader(p.status)
@@ -90,7 +90,7 @@ func principalMissingProblem() problem {
 func bodyTooLargeProblem(r *http.Request, limit int64) problem {
 	return problem{
 		status: http.StatusRequestEntityTooLarge, name: "body-too-large", title: "The request body is too large",
-		detail: fmt.Sprintf("The request body exceeds the limit of %d bytes, so the request was not processed. Reduce its size before retrying.", limit),
-		hangUp: r.ProtoMajor < 2,
+		detail:    fmt.Sprintf("The request body exceeds the limit of %d bytes, so the request was not processed. Reduce its size before retrying.", limit),
+		closeConn: r.ProtoMajor < 2,
 	}
 }

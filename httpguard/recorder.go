@@ -27,7 +27,7 @@ type recorder struct {
 
 	status   int         // zero until a status is written
 	implied  bool        // the status defaulted to 200
-	answered http.Header // snapshot of header when the status was written
+	snapshot http.Header // snapshot of header when the status was written
 	declared int64       // Content-Length set by the handler, or -1
 	written  int64       // body bytes written so far
 	body     bytes.Buffer
@@ -56,7 +56,7 @@ func (r *recorder) WriteHeader(status int) {
 		panic("httpguard: invalid status " + strconv.Itoa(status))
 	default:
 		r.status = status
-		r.answered = r.header.Clone()
+		r.snapshot = r.header.Clone()
 		if n, err := strconv.ParseInt(r.header.Get("Content-Length"), 10, 64); err == nil && n >= 0 {
 			r.declared = n
 		}
@@ -98,7 +98,7 @@ func (r *recorder) setDefaultStatus() {
 // sendBuffered sends the status, headers and buffered body to the client.
 func (r *recorder) sendBuffered() error {
 	r.sent = true
-	applyHeaderDiff(r.w.Header(), r.before, r.answered)
+	applyHeaderDiff(r.w.Header(), r.before, r.snapshot)
 	if !r.implied { // otherwise let Write set the status, so outer middleware can sniff the type
 		r.w.WriteHeader(r.status)
 	}
@@ -133,14 +133,14 @@ func (r *recorder) finish() {
 		r.sendBuffered() // ignore the error: the client may have disconnected
 	}
 	// Headers set after the status was written take effect only as trailers.
-	applyHeaderDiff(r.w.Header(), r.answered, r.header)
+	applyHeaderDiff(r.w.Header(), r.snapshot, r.header)
 }
 
 // response returns the response to store after the handler returns. complete is
 // false if the body exceeded the limit and was streamed.
 func (r *recorder) response(listed map[string]bool) (response Response, complete bool) {
 	r.setDefaultStatus()
-	response = Response{r.status, storedHeader(r.before, r.answered, listed), r.body.Bytes()}
+	response = Response{r.status, storedHeader(r.before, r.snapshot, listed), r.body.Bytes()}
 	if kind := r.sniffContentType(); kind != "" {
 		response.Header.Set("Content-Type", kind)
 	}
@@ -160,9 +160,9 @@ func (r *recorder) sniffContentType() string {
 	if r.flushed >= 0 {
 		first = first[:min(r.flushed, len(first))]
 	}
-	encoding := r.answered.Get("Content-Encoding")
-	byOthers := r.implied && encoding == r.before.Get("Content-Encoding")
-	if _, typed := r.answered["Content-Type"]; typed || len(first) == 0 || encoding != "" && !byOthers {
+	encoding := r.snapshot.Get("Content-Encoding")
+	outerEncoding := r.implied && encoding == r.before.Get("Content-Encoding")
+	if _, typed := r.snapshot["Content-Type"]; typed || len(first) == 0 || encoding != "" && !outerEncoding {
 		return ""
 	}
 	return http.DetectContentType(first)

@@ -18,7 +18,7 @@ import (
 // With a key, the response is buffered and keeps its status despite a flush.
 // Without a key, it is streamed.
 func TestOptionalInterfacesOfTheWriter(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		seen := make(chan struct{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
@@ -133,7 +133,7 @@ func TestLargeResponseIsStreamedAndNotStored(t *testing.T) {
 
 // Trailers are sent with the first response but are not stored.
 func TestTrailersGoToTheFirstClient(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		s := newService(t, IdempotentConfig{}, idempotency.Config{})
 		s.create = func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Trailer", "Sum")

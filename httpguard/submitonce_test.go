@@ -19,7 +19,7 @@ import (
 )
 
 func TestSubmitOnceRejectsDuplicateUntilRelease(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		lock, o := newMemoryLock(), newOrder()
 		lock.released = make(chan string, 9)
 		s := serve(t, submitOnceOn(t, lock, SubmitConfig{}, o), http2)
@@ -53,7 +53,7 @@ func TestSubmitOnceRejectsDuplicateUntilRelease(t *testing.T) {
 // The handler blocks until all 99 duplicates are rejected, so none can arrive
 // after the release.
 func TestSubmitOnceAdmitsOneConcurrentRequest(t *testing.T) {
-	overEach(t, func(t *testing.T, http2 bool) {
+	forEachProtocol(t, func(t *testing.T, http2 bool) {
 		var decided decisions
 		o := newOrder()
 		s := serve(t, submitOnceOn(t, newMemoryLock(), SubmitConfig{TTL: time.Minute, Decided: decided.count}, o), http2)
