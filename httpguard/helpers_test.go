@@ -332,7 +332,7 @@ func newFaultyStore(s *memstore.Store) *faultyStore {
 	return &faultyStore{Store: s, faults: map[string]fault{}, calls: map[string]int{}}
 }
 
-// set injects f into the named store calls, or all calls.
+// set injects f into the named store calls.
 func (s *faultyStore) set(f fault, calls ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

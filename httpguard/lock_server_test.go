@@ -116,7 +116,7 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 		t.Errorf("two of three stolen: %v", last)
 	}
 
-	// One node rejects, one is down and one would grant, so there is no quorum.
+	// One node rejects the attempt and two are down, so there is no quorum.
 	for _, server := range servers[1:] {
 		if err := server.Kill(); err != nil {
 			t.Fatal(err)

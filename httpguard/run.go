@@ -61,7 +61,7 @@ type Run struct {
 }
 
 // RunOf returns the [Run] associated with a handler's context, or nil if the
-// request has no idempotency key.
+// request is not guarded by [Idempotent], for example because it has no key.
 func RunOf(ctx context.Context) *Run {
 	run, _ := ctx.Value(runKey{}).(*Run)
 	return run
@@ -74,7 +74,8 @@ type runKey struct{}
 // second execution. Pass [NoEffect] if the handler fails before changing
 // anything. The last call takes precedence. If r is nil, Means does nothing.
 //
-// A panic is always [Ambiguous].
+// A panic is always [Ambiguous]. Final is also treated as Ambiguous if the
+// handler returns without writing a response after its context is canceled.
 func (r *Run) Means(e Effect) {
 	if r != nil {
 		r.effect = e

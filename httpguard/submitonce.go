@@ -25,9 +25,9 @@ type SubmitConfig struct {
 	// seconds.
 	TTL time.Duration
 
-	// Window holds the lock for the full TTL after the request arrives,
-	// regardless of the outcome, so that duplicates sent after the response are
-	// also rejected. If false, the lock is released when the handler returns.
+	// Window holds the lock for the full TTL after it is acquired, regardless
+	// of the outcome, so that duplicates sent after the response are also
+	// rejected. If false, the lock is released when the handler returns.
 	Window bool
 
 	// Renew keeps renewing the lock until the handler returns, even beyond the
@@ -179,8 +179,9 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 // database for that.
 //
 // Middleware that reads the request body must run after SubmitOnce. A request
-// whose body was already consumed is rejected with status 500, unless it is a
-// parsed URL-encoded form.
+// whose body was already consumed is rejected with status 500, with two
+// exceptions: a parsed URL-encoded form is reconstructed, and a body of unknown
+// length may be treated as empty.
 //
 // SubmitOnce returns an error if locker is nil or cfg is invalid. The error
 // names the invalid field and the accepted values.
