@@ -2,10 +2,13 @@ package idempotency
 
 import "context"
 
-// Lookup returns the record of k and, if that is SUCCESS, its result. It is for
-// status pages and operators. Errors: [ErrNotFound], [ErrNotReplayable] beside a
-// record whose result cannot be read, [ErrStoreUnavailable], [ErrInvalid] for a key
-// that is none, and that of ctx if it ended before the store had answered.
+// Lookup returns the record for k and, if its state is SUCCESS, the stored
+// result. It is intended for status endpoints and admin tools.
+//
+// The error wraps [ErrNotFound] if there is no record, [ErrInvalid] if k is
+// invalid, [ErrStoreUnavailable] if the store call fails, or the context's
+// error if ctx is done before the store replies. If the result cannot be
+// decoded, Lookup returns the record and an error wrapping [ErrNotReplayable].
 func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 	if err := k.Validate(); err != nil {
 		return Record{}, Result{}, err
@@ -20,24 +23,27 @@ func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 	return record, result, err
 }
 
-// Resolve enters an operator's decision about a record that is UNKNOWN with this
-// attempt: [Happened] makes it SUCCESS, [DidNotHappen] frees the key. The same
-// holds for the decision as for a [Reconciler]'s. Each look of [Guard.Sweep] counts as an
-// attempt, so read the record again just before.
+// Resolve applies an operator's verdict to the UNKNOWN record for k. [Happened]
+// marks the record SUCCESS. [DidNotHappen] frees the key, and is safe only
+// under the conditions described at [Reconciler].
 //
-// Errors: [ErrNotUnknown] if it is not, or no longer, as the operator saw it, [ErrInvalid]
-// for CannotTell, a key that is none or a store that is no [Resolver], and
-// [ErrStoreUnavailable] or that of ctx, after which Lookup tells whether it has been entered.
+// Resolve returns [ErrNotUnknown] unless the record is UNKNOWN and its attempt
+// number equals attempt. Every reconciliation, including one by [Guard.Sweep],
+// increments that number, so read the record just before calling Resolve.
+//
+// The error wraps [ErrInvalid] if v is [CannotTell], k is invalid, or the store
+// does not implement [Resolver]. After [ErrStoreUnavailable] or a context
+// error, use [Guard.Lookup] to check whether the verdict was applied.
 func (g *Guard) Resolve(ctx context.Context, k Key, attempt int64, v Verdict) error {
 	if err := k.Validate(); err != nil {
 		return err
 	}
 	resolver, ok := g.store.(Resolver)
 	if !ok {
-		return invalidf("the store cannot resolve: %T", g.store)
+		return invalidf("Resolve requires a store that implements Resolver, got %T", g.store)
 	}
 	if v.kind == cannotTell {
-		return invalidf("the decision is %v: want Happened or DidNotHappen", v)
+		return invalidf("Resolve verdict is %v: want Happened or DidNotHappen", v)
 	}
 	r := Resolution{Key: k, Attempt: attempt, Happened: v.kind == happened, Retention: g.config.Retention}
 	if r.Happened {

@@ -15,9 +15,10 @@ func (g *Guard) gracePeriod() time.Duration {
 	return min(50*time.Millisecond, leaseMargin(g.config.Lease)/2)
 }
 
-// await returns what f returns, or grace after the end of ctx an error that wraps
-// ctx's: not every driver heeds a context. Then f goes on in its goroutine, for
-// which [Guard.Wait] waits.
+// await calls f in a new goroutine and returns its result. Some drivers ignore
+// contexts, so once ctx is done, await waits only for the grace period and then
+// returns an error wrapping ctx.Err(). In that case f keeps running, and
+// [Guard.Wait] waits for it.
 func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, error)) (none T, _ error) {
 	came := make(chan callResult[T], 1)
 	g.calls.begin()
@@ -25,7 +26,7 @@ func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, err
 		defer g.calls.end()
 		res := callResult[T]{broken: true}
 		defer func() {
-			res.panicked = recover() // it is the caller's, and nobody's once that has gone
+			res.panicked = recover() // re-raised by await, or dropped if await has returned
 			came <- res
 		}()
 		res.value, res.err = f(ctx)
@@ -42,7 +43,7 @@ func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, err
 	case res := <-came:
 		return res.propagate()
 	case <-t.C():
-		return none, fmt.Errorf("no answer: %w", ctx.Err())
+		return none, fmt.Errorf("no reply from store: %w", ctx.Err())
 	}
 }
 
@@ -50,8 +51,8 @@ func await[T any](ctx context.Context, g *Guard, f func(context.Context) (T, err
 type callResult[T any] struct {
 	value    T
 	err      error
-	broken   bool // it did not return
-	panicked any  // why, unless it ended its goroutine
+	broken   bool // the call panicked or called runtime.Goexit
+	panicked any  // the panic value, if any
 }
 
 // propagate returns, panics or exits the goroutine, as the original call did.
@@ -73,16 +74,16 @@ func (g *Guard) runAfter(ctx context.Context, d time.Duration, f func()) {
 	context.AfterFunc(pause, func() {
 		defer g.calls.end()
 		defer cancel()
-		defer func() { _ = recover() }() // a hook's panic would have been the caller's
+		defer func() { _ = recover() }() // no caller is left to recover a hook's panic
 		f()
 	})
 }
 
 // callTracker counts the calls in progress.
 type callTracker struct {
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	n    int
-	none chan struct{} // closed when n comes to 0; nil unless somebody waits
+	none chan struct{} // closed when n reaches 0; created by the first waiter
 }
 
 func (c *callTracker) begin() {
@@ -119,8 +120,11 @@ func (c *callTracker) wait(ctx context.Context) error {
 	}
 }
 
-// Wait returns nil as soon as nothing runs and the Guard asks its store for nothing, or the
-// error of ctx. It is for the end of a service, before the store's connections are closed: a
-// handler may go on whose client has gone, and a call whose context ended while the store was
-// silent has not waited for its clean-up. Without it a key may stay in progress for a lease.
+// Wait blocks until the Guard has no executions or store calls in progress. It
+// returns the context's error if ctx is done first.
+//
+// Call Wait during shutdown, before closing the store's connections. An
+// execution can outlive its client, and a call that was canceled while the
+// store was unresponsive cleans up in the background. Interrupting either can
+// leave a key in progress until its lease expires.
 func (g *Guard) Wait(ctx context.Context) error { return g.calls.wait(ctx) }

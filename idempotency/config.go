@@ -9,56 +9,62 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// Config holds a Guard's settings. The zero value is valid; what most want to set
-// is Reconciler.
+// A Config configures a [Guard]. The zero value is valid, but most applications
+// should set Reconciler.
 type Config struct {
-	// Lease is how long an owner has a record without renewing, by the store's
-	// clock, and so how soon another may look into what became of one that died.
-	// It is renewed every third of it. It has to be longer than any wait for a
-	// connection to the store. 0 means 15 s.
+	// Lease is how long an execution owns its record without renewal, measured
+	// on the store's clock. It determines how soon a retry can take over after
+	// a crash. The Guard renews the lease every Lease/3. Lease must exceed the
+	// longest wait for a store connection. If zero, 15 seconds is used.
 	Lease time.Duration
 
-	// Retention is how long a record is kept after its owner last wrote to it: after
-	// SUCCESS, how long retries get the same answer. It covers the client's
-	// timeout, retries of gateways and queues, and a user who comes back.
-	// Afterwards the same key is a new intent. 0 means 24 h.
+	// Retention is how long a record is kept after its owner's last write, and
+	// therefore how long retries receive the stored result. It should cover
+	// client timeouts and retries by gateways, queues and users. Once the
+	// record expires, the same key starts a new operation. If zero, 24 hours is
+	// used.
 	Retention time.Duration
 
-	// ExecTimeout is how long a run may take, asking the Reconciler included. Then
-	// its context ends, with [context.DeadlineExceeded] as its cause, and the lease
-	// is no longer renewed. 0 means 30 s.
+	// ExecTimeout limits the duration of an execution, including any call to
+	// the Reconciler. When it elapses, lease renewal stops and the execution's
+	// context is canceled with a cause that wraps [context.DeadlineExceeded].
+	// If zero, 30 seconds is used.
 	ExecTimeout time.Duration
 
-	// Reconciler is asked before anything is run again. nil means that nobody can
-	// tell: what was interrupted becomes UNKNOWN, and is for people to resolve.
+	// Reconciler determines whether an interrupted or failed operation took
+	// effect, before the operation is executed again. If nil, such operations
+	// are marked UNKNOWN and must be resolved manually with [Guard.Resolve].
 	Reconciler Reconciler
 
-	// UnknownRetry is the pause between two looks into an UNKNOWN record. 0 means
-	// 30 s.
+	// UnknownRetry is the delay between attempts to reconcile an UNKNOWN
+	// record. If zero, 30 seconds is used.
 	UnknownRetry time.Duration
 
-	// StoreTimeout is how long the store's answer to one step is waited for, with
-	// up to three tries. 0 means 2 s, or half the Lease if that is less; the Lease
-	// or more is refused, as an answer could come when it is over.
+	// StoreTimeout limits the total duration of a store call, which is tried up
+	// to three times. It must be less than Lease; otherwise a reply could
+	// arrive after the lease has expired. If zero, the smaller of 2 seconds and
+	// Lease/2 is used.
 	StoreTimeout time.Duration
 
-	// MaxResponse is the longest response that is stored, in bytes. Of a longer one
-	// a tombstone without a response is. 0 means 1 MiB.
+	// MaxResponse is the maximum size in bytes of a stored response. For a
+	// larger response, only a completion marker is stored; see
+	// [Result.Tombstone]. If zero, 1 MiB is used.
 	MaxResponse int
 
-	// Holder says for people who this is, in records. "" means the host's name and
-	// the process id.
+	// Holder is a human-readable name for this process, stored in the records
+	// it claims. If empty, the host name and process ID are used.
 	Holder string
 
-	// Seal encrypts responses. Once it is set, what was stored without it is not
-	// replayable. nil means that they are stored as they are.
+	// Seal encrypts stored responses. Once it is set, responses that were
+	// stored unencrypted cannot be replayed. If nil, responses are not
+	// encrypted.
 	Seal *Seal
 
-	// Clock is where the time of this process comes from, for renewals and
-	// timeouts; leases go by the store's. nil means clock.System.
+	// Clock is the local time source for renewals and timeouts. Leases always
+	// expire by the store's clock. If nil, [clock.System] is used.
 	Clock clock.Clock
 
-	// Trace is told what happens. nil means nobody is.
+	// Trace specifies optional hooks for logging and metrics.
 	Trace *Trace
 }
 
@@ -77,7 +83,7 @@ func (c Config) withDefaults() Config {
 		c.MaxResponse = 1 << 20
 	}
 	if c.Holder == "" {
-		host, _ := os.Hostname() // without one the process id has to do
+		host, _ := os.Hostname() // on error, the process ID alone identifies the holder
 		c.Holder = fmt.Sprintf("%s/%d", host, os.Getpid())
 	}
 	c.Holder = sanitizeText(c.Holder)
@@ -90,26 +96,27 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate says what is wrong with a Config, defaults filled in.
+// validate returns an error listing all invalid settings. Defaults must already
+// have been applied.
 func (c Config) validate() error {
 	var errs []error
 	if c.Lease < 10*time.Millisecond {
 		errs = append(errs, invalidf("Config.Lease is %v: want at least 10ms", c.Lease))
 	}
 	if c.ExecTimeout < 0 {
-		errs = append(errs, invalidf("Config.ExecTimeout is %v: want more than 0", c.ExecTimeout))
+		errs = append(errs, invalidf("Config.ExecTimeout is %v: want a positive duration", c.ExecTimeout))
 	}
 	if c.Retention < c.Lease || c.Retention-c.Lease < c.ExecTimeout {
-		errs = append(errs, invalidf("Config.Retention is %v: want at least ExecTimeout, %v, and Lease, %v, together", c.Retention, c.ExecTimeout, c.Lease))
+		errs = append(errs, invalidf("Config.Retention is %v: want at least ExecTimeout (%v) plus Lease (%v)", c.Retention, c.ExecTimeout, c.Lease))
 	}
 	if c.UnknownRetry < time.Millisecond || c.UnknownRetry >= c.Retention {
-		errs = append(errs, invalidf("Config.UnknownRetry is %v: want 1ms or more and less than the Retention, %v, after which it would be forgotten", c.UnknownRetry, c.Retention))
+		errs = append(errs, invalidf("Config.UnknownRetry is %v: want at least 1ms and less than Retention (%v), so that the record does not expire first", c.UnknownRetry, c.Retention))
 	}
 	if c.StoreTimeout < time.Millisecond || c.StoreTimeout >= c.Lease {
-		errs = append(errs, invalidf("Config.StoreTimeout is %v: want 1ms or more and less than the Lease, %v", c.StoreTimeout, c.Lease))
+		errs = append(errs, invalidf("Config.StoreTimeout is %v: want at least 1ms and less than Lease (%v)", c.StoreTimeout, c.Lease))
 	}
 	if c.MaxResponse < 0 {
-		errs = append(errs, invalidf("Config.MaxResponse is %d: want 0 for the default, or more", c.MaxResponse))
+		errs = append(errs, invalidf("Config.MaxResponse is %d: want a positive size, or 0 for the default", c.MaxResponse))
 	}
 	return errors.Join(errs...)
 }

@@ -1,33 +1,42 @@
-// Package idempotency runs an intent once, however often it is asked for, and
-// gives every retry what came of it.
+// Package idempotency executes an operation once per key and returns the stored
+// result to retries.
 //
-// A client names each intent by a key and sends the same key with every retry. A
-// [Guard] claims the key in a [Store], runs, and stores the result before anybody
-// sees it:
+// A client chooses a key for each operation and sends it with every retry. A
+// [Guard] claims the key in a [Store], executes the operation, and stores the
+// result before returning it. The key's record moves through these states:
 //
 //	(none) ──claim──▶ IN_PROGRESS ──complete──▶ SUCCESS ──retention──▶ (none)
 //	   ▲                 │   ▲
-//	   ├────no effect────┤   │ claim, once the lease or the pause has ended:
-//	   │                 ▼   │ take over, and ask before anything else
+//	   ├────no effect────┤   │ claim after the lease or retry delay:
+//	   │                 ▼   │ take over and reconcile first
 //	   └──resolved─── UNKNOWN ───resolved───▶ SUCCESS
 //
-// A record that says IN_PROGRESS has three meanings: its owner is running, has
-// failed, or has succeeded and could not say so. So an owner has a lease, by the
-// store's clock, and renews it. When that has ended, one retry takes over, and
-// does not run: it asks the [Reconciler], who asks the place whose word counts.
-// What happened is repaired and replayed, what did not is run, and what nobody can
-// tell becomes UNKNOWN, is listed, and can be resolved by people. A failure never
-// frees the key by itself, since it may have come after the effect.
+// The call that claimed a record is its owner. IN_PROGRESS is ambiguous: the
+// owner may be running, may have crashed, or may have succeeded without storing
+// its result. The owner therefore holds a lease, measured on the store's clock,
+// and renews it while running. If the lease expires, one retry takes over the
+// record and calls the [Reconciler], which checks the application's source of
+// truth:
 //
-// # What it does not do
+//   - If the operation took effect, its result is stored and replayed.
+//   - If it did not, the operation is executed.
+//   - If the outcome cannot be determined, the record becomes UNKNOWN. An
+//     operator can list such records and resolve them with [Guard.Resolve].
 //
-// A store may lose records: Redis by eviction, or by a fail-over to a replica that
-// was behind. Then the next retry is a new intent. What must never happen twice is
-// kept from it at last by a constraint of the database that holds it, such as a
-// unique key of user and idempotency key. The record and the effect are two
-// writes in two places, unless both are in one PostgreSQL: see CompleteTx of package
-// pgstore.
+// A failed execution may already have taken effect, so an error frees the key
+// only if it is marked with [NoEffect].
 //
-// A lease keeps nobody from writing late. When a run is told that it has lost its
-// lease, it may be too late, and if its process was stopped it is not told at all.
+// # Limitations
+//
+// A store can lose records, for example through Redis eviction or failover to a
+// lagging replica. The next retry then executes the operation again. If
+// duplicates are unacceptable, also enforce a database constraint, such as a
+// unique index on the user and idempotency key. The record and the operation's
+// own writes are not committed atomically unless they share a PostgreSQL
+// transaction; see
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
+//
+// A lease does not prevent stale writes. An execution's context is canceled
+// when its lease is lost, but that may be too late, and a paused process cannot
+// observe the cancellation.
 package idempotency

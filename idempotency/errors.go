@@ -8,42 +8,43 @@ import (
 )
 
 var (
-	// ErrInProgress: another call with this key is running. Come back later; the
-	// [*InProgressError] around it says when.
-	ErrInProgress = errors.New("in progress")
+	// ErrInProgress indicates that another call with the same key is running.
+	// It is wrapped in an [*InProgressError], which suggests when to retry.
+	ErrInProgress = errors.New("idempotency: operation in progress")
 
-	// ErrMismatch: the key has been used for another request. Nothing will come of
-	// retrying; the caller has made a mistake.
-	ErrMismatch = errors.New("key used for another request")
+	// ErrMismatch indicates that the key was already used for a request with a
+	// different fingerprint. This is a client error; retrying does not help.
+	ErrMismatch = errors.New("idempotency: key already used for a different request")
 
-	// ErrUnknown: an earlier attempt may or may not have had its effect, and nobody
-	// could tell. Come back later, when it will be looked into again; the
-	// [*UnknownError] around it says when.
-	ErrUnknown = errors.New("outcome of an earlier attempt unknown")
+	// ErrUnknown indicates that an earlier attempt may or may not have taken
+	// effect. It is wrapped in an [*UnknownError], which reports when a retry
+	// can reconcile the operation again.
+	ErrUnknown = errors.New("idempotency: outcome of an earlier attempt is unknown")
 
-	// ErrNotReplayable: this has been done, and its response cannot be shown
-	// again: it was stored as a tombstone, or it cannot be read.
-	ErrNotReplayable = errors.New("done, but the response cannot be replayed")
+	// ErrNotReplayable indicates that the operation completed but its response
+	// cannot be returned again, because it was stored as a tombstone (see
+	// [Result.Tombstone]) or cannot be decoded.
+	ErrNotReplayable = errors.New("idempotency: operation completed but its response cannot be replayed")
 
-	// ErrLeaseLost: the record is no longer the caller's: another has taken it
-	// over, or it has been completed or has gone. It is also the cause with which
-	// the context of a run ends, then and when the lease can have ended because
-	// the store cannot be reached.
-	ErrLeaseLost = errors.New("lease lost")
+	// ErrLeaseLost indicates that the caller no longer owns the record, because
+	// the record was taken over, completed or deleted. An execution's context
+	// is canceled with a cause that wraps ErrLeaseLost in those cases, and also
+	// when the store is unreachable for so long that the lease may expire.
+	ErrLeaseLost = errors.New("idempotency: lease lost")
 
 	// ErrStoreUnavailable: the store has given no answer, so nothing was run.
-	ErrStoreUnavailable = errors.New("idempotency store unavailable")
+	ErrStoreUnavailable = errors.New("idempotency: store unavailable")
 
-	// ErrNotFound: there is no such record.
-	ErrNotFound = errors.New("no such record")
+	// ErrNotFound indicates that the store has no record for the key.
+	ErrNotFound = errors.New("idempotency: record not found")
 
-	// ErrNotUnknown: the record is not, or no longer, in the state and attempt that
-	// was to be resolved.
-	ErrNotUnknown = errors.New("the record is no longer unknown, or has a newer attempt")
+	// ErrNotUnknown indicates that a record cannot be resolved because it is
+	// missing, is not UNKNOWN, or has a different attempt number.
+	ErrNotUnknown = errors.New("idempotency: cannot resolve: no UNKNOWN record with this key and attempt number")
 
-	// ErrInvalid: a setting, key or argument that cannot be used. The error names
-	// it and what would be right; the store was not asked.
-	ErrInvalid = errors.New("invalid")
+	// ErrInvalid indicates an invalid setting, key or argument. The wrapping
+	// error names the value and the requirement. The store was not contacted.
+	ErrInvalid = errors.New("idempotency: invalid argument")
 )
 
 func invalidf(format string, args ...any) error {
@@ -66,8 +67,8 @@ func contextError(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// InProgressError says that another call with the key is running. It wraps
-// [ErrInProgress].
+// An InProgressError reports that another call with the same key is running. It
+// wraps [ErrInProgress].
 type InProgressError struct {
 	// RetryAfter is when it makes sense to come back: after as long as the other
 	// has taken so far, but at least 1 s and at most until its lease ends.
@@ -76,48 +77,52 @@ type InProgressError struct {
 	// Age is how long ago the key was first claimed.
 	Age time.Duration
 
-	// StartedAt is when that was, by the store's clock.
+	// StartedAt is when the key was first claimed, on the store's clock.
 	StartedAt time.Time
 
-	// Attempt counts owners, from 1.
+	// Attempt is the number of the running attempt, starting at 1.
 	Attempt int64
 }
 
 // Error implements error.
 func (e *InProgressError) Error() string {
-	return fmt.Sprintf("%v: attempt %d, for %v; try again in %v",
+	return fmt.Sprintf("%v: attempt %d, first claimed %v ago; retry in %v",
 		ErrInProgress, e.Attempt, e.Age.Round(time.Millisecond), e.RetryAfter.Round(time.Millisecond))
 }
 
-// Unwrap returns ErrInProgress.
+// Unwrap returns [ErrInProgress].
 func (e *InProgressError) Unwrap() error { return ErrInProgress }
 
-// UnknownError says that nobody can tell what became of an earlier attempt. It
-// wraps [ErrUnknown].
+// An UnknownError reports that the outcome of an earlier attempt could not be
+// determined. It wraps [ErrUnknown].
 type UnknownError struct {
-	// Reason says for people of the service why; it is not for clients.
+	// Reason explains why the outcome is unknown. It is intended for operators
+	// and should not be sent to clients.
 	Reason string
 
-	// RetryAfter is when it will be looked into again.
+	// RetryAfter is the time until the operation can be reconciled again.
 	RetryAfter time.Duration
 
-	// Attempt counts owners, from 1.
+	// Attempt is the number of the latest attempt, starting at 1.
 	Attempt int64
 }
 
 // Error implements error.
 func (e *UnknownError) Error() string {
-	return fmt.Sprintf("%v: after attempt %d: %s; try again in %v",
+	return fmt.Sprintf("%v: attempt %d: %s; retry in %v",
 		ErrUnknown, e.Attempt, e.Reason, e.RetryAfter.Round(time.Millisecond))
 }
 
-// Unwrap returns ErrUnknown.
+// Unwrap returns [ErrUnknown].
 func (e *UnknownError) Unwrap() error { return ErrUnknown }
 
-// NoEffect says that a run has failed before it had any effect, so that the key
-// is freed and a retry runs afresh. Without it every error of a run counts as
-// ambiguous. It is only for what is known to have changed nothing anywhere. It
-// wraps err, and is nil if err is. It counts for one run: another around it says so itself.
+// NoEffect wraps err to indicate that an execution failed without side effects.
+// When a [Func] returns such an error, the key is freed and a retry executes
+// the operation again. Any other error leaves the outcome unknown. Use NoEffect
+// only if it is certain that nothing changed. NoEffect(nil) returns nil.
+//
+// The mark applies to one execution. If calls to [Guard.Do] are nested, the
+// outer Func must call NoEffect again to free its own key.
 func NoEffect(err error) error {
 	if err == nil {
 		return nil

@@ -27,8 +27,8 @@ func TestErrorsAndRunsShowNoKey(t *testing.T) {
 		seen = append(seen, err.Error())
 		want := []string{
 			"orders " + order.Digest() + " attempt 1",
-			"in progress: attempt 1, for 2s; try again in 2s",
-			"outcome of an earlier attempt unknown: after attempt 1: the run failed: 500; try again in 30s",
+			"idempotency: operation in progress: attempt 1, first claimed 2s ago; retry in 2s",
+			"idempotency: outcome of an earlier attempt is unknown: attempt 1: the run failed: 500; retry in 30s",
 		}
 		if fmt.Sprint(seen) != fmt.Sprint(want) {
 			t.Errorf("%q\nwant %q", seen, want)

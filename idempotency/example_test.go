@@ -39,23 +39,23 @@ func Example() {
 		})
 		switch {
 		case errors.Is(err, idempotency.ErrMismatch):
-			fmt.Println("that key is another order's")
+			fmt.Println("key already used for a different order")
 		case errors.Is(err, idempotency.ErrInProgress), errors.Is(err, idempotency.ErrUnknown):
-			fmt.Println("come back later")
+			fmt.Println("retry later")
 		case err != nil:
-			fmt.Println("it failed:", err)
+			fmt.Println("order failed:", err)
 		default:
 			fmt.Printf("%s, replayed: %v\n", result.Response, info.Replayed)
 		}
 	}
 	order("req-001", `{"productId": "42", "quantity": 1}`)
-	order("req-001", `{"quantity": 1, "productId": "42"}`) // the same, in another order
+	order("req-001", `{"quantity": 1, "productId": "42"}`) // same request with the fields reordered
 	order("req-001", `{"productId": "42", "quantity": 2}`)
 	// Output:
 	// placing an order
 	// {"orderId":"o1001"}, replayed: false
 	// {"orderId":"o1001"}, replayed: true
-	// that key is another order's
+	// key already used for a different order
 }
 
 func ExampleNoEffect() {
@@ -79,18 +79,19 @@ func ExampleNoEffect() {
 			fmt.Println(got)
 		}
 	}
-	// Nothing has been sent yet: a retry may try again.
+	// The payment was never sent, so a retry executes it again.
 	pay("req-001", idempotency.NoEffect(errors.New("the card has expired")))
-	// It has been sent, and may have been carried out: a retry must not.
+	// The payment was sent and may have succeeded, so a retry does not execute
+	// it.
 	pay("req-002", errors.New("the gateway timed out"))
 	// Output:
 	// the card has expired
 	// the card has expired
 	// the gateway timed out
-	// outcome of an earlier attempt unknown
+	// idempotency: outcome of an earlier attempt is unknown
 }
 
-// An operator looks through what is unknown, finds out, and says so.
+// An operator lists the UNKNOWN records, checks each outcome and resolves it.
 func ExampleGuard_Resolve() {
 	store := memstore.New(nil)
 	guard, err := idempotency.New(store, idempotency.Config{})
@@ -111,7 +112,7 @@ func ExampleGuard_Resolve() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println(record.Key, "is", record.State, "as", record.Reason)
+		fmt.Println(record.Key, "is", record.State, "because", record.Reason)
 		paid := idempotency.Happened(idempotency.Result{Response: []byte("receipt 77")})
 		if err := guard.Resolve(ctx, record.Key, record.Attempt, paid); err != nil {
 			log.Fatal(err)
@@ -120,6 +121,6 @@ func ExampleGuard_Resolve() {
 	result, _, err := guard.Do(ctx, request, pay)
 	fmt.Printf("%s %v\n", result.Response, err)
 	// Output:
-	// payments:u1001:req-001 is UNKNOWN as the run failed: the gateway timed out
+	// payments:u1001:req-001 is UNKNOWN because the run failed: the gateway timed out
 	// receipt 77 <nil>
 }

@@ -7,30 +7,35 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// Execution is one run, as what runs sees it. It is valid until that returns.
+// An Execution describes one call of a [Func]. It is valid until the Func
+// returns.
 type Execution struct {
+	// Key identifies the operation.
 	Key Key
 
-	// Attempt counts owners of the record, from 1; 0 if Degraded.
+	// Attempt is the attempt number. It starts at 1 and increases with each
+	// takeover. It is zero if Degraded is true.
 	Attempt int64
 
-	// Takeover says that earlier attempts were interrupted, and that the Reconciler
-	// has said that they did nothing.
+	// Takeover reports whether this execution follows interrupted attempts
+	// that, according to the [Reconciler], had no effect.
 	Takeover bool
 
-	// Degraded says that the store gave no answer, and that nothing but what is run
-	// keeps a second run from having an effect.
+	// Degraded reports whether the execution started without a claim because
+	// the store was unavailable. If so, the Func itself must prevent duplicate
+	// effects. See [Request.RunDegraded].
 	Degraded bool
 
 	guard       *Guard
 	owner       Token
 	fingerprint fingerprint.Print
 	startedAt   time.Time // by the store's clock; zero if Degraded
-	reconciled  bool      // the Reconciler has said that earlier attempts did nothing
+	reconciled  bool      // the Reconciler returned DidNotHappen
 }
 
-// Completion is what completes the record with r, for a store that can do that
-// in a transaction of the caller's: see CompleteTx of package pgstore.
+// Completion returns the request that stores r as the execution's result. It is
+// for stores that can complete a record in the caller's transaction; see
+// [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
 func (ex *Execution) Completion(r Result) CompleteRequest {
 	if len(r.Response) > ex.guard.config.MaxResponse {
 		r = Result{Tombstone: true}
@@ -42,7 +47,8 @@ func (ex *Execution) Completion(r Result) CompleteRequest {
 	}
 }
 
-// String names the execution for logs, without its key.
+// String returns the operation name, key digest and attempt number, for use in
+// logs. It does not include the key itself.
 func (ex *Execution) String() string {
 	return fmt.Sprintf("%s %s attempt %d", ex.Key.Operation, ex.Key.Digest(), ex.Attempt)
 }

@@ -7,20 +7,21 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// Guard runs intents once and replays what came of them. Its methods may be
-// called concurrently. It needs no closing, and has goroutines outside of them only
-// where a store was silent until the context of a call had ended: see [Guard.Wait].
+// A Guard executes operations once per key and replays their results. It is
+// safe for concurrent use and does not need to be closed. Its goroutines
+// outlive a method call only if a store call was canceled or timed out before
+// the store replied; see [Guard.Wait].
 type Guard struct {
 	store  Store
 	config Config
-	calls  callTracker // of the store, and what goes with them
+	calls  callTracker // executions, store calls and pending cleanup
 }
 
-// New returns a Guard that keeps its records in s. An error wraps [ErrInvalid]
-// and names what is wrong in c.
+// New returns a Guard that keeps its records in s. It returns an error wrapping
+// [ErrInvalid] if s is nil or c contains invalid settings.
 func New(s Store, c Config) (*Guard, error) {
 	if s == nil {
-		return nil, invalidf("the store is nil")
+		return nil, invalidf("store is nil")
 	}
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -29,21 +30,24 @@ func New(s Store, c Config) (*Guard, error) {
 	return &Guard{store: s, config: c}, nil
 }
 
-// Request is what is asked for.
+// A Request describes an operation to be executed by [Guard.Do].
 type Request struct {
+	// Key identifies the operation. Retries must use the same key.
 	Key Key
 
-	// Fingerprint tells this request from others under the same key; see package
-	// fingerprint.
+	// Fingerprint identifies the request's content, so that reuse of the key
+	// for a different request can be detected. It must not be empty. See
+	// package [fingerprint].
 	Fingerprint fingerprint.Print
 
-	// Alternates are fingerprints of this request under versions that records may
-	// still have.
+	// Alternates lists fingerprints of the same request under other scheme
+	// versions that stored records may still use.
 	Alternates []fingerprint.Print
 
-	// RunDegraded runs even if the store gives no answer to the claim. It is for
-	// work whose every effect is guarded elsewhere too, such as by a unique key in
-	// the database: nothing else keeps it from being done twice then.
+	// RunDegraded allows the operation to execute even if the key cannot be
+	// claimed because the store is unavailable. The Guard cannot prevent
+	// duplicates in that case, so set it only if every side effect has other
+	// protection, such as a unique constraint.
 	RunDegraded bool
 }
 
@@ -54,68 +58,81 @@ func (r Request) validate() error {
 	return errors.Join(r.Key.Validate(), validateFingerprints(r.Fingerprint, r.Alternates))
 }
 
-// Func is what is to be run once. It may outlive the call's context, which does
-// not end its own: that ends when the lease is lost (its cause wraps
-// [ErrLeaseLost]) and after Config.ExecTimeout ([context.DeadlineExceeded]). It
-// returns soon after; until it does, Do does not.
+// A Func performs an operation for [Guard.Do].
 //
-// What it returns decides what becomes of the key:
+// Canceling the context passed to Do does not cancel ctx. Instead, ctx is
+// canceled when the lease is lost or [Config.ExecTimeout] elapses, with a cause
+// that wraps [ErrLeaseLost] or [context.DeadlineExceeded] respectively. The
+// Func should then return promptly, because Do waits for it.
 //
-//   - a nil error: the result is stored and replayed from then on. A refusal for
-//     good is such a result.
-//   - an error made by [NoEffect]: the key is freed, a retry runs.
-//   - any other error, and a panic: it may have had its effect. The key is not
-//     freed; the next attempt asks the [Reconciler] first.
+// The returned error determines what happens to the key:
+//
+//   - If it is nil, the result is stored and replayed to retries. Return
+//     permanent rejections, such as "out of stock", as results too.
+//   - If it is marked with [NoEffect], the key is freed and a retry executes
+//     the operation again.
+//   - After any other error or a panic, the outcome is unknown. The key is not
+//     freed, and the next attempt calls the [Reconciler] first.
 type Func func(ctx context.Context, ex *Execution) (Result, error)
 
-// Info says how Do came by what it returned.
+// Info describes how [Guard.Do] handled a request.
 type Info struct {
-	// Outcome is what the claim found; it means nothing if Degraded.
+	// Outcome is the result of claiming the key. It is meaningless if the claim
+	// failed, which includes degraded executions.
 	Outcome Outcome
 
-	// Attempt counts owners of the record, from 1; 0 if Degraded.
+	// Attempt is the record's attempt number. It starts at 1 and increases with
+	// each takeover. It is zero if Degraded is true.
 	Attempt int64
 
-	// Ran says that fn was run by this call.
+	// Ran reports whether this call executed the [Func].
 	Ran bool
 
-	// Replayed says that the result is that of an earlier run.
+	// Replayed reports whether the result came from an earlier execution.
 	Replayed bool
 
-	// Degraded says that fn was run although the store gave no answer to the claim.
+	// Degraded reports whether the Func was executed without a claim because
+	// the store was unavailable. See [Request.RunDegraded].
 	Degraded bool
 
-	// Stored says that the store has what a retry needs: the result, that the
-	// outcome is unknown, or that the key is free.
+	// Stored reports whether the store is up to date for retries: it has saved
+	// the result, marked the outcome unknown, or freed the key.
 	Stored bool
 
-	// StoreErr is why it has not. A retry then finds the key in progress until the
-	// lease ends, and the Reconciler is asked.
+	// StoreErr is the error that prevented the store from being updated.
+	// Retries may then find the key in progress until the lease expires, after
+	// which the [Reconciler] is called.
 	StoreErr error
 }
 
-// Do runs fn if the key has not been used, and otherwise returns the result of
-// the run before. Of any number of calls with one key at a time, in any number of
-// processes, one runs.
+// Do executes fn if r.Key is unused, and otherwise returns the stored result of
+// the earlier execution. Among concurrent calls with the same key, across all
+// processes that share the store, only one executes fn. The others do not wait
+// for it.
 //
-// By the time Do returns, what came of it has been stored, or the tries to do so
-// have been used up; Info says which. What fn returned is returned either way.
+// Do tries to store the outcome before returning, and returns fn's result and
+// error even if that fails. [Info.Stored] reports whether it succeeded.
 //
-// It does not wait for others. Errors, besides those that fn returns:
+// Errors that do not come from fn wrap one of the following:
 //
-//   - [ErrInProgress], an [*InProgressError]: another call is running.
-//   - [ErrMismatch]: the key has been used for another request. This is found out
-//     before anything else.
-//   - [ErrUnknown], an [*UnknownError]: an earlier run may have had its effect.
-//   - [ErrNotReplayable]: it has been done; the result holds what can be shown.
-//   - [ErrStoreUnavailable]: the store gave no answer, and nothing was run.
-//   - [ErrInvalid]: the request cannot be used.
-//   - the context's, if it ended before the store had answered. Nothing was run,
-//     and Do returns within 200 ms of that end, whatever the store does. Once the
-//     store has answered, the end of ctx changes nothing: asking the Reconciler and
-//     running fn have Config.ExecTimeout, and storing what came of it StoreTimeout.
+//   - [ErrInProgress], as an [*InProgressError]: another call is running.
+//   - [ErrMismatch]: the key was used for a different request. This takes
+//     precedence over the record's state.
+//   - [ErrUnknown], as an [*UnknownError]: an earlier execution may have taken
+//     effect.
+//   - [ErrNotReplayable]: the operation completed but cannot be replayed. The
+//     Result holds any partial response that was stored.
+//   - [ErrStoreUnavailable]: the claim failed and fn was not called.
+//   - [ErrInvalid]: r is invalid.
+//   - The context's error: ctx was done before the store replied, and fn was
+//     not called. Do returns within 200 ms of cancellation even if the store
+//     hangs.
 //
-// If fn panics, the record becomes UNKNOWN and the panic goes on.
+// Once the store has replied to the claim, canceling ctx has no effect.
+// [Config.ExecTimeout] limits the Reconciler and fn together, and
+// [Config.StoreTimeout] limits storing the outcome.
+//
+// If fn panics, Do marks the record UNKNOWN and lets the panic propagate.
 func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error) {
 	if err := r.validate(); err != nil {
 		return Result{}, Info{}, err
@@ -129,7 +146,7 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 	claimed := g.config.Clock.Now()
 	told := false
 	defer func() {
-		if !told { // a hook has panicked, and nobody runs
+		if !told { // a hook or the store panicked, so fn will not run
 			g.abandonUncertainClaim(ctx, ex)
 		}
 	}()

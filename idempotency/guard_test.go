@@ -194,12 +194,12 @@ func TestDoLeavesNoGoroutine(t *testing.T) {
 func TestRequestsWithoutAPrincipalOrAFingerprintAreRefused(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{})
 	for name, spoil := range map[string]func(*idempotency.Request){
-		"Principal":   func(r *idempotency.Request) { r.Key.Principal = "" },
-		"Operation":   func(r *idempotency.Request) { r.Key.Operation = "" },
-		"Value":       func(r *idempotency.Request) { r.Key.Value = strings.Repeat("x", 256) },
-		"Fingerprint": func(r *idempotency.Request) { r.Fingerprint = "" },
-		"no text":     func(r *idempotency.Request) { r.Fingerprint = "v1:\xff" },
-		"without NUL": func(r *idempotency.Request) { r.Alternates = []fingerprint.Print{"v1:\x00"} },
+		"Principal":             func(r *idempotency.Request) { r.Key.Principal = "" },
+		"Operation":             func(r *idempotency.Request) { r.Key.Operation = "" },
+		"Value":                 func(r *idempotency.Request) { r.Key.Value = strings.Repeat("x", 256) },
+		"Fingerprint":           func(r *idempotency.Request) { r.Fingerprint = "" },
+		"malformed fingerprint": func(r *idempotency.Request) { r.Fingerprint = "v1:\xff" },
+		"without NUL":           func(r *idempotency.Request) { r.Alternates = []fingerprint.Print{"v1:\x00"} },
 	} {
 		r := asked
 		spoil(&r)

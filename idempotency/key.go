@@ -7,28 +7,32 @@ import (
 	"strings"
 )
 
-// maxPart is the longest part of a key, in bytes. Three of them, with every byte
-// escaped, still fit into an index entry of PostgreSQL.
+// maxPart is the maximum length in bytes of a Key field. Three fully escaped
+// fields still fit in a PostgreSQL index entry.
 const maxPart = 255
 
-// Key names one intent: what a client wants done once, however often it asks.
-// None of its parts may be empty. It is not the key of a lock: many intents
-// compete for one lock, and a key outlives every lease by hours.
+// A Key identifies one operation across all of its retries. No field may be
+// empty.
+//
+// A Key is not a lock key: many operations can compete for one lock, and a
+// Key's record is kept for hours after any lease has expired.
 type Key struct {
-	// Operation is what is asked for, such as "orders" or "POST /orders".
+	// Operation names the kind of operation, such as "orders" or "POST
+	// /orders".
 	Operation string
 
-	// Principal is on whose behalf, such as a user or a tenant: what the server
-	// has established, nothing that the client merely says. Two principals that
-	// send the same Value never meet.
+	// Principal identifies the user or tenant that made the request. It must be
+	// authenticated by the server, not merely supplied by the client. Keys of
+	// different principals never collide, even if they have the same Value.
 	Principal string
 
-	// Value is what the client sent, such as the content of Idempotency-Key.
+	// Value is the identifier chosen by the client, such as the value of the
+	// Idempotency-Key header.
 	Value string
 }
 
-// Validate returns an error that wraps [ErrInvalid] if a part of the key is empty
-// or has more than 255 bytes.
+// Validate returns an error wrapping [ErrInvalid] if any field of k is empty or
+// longer than 255 bytes.
 func (k Key) Validate() error {
 	for _, part := range []struct{ name, text string }{
 		{"Operation", k.Operation}, {"Principal", k.Principal}, {"Value", k.Value},
@@ -43,10 +47,10 @@ func (k Key) Validate() error {
 	return nil
 }
 
-// String is the key as stores keep it: its parts with a colon between them, as in
-// orders:u1001:req-001. Bytes that are not printable ASCII, and any of %:{}, are
-// written as %3A: two keys that differ never have the same text, and no part of
-// one chooses the slot of a Redis Cluster.
+// String returns the key's stored form: its fields joined by colons, as in
+// "orders:u1001:req-001". Spaces, bytes outside printable ASCII, and the
+// characters "%:{}" are percent-encoded, so distinct keys have distinct strings
+// and no field can act as a Redis Cluster hash tag.
 func (k Key) String() string {
 	b := make([]byte, 0, len(k.Operation)+len(k.Principal)+len(k.Value)+2)
 	b = appendEscaped(b, k.Operation)
@@ -55,19 +59,19 @@ func (k Key) String() string {
 	return string(b)
 }
 
-// Digest stands for the key in logs and traces: 16 hexadecimal digits that do not
-// show what a client sent, but are the same for the same key.
+// Digest returns a stable hash of the key as 16 hexadecimal digits. It
+// identifies the key in logs and traces without exposing client data.
 func (k Key) Digest() string {
 	sum := sha256.Sum256([]byte(k.String()))
 	return hex.EncodeToString(sum[:8])
 }
 
-// ParseKey is the key whose String is text. For any other text the error wraps
-// [ErrInvalid].
+// ParseKey parses a key in the exact form returned by [Key.String]. For any
+// other input, it returns an error wrapping [ErrInvalid].
 func ParseKey(text string) (Key, error) {
 	parts := strings.Split(text, ":")
 	if len(parts) != 3 {
-		return Key{}, invalidf("%q is no key: want three parts with a colon between them", text)
+		return Key{}, invalidf("malformed key %q: want operation:principal:value", text)
 	}
 	for i, part := range parts {
 		plain, err := unescapePart(part)
@@ -78,7 +82,7 @@ func ParseKey(text string) (Key, error) {
 	}
 	k := Key{parts[0], parts[1], parts[2]}
 	if k.String() != text {
-		return Key{}, invalidf("%q is no key: it would be written as %q", text, k.String())
+		return Key{}, invalidf("key %q is not in canonical form: want %q", text, k.String())
 	}
 	return k, k.Validate()
 }
@@ -105,11 +109,11 @@ func unescapePart(part string) (string, error) {
 			break
 		}
 		if len(after) < 2 {
-			return "", invalidf("%q ends within an escape", part)
+			return "", invalidf("incomplete percent escape in key field %q", part)
 		}
 		c, err := hex.DecodeString(after[:2])
 		if err != nil {
-			return "", fmt.Errorf("%w: %q: %w", ErrInvalid, part, err)
+			return "", fmt.Errorf("%w: malformed percent escape in key field %q: %w", ErrInvalid, part, err)
 		}
 		b.Write(c)
 		part = after[2:]

@@ -2,30 +2,33 @@ package idempotency
 
 import "context"
 
-// Reconciler finds out what became of earlier attempts at an intent, by asking
-// the place whose word counts: the table of orders, the payment provider. It is
-// asked before anything is run a second time. The record says which intent, which
-// attempt this will be and when the first began.
+// A Reconciler determines whether earlier attempts at an operation took effect
+// by querying the source of truth, such as an orders table or a payment
+// provider. A [Guard] calls it before executing an interrupted or failed
+// operation again. The record r provides the key, the number of the new
+// attempt, and the start time of the first.
 //
-// Its answer is [Happened], [DidNotHappen] or [CannotTell]; an error counts as
-// CannotTell. When in doubt it is CannotTell. It runs under the lease of whoever
-// has taken over, and its context ends with that. It changes nothing, since it
-// may be asked again.
+// A Reconciler returns [Happened], [DidNotHappen] or, if in doubt,
+// [CannotTell]. An error is treated as CannotTell. It runs under the new
+// owner's lease, and ctx is canceled if that lease is lost. It may be called
+// repeatedly and must not have side effects.
 //
 // # When DidNotHappen is safe
 //
-// An earlier attempt may still be on its way: its process was stopped rather than
-// dead, its transaction is open, its request is in some queue. Finding no order
-// proves nothing about the next second. So DidNotHappen may be said only where the
-// resource itself refuses the late writer, by a unique key that both attempts
-// share, by a fence, or because the attempt completes its record in the same
-// transaction (pgstore's CompleteTx). Then the worst that comes of a wrong answer
-// is that the second attempt is refused and finds the first.
+// An earlier attempt may still be in flight: its process may be paused, its
+// transaction open, or its request queued. An order that is missing now could
+// appear a moment later. Return DidNotHappen only if the resource itself
+// rejects the duplicate write, by means of a unique key shared by both
+// attempts, a fencing token, or completing the record in the same transaction
+// (CompleteTx in package pgstore). A wrong verdict then at worst causes the
+// second attempt to be rejected and to find the result of the first.
 //
-// Where being run twice does no harm, a Reconciler may say DidNotHappen always.
+// If executing the operation twice is harmless, a Reconciler may always return
+// DidNotHappen.
 type Reconciler func(ctx context.Context, r Record) (Verdict, error)
 
-// Verdict is what became of the earlier attempts. The zero Verdict is CannotTell.
+// A Verdict states whether earlier attempts at an operation took effect. The
+// zero value is equivalent to [CannotTell].
 type Verdict struct {
 	kind   verdictKind
 	result Result
@@ -40,19 +43,20 @@ const (
 	didNotHappen
 )
 
-// Happened says that the intent has been carried out, with this result: the
-// record becomes SUCCESS, and the result is replayed.
+// Happened returns a Verdict stating that the operation took effect with result
+// r. The record becomes SUCCESS and r is replayed to retries.
 func Happened(r Result) Verdict { return Verdict{kind: happened, result: r} }
 
-// DidNotHappen says that no attempt has had an effect, and that none will have one
-// any more: see [Reconciler].
+// DidNotHappen returns a Verdict stating that no earlier attempt took effect or
+// still can. See [Reconciler] for when this is safe.
 func DidNotHappen() Verdict { return Verdict{kind: didNotHappen} }
 
-// CannotTell says that it is not known, and for people why. The record becomes
-// UNKNOWN, and after a pause it is asked again.
+// CannotTell returns a Verdict stating that the outcome is unknown, with a
+// human-readable reason. The record becomes UNKNOWN and can be reconciled again
+// after [Config.UnknownRetry].
 func CannotTell(reason string) Verdict { return Verdict{reason: reason} }
 
-// String is the verdict's name: happened, did_not_happen, cannot_tell.
+// String returns "happened", "did_not_happen" or "cannot_tell".
 func (v Verdict) String() string {
 	switch v.kind {
 	case happened:

@@ -7,22 +7,24 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// State is what a record says of its intent.
+// A State is the status of an operation, as stored in its [Record].
 type State uint8
 
 const (
-	// StateInProgress: an owner is at it, or was and has not said how it ended.
+	// StateInProgress means that the operation is executing, or that its owner
+	// stopped without storing an outcome.
 	StateInProgress State = iota + 1
 
-	// StateSuccess: it has been done, and the record holds what came of it.
+	// StateSuccess means that the operation completed and the record holds its
+	// result.
 	StateSuccess
 
-	// StateUnknown: it has been tried, and nobody could tell whether it has been
-	// done.
+	// StateUnknown means that the operation was attempted and may or may not
+	// have taken effect.
 	StateUnknown
 )
 
-// String is the state's name: IN_PROGRESS, SUCCESS, UNKNOWN.
+// String returns "IN_PROGRESS", "SUCCESS" or "UNKNOWN".
 func (s State) String() string {
 	switch s {
 	case StateInProgress:
@@ -35,33 +37,37 @@ func (s State) String() string {
 	return fmt.Sprintf("State(%d)", s)
 }
 
-// Outcome is a store's answer to a claim.
+// An Outcome is the result of trying to claim a key with [Store.Claim].
 type Outcome uint8
 
 const (
-	// Created: there was no record. The claim's owner is to run.
+	// Created means that the key was unused. The caller owns the new record and
+	// should execute the operation.
 	Created Outcome = iota
 
-	// InProgress: another owner's lease has not ended.
+	// InProgress means that another owner holds an unexpired lease on the
+	// record.
 	InProgress
 
-	// Replay: it has been done. The record holds the response.
+	// Replay means that the operation already completed and the record holds
+	// its response.
 	Replay
 
-	// Mismatch: the record is that of another request under the same key.
+	// Mismatch means that the key was used for a request with a different
+	// fingerprint.
 	Mismatch
 
-	// Takeover: an earlier owner's lease, or the pause after it, has ended without
-	// an answer. The claim's owner has the record now and must find out what
-	// became of the attempts before, ahead of running.
+	// Takeover means that the caller now owns an unfinished record whose lease
+	// or retry delay had elapsed. The caller must reconcile the earlier
+	// attempts before executing the operation.
 	Takeover
 
-	// Undecided: nobody could tell what became of an earlier attempt, and the
-	// pause before it is looked into again has not ended.
+	// Undecided means that the record is UNKNOWN and the delay before the next
+	// reconciliation has not elapsed.
 	Undecided
 )
 
-// String is the outcome's name, as in CREATED.
+// String returns the outcome's name, such as "CREATED".
 func (o Outcome) String() string {
 	names := [...]string{"CREATED", "IN_PROGRESS", "REPLAY", "FINGERPRINT_MISMATCH", "TAKEOVER", "UNKNOWN"}
 	if int(o) < len(names) {
@@ -70,34 +76,42 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", o)
 }
 
-// Record is what a store knows of an intent. Its times are the store's.
+// A Record is the stored state of an operation. Its times come from the store's
+// clock.
 type Record struct {
-	Key         Key
-	Fingerprint fingerprint.Print // of the request that came first; it never changes
+	// Key identifies the operation.
+	Key Key
 
-	// State is the record's. With [Takeover] it is what the record was in before.
+	// Fingerprint is the fingerprint of the first request. It never changes.
+	Fingerprint fingerprint.Print
+
+	// State is the record's current state. In a [Claim] with outcome
+	// [Takeover], it is the state before the takeover.
 	State State
 
-	// Attempt counts owners, from 1.
+	// Attempt is the attempt number. It starts at 1 and increases with each
+	// takeover.
 	Attempt int64
 
-	// Holder says for people who the last owner is or was.
+	// Holder is the human-readable name of the latest owner; see
+	// [Config.Holder].
 	Holder string
 
-	// Reason says for people why the state is UNKNOWN.
+	// Reason is a human-readable explanation of why the record became UNKNOWN.
 	Reason string
 
-	// StartedAt is when the first owner claimed it.
+	// StartedAt is when the key was first claimed.
 	StartedAt time.Time
 
-	// LeaseUntil is when another may take over: the end of the owner's lease, or
-	// of the pause after UNKNOWN. It is zero with SUCCESS.
+	// LeaseUntil is the earliest time at which the record can be taken over:
+	// the end of the owner's lease or, for an UNKNOWN record, of the retry
+	// delay. It is zero for a SUCCESS record.
 	LeaseUntil time.Time
 
-	// ExpiresAt is when the store forgets the record.
+	// ExpiresAt is when the record's retention period ends.
 	ExpiresAt time.Time
 
-	// Response is what the guard stored: a [Result] in its own form, sealed if it
-	// seals. [Guard.Lookup] reads it.
+	// Response is the encoded [Result], encrypted if [Config.Seal] is set. Use
+	// [Guard.Lookup] to decode it.
 	Response []byte
 }

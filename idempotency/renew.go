@@ -14,12 +14,12 @@ import (
 type renewer struct {
 	guard *Guard
 	ex    *Execution
-	end   context.CancelCauseFunc // ends the run's context
+	end   context.CancelCauseFunc // cancels the execution's context
 
-	begun clock.Instant // when the run began
-	held  clock.Instant // before the last request was sent that prolonged the lease
+	begun clock.Instant // when the execution started
+	held  clock.Instant // just before the last successful claim or renewal was sent
 	tried clock.Instant // when a renewal was last tried
-	late  bool          // that one got no answer
+	late  bool          // the last renewal failed
 }
 
 // startRenewal starts renewing ex's lease, which was requested no earlier than
@@ -31,9 +31,9 @@ func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.I
 	r := &renewer{guard: g, ex: ex, end: end, begun: g.config.Clock.Now(), held: claimed, tried: claimed}
 	var wait sync.WaitGroup
 	wait.Go(func() {
-		defer func() { // nobody could recover from it here, and the process would end
+		defer func() { // the caller cannot recover a panic in this goroutine
 			if p := recover(); p != nil {
-				end(fmt.Errorf("%w: there was a panic when it was renewed: %v", ErrLeaseLost, p))
+				end(fmt.Errorf("%w: panic during renewal: %v", ErrLeaseLost, p))
 			}
 		}()
 		r.run(work)
@@ -50,10 +50,10 @@ func (r *renewer) run(work context.Context) {
 		next, wait := r.nextAction(r.guard.config.Clock.Now())
 		switch next {
 		case timeout:
-			r.end(fmt.Errorf("after %v: %w", r.guard.config.ExecTimeout, context.DeadlineExceeded))
+			r.end(fmt.Errorf("idempotency: execution timed out after %v: %w", r.guard.config.ExecTimeout, context.DeadlineExceeded))
 			return
 		case lapsed:
-			r.reportLoss(work, fmt.Errorf("%w: it could not be renewed in time", ErrLeaseLost))
+			r.reportLoss(work, fmt.Errorf("%w: renewal did not succeed in time", ErrLeaseLost))
 			return
 		case renew:
 			if err := r.renew(work); err != nil {
@@ -105,8 +105,9 @@ func (r *renewer) nextAction(now clock.Instant) (renewerAction, time.Duration) {
 	return idle, min(untilTimeout, untilLapse, untilRenewal)
 }
 
-// renew returns an error if the lease is known to be lost. No answer is none: the
-// lease may be there, for as long as it was last known to last.
+// renew tries once to renew the lease. It returns an error only if the lease is
+// known to be lost. If the store does not reply, the lease remains valid until
+// its last confirmed expiry.
 func (r *renewer) renew(ctx context.Context) error {
 	c := &r.guard.config
 	sent := c.Clock.Now()

@@ -5,20 +5,21 @@ import (
 	"fmt"
 )
 
-// Result is what came of an intent. A refusal for good, such as nothing left in
-// stock, is one too: a retry gets it again.
+// A Result is the result of a completed operation, which is replayed to
+// retries. A permanent rejection, such as "out of stock", is also a Result.
 type Result struct {
-	// Response is what is replayed, in a form of the caller's.
+	// Response is the data to replay, in a format chosen by the caller.
 	Response []byte
 
-	// Tombstone says that it has been done and that Response is not all that there
-	// was to say: too much to store, or a secret. A retry does not run and gets
-	// [ErrNotReplayable], and what there is of Response.
+	// Tombstone marks an operation as completed without storing its full
+	// response, for example because the response is too large or secret. A
+	// retry is not executed; it receives [ErrNotReplayable] along with any data
+	// in Response.
 	Tombstone bool
 }
 
-// How a Result is stored: one byte that says what follows. It is a letter, so
-// that a response which is text stays one.
+// The first byte of an encoded Result identifies its format. The values are
+// letters so that a text response remains readable in the store.
 const (
 	replayable = 'r'
 	tombstone  = 't'
@@ -37,5 +38,5 @@ func decodeResult(b []byte) (Result, error) {
 	if len(b) > 0 && (b[0] == replayable || b[0] == tombstone) {
 		return Result{Response: bytes.Clone(b[1:]), Tombstone: b[0] == tombstone}, nil
 	}
-	return Result{}, fmt.Errorf("%w: what is stored is not of a known form", ErrNotReplayable)
+	return Result{}, fmt.Errorf("%w: stored response has an unknown format", ErrNotReplayable)
 }

@@ -34,7 +34,7 @@ func queryStore[T any](ctx context.Context, g *Guard, operation, name string, p 
 	for try := 1; ; try++ {
 		left := p.timeout - g.config.Clock.Now().Lower(begun)
 		if try < p.tries {
-			left /= 2 // an answer that was lost does not use up the tries that are left
+			left /= 2 // leave time for the remaining tries if the reply is lost
 		}
 		answer, err := awaitWithTimeout(ctx, g, left, call)
 		if err != nil && !isDefinite(err) && try < p.tries &&
@@ -47,9 +47,9 @@ func queryStore[T any](ctx context.Context, g *Guard, operation, name string, p 
 		case err == nil || isDefinite(err):
 			return answer, err
 		case ctx.Err() != nil:
-			return answer, fmt.Errorf("%s: %w: %w", name, contextError(ctx), err)
+			return answer, fmt.Errorf("idempotency: %s: %w: %w", name, contextError(ctx), err)
 		}
-		return answer, fmt.Errorf("%s: %w: %w", name, ErrStoreUnavailable, err)
+		return answer, fmt.Errorf("%w: %s: %w", ErrStoreUnavailable, name, err)
 	}
 }
 

@@ -15,11 +15,12 @@ const (
 	maxReason     = 200 // bytes
 )
 
-// errPanicked is what a [RunEvent] has for a run that did not return.
+// errPanicked is the [RunEvent] error for a Func that panicked or called
+// runtime.Goexit. Its text is also stored as the record's Reason.
 var errPanicked = errors.New("the run panicked, or ended its goroutine")
 
-// takeOver finds out what became of the attempts before, and runs fn only if
-// they are known to have done nothing.
+// takeOver reconciles the earlier attempts and executes fn only if they are
+// known to have had no effect.
 func (g *Guard) takeOver(ctx context.Context, ex *Execution, claimed clock.Instant, before Record, fn Func) (Result, Info, error) {
 	info := Info{Outcome: Takeover, Attempt: ex.Attempt}
 	detached := context.WithoutCancel(ctx)
@@ -72,8 +73,8 @@ func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Exec
 	}
 	begun := g.config.Clock.Now()
 	returned := false
-	// Without recover: a panic goes on with its own stack, and runtime.Goexit comes
-	// by here too.
+	// Use a flag instead of recover, to preserve a panic's stack trace and to
+	// detect runtime.Goexit.
 	defer func() {
 		elapsed := g.config.Clock.Now().Lower(begun)
 		stop()
@@ -125,8 +126,9 @@ func (g *Guard) pauseAfterFailure() time.Duration {
 	return g.config.UnknownRetry
 }
 
-// markUnknown leaves the record to the next attempt, after pause. If the store has lost it,
-// it is made anew: else the next attempt would run, and ask nobody.
+// markUnknown marks the record UNKNOWN and allows a takeover after pause. It
+// recreates a record that the store has lost, because the next attempt would
+// otherwise execute without reconciling.
 func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, pause time.Duration) error {
 	err := g.storeUnknown(ctx, ex, reason, pause)
 	if !errors.Is(err, ErrLeaseLost) || ex.Degraded {
@@ -134,7 +136,7 @@ func (g *Guard) markUnknown(ctx context.Context, ex *Execution, reason string, p
 	}
 	claim, failure := g.claimUntraced(ctx, Request{Key: ex.Key, Fingerprint: ex.fingerprint}, ex.owner)
 	if failure != nil || claim.Outcome != Created && claim.Outcome != Takeover {
-		return err // somebody else has it
+		return err // the record could not be reclaimed
 	}
 	return g.storeUnknown(ctx, ex, reason, pause)
 }

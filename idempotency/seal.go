@@ -6,25 +6,27 @@ import (
 	"fmt"
 )
 
-// Seal encrypts responses before they are stored, with AES-GCM. A sealed response
-// can be read only under the key of its record, so that nobody who can write to
-// the store can show one client the response of another. Its methods may be
-// called concurrently.
+// A Seal encrypts stored responses with AES-GCM. Each response is bound to its
+// record's [Key], so an attacker with write access to the store cannot replay
+// one client's response to another. A Seal is safe for concurrent use.
 type Seal struct {
-	first string // with what is sealed
+	first string // ID of the key used for encryption
 	aeads map[string]cipher.AEAD
 }
 
-// SealKey is a key under a name that is stored beside what it seals.
+// A SealKey is a named encryption key for a [Seal].
 type SealKey struct {
-	ID  string // 1 to 255 bytes
-	Key []byte // 16, 24 or 32 bytes
+	ID  string // name of 1 to 255 bytes, stored with each encrypted response
+	Key []byte // AES key of 16, 24 or 32 bytes
 }
 
-// NewSeal returns a Seal that seals with first and opens what any of the keys has
-// sealed. To change the key, give the new one first and keep the old until
-// records under it are gone: what has no key any more is not replayable, and not
-// run again either.
+// NewSeal returns a Seal that encrypts with first and decrypts with any of the
+// given keys. It returns an error wrapping [ErrInvalid] if a key is invalid or
+// two keys have the same ID.
+//
+// To rotate keys, pass the new key as first and keep the previous key in older
+// until its records have expired. If a record's encryption key is missing,
+// retries fail with [ErrNotReplayable] and the operation is not executed again.
 func NewSeal(first SealKey, older ...SealKey) (*Seal, error) {
 	s := &Seal{first: first.ID, aeads: map[string]cipher.AEAD{}}
 	for _, k := range append([]SealKey{first}, older...) {
@@ -32,21 +34,21 @@ func NewSeal(first SealKey, older ...SealKey) (*Seal, error) {
 			return nil, invalidf("SealKey.ID has %d bytes: want 1 to 255", len(k.ID))
 		}
 		if s.aeads[k.ID] != nil {
-			return nil, invalidf("SealKey.ID %q is there twice", k.ID)
+			return nil, invalidf("duplicate SealKey.ID %q", k.ID)
 		}
 		block, err := aes.NewCipher(k.Key)
 		if err != nil {
 			return nil, invalidf("SealKey.Key of %q has %d bytes: want 16, 24 or 32", k.ID, len(k.Key))
 		}
 		if s.aeads[k.ID], err = cipher.NewGCMWithRandomNonce(block); err != nil {
-			return nil, fmt.Errorf("seal with %q: %w", k.ID, err)
+			return nil, fmt.Errorf("idempotency: initialize AES-GCM for SealKey %q: %w", k.ID, err)
 		}
 	}
 	return s, nil
 }
 
-// seal is what is stored in place of plain: the form, the key's name after its
-// length, and the rest.
+// seal encrypts plain for the record k. The result consists of the format byte,
+// the length-prefixed key ID, and the nonce and ciphertext.
 func (s *Seal) seal(k Key, plain []byte) []byte {
 	b := append([]byte{sealed, byte(len(s.first))}, s.first...)
 	return s.aeads[s.first].Seal(b, nil, plain, []byte(k.String()))
@@ -54,16 +56,16 @@ func (s *Seal) seal(k Key, plain []byte) []byte {
 
 func (s *Seal) open(k Key, b []byte) ([]byte, error) {
 	if len(b) < 2 || len(b) < 2+int(b[1]) {
-		return nil, fmt.Errorf("%w: what is stored is too short", ErrNotReplayable)
+		return nil, fmt.Errorf("%w: encrypted response is truncated", ErrNotReplayable)
 	}
 	end := 2 + int(b[1])
 	id, rest := string(b[2:end]), b[end:]
 	if s == nil || s.aeads[id] == nil {
-		return nil, fmt.Errorf("%w: it is sealed with %q, and that key is not here", ErrNotReplayable, id)
+		return nil, fmt.Errorf("%w: encryption key %q is not in Config.Seal", ErrNotReplayable, id)
 	}
 	plain, err := s.aeads[id].Open(nil, nil, rest, []byte(k.String()))
 	if err != nil {
-		return nil, fmt.Errorf("%w: opened with %q: %w", ErrNotReplayable, id, err)
+		return nil, fmt.Errorf("%w: decrypt with key %q: %w", ErrNotReplayable, id, err)
 	}
 	return plain, nil
 }
@@ -87,7 +89,7 @@ func (s *Seal) decodeResult(k Key, b []byte) (Result, error) {
 		}
 		return decodeResult(plain)
 	case s != nil:
-		return Result{}, fmt.Errorf("%w: it is not sealed", ErrNotReplayable)
+		return Result{}, fmt.Errorf("%w: Config.Seal is set but the stored response is not encrypted", ErrNotReplayable)
 	}
 	return decodeResult(b)
 }

@@ -22,26 +22,29 @@ import (
 // A record whose ExpiresAt has come is as good as none. Package storetest holds
 // all of this as tests.
 type Store interface {
-	// Claim asks for the record, as the first or as the next owner; see [Outcome]
-	// for the answers. The fingerprint is compared before anything else, and if it
-	// is neither the record's nor the record's is among the alternates, the answer
-	// is Mismatch whatever the state. Of any number of claims at once, one gets
-	// Created or Takeover.
+	// Claim tries to make r.Owner the owner of the record for r.Key, creating
+	// the record if necessary. See [Outcome] for the possible results. If the
+	// record's fingerprint is neither r.Fingerprint nor one of r.Alternates,
+	// the outcome is [Mismatch] regardless of its state. Among concurrent
+	// claims, only one gets [Created] or [Takeover].
 	//
-	// A record that is taken over keeps its fingerprint and its start, and lives on
-	// for at least the claim's retention. An owner that claims again gets its
-	// first answer again, and a lease anew.
+	// A takeover preserves Fingerprint and StartedAt, and retains the record
+	// for at least r.Retention. A repeated claim by the current owner returns
+	// the original outcome and restarts the lease.
 	Claim(ctx context.Context, r ClaimRequest) (Claim, error)
 
-	// Renew makes the lease end r.Lease from now and the record live for at least
-	// r.Retention from now. ErrLeaseLost: it is not in progress under that owner.
+	// Renew sets the lease to expire r.Lease from now and retains the record
+	// for at least r.Retention from now. It returns [ErrLeaseLost] unless the
+	// record is IN_PROGRESS and owned by r.Owner.
 	Renew(ctx context.Context, r RenewRequest) error
 
-	// Complete makes it SUCCESS with the response. It lives for at least r.Retention
-	// from now, and no call makes its life shorter than an earlier one has. It takes
-	// the owner's token but not a live lease: if nobody has taken over, who is late
-	// still completes. ErrLeaseLost: it is another's, and unchanged. A
-	// record that has gone is put back, since what it stood for has been done.
+	// Complete stores r.Response, marks the record SUCCESS, and retains it for
+	// at least r.Retention from now. No call shortens a record's retention.
+	//
+	// Complete succeeds even after the lease has expired, provided that the
+	// record has not been taken over. If the record has a different owner,
+	// Complete changes nothing and returns [ErrLeaseLost]. If the record is
+	// missing, Complete recreates it, because the operation has taken effect.
 	Complete(ctx context.Context, r CompleteRequest) (Completion, error)
 
 	// MarkUnknown makes it UNKNOWN and lets go of it: after r.Pause a claim takes
@@ -56,53 +59,59 @@ type Store interface {
 	// ErrLeaseLost: it is another's. None at all is no error.
 	Abandon(ctx context.Context, r AbandonRequest) error
 
-	// Get returns the record, or ErrNotFound.
+	// Get returns the record for k, or [ErrNotFound] if there is none.
 	Get(ctx context.Context, k Key) (Record, error)
 }
 
-// Lister is a Store that can show its records. It is for operators and for
-// [Guard.Sweep], and may read the whole store.
+// Lister is an optional interface for a [Store] that can enumerate its records.
+// It is used by admin tools and [Guard.Sweep]. Listing may scan the whole
+// store.
 type Lister interface {
-	// List yields records that match f, in no particular order. Records that are
-	// written meanwhile may be missed or seen twice. An error ends it.
+	// List returns an iterator over the records that match f, in no particular
+	// order. Records written during iteration may be skipped or yielded twice.
+	// Iteration stops after an error.
 	List(ctx context.Context, f Filter) iter.Seq2[Record, error]
 }
 
-// Filter chooses records.
+// A Filter selects records for [Lister.List]. The zero value matches all
+// records.
 type Filter struct {
-	// State is the one that records are in; zero means any.
+	// State selects records in the given state. If zero, all states match.
 	State State
 
-	// Due has only records that a claim would take over: not SUCCESS, and their
-	// lease or pause has ended.
+	// Due selects only records that are eligible for takeover: those that are
+	// not SUCCESS and whose lease or retry delay has elapsed.
 	Due bool
 }
 
-// Resolver is a Store in which an operator's decision can be entered.
+// Resolver is an optional interface for a [Store] that supports manual
+// resolution of UNKNOWN records. It is used by [Guard.Resolve].
 type Resolver interface {
-	// Resolve ends a record's being UNKNOWN: it becomes SUCCESS with the response,
-	// or is removed. Whoever was its owner has lost it. ErrNotUnknown: it is not
-	// UNKNOWN with that attempt, and unchanged.
+	// Resolve marks an UNKNOWN record SUCCESS with r.Response if r.Happened is
+	// true, and deletes it otherwise. The previous owner loses ownership.
+	// Unless the record is UNKNOWN and its attempt number is r.Attempt, Resolve
+	// changes nothing and returns [ErrNotUnknown].
 	Resolve(ctx context.Context, r Resolution) error
 }
 
-// ClaimRequest asks for a record.
+// A ClaimRequest holds the arguments to [Store.Claim].
 type ClaimRequest struct {
-	Key         Key
-	Fingerprint fingerprint.Print
+	Key         Key               // key to claim
+	Fingerprint fingerprint.Print // fingerprint of the request's content
 
-	// Alternates are further fingerprints of the same request, under versions
-	// that records may still have.
+	// Alternates lists fingerprints of the same request under other scheme
+	// versions that stored records may still use.
 	Alternates []fingerprint.Print
 
-	Owner     Token
-	Lease     time.Duration // how long the owner has it without renewing
-	Retention time.Duration // how long the record is kept at least, counted from now
-	Holder    string        // for people
+	Owner     Token         // token that identifies the caller
+	Lease     time.Duration // how long ownership lasts without renewal
+	Retention time.Duration // minimum time to keep the record, from now
+	Holder    string        // human-readable name of the caller
 }
 
-// Validate returns an error that wraps [ErrInvalid] if something is missing: no
-// store takes a claim without a lease for a free one. Stores call it first.
+// Validate returns an error wrapping [ErrInvalid] if a required field is
+// missing or invalid. A [Store] must call it before claiming, so that a claim
+// with no lease is not mistaken for an expired one.
 func (r ClaimRequest) Validate() error {
 	if err := r.Key.Validate(); err != nil {
 		return err
@@ -115,7 +124,7 @@ func (r ClaimRequest) Validate() error {
 	case r.Lease < time.Millisecond:
 		return invalidf("ClaimRequest.Lease is %v: want at least 1ms", r.Lease)
 	case r.Retention < r.Lease:
-		return invalidf("ClaimRequest.Retention is %v: want at least the lease, %v", r.Retention, r.Lease)
+		return invalidf("ClaimRequest.Retention is %v: want at least Lease (%v)", r.Retention, r.Lease)
 	}
 	return validateFingerprints(r.Fingerprint, r.Alternates)
 }
@@ -136,75 +145,88 @@ func validateFingerprints(current fingerprint.Print, alternates []fingerprint.Pr
 
 func validateFingerprint(p fingerprint.Print) error {
 	if !utf8.ValidString(string(p)) || strings.Contains(string(p), "\x00") {
-		return invalidf("the fingerprint %q is no text: want UTF-8 without NUL, such as hexadecimal digits", string(p))
+		return invalidf("malformed fingerprint %q: want UTF-8 without NUL, such as hexadecimal digits", string(p))
 	}
 	return nil
 }
 
-// Claim is the answer to a ClaimRequest.
+// A Claim is the result of [Store.Claim].
 type Claim struct {
+	// Outcome indicates whether the caller now owns the record and, if not,
+	// why.
 	Outcome Outcome
 
-	// Record is as it is now, except for its State with Takeover. With Mismatch it
-	// may be empty.
+	// Record is the record after the claim. For [Takeover], its State field
+	// holds the previous state. For [Mismatch], Record may be empty.
 	Record Record
 
 	// Age is how long ago the record was first claimed.
 	Age time.Duration
 
-	// Left is how long until the owner's lease ends, or the pause after UNKNOWN:
-	// with Created and Takeover the claim's own lease.
+	// Left is the time remaining on the lease or, for an UNKNOWN record, on the
+	// retry delay. For [Created] and [Takeover], it refers to the caller's new
+	// lease.
 	Left time.Duration
 }
 
-// RenewRequest prolongs a lease.
+// A RenewRequest holds the arguments to [Store.Renew].
 type RenewRequest struct {
-	Key              Key
-	Owner            Token
-	Lease, Retention time.Duration
+	Key       Key           // key of the record
+	Owner     Token         // token used to claim the record
+	Lease     time.Duration // new lease duration, from now
+	Retention time.Duration // minimum time to keep the record, from now
 }
 
-// CompleteRequest stores what came of it. Fingerprint, Attempt and StartedAt are
-// those of the claim, for a record that has gone.
+// A CompleteRequest holds the arguments to [Store.Complete]. Fingerprint,
+// Attempt and StartedAt are used only to recreate a missing record.
 type CompleteRequest struct {
-	Key         Key
-	Owner       Token
-	Response    []byte
-	Retention   time.Duration
-	Fingerprint fingerprint.Print
-	Attempt     int64
-	StartedAt   time.Time // zero: now
+	Key         Key               // key of the record
+	Owner       Token             // token used to claim the record
+	Response    []byte            // encoded result to store
+	Retention   time.Duration     // minimum time to keep the record, from now
+	Fingerprint fingerprint.Print // fingerprint used to claim the record
+	Attempt     int64             // attempt number returned by the claim
+	StartedAt   time.Time         // start time returned by the claim; zero means now
 }
 
-// Completion says what Complete did.
+// A Completion describes the effect of a successful [Store.Complete].
 type Completion uint8
 
 const (
-	Stored        Completion = iota + 1 // the response is in the record
-	Restored                            // the record had gone and was put back
-	AlreadyStored                       // this owner had completed it before; what was stored then stays
+	// Stored means that the response was saved in the existing record.
+	Stored Completion = iota + 1
+
+	// Restored means that the record was missing and has been recreated with
+	// the response.
+	Restored
+
+	// AlreadyStored means that the same owner had already completed the record.
+	// The earlier response is kept.
+	AlreadyStored
 )
 
-// UnknownRequest gives up a record that may or may not have had its effect.
+// An UnknownRequest holds the arguments to [Store.MarkUnknown].
 type UnknownRequest struct {
-	Key              Key
-	Owner            Token
-	Reason           string
-	Pause, Retention time.Duration
+	Key       Key           // key of the record
+	Owner     Token         // token used to claim the record
+	Reason    string        // human-readable reason why the outcome is unknown
+	Pause     time.Duration // retry delay: time until the record can be taken over
+	Retention time.Duration // minimum time to keep the record, from now
 }
 
-// AbandonRequest gives up a record under which its owner has done nothing.
+// An AbandonRequest holds the arguments to [Store.Abandon].
 type AbandonRequest struct {
-	Key        Key
-	Owner      Token
-	Reconciled bool // the attempts before are known to have done nothing either
+	Key        Key   // key of the record
+	Owner      Token // token used to claim the record
+	Reconciled bool  // whether earlier attempts are also known to have had no effect
 }
 
-// Resolution is an operator's decision about an UNKNOWN record.
+// A Resolution is an operator's verdict on an UNKNOWN record, passed to
+// [Resolver.Resolve].
 type Resolution struct {
-	Key       Key
-	Attempt   int64 // the record's, as the operator saw it
-	Happened  bool
-	Response  []byte        // if it happened
-	Retention time.Duration // if it happened: how long the record is kept at least, from now
+	Key       Key           // key of the record
+	Attempt   int64         // attempt number that the record must still have
+	Happened  bool          // whether the operation took effect
+	Response  []byte        // encoded result to store, if Happened
+	Retention time.Duration // minimum time to keep the record from now, if Happened
 }

@@ -7,38 +7,40 @@ import (
 	"slices"
 )
 
-// SweepReport counts what a sweep found.
+// A SweepReport counts the records processed by [Guard.Sweep], by outcome.
 type SweepReport struct {
-	Repaired int // had happened; SUCCESS now
-	Freed    int // had not happened; the key is free
-	Unknown  int // nobody could tell
-	Busy     int // another was quicker
+	Repaired int // operations that took effect and are now SUCCESS
+	Freed    int // operations that had no effect, whose keys were freed
+	Unknown  int // operations whose outcome is still unknown
+	Busy     int // records that another caller handled first
 }
 
-// Sweep looks into records that were interrupted and that no retry has come for,
-// up to limit of them, those that have waited longest, and asks the Reconciler about
-// each. What happened becomes SUCCESS, what did not is freed, what nobody can tell stays
-// UNKNOWN for another pause. It runs nothing. Many processes may sweep at once; it is
-// called every minute or so, by a ticker of the caller's.
+// Sweep reconciles interrupted operations that no retry has taken over. It
+// calls the [Reconciler] for up to limit records, longest overdue first.
+// Depending on the verdict, a record becomes SUCCESS, is deleted, or stays
+// UNKNOWN for another [Config.UnknownRetry]. Sweep never executes an operation.
+// Call it periodically, such as once a minute. Multiple processes may sweep
+// concurrently.
 //
-// It ends early with the first error, with what it has done until then: that of
-// ctx, [ErrStoreUnavailable], or [ErrInvalid] if limit is less than 1, there is no
-// Reconciler or the store is no [Lister]. When ctx ends it goes on with the record
-// whose Reconciler is being asked, as Do does, and no further.
+// Sweep stops at the first error and returns the counts so far. The error wraps
+// the context's error, [ErrStoreUnavailable], or [ErrInvalid] if limit is less
+// than 1, no Reconciler is configured, or the store does not implement
+// [Lister]. If ctx is canceled while a record is being reconciled, Sweep
+// finishes that record before returning.
 func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	var report SweepReport
 	lister, ok := g.store.(Lister)
 	switch {
 	case !ok:
-		return report, invalidf("the store cannot list: %T", g.store)
+		return report, invalidf("Sweep requires a store that implements Lister, got %T", g.store)
 	case limit < 1:
-		return report, invalidf("the limit is %d: want at least 1", limit)
+		return report, invalidf("Sweep limit is %d: want at least 1", limit)
 	case g.config.Reconciler == nil:
-		return report, invalidf("Config.Reconciler is nil: %s", noReconciler)
+		return report, invalidf("Config.Reconciler is nil: Sweep requires a Reconciler")
 	}
 	due, err := await(ctx, g, func(ctx context.Context) ([]Record, error) { return listDue(ctx, lister, limit) })
 	if err != nil {
-		return report, fmt.Errorf("list: %w: %w", ErrStoreUnavailable, err)
+		return report, fmt.Errorf("%w: list: %w", ErrStoreUnavailable, err)
 	}
 	for _, record := range due {
 		if err := g.sweepRecord(ctx, record, &report); err != nil {
@@ -70,7 +72,7 @@ func listDue(ctx context.Context, lister Lister, limit int) ([]Record, error) {
 
 // errNotExecuted is returned by the Func that Sweep passes to Do in place of the
 // operation.
-var errNotExecuted = NoEffect(errors.New("sweeps run nothing"))
+var errNotExecuted = NoEffect(errors.New("idempotency: Sweep does not execute operations"))
 
 // sweepRecord takes over r as a retry would, but does not execute the operation.
 func (g *Guard) sweepRecord(ctx context.Context, r Record, report *SweepReport) error {
@@ -79,10 +81,10 @@ func (g *Guard) sweepRecord(ctx context.Context, r Record, report *SweepReport) 
 		return Result{}, errNotExecuted
 	})
 	if errors.Is(info.StoreErr, ErrStoreUnavailable) {
-		return info.StoreErr // what the Reconciler has said is not stored
+		return info.StoreErr // the verdict, if any, was not stored
 	}
 	switch {
-	case info.Outcome == Created && info.Ran: // it had gone, and has again
+	case info.Outcome == Created && info.Ran: // the record disappeared after it was listed
 	case errors.Is(err, errNotExecuted) && info.Stored:
 		report.Freed++
 	case errors.Is(err, ErrUnknown) && info.Outcome == Takeover:

@@ -10,10 +10,11 @@ import (
 // random bits; it is compared for equality only, and printed only as its digest.
 type Token string
 
-// NewToken returns a token that no one else has.
+// NewToken returns a new random Token.
 func NewToken() Token { return Token(rand.Text()) }
 
-// Digest stands for the token in logs and traces.
+// Digest returns a short hash that identifies the token in logs and traces
+// without revealing it.
 func (t Token) Digest() string {
 	sum := sha256.Sum256([]byte(t))
 	return hex.EncodeToString(sum[:4])

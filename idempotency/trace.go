@@ -7,83 +7,99 @@ import (
 	"time"
 )
 
-// Trace has hooks that a Guard calls as things happen, for logs and metrics. A
-// nil hook is not called. Hooks are called from the goroutine concerned, may run
-// concurrently and must return quickly, since the guard waits for them. None of
-// them is given a key, only its operation and its digest.
+// A Trace is a set of hooks that a [Guard] calls for logging and metrics. Any
+// hook may be nil. Hooks are called synchronously, possibly from several
+// goroutines at once, and must return quickly. Events identify a key only by
+// its operation name and digest.
 //
-// An event has the context of its call or run, which is where a log finds the request
-// and a tracer the span above. The context may have ended. A hook must not keep it, and
-// printing an event leaves it out: its values are for no log.
+// Each event carries the context of its call or execution, which gives access
+// to request values and the parent span. The context may already be canceled,
+// and hooks must not retain it. It is omitted when an event is printed, because
+// its values may be sensitive.
 type Trace struct {
-	// Claimed is called once per Do that asked the store, and per record that Sweep
-	// claims.
+	// Claimed is called once for each call to [Guard.Do] that contacts the
+	// store, and once for each record that [Guard.Sweep] tries to claim.
 	Claimed func(ClaimEvent)
 
-	// Ran is called when what was to be run once has ended.
+	// Ran is called after a [Func] returns or panics.
 	Ran func(RunEvent)
 
-	// Reconciled is called when the Reconciler has answered, or there is none to ask.
+	// Reconciled is called after the [Reconciler] returns. If no Reconciler is
+	// configured, it is called with the verdict "cannot_tell".
 	Reconciled func(ReconcileEvent)
 
-	// Lost is called when a run's lease is lost, or must be taken to be.
+	// Lost is called when an execution's lease is lost or could not be renewed
+	// in time.
 	Lost func(LostEvent)
 
-	// Called is called for every step in the store, when its last try has ended.
+	// Called is called once for each store call, after any retries.
 	Called func(CallEvent)
 }
 
-// ClaimEvent is the answer to a claim.
+// A ClaimEvent describes the result of claiming a key.
 type ClaimEvent struct {
-	Operation, Key string        // Key is the digest
-	Outcome        Outcome       // means nothing if Err is not nil
-	Age            time.Duration // since the key was first claimed
-	Err            error         // why there is no answer
+	Operation string        // operation name from the key
+	Key       string        // digest of the key
+	Outcome   Outcome       // result of the claim; valid only if Err is nil
+	Age       time.Duration // time since the key was first claimed
+	Err       error         // why the claim failed, or nil
 
+	// Context is the context of the call. Hooks must not retain it.
 	Context context.Context `json:"-"`
 }
 
-// RunEvent is the end of a run.
+// A RunEvent describes a finished execution.
 type RunEvent struct {
-	Operation, Key     string
-	Attempt            int64 // 0 if Degraded
-	Takeover, Degraded bool
-	Elapsed            time.Duration
-	Err                error // what it returned, or that it panicked
-	Stored             bool  // its outcome is in the store
-	NoEffect           bool  // Err says so: the key is free again, if that is Stored
+	Operation string        // operation name from the key
+	Key       string        // digest of the key
+	Attempt   int64         // attempt number; zero if Degraded
+	Takeover  bool          // whether the record was taken over from an earlier attempt
+	Degraded  bool          // whether the Func ran without a claim
+	Elapsed   time.Duration // time spent in the Func
+	Err       error         // the Func's error, or an error reporting that it panicked
+	Stored    bool          // whether the outcome was saved in the store
+	NoEffect  bool          // whether Err is marked with NoEffect; if also Stored, the key is free
 
+	// Context carries the values of the call's context. Hooks must not retain
+	// it.
 	Context context.Context `json:"-"`
 }
 
-// ReconcileEvent is an answer of the Reconciler.
+// A ReconcileEvent describes the result of a call to the [Reconciler].
 type ReconcileEvent struct {
-	Operation, Key string
-	Attempt        int64
-	Verdict        string // happened, did_not_happen or cannot_tell
-	Elapsed        time.Duration
-	Err            error
+	Operation string        // operation name from the key
+	Key       string        // digest of the key
+	Attempt   int64         // number of the attempt that took over the record
+	Verdict   string        // "happened", "did_not_happen" or "cannot_tell"
+	Elapsed   time.Duration // time spent in the Reconciler
+	Err       error         // error returned by the Reconciler, or nil
 
+	// Context is the context passed to the Reconciler. Hooks must not retain
+	// it.
 	Context context.Context `json:"-"`
 }
 
-// LostEvent is the loss of a lease.
+// A LostEvent describes the loss of an execution's lease.
 type LostEvent struct {
-	Operation, Key string
-	Attempt        int64
-	Err            error // why
+	Operation string // operation name from the key
+	Key       string // digest of the key
+	Attempt   int64  // number of the attempt that lost its lease
+	Err       error  // why the lease was lost
 
+	// Context carries the values of the call's context. Hooks must not retain
+	// it.
 	Context context.Context `json:"-"`
 }
 
-// CallEvent is a step in the store.
+// A CallEvent describes a store call, including its retries.
 type CallEvent struct {
-	Operation string
-	Step      string // claim, renew, complete, unknown, abandon, get, resolve
-	Tries     int
-	Elapsed   time.Duration
-	Err       error
+	Operation string        // operation name from the key
+	Step      string        // "claim", "renew", "complete", "unknown", "abandon", "get" or "resolve"
+	Tries     int           // number of tries, including the first
+	Elapsed   time.Duration // total duration of all tries
+	Err       error         // error from the last try, or nil
 
+	// Context is the context of the store call. Hooks must not retain it.
 	Context context.Context `json:"-"`
 }
 
@@ -112,35 +128,35 @@ func joinHooks[E any](a, b func(E)) func(E) {
 	return func(e E) { a(e); b(e) }
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e ClaimEvent) String() string {
 	type plain ClaimEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e RunEvent) String() string {
 	type plain RunEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e ReconcileEvent) String() string {
 	type plain ReconcileEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e LostEvent) String() string {
 	type plain LostEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e CallEvent) String() string {
 	type plain CallEvent
 	e.Context = nil
