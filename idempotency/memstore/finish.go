@@ -61,7 +61,7 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 			return nil
 		case rec.owner != r.Owner || rec.State == idempotency.StateSuccess:
 			return idempotency.ErrLeaseLost
-		case rec.State == idempotency.StateUnknown: // it has let go before
+		case rec.State == idempotency.StateUnknown: // already released by this owner
 		case rec.taken == 0 || r.Reconciled:
 			delete(s.records, r.Key)
 		default:

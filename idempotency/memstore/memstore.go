@@ -1,5 +1,6 @@
-// Package memstore keeps idempotency records in the memory of this process, for
-// tests and for services of one process that may forget when they end.
+// Package memstore stores idempotency records in memory. It is intended for
+// tests and for single-process services that can tolerate losing all records on
+// exit.
 package memstore
 
 import (
@@ -14,9 +15,9 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// Store is a store in memory. It is an [idempotency.Store],
-// [idempotency.Lister] and [idempotency.Resolver]; its methods may be called
-// concurrently. Records that have expired make room as others are claimed.
+// A Store is an in-memory implementation of [idempotency.Store],
+// [idempotency.Lister] and [idempotency.Resolver]. It is safe for concurrent
+// use. Expired records are evicted incrementally during claims.
 type Store struct {
 	clock clock.Clock
 	begun clock.Instant
@@ -25,14 +26,15 @@ type Store struct {
 	records map[idempotency.Key]*record
 }
 
-// record is a record and what only the store knows of it.
+// record adds the store's private fields to an idempotency.Record.
 type record struct {
 	idempotency.Record
 	owner idempotency.Token
-	taken idempotency.State // what it was in when its owner took it over; 0 if it did not
+	taken idempotency.State // state before the takeover; zero if the owner created the record
 }
 
-// New returns an empty Store that takes its time from c. nil means clock.System.
+// New returns an empty Store that reads the time from c. If c is nil,
+// [clock.System] is used.
 func New(c clock.Clock) *Store {
 	if c == nil {
 		c = clock.System{}
@@ -40,8 +42,8 @@ func New(c clock.Clock) *Store {
 	return &Store{clock: c, begun: c.Now(), records: map[idempotency.Key]*record{}}
 }
 
-// now is the store's time: that of its beginning, and what the monotonic clock
-// has counted since, so that no step of the wall clock ends a lease.
+// now returns the store's creation time plus the monotonic time elapsed since,
+// so that wall clock steps cannot expire a lease.
 func (s *Store) now() time.Time {
 	return s.begun.Wall().Add(s.clock.Now().Lower(s.begun))
 }
@@ -181,8 +183,8 @@ func (s *Store) Get(ctx context.Context, k idempotency.Key) (found idempotency.R
 	return found, err
 }
 
-// List implements [idempotency.Lister]. It yields the records as they were when
-// it began.
+// List implements [idempotency.Lister]. It yields a snapshot taken when
+// iteration starts.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		for _, r := range s.listMatching(f) {
