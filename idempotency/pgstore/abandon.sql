@@ -1,7 +1,8 @@
--- Gives up a record under which its owner has done nothing.
--- $1 key, $2 owner, $3 whether earlier attempts are known to have done nothing.
--- Gives whether it did so, and the owner and the state that the record had when
--- the statement began, or nulls if there was none.
+-- Releases a record whose current attempt had no effect.
+-- $1 key, $2 owner, $3 whether earlier attempts are known to have had no
+-- effect.
+-- Returns whether the record was released, and its owner and state at the start
+-- of the statement (nulls if it did not exist).
 WITH before AS (
 	SELECT owner, state FROM {table} WHERE key = $1 AND expires_at > clock_timestamp()
 ), removed AS (

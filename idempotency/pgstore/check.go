@@ -20,20 +20,22 @@ type serverInfo struct {
 	standby                                                    bool
 	readOnly, isolation, commit, fsync, fullPages, path, names string
 	standbys                                                   int
-	table                                                      string // its persistence, or "" if there is none
+	table                                                      string // pg_class.relpersistence, or "" if the table does not exist
 }
 
-// Check asks the database whether it is fit to keep records, and returns nil or
-// what is wrong, all of it, and what to do. It is for the start of a service, which
-// may decide to live with some of it.
+// Check verifies that the database can store records reliably. The returned
+// error lists every problem found, with suggested fixes. Call Check at startup;
+// an application may choose to tolerate some of the problems.
 //
-// The server may be too old, a standby or read only; commit without waiting for its
-// disk; have standbys that a fail-over would promote without the last commits; or
-// have no such table as [Store.Schema] makes. Then Check does what requests do, on
-// several connections at once, with records of its own that it removes again. So it
-// also finds missing privileges, and a pooler such as PgBouncer that gives each
-// transaction another session, with a driver that relies on keeping its own. Where
-// the pool has only one connection, that may not show.
+// Check reports a server that is too old, is a standby, is read-only, does not
+// commit durably, or has standbys that could lose recent commits in a failover.
+// It also reports a missing table; see [Store.Schema].
+//
+// Check then simulates requests on several connections concurrently, using
+// temporary records that it deletes afterward. This detects missing privileges
+// and drivers that rely on session state behind a transaction pooler such as
+// PgBouncer. The pooler problem may go undetected if the pool has only one
+// connection.
 func (s *Store) Check(ctx context.Context) error {
 	var f serverInfo
 	err := s.db.QueryRowContext(ctx, s.stmts.check, s.stmts.table).Scan(&f.version, &f.standby, &f.readOnly,
@@ -56,17 +58,17 @@ func (f serverInfo) validate(table string) (errs []error) {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	wrong(f.version < minVersion, "its version is %d: want %d or later", f.version, minVersion)
-	wrong(f.standby, "it is a standby: want the primary")
-	wrong(!f.standby && f.readOnly != "off", "transactions are read only: set default_transaction_read_only to off for this user and database")
-	wrong(f.isolation != "read committed", "default_transaction_isolation is %q: claims at once would fail, want read committed", f.isolation)
-	wrong(f.commit == "off", "synchronous_commit is off: a crash forgets records")
-	wrong(f.fsync != "on", "fsync is %s: a crash forgets records, or damages the database", f.fsync)
-	wrong(f.fullPages != "on", "full_page_writes is %s: a crash may damage the database", f.fullPages)
-	wrong(f.standbys > 0 && f.names == "", "%d servers replicate from it and synchronous_standby_names is empty: a fail-over to one of them forgets the last records", f.standbys)
-	wrong(f.standbys > 0 && f.names != "" && f.commit == "local", "synchronous_commit is local: a fail-over forgets the last records")
-	wrong(f.table == "", "there is no table %s where search_path is %s: make it from Store.Schema, or name its schema in Config.Table", table, f.path)
-	wrong(f.table == "u", "the table %s is unlogged: a crash empties it; ALTER TABLE … SET LOGGED", table)
+	wrong(f.version < minVersion, "pgstore: server_version_num is %d: want %d or later", f.version, minVersion)
+	wrong(f.standby, "pgstore: server cannot accept writes because it is a standby: connect to the primary")
+	wrong(!f.standby && f.readOnly != "off", "pgstore: transactions are read-only: set default_transaction_read_only to off for this user and database")
+	wrong(f.isolation != "read committed", "pgstore: default_transaction_isolation is %q: concurrent claims would fail; set it to read committed", f.isolation)
+	wrong(f.commit == "off", "pgstore: synchronous_commit is off: a crash can lose records; set it to on")
+	wrong(f.fsync != "on", "pgstore: fsync is %s: a crash can lose records or corrupt the database; set it to on", f.fsync)
+	wrong(f.fullPages != "on", "pgstore: full_page_writes is %s: a crash can corrupt the database; set it to on", f.fullPages)
+	wrong(f.standbys > 0 && f.names == "", "pgstore: server has %d standby(s) but synchronous_standby_names is empty: a failover can lose recent records", f.standbys)
+	wrong(f.standbys > 0 && f.names != "" && f.commit == "local", "pgstore: synchronous_commit is local: a failover can lose recent records; set it to on")
+	wrong(f.table == "", "pgstore: table %s not found (search_path is %s): create it with Store.Schema, or include its schema in Config.Table", table, f.path)
+	wrong(f.table == "u", "pgstore: table %s is unlogged: a crash deletes all records; run ALTER TABLE … SET LOGGED", table)
 	return errs
 }
 
@@ -77,8 +79,9 @@ const (
 	probesPerConn = 8
 )
 
-// errMixed is what a statement leaves that was not the one that was sent.
-var errMixed = errors.New("sessions are mixed up")
+// errMixed indicates that the server appears to have executed a different
+// prepared statement from the one requested, as can happen behind a pooler.
+var errMixed = errors.New("the server may have executed the wrong prepared statement")
 
 // probePool simulates requests on several connections concurrently and returns the
 // first error.
@@ -92,8 +95,8 @@ func (s *Store) probePool(ctx context.Context) error {
 	}
 	err := context.Cause(ctx) // the first error, or the caller's cause if it canceled first
 	for _, odd := range []error{errMixed, idempotency.ErrLeaseLost, idempotency.ErrNotFound, idempotency.ErrNotUnknown} {
-		if errors.Is(err, odd) { // nobody else knows these records
-			return fmt.Errorf("%w: %s", err, poolerRemedy)
+		if errors.Is(err, odd) { // no other client uses the probe records, so suspect a pooler
+			return fmt.Errorf("pgstore: check: %w: %s", err, poolerRemedy)
 		}
 	}
 	return err
@@ -126,15 +129,15 @@ func (s *Store) probeLifecycle(ctx context.Context) error {
 	case err != nil:
 		return err
 	case claim.Outcome != idempotency.Created:
-		return fmt.Errorf("a new record is %v: %w", claim.Outcome, errMixed)
+		return fmt.Errorf("claim of a new key returned %v, want CREATED: %w", claim.Outcome, errMixed)
 	}
 	if err := s.Renew(ctx, idempotency.RenewRequest{Key: k, Owner: owner, Lease: lease, Retention: lease}); err != nil {
 		return err
 	}
 	tx, err := s.db.BeginTx(ctx, nil)
 	switch {
-	case sqlState(err) == "08P01": // PgBouncer's for one that it does not allow
-		return fmt.Errorf("begin a transaction: %w: want pool_mode=transaction, or session, of the pooler", err)
+	case sqlState(err) == "08P01": // PgBouncer rejects transactions in statement mode
+		return fmt.Errorf("pgstore: begin transaction: %w: configure the pooler with pool_mode=transaction or pool_mode=session", err)
 	case err != nil:
 		return err
 	}
@@ -152,7 +155,7 @@ func (s *Store) probeLifecycle(ctx context.Context) error {
 	case err != nil:
 		return err
 	case r.State != idempotency.StateUnknown:
-		return fmt.Errorf("a record that was left UNKNOWN is %v: %w", r.State, errMixed)
+		return fmt.Errorf("record is %v after MarkUnknown, want UNKNOWN: %w", r.State, errMixed)
 	}
 	return s.Resolve(ctx, idempotency.Resolution{Key: k, Attempt: 1})
 }

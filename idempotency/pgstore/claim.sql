@@ -1,13 +1,12 @@
--- Claims a record, as its first or as its next owner.
--- $1 key, $2 fingerprint, $3 owner, $4 holder, $5 lease in us, $6 retention in us,
--- $7 all fingerprints that match, as an array.
--- Gives the record as it is after the claim, with true; or as it was when the
--- statement began, with false, if that left nothing to claim; or nothing, if it has
--- come to be since then. The last column is the server's time.
+-- Claims a record by creating it or taking it over.
+-- $1 key, $2 fingerprint, $3 owner, $4 holder, $5 lease in microseconds, $6
+-- retention in microseconds, $7 array of all accepted fingerprints.
+-- Returns true and the updated record if the claim succeeded. Otherwise returns
+-- false and the record as of the start of the statement, or no row if the
+-- record was created concurrently. The last column is the server's time.
 --
--- The time is read once and before any wait for the row: a lease that is compared
--- with it is taken to last longer than it does, never shorter. excluded.started_at
--- is that time.
+-- The clock is read once, before waiting for the row lock, so an existing lease
+-- is never considered expired too early. excluded.started_at holds that time.
 WITH clock AS MATERIALIZED (
 	SELECT clock_timestamp() AS now
 ), claimed AS (

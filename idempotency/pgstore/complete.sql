@@ -1,8 +1,10 @@
--- Makes a record SUCCESS.
--- $1 key, $2 owner, $3 response, $4 retention in us, and for a record that has gone:
--- $5 fingerprint, $6 attempt, $7 when it began, or null for now.
--- Gives whether it did so, and the owner and the state that it had when the
--- statement began, or nulls if there was none. excluded.lease_until is the time.
+-- Stores the response and marks a record SUCCESS.
+-- $1 key, $2 owner, $3 response, $4 retention in microseconds.
+-- To recreate a missing record: $5 fingerprint, $6 attempt, $7 start time (null
+-- means now).
+-- Returns whether the record was written, and its owner and state at the start
+-- of the statement (nulls if it did not exist). excluded.lease_until holds the
+-- current time.
 WITH clock AS MATERIALIZED (
 	SELECT clock_timestamp() AS now
 ), before AS (

@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
 
-// The order and the record are committed together. The example needs PostgreSQL
-// to run; it is compiled here.
+// This example commits an order and its idempotency record in one transaction.
+// It requires a PostgreSQL server.
 func ExampleStore_CompleteTx() {
 	db, err := sql.Open("pgx", "postgres://10.0.0.1/shop")
 	if err != nil {
@@ -22,7 +22,8 @@ func ExampleStore_CompleteTx() {
 		log.Fatal(err)
 	}
 	guard, err := idempotency.New(store, idempotency.Config{
-		// The late writer is refused by CompleteTx, so finding no order is an answer.
+		// CompleteTx rejects a stale owner, so DidNotHappen is safe if no order
+		// exists.
 		Reconciler: func(ctx context.Context, r idempotency.Record) (idempotency.Verdict, error) {
 			var id string
 			err := db.QueryRowContext(ctx, "SELECT id FROM orders WHERE user_id = $1 AND idempotency_key = $2",

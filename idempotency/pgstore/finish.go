@@ -9,7 +9,7 @@ import (
 )
 
 // errConcurrentUpdate is not a definite result; the call may be retried.
-var errConcurrentUpdate = errors.New("the record changed every time it was looked at")
+var errConcurrentUpdate = errors.New("pgstore: record was modified concurrently on every try")
 
 // priorRow is the owner and state that a statement saw when it began. It explains
 // why the statement changed nothing.
@@ -24,7 +24,7 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 	began := sql.NullTime{Time: r.StartedAt, Valid: !r.StartedAt.IsZero()}
 	response := r.Response
 	if response == nil {
-		response = []byte{} // null is for records that have none
+		response = []byte{} // NULL is reserved for records that are not complete
 	}
 	for range maxAttempts {
 		var done bool
@@ -44,24 +44,24 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 		case prior.owner.Valid && prior.owner.String != string(r.Owner):
 			return 0, idempotency.ErrLeaseLost
 		}
-		// What was there when the statement began has changed since.
+		// The row changed during the statement, so try again.
 	}
 	return 0, errConcurrentUpdate
 }
 
-// CompleteTx completes the record of a run with the result, in a transaction of
-// the run's own that also has its effect: either both are committed or neither is.
-// It is the last statement before the commit, since claims and renewals of this
-// key wait for the transaction from then on.
+// CompleteTx stores result in the record of ex as part of tx, so that the
+// record and the operation's own writes commit atomically. Call it immediately
+// before committing, because claims and renewals of the key block until tx
+// ends. After the commit, the [idempotency.Func] should return the same result.
 //
-// If the error is not nil, the transaction must be rolled back. If that wraps
-// [idempotency.ErrLeaseLost], another has taken over, or the record is already
-// complete: so it is after a commit that went through although its answer was
-// lost. Then the run returns the error, and a retry finds out. After the commit
-// the run returns the same result.
+// If CompleteTx returns an error, tx must be rolled back.
+// [idempotency.ErrLeaseLost] means that the record was taken over or is already
+// complete, for example because an earlier commit succeeded but its reply was
+// lost. The Func should return that error; a retry will determine the outcome.
 //
-// With REPEATABLE READ and SERIALIZABLE the statement and the commit may fail with
-// SQLSTATE 40001. The transaction is rolled back, and may be begun again.
+// Under REPEATABLE READ or SERIALIZABLE isolation, CompleteTx or the commit may
+// fail with SQLSTATE 40001. The transaction can then be rolled back and
+// retried.
 func (s *Store) CompleteTx(ctx context.Context, tx *sql.Tx, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
 	return checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
@@ -82,7 +82,7 @@ func (s *Store) Abandon(ctx context.Context, r idempotency.AbandonRequest) error
 		case !prior.matches(r.Owner, idempotency.StateInProgress):
 			return idempotency.ErrLeaseLost
 		}
-		// What was there when the statement began has changed since.
+		// The row changed during the statement, so try again.
 	}
 	return errConcurrentUpdate
 }
@@ -102,10 +102,10 @@ func (s *Store) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	return addRemedy(err)
 }
 
-// DeleteExpired deletes records that have expired, up to limit of them, and
-// returns how many. Expired records are as good as none, and only take room: it is
-// for a ticker of the caller's, with a limit such as 1000, again at once while as
-// many are deleted. Any number of processes may do it at once.
+// DeleteExpired deletes up to limit expired records and returns the number
+// deleted. Other methods ignore expired records, so this only reclaims space.
+// Call it periodically with a limit such as 1,000, and repeat until it deletes
+// fewer than limit records. Multiple processes may call it concurrently.
 func (s *Store) DeleteExpired(ctx context.Context, limit int) (int, error) {
 	result, err := s.db.ExecContext(ctx, s.stmts.expired, limit)
 	if err != nil {

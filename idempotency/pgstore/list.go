@@ -10,8 +10,9 @@ import (
 // pageSize is the number of records that List reads per query.
 const pageSize = 200
 
-// List implements [idempotency.Lister], in the order of keys. It reads page by
-// page and holds no connection while the caller looks at a record.
+// List implements [idempotency.Lister]. It yields records in key order, reading
+// one page at a time. No connection is held while the caller processes a
+// record.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		for after := ""; ; {
@@ -55,7 +56,7 @@ func (s *Store) readPage(ctx context.Context, after string, f idempotency.Filter
 		names = append(names, name)
 		k, err := idempotency.ParseKey(name)
 		if err != nil {
-			continue // nobody can claim it, so nobody can settle it either
+			continue // a record with a malformed key cannot be claimed or resolved
 		}
 		records = append(records, r.toRecord(k))
 	}

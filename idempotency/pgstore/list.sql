@@ -1,6 +1,6 @@
 -- Reads a page of records.
--- $1 the last key of the page before, $2 a state or '' for any, $3 whether only
--- those that a claim would take over, $4 how many.
+-- $1 last key of the previous page, $2 state ('' matches any), $3 whether to
+-- return only records eligible for takeover, $4 page size.
 SELECT key, {columns} FROM {table}
 WHERE key > $1 AND expires_at > clock_timestamp() AND ($2 = '' OR state = $2)
 	AND (NOT $3::boolean OR lease_until <= clock_timestamp())

@@ -1,19 +1,17 @@
-// Package pgstore keeps idempotency records in a table of PostgreSQL 12 or later,
-// over database/sql with whatever driver the program has. Leases go by the
-// server's clock.
+// Package pgstore stores idempotency records in a table in PostgreSQL 12 or
+// later. It works with any PostgreSQL driver for [database/sql]. Leases are
+// measured on the server's clock.
 //
-// Where the table is in the database that also holds the effects, a run can
-// complete its record in the transaction that has the effect: see
-// [Store.CompleteTx]. Then there is no moment at which one is there without the
-// other.
+// If the table is in the same database as the application's data, an execution
+// can commit its record and its own writes atomically; see [Store.CompleteTx].
 //
-// The lease has to be longer than any wait for a connection of the pool: renewals
-// wait there like everybody else, and a run whose renewals wait for a lease loses
-// it. Where the pool is used up now and then, records want one of their own.
+// Renewals wait for a pooled connection like any other query, so the lease must
+// exceed the longest such wait, or executions will lose their leases. If the
+// application's pool is sometimes exhausted, give the Store a separate pool.
 //
-// A fail-over to a standby that commits did not wait for forgets the last records,
-// and behind a pooler such as PgBouncer the driver has to be set for it: see
-// [Store.Check].
+// A failover to an asynchronous standby can lose recent records, and a pooler
+// such as PgBouncer requires specific driver settings. [Store.Check] tests for
+// both.
 package pgstore
 
 import (
@@ -30,19 +28,20 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// Config says how records are kept. The zero value is valid.
+// A Config configures a [Store]. The zero value is valid.
 type Config struct {
-	// Table is the table's name, alone or after that of its schema and a dot. It is
-	// quoted, so upper case counts. "" means idempotency_record.
+	// Table is the table name, in the form "table" or "schema.table". It is
+	// quoted and therefore case-sensitive. If empty, "idempotency_record" is
+	// used.
 	Table string
 }
 
-// Store is a store in PostgreSQL. It is an [idempotency.Store],
-// [idempotency.Lister] and [idempotency.Resolver]; its methods may be called
-// concurrently.
+// A Store is a PostgreSQL implementation of [idempotency.Store],
+// [idempotency.Lister] and [idempotency.Resolver]. It is safe for concurrent
+// use.
 type Store struct {
 	pool  *sql.DB
-	db    querier // the pool, or one connection of it
+	db    querier // pool, or a single connection during Check
 	stmts statements
 }
 
@@ -54,8 +53,9 @@ type querier interface {
 	BeginTx(ctx context.Context, options *sql.TxOptions) (*sql.Tx, error)
 }
 
-// New returns a Store that uses db, which stays the caller's. The table is made
-// from [Store.Schema], by the caller. The error wraps [idempotency.ErrInvalid].
+// New returns a Store that uses db. The caller is responsible for closing db
+// and for creating the table with [Store.Schema]. New returns an error wrapping
+// [idempotency.ErrInvalid] if c.Table is not a valid name.
 func New(db *sql.DB, c Config) (*Store, error) {
 	if c.Table == "" {
 		c.Table = "idempotency_record"
@@ -67,11 +67,11 @@ func New(db *sql.DB, c Config) (*Store, error) {
 	return &Store{db, db, stmts}, nil
 }
 
-// Schema is the statements that make the table and its indexes if they are not
-// there.
+// Schema returns the SQL statements that create the table and its indexes if
+// they do not exist.
 func (s *Store) Schema() string { return s.stmts.schema }
 
-// row is a record as it is in the table.
+// row holds the columns of one record.
 type row struct {
 	fingerprint, state, owner, holder, reason string
 	leaseUntil, startedAt, expiresAt          time.Time
@@ -113,8 +113,9 @@ func parseState(name string) idempotency.State {
 // concurrently.
 const maxAttempts = 3
 
-// Claim implements [idempotency.Store]. It is one statement, and waits for a
-// transaction that has completed the record and not ended.
+// Claim implements [idempotency.Store]. It normally executes a single
+// statement. If an open transaction has called [Store.CompleteTx] for the key,
+// Claim blocks until that transaction ends.
 func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	if err := r.Validate(); err != nil {
 		return idempotency.Claim{}, err
@@ -129,7 +130,7 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 			micros(r.Lease), micros(r.Retention), formatArray(prints),
 		).Scan(append(append([]any{&claimed}, got.scanTargets()...), &now)...)
 		switch {
-		case errors.Is(err, sql.ErrNoRows): // it has come to be meanwhile
+		case errors.Is(err, sql.ErrNoRows): // the record was created concurrently
 			continue
 		case err != nil:
 			return idempotency.Claim{}, addRemedy(err)
@@ -140,7 +141,7 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 		}
 		last = c
 	}
-	// Others have been quicker every time, so one of them has it.
+	// Every try lost a race, so treat the record as owned by another caller.
 	last.Outcome = idempotency.InProgress
 	return last, nil
 }
@@ -208,7 +209,8 @@ func (s *Store) Get(ctx context.Context, k idempotency.Key) (idempotency.Record,
 	return r.toRecord(k), addRemedy(err)
 }
 
-// micros is d as statements take it, rounded up, unless it is the longest there is.
+// micros returns d in microseconds, rounded up. Values near the maximum
+// Duration are clamped to avoid overflow.
 func micros(d time.Duration) int64 {
 	d = min(d, math.MaxInt64-time.Microsecond)
 	return int64((d + time.Microsecond - 1) / time.Microsecond)

@@ -1,5 +1,5 @@
--- Prolongs a lease.
--- $1 key, $2 owner, $3 lease in us, $4 retention in us.
+-- Renews a lease.
+-- $1 key, $2 owner, $3 lease in microseconds, $4 retention in microseconds.
 UPDATE {table} SET
 	lease_until = clock_timestamp() + $3::bigint * interval '1 microsecond',
 	expires_at  = greatest(expires_at, clock_timestamp() + $4::bigint * interval '1 microsecond')

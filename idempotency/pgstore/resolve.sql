@@ -1,6 +1,7 @@
--- Enters a decision about a record that is UNKNOWN.
--- $1 key, $2 attempt, $3 whether it happened, $4 response, $5 retention in us.
--- Gives how many records it changed.
+-- Resolves an UNKNOWN record by completing or deleting it.
+-- $1 key, $2 attempt, $3 whether the operation took effect, $4 response, $5
+-- retention in microseconds.
+-- Returns the number of records changed.
 WITH removed AS (
 	DELETE FROM {table}
 	WHERE key = $1 AND attempt = $2 AND state = 'UNKNOWN' AND expires_at > clock_timestamp() AND NOT $3::boolean

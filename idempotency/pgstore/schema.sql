@@ -1,13 +1,13 @@
--- Records of package idempotency. Times are this server's.
+-- Idempotency records. All times come from this server's clock.
 CREATE TABLE IF NOT EXISTS {table} (
 	key         text COLLATE "C" PRIMARY KEY,
 	fingerprint text        NOT NULL,
 	state       text        NOT NULL CHECK (state IN ('IN_PROGRESS', 'SUCCESS', 'UNKNOWN')),
 	owner       text        NOT NULL, -- the last owner's token
-	lease_until timestamptz NOT NULL, -- or the end of the pause after UNKNOWN, or when it became SUCCESS
+	lease_until timestamptz NOT NULL, -- lease expiry; end of the retry delay if UNKNOWN; completion time if SUCCESS
 	attempt     bigint      NOT NULL,
 	started_at  timestamptz NOT NULL,
-	taken_over  text,                 -- the state it was taken over in, until earlier attempts are answered for
+	taken_over  text,                 -- state before the last takeover; cleared on completion
 	holder      text        NOT NULL,
 	reason      text        NOT NULL,
 	response    bytea,

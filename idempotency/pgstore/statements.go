@@ -35,9 +35,9 @@ var (
 
 const columns = "fingerprint, state, owner, lease_until, attempt, started_at, taken_over, holder, reason, response, expires_at"
 
-// statements are what a store says, with its table's name in place.
+// statements holds a Store's SQL, with the table name substituted.
 type statements struct {
-	table                                                                                                      string // in quotes
+	table                                                                                                      string // quoted
 	schema, claim, renew, complete, completeTx, unknown, abandon, resolve, get, list, listOpen, expired, check string
 }
 
@@ -47,7 +47,7 @@ func buildStatements(table string) (statements, error) {
 		schema, name = "", table
 	}
 	if !isValidIdentifier(name) || qualified && !isValidIdentifier(schema) {
-		return statements{}, fmt.Errorf("Config.Table is %q: want letters, digits and _ of ASCII, no digit first, 1 to %d of them, and the same with a dot before it for a schema", table, longestName)
+		return statements{}, fmt.Errorf("pgstore.Config.Table is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, longestName)
 	}
 	full := `"` + name + `"`
 	if qualified {
@@ -63,13 +63,15 @@ func buildStatements(table string) (statements, error) {
 		completeTx: in(completeTxSource), unknown: in(unknownSource), abandon: in(abandonSource),
 		resolve: in(resolveSource), get: in(getSource), expired: in(expiredSource),
 		list: in(listSource, "{only}", "true"),
-		// As the index of open records has it, so that it serves.
+		// Repeat the partial index's predicate so that the planner can use the
+		// index.
 		listOpen: in(listSource, "{only}", "state <> 'SUCCESS'"),
 	}, nil
 }
 
-// longestName leaves room for what the names of indexes add, as PostgreSQL cuts
-// names off after 63 bytes without an error.
+// longestName is the maximum length of a table or schema name. It leaves room
+// for index name suffixes, because PostgreSQL truncates identifiers to 63 bytes
+// without an error.
 const longestName = 50
 
 // isValidIdentifier reports whether name can be quoted as an identifier without

@@ -1,5 +1,6 @@
--- Makes a record UNKNOWN.
--- $1 key, $2 owner, $3 reason, $4 pause in us, $5 retention in us.
+-- Marks a record UNKNOWN.
+-- $1 key, $2 owner, $3 reason, $4 retry delay in microseconds, $5 retention in
+-- microseconds.
 UPDATE {table} SET
 	state       = 'UNKNOWN',
 	reason      = $3,
