@@ -1,9 +1,10 @@
--- Gives up a record under which its owner has done nothing.
--- KEYS[1] is the record. ARGV: owner, and '1' if the attempts before are known to
--- have done nothing either.
--- Removes it, unless it was taken over and that is not known: what the earlier
--- attempts did is then still open, and it becomes UNKNOWN without a pause.
--- Returns 1, also if it has gone or had become so, or 0 if it is another's or SUCCESS.
+-- Releases a record whose current attempt had no effect.
+-- KEYS[1] is the record. ARGV: owner, and '1' if earlier attempts are also
+-- known to have had no effect.
+-- A record that was taken over but not reconciled becomes UNKNOWN with no retry
+-- delay. Otherwise the record is deleted.
+-- Returns 0 if the record is SUCCESS or has a different owner. Otherwise
+-- returns 1, even if the record is missing or already UNKNOWN.
 local st, own, tk = unpack(redis.call('HMGET', KEYS[1], 'st', 'own', 'tk'))
 if not st then
   return 1

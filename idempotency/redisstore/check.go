@@ -14,14 +14,14 @@ import (
 // reading the clock.
 const minVersion = 5
 
-// Check asks the server, or every master of a cluster, whether it is fit to keep
-// records, and returns nil or what is wrong, all of it: it evicts keys, is a
-// replica, is too old, keeps nothing through a restart, or the client does not end
-// calls with their contexts. It is for the start of a service, which may well
-// decide to live with what it says.
+// Check verifies that the server, or every master of a cluster, can store
+// records reliably. The returned error lists every problem found: a server that
+// evicts keys, is a replica, is too old or has AOF persistence disabled, or a
+// client that ignores context deadlines. Call Check at startup; an application
+// may choose to tolerate some of the problems.
 //
-// It cannot find out whether a fail-over may lose writes: with replicas it always
-// may.
+// Check does not report the risk of losing writes in a failover, which exists
+// in every deployment with replicas.
 func (s *Store) Check(ctx context.Context) error {
 	masters, err := s.masters(ctx)
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *Store) Check(ctx context.Context) error {
 	}
 	errs := []error{checkClientTimeouts(s.client)}
 	for _, master := range masters {
-		// Each section on its own: servers before 7.0 take one argument.
+		// Before Redis 7.0, INFO accepts only one section.
 		var info strings.Builder
 		for _, section := range []string{"server", "replication", "memory", "persistence"} {
 			text, err := master.Info(ctx, section).Result()
@@ -54,7 +54,7 @@ func checkClientTimeouts(client redis.UniversalClient) error {
 		enabled = c.Options().ContextTimeoutEnabled
 	}
 	if !enabled {
-		return errors.New("the client's ContextTimeoutEnabled is false: calls outlast their contexts")
+		return errors.New("redisstore: client ignores context deadlines: set ContextTimeoutEnabled to true")
 	}
 	return nil
 }
@@ -66,16 +66,16 @@ func checkServerInfo(fact map[string]string) error {
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	major, _, _ := strings.Cut(fact["redis_version"], ".")
 	if v, err := strconv.Atoi(major); err != nil || v < minVersion {
-		wrong("its version is %q: want %d or later", fact["redis_version"], minVersion)
+		wrong("redisstore: server version is %q: want %d or later", fact["redis_version"], minVersion)
 	}
 	if fact["role"] != "master" {
-		wrong("its role is %q: want master", fact["role"])
+		wrong("redisstore: server role is %q: want master", fact["role"])
 	}
 	if policy := fact["maxmemory_policy"]; policy != "noeviction" && fact["maxmemory"] != "0" {
-		wrong("its maxmemory-policy is %q: it forgets records when memory is short, want noeviction", policy)
+		wrong("redisstore: maxmemory-policy is %q: records can be evicted when memory is low; set it to noeviction", policy)
 	}
 	if fact["aof_enabled"] != "1" {
-		wrong("its appendonly is off: a restart forgets records")
+		wrong("redisstore: appendonly is off: a restart can lose records; set it to yes")
 	}
 	return errors.Join(errs...)
 }

@@ -1,16 +1,25 @@
--- Claims a record, as its first or as its next owner.
--- KEYS[1] is the record, a hash that expires; its times are in ms of this server:
---   fp fingerprint    st state: P in progress, S success, U unknown
---   own owner's token    lu until when it or the pause lasts    att attempt
---   sa when it began    tk the state it was taken over in, if it was
---   by holder    why reason    res response
--- ARGV: owner, lease in ms, retention in ms, holder, fingerprint and any alternates.
--- Returns a code, its name, and for all but 3: st, fp, att, by, why, sa, lu, now,
--- the ms left until it expires, and res. The codes:
+-- Claims a record by creating it or taking it over.
+-- KEYS[1] is the record, a hash with a TTL. Times are in ms on this server's
+-- clock.
+--   fp   fingerprint
+--   st   state: P in progress, S success, U unknown
+--   own  owner's token
+--   lu   end of the lease or retry delay
+--   att  attempt number
+--   sa   time of the first claim
+--   tk   state before the last takeover, if any
+--   by   holder
+--   why  reason for an unknown outcome
+--   res  response
+-- ARGV: owner, lease in ms, retention in ms, holder, fingerprint, alternates...
+-- Returns a code and its name, followed (except for code 3) by st, fp, att, by,
+-- why, sa, lu, the current time, the TTL in ms, and res. The codes are:
 --   0 CREATED    1 IN_PROGRESS    2 SUCCESS    3 FINGERPRINT_MISMATCH
---   4 TAKEOVER, with st as it was before    5 UNKNOWN
--- An owner that claims again gets 0 or 4 again, and its lease anew. Whoever takes
--- over owes the earlier attempts an answer: tk stays until it is given.
+--   4 TAKEOVER (st is the previous state)      5 UNKNOWN
+-- Returns a NORECORD error if the hash is not a valid record.
+-- A repeated claim by the owner returns 0 or 4 again and restarts the lease. tk
+-- indicates that earlier attempts need reconciling, and remains set until the
+-- record is completed or deleted.
 local owner, lease, retention = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3])
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -43,7 +52,7 @@ end
 
 local known = r.st == 'P' or r.st == 'S' or r.st == 'U'
 if not (known and r.fp and tonumber(r.att) and tonumber(r.sa) and tonumber(r.lu or r.st == 'S' and 0)) then
-  return redis.error_reply('NORECORD the key holds something else')
+  return redis.error_reply('NORECORD key does not hold a valid idempotency record')
 end
 local same = false
 for i = 5, #ARGV do

@@ -1,8 +1,9 @@
--- Makes a record SUCCESS.
--- KEYS[1] is the record. ARGV: owner, retention in ms, response, and for a record
--- that has gone: fingerprint, attempt, and when it began in ms or '' for now.
--- Returns 0 if it is another's, 1 if the response is stored, 2 if the record had
--- gone and is back, 3 if this owner had completed it before.
+-- Stores the response and marks a record SUCCESS.
+-- KEYS[1] is the record. ARGV: owner, retention in ms, response and, to
+-- recreate a missing record: fingerprint, attempt, start time in ms ('' means
+-- now).
+-- Returns 0 if the record has a different owner, 1 if the response was stored,
+-- 2 if the record was recreated, or 3 if this owner had already completed it.
 local st, own = unpack(redis.call('HMGET', KEYS[1], 'st', 'own'))
 if not st and redis.call('EXISTS', KEYS[1]) == 0 then
   local began = ARGV[6]

@@ -1,7 +1,7 @@
 -- Reads a record.
 -- KEYS[1] is the record.
--- Returns st, fp, att, by, why, sa, lu, now, the ms left until it expires, and
--- res, as claim.lua does, or nothing if there is no record.
+-- Returns st, fp, att, by, why, sa, lu, the current time, the TTL in ms, and
+-- res (see claim.lua), or an empty array if there is no valid record.
 local st, fp, att, by, why, sa, lu, res = unpack(redis.call('HMGET', KEYS[1], 'st', 'fp', 'att', 'by', 'why', 'sa', 'lu', 'res'))
 local known = st == 'P' or st == 'S' or st == 'U'
 if not (known and fp and tonumber(att) and tonumber(sa) and tonumber(lu or st == 'S' and 0)) then

@@ -17,9 +17,9 @@ import (
 // scanCount is the number of keys that the server examines per SCAN call.
 const scanCount = 500
 
-// List implements [idempotency.Lister]. It scans all keys of the server, or of
-// every master of a cluster, in small steps, and reads those that are records: it
-// is for operators and for a sweep now and then.
+// List implements [idempotency.Lister]. It uses SCAN to walk the whole keyspace
+// of the server, or of every master of a cluster, so it is suitable only for
+// admin tools and periodic sweeps.
 func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		masters, err := s.masters(ctx)
@@ -77,7 +77,7 @@ func skipCompleted(ctx context.Context, master redis.Cmdable, names []string, f 
 			states = append(states, p.HMGet(ctx, name, "st"))
 		}
 		return nil
-	}) // which of them failed, whoever reads the records learns
+	}) // on failure the name is kept, and reading the record reports the error
 	var open []string
 	for i, state := range states {
 		if is := state.Val(); len(is) == 0 || is[0] != "S" {
@@ -92,7 +92,7 @@ func skipCompleted(ctx context.Context, master redis.Cmdable, names []string, f 
 // ErrNotFound, so that they do not abort a sweep.
 func (s *Store) getIfMatches(ctx context.Context, master redis.Cmdable, k idempotency.Key, f idempotency.Filter) (idempotency.Record, error) {
 	answer, err := getScript.Run(ctx, master, []string{s.prefix + k.String()}).Slice()
-	if hasErrorCode(err, "MOVED", "ASK") { // its slot moves, and a client of the whole cluster finds it
+	if hasErrorCode(err, "MOVED", "ASK") { // the slot is migrating; a cluster client follows the redirect
 		answer, err = s.runScript(ctx, getScript, k).Slice()
 	}
 	switch {
@@ -122,7 +122,7 @@ func hasErrorCode(err error, codes ...string) bool {
 	return slices.Contains(codes, code)
 }
 
-// masters are the servers that records are on.
+// masters returns a client for each server that can hold records.
 func (s *Store) masters(ctx context.Context) ([]redis.UniversalClient, error) {
 	var mu sync.Mutex // guards masters: add is called concurrently
 	var masters []redis.UniversalClient

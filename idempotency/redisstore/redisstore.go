@@ -1,12 +1,12 @@
-// Package redisstore keeps idempotency records in Redis 5 or later, or Valkey:
-// one hash per record, one script per call, one key per script, so that it works
-// on a cluster too. Leases go by the server's clock.
+// Package redisstore stores idempotency records in Redis 5 or later, or in
+// Valkey. Each record is a hash and each call runs one single-key script, so
+// Redis Cluster is supported. Leases are measured on the server's clock.
 //
-// Redis may lose what it has answered: keys are evicted unless maxmemory-policy is
-// noeviction, a restart forgets what was not yet on disk, and a fail-over what had
-// not reached the replica. The next retry of a request whose record was lost runs
-// again. Where that must not be, a constraint of the database that holds the effect
-// has to refuse it; see [Store.Check] for what can be found out about a server.
+// Redis can lose acknowledged writes: through eviction unless maxmemory-policy
+// is noeviction, in a restart before they reach disk, or in a failover before
+// they reach the replica. If a record is lost, the next retry executes the
+// operation again. If that is unacceptable, reject duplicates with a constraint
+// in the application's database. [Store.Check] detects unsafe server settings.
 package redisstore
 
 import (
@@ -49,22 +49,24 @@ var (
 	getScript      = redis.NewScript(getSource)
 )
 
-// Config says how records are kept. The zero value is valid.
+// A Config configures a [Store]. The zero value is valid.
 type Config struct {
-	// KeyPrefix is put before every key, a colon after it. "" means "idem", as in
-	// idem:orders:u1001:req-001.
+	// KeyPrefix is prepended to every Redis key, followed by a colon. If empty,
+	// "idem" is used, as in "idem:orders:u1001:req-001".
 	KeyPrefix string
 }
 
-// Store is a store in Redis. It is an [idempotency.Store], [idempotency.Lister]
-// and [idempotency.Resolver]; its methods may be called concurrently.
+// A Store is a Redis implementation of [idempotency.Store],
+// [idempotency.Lister] and [idempotency.Resolver]. It is safe for concurrent
+// use.
 type Store struct {
 	client redis.UniversalClient
 	prefix string
 }
 
-// New returns a Store that uses client, which stays the caller's. The client's
-// ContextTimeoutEnabled has to be set, or calls outlast their contexts.
+// New returns a Store that uses client. The caller is responsible for closing
+// client. The client's ContextTimeoutEnabled option must be set; otherwise
+// calls ignore context deadlines.
 func New(client redis.UniversalClient, c Config) *Store {
 	if c.KeyPrefix == "" {
 		c.KeyPrefix = "idem"
@@ -73,8 +75,8 @@ func New(client redis.UniversalClient, c Config) *Store {
 }
 
 func (s *Store) runScript(ctx context.Context, script *redis.Script, k idempotency.Key, args ...any) *redis.Cmd {
-	// An answer that is lost is asked for again by the client itself, which is
-	// harmless: every script may run twice.
+	// The client may resend the command after a lost reply. Every script is
+	// safe to run twice.
 	cmd := script.Run(ctx, s.client, []string{s.prefix + k.String()}, args...)
 	if err := cmd.Err(); err != nil {
 		cmd.SetErr(redactedError{err})
@@ -173,9 +175,9 @@ func formatBool(b bool) string {
 	return ""
 }
 
-// millis is d as scripts take it, rounded up: a lease is never shorter than what
-// was asked for. Only the longest there is stays below, so that what comes back is
-// a Duration too.
+// millis returns d in milliseconds, rounded up so that a lease is never shorter
+// than requested. Values near the maximum Duration are clamped so that the
+// result can be converted back without overflow.
 func millis(d time.Duration) int64 {
 	d = min(d, math.MaxInt64-time.Millisecond)
 	return int64((d + time.Millisecond - 1) / time.Millisecond)
@@ -203,8 +205,8 @@ var states = map[string]idempotency.State{
 	"P": idempotency.StateInProgress, "S": idempotency.StateSuccess, "U": idempotency.StateUnknown,
 }
 
-// readRecord reads what claim.lua and get.lua say of a record, and the server's
-// time.
+// readRecord parses the record and the server's time from a reply of claim.lua
+// or get.lua.
 func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time, error) {
 	if len(answer) != 10 {
 		return idempotency.Record{}, time.Time{}, malformedReplyError(answer)
@@ -237,7 +239,7 @@ func readRecord(k idempotency.Key, answer []any) (idempotency.Record, time.Time,
 }
 
 func malformedReplyError(answer []any) error {
-	return fmt.Errorf("the script's answer has %d parts and makes no sense", len(answer))
+	return fmt.Errorf("redisstore: malformed script reply (%d elements)", len(answer))
 }
 
 // parseKey returns the record key for the Redis key name, and whether name belongs

@@ -1,6 +1,6 @@
--- Prolongs a lease.
+-- Renews a lease.
 -- KEYS[1] is the record. ARGV: owner, lease in ms, retention in ms.
--- Returns 1, or 0 if it is not in progress under that owner.
+-- Returns 1 if the record is in progress and belongs to owner, otherwise 0.
 local st, own = unpack(redis.call('HMGET', KEYS[1], 'st', 'own'))
 if st ~= 'P' or own ~= ARGV[1] then
   return 0

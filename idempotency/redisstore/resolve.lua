@@ -1,7 +1,7 @@
--- Enters a decision about a record that is UNKNOWN.
--- KEYS[1] is the record. ARGV: its attempt, '1' if it happened, and then the
--- response and the retention in ms.
--- Returns 1, or 0 if it is not UNKNOWN with that attempt.
+-- Resolves an UNKNOWN record by completing or deleting it.
+-- KEYS[1] is the record. ARGV: attempt, '1' if the operation took effect,
+-- response, retention in ms.
+-- Returns 1 if the record was UNKNOWN with that attempt number, otherwise 0.
 local st, att = unpack(redis.call('HMGET', KEYS[1], 'st', 'att'))
 if st ~= 'U' or att ~= ARGV[1] then
   return 0
