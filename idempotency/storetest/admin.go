@@ -6,7 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// list is which of keys are listed, and in which state.
+// list returns the state of each of keys that lister yields for f, indexed by
+// name.
 func (t *fixture) list(lister idempotency.Lister, f idempotency.Filter, keys map[string]idempotency.Key) map[string]idempotency.State {
 	t.Helper()
 	found := map[string]idempotency.State{}
@@ -24,7 +25,7 @@ func (t *fixture) list(lister idempotency.Lister, f idempotency.Filter, keys map
 func testList(t *fixture) {
 	lister, ok := t.Store.(idempotency.Lister)
 	if !ok {
-		return // it says of itself that it cannot
+		return // Lister is optional
 	}
 	keys := map[string]idempotency.Key{}
 	as := func(name string, after time.Duration, prepare func()) {
@@ -61,7 +62,7 @@ func testList(t *fixture) {
 	} {
 		got := t.list(lister, c.filter, keys)
 		if len(got) != len(c.want) {
-			t.Errorf("%+v: %v, want %v", c.filter, got, c.want)
+			t.Errorf("List(%+v) = %v, want %v", c.filter, got, c.want)
 		}
 		for name, state := range c.want {
 			if got[name] != state {
@@ -70,14 +71,14 @@ func testList(t *fixture) {
 		}
 	}
 	for range lister.List(t.Context(), idempotency.Filter{}) {
-		break // a caller who has seen enough
+		break // the iterator must support stopping early
 	}
 }
 
 func testResolve(t *fixture) {
 	resolver, ok := t.Store.(idempotency.Resolver)
 	if !ok {
-		return // it says of itself that it cannot
+		return // Resolver is optional
 	}
 	resolve := func(attempt int64, happened bool) error {
 		return resolver.Resolve(t.Context(), idempotency.Resolution{
@@ -88,14 +89,14 @@ func testResolve(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.wantUnchanged(func() { t.wantError("in progress", resolve(1, true), idempotency.ErrNotUnknown) })
 	t.must(t.markUnknown("a"))
-	t.wantUnchanged(func() { t.wantError("another attempt", resolve(2, false), idempotency.ErrNotUnknown) })
+	t.wantUnchanged(func() { t.wantError("wrong attempt number", resolve(2, false), idempotency.ErrNotUnknown) })
 	t.must(resolve(1, true))
 	if c := t.claim("b", idempotency.Replay); string(c.Record.Response) != "by hand" || c.Record.Reason != "" {
-		t.Errorf("replayed: %+v", c.Record)
+		t.Errorf("replayed record = %+v, want the resolved response and no reason", c.Record)
 	}
 	t.wantUnchanged(func() {
 		_, err := t.complete("a", "late")
-		t.wantError("its owner, late", err, idempotency.ErrLeaseLost)
+		t.wantError("Complete by the previous owner", err, idempotency.ErrLeaseLost)
 		t.wantError("success", resolve(1, false), idempotency.ErrNotUnknown)
 	})
 

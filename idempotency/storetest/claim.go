@@ -19,13 +19,13 @@ func testClaimOutcomes(t *fixture) {
 	_, err := t.complete("a", "o1001")
 	t.must(err)
 	if c := t.claim("c", idempotency.Replay); string(c.Record.Response) != "o1001" || c.Record.State != idempotency.StateSuccess {
-		t.Errorf("replayed: %+v", c.Record)
+		t.Errorf("replayed record = %+v, want SUCCESS with response o1001", c.Record)
 	}
 	other := t.newClaimRequest("d")
 	other.Fingerprint = printY
 	c, err := t.Store.Claim(t.Context(), other)
 	if err != nil || c.Outcome != idempotency.Mismatch {
-		t.Errorf("another request: %v, %v", c.Outcome, err)
+		t.Errorf("Claim with a different fingerprint = %v, %v, want FINGERPRINT_MISMATCH", c.Outcome, err)
 	}
 	for outcome, code := range map[idempotency.Outcome]int{
 		idempotency.Created: 0, idempotency.InProgress: 1, idempotency.Replay: 2, idempotency.Mismatch: 3,
@@ -63,7 +63,7 @@ func (t *fixture) claimConcurrently() map[idempotency.Outcome]int {
 func testConcurrentCreate(t *fixture) {
 	got := t.claimConcurrently()
 	if got[idempotency.Created] != 1 || got[idempotency.InProgress] != claimants-1 {
-		t.Errorf("%v, want one CREATED and the rest IN_PROGRESS", got)
+		t.Errorf("got outcomes %v, want one CREATED and the rest IN_PROGRESS", got)
 	}
 }
 
@@ -72,10 +72,10 @@ func testConcurrentTakeover(t *fixture) {
 	t.elapse(lease + time.Minute)
 	got := t.claimConcurrently()
 	if got[idempotency.Takeover] != 1 || got[idempotency.InProgress] != claimants-1 {
-		t.Errorf("%v, want one TAKEOVER and the rest IN_PROGRESS", got)
+		t.Errorf("got outcomes %v, want one TAKEOVER and the rest IN_PROGRESS", got)
 	}
 	if r := t.get(); r.Attempt != 2 {
-		t.Errorf("it is attempt %d, want 2", r.Attempt)
+		t.Errorf("Attempt = %d, want 2", r.Attempt)
 	}
 }
 
@@ -91,14 +91,14 @@ func testClaimRacesWithAbandon(t *fixture) {
 				owner := idempotency.Token(fmt.Sprint("owner ", i, " turn ", turn))
 				c, err := t.Store.Claim(t.Context(), t.newClaimRequest(owner))
 				if err != nil || c.Outcome != idempotency.Created && c.Outcome != idempotency.InProgress {
-					t.Errorf("claim: %v, %v", c.Outcome, err)
+					t.Errorf("Claim = %v, %v, want CREATED or IN_PROGRESS", c.Outcome, err)
 					return
 				}
 				if c.Outcome == idempotency.InProgress {
 					continue
 				}
 				if n := inside.Add(1); n != 1 {
-					t.Errorf("%d own it at once", n)
+					t.Errorf("got %d concurrent owners, want 1", n)
 				}
 				ran.Add(1)
 				inside.Add(-1)
@@ -110,7 +110,7 @@ func testClaimRacesWithAbandon(t *fixture) {
 	}
 	all.Wait()
 	if ran.Load() == 0 {
-		t.Error("nobody got it")
+		t.Error("no claim returned CREATED")
 	}
 }
 
@@ -125,7 +125,7 @@ func (t *fixture) wantMismatch(state string) {
 			other.Fingerprint = printY
 			c, err := t.Store.Claim(t.Context(), other)
 			if err != nil || c.Outcome != idempotency.Mismatch {
-				t.Errorf("%s: another request of %s: %v, %v", state, owner, c.Outcome, err)
+				t.Errorf("%s: Claim by %s with a different fingerprint = %v, %v, want FINGERPRINT_MISMATCH", state, owner, c.Outcome, err)
 			}
 		}
 	})
@@ -135,8 +135,8 @@ func testMismatchInEveryState(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.wantMismatch("in progress")
 	t.elapse(lease + time.Minute)
-	t.wantMismatch("lapsed")
-	t.claim("a", idempotency.Created) // its own, late
+	t.wantMismatch("lease expired")
+	t.claim("a", idempotency.Created) // the same owner reclaims its expired lease
 	t.must(t.markUnknown("a"))
 	t.wantMismatch("unknown")
 	t.elapse(pause + time.Minute)
@@ -151,9 +151,9 @@ func testMismatchInEveryState(t *fixture) {
 func testMismatchAfterLeaseExpiry(t *fixture) {
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)
-	t.wantMismatch("lapsed")
+	t.wantMismatch("lease expired")
 	if c := t.claim("c", idempotency.Takeover); c.Record.Fingerprint != printX || c.Record.Attempt != 2 {
-		t.Errorf("taken over: %+v", c.Record)
+		t.Errorf("record after takeover = %+v, want the original fingerprint and attempt 2", c.Record)
 	}
 }
 
@@ -164,24 +164,24 @@ func testAlternateFingerprints(t *fixture) {
 	for _, want := range []idempotency.Outcome{idempotency.InProgress, idempotency.Takeover} {
 		c, err := t.Store.Claim(t.Context(), newer)
 		if err != nil || c.Outcome != want {
-			t.Errorf("under a newer version: %v, %v, want %v", c.Outcome, err, want)
+			t.Errorf("Claim with a matching alternate fingerprint = %v, %v, want %v", c.Outcome, err, want)
 		}
 		t.elapse(lease + time.Minute)
 	}
 	if r := t.get(); r.Fingerprint != printX {
-		t.Errorf("its fingerprint became %s", r.Fingerprint)
+		t.Errorf("takeover changed the fingerprint to %s", r.Fingerprint)
 	}
 }
 
 func testInvalidClaims(t *fixture) {
 	for name, lacking := range map[string]func(*idempotency.ClaimRequest){
-		"no lease":       func(r *idempotency.ClaimRequest) { r.Lease = 0 },
-		"no retention":   func(r *idempotency.ClaimRequest) { r.Retention = 0 },
-		"no owner":       func(r *idempotency.ClaimRequest) { r.Owner = "" },
-		"no fingerprint": func(r *idempotency.ClaimRequest) { r.Fingerprint = "" },
-		"no principal":   func(r *idempotency.ClaimRequest) { r.Key.Principal = "" },
-		"no text":        func(r *idempotency.ClaimRequest) { r.Fingerprint = "v1:\x00" },
-		"no UTF-8":       func(r *idempotency.ClaimRequest) { r.Alternates = []fingerprint.Print{"v1:\xff"} },
+		"no lease":           func(r *idempotency.ClaimRequest) { r.Lease = 0 },
+		"no retention":       func(r *idempotency.ClaimRequest) { r.Retention = 0 },
+		"no owner":           func(r *idempotency.ClaimRequest) { r.Owner = "" },
+		"no fingerprint":     func(r *idempotency.ClaimRequest) { r.Fingerprint = "" },
+		"no principal":       func(r *idempotency.ClaimRequest) { r.Key.Principal = "" },
+		"NUL in fingerprint": func(r *idempotency.ClaimRequest) { r.Fingerprint = "v1:\x00" },
+		"invalid UTF-8":      func(r *idempotency.ClaimRequest) { r.Alternates = []fingerprint.Print{"v1:\xff"} },
 	} {
 		r := t.newClaimRequest("a")
 		lacking(&r)
@@ -189,20 +189,20 @@ func testInvalidClaims(t *fixture) {
 		t.wantError(name, err, idempotency.ErrInvalid)
 	}
 	_, err := t.Store.Get(t.Context(), t.key)
-	t.wantError("afterwards", err, idempotency.ErrNotFound)
+	t.wantError("Get after invalid claims", err, idempotency.ErrNotFound)
 
-	// What may be left out does not make a claim look free.
+	// A claim that omits the optional fields must still exclude other owners.
 	bare := t.newClaimRequest("a")
 	bare.Holder, bare.Alternates = "", nil
 	c, err := t.Store.Claim(t.Context(), bare)
 	if err != nil || c.Outcome != idempotency.Created {
-		t.Fatalf("%v, %v", c.Outcome, err)
+		t.Fatalf("Claim without optional fields = %v, %v, want CREATED", c.Outcome, err)
 	}
 	bare.Owner = "b"
 	for range 2 {
 		c, err = t.Store.Claim(t.Context(), bare)
 		if err != nil || c.Outcome != idempotency.InProgress {
-			t.Errorf("while a has it: %v, %v", c.Outcome, err)
+			t.Errorf("Claim by a second owner = %v, %v, want IN_PROGRESS", c.Outcome, err)
 		}
 	}
 }
@@ -210,7 +210,7 @@ func testInvalidClaims(t *fixture) {
 func testRenew(t *fixture) {
 	first := t.claim("a", idempotency.Created)
 	if off := (first.Left - lease).Abs(); off > time.Minute {
-		t.Errorf("its lease lasts %v, want %v", first.Left, lease)
+		t.Errorf("Claim.Left = %v, want %v", first.Left, lease)
 	}
 	for range 3 {
 		t.elapse(lease * 2 / 3)
@@ -218,16 +218,17 @@ func testRenew(t *fixture) {
 	}
 	c := t.claim("b", idempotency.InProgress)
 	if off := (c.Left - lease).Abs(); off > time.Minute {
-		t.Errorf("renewed just now, it lasts %v, want %v", c.Left, lease)
+		t.Errorf("Claim.Left after Renew = %v, want %v", c.Left, lease)
 	}
 	if off := (c.Age - 2*lease).Abs(); off > time.Minute {
-		t.Errorf("it is %v old, want %v", c.Age, 2*lease)
+		t.Errorf("Claim.Age = %v, want %v", c.Age, 2*lease)
 	}
-	t.wantError("renewal by another", t.renew("b"), idempotency.ErrLeaseLost)
+	t.wantError("Renew by a different owner", t.renew("b"), idempotency.ErrLeaseLost)
 }
 
 func testKeysDoNotCollide(t *fixture) {
-	// Shifted, escaped and odd names that a careless join would mix up.
+	// These keys would collide if their fields were joined without correct
+	// escaping.
 	keys := []idempotency.Key{
 		{Operation: "a:b", Principal: "c", Value: t.key.Value},
 		{Operation: "a", Principal: "b:c", Value: t.key.Value},
@@ -248,7 +249,7 @@ func testKeysDoNotCollide(t *fixture) {
 		t.key = k
 		c := t.claim("again", idempotency.Replay)
 		if want := fmt.Sprint("answer ", i); string(c.Record.Response) != want || c.Record.Key != k {
-			t.Errorf("%+v got %q of %+v, want %q", k, c.Record.Response, c.Record.Key, want)
+			t.Errorf("key %+v: got response %q with key %+v, want %q", k, c.Record.Response, c.Record.Key, want)
 		}
 	}
 }
@@ -257,17 +258,17 @@ func testRecordFields(t *fixture) {
 	c := t.claim("a", idempotency.Created)
 	r := t.get()
 	if r.Key != t.key || r.Fingerprint != printX || r.State != idempotency.StateInProgress || r.Attempt != 1 || r.Holder != "host/a" {
-		t.Errorf("in progress: %+v", r)
+		t.Errorf("unexpected record after Claim: %+v", r)
 	}
 	if r.LeaseUntil.Sub(r.StartedAt) != lease || !r.StartedAt.Equal(c.Record.StartedAt) {
-		t.Errorf("it began at %v, the claim said %v, and the lease is until %v", r.StartedAt, c.Record.StartedAt, r.LeaseUntil)
+		t.Errorf("StartedAt = %v (Claim returned %v), LeaseUntil = %v, want equal start times and LeaseUntil one lease later", r.StartedAt, c.Record.StartedAt, r.LeaseUntil)
 	}
 	if off := r.ExpiresAt.Sub(r.StartedAt) - retention; off.Abs() > time.Minute {
-		t.Errorf("it began at %v and expires at %v", r.StartedAt, r.ExpiresAt)
+		t.Errorf("StartedAt = %v, ExpiresAt = %v, want them one retention period apart", r.StartedAt, r.ExpiresAt)
 	}
 	t.must(t.markUnknown("a"))
 	if r := t.get(); r.State != idempotency.StateUnknown || r.Reason != "the gateway was silent" {
-		t.Errorf("unknown: %+v", r)
+		t.Errorf("unexpected record after MarkUnknown: %+v", r)
 	}
 	t.elapse(pause + time.Minute)
 	t.claim("b", idempotency.Takeover)
@@ -275,6 +276,6 @@ func testRecordFields(t *fixture) {
 	t.must(err)
 	r = t.get()
 	if r.State != idempotency.StateSuccess || r.Attempt != 2 || r.Holder != "host/b" || r.Reason != "" || !r.LeaseUntil.IsZero() || string(r.Response) != "o1001" {
-		t.Errorf("success: %+v", r)
+		t.Errorf("unexpected record after Complete: %+v", r)
 	}
 }

@@ -29,7 +29,7 @@ func testStaleOwnerRejected(t *fixture) {
 	t.must(err)
 	late("completed")
 	if c := t.claim("c", idempotency.Replay); string(c.Record.Response) != "of b" {
-		t.Errorf("replayed: %q", c.Record.Response)
+		t.Errorf("replayed response = %q, want the new owner's response", c.Record.Response)
 	}
 }
 
@@ -38,7 +38,7 @@ func testCompleteAfterLeaseExpiry(t *fixture) {
 	t.elapse(lease + time.Minute)
 	done, err := t.complete("a", "late, and first")
 	if done != idempotency.Stored || err != nil {
-		t.Errorf("%v, %v", done, err)
+		t.Errorf("Complete after lease expiry = %v, %v, want Stored", done, err)
 	}
 	t.claim("b", idempotency.Replay)
 }
@@ -47,7 +47,7 @@ func testCompleteAfterLeaseExpiry(t *fixture) {
 func testRepeatedCalls(t *fixture) {
 	for range 2 {
 		if c := t.claim("a", idempotency.Created); c.Record.Attempt != 1 {
-			t.Errorf("the first claim is attempt %d", c.Record.Attempt)
+			t.Errorf("Attempt of the first owner = %d, want 1", c.Record.Attempt)
 		}
 	}
 	for range 2 {
@@ -59,7 +59,7 @@ func testRepeatedCalls(t *fixture) {
 	t.elapse(pause + time.Minute)
 	for range 2 {
 		if c := t.claim("b", idempotency.Takeover); c.Record.Attempt != 2 || c.Record.State != idempotency.StateUnknown {
-			t.Errorf("taken over: %+v", c.Record)
+			t.Errorf("record after takeover = %+v, want UNKNOWN with attempt 2", c.Record)
 		}
 	}
 	for range 2 {
@@ -71,13 +71,13 @@ func testRepeatedCalls(t *fixture) {
 	for _, want := range []idempotency.Completion{idempotency.Stored, idempotency.AlreadyStored} {
 		done, err := t.complete("c", "o1001")
 		if done != want || err != nil {
-			t.Errorf("complete: %v, %v, want %v", done, err, want)
+			t.Errorf("Complete = %v, %v, want %v", done, err, want)
 		}
 	}
 	t.wantUnchanged(func() {
 		done, err := t.complete("c", "something else")
 		if done != idempotency.AlreadyStored || err != nil {
-			t.Errorf("complete: %v, %v", done, err)
+			t.Errorf("repeated Complete = %v, %v, want AlreadyStored", done, err)
 		}
 	})
 
@@ -100,18 +100,18 @@ func testCompleteRestoresLostRecord(t *fixture) {
 	}
 	for _, want := range []idempotency.Completion{idempotency.Restored, idempotency.AlreadyStored} {
 		if done, err := t.Store.Complete(t.Context(), request); done != want || err != nil {
-			t.Errorf("complete: %v, %v, want %v", done, err, want)
+			t.Errorf("Complete = %v, %v, want %v", done, err, want)
 		}
 	}
 	r := t.claim("b", idempotency.Replay).Record
 	if string(r.Response) != "o1001" || r.Attempt != 1 || !r.StartedAt.Equal(c.Record.StartedAt) {
-		t.Errorf("put back: %+v", r)
+		t.Errorf("unexpected restored record: %+v", r)
 	}
-	t.wantMismatch("put back")
+	t.wantMismatch("restored")
 
 	t.key = newKey("orders")
 	if done, err := t.complete("degraded", "without a claim"); done != idempotency.Restored || err != nil {
-		t.Errorf("%v, %v", done, err)
+		t.Errorf("Complete without a claim = %v, %v, want Restored", done, err)
 	}
 	t.claim("b", idempotency.Replay)
 }
@@ -131,40 +131,40 @@ func testMarkUnknown(t *fixture) {
 	t.must(t.markUnknown("a"))
 	c := t.claim("b", idempotency.Undecided)
 	if off := (c.Left - pause).Abs(); off > time.Minute || c.Record.Reason != "the gateway was silent" {
-		t.Errorf("%v left, %q", c.Left, c.Record.Reason)
+		t.Errorf("Left = %v, Reason = %q, want the pause and reason passed to MarkUnknown", c.Left, c.Record.Reason)
 	}
-	t.wantError("renewal of what was let go", t.renew("a"), idempotency.ErrLeaseLost)
+	t.wantError("Renew after MarkUnknown", t.renew("a"), idempotency.ErrLeaseLost)
 	t.elapse(pause + time.Minute)
 	got := t.claimConcurrently()
 	if got[idempotency.Takeover] != 1 || got[idempotency.InProgress] != claimants-1 {
-		t.Errorf("after the pause: %v", got)
+		t.Errorf("got outcomes %v after the pause, want one TAKEOVER and the rest IN_PROGRESS", got)
 	}
 
-	// Without a pause it is taken over at once.
+	// A zero Pause allows an immediate takeover.
 	t.key = newKey("orders")
 	t.claim("a", idempotency.Created)
 	t.must(t.Store.MarkUnknown(t.Context(), idempotency.UnknownRequest{Key: t.key, Owner: "a", Retention: retention}))
 	if c := t.claim("b", idempotency.Takeover); c.Record.State != idempotency.StateUnknown || c.Record.Attempt != 2 {
-		t.Errorf("taken over: %+v", c.Record)
+		t.Errorf("record after takeover = %+v, want UNKNOWN with attempt 2", c.Record)
 	}
 	if r := t.get(); r.State != idempotency.StateInProgress {
-		t.Errorf("then it is %v", r.State)
+		t.Errorf("stored state after takeover = %v, want IN_PROGRESS", r.State)
 	}
 }
 
 func testAbandon(t *fixture) {
 	t.claim("a", idempotency.Created)
-	t.wantUnchanged(func() { t.wantError("by another", t.abandon("b", true), idempotency.ErrLeaseLost) })
+	t.wantUnchanged(func() { t.wantError("Abandon by a different owner", t.abandon("b", true), idempotency.ErrLeaseLost) })
 	t.must(t.abandon("a", false))
 	_, err := t.Store.Get(t.Context(), t.key)
-	t.wantError("abandoned", err, idempotency.ErrNotFound)
+	t.wantError("Get after Abandon", err, idempotency.ErrNotFound)
 	c := t.claim("b", idempotency.Created)
 	if c.Record.Attempt != 1 {
-		t.Errorf("attempt %d", c.Record.Attempt)
+		t.Errorf("Attempt after Abandon = %d, want 1", c.Record.Attempt)
 	}
 	_, err = t.complete("b", "o1001")
 	t.must(err)
-	t.wantUnchanged(func() { t.wantError("of what is done", t.abandon("b", true), idempotency.ErrLeaseLost) })
+	t.wantUnchanged(func() { t.wantError("Abandon after Complete", t.abandon("b", true), idempotency.ErrLeaseLost) })
 }
 
 func testAbandonAfterTakeover(t *fixture) {
@@ -173,7 +173,7 @@ func testAbandonAfterTakeover(t *fixture) {
 	t.claim("b", idempotency.Takeover)
 	t.must(t.abandon("b", false))
 	if c := t.claim("c", idempotency.Takeover); c.Record.State != idempotency.StateUnknown || c.Record.Attempt != 3 {
-		t.Errorf("taken over: %+v", c.Record)
+		t.Errorf("record after takeover = %+v, want UNKNOWN with attempt 3", c.Record)
 	}
 	t.must(t.abandon("c", true))
 	t.claim("d", idempotency.Created)
@@ -190,7 +190,7 @@ func testCompletePreservesMetadata(t *fixture) {
 	t.must(err)
 	after := t.get()
 	if after.Fingerprint != printX || after.Attempt != 2 || !after.StartedAt.Equal(before.StartedAt) || after.Holder != "host/b" {
-		t.Errorf("completed: %+v", after)
+		t.Errorf("Complete changed the record's metadata: %+v", after)
 	}
 }
 
@@ -200,17 +200,17 @@ func testBinaryResponses(t *fixture) {
 		every[i] = byte(i)
 	}
 	for name, response := range map[string][]byte{
-		"nothing": nil, "one zero": {0}, "every byte": every, "a mebibyte": bytes.Repeat(every, 1<<12),
+		"empty": nil, "one zero": {0}, "every byte": every, "a mebibyte": bytes.Repeat(every, 1<<12),
 	} {
 		t.key = newKey("orders")
 		t.claim("a", idempotency.Created)
 		_, err := t.complete("a", string(response))
 		t.must(err)
 		if c := t.claim("b", idempotency.Replay); !bytes.Equal(c.Record.Response, response) {
-			t.Errorf("%s: %d bytes came back, and not the same", name, len(c.Record.Response))
+			t.Errorf("%s: Claim returned a different response (%d bytes)", name, len(c.Record.Response))
 		}
 		if r := t.get(); !bytes.Equal(r.Response, response) {
-			t.Errorf("%s: %d bytes are there, and not the same", name, len(r.Response))
+			t.Errorf("%s: Get returned a different response (%d bytes)", name, len(r.Response))
 		}
 	}
 }
@@ -221,13 +221,13 @@ func testCanceledContext(t *fixture) {
 	late := func(name string, err error) {
 		t.Helper()
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("%s: %v, want %v", name, err, context.Canceled)
+			t.Errorf("%s: got %v, want %v", name, err, context.Canceled)
 		}
 	}
 	_, err := t.Store.Claim(ended, t.newClaimRequest("a"))
 	late("claim", err)
 	_, err = t.Store.Get(t.Context(), t.key)
-	t.wantError("afterwards", err, idempotency.ErrNotFound)
+	t.wantError("Get after a canceled Claim", err, idempotency.ErrNotFound)
 
 	t.claim("a", idempotency.Created)
 	t.elapse(lease + time.Minute)

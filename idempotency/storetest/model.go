@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// model is what a store should do with one record, told by rules rather than by
-// code that a store could share. Its time is what Elapse has let go by.
+// model specifies the expected behavior of one record. It shares no code with
+// any store. Its clock advances only through elapse.
 type model struct {
 	now time.Duration
 
@@ -17,8 +17,8 @@ type model struct {
 	state    idempotency.State
 	owner    idempotency.Token
 	attempt  int64
-	taken    idempotency.State // in which state it was taken over; 0 if it was not
-	free     time.Duration     // when another may take over
+	taken    idempotency.State // state before the last takeover, or zero
+	free     time.Duration     // when the record becomes eligible for takeover
 	expires  time.Duration
 	response string
 }
@@ -35,7 +35,7 @@ func (m *model) isOwnedBy(owner idempotency.Token, states ...idempotency.State) 
 
 func (m *model) extendRetention(retention time.Duration) { m.expires = max(m.expires, m.now+retention) }
 
-// elapse lets d go by.
+// elapse advances the model's clock by d.
 func (m *model) elapse(d time.Duration) {
 	m.now += d
 	if m.there && m.expires <= m.now {
@@ -45,7 +45,8 @@ func (m *model) elapse(d time.Duration) {
 
 func (m *model) deleteRecord() { *m = model{now: m.now} }
 
-// claim returns the outcome, and the attempt and the state that come with it.
+// claim applies a claim and returns the expected outcome, attempt number and
+// state.
 func (m *model) claim(owner idempotency.Token, print fingerprint.Print) (idempotency.Outcome, int64, idempotency.State) {
 	again := m.isOwnedBy(owner, idempotency.StateInProgress)
 	switch {

@@ -16,7 +16,7 @@ func testRetentionNeverShrinks(t *fixture) {
 	kept := func(what string) {
 		t.Helper()
 		if r := t.get(); r.ExpiresAt.Before(until.Add(-time.Minute)) {
-			t.Errorf("%s: it expires at %v, not at %v", what, r.ExpiresAt, until)
+			t.Errorf("%s: ExpiresAt = %v, want no earlier than %v", what, r.ExpiresAt, until)
 		}
 	}
 	t.must(t.renew("a"))
@@ -42,7 +42,7 @@ func testRetentionFromCompletion(t *fixture) {
 	t.elapse(2 * time.Hour)
 	t.claim("b", idempotency.Created)
 
-	// What is in progress lives as long from its last renewal.
+	// For a record in progress, retention is measured from the last renewal.
 	t.key = newKey("orders")
 	t.claim("a", idempotency.Created)
 	t.elapse(retention - time.Hour)
@@ -65,24 +65,24 @@ func testExpiredRecord(t *fixture) {
 	other.Fingerprint = printY
 	c, err := t.Store.Claim(t.Context(), other)
 	if err != nil || c.Outcome != idempotency.Created || c.Record.Attempt != 1 || c.Record.Fingerprint != printY {
-		t.Errorf("another request: %+v, %v", c, err)
+		t.Errorf("Claim of an expired key with a different fingerprint = %+v, %v, want a new record", c, err)
 	}
 	if c.Age.Abs() > time.Minute {
-		t.Errorf("the new record is %v old", c.Age)
+		t.Errorf("Age of the new record = %v, want about 0", c.Age)
 	}
 	_, err = t.complete("b", "o1001")
 	t.must(err)
 	expired("success")
 	if c := t.claim("c", idempotency.Created); c.Record.State != idempotency.StateInProgress || len(c.Record.Response) > 0 {
-		t.Errorf("created again: %+v", c.Record)
+		t.Errorf("recreated record = %+v, want IN_PROGRESS with no response", c.Record)
 	}
 	t.elapse(retention + time.Hour)
 	done, err := t.complete("c", "very late")
 	if done != idempotency.Restored || err != nil {
-		t.Errorf("complete: %v, %v", done, err)
+		t.Errorf("Complete of an expired record = %v, %v, want Restored", done, err)
 	}
 	if r := t.get(); r.Fingerprint != printX || r.Attempt != 1 || string(r.Response) != "very late" {
-		t.Errorf("put back: %+v", r)
+		t.Errorf("unexpected restored record: %+v", r)
 	}
 }
 
@@ -93,7 +93,7 @@ func testMaxDuration(t *fixture) {
 	kept := func(what string) {
 		t.Helper()
 		if r := t.get(); time.Until(r.ExpiresAt) < far {
-			t.Errorf("%s: it expires at %v", what, r.ExpiresAt)
+			t.Errorf("%s: ExpiresAt = %v, want at least 100 years from now", what, r.ExpiresAt)
 		}
 	}
 	r := t.newClaimRequest("a")
@@ -105,7 +105,7 @@ func testMaxDuration(t *fixture) {
 	kept("renewed")
 	t.elapse(time.Hour)
 	if c := t.claim("b", idempotency.InProgress); c.Left < far {
-		t.Errorf("a lease for ever has %v left", c.Left)
+		t.Errorf("Left for the maximum lease = %v, want at least 100 years", c.Left)
 	}
 	t.must(t.Store.MarkUnknown(t.Context(), idempotency.UnknownRequest{Key: t.key, Owner: "a", Pause: forever, Retention: forever}))
 	t.claim("b", idempotency.Undecided)

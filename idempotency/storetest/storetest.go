@@ -1,6 +1,6 @@
-// Package storetest tests that a store keeps the contract of
-// [idempotency.Store], and of [idempotency.Lister] and [idempotency.Resolver] if it
-// is one. It is for whoever writes a store:
+// Package storetest provides conformance tests for implementations of
+// [idempotency.Store] and the optional [idempotency.Lister] and
+// [idempotency.Resolver] interfaces. Call [Run] from the store's tests:
 //
 //	func TestStore(t *testing.T) {
 //		storetest.Run(t, storetest.Subject{Store: …, Elapse: …, Forget: …})
@@ -18,34 +18,37 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// Subject is a store to be tested. It may hold other records: the tests use keys
-// of their own.
+// A Subject is a store under test, with hooks that manipulate its records. The
+// store need not be empty, because the tests use unique keys.
 type Subject struct {
+	// Store is the implementation to test.
 	Store idempotency.Store
 
-	// Elapse makes d go by for one record, as it would by itself on the store's
-	// clock. Moving all of the record's times back by d does; so does waiting. The
-	// durations are minutes, so that what really goes by meanwhile does not matter.
+	// Elapse simulates d passing on the store's clock for the record k, either
+	// by moving all of the record's times back by d or by waiting. The tests
+	// use durations of at least a minute, so their own running time is
+	// negligible.
 	Elapse func(ctx context.Context, k idempotency.Key, d time.Duration) error
 
-	// Forget makes the store lose a record, as an eviction or a fail-over does.
+	// Forget deletes the record k, simulating an eviction or a failover.
 	Forget func(ctx context.Context, k idempotency.Key) error
 }
 
 func (s Subject) validate() error {
 	switch {
 	case s.Store == nil:
-		return errors.New("Subject.Store is nil: want the store to be tested")
+		return errors.New("storetest: Subject.Store is nil: want the store to be tested")
 	case s.Elapse == nil:
-		return errors.New("Subject.Elapse is nil: want a function that makes time go by for a record")
+		return errors.New("storetest: Subject.Elapse is nil: want a function that advances time for a record")
 	case s.Forget == nil:
-		return errors.New("Subject.Forget is nil: want a function that makes the store lose a record")
+		return errors.New("storetest: Subject.Forget is nil: want a function that deletes a record")
 	}
 	return nil
 }
 
-// Run tests s, in subtests one after another. Those of Lister and Resolver pass if
-// the store is none. Without a Store, Elapse or Forget the test fails at once.
+// Run runs the conformance tests against s as sequential subtests. The Lister
+// and Resolver tests pass if the store does not implement those interfaces. Run
+// fails immediately if any field of s is nil.
 func Run(t *testing.T, s Subject) {
 	t.Helper()
 	if err := s.validate(); err != nil {
@@ -115,7 +118,7 @@ func (t *fixture) newClaimRequest(owner idempotency.Token) idempotency.ClaimRequ
 	}
 }
 
-// claim claims for owner and fails the test unless the outcome is want.
+// claim claims the key for owner and fails the test unless the outcome is want.
 func (t *fixture) claim(owner idempotency.Token, want idempotency.Outcome) idempotency.Claim {
 	t.Helper()
 	c, err := t.Store.Claim(t.Context(), t.newClaimRequest(owner))
@@ -123,7 +126,7 @@ func (t *fixture) claim(owner idempotency.Token, want idempotency.Outcome) idemp
 		t.Fatalf("claim by %s: %v", owner, err)
 	}
 	if c.Outcome != want {
-		t.Fatalf("claim by %s: %v, want %v", owner, c.Outcome, want)
+		t.Fatalf("claim by %s: got %v, want %v", owner, c.Outcome, want)
 	}
 	return c
 }
@@ -171,7 +174,7 @@ func (t *fixture) must(err error) {
 func (t *fixture) wantError(what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
-		t.Errorf("%s: %v, want %v", what, err, want)
+		t.Errorf("%s: got %v, want %v", what, err, want)
 	}
 }
 
@@ -181,7 +184,7 @@ func (t *fixture) wantUnchanged(f func()) {
 	before := t.get()
 	f()
 	if after := t.get(); !equalRecords(before, after) {
-		t.Errorf("the record was %+v and is %+v", before, after)
+		t.Errorf("record changed from %+v to %+v, want no change", before, after)
 	}
 }
 

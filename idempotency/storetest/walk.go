@@ -23,7 +23,7 @@ type randomWalk struct {
 	model
 	draw   *rand.Rand
 	owners []idempotency.Token
-	log    []string // what was done, and what came of it
+	log    []string // calls made and their results
 }
 
 func testRandomCallsMatchModel(t *fixture) {
@@ -52,12 +52,12 @@ func (w *randomWalk) pickOwner() idempotency.Token {
 func (w *randomWalk) checkResult(got, want any, format string, args ...any) {
 	w.log = append(w.log, fmt.Sprintf(format, args...)+fmt.Sprintf(": %v", got))
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		w.Errorf("after %s: %v, want %v", fmt.Sprintf(format, args...), got, want)
+		w.Errorf("after %s: got %v, want %v", fmt.Sprintf(format, args...), got, want)
 	}
 }
 
-// step does one thing to the store and to the model; some it does twice, as a
-// call whose answer was lost.
+// step applies a random action to both the store and the model. It sometimes
+// repeats the action, as a client does after a lost reply.
 func (w *randomWalk) step() {
 	owner, kind := w.pickOwner(), w.draw.IntN(100)
 	print := printX
@@ -86,8 +86,9 @@ func (w *randomWalk) step() {
 			w.model.deleteRecord()
 			w.log = append(w.log, "forget")
 		default:
-			// Never so that a lease, a pause or a life ends just then: sums of these
-			// are minutes away from sums of those.
+			// These durations never add up to exactly a lease, pause or
+			// retention period, so the result does not depend on real elapsed
+			// time.
 			d := 7 * time.Minute
 			if long {
 				d = 13 * time.Hour
