@@ -32,7 +32,10 @@ var (
 	// when the store is unreachable for so long that the lease may expire.
 	ErrLeaseLost = errors.New("idempotency: lease lost")
 
-	// ErrStoreUnavailable: the store has given no answer, so nothing was run.
+	// ErrStoreUnavailable indicates that a store call failed or timed out. When
+	// [Guard.Do] fails with it, the operation was not executed. In
+	// [Info.StoreErr], it can also mean that the operation was executed but its
+	// outcome may not have been stored.
 	ErrStoreUnavailable = errors.New("idempotency: store unavailable")
 
 	// ErrNotFound indicates that the store has no record for the key.
@@ -70,8 +73,9 @@ func contextError(ctx context.Context) error {
 // An InProgressError reports that another call with the same key is running. It
 // wraps [ErrInProgress].
 type InProgressError struct {
-	// RetryAfter is when it makes sense to come back: after as long as the other
-	// has taken so far, but at least 1 s and at most until its lease ends.
+	// RetryAfter is the suggested delay before retrying. It is the smaller of
+	// Age and the time left on the owner's lease, but never less than one
+	// second.
 	RetryAfter time.Duration
 
 	// Age is how long ago the key was first claimed.

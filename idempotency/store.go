@@ -10,17 +10,18 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// Store keeps records. Each call is one atomic step on one record, by the store's
-// own clock: no time of the caller's is in it. Its methods may be called
-// concurrently.
+// A Store persists idempotency records. Each method acts atomically on one
+// record and measures time on the store's clock, never the caller's.
+// Implementations must be safe for concurrent use.
 //
-// Every call may be sent again with the same arguments, when its answer was lost:
-// what it did the first time stands, and the answer is the same. A call whose
-// context has ended before it was sent changes nothing; one that fails later has
-// been carried out or not.
+// Every call must be safe to repeat with the same arguments after a lost reply.
+// The repeated call preserves the effect of the first and reports the same
+// outcome, except that Complete returns [AlreadyStored]. A call whose context
+// is done before it is sent must change nothing. A call that fails later may or
+// may not have been applied.
 //
-// A record whose ExpiresAt has come is as good as none. Package storetest holds
-// all of this as tests.
+// A record that has reached its ExpiresAt time must be treated as missing.
+// Package storetest verifies these requirements.
 type Store interface {
 	// Claim tries to make r.Owner the owner of the record for r.Key, creating
 	// the record if necessary. See [Outcome] for the possible results. If the
@@ -47,16 +48,20 @@ type Store interface {
 	// missing, Complete recreates it, because the operation has taken effect.
 	Complete(ctx context.Context, r CompleteRequest) (Completion, error)
 
-	// MarkUnknown makes it UNKNOWN and lets go of it: after r.Pause a claim takes
-	// it over. It lives for at least r.Retention from now. ErrLeaseLost: it is not
-	// in progress under that owner.
+	// MarkUnknown marks the record UNKNOWN, allows a takeover after r.Pause,
+	// and retains the record for at least r.Retention from now. It returns
+	// [ErrLeaseLost] if the record is missing, is SUCCESS, or has a different
+	// owner.
 	MarkUnknown(ctx context.Context, r UnknownRequest) error
 
-	// Abandon lets go of it for an owner who has done nothing. One that was
-	// created, or whose earlier attempts are known to have done nothing
-	// (r.Reconciled), is removed. One that was taken over otherwise becomes
-	// UNKNOWN without a pause: what the earlier attempts did is still open.
-	// ErrLeaseLost: it is another's. None at all is no error.
+	// Abandon releases a record whose current attempt had no effect. It deletes
+	// the record if r.Owner created it or r.Reconciled is true. Otherwise an
+	// earlier attempt may have taken effect, so the record becomes UNKNOWN and
+	// can be taken over immediately.
+	//
+	// Abandon returns [ErrLeaseLost] if the record is SUCCESS or has a
+	// different owner. It does nothing and returns nil if the record is missing
+	// or r.Owner has already left it UNKNOWN.
 	Abandon(ctx context.Context, r AbandonRequest) error
 
 	// Get returns the record for k, or [ErrNotFound] if there is none.

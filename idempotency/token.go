@@ -6,8 +6,9 @@ import (
 	"encoding/hex"
 )
 
-// Token proves to a store who owns a record. Each claim has a fresh one of 128
-// random bits; it is compared for equality only, and printed only as its digest.
+// A Token proves ownership of a record to a [Store]. Each claim uses a new
+// token with at least 128 random bits. Tokens are only compared for equality.
+// Printing a Token reveals it, so use [Token.Digest] in logs.
 type Token string
 
 // NewToken returns a new random Token.

@@ -1,7 +1,9 @@
--- Makes a record UNKNOWN; its owner lets go of it, and stays in it only so that
--- it is known again when it says so twice.
--- KEYS[1] is the record. ARGV: owner, reason, pause in ms, retention in ms.
--- Returns 1, or 0 if it is another's or SUCCESS.
+-- Marks a record UNKNOWN and releases it. The owner's token is kept so that a
+-- repeated call is recognized.
+-- KEYS[1] is the record. ARGV: owner, reason, retry delay in ms, retention in
+-- ms.
+-- Returns 0 if the record is missing, is SUCCESS or has a different owner,
+-- otherwise 1.
 local st, own = unpack(redis.call('HMGET', KEYS[1], 'st', 'own'))
 if not st or st == 'S' or own ~= ARGV[1] then
   return 0
