@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestLookupReadsWhatIsStored(t *testing.T) {
+func TestLookupReturnsRecordAndResult(t *testing.T) {
 	s := memory()
 	g := guard(t, s, idempotency.Config{Seal: seal(t, sealKey("k"))})
 	if _, _, err := g.Lookup(t.Context(), order); !errors.Is(err, idempotency.ErrNotFound) {
@@ -26,18 +26,18 @@ func TestLookupReadsWhatIsStored(t *testing.T) {
 	}
 	blind := guard(t, s, idempotency.Config{})
 	if record, _, err := blind.Lookup(t.Context(), order); !errors.Is(err, idempotency.ErrNotReplayable) || record.State != idempotency.StateSuccess {
-		t.Errorf("without its key: %+v, %v", record, err)
+		t.Errorf("without the encryption key: %+v, %v", record, err)
 	}
 }
 
-func TestAnOperatorResolvesWhatIsUnknown(t *testing.T) {
+func TestResolveAppliesVerdict(t *testing.T) {
 	for name, c := range map[string]struct {
 		decision idempotency.Verdict
 		answer   string
 		runs     int
 	}{
-		"it happened": {idempotency.Happened(idempotency.Result{Response: []byte("by hand")}), "by hand", 1},
-		"it did not":  {idempotency.DidNotHappen(), "o1001", 2},
+		"happened":       {idempotency.Happened(idempotency.Result{Response: []byte("by hand")}), "by hand", 1},
+		"did not happen": {idempotency.DidNotHappen(), "o1001", 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := guard(t, memory(), idempotency.Config{Seal: seal(t, sealKey("k"))})
@@ -47,10 +47,10 @@ func TestAnOperatorResolvesWhatIsUnknown(t *testing.T) {
 			}
 			g.Do(t.Context(), asked, run.failing(errors.New("500")))
 			if err := g.Resolve(t.Context(), order, 2, c.decision); !errors.Is(err, idempotency.ErrNotUnknown) {
-				t.Errorf("another attempt: %v", err)
+				t.Errorf("wrong attempt number: %v", err)
 			}
 			if err := g.Resolve(t.Context(), order, 1, idempotency.CannotTell("?")); !errors.Is(err, idempotency.ErrInvalid) {
-				t.Errorf("no decision: %v", err)
+				t.Errorf("CannotTell verdict: %v", err)
 			}
 			if err := g.Resolve(t.Context(), order, 1, c.decision); err != nil {
 				t.Fatal(err)
@@ -59,16 +59,16 @@ func TestAnOperatorResolvesWhatIsUnknown(t *testing.T) {
 				t.Errorf("%q, %v, %d runs", r.Response, err, run.runs())
 			}
 			if err := g.Resolve(t.Context(), order, 1, c.decision); !errors.Is(err, idempotency.ErrNotUnknown) {
-				t.Errorf("once more: %v", err)
+				t.Errorf("second Resolve: %v", err)
 			}
 		})
 	}
 }
 
-// bare is a store that can do only what it must.
+// bare wraps a store to hide its optional interfaces.
 type bare struct{ idempotency.Store }
 
-func TestWhatAStoreCannotDoIsSaid(t *testing.T) {
+func TestSweepAndResolveRejectInvalidSetup(t *testing.T) {
 	var questions []idempotency.Record
 	ask := idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)}
 	for name, c := range map[string]struct {
@@ -76,9 +76,9 @@ func TestWhatAStoreCannotDoIsSaid(t *testing.T) {
 		config idempotency.Config
 		limit  int
 	}{
-		"it cannot list":    {bare{memory()}, ask, 1},
-		"there is nobody":   {memory(), idempotency.Config{}, 1},
-		"there is no limit": {memory(), ask, 0},
+		"no Lister":     {bare{memory()}, ask, 1},
+		"no Reconciler": {memory(), idempotency.Config{}, 1},
+		"zero limit":    {memory(), ask, 0},
 	} {
 		if _, err := guard(t, c.store, c.config).Sweep(t.Context(), c.limit); !errors.Is(err, idempotency.ErrInvalid) {
 			t.Errorf("%s: %v", name, err)

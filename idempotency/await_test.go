@@ -12,11 +12,11 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-// silent is a store that carries out nothing and says nothing until it is well.
+// silent is a store whose calls block until it is unblocked.
 type silent struct {
 	*memstore.Store
-	well chan struct{} // closed when it is
-	deaf bool          // it does not notice the end of a context either
+	well chan struct{} // closed to unblock all calls
+	deaf bool          // keep blocking after the context is done
 }
 
 func (s silent) wait(ctx context.Context) error {
@@ -66,7 +66,7 @@ func (s silent) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 	}
 }
 
-// after is what call returns once the store is well.
+// after waits until s is unblocked and then returns the result of call.
 func after[T any](ctx context.Context, s silent, call func() (T, error)) (none T, _ error) {
 	if err := s.wait(ctx); err != nil {
 		return none, err
@@ -74,9 +74,9 @@ func after[T any](ctx context.Context, s silent, call func() (T, error)) (none T
 	return call()
 }
 
-const soon = 200 * time.Millisecond // as the documentation has it
+const soon = 200 * time.Millisecond // the bound documented on Guard.Do
 
-func TestACallEndsWithItsContextWhateverTheStoreDoes(t *testing.T) {
+func TestCallsHonorContextWhenStoreHangs(t *testing.T) {
 	var c counter
 	calls := map[string]func(context.Context, *idempotency.Guard) error{
 		"Do": func(ctx context.Context, g *idempotency.Guard) error {
@@ -114,7 +114,7 @@ func TestACallEndsWithItsContextWhateverTheStoreDoes(t *testing.T) {
 						t.Errorf("%s: %v", name, err)
 					}
 					if took := time.Since(begun); took > patience+soon {
-						t.Errorf("%s, deaf %v: %v after a context of %v", name, deaf, took, patience)
+						t.Errorf("%s, store ignores context %v: returned after %v with a timeout of %v", name, deaf, took, patience)
 					}
 					close(s.well)
 					if err := g.Wait(context.WithoutCancel(ctx)); err != nil || c.runs() != 0 {
@@ -126,9 +126,9 @@ func TestACallEndsWithItsContextWhateverTheStoreDoes(t *testing.T) {
 	}
 }
 
-// A claim is carried out and its answer does not come in time. Whoever asked has
-// gone, and the key is free long before the lease has ended.
-func TestAClaimIsGivenUpAfterItsCallerHasGone(t *testing.T) {
+// The store applies a claim, but the caller times out before the reply.
+// Background cleanup must free the key long before the lease expires.
+func TestCanceledClaimIsAbandonedInBackground(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		silentUntil := time.Now().Add(time.Second)
@@ -139,7 +139,7 @@ func TestAClaimIsGivenUpAfterItsCallerHasGone(t *testing.T) {
 			return fine
 		}, takes: func(step string) time.Duration {
 			if step == "abandon" {
-				return 60 * time.Millisecond // longer than a caller waits whose context is over
+				return 60 * time.Millisecond // longer than the grace period
 			}
 			return 0
 		}}, idempotency.Config{})
@@ -150,25 +150,25 @@ func TestAClaimIsGivenUpAfterItsCallerHasGone(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if state(t, s) != idempotency.StateInProgress {
-			t.Errorf("the claim was not carried out, or given up already: %v", state(t, s))
+			t.Errorf("state after Do = %v, want IN_PROGRESS", state(t, s))
 		}
 		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		if err := g.Wait(short); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Wait has not waited: %v", err)
+			t.Errorf("Wait during cleanup = %v, want DeadlineExceeded", err)
 		}
 		if err := g.Wait(t.Context()); err != nil || state(t, s) != 0 {
-			t.Errorf("%v, and it is %v", err, state(t, s))
+			t.Errorf("Wait = %v, state = %v, want nil and no record", err, state(t, s))
 		}
 		if took := time.Since(silentUntil); took > 2*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("cleanup took %v, want at most 2s", took)
 		}
 	})
 }
 
-// Nor does a deaf store keep a run from being told that its lease may have ended, or
-// Do from returning when it has.
-func TestADeafStoreHoldsUpNoRun(t *testing.T) {
+// A store that hangs and ignores contexts must not delay the cancellation of an
+// execution whose lease may expire, or prevent Do from returning.
+func TestHungStoreDoesNotBlockExecution(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := silent{memory(), make(chan struct{}), true}
 		g := guard(t, deafAfterClaim{s}, idempotency.Config{})
@@ -176,7 +176,7 @@ func TestADeafStoreHoldsUpNoRun(t *testing.T) {
 		_, info, err := g.Do(t.Context(), asked, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 			<-ctx.Done()
 			if took := time.Since(begun); took > 15*time.Second || !errors.Is(context.Cause(ctx), idempotency.ErrLeaseLost) {
-				t.Errorf("told after %v: %v", took, context.Cause(ctx))
+				t.Errorf("canceled after %v with %v, want ErrLeaseLost within 15s", took, context.Cause(ctx))
 			}
 			return idempotency.Result{}, nil
 		})
@@ -188,19 +188,20 @@ func TestADeafStoreHoldsUpNoRun(t *testing.T) {
 	})
 }
 
-// deafAfterClaim answers claims.
+// deafAfterClaim is a store that blocks on every call except Claim.
 type deafAfterClaim struct{ silent }
 
 func (s deafAfterClaim) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	return s.Store.Claim(ctx, r)
 }
 
-// A store's panic is its caller's, who may recover from it.
-func TestAStoresPanicReachesItsCaller(t *testing.T) {
+// A panic in the store is re-raised in the caller's goroutine, where it can be
+// recovered.
+func TestStorePanicPropagatesToCaller(t *testing.T) {
 	g := guard(t, panicking{memory()}, idempotency.Config{})
 	var c counter
 	if _, panicked, _ := attempt(t, g, c.answering("", 0)); panicked != "nil map" {
-		t.Errorf("the panic ended: %v", panicked)
+		t.Errorf("recovered %v, want the store's panic", panicked)
 	}
 }
 
@@ -210,8 +211,8 @@ func (panicking) Claim(context.Context, idempotency.ClaimRequest) (idempotency.C
 	panic("nil map")
 }
 
-// Wait is for what runs too, also between two renewals.
-func TestWaitIsForRunsToo(t *testing.T) {
+// Wait blocks during an execution even if no store call is in flight.
+func TestWaitBlocksDuringExecution(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		var run counter

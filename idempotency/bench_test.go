@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// What the guard itself costs, without a way to the store.
+// BenchmarkDoInMemory measures the Guard's overhead without network latency.
 func BenchmarkDoInMemory(b *testing.B) {
 	g := guard(b, memory(), idempotency.Config{})
 	fn := func(context.Context, *idempotency.Execution) (idempotency.Result, error) {

@@ -11,8 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// What is logged of an error or a run says when to come back, and shows no key.
-func TestErrorsAndRunsShowNoKey(t *testing.T) {
+// Errors include the retry delay. Neither errors nor Execution.String reveal
+// the key.
+func TestErrorsAndExecutionsOmitKey(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		var seen []string
@@ -34,28 +35,28 @@ func TestErrorsAndRunsShowNoKey(t *testing.T) {
 			t.Errorf("%q\nwant %q", seen, want)
 		}
 		if all := strings.Join(seen, " "); strings.Contains(all, order.Value) || strings.Contains(all, order.Principal) {
-			t.Errorf("a key is in %q", seen)
+			t.Errorf("output reveals the key: %q", seen)
 		}
 	})
 }
 
-// That the work of one guard had no effect says nothing of the work around it.
-func TestNoEffectIsSaidOfOneRunAlone(t *testing.T) {
+// A NoEffect error from a nested Do must not free the outer key.
+func TestNoEffectDoesNotApplyToOuterExecution(t *testing.T) {
 	payments, orders := guard(t, memory(), idempotency.Config{}), guard(t, memory(), idempotency.Config{})
 	expired := errors.New("the card has expired")
 	var paid, ordered counter
 	order := func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
-		ordered.n.Add(1) // and committed
+		ordered.n.Add(1) // the outer operation takes effect
 		_, _, err := payments.Do(ctx, asked, paid.failing(idempotency.NoEffect(expired)))
 		return idempotency.Result{}, err
 	}
 	if _, _, err := orders.Do(t.Context(), asked, order); !errors.Is(err, expired) {
-		t.Errorf("it says %v", err)
+		t.Errorf("got %v, want the payment error", err)
 	}
 	if _, _, err := orders.Do(t.Context(), asked, order); !errors.Is(err, idempotency.ErrUnknown) || ordered.runs() != 1 {
-		t.Errorf("%d orders, and %v", ordered.runs(), err)
+		t.Errorf("got %d orders and %v, want 1 and ErrUnknown", ordered.runs(), err)
 	}
 	if payments.Do(t.Context(), asked, paid.failing(expired)); paid.runs() != 2 {
-		t.Errorf("%d payments were tried", paid.runs())
+		t.Errorf("got %d payment attempts, want 2", paid.runs())
 	}
 }

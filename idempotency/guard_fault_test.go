@@ -17,10 +17,10 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-// table is the place whose word counts: what has really happened.
+// table is the source of truth. It counts the orders actually placed.
 type table struct{ orders int }
 
-// truthful is a Reconciler that looks into the table.
+// truthful is a Reconciler that reports whether the table has an order.
 func (b *table) truthful(context.Context, idempotency.Record) (idempotency.Verdict, error) {
 	if b.orders > 0 {
 		return idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil
@@ -28,7 +28,8 @@ func (b *table) truthful(context.Context, idempotency.Record) (idempotency.Verdi
 	return idempotency.DidNotHappen(), nil
 }
 
-// endings are the ways in which a run ends: with or without its effect before.
+// endings lists the ways an execution can finish, with and without taking
+// effect.
 var endings = map[string]func(b *table) (idempotency.Result, error){
 	"done": func(b *table) (idempotency.Result, error) {
 		b.orders++
@@ -50,17 +51,17 @@ var endings = map[string]func(b *table) (idempotency.Result, error){
 	},
 }
 
-// The store fails at one call of a request, or from one call on, in every way
-// there is, while the run ends in every way there is. Then it is well again and
-// retries come.
-func TestNothingRunsTwiceWhicheverCallTheStoreFailsAt(t *testing.T) {
+// Each kind of fault is injected at each store call, either once or from that
+// call onward, for each way an execution can finish. The store then recovers
+// and the client retries.
+func TestStoreFaultsNeverDuplicateEffect(t *testing.T) {
 	const calls = 8 // more than a request makes
 	for ending, end := range endings {
 		for _, f := range []fault{unsent, unheard, hanging, hangingAfter} {
 			for _, onwards := range []bool{false, true} {
 				for at := 1; at <= calls; at++ {
 					for _, asks := range []bool{true, false} {
-						name := fmt.Sprintf("%s, %v at call %d, onwards %v, asks %v", ending, f, at, onwards, asks)
+						name := fmt.Sprintf("%s, %v at call %d, persistent %v, reconciler %v", ending, f, at, onwards, asks)
 						bubble(t, func(t *testing.T) { failing(t, name, end, f, at, onwards, asks) })
 					}
 				}
@@ -92,7 +93,7 @@ func failing(t *testing.T, name string, end func(*table) (idempotency.Result, er
 	}
 	well := guard(t, s, config)
 	var last error
-	for range 6 { // for longer than leases and pauses last
+	for range 6 { // outlast the lease and the retry delay
 		var r idempotency.Result
 		r, _, last = well.Do(t.Context(), asked, func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 			b.orders++
@@ -108,24 +109,25 @@ func failing(t *testing.T, name string, end func(*table) (idempotency.Result, er
 	}
 	switch {
 	case asks && (last != nil || b.orders != 1):
-		t.Errorf("%s: %d orders, and at last %v", name, b.orders, last)
+		t.Errorf("%s: got %d orders and final error %v, want 1 and nil", name, b.orders, last)
 	case last != nil && !errors.Is(last, idempotency.ErrUnknown):
-		t.Errorf("%s: at last %v", name, last)
+		t.Errorf("%s: final error = %v, want nil or ErrUnknown", name, last)
 	}
 }
 
-// The process dies at each call instead, and the store lives.
-func TestNothingRunsTwiceWhereverAProcessDies(t *testing.T) {
+// The process crashes at each store call in turn, while the store stays up.
+func TestCrashesNeverDuplicateEffect(t *testing.T) {
 	for ending, end := range endings {
 		for at := 1; at <= 5; at++ {
 			for _, after := range []bool{false, true} {
-				name := fmt.Sprintf("%s, dead at call %d, after it %v", ending, at, after)
+				name := fmt.Sprintf("%s, crash at call %d, call applied %v", ending, at, after)
 				bubble(t, func(t *testing.T) {
 					f := unsent
 					if after {
 						f = unheard
 					}
-					// Who is dead does nothing more, in this world or with the store.
+					// A crashed process causes no further effects or store
+					// calls.
 					var dead atomic.Bool
 					end := func(b *table) (idempotency.Result, error) {
 						if dead.Load() {
@@ -171,7 +173,7 @@ func dying(t *testing.T, name string, end func(*table) (idempotency.Result, erro
 	}
 }
 
-func TestAStoreThatGivesNoAnswerStopsTheRequest(t *testing.T) {
+func TestDoFailsWhenStoreHangs(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := &way{Store: memory(), fails: func(int, string) fault { return hanging }}
 		begun := time.Now()
@@ -181,12 +183,12 @@ func TestAStoreThatGivesNoAnswerStopsTheRequest(t *testing.T) {
 			t.Errorf("%+v, %v, %d runs", info, err, c.runs())
 		}
 		if took := time.Since(begun); took > 2500*time.Millisecond {
-			t.Errorf("it took %v", took)
+			t.Errorf("Do took %v, want at most 2.5s", took)
 		}
 	})
 }
 
-func TestAClaimThatWasHeardAndNotAnsweredBlocksNobody(t *testing.T) {
+func TestLostClaimReplyDoesNotBlockKey(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := memory()
 		s := &way{Store: m, fails: func(_ int, step string) fault {
@@ -200,10 +202,11 @@ func TestAClaimThatWasHeardAndNotAnsweredBlocksNobody(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if _, info, err := guard(t, m, idempotency.Config{}).Do(t.Context(), asked, c.answering("o1001", 0)); err != nil || !info.Ran || c.runs() != 1 {
-			t.Errorf("right after it: %+v, %v, %d runs", info, err, c.runs())
+			t.Errorf("immediate retry: %+v, %v, %d runs", info, err, c.runs())
 		}
 
-		// What it may have taken over is not freed by giving it up.
+		// Abandoning a claim that may have been a takeover must not free the
+		// key.
 		m = memory()
 		s.Store = m
 		interrupted(t, m)
@@ -211,13 +214,13 @@ func TestAClaimThatWasHeardAndNotAnsweredBlocksNobody(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if _, info, err := guard(t, m, idempotency.Config{}).Do(t.Context(), asked, c.answering("", 0)); !errors.Is(err, idempotency.ErrUnknown) || info.Outcome != idempotency.Takeover || c.runs() != 1 {
-			t.Errorf("right after that: %+v, %v, %d runs", info, err, c.runs())
+			t.Errorf("retry after the abandoned takeover: %+v, %v, %d runs", info, err, c.runs())
 		}
 	})
 }
 
-// An answer that does not come uses up only half of the patience.
-func TestASilentTryIsNotTheLast(t *testing.T) {
+// A try that gets no reply uses only half of the remaining StoreTimeout.
+func TestStoreCallIsRetriedAfterTimeout(t *testing.T) {
 	for _, f := range []fault{hanging, hangingAfter} {
 		bubble(t, func(t *testing.T) {
 			s := &way{Store: memory(), fails: func(call int, _ string) fault {
@@ -236,15 +239,15 @@ func TestASilentTryIsNotTheLast(t *testing.T) {
 	}
 }
 
-// A database that guards its effects too may be let decide.
-func TestADegradedRunStoresWhatItCan(t *testing.T) {
+// RunDegraded relies on the application's database to reject duplicates.
+func TestDegradedExecutionStoresResultIfPossible(t *testing.T) {
 	for name, c := range map[string]struct {
 		fails  func(call int, step string) fault
 		stored bool
 	}{
-		"the store stays away": {func(int, string) fault { return unsent }, false},
-		"it comes back":        {func(call int, _ string) fault { return []fault{fine, unsent}[max(0, min(1, 4-call))] }, true},
-		"it had heard":         {func(call int, _ string) fault { return []fault{fine, unheard}[max(0, min(1, 4-call))] }, true},
+		"store stays down":   {func(int, string) fault { return unsent }, false},
+		"store recovers":     {func(call int, _ string) fault { return []fault{fine, unsent}[max(0, min(1, 4-call))] }, true},
+		"claim replies lost": {func(call int, _ string) fault { return []fault{fine, unheard}[max(0, min(1, 4-call))] }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -261,18 +264,18 @@ func TestADegradedRunStoresWhatItCan(t *testing.T) {
 					t.Errorf("%q, %+v, %v", result.Response, info, err)
 				}
 				if !seen.Degraded || seen.Takeover {
-					t.Errorf("the run saw %+v", seen)
+					t.Errorf("unexpected Execution: %+v", seen)
 				}
 				if c.stored != (state(t, s) == idempotency.StateSuccess) {
-					t.Errorf("stored: %v, and it is %v", c.stored, state(t, s))
+					t.Errorf("want stored = %v, got state %v", c.stored, state(t, s))
 				}
 			})
 		})
 	}
 }
 
-// Nobody is run degraded because the request itself was given up.
-func TestARequestThatIsGivenUpIsNotRunDegraded(t *testing.T) {
+// Cancellation by the caller must not be mistaken for a store outage.
+func TestCanceledRequestDoesNotRunDegraded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := &way{Store: memory(), fails: func(int, string) fault { return hanging }}
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -287,21 +290,20 @@ func TestARequestThatIsGivenUpIsNotRunDegraded(t *testing.T) {
 }
 
 var (
-	firstWorld = flag.Uint64("world", 0, "the first random world that is run")
-	worlds     = flag.Uint64("worlds", 400, "how many random worlds are run")
+	firstWorld = flag.Uint64("world", 0, "seed of the first random simulation")
+	worlds     = flag.Uint64("worlds", 400, "number of random simulations to run")
 )
 
-// Some processes are asked for the same thing again and again, while calls get
-// lost in every way, processes die and come back, and their clocks are wrong. The
-// place whose word counts refuses nothing: the guards alone see to it that the
-// effect happens once.
+// Several processes repeatedly receive the same request while store calls fail,
+// processes crash and restart, and clocks drift. The source of truth accepts
+// duplicates, so the Guards alone must ensure that the effect happens once.
 func TestRandomWorldsHaveOneEffect(t *testing.T) {
 	for seed := *firstWorld; seed < *firstWorld+*worlds; seed++ {
 		bubble(t, func(t *testing.T) {
 			w := &world{T: t, seed: seed, store: memstore.New(clock.NewSkewed(1))}
 			w.live()
 			if t.Failed() {
-				t.Fatalf("again: go test ./idempotency -run TestRandomWorlds -world %d -worlds 1", seed)
+				t.Fatalf("to reproduce: go test ./idempotency -run TestRandomWorlds -world %d -worlds 1", seed)
 			}
 		})
 	}
@@ -312,12 +314,13 @@ type world struct {
 	seed  uint64
 	store *memstore.Store
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards effects
 	effects int
 }
 
-// draw is a source of chance for one question. It does not depend on who asked
-// what before, so that a world is the same however its goroutines are scheduled.
+// draw returns a random source derived from the seed and its arguments. It is
+// independent of earlier draws, so goroutine scheduling does not affect the
+// simulation.
 func (w *world) draw(question ...any) *rand.Rand {
 	h := fnv.New64a()
 	fmt.Fprint(h, question...)
@@ -333,7 +336,8 @@ func (w *world) live() {
 	w.settle()
 }
 
-// process lives a few lives, each with a store that it reaches by a bad way.
+// process simulates three incarnations of process p, each with an unreliable
+// connection to the store.
 func (w *world) process(p int) {
 	for life := range 3 {
 		r := w.draw("clock", p, life)
@@ -367,7 +371,7 @@ func (w *world) process(p int) {
 			r := w.draw("request", p, life, request)
 			time.Sleep(time.Duration(r.IntN(int(12 * time.Second))))
 			if w.request(g, way, r) {
-				break // it has died
+				break // the process crashed
 			}
 		}
 		way.under.Wait()
@@ -376,7 +380,7 @@ func (w *world) process(p int) {
 
 var errKilled = errors.New("killed")
 
-// request is one request, and returns whether its process has died.
+// request makes one request and reports whether the process crashed.
 func (w *world) request(g *idempotency.Guard, way *way, r *rand.Rand) (died bool) {
 	defer func() {
 		if p := recover(); p == errKilled {
@@ -398,7 +402,7 @@ func (w *world) request(g *idempotency.Guard, way *way, r *rand.Rand) (died bool
 		w.mu.Lock()
 		w.effects++
 		w.mu.Unlock()
-		time.Sleep(time.Duration(after)) // whatever its context says
+		time.Sleep(time.Duration(after)) // deliberately ignores ctx
 		switch end {
 		case 2:
 			way.die()
@@ -411,12 +415,13 @@ func (w *world) request(g *idempotency.Guard, way *way, r *rand.Rand) (died bool
 		return idempotency.Result{Response: []byte("o1001")}, nil
 	})
 	if err == nil && string(result.Response) != "o1001" {
-		w.Errorf("answered %q, %+v", result.Response, info)
+		w.Errorf("got response %q (%+v), want o1001", result.Response, info)
 	}
 	return false
 }
 
-// reconciler looks into what has really happened, and sometimes cannot.
+// reconciler returns a Reconciler that reports the true outcome or, at random,
+// CannotTell.
 func (w *world) reconciler(who ...any) idempotency.Reconciler {
 	n := 0
 	return func(ctx context.Context, _ idempotency.Record) (idempotency.Verdict, error) {
@@ -431,7 +436,7 @@ func (w *world) reconciler(who ...any) idempotency.Reconciler {
 		defer w.mu.Unlock()
 		switch {
 		case r.IntN(5) == 0:
-			return idempotency.CannotTell("it does not answer"), nil
+			return idempotency.CannotTell("database unavailable"), nil
 		case w.effects > 0:
 			return idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil
 		}
@@ -439,7 +444,8 @@ func (w *world) reconciler(who ...any) idempotency.Reconciler {
 	}
 }
 
-// settle is a client that comes back until it is answered.
+// settle retries the request until it succeeds and checks that it took effect
+// exactly once.
 func (w *world) settle() {
 	g := guard(w.T, w.store, idempotency.Config{Lease: 8 * time.Second, UnknownRetry: 5 * time.Second, Reconciler: w.reconciler("last")})
 	for range 100 {
@@ -451,11 +457,11 @@ func (w *world) settle() {
 		})
 		if err == nil {
 			if string(result.Response) != "o1001" || w.effects != 1 {
-				w.Errorf("world %d: at last %q, and %d effects", w.seed, result.Response, w.effects)
+				w.Errorf("world %d: got final response %q and %d effects, want o1001 and 1", w.seed, result.Response, w.effects)
 			}
 			return
 		}
 		time.Sleep(3 * time.Second)
 	}
-	w.Errorf("world %d: it never came to an end", w.seed)
+	w.Errorf("world %d: request never succeeded", w.seed)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestARetryGetsTheFirstAnswerAndRunsNothing(t *testing.T) {
+func TestRetryReplaysFirstResult(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{})
 	var c counter
 	for i, want := range []idempotency.Info{
@@ -30,13 +30,13 @@ func TestARetryGetsTheFirstAnswerAndRunsNothing(t *testing.T) {
 		}
 	}
 	if c.runs() != 1 {
-		t.Errorf("it ran %d times", c.runs())
+		t.Errorf("got %d executions, want 1", c.runs())
 	}
 }
 
-// The answer to a misused key is the same whether the first request runs, has
-// been interrupted, or is done.
-func TestAnotherRequestUnderTheKeyIsRefusedInEveryState(t *testing.T) {
+// Reusing a key returns ErrMismatch whether the first request is running,
+// interrupted or complete.
+func TestDoRejectsMismatchInEveryState(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{})
@@ -51,7 +51,7 @@ func TestAnotherRequestUnderTheKeyIsRefusedInEveryState(t *testing.T) {
 			}
 		}
 		interrupted(t, s)
-		misuse("lapsed")
+		misuse("lease expired")
 		if _, _, err := g.Do(t.Context(), asked, c.answering("o1001", 0)); !errors.Is(err, idempotency.ErrUnknown) {
 			t.Errorf("%v", err)
 		}
@@ -70,7 +70,7 @@ func TestAnotherRequestUnderTheKeyIsRefusedInEveryState(t *testing.T) {
 	})
 }
 
-func TestAlternatesMatchWhatAnOlderVersionStored(t *testing.T) {
+func TestAlternatesMatchOlderFingerprint(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{})
 	var c counter
 	if _, _, err := g.Do(t.Context(), asked, c.answering("o1001", 0)); err != nil {
@@ -82,7 +82,7 @@ func TestAlternatesMatchWhatAnOlderVersionStored(t *testing.T) {
 	}
 }
 
-func TestOfManyCallsAtOnceOneRuns(t *testing.T) {
+func TestConcurrentCallsExecuteOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		var c counter
@@ -90,7 +90,7 @@ func TestOfManyCallsAtOnceOneRuns(t *testing.T) {
 		var all sync.WaitGroup
 		for range 100 {
 			all.Go(func() {
-				// Each is a process of its own.
+				// Separate Guards simulate separate processes.
 				_, info, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, c.answering("o1001", time.Second))
 				switch {
 				case errors.Is(err, idempotency.ErrInProgress):
@@ -107,14 +107,14 @@ func TestOfManyCallsAtOnceOneRuns(t *testing.T) {
 	})
 }
 
-func TestARecordIsKeptForADay(t *testing.T) {
+func TestRetentionDefaultsToOneDay(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		var c counter
 		for _, step := range []struct {
 			wait time.Duration
 			runs int
-		}{{0, 1}, {24*time.Hour - time.Second, 1}, {time.Second, 2}} { // from its completion
+		}{{0, 1}, {24*time.Hour - time.Second, 1}, {time.Second, 2}} { // retention starts at completion
 			time.Sleep(step.wait)
 			if _, _, err := g.Do(t.Context(), asked, c.answering("o1001", 29*time.Second)); err != nil || c.runs() != step.runs {
 				t.Errorf("%v later: %d runs, %v, want %d", step.wait, c.runs(), err, step.runs)
@@ -123,8 +123,8 @@ func TestARecordIsKeptForADay(t *testing.T) {
 	})
 }
 
-// The client hangs up in the middle: what runs goes on, and its result is stored.
-func TestTheEndOfACallersContextChangesNothingOnceItRuns(t *testing.T) {
+// If the client disconnects, the execution continues and its result is stored.
+func TestExecutionSurvivesCallerCancellation(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		ctx, hangUp := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -147,7 +147,7 @@ func TestTheEndOfACallersContextChangesNothingOnceItRuns(t *testing.T) {
 	})
 }
 
-func TestACallWhoseContextHasEndedClaimsNothing(t *testing.T) {
+func TestCanceledCallDoesNotClaim(t *testing.T) {
 	s := memory()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	gone := errors.New("the client is gone")
@@ -159,7 +159,7 @@ func TestACallWhoseContextHasEndedClaimsNothing(t *testing.T) {
 	ctx, cancel = context.WithCancelCause(t.Context())
 	cancel(fmt.Errorf("another call: %w", idempotency.ErrMismatch))
 	if _, _, err := guard(t, s, idempotency.Config{}).Do(ctx, asked, c.answering("", 0)); errors.Is(err, idempotency.ErrMismatch) || !errors.Is(err, context.Canceled) {
-		t.Errorf("another call was a mismatch, and this one is told %v", err)
+		t.Errorf("got %v, want context.Canceled without the other call's ErrMismatch", err)
 	}
 	if state(t, s) != 0 || c.runs() != 0 {
 		t.Errorf("%v, %d runs", state(t, s), c.runs())
@@ -173,25 +173,25 @@ func TestDoLeavesNoGoroutine(t *testing.T) {
 		var c counter
 		before := runtime.NumGoroutine()
 		for name, fn := range map[string]idempotency.Func{
-			"answers":   c.answering("o1001", time.Second),
+			"succeeds":  c.answering("o1001", time.Second),
 			"fails":     c.failing(errors.New("500")),
 			"no effect": c.failing(idempotency.NoEffect(errors.New("401"))),
 			"long":      c.answering("o1001", 2*time.Minute),
 		} {
 			r := asked
 			r.Key.Value = name
-			for range 2 { // the second finds what the first has left
+			for range 2 { // the second call is a retry
 				g.Do(t.Context(), r, fn)
 				synctest.Wait()
 				if n := runtime.NumGoroutine(); n != before {
-					t.Errorf("%s: %d goroutines, and %d before", name, n, before)
+					t.Errorf("%s: got %d goroutines, want %d", name, n, before)
 				}
 			}
 		}
 	})
 }
 
-func TestRequestsWithoutAPrincipalOrAFingerprintAreRefused(t *testing.T) {
+func TestDoRejectsInvalidRequest(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{})
 	for name, spoil := range map[string]func(*idempotency.Request){
 		"Principal":             func(r *idempotency.Request) { r.Key.Principal = "" },
@@ -210,8 +210,8 @@ func TestRequestsWithoutAPrincipalOrAFingerprintAreRefused(t *testing.T) {
 	}
 }
 
-// Each principal has its own, whatever the others send.
-func TestPrincipalsDoNotMeet(t *testing.T) {
+// Each principal has a separate key space.
+func TestPrincipalsAreIsolated(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{})
 	for _, k := range []idempotency.Key{
 		{Operation: "orders", Principal: "u1", Value: "req-001"},
@@ -231,7 +231,7 @@ func TestPrincipalsDoNotMeet(t *testing.T) {
 	}
 }
 
-func TestInProgressSaysWhenToComeBack(t *testing.T) {
+func TestInProgressErrorReportsRetryAfter(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{Lease: 9 * time.Second})
 		var c counter
@@ -239,10 +239,10 @@ func TestInProgressSaysWhenToComeBack(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { g.Do(t.Context(), asked, c.answering("o1001", 12*time.Second)) })
 		for _, step := range []struct{ at, want time.Duration }{
-			{100 * time.Millisecond, time.Second}, // never less
-			{2 * time.Second, 2 * time.Second},    // as long as it has taken so far
+			{100 * time.Millisecond, time.Second}, // the minimum
+			{2 * time.Second, 2 * time.Second},    // the record's age
 			{5 * time.Second, 5 * time.Second},
-			{8900 * time.Millisecond, 6100 * time.Millisecond}, // renewed at 6 s, and gone by 15 s if it dies now
+			{8900 * time.Millisecond, 6100 * time.Millisecond}, // renewed at 6s, so the lease expires at 15s
 		} {
 			time.Sleep(time.Until(began.Add(step.at)))
 			_, info, err := g.Do(t.Context(), asked, c.answering("o1002", 0))

@@ -22,7 +22,7 @@ var (
 func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency.Guard {
 	t.Helper()
 	if c.Clock == nil {
-		c.Clock = clock.NewSkewed(1) // as virtual as the bubble, if there is one
+		c.Clock = clock.NewSkewed(1) // follows virtual time under synctest
 	}
 	g, err := idempotency.New(s, c)
 	if err != nil {
@@ -33,15 +33,15 @@ func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency
 
 func memory() *memstore.Store { return memstore.New(clock.NewSkewed(1)) }
 
-// bubble runs f with time of its own.
+// bubble runs f in a synctest bubble, with virtual time.
 func bubble(t *testing.T, f func(t *testing.T)) { t.Helper(); synctest.Test(t, f) }
 
-// counter counts runs.
+// counter counts executions.
 type counter struct{ n atomic.Int32 }
 
 func (c *counter) runs() int { return int(c.n.Load()) }
 
-// answering is a run that answers text after d.
+// answering returns a Func that sleeps for d and then returns text.
 func (c *counter) answering(text string, d time.Duration) idempotency.Func {
 	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 		c.n.Add(1)
@@ -50,7 +50,7 @@ func (c *counter) answering(text string, d time.Duration) idempotency.Func {
 	}
 }
 
-// failing is a run that fails.
+// failing returns a Func that fails with err.
 func (c *counter) failing(err error) idempotency.Func {
 	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 		c.n.Add(1)
@@ -58,8 +58,8 @@ func (c *counter) failing(err error) idempotency.Func {
 	}
 }
 
-// interrupted leaves the record of asked as a process does that has claimed it and
-// is gone, with its lease over.
+// interrupted simulates a process that claims the key order and crashes. It
+// returns once the lease has expired.
 func interrupted(t *testing.T, s idempotency.Store) {
 	t.Helper()
 	c, err := s.Claim(t.Context(), idempotency.ClaimRequest{
@@ -84,8 +84,8 @@ func state(t *testing.T, s idempotency.Store) idempotency.State {
 	return r.State
 }
 
-// attempt calls Do in a goroutine of its own, as a server does that recovers from
-// panics, and returns what it panicked with.
+// attempt calls Do in a new goroutine and recovers any panic, as an HTTP server
+// does. It returns Do's Info and error, and the panic value.
 func attempt(t *testing.T, g *idempotency.Guard, fn idempotency.Func) (info idempotency.Info, panicked any, err error) {
 	t.Helper()
 	done := make(chan struct{})
@@ -98,7 +98,7 @@ func attempt(t *testing.T, g *idempotency.Guard, fn idempotency.Func) (info idem
 	return info, panicked, err
 }
 
-// saying is a Reconciler that remembers what it was asked and says v.
+// saying returns a Reconciler that records its calls and returns v and err.
 func saying(v idempotency.Verdict, err error, asked *[]idempotency.Record) idempotency.Reconciler {
 	return func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
 		*asked = append(*asked, r)
@@ -108,35 +108,36 @@ func saying(v idempotency.Verdict, err error, asked *[]idempotency.Record) idemp
 
 var errCut = errors.New("connection reset")
 
-// fault is what happens to a call of a store.
+// A fault is a failure injected into a store call.
 type fault uint8
 
 const (
 	fine         fault = iota
-	unsent             // it never reaches the store
-	unheard            // it is carried out, and its answer is lost
-	hanging            // it never reaches the store, and nobody says so
-	hangingAfter       // it is carried out, and nothing comes back
-	late               // it is carried out long after its caller has given up
+	unsent             // the call fails without reaching the store
+	unheard            // the call is applied, then fails with a connection error
+	hanging            // the call hangs without reaching the store
+	hangingAfter       // the call is applied, then hangs
+	late               // the call is applied long after the caller has timed out
 )
 
 func (f fault) String() string {
-	return [...]string{"fine", "unsent", "unheard", "hanging", "hanging after", "late"}[f]
+	return [...]string{"no fault", "request lost", "reply lost", "hang before applying", "hang after applying", "applied late"}[f]
 }
 
-// lateness is longer than any caller waits, and shorter than leases.
+// lateness is the delay of a late call: longer than any store timeout and
+// shorter than a lease.
 const lateness = 4 * time.Second
 
-// way is a store as one process sees it: what is between them fails as fails says,
-// and takes takes in each direction. A dead process reaches it no more.
+// way wraps a store to simulate one process's unreliable connection to it.
+// After die is called, no call reaches the store.
 type way struct {
 	idempotency.Store
-	fails func(call int, step string) fault
-	takes func(step string) time.Duration
+	fails func(call int, step string) fault // selects the fault for each call
+	takes func(step string) time.Duration   // one-way latency
 
-	under sync.WaitGroup // calls that are still on their way
+	under sync.WaitGroup // late calls still in flight
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	calls int
 	dead  bool
 }
@@ -154,7 +155,7 @@ func (w *way) number() (int, bool) {
 	return w.calls, w.dead
 }
 
-// pass makes a call over the way and returns its answer, if that comes back.
+// pass performs call with w's latency and faults.
 func pass[T any](ctx context.Context, w *way, step string, call func(context.Context) (T, error)) (none T, _ error) {
 	n, dead := w.number()
 	f := fine
@@ -200,7 +201,7 @@ func pass[T any](ctx context.Context, w *way, step string, call func(context.Con
 	return answer, err
 }
 
-// passAlone is pass for a call that answers with an error alone.
+// passAlone is like pass for a call that returns only an error.
 func passAlone(ctx context.Context, w *way, step string, call func(context.Context) error) error {
 	_, err := pass(ctx, w, step, func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
 	return err

@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestKeysAsText(t *testing.T) {
+func TestKeyStringRoundTrips(t *testing.T) {
 	for want, k := range map[string]idempotency.Key{
 		"orders:u1001:req-001":    {Operation: "orders", Principal: "u1001", Value: "req-001"},
 		"POST%20/orders:u1:a%3Ab": {Operation: "POST /orders", Principal: "u1", Value: "a:b"},
@@ -26,12 +26,12 @@ func TestKeysAsText(t *testing.T) {
 		"a:b:" + strings.Repeat("x", 256),
 	} {
 		if k, err := idempotency.ParseKey(text); err == nil {
-			t.Errorf("%q is %+v", text, k)
+			t.Errorf("ParseKey(%q) = %+v, want an error", text, k)
 		}
 	}
 }
 
-func TestDigestsHideKeysAndTellThemApart(t *testing.T) {
+func TestDigestsAreOpaqueAndDistinct(t *testing.T) {
 	other := order
 	other.Value = "req-002"
 	if d := order.Digest(); len(d) != 16 || d != order.Digest() || d == other.Digest() || strings.Contains(d, order.Value) {
@@ -43,7 +43,8 @@ func TestDigestsHideKeysAndTellThemApart(t *testing.T) {
 	}
 }
 
-// Two keys have one text only if they are one key, whatever their parts hold.
+// Distinct keys must have distinct strings, whatever bytes their fields
+// contain.
 func FuzzKeysDoNotMeet(f *testing.F) {
 	f.Add("a:b", "c", "d", "a", "b:c", "d")
 	f.Add("a%3Ab", "c", "d", "a:b", "c", "d")
@@ -61,7 +62,7 @@ func FuzzKeysDoNotMeet(f *testing.F) {
 			t.Errorf("%+v: %q", a, a.String())
 		}
 		if back, err := idempotency.ParseKey(a.String()); err != nil || back != a {
-			t.Errorf("%+v came back as %+v, %v", a, back, err)
+			t.Errorf("round trip of %+v = %+v, %v", a, back, err)
 		}
 	})
 }

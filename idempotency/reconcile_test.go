@@ -9,23 +9,23 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// A run was interrupted, before its effect, after it, or nobody knows; its retry
-// comes after the lease.
-func TestWhoTakesOverAsksBeforeRunning(t *testing.T) {
-	silent := errors.New("the table does not answer")
+// A retry arrives after the lease of an interrupted execution has expired. The
+// verdict determines whether the operation is executed.
+func TestTakeoverReconcilesBeforeExecuting(t *testing.T) {
+	silent := errors.New("database unavailable")
 	for name, c := range map[string]struct {
 		verdict idempotency.Verdict
 		err     error
-		answer  string // of the retry; "" if it gets none
+		answer  string // expected response to the retry; "" if it fails
 		runs    int
 		then    idempotency.State
 	}{
-		"it happened":              {idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil, "o1001", 0, idempotency.StateSuccess},
-		"it did not":               {idempotency.DidNotHappen(), nil, "run", 1, idempotency.StateSuccess},
-		"nobody can tell":          {idempotency.CannotTell("two orders match"), nil, "", 0, idempotency.StateUnknown},
-		"the question failed":      {idempotency.Verdict{}, silent, "", 0, idempotency.StateUnknown},
-		"a failure is not its say": {idempotency.DidNotHappen(), silent, "", 0, idempotency.StateUnknown},
-		"nothing was said":         {idempotency.Verdict{}, nil, "", 0, idempotency.StateUnknown},
+		"happened":                {idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil, "o1001", 0, idempotency.StateSuccess},
+		"did not happen":          {idempotency.DidNotHappen(), nil, "run", 1, idempotency.StateSuccess},
+		"cannot tell":             {idempotency.CannotTell("two orders match"), nil, "", 0, idempotency.StateUnknown},
+		"error":                   {idempotency.Verdict{}, silent, "", 0, idempotency.StateUnknown},
+		"error overrides verdict": {idempotency.DidNotHappen(), silent, "", 0, idempotency.StateUnknown},
+		"zero verdict":            {idempotency.Verdict{}, nil, "", 0, idempotency.StateUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -41,13 +41,13 @@ func TestWhoTakesOverAsksBeforeRunning(t *testing.T) {
 				})
 				if len(questions) != 1 || questions[0].Key != order || questions[0].Attempt != 2 || questions[0].Holder == "gone/1" ||
 					questions[0].State != idempotency.StateInProgress || questions[0].StartedAt.IsZero() {
-					t.Errorf("asked: %+v", questions)
+					t.Errorf("unexpected Reconciler calls: %+v", questions)
 				}
 				if run.runs() != c.runs || state(t, s) != c.then || info.Outcome != idempotency.Takeover || !info.Stored || info.Attempt != 2 {
 					t.Errorf("%d runs, %v, %+v", run.runs(), state(t, s), info)
 				}
 				if c.runs == 1 && (!seen.Takeover || seen.Attempt != 2) {
-					t.Errorf("the run saw %+v", seen)
+					t.Errorf("unexpected Execution: %+v", seen)
 				}
 				if c.answer == "" {
 					var unknown *idempotency.UnknownError
@@ -61,15 +61,16 @@ func TestWhoTakesOverAsksBeforeRunning(t *testing.T) {
 				}
 				again, _, err := g.Do(t.Context(), asked, run.answering("again", 0))
 				if err != nil || string(again.Response) != c.answer || len(questions) != 1 {
-					t.Errorf("then: %q, %v, asked %d times", again.Response, err, len(questions))
+					t.Errorf("second retry: got %q, %v after %d Reconciler calls", again.Response, err, len(questions))
 				}
 			})
 		})
 	}
 }
 
-// Nobody is there to ask, so nothing is ever run again, and it does not get lost.
-func TestWithoutAReconcilerWhatWasInterruptedStaysUnknown(t *testing.T) {
+// Without a Reconciler the operation is never executed again, and retries keep
+// its record from expiring.
+func TestRecordStaysUnknownWithoutReconciler(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		interrupted(t, s)
@@ -87,9 +88,9 @@ func TestWithoutAReconcilerWhatWasInterruptedStaysUnknown(t *testing.T) {
 	})
 }
 
-// A retry right after a failure does not have to wait for a pause: there is
-// somebody to ask.
-func TestAFailureIsLookedIntoByTheNextRetry(t *testing.T) {
+// With a Reconciler, the first retry after a failure does not wait for
+// UnknownRetry.
+func TestRetryReconcilesFailureImmediately(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		var questions []idempotency.Record
@@ -103,12 +104,12 @@ func TestAFailureIsLookedIntoByTheNextRetry(t *testing.T) {
 			t.Errorf("%q, %+v, %v, %d runs", r.Response, info, err, c.runs())
 		}
 		if len(questions) != 1 || questions[0].State != idempotency.StateUnknown || questions[0].Reason != "the run failed: the gateway timed out" {
-			t.Errorf("asked: %+v", questions)
+			t.Errorf("unexpected Reconciler calls: %+v", questions)
 		}
 	})
 }
 
-func TestAReconcilerThatPanicsLeavesTheQuestionOpen(t *testing.T) {
+func TestReconcilerPanicLeavesRecordUnknown(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		interrupted(t, s)
@@ -117,7 +118,7 @@ func TestAReconcilerThatPanicsLeavesTheQuestionOpen(t *testing.T) {
 		}})
 		var c counter
 		if _, panicked, _ := attempt(t, g, c.answering("", 0)); panicked != "nil map" {
-			t.Errorf("the panic ended: %v", panicked)
+			t.Errorf("recovered %v, want the Reconciler's panic", panicked)
 		}
 		if state(t, s) != idempotency.StateUnknown || c.runs() != 0 {
 			t.Errorf("%v, %d runs", state(t, s), c.runs())
@@ -125,9 +126,9 @@ func TestAReconcilerThatPanicsLeavesTheQuestionOpen(t *testing.T) {
 	})
 }
 
-// The lease is renewed while the Reconciler is asked; one that takes longer than
-// everything may take does not lead to a run.
-func TestASlowReconcilerKeepsTheLeaseAndNotForEver(t *testing.T) {
+// The lease is renewed during reconciliation. If the Reconciler exceeds
+// ExecTimeout, the operation is not executed.
+func TestSlowReconcilerKeepsLeaseUntilExecTimeout(t *testing.T) {
 	for name, c := range map[string]struct {
 		takes time.Duration
 		runs  int
@@ -149,7 +150,7 @@ func TestASlowReconcilerKeepsTheLeaseAndNotForEver(t *testing.T) {
 				for range 19 {
 					time.Sleep(time.Second)
 					if _, _, err := g.Do(t.Context(), asked, run.answering("", 0)); !errors.Is(err, idempotency.ErrInProgress) {
-						t.Fatalf("meanwhile: %v", err)
+						t.Fatalf("Do during reconciliation = %v, want ErrInProgress", err)
 					}
 				}
 				err := <-done
@@ -161,9 +162,9 @@ func TestASlowReconcilerKeepsTheLeaseAndNotForEver(t *testing.T) {
 	}
 }
 
-// A verdict that comes after the lease may have ended is no leave to run: another
-// may have taken over, and run.
-func TestALateVerdictRunsNothing(t *testing.T) {
+// Once the lease may have expired, DidNotHappen must not start an execution:
+// another owner may have taken over and executed the operation.
+func TestLateVerdictDoesNotExecute(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := &way{Store: memory(), fails: func(_ int, step string) fault {
 			if step == "renew" {
@@ -183,8 +184,8 @@ func TestALateVerdictRunsNothing(t *testing.T) {
 	})
 }
 
-// A taken-over run that did nothing frees the key only because the attempts
-// before it are known to have done nothing either.
+// After a takeover, NoEffect frees the key only because the Reconciler
+// confirmed that earlier attempts also had no effect.
 func TestNoEffectAfterATakeoverFreesTheKey(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
@@ -194,7 +195,7 @@ func TestNoEffectAfterATakeoverFreesTheKey(t *testing.T) {
 		var c counter
 		g.Do(t.Context(), asked, c.failing(idempotency.NoEffect(errors.New("401"))))
 		if state(t, s) != 0 {
-			t.Errorf("it is %v", state(t, s))
+			t.Errorf("state = %v, want no record", state(t, s))
 		}
 	})
 }

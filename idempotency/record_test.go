@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestNamesAreThoseOfTheDocumentation(t *testing.T) {
+func TestEnumStringsMatchDocumentation(t *testing.T) {
 	for want, got := range map[string]fmt.Stringer{
 		"CREATED": idempotency.Created, "IN_PROGRESS": idempotency.InProgress, "REPLAY": idempotency.Replay,
 		"FINGERPRINT_MISMATCH": idempotency.Mismatch, "TAKEOVER": idempotency.Takeover, "UNKNOWN": idempotency.Undecided,

@@ -11,7 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// whenItEnds is a run that returns the moment when its context ends and why.
+// whenItEnds returns a Func that waits for cancellation and records the elapsed
+// time in at and the cause in why.
 func whenItEnds(at *time.Duration, why *error) idempotency.Func {
 	return func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 		begun := time.Now()
@@ -21,12 +22,12 @@ func whenItEnds(at *time.Duration, why *error) idempotency.Func {
 	}
 }
 
-// The first process is as good as stopped: a minute is a second to it.
-func TestARunThatHasBeenReplacedIsToldAndOverwritesNothing(t *testing.T) {
+// The first process's clock runs 60 times too slowly, which simulates a pause.
+func TestStaleExecutionIsCanceledAndCannotOverwrite(t *testing.T) {
 	for name, ends := range map[string]func() (idempotency.Result, error){
-		"it completes": func() (idempotency.Result, error) { return idempotency.Result{Response: []byte("late")}, nil },
-		"it fails":     func() (idempotency.Result, error) { return idempotency.Result{}, errors.New("500") },
-		"it gives up": func() (idempotency.Result, error) {
+		"success": func() (idempotency.Result, error) { return idempotency.Result{Response: []byte("late")}, nil },
+		"error":   func() (idempotency.Result, error) { return idempotency.Result{}, errors.New("500") },
+		"no effect": func() (idempotency.Result, error) {
 			return idempotency.Result{}, idempotency.NoEffect(errors.New("401"))
 		},
 	} {
@@ -52,18 +53,18 @@ func TestARunThatHasBeenReplacedIsToldAndOverwritesNothing(t *testing.T) {
 				var questions []idempotency.Record
 				g := guard(t, s, idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)})
 				var c counter
-				if _, info, err := g.Do(t.Context(), asked, c.answering("of the next", 20*time.Second)); err != nil || !info.Stored || info.Attempt != 2 {
+				if _, info, err := g.Do(t.Context(), asked, c.answering("second owner", 20*time.Second)); err != nil || !info.Stored || info.Attempt != 2 {
 					t.Fatalf("%+v, %v", info, err)
 				}
 				info := <-done
 				if !errors.Is(why, idempotency.ErrLeaseLost) || at != 5*time.Minute {
-					t.Errorf("told after %v: %v", at, why)
+					t.Errorf("canceled after %v: %v", at, why)
 				}
 				if info.Stored || !errors.Is(info.StoreErr, idempotency.ErrLeaseLost) || len(lost) != 1 || lost[0].Attempt != 1 {
 					t.Errorf("%+v, %+v", info, lost)
 				}
 				r, _, err := g.Do(t.Context(), asked, c.answering("", 0))
-				if err != nil || string(r.Response) != "of the next" || c.runs() != 1 {
+				if err != nil || string(r.Response) != "second owner" || c.runs() != 1 {
 					t.Errorf("replayed: %q, %v, %d runs", r.Response, err, c.runs())
 				}
 			})
@@ -71,19 +72,19 @@ func TestARunThatHasBeenReplacedIsToldAndOverwritesNothing(t *testing.T) {
 	}
 }
 
-// While the store is out of reach, a run goes on for as long as its lease lasts
-// for certain: not at the first failure, and not longer.
-func TestARunEndsBeforeItsLeaseMayHave(t *testing.T) {
+// While the store is unreachable, an execution continues for as long as its
+// lease is certain to be valid. One failed renewal does not cancel it.
+func TestExecutionIsCanceledBeforeLeaseExpiry(t *testing.T) {
 	for name, c := range map[string]struct {
-		from, to time.Duration // while the store is out of reach
+		from, to time.Duration // period in which renewals fail
 		f        fault
-		ends     time.Duration // 0: with its time
+		ends     time.Duration // expected cancellation time; zero means ExecTimeout
 	}{
-		"for good":             {0, time.Hour, unsent, 13500 * time.Millisecond},
-		"for good, and silent": {0, time.Hour, hanging, 13500 * time.Millisecond},
-		"after two renewals":   {11 * time.Second, time.Hour, unsent, 23500 * time.Millisecond},
-		"for a while":          {4 * time.Second, 12 * time.Second, unsent, 0},
-		"answers are lost":     {0, time.Hour, unheard, 13500 * time.Millisecond},
+		"permanent outage":   {0, time.Hour, unsent, 13500 * time.Millisecond},
+		"permanent hang":     {0, time.Hour, hanging, 13500 * time.Millisecond},
+		"after two renewals": {11 * time.Second, time.Hour, unsent, 23500 * time.Millisecond},
+		"temporary outage":   {4 * time.Second, 12 * time.Second, unsent, 0},
+		"replies lost":       {0, time.Hour, unheard, 13500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -103,9 +104,9 @@ func TestARunEndsBeforeItsLeaseMayHave(t *testing.T) {
 					want, because = time.Minute, context.DeadlineExceeded
 				}
 				if at != want || !errors.Is(why, because) {
-					t.Errorf("it ended after %v: %v, want %v: %v", at, why, want, because)
+					t.Errorf("canceled after %v: %v, want %v: %v", at, why, want, because)
 				}
-				// Nobody has taken over, so who is late still completes.
+				// There was no takeover, so the late completion succeeds.
 				if err != nil || !info.Stored {
 					t.Errorf("%+v, %v", info, err)
 				}
@@ -114,10 +115,11 @@ func TestARunEndsBeforeItsLeaseMayHave(t *testing.T) {
 	}
 }
 
-// A lease counts from when it was asked for, not from when the answer came.
-func TestALeaseCountsFromTheRequest(t *testing.T) {
+// A lease is measured from when the request was sent, not when the reply
+// arrived.
+func TestLeaseIsMeasuredFromSendTime(t *testing.T) {
 	for slow, ends := range map[string]time.Duration{
-		"claim": 13500*time.Millisecond - 4*time.Second, // sent 4 s before it ran
+		"claim": 13500*time.Millisecond - 4*time.Second, // sent 4s before the execution started
 		"renew": 13500*time.Millisecond + 5*time.Second, // sent at 5 s
 	} {
 		t.Run(slow, func(t *testing.T) {
@@ -144,15 +146,16 @@ func TestALeaseCountsFromTheRequest(t *testing.T) {
 				var why error
 				g.Do(t.Context(), asked, whenItEnds(&at, &why))
 				if at != ends || !errors.Is(why, idempotency.ErrLeaseLost) {
-					t.Errorf("it ended after %v: %v, want %v", at, why, ends)
+					t.Errorf("canceled after %v: %v, want %v", at, why, ends)
 				}
 			})
 		})
 	}
 }
 
-// The machine slept through the lease: the run is told when it wakes up.
-func TestASuspendEndsARun(t *testing.T) {
+// If the machine is suspended past the lease expiry, the execution is canceled
+// after it resumes.
+func TestSuspendCancelsExecution(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := clock.NewSkewed(1)
 		g := guard(t, memory(), idempotency.Config{Clock: c})
@@ -161,14 +164,14 @@ func TestASuspendEndsARun(t *testing.T) {
 		time.AfterFunc(time.Second, func() { c.Suspend(time.Hour) })
 		g.Do(t.Context(), asked, whenItEnds(&at, &why))
 		if !errors.Is(why, idempotency.ErrLeaseLost) || at > 5*time.Second {
-			t.Errorf("told after %v: %v", at, why)
+			t.Errorf("canceled after %v: %v", at, why)
 		}
 	})
 }
 
-// The owner of a record goes by the store's clock: that of a client may be wrong
-// by an hour, and its rate by some percent.
-func TestClientsClocksDecideNothing(t *testing.T) {
+// Ownership depends only on the store's clock, even if client clocks are off by
+// an hour and drift by 5%.
+func TestOwnershipIgnoresClientClocks(t *testing.T) {
 	for _, wrong := range []time.Duration{-time.Hour, time.Hour} {
 		bubble(t, func(t *testing.T) {
 			s := memory()
@@ -201,7 +204,7 @@ func TestClientsClocksDecideNothing(t *testing.T) {
 	}
 }
 
-func TestARunThatTakesTooLongIsEnded(t *testing.T) {
+func TestExecTimeoutCancelsExecution(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{Lease: 3 * time.Second, ExecTimeout: 10 * time.Second})
@@ -219,8 +222,9 @@ func TestARunThatTakesTooLongIsEnded(t *testing.T) {
 	})
 }
 
-// One that does not listen keeps its key for a lease more and no longer.
-func TestARunThatHangsIsNotRenewedForEver(t *testing.T) {
+// An execution that ignores cancellation holds its key for at most one more
+// lease.
+func TestRenewalStopsAfterExecTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{Lease: 3 * time.Second, ExecTimeout: 10 * time.Second})
@@ -229,7 +233,7 @@ func TestARunThatHangsIsNotRenewedForEver(t *testing.T) {
 		hung.Go(func() {
 			_, info, err := g.Do(t.Context(), asked, c.answering("late", time.Minute))
 			if err != nil || info.Stored || !errors.Is(info.StoreErr, idempotency.ErrLeaseLost) {
-				t.Errorf("the one that hung: %+v, %v", info, err)
+				t.Errorf("hung execution: %+v, %v", info, err)
 			}
 		})
 		time.Sleep(14 * time.Second)
@@ -246,7 +250,7 @@ func TestARunThatHangsIsNotRenewedForEver(t *testing.T) {
 	})
 }
 
-func TestALongRunKeepsItsLease(t *testing.T) {
+func TestLongExecutionKeepsLease(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{Lease: time.Second})
@@ -260,7 +264,7 @@ func TestALongRunKeepsItsLease(t *testing.T) {
 		time.Sleep(50 * time.Millisecond)
 		for range 240 {
 			if _, _, err := g.Do(t.Context(), asked, c.answering("o1002", 0)); !errors.Is(err, idempotency.ErrInProgress) {
-				t.Fatalf("while it runs: %v", err)
+				t.Fatalf("Do during the execution = %v, want ErrInProgress", err)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -12,15 +12,15 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// However a run ends that has not said that it did nothing, its key is not free.
+// Only an error marked with NoEffect frees the key.
 func TestAFailureNeverFreesTheKey(t *testing.T) {
 	failure := errors.New("500")
 	for name, fail := range map[string]func() error{
 		"an error":          func() error { return failure },
 		"a context's error": func() error { return context.Canceled },
 		"a panic":           func() error { panic("nil map") },
-		"a panic of nil":    func() error { panic(nil) },
-		"an end":            func() error { runtime.Goexit(); return nil },
+		"a nil panic":       func() error { panic(nil) },
+		"Goexit":            func() error { runtime.Goexit(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -34,12 +34,12 @@ func TestAFailureNeverFreesTheKey(t *testing.T) {
 				info, panicked, err := attempt(t, g, fn)
 				switch {
 				case name == "a panic" && panicked != "nil map":
-					t.Errorf("the panic ended: %v", panicked)
+					t.Errorf("recovered %v, want the Func's panic", panicked)
 				case name == "an error" && (err != failure || !info.Stored || !info.Ran):
 					t.Errorf("%+v, %v", info, err)
 				}
 				if got := state(t, s); got != idempotency.StateUnknown {
-					t.Errorf("it is %v", got)
+					t.Errorf("state = %v, want UNKNOWN", got)
 				}
 				for range 10 {
 					info, _, err := attempt(t, g, fn)
@@ -47,7 +47,7 @@ func TestAFailureNeverFreesTheKey(t *testing.T) {
 					if !errors.As(err, &unknown) || unknown.RetryAfter <= 0 || unknown.RetryAfter > 30*time.Second || info.Ran {
 						t.Errorf("retry: %+v, %v", info, err)
 					}
-					time.Sleep(7 * time.Second) // within the pause, and past it
+					time.Sleep(7 * time.Second) // retry both before and after UnknownRetry elapses
 				}
 				if effects != 1 {
 					t.Errorf("%d effects", effects)
@@ -57,7 +57,7 @@ func TestAFailureNeverFreesTheKey(t *testing.T) {
 	}
 }
 
-func TestWhatHadNoEffectFreesTheKey(t *testing.T) {
+func TestNoEffectFreesKey(t *testing.T) {
 	s := memory()
 	g := guard(t, s, idempotency.Config{})
 	var c counter
@@ -74,8 +74,8 @@ func TestWhatHadNoEffectFreesTheKey(t *testing.T) {
 	}
 }
 
-// A refusal for good is a result.
-func TestARefusalIsReplayed(t *testing.T) {
+// A permanent rejection is stored like any other result.
+func TestRejectionIsReplayed(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{})
 	var c counter
 	for range 3 {
@@ -95,7 +95,7 @@ func TestATombstoneIsNotReplayedAndNotRunAgain(t *testing.T) {
 		result idempotency.Result
 		left   string
 	}{
-		"said so":   {idempotency.Result{Response: []byte("/orders/o1001"), Tombstone: true}, "/orders/o1001"},
+		"explicit":  {idempotency.Result{Response: []byte("/orders/o1001"), Tombstone: true}, "/orders/o1001"},
 		"too large": {idempotency.Result{Response: bytes.Repeat([]byte("x"), 101)}, ""},
 	} {
 		r, runs := asked, 0
@@ -106,11 +106,11 @@ func TestATombstoneIsNotReplayedAndNotRunAgain(t *testing.T) {
 		}
 		first, info, err := g.Do(t.Context(), r, fn)
 		if err != nil || !bytes.Equal(first.Response, c.result.Response) || !info.Stored {
-			t.Errorf("%s: the first gets %d bytes, %+v, %v", name, len(first.Response), info, err)
+			t.Errorf("%s: first call returned %d bytes, %+v, %v", name, len(first.Response), info, err)
 		}
 		again, info, err := g.Do(t.Context(), r, fn)
 		if !errors.Is(err, idempotency.ErrNotReplayable) || string(again.Response) != c.left || !again.Tombstone || info.Replayed || runs != 1 {
-			t.Errorf("%s: the second gets %q, %+v, %v, after %d runs", name, again.Response, info, err, runs)
+			t.Errorf("%s: retry returned %q, %+v, %v, after %d runs", name, again.Response, info, err, runs)
 		}
 	}
 	whole := asked
@@ -125,8 +125,9 @@ func TestATombstoneIsNotReplayedAndNotRunAgain(t *testing.T) {
 	}
 }
 
-// What is shown to people about a failure is short, and text that any store keeps.
-func TestReasonsAreShortText(t *testing.T) {
+// Reason and Holder are truncated and sanitized so that every store accepts
+// them.
+func TestReasonAndHolderAreSanitized(t *testing.T) {
 	s := memory()
 	g := guard(t, s, idempotency.Config{Holder: "host \xff"})
 	var c counter
@@ -136,20 +137,20 @@ func TestReasonsAreShortText(t *testing.T) {
 		t.Errorf("%d bytes: %q, %v", len(r.Reason), r.Reason, err)
 	}
 	if r.Holder != "host ?" {
-		t.Errorf("its holder is %q", r.Holder)
+		t.Errorf("Holder = %q, want the invalid byte replaced", r.Holder)
 	}
 }
 
-// A record that the store has lost while its run went on is there again if nobody knows
-// what came of that.
-func TestAnAmbiguousRunIsNotForgottenWithItsRecord(t *testing.T) {
+// If the store loses the record during an execution whose outcome is unknown,
+// the record is recreated as UNKNOWN.
+func TestUnknownOutcomeRecreatesLostRecord(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := &bare{memory()}
 		g := guard(t, s, idempotency.Config{})
 		var run counter
 		_, info, _ := g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-			s.Store = memory() // it has failed over to one that knows nothing
-			return run.failing(errors.New("the commit was not answered"))(ctx, ex)
+			s.Store = memory() // simulate a failover to an empty replica
+			return run.failing(errors.New("commit timed out"))(ctx, ex)
 		})
 		if _, _, err := g.Do(t.Context(), asked, run.answering("o1001", 0)); !errors.Is(err, idempotency.ErrUnknown) || run.runs() != 1 || !info.Stored {
 			t.Errorf("%+v, then %v after %d runs", info, err, run.runs())

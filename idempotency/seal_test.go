@@ -47,7 +47,7 @@ func TestSealedResponsesAreReplayedAndHidden(t *testing.T) {
 	}
 }
 
-func TestKeysOfASealAreChangedOneAfterAnother(t *testing.T) {
+func TestSealSupportsKeyRotation(t *testing.T) {
 	s := memory()
 	var c counter
 	do := func(seal *idempotency.Seal) (string, error) {
@@ -59,10 +59,10 @@ func TestKeysOfASealAreChangedOneAfterAnother(t *testing.T) {
 		seal *idempotency.Seal
 		want error
 	}{
-		"the new first, the old kept": {seal(t, sealKey("new"), sealKey("old")), nil},
-		"the old given up too early":  {seal(t, sealKey("new")), idempotency.ErrNotReplayable},
-		"another under its name":      {seal(t, idempotency.SealKey{ID: "old", Key: make([]byte, 16)}), idempotency.ErrNotReplayable},
-		"no seal":                     {nil, idempotency.ErrNotReplayable},
+		"old key retained":           {seal(t, sealKey("new"), sealKey("old")), nil},
+		"old key removed too early":  {seal(t, sealKey("new")), idempotency.ErrNotReplayable},
+		"different key with same ID": {seal(t, idempotency.SealKey{ID: "old", Key: make([]byte, 16)}), idempotency.ErrNotReplayable},
+		"no seal":                    {nil, idempotency.ErrNotReplayable},
 	} {
 		got, err := do(c.seal)
 		if !errors.Is(err, c.want) || (err == nil) != (got == "o1001") {
@@ -70,12 +70,12 @@ func TestKeysOfASealAreChangedOneAfterAnother(t *testing.T) {
 		}
 	}
 	if c.runs() != 1 {
-		t.Errorf("%d runs: what cannot be read has been done all the same", c.runs())
+		t.Errorf("got %d executions, want 1 even if the response cannot be decrypted", c.runs())
 	}
 }
 
-// Who can write to the store can neither move a response to another key nor put
-// in one of their own.
+// An attacker with write access to the store can neither move a response to
+// another key nor forge one.
 func TestASealBindsAResponseToItsKey(t *testing.T) {
 	s := memory()
 	g := guard(t, s, idempotency.Config{Seal: seal(t, sealKey("k"))})
@@ -90,8 +90,8 @@ func TestASealBindsAResponseToItsKey(t *testing.T) {
 	changed := bytes.Clone(genuine.Response)
 	changed[len(changed)-1] ^= 1
 	for name, response := range map[string][]byte{
-		"moved": genuine.Response, "changed": changed, "not sealed": []byte("rforged"), "nothing": nil,
-		"cut": genuine.Response[:5], "only a form": []byte("s"), "a long name": {'s', 255, 'k'}, "no form": []byte("?"),
+		"moved": genuine.Response, "changed": changed, "unencrypted": []byte("rforged"), "empty": nil,
+		"truncated": genuine.Response[:5], "format byte only": []byte("s"), "truncated ID": {'s', 255, 'k'}, "unknown format": []byte("?"),
 	} {
 		victim := asked
 		victim.Key.Value = name
@@ -111,12 +111,12 @@ func TestASealBindsAResponseToItsKey(t *testing.T) {
 	}
 }
 
-func TestBadSealKeysAreRefused(t *testing.T) {
+func TestNewSealRejectsInvalidKeys(t *testing.T) {
 	for name, keys := range map[string][]idempotency.SealKey{
-		"no name":        {{Key: make([]byte, 32)}},
-		"a long name":    {{ID: strings.Repeat("x", 256), Key: make([]byte, 32)}},
-		"a short key":    {{ID: "a", Key: make([]byte, 15)}},
-		"one name twice": {sealKey("a"), sealKey("a")},
+		"empty ID":     {{Key: make([]byte, 32)}},
+		"long ID":      {{ID: strings.Repeat("x", 256), Key: make([]byte, 32)}},
+		"short key":    {{ID: "a", Key: make([]byte, 15)}},
+		"duplicate ID": {sealKey("a"), sealKey("a")},
 	} {
 		if _, err := idempotency.NewSeal(keys[0], keys[1:]...); !errors.Is(err, idempotency.ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
@@ -124,8 +124,8 @@ func TestBadSealKeysAreRefused(t *testing.T) {
 	}
 }
 
-// An Execution completes elsewhere in the form that Do uses.
-func TestACompletionIsStoredAsDoWould(t *testing.T) {
+// Execution.Completion encodes a result in the same way as Do.
+func TestCompletionUsesSameEncodingAsDo(t *testing.T) {
 	s := memory()
 	g := guard(t, s, idempotency.Config{Seal: seal(t, sealKey("k")), MaxResponse: 10})
 	_, info, err := g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {

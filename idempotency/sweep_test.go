@@ -10,15 +10,15 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestASweepSettlesWhatNoRetryHasComeFor(t *testing.T) {
+func TestSweepReconcilesDueRecords(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		verdicts := map[string]idempotency.Verdict{
-			"happened":      idempotency.Happened(idempotency.Result{Response: []byte("o1001")}),
-			"tombstone":     idempotency.Happened(idempotency.Result{Tombstone: true}),
-			"did not":       idempotency.DidNotHappen(),
-			"cannot tell":   idempotency.CannotTell("two match"),
-			"cannot either": {},
+			"happened":     idempotency.Happened(idempotency.Result{Response: []byte("o1001")}),
+			"tombstone":    idempotency.Happened(idempotency.Result{Tombstone: true}),
+			"did not":      idempotency.DidNotHappen(),
+			"cannot tell":  idempotency.CannotTell("two match"),
+			"zero verdict": {},
 		}
 		config := idempotency.Config{Reconciler: func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
 			return verdicts[r.Key.Value], nil
@@ -38,11 +38,11 @@ func TestASweepSettlesWhatNoRetryHasComeFor(t *testing.T) {
 		claim("running", time.Hour)
 		g := guard(t, s, config)
 		if report, err := g.Sweep(t.Context(), 100); err != nil || report != (idempotency.SweepReport{}) {
-			t.Errorf("while all run: %+v, %v", report, err)
+			t.Errorf("before lease expiry: %+v, %v", report, err)
 		}
 		time.Sleep(2 * time.Minute)
 		if report, err := g.Sweep(t.Context(), 2); err != nil || report.Repaired+report.Freed+report.Unknown != 2 {
-			t.Errorf("two of them: %+v, %v", report, err)
+			t.Errorf("limit 2: %+v, %v", report, err)
 		}
 		g.Sweep(t.Context(), 100)
 		after := func(name string) idempotency.State {
@@ -51,7 +51,7 @@ func TestASweepSettlesWhatNoRetryHasComeFor(t *testing.T) {
 		}
 		for name, want := range map[string]idempotency.State{
 			"happened": idempotency.StateSuccess, "tombstone": idempotency.StateSuccess, "did not": 0,
-			"cannot tell": idempotency.StateUnknown, "cannot either": idempotency.StateUnknown, "running": idempotency.StateInProgress,
+			"cannot tell": idempotency.StateUnknown, "zero verdict": idempotency.StateUnknown, "running": idempotency.StateInProgress,
 		} {
 			if got := after(name); got != want {
 				t.Errorf("%s is %v, want %v", name, got, want)
@@ -67,8 +67,8 @@ func TestASweepSettlesWhatNoRetryHasComeFor(t *testing.T) {
 	})
 }
 
-// What nobody can tell about keeps nothing else from its turn.
-func TestEveryRecordHasItsTurn(t *testing.T) {
+// Records that stay UNKNOWN must not starve the others.
+func TestSweepDoesNotStarveRecords(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		asked := map[string]int{}
@@ -92,12 +92,12 @@ func TestEveryRecordHasItsTurn(t *testing.T) {
 			}
 		}
 		if len(asked) != 6 {
-			t.Errorf("asked about %v, want each of six once", asked)
+			t.Errorf("reconciled %v, want each of the 6 records once", asked)
 		}
 	})
 }
 
-func TestASweepEndsWhenTheStoreDoes(t *testing.T) {
+func TestSweepStopsOnError(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := memory()
 		interrupted(t, m)
@@ -113,10 +113,10 @@ func TestASweepEndsWhenTheStoreDoes(t *testing.T) {
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := g.Sweep(ended, 100); !errors.Is(err, context.Canceled) {
-			t.Errorf("its context has ended: %v", err)
+			t.Errorf("canceled context: %v", err)
 		}
 		if len(questions) > 0 {
-			t.Errorf("asked: %+v", questions)
+			t.Errorf("unexpected Reconciler calls: %+v", questions)
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// diary is a Trace that writes down what it is told.
+// diary records trace events as lines of text.
 type diary struct {
 	mu    sync.Mutex // guards lines
 	lines []string
@@ -45,8 +45,8 @@ func (d *diary) trace() *idempotency.Trace {
 	}
 }
 
-// A diary shows what happened, and no key.
-func TestATraceIsToldWhatHappens(t *testing.T) {
+// Events are reported in order and do not reveal the key.
+func TestTraceReportsEventsInOrder(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var d diary
 		s := &way{Store: memory(), fails: func(call int, _ string) fault {
@@ -86,12 +86,12 @@ func TestATraceIsToldWhatHappens(t *testing.T) {
 			t.Errorf("%s\n\nwant\n\n%s", strings.Join(d.lines, "\n"), strings.Join(want, "\n"))
 		}
 		if all := strings.Join(d.lines, "\n"); strings.Contains(all, "req-00") || strings.Contains(all, "u1001") {
-			t.Errorf("a key is in it:\n%s", all)
+			t.Errorf("trace reveals the key:\n%s", all)
 		}
 	})
 }
 
-func TestATraceIsToldOfTrouble(t *testing.T) {
+func TestTraceReportsFailures(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var d diary
 		var down atomic.Bool
@@ -105,7 +105,7 @@ func TestATraceIsToldOfTrouble(t *testing.T) {
 		attempt(t, g, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 			down.Store(true)
 			<-ctx.Done()
-			panic("what panics is not shown")
+			panic("this value must not appear in the trace")
 		})
 		r := asked
 		r.Key.Value, r.RunDegraded = "req-002", true
@@ -124,8 +124,8 @@ func TestATraceIsToldOfTrouble(t *testing.T) {
 	})
 }
 
-// A hook that panics before anything has run leaves nobody's claim behind.
-func TestAClaimWhoseHookPanicsIsGivenUp(t *testing.T) {
+// If a hook panics before the execution starts, the claim is abandoned.
+func TestHookPanicAbandonsClaim(t *testing.T) {
 	fails := func() { panic("hook") }
 	for name, trace := range map[string]*idempotency.Trace{
 		"Claimed": {Claimed: func(idempotency.ClaimEvent) { fails() }},
@@ -144,15 +144,16 @@ func TestAClaimWhoseHookPanicsIsGivenUp(t *testing.T) {
 		}()
 		var c counter
 		if _, info, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, c.answering("", 0)); err != nil || info.Outcome != idempotency.Created {
-			t.Errorf("%s: the next finds %v, %v", name, info.Outcome, err)
+			t.Errorf("%s: next Do = %v, %v, want CREATED", name, info.Outcome, err)
 		}
 	}
 }
 
 type request struct{}
 
-// Every event tells which request it belongs to, also when that has gone.
-func TestAnEventHasTheContextOfItsCall(t *testing.T) {
+// Every event carries its request's context values, even after the request is
+// canceled.
+func TestEventsCarryCallContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var d diary
 		note := func(what string, ctx context.Context) { d.write("%s %v", what, ctx.Value(request{})) }
@@ -204,9 +205,8 @@ func TestAnEventHasTheContextOfItsCall(t *testing.T) {
 	})
 }
 
-// What a program has in its contexts does not get into the log of one that prints
-// its events.
-func TestAPrintedEventShowsNoContext(t *testing.T) {
+// Logging an event must not reveal context values.
+func TestPrintedEventOmitsContext(t *testing.T) {
 	ctx := context.WithValue(t.Context(), request{}, "bearer")
 	for _, e := range []any{
 		idempotency.ClaimEvent{Operation: "orders", Context: ctx},

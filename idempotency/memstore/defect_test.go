@@ -14,12 +14,13 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/storetest"
 )
 
-// broken is a store with something wrong in it; what is nil is right.
+// broken is a store with hooks that inject defects. A nil hook leaves the
+// behavior correct.
 type broken struct {
 	*Store
 	claim    func(*broken, context.Context, *idempotency.ClaimRequest) context.Context
 	claimed  func(*idempotency.Claim)
-	renew    func() bool // whether to do it
+	renew    func() bool // reports whether to apply the renewal
 	complete func(*broken, context.Context, *idempotency.CompleteRequest) error
 	unknown  func(*idempotency.UnknownRequest)
 	abandon  func(*idempotency.AbandonRequest)
@@ -74,94 +75,94 @@ func (b *broken) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	return b.Store.Resolve(ctx, r)
 }
 
-// defects are what has gone wrong for others, and the tests that find it.
+// defects lists common store bugs and the subtests that must detect each.
 var defects = map[string]struct {
 	store broken
 	found []string
 }{
 	"nothing": {},
-	"another request takes over what has lapsed": {
+	"different fingerprint takes over an expired lease": {
 		broken{claim: func(b *broken, ctx context.Context, r *idempotency.ClaimRequest) context.Context {
 			if there, err := b.Get(ctx, r.Key); err == nil {
 				r.Alternates = append(r.Alternates, there.Fingerprint)
 			}
 			return ctx
 		}},
-		[]string{"FingerprintComesFirst", "MismatchLeavesALapsedRecord", "FourAnswers"},
+		[]string{"MismatchInEveryState", "MismatchAfterLeaseExpiry", "ClaimOutcomes"},
 	},
-	"an owner is not known again": {
+	"repeated claim does not recognize its owner": {
 		broken{claim: func(_ *broken, ctx context.Context, r *idempotency.ClaimRequest) context.Context {
 			r.Owner = idempotency.NewToken()
 			return ctx
 		}},
-		[]string{"CallsMayBeSentTwice"},
+		[]string{"RepeatedCalls"},
 	},
-	"no lease is a lease that has ended": {
+	"zero lease is treated as expired": {
 		broken{claim: func(_ *broken, ctx context.Context, r *idempotency.ClaimRequest) context.Context {
 			r.Lease = max(r.Lease, time.Millisecond)
 			return ctx
 		}},
-		[]string{"ClaimsThatLackSomethingAreRefused"},
+		[]string{"InvalidClaims"},
 	},
 	"contexts are ignored": {
 		broken{claim: func(_ *broken, ctx context.Context, _ *idempotency.ClaimRequest) context.Context {
 			return context.WithoutCancel(ctx)
 		}},
-		[]string{"ACallWhoseContextHasEndedChangesNothing"},
+		[]string{"CanceledContext"},
 	},
-	"a take-over looks like a first claim": {
+	"a takeover looks like a first claim": {
 		broken{claimed: func(c *idempotency.Claim) {
 			if c.Outcome == idempotency.Takeover {
 				c.Outcome = idempotency.Created
 			}
 		}},
-		[]string{"OneOfManyClaimsTakesOver", "CallsMayBeSentTwice"},
+		[]string{"ConcurrentTakeover", "RepeatedCalls"},
 	},
 	"renewals do nothing": {
 		broken{renew: func() bool { return false }},
-		[]string{"ARenewedLeaseLasts", "RetentionCountsFromCompletion"},
+		[]string{"Renew", "RetentionFromCompletion"},
 	},
-	"what was lost is not put back": {
+	"lost record is not restored": {
 		broken{complete: func(b *broken, ctx context.Context, r *idempotency.CompleteRequest) error {
 			if _, err := b.Get(ctx, r.Key); errors.Is(err, idempotency.ErrNotFound) {
 				return idempotency.ErrLeaseLost
 			}
 			return nil
 		}},
-		[]string{"WhatWasLostIsPutBack"},
+		[]string{"CompleteRestoresLostRecord"},
 	},
-	"responses are text": {
+	"binary responses are corrupted": {
 		broken{complete: func(_ *broken, _ context.Context, r *idempotency.CompleteRequest) error {
 			r.Response = bytes.ToValidUTF8(r.Response, []byte("?"))
 			return nil
 		}},
-		[]string{"ResponsesAreBytes"},
+		[]string{"BinaryResponses"},
 	},
 	"retention does not count from completion": {
 		broken{complete: func(_ *broken, _ context.Context, r *idempotency.CompleteRequest) error {
 			r.Retention = time.Second
 			return nil
 		}},
-		[]string{"RetentionCountsFromCompletion"},
+		[]string{"RetentionFromCompletion"},
 	},
-	"unknown has no pause": {
+	"MarkUnknown ignores Pause": {
 		broken{unknown: func(r *idempotency.UnknownRequest) { r.Pause = 0 }},
-		[]string{"UnknownPausesAndIsTakenOverOnce"},
+		[]string{"MarkUnknown"},
 	},
-	"abandoning a take-over frees it": {
+	"abandoning a takeover frees it": {
 		broken{abandon: func(r *idempotency.AbandonRequest) { r.Reconciled = true }},
-		[]string{"AbandoningATakeoverLeavesTheQuestion", "AnyOrderOfCallsIsAsTheModelSays"},
+		[]string{"AbandonAfterTakeover", "RandomCallsMatchModel"},
 	},
-	"whatever is resolved is freed": {
+	"Resolve always frees the key": {
 		broken{resolve: func(r *idempotency.Resolution) { r.Happened = false }},
-		[]string{"Resolved", "AnyOrderOfCallsIsAsTheModelSays"},
+		[]string{"Resolve", "RandomCallsMatchModel"},
 	},
 }
 
 const named = "STORETEST_DEFECT"
 
-// TestStoreWithADefect is what TestDefectsAreFound runs, in processes of their
-// own; by itself it tests a store without one.
+// TestStoreWithADefect is run in a subprocess by TestDefectsAreFound. When run
+// directly, it tests a correct store.
 func TestStoreWithADefect(t *testing.T) {
 	name := os.Getenv(named)
 	if name == "" {
@@ -172,8 +173,8 @@ func TestStoreWithADefect(t *testing.T) {
 	storetest.Run(t, subject(&defect, defect.Store))
 }
 
-// The suite is of use only if it notices what is wrong with a store. It is tried
-// here, where the time of one record can be moved.
+// The storetest suite must detect each defect. This test is in package memstore
+// because it needs to adjust the times of individual records.
 func TestDefectsAreFound(t *testing.T) {
 	program, err := os.Executable()
 	if err != nil {
@@ -188,7 +189,7 @@ func TestDefectsAreFound(t *testing.T) {
 		}
 		for _, test := range defect.found {
 			if !strings.Contains(string(out), "--- FAIL: TestStoreWithADefect/"+test+" ") {
-				t.Errorf("%s: %s has not found it:\n%s", name, test, out)
+				t.Errorf("%s: %s did not detect the defect:\n%s", name, test, out)
 			}
 		}
 	}

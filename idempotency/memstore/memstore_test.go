@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/storetest"
 )
 
-// subject is tested, and keeps its records in s.
+// subject returns a Subject for tested, which must keep its records in s.
 func subject(tested idempotency.Store, s *Store) storetest.Subject {
 	return storetest.Subject{
 		Store: tested,
@@ -49,7 +49,7 @@ func request(value string, lease, retention time.Duration) idempotency.ClaimRequ
 	}
 }
 
-func TestExpiredRecordsAreForgottenByWhoComesLater(t *testing.T) {
+func TestClaimEvictsExpiredRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(clock.NewSkewed(1))
 		const many = 20_000
@@ -69,12 +69,12 @@ func TestExpiredRecordsAreForgottenByWhoComesLater(t *testing.T) {
 			claim(2, i)
 		}
 		if n := len(s.records); n > many*11/10 {
-			t.Errorf("%d records, want hardly more than the %d that have not expired", n, many)
+			t.Errorf("got %d records, want at most 10%% more than the %d unexpired ones", n, many)
 		}
 	})
 }
 
-func TestStepsOfTheWallClockEndNoLease(t *testing.T) {
+func TestWallClockStepsDoNotExpireLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clock.NewSkewed(1)
 		s := New(c)

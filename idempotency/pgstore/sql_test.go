@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// Comments are sent too, and a database whose encoding lacks a character refuses the whole.
-func TestStatementsFitEveryEncoding(t *testing.T) {
+// SQL comments are sent to the server, which rejects a statement containing any
+// character that the database encoding cannot represent.
+func TestStatementsAreASCII(t *testing.T) {
 	names, err := filepath.Glob("*.sql")
 	if err != nil || len(names) == 0 {
 		t.Fatalf("%d files, %v", len(names), err)

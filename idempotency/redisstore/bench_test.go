@@ -11,16 +11,16 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 )
 
-// unique is a request under a key that no other has.
+// unique returns a request with an unused key.
 func unique(n *atomic.Int64) idempotency.Request {
 	r := asked
 	r.Key.Value = fmt.Sprint(n.Add(1))
 	return r
 }
 
-const sides = 16 // goroutines for each processor, as a service has many requests
+const sides = 16 // goroutines per CPU, to simulate a busy service
 
-// What the guard costs: claim, run nothing, complete.
+// BenchmarkDoOnRedis measures claiming and completing an empty operation.
 func BenchmarkDoOnRedis(b *testing.B) {
 	g := guard(b, redisstore.New(dial(b, serve(b).Addr()), redisstore.Config{}), idempotency.Config{})
 	var n atomic.Int64
@@ -34,7 +34,7 @@ func BenchmarkDoOnRedis(b *testing.B) {
 	})
 }
 
-// What a duplicate costs.
+// BenchmarkReplayOnRedis measures a duplicate request.
 func BenchmarkReplayOnRedis(b *testing.B) {
 	g := guard(b, redisstore.New(dial(b, serve(b).Addr()), redisstore.Config{}), idempotency.Config{})
 	b.SetParallelism(sides)
@@ -47,7 +47,7 @@ func BenchmarkReplayOnRedis(b *testing.B) {
 	})
 }
 
-// The least that could be done instead: SET NX and, in the end, SET.
+// BenchmarkBareSetNXAndSet measures a minimal baseline: SET NX followed by SET.
 func BenchmarkBareSetNXAndSet(b *testing.B) {
 	client := dial(b, serve(b).Addr())
 	var n atomic.Int64

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-func TestAServerIsJudgedByWhatItSays(t *testing.T) {
+func TestCheckServerInfoReportsUnsafeSettings(t *testing.T) {
 	fit := map[string]string{
 		"redis_version": "7.0.15", "role": "master", "maxmemory": "1048576", "maxmemory_policy": "noeviction", "aof_enabled": "1",
 	}
@@ -22,7 +22,7 @@ func TestAServerIsJudgedByWhatItSays(t *testing.T) {
 		{"redis_version", "5.0.0", ""},
 		{"redis_version", "10.0.0", ""},
 		{"redis_version", "", "version"},
-		{"maxmemory_policy", "volatile-lru", "maxmemory-policy"}, // these keys have an expiry
+		{"maxmemory_policy", "volatile-lru", "maxmemory-policy"}, // records have a TTL, so this policy evicts them
 		{"maxmemory_policy", "allkeys-lru", "maxmemory-policy"},
 		{"maxmemory", "0", ""},
 		{"aof_enabled", "0", "appendonly"},
@@ -41,7 +41,7 @@ func TestAServerIsJudgedByWhatItSays(t *testing.T) {
 	}
 }
 
-func TestCheckAsksAServer(t *testing.T) {
+func TestCheckQueriesServer(t *testing.T) {
 	redisproc.Require(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

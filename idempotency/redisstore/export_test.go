@@ -1,4 +1,4 @@
 package redisstore
 
-// ClaimSource is the script that claims.
+// ClaimSource is the source of claim.lua.
 var ClaimSource = claimSource

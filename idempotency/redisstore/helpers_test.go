@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// hang is when a test that still waits is given up.
+// hang is the timeout after which a test is considered stuck.
 const hang = time.Minute
 
 const (
@@ -76,8 +76,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// elapse moves a record's times back, which is all of the server's clock that
-// there is to it.
+// elapse returns a function that simulates the passage of time by reducing a
+// record's timestamps and TTL.
 func elapse(client redis.UniversalClient) func(context.Context, idempotency.Key, time.Duration) error {
 	back := redis.NewScript(`
 		local left = redis.call('PTTL', KEYS[1]) - ARGV[1]
@@ -101,14 +101,15 @@ func forget(client redis.UniversalClient) func(context.Context, idempotency.Key)
 	}
 }
 
-// member is a server that is a whole cluster by itself.
+// member starts a single-node cluster and returns a client for it.
 func member(t *testing.T) *redis.ClusterClient {
 	t.Helper()
 	client, _ := cluster(t, 1)
 	return client
 }
 
-// cluster is one of so many masters, of which the first has all slots.
+// cluster starts a cluster with the given number of masters and assigns all
+// slots to the first. It returns a cluster client and a client for each master.
 func cluster(t *testing.T, masters int) (*redis.ClusterClient, []*redis.Client) {
 	t.Helper()
 	redisproc.Require(t)
@@ -150,7 +151,7 @@ func serveInCluster(ctx context.Context, t *testing.T) *redisproc.Server {
 	return server
 }
 
-// info is one line of a section of the server's INFO.
+// info returns the named field from a section of the server's INFO reply.
 func info(t *testing.T, client *redis.Client, section, name string) string {
 	t.Helper()
 	text, err := client.Info(t.Context(), section).Result()
@@ -163,7 +164,7 @@ func info(t *testing.T, client *redis.Client, section, name string) string {
 	return ""
 }
 
-// answers is a run that counts itself and answers text.
+// answers returns a Func that increments runs, if not nil, and returns text.
 func answers(runs *atomic.Int32, text string) idempotency.Func {
 	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 		if runs != nil {

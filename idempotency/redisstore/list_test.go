@@ -16,8 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 )
 
-// More records than the server looks at in one step, among other keys.
-func TestAListSeesEveryRecord(t *testing.T) {
+// The records span several SCAN pages and are mixed with unrelated keys.
+func TestListYieldsEveryRecord(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	s := redisstore.New(client, redisstore.Config{KeyPrefix: "a*[b]?"})
 	want := map[string]bool{}
@@ -28,8 +28,8 @@ func TestAListSeesEveryRecord(t *testing.T) {
 		_, err := s.Claim(t.Context(), r)
 		must(t, err)
 		want[r.Key.Value] = true
-		pipe.Set(t.Context(), "ab:orders:u1001:"+r.Key.Value, "another's", 0)
-		pipe.Set(t.Context(), fmt.Sprint("a*[b]?:no key ", i), "another's", 0)
+		pipe.Set(t.Context(), "ab:orders:u1001:"+r.Key.Value, "unrelated", 0)
+		pipe.Set(t.Context(), fmt.Sprint("a*[b]?:no key ", i), "unrelated", 0)
 	}
 	_, err := pipe.Exec(t.Context())
 	must(t, err)
@@ -46,13 +46,14 @@ func TestAListSeesEveryRecord(t *testing.T) {
 	cancel()
 	for _, err := range s.List(ended, idempotency.Filter{}) {
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("a list whose context has ended: %v", err)
+			t.Errorf("List with a canceled context: got %v, want context.Canceled", err)
 		}
 	}
 }
 
-// Of the records that a sweep is not for, nearly all, it reads no more than their state.
-func TestWhatIsDoneIsNotReadForASweep(t *testing.T) {
+// Most records are completed. When listing unfinished records, List reads only
+// the state field of the completed ones.
+func TestListSkipsCompletedRecords(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	s := redisstore.New(client, redisstore.Config{})
 	g := guard(t, s, idempotency.Config{})
@@ -71,12 +72,12 @@ func TestWhatIsDoneIsNotReadForASweep(t *testing.T) {
 		found++
 	}
 	if calls, _, _ := strings.Cut(info(t, client, "commandstats", "cmdstat_evalsha"), ","); found != 1 || calls != "calls=1" {
-		t.Errorf("found %d with %s", found, calls)
+		t.Errorf("got %d records with EVALSHA %s, want 1 with calls=1", found, calls)
 	}
 }
 
-// Slots may move to another server while the records are listed: some have moved, some
-// are half-way. No record is missed, and the list does not end.
+// Slots migrate during iteration, some fully and some partially. List must
+// neither miss a record nor fail.
 func TestListWhileSlotsMove(t *testing.T) {
 	client, nodes := cluster(t, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), hang)
@@ -103,15 +104,16 @@ func TestListWhileSlotsMove(t *testing.T) {
 		seen[r.Key.Value] = true
 	}
 	if len(seen) != records {
-		t.Errorf("%d records were seen of %d", len(seen), records)
+		t.Errorf("got %d records, want %d", len(seen), records)
 	}
-	alone := redisstore.New(nodes[1], redisstore.Config{}) // which knows only this server
+	alone := redisstore.New(nodes[1], redisstore.Config{}) // this client does not follow redirects
 	for _, err := range alone.List(ctx, idempotency.Filter{}) {
 		must(t, err)
 	}
 }
 
-// move takes a key to another server, and its slot with it, or only half-way.
+// move migrates key to another server. If whole is true, it also reassigns the
+// slot; otherwise the slot is left migrating.
 func move(ctx context.Context, t *testing.T, from, to *redis.Client, key string, whole bool) {
 	t.Helper()
 	id := func(c *redis.Client) string {

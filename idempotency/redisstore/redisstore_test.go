@@ -32,9 +32,9 @@ func TestStoreOnAClusterMember(t *testing.T) {
 	})
 }
 
-// The script that claims answers with these codes and words, whatever the store
-// makes of them.
-func TestScriptAnswers(t *testing.T) {
+// The codes and names returned by claim.lua are checked directly, independent
+// of how Store parses them.
+func TestClaimScriptReplies(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	s := redisstore.New(client, redisstore.Config{})
 	source := redisstore.ClaimSource
@@ -66,11 +66,11 @@ func TestScriptAnswers(t *testing.T) {
 	}
 	left, err := client.PTTL(t.Context(), "idem:orders:u1001:req-001").Result()
 	if err != nil || left > 24*time.Hour || left < 23*time.Hour {
-		t.Errorf("it lives for %v, %v: want a day", left, err)
+		t.Errorf("PTTL = %v, %v, want about 24h", left, err)
 	}
 }
 
-// Every claim runs the same script, and what differs is in its arguments.
+// Requests differ only in script arguments, so the script cache does not grow.
 func TestScriptsAreFixed(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{})
@@ -86,7 +86,7 @@ func TestScriptsAreFixed(t *testing.T) {
 	}
 }
 
-func TestForgottenScriptsAreNoError(t *testing.T) {
+func TestStoreReloadsFlushedScripts(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	s := redisstore.New(client, redisstore.Config{})
 	flush := func() { must(t, client.ScriptFlush(t.Context()).Err()) }
@@ -104,8 +104,8 @@ func TestForgottenScriptsAreNoError(t *testing.T) {
 	must(t, err)
 }
 
-// Time of this test's own, not moved: a lease of the server's ends by itself.
-func TestALeaseEndsByItself(t *testing.T) {
+// This test waits in real time instead of adjusting the record's timestamps.
+func TestLeaseExpiresOnServerClock(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	s := redisstore.New(client, redisstore.Config{})
 	ctx, cancel := context.WithTimeout(t.Context(), hang)
@@ -154,25 +154,25 @@ func TestADuplicateCostsOneCommand(t *testing.T) {
 	}
 }
 
-// What is under the name of a record and is none is not overwritten.
-func TestAnothersKeyIsLeftAlone(t *testing.T) {
+// A Redis key that holds anything other than a valid record is not overwritten.
+func TestStoreKeepsForeignKey(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	s := redisstore.New(client, redisstore.Config{KeyPrefix: "app"})
 	for name, put := range map[string]func(key string) error{
-		"a string":      func(key string) error { return client.Set(t.Context(), key, "x", 0).Err() },
-		"a list":        func(key string) error { return client.RPush(t.Context(), key, "x").Err() },
-		"another hash":  func(key string) error { return client.HSet(t.Context(), key, "x", "y").Err() },
-		"half a record": func(key string) error { return client.HSet(t.Context(), key, "fp", "v1:x", "st", "P").Err() },
-		"without a life": func(key string) error {
+		"a string":          func(key string) error { return client.Set(t.Context(), key, "x", 0).Err() },
+		"a list":            func(key string) error { return client.RPush(t.Context(), key, "x").Err() },
+		"unrelated hash":    func(key string) error { return client.HSet(t.Context(), key, "x", "y").Err() },
+		"incomplete record": func(key string) error { return client.HSet(t.Context(), key, "fp", "v1:x", "st", "P").Err() },
+		"missing lease expiry": func(key string) error {
 			return client.HSet(t.Context(), key, "fp", "v1:x", "st", "P", "att", 1, "sa", 1).Err()
 		},
-		"in another state": func(key string) error {
+		"invalid state": func(key string) error {
 			return client.HSet(t.Context(), key, "fp", "v1:x", "st", "X", "att", 1, "sa", 1, "lu", 1).Err()
 		},
-		"counted in words": func(key string) error {
+		"non-numeric attempt": func(key string) error {
 			return client.HSet(t.Context(), key, "fp", "v1:x", "st", "P", "att", "one", "sa", 1, "lu", 1).Err()
 		},
-		"begun in words": func(key string) error {
+		"non-numeric start time": func(key string) error {
 			return client.HSet(t.Context(), key, "fp", "v1:x", "st", "P", "att", 1, "sa", "now", "lu", 1).Err()
 		},
 	} {
@@ -184,18 +184,18 @@ func TestAnothersKeyIsLeftAlone(t *testing.T) {
 			before, err := client.Dump(t.Context(), key).Result()
 			must(t, err)
 			if c, err := s.Claim(t.Context(), r); err == nil {
-				t.Errorf("it was claimed: %v", c.Outcome)
+				t.Errorf("Claim = %v, want an error", c.Outcome)
 			}
 			if _, err := s.Complete(t.Context(), idempotency.CompleteRequest{Key: r.Key, Owner: "a", Retention: retention}); err == nil {
-				t.Error("it was completed")
+				t.Error("Complete succeeded, want an error")
 			}
 			after, err := client.Dump(t.Context(), key).Result()
 			if err != nil || after != before {
-				t.Errorf("it was changed, %v", err)
+				t.Errorf("value changed (DUMP error: %v)", err)
 			}
 		})
 	}
-	// Neither does it end a list.
+	// List must skip such keys without failing.
 	_, err := s.Claim(t.Context(), claim("a"))
 	must(t, err)
 	var found []string
@@ -208,24 +208,25 @@ func TestAnothersKeyIsLeftAlone(t *testing.T) {
 	}
 }
 
-// A server repeats the words of a command that it does not know, the owner's token among them.
-func TestErrorsShowNoWordsOfCommands(t *testing.T) {
+// An "unknown command" error from Redis echoes the arguments, which include the
+// owner's token.
+func TestErrorsOmitCommandArguments(t *testing.T) {
 	s := redisstore.New(dial(t, serve(t, "--rename-command", "EVALSHA", "").Addr()), redisstore.Config{})
 	_, err := s.Claim(t.Context(), claim("a-token"))
 	if err == nil || strings.Contains(err.Error(), order.Value) || strings.Contains(err.Error(), "a-token") || !strings.Contains(err.Error(), "unknown command") {
-		t.Errorf("it says %v", err)
+		t.Errorf("got %v, want an unknown command error without the key or token", err)
 	}
 }
 
-// A call that a server has carried out and not answered is carried out again, by
-// the client or by the guard, and finds its own work.
-func TestALostAnswerIsAskedForAgain(t *testing.T) {
+// After a lost reply, the Redis client or the Guard resends the call. The
+// script must recognize that it was already applied.
+func TestCallIsRetriedAfterLostReply(t *testing.T) {
 	server := serve(t)
 	for name, options := range map[string]*redis.Options{
 		"the client tries again": {},
 		"the guard tries again":  {MaxRetries: -1},
 	} {
-		for _, lost := range []int{1, 2} { // of the claim, of claim and completion
+		for _, lost := range []int{1, 2} { // lose the claim's reply, or also the completion's
 			t.Run(fmt.Sprint(name, ", ", lost), func(t *testing.T) {
 				proxy, err := redisproc.NewProxy(server.Addr())
 				must(t, err)
@@ -249,7 +250,7 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 					t.Errorf("%q, %+v, %v", result.Response, info, err)
 				}
 				if tally := proxy.Tally(); tally.Lost != lost {
-					t.Errorf("%d answers were lost, want %d", tally.Lost, lost)
+					t.Errorf("%d replies were lost, want %d", tally.Lost, lost)
 				}
 				result, info, err = g.Do(t.Context(), r, answers(&runs, "again"))
 				if err != nil || string(result.Response) != "o1001" || !info.Replayed || runs.Load() != 1 {
@@ -260,9 +261,9 @@ func TestALostAnswerIsAskedForAgain(t *testing.T) {
 	}
 }
 
-// A claim that gets no answer at all is given up, and does not block the key for
-// a lease when the server is back.
-func TestAClaimWithoutAnAnswerBlocksNobody(t *testing.T) {
+// A claim that never gets a reply is abandoned, so the key is usable as soon as
+// the server is reachable again.
+func TestClaimWithoutReplyDoesNotBlockKey(t *testing.T) {
 	server := serve(t)
 	proxy, err := redisproc.NewProxy(server.Addr())
 	must(t, err)
@@ -271,7 +272,7 @@ func TestAClaimWithoutAnAnswerBlocksNobody(t *testing.T) {
 	t.Cleanup(func() { client.Close() })
 	g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{Lease: time.Hour, Retention: 3 * time.Hour, StoreTimeout: 500 * time.Millisecond})
 	warm := asked
-	warm.Key.Operation = "warm up" // the server knows the script from then on
+	warm.Key.Operation = "warm up" // loads the scripts into the server's cache
 	_, _, err = g.Do(t.Context(), warm, answers(nil, ""))
 	must(t, err)
 
@@ -282,7 +283,7 @@ func TestAClaimWithoutAnAnswerBlocksNobody(t *testing.T) {
 		t.Errorf("%+v, %v, %d runs", info, err, runs.Load())
 	}
 	if n := proxy.Tally().Muted; n != 3 {
-		t.Errorf("%d answers were held back, want those to the three tries", n)
+		t.Errorf("%d replies were withheld, want 3 (one per try)", n)
 	}
 	proxy.Heal()
 	if _, info, err = g.Do(t.Context(), asked, answers(&runs, "o1001")); err != nil || runs.Load() != 1 {
@@ -290,9 +291,9 @@ func TestAClaimWithoutAnAnswerBlocksNobody(t *testing.T) {
 	}
 }
 
-// The server is killed in the middle of a run and comes back with nothing: the
-// run puts its record back.
-func TestAServerThatForgetsIsToldWhatWasDone(t *testing.T) {
+// The server restarts with no data during an execution. Completing the
+// execution recreates the record.
+func TestRecordIsRestoredAfterDataLoss(t *testing.T) {
 	server := serve(t)
 	g := guard(t, redisstore.New(dial(t, server.Addr()), redisstore.Config{}), idempotency.Config{})
 	ctx, cancel := context.WithTimeout(t.Context(), hang)
@@ -312,9 +313,10 @@ func TestAServerThatForgetsIsToldWhatWasDone(t *testing.T) {
 	}
 }
 
-// It is killed and stays away. The answer is given all the same; when the server
-// is back with what it had, nothing runs before somebody has been asked.
-func TestAServerThatDiesInARunLeavesAQuestion(t *testing.T) {
+// The server crashes during an execution, and Do still returns the result.
+// After a restart with the data intact, a retry reconciles instead of executing
+// again.
+func TestRetryReconcilesAfterServerCrash(t *testing.T) {
 	server := serve(t, "--appendonly", "yes", "--appendfsync", "always")
 	client := dial(t, server.Addr())
 	s := redisstore.New(client, redisstore.Config{})
@@ -336,15 +338,15 @@ func TestAServerThatDiesInARunLeavesAQuestion(t *testing.T) {
 		t.Errorf("%q, %+v, %v", r.Response, info, err)
 	}
 	if _, _, err := g.Do(ctx, asked, order1); !errors.Is(err, idempotency.ErrStoreUnavailable) {
-		t.Errorf("while it is away: %v", err)
+		t.Errorf("while the server is down: %v", err)
 	}
 	must(t, server.Restart(ctx, redisproc.Keep))
 	if _, _, err := g.Do(ctx, asked, order1); !errors.Is(err, idempotency.ErrInProgress) {
-		t.Errorf("before the lease has ended: %v", err)
+		t.Errorf("before lease expiry: %v", err)
 	}
 	must(t, elapse(client)(ctx, order, time.Minute))
 	r, info, err = g.Do(ctx, asked, order1)
 	if err != nil || string(r.Response) != "o1001" || info.Outcome != idempotency.Takeover || !info.Replayed || orders != 1 {
-		t.Errorf("after it: %q, %+v, %v, %d orders", r.Response, info, err, orders)
+		t.Errorf("after lease expiry: %q, %+v, %v, %d orders", r.Response, info, err, orders)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-func TestSubjectNamesWhatItLacks(t *testing.T) {
+func TestSubjectReportsMissingField(t *testing.T) {
 	whole := Subject{
 		Store:  struct{ idempotency.Store }{},
 		Elapse: func(context.Context, idempotency.Key, time.Duration) error { return nil },
