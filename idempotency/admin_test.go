@@ -70,7 +70,7 @@ type bare struct{ idempotency.Store }
 
 func TestSweepAndResolveRejectInvalidSetup(t *testing.T) {
 	var questions []idempotency.Record
-	ask := idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)}
+	ask := idempotency.Config{Reconciler: stubReconciler(idempotency.DidNotHappen(), nil, &questions)}
 	for name, c := range map[string]struct {
 		store  idempotency.Store
 		config idempotency.Config

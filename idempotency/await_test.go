@@ -12,53 +12,53 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-// silent is a store whose calls block until it is unblocked.
-type silent struct {
+// blockingStore is a store whose calls block until it is unblocked.
+type blockingStore struct {
 	*memstore.Store
-	well chan struct{} // closed to unblock all calls
-	deaf bool          // keep blocking after the context is done
+	unblock       chan struct{} // closed to unblock all calls
+	ignoreContext bool          // keep blocking after the context is done
 }
 
-func (s silent) wait(ctx context.Context) error {
+func (s blockingStore) wait(ctx context.Context) error {
 	done := ctx.Done()
-	if s.deaf {
+	if s.ignoreContext {
 		done = nil
 	}
 	select {
-	case <-s.well:
+	case <-s.unblock:
 		return nil
 	case <-done:
 		return ctx.Err()
 	}
 }
 
-func (s silent) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+func (s blockingStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	return after(ctx, s, func() (idempotency.Claim, error) { return s.Store.Claim(ctx, r) })
 }
 
-func (s silent) Renew(ctx context.Context, r idempotency.RenewRequest) error {
+func (s blockingStore) Renew(ctx context.Context, r idempotency.RenewRequest) error {
 	return errors.Join(s.wait(ctx), s.Store.Renew(ctx, r))
 }
 
-func (s silent) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
+func (s blockingStore) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
 	return after(ctx, s, func() (idempotency.Completion, error) { return s.Store.Complete(ctx, r) })
 }
 
-func (s silent) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
+func (s blockingStore) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
 	_, err := after(ctx, s, func() (struct{}, error) { return struct{}{}, s.Store.Abandon(ctx, r) })
 	return err
 }
 
-func (s silent) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
+func (s blockingStore) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
 	return after(ctx, s, func() (idempotency.Record, error) { return s.Store.Get(ctx, k) })
 }
 
-func (s silent) Resolve(ctx context.Context, r idempotency.Resolution) error {
+func (s blockingStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	_, err := after(ctx, s, func() (struct{}, error) { return struct{}{}, s.Store.Resolve(ctx, r) })
 	return err
 }
 
-func (s silent) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
+func (s blockingStore) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		if err := s.wait(ctx); err != nil {
 			yield(idempotency.Record{}, err)
@@ -67,7 +67,7 @@ func (s silent) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 }
 
 // after waits until s is unblocked and then returns the result of call.
-func after[T any](ctx context.Context, s silent, call func() (T, error)) (none T, _ error) {
+func after[T any](ctx context.Context, s blockingStore, call func() (T, error)) (none T, _ error) {
 	if err := s.wait(ctx); err != nil {
 		return none, err
 	}
@@ -102,10 +102,10 @@ func TestCallsHonorContextWhenStoreHangs(t *testing.T) {
 		},
 	}
 	for name, call := range calls {
-		for _, deaf := range []bool{false, true} {
+		for _, ignoreContext := range []bool{false, true} {
 			for _, patience := range []time.Duration{0, time.Millisecond, 300 * time.Millisecond, 1900 * time.Millisecond} {
 				bubble(t, func(t *testing.T) {
-					s := silent{memory(), make(chan struct{}), deaf}
+					s := blockingStore{memory(), make(chan struct{}), ignoreContext}
 					g := guard(t, s, idempotency.Config{Reconciler: (&table{}).truthful})
 					ctx, cancel := context.WithTimeout(t.Context(), patience)
 					defer cancel()
@@ -114,9 +114,9 @@ func TestCallsHonorContextWhenStoreHangs(t *testing.T) {
 						t.Errorf("%s: %v", name, err)
 					}
 					if took := time.Since(begun); took > patience+soon {
-						t.Errorf("%s, store ignores context %v: returned after %v with a timeout of %v", name, deaf, took, patience)
+						t.Errorf("%s, store ignores context %v: returned after %v with a timeout of %v", name, ignoreContext, took, patience)
 					}
-					close(s.well)
+					close(s.unblock)
 					if err := g.Wait(context.WithoutCancel(ctx)); err != nil || c.runs() != 0 {
 						t.Errorf("%s: %v, %d runs", name, err, c.runs())
 					}
@@ -132,7 +132,7 @@ func TestCanceledClaimIsAbandonedInBackground(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		silentUntil := time.Now().Add(time.Second)
-		g := guard(t, &way{Store: s, fails: func(int, string) fault {
+		g := guard(t, &faultyStore{Store: s, fails: func(int, string) fault {
 			if time.Now().Before(silentUntil) {
 				return hangingAfter
 			}
@@ -170,8 +170,8 @@ func TestCanceledClaimIsAbandonedInBackground(t *testing.T) {
 // execution whose lease may expire, or prevent Do from returning.
 func TestHungStoreDoesNotBlockExecution(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := silent{memory(), make(chan struct{}), true}
-		g := guard(t, deafAfterClaim{s}, idempotency.Config{})
+		s := blockingStore{memory(), make(chan struct{}), true}
+		g := guard(t, blockingAfterClaim{s}, idempotency.Config{})
 		begun := time.Now()
 		_, info, err := g.Do(t.Context(), asked, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 			<-ctx.Done()
@@ -183,15 +183,15 @@ func TestHungStoreDoesNotBlockExecution(t *testing.T) {
 		if took := time.Since(begun); err != nil || info.Stored || took > 17*time.Second {
 			t.Errorf("after %v: %+v, %v", took, info, err)
 		}
-		close(s.well)
+		close(s.unblock)
 		synctest.Wait()
 	})
 }
 
-// deafAfterClaim is a store that blocks on every call except Claim.
-type deafAfterClaim struct{ silent }
+// blockingAfterClaim is a store that blocks on every call except Claim.
+type blockingAfterClaim struct{ blockingStore }
 
-func (s deafAfterClaim) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+func (s blockingAfterClaim) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	return s.Store.Claim(ctx, r)
 }
 

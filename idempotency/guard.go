@@ -144,14 +144,14 @@ func (g *Guard) Do(ctx context.Context, r Request, fn Func) (Result, Info, error
 	defer g.calls.end()
 	ex := &Execution{Key: r.Key, guard: g, owner: NewToken(), fingerprint: r.Fingerprint}
 	claimed := g.config.Clock.Now()
-	told := false
+	claimReturned := false
 	defer func() {
-		if !told { // a hook or the store panicked, so fn will not run
+		if !claimReturned { // a hook or the store panicked, so fn will not run
 			g.abandonUncertainClaim(ctx, ex)
 		}
 	}()
 	claim, err := g.claim(ctx, r, ex.owner)
-	told = true
+	claimReturned = true
 	if err != nil {
 		if r.RunDegraded && errors.Is(err, ErrStoreUnavailable) {
 			ex.Degraded = true

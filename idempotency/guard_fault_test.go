@@ -57,7 +57,7 @@ var endings = map[string]func(b *table) (idempotency.Result, error){
 func TestStoreFaultsNeverDuplicateEffect(t *testing.T) {
 	const calls = 8 // more than a request makes
 	for ending, end := range endings {
-		for _, f := range []fault{unsent, unheard, hanging, hangingAfter} {
+		for _, f := range []fault{requestLost, replyLost, hanging, hangingAfter} {
 			for _, onwards := range []bool{false, true} {
 				for at := 1; at <= calls; at++ {
 					for _, asks := range []bool{true, false} {
@@ -77,7 +77,7 @@ func failing(t *testing.T, name string, end func(*table) (idempotency.Result, er
 	if asks {
 		config.Reconciler = b.truthful
 	}
-	broken := &way{Store: s, fails: func(call int, _ string) fault {
+	broken := &faultyStore{Store: s, fails: func(call int, _ string) fault {
 		if call == at || onwards && call > at {
 			return f
 		}
@@ -122,9 +122,9 @@ func TestCrashesNeverDuplicateEffect(t *testing.T) {
 			for _, after := range []bool{false, true} {
 				name := fmt.Sprintf("%s, crash at call %d, call applied %v", ending, at, after)
 				bubble(t, func(t *testing.T) {
-					f := unsent
+					f := requestLost
 					if after {
-						f = unheard
+						f = replyLost
 					}
 					// A crashed process causes no further effects or store
 					// calls.
@@ -143,7 +143,7 @@ func TestCrashesNeverDuplicateEffect(t *testing.T) {
 							return f
 						}
 						if call > at {
-							return unsent
+							return requestLost
 						}
 						return fine
 					}
@@ -157,7 +157,7 @@ func TestCrashesNeverDuplicateEffect(t *testing.T) {
 func dying(t *testing.T, name string, end func(*table) (idempotency.Result, error), fails func(int, string) fault) {
 	s := memory()
 	var b table
-	attempt(t, guard(t, &way{Store: s, fails: fails}, idempotency.Config{Reconciler: b.truthful}),
+	attempt(t, guard(t, &faultyStore{Store: s, fails: fails}, idempotency.Config{Reconciler: b.truthful}),
 		func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 			time.Sleep(6 * time.Second)
 			return end(&b)
@@ -175,7 +175,7 @@ func dying(t *testing.T, name string, end func(*table) (idempotency.Result, erro
 
 func TestDoFailsWhenStoreHangs(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := &way{Store: memory(), fails: func(int, string) fault { return hanging }}
+		s := &faultyStore{Store: memory(), fails: func(int, string) fault { return hanging }}
 		begun := time.Now()
 		var c counter
 		_, info, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, c.answering("", 0))
@@ -191,9 +191,9 @@ func TestDoFailsWhenStoreHangs(t *testing.T) {
 func TestLostClaimReplyDoesNotBlockKey(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := memory()
-		s := &way{Store: m, fails: func(_ int, step string) fault {
+		s := &faultyStore{Store: m, fails: func(_ int, step string) fault {
 			if step == "claim" {
-				return unheard
+				return replyLost
 			}
 			return fine
 		}}
@@ -223,7 +223,7 @@ func TestLostClaimReplyDoesNotBlockKey(t *testing.T) {
 func TestStoreCallIsRetriedAfterTimeout(t *testing.T) {
 	for _, f := range []fault{hanging, hangingAfter} {
 		bubble(t, func(t *testing.T) {
-			s := &way{Store: memory(), fails: func(call int, _ string) fault {
+			s := &faultyStore{Store: memory(), fails: func(call int, _ string) fault {
 				if call%3 != 0 { // two of three tries
 					return f
 				}
@@ -245,14 +245,14 @@ func TestDegradedExecutionStoresResultIfPossible(t *testing.T) {
 		fails  func(call int, step string) fault
 		stored bool
 	}{
-		"store stays down":   {func(int, string) fault { return unsent }, false},
-		"store recovers":     {func(call int, _ string) fault { return []fault{fine, unsent}[max(0, min(1, 4-call))] }, true},
-		"claim replies lost": {func(call int, _ string) fault { return []fault{fine, unheard}[max(0, min(1, 4-call))] }, true},
+		"store stays down":   {func(int, string) fault { return requestLost }, false},
+		"store recovers":     {func(call int, _ string) fault { return []fault{fine, requestLost}[max(0, min(1, 4-call))] }, true},
+		"claim replies lost": {func(call int, _ string) fault { return []fault{fine, replyLost}[max(0, min(1, 4-call))] }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				s := memory()
-				g := guard(t, &way{Store: s, fails: c.fails}, idempotency.Config{})
+				g := guard(t, &faultyStore{Store: s, fails: c.fails}, idempotency.Config{})
 				r := asked
 				r.RunDegraded = true
 				var seen idempotency.Execution
@@ -277,7 +277,7 @@ func TestDegradedExecutionStoresResultIfPossible(t *testing.T) {
 // Cancellation by the caller must not be mistaken for a store outage.
 func TestCanceledRequestDoesNotRunDegraded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := &way{Store: memory(), fails: func(int, string) fault { return hanging }}
+		s := &faultyStore{Store: memory(), fails: func(int, string) fault { return hanging }}
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		r := asked
@@ -347,7 +347,7 @@ func (w *world) process(p int) {
 		heals := cutAt + time.Duration(r.IntN(int(20*time.Second)))
 		born := time.Now()
 		steps := map[string]int{} // guarded by the world's mutex
-		way := &way{Store: w.store,
+		faultyStore := &faultyStore{Store: w.store,
 			takes: func(string) time.Duration {
 				w.mu.Lock()
 				defer w.mu.Unlock()
@@ -359,29 +359,29 @@ func (w *world) process(p int) {
 				defer w.mu.Unlock()
 				steps[step]++
 				if age := time.Since(born); age >= cutAt && age < heals {
-					return unsent
+					return requestLost
 				}
 				if r := w.draw("fails", p, life, step, steps[step]); r.IntN(100) < 30 {
 					return fault(1 + r.IntN(int(late)))
 				}
 				return fine
 			}}
-		g := guard(w.T, way, idempotency.Config{Lease: 8 * time.Second, UnknownRetry: 5 * time.Second, Clock: c, Reconciler: w.reconciler(p, life)})
+		g := guard(w.T, faultyStore, idempotency.Config{Lease: 8 * time.Second, UnknownRetry: 5 * time.Second, Clock: c, Reconciler: w.reconciler(p, life)})
 		for request := range 4 {
 			r := w.draw("request", p, life, request)
 			time.Sleep(time.Duration(r.IntN(int(12 * time.Second))))
-			if w.request(g, way, r) {
+			if w.request(g, faultyStore, r) {
 				break // the process crashed
 			}
 		}
-		way.under.Wait()
+		faultyStore.under.Wait()
 	}
 }
 
 var errKilled = errors.New("killed")
 
 // request makes one request and reports whether the process crashed.
-func (w *world) request(g *idempotency.Guard, way *way, r *rand.Rand) (died bool) {
+func (w *world) request(g *idempotency.Guard, faultyStore *faultyStore, r *rand.Rand) (died bool) {
 	defer func() {
 		if p := recover(); p == errKilled {
 			died = true
@@ -396,7 +396,7 @@ func (w *world) request(g *idempotency.Guard, way *way, r *rand.Rand) (died bool
 			return idempotency.Result{}, idempotency.NoEffect(errors.New("401"))
 		}
 		if end == 1 {
-			way.die()
+			faultyStore.die()
 			panic(errKilled)
 		}
 		w.mu.Lock()
@@ -405,7 +405,7 @@ func (w *world) request(g *idempotency.Guard, way *way, r *rand.Rand) (died bool
 		time.Sleep(time.Duration(after)) // deliberately ignores ctx
 		switch end {
 		case 2:
-			way.die()
+			faultyStore.die()
 			panic(errKilled)
 		case 3:
 			panic("500")

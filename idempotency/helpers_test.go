@@ -98,8 +98,8 @@ func attempt(t *testing.T, g *idempotency.Guard, fn idempotency.Func) (info idem
 	return info, panicked, err
 }
 
-// saying returns a Reconciler that records its calls and returns v and err.
-func saying(v idempotency.Verdict, err error, asked *[]idempotency.Record) idempotency.Reconciler {
+// stubReconciler returns a Reconciler that records its calls and returns v and err.
+func stubReconciler(v idempotency.Verdict, err error, asked *[]idempotency.Record) idempotency.Reconciler {
 	return func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
 		*asked = append(*asked, r)
 		return v, err
@@ -113,8 +113,8 @@ type fault uint8
 
 const (
 	fine         fault = iota
-	unsent             // the call fails without reaching the store
-	unheard            // the call is applied, then fails with a connection error
+	requestLost        // the call fails without reaching the store
+	replyLost          // the call is applied, then fails with a connection error
 	hanging            // the call hangs without reaching the store
 	hangingAfter       // the call is applied, then hangs
 	late               // the call is applied long after the caller has timed out
@@ -128,9 +128,9 @@ func (f fault) String() string {
 // shorter than a lease.
 const lateness = 4 * time.Second
 
-// way wraps a store to simulate one process's unreliable connection to it.
+// faultyStore wraps a store to simulate one process's unreliable connection to it.
 // After die is called, no call reaches the store.
-type way struct {
+type faultyStore struct {
 	idempotency.Store
 	fails func(call int, step string) fault // selects the fault for each call
 	takes func(step string) time.Duration   // one-way latency
@@ -142,13 +142,13 @@ type way struct {
 	dead  bool
 }
 
-func (w *way) die() {
+func (w *faultyStore) die() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.dead = true
 }
 
-func (w *way) number() (int, bool) {
+func (w *faultyStore) number() (int, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.calls++
@@ -156,14 +156,14 @@ func (w *way) number() (int, bool) {
 }
 
 // pass performs call with w's latency and faults.
-func pass[T any](ctx context.Context, w *way, step string, call func(context.Context) (T, error)) (none T, _ error) {
+func pass[T any](ctx context.Context, w *faultyStore, step string, call func(context.Context) (T, error)) (none T, _ error) {
 	n, dead := w.number()
 	f := fine
 	if w.fails != nil {
 		f = w.fails(n, step)
 	}
 	if dead {
-		f = unsent
+		f = requestLost
 	}
 	travel := func() error {
 		if w.takes == nil {
@@ -175,7 +175,7 @@ func pass[T any](ctx context.Context, w *way, step string, call func(context.Con
 		return none, err
 	}
 	switch f {
-	case unsent:
+	case requestLost:
 		return none, errCut
 	case late:
 		w.under.Go(func() {
@@ -192,7 +192,7 @@ func pass[T any](ctx context.Context, w *way, step string, call func(context.Con
 		return none, err
 	}
 	switch f {
-	case unheard:
+	case replyLost:
 		return none, errCut
 	case hangingAfter:
 		<-ctx.Done()
@@ -201,28 +201,28 @@ func pass[T any](ctx context.Context, w *way, step string, call func(context.Con
 	return answer, err
 }
 
-// passAlone is like pass for a call that returns only an error.
-func passAlone(ctx context.Context, w *way, step string, call func(context.Context) error) error {
+// passErr is like pass for a call that returns only an error.
+func passErr(ctx context.Context, w *faultyStore, step string, call func(context.Context) error) error {
 	_, err := pass(ctx, w, step, func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
 	return err
 }
 
-func (w *way) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+func (w *faultyStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	return pass(ctx, w, "claim", func(ctx context.Context) (idempotency.Claim, error) { return w.Store.Claim(ctx, r) })
 }
 
-func (w *way) Renew(ctx context.Context, r idempotency.RenewRequest) error {
-	return passAlone(ctx, w, "renew", func(ctx context.Context) error { return w.Store.Renew(ctx, r) })
+func (w *faultyStore) Renew(ctx context.Context, r idempotency.RenewRequest) error {
+	return passErr(ctx, w, "renew", func(ctx context.Context) error { return w.Store.Renew(ctx, r) })
 }
 
-func (w *way) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
+func (w *faultyStore) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
 	return pass(ctx, w, "complete", func(ctx context.Context) (idempotency.Completion, error) { return w.Store.Complete(ctx, r) })
 }
 
-func (w *way) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
-	return passAlone(ctx, w, "unknown", func(ctx context.Context) error { return w.Store.MarkUnknown(ctx, r) })
+func (w *faultyStore) MarkUnknown(ctx context.Context, r idempotency.UnknownRequest) error {
+	return passErr(ctx, w, "unknown", func(ctx context.Context) error { return w.Store.MarkUnknown(ctx, r) })
 }
 
-func (w *way) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
-	return passAlone(ctx, w, "abandon", func(ctx context.Context) error { return w.Store.Abandon(ctx, r) })
+func (w *faultyStore) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
+	return passErr(ctx, w, "abandon", func(ctx context.Context) error { return w.Store.Abandon(ctx, r) })
 }

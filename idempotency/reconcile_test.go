@@ -32,7 +32,7 @@ func TestTakeoverReconcilesBeforeExecuting(t *testing.T) {
 				s := memory()
 				interrupted(t, s)
 				var questions []idempotency.Record
-				g := guard(t, s, idempotency.Config{Reconciler: saying(c.verdict, c.err, &questions)})
+				g := guard(t, s, idempotency.Config{Reconciler: stubReconciler(c.verdict, c.err, &questions)})
 				var run counter
 				var seen idempotency.Execution
 				r, info, err := g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
@@ -95,7 +95,7 @@ func TestRetryReconcilesFailureImmediately(t *testing.T) {
 		s := memory()
 		var questions []idempotency.Record
 		g := guard(t, s, idempotency.Config{
-			Reconciler: saying(idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil, &questions),
+			Reconciler: stubReconciler(idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil, &questions),
 		})
 		var c counter
 		g.Do(t.Context(), asked, c.failing(errors.New("the gateway timed out")))
@@ -166,9 +166,9 @@ func TestSlowReconcilerKeepsLeaseUntilExecTimeout(t *testing.T) {
 // another owner may have taken over and executed the operation.
 func TestLateVerdictDoesNotExecute(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := &way{Store: memory(), fails: func(_ int, step string) fault {
+		s := &faultyStore{Store: memory(), fails: func(_ int, step string) fault {
 			if step == "renew" {
-				return unsent
+				return requestLost
 			}
 			return fine
 		}}
@@ -191,7 +191,7 @@ func TestNoEffectAfterATakeoverFreesTheKey(t *testing.T) {
 		s := memory()
 		interrupted(t, s)
 		var questions []idempotency.Record
-		g := guard(t, s, idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)})
+		g := guard(t, s, idempotency.Config{Reconciler: stubReconciler(idempotency.DidNotHappen(), nil, &questions)})
 		var c counter
 		g.Do(t.Context(), asked, c.failing(idempotency.NoEffect(errors.New("401"))))
 		if state(t, s) != 0 {

@@ -11,9 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// whenItEnds returns a Func that waits for cancellation and records the elapsed
+// waitForCancel returns a Func that waits for cancellation and records the elapsed
 // time in at and the cause in why.
-func whenItEnds(at *time.Duration, why *error) idempotency.Func {
+func waitForCancel(at *time.Duration, why *error) idempotency.Func {
 	return func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 		begun := time.Now()
 		<-ctx.Done()
@@ -43,7 +43,7 @@ func TestStaleExecutionIsCanceledAndCannotOverwrite(t *testing.T) {
 				var why error
 				go func() {
 					_, info, _ := stopped.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-						whenItEnds(&at, &why)(ctx, ex)
+						waitForCancel(&at, &why)(ctx, ex)
 						return ends()
 					})
 					done <- info
@@ -51,7 +51,7 @@ func TestStaleExecutionIsCanceledAndCannotOverwrite(t *testing.T) {
 				time.Sleep(16 * time.Second)
 
 				var questions []idempotency.Record
-				g := guard(t, s, idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)})
+				g := guard(t, s, idempotency.Config{Reconciler: stubReconciler(idempotency.DidNotHappen(), nil, &questions)})
 				var c counter
 				if _, info, err := g.Do(t.Context(), asked, c.answering("second owner", 20*time.Second)); err != nil || !info.Stored || info.Attempt != 2 {
 					t.Fatalf("%+v, %v", info, err)
@@ -80,16 +80,16 @@ func TestExecutionIsCanceledBeforeLeaseExpiry(t *testing.T) {
 		f        fault
 		ends     time.Duration // expected cancellation time; zero means ExecTimeout
 	}{
-		"permanent outage":   {0, time.Hour, unsent, 13500 * time.Millisecond},
+		"permanent outage":   {0, time.Hour, requestLost, 13500 * time.Millisecond},
 		"permanent hang":     {0, time.Hour, hanging, 13500 * time.Millisecond},
-		"after two renewals": {11 * time.Second, time.Hour, unsent, 23500 * time.Millisecond},
-		"temporary outage":   {4 * time.Second, 12 * time.Second, unsent, 0},
-		"replies lost":       {0, time.Hour, unheard, 13500 * time.Millisecond},
+		"after two renewals": {11 * time.Second, time.Hour, requestLost, 23500 * time.Millisecond},
+		"temporary outage":   {4 * time.Second, 12 * time.Second, requestLost, 0},
+		"replies lost":       {0, time.Hour, replyLost, 13500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				begun := time.Now()
-				s := &way{Store: memory(), fails: func(_ int, step string) fault {
+				s := &faultyStore{Store: memory(), fails: func(_ int, step string) fault {
 					if since := time.Since(begun); step == "renew" && since >= c.from && since < c.to {
 						return c.f
 					}
@@ -98,7 +98,7 @@ func TestExecutionIsCanceledBeforeLeaseExpiry(t *testing.T) {
 				g := guard(t, s, idempotency.Config{Lease: 15 * time.Second, ExecTimeout: time.Minute})
 				var at time.Duration
 				var why error
-				_, info, err := g.Do(t.Context(), asked, whenItEnds(&at, &why))
+				_, info, err := g.Do(t.Context(), asked, waitForCancel(&at, &why))
 				want, because := c.ends, idempotency.ErrLeaseLost
 				if want == 0 {
 					want, because = time.Minute, context.DeadlineExceeded
@@ -125,7 +125,7 @@ func TestLeaseIsMeasuredFromSendTime(t *testing.T) {
 		t.Run(slow, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				renewals := 0
-				s := &way{Store: memory(),
+				s := &faultyStore{Store: memory(),
 					takes: func(step string) time.Duration {
 						if step == slow {
 							return 2 * time.Second
@@ -137,14 +137,14 @@ func TestLeaseIsMeasuredFromSendTime(t *testing.T) {
 							renewals++
 						}
 						if renewals > 1 || renewals == 1 && slow == "claim" {
-							return unsent
+							return requestLost
 						}
 						return fine
 					}}
 				g := guard(t, s, idempotency.Config{StoreTimeout: 10 * time.Second, ExecTimeout: time.Hour})
 				var at time.Duration
 				var why error
-				g.Do(t.Context(), asked, whenItEnds(&at, &why))
+				g.Do(t.Context(), asked, waitForCancel(&at, &why))
 				if at != ends || !errors.Is(why, idempotency.ErrLeaseLost) {
 					t.Errorf("canceled after %v: %v, want %v", at, why, ends)
 				}
@@ -162,7 +162,7 @@ func TestSuspendCancelsExecution(t *testing.T) {
 		var at time.Duration
 		var why error
 		time.AfterFunc(time.Second, func() { c.Suspend(time.Hour) })
-		g.Do(t.Context(), asked, whenItEnds(&at, &why))
+		g.Do(t.Context(), asked, waitForCancel(&at, &why))
 		if !errors.Is(why, idempotency.ErrLeaseLost) || at > 5*time.Second {
 			t.Errorf("canceled after %v: %v", at, why)
 		}
@@ -178,7 +178,7 @@ func TestOwnershipIgnoresClientClocks(t *testing.T) {
 			a, b := clock.NewSkewed(1.05), clock.NewSkewed(0.95)
 			a.Step(wrong)
 			b.Step(-wrong)
-			dead := &way{Store: s}
+			dead := &faultyStore{Store: s}
 			first := guard(t, dead, idempotency.Config{Clock: a})
 			second := guard(t, s, idempotency.Config{Clock: b})
 			var c counter

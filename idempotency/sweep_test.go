@@ -102,11 +102,11 @@ func TestSweepStopsOnError(t *testing.T) {
 		m := memory()
 		interrupted(t, m)
 		s := struct {
-			*way
+			*faultyStore
 			idempotency.Lister
-		}{&way{Store: m, fails: func(int, string) fault { return unsent }}, m}
+		}{&faultyStore{Store: m, fails: func(int, string) fault { return requestLost }}, m}
 		var questions []idempotency.Record
-		g := guard(t, s, idempotency.Config{Reconciler: saying(idempotency.DidNotHappen(), nil, &questions)})
+		g := guard(t, s, idempotency.Config{Reconciler: stubReconciler(idempotency.DidNotHappen(), nil, &questions)})
 		if report, err := g.Sweep(t.Context(), 100); !errors.Is(err, idempotency.ErrStoreUnavailable) || report != (idempotency.SweepReport{}) {
 			t.Errorf("claims fail: %+v, %v", report, err)
 		}

@@ -15,19 +15,19 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// diary records trace events as lines of text.
-type diary struct {
+// traceRecorder records trace events as lines of text.
+type traceRecorder struct {
 	mu    sync.Mutex // guards lines
 	lines []string
 }
 
-func (d *diary) write(format string, args ...any) {
+func (d *traceRecorder) write(format string, args ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lines = append(d.lines, fmt.Sprintf(format, args...))
 }
 
-func (d *diary) trace() *idempotency.Trace {
+func (d *traceRecorder) trace() *idempotency.Trace {
 	return &idempotency.Trace{
 		Claimed: func(e idempotency.ClaimEvent) {
 			d.write("claimed %s %s %v %v", e.Operation, e.Key, e.Outcome, errors.Is(e.Err, idempotency.ErrStoreUnavailable))
@@ -48,15 +48,15 @@ func (d *diary) trace() *idempotency.Trace {
 // Events are reported in order and do not reveal the key.
 func TestTraceReportsEventsInOrder(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		var d diary
-		s := &way{Store: memory(), fails: func(call int, _ string) fault {
+		var d traceRecorder
+		s := &faultyStore{Store: memory(), fails: func(call int, _ string) fault {
 			if call == 2 { // the completion's first try
-				return unheard
+				return replyLost
 			}
 			return fine
 		}}
 		var questions []idempotency.Record
-		g := guard(t, s, idempotency.Config{Trace: d.trace(), Reconciler: saying(idempotency.CannotTell("two match"), nil, &questions)})
+		g := guard(t, s, idempotency.Config{Trace: d.trace(), Reconciler: stubReconciler(idempotency.CannotTell("two match"), nil, &questions)})
 		var c counter
 		g.Do(t.Context(), asked, c.answering("o1001", 2*time.Second))
 		g.Do(t.Context(), asked, c.answering("", 0))
@@ -93,11 +93,11 @@ func TestTraceReportsEventsInOrder(t *testing.T) {
 
 func TestTraceReportsFailures(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		var d diary
+		var d traceRecorder
 		var down atomic.Bool
-		s := &way{Store: memory(), fails: func(int, string) fault {
+		s := &faultyStore{Store: memory(), fails: func(int, string) fault {
 			if down.Load() {
-				return unsent
+				return requestLost
 			}
 			return fine
 		}}
@@ -155,18 +155,18 @@ type request struct{}
 // canceled.
 func TestEventsCarryCallContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		var d diary
+		var d traceRecorder
 		note := func(what string, ctx context.Context) { d.write("%s %v", what, ctx.Value(request{})) }
 		var questions []idempotency.Record
 		var down atomic.Bool
-		s := &way{Store: memory(), fails: func(int, string) fault {
+		s := &faultyStore{Store: memory(), fails: func(int, string) fault {
 			if down.Load() {
-				return unsent
+				return requestLost
 			}
 			return fine
 		}}
 		g := guard(t, s, idempotency.Config{
-			Reconciler: saying(idempotency.CannotTell("two match"), nil, &questions),
+			Reconciler: stubReconciler(idempotency.CannotTell("two match"), nil, &questions),
 			Trace: &idempotency.Trace{
 				Claimed:    func(e idempotency.ClaimEvent) { note("claimed", e.Context) },
 				Ran:        func(e idempotency.RunEvent) { note("ran", e.Context) },

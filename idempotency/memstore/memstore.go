@@ -124,8 +124,8 @@ func (rec *record) assignOwner(r idempotency.ClaimRequest, now time.Time) {
 	rec.setLease(now, r.Lease, r.Retention)
 }
 
-func (rec *record) setLease(now time.Time, setLease, retention time.Duration) {
-	rec.LeaseUntil = now.Add(setLease)
+func (rec *record) setLease(now time.Time, lease, retention time.Duration) {
+	rec.LeaseUntil = now.Add(lease)
 	rec.extendRetention(now, retention)
 }
 
