@@ -4,10 +4,10 @@ CREATE TABLE IF NOT EXISTS {table} (
 	fingerprint text        NOT NULL,
 	state       text        NOT NULL CHECK (state IN ('IN_PROGRESS', 'SUCCESS', 'UNKNOWN')),
 	owner       text        NOT NULL, -- the last owner's token
-	lease_until timestamptz NOT NULL, -- lease expiry; end of the retry delay if UNKNOWN; completion time if SUCCESS
+	lease_until timestamptz NOT NULL, -- lease expiry, end of the retry delay if UNKNOWN, or completion time if SUCCESS
 	attempt     bigint      NOT NULL,
 	started_at  timestamptz NOT NULL,
-	taken_over  text,                 -- state before the last takeover; cleared on completion
+	taken_over  text,                 -- state before the last takeover, cleared on completion
 	holder      text        NOT NULL,
 	reason      text        NOT NULL,
 	response    bytea,
