@@ -12,53 +12,53 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-// silent is a store that carries out nothing and says nothing until it is well.
-type silent struct {
+// blockingStore is a store whose calls block until it is unblocked.
+type blockingStore struct {
 	*memstore.Store
-	well chan struct{} // closed when it is
-	deaf bool          // it does not notice the end of a context either
+	unblock       chan struct{} // closed to unblock all calls
+	ignoreContext bool          // keep blocking after the context is done
 }
 
-func (s silent) wait(ctx context.Context) error {
+func (s blockingStore) wait(ctx context.Context) error {
 	done := ctx.Done()
-	if s.deaf {
+	if s.ignoreContext {
 		done = nil
 	}
 	select {
-	case <-s.well:
+	case <-s.unblock:
 		return nil
 	case <-done:
 		return ctx.Err()
 	}
 }
 
-func (s silent) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+func (s blockingStore) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	return after(ctx, s, func() (idempotency.Claim, error) { return s.Store.Claim(ctx, r) })
 }
 
-func (s silent) Renew(ctx context.Context, r idempotency.RenewRequest) error {
+func (s blockingStore) Renew(ctx context.Context, r idempotency.RenewRequest) error {
 	return errors.Join(s.wait(ctx), s.Store.Renew(ctx, r))
 }
 
-func (s silent) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
+func (s blockingStore) Complete(ctx context.Context, r idempotency.CompleteRequest) (idempotency.Completion, error) {
 	return after(ctx, s, func() (idempotency.Completion, error) { return s.Store.Complete(ctx, r) })
 }
 
-func (s silent) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
+func (s blockingStore) Abandon(ctx context.Context, r idempotency.AbandonRequest) error {
 	_, err := after(ctx, s, func() (struct{}, error) { return struct{}{}, s.Store.Abandon(ctx, r) })
 	return err
 }
 
-func (s silent) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
+func (s blockingStore) Get(ctx context.Context, k idempotency.Key) (idempotency.Record, error) {
 	return after(ctx, s, func() (idempotency.Record, error) { return s.Store.Get(ctx, k) })
 }
 
-func (s silent) Resolve(ctx context.Context, r idempotency.Resolution) error {
+func (s blockingStore) Resolve(ctx context.Context, r idempotency.Resolution) error {
 	_, err := after(ctx, s, func() (struct{}, error) { return struct{}{}, s.Store.Resolve(ctx, r) })
 	return err
 }
 
-func (s silent) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
+func (s blockingStore) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempotency.Record, error] {
 	return func(yield func(idempotency.Record, error) bool) {
 		if err := s.wait(ctx); err != nil {
 			yield(idempotency.Record{}, err)
@@ -66,17 +66,17 @@ func (s silent) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 	}
 }
 
-// after is what call returns once the store is well.
-func after[T any](ctx context.Context, s silent, call func() (T, error)) (none T, _ error) {
+// after waits until s is unblocked and then returns the result of call.
+func after[T any](ctx context.Context, s blockingStore, call func() (T, error)) (none T, _ error) {
 	if err := s.wait(ctx); err != nil {
 		return none, err
 	}
 	return call()
 }
 
-const soon = 200 * time.Millisecond // as the documentation has it
+const soon = 200 * time.Millisecond // the bound documented on Guard.Do
 
-func TestACallEndsWithItsContextWhateverTheStoreDoes(t *testing.T) {
+func TestCallsHonorContextWhenStoreHangs(t *testing.T) {
 	var c counter
 	calls := map[string]func(context.Context, *idempotency.Guard) error{
 		"Do": func(ctx context.Context, g *idempotency.Guard) error {
@@ -102,10 +102,10 @@ func TestACallEndsWithItsContextWhateverTheStoreDoes(t *testing.T) {
 		},
 	}
 	for name, call := range calls {
-		for _, deaf := range []bool{false, true} {
+		for _, ignoreContext := range []bool{false, true} {
 			for _, patience := range []time.Duration{0, time.Millisecond, 300 * time.Millisecond, 1900 * time.Millisecond} {
 				bubble(t, func(t *testing.T) {
-					s := silent{memory(), make(chan struct{}), deaf}
+					s := blockingStore{memory(), make(chan struct{}), ignoreContext}
 					g := guard(t, s, idempotency.Config{Reconciler: (&table{}).truthful})
 					ctx, cancel := context.WithTimeout(t.Context(), patience)
 					defer cancel()
@@ -114,9 +114,9 @@ func TestACallEndsWithItsContextWhateverTheStoreDoes(t *testing.T) {
 						t.Errorf("%s: %v", name, err)
 					}
 					if took := time.Since(begun); took > patience+soon {
-						t.Errorf("%s, deaf %v: %v after a context of %v", name, deaf, took, patience)
+						t.Errorf("%s, store ignores context %v: returned after %v with a timeout of %v", name, ignoreContext, took, patience)
 					}
-					close(s.well)
+					close(s.unblock)
 					if err := g.Wait(context.WithoutCancel(ctx)); err != nil || c.runs() != 0 {
 						t.Errorf("%s: %v, %d runs", name, err, c.runs())
 					}
@@ -126,20 +126,20 @@ func TestACallEndsWithItsContextWhateverTheStoreDoes(t *testing.T) {
 	}
 }
 
-// A claim is carried out and its answer does not come in time. Whoever asked has
-// gone, and the key is free long before the lease has ended.
-func TestAClaimIsGivenUpAfterItsCallerHasGone(t *testing.T) {
+// The store applies a claim, but the caller times out before the reply.
+// Background cleanup must free the key long before the lease expires.
+func TestCanceledClaimIsAbandonedInBackground(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := memory()
 		silentUntil := time.Now().Add(time.Second)
-		g := guard(t, &way{Store: s, fails: func(int, string) fault {
+		g := guard(t, &faultyStore{Store: s, fails: func(int, string) fault {
 			if time.Now().Before(silentUntil) {
 				return hangingAfter
 			}
 			return fine
 		}, takes: func(step string) time.Duration {
 			if step == "abandon" {
-				return 60 * time.Millisecond // longer than a caller waits whose context is over
+				return 60 * time.Millisecond // longer than the grace period
 			}
 			return 0
 		}}, idempotency.Config{})
@@ -150,57 +150,58 @@ func TestAClaimIsGivenUpAfterItsCallerHasGone(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if state(t, s) != idempotency.StateInProgress {
-			t.Errorf("the claim was not carried out, or given up already: %v", state(t, s))
+			t.Errorf("state after Do = %v, want IN_PROGRESS", state(t, s))
 		}
 		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		if err := g.Wait(short); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Wait has not waited: %v", err)
+			t.Errorf("Wait during cleanup = %v, want DeadlineExceeded", err)
 		}
 		if err := g.Wait(t.Context()); err != nil || state(t, s) != 0 {
-			t.Errorf("%v, and it is %v", err, state(t, s))
+			t.Errorf("Wait = %v, state = %v, want nil and no record", err, state(t, s))
 		}
 		if took := time.Since(silentUntil); took > 2*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("cleanup took %v, want at most 2s", took)
 		}
 	})
 }
 
-// Nor does a deaf store keep a run from being told that its lease may have ended, or
-// Do from returning when it has.
-func TestADeafStoreHoldsUpNoRun(t *testing.T) {
+// A store that hangs and ignores contexts must not delay the cancellation of an
+// execution whose lease may expire, or prevent Do from returning.
+func TestHungStoreDoesNotBlockExecution(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := silent{memory(), make(chan struct{}), true}
-		g := guard(t, deafAfterClaim{s}, idempotency.Config{})
+		s := blockingStore{memory(), make(chan struct{}), true}
+		g := guard(t, blockingAfterClaim{s}, idempotency.Config{})
 		begun := time.Now()
 		_, info, err := g.Do(t.Context(), asked, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 			<-ctx.Done()
 			if took := time.Since(begun); took > 15*time.Second || !errors.Is(context.Cause(ctx), idempotency.ErrLeaseLost) {
-				t.Errorf("told after %v: %v", took, context.Cause(ctx))
+				t.Errorf("canceled after %v with %v, want ErrLeaseLost within 15s", took, context.Cause(ctx))
 			}
 			return idempotency.Result{}, nil
 		})
 		if took := time.Since(begun); err != nil || info.Stored || took > 17*time.Second {
 			t.Errorf("after %v: %+v, %v", took, info, err)
 		}
-		close(s.well)
+		close(s.unblock)
 		synctest.Wait()
 	})
 }
 
-// deafAfterClaim answers claims.
-type deafAfterClaim struct{ silent }
+// blockingAfterClaim is a store that blocks on every call except Claim.
+type blockingAfterClaim struct{ blockingStore }
 
-func (s deafAfterClaim) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
+func (s blockingAfterClaim) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	return s.Store.Claim(ctx, r)
 }
 
-// A store's panic is its caller's, who may recover from it.
-func TestAStoresPanicReachesItsCaller(t *testing.T) {
+// A panic in the store is re-raised in the caller's goroutine, where it can be
+// recovered.
+func TestStorePanicPropagatesToCaller(t *testing.T) {
 	g := guard(t, panicking{memory()}, idempotency.Config{})
 	var c counter
 	if _, panicked, _ := attempt(t, g, c.answering("", 0)); panicked != "nil map" {
-		t.Errorf("the panic ended: %v", panicked)
+		t.Errorf("recovered %v, want the store's panic", panicked)
 	}
 }
 
@@ -210,8 +211,8 @@ func (panicking) Claim(context.Context, idempotency.ClaimRequest) (idempotency.C
 	panic("nil map")
 }
 
-// Wait is for what runs too, also between two renewals.
-func TestWaitIsForRunsToo(t *testing.T) {
+// Wait blocks during an execution even if no store call is in flight.
+func TestWaitBlocksDuringExecution(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		var run counter
