@@ -100,7 +100,7 @@ func (c *worker) callUnderLock(m method, keys []string, patience time.Duration, 
 		return m.call(ctx, c.locker, keys, func(ctx context.Context, leases redlock.Leases) error {
 			for _, key := range keys {
 				if lease := leases[key]; lease != nil {
-					h := c.won(lease, key, began, 0)
+					h := c.registerLease(lease, key, began, 0)
 					w.locked(func() { w.judge.enter(h) })
 					defer w.locked(func() { w.judge.leave(h) })
 				}

@@ -197,9 +197,9 @@ func (c *client) replace() {
 // it is over, and those at which timers fire: they go by the same clock.
 func (c *client) setClockRate(rate float64) {
 	w := c.world
-	w.judge.turned(c, rate)
+	w.judge.rescaleValidity(c, rate)
 	if c.suspended > 0 {
-		c.oversleep()
+		c.applySuspend()
 	}
 	for _, e := range slices.Clone(w.agenda) {
 		if e.timer && e.whose == c {

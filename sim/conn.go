@@ -18,7 +18,7 @@ type conn struct {
 	// The client's end.
 	ended    error         // nothing more can be sent
 	over     chan struct{} // closed then
-	asking   []*request    // the calls that are under way, in the order of sending
+	inFlight []*request    // the calls that are under way, in the order of sending
 	next     event         // the first of them returns
 	gathered chan struct{}
 
@@ -146,15 +146,15 @@ func (c *conn) ask(r *request, limit time.Duration) error {
 		return errHungUp
 	}
 	r.sent, r.result = w.now, make(chan error, 1)
-	if len(c.asking) > 0 && c.ended == nil {
+	if len(c.inFlight) > 0 && c.ended == nil {
 		w.beside++
 		c.checkKeys(r)
 	}
-	c.asking = append(c.asking, r)
+	c.inFlight = append(c.inFlight, r)
 	if c.ended != nil {
 		// That takes a moment too: other lanes may be loading flights in this one, and
 		// what comes of the failure must not interfere with them.
-		if len(c.asking) == 1 { // otherwise it returns after those before it
+		if len(c.inFlight) == 1 { // otherwise it returns after those before it
 			d := w.dice.on(forReply, uint64(c.link.client.id), uint64(c.link.node.id), c.link.flights)
 			c.next.at = w.now + d.between(time.Microsecond, 20*time.Microsecond)
 			w.agenda.set(&c.next)
@@ -194,11 +194,11 @@ func (c *conn) finish() {
 	if !c.settled() {
 		return
 	}
-	r := c.asking[0]
+	r := c.inFlight[0]
 	if c.ended == nil {
-		c.hear(r)
+		c.readReply(r)
 	}
-	c.asking = c.asking[1:]
+	c.inFlight = c.inFlight[1:]
 	w := c.link.client.world
 	w.agenda.drop(&r.overdue)
 	c.link.client.unhold(&r.overdue)
@@ -211,11 +211,11 @@ func (c *conn) finish() {
 
 // settled reports whether the first of the calls under way, if any are, can return.
 func (c *conn) settled() bool {
-	return len(c.asking) > 0 && (c.ended != nil || c.asking[0].answered)
+	return len(c.inFlight) > 0 && (c.ended != nil || c.inFlight[0].answered)
 }
 
-// hear is the client reading an answer.
-func (c *conn) hear(r *request) {
+// readReply is the client reading an answer.
+func (c *conn) readReply(r *request) {
 	for i, op := range r.into {
 		for j := range r.ops { // they may be in another order
 			if o := &r.ops[j]; o.Kind == op.Kind && o.Key == op.Key && o.Token == op.Token {
@@ -233,7 +233,7 @@ func (c *conn) hear(r *request) {
 
 // checkKeys: flights that are under way at once are for different keys.
 func (c *conn) checkKeys(r *request) {
-	for _, other := range c.asking {
+	for _, other := range c.inFlight {
 		for _, a := range other.ops {
 			for _, b := range r.ops {
 				if a.Key == b.Key {
@@ -249,7 +249,7 @@ func (c *conn) drain() {
 	for c.open && c.link.node.stopped == 0 && len(c.unread) > 0 {
 		r := c.unread[0]
 		c.unread = c.unread[1:]
-		c.link.node.reads(r)
+		c.link.node.handle(r)
 	}
 }
 
@@ -258,7 +258,7 @@ func (c *conn) drain() {
 func (c *conn) answer(r *request) {
 	c.link.toClient(c, func() {
 		r.answered = true
-		if len(c.asking) > 0 && c.asking[0] == r { // not given up
+		if len(c.inFlight) > 0 && c.inFlight[0] == r { // not given up
 			c.finish()
 		}
 	})

@@ -119,7 +119,7 @@ func TestCallsUnderWayAtOnceKeepTheirOrder(t *testing.T) {
 					late, early := false, false
 					s.wait(func() {
 						late = late || overtaken(s.conn.transit, func(r *request) bool { return r.here })
-						early = early || overtaken(s.conn.asking, func(r *request) bool { return r.answered })
+						early = early || overtaken(s.conn.inFlight, func(r *request) bool { return r.answered })
 					})
 					if late {
 						requests++

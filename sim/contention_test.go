@@ -262,7 +262,7 @@ func (c *worker) takesSeveral(d *dice) {
 	var holds []*hold
 	for _, name := range keys {
 		if lease := leases[name]; lease != nil {
-			holds = append(holds, c.won(lease, name, began, 0))
+			holds = append(holds, c.registerLease(lease, name, began, 0))
 		}
 	}
 	c.sleep(d.between(0, 20*time.Millisecond))

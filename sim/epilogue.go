@@ -13,10 +13,10 @@ import (
 func (w *world) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.say("all is well again")
+	w.logf("all is well again")
 	w.calm = true
-	for _, over := range w.afflictions {
-		w.relieve(over)
+	for _, over := range w.faultEnds {
+		w.endFault(over)
 	}
 }
 
@@ -32,20 +32,20 @@ func (w *world) epilogue() {
 		wait += 2 * p.MaxTTL // an extension may come at the key's last moment
 	}
 	w.pass(wait)
-	w.leftovers("after all was released")
+	w.checkLeftovers("after all was released")
 	if d := w.dice.on(forPlan, 1); p.Callers {
 		w.checkOutcomes(&d)
 	} else if d.chance(0.3) {
-		w.liveness(d.chance(0.4))
+		w.checkLiveness(d.chance(0.4))
 	}
 	w.close()
-	w.pass(w.carried())
-	w.leftovers("after all was closed")
-	w.connections()
+	w.pass(w.maxTransit())
+	w.checkLeftovers("after all was closed")
+	w.checkClosed()
 }
 
-// carried is how long what was sent may be under way when all is well.
-func (w *world) carried() time.Duration { return 10*time.Millisecond + w.plan.Weather.Slowest }
+// maxTransit is how long what was sent may be under way when all is well.
+func (w *world) maxTransit() time.Duration { return 10*time.Millisecond + w.plan.Weather.Slowest }
 
 // awaitRecovery waits until all clients have reconnected and no node is quarantined.
 func (w *world) awaitRecovery() {
@@ -62,17 +62,17 @@ func (w *world) awaitRecovery() {
 	w.pass(wait)
 }
 
-// liveness: everybody gets what nobody has (I7).
-func (w *world) liveness(together bool) {
+// checkLiveness: everybody gets what nobody has (I7).
+func (w *world) checkLiveness(together bool) {
 	w.awaitRecovery()
 	for i, c := range w.clients {
 		if !c.gone {
-			w.alone(c.workers[0], keyName(7)+string(rune('a'+i)), true)
-			w.alone(c.workers[0], keyName(0), false) // a process that has crashed may have left it
+			w.checkUncontended(c.workers[0], keyName(7)+string(rune('a'+i)), true)
+			w.checkUncontended(c.workers[0], keyName(0), false) // a process that has crashed may have left it
 		}
 	}
 	if together {
-		w.together()
+		w.checkContended()
 	}
 }
 
@@ -88,8 +88,8 @@ func (w *world) call(do func()) {
 	w.drive(func() bool { return done })
 }
 
-// alone: a key that nobody has is had in one attempt (I7).
-func (w *world) alone(c *worker, name string, must bool) {
+// checkUncontended: a key that nobody has is had in one attempt (I7).
+func (w *world) checkUncontended(c *worker, name string, must bool) {
 	w.call(func() {
 		began := w.clockNow()
 		lease, err := c.locker.TryAcquire(context.Background(), name)
@@ -100,7 +100,7 @@ func (w *world) alone(c *worker, name string, must bool) {
 			c.violates("all is well, and a free key cannot be had: %v", err)
 			return
 		}
-		h := c.won(lease, name, began, 0)
+		h := c.registerLease(lease, name, began, 0)
 		c.releasing(h)
 		if err := lease.Release(context.Background()); err != nil {
 			c.violates("all is well, and a lease cannot be released: %v", err)
@@ -135,8 +135,8 @@ func (w *world) runOn(there []*worker, do func(c *worker)) {
 	w.drive(func() bool { return left == 0 })
 }
 
-// together: of those who want one key at once each gets it (I7).
-func (w *world) together() {
+// checkContended: of those who want one key at once each gets it (I7).
+func (w *world) checkContended() {
 	w.all(func(c *worker) {
 		ctx, cancel := c.within(20 * time.Second)
 		defer cancel()
@@ -147,7 +147,7 @@ func (w *world) together() {
 			c.violates("all is well, and a contended key cannot be had in 20 s: %v", err)
 			return
 		}
-		h := c.won(lease, name, began, 0)
+		h := c.registerLease(lease, name, began, 0)
 		c.sleep(time.Millisecond)
 		c.releasing(h)
 		lease.Release(context.Background())
@@ -169,11 +169,11 @@ func (w *world) close() {
 	})
 }
 
-// leftovers: what is on the nodes is of processes that have crashed, or was given back
+// checkLeftovers: what is on the nodes is of processes that have crashed, or was given back
 // by a restore, or is held by somebody who will not release it (I6). Where a clock was
 // set back keys live longer than their clients can know: a release that could not be
 // sent is owed for a TTL only.
-func (w *world) leftovers(when string) {
+func (w *world) checkLeftovers(when string) {
 	for _, n := range w.nodes {
 		if n.restored || n.setBack {
 			continue
@@ -192,9 +192,9 @@ func (w *world) leftovers(when string) {
 	}
 }
 
-// connections: nothing of a Locker that was closed is left (I9). That no goroutine
+// checkClosed: nothing of a Locker that was closed is left (I9). That no goroutine
 // is, the bubble sees to.
-func (w *world) connections() {
+func (w *world) checkClosed() {
 	for _, n := range w.nodes {
 		for _, s := range n.sockets {
 			if !s.link.client.gone && !s.silent { // the node does not hear of the end of those

@@ -56,25 +56,25 @@ func (w *world) planFault(f Fault) {
 		}
 		w.pending--
 		w.trace.add(trFault, hashOf(f.Kind), uint64(f.At))
-		w.tell("%s", f.what())
+		w.narrate("%s", f.what())
 		over := k.begin(w, f)
 		if over == nil {
 			return
 		}
 		w.count(f.Kind)
-		w.afflictions = append(w.afflictions, &over)
+		w.faultEnds = append(w.faultEnds, &over)
 		w.over = max(w.over, w.now+f.For)
 		w.after(f.For, rankFault, false, func() {
 			if over != nil && f.For > 0 {
-				w.tell("over: %s", f.what())
+				w.narrate("over: %s", f.what())
 			}
-			w.relieve(&over)
+			w.endFault(&over)
 		})
 	})
 }
 
-// relieve ends a fault, once.
-func (w *world) relieve(over *func()) {
+// endFault ends a fault, once.
+func (w *world) endFault(over *func()) {
 	if *over != nil {
 		(*over)()
 		*over = nil

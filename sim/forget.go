@@ -57,8 +57,8 @@ func (n *node) replace(d data) {
 	n.data = d
 }
 
-// remember keeps what an operation is about to change.
-func (n *node) remember(op *redlock.Op) {
+// logUndo keeps what an operation is about to change.
+func (n *node) logUndo(op *redlock.Op) {
 	if op.Kind == redlock.OpInspect {
 		return
 	}

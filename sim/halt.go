@@ -38,7 +38,7 @@ func (c *client) unpause(suspend bool) {
 	if suspend {
 		if c.suspended--; c.suspended == 0 {
 			c.clock.SetRate(c.clock.rate)
-			c.oversleep()
+			c.applySuspend()
 		}
 	} else {
 		c.paused--
@@ -59,9 +59,9 @@ func (c *client) unpause(suspend bool) {
 	}
 }
 
-// oversleep has the process's clocks count the time for which its machine has been
+// applySuspend has the process's clocks count the time for which its machine has been
 // suspended, and its timers leave it out.
-func (c *client) oversleep() {
+func (c *client) applySuspend() {
 	w := c.world
 	slept := w.now - c.rests
 	c.rests = w.now

@@ -26,7 +26,7 @@ func (c *worker) produceJob(key string) *job {
 	if err != nil {
 		return nil
 	}
-	return c.handOver(c.won(lease, key, began, 0))
+	return c.handOver(c.registerLease(lease, key, began, 0))
 }
 
 // handOver queues a job for h. It returns nil if the lease has ended.
@@ -103,7 +103,7 @@ func (c *worker) takeOver(j *job, bare bool, patience time.Duration) (*hold, err
 	if err != nil {
 		return nil, err
 	}
-	h := c.won(lease, j.from.name, began, w.plan.nodeTimeout(w.plan.TTL))
+	h := c.registerLease(lease, j.from.name, began, w.plan.nodeTimeout(w.plan.TTL))
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if j.taken {

@@ -58,7 +58,7 @@ func (c *worker) handsOver(d *dice, to *worker) bool {
 		c.violates("all is well, and %s cannot be had in a minute: %v", name, err)
 		return false
 	}
-	first := c.won(lease, name, began, 0)
+	first := c.registerLease(lease, name, began, 0)
 	c.sleep(d.between(0, 100*time.Millisecond))
 	c.releasing(first)
 	if _, err = lease.HandOver(); err != nil {
@@ -78,7 +78,7 @@ func (c *worker) handsOver(d *dice, to *worker) bool {
 	if lease.Fence() != first.fence {
 		c.violates("the fence of %s was %d, and is %d", name, first.fence, lease.Fence())
 	}
-	second := to.won(lease, name, began, 0)
+	second := to.registerLease(lease, name, began, 0)
 	lease.KeepAlive()
 	first.lease.Release(context.Background()) // as a deferred call does
 	c.sleepUnlessLost(d.between(0, 3*time.Second), second)

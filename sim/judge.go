@@ -73,7 +73,7 @@ func (h *hold) open(now time.Duration) bool {
 // that its holder was promised by whichever clock has counted least, and for as long as
 // a slow link may carry the release.
 func (h *hold) onNodes(now time.Duration) bool {
-	return h.handedOver || h.released == 0 && now < h.until+h.client.jumpsSince(h.began)+h.client.world.carried()
+	return h.handedOver || h.released == 0 && now < h.until+h.client.jumpsSince(h.began)+h.client.world.maxTransit()
 }
 
 // majority is the judge's own, so that a quorum that is counted wrongly is seen.
@@ -99,7 +99,7 @@ func (j *judge) granted(h *hold) {
 	r := j.record(h.name)
 	h.until = w.now + h.client.clock.real(h.left)
 	w.trace.add(trGrant, uint64(h.client.id), hashOf(h.name), w.trace.token(h.token))
-	w.say("%s holds %s for %v, fence %d, token %s", h.client.name, h.name, h.left, h.fence, h.digest)
+	w.logf("%s holds %s for %v, fence %d, token %s", h.client.name, h.name, h.left, h.fence, h.digest)
 	if h.left <= 0 {
 		w.violates("%s holds nothing: its acquire of %s has succeeded, and its lease is over", h.client.name, h.name)
 	}
@@ -107,21 +107,21 @@ func (j *judge) granted(h *hold) {
 		w.violates("%s holds %s with fence %d, and Fenced is %t", h.client.name, h.name, h.fence, p.Fenced)
 	}
 	if p.exclusive() {
-		j.alone(r, h)
-		j.counted(h)
+		j.checkExclusive(r, h)
+		j.checkQuorum(h)
 		j.watch(h)
 	}
 	r.holds = append(r.holds, h)
 	j.holds = append(j.holds, h)
 	h.number = len(j.holds)
 	if p.Fenced && p.ordered() && p.Script == nil && !p.Callers {
-		j.visit(h)
+		j.scheduleWrites(h)
 	}
 }
 
-// alone: nobody else holds the key (I1), and the context of whoever did has ended,
+// checkExclusive: nobody else holds the key (I1), and the context of whoever did has ended,
 // unless his process is halted.
-func (j *judge) alone(r *record, h *hold) {
+func (j *judge) checkExclusive(r *record, h *hold) {
 	w := j.world
 	still := r.holds[:0]
 	for _, o := range r.holds {
@@ -139,9 +139,9 @@ func (j *judge) alone(r *record, h *hold) {
 	r.holds = still
 }
 
-// counted: a quorum of nodes whose grants count has the lease, or has extended it
+// checkQuorum: a quorum of nodes whose grants count has the lease, or has extended it
 // (I10, I2).
-func (j *judge) counted(h *hold) {
+func (j *judge) checkQuorum(h *hold) {
 	on, counts := j.on(h)
 	if q := majority(len(j.world.nodes)); on < q {
 		j.world.violates("%s holds %s by %d nodes of %d", h.client.name, h.name, on, len(j.world.nodes))
@@ -171,14 +171,14 @@ func (j *judge) watch(h *hold) {
 	until := h.until
 	j.world.at(until-1, h.client.rank(rankJudge), true, func() {
 		if h.until == until {
-			j.stillOn(h)
-			j.told(h)
+			j.checkStillHeld(h)
+			j.checkContext(h)
 		}
 	})
 }
 
-// told: the context of a lease ends before its validity does, while the process runs.
-func (j *judge) told(h *hold) {
+// checkContext: the context of a lease ends before its validity does, while the process runs.
+func (j *judge) checkContext(h *hold) {
 	if h.released == 0 && !h.hasEnded() && !h.crashed && !h.client.wasHalted() {
 		j.world.violates("%s's lease on %s is over, and its context has not ended", h.client.name, h.name)
 	}
@@ -195,7 +195,7 @@ func (h *hold) hasEnded() bool {
 	}
 }
 
-func (j *judge) stillOn(h *hold) {
+func (j *judge) checkStillHeld(h *hold) {
 	w := j.world
 	if !h.open(w.now) || !w.plan.exclusive() {
 		return
@@ -209,7 +209,7 @@ func (j *judge) stillOn(h *hold) {
 func (j *judge) extended(c *client, e redlock.ExtendEvent) {
 	w := j.world
 	w.trace.add(trExtend, uint64(c.id), hashOf(e.Key), class(e.Err))
-	w.say("%s extends %s: %v left, %v", c.name, e.Key, e.Remaining, e.Err)
+	w.logf("%s extends %s: %v left, %v", c.name, e.Key, e.Remaining, e.Err)
 	h := j.byDigest[e.Token]
 	if h == nil || e.Err != nil {
 		return
@@ -220,7 +220,7 @@ func (j *judge) extended(c *client, e redlock.ExtendEvent) {
 	}
 	h.until = max(h.until, w.now+c.clock.real(e.Remaining))
 	if w.plan.exclusive() {
-		j.counted(h)
+		j.checkQuorum(h)
 		j.watch(h)
 	}
 }
@@ -229,7 +229,7 @@ func (j *judge) extended(c *client, e redlock.ExtendEvent) {
 func (j *judge) lost(c *client, e redlock.LostEvent) {
 	w := j.world
 	w.trace.add(trLost, uint64(c.id), hashOf(e.Key))
-	w.say("%s loses %s: %v", c.name, e.Key, e.Err)
+	w.logf("%s loses %s: %v", c.name, e.Key, e.Err)
 	h := j.byDigest[e.Token]
 	if h == nil {
 		return
@@ -238,7 +238,7 @@ func (j *judge) lost(c *client, e redlock.LostEvent) {
 	h.lost = max(w.now, 1)
 	j.ended = append(j.ended, h)
 	for _, k := range c.workers {
-		if k.heeds == h && k.asleep {
+		if k.wakeOnLoss == h && k.asleep {
 			k.rest.at = w.now + 1
 			w.agenda.set(&k.rest)
 		}
@@ -262,7 +262,7 @@ func (j *judge) checkEndedLeases() {
 // releasing notes the call of Release.
 func (j *judge) releasing(h *hold) {
 	if h.released == 0 {
-		j.stillOn(h)
+		j.checkStillHeld(h)
 		h.released = max(j.world.now, 1)
 	}
 }
@@ -289,8 +289,8 @@ func (j *judge) released(h *hold) {
 	}
 }
 
-// turned keeps what was promised by a clock right when its rate changes.
-func (j *judge) turned(c *client, rate float64) {
+// rescaleValidity keeps what was promised by a clock right when its rate changes.
+func (j *judge) rescaleValidity(c *client, rate float64) {
 	for _, r := range j.keys {
 		for _, h := range r.holds {
 			if h.client == c && h.until > j.world.now {

@@ -28,9 +28,9 @@ type Done struct {
 	Err         error
 }
 
-// look sees who has which key on the nodes. It is called after all that happens, so it does
+// recordKeys sees who has which key on the nodes. It is called after all that happens, so it does
 // not matter what has changed that.
-func (w *world) look() {
+func (w *world) recordKeys() {
 	for _, n := range w.nodes {
 		now := n.wall()
 		for i := range w.kept {
@@ -59,8 +59,8 @@ func (w *world) look() {
 	}
 }
 
-// everKept is all of it, node by node.
-func (w *world) everKept() []Kept {
+// sortedKept is all of it, node by node.
+func (w *world) sortedKept() []Kept {
 	slices.SortFunc(w.kept, func(a, b Kept) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.From, b.From), cmp.Compare(a.Key, b.Key))
 	})

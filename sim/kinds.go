@@ -9,7 +9,7 @@ var kinds = map[string]kind{
 		n.stopped++
 		return func() {
 			if n.stopped--; n.stopped == 0 {
-				n.goOn()
+				n.resume()
 			}
 		}
 	})},

@@ -153,7 +153,7 @@ func (l *link) enter(r *request) {
 			c.unread = append(c.unread, r)
 			return
 		}
-		n.reads(r)
+		n.handle(r)
 	}
 }
 

@@ -12,10 +12,10 @@ type release struct {
 	token redlock.Token
 }
 
-// did judges what a node was asked on a connection, and did: nobody deletes a lease
+// checkOp judges what a node was asked on a connection, and did: nobody deletes a lease
 // but by its own release (I5), and an acquire that a connection still carried when
 // it was replaced is not carried out behind the release that came on the next (I6).
-func (j *judge) did(n *node, on *conn, op *redlock.Op) {
+func (j *judge) checkOp(n *node, on *conn, op *redlock.Op) {
 	w, c := j.world, on.link.client
 	switch {
 	case c.gone:
@@ -40,14 +40,14 @@ func (j *judge) did(n *node, on *conn, op *redlock.Op) {
 	switch {
 	case h.crashed:
 	case h.lost != 0: // told, but promised for a little longer
-		j.stillOn(h)
+		j.checkStillHeld(h)
 	case h.open(w.now):
 		w.violates("%s has %s deleted on %s, and holds it for %v more", c.name, h.name, n.name, h.until-w.now)
 	}
 }
 
-// killed judges that a client has had a node end a connection: it was its own.
-func (j *judge) killed(n *node, by, whose *client) {
+// checkKill judges that a client has had a node end a connection: it was its own.
+func (j *judge) checkKill(n *node, by, whose *client) {
 	if by != whose {
 		j.world.violates("%s has %s end a connection of %s", by.name, n.name, whose.name)
 	}

@@ -93,8 +93,8 @@ func (p *Plan) exclusive() bool { return p.Timely && p.Keeping }
 // ordered: fences rise.
 func (p *Plan) ordered() bool { return p.Keeping }
 
-// remembers: nodes will be given back data that they had before.
-func (p *Plan) remembers() bool {
+// needsUndoLog: nodes will be given back data that they had before.
+func (p *Plan) needsUndoLog() bool {
 	for _, f := range p.Faults {
 		if f.Kind == "stale" {
 			return true

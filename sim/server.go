@@ -95,8 +95,8 @@ func (n *node) has(name string, token redlock.Token) (has, counts bool) {
 	return is || was, is && n.data.counts[name] || was && g.counts
 }
 
-// reads is what the process does with what it reads from a socket.
-func (n *node) reads(r *request) {
+// handle is what the process does with what it reads from a socket.
+func (n *node) handle(r *request) {
 	c := r.conn
 	w := n.world
 	switch r.kind {
@@ -106,10 +106,10 @@ func (n *node) reads(r *request) {
 			w.count("unidentified")
 		}
 		c.peer = redlock.Peer{ID: n.lastID, RunID: fmt.Sprintf("%s-%d", n.name, n.run), Uptime: n.uptime()}
-		w.say("%s is connected to by %s: %+v", n.name, c.link.client.name, c.peer)
+		w.logf("%s is connected to by %s: %+v", n.name, c.link.client.name, c.peer)
 	case asksEnd:
 		n.hangUp(c)
-		w.say("%s sees that %s has closed connection %d", n.name, c.link.client.name, c.peer.ID)
+		w.logf("%s sees that %s has closed connection %d", n.name, c.link.client.name, c.peer.ID)
 		return
 	case asksKill:
 		r.err = nil
@@ -117,22 +117,22 @@ func (n *node) reads(r *request) {
 			r.err = fmt.Errorf("%w: NOPERM", errors.ErrUnsupported)
 		} else if i := slices.IndexFunc(n.sockets, func(o *conn) bool { return o.peer.ID == r.id }); i >= 0 {
 			victim := n.sockets[i]
-			w.judge.killed(n, c.link.client, victim.link.client)
+			w.judge.checkKill(n, c.link.client, victim.link.client)
 			n.hangUp(victim)
 			victim.reset()
 		}
 		w.trace.add(trKill, uint64(n.id), uint64(c.link.client.id), uint64(r.id))
-		w.say("%s kills %s's connection %d: %v", n.name, c.link.client.name, r.id, r.err)
+		w.logf("%s kills %s's connection %d: %v", n.name, c.link.client.name, r.id, r.err)
 	case asksFlight:
-		if !n.serves(r) {
+		if !n.serveBatch(r) {
 			return
 		}
 	}
 	c.answer(r)
 }
 
-// serves carries out a flight, and reports whether the answers go out.
-func (n *node) serves(r *request) bool {
+// serveBatch carries out a flight, and reports whether the answers go out.
+func (n *node) serveBatch(r *request) bool {
 	w, c := n.world, r.conn
 	d := w.dice.on(forFlight, uint64(c.link.client.id), uint64(n.id), c.link.flights)
 	weather := &w.plan.Weather
@@ -151,7 +151,7 @@ func (n *node) serves(r *request) bool {
 		w.count("twice")
 		for i := range ops {
 			if ops[i].Kind < redlock.OpInspect || ops[i].Kind == redlock.OpSwap {
-				n.does(c, &ops[i])
+				n.execute(c, &ops[i])
 			}
 		}
 		fallthrough
@@ -165,7 +165,7 @@ func (n *node) serves(r *request) bool {
 		if n.unidentified() && setsToken(&ops[i]) && w.now-r.sent > ops[i].TTL {
 			n.overdue = append(n.overdue, ops[i].Token)
 		}
-		n.does(c, &ops[i])
+		n.execute(c, &ops[i])
 	}
 	if part >= 0 {
 		n.hangUp(c)
@@ -178,15 +178,15 @@ func (n *node) serves(r *request) bool {
 	return true
 }
 
-// does carries out one operation.
-func (n *node) does(c *conn, op *redlock.Op) {
+// execute carries out one operation.
+func (n *node) execute(c *conn, op *redlock.Op) {
 	w := n.world
 	var refuse error
 	if len(n.fails) > 0 {
 		refuse = n.fails[0]
 	}
-	if w.plan.remembers() {
-		n.remember(op)
+	if w.plan.needsUndoLog() {
+		n.logUndo(op)
 	}
 	if refuse == errLoading || refuse == errNoPerm {
 		op.Reply = unread(op, refuse)
@@ -203,7 +203,7 @@ func (n *node) does(c *conn, op *redlock.Op) {
 		w.ops[op.Kind]++
 	}
 	w.trace.op(n, c.link.client, op)
-	w.judge.did(n, c, op)
+	w.judge.checkOp(n, c, op)
 }
 
 // inQuarantine: a lock that the node has forgotten may still be held.
@@ -217,8 +217,8 @@ func (n *node) hangUp(c *conn) {
 	n.sockets = slices.DeleteFunc(n.sockets, func(o *conn) bool { return o == c })
 }
 
-// goOn has the process read what has come meanwhile, one socket after the other.
-func (n *node) goOn() {
+// resume has the process read what has come meanwhile, one socket after the other.
+func (n *node) resume() {
 	d := n.world.dice.on(forWaking, uint64(n.id), uint64(n.world.now))
 	for _, c := range n.sockets {
 		if len(c.unread) > 0 {

@@ -19,7 +19,7 @@ func (c *conn) expire() { c.link.node.hangUp(c) }
 func (c *conn) forget() { c.silent = true }
 
 // isIdle reports whether nothing is under way on the connection.
-func (c *conn) isIdle() bool { return len(c.asking)+len(c.transit)+len(c.unread) == 0 }
+func (c *conn) isIdle() bool { return len(c.inFlight)+len(c.transit)+len(c.unread) == 0 }
 
 // links are those which a fault befalls.
 func (w *world) links(f Fault) (links []*link) {

@@ -22,27 +22,27 @@ type Step struct {
 // verbs are what a client can be told to do.
 var verbs = map[string]func(c *worker, s Step, h *hold){
 	"try": func(c *worker, s Step, _ *hold) {
-		c.gets(s, func() (*redlock.Lease, error) { return c.locker.TryAcquire(context.Background(), s.Key) })
+		c.acquireStep(s, func() (*redlock.Lease, error) { return c.locker.TryAcquire(context.Background(), s.Key) })
 	},
 	"acquire": func(c *worker, s Step, _ *hold) {
 		ctx, cancel := c.within(s.For)
 		defer cancel()
-		c.gets(s, func() (*redlock.Lease, error) { return c.locker.Acquire(ctx, s.Key) })
+		c.acquireStep(s, func() (*redlock.Lease, error) { return c.locker.Acquire(ctx, s.Key) })
 	},
 	"keep": func(_ *worker, _ Step, h *hold) { h.kept = true; h.lease.KeepAlive() },
 	"extend": func(c *worker, s Step, h *hold) {
-		c.tells(s, h.lease.Extend(context.Background(), s.For))
+		c.reportStep(s, h.lease.Extend(context.Background(), s.For))
 	},
 	"write": func(c *worker, s Step, h *hold) {
 		err := c.append(h)
 		if ended := h.lease.Context().Err(); ended != nil {
 			err = errors.Join(err, context.Cause(h.lease.Context()))
 		}
-		c.tells(s, err)
+		c.reportStep(s, err)
 	},
 	"work": func(c *worker, s Step, _ *hold) {
 		c.busy(s.For)
-		c.tells(s, nil)
+		c.reportStep(s, nil)
 	},
 	"check": func(c *worker, s Step, h *hold) {
 		var err error
@@ -50,11 +50,11 @@ var verbs = map[string]func(c *worker, s Step, h *hold){
 			err = context.Cause(h.lease.Context())
 			delete(c.has, s.Key) // a holder who asks does no more under it
 		}
-		c.tells(s, err)
+		c.reportStep(s, err)
 	},
 	"release": func(c *worker, s Step, h *hold) {
 		c.releasing(h)
-		c.tells(s, h.lease.Release(context.Background()))
+		c.reportStep(s, h.lease.Release(context.Background()))
 	},
 }
 
@@ -72,8 +72,8 @@ func (c *worker) busy(d time.Duration) {
 	}
 }
 
-// follow does what the script says.
-func (c *worker) follow() {
+// runScript does what the script says.
+func (c *worker) runScript() {
 	has := map[string]*hold{}
 	c.has = has
 	for _, s := range c.world.plan.Script {
@@ -90,22 +90,22 @@ func (c *worker) follow() {
 		case c.isGone():
 			return
 		case h == nil && s.Verb != "try" && s.Verb != "acquire":
-			c.tells(s, errors.New("it has none"))
+			c.reportStep(s, errors.New("it has none"))
 		default:
 			verbs[s.Verb](c, s, h)
 		}
 	}
 }
 
-// gets is a step that asks for a lease.
-func (c *worker) gets(s Step, get func() (*redlock.Lease, error)) {
+// acquireStep is a step that asks for a lease.
+func (c *worker) acquireStep(s Step, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	lease, err := get()
 	if err == nil {
-		c.has[s.Key] = c.won(lease, s.Key, began, 0)
+		c.has[s.Key] = c.registerLease(lease, s.Key, began, 0)
 		c.doing.Fence = lease.Fence()
 	}
-	c.tells(s, err)
+	c.reportStep(s, err)
 }
 
 // append is a write to the store that the key guards.
@@ -125,8 +125,8 @@ type refused struct{}
 func (refused) Error() string { return "refused, a newer lease has been there" }
 func (refused) Unwrap() error { return fence.ErrStale }
 
-// tells puts what has become of a step into the story.
-func (c *worker) tells(s Step, err error) {
+// reportStep puts what has become of a step into the story.
+func (c *worker) reportStep(s Step, err error) {
 	w := c.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -154,5 +154,5 @@ func (c *worker) tells(s Step, err error) {
 	default:
 		became = err.Error()
 	}
-	w.tell("%s: %s %s: %s", c.name, s.Verb, s.Key, became)
+	w.narrate("%s: %s %s: %s", c.name, s.Verb, s.Key, became)
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// visit has a holder use the store that its key guards: claim it, before it would
+// scheduleWrites has a holder use the store that its key guards: claim it, before it would
 // read anything, and append to it once or twice, each some time after the other and
 // whatever has become of the lease by then.
-func (j *judge) visit(h *hold) {
+func (j *judge) scheduleWrites(h *hold) {
 	w := j.world
 	d := w.dice.on(forStore, hashOf(h.name), uint64(h.client.id), uint64(h.from))
 	if d.chance(0.3) {
@@ -57,8 +57,8 @@ func (j *judge) append(h *hold) error {
 	return err
 }
 
-// second is the opinion of a judge who knows only what clients were told.
-func (j *judge) second() {
+// checkHistory is the opinion of a judge who knows only what clients were told.
+func (j *judge) checkHistory() {
 	p := &j.world.plan
 	run := history.Run{Appends: j.appends, TimingBroken: !p.exclusive()}
 	if len(j.appends) > 0 {

@@ -57,7 +57,7 @@ func (t *trace) op(n *node, c *client, op *redlock.Op) {
 	t.add(trOp, uint64(w.now), uint64(n.id), uint64(c.id), uint64(op.Kind), hashOf(op.Key), t.token(op.Token),
 		uint64(op.Reply.Vote), uint64(rise))
 	if w.plan.Verbose {
-		w.say("%s: %s's %s of %s %s: %s %v fence %d (was %d)", n.name, c.name, op.Kind, op.Key, op.Token.Digest(), op.Reply.Vote, op.Reply.Err, op.Reply.Fence, op.Fence)
+		w.logf("%s: %s's %s of %s %s: %s %v fence %d (was %d)", n.name, c.name, op.Kind, op.Key, op.Token.Digest(), op.Reply.Vote, op.Reply.Err, op.Reply.Fence, op.Fence)
 	}
 }
 

@@ -14,12 +14,12 @@ type worker struct {
 	*client
 	number int
 
-	rest   event // the end of its sleep
-	asleep bool
-	heeds  *hold            // the loss of which wakes it
-	woken  chan struct{}    // capacity 1
-	has    map[string]*hold // in a script, by key
-	doing  Done             // in a script
+	rest       event // the end of its sleep
+	asleep     bool
+	wakeOnLoss *hold            // the loss of which wakes it
+	woken      chan struct{}    // capacity 1
+	has        map[string]*hold // in a script, by key
+	doing      Done             // in a script
 }
 
 func newWorker(c *client, number int) *worker {
@@ -46,7 +46,7 @@ func (c *worker) run() {
 func (c *worker) work() {
 	w := c.world
 	if w.plan.Script != nil {
-		c.follow()
+		c.runScript()
 		return
 	}
 	d := w.dice.on(forWork, uint64(c.id)|uint64(c.number)<<32)
@@ -55,7 +55,7 @@ func (c *worker) work() {
 		return
 	}
 	acts, think := w.plan.Acts, w.plan.Think
-	if c.crowds() { // it tries again and again
+	if c.contends() { // it tries again and again
 		acts, think = 3*acts, think/8
 	}
 	c.sleep(d.between(0, 2*think))
@@ -65,16 +65,16 @@ func (c *worker) work() {
 	}
 }
 
-// crowds reports whether the worker is one of those who all want the first key.
-func (c *worker) crowds() bool { return c.number%2 == 1 }
+// contends reports whether the worker is one of those who all want the first key.
+func (c *worker) contends() bool { return c.number%2 == 1 }
 
-// wants is the key that it is to have next. The first worker wants what those of other
+// nextKey is the key that it is to have next. The first worker wants what those of other
 // processes want; every second one of the others has a key of its own.
-func (c *worker) wants(d *dice) string {
+func (c *worker) nextKey(d *dice) string {
 	switch {
 	case c.number == 0:
 		return keyName(d.below(c.world.plan.Keys))
-	case c.crowds():
+	case c.contends():
 		return keyName(0)
 	}
 	return fmt.Sprint("own", c.place, ".", c.number)
@@ -96,7 +96,7 @@ func (c *worker) sleepUnlessLost(d time.Duration, h *hold) {
 		c.rest.at = w.now + 1
 	}
 	w.agenda.set(&c.rest)
-	c.asleep, c.heeds = true, h
+	c.asleep, c.wakeOnLoss = true, h
 	w.mu.Unlock()
 	<-c.woken
 }
@@ -104,7 +104,7 @@ func (c *worker) sleepUnlessLost(d time.Duration, h *hold) {
 // wake ends the worker's sleep. world.mu is held.
 func (c *worker) wake() {
 	if c.asleep {
-		c.asleep, c.heeds = false, nil
+		c.asleep, c.wakeOnLoss = false, nil
 		c.woken <- struct{}{}
 	}
 }
@@ -126,7 +126,7 @@ func (c *client) done() bool {
 // act is a lease from its beginning to its end, or the attempt to get one.
 func (c *worker) act(d *dice) {
 	p := &c.world.plan
-	name := c.wants(d)
+	name := c.nextKey(d)
 	locker, timeout := c.locker, p.nodeTimeout(p.TTL)
 	if d.chance(0.12) {
 		ttl := max(d.between(p.TTL/4, p.MaxTTL), 4*p.Timeout)
@@ -150,7 +150,7 @@ func (c *worker) act(d *dice) {
 			defer func() { stop() }()
 			return locker.Do(ctx, name, func(_ context.Context, lease *redlock.Lease) error {
 				stop()
-				h := c.won(lease, name, began, timeout)
+				h := c.registerLease(lease, name, began, timeout)
 				h.kept, h.long = true, d.chance(p.Long)
 				c.hold(d, h)
 				if d.chance(0.1) {
@@ -184,7 +184,7 @@ func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Durati
 	if err != nil {
 		return
 	}
-	h := c.won(lease, name, began, timeout)
+	h := c.registerLease(lease, name, began, timeout)
 	h.long = d.chance(c.world.plan.Long)
 	c.pause(d)
 	if d.chance(0.25) || h.long {
@@ -262,7 +262,7 @@ func (c *worker) timed(what string, limit time.Duration, call func() error) erro
 		return errHungUp
 	}
 	w.trace.add(trResult, uint64(c.id), hashOf(what), class(err))
-	w.say("%s %s: %v (after %v)", c.name, what, err, took)
+	w.logf("%s %s: %v (after %v)", c.name, what, err, took)
 	if class(err) == classOther {
 		w.violates("%s: wrong cause: %s returned %v", c.name, what, err)
 	}
@@ -289,8 +289,8 @@ func (c *worker) startTimer(what string, limit time.Duration) (stop func() time.
 	}
 }
 
-// won registers a lease.
-func (c *worker) won(lease *redlock.Lease, name string, began, timeout time.Duration) *hold {
+// registerLease registers a lease.
+func (c *worker) registerLease(lease *redlock.Lease, name string, began, timeout time.Duration) *hold {
 	left := lease.Remaining()
 	token, digest, fence := lease.Token(), lease.Token().Digest(), lease.Fence()
 	w := c.world

@@ -67,12 +67,12 @@ type world struct {
 	clients []*client // one per place; a client that has crashed is replaced
 	workers int       // that are still at work
 
-	afflictions []*func()     // what ends each fault; nil once it has
-	over        time.Duration // when the last of those that have begun is over
-	pending     int           // faults that have not begun; a script is played to its end
-	restarted   bool          // some node was
-	owners      map[redlock.Token]*client
-	jobs        []*job // all leases that were handed over
+	faultEnds []*func()     // what ends each fault; nil once it has
+	over      time.Duration // when the last of those that have begun is over
+	pending   int           // faults that have not begun; a script is played to its end
+	restarted bool          // some node was
+	owners    map[redlock.Token]*client
+	jobs      []*job // all leases that were handed over
 
 	judge  *judge
 	trace  trace
@@ -122,7 +122,7 @@ func Run(t *testing.T, p Plan) (r Result) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(p)
 		w.play()
-		w.judge.second()
+		w.judge.checkHistory()
 		r = w.result()
 	})
 	return r
@@ -183,7 +183,7 @@ func (w *world) drive(done func() bool) {
 				return
 			}
 			w.due = w.next(w.due[:0])
-			w.happen(w.due)
+			w.dispatch(w.due)
 			moved = !w.due[0].quiet
 		}
 	}
@@ -193,7 +193,7 @@ func (w *world) drive(done func() bool) {
 func (w *world) pass(d time.Duration) {
 	end := w.now + d
 	w.drive(func() bool { return len(w.agenda) == 0 || w.agenda[0].at > end })
-	w.turnTo(end)
+	w.setTime(end)
 }
 
 // next appends the next event to dst, or all timers that fire together: which of them was
@@ -207,8 +207,8 @@ func (w *world) next(dst []*event) []*event {
 	return dst
 }
 
-// happen lets what is due at one moment happen to one client, or elsewhere.
-func (w *world) happen(due []*event) {
+// dispatch lets what is due at one moment happen to one client, or elsewhere.
+func (w *world) dispatch(due []*event) {
 	if whose := due[0].whose; whose.isHalted() {
 		whose.held = append(whose.held, due...)
 		return
@@ -216,7 +216,7 @@ func (w *world) happen(due []*event) {
 	if due[0].at > w.now {
 		w.trace.flush()
 	}
-	w.turnTo(due[0].at)
+	w.setTime(due[0].at)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range due {
@@ -224,12 +224,12 @@ func (w *world) happen(due []*event) {
 		e.do()
 	}
 	if w.plan.Recorded {
-		w.look()
+		w.recordKeys()
 	}
 }
 
-// turnTo lets it be later. Clocks read the time without w.mu.
-func (w *world) turnTo(now time.Duration) {
+// setTime lets it be later. Clocks read the time without w.mu.
+func (w *world) setTime(now time.Duration) {
 	w.now = now
 	w.shown.Store(int64(now))
 }
@@ -278,26 +278,26 @@ func (w *world) after(d time.Duration, rank uint64, quiet bool, do func()) {
 // count notes that a fault has happened.
 func (w *world) count(kind string) { w.counts[kind]++ }
 
-// say adds to the log.
-func (w *world) say(format string, args ...any) {
+// logf adds to the log.
+func (w *world) logf(format string, args ...any) {
 	if w.plan.Verbose {
 		w.says = append(w.says, fmt.Sprintf("%v ", w.now)+fmt.Sprintf(format, args...))
 	}
 }
 
-// tell adds to the story of a script.
-func (w *world) tell(format string, args ...any) {
+// narrate adds to the story of a script.
+func (w *world) narrate(format string, args ...any) {
 	if w.plan.Script != nil {
 		w.story = append(w.story, fmt.Sprintf("%v ", w.now.Round(time.Millisecond))+fmt.Sprintf(format, args...))
 	}
-	w.say(format, args...)
+	w.logf(format, args...)
 }
 
 // violates notes that something has happened that must not.
 func (w *world) violates(format string, args ...any) {
 	v := fmt.Sprintf(format, args...)
 	w.judge.violations = append(w.judge.violations, fmt.Sprintf("at %v: %s", w.now, v))
-	w.tell("VIOLATION %s", v)
+	w.narrate("VIOLATION %s", v)
 }
 
 func (w *world) result() Result {
@@ -308,7 +308,7 @@ func (w *world) result() Result {
 	}
 	if w.plan.Recorded {
 		r.Record, r.Accepted = w.judge.recorded(), w.judge.store.Log()
-		r.Kept, r.Done = w.everKept(), w.done
+		r.Kept, r.Done = w.sortedKept(), w.done
 	}
 	return r
 }
