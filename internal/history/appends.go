@@ -7,36 +7,35 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// Append is a guarded append as its caller saw it. It is OK when it was
-// acknowledged, and Fail when it is certain that nothing was done, as after a
-// refusal.
+// An Append is a write to a fenced store, as observed by its caller.
 type Append struct {
 	Entry
-	Holder, Lease int // of the fence
+	Holder, Lease int // identify the lease that supplied the fencing token
 
-	Called   time.Duration
-	Returned time.Duration // 0 if it did not
-	Outcome  Outcome
+	Called   time.Duration // when the call started
+	Returned time.Duration // when the call returned, or zero if it never did
+	Outcome  Outcome       // OK if acknowledged, Fail if it definitely had no effect, otherwise Unknown
 }
 
-// Misplaced is an element of a guarded store with which something is wrong.
+// A Misplaced is a store entry that is missing, unexpected or out of order.
 type Misplaced struct {
 	Entry
-	What string
+	What string // description of the violation
 }
 
+// String describes the entry and its violation.
 func (m Misplaced) String() string {
-	return fmt.Sprintf("element %q of %q, fence %s: %s", m.Element, m.Key, m.Fence, m.What)
+	return fmt.Sprintf("element %q of %q, fencing token %s: %s", m.Element, m.Key, m.Fence, m.What)
 }
 
-// place is where an element is looked for.
+// A place identifies an element in a key's list.
 type place struct{ key, element string }
 
-// list is how far the list of one key has been looked through.
+// A list holds the state of the scan over one key's entries.
 type list struct {
 	largest fence.Token
-	under   *Append // the last under the largest fence
-	latest  *Append // the one of all so far that was called last
+	under   *Append // the last append with the largest fencing token
+	latest  *Append // the append with the latest call time so far
 }
 
 // checkAppends compares the appends that clients made with a fenced store's log. An
@@ -59,7 +58,7 @@ func checkAppends(appends []Append, log []Entry) (faults []Misplaced) {
 			lists[e.Key] = l
 		}
 		at := place{e.Key, e.Element}
-		what := "it is there twice"
+		what := "stored twice"
 		if !seen[at] {
 			what = l.next(e, asked[at])
 		}
@@ -70,32 +69,33 @@ func checkAppends(appends []Append, log []Entry) (faults []Misplaced) {
 	}
 	for _, a := range appends {
 		if a.Outcome == OK && !seen[place{a.Key, a.Element}] {
-			faults = append(faults, Misplaced{a.Entry, fmt.Sprintf("holder %d was told at %v that it is there, and it is not", a.Holder, a.Returned)})
+			faults = append(faults, Misplaced{a.Entry, fmt.Sprintf("acknowledged to holder %d at %v but missing from the store", a.Holder, a.Returned)})
 		}
 	}
 	return faults
 }
 
-// next looks at the next element of a list, which a asked for, and says what is
-// wrong with it.
+// next checks the list's next entry e against the append a that wrote it, which
+// is nil if none was recorded. It returns the violation, or "" if there is
+// none.
 func (l *list) next(e Entry, a *Append) (what string) {
 	if a == nil {
-		return "nobody has appended it"
+		return "stored but never appended"
 	}
 	switch {
 	case !e.Fence.Valid():
-		what = "that is no fence"
+		what = "invalid fencing token"
 	case a.Fence != e.Fence:
-		what = fmt.Sprintf("holder %d appended it under fence %s", a.Holder, a.Fence)
+		what = fmt.Sprintf("holder %d appended it with fencing token %s", a.Holder, a.Fence)
 	case a.Outcome == Fail:
-		what = fmt.Sprintf("holder %d was told at %v that it is not there", a.Holder, a.Returned)
+		what = fmt.Sprintf("stored although the append by holder %d failed at %v", a.Holder, a.Returned)
 	case e.Fence < l.largest:
-		what = fmt.Sprintf("it stands behind fence %s", l.largest)
+		what = fmt.Sprintf("stored after fencing token %s", l.largest)
 	case e.Fence == l.largest && l.under != nil && (a.Holder != l.under.Holder || a.Lease != l.under.Lease):
-		what = fmt.Sprintf("it is of lease %d of holder %d, and the same fence was lease %d of holder %d before",
+		what = fmt.Sprintf("lease %d of holder %d reused the fencing token from lease %d of holder %d",
 			a.Lease, a.Holder, l.under.Lease, l.under.Holder)
 	case a.Outcome == OK && l.latest != nil && a.Returned < l.latest.Called:
-		what = fmt.Sprintf("it was acknowledged at %v and stands behind %q, which was not called until %v",
+		what = fmt.Sprintf("acknowledged at %v but stored after %q, whose append started at %v",
 			a.Returned, l.latest.Element, l.latest.Called)
 	}
 	if e.Fence >= l.largest {

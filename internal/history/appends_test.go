@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// appended is an append of holder's lease with that number, under the fence 10
-// times as large, unless the entry says another.
+// appended returns an Append under holder's first lease, with fencing token
+// 10*holder.
 func appended(holder int, element string, called, returned time.Duration, o Outcome) Append {
 	return Append{Entry: Entry{"k", fence.Token(10 * holder), element}, Holder: holder, Lease: 1, Called: called, Returned: returned, Outcome: o}
 }
@@ -34,36 +34,36 @@ func TestBadLogsAreFound(t *testing.T) {
 		log     []Entry
 		want    []string
 	}{
-		{"an acknowledged one is missing", []Append{a1, a2, b1}, []Entry{a1.Entry, b1.Entry},
-			[]string{`element "a2" of "k", fence 10: holder 1 was told at 4ms that it is there, and it is not`}},
+		{"acknowledged append missing", []Append{a1, a2, b1}, []Entry{a1.Entry, b1.Entry},
+			[]string{`element "a2" of "k", fencing token 10: acknowledged to holder 1 at 4ms but missing from the store`}},
 		{"everything is missing", []Append{a1, b1}, nil,
-			[]string{`"a1" of "k", fence 10: holder 1 was told`, `"b1" of "k", fence 20: holder 2 was told`}},
-		{"it is in another list", []Append{a1}, []Entry{elsewhere.Entry},
-			[]string{`"a1" of "other", fence 10: nobody has appended it`, `"a1" of "k", fence 10: holder 1 was told`}},
-		{"a refused one is there", []Append{a1, late}, []Entry{a1.Entry, late.Entry},
-			[]string{`"late" of "k", fence 10: holder 1 was told at 8ms that it is not there`}},
-		{"one is there twice", []Append{a1, a2}, []Entry{a1.Entry, a2.Entry, a2.Entry},
-			[]string{`"a2" of "k", fence 10: it is there twice`}},
-		{"one comes from nowhere", []Append{a1}, []Entry{a1.Entry, {"k", 10, "x"}},
-			[]string{`"x" of "k", fence 10: nobody has appended it`}},
-		{"one is there under another fence", []Append{a1}, []Entry{{"k", 20, "a1"}},
-			[]string{`"a1" of "k", fence 20: holder 1 appended it under fence 10`}},
-		{"a fence goes back", []Append{a1, b1, a2}, []Entry{a1.Entry, b1.Entry, a2.Entry},
-			[]string{`"a2" of "k", fence 10: it stands behind fence 20`}},
-		{"a fence goes back twice", []Append{a1, b1, a2, lost}, []Entry{a1.Entry, b1.Entry, a2.Entry, lost.Entry},
-			[]string{`"a2" of "k", fence 10: it stands behind fence 20`, `"lost" of "k", fence 10: it stands behind fence 20`}},
-		{"an unknown one is there and came too late", []Append{b1, lost}, []Entry{b1.Entry, lost.Entry},
-			[]string{`"lost" of "k", fence 10: it stands behind fence 20`}},
-		{"two holders append under one fence", []Append{a1, other}, []Entry{a1.Entry, other.Entry},
-			[]string{`"a2" of "k", fence 10: it is of lease 1 of holder 3, and the same fence was lease 1 of holder 1 before`}},
-		{"two leases of one holder append under one fence", []Append{a1, nextLease}, []Entry{a1.Entry, nextLease.Entry},
-			[]string{`it is of lease 2 of holder 1, and the same fence was lease 1 of holder 1 before`}},
-		{"an acknowledged one stands behind one that was called later", []Append{a1, a2}, []Entry{a2.Entry, a1.Entry},
-			[]string{`"a1" of "k", fence 10: it was acknowledged at 2ms and stands behind "a2", which was not called until 3ms`}},
-		{"… also with another between that was called before both", []Append{a1, a2, early}, []Entry{a2.Entry, early.Entry, a1.Entry},
-			[]string{`"a1" of "k", fence 10: it was acknowledged at 2ms and stands behind "a2", which was not called until 3ms`}},
-		{"no fence at all", []Append{{Entry: Entry{"k", 0, "a1"}, Called: 1 * ms, Returned: 2 * ms, Outcome: OK}}, []Entry{{"k", 0, "a1"}},
-			[]string{`that is no fence`}},
+			[]string{`"a1" of "k", fencing token 10: acknowledged to holder 1`, `"b1" of "k", fencing token 20: acknowledged to holder 2`}},
+		{"stored under another key", []Append{a1}, []Entry{elsewhere.Entry},
+			[]string{`"a1" of "other", fencing token 10: stored but never appended`, `"a1" of "k", fencing token 10: acknowledged to holder 1`}},
+		{"rejected append stored", []Append{a1, late}, []Entry{a1.Entry, late.Entry},
+			[]string{`"late" of "k", fencing token 10: stored although the append by holder 1 failed at 8ms`}},
+		{"stored twice", []Append{a1, a2}, []Entry{a1.Entry, a2.Entry, a2.Entry},
+			[]string{`"a2" of "k", fencing token 10: stored twice`}},
+		{"stored without an append", []Append{a1}, []Entry{a1.Entry, {"k", 10, "x"}},
+			[]string{`"x" of "k", fencing token 10: stored but never appended`}},
+		{"stored with another token", []Append{a1}, []Entry{{"k", 20, "a1"}},
+			[]string{`"a1" of "k", fencing token 20: holder 1 appended it with fencing token 10`}},
+		{"token decreases", []Append{a1, b1, a2}, []Entry{a1.Entry, b1.Entry, a2.Entry},
+			[]string{`"a2" of "k", fencing token 10: stored after fencing token 20`}},
+		{"token decreases twice", []Append{a1, b1, a2, lost}, []Entry{a1.Entry, b1.Entry, a2.Entry, lost.Entry},
+			[]string{`"a2" of "k", fencing token 10: stored after fencing token 20`, `"lost" of "k", fencing token 10: stored after fencing token 20`}},
+		{"stale append with unknown outcome stored", []Append{b1, lost}, []Entry{b1.Entry, lost.Entry},
+			[]string{`"lost" of "k", fencing token 10: stored after fencing token 20`}},
+		{"two holders share a token", []Append{a1, other}, []Entry{a1.Entry, other.Entry},
+			[]string{`"a2" of "k", fencing token 10: lease 1 of holder 3 reused the fencing token from lease 1 of holder 1`}},
+		{"two leases of one holder share a token", []Append{a1, nextLease}, []Entry{a1.Entry, nextLease.Entry},
+			[]string{`lease 2 of holder 1 reused the fencing token from lease 1 of holder 1`}},
+		{"stored after a later append", []Append{a1, a2}, []Entry{a2.Entry, a1.Entry},
+			[]string{`"a1" of "k", fencing token 10: acknowledged at 2ms but stored after "a2", whose append started at 3ms`}},
+		{"stored after a later and a concurrent append", []Append{a1, a2, early}, []Entry{a2.Entry, early.Entry, a1.Entry},
+			[]string{`"a1" of "k", fencing token 10: acknowledged at 2ms but stored after "a2", whose append started at 3ms`}},
+		{"zero token", []Append{{Entry: Entry{"k", 0, "a1"}, Called: 1 * ms, Returned: 2 * ms, Outcome: OK}}, []Entry{{"k", 0, "a1"}},
+			[]string{`invalid fencing token`}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			v := Run{Appends: test.appends, Log: test.log}.Judge()
@@ -93,15 +93,15 @@ func TestGoodLogsAreClean(t *testing.T) {
 		appends []Append
 		log     []Entry
 	}{
-		{"nothing", nil, nil},
+		{"empty", nil, nil},
 		{"two holders, one after the other", []Append{a1, a2, b1}, []Entry{a1.Entry, a2.Entry, b1.Entry}},
-		{"one holder in two orders, called at the same time", []Append{a1, a2}, []Entry{a2.Entry, a1.Entry}},
-		{"a late one was refused", []Append{b1, late}, []Entry{b1.Entry}},
-		{"an unknown one is there", []Append{a1, lost}, []Entry{a1.Entry, lost.Entry}},
-		{"an unknown one is there, long after", []Append{a1, a2, lost}, []Entry{a1.Entry, a2.Entry, lost.Entry}},
-		{"an unknown one is not there", []Append{a1, lost}, []Entry{a1.Entry}},
-		{"the same element and fence in two lists", []Append{a1, elsewhere}, []Entry{elsewhere.Entry, a1.Entry}},
-		{"a larger fence in another list", []Append{elsewhere, b1}, []Entry{b1.Entry, elsewhere.Entry}},
+		{"concurrent appends reordered", []Append{a1, a2}, []Entry{a2.Entry, a1.Entry}},
+		{"stale append rejected", []Append{b1, late}, []Entry{b1.Entry}},
+		{"unknown outcome, stored", []Append{a1, lost}, []Entry{a1.Entry, lost.Entry}},
+		{"unknown outcome, stored late", []Append{a1, a2, lost}, []Entry{a1.Entry, a2.Entry, lost.Entry}},
+		{"unknown outcome, not stored", []Append{a1, lost}, []Entry{a1.Entry}},
+		{"same element and token in two lists", []Append{a1, elsewhere}, []Entry{elsewhere.Entry, a1.Entry}},
+		{"larger token in another list", []Append{elsewhere, b1}, []Entry{b1.Entry, elsewhere.Entry}},
 	} {
 		if v := (Run{Appends: test.appends, Log: test.log}).Judge(); !v.Clean() {
 			t.Errorf("%s: %v", test.name, v.Faults())

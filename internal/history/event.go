@@ -10,98 +10,95 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// Op is what an event is about.
+// An Op is the kind of operation that an [Event] records.
 type Op string
 
-// What clients do, and OpLost, which they are told.
 const (
-	OpAcquire Op = "acquire"
-	OpExtend  Op = "extend"
-	OpRelease Op = "release"
-	OpAppend  Op = "append" // to a guarded store
-	OpLost    Op = "lost"
+	OpAcquire Op = "acquire" // the client acquires a lease
+	OpExtend  Op = "extend"  // the client extends a lease
+	OpRelease Op = "release" // the client releases a lease
+	OpAppend  Op = "append"  // the client writes to a fenced store
+	OpLost    Op = "lost"    // the client is notified that a lease is lost
 )
 
-// Outcome is what became of an operation. The zero Outcome is that of a call:
-// nothing yet.
+// An Outcome is the result of an operation. The zero Outcome marks the event
+// for a call, which has no result yet.
 type Outcome string
 
-// Unknown is also the outcome of what was called and never returned: it may
-// have done what it was to do, and may still do it, until the end of the run.
+// An operation that never returned has the outcome Unknown.
 const (
-	OK      Outcome = "ok"
-	Fail    Outcome = "fail"
-	Unknown Outcome = "unknown"
+	OK      Outcome = "ok"      // succeeded
+	Fail    Outcome = "fail"    // definitely failed
+	Unknown Outcome = "unknown" // may take effect at any time until the run ends
 )
 
-// Event is something that a client did or was told, as it saw it. An operation
-// has an event for its call, without an outcome, taken just before it, and one
-// for its return, taken just after. Only the call of acquire and append and the
-// return of acquire and extend are needed; a return that is missing is Unknown.
+// An Event is a call, return or notification observed by a client. An operation
+// has one event without an Outcome, recorded just before the call, and another
+// recorded just after the return. Only the calls of acquire and append and the
+// returns of acquire and extend are required. A missing return means [Unknown].
 //
-// It holds no secrets: of a token it has the digest.
+// Events contain no secrets: lock tokens appear only as digests.
 type Event struct {
-	At      time.Duration `json:"at_ns"`  // above 0
-	Client  int           `json:"client"` // a number of the run's own choice, from 0
-	Lease   int           `json:"lease"`  // the client's number, from 1, for the acquire and for the lease that came of it
-	Op      Op            `json:"op"`
-	Outcome Outcome       `json:"outcome,omitempty"`
-	Key     string        `json:"key"` // that of the lease, also in what is appended under it
+	At      time.Duration `json:"at_ns"`             // time since the start of the run; must be positive
+	Client  int           `json:"client"`            // client ID; must not be negative
+	Lease   int           `json:"lease"`             // per-client ID of the acquire and its lease, starting at 1
+	Op      Op            `json:"op"`                // kind of operation
+	Outcome Outcome       `json:"outcome,omitempty"` // empty for calls and OpLost
+	Key     string        `json:"key"`               // the lease's key, also for appends
 
-	// What acquire returned; Until, validity's end, also with an extension. Of
-	// Votes nothing but people take notice.
-	Token string            `json:"token,omitempty"`
-	Fence fence.Token       `json:"fence,omitempty"`
-	Until time.Duration     `json:"until_ns,omitempty"`
-	Votes map[string]string `json:"votes,omitempty"` // by node, in the words of quorum.Vote
+	// Results of an acquire. Until is also set by a successful extension.
+	Token string            `json:"token,omitempty"`    // digest of the lock token
+	Fence fence.Token       `json:"fence,omitempty"`    // fencing token, or zero
+	Until time.Duration     `json:"until_ns,omitempty"` // end of validity
+	Votes map[string]string `json:"votes,omitempty"`    // quorum.Vote strings by node; informational only
 
-	Element string `json:"element,omitempty"` // what was appended, different each time
+	Element string `json:"element,omitempty"` // the appended value; must be unique
 }
 
-// check says what about an event cannot be. A fence that cannot be is none of
-// that: what a lock hands out is judged, not refused.
+// check returns an error if e is malformed. It accepts an invalid fencing
+// token, which is a violation by the lock and is reported by Run.Judge.
 func (e Event) check() error {
 	won := e.Op == OpAcquire && e.Outcome == OK
 	switch {
 	case e.At <= 0:
-		return errors.New("at_ns: want a number above 0")
+		return errors.New("at_ns: must be positive")
 	case e.Client < 0:
-		return errors.New("client: want a number from 0")
+		return errors.New("client: must not be negative")
 	case e.Lease < 1:
-		return errors.New("lease: want a number from 1")
+		return errors.New("lease: must be at least 1")
 	case !utf8.ValidString(e.Key + e.Element):
-		return errors.New("key, element: want UTF-8") // JSON would make several such into one
+		return errors.New("key, element: must be valid UTF-8") // JSON encoding could make distinct invalid strings equal
 	case e.Op != OpAcquire && e.Op != OpExtend && e.Op != OpRelease && e.Op != OpAppend && e.Op != OpLost:
 		return fmt.Errorf("op %q: want acquire, extend, release, append or lost", e.Op)
 	case e.Outcome != "" && e.Outcome != OK && e.Outcome != Fail && e.Outcome != Unknown:
-		return fmt.Errorf("outcome %q: want ok, fail, unknown or none", e.Outcome)
+		return fmt.Errorf("outcome %q: want ok, fail, unknown or an empty string", e.Outcome)
 	case e.Op == OpLost && e.Outcome != "":
-		return errors.New("outcome: lost has none")
+		return errors.New("outcome: must be empty for a lost event")
 	case won || e.Op == OpExtend && e.Outcome == OK:
-		// Without it a hold would never have been one, and overlap nothing.
+		// Overlaps cannot be checked without the end of validity.
 		if e.Until <= 0 {
-			return errors.New("until_ns: a lease ends, want a number above 0")
+			return errors.New("until_ns: must be positive for a successful acquire or extend")
 		}
 	case e.Until != 0:
-		return errors.New("until_ns: only what acquire and extend return has one")
+		return errors.New("until_ns: allowed only for a successful acquire or extend")
 	}
 	switch {
 	case e.Fence != 0 && !won:
-		return errors.New("fence: only a lease that acquire returns has one")
+		return errors.New("fence: allowed only for a successful acquire")
 	case e.Token != "" && !isDigest(e.Token):
-		return errors.New("token: want its digest, eight hexadecimal digits") // and nothing of what is there
+		return errors.New("token: must be a digest of eight lowercase hexadecimal digits") // omit the value, which may be secret
 	case (e.Element != "") != (e.Op == OpAppend):
-		return errors.New("element: what is appended has one, nothing else has")
+		return errors.New("element: required for append and not allowed otherwise")
 	}
 	for node, vote := range e.Votes {
 		if !isVote(vote) {
-			return fmt.Errorf("votes: %q of %s is no vote", vote, node)
+			return fmt.Errorf("votes: %q from %s is not a valid vote", vote, node)
 		}
 	}
 	return nil
 }
 
-// isDigest says whether s looks like the digest of a redlock.Token.
+// isDigest reports whether s has the format of a redlock.Token digest.
 func isDigest(s string) bool {
 	for _, c := range s {
 		if !('0' <= c && c <= '9' || 'a' <= c && c <= 'f') {

@@ -1,10 +1,9 @@
-// Package history judges a recorded run of locks: whether two holders ever had
-// one key at the same time, whether fences rose, whether a resource that checks
-// fences kept what it had acknowledged, and whether anything was left on the
-// nodes.
+// Package history checks recorded lock histories. It verifies that no key had
+// two holders at once, that fencing tokens increased, that a fenced store kept
+// every acknowledged write, and that no keys were left on the nodes.
 //
-// Times are durations since the start of the run on one monotonic clock, so
-// only holders of one machine can be judged together.
+// Times are durations since the start of the run on a single monotonic clock,
+// so all clients in a history must run on the same machine.
 package history
 
 import (
@@ -16,57 +15,57 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// Hold is one lease as its holder saw it. Zero in the last three fields means
-// that it did not happen, which makes the hold last longer and never hides an
-// overlap.
+// A Hold is a lease as observed by its holder. A zero Until, Released or Lost
+// means that the event did not occur. Omitting one can only lengthen the hold,
+// so it never hides an overlap.
 type Hold struct {
-	Key    string
-	Holder int         // who held it: a number of the run's own choice
-	Fence  fence.Token // 0 for a lease that had none: its order is not judged
+	Key    string      // lock key
+	Holder int         // client ID
+	Fence  fence.Token // fencing token; if zero, token order is not checked
 
-	Called   time.Duration // just before acquire was called; 0 as if it always had been
-	Acquired time.Duration // acquire had returned
-	Until    time.Duration // validity's end, as known when acquire or its last extension had returned
+	Called   time.Duration // just before acquire was called; zero means the start of the run
+	Acquired time.Duration // when acquire returned
+	Until    time.Duration // end of validity, as reported by acquire or the last extension
 	Released time.Duration // just before Release was called
-	Lost     time.Duration // the holder was told that it is lost
+	Lost     time.Duration // when the holder was notified of the loss
 }
 
-// Left is a key of the run that was still on a node after everything had been
-// released and closed.
+// A Left is a key that remained on a node after all leases were released and
+// all clients were closed.
 type Left struct {
-	Node string
-	Key  string
+	Node string // node name or URL
+	Key  string // key as stored on the node
 }
 
-// Run is what was recorded.
+// A Run is a recorded history.
 type Run struct {
-	Holds   []Hold
-	Left    []Left
-	Appends []Append // what clients asked a guarded store for
-	Log     []Entry  // what it had accepted at the end, in its order
+	Holds   []Hold   // granted leases
+	Left    []Left   // keys left on the nodes
+	Appends []Append // writes that clients sent to a fenced store
+	Log     []Entry  // writes that the store accepted, in order
 
-	// TimingBroken says that clocks, pauses or delays of the run were worse than
-	// the lock allows for. Holds may then overlap, and leases are not ordered by
-	// when they ended. Whatever needs no timing is judged all the same.
+	// TimingBroken indicates that clock errors, pauses or delays exceeded the
+	// lock's assumptions. Overlaps are then allowed, and the Successive rule is
+	// not checked. All other checks still apply.
 	TimingBroken bool
 }
 
-// Verdict is what is wrong with a run. Without faults it is clean.
+// A Verdict is the result of checking a [Run].
 type Verdict struct {
-	Holds        int // holds judged
-	Keys         int // keys they were of
-	Fenced       int // holds whose fences were judged
-	Appended     int // elements of the guarded store's log
-	TimingBroken bool
-	Overlaps     []Overlap // no fault where timing was broken
-	Misordered   []Misorder
-	Broken       []Hold // holds that cannot have been
-	Left         []Left
-	Misplaced    []Misplaced // in the guarded store
+	Holds        int         // number of holds checked
+	Keys         int         // number of distinct keys
+	Fenced       int         // number of fencing tokens checked
+	Appended     int         // number of entries in the store's log
+	TimingBroken bool        // copied from the Run
+	Overlaps     []Overlap   // overlapping holds; allowed if TimingBroken is set
+	Misordered   []Misorder  // duplicate or decreasing fencing tokens
+	Broken       []Hold      // holds with impossible times or invalid fencing tokens
+	Left         []Left      // keys left on the nodes
+	Misplaced    []Misplaced // violations in the store's log
 }
 
-// Judge decides about a run, in O(n log n) of its holds, which it sorts, and of
-// its appends.
+// Judge checks r and returns the violations that it finds. It sorts r.Holds in
+// place, and takes O(n log n) time in the number of holds and appends.
 func (r Run) Judge() Verdict {
 	v := Verdict{Holds: len(r.Holds), Appended: len(r.Log), TimingBroken: r.TimingBroken, Left: r.Left}
 	slices.SortFunc(r.Holds, byBeginning)
@@ -93,7 +92,7 @@ func (r Run) Judge() Verdict {
 	return v
 }
 
-// byBeginning sorts holds by key, and those of a key by when they began.
+// byBeginning orders holds by key and then by acquisition time.
 func byBeginning(a, b Hold) int {
 	if a.Key != b.Key {
 		return cmp.Compare(a.Key, b.Key)
@@ -101,24 +100,25 @@ func byBeginning(a, b Hold) int {
 	if a.Acquired != b.Acquired {
 		return cmp.Compare(a.Acquired, b.Acquired)
 	}
-	// Of those that began together the longest comes first: one that was over
-	// at once would otherwise pass before it.
+	// Put the longest hold first. Otherwise sweep would miss its overlap with a
+	// zero-length hold that starts at the same time.
 	aEnd, _ := a.end()
 	bEnd, _ := b.end()
 	return cmp.Compare(bEnd, aEnd)
 }
 
-// Clean says that nothing is wrong.
+// Clean reports whether the run has no violations.
 func (v Verdict) Clean() bool {
 	return (len(v.Overlaps) == 0 || v.TimingBroken) &&
 		len(v.Misordered) == 0 && len(v.Broken) == 0 && len(v.Left) == 0 && len(v.Misplaced) == 0
 }
 
-// spelledOut is how many faults of each kind Faults gives in full.
+// spelledOut is the number of violations of each kind that Faults describes in
+// full.
 const spelledOut = 5
 
-// Faults says in words what is wrong, the first few of each kind in full and
-// the rest by number. For a clean run there are none.
+// Faults describes the first five violations of each kind and counts the rest.
+// It returns nil for a clean run.
 func (v Verdict) Faults() []string {
 	var faults []string
 	say := func(n int, what string, nth func(int) string) {
@@ -132,13 +132,13 @@ func (v Verdict) Faults() []string {
 	if !v.TimingBroken {
 		say(len(v.Overlaps), "overlaps", func(i int) string { return v.Overlaps[i].String() })
 	}
-	say(len(v.Misordered), "fences out of order", func(i int) string { return v.Misordered[i].String() })
+	say(len(v.Misordered), "fencing tokens out of order", func(i int) string { return v.Misordered[i].String() })
 	say(len(v.Broken), "impossible holds", func(i int) string {
 		return fmt.Sprintf("%v: %s", v.Broken[i], v.Broken[i].whyBroken())
 	})
 	say(len(v.Left), "keys left", func(i int) string {
 		return fmt.Sprintf("key %q was left on %s", v.Left[i].Key, v.Left[i].Node)
 	})
-	say(len(v.Misplaced), "faults of the store", func(i int) string { return v.Misplaced[i].String() })
+	say(len(v.Misplaced), "store violations", func(i int) string { return v.Misplaced[i].String() })
 	return faults
 }

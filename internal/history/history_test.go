@@ -13,7 +13,7 @@ import (
 
 const ms = time.Millisecond
 
-// hold is one that was released while it was valid for long.
+// hold returns a Hold that is released long before it would expire.
 func hold(holder int, key string, from, to time.Duration) Hold {
 	return Hold{Key: key, Holder: holder, Acquired: from, Released: to, Until: from + time.Hour}
 }
@@ -24,31 +24,31 @@ func TestBadHistoriesAreFound(t *testing.T) {
 		holds []Hold
 		pairs [][2]int // first and second, by holder
 	}{
-		{"one inside another", []Hold{
+		{"nested", []Hold{
 			hold(1, "k", 1*ms, 9*ms), hold(2, "k", 3*ms, 4*ms),
 		}, [][2]int{{1, 2}}},
-		{"one runs into the next", []Hold{
+		{"partial overlap", []Hold{
 			hold(1, "k", 1*ms, 4*ms), hold(2, "k", 3*ms, 9*ms),
 		}, [][2]int{{1, 2}}},
 		{"by one nanosecond", []Hold{
 			hold(1, "k", 1*ms, 3*ms+1), hold(2, "k", 3*ms, 9*ms),
 		}, [][2]int{{1, 2}}},
-		{"both from the same moment", []Hold{
+		{"same start", []Hold{
 			hold(1, "k", 1*ms, 2*ms), hold(2, "k", 1*ms, 3*ms),
 		}, [][2]int{{2, 1}}},
-		{"twice the same", []Hold{
+		{"identical intervals", []Hold{
 			hold(1, "k", 1*ms, 2*ms), hold(2, "k", 1*ms, 2*ms),
 		}, [][2]int{{1, 2}}},
-		{"an instant, where another begins", []Hold{
+		{"zero-length hold at the start of another", []Hold{
 			hold(1, "k", 1*ms, 1*ms), hold(2, "k", 1*ms, 2*ms),
 		}, [][2]int{{2, 1}}},
-		{"an instant, inside another", []Hold{
+		{"zero-length hold inside another", []Hold{
 			hold(1, "k", 2*ms, 2*ms), hold(2, "k", 1*ms, 3*ms),
 		}, [][2]int{{2, 1}}},
 		{"recorded in the wrong order", []Hold{
 			hold(2, "k", 3*ms, 9*ms), hold(1, "k", 1*ms, 4*ms),
 		}, [][2]int{{1, 2}}},
-		{"not with the one just before, but with an earlier and longer one", []Hold{
+		{"overlap with a nonadjacent hold", []Hold{
 			hold(1, "k", 1*ms, 99*ms), hold(2, "k", 2*ms, 3*ms), hold(3, "k", 50*ms, 51*ms),
 		}, [][2]int{{1, 2}, {1, 3}}},
 		{"the same holder twice", []Hold{
@@ -61,19 +61,19 @@ func TestBadHistoriesAreFound(t *testing.T) {
 		{"each of two keys", []Hold{
 			hold(1, "a", 1*ms, 3*ms), hold(2, "a", 2*ms, 3*ms), hold(3, "b", 1*ms, 3*ms), hold(4, "b", 2*ms, 3*ms),
 		}, [][2]int{{1, 2}, {3, 4}}},
-		{"never released, without an end of validity", []Hold{
+		{"never released, no expiry", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms}, hold(2, "k", 1000*ms, 1001*ms),
 		}, [][2]int{{1, 2}}},
 		{"never released, still valid", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms}, hold(2, "k", 10*ms, 12*ms),
 		}, [][2]int{{1, 2}}},
-		{"released after the next one got it, still valid", []Hold{
+		{"released after the next acquire", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms, Released: 9 * ms}, hold(2, "k", 8*ms, 9*ms),
 		}, [][2]int{{1, 2}}},
-		{"told lost after the next one got it, still valid", []Hold{
+		{"loss reported after the next acquire", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms, Lost: 9 * ms}, hold(2, "k", 8*ms, 9*ms),
 		}, [][2]int{{1, 2}}},
-		{"the empty key is a key", []Hold{
+		{"empty key", []Hold{
 			hold(1, "", 1*ms, 3*ms), hold(2, "", 2*ms, 3*ms),
 		}, [][2]int{{1, 2}}},
 	} {
@@ -87,7 +87,7 @@ func TestBadHistoriesAreFound(t *testing.T) {
 				t.Errorf("pairs %v, want %v", pairs, test.pairs)
 			}
 			if v.Clean() || len(v.Faults()) == 0 {
-				t.Error("the run is called clean")
+				t.Error("got a clean verdict, want violations")
 			}
 		})
 	}
@@ -101,23 +101,23 @@ func TestGoodHistoriesAreClean(t *testing.T) {
 	}{
 		{"nothing happened", nil, 0},
 		{"one after the other", []Hold{hold(1, "k", 1*ms, 2*ms), hold(2, "k", 3*ms, 4*ms)}, 1},
-		{"one from the moment in which the other was released", []Hold{
+		{"acquired at the instant of release", []Hold{
 			hold(2, "k", 2*ms, 3*ms), hold(1, "k", 1*ms, 2*ms),
 		}, 1},
 		{"different keys at the same time", []Hold{hold(1, "a", 1*ms, 9*ms), hold(2, "b", 1*ms, 9*ms)}, 2},
-		{"released late, but validity was over", []Hold{
+		{"released after expiry", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms, Released: 20 * ms}, hold(2, "k", 11*ms, 12*ms),
 		}, 1},
-		{"released late, but told lost before", []Hold{
+		{"released after a loss", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms, Lost: 5 * ms, Released: 20 * ms}, hold(2, "k", 5*ms, 12*ms),
 		}, 1},
-		{"valid no longer when acquire returned", []Hold{
+		{"expired before acquire returned", []Hold{
 			hold(1, "k", 1*ms, 9*ms), {Key: "k", Holder: 2, Acquired: 5 * ms, Until: 4 * ms, Released: 6 * ms},
 		}, 1},
 		{"valid until acquire returned", []Hold{
 			hold(1, "k", 1*ms, 9*ms), {Key: "k", Holder: 2, Acquired: 5 * ms, Until: 5 * ms, Released: 6 * ms},
 		}, 1},
-		{"told lost, but released before", []Hold{
+		{"loss reported after release", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms, Released: 4 * ms, Lost: 8 * ms}, hold(2, "k", 5*ms, 12*ms),
 		}, 1},
 	} {
@@ -127,7 +127,7 @@ func TestGoodHistoriesAreClean(t *testing.T) {
 				t.Errorf("%v", v.Faults())
 			}
 			if v.Holds != len(test.holds) || v.Keys != test.keys {
-				t.Errorf("judged %d holds of %d keys", v.Holds, v.Keys)
+				t.Errorf("checked %d holds on %d keys", v.Holds, v.Keys)
 			}
 		})
 	}
@@ -140,9 +140,9 @@ func TestImpossibleHoldsAreNotClean(t *testing.T) {
 	}{
 		{Hold{Key: "k", Acquired: 5 * ms, Released: 4 * ms, Until: 9 * ms}, "ended before it began"},
 		{Hold{Key: "k", Acquired: 5 * ms, Lost: 4 * ms, Released: 6 * ms, Until: 9 * ms}, "ended before it began"},
-		{Hold{Key: "k", Called: 6 * ms, Acquired: 5 * ms, Until: 9 * ms}, "acquired before that was asked for"},
-		{Hold{Key: "k", Fence: -1, Acquired: 5 * ms, Until: 9 * ms}, "its fence -1 is none"},
-		{Hold{Key: "k", Fence: 1 << 53, Acquired: 5 * ms, Until: 9 * ms}, "its fence 9007199254740992 is none"},
+		{Hold{Key: "k", Called: 6 * ms, Acquired: 5 * ms, Until: 9 * ms}, "acquire returned before it was called"},
+		{Hold{Key: "k", Fence: -1, Acquired: 5 * ms, Until: 9 * ms}, "invalid fencing token -1"},
+		{Hold{Key: "k", Fence: 1 << 53, Acquired: 5 * ms, Until: 9 * ms}, "invalid fencing token 9007199254740992"},
 	} {
 		v := Run{Holds: []Hold{test.hold}, TimingBroken: true}.Judge()
 		if v.Clean() || len(v.Broken) != 1 || v.Holds != 1 || v.Keys != 1 || !strings.Contains(strings.Join(v.Faults(), "\n"), test.why) {
@@ -154,20 +154,20 @@ func TestImpossibleHoldsAreNotClean(t *testing.T) {
 func TestLeftKeysAreNotClean(t *testing.T) {
 	v := Run{Holds: []Hold{hold(1, "k", 1*ms, 2*ms)}, Left: []Left{{Node: "n2", Key: "k"}}}.Judge()
 	if v.Clean() {
-		t.Error("the run is called clean")
+		t.Error("got a clean verdict, want violations")
 	}
 	if got, want := strings.Join(v.Faults(), "\n"), `key "k" was left on n2`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
 
-func TestVerdictSpeaksOfBothHolders(t *testing.T) {
+func TestVerdictNamesBothHolders(t *testing.T) {
 	v := Run{Holds: []Hold{
 		{Key: "stock:1", Holder: 3, Acquired: 1 * ms, Until: 20 * ms, Released: 4 * ms}, hold(7, "stock:1", 3*ms, 5*ms),
 		{Key: "stock:2", Holder: 4, Acquired: 2 * ms}, hold(5, "stock:2", 3*ms, 5*ms),
 	}}.Judge()
 	want := `two holders at once: holder 3 had "stock:1" from 1ms to 4ms (released), and holder 7 got it at 3ms, 1ms too early
-two holders at once: holder 4 had "stock:2" from 2ms on and never let go, and holder 5 got it at 3ms`
+two holders at once: holder 4 had "stock:2" from 2ms (never released), and holder 5 got it at 3ms`
 	if got := strings.Join(v.Faults(), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -187,14 +187,14 @@ func TestVerdictOfManyFaultsStaysShort(t *testing.T) {
 	if lines := strings.Count(got, "\n") + 1; lines != 4*(spelledOut+1) {
 		t.Errorf("%d lines:\n%s", lines, got)
 	}
-	for _, want := range []string{"and 994 more overlaps", "and 994 more fences out of order", "and 995 more keys left", "and 995 more faults of the store"} {
+	for _, want := range []string{"and 994 more overlaps", "and 994 more fencing tokens out of order", "and 995 more keys left", "and 995 more store violations"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
 	}
 }
 
-// The sweep finds exactly those holds that a look at all pairs finds.
+// sweep must find the same overlaps as a comparison of all pairs.
 func TestSweepAgreesWithAllPairs(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -220,19 +220,20 @@ func TestSweepAgreesWithAllPairs(t *testing.T) {
 		var got []int
 		for _, o := range (Run{Holds: slices.Clone(holds)}).Judge().Overlaps {
 			if end, _ := o.First.end(); o.First.Key != o.Second.Key || o.First.Acquired > o.Second.Acquired || end <= o.Second.Acquired {
-				t.Errorf("seed %d: no overlap: %v", seed, o)
+				t.Errorf("seed %d: false overlap: %v", seed, o)
 			}
 			got = append(got, o.Second.Holder)
 		}
-		// Which of those that began together comes second is the sweep's choice.
+		// Compare only counts, because sweep may order simultaneous holds
+		// either way.
 		if len(got) != len(want) {
 			t.Errorf("seed %d: %d overlaps, want %d, in\n%v", seed, len(got), len(want), holds)
 		}
 	}
 }
 
-// began says whether h began while o lasted; of two that began together, the
-// longer is taken to have been first, and of two alike, the first recorded.
+// began reports whether h started during o. If both start together, the longer
+// hold counts as first, and then the one with the lower index.
 func began(h Hold, i int, o Hold, j int) bool {
 	if i == j || h.Key != o.Key || o.empty() {
 		return false
@@ -245,7 +246,7 @@ func began(h Hold, i int, o Hold, j int) bool {
 	return o.Acquired <= h.Acquired && h.Acquired < oEnd
 }
 
-// BenchmarkJudge shows by ns/hold, which hardly grows, that the time is n log n.
+// BenchmarkJudge reports ns/hold, which should grow only logarithmically.
 func BenchmarkJudge(b *testing.B) {
 	for _, n := range []int{10_000, 100_000, 1_000_000} {
 		for _, keys := range []int{1, 64} {

@@ -9,9 +9,9 @@ import (
 	"io"
 )
 
-// Write writes an event as one line of JSON, in one call of w: processes that
-// have opened one file for appending need no lock for it, and one that is killed
-// leaves whole lines. What Read would refuse is refused here.
+// Write writes e as one line of JSON. It makes a single call to w.Write, so
+// processes can append to a shared file without locking, and a killed process
+// leaves only complete lines. Write rejects any event that [Read] would reject.
 func Write(w io.Writer, e Event) error {
 	if err := e.check(); err != nil {
 		return err
@@ -23,8 +23,8 @@ func Write(w io.Writer, e Event) error {
 	return err
 }
 
-// Read reads events until the end. A line that is no event ends it with an error
-// that names the line, and the events before it.
+// Read reads events from r until EOF. At an invalid line or a read error, it
+// returns the preceding events and an error that includes the line number.
 func Read(r io.Reader) (events []Event, err error) {
 	lines := bufio.NewReader(r)
 	for n := 1; ; n++ {
@@ -43,8 +43,8 @@ func Read(r io.Reader) (events []Event, err error) {
 	}
 }
 
-// parse reads one line. A field that is not known is an error: it may be one
-// that is known, misspelled, and so missing.
+// parse decodes and validates one line. It rejects unknown fields so that a
+// misspelled field is not silently dropped.
 func parse(line []byte) (e Event, err error) {
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
@@ -52,7 +52,7 @@ func parse(line []byte) (e Event, err error) {
 		return e, err
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return e, errors.New("something follows the event")
+		return e, errors.New("unexpected data after the event")
 	}
 	return e, e.check()
 }

@@ -10,7 +10,7 @@ import (
 	"testing/iotest"
 )
 
-// everything has an event of each kind, with every field somewhere.
+// everything covers every Op and every field of Event.
 var everything = []Event{
 	{At: 1, Client: 0, Lease: 1, Op: OpAcquire, Key: "stock:1"},
 	{
@@ -29,7 +29,7 @@ var everything = []Event{
 	{At: 12, Client: 3, Lease: 1, Op: OpLost, Key: ""},
 }
 
-func TestEventsAreReadAsTheyWereWritten(t *testing.T) {
+func TestEventsRoundTrip(t *testing.T) {
 	var b bytes.Buffer
 	for _, e := range everything {
 		if err := Write(&b, e); err != nil {
@@ -38,23 +38,23 @@ func TestEventsAreReadAsTheyWereWritten(t *testing.T) {
 	}
 	text := b.String()
 	if n := strings.Count(text, "\n"); n != len(everything) {
-		t.Errorf("%d events are %d lines:\n%s", len(everything), n, text)
+		t.Errorf("%d events produced %d lines:\n%s", len(everything), n, text)
 	}
 	if want := `{"at_ns":2,"client":0,"lease":1,"op":"acquire","outcome":"ok","key":"stock:1","token":"9f86d081",` +
 		`"fence":9007199254740991,"until_ns":1000,"votes":{"n1":"granted","n2":"unknown","n3":"granted"}}`; strings.Split(text, "\n")[1] != want {
-		t.Errorf("the second line is otherwise:\n%s", text)
+		t.Errorf("unexpected second line:\n%s", text)
 	}
 	for name, r := range map[string]io.Reader{
-		"whole":              strings.NewReader(text),
-		"byte by byte":       iotest.OneByteReader(strings.NewReader(text)),
-		"without a line end": strings.NewReader(strings.TrimSuffix(text, "\n")),
+		"whole":            strings.NewReader(text),
+		"byte by byte":     iotest.OneByteReader(strings.NewReader(text)),
+		"no final newline": strings.NewReader(strings.TrimSuffix(text, "\n")),
 	} {
 		if got, err := Read(r); err != nil || !reflect.DeepEqual(got, everything) {
 			t.Errorf("%s: %v, %+v", name, err, got)
 		}
 	}
 	if got, err := Read(strings.NewReader("")); err != nil || got != nil {
-		t.Errorf("nothing: %v, %v", got, err)
+		t.Errorf("empty input: %v, %v", got, err)
 	}
 }
 
@@ -74,7 +74,7 @@ type writes int
 
 func (n *writes) Write(b []byte) (int, error) { *n++; return len(b), nil }
 
-func TestErrorsOfReaderAndWriterArePassedOn(t *testing.T) {
+func TestReadAndWriteReturnIOErrors(t *testing.T) {
 	boom := errors.New("boom")
 	good := `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k"}` + "\n"
 	r := io.MultiReader(strings.NewReader(good+good), iotest.ErrReader(boom))
@@ -84,51 +84,51 @@ func TestErrorsOfReaderAndWriterArePassedOn(t *testing.T) {
 	_, w := io.Pipe()
 	w.CloseWithError(boom)
 	if err := Write(w, everything[0]); err == nil {
-		t.Error("what is not written is no error")
+		t.Error("Write to a closed pipe succeeded, want an error")
 	}
 }
 
-func TestBadLinesAreNamed(t *testing.T) {
+func TestReadReportsInvalidLine(t *testing.T) {
 	good := `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k"}`
 	for _, test := range []struct{ name, line, want string }{
 		{"empty", "", "line 2: EOF"},
-		{"no JSON", "acquire k", "line 2: invalid character 'a'"},
+		{"not JSON", "acquire k", "line 2: invalid character 'a'"},
 		{"half a line", good[:20], "line 2: unexpected EOF"},
-		{"two events", good + good, "line 2: something follows"},
-		{"a brace too many", good + "}", "line 2: something follows"},
+		{"two events", good + good, "line 2: unexpected data after"},
+		{"extra brace", good + "}", "line 2: unexpected data after"},
 		{"a list", "[]", "line 2: json: cannot unmarshal array"},
-		{"a field that nobody knows", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k","fenc":7}`, `line 2: json: unknown field "fenc"`},
+		{"unknown field", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k","fenc":7}`, `line 2: json: unknown field "fenc"`},
 		{"a fraction", `{"at_ns":1.5,"client":0,"lease":1,"op":"acquire","key":"k"}`, "line 2: json: cannot unmarshal number 1.5"},
 		{"no time", `{"client":0,"lease":1,"op":"acquire","key":"k"}`, "line 2: at_ns: "},
 		{"a time before the run", `{"at_ns":-1,"client":0,"lease":1,"op":"acquire","key":"k"}`, "line 2: at_ns: "},
-		{"a client below 0", `{"at_ns":1,"client":-1,"lease":1,"op":"acquire","key":"k"}`, "line 2: client: "},
+		{"negative client", `{"at_ns":1,"client":-1,"lease":1,"op":"acquire","key":"k"}`, "line 2: client: "},
 		{"no lease", `{"at_ns":1,"client":0,"op":"acquire","key":"k"}`, "line 2: lease: "},
 		{"no op", `{"at_ns":1,"client":0,"lease":1,"key":"k"}`, `line 2: op "": `},
-		{"another op", `{"at_ns":1,"client":0,"lease":1,"op":"renew","key":"k"}`, `line 2: op "renew": `},
-		{"another outcome", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","outcome":"info","key":"k"}`, `line 2: outcome "info": `},
-		{"lost and an outcome", `{"at_ns":1,"client":0,"lease":1,"op":"lost","outcome":"ok","key":"k"}`, "line 2: outcome: "},
-		{"a lease without end", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","outcome":"ok","key":"k"}`, "line 2: until_ns: "},
-		{"an extension without end", `{"at_ns":1,"client":0,"lease":1,"op":"extend","outcome":"ok","key":"k"}`, "line 2: until_ns: "},
-		{"an end of what failed", `{"at_ns":1,"client":0,"lease":1,"op":"extend","outcome":"fail","key":"k","until_ns":9}`, "line 2: until_ns: "},
-		{"a fence of a call", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k","fence":9}`, "line 2: fence: "},
-		{"a fence of an extension", `{"at_ns":1,"client":0,"lease":1,"op":"extend","outcome":"ok","key":"k","until_ns":9,"fence":9}`, "line 2: fence: "},
-		{"a vote that is none", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","outcome":"fail","key":"k","votes":{"n1":"yes"}}`, `line 2: votes: "yes" of n1`},
-		{"nothing appended", `{"at_ns":1,"client":0,"lease":1,"op":"append","key":"k"}`, "line 2: element: "},
-		{"something acquired", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k","element":"e"}`, "line 2: element: "},
+		{"invalid op", `{"at_ns":1,"client":0,"lease":1,"op":"renew","key":"k"}`, `line 2: op "renew": `},
+		{"invalid outcome", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","outcome":"info","key":"k"}`, `line 2: outcome "info": `},
+		{"lost with an outcome", `{"at_ns":1,"client":0,"lease":1,"op":"lost","outcome":"ok","key":"k"}`, "line 2: outcome: "},
+		{"acquire without until_ns", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","outcome":"ok","key":"k"}`, "line 2: until_ns: "},
+		{"extend without until_ns", `{"at_ns":1,"client":0,"lease":1,"op":"extend","outcome":"ok","key":"k"}`, "line 2: until_ns: "},
+		{"failure with until_ns", `{"at_ns":1,"client":0,"lease":1,"op":"extend","outcome":"fail","key":"k","until_ns":9}`, "line 2: until_ns: "},
+		{"call with a fencing token", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k","fence":9}`, "line 2: fence: "},
+		{"extend with a fencing token", `{"at_ns":1,"client":0,"lease":1,"op":"extend","outcome":"ok","key":"k","until_ns":9,"fence":9}`, "line 2: fence: "},
+		{"invalid vote", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","outcome":"fail","key":"k","votes":{"n1":"yes"}}`, `line 2: votes: "yes" from n1`},
+		{"append without an element", `{"at_ns":1,"client":0,"lease":1,"op":"append","key":"k"}`, "line 2: element: "},
+		{"acquire with an element", `{"at_ns":1,"client":0,"lease":1,"op":"acquire","key":"k","element":"e"}`, "line 2: element: "},
 	} {
 		events, err := Read(strings.NewReader(good + "\n" + test.line + "\n" + good + "\n"))
 		if err == nil || !strings.HasPrefix(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %s", test.name, err, test.want)
 		}
 		if len(events) != 1 {
-			t.Errorf("%s: %d events before it", test.name, len(events))
+			t.Errorf("%s: got %d events, want 1", test.name, len(events))
 		}
 	}
 }
 
-// A token is a secret until the lease has ended, and for ever if its digest is
-// enough.
-func TestTokensAreRefused(t *testing.T) {
+// A lock token is secret while its lease is valid, and a history needs only the
+// digest.
+func TestWriteRejectsRawTokens(t *testing.T) {
 	const token = "0b7a3b52-9f6e-4c7e-8f3c-3d6c2a1f5e11"
 	e := Event{At: 1, Lease: 1, Op: OpAcquire, Outcome: OK, Key: "k", Until: 9, Token: token}
 	for _, test := range []string{token, token[:8] + "0", token[:7], "0B7A3B52", "0b7a3b5-"} {
@@ -136,16 +136,16 @@ func TestTokensAreRefused(t *testing.T) {
 		var b bytes.Buffer
 		err := Write(&b, e)
 		if err == nil || b.Len() > 0 {
-			t.Errorf("%q is written: %s", test, b.String())
+			t.Errorf("Write accepted token %q: %s", test, b.String())
 			continue
 		}
 		if strings.Contains(err.Error(), test) {
-			t.Errorf("the error repeats it: %v", err)
+			t.Errorf("error contains the token: %v", err)
 		}
 	}
 }
 
-func TestWhatCannotBeReadBackIsNotWritten(t *testing.T) {
+func TestWriteRejectsInvalidEvents(t *testing.T) {
 	for _, e := range []Event{
 		{},
 		{At: 1, Lease: 1, Op: "renew", Key: "k"},
@@ -155,7 +155,7 @@ func TestWhatCannotBeReadBackIsNotWritten(t *testing.T) {
 	} {
 		var b bytes.Buffer
 		if err := Write(&b, e); err == nil || b.Len() > 0 {
-			t.Errorf("%+v is written: %s", e, b.String())
+			t.Errorf("Write accepted %+v: %s", e, b.String())
 		}
 	}
 }
@@ -171,12 +171,12 @@ func FuzzRead(f *testing.F) {
 		var again bytes.Buffer
 		for _, e := range events {
 			if err := Write(&again, e); err != nil {
-				t.Fatalf("%+v was read and is not written: %v", e, err)
+				t.Fatalf("Read accepted %+v, but Write rejected it: %v", e, err)
 			}
 		}
 		back, err := Read(&again)
 		if err != nil || len(back) != len(events) {
-			t.Fatalf("%d of %d events come back: %v", len(back), len(events), err)
+			t.Fatalf("read back %d of %d events: %v", len(back), len(events), err)
 		}
 	})
 }

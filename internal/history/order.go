@@ -7,41 +7,44 @@ import (
 	"time"
 )
 
-// Rule is one of those that fences obey. Unique and Ordered hold whatever clocks
-// and pauses do, Successive only while a lease that its holder relies on is still
-// on the nodes.
+// A Rule is an invariant of fencing tokens. [Unique] and [Ordered] hold
+// regardless of clocks and pauses. [Successive] holds only if leases stay on
+// the nodes for their full validity.
 type Rule uint8
 
 // The rules for two leases on one key.
 const (
-	Unique     Rule = iota // they have different fences
-	Ordered                // one asked for after the other had been got has the larger fence
-	Successive             // one got after the other had ended has the larger fence
+	Unique     Rule = iota // the leases have different fencing tokens
+	Ordered                // a lease requested after the other was acquired has the larger token
+	Successive             // a lease acquired after the other ended has the larger token
 )
 
-// Misorder is a pair of leases on one key whose fences break a rule.
+// A Misorder is a pair of leases on one key whose fencing tokens violate a
+// [Rule].
 type Misorder struct {
-	Rule          Rule
-	First, Second Hold
+	Rule          Rule // the violated rule
+	First, Second Hold // the earlier and the later lease
 }
 
+// String describes the violation and both leases.
 func (m Misorder) String() string {
 	a, b := m.First, m.Second
 	switch m.Rule {
 	case Ordered:
-		return fmt.Sprintf("a fence went back: holder %d got %q with %s at %v, and holder %d, who asked at %v, got %s at %v",
+		return fmt.Sprintf("fencing token decreased: holder %d got %q with %s at %v, then holder %d called acquire at %v and got %s at %v",
 			a.Holder, a.Key, a.Fence, a.Acquired, b.Holder, b.Called, b.Fence, b.Acquired)
 	case Successive:
-		return fmt.Sprintf("a fence went back: %v with %s, and holder %d got %s at %v",
+		return fmt.Sprintf("fencing token decreased: %v with %s, and holder %d got %s at %v",
 			a, a.Fence, b.Holder, b.Fence, b.Acquired)
 	}
-	return fmt.Sprintf("one fence for two leases: %s for %q, which holder %d got at %v and holder %d at %v",
+	return fmt.Sprintf("duplicate fencing token: %s for %q, which holder %d got at %v and holder %d at %v",
 		a.Fence, a.Key, a.Holder, a.Acquired, b.Holder, b.Acquired)
 }
 
-// order judges the fences of holds of one key, which come in the order in which
-// they began, and says how many there were. A hold is the second of two pairs
-// at most: of one with the same fence, and of one with a larger fence.
+// order checks the fencing tokens of one key's holds, which must be sorted by
+// acquisition time. It returns the number of tokens checked and the violations.
+// A hold appears as Second at most twice: once for a duplicate token and once
+// for a decrease.
 func order(holds []*Hold, timingHolds bool) (fenced int, faults []Misorder) {
 	holds = slices.DeleteFunc(slices.Clone(holds), func(h *Hold) bool { return h.Fence == 0 })
 	if len(holds) == 0 {
@@ -63,10 +66,10 @@ func order(holds []*Hold, timingHolds bool) (fenced int, faults []Misorder) {
 	if !timingHolds {
 		return len(holds), faults
 	}
-	// One whose validity was over when acquire returned may have had its fence
-	// from the nodes long before, so nothing is asked of it. Of later ones it is
-	// asked that they pass it: its holder, who knows no better, may show its fence
-	// to the resource.
+	// A lease that had expired when acquire returned may have received its
+	// token much earlier, so it need not exceed the tokens of earlier holds.
+	// Later leases must still exceed its token, because its holder may yet send
+	// that token to the resource.
 	valid := slices.DeleteFunc(slices.Clone(holds), func(h *Hold) bool { return h.empty() || named[h] })
 	for first, second := range passed(sorted(holds, (*Hold).last), (*Hold).last, valid, began) {
 		faults = append(faults, Misorder{Successive, *first, *second})
@@ -74,15 +77,16 @@ func order(holds []*Hold, timingHolds bool) (fenced int, faults []Misorder) {
 	return len(holds), faults
 }
 
-// last is the last moment of a hold. One that was over at once had one moment.
+// last returns the last instant of h, or h.Acquired if h has no duration.
 func (h *Hold) last() time.Duration {
 	end, _ := h.end()
 	return max(end-1, h.Acquired)
 }
 
-// passed yields, for each of seconds that has a smaller fence than one of firsts
-// that was there before it, the largest such. Both come sorted by the moments
-// that decide which was before which.
+// passed yields each hold in seconds whose fencing token is below the largest
+// token among the preceding holds in firsts, paired with the hold that has that
+// token. A hold precedes another if was(first) < begins(second). firsts must be
+// sorted by was, and seconds by begins.
 func passed(firsts []*Hold, was func(*Hold) time.Duration, seconds []*Hold, begins func(*Hold) time.Duration) func(func(first, second *Hold) bool) {
 	return func(yield func(first, second *Hold) bool) {
 		var largest *Hold
@@ -100,8 +104,8 @@ func passed(firsts []*Hold, was func(*Hold) time.Duration, seconds []*Hold, begi
 	}
 }
 
-// sorted returns the holds in the order of a number, those with the same one in
-// the order in which they began.
+// sorted returns a copy of holds ordered by the given function, then by
+// acquisition time and holder.
 func sorted[N cmp.Ordered](holds []*Hold, by func(*Hold) N) []*Hold {
 	holds = slices.Clone(holds)
 	slices.SortFunc(holds, func(a, b *Hold) int {

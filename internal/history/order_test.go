@@ -11,15 +11,15 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// fenced is a hold that was asked for at one moment, got at the next and released
-// at the last.
+// fenced returns a Hold with fencing token f and the given call, acquisition
+// and release times.
 func fenced(holder int, f fence.Token, called, from, to time.Duration) Hold {
 	h := hold(holder, "k", from, to)
 	h.Called, h.Fence = called, f
 	return h
 }
 
-// disorder is a Misorder by the numbers of its holders.
+// A disorder is a Misorder reduced to its rule and holder IDs.
 type disorder struct {
 	rule          Rule
 	first, second int
@@ -37,65 +37,65 @@ func TestBadFencesAreFound(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		holds  []Hold
-		broken bool // timing
+		broken bool // Run.TimingBroken
 		want   []disorder
 	}{
-		{"the same twice, one after the other", []Hold{
+		{"duplicate, sequential calls", []Hold{
 			fenced(1, 5, 1*ms, 2*ms, 3*ms), fenced(2, 5, 4*ms, 5*ms, 6*ms),
 		}, false, []disorder{{Unique, 1, 2}}},
-		{"the same twice, asked for at the same time", []Hold{
+		{"duplicate, concurrent calls", []Hold{
 			fenced(1, 5, 1*ms, 2*ms, 3*ms), fenced(2, 5, 1*ms, 5*ms, 6*ms),
 		}, false, []disorder{{Unique, 1, 2}}},
-		{"the same twice while timing is broken", []Hold{
+		{"duplicate, timing broken", []Hold{
 			fenced(1, 5, 1*ms, 3*ms, 9*ms), fenced(2, 5, 2*ms, 4*ms, 9*ms),
 		}, true, []disorder{{Unique, 1, 2}}},
-		{"the same three times", []Hold{
+		{"token issued three times", []Hold{
 			fenced(1, 5, 1*ms, 2*ms, 3*ms), fenced(2, 5, 1*ms, 5*ms, 6*ms), fenced(3, 5, 1*ms, 7*ms, 8*ms),
 		}, false, []disorder{{Unique, 1, 2}, {Unique, 2, 3}}},
-		{"the same twice, with others between", []Hold{
+		{"nonadjacent duplicate", []Hold{
 			fenced(1, 5, 1*ms, 2*ms, 3*ms), fenced(2, 6, 1*ms, 5*ms, 6*ms), fenced(3, 7, 1*ms, 7*ms, 8*ms), fenced(4, 5, 1*ms, 9*ms, 10*ms),
 		}, false, []disorder{{Unique, 1, 4}, {Successive, 3, 4}}},
-		{"smaller for one who asked afterwards", []Hold{
+		{"smaller for a later call", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 3*ms), fenced(2, 5, 4*ms, 5*ms, 6*ms),
 		}, false, []disorder{{Ordered, 1, 2}}},
-		{"smaller for one who asked afterwards, while timing is broken and the first still holds", []Hold{
+		{"smaller for a call during the first lease, timing broken", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 30*ms), fenced(2, 5, 4*ms, 5*ms, 6*ms),
 		}, true, []disorder{{Ordered, 1, 2}}},
-		{"smaller for one who asked a nanosecond after the first had been got", []Hold{
+		{"smaller for a call 1ns after the first grant", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 9*ms), fenced(2, 5, 2*ms+1, 5*ms, 6*ms),
 		}, true, []disorder{{Ordered, 1, 2}}},
-		{"smaller than that of the last but one", []Hold{
+		{"smaller than a nonadjacent token", []Hold{
 			fenced(1, 7, 1*ms, 2*ms, 3*ms), fenced(2, 5, 1*ms, 4*ms, 5*ms), fenced(3, 6, 6*ms, 7*ms, 8*ms),
 		}, false, []disorder{{Ordered, 1, 3}, {Successive, 1, 2}}},
 		{"smaller, recorded in the wrong order", []Hold{
 			fenced(2, 5, 4*ms, 5*ms, 6*ms), fenced(1, 6, 1*ms, 2*ms, 3*ms),
 		}, false, []disorder{{Ordered, 1, 2}}},
-		{"smaller for one who waited while the other held", []Hold{
+		{"smaller for a waiter", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 3*ms), fenced(2, 5, 1*ms, 5*ms, 6*ms),
 		}, false, []disorder{{Successive, 1, 2}}},
-		{"smaller in the moment in which the other let go", []Hold{
+		{"smaller at the instant of release", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 5*ms), fenced(2, 5, 1*ms, 5*ms, 6*ms),
 		}, false, []disorder{{Successive, 1, 2}}},
-		{"smaller after one that was held for no time", []Hold{
+		{"smaller after a zero-length hold", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 2*ms), fenced(2, 5, 1*ms, 2*ms+1, 6*ms),
 		}, false, []disorder{{Successive, 1, 2}}},
-		{"smaller after one whose validity was over", []Hold{
+		{"smaller after an expired lease", []Hold{
 			{Key: "k", Holder: 1, Fence: 6, Called: 1 * ms, Acquired: 2 * ms, Until: 4 * ms}, fenced(2, 5, 1*ms, 4*ms, 6*ms),
 		}, false, []disorder{{Successive, 1, 2}}},
-		{"smaller after one that was told lost", []Hold{
+		{"smaller after a lost lease", []Hold{
 			{Key: "k", Holder: 1, Fence: 6, Called: 1 * ms, Acquired: 2 * ms, Until: 90 * ms, Lost: 4 * ms}, fenced(2, 5, 1*ms, 4*ms, 6*ms),
 		}, false, []disorder{{Successive, 1, 2}}},
-		{"smaller after one that was valid no longer when acquire returned", []Hold{
+		{"smaller after a lease that expired during acquire", []Hold{
 			{Key: "k", Holder: 1, Fence: 6, Called: 1 * ms, Acquired: 3 * ms, Until: 2 * ms}, fenced(2, 5, 1*ms, 4*ms, 6*ms),
 		}, false, []disorder{{Successive, 1, 2}}},
 		{"on one of two keys", []Hold{
 			other(fenced(1, 6, 1*ms, 2*ms, 3*ms)), fenced(2, 9, 1*ms, 2*ms, 3*ms),
 			other(fenced(3, 5, 1*ms, 5*ms, 6*ms)), fenced(4, 10, 1*ms, 5*ms, 6*ms),
 		}, false, []disorder{{Successive, 1, 3}}},
-		{"past one that had no fence", []Hold{
+		{"unfenced lease in between", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 3*ms), fenced(2, 0, 1*ms, 4*ms, 5*ms), fenced(3, 5, 1*ms, 6*ms, 7*ms),
 		}, false, []disorder{{Successive, 1, 3}}},
-		{"down and down", []Hold{
+		{"repeated decrease", []Hold{
 			fenced(1, 9, 1*ms, 2*ms, 3*ms), fenced(2, 8, 1*ms, 4*ms, 5*ms), fenced(3, 7, 1*ms, 6*ms, 7*ms),
 		}, false, []disorder{{Successive, 1, 2}, {Successive, 1, 3}}},
 	} {
@@ -105,7 +105,7 @@ func TestBadFencesAreFound(t *testing.T) {
 				t.Errorf("%v, want %v", got, test.want)
 			}
 			if v.Clean() || len(v.Faults()) == 0 {
-				t.Error("the run is called clean")
+				t.Error("got a clean verdict, want violations")
 			}
 		})
 	}
@@ -118,23 +118,23 @@ func TestGoodFencesAreClean(t *testing.T) {
 		broken bool
 		fenced int
 	}{
-		{"rising", []Hold{
+		{"increasing", []Hold{
 			fenced(1, 5, 1*ms, 2*ms, 3*ms), fenced(2, 6, 4*ms, 5*ms, 6*ms), fenced(3, 1<<53-1, 7*ms, 8*ms, 9*ms),
 		}, false, 3},
-		{"the same on two keys", []Hold{
+		{"same token on two keys", []Hold{
 			fenced(1, 5, 1*ms, 2*ms, 3*ms), {Key: "other", Holder: 2, Fence: 5, Called: 4 * ms, Acquired: 5 * ms, Released: 6 * ms},
 		}, false, 2},
-		{"none at all", []Hold{fenced(1, 0, 1*ms, 2*ms, 3*ms), fenced(2, 0, 4*ms, 5*ms, 6*ms)}, false, 0},
-		{"smaller for one who asked in the moment in which the other got it, timing broken", []Hold{
+		{"no tokens", []Hold{fenced(1, 0, 1*ms, 2*ms, 3*ms), fenced(2, 0, 4*ms, 5*ms, 6*ms)}, false, 0},
+		{"smaller for a call at the instant of the first grant, timing broken", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 9*ms), fenced(2, 5, 2*ms, 5*ms, 6*ms),
 		}, true, 2},
-		{"smaller for one who waited, timing broken", []Hold{
+		{"smaller for a waiter, timing broken", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 3*ms), fenced(2, 5, 1*ms, 5*ms, 6*ms),
 		}, true, 2},
-		{"smaller for one who was paused until validity was over", []Hold{
+		{"smaller for a lease that expired during acquire", []Hold{
 			fenced(1, 6, 3*ms, 5*ms, 6*ms), {Key: "k", Holder: 2, Fence: 5, Called: 1 * ms, Acquired: 9 * ms, Until: 2 * ms},
 		}, false, 2},
-		{"smaller for one of whom it is not known when it asked, timing broken", []Hold{
+		{"smaller with an unknown call time, timing broken", []Hold{
 			fenced(1, 6, 1*ms, 2*ms, 3*ms), fenced(2, 5, 0, 5*ms, 6*ms),
 		}, true, 2},
 	} {
@@ -144,15 +144,15 @@ func TestGoodFencesAreClean(t *testing.T) {
 				t.Errorf("%v", v.Faults())
 			}
 			if v.Fenced != test.fenced {
-				t.Errorf("%d fences were judged, want %d", v.Fenced, test.fenced)
+				t.Errorf("checked %d fencing tokens, want %d", v.Fenced, test.fenced)
 			}
 		})
 	}
 }
 
-// Where timing is broken holds may overlap. They are told all the same, so that
-// a test can show that it did break something.
-func TestOverlapsAreNoFaultWhileTimingIsBroken(t *testing.T) {
+// With TimingBroken, overlaps are allowed but still listed, so that a fault
+// test can prove that its fault had an effect.
+func TestTimingBrokenAllowsOverlaps(t *testing.T) {
 	r := Run{Holds: []Hold{fenced(1, 5, 1*ms, 2*ms, 9*ms), fenced(2, 6, 1*ms, 3*ms, 9*ms)}}
 	if v := r.Judge(); v.Clean() || len(v.Overlaps) != 1 {
 		t.Errorf("timing holds: %d overlaps, faults %q", len(v.Overlaps), v.Faults())
@@ -163,20 +163,20 @@ func TestOverlapsAreNoFaultWhileTimingIsBroken(t *testing.T) {
 	}
 }
 
-func TestVerdictSpeaksOfBothFences(t *testing.T) {
+func TestVerdictNamesBothFencingTokens(t *testing.T) {
 	v := Run{Holds: []Hold{
 		fenced(1, 7, 1*ms, 2*ms, 3*ms), fenced(2, 7, 1*ms, 4*ms, 5*ms),
 		fenced(3, 6, 1*ms, 6*ms, 7*ms), fenced(4, 5, 8*ms, 9*ms, 10*ms),
 	}}.Judge()
-	want := `one fence for two leases: 7 for "k", which holder 1 got at 2ms and holder 2 at 4ms
-a fence went back: holder 1 got "k" with 7 at 2ms, and holder 4, who asked at 8ms, got 5 at 9ms
-a fence went back: holder 1 had "k" from 2ms to 3ms (released) with 7, and holder 3 got 6 at 6ms`
+	want := `duplicate fencing token: 7 for "k", which holder 1 got at 2ms and holder 2 at 4ms
+fencing token decreased: holder 1 got "k" with 7 at 2ms, then holder 4 called acquire at 8ms and got 5 at 9ms
+fencing token decreased: holder 1 had "k" from 2ms to 3ms (released) with 7, and holder 3 got 6 at 6ms`
 	if got := strings.Join(v.Faults(), "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
-// The running maximum finds exactly those holds that a look at all pairs finds.
+// order must find the same violations as a comparison of all pairs.
 func TestOrderAgreesWithAllPairs(t *testing.T) {
 	faults := 0
 	for seed := range uint64(3000) {
@@ -190,7 +190,7 @@ func TestOrderAgreesWithAllPairs(t *testing.T) {
 			holds = append(holds, h)
 		}
 		timingHolds := r.IntN(2) == 0
-		want := make(map[disorder]bool) // by rule and second
+		want := make(map[disorder]bool) // keyed by rule and second holder
 		for i, b := range holds {
 			ordered, successive := false, false
 			for j, a := range holds {
@@ -200,7 +200,7 @@ func TestOrderAgreesWithAllPairs(t *testing.T) {
 				end, _ := a.end()
 				switch {
 				case a.Fence == b.Fence:
-					continue // see below: which is the second is a choice
+					continue // duplicates have no defined order and are counted below
 				case a.Acquired < b.Called:
 					ordered = true
 				case timingHolds && !b.empty() && a.Acquired < b.Acquired && end <= b.Acquired:
@@ -231,7 +231,7 @@ func TestOrderAgreesWithAllPairs(t *testing.T) {
 				continue
 			}
 			if m.First.Key != m.Second.Key || m.First.Fence <= m.Second.Fence {
-				t.Errorf("seed %d: no disorder: %v", seed, m)
+				t.Errorf("seed %d: false violation: %v", seed, m)
 			}
 			got[disorder{m.Rule, 0, m.Second.Holder}] = true
 		}
@@ -241,6 +241,6 @@ func TestOrderAgreesWithAllPairs(t *testing.T) {
 		faults += len(v.Misordered)
 	}
 	if faults < 1000 {
-		t.Errorf("only %d faults: the histories are too good", faults)
+		t.Errorf("generated %d violations, want at least 1,000", faults)
 	}
 }

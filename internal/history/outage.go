@@ -8,27 +8,30 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// Absence is a time during which a node had a fault. Harming and healing take time: the
-// fault began some time after Began, was there at Gone, was still there at Returning, and
-// the node answered again at Back.
+// An Absence is an interval during which a node was faulted.
 type Absence struct {
-	Node                         int // from 0
+	Node int // zero-based node index
+
+	// Injecting and removing a fault take time. The fault started after Began
+	// and was certainly active from Gone to Returning. The node replied again
+	// at Back.
 	Began, Gone, Returning, Back time.Duration
 
-	Late bool // it answered, but late
+	Late bool // the node was slow but still replied
 
-	// Quarantine is how long a node that has restarted does not vote after Back, and at
-	// least for MaxTTL after Returning; 0 for one that has forgotten nothing.
+	// Quarantine and MaxTTL bound the time for which a restarted node cannot
+	// vote: at most Quarantine after Back, and at least MaxTTL after Returning.
+	// Quarantine is zero if the node lost no data.
 	Quarantine, MaxTTL time.Duration
 }
 
-// Outages are what was wrong with so many nodes.
+// Outages describes the node faults in a run.
 type Outages struct {
-	Nodes    int
-	Absences []Absence
+	Nodes    int       // total number of nodes
+	Absences []Absence // one per fault and node
 }
 
-// TooMany is how many nodes are so many that the others are no quorum.
+// TooMany returns the smallest number of failed nodes that prevents a quorum.
 func (o Outages) TooMany() int { return o.Nodes - quorum.Majority(o.Nodes) + 1 }
 
 func (o Outages) count(such func(Absence) bool) int {
@@ -41,14 +44,14 @@ func (o Outages) count(such func(Absence) bool) int {
 	return bits.OnesCount(found)
 }
 
-// AtFault is how many nodes were or may have been at fault, or in quarantine, at some time
-// from one moment to another.
+// AtFault returns the number of nodes that may have been faulted or quarantined
+// at any time in [from, to].
 func (o Outages) AtFault(from, to time.Duration) int {
 	return o.count(func(a Absence) bool { return a.Began <= to && from <= a.Back+a.Quarantine })
 }
 
-// Unfounded are the holds that were asked for and granted while so many nodes surely could
-// not vote, or were not allowed to, that the others were no quorum.
+// Unfounded returns the holds that were requested and granted while a quorum
+// was certainly impossible, because too many nodes were down or quarantined.
 func (o Outages) Unfounded(holds []Hold) []Hold {
 	return slices.DeleteFunc(slices.Clone(holds), func(h Hold) bool {
 		return o.count(func(a Absence) bool {
@@ -57,8 +60,8 @@ func (o Outages) Unfounded(holds []Hold) []Hold {
 	})
 }
 
-// Silent calls back with each time during which so many nodes were or may have been silent
-// that the others were no quorum, quarantine left aside.
+// Silent yields each interval during which too many nodes may have been
+// unresponsive for a quorum. It ignores quarantine.
 func (o Outages) Silent(yield func(from, to time.Duration) bool) {
 	var moments []time.Duration
 	for _, a := range o.Absences {

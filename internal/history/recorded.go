@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Recorded makes a run of what clients have recorded. The order of the events
-// does not matter, so the records of several clients need not be merged by time.
+// Recorded builds a [Run] from events. The events may be in any order, so the
+// logs of several clients can simply be concatenated.
 //
-// What nobody relied on is left out: an acquire that failed, and one of unknown
-// outcome, which may have been granted to a holder who was never told. A lease
-// whose release was not recorded, as that of a client that was killed, lasts
-// until validity's end, and so does one whose extension failed.
+// Acquires that failed or have an unknown outcome are omitted, because no
+// client relied on them. A lease lasts until the end of its validity if no
+// release or loss was recorded, as when its client was killed. A failed
+// extension does not shorten it.
 //
-// An error says that the record contradicts itself, or that something is missing
-// from it: nothing can be said of such a run.
+// Recorded returns an error if the events are malformed, contradictory or
+// incomplete.
 func Recorded(events []Event) (Run, error) {
 	r := record{acquires: make(map[leaseID]*acquisition), appends: make(map[place]*Append)}
-	// Each looks for the events it is for, and needs what those before have found.
+	// Each pass handles one kind of event and depends on the earlier passes.
 	for _, take := range []func(Event) error{Event.check, r.acquireCalled, r.acquireReturned, r.during, r.appendReturned} {
 		for _, e := range events {
 			if err := take(e); err != nil {
@@ -36,21 +36,21 @@ func Recorded(events []Event) (Run, error) {
 	return run, nil
 }
 
-// record is what Recorded has found so far.
+// A record holds the intermediate state of Recorded.
 type record struct {
 	acquires map[leaseID]*acquisition
-	won      []leaseID // in the order of the events
+	won      []leaseID // successful acquires, in event order
 	appends  map[place]*Append
-	called   []place // in the order of the events
+	called   []place // appends, in event order
 }
 
-// leaseID names a lease, or an acquire of which none came.
+// A leaseID identifies an acquire and its lease, if any.
 type leaseID struct{ client, lease int }
 
 type acquisition struct {
 	call     Event
 	returned bool
-	hold     *Hold // nil where it came to none
+	hold     *Hold // nil unless the acquire succeeded
 }
 
 func (r *record) acquireCalled(e Event) error {
@@ -59,7 +59,7 @@ func (r *record) acquireCalled(e Event) error {
 	}
 	id := leaseID{e.Client, e.Lease}
 	if r.acquires[id] != nil {
-		return errors.New("it was called before")
+		return errors.New("called twice")
 	}
 	r.acquires[id] = &acquisition{call: e}
 	return nil
@@ -73,11 +73,11 @@ func (r *record) acquireReturned(e Event) error {
 	a := r.acquires[id]
 	switch {
 	case a == nil:
-		return errors.New("it returned and was never called")
+		return errors.New("returned without a recorded call")
 	case a.returned:
-		return errors.New("it returned twice")
+		return errors.New("returned twice")
 	case a.call.Key != e.Key:
-		return fmt.Errorf("it was called for %q and returned for %q", a.call.Key, e.Key)
+		return fmt.Errorf("called for %q but returned for %q", a.call.Key, e.Key)
 	}
 	a.returned = true
 	if e.Outcome == OK {
@@ -87,7 +87,7 @@ func (r *record) acquireReturned(e Event) error {
 	return nil
 }
 
-// during takes what happened under a lease.
+// during applies an event other than an acquire to its lease.
 func (r *record) during(e Event) error {
 	if e.Op == OpAcquire {
 		return nil
@@ -95,14 +95,14 @@ func (r *record) during(e Event) error {
 	a := r.acquires[leaseID{e.Client, e.Lease}]
 	switch {
 	case a == nil || a.hold == nil:
-		return errors.New("there was no such lease")
+		return errors.New("no such lease")
 	case a.hold.Key != e.Key:
-		return fmt.Errorf("it is for %q and the lease on %q", e.Key, a.hold.Key)
+		return fmt.Errorf("key %q differs from the lease's key %q", e.Key, a.hold.Key)
 	}
 	h := a.hold
 	switch {
 	case e.Op == OpExtend && e.Outcome == OK:
-		h.Until = max(h.Until, e.Until) // none makes a lease shorter
+		h.Until = max(h.Until, e.Until) // an extension never shortens a lease
 	case e.Op == OpRelease && e.Outcome == "":
 		h.Released = earlier(h.Released, e.At)
 	case e.Op == OpLost:
@@ -110,7 +110,7 @@ func (r *record) during(e Event) error {
 	case e.Op == OpAppend && e.Outcome == "":
 		at := place{e.Key, e.Element}
 		if r.appends[at] != nil {
-			return fmt.Errorf("%q was appended before, so the two cannot be told apart", e.Element)
+			return fmt.Errorf("%q was appended twice; elements must be unique", e.Element)
 		}
 		r.appends[at] = &Append{
 			Entry: Entry{e.Key, h.Fence, e.Element}, Holder: e.Client, Lease: e.Lease, Called: e.At, Outcome: Unknown,
@@ -120,7 +120,7 @@ func (r *record) during(e Event) error {
 	return nil
 }
 
-// earlier is the earlier of two moments, of which the first may not have been.
+// earlier returns the minimum of a and b, or b if a is zero.
 func earlier(a, b time.Duration) time.Duration {
 	if a == 0 {
 		return b
@@ -135,7 +135,7 @@ func (r *record) appendReturned(e Event) error {
 	a := r.appends[place{e.Key, e.Element}]
 	switch {
 	case a == nil || a.Holder != e.Client || a.Lease != e.Lease:
-		return fmt.Errorf("%q returned and was never called", e.Element)
+		return fmt.Errorf("%q returned without a recorded call", e.Element)
 	case a.Returned != 0:
 		return fmt.Errorf("%q returned twice", e.Element)
 	case e.At < a.Called:
@@ -145,8 +145,7 @@ func (r *record) appendReturned(e Event) error {
 	return nil
 }
 
-// Events are those of a lease, which is the client's with that number. An acquire that came
-// to nothing has none.
+// Events returns the events that describe h, using lease as the lease ID.
 func (h Hold) Events(lease int) []Event {
 	at := func(at time.Duration, op Op) Event {
 		return Event{At: at, Client: h.Holder, Lease: lease, Op: op, Key: h.Key}

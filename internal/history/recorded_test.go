@@ -9,8 +9,10 @@ import (
 	"time"
 )
 
-// say makes events, one after the other, from words: client.lease op [outcome]
-// [until=…] [fence=…] [e=…] at a millisecond, on key "k".
+// say parses one event per line. Times are in milliseconds, and the default key
+// is "k":
+//
+//	time client.lease op [outcome] [until=…] [fence=…] [e=…] [key=…]
 func say(t *testing.T, script string) (events []Event) {
 	t.Helper()
 	for line := range strings.Lines(script) {
@@ -53,7 +55,7 @@ func TestHoldsComeFromEvents(t *testing.T) {
 		name, script string
 		want         []Hold
 	}{
-		{"nothing", ``, nil},
+		{"empty", ``, nil},
 		{"acquired and released", `
 			1 3.1 acquire
 			2 3.1 acquire ok until=20 fence=7
@@ -68,7 +70,7 @@ func TestHoldsComeFromEvents(t *testing.T) {
 			2 3.1 acquire unknown`, nil},
 		{"an acquire that never returned", `
 			1 3.1 acquire`, nil},
-		{"a client that vanished", `
+		{"crashed client", `
 			1 3.1 acquire
 			2 3.1 acquire ok until=20`,
 			[]Hold{{Key: "k", Holder: 3, Called: 1 * ms, Acquired: 2 * ms, Until: 20 * ms}}},
@@ -97,14 +99,14 @@ func TestHoldsComeFromEvents(t *testing.T) {
 			6 3.1 extend ok until=50
 			7 3.1 extend ok until=40`,
 			[]Hold{{Key: "k", Holder: 3, Called: 1 * ms, Acquired: 2 * ms, Until: 50 * ms}}},
-		{"extended in vain", `
+		{"unsuccessful extensions", `
 			1 3.1 acquire
 			2 3.1 acquire ok until=20
 			5 3.1 extend fail
 			6 3.1 extend unknown
 			7 3.1 extend`,
 			[]Hold{{Key: "k", Holder: 3, Called: 1 * ms, Acquired: 2 * ms, Until: 20 * ms}}},
-		{"told lost, also twice", `
+		{"loss reported twice", `
 			1 3.1 acquire
 			2 3.1 acquire ok until=20
 			8 3.1 lost
@@ -134,7 +136,8 @@ func TestHoldsComeFromEvents(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(run.Holds, test.want) {
 				t.Errorf("%+v, %v; want %+v", run.Holds, err, test.want)
 			}
-			// In any order: the records of several clients are one after the other.
+			// The order of events must not matter, because client logs are
+			// concatenated.
 			slices.SortStableFunc(events, func(a, b Event) int { return b.Client - a.Client })
 			slices.Reverse(events)
 			run, err = Recorded(events)
@@ -172,23 +175,23 @@ func TestAppendsComeFromEvents(t *testing.T) {
 	}
 }
 
-func TestRecordsThatContradictThemselvesAreErrors(t *testing.T) {
+func TestRecordedRejectsContradictions(t *testing.T) {
 	got := "1 3.1 acquire\n2 3.1 acquire ok until=20 fence=7\n"
 	for _, test := range []struct{ script, want string }{
-		{"1 3.1 acquire\n2 3.1 acquire", "acquire by client 3 for lease 1 at 2ms: it was called before"},
-		{"2 3.1 acquire ok until=20", "it returned and was never called"},
-		{"1 4.1 acquire\n1 3.2 acquire\n2 3.1 acquire fail", "it returned and was never called"},
-		{got + "3 3.1 acquire fail", "it returned twice"},
-		{"1 3.1 acquire\n2 3.1 acquire ok until=20 key=other", `it was called for "k" and returned for "other"`},
-		{"4 3.1 release", "release by client 3 for lease 1 at 4ms: there was no such lease"},
-		{got + "4 3.2 release", "there was no such lease"},
-		{got + "4 4.1 lost", "there was no such lease"},
-		{"1 3.1 acquire\n2 3.1 acquire fail\n4 3.1 extend ok until=9", "there was no such lease"},
-		{"1 3.1 acquire\n2 3.1 acquire unknown\n4 3.1 append e=a", "there was no such lease"},
-		{got + "4 3.1 release key=other", `it is for "other" and the lease on "k"`},
-		{got + "4 3.1 append e=a\n5 3.1 append e=a", `"a" was appended before`},
-		{got + "4 3.1 append ok e=a", `"a" returned and was never called`},
-		{got + "1 4.1 acquire\n2 4.1 acquire ok until=9\n4 3.1 append e=a\n5 4.1 append ok e=a", `"a" returned and was never called`},
+		{"1 3.1 acquire\n2 3.1 acquire", "acquire by client 3 for lease 1 at 2ms: called twice"},
+		{"2 3.1 acquire ok until=20", ": returned without a recorded call"},
+		{"1 4.1 acquire\n1 3.2 acquire\n2 3.1 acquire fail", ": returned without a recorded call"},
+		{got + "3 3.1 acquire fail", ": returned twice"},
+		{"1 3.1 acquire\n2 3.1 acquire ok until=20 key=other", `called for "k" but returned for "other"`},
+		{"4 3.1 release", "release by client 3 for lease 1 at 4ms: no such lease"},
+		{got + "4 3.2 release", "no such lease"},
+		{got + "4 4.1 lost", "no such lease"},
+		{"1 3.1 acquire\n2 3.1 acquire fail\n4 3.1 extend ok until=9", "no such lease"},
+		{"1 3.1 acquire\n2 3.1 acquire unknown\n4 3.1 append e=a", "no such lease"},
+		{got + "4 3.1 release key=other", `key "other" differs from the lease's key "k"`},
+		{got + "4 3.1 append e=a\n5 3.1 append e=a", `"a" was appended twice`},
+		{got + "4 3.1 append ok e=a", `"a" returned without a recorded call`},
+		{got + "1 4.1 acquire\n2 4.1 acquire ok until=9\n4 3.1 append e=a\n5 4.1 append ok e=a", `"a" returned without a recorded call`},
 		{got + "4 3.1 append e=a\n5 3.1 append ok e=a\n6 3.1 append ok e=a", `"a" returned twice`},
 		{got + "4 3.1 append e=a\n3 3.1 append ok e=a", `"a" returned before it was called`},
 	} {
@@ -199,7 +202,7 @@ func TestRecordsThatContradictThemselvesAreErrors(t *testing.T) {
 	}
 }
 
-func TestEventsThatCannotBeMakeNoRun(t *testing.T) {
+func TestRecordedRejectsInvalidEvents(t *testing.T) {
 	for _, e := range []Event{
 		{At: 0, Lease: 1, Op: OpAcquire, Key: "k"},
 		{At: 1, Lease: 0, Op: OpAcquire, Key: "k"},
@@ -211,29 +214,29 @@ func TestEventsThatCannotBeMakeNoRun(t *testing.T) {
 	}
 }
 
-func TestWhatWasRecordedIsJudged(t *testing.T) {
+func TestJudgeChecksRecordedEvents(t *testing.T) {
 	for _, test := range []struct{ name, script, want string }{
-		{"an extension was good for longer than the first validity", `
+		{"overlap with an extended lease", `
 			1 1.1 acquire
 			2 1.1 acquire ok until=20
 			9 1.1 extend ok until=40
 			20 2.1 acquire
 			30 2.1 acquire ok until=50`,
-			`two holders at once: holder 1 had "k" from 2ms to 40ms (validity over), and holder 2 got it at 30ms, 10ms too early`},
-		{"the first vanished and was still valid", `
+			`two holders at once: holder 1 had "k" from 2ms to 40ms (expired), and holder 2 got it at 30ms, 10ms too early`},
+		{"overlap with a crashed client's lease", `
 			1 1.1 acquire
 			2 1.1 acquire ok until=20
 			3 2.1 acquire
 			19 2.1 acquire ok until=50`,
-			`two holders at once: holder 1 had "k" from 2ms to 20ms (validity over), and holder 2 got it at 19ms, 1ms too early`},
-		{"an unknown release is one", `
+			`two holders at once: holder 1 had "k" from 2ms to 20ms (expired), and holder 2 got it at 19ms, 1ms too early`},
+		{"release with unknown outcome ends the hold", `
 			1 1.1 acquire
 			2 1.1 acquire ok until=20
 			3 1.1 release
 			3 2.1 acquire
 			4 2.1 acquire ok until=50
 			5 1.1 release unknown`, ``},
-		{"nobody relies on an unknown acquire", `
+		{"acquire with unknown outcome is ignored", `
 			1 1.1 acquire
 			2 1.1 acquire unknown
 			3 2.1 acquire
@@ -241,14 +244,14 @@ func TestWhatWasRecordedIsJudged(t *testing.T) {
 		{"a return before its call", `
 			5 1.1 acquire
 			2 1.1 acquire ok until=20`,
-			`holder 1 had "k" from 2ms to 20ms (validity over): it was acquired before that was asked for`},
-		{"a fence went back", `
+			`holder 1 had "k" from 2ms to 20ms (expired): acquire returned before it was called`},
+		{"fencing token decreased", `
 			1 1.1 acquire
 			2 1.1 acquire ok until=20 fence=8
 			3 1.1 release
 			4 2.1 acquire
 			5 2.1 acquire ok until=20 fence=7`,
-			`a fence went back: holder 1 got "k" with 8 at 2ms, and holder 2, who asked at 4ms, got 7 at 5ms`},
+			`fencing token decreased: holder 1 got "k" with 8 at 2ms, then holder 2 called acquire at 4ms and got 7 at 5ms`},
 	} {
 		run, err := Recorded(say(t, test.script))
 		if err != nil {

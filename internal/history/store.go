@@ -7,24 +7,25 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// Entry is an element that a guarded store has accepted.
+// An Entry is an element written to a fenced store.
 type Entry struct {
-	Key     string
-	Fence   fence.Token
-	Element string
+	Key     string      // lock key, which also names the list
+	Fence   fence.Token // fencing token of the write
+	Element string      // appended value
 }
 
-// Store is a resource for tests: lists to which clients append under a fence. A
-// list takes an element if no larger fence has been there before. The zero Store
-// is empty and ready; it may be used by several goroutines at once.
+// A Store is a fenced resource for tests, with one append-only list per key. A
+// list rejects writes whose fencing token is below the largest it has accepted.
+// The zero Store is empty and ready to use. A Store is safe for concurrent use.
 type Store struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards gates and log
 	gates map[string]*fence.Gate
 	log   []Entry
 }
 
-// Append appends an element to the list of key. It returns an error that wraps
-// fence.ErrStale, and has done nothing, where a larger fence came first.
+// Append adds element to the list for key. If the list has accepted a fencing
+// token larger than f, Append changes nothing and returns an error that wraps
+// [fence.ErrStale]. It also returns an error if f is invalid.
 func (s *Store) Append(key string, f fence.Token, element string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -42,8 +43,8 @@ func (s *Store) Append(key string, f fence.Token, element string) error {
 	})
 }
 
-// Log returns what has been accepted so far, of all keys, in the order in which
-// it was.
+// Log returns a copy of the entries for all keys, in the order in which they
+// were accepted.
 func (s *Store) Log() []Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()

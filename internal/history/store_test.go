@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-func TestStoreTakesNoFenceBelowTheLargest(t *testing.T) {
+func TestStoreRejectsStaleTokens(t *testing.T) {
 	var s Store
 	for i, test := range []struct {
 		key   string
@@ -31,11 +31,11 @@ func TestStoreTakesNoFenceBelowTheLargest(t *testing.T) {
 	}
 	log[0].Element = "changed"
 	if s.Log()[0] != want[0] {
-		t.Error("whoever has a log can change the store")
+		t.Error("modifying the result of Log changed the store")
 	}
 }
 
-func TestStoreRefusesWhatIsNoFence(t *testing.T) {
+func TestStoreRejectsInvalidTokens(t *testing.T) {
 	var s Store
 	for _, f := range []fence.Token{0, -1, 1 << 53} {
 		if err := s.Append("k", f, "e"); err == nil || errors.Is(err, fence.ErrStale) {
@@ -47,9 +47,9 @@ func TestStoreRefusesWhatIsNoFence(t *testing.T) {
 	}
 }
 
-// Whoever appends at the same time, the log is in order, and has what was
-// acknowledged and nothing else.
-func TestStoreMayBeUsedByMany(t *testing.T) {
+// After concurrent appends, the log must be ordered and contain exactly the
+// acknowledged entries.
+func TestStoreIsSafeForConcurrentUse(t *testing.T) {
 	var s Store
 	var group sync.WaitGroup
 	var mu sync.Mutex

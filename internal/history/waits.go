@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// Waits are how long acquires took beyond their waits for holders: from when the key was
-// last let go, or from the call if nobody had it then. It sorts holds, by key and by when
-// they were acquired.
+// Waits returns the latency of each acquire, excluding time spent waiting for
+// other holders. It measures from the call or from when the key became free,
+// whichever is later. Waits sorts holds in place by key and acquisition time,
+// and the result is in that order.
 func Waits(holds []Hold) (beyond []time.Duration) {
 	slices.SortFunc(holds, func(a, b Hold) int {
 		return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.Acquired, b.Acquired))
 	})
-	free := time.Duration(0) // since when the key is
+	free := time.Duration(0) // when the key became free
 	for i, h := range holds {
 		if i > 0 && holds[i-1].Key != h.Key {
 			free = 0
@@ -30,7 +31,8 @@ func Waits(holds []Hold) (beyond []time.Duration) {
 	return beyond
 }
 
-// LongestGap is the longest time from one moment to another in which nobody got anything.
+// LongestGap returns the longest interval within [from, to] in which no lease
+// was acquired.
 func LongestGap(holds []Hold, from, to time.Duration) (began, ended time.Duration) {
 	got := []time.Duration{from, to}
 	for _, h := range holds {
