@@ -14,22 +14,22 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// world makes small records: leases of a few clients on one or two keys, one
-// after the other, with mistakes. sloppy is how often one of a thousand things
-// goes wrong. No lease is held for no time, unless over says so.
+// A world generates small random histories of consecutive leases on one or two
+// keys. Each start time and fencing token is corrupted with probability
+// sloppy/1000. Leases have a positive duration unless over is set.
 type world struct {
 	*rand.Rand
 	sloppy int
-	over   bool // some leases are over before they are told
+	over   bool // some leases expire before acquire returns
 }
 
 func (w world) slips() bool { return w.IntN(1000) < w.sloppy }
 
-// upTo is a time from 0 to n.
+// upTo returns a random duration in [0, n] nanoseconds.
 func (w world) upTo(n int) time.Duration { return time.Duration(w.IntN(n + 1)) }
 
 func (w world) holds() (holds []hold) {
-	free := map[string]time.Duration{"a": 10, "b": 10} // when the key is
+	free := map[string]time.Duration{"a": 10, "b": 10} // when each key becomes free
 	last := map[string]fence.Token{"a": 1, "b": 1}
 	for i := range 1 + w.IntN(7) {
 		h := hold{client: w.IntN(3), lease: i + 1, key: string(rune('a' + w.IntN(5)/4))}
@@ -71,8 +71,8 @@ func (w world) holds() (holds []hold) {
 	return holds
 }
 
-// record makes events of the holds, adds acquires that came to nothing, and mixes
-// them all.
+// record converts holds to events, adds unsuccessful acquires and shuffles the
+// result.
 func (w world) record(holds []hold) []history.Event {
 	events := record(holds...)
 	for i := range w.IntN(3) {
@@ -83,7 +83,7 @@ func (w world) record(holds []hold) []history.Event {
 	return events
 }
 
-func TestJudgesAgreeOnSmallRecords(t *testing.T) {
+func TestCheckersAgreeOnSmallHistories(t *testing.T) {
 	picture := filepath.Join(t.TempDir(), "picture.html")
 	illegal := func(ask func([]history.Event, string) error, events []history.Event) bool {
 		err := ask(events, picture)
@@ -102,18 +102,18 @@ func TestJudgesAgreeOnSmallRecords(t *testing.T) {
 		v := exactly(t, events, true)
 		got, want := illegal(Fences, events), !v.Clean()
 		if got != want {
-			t.Errorf("seed %d: fences: illegal %v, history says %q, of\n%+v", seed, got, v.Faults(), holds)
+			t.Errorf("seed %d: fences: illegal %v, history reports %q; holds:\n%+v", seed, got, v.Faults(), holds)
 		}
 		v = exactly(t, events, false)
 		got, want = illegal(Leases, events), !v.Clean()
 		if got != want && !(w.over && want) {
-			t.Errorf("seed %d: leases: illegal %v, history says %q, of\n%+v", seed, got, v.Faults(), holds)
+			t.Errorf("seed %d: leases: illegal %v, history reports %q; holds:\n%+v", seed, got, v.Faults(), holds)
 		}
 		for i := range holds {
 			holds[i].fence = 0
 		}
 		if got, want := illegal(Leases, w.record(holds)), len(v.Overlaps) > 0; got != want {
-			t.Errorf("seed %d: leases without fences: illegal %v, history says %q, of\n%+v", seed, got, v.Faults(), holds)
+			t.Errorf("seed %d: leases without fences: illegal %v, history reports %q; holds:\n%+v", seed, got, v.Faults(), holds)
 		}
 
 		if v.Clean() {
@@ -134,14 +134,14 @@ func TestJudgesAgreeOnSmallRecords(t *testing.T) {
 		"rule 0": seeds / 50, "rule 1": seeds / 100, "rule 2": seeds / 50,
 	} {
 		if count[what] < least {
-			t.Errorf("too few records of one kind to compare: %v", count)
+			t.Errorf("too few histories of one kind to compare: %v", count)
 			break
 		}
 	}
 }
 
-// Many who wait for one key at the same time are what a search finds hard.
-func TestContendedRecordIsDecided(t *testing.T) {
+// Many concurrent waiters on one key are the worst case for porcupine.
+func TestCheckersHandleContendedHistory(t *testing.T) {
 	var holds []hold
 	const clients = 8
 	for i := range 400 {
@@ -150,15 +150,15 @@ func TestContendedRecordIsDecided(t *testing.T) {
 		holds = append(holds, h)
 	}
 	if events := record(holds...); !both(t, events, false) || !both(t, events, true) {
-		t.Error("good: it is called illegal")
+		t.Error("valid history was rejected")
 	}
 	holds[200].fence = holds[150].fence
 	if events := record(holds...); both(t, events, false) || both(t, events, true) {
-		t.Error("bad: it is called legal")
+		t.Error("history with a duplicate fencing token was accepted")
 	}
 }
 
-func TestBarsOfOneRowDoNotTouch(t *testing.T) {
+func TestBarsInOneRowDoNotOverlap(t *testing.T) {
 	for seed := range uint64(300) {
 		w := world{Rand: rand.New(rand.NewPCG(seed, 3)), sloppy: 500}
 		all := read(w.record(w.holds()))

@@ -6,14 +6,15 @@
 // conflicting leases. porcupine suits only small histories, because each client
 // that waits for the same key doubles the time needed to prove a violation.
 //
-// The two agree but for two kinds of lease that were held for no time:
+// The checkers differ only on two kinds of zero-length lease:
 //
-//   - One released in the very nanosecond in which acquire returned. History says
-//     that it overlaps another that was got then; here the two may have come one
-//     after the other.
-//   - One whose validity was over when acquire returned, which excludes nobody.
-//     History wants larger fences of those got afterwards; Leases leaves it out,
-//     since an order has no place for a lease that is over before it is told.
+//   - A lease released in the nanosecond in which acquire returned. Package
+//     history reports an overlap with another lease acquired at that instant,
+//     whereas this package can order the two.
+//   - A lease that had expired when acquire returned, and so excludes no other
+//     client. Package history requires later leases to have larger fencing
+//     tokens, whereas [Leases] ignores the lease because it has no
+//     linearization point.
 package linearizability
 
 import (
@@ -29,38 +30,38 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// ErrIllegal says that no order explains a record.
-var ErrIllegal = errors.New("no order explains what was recorded")
+// ErrIllegal indicates that a history is not linearizable.
+var ErrIllegal = errors.New("history is not linearizable")
 
-// patience is when a search is given up, with an error that is not ErrIllegal.
+// patience limits each search. A timeout returns an error that does not wrap
+// ErrIllegal.
 const patience = time.Minute
 
-// Fences says whether all fences of a key can have been handed out one after the
-// other, each larger than the one before and at some moment between the call and
-// the return of its acquire. That must be so whatever clocks and pauses do. If it
-// is not, the error wraps ErrIllegal, and a picture of the key is in the file that
-// it names; see [Leases].
+// Fences checks that each key's fencing tokens could have been issued in
+// increasing order, each between the call and return of its acquire. This must
+// hold regardless of clocks and pauses. Fences reports a violation in the same
+// way as [Leases].
 func Fences(events []history.Event, picture string) error {
 	return judge("fences", fences, read(events), picture)
 }
 
-// Leases says whether each key can have been in one hand at a time: acquired at
-// some moment between call and return, given up at some moment after the call of
-// Release, the end of validity or the news of the loss; and that with fences
-// which rise. That must be so as long as timing holds.
+// Leases checks that each key behaves as a mutex with increasing fencing
+// tokens. An acquire must take effect between its call and return. A lease may
+// end only after Release is called, its validity ends or its loss is reported.
+// This must hold whenever the lock's timing assumptions do.
 //
-// If it is not, the error wraps ErrIllegal. For the first such key a picture is
-// written to the named file, a web page in which one sees how far an order
-// could be found.
+// For the first key that fails, Leases returns an error that wraps [ErrIllegal]
+// and writes an HTML visualization of the partial linearizations to the file
+// named by picture.
 func Leases(events []history.Event, picture string) error {
 	return judge("leases", leases, read(events), picture)
 }
 
-// step is one operation of a model.
+// A step is an operation in a model.
 type step struct {
 	client, lease int
-	over          string      // why the lease is over; "" for an acquire
-	fence         fence.Token // of an acquire
+	over          string      // why the lease ended, or empty for an acquire
+	fence         fence.Token // fencing token returned by an acquire
 }
 
 func (s step) String() string {
@@ -73,13 +74,14 @@ func (s step) String() string {
 	return fmt.Sprintf("client %d, lease %d: acquire → %s", s.client, s.lease, s.fence)
 }
 
-// model is a sequential one, and what of a key's leases it is asked about.
+// A model is a sequential specification and a function that converts one key's
+// leases to its operations.
 type model struct {
 	porcupine.Model
 	operations func([]*lease) []porcupine.Operation
 }
 
-// judge asks a model about each key for itself.
+// judge checks each key separately against m.
 func judge(name string, m model, all []*lease, picture string) error {
 	slices.SortStableFunc(all, func(a, b *lease) int { return cmp.Compare(a.key, b.key) })
 	for len(all) > 0 {
@@ -92,7 +94,7 @@ func judge(name string, m model, all []*lease, picture string) error {
 		seat(operations, open)
 		switch porcupine.CheckOperationsTimeout(m.Model, operations, patience) {
 		case porcupine.Unknown:
-			return fmt.Errorf("%s of %q: not decided after %v", name, all[0].key, patience)
+			return fmt.Errorf("%s of %q: check timed out after %v", name, all[0].key, patience)
 		case porcupine.Illegal:
 			_, info := porcupine.CheckOperationsVerbose(m.Model, operations, patience)
 			info.AddAnnotations(open)

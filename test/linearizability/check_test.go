@@ -12,13 +12,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// hold is what a client records of one lease. Zero moments did not happen.
+// A hold is a client's record of one lease. A zero time means that the event
+// did not occur.
 type hold struct {
 	client, lease int
 	called, got   time.Duration
 	until         time.Duration
 	fence         fence.Token
-	extended      time.Duration // a second until, told between got and it
+	extended      time.Duration // end of validity after an extension
 	lost          time.Duration
 	release       time.Duration
 	freed         time.Duration // release returned
@@ -52,7 +53,8 @@ func (h hold) events() []history.Event {
 	return events
 }
 
-// failed is an acquire that came to nothing, or to nobody knows what.
+// failed returns the events of an acquire that failed or has an unknown
+// outcome.
 func failed(client, lease int, called, got time.Duration, o history.Outcome) []history.Event {
 	return []history.Event{
 		{Client: client, Lease: lease, Key: "k", At: called, Op: history.OpAcquire},
@@ -73,7 +75,7 @@ func record(holds ...hold) (events []history.Event) {
 	return events
 }
 
-// exactly is what history says of a record.
+// exactly returns the verdict of package history on events.
 func exactly(t *testing.T, events []history.Event, timingBroken bool) history.Verdict {
 	t.Helper()
 	run, err := history.Recorded(events)
@@ -84,8 +86,8 @@ func exactly(t *testing.T, events []history.Event, timingBroken bool) history.Ve
 	return run.Judge()
 }
 
-// both asks the two judges and compares them. Of what they agree on it says
-// whether it is legal.
+// both runs both checkers, fails the test if they disagree, and reports whether
+// the history is valid.
 func both(t *testing.T, events []history.Event, timingBroken bool) bool {
 	t.Helper()
 	v := exactly(t, events, timingBroken)
@@ -98,33 +100,33 @@ func both(t *testing.T, events []history.Event, timingBroken bool) bool {
 		t.Fatal(err)
 	}
 	if v.Clean() != (err == nil) {
-		t.Errorf("history says %q, the search says %v, of\n%+v", v.Faults(), err, events)
+		t.Errorf("history reports %q, porcupine reports %v; events:\n%+v", v.Faults(), err, events)
 	}
 	return err == nil
 }
 
-func TestBadRecordsAreFound(t *testing.T) {
+func TestCheckersRejectInvalidHistories(t *testing.T) {
 	for _, test := range []struct {
 		name         string
 		timingBroken bool
 		events       []history.Event
 	}{
-		{"two at once", false, record(
+		{"overlap", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 9, freed: 10},
 			hold{client: 2, called: 3, got: 4, until: 99, release: 5, freed: 6})},
-		{"two at once by a nanosecond", false, record(
+		{"overlap of 1ns", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 5, freed: 10},
 			hold{client: 2, called: 3, got: 4, until: 99, release: 8, freed: 9})},
-		{"two from the same moment", false, record(
+		{"same start", false, record(
 			hold{client: 1, called: 1, got: 3, until: 99, release: 5, freed: 10},
 			hold{client: 2, called: 1, got: 3, until: 99, release: 6, freed: 9})},
-		{"one vanished and was still valid", false, record(
+		{"overlap with a crashed client's lease", false, record(
 			hold{client: 1, called: 1, got: 2, until: 9},
 			hold{client: 2, called: 3, got: 8, until: 99, release: 10, freed: 11})},
-		{"an extension was good for longer", false, record(
+		{"overlap with an extended lease", false, record(
 			hold{client: 1, called: 1, got: 2, until: 9, extended: 20},
 			hold{client: 2, called: 3, got: 15, until: 99, release: 16, freed: 17})},
-		{"told lost too late", false, record(
+		{"loss reported too late", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, lost: 9},
 			hold{client: 2, called: 3, got: 8, until: 99, release: 16, freed: 17})},
 		{"the same client twice", false, record(
@@ -137,102 +139,102 @@ func TestBadRecordsAreFound(t *testing.T) {
 			hold{client: 1, called: 1, got: 2, until: 99, release: 9, freed: 10, key: "a"},
 			hold{client: 2, called: 1, got: 2, until: 99, release: 9, freed: 10, key: "b"},
 			hold{client: 3, called: 1, got: 5, until: 99, release: 7, freed: 8, key: "b"})},
-		{"with an acquire of unknown outcome beside it", false, append(failed(3, 1, 1, 2, history.Unknown), record(
+		{"overlap and an acquire with unknown outcome", false, append(failed(3, 1, 1, 2, history.Unknown), record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 9, freed: 10},
 			hold{client: 2, called: 3, got: 4, until: 99, release: 5, freed: 6})...)},
-		{"a fence falls from one lease to the next, asked for before", false, record(
+		{"token decreases for a waiter", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 3, freed: 10, fence: 6},
 			hold{client: 2, called: 1, got: 4, until: 99, release: 5, freed: 6, fence: 5})},
-		{"a fence falls and one without stands between", false, record(
+		{"token decreases across an unfenced lease", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 3, freed: 10, fence: 6},
 			hold{client: 2, called: 1, got: 4, until: 99, release: 5, freed: 6},
 			hold{client: 3, called: 1, got: 7, until: 99, release: 8, freed: 9, fence: 5})},
-		{"a fence repeats", true, record(
+		{"duplicate token", true, record(
 			hold{client: 1, called: 1, got: 4, until: 99, fence: 5},
 			hold{client: 2, called: 1, got: 4, until: 99, fence: 5})},
-		{"a fence repeats after another", true, record(
+		{"nonadjacent duplicate token", true, record(
 			hold{client: 1, called: 1, got: 4, until: 99, fence: 5},
 			hold{client: 2, called: 1, got: 4, until: 99, fence: 6},
 			hold{client: 3, called: 5, got: 6, until: 99, fence: 5})},
-		{"a fence falls for one who asked afterwards", true, record(
+		{"token decreases for a later call", true, record(
 			hold{client: 1, called: 1, got: 2, until: 99, fence: 6},
 			hold{client: 2, called: 3, got: 4, until: 99, fence: 5})},
-		{"a fence falls and nobody holds any more", true, record(
+		{"token decreases after the lease ended", true, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 3, freed: 4, fence: 6},
 			hold{client: 2, called: 5, got: 6, until: 99, fence: 5})},
-		{"the fence of a lease that was over falls", true, record(
+		{"token of an expired lease decreases", true, record(
 			hold{client: 1, called: 1, got: 2, until: 99, fence: 6},
 			hold{client: 2, called: 5, got: 9, until: 8, fence: 5})},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if both(t, test.events, test.timingBroken) {
-				t.Error("it is called legal")
+				t.Error("invalid history was accepted")
 			}
 		})
 	}
 }
 
-func TestGoodRecordsAreLegal(t *testing.T) {
+func TestCheckersAcceptValidHistories(t *testing.T) {
 	for _, test := range []struct {
 		name         string
 		timingBroken bool
 		events       []history.Event
 	}{
-		{"nothing", false, nil},
+		{"empty", false, nil},
 		{"one after the other", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 3, freed: 4, fence: 5},
 			hold{client: 2, called: 5, got: 6, until: 99, release: 7, freed: 8, fence: 6})},
-		{"one while the release of the other is under way", false, record(
+		{"acquired during a release", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 3, freed: 10, fence: 5},
 			hold{client: 2, called: 2, got: 4, until: 99, release: 7, freed: 8, fence: 6})},
-		{"one after a release of unknown outcome", false, record(
+		{"acquired after a release with unknown outcome", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 3, fence: 5},
 			hold{client: 2, called: 2, got: 4, until: 99, release: 7, freed: 8, fence: 6})},
-		{"one in the moment in which the other's validity ended", false, record(
+		{"acquired at the instant of expiry", false, record(
 			hold{client: 1, called: 1, got: 2, until: 9},
 			hold{client: 2, called: 2, got: 9, until: 99, release: 10, freed: 11})},
-		{"released long after the end", false, record(
+		{"released long after expiry", false, record(
 			hold{client: 1, called: 1, got: 2, until: 9, release: 50, freed: 51},
 			hold{client: 2, called: 2, got: 20, until: 99, release: 22, freed: 23})},
-		{"told lost", false, record(
+		{"lost lease", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, lost: 5, release: 50, freed: 51},
 			hold{client: 2, called: 2, got: 20, until: 99, release: 22, freed: 23})},
-		{"acquires that failed or may have", false, append(append(failed(3, 1, 1, 2, history.Unknown), failed(4, 1, 1, 2, history.Fail)...), record(
+		{"failed and unknown acquires", false, append(append(failed(3, 1, 1, 2, history.Unknown), failed(4, 1, 1, 2, history.Fail)...), record(
 			hold{client: 1, called: 1, got: 2, until: 99, release: 3, freed: 10},
 			hold{client: 2, called: 3, got: 4, until: 99, release: 5, freed: 6})...)},
-		{"a lease over before it was told", false, record(
+		{"expired before acquire returned", false, record(
 			hold{client: 1, called: 1, got: 20, until: 9, fence: 5},
 			hold{client: 2, called: 2, got: 10, until: 99, release: 30, freed: 31, fence: 6})},
 		{"different keys", false, record(
 			hold{client: 1, called: 1, got: 2, until: 99, key: "a", fence: 5},
 			hold{client: 2, called: 1, got: 2, until: 99, key: "b", fence: 5})},
-		{"fences in another order than returns, timing broken", true, record(
+		{"tokens not in return order, timing broken", true, record(
 			hold{client: 1, called: 1, got: 4, until: 99, fence: 6},
 			hold{client: 2, called: 1, got: 5, until: 99, fence: 5})},
-		{"no fences, timing broken", true, record(
+		{"no tokens, timing broken", true, record(
 			hold{client: 1, called: 1, got: 4, until: 99},
 			hold{client: 2, called: 5, got: 6, until: 99})},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if !both(t, test.events, test.timingBroken) {
-				t.Error("it is called illegal")
+				t.Error("valid history was rejected")
 			}
 		})
 	}
 }
 
-// Where they differ, and why, is said in the doc of the package.
-func TestJudgesDifferOnLeasesHeldForNoTime(t *testing.T) {
+// The package comment explains these differences.
+func TestCheckersDifferOnZeroLengthLeases(t *testing.T) {
 	for name, events := range map[string][]history.Event{
-		"got and released in the moment in which another began": record(
+		"zero-length lease at the start of another": record(
 			hold{client: 1, called: 1, got: 5, until: 99, release: 5, freed: 6},
 			hold{client: 2, called: 1, got: 5, until: 99, release: 9, freed: 10}),
-		"over when acquire returned, with a larger fence than the next": record(
+		"expired during acquire, with a larger token than the next lease": record(
 			hold{client: 1, called: 1, got: 5, until: 4, fence: 6},
 			hold{client: 2, called: 1, got: 8, until: 99, release: 9, freed: 10, fence: 5}),
 	} {
 		if v := exactly(t, events, false); v.Clean() {
-			t.Errorf("%s: history calls it clean", name)
+			t.Errorf("%s: package history found no violation", name)
 		}
 		if err := Leases(events, filepath.Join(t.TempDir(), "picture.html")); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -240,7 +242,7 @@ func TestJudgesDifferOnLeasesHeldForNoTime(t *testing.T) {
 	}
 }
 
-func TestPictureShowsWhatIsWrong(t *testing.T) {
+func TestVisualizationShowsViolation(t *testing.T) {
 	picture := filepath.Join(t.TempDir(), "picture.html")
 	events := append(record(
 		hold{client: 1, called: 1, got: 2, until: 99, release: 9, freed: 10, key: "fine"},
@@ -248,7 +250,7 @@ func TestPictureShowsWhatIsWrong(t *testing.T) {
 		hold{client: 2, called: 3, got: 4, until: 9, fence: 5},
 	), failed(7, 1, 3, 4, history.Unknown)...)
 	err := Leases(events, picture)
-	if err == nil || !strings.Contains(err.Error(), `leases of "k": no order explains what was recorded: see `+picture) {
+	if err == nil || !strings.Contains(err.Error(), `leases of "k": history is not linearizable: see `+picture) {
 		t.Fatalf("error %v", err)
 	}
 	page, err := os.ReadFile(picture)
@@ -256,18 +258,18 @@ func TestPictureShowsWhatIsWrong(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"client 1, lease 2: acquire → 4", "client 1, lease 2: release", "client 2, lease 1: validity over", "client 7, lease 1: acquire, unknown",
+		"client 1, lease 2: acquire → 4", "client 1, lease 2: release", "client 2, lease 1: expired", "client 7, lease 1: acquire, unknown",
 	} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("no %q in the picture", want)
+			t.Errorf("visualization does not contain %q", want)
 		}
 	}
 	if strings.Contains(string(page), "client 1, lease 1") {
-		t.Error("a key that is in order is in the picture")
+		t.Error("visualization includes a key without violations")
 	}
 }
 
-func TestPictureThatCannotBeWrittenIsAnErrorToo(t *testing.T) {
+func TestVisualizationWriteErrorIsReturned(t *testing.T) {
 	err := Fences(record(
 		hold{client: 1, called: 1, got: 2, until: 99, fence: 5},
 		hold{client: 2, called: 3, got: 4, until: 99, fence: 5},

@@ -10,10 +10,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// state is that of a key.
+// state is the model state of one key.
 type state struct {
 	held          bool
-	client, lease int // who holds it
+	client, lease int // the current holder
 	last          fence.Token
 }
 
@@ -28,7 +28,8 @@ func (s state) String() string {
 	return text
 }
 
-// fences is a register of the last fence: an acquire raises it.
+// fences models a register that holds the last fencing token. Each acquire must
+// increase it.
 var fences = model{
 	Model: describe(func(s state, do step) (bool, state) {
 		return do.fence > s.last, state{last: do.fence}
@@ -43,8 +44,8 @@ var fences = model{
 	},
 }
 
-// leases is a lock: it is acquired when it is free, with a larger fence if with
-// any, and then it is its holder's until that one's lease is over.
+// leases models a mutex. An acquire requires a free key and, if fenced, a
+// larger fencing token. Only the end of the holder's lease frees the key.
 var leases = model{
 	Model: describe(func(s state, do step) (bool, state) {
 		if do.over != "" {
@@ -70,8 +71,9 @@ var leases = model{
 	},
 }
 
-// nextGrant is when another got the key, at or after a moment: by then a lease
-// that nobody releases has to be over. If nobody did, it is the end of the run.
+// nextGrant returns the first time at or after from at which another lease was
+// acquired, or the end of the run if there is none. An unreleased lease must
+// have ended by then.
 func (l *lease) nextGrant(all []*lease, from time.Duration) time.Duration {
 	next := l.end
 	for _, o := range all {
@@ -86,7 +88,7 @@ func operation(do step, from, to time.Duration) porcupine.Operation {
 	return porcupine.Operation{ClientId: do.client, Input: do, Call: int64(from), Return: int64(to)}
 }
 
-// describe makes a model of what a step does to a state.
+// describe returns a porcupine model with the transition function next.
 func describe(next func(state, step) (bool, state)) porcupine.Model {
 	return porcupine.Model{
 		Init:              func() any { return state{} },

@@ -10,10 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// annotations are what is drawn and not searched: acquires of unknown outcome.
-// Each stays open to the end and so may come last of all, where it stands in
-// nobody's way. To search for a place all the same would make the search longer,
-// twice for each.
+// annotations returns the acquires with an unknown outcome, which are drawn but
+// not checked. They stay open until the run ends, so they can always be
+// linearized last. Each one would double the search time if it were included.
 func annotations(all []*lease) (open []porcupine.Annotation) {
 	for _, l := range all {
 		if l.outcome == history.Unknown {
@@ -26,8 +25,9 @@ func annotations(all []*lease) (open []porcupine.Annotation) {
 	return open
 }
 
-// seat gives rows of the picture. A client has as many as it does things at the
-// same time, or nothing would be seen of what is drawn first.
+// seat replaces each ClientId with a row number for the visualization. A
+// client's concurrent operations get separate rows so that they do not hide
+// each other.
 func seat(operations []porcupine.Operation, open []porcupine.Annotation) {
 	type bar struct {
 		client   int
@@ -47,7 +47,7 @@ func seat(operations []porcupine.Operation, open []porcupine.Annotation) {
 		return cmp.Or(cmp.Compare(a.client, b.client), cmp.Compare(a.from, b.from))
 	})
 	first := 0       // the client's first row
-	var busy []int64 // until when each row of the client is
+	var busy []int64 // end of the last bar in each of the client's rows
 	for i, b := range bars {
 		if i > 0 && b.client != bars[i-1].client {
 			first += len(busy)

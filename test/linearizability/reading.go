@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// lease is an acquire and what came of it. Moments are 0 where nothing was
-// recorded.
+// A lease is an acquire and its subsequent events. Times that were not recorded
+// are zero.
 type lease struct {
 	client, number int
 	key            string
@@ -16,13 +16,13 @@ type lease struct {
 	outcome        history.Outcome // of the acquire
 	fence          fence.Token
 	until          time.Duration
-	release, freed time.Duration // Release was called, and had a definite answer
+	release, freed time.Duration // when Release was called, and when it returned a definite result
 	lost           time.Duration
-	end            time.Duration // of the run, for all the same
+	end            time.Duration // end of the run; the same for all leases
 }
 
-// read finds the leases, in the order in which they are first mentioned. It
-// trusts the record; whether that contradicts itself is for history to say.
+// read groups events into leases, in order of first appearance. It does not
+// validate them; package history does that.
 func read(events []history.Event) []*lease {
 	type id struct{ client, lease int }
 	found := make(map[id]*lease)
@@ -57,17 +57,18 @@ func read(events []history.Event) []*lease {
 	return all
 }
 
-// over is when and why the holder stopped, and if by a release of its own, when
-// that had its answer.
+// over returns when and why the lease ended. If it ended by Release, answered
+// is when that call returned, or the end of the run if its outcome is unknown.
+// Otherwise answered is zero.
 func (l *lease) over() (from time.Duration, why string, answered time.Duration) {
 	stops := func(at time.Duration) bool {
 		return at != 0 && (l.release == 0 || at < l.release) && (l.lost == 0 || at <= l.lost) && at <= l.until
 	}
 	switch {
 	case stops(l.lost):
-		return l.lost, "told lost", 0
+		return l.lost, "lost", 0
 	case stops(l.until):
-		return l.until, "validity over", 0
+		return l.until, "expired", 0
 	}
 	if l.freed == 0 {
 		return l.release, "release, unknown", l.end

@@ -15,27 +15,28 @@ import (
 )
 
 var (
-	seeds = flag.Int("linearizability.seeds", 400, "how many schedules of the simulation are judged")
-	first = flag.Uint64("linearizability.start", 1, "the seed of the first")
+	seeds = flag.Int("linearizability.seeds", 400, "number of simulation seeds to check")
+	first = flag.Uint64("linearizability.start", 1, "first seed to check")
 )
 
-// TestMain gives a schedule's driver and its goroutines one processor: they take
-// turns anyway.
+// TestMain uses one CPU, because the simulator's driver and goroutines
+// alternate anyway.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	runtime.GOMAXPROCS(1)
 	os.Exit(m.Run())
 }
 
-// schedule is that of a seed, and what became of it. What its own judge says of it
-// is a matter of its own tests.
+// schedule runs and records the plan for seed. The tests of package sim check
+// Result.Violations.
 func schedule(t *testing.T, seed uint64) (sim.Plan, sim.Result) {
 	p := sim.Draw(seed)
 	p.Recorded = true
 	return p, sim.Run(t, p)
 }
 
-// verdicts are those of history and of the search, on fences alone or on leases.
+// verdicts returns the results of package history and of porcupine. If
+// fencesOnly is set, mutual exclusion is not checked.
 func verdicts(t *testing.T, record []history.Event, accepted []history.Entry, fencesOnly bool, picture string) (history.Verdict, error) {
 	t.Helper()
 	run, err := history.Recorded(record)
@@ -54,33 +55,34 @@ func verdicts(t *testing.T, record []history.Event, accepted []history.Entry, fe
 	return run.Judge(), err
 }
 
-// picture is where one is kept after the test: judges write it on a fault only.
+// picture returns a path for a visualization that outlives the test. The file
+// is written only on a violation.
 func picture(seed uint64, of string) string {
 	return filepath.Join(os.TempDir(), fmt.Sprintf("quorumlock-linearizability-%d-%s.html", seed, of))
 }
 
-func TestJudgesAgreeOnSimulatedSchedules(t *testing.T) {
+func TestCheckersAgreeOnSimulatedRuns(t *testing.T) {
 	count := make(map[string]int)
 	for seed := *first; seed < *first+uint64(*seeds) && !t.Failed(); seed++ {
 		p, r := schedule(t, seed)
 		for of, fencesOnly := range map[string]bool{"fences": true, "leases": false} {
 			must := p.Keeping && (fencesOnly || p.Timely)
 			where := picture(seed, of)
-			if !must { // it may be bad, and then they agree on that
+			if !must { // violations are allowed, but the checkers must agree
 				where = filepath.Join(t.TempDir(), "picture.html")
 			}
 			v, err := verdicts(t, r.Record, r.Accepted, fencesOnly, where)
 			switch {
 			case must && (!v.Clean() || err != nil):
-				t.Errorf("seed %d, %s: history says %q, the search says %v", seed, of, v.Faults(), err)
+				t.Errorf("seed %d, %s: history reports %q, porcupine reports %v", seed, of, v.Faults(), err)
 			case v.Clean() != (err == nil):
-				t.Errorf("seed %d, %s: history says %q, the search says %v, of\n%+v", seed, of, v.Faults(), err, r.Record)
+				t.Errorf("seed %d, %s: history reports %q, porcupine reports %v; events:\n%+v", seed, of, v.Faults(), err, r.Record)
 			case must:
 				count[of]++
 			case err != nil:
 				count["bad"]++
 			default:
-				count["good all the same"]++
+				count["good without assumptions"]++
 			}
 			count["holds"] += v.Holds
 			count["appended"] += v.Appended
@@ -88,20 +90,20 @@ func TestJudgesAgreeOnSimulatedSchedules(t *testing.T) {
 	}
 	t.Log(count)
 	if *seeds >= 400 && !t.Failed() && (count["leases"] < 200 || count["holds"] < 2000 || count["appended"] < 1000) {
-		t.Errorf("too few of one kind to compare: %v", count)
+		t.Errorf("too few histories of one kind to compare: %v", count)
 	}
 }
 
-// A schedule is good; its record is made bad. Both judges find that, and the
-// picture is there.
-func TestSpoiledSchedulesAreFound(t *testing.T) {
+// Both checkers must reject a corrupted history from a valid run, and a
+// visualization must be written.
+func TestCheckersRejectCorruptedRuns(t *testing.T) {
 	for name, spoil := range map[string]func(record []history.Event, a, b *history.Event) bool{
-		// The leases change fences.
+		// Swap the fencing tokens of the two leases.
 		"fences": func(_ []history.Event, a, b *history.Event) bool {
 			a.Fence, b.Fence = b.Fence, a.Fence
 			return a.Fence != 0
 		},
-		// The second is asked for and got while the first is held.
+		// Move the second acquire into the first lease.
 		"overlap": func(record []history.Event, a, b *history.Event) bool {
 			for i := range record {
 				if e := &record[i]; e.Op == history.OpAcquire && e.Client == b.Client && e.Lease == b.Lease {
@@ -127,21 +129,22 @@ func TestSpoiledSchedulesAreFound(t *testing.T) {
 				picture := filepath.Join(t.TempDir(), "picture.html")
 				v, err := verdicts(t, r.Record, nil, false, picture)
 				if len(v.Overlaps)+len(v.Misordered) == 0 || err == nil {
-					t.Fatalf("seed %d: history says %q, the search says %v, of\n%+v", seed, v.Faults(), err, r.Record)
+					t.Fatalf("seed %d: history reports %q, porcupine reports %v; events:\n%+v", seed, v.Faults(), err, r.Record)
 				}
 				if _, err := os.Stat(picture); err != nil {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
 			}
 			if spoiled < 20 {
-				t.Errorf("only %d schedules were spoiled", spoiled)
+				t.Errorf("corrupted %d histories, want at least 20", spoiled)
 			}
 		})
 	}
 }
 
-// successive are the returns of two acquires of one key, the second called when
-// the first had been released, and that later than got.
+// successive returns the return events of two acquires of one key. The first
+// lease has a positive duration and is released before the second acquire is
+// called. If there is no such pair, both results are nil.
 func successive(record []history.Event) (a, b *history.Event) {
 	for i := range record {
 		released := record[i]
