@@ -10,27 +10,27 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// client is one process that locks: a real Locker on links to all nodes, with a
-// clock of its own, and the goroutines that share it.
+// A client is a simulated process. It has a real Locker, a link to each node,
+// its own clock, and workers that share the Locker.
 type client struct {
 	world  *world
 	place  int
-	id     int // unlike that of any other process
+	id     int // unique among all processes, including crashed ones
 	name   string
 	clock  *processClock
 	links  []*link
 	locker *redlock.Locker
 
 	born      time.Duration
-	gone      bool // crashed: nothing it does is seen by anybody
+	gone      bool // the process crashed; its remaining activity is ignored
 	paused    int
 	suspended int
-	since     time.Duration // when it was halted
-	rests     time.Duration // when it was suspended
-	away      time.Duration // how long it has been halted in all
-	jumps     []jump        // all, in order
-	resumed   time.Duration // when it was halted last, or its clock stepped
-	held      []*event      // what has come meanwhile
+	since     time.Duration // start of the current halt
+	rests     time.Duration // start of the current suspension
+	away      time.Duration // total time spent halted
+	jumps     []jump        // in chronological order
+	resumed   time.Duration // time of the last resume or clock step
+	held      []*event      // events deferred until the process resumes
 	workers   []*worker
 
 	// With Plan.Callers:
@@ -47,7 +47,7 @@ func newClient(w *world, place, life int) *client {
 		c.name += fmt.Sprint("'", life)
 	}
 	c.clock = newProcessClock(c)
-	c.clock.Step(w.now + w.skew(100+uint64(place))) // it counts from the start of the world
+	c.clock.Step(w.now + w.skew(100+uint64(place))) // a replacement process starts at the current simulated time
 	for i := range max(1, w.plan.Workers) {
 		c.workers = append(c.workers, newWorker(c, i))
 	}
@@ -59,8 +59,8 @@ func newClient(w *world, place, life int) *client {
 
 const maxClients = 8
 
-// jump is time that one of a client's clocks has counted and another has not: it was
-// suspended, or its wall clock was stepped ahead.
+// A jump is time that a client's wall clock counted but its monotonic clock did
+// not, because of a suspension or a forward step.
 type jump struct{ at, by time.Duration }
 
 func (c *client) jumpsSince(began time.Duration) time.Duration {
@@ -73,10 +73,10 @@ func (c *client) jumpsSince(began time.Duration) time.Duration {
 	return sum
 }
 
-// rank orders the events of one nanosecond.
+// rank returns the tiebreaker for c's events of the given kind.
 func (c *client) rank(kind uint64) uint64 { return kind<<32 | uint64(c.id)<<12 }
 
-// start starts the process.
+// start creates the Locker and starts the workers.
 func (c *client) start() {
 	c.open()
 	w := c.world
@@ -86,8 +86,8 @@ func (c *client) start() {
 	go c.workers[0].run()
 	if others := c.workers[1:]; len(others) > 0 {
 		go func() {
-			// Those who wait for the first connections go on together, and which of them asks
-			// first is up to the scheduler.
+			// Connect first. Workers blocked on the initial connections would
+			// wake together, and the Go scheduler would decide their order.
 			c.locker.Inspect(context.Background(), keyName(6))
 			for _, k := range others {
 				go k.run()
@@ -96,7 +96,7 @@ func (c *client) start() {
 	}
 }
 
-// open makes the process's Locker.
+// open creates the client's Locker.
 func (c *client) open() {
 	w := c.world
 	nodes := make([]redlock.Node, len(c.links))
@@ -107,8 +107,8 @@ func (c *client) open() {
 	cfg.Clock = c.clock
 	cfg.Trace = c.hooks()
 	if cfg.Backoff = w.plan.Backoff; cfg.Backoff == nil {
-		// Calls that fail at one moment wait as long, since it is up to the scheduler which
-		// of them asks first.
+		// Calls that fail at the same instant get the same delay, because the
+		// Go scheduler decides which of them calls Backoff first.
 		cfg.Backoff = func(n int) time.Duration {
 			d := w.dice.on(forBackoff, uint64(c.id), uint64(w.now), uint64(n))
 			return d.between(time.Microsecond, min(4*time.Millisecond<<min(n, 6), 250*time.Millisecond))
@@ -116,12 +116,12 @@ func (c *client) open() {
 	}
 	locker, err := redlock.New(nodes, cfg)
 	if err != nil {
-		panic(err) // a plan that Draw cannot make
+		panic(err) // Draw never generates an invalid Config
 	}
 	c.locker = locker
 }
 
-// within is a context that ends after d by the process's clock.
+// within returns a context that is canceled after d on the client's clock.
 func (c *client) within(d time.Duration) (context.Context, func()) {
 	w := c.world
 	ctx, cancel := context.WithCancelCause(context.Background())
@@ -139,8 +139,9 @@ func (c *client) within(d time.Duration) (context.Context, func()) {
 	}
 }
 
-// crash ends the process: its connections end, and nothing is released. What is
-// left of it here is closed unseen. world.mu is held.
+// crash kills the process, closing its connections without releasing its
+// leases. The Locker is closed in the background with no effect on the nodes.
+// world.mu must be held.
 func (c *client) crash() {
 	w := c.world
 	for _, l := range c.links {
@@ -175,8 +176,8 @@ func (c *client) crash() {
 	}()
 }
 
-// replace starts another process in the place of one that has crashed, unless all
-// is over.
+// replace starts a new process in place of the crashed c, unless fault
+// injection has ended.
 func (c *client) replace() {
 	w := c.world
 	if w.calm {
@@ -193,8 +194,8 @@ func (c *client) replace() {
 	}()
 }
 
-// setClockRate sets the clock's rate, and with it the moment at which what was promised by
-// it is over, and those at which timers fire: they go by the same clock.
+// setClockRate changes the rate of the client's clock and reschedules the
+// timers and lease expirations that depend on it.
 func (c *client) setClockRate(rate float64) {
 	w := c.world
 	w.judge.rescaleValidity(c, rate)
@@ -214,15 +215,14 @@ func (c *client) setClockRate(rate float64) {
 	}
 }
 
-// close closes the Locker, and waits for that as long as it is told, by the
-// process's clock.
+// close closes the Locker with a timeout of d on the client's clock.
 func (c *client) close(d time.Duration) error {
 	ctx, cancel := c.within(d)
 	defer cancel()
 	return c.locker.Close(ctx)
 }
 
-// hooks tell the judge what the library tells its user.
+// hooks returns a Trace that forwards lease events to the judge.
 func (c *client) hooks() *redlock.Trace {
 	w := c.world
 	seen := func(f func()) {

@@ -7,10 +7,10 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// processClock is the clock of one client's process. It is a skewed one that follows
-// the time of the world, which stands still while goroutines run; its timers are events
-// of the world, so they fire one at a time, not while the process is paused, and stand
-// still while its machine is suspended.
+// A processClock is a client's skewed view of simulated time, which does not
+// advance while goroutines run. Its timers are simulation events, so they fire
+// in a fixed order. They are deferred while the process is paused and stop
+// counting while its machine is suspended.
 type processClock struct {
 	*clock.Skewed
 	client *client
@@ -22,7 +22,8 @@ func newProcessClock(c *client) *processClock {
 	return &processClock{clock.NewSkewedOn(func() time.Time { return w.start.Add(time.Duration(w.shown.Load())) }, 1), c, 1}
 }
 
-// real is how long the clock takes to count d, rounded up as in a Skewed one.
+// real returns the simulated time that the clock needs to advance by d. It
+// rounds up, as clock.Skewed does.
 func (p *processClock) real(d time.Duration) time.Duration {
 	if p.rate == 1 {
 		return d
@@ -63,8 +64,8 @@ func (t *timer) Stop() {
 	w.agenda.drop(&t.event)
 }
 
-// clear leaves no stale value, nor one that waits for the process to go on.
-// world.mu is held.
+// clear discards a tick that is unread or deferred by a halt. world.mu must be
+// held.
 func (t *timer) clear() {
 	t.clock.client.unhold(&t.event)
 	select {

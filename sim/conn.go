@@ -9,46 +9,47 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// conn is one connection: its client's end, its node's end, and what is between.
+// A conn is a simulated connection, including both endpoints and the requests
+// in transit.
 type conn struct {
 	link  *link
 	limit time.Duration
 	hello request
 
-	// The client's end.
-	ended    error         // nothing more can be sent
-	over     chan struct{} // closed then
-	inFlight []*request    // the calls that are under way, in the order of sending
-	next     event         // the first of them returns
+	// Client state.
+	ended    error         // if non-nil, why the connection is unusable
+	over     chan struct{} // closed when ended is set
+	inFlight []*request    // calls in progress, in send order
+	next     event         // completes inFlight[0]
 	gathered chan struct{}
 
-	// Between.
-	transit []*request // on their way to the node, in the order of sending
-	silent  bool       // nothing gets through any more
+	// Network state.
+	transit []*request // requests not yet delivered, in send order
+	silent  bool       // all traffic is dropped
 
-	// The node's end.
+	// Node state.
 	peer   redlock.Peer
 	run    int
 	open   bool
 	unread []*request
 }
 
-// request is what a client sends on a connection.
+// A request is a message from a client to a node.
 type request struct {
 	conn *conn
 	kind asks
 	ops  []redlock.Op
-	into []*redlock.Op // whose replies the client waits for
+	into []*redlock.Op // the caller's operations, which receive the replies
 	id   int64         // for asksKill
 	err  error
-	last bool // the connection ends with the answer
-	here bool // it has arrived
+	last bool // the connection closes after the reply
+	here bool // the request has reached the node's machine
 
-	// The client's end, of what it waits for.
+	// State of the waiting client.
 	sent     time.Duration
-	overdue  event      // its time is up
-	answered bool       // the answer has come
-	result   chan error // how it ended
+	overdue  event      // times out the request
+	answered bool       // the reply has arrived
+	result   chan error // receives the result of the call
 }
 
 type asks uint8
@@ -68,7 +69,8 @@ func (c *conn) Peer() redlock.Peer {
 	return c.peer
 }
 
-// Gather implements redlock.Conn: it returns when nothing else moves in the world.
+// Gather implements redlock.Conn. It returns once all other goroutines are
+// blocked.
 func (c *conn) Gather() {
 	w := c.link.client.world
 	w.mu.Lock()
@@ -86,7 +88,8 @@ func (c *conn) Send(_ context.Context, flight []*redlock.Op) error {
 	return c.call(r)
 }
 
-// Idle notices the end of the connection while nothing is asked, as one of a real node does.
+// Idle blocks until the connection fails or ctx is canceled. Like a real
+// connection, it detects a disconnect while no request is in flight.
 func (c *conn) Idle(ctx context.Context) error {
 	select {
 	case <-c.over:
@@ -108,7 +111,7 @@ func (c *conn) Kill(_ context.Context, id int64) error {
 	return r.err
 }
 
-// Facts implements redlock.Conn. No client here asks.
+// Facts implements redlock.Conn. Simulated clients never call it.
 func (c *conn) Facts(context.Context, string, clock.Clock) (*redlock.Facts, error) {
 	return nil, errors.ErrUnsupported
 }
@@ -129,7 +132,7 @@ func (c *conn) close() {
 	c.fail(errHungUp)
 }
 
-// call sends a request and waits for its answer.
+// call sends r and waits for the reply.
 func (c *conn) call(r *request) error {
 	if err := c.ask(r, c.limit); err != nil {
 		return err
@@ -137,7 +140,8 @@ func (c *conn) call(r *request) error {
 	return <-r.result
 }
 
-// ask sends a request, whose result then says how it ended.
+// ask sends r without waiting. If it returns nil, r.result receives the
+// outcome.
 func (c *conn) ask(r *request, limit time.Duration) error {
 	w := c.link.client.world
 	w.mu.Lock()
@@ -152,9 +156,9 @@ func (c *conn) ask(r *request, limit time.Duration) error {
 	}
 	c.inFlight = append(c.inFlight, r)
 	if c.ended != nil {
-		// That takes a moment too: other lanes may be loading flights in this one, and
-		// what comes of the failure must not interfere with them.
-		if len(c.inFlight) == 1 { // otherwise it returns after those before it
+		// Delay the failure so that its effects do not race with other lanes
+		// that are building batches at this instant.
+		if len(c.inFlight) == 1 { // otherwise finish reaches r after the earlier calls
 			d := w.dice.on(forReply, uint64(c.link.client.id), uint64(c.link.node.id), c.link.flights)
 			c.next.at = w.now + d.between(time.Microsecond, 20*time.Microsecond)
 			w.agenda.set(&c.next)
@@ -170,14 +174,15 @@ func (c *conn) ask(r *request, limit time.Duration) error {
 	return nil
 }
 
-// fail ends the connection at the client's end, and with it all calls that are under
-// way. world.mu is held.
+// fail closes the client's side of the connection and fails all calls in
+// flight. world.mu must be held.
 func (c *conn) fail(why error) {
 	c.end(why)
 	c.finish()
 }
 
-// end notes that nothing more can be sent, and why. world.mu is held.
+// end marks the connection unusable and records the cause. world.mu must be
+// held.
 func (c *conn) end(why error) {
 	if c.ended == nil {
 		close(c.over)
@@ -187,9 +192,9 @@ func (c *conn) end(why error) {
 	}
 }
 
-// finish has the first of the calls under way return, if it can, and then the next.
-// Each has a moment of its own, so that it is not for the scheduler to say which
-// comes first. world.mu is held.
+// finish completes the oldest call in flight, if it is ready, and schedules the
+// next. Calls complete a nanosecond apart so that the Go scheduler does not
+// decide their order. world.mu must be held.
 func (c *conn) finish() {
 	if !c.settled() {
 		return
@@ -209,15 +214,16 @@ func (c *conn) finish() {
 	}
 }
 
-// settled reports whether the first of the calls under way, if any are, can return.
+// settled reports whether there is a call in flight and the oldest one can
+// return.
 func (c *conn) settled() bool {
 	return len(c.inFlight) > 0 && (c.ended != nil || c.inFlight[0].answered)
 }
 
-// readReply is the client reading an answer.
+// readReply delivers the reply to r on the client's side.
 func (c *conn) readReply(r *request) {
 	for i, op := range r.into {
-		for j := range r.ops { // they may be in another order
+		for j := range r.ops { // the node may have reordered r.ops
 			if o := &r.ops[j]; o.Kind == op.Kind && o.Key == op.Key && o.Token == op.Token {
 				r.into[i].Reply = o.Reply
 			}
@@ -231,20 +237,20 @@ func (c *conn) readReply(r *request) {
 	}
 }
 
-// checkKeys: flights that are under way at once are for different keys.
+// checkKeys checks that r shares no key with another batch in flight.
 func (c *conn) checkKeys(r *request) {
 	for _, other := range c.inFlight {
 		for _, a := range other.ops {
 			for _, b := range r.ops {
 				if a.Key == b.Key {
-					c.link.client.world.violates("%s has two flights to %s in the air with %s", c.link.client.name, c.link.node.name, a.Key)
+					c.link.client.world.violates("%s has two batches in flight to %s for key %s", c.link.client.name, c.link.node.name, a.Key)
 				}
 			}
 		}
 	}
 }
 
-// drain has the node read what lies in the socket.
+// drain passes buffered requests to the node.
 func (c *conn) drain() {
 	for c.open && c.link.node.stopped == 0 && len(c.unread) > 0 {
 		r := c.unread[0]
@@ -253,17 +259,17 @@ func (c *conn) drain() {
 	}
 }
 
-// answer sends a node's answer on its way. At the client it waits for those that
-// were sent before it on the same connection.
+// answer sends the node's reply to r. The client reads replies in request
+// order, even if they arrive out of order.
 func (c *conn) answer(r *request) {
 	c.link.toClient(c, func() {
 		r.answered = true
-		if len(c.inFlight) > 0 && c.inFlight[0] == r { // not given up
+		if len(c.inFlight) > 0 && c.inFlight[0] == r { // r is the oldest call and has not been abandoned
 			c.finish()
 		}
 	})
 }
 
-// reset tells the client that the connection has ended, perhaps before answers that
-// were sent earlier: those are lost then.
+// reset sends a connection reset to the client. Any replies that it overtakes
+// are lost.
 func (c *conn) reset() { c.link.toClient(c, func() { c.fail(errReset) }) }

@@ -14,18 +14,18 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// sends are the calls on the only connection of a world.
+// sends records the calls of Send on a world's only connection.
 type sends struct {
 	world *world
 	conn  *conn
-	ops   []*redlock.Op   // of each call; nil for an empty flight
-	ended []int           // which have returned, in order
-	errs  []error         // … and how
-	at    []time.Duration // … and when
+	ops   []*redlock.Op   // one per call; nil for an empty batch
+	ended []int           // call indexes, in order of return
+	errs  []error         // results, parallel to ended
+	at    []time.Duration // return times, parallel to ended
 }
 
-// connected has do play in the world of a script, which has one client and one node,
-// 5 ms after it began, on a connection with a limit.
+// connected creates a world with one client and one node from script, opens a
+// connection whose reply timeout is limit, and calls do at 5ms.
 func connected(t *testing.T, script string, limit time.Duration, do func(s *sends)) {
 	t.Helper()
 	p, err := Parse("nodes 1\nclients 1\n" + script)
@@ -54,8 +54,8 @@ func connected(t *testing.T, script string, limit time.Duration, do func(s *send
 	})
 }
 
-// send begins a call: an acquire of a key of its own, which raises the counter that
-// all have in common, or with empty none.
+// send starts a call of Send. Unless empty is set, the batch acquires a new key
+// and increments a fence counter that all calls share.
 func (s *sends) send(empty bool) {
 	i := len(s.ops)
 	var flight []*redlock.Op
@@ -75,7 +75,8 @@ func (s *sends) send(empty bool) {
 	s.world.settle()
 }
 
-// wait has the world go on until all calls have returned. It calls look before each event.
+// wait runs the simulation until all calls have returned. It calls look before
+// each event.
 func (s *sends) wait(look func()) {
 	s.world.drive(func() bool {
 		look()
@@ -83,22 +84,22 @@ func (s *sends) wait(look func()) {
 	})
 }
 
-// overtaken reports whether one of these has come, and one before it has not.
+// overtaken reports whether a request satisfies come while an earlier one does
+// not.
 func overtaken(all []*request, come func(r *request) bool) bool {
 	i := slices.IndexFunc(all, func(r *request) bool { return !come(r) })
 	return i >= 0 && slices.ContainsFunc(all[i:], come)
 }
 
-// Calls that are under way at once are carried out in the order of sending, each once,
-// and return in that order, though what is on its way may be faster than what left
-// before it.
-func TestCallsUnderWayAtOnceKeepTheirOrder(t *testing.T) {
-	const first = 5500 * time.Microsecond // some have arrived by then, and some are on their way
+// Concurrent calls execute once each and return in send order, even if the
+// network reorders their messages.
+func TestConnKeepsOrderOfConcurrentCalls(t *testing.T) {
+	const first = 5500 * time.Microsecond // only some requests have arrived by then
 	for name, fault := range map[string]string{
-		"all is well":             "",
+		"no fault":                "",
 		"the link is cut":         "cut c1 n1",
-		"the node hears nothing":  "deafen c1 n1",
-		"nothing comes back":      "mute c1 n1",
+		"requests are blocked":    "deafen c1 n1",
+		"replies are blocked":     "mute c1 n1",
 		"the node is stopped":     "stop n1",
 		"the client is paused":    "pause c1",
 		"the client is suspended": "suspend c1",
@@ -128,7 +129,7 @@ func TestCallsUnderWayAtOnceKeepTheirOrder(t *testing.T) {
 						answers++
 					}
 					if !slices.Equal(s.ended, []int{0, 1, 2, 3}) {
-						t.Errorf("seed %d: they return in the order %v", seed, s.ended)
+						t.Errorf("seed %d: calls returned in order %v, want send order", seed, s.ended)
 					}
 					if err := errors.Join(s.errs...); err != nil {
 						t.Errorf("seed %d: %v", seed, err)
@@ -140,50 +141,50 @@ func TestCallsUnderWayAtOnceKeepTheirOrder(t *testing.T) {
 						}
 					}
 					if got := strings.Join(fences, ", "); got != "granted 1, granted 2, granted 3" {
-						t.Errorf("seed %d: they are answered %s", seed, got)
+						t.Errorf("seed %d: got replies %s, want grants 1, 2, 3", seed, got)
 					}
 					if n := s.world.ops[redlock.OpAcquire]; n != 3 {
-						t.Errorf("seed %d: %d are carried out", seed, n)
+						t.Errorf("seed %d: node executed %d acquires, want 3", seed, n)
 					}
 				})
 			}
 			if requests == 0 || answers == 0 {
-				t.Errorf("requests were held up in %d schedules, answers in %d: the test shows nothing", requests, answers)
+				t.Errorf("requests were reordered in %d runs and replies in %d, want at least one each", requests, answers)
 			}
 		})
 	}
 }
 
-// The end of a connection is that of all calls that are under way, and of those that
-// are made afterwards. What the node has of them it carries out, in the order of sending.
-func TestAConnectionEndsAllItsCalls(t *testing.T) {
+// A connection failure fails all current and later calls. The node still
+// executes the requests that reach it, in send order.
+func TestConnFailureFailsAllCalls(t *testing.T) {
 	none := func(*sends) {}
 	for name, test := range map[string]struct {
 		script  string
 		do      func(s *sends)
 		first   error
-		at      time.Duration // when the first returns
-		after   error         // of those after it
+		at      time.Duration // when the first call returns
+		after   error         // error of the later calls
 		votes   string
 		carried int
 	}{
-		"no answer for the limit": {
+		"timeout": {
 			"at 4ms for 1s cut c1 n1", none,
 			errTimeout, 105 * time.Millisecond, errTimeout, "[pending pending pending]", 3,
 		},
-		"nothing comes back": {
+		"replies are blocked": {
 			"at 4ms for 1s mute c1 n1", none,
 			errTimeout, 105 * time.Millisecond, errTimeout, "[pending pending pending]", 3,
 		},
-		"a reset": {
+		"reset": {
 			"at 4ms for 1s stop n1\nat 40ms for 1ms restart n1", none,
 			errReset, 0, errReset, "[pending pending pending]", 0,
 		},
-		"it is closed": {
+		"closed by the client": {
 			"at 4ms for 1s stop n1", func(s *sends) { s.conn.Close() },
 			errHungUp, 14 * time.Millisecond, errHungUp, "[pending pending pending]", 3,
 		},
-		"the answer to the first": {
+		"READONLY reply to the first call": {
 			"at 4ms for 1s readonly n1", none,
 			errReset, 0, errReset, "[unknown pending pending]", 3,
 		},
@@ -198,11 +199,11 @@ func TestAConnectionEndsAllItsCalls(t *testing.T) {
 				w.pass(9*time.Millisecond - time.Microsecond)
 				test.do(s)
 				s.wait(func() {})
-				s.send(true) // too late
+				s.send(true) // after the failure
 				s.send(true)
 				s.wait(func() {})
 				if !slices.Equal(s.ended, []int{0, 1, 2, 3, 4}) {
-					t.Errorf("they return in the order %v", s.ended)
+					t.Errorf("calls returned in order %v, want send order", s.ended)
 				}
 				for i, err := range s.errs {
 					want := test.after
@@ -214,10 +215,10 @@ func TestAConnectionEndsAllItsCalls(t *testing.T) {
 					}
 				}
 				if test.at != 0 && s.at[0] != test.at {
-					t.Errorf("the first returns after %v, want %v", s.at[0], test.at)
+					t.Errorf("first call returned after %v, want %v", s.at[0], test.at)
 				}
 				if d := s.at[2] - s.at[0]; d < 0 || d > time.Microsecond {
-					t.Errorf("the third returns %v after the first", d)
+					t.Errorf("third call returned %v after the first, want within 1µs", d)
 				}
 				var votes []quorum.Vote
 				for _, op := range s.ops[:3] {
@@ -226,9 +227,9 @@ func TestAConnectionEndsAllItsCalls(t *testing.T) {
 				if got := fmt.Sprint(votes); got != test.votes {
 					t.Errorf("the votes are %s, want %s", got, test.votes)
 				}
-				w.pass(2 * time.Second) // what was held up gets there
+				w.pass(2 * time.Second) // let delayed requests arrive
 				if n := w.ops[redlock.OpAcquire]; n != test.carried {
-					t.Errorf("%d are carried out, want %d", n, test.carried)
+					t.Errorf("node executed %d acquires, want %d", n, test.carried)
 				}
 			})
 		})

@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	crowd  = 100 // goroutines after the busy key
-	cycles = 100 // of other keys
+	crowd  = 100 // goroutines contending for the busy key
+	cycles = 100 // acquire-release cycles on other keys
 )
 
-// tally is what became of cycles that were due at a fixed rate.
+// A tally summarizes acquire-release cycles scheduled at a fixed rate.
 type tally struct {
 	done int
-	p99  time.Duration // until an acquire has returned, from when it was due
+	p99  time.Duration // acquire latency, measured from the scheduled start
 }
 
-// besides counts cycles of keys that nobody else wants, in a process of which so many
-// goroutines try a key that another process holds, each again after 4 ms at most. The
-// way to each node and back takes exactly trip.
+// besides measures cycles on uncontended keys. Meanwhile, the given number of
+// goroutines in the same process retry a key held by another process, pausing
+// up to 4ms between attempts. Every round trip takes exactly trip.
 func besides(t *testing.T, goroutines int, trip time.Duration) (sum tally) {
 	t.Helper()
 	p, err := Parse(fmt.Sprintf("seed 1\nnodes 3\nclients 2\nworkers %d\nttl 10s\nmaxttl 10s\ndelay 0s\nnear %v\nfar %v", 1+crowd+cycles, trip, trip))
@@ -42,7 +42,7 @@ func besides(t *testing.T, goroutines int, trip time.Duration) (sum tally) {
 			}
 		})
 		began := w.now
-		// Somewhat longer than a cycle, so that few flights are needed at once.
+		// Space the cycles so that few batches are in flight at once.
 		every := max(time.Millisecond, trip*146/100)
 		var waits []time.Duration
 		left := cycles
@@ -57,7 +57,7 @@ func besides(t *testing.T, goroutines int, trip time.Duration) (sum tally) {
 				for goesOn() {
 					c.sleep(d.between(0, 4*time.Millisecond))
 					if lease, err := c.locker.TryAcquire(ctx, "busy"); err == nil {
-						t.Error("two hold the busy key")
+						t.Error("acquired the busy key while another client held it")
 						lease.Release(ctx)
 					}
 				}
@@ -88,7 +88,7 @@ func besides(t *testing.T, goroutines int, trip time.Duration) (sum tally) {
 	return sum
 }
 
-// run has do play in the world of a plan whose clients have a Locker, and no work.
+// run calls do in a world whose clients have Lockers but run no workload.
 func run(t *testing.T, p Plan, do func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -105,21 +105,20 @@ func run(t *testing.T, p Plan, do func(w *world)) {
 	})
 }
 
-// A key that another process holds costs those who want it, and nobody else: with a
-// hundred goroutines after it the other keys of the process are had at least 0.9 times as
-// often, and the slowest in a hundred within a tenth of the time more, or a tenth of a
-// millisecond.
-func TestABusyKeyDelaysNoOther(t *testing.T) {
+// 100 goroutines contending for a held key must not slow down other keys in the
+// process. At least 90% as many cycles must succeed, and p99 latency may grow
+// by at most 10% or 100µs, whichever is larger.
+func TestBusyKeyDoesNotDelayOtherKeys(t *testing.T) {
 	const loopback = 50 * time.Microsecond
 	for _, trip := range []time.Duration{loopback, time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond} {
 		t.Run(trip.String(), func(t *testing.T) {
 			without, with := besides(t, 0, trip), besides(t, crowd, trip)
-			t.Logf("of %d cycles %d without the busy key, %d with it; p99 %v and %v", cycles, without.done, with.done, without.p99, with.p99)
+			t.Logf("%d cycles: %d succeeded without the busy key, %d with it; p99 %v and %v", cycles, without.done, with.done, without.p99, with.p99)
 			if without.done < cycles {
-				t.Errorf("%d of %d cycles without the busy key", without.done, cycles)
+				t.Errorf("%d of %d cycles succeeded without the busy key", without.done, cycles)
 			}
 			if 10*with.done < 9*without.done {
-				t.Errorf("%d cycles with the busy key, want 0.9 of %d at least", with.done, without.done)
+				t.Errorf("%d cycles succeeded with the busy key, want at least 90%% of %d", with.done, without.done)
 			}
 			if limit := without.p99 + max(without.p99/10, 100*time.Microsecond); with.p99 > limit {
 				t.Errorf("p99 is %v with the busy key, want %v at most", with.p99, limit)
@@ -128,10 +127,9 @@ func TestABusyKeyDelaysNoOther(t *testing.T) {
 	}
 }
 
-// An attempt that was given up is still on its way when the next one for its key is made,
-// which has to wait for it. Who wants another key does not wait, and has it after one
-// round trip.
-func TestAGivenUpAttemptDelaysNoOtherKey(t *testing.T) {
+// A canceled attempt that is still in flight delays the next attempt for its
+// key. An acquire of another key must still finish in one round trip.
+func TestCanceledAttemptDoesNotDelayOtherKeys(t *testing.T) {
 	const trip = 10 * time.Millisecond
 	p, err := Parse("nodes 3\nclients 1\nworkers 3\ndelay 0s\nnear 10ms\nfar 10ms")
 	if err != nil {
@@ -168,15 +166,15 @@ func TestAGivenUpAttemptDelaysNoOtherKey(t *testing.T) {
 	})
 	first, second, other := attempts[0], attempts[1], attempts[2]
 	if !errors.Is(first.err, context.DeadlineExceeded) || second.err != nil || second.took < trip*3/2 {
-		t.Errorf("the second attempt does not wait for one that was given up: %v; %v after %v", first.err, second.err, second.took)
+		t.Errorf("second attempt did not wait for the canceled one: first returned %v; second returned %v after %v", first.err, second.err, second.took)
 	}
 	if other.err != nil || other.took > trip*11/10 {
-		t.Errorf("another key: %v after %v, want it after %v", other.err, other.took, trip)
+		t.Errorf("other key: got %v after %v, want success after %v", other.err, other.took, trip)
 	}
 }
 
-// lockStep is three rivals, each with a node of its own nearby, who begin in one
-// nanosecond: each has a node before the others, and nobody a quorum.
+// lockStep runs three clients that start to acquire one key in the same
+// nanosecond. Each wins its nearest node, so the vote is split.
 func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) Result {
 	t.Helper()
 	script := "timely\nkeeping\nnodes 3\nclients 3\nttl 1s\ndelay 8ms\napart\n" + nodes
@@ -195,28 +193,28 @@ func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) Res
 	return r
 }
 
-// TestRivalsInLockStepComeThrough: those who failed together must not try again
-// together (I7). The world draws waits by the seed; here they are the library's.
-func TestRivalsInLockStepComeThrough(t *testing.T) {
+// Clients that failed together must not retry together (I7). This test uses the
+// library's jitter instead of the simulator's seeded backoff.
+func TestClientsInLockstepAllAcquire(t *testing.T) {
 	first, limit := 2*time.Millisecond, 250*time.Millisecond
 	if r := lockStep(t, "terse\n", redlock.FullJitter(first, limit)); r.Grants != 3 {
-		t.Errorf("%d of 3 have come through:\n%q", r.Grants, r.Story)
+		t.Errorf("with jitter: got %d grants, want 3:\n%q", r.Grants, r.Story)
 	}
 	inStep := func(n int) time.Duration { return min(first<<min(n, 10), limit) }
-	// Lock step it is: where all wait as long, nobody comes through.
+	// Control: without jitter, every retry splits the vote again.
 	if r := lockStep(t, "terse\n", inStep); r.Grants != 0 {
-		t.Errorf("%d have come through although nobody is spread:\n%q", r.Grants, r.Story)
+		t.Errorf("without jitter: got %d grants, want 0:\n%q", r.Grants, r.Story)
 	}
-	// Where nodes say who was before them, rivals ask one node first, and only the
-	// one that it grants asks the others.
+	// If nodes report the holder, contending clients try a single gate node
+	// first, and only its winner proceeds to the others.
 	if r := lockStep(t, "", inStep); r.Grants != 3 {
-		t.Errorf("%d of 3 have come through with a gate:\n%q", r.Grants, r.Story)
+		t.Errorf("with a gate node: got %d grants, want 3:\n%q", r.Grants, r.Story)
 	}
 }
 
-// Goroutines of three processes want some of four keys each, in any order: every one
-// gets what it wants, again and again, and no key has two holders.
-func TestOverlappingSetsComeThrough(t *testing.T) {
+// Workers in three processes repeatedly acquire subsets of four keys in random
+// order. Every call must succeed, and no key may have two holders.
+func TestAcquireAllSucceedsWithOverlappingSets(t *testing.T) {
 	for seed := *start; seed < *start+uint64(max(1, *seeds/50)); seed++ {
 		p, err := Parse(fmt.Sprintf("seed %d\ntimely\nkeeping\nfenced\nnodes 3\nclients 3\nworkers 3\nttl 1s\nmaxttl 1s\nslow 0.05\nslowest 100ms\nlost 0.01", seed))
 		if err != nil {
@@ -244,7 +242,8 @@ func TestOverlappingSetsComeThrough(t *testing.T) {
 	}
 }
 
-// takesSeveral has some keys for a while.
+// takesSeveral acquires two or three random keys, holds them briefly and
+// releases them.
 func (c *worker) takesSeveral(d *dice) {
 	keys := []string{keyName(0), keyName(1), keyName(2), keyName(3)}
 	for i := range keys {
@@ -256,7 +255,7 @@ func (c *worker) takesSeveral(d *dice) {
 	began := c.world.clockNow()
 	leases, err := c.locker.AcquireAll(ctx, keys[:2+d.below(2)])
 	if err != nil {
-		c.violates("all is well, and several keys cannot be had in a minute: %v", err)
+		c.violates("AcquireAll with a 1m timeout failed on healthy nodes: %v", err)
 		return
 	}
 	var holds []*hold

@@ -16,34 +16,33 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// What a node does is in Lua, and again in Go for nodes in memory, those of the world
-// included. One table holds both, so that neither is a world of its own.
+// Node operations are implemented in Lua for Redis, and in Go for in-memory and
+// simulated nodes. One table tests both so that they cannot diverge.
 func TestNodesKeepTheContract(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) { keepsContract(t, &inMemory{}) })
-	t.Run("redis-server", func(t *testing.T) { keepsContract(t, startReal(t, 0)) }) // or what REDIS_SERVER names
+	t.Run("redis-server", func(t *testing.T) { keepsContract(t, startReal(t, 0)) }) // REDIS_SERVER overrides the binary
 	t.Run("redis-server, RESP 3", func(t *testing.T) { keepsContract(t, startReal(t, 3)) })
 }
 
-// subject is a node under the contract. Times are in units of 100 s, so that it does
-// not matter how long anything takes.
+// A subject is a node implementation under test. TTLs are in units of 100s, so
+// the speed of the machine does not affect the results.
 type subject interface {
-	// prepare leaves the node with these keys and nothing else, each with its counter
-	// where a number is given.
+	// prepare replaces the node's data with keys and their fence counters.
 	prepare(t *testing.T, keys []prepared)
 	send(t *testing.T, flight []*redlock.Op)
-	// state is what a key holds and how long it has, and its counter.
+	// state describes a key's value, TTL and fence counter.
 	state(t *testing.T, name string) string
 	wall() time.Time
 }
 
 const unit = 100 * time.Second
 
-// prepared is a key before an operation.
+// prepared is the initial state of a key.
 type prepared struct {
 	name  string
-	token string // "[]" is a list, "" no key
-	units int    // 0: for ever
-	count string // "": no counter
+	token string // "[]" for a list; empty if the key does not exist
+	units int    // TTL, or zero for none
+	count string // fence counter, or empty for none
 }
 
 var before = []prepared{
@@ -60,7 +59,7 @@ var before = []prepared{
 	{"full", "", 0, "9007199254740991"},
 }
 
-const far = fence.Token(1 << 52) // beyond any clock
+const far = fence.Token(1 << 52) // larger than any clock-based token
 
 func keepsContract(t *testing.T, s subject) {
 	acquire := func(key string, f fence.Token) redlock.Op {
@@ -78,9 +77,9 @@ func keepsContract(t *testing.T, s subject) {
 	for _, test := range []struct {
 		op     redlock.Op
 		fenced bool
-		want   string // the answer
-		after  string // "": as before
-		again  string // the answer to the same once more; "": the same
+		want   string // reply
+		after  string // resulting state, or empty if unchanged
+		again  string // reply when op is repeated, or empty if the same
 	}{
 		{acquire("new", 0), false, "granted", "t 5", ""},
 		{acquire("mine", 0), false, "granted", "", ""},
@@ -149,7 +148,7 @@ func keepsContract(t *testing.T, s subject) {
 				op := test.op
 				s.send(t, []*redlock.Op{&op})
 				if got := answer(s, op); got != want {
-					t.Errorf("it answers %q, want %q", got, want)
+					t.Errorf("got reply %q, want %q", got, want)
 				}
 				after := test.after
 				if after == "" {
@@ -160,7 +159,7 @@ func keepsContract(t *testing.T, s subject) {
 					got = strings.TrimSuffix(got, " kept")
 				}
 				if got != after {
-					t.Errorf("it leaves %q, want %q", got, after)
+					t.Errorf("got state %q, want %q", got, after)
 				}
 				if test.again != "" {
 					want = test.again
@@ -168,10 +167,10 @@ func keepsContract(t *testing.T, s subject) {
 			}
 		})
 	}
-	t.Run("a flight", func(t *testing.T) {
+	t.Run("batch", func(t *testing.T) {
 		s.prepare(t, before)
-		// It is sent in the order of its kinds; of a key whose release is in it nothing
-		// comes afterwards.
+		// As in the library, the batch is ordered by kind, and a release is the
+		// last operation on its key.
 		flight := []redlock.Op{
 			acquire("new", 70), acquire("free", 70), acquire("foreign", 70),
 			stamp("new", 80), stamp("mine", 80), of(redlock.OpExtend, "mine"), of(redlock.OpExtend, "free"),
@@ -189,7 +188,7 @@ func keepsContract(t *testing.T, s subject) {
 		}
 		want := "granted 70; granted 70; denied other; granted; granted; granted; granted; granted; denied other; granted"
 		if got := strings.Join(got, "; "); got != want {
-			t.Errorf("it answers %s\nwant %s", got, want)
+			t.Errorf("got reply %s\nwant %s", got, want)
 		}
 		for name, want := range map[string]string{
 			"new": "t 5 count 80 kept", "free": "- count 70 kept", "mine": "t 5 count 80 kept", "bare": "-", "foreign": "other 1 count 50",
@@ -201,7 +200,7 @@ func keepsContract(t *testing.T, s subject) {
 	})
 }
 
-// answer is a reply in words.
+// answer formats op's reply.
 func answer(s subject, op redlock.Op) string {
 	words := []string{op.Reply.Vote.String()}
 	if op.Reply.Holder != "" {
@@ -219,7 +218,8 @@ func answer(s subject, op redlock.Op) string {
 	return strings.Join(words, " ")
 }
 
-// count is a counter, or "clamped" if it is a second ahead of the node's clock.
+// count formats a fence counter. It returns "clamped" for a value near the
+// limit of one second ahead of the node's clock.
 func count(s subject, f fence.Token) string {
 	if d := int64(f) - s.wall().UnixMicro(); d > -60e6 && d <= 1e6 {
 		return "clamped"
@@ -229,7 +229,7 @@ func count(s subject, f fence.Token) string {
 
 func units(d time.Duration) string { return fmt.Sprint(int64((d + unit/2) / unit)) }
 
-// described is a key's state in words.
+// described formats a key's state.
 func described(s subject, token string, left time.Duration, counter fence.Token, broken bool, kept time.Duration) string {
 	if token == "" {
 		token = "-"
@@ -241,14 +241,15 @@ func described(s subject, token string, left time.Duration, counter fence.Token,
 		token += " count x"
 	case counter != 0:
 		token += " count " + count(s, counter)
-		if kept > 8*unit { // by 9 units, not by 7
+		if kept > 8*unit { // the counter's TTL was refreshed from 7 units to 9
 			token += " kept"
 		}
 	}
 	return token
 }
 
-// inMemory is a node whose keys are those of the world's nodes too.
+// inMemory is a subject that uses the same keyspace implementation as simulated
+// nodes.
 type inMemory struct{ node *nodetest.Node }
 
 func (m *inMemory) wall() time.Time { return time.Now() }
@@ -288,13 +289,13 @@ func (m *inMemory) state(_ *testing.T, name string) string {
 	return described(m, token, left, c, text == "x", kept)
 }
 
-// real is a server that redlock.Redis talks to.
+// real is a subject backed by a Redis server through redlock.Redis.
 type real struct {
 	conn  redlock.Conn
 	admin *redis.Client
 }
 
-// hang is how long a server may take before it is given up for hung.
+// hang is the timeout after which a server is considered hung.
 const hang = time.Minute
 
 func startReal(t *testing.T, protocol int) *real {

@@ -13,26 +13,27 @@ import (
 func (w *world) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.logf("all is well again")
+	w.logf("all faults ended")
 	w.calm = true
 	for _, over := range w.faultEnds {
 		w.endFault(over)
 	}
 }
 
-// epilogue checks what holds once everything is well: nothing is left on nodes,
-// a free key can be had at once, and Close leaves nothing.
+// epilogue runs after all faults have ended. It checks that no keys remain on
+// the nodes, that a free key can be acquired immediately, and that Close leaks
+// nothing.
 func (w *world) epilogue() {
 	p := &w.plan
 	wait := p.limit() + 2*dialTimeout + 300*time.Millisecond
-	if !p.Timely { // the limit of a call is set by a clock that may run at half its rate then
+	if !p.Timely { // the clock that times out a call may run at half speed
 		wait += p.limit()
 	}
-	if w.counts["nokill"] > 0 || p.Unidentified > 0 { // then releases are repeated until nothing old can come any more
-		wait += 2 * p.MaxTTL // an extension may come at the key's last moment
+	if w.counts["nokill"] > 0 || p.Unidentified > 0 { // without CLIENT KILL, releases repeat while delayed requests can arrive
+		wait += 2 * p.MaxTTL // an extension may arrive just before the key expires
 	}
 	w.pass(wait)
-	w.checkLeftovers("after all was released")
+	w.checkLeftovers("after all leases were released")
 	if d := w.dice.on(forPlan, 1); p.Callers {
 		w.checkOutcomes(&d)
 	} else if d.chance(0.3) {
@@ -40,20 +41,20 @@ func (w *world) epilogue() {
 	}
 	w.close()
 	w.pass(w.maxTransit())
-	w.checkLeftovers("after all was closed")
+	w.checkLeftovers("after all Lockers were closed")
 	w.checkClosed()
 }
 
-// maxTransit is how long what was sent may be under way when all is well.
+// maxTransit returns the longest time that a message can be in transit after
+// all faults have ended.
 func (w *world) maxTransit() time.Duration { return 10*time.Millisecond + w.plan.Weather.Slowest }
 
 // awaitRecovery waits until all clients have reconnected and no node is quarantined.
 func (w *world) awaitRecovery() {
-	// An idle lane finds out that its connection has ended when it asks whether the
-	// node is there.
+	// An idle lane detects a dead connection at its next ping.
 	const idlePing = 5 * time.Second
 	wait := idlePing + 2*dialTimeout
-	if w.counts["forget"] > 0 { // and one that is silent ends when that has had no answer for long
+	if w.counts["forget"] > 0 { // on a blackholed connection, the ping must also time out
 		wait += 2 * w.plan.limit()
 	}
 	if w.restarted && !w.plan.Durable {
@@ -62,13 +63,14 @@ func (w *world) awaitRecovery() {
 	w.pass(wait)
 }
 
-// checkLiveness: everybody gets what nobody has (I7).
+// checkLiveness checks that every client can acquire a free key (I7). If
+// together is set, it also checks a contended key.
 func (w *world) checkLiveness(together bool) {
 	w.awaitRecovery()
 	for i, c := range w.clients {
 		if !c.gone {
 			w.checkUncontended(c.workers[0], keyName(7)+string(rune('a'+i)), true)
-			w.checkUncontended(c.workers[0], keyName(0), false) // a process that has crashed may have left it
+			w.checkUncontended(c.workers[0], keyName(0), false) // may still be held by a crashed process
 		}
 	}
 	if together {
@@ -76,7 +78,7 @@ func (w *world) checkLiveness(together bool) {
 	}
 }
 
-// call runs something of a client's library to its end.
+// call runs do on a new goroutine and drives the simulation until it returns.
 func (w *world) call(do func()) {
 	done := false
 	go func() {
@@ -88,7 +90,8 @@ func (w *world) call(do func()) {
 	w.drive(func() bool { return done })
 }
 
-// checkUncontended: a key that nobody has is had in one attempt (I7).
+// checkUncontended checks that c can acquire a key in one attempt and release
+// it (I7). A failed acquire is a violation only if must is set.
 func (w *world) checkUncontended(c *worker, name string, must bool) {
 	w.call(func() {
 		began := w.clockNow()
@@ -97,18 +100,19 @@ func (w *world) checkUncontended(c *worker, name string, must bool) {
 		case err != nil && !must:
 			return
 		case err != nil:
-			c.violates("all is well, and a free key cannot be had: %v", err)
+			c.violates("acquire of a free key failed on healthy nodes: %v", err)
 			return
 		}
 		h := c.registerLease(lease, name, began, 0)
 		c.releasing(h)
 		if err := lease.Release(context.Background()); err != nil {
-			c.violates("all is well, and a lease cannot be released: %v", err)
+			c.violates("release failed on healthy nodes: %v", err)
 		}
 	})
 }
 
-// all runs something for every client at once, to its end.
+// all calls do concurrently on the first worker of each running client, and
+// waits for the calls.
 func (w *world) all(do func(c *worker)) { w.runOn(w.liveWorkers(1), do) }
 
 // liveWorkers returns the first n workers of each running client.
@@ -135,7 +139,8 @@ func (w *world) runOn(there []*worker, do func(c *worker)) {
 	w.drive(func() bool { return left == 0 })
 }
 
-// checkContended: of those who want one key at once each gets it (I7).
+// checkContended checks that clients competing for one key all acquire it
+// eventually (I7).
 func (w *world) checkContended() {
 	w.all(func(c *worker) {
 		ctx, cancel := c.within(20 * time.Second)
@@ -144,7 +149,7 @@ func (w *world) checkContended() {
 		began := w.clockNow()
 		lease, err := c.locker.Acquire(ctx, name)
 		if err != nil {
-			c.violates("all is well, and a contended key cannot be had in 20 s: %v", err)
+			c.violates("acquire of a contended key with a 20s timeout failed on healthy nodes: %v", err)
 			return
 		}
 		h := c.registerLease(lease, name, began, 0)
@@ -169,10 +174,10 @@ func (w *world) close() {
 	})
 }
 
-// checkLeftovers: what is on the nodes is of processes that have crashed, or was given back
-// by a restore, or is held by somebody who will not release it (I6). Where a clock was
-// set back keys live longer than their clients can know: a release that could not be
-// sent is owed for a TTL only.
+// checkLeftovers checks that every remaining key belongs to a crashed process,
+// an unreleased lease or an overdue request (I6). It skips nodes that were
+// restored from old data. It also skips nodes whose clock was set back, because
+// their keys outlive the TTL for which clients retry a release.
 func (w *world) checkLeftovers(when string) {
 	for _, n := range w.nodes {
 		if n.restored || n.setBack {
@@ -186,25 +191,25 @@ func (w *world) checkLeftovers(when string) {
 			h := w.judge.byToken[token]
 			held := h != nil && h.onNodes(w.now)
 			if o := w.owners[token]; o == nil || !o.gone && !held && !slices.Contains(n.overdue, token) {
-				w.violates("%s has %s with token %s %s", n.name, name, token, when)
+				w.violates("%s still has %s with token %s %s", n.name, name, token, when)
 			}
 		}
 	}
 }
 
-// checkClosed: nothing of a Locker that was closed is left (I9). That no goroutine
-// is, the bubble sees to.
+// checkClosed checks that closed Lockers have left no connections or timers
+// (I9). The synctest bubble detects leaked goroutines.
 func (w *world) checkClosed() {
 	for _, n := range w.nodes {
 		for _, s := range n.sockets {
-			if !s.link.client.gone && !s.silent { // the node does not hear of the end of those
-				w.violates("%s has a connection of %s after Close", n.name, s.link.client.name)
+			if !s.link.client.gone && !s.silent { // a node never sees a blackholed connection close
+				w.violates("%s still has a connection from %s after Close", n.name, s.link.client.name)
 			}
 		}
 	}
 	for _, e := range slices.Clone(w.agenda) {
 		if e.timer && e.whose != nil && !e.whose.gone {
-			w.violates("a timer of %s is set after Close", e.whose.name)
+			w.violates("%s still has an active timer after Close", e.whose.name)
 		}
 	}
 }

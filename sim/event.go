@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// event is something that will happen at a moment.
+// An event is an action scheduled for a point in simulated time.
 type event struct {
 	at    time.Duration
-	rank  uint64  // which of two at one nanosecond comes first
-	nth   uint64  // of two with one rank: the one that was planned first
-	whose *client // it happens in this process, and so not while that is paused
-	timer bool    // it is a timer of whose, and stands still while that is suspended
-	quiet bool    // it wakes no goroutine
-	do    func()  // with world.mu held
-	index int     // in the heap, plus one; 0 if it is not there
+	rank  uint64  // orders events with the same time
+	nth   uint64  // orders events with the same time and rank
+	whose *client // if non-nil, the event is deferred while this client is halted
+	timer bool    // a client timer, which stops counting during a suspension
+	quiet bool    // the event wakes no goroutine
+	do    func()  // called with world.mu held
+	index int     // heap index plus one, or zero if not scheduled
 }
 
-// agenda is the heap of all events to come.
+// An agenda is a min-heap of scheduled events.
 type agenda []*event
 
 func (a agenda) Len() int { return len(a) }
@@ -49,7 +49,7 @@ func (a *agenda) Pop() any {
 	return e
 }
 
-// set plans an event anew.
+// set schedules or reschedules e.
 func (a *agenda) set(e *event) {
 	if e.index > 0 {
 		heap.Fix(a, e.index-1)
@@ -58,7 +58,7 @@ func (a *agenda) set(e *event) {
 	}
 }
 
-// drop takes an event back, if it is still to come.
+// drop cancels e if it is scheduled.
 func (a *agenda) drop(e *event) {
 	if e.index > 0 {
 		heap.Remove(a, e.index-1)

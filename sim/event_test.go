@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// What a plan has at one moment happens in the plan's order, whatever else is to come.
-func TestEventsOfOneMomentKeepTheirOrder(t *testing.T) {
+// Events with the same time run in the order in which they were scheduled,
+// regardless of other events in the heap.
+func TestSimultaneousEventsKeepOrder(t *testing.T) {
 	w := &world{}
 	var got []int
 	for i := range 100 {
@@ -19,6 +20,6 @@ func TestEventsOfOneMomentKeepTheirOrder(t *testing.T) {
 		heap.Pop(&w.agenda).(*event).do()
 	}
 	if len(got) != 100 || !slices.IsSorted(got) {
-		t.Errorf("they happen in the order %v", got)
+		t.Errorf("events ran in order %v, want 0 to 99", got)
 	}
 }

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// Fault is one thing that goes wrong at a moment, and for a while if it is of a
-// kind that ends.
+// A Fault is a failure injected into a node, a client or the links between
+// them.
 type Fault struct {
-	Kind         string
-	At, For      time.Duration
-	Node, Client int           // which, counted from 0; -1 is all, and of no matter to some kinds
-	Size         time.Duration // how far a clock is stepped, or how old what is lost
-	Rate         float64       // by how much a clock is fast
+	Kind         string        // name used in scripts, such as "pause" or "cut"
+	At, For      time.Duration // start time and, unless the fault is instantaneous, duration
+	Node, Client int           // zero-based targets, or -1 for all links; ignored if Kind has no such target
+	Size         time.Duration // size of a clock step or, for "stale", the period of writes lost
+	Rate         float64       // clock rate error; 0.01 is 1% fast
 }
 
-// String is the fault as a line of a script.
+// String formats f as a script line.
 func (f Fault) String() string { return fmt.Sprintf("at %v %s", f.At, f.what()) }
 
 func (f Fault) what() (s string) {
@@ -46,7 +46,7 @@ func (f Fault) what() (s string) {
 	return s
 }
 
-// planFault puts a fault on the agenda.
+// planFault schedules the start and end of f.
 func (w *world) planFault(f Fault) {
 	k := kinds[f.Kind]
 	w.pending++
@@ -66,14 +66,14 @@ func (w *world) planFault(f Fault) {
 		w.over = max(w.over, w.now+f.For)
 		w.after(f.For, rankFault, false, func() {
 			if over != nil && f.For > 0 {
-				w.narrate("over: %s", f.what())
+				w.narrate("ended: %s", f.what())
 			}
 			w.endFault(&over)
 		})
 	})
 }
 
-// endFault ends a fault, once.
+// endFault calls *over, unless the fault has already ended.
 func (w *world) endFault(over *func()) {
 	if *over != nil {
 		(*over)()
@@ -81,43 +81,44 @@ func (w *world) endFault(over *func()) {
 	}
 }
 
-// kind is a kind of fault: whom it befalls, what it breaks, how it is drawn, and
-// what it does. Adding one to the table is all that a new kind takes.
+// A kind defines how one type of fault is generated and injected. To add a
+// kind, add an entry to kinds.
 type kind struct {
 	target target
 	breaks assumption
-	often  float64                          // how much of the swarm's attention it gets; 0 means 1
-	draw   func(d *dice, p *Plan, f *Fault) // how long and how far; nil means up to three TTLs
-	// begin is called with world.mu held. It returns what ends the fault, or nil if
-	// it did not happen.
+	often  float64                          // relative frequency in random plans; zero means 1
+	draw   func(d *dice, p *Plan, f *Fault) // picks duration and size; if nil, the fault lasts up to three TTLs
+	// begin injects the fault and returns a function that ends it, or nil if
+	// the fault did not apply. It is called with world.mu held.
 	begin func(w *world, f Fault) func()
 }
 
 type target uint8
 
 const (
-	aNode   target = 1 << iota
-	aClient        // its process
-	aLink   = aNode | aClient
+	aNode target = 1 << iota
+	aClient
+	aLink = aNode | aClient
 )
 
-// check says whom else a fault must befall.
+// check returns an error if f does not name the kind of target that t requires.
 func (t target) check(f Fault) error {
 	switch {
 	case t == aNode && (f.Node < 0 || f.Client >= 0):
-		return errors.New("befalls one node: want n1, n2, …")
+		return errors.New("must target exactly one node, such as n1")
 	case t == aClient && (f.Client < 0 || f.Node >= 0):
-		return errors.New("befalls one client: want c1, c2, …")
+		return errors.New("must target exactly one client, such as c1")
 	}
 	return nil
 }
 
-// assumption is what a kind may only be used without.
+// An assumption is a property of a Plan that a kind of fault violates. Random
+// plans omit faults that violate their assumptions.
 type assumption uint8
 
 const (
 	nothing assumption = iota
 	timing             // Plan.Timely
 	memory             // Plan.Keeping
-	durable            // Plan.Durable, or Timely
+	durable            // Plan.Durable; these faults also require Plan.Timely
 )

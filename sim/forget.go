@@ -7,13 +7,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// phantom is a lock that a node has forgotten, and how long it would have had it.
+// A phantom records a lock that a node has lost and when it would have expired.
 type phantom struct {
 	until  int64
 	counts bool
 }
 
-// change is what was there before a change of a node's data.
+// A change is an undo log entry. It holds a key's state before an operation.
 type change struct {
 	at     time.Duration
 	name   string
@@ -23,10 +23,10 @@ type change struct {
 	counts bool
 }
 
-// wipe has the node forget everything.
+// wipe deletes all of the node's data.
 func (n *node) wipe() { n.replace(newData()) }
 
-// restore gives the node back the data that it had at a moment.
+// restore rolls the node's data back to the given time.
 func (n *node) restore(then time.Duration) {
 	old := n.data.clone()
 	n.restored = true
@@ -45,8 +45,8 @@ func (n *node) restore(then time.Duration) {
 	n.replace(old)
 }
 
-// replace puts other data in the place of a node's, which then has forgotten what
-// they don't have.
+// replace sets the node's data to d and records a phantom for each lock that is
+// lost or shortened as a result.
 func (n *node) replace(d data) {
 	for name, lock := range n.data.locks() {
 		if d.Keys[name].Text != lock.Text || d.Keys[name].Until < lock.Until {
@@ -57,12 +57,12 @@ func (n *node) replace(d data) {
 	n.data = d
 }
 
-// logUndo keeps what an operation is about to change.
+// logUndo saves the current state of the keys that op may modify.
 func (n *node) logUndo(op *redlock.Op) {
 	if op.Kind == redlock.OpInspect {
 		return
 	}
-	for _, name := range []string{op.Key, op.Counter} { // without fences there is nothing at ""
+	for _, name := range []string{op.Key, op.Counter} { // without fencing, Counter is "", which is never a key
 		was, there := n.data.Keys[name]
 		counts, isLock := n.data.counts[name]
 		n.past = append(n.past, change{n.world.now, name, was, there, isLock, counts})

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// isHalted reports whether nothing moves in the process.
+// isHalted reports whether the process is paused or suspended.
 func (c *client) isHalted() bool { return c != nil && !c.gone && c.paused+c.suspended > 0 }
 
-// wasHalted reports whether the process is halted, or was a moment ago. After a
-// suspend, or a step of the clock, a loss is told a tick late at most, and whoever
-// asks before is told by the clock.
+// wasHalted reports whether the process is halted, or recently resumed or had
+// its clock stepped. In that window, a lease's expiry may be reported up to one
+// tick late, although a holder that queries the lease sees it immediately.
 func (c *client) wasHalted() bool {
 	return c.isHalted() || c.resumed != 0 && c.world.now-c.resumed < 110*time.Millisecond
 }
 
-// halt stops the process, and with suspend its monotonic clock. world.mu is held.
+// halt pauses the process. If suspend is set, it also stops the monotonic
+// clock. world.mu must be held.
 func (c *client) halt(suspend bool) {
 	w := c.world
 	if c.paused+c.suspended == 0 {
@@ -32,7 +33,8 @@ func (c *client) halt(suspend bool) {
 	c.suspended++
 }
 
-// unpause ends one halt. What has come meanwhile is dealt with in any order.
+// unpause undoes one call of halt. When the process resumes, its deferred
+// events run in random order.
 func (c *client) unpause(suspend bool) {
 	w := c.world
 	if suspend {
@@ -48,8 +50,8 @@ func (c *client) unpause(suspend bool) {
 	}
 	c.away += w.now - c.since
 	c.resumed = w.now
-	// What was due at one moment comes at one moment, since timers that were set
-	// together cannot be told apart.
+	// Events that were due together stay together, because timers set at the
+	// same instant have no deterministic order.
 	held := c.held
 	c.held = nil
 	for _, e := range held {
@@ -59,8 +61,8 @@ func (c *client) unpause(suspend bool) {
 	}
 }
 
-// applySuspend has the process's clocks count the time for which its machine has been
-// suspended, and its timers leave it out.
+// applySuspend reports the time spent suspended to the client's clock and
+// postpones the client's timers by the same amount.
 func (c *client) applySuspend() {
 	w := c.world
 	slept := w.now - c.rests
@@ -80,7 +82,7 @@ func (c *client) applySuspend() {
 	}
 }
 
-// unhold takes back an event that waits for the process to go on.
+// unhold removes e from the events deferred by a halt.
 func (c *client) unhold(e *event) {
 	c.held = slices.DeleteFunc(c.held, func(o *event) bool { return o == e })
 }

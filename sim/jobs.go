@@ -81,7 +81,7 @@ func (c *worker) finishJob(d *dice, h *hold) {
 }
 
 // takeOver calls TakeOver and checks the result. If bare is set, it passes the
-// token without its fence, as after the death of the holder.
+// lock token without the fencing token, as after a crash of the holder.
 func (c *worker) takeOver(j *job, bare bool, patience time.Duration) (*hold, error) {
 	w, token := c.world, j.token
 	if bare {
@@ -109,9 +109,10 @@ func (c *worker) takeOver(j *job, bare bool, patience time.Duration) (*hold, err
 	if j.taken {
 		w.violates("token used twice: %s took over %s", c.name, h.name)
 	}
-	// Healing can raise the counters from which a bare token's fence is read.
+	// With a bare token, the fencing token is read from the fence counters,
+	// which healing can raise.
 	if !bare && h.fence != j.from.fence || h.fence < j.from.fence && w.plan.ordered() {
-		w.violates("TakeOver changed the fence of %s from %d to %d", h.name, j.from.fence, h.fence)
+		w.violates("TakeOver changed the fencing token of %s from %d to %d", h.name, j.from.fence, h.fence)
 	}
 	for _, o := range w.judge.holds[j.from.number : h.number-1] {
 		if o.name == h.name && o.began > j.from.from && w.plan.exclusive() && !j.from.setLate { // see docs/safety.md

@@ -10,9 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Leases go from process to process while others want their keys: nobody takes one away from
-// whoever has resumed it, those who have handed it over included.
-func TestLeasesThatAreHandedOverStay(t *testing.T) {
+// Leases move between processes under contention. No client, including the
+// previous holder, may delete a resumed lease.
+func TestResumedLeaseStaysHeld(t *testing.T) {
 	for seed := *start; seed < *start+uint64(max(1, *seeds/50)); seed++ {
 		p, err := Parse(fmt.Sprintf("seed %d\ntimely\nkeeping\nfenced\nnodes 3\nclients 3\nworkers 2\nttl 1s\nmaxttl 1s\nslow 0.05\nslowest 100ms\nlost 0.01", seed))
 		if err != nil {
@@ -46,8 +46,8 @@ func TestLeasesThatAreHandedOverStay(t *testing.T) {
 	}
 }
 
-// handsOver has a lease for a while, and then another process has it for longer than it
-// would have lasted.
+// handsOver acquires a lease and hands it over to another worker, which may
+// renew it past its original TTL. It reports whether the lease was resumed.
 func (c *worker) handsOver(d *dice, to *worker) bool {
 	name := keyName(d.below(2))
 	ctx, cancel := c.within(time.Minute)
@@ -55,28 +55,28 @@ func (c *worker) handsOver(d *dice, to *worker) bool {
 	began := c.world.clockNow()
 	lease, err := c.locker.Acquire(ctx, name)
 	if err != nil {
-		c.violates("all is well, and %s cannot be had in a minute: %v", name, err)
+		c.violates("acquire of %s with a 1m timeout failed on healthy nodes: %v", name, err)
 		return false
 	}
 	first := c.registerLease(lease, name, began, 0)
 	c.sleep(d.between(0, 100*time.Millisecond))
 	c.releasing(first)
 	if _, err = lease.HandOver(); err != nil {
-		return false // it was lost meanwhile
+		return false // the lease was already lost
 	}
-	token := string(lease.Token())              // alone, so that the nodes have to know the fence
-	c.sleep(d.between(0, 100*time.Millisecond)) // in the queue
+	token := string(lease.Token())              // a bare token makes Resume read the fencing token from the nodes
+	c.sleep(d.between(0, 100*time.Millisecond)) // time in the job queue
 	began = c.world.clockNow()
 	//lint:ignore SA1019 Resume must keep working.
 	for lease, err = to.locker.Resume(ctx, name, token); errors.Is(err, redlock.ErrNoQuorum); lease, err = to.locker.Resume(ctx, name, token) {
 		c.sleep(time.Millisecond)
 	}
 	if err != nil {
-		c.violates("all is well, and %s cannot be had by whoever resumes it: %v", name, err)
+		c.violates("Resume of %s failed on healthy nodes: %v", name, err)
 		return false
 	}
 	if lease.Fence() != first.fence {
-		c.violates("the fence of %s was %d, and is %d", name, first.fence, lease.Fence())
+		c.violates("Resume changed the fencing token of %s from %d to %d", name, first.fence, lease.Fence())
 	}
 	second := to.registerLease(lease, name, began, 0)
 	lease.KeepAlive()

@@ -11,28 +11,29 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// judge knows the true time and what every node holds, and decides whether what
-// clients were told is true. Its methods are called with world.mu held.
+// A judge checks the results that clients receive against the simulated time
+// and the actual state of the nodes. Unless noted, its methods require world.mu
+// to be held.
 type judge struct {
 	world      *world
 	keys       map[string]*record
 	byDigest   map[string]*hold
 	byToken    map[redlock.Token]*hold
-	releases   map[release]*conn // the latest on which it came
-	holds      []*hold           // all
+	releases   map[release]*conn // the connection that last delivered each release
+	holds      []*hold           // all leases, in grant order
 	ended      []*hold           // leases whose Remaining must stay zero
 	store      history.Store
 	appends    []history.Append
 	violations []string
 }
 
-// record is what has become of one key.
+// A record is the judge's state for one key.
 type record struct {
-	holds   []*hold // that may not be over
+	holds   []*hold // leases that may still be active
 	entered *hold   // the lease of the function that started last
 }
 
-// hold is a lease as its judge knows it.
+// A hold is the judge's state for one lease.
 type hold struct {
 	client  *client
 	lease   *redlock.Lease
@@ -40,43 +41,44 @@ type hold struct {
 	token   redlock.Token
 	digest  string
 	fence   fence.Token
-	number  int           // of all leases
-	writes  int           // to the store
-	timeout time.Duration // its view's NodeTimeout
-	kept    bool          // it is renewed
-	long    bool          // its holder wants it for longer than a TTL
+	number  int           // one-based position in judge.holds
+	writes  int           // number of appends to the store
+	timeout time.Duration // NodeTimeout of the Locker view that acquired the lease
+	kept    bool          // the lease is renewed automatically
+	long    bool          // the holder intends to keep the lease for longer than a TTL
 
-	began time.Duration // its acquire was called
-	from  time.Duration // its acquire returned
-	left  time.Duration // what it was promised then
-	until time.Duration // when that is over, by true time; later after extensions
+	began time.Duration // when acquire was called
+	from  time.Duration // when acquire returned
+	left  time.Duration // validity remaining when acquire returned
+	until time.Duration // end of validity in simulated time, including extensions
 
-	released time.Duration // Release was called
-	lost     time.Duration // the loss was told
-	outvoted bool          // it was lost because a majority did not hold it
+	released time.Duration // when Release was called, or zero
+	lost     time.Duration // when the loss was reported, or zero
+	outvoted bool          // lost because a majority no longer had the token
 	crashed  bool
 
 	running    bool // a function of Do, TryDo or DoAll runs under it
 	handedOver bool
-	setLate    bool // an acquire reached a node after the hand-over
-	inherited  bool // it came from TakeOver, and shares its fence with an earlier lease
+	setLate    bool // an acquire reached a node after the handover
+	inherited  bool // obtained by TakeOver; shares its fencing token with an earlier lease
 }
 
-// open reports whether its holder may still rely on it. A lease that was lost
-// because its validity ended counts on to the end that was promised, in favour of
-// a holder who has looked at Remaining only.
+// open reports whether the holder may still rely on the lease. A lease reported
+// as expired stays open until its promised validity ends, because the holder
+// may have checked only Remaining.
 func (h *hold) open(now time.Duration) bool {
 	return now < h.until && h.released == 0 && !h.outvoted
 }
 
-// onNodes reports whether nodes may still have it because nobody releases it: for all
-// that its holder was promised by whichever clock has counted least, and for as long as
-// a slow link may carry the release.
+// onNodes reports whether the token may legitimately remain on the nodes. That
+// is the case after a handover, and for an unreleased lease until its validity
+// ends on the client's slowest clock and the release has had time to arrive.
 func (h *hold) onNodes(now time.Duration) bool {
 	return h.handedOver || h.released == 0 && now < h.until+h.client.jumpsSince(h.began)+h.client.world.maxTransit()
 }
 
-// majority is the judge's own, so that a quorum that is counted wrongly is seen.
+// majority returns the quorum size. It does not call the library, so that a bug
+// in the library's calculation is detected.
 func majority(nodes int) int { return nodes/2 + 1 }
 
 func newJudge(w *world) *judge {
@@ -92,7 +94,7 @@ func (j *judge) record(name string) *record {
 	return r
 }
 
-// granted judges a lease that an acquire has just returned.
+// granted records and checks a lease that an acquire has just returned.
 func (j *judge) granted(h *hold) {
 	w, p := j.world, &j.world.plan
 	j.byDigest[h.digest], j.byToken[h.token] = h, h
@@ -101,10 +103,10 @@ func (j *judge) granted(h *hold) {
 	w.trace.add(trGrant, uint64(h.client.id), hashOf(h.name), w.trace.token(h.token))
 	w.logf("%s holds %s for %v, fence %d, token %s", h.client.name, h.name, h.left, h.fence, h.digest)
 	if h.left <= 0 {
-		w.violates("%s holds nothing: its acquire of %s has succeeded, and its lease is over", h.client.name, h.name)
+		w.violates("%s acquired %s with no validity left", h.client.name, h.name)
 	}
 	if h.fence.Valid() != p.Fenced && !p.Callers {
-		w.violates("%s holds %s with fence %d, and Fenced is %t", h.client.name, h.name, h.fence, p.Fenced)
+		w.violates("%s holds %s with fencing token %d, but Fenced is %t", h.client.name, h.name, h.fence, p.Fenced)
 	}
 	if p.exclusive() {
 		j.checkExclusive(r, h)
@@ -119,38 +121,39 @@ func (j *judge) granted(h *hold) {
 	}
 }
 
-// checkExclusive: nobody else holds the key (I1), and the context of whoever did has ended,
-// unless his process is halted.
+// checkExclusive checks that no other lease on h's key is valid (I1), and that
+// the contexts of earlier leases are canceled unless their process was halted.
 func (j *judge) checkExclusive(r *record, h *hold) {
 	w := j.world
 	still := r.holds[:0]
 	for _, o := range r.holds {
 		if o.open(w.now) {
-			w.violates("two hold %s: %s, and %s for %v more", h.name, h.client.name, o.client.name, o.until-w.now)
+			w.violates("two holders of %s: %s acquired it while %s's lease was valid for another %v", h.name, h.client.name, o.client.name, o.until-w.now)
 		}
 		if o.released != 0 || o.lost != 0 || o.crashed || o.client.closing && o.hasEnded() {
 			continue
 		}
 		still = append(still, o)
 		if c := o.client; !c.wasHalted() {
-			w.violates("%s holds %s, and %s's context has not ended", h.client.name, h.name, c.name)
+			w.violates("%s acquired %s before %s's context was canceled", h.client.name, h.name, c.name)
 		}
 	}
 	r.holds = still
 }
 
-// checkQuorum: a quorum of nodes whose grants count has the lease, or has extended it
-// (I10, I2).
+// checkQuorum checks that a quorum of nodes has h's token (I2) and granted or
+// extended it outside quarantine (I10).
 func (j *judge) checkQuorum(h *hold) {
 	on, counts := j.on(h)
 	if q := majority(len(j.world.nodes)); on < q {
-		j.world.violates("%s holds %s by %d nodes of %d", h.client.name, h.name, on, len(j.world.nodes))
+		j.world.violates("%s holds %s, but the token is on only %d of %d nodes", h.client.name, h.name, on, len(j.world.nodes))
 	} else if counts < q && !j.world.plan.Durable {
-		j.world.violates("%s holds %s by %d nodes, %d of them in quarantine", h.client.name, h.name, on, on-counts)
+		j.world.violates("%s holds %s on %d nodes, %d of them in quarantine", h.client.name, h.name, on, on-counts)
 	}
 }
 
-// on is how many nodes have a lease, those that have forgotten it included.
+// on returns the number of nodes that have h's token or lost it in a restart,
+// and how many of those count toward the quorum.
 func (j *judge) on(h *hold) (on, counts int) {
 	for _, n := range j.world.nodes {
 		has, counted := n.has(prefix+h.name, h.token)
@@ -164,9 +167,9 @@ func (j *judge) on(h *hold) (on, counts int) {
 	return on, counts
 }
 
-// watch looks at the nodes at the last moment of a lease: a quorum still has it
-// (I2). It is looked at too whenever somebody takes it away, and when it is
-// released.
+// watch schedules a check that a quorum still has h's token in the last
+// nanosecond of its validity (I2). The same check runs when the lease is
+// released and when a node deletes the token of a lost lease.
 func (j *judge) watch(h *hold) {
 	until := h.until
 	j.world.at(until-1, h.client.rank(rankJudge), true, func() {
@@ -177,15 +180,16 @@ func (j *judge) watch(h *hold) {
 	})
 }
 
-// checkContext: the context of a lease ends before its validity does, while the process runs.
+// checkContext checks that h's context is canceled before its validity ends,
+// unless the process was halted.
 func (j *judge) checkContext(h *hold) {
 	if h.released == 0 && !h.hasEnded() && !h.crashed && !h.client.wasHalted() {
-		j.world.violates("%s's lease on %s is over, and its context has not ended", h.client.name, h.name)
+		j.world.violates("%s's lease on %s expired before its context was canceled", h.client.name, h.name)
 	}
 }
 
-// hasEnded reports whether the holder has been told of the loss, and its context
-// has ended.
+// hasEnded reports whether the lease's context was canceled by a reported loss
+// or by Close.
 func (h *hold) hasEnded() bool {
 	select {
 	case <-h.lease.Context().Done():
@@ -201,11 +205,11 @@ func (j *judge) checkStillHeld(h *hold) {
 		return
 	}
 	if on, _ := j.on(h); on < majority(len(w.nodes)) {
-		w.violates("%s holds %s for %v more, and %d nodes of %d have it", h.client.name, h.name, h.until-w.now, on, len(w.nodes))
+		w.violates("%s holds %s for another %v, but the token is on only %d of %d nodes", h.client.name, h.name, h.until-w.now, on, len(w.nodes))
 	}
 }
 
-// extended judges an extension that has succeeded, or has not.
+// extended records the result of an extension and checks it if it succeeded.
 func (j *judge) extended(c *client, e redlock.ExtendEvent) {
 	w := j.world
 	w.trace.add(trExtend, uint64(c.id), hashOf(e.Key), class(e.Err))
@@ -225,7 +229,8 @@ func (j *judge) extended(c *client, e redlock.ExtendEvent) {
 	}
 }
 
-// lost notes that a holder is told that he is none.
+// lost records that c was notified of a lost lease, and wakes the lease's
+// worker.
 func (j *judge) lost(c *client, e redlock.LostEvent) {
 	w := j.world
 	w.trace.add(trLost, uint64(c.id), hashOf(e.Key))
@@ -259,7 +264,7 @@ func (j *judge) checkEndedLeases() {
 	}
 }
 
-// releasing notes the call of Release.
+// releasing records the first call of Release on h.
 func (j *judge) releasing(h *hold) {
 	if h.released == 0 {
 		j.checkStillHeld(h)
@@ -276,7 +281,8 @@ func (j *judge) closing(c *client) {
 	}
 }
 
-// released judges a Release that said nil: a majority has deleted it (I8).
+// released checks that h's token is absent from a majority of nodes after
+// Release returned nil (I8).
 func (j *judge) released(h *hold) {
 	on := 0
 	for _, n := range j.world.nodes {
@@ -285,11 +291,12 @@ func (j *judge) released(h *hold) {
 		}
 	}
 	if max := len(j.world.nodes) - majority(len(j.world.nodes)); on > max && j.world.plan.Keeping {
-		j.world.violates("Release of %s said nil, and %d nodes of %d have it", h.name, on, len(j.world.nodes))
+		j.world.violates("Release of %s returned nil, but the token is still on %d of %d nodes", h.name, on, len(j.world.nodes))
 	}
 }
 
-// rescaleValidity keeps what was promised by a clock right when its rate changes.
+// rescaleValidity recomputes when c's leases expire. It must be called before
+// c's clock changes to the given rate.
 func (j *judge) rescaleValidity(c *client, rate float64) {
 	for _, r := range j.keys {
 		for _, h := range r.holds {
@@ -302,7 +309,7 @@ func (j *judge) rescaleValidity(c *client, rate float64) {
 	}
 }
 
-// crashed ends all that a process had.
+// crashed marks all of c's leases as belonging to a crashed process.
 func (j *judge) crashed(c *client) {
 	for _, r := range j.keys {
 		for _, h := range r.holds {

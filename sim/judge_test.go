@@ -5,38 +5,39 @@ import (
 	"testing"
 )
 
-// What a plan says that holds, and does not, is seen.
-func TestJudgeSeesWhatIsWrong(t *testing.T) {
+// Each script breaks an assumption that it declares, so the judge must report a
+// violation.
+func TestJudgeDetectsViolations(t *testing.T) {
 	for name, test := range map[string]struct{ script, want string }{
-		"nodes' clocks leap": {`
+		"node clocks step forward": {`
 			timely
 			keeping
 			at 10ms c1 try k
 			at 20ms leap n1 by 2s
 			at 20ms leap n2 by 2s
-			at 30ms c2 try k`, "two hold k"},
-		"nodes forget": {`
+			at 30ms c2 try k`, "two holders of k"},
+		"data loss detected at release": {`
 			timely
 			keeping
 			at 10ms c1 try k
 			at 20ms flush n1
 			at 20ms flush n2
-			at 30ms c1 release k`, "1 nodes of 3 have it"},
-		"nodes forget, and nobody looks before the end": {`
+			at 30ms c1 release k`, "on only 1 of 3 nodes"},
+		"data loss detected at expiry": {`
 			timely
 			keeping
 			at 10ms c1 try k
 			at 20ms flush n1
-			at 20ms flush n2`, "1 nodes of 3 have it"},
-		"nodes said to keep what they have restart without": {`
+			at 20ms flush n2`, "on only 1 of 3 nodes"},
+		"durable nodes restart without data": {`
 			timely
 			keeping
 			durable
 			at 10ms c1 try k
 			at 20ms for 10ms wipe n1
 			at 20ms for 10ms wipe n2
-			at 60ms c2 acquire k`, "two hold k"},
-		"fences fall": {`
+			at 60ms c2 acquire k`, "two holders of k"},
+		"fencing token decreases": {`
 			keeping
 			fenced
 			at 5ms ahead c1 by 900ms
@@ -45,13 +46,13 @@ func TestJudgeSeesWhatIsWrong(t *testing.T) {
 			at 30ms flush n1
 			at 30ms flush n2
 			at 30ms flush n3
-			at 40ms c2 try k`, "fence"},
-		"a clock runs away": {`
+			at 40ms c2 try k`, "fencing token decreased"},
+		"client clock runs at half speed": {`
 			timely
 			keeping
 			at 0s for 1h raced c1 rate -0.5
 			at 10ms c1 try k
-			at 1500ms c2 try k`, "two hold k"},
+			at 1500ms c2 try k`, "two holders of k"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, err := Parse(test.script)
@@ -60,18 +61,18 @@ func TestJudgeSeesWhatIsWrong(t *testing.T) {
 			}
 			r := Run(t, p)
 			if all := strings.Join(r.Violations, "\n"); !strings.Contains(all, test.want) {
-				t.Errorf("it says %q, and not %q\n%s", all, test.want, strings.Join(r.Story, "\n"))
+				t.Errorf("got violations %q, want %q\n%s", all, test.want, strings.Join(r.Story, "\n"))
 			}
-			// The same is nothing to complain of where it is allowed for.
+			// Without the assumptions, the same run is valid.
 			p.Timely, p.Keeping = false, false
 			if r := Run(t, p); len(r.Violations) > 0 {
-				t.Errorf("where nothing is promised: %q", r.Violations)
+				t.Errorf("without assumptions: got violations %q, want none", r.Violations)
 			}
 		})
 	}
 }
 
-// One script per fault: it happens, ends, and does nothing that is not promised.
+// Each kind of fault must occur and end without violating a guarantee.
 func TestEveryFaultHappensAndEnds(t *testing.T) {
 	for name, k := range kinds {
 		t.Run(name, func(t *testing.T) {
@@ -94,7 +95,7 @@ func TestEveryFaultHappensAndEnds(t *testing.T) {
 			p.Faults = []Fault{f}
 			r := Run(t, p)
 			if r.Faults[name] != 1 {
-				t.Errorf("it has not happened: %v", r.Faults)
+				t.Errorf("fault did not occur exactly once: %v", r.Faults)
 			}
 			if len(r.Violations) > 0 {
 				t.Errorf("%q", r.Violations)

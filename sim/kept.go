@@ -10,26 +10,27 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Kept is a key on a node, for as long as one lease or attempt had it there. A node
-// that is down keeps what it has, unless it comes back without.
+// A Kept is an interval during which a node stored a key for one lease or
+// acquire attempt. The interval continues while the node is down, and ends if
+// the node restarts without the key.
 type Kept struct {
-	Node, Client int // counted from 0
-	Key          string
-	From, Until  time.Duration
+	Node, Client int           // zero-based indexes of the node and the key's owner
+	Key          string        // lock key, without the key prefix
+	From, Until  time.Duration // start and end in simulated time
 
 	token redlock.Token
 }
 
-// Done is a step of a script, and what became of it.
+// A Done is a completed script step and its result.
 type Done struct {
 	Step
-	From, Until time.Duration
-	Fence       fence.Token // of the lease that it was about; 0 without
-	Err         error
+	From, Until time.Duration // start and end in simulated time
+	Fence       fence.Token   // fencing token of the step's lease, or zero
+	Err         error         // nil if the step succeeded
 }
 
-// recordKeys sees who has which key on the nodes. It is called after all that happens, so it does
-// not matter what has changed that.
+// recordKeys updates w.kept from the nodes' current keys. It runs after every
+// event, so it sees changes from any cause.
 func (w *world) recordKeys() {
 	for _, n := range w.nodes {
 		now := n.wall()
@@ -59,7 +60,7 @@ func (w *world) recordKeys() {
 	}
 }
 
-// sortedKept is all of it, node by node.
+// sortedKept sorts w.kept by node, start time and key, and returns it.
 func (w *world) sortedKept() []Kept {
 	slices.SortFunc(w.kept, func(a, b Kept) int {
 		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.From, b.From), cmp.Compare(a.Key, b.Key))

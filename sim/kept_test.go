@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// What a picture is drawn from: who had a key on which node, and what clients did.
+// A recorded run reports the keys on each node and the result of each step.
 func TestRecordedScripts(t *testing.T) {
 	p, err := Parse(`
 		timely
@@ -49,22 +49,22 @@ c1 work 100ms 1.4s true
 c1 write 1.4s 1.4s false
 c2 release 1.5s 1.5s true`
 	if strings.Join(got, "\n") != want {
-		t.Errorf("it was\n%s\nwant\n%s", strings.Join(got, "\n"), want)
+		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), want)
 	}
 	if a, b := r.Done[0].Fence, r.Done[1].Fence; a == 0 || a >= b || r.Done[3].Fence != a {
-		t.Errorf("fences: %v", r.Done)
+		t.Errorf("wrong fencing tokens: %v", r.Done)
 	}
 }
 
-// Recording sees, and changes nothing. How many events there were is no part of that: where a
-// timer fires at the moment at which its goroutine is woken, it may fire once more.
+// Recording must not change the trace. Event counts are not compared, because a
+// timer that is due just as its goroutine wakes may fire one extra time.
 func TestRecordingChangesNothing(t *testing.T) {
 	for seed := range uint64(40) {
 		p := Draw(seed)
 		a := Run(t, p)
 		p.Recorded = true
 		if b := Run(t, p); a.Trace != b.Trace {
-			t.Errorf("seed %d: recorded it is another run, of %d events and not %d", seed, b.Events, a.Events)
+			t.Errorf("seed %d: recording changed the trace (%d events with it, %d without)", seed, b.Events, a.Events)
 		}
 	}
 }

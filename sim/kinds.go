@@ -2,9 +2,9 @@ package sim
 
 import "time"
 
-// kinds are all kinds of faults.
+// kinds maps the name of each kind of fault to its definition.
 var kinds = map[string]kind{
-	// Nodes. A stopped one reads nothing, and what comes meanwhile afterwards.
+	// Node faults. A stopped node buffers requests until it resumes.
 	"stop": {target: aNode, often: 2, draw: silence, begin: onNode(func(n *node, _ Fault) func() {
 		n.stopped++
 		return func() {
@@ -14,11 +14,11 @@ var kinds = map[string]kind{
 		}
 	})},
 	"restart": restart(nothing, false, nil),
-	"outage":  restart(nothing, true, nil), // of the machine: nobody refuses connections
+	"outage":  restart(nothing, true, nil), // the machine is down, so connection attempts time out
 	"wipe":    often(2, restart(durable, false, func(n *node, _ Fault) { n.wipe() })),
 	"stale":   restart(durable, false, func(n *node, f Fault) { n.restore(n.world.now - f.For - f.Size) }),
 	"flush": {target: aNode, breaks: memory, draw: sudden, begin: onNode(func(n *node, _ Fault) func() {
-		n.data = newData() // and it votes on
+		n.data = newData() // no restart, so the node is not quarantined
 		return func() {}
 	})},
 	"loading":  answers(errLoading),
@@ -32,17 +32,17 @@ var kinds = map[string]kind{
 	"leap":     {target: aNode, breaks: timing, draw: step, begin: stepNode(1)},
 	"back":     {target: aNode, often: 0.5, draw: step, begin: stepNode(-1)},
 
-	// Links.
+	// Link faults.
 	"cut":    {target: aLink, often: 2, draw: onSome, begin: cut(1, 1)},
-	"deafen": {target: aLink, draw: onSome, begin: cut(1, 0)}, // the node hears nothing
-	"mute":   {target: aLink, draw: onSome, begin: cut(0, 1)}, // … and nothing is heard from it
+	"deafen": {target: aLink, draw: onSome, begin: cut(1, 0)}, // blocks requests only
+	"mute":   {target: aLink, draw: onSome, begin: cut(0, 1)}, // blocks replies only
 
-	// Connections, of which the next one is well.
+	// Faults of existing connections. New connections are unaffected.
 	"hangup": {target: aLink, draw: widely, begin: onConnections(true, (*conn).hangUp)},
 	"reset":  {target: aLink, draw: widely, begin: onConnections(true, (*conn).expire)},
 	"forget": {target: aLink, draw: widely, begin: onConnections(false, (*conn).forget)},
 
-	// Clients.
+	// Client faults.
 	"pause":   {target: aClient, often: 2, begin: halt(false)},
 	"suspend": {target: aClient, begin: halt(true)},
 	"crash": {target: aClient, often: 2, begin: onClient(func(c *client, f Fault) func() {
@@ -73,7 +73,8 @@ func onClient(do func(c *client, f Fault) func()) func(w *world, f Fault) func()
 	}
 }
 
-// restart ends a node's process, and begins another.
+// restart returns a kind that restarts a node. If lose is non-nil, it is called
+// to discard data before the node starts again.
 func restart(breaks assumption, silent bool, lose func(n *node, f Fault)) kind {
 	return kind{
 		target: aNode, breaks: breaks,
@@ -95,7 +96,7 @@ func restart(breaks assumption, silent bool, lose func(n *node, f Fault)) kind {
 	}
 }
 
-// answers has a node answer an error.
+// answers returns a kind that makes a node reply with err.
 func answers(err error) kind {
 	return kind{target: aNode, often: 0.5, begin: onNode(func(n *node, _ Fault) func() {
 		n.fails = append(n.fails, err)
@@ -110,7 +111,8 @@ func answers(err error) kind {
 	})}
 }
 
-// counts has a node do something as long as a number is not 0.
+// counts returns a kind that increments one of a node's fault counters for the
+// duration of the fault.
 func counts(what func(n *node) *int) kind {
 	return kind{target: aNode, often: 0.5, begin: onNode(func(n *node, _ Fault) func() {
 		*what(n)++
@@ -175,7 +177,8 @@ func stepClient(sign time.Duration) func(w *world, f Fault) func() {
 	})
 }
 
-// silence is about as long as most faults, or until connections are given up for dead.
+// silence picks a duration for f that is sometimes long enough for connections
+// to time out.
 func silence(d *dice, p *Plan, f *Fault) {
 	f.For = d.about(time.Millisecond, 3*p.beat())
 	if d.chance(0.2) {
@@ -195,7 +198,8 @@ func beyond(d *dice, p *Plan, f *Fault) {
 	f.For = d.about(p.beat()/10, p.Length)
 }
 
-// step is one of a wall clock, which may be off already.
+// step picks the size of a wall clock step. It uses at most half of the allowed
+// error, because the clock may already be skewed.
 func step(d *dice, p *Plan, f *Fault) {
 	f.Size = pick(d, p.clockError()/2, d.about(time.Millisecond, p.clockError()/2))
 }

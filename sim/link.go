@@ -9,7 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// dialTimeout is how long a connection is tried for.
+// dialTimeout limits a connection attempt.
 const dialTimeout = time.Second + 7*time.Millisecond
 
 var (
@@ -23,7 +23,8 @@ var (
 	errNoPerm   = errors.New("NOPERM no permissions")
 )
 
-// unread is the answer to a command that is refused before it is looked at.
+// unread returns the reply for a command that the node rejects without
+// executing it.
 func unread(op *redlock.Op, why error) redlock.Reply {
 	return redlock.Reply{
 		Vote: quorum.Unknown, Err: why,
@@ -31,16 +32,17 @@ func unread(op *redlock.Op, why error) redlock.Reply {
 	}
 }
 
-// link is the way from a client to a node, and the node as that client has it.
+// A link is the network path from one client to one node. It implements
+// redlock.Node.
 type link struct {
 	client *client
 	node   *node
-	far    time.Duration // a round trip at least
+	far    time.Duration // minimum round-trip time
 
-	flights uint64 // how many have been sent, which is what draws are keyed by
-	cutOut  int    // not 0: nothing gets to the node; it does when that is over
-	cutBack int    // not 0: nothing comes back
-	last    *conn  // the connection that was made last, or is being made
+	flights uint64 // number of messages sent; selects the random stream
+	cutOut  int    // if positive, requests are held until the link heals
+	cutBack int    // if positive, replies are held until the link heals
+	last    *conn  // the newest connection, possibly still connecting
 	out     []*request
 	back    []func()
 }
@@ -62,8 +64,8 @@ func (l *link) CanSwap() bool { return true }
 
 func (l *link) String() string { return l.node.name }
 
-// delay is how long something takes on the way: half of a round trip, and what the
-// weather adds.
+// delay returns a message's one-way latency: half the minimum round trip plus
+// the delay from Plan.Weather.
 func (l *link) delay(purpose uint64) time.Duration { return l.far/2 + l.extra(purpose) }
 
 func (l *link) extra(purpose uint64) time.Duration {
@@ -108,8 +110,8 @@ func (l *link) Connect(ctx context.Context, limit time.Duration) (redlock.Conn, 
 	return c, nil
 }
 
-// send puts a request on its way. What is sent on one connection arrives in the
-// order of sending. world.mu is held.
+// send schedules the arrival of r at the node. Requests on one connection are
+// delivered in order. world.mu must be held.
 func (l *link) send(r *request) {
 	c, w := r.conn, l.client.world
 	l.flights++
@@ -117,13 +119,13 @@ func (l *link) send(r *request) {
 	w.at(w.now+l.delay(forRequest), l.rank(rankArrive), true, func() { l.arrive(r) })
 }
 
-// arrive is a request at the node's machine, which has it wait for those that were
-// sent before it on the same connection.
+// arrive handles r reaching the node's machine. It holds r until all earlier
+// requests on the connection have arrived.
 func (l *link) arrive(r *request) {
 	if r.conn.silent {
 		return
 	}
-	if l.cutOut > 0 { // it will be sent again
+	if l.cutOut > 0 { // heal retransmits r
 		l.out = append(l.out, r)
 		return
 	}
@@ -135,7 +137,7 @@ func (l *link) arrive(r *request) {
 	}
 }
 
-// enter is a request at the node's process.
+// enter delivers r to the node's process.
 func (l *link) enter(r *request) {
 	n, c := l.node, r.conn
 	switch {
@@ -157,7 +159,7 @@ func (l *link) enter(r *request) {
 	}
 }
 
-// toClient has something happen at the client's end of a connection after the way back.
+// toClient schedules do on the client's side of c, after the one-way latency.
 func (l *link) toClient(c *conn, do func()) {
 	w := l.client.world
 	if l.client.gone {
@@ -178,7 +180,7 @@ func (l *link) toClient(c *conn, do func()) {
 	w.agenda.set(e)
 }
 
-// heal lets through again what was held back.
+// heal retransmits the held messages in each direction that is no longer cut.
 func (l *link) heal() {
 	w := l.client.world
 	d := w.dice.on(forHealing, uint64(l.client.id), uint64(l.node.id), uint64(w.now))

@@ -5,16 +5,16 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// release is what a node was asked to release.
+// A release identifies a client's release of one token on one node.
 type release struct {
 	node  *node
 	by    *client
 	token redlock.Token
 }
 
-// checkOp judges what a node was asked on a connection, and did: nobody deletes a lease
-// but by its own release (I5), and an acquire that a connection still carried when
-// it was replaced is not carried out behind the release that came on the next (I6).
+// checkOp checks an operation that n has executed. A valid lease must be
+// deleted only by its own Release (I5). An acquire delayed on an old connection
+// must not execute after its release on a newer connection (I6).
 func (j *judge) checkOp(n *node, on *conn, op *redlock.Op) {
 	w, c := j.world, on.link.client
 	switch {
@@ -22,10 +22,11 @@ func (j *judge) checkOp(n *node, on *conn, op *redlock.Op) {
 	case op.Kind == redlock.OpAcquire && op.Reply.Vote == quorum.Denied:
 		c.denied = true
 	case setsToken(op) && op.Reply.Vote == quorum.Granted:
-		// Where no connection can be killed, releases are repeated instead.
+		// A client that cannot kill the old connection repeats the release
+		// instead.
 		later := j.releases[release{n, c, op.Token}]
 		if later != nil && later.run == on.run && later.peer.ID > on.peer.ID && w.counts["nokill"] == 0 && !n.unidentified() {
-			w.violates("%s has %s with token %s, which %s has released there before, on a later connection", n.name, op.Key, op.Token.Digest(), c.name)
+			w.violates("%s set %s with token %s after %s had released it on a newer connection", n.name, op.Key, op.Token.Digest(), c.name)
 		}
 	case op.Kind == redlock.OpRelease:
 		j.releases[release{n, c, op.Token}] = on
@@ -39,16 +40,16 @@ func (j *judge) checkOp(n *node, on *conn, op *redlock.Op) {
 	}
 	switch {
 	case h.crashed:
-	case h.lost != 0: // told, but promised for a little longer
+	case h.lost != 0: // reported lost, but the promised validity may not have ended
 		j.checkStillHeld(h)
 	case h.open(w.now):
-		w.violates("%s has %s deleted on %s, and holds it for %v more", c.name, h.name, n.name, h.until-w.now)
+		w.violates("%s deleted %s on %s while the lease was valid for another %v", c.name, h.name, n.name, h.until-w.now)
 	}
 }
 
-// checkKill judges that a client has had a node end a connection: it was its own.
+// checkKill checks that a client kills only its own connections.
 func (j *judge) checkKill(n *node, by, whose *client) {
 	if by != whose {
-		j.world.violates("%s has %s end a connection of %s", by.name, n.name, whose.name)
+		j.world.violates("%s killed a connection to %s that belongs to %s", by.name, n.name, whose.name)
 	}
 }

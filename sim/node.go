@@ -12,11 +12,12 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// data is what a node keeps.
+// data is a node's keyspace.
 type data struct {
 	nodetest.Keys
-	// counts has an entry for each key that was ever a lock's: whether every lock that
-	// the node had forgotten was over when it was set, or extended last.
+	// counts has an entry for every key ever used as a lock. The value reports
+	// whether the node was out of quarantine when the key was last set or
+	// extended.
 	counts map[string]bool
 }
 
@@ -24,7 +25,8 @@ func newData() data { return data{nodetest.Keys{}, map[string]bool{}} }
 
 func (d data) clone() data { return data{maps.Clone(d.Keys), maps.Clone(d.counts)} }
 
-// locks are the keys of locks, without their counters; some may have expired.
+// locks iterates over the lock keys, including expired ones. It omits fence
+// counters.
 func (d data) locks() iter.Seq2[string, nodetest.Value] {
 	return func(yield func(string, nodetest.Value) bool) {
 		for name := range d.counts {
@@ -35,8 +37,8 @@ func (d data) locks() iter.Seq2[string, nodetest.Value] {
 	}
 }
 
-// carryOut does what op asks, at now by the node's clock. refuse is what a command that
-// would write gets to hear instead, if not nil.
+// carryOut executes op at time now on the node's clock. If refuse is non-nil,
+// writes fail with that error.
 func (d data) carryOut(op *redlock.Op, now time.Time, counts bool, refuse error) redlock.Reply {
 	sets := op.Kind == redlock.OpExtend || op.Kind == redlock.OpSwap
 	if op.Kind == redlock.OpAcquire {
@@ -53,10 +55,9 @@ func (d data) carryOut(op *redlock.Op, now time.Time, counts bool, refuse error)
 // setsToken reports whether op may put its token on a node.
 func setsToken(op *redlock.Op) bool { return op.Kind == redlock.OpAcquire || op.Kind == redlock.OpSwap }
 
-// arranged is a flight as the node is to carry it out: neighbours of one kind in the
-// order of their keys. Such operations do not interact, and which of two callers was
-// first to queue at one moment is up to the scheduler. The kinds stay in the order
-// in which the library has put them, which matters.
+// arranged sorts each run of same-kind operations in a batch by key, in place.
+// These operations are independent, and the Go scheduler may have decided their
+// order. The order of the kinds is significant and is preserved.
 func arranged(flight []redlock.Op) []redlock.Op {
 	for i := 0; i < len(flight); {
 		n := i + 1

@@ -6,59 +6,63 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Plan is a schedule before it is run: who takes part, what is assumed of them, and
-// what goes wrong. Together with the seed, from which everything else is drawn, it
-// decides on all that happens.
+// A Plan describes a simulation run: the cluster, the assumptions, the workload
+// and the faults. All remaining choices are derived from Seed.
 type Plan struct {
-	Seed                 uint64
-	Nodes, Clients, Keys int
+	Seed                 uint64 // source of all random choices
+	Nodes, Clients, Keys int    // numbers of nodes, client processes and shared lock keys
 
-	// Workers is how many goroutines share a client's process, 0 for one. Every second
-	// one wants the first key all the time.
+	// Workers is the number of goroutines per client. Zero means one. Every
+	// second worker contends for the first key continually.
 	Workers int
 
-	// Near and Far are how long a round trip takes, at least: to each node of each client
-	// something between them, always the same.
+	// Near and Far bound the base round-trip time. Each pair of client and node
+	// gets a fixed value in this range.
 	Near, Far time.Duration
 
-	// Timely: clocks run within the drift and no node's is stepped forward.
-	// Keeping: nodes forget nothing but in restarts of nodes that are not Durable.
-	// Only with both are leases judged; fences need only the second.
+	// Timely and Keeping state the assumptions of the run. Timely means that
+	// clock rates stay within the drift allowance and no node's clock steps
+	// forward. Keeping means that nodes lose data only in restarts, and never
+	// if Durable is set.
+	//
+	// Mutual exclusion is checked only if both are set. The order of fencing
+	// tokens is checked if Keeping is set.
 	Timely, Keeping bool
 
-	// Apart: each client is much nearer to one node than to the others, and every way
-	// takes as long each time.
+	// Apart replaces random delays with fixed ones: Weather.Delay/8 between
+	// each client and one nearby node, and Weather.Delay to the other nodes.
 	Apart bool
 
-	// Terse: nodes do not say who has the key instead, like servers before 7.0.
+	// Terse makes nodes omit the current holder when they deny an acquire, like
+	// Redis before 7.0.
 	Terse bool
 
-	Fenced, Durable      bool
-	TTL, MaxTTL, MaxHold time.Duration
+	Fenced, Durable      bool          // Config.Fenced and Config.DurableNodes
+	TTL, MaxTTL, MaxHold time.Duration // the redlock.Config fields of the same names
 	Timeout              time.Duration // Config.NodeTimeout
-	Skew                 time.Duration // how far wall clocks are off from the beginning, at most
+	Skew                 time.Duration // maximum initial error of each wall clock
 
-	Acts   int           // how many leases each client asks for, at most
-	Think  time.Duration // how long it rests between them, on average
-	Length time.Duration // when it begins no more
-	Long   float64       // how many of them it keeps for longer than a TTL
+	Acts   int           // maximum acquires per worker; tripled for those that contend for the first key
+	Think  time.Duration // mean pause between a worker's leases
+	Length time.Duration // time after which workers start no new acquires
+	Long   float64       // fraction of leases held for a long time with renewal
 
-	Weather Weather
-	Faults  []Fault
-	Script  []Step // what clients do instead
+	Weather Weather // random network delays and failures
+	Faults  []Fault // faults to inject
+	Script  []Step  // if non-nil, replaces the random workload
 
-	// Backoff is Config.Backoff; nil means that the seed decides.
+	// Backoff sets Config.Backoff. If nil, retry delays are derived from Seed.
 	Backoff func(n int) time.Duration
 
-	Verbose  bool // keep a log in words
-	Recorded bool // keep a record for other judges and for pictures
+	Verbose  bool // fill in Result.Log
+	Recorded bool // fill in Result.Kept, Done, Record and Accepted
 
 	// Zones places client i next to node i%Nodes. That round trip takes Near,
 	// and all others take Far.
 	Zones bool
 
 	// Callers replaces the default workload with simultaneous calls, redelivered
-	// hand-overs and Close during work, and checks the results of those calls.
+	// handovers and Close during work, and checks the results of those calls.
 	Callers bool
 
 	// Unidentified is the number of nodes, starting with the first, that report no
@@ -68,18 +72,20 @@ type Plan struct {
 	Unidentified int
 }
 
-// Weather is what happens to any request now and then.
+// Weather specifies random network delays and failures that can affect any
+// request.
 type Weather struct {
-	Delay   time.Duration // each way, at most
-	Slow    float64       // how often it is longer
-	Slowest time.Duration // and up to how long
-	Lost    float64       // how often a connection ends in or before a flight
-	Mute    float64       // … and after it, before the answer
-	Twice   float64       // how often a flight is carried out twice
+	Delay   time.Duration // maximum extra one-way delay of a normal message
+	Slow    float64       // probability that a message is slow
+	Slowest time.Duration // maximum extra one-way delay of a slow message
+	Lost    float64       // probability of a disconnect before or during a batch
+	Mute    float64       // probability of a disconnect after a batch executes, before its reply
+	Twice   float64       // probability that a batch executes twice
 }
 
-// beat is what things take: a TTL, but not a long one. With that, what is left on a
-// node stays there to be found.
+// beat returns the time scale for workloads and faults. It is the TTL, unless
+// the TTL is long. A shorter scale then ends the run before leaked keys expire,
+// so that they are detected.
 func (p *Plan) beat() time.Duration {
 	if p.TTL > 3*time.Second {
 		return 700 * time.Millisecond
@@ -87,13 +93,14 @@ func (p *Plan) beat() time.Duration {
 	return p.TTL
 }
 
-// exclusive: no two may hold a key at once.
+// exclusive reports whether the plan's assumptions guarantee mutual exclusion.
 func (p *Plan) exclusive() bool { return p.Timely && p.Keeping }
 
-// ordered: fences rise.
+// ordered reports whether the plan's assumptions guarantee increasing fencing
+// tokens.
 func (p *Plan) ordered() bool { return p.Keeping }
 
-// needsUndoLog: nodes will be given back data that they had before.
+// needsUndoLog reports whether any fault rolls a node back to earlier data.
 func (p *Plan) needsUndoLog() bool {
 	for _, f := range p.Faults {
 		if f.Kind == "stale" {
@@ -103,9 +110,9 @@ func (p *Plan) needsUndoLog() bool {
 	return false
 }
 
-// clockError is how far off a wall clock may be in all. Where nodes forget fences,
-// clocks must be about right for the next ones to be larger: twice their error, and
-// the second that a fence may be ahead, are less than the quarantine.
+// clockError returns the maximum total error of a wall clock. If nodes can lose
+// fence counters, fencing tokens increase only if the quarantine exceeds twice
+// this error plus the one second by which a token may lead the clock.
 func (p *Plan) clockError() time.Duration {
 	if p.Fenced && !p.Durable {
 		return 1450 * time.Millisecond
@@ -123,7 +130,8 @@ func (p *Plan) config() redlock.Config {
 	}
 }
 
-// nodeTimeout is the default that goes with a TTL.
+// nodeTimeout returns p.Timeout if it is set, and otherwise the library's
+// default NodeTimeout for ttl.
 func (p *Plan) nodeTimeout(ttl time.Duration) time.Duration {
 	if p.Timeout != 0 {
 		return p.Timeout
@@ -131,14 +139,15 @@ func (p *Plan) nodeTimeout(ttl time.Duration) time.Duration {
 	return max(min(50*time.Millisecond, ttl/5), min(ttl/20, time.Second))
 }
 
-// limit is how long an answer is waited for before the connection is given up.
+// limit returns how long a client waits for a reply before it abandons the
+// connection.
 func (p *Plan) limit() time.Duration {
 	return max(min(p.MaxTTL, 5*time.Second), 2*p.nodeTimeout(p.MaxTTL))
 }
 
-// Draw is the plan for a seed. Each has its own mix of faults, and its own
-// intensity of each: what never happens together with something else hides what
-// only happens without it.
+// Draw returns the random plan for seed. Each plan uses its own subset of fault
+// kinds at its own intensity (swarm testing), because one kind of fault can
+// mask bugs that another exposes.
 func Draw(seed uint64) Plan {
 	d := dice(mix(seed)).on(forPlan)
 	p := Plan{
@@ -157,8 +166,8 @@ func Draw(seed uint64) Plan {
 		Acts:    1 + d.below(4),
 		Think:   d.about(100*time.Microsecond, 300*time.Millisecond),
 	}
-	// With the last, the allowance for drift makes just a second: what rounding to
-	// seconds leaves is least.
+	// 987ms plus the drift allowance is just under a second, so rounding up to
+	// whole seconds adds the smallest margin.
 	p.MaxTTL = max(p.TTL, pick(&d, p.TTL, p.TTL+d.between(0, p.TTL/2), p.TTL+d.between(0, 2*p.TTL), 987*time.Millisecond))
 	if d.chance(0.2) {
 		p.MaxHold = d.between(p.TTL, 3*p.TTL)
@@ -191,7 +200,7 @@ func DrawCallers(seed uint64) Plan {
 }
 
 func drawWeather(d *dice, timeout time.Duration) Weather {
-	// Most links take about as long each time.
+	// Most plans have little jitter.
 	w := Weather{Delay: pick(d, 100*time.Microsecond, 100*time.Microsecond, d.about(200*time.Microsecond, timeout/3))}
 	now := func(most float64) float64 {
 		if d.chance(0.6) {

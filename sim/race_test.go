@@ -2,6 +2,7 @@
 
 package sim
 
-// slower is by how much the race detector slows schedules down. It also has
-// goroutines run in any order, so that a seed which repeats with it depends on none.
+// slower is the slowdown factor of the race detector. The detector also
+// randomizes scheduling, so a seed that is reproducible under it does not
+// depend on goroutine order.
 const slower = 10

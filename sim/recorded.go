@@ -6,13 +6,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// recorded is what clients saw of their leases, for judges of another kind. Times are
-// those of the world: what a holder knows of validity's end by a clock that is
-// wrong is here when that end comes. An acquire that came to nothing is left out.
+// recorded returns the clients' history for external checkers. It omits failed
+// acquires. All times, including the end of validity, are in simulated time
+// rather than on a client's skewed clock.
 func (j *judge) recorded() (events []history.Event) {
 	for _, h := range j.holds {
 		add := func(at time.Duration, op history.Op, more history.Event) {
-			if at == 0 && op != history.OpAcquire { // it did not happen
+			if at == 0 && op != history.OpAcquire { // the event never occurred
 				return
 			}
 			more.At, more.Op, more.Client, more.Lease, more.Key = max(at, 1), op, h.client.id, h.number, h.name

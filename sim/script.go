@@ -9,11 +9,10 @@ import (
 	"time"
 )
 
-// A script is a plan in words: a line for each setting, each fault, and each step
-// that a client takes. Without steps the clients do what the seed says. How to write
-// one is in the package comment.
+// A script is the text form of a Plan; the package comment describes its
+// syntax. A script without steps runs the random workload for its seed.
 
-// String is the plan as a script, which Parse reads.
+// String formats p as a script that [Parse] accepts.
 func (p Plan) String() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
@@ -94,14 +93,14 @@ func Parse(text string) (Plan, error) {
 		line, _, _ := strings.Cut(lines.Text(), "#")
 		if words := strings.Fields(line); len(words) > 0 {
 			if err := p.read(words); err != nil {
-				return p, fmt.Errorf("%q: %w", strings.TrimSpace(line), err)
+				return p, fmt.Errorf("sim: parse %q: %w", strings.TrimSpace(line), err)
 			}
 		}
 	}
 	return p, nil
 }
 
-// read takes one line into the plan.
+// read applies one script line to p.
 func (p *Plan) read(words []string) (err error) {
 	name, rest := words[0], words[1:]
 	if name == "at" {
@@ -114,7 +113,7 @@ func (p *Plan) read(words []string) (err error) {
 		}
 	}
 	if len(rest) != 1 {
-		return errors.New("want one value")
+		return errors.New("want a flag, or a setting with exactly one value")
 	}
 	if name == "seed" {
 		p.Seed, err = strconv.ParseUint(rest[0], 10, 64)
@@ -123,7 +122,7 @@ func (p *Plan) read(words []string) (err error) {
 	for _, n := range p.numbers() {
 		if n.name == name {
 			if *n.is, err = strconv.Atoi(rest[0]); err == nil && *n.is < 1 {
-				return errors.New("want 1 or more")
+				return errors.New("value must be at least 1")
 			}
 			return err
 		}
@@ -140,10 +139,11 @@ func (p *Plan) read(words []string) (err error) {
 			return err
 		}
 	}
-	return errors.New("no such setting")
+	return errors.New("unknown setting")
 }
 
-// readEvent reads a fault, "12ms for 300ms stop n2", or a step, "12ms c1 try k".
+// readEvent parses a fault, such as "12ms for 300ms stop n2", or a step, such
+// as "12ms c1 try k".
 func (p *Plan) readEvent(words []string) (err error) {
 	f := Fault{Node: -1, Client: -1}
 	if f.At, err = time.ParseDuration(words[0]); err != nil {
@@ -157,7 +157,7 @@ func (p *Plan) readEvent(words []string) (err error) {
 		words = words[2:]
 	}
 	if len(words) == 0 {
-		return errors.New("want a fault or a step")
+		return errors.New("missing fault or step")
 	}
 	if _, ok := kinds[words[0]]; !ok {
 		return p.readStep(f.At, words)
@@ -177,7 +177,7 @@ func (p *Plan) readEvent(words []string) (err error) {
 		case word[0] == 'n':
 			f.Node, err = numbered(word, p.Nodes)
 		default:
-			err = fmt.Errorf("what is %q?", word)
+			err = fmt.Errorf("unexpected argument %q", word)
 		}
 		if err != nil {
 			return err
@@ -192,7 +192,7 @@ func (p *Plan) readEvent(words []string) (err error) {
 
 func (p *Plan) readStep(at time.Duration, words []string) (err error) {
 	if len(words) < 3 || verbs[words[1]] == nil {
-		return errors.New("want a fault, or a client, what it does, and a key")
+		return errors.New("want a known fault, or a step of the form CLIENT VERB KEY")
 	}
 	s := Step{At: at, Verb: words[1], Key: words[2]}
 	if s.Client, err = numbered(words[0], p.Clients); err != nil {
@@ -207,11 +207,11 @@ func (p *Plan) readStep(at time.Duration, words []string) (err error) {
 	return nil
 }
 
-// numbered is the number of c2 or n2, counted from 0.
+// numbered returns the zero-based index for a name such as c2 or n2.
 func numbered(word string, of int) (int, error) {
 	i, err := strconv.Atoi(word[1:])
 	if err != nil || i < 1 || i > of {
-		return 0, fmt.Errorf("%q is none of %d", word, of)
+		return 0, fmt.Errorf("invalid client or node %q: number must be from 1 to %d", word, of)
 	}
 	return i - 1, nil
 }

@@ -10,12 +10,12 @@ import (
 )
 
 var (
-	update = flag.Bool("sim.update", false, "write what scripts in testdata say")
+	update = flag.Bool("sim.update", false, "update the expected output of the scripts in testdata")
 	script = flag.String("sim.script", "", "a script to run instead of those in testdata")
 )
 
-// TestScripts plays the scripts in testdata. Each file has the commands, a line
-// "---", and what becomes of them.
+// TestScripts runs the files in testdata. Each contains a script, a "---" line
+// and the expected output.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if *script != "" {
@@ -41,7 +41,7 @@ func TestScripts(t *testing.T) {
 				t.Log(strings.Join(r.Log, "\n"))
 			}
 			story := r.Story
-			if p.Script == nil { // what the clients do is the seed's affair
+			if p.Script == nil { // a random workload has no steps to report
 				story = append(r.Violations, fmt.Sprintf("%d grants, %d violations", r.Grants, len(r.Violations)))
 			}
 			got := strings.Join(story, "\n") + "\n"
@@ -56,14 +56,13 @@ func TestScripts(t *testing.T) {
 					t.Fatal(err)
 				}
 			case got != want:
-				t.Errorf("it says\n%s\nand not\n%s", got, want)
+				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
 		})
 	}
 }
 
-// A plan in words is the plan.
-func TestPlanReadsItself(t *testing.T) {
+func TestPlanRoundTripsThroughParse(t *testing.T) {
 	for seed := range uint64(300) {
 		p := Draw(seed)
 		q, err := Parse(p.String())
@@ -71,7 +70,7 @@ func TestPlanReadsItself(t *testing.T) {
 			t.Fatalf("%v\n%s", err, p)
 		}
 		if p.String() != q.String() {
-			t.Fatalf("%s\nand back:\n%s", p, q)
+			t.Fatalf("%s\nafter a round trip:\n%s", p, q)
 		}
 	}
 	for _, wrong := range []string{
@@ -79,7 +78,7 @@ func TestPlanReadsItself(t *testing.T) {
 		"at 3ms stop c1", "at 3ms stop", "at 3ms stop n*", "at 3ms stop n1 c1", "at 3ms pause n1", "at 3ms pause c*", "at 3ms c1 eat k", "at 3ms c1 try", "ttl 3",
 	} {
 		if _, err := Parse(wrong); err == nil {
-			t.Errorf("%q is read", wrong)
+			t.Errorf("Parse(%q) succeeded, want an error", wrong)
 		}
 	}
 }

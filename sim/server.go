@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// node is a node's machine: its wall clock, its data, the process that serves them
-// and the sockets of that.
+// A node is a simulated Redis machine with a wall clock, data, a server process
+// and sockets.
 type node struct {
 	world *world
 	id    int
@@ -18,36 +18,36 @@ type node struct {
 	data  data
 
 	// The wall clock.
-	wallThen time.Duration // what it said, since 1970
-	then     time.Duration // at this moment
+	wallThen time.Duration // reading at the last adjustment, since the Unix epoch
+	then     time.Duration // simulated time of the last adjustment
 	rate     float64
 
 	// The process.
 	up      bool
-	downs   int  // what keeps it down
-	forgets bool // it will find less than was there
-	silent  bool // the machine is away too, so nobody says that the process is
-	run     int  // its number
+	downs   int  // number of faults keeping the process down
+	forgets bool // the next start follows a data loss
+	silent  bool // the machine is also down, so it sends no resets
+	run     int  // number of restarts
 	booted  time.Duration
 	lastID  int64
-	sockets []*conn // that are open, in the order in which they were opened
-	stopped int     // not 0: it reads nothing
-	refuses int     // not 0: it takes no connections
-	noKill  int     // not 0: CLIENT KILL is not permitted
-	fails   []error // not empty: what it answers instead of the first of these
+	sockets []*conn // open connections, oldest first
+	stopped int     // if positive, requests are buffered instead of read
+	refuses int     // if positive, new connections are refused
+	noKill  int     // if positive, CLIENT KILL is denied
+	fails   []error // if not empty, commands fail with fails[0]
 
 	// overdue lists the tokens that reached an unidentified node more than their TTL
 	// after they were sent. The client cannot kill the old connection and repeats a
 	// release for only one TTL, so these keys may be left to expire.
 	overdue []redlock.Token
 
-	// What it has forgotten.
-	lost     time.Duration // when its process began that had forgotten something
+	// Data loss.
+	lost     time.Duration // time of the last restart that lost data
 	forgot   bool
 	restored bool
-	setBack  bool                      // its clock was
-	past     []change                  // what its data were, for restores
-	ghosts   map[redlock.Token]phantom // the locks that it has forgotten
+	setBack  bool                      // the wall clock was stepped backward
+	past     []change                  // undo log for restore
+	ghosts   map[redlock.Token]phantom // locks lost in restarts
 }
 
 func newNode(w *world, id int) *node {
@@ -59,19 +59,20 @@ func newNode(w *world, id int) *node {
 	}
 }
 
-// wall is what the node's wall clock says, as time since 1970.
+// wall returns the node's wall clock reading as a duration since the Unix
+// epoch.
 func (n *node) wall() time.Duration {
 	return n.wallThen + time.Duration(float64(n.world.now-n.then)*n.rate)
 }
 
-// time is the same as a time.
+// time returns the node's wall clock reading.
 func (n *node) time() time.Time { return time.Unix(0, int64(n.wall())) }
 
-// setClock turns the wall clock, and steps it.
+// setClock sets the rate of the wall clock and moves it by step.
 func (n *node) setClock(rate float64, step time.Duration) {
 	n.wallThen, n.then, n.rate = n.wall()+step, n.world.now, rate
 	n.setBack = n.setBack || step < 0
-	for token, g := range n.ghosts { // they are over when they would have been
+	for token, g := range n.ghosts { // a step must not change when lost locks would have expired
 		g.until += step.Milliseconds()
 		n.ghosts[token] = g
 	}
@@ -80,13 +81,13 @@ func (n *node) setClock(rate float64, step time.Duration) {
 // unidentified reports whether n is one of the nodes of Plan.Unidentified.
 func (n *node) unidentified() bool { return n.id < n.world.plan.Unidentified }
 
-// uptime is as INFO says it.
+// uptime returns the uptime in whole seconds, as INFO computes it.
 func (n *node) uptime() time.Duration {
 	return (n.wall().Truncate(time.Second) - n.booted.Truncate(time.Second))
 }
 
-// has reports whether the node has token for the key called name, or would have if
-// it had forgotten nothing, and whether it could count for it.
+// has reports whether the named key holds token, or would if no restart had
+// lost data, and whether that grant counts toward the quorum.
 func (n *node) has(name string, token redlock.Token) (has, counts bool) {
 	now := n.time()
 	k, _ := n.data.Find(name, now)
@@ -95,7 +96,7 @@ func (n *node) has(name string, token redlock.Token) (has, counts bool) {
 	return is || was, is && n.data.counts[name] || was && g.counts
 }
 
-// handle is what the process does with what it reads from a socket.
+// handle processes a request that the node has read from a socket.
 func (n *node) handle(r *request) {
 	c := r.conn
 	w := n.world
@@ -106,7 +107,7 @@ func (n *node) handle(r *request) {
 			w.count("unidentified")
 		}
 		c.peer = redlock.Peer{ID: n.lastID, RunID: fmt.Sprintf("%s-%d", n.name, n.run), Uptime: n.uptime()}
-		w.logf("%s is connected to by %s: %+v", n.name, c.link.client.name, c.peer)
+		w.logf("%s accepts a connection from %s: %+v", n.name, c.link.client.name, c.peer)
 	case asksEnd:
 		n.hangUp(c)
 		w.logf("%s sees that %s has closed connection %d", n.name, c.link.client.name, c.peer.ID)
@@ -131,7 +132,8 @@ func (n *node) handle(r *request) {
 	c.answer(r)
 }
 
-// serveBatch carries out a flight, and reports whether the answers go out.
+// serveBatch executes the operations in r and reports whether to send the
+// reply.
 func (n *node) serveBatch(r *request) bool {
 	w, c := n.world, r.conn
 	d := w.dice.on(forFlight, uint64(c.link.client.id), uint64(n.id), c.link.flights)
@@ -142,7 +144,7 @@ func (n *node) serveBatch(r *request) bool {
 	ops := arranged(r.ops)
 	part := len(ops)
 	switch {
-	case d.chance(weather.Lost): // before it is read, or somewhere in it
+	case d.chance(weather.Lost): // disconnect before or during the batch
 		part = d.below(len(ops) + 1)
 		w.count("lost")
 	case d.chance(weather.Mute):
@@ -173,12 +175,12 @@ func (n *node) serveBatch(r *request) bool {
 		return false
 	}
 	if len(n.fails) > 0 && n.fails[0] == errReadOnly {
-		r.last = true // go-redis gives such a connection up
+		r.last = true // go-redis closes a connection after READONLY
 	}
 	return true
 }
 
-// execute carries out one operation.
+// execute runs one operation and passes it to the trace and the judge.
 func (n *node) execute(c *conn, op *redlock.Op) {
 	w := n.world
 	var refuse error
@@ -206,18 +208,18 @@ func (n *node) execute(c *conn, op *redlock.Op) {
 	w.judge.checkOp(n, c, op)
 }
 
-// inQuarantine: a lock that the node has forgotten may still be held.
+// inQuarantine reports whether a lock that the node lost could still be valid.
 func (n *node) inQuarantine() bool {
 	return n.forgot && n.world.now < n.lost+n.world.plan.MaxTTL
 }
 
-// hangUp ends a connection at the node's end.
+// hangUp closes the node's side of c.
 func (n *node) hangUp(c *conn) {
 	c.open, c.unread = false, nil
 	n.sockets = slices.DeleteFunc(n.sockets, func(o *conn) bool { return o == c })
 }
 
-// resume has the process read what has come meanwhile, one socket after the other.
+// resume schedules the reading of each socket's buffered requests.
 func (n *node) resume() {
 	d := n.world.dice.on(forWaking, uint64(n.id), uint64(n.world.now))
 	for _, c := range n.sockets {
@@ -227,7 +229,7 @@ func (n *node) resume() {
 	}
 }
 
-// end ends the process. What was unread is gone; what was in its data stays there.
+// end stops the node's process. It discards unread requests and keeps the data.
 func (n *node) end(silent bool) {
 	n.downs++
 	n.up = false
@@ -240,8 +242,8 @@ func (n *node) end(silent bool) {
 	}
 }
 
-// begin starts a process, once whatever has ended it is over. forgotten: not all
-// data of the one before are there.
+// begin undoes one call of end and restarts the process if no other fault keeps
+// it down. The caller sets forgotten if data was lost.
 func (n *node) begin(forgotten bool) {
 	n.forgets = n.forgets || forgotten
 	if n.downs--; n.downs > 0 {

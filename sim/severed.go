@@ -2,26 +2,28 @@ package sim
 
 import "io"
 
-// What ends connections that were well, while new ones work: the timeout of a server,
-// a balancer, a firewall.
+// The faults in this file break established connections while new ones still
+// work, as a server timeout, load balancer or firewall can.
 
-// hangUp has the node's end close the connection, and the client hear of it.
+// hangUp closes the connection from the node's side and sends EOF to the
+// client.
 func (c *conn) hangUp() {
 	c.link.node.hangUp(c)
 	c.link.toClient(c, func() { c.fail(io.EOF) })
 }
 
-// expire has nobody know the connection any more. The client hears of it when it sends
-// something: that is answered with a reset.
+// expire drops the connection without notifying the client, whose next request
+// receives a reset.
 func (c *conn) expire() { c.link.node.hangUp(c) }
 
-// forget has nothing get through any more, either way, and nobody say so.
+// forget blackholes the connection: traffic in both directions is silently
+// dropped.
 func (c *conn) forget() { c.silent = true }
 
-// isIdle reports whether nothing is under way on the connection.
+// isIdle reports whether the connection has no requests in flight.
 func (c *conn) isIdle() bool { return len(c.inFlight)+len(c.transit)+len(c.unread) == 0 }
 
-// links are those which a fault befalls.
+// links returns the links that f targets.
 func (w *world) links(f Fault) (links []*link) {
 	for i, c := range w.clients {
 		for j, l := range c.links {
@@ -33,8 +35,8 @@ func (w *world) links(f Fault) (links []*link) {
 	return links
 }
 
-// onConnections does something to all connections of some links at once, or to those
-// that are idle.
+// onConnections returns a begin function that calls do on the open connection
+// of each targeted link. If idle is set, it skips busy connections.
 func onConnections(idle bool, do func(c *conn)) func(w *world, f Fault) func() {
 	return func(w *world, f Fault) func() {
 		some := false
@@ -51,7 +53,7 @@ func onConnections(idle bool, do func(c *conn)) func(w *world, f Fault) func() {
 	}
 }
 
-// widely has a fault befall everybody, or all of one client or node.
+// widely randomly widens f to all clients, all nodes or both.
 func widely(d *dice, _ *Plan, f *Fault) {
 	if d.chance(0.6) {
 		f.Client = -1

@@ -9,8 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// severed has do play where a client has been connected to three nodes for a while.
-// sever has one of the faults befall all connections, and a while go by.
+// severed calls do with a client that is connected to three nodes. The sever
+// callback injects a fault of the given kind into all connections and then
+// sleeps for the duration while.
 func severed(t *testing.T, kind string, ttl, trip, while time.Duration, do func(w *world, c *worker, sever func())) {
 	t.Helper()
 	p, err := Parse(fmt.Sprintf("seed 1\nnodes 3\nclients 1\nttl %v\nmaxttl %v\ndelay 50us\nnear %v\nfar %v", ttl, ttl, trip, trip))
@@ -24,7 +25,7 @@ func severed(t *testing.T, kind string, ttl, trip, while time.Duration, do func(
 		do(w, c, func() {
 			w.mu.Lock()
 			if kinds[kind].begin(w, Fault{Kind: kind, Client: -1, Node: -1}) == nil {
-				t.Error("no connection was there to end")
+				t.Error("no connection to break")
 			}
 			w.mu.Unlock()
 			if while > 0 {
@@ -34,14 +35,14 @@ func severed(t *testing.T, kind string, ttl, trip, while time.Duration, do func(
 	})
 }
 
-// Nodes that are well are a quorum, though every connection to them has ended while it
-// was idle: by the server's timeout, by a balancer, or unnoticed.
-func TestIdleConnectionsEndWithoutLoss(t *testing.T) {
+// Calls must succeed on healthy nodes after a server timeout or load balancer
+// has closed every idle connection, whether or not the client was notified.
+func TestCallsSucceedAfterIdleDisconnect(t *testing.T) {
 	ctx := context.Background()
 	for _, kind := range []string{"hangup", "reset"} {
 		for _, trip := range []time.Duration{100 * time.Microsecond, time.Millisecond, 5 * time.Millisecond} {
 			for _, while := range []time.Duration{0, 10 * time.Millisecond, time.Second} {
-				t.Run(fmt.Sprintf("%s, %v away, %v later", kind, trip, while), func(t *testing.T) {
+				t.Run(fmt.Sprintf("%s, RTT %v, %v later", kind, trip, while), func(t *testing.T) {
 					severed(t, kind, 10*time.Second, trip, while, func(w *world, c *worker, sever func()) {
 						w.call(func() {
 							sever()
@@ -66,7 +67,7 @@ func TestIdleConnectionsEndWithoutLoss(t *testing.T) {
 								return nil
 							})
 							if err != nil || !ran {
-								t.Errorf("Do: %v, and its function has run: %v", err, ran)
+								t.Errorf("Do: %v; function ran: %v", err, ran)
 							}
 						})
 					})
@@ -76,8 +77,8 @@ func TestIdleConnectionsEndWithoutLoss(t *testing.T) {
 	}
 }
 
-// A connection that has gone silent is replaced while a lease still has time: one of 3 s
-// that is kept alive is not lost, and before it would be, other keys can be had again.
+// Blackholed connections must be replaced within a 3s TTL, so that a renewed
+// lease survives and other keys can be acquired again.
 func TestSilentConnectionsAreReplacedInTime(t *testing.T) {
 	ctx := context.Background()
 	const ttl = 3 * time.Second
@@ -87,7 +88,7 @@ func TestSilentConnectionsAreReplacedInTime(t *testing.T) {
 				w.call(func() {
 					lease, err := c.locker.TryAcquire(ctx, "kept")
 					if err != nil {
-						t.Errorf("all is well: %v", err)
+						t.Errorf("TryAcquire before the fault: %v", err)
 						return
 					}
 					lease.KeepAlive()
@@ -95,13 +96,13 @@ func TestSilentConnectionsAreReplacedInTime(t *testing.T) {
 					sever()
 					c.sleep(ttl - 200*time.Millisecond)
 					if other, err := c.locker.TryAcquire(ctx, "other"); err != nil {
-						t.Errorf("another key: %v", err)
+						t.Errorf("TryAcquire of another key: %v", err)
 					} else if err := other.Release(ctx); err != nil {
-						t.Errorf("its release: %v", err)
+						t.Errorf("Release of another key: %v", err)
 					}
 					c.sleep(3 * ttl)
 					if err := lease.Release(ctx); err != nil {
-						t.Errorf("the lease that was kept: %v", err)
+						t.Errorf("Release of the renewed lease: %v", err)
 					}
 				})
 			})

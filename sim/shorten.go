@@ -5,9 +5,10 @@ import (
 	"testing"
 )
 
-// Shorten leaves out of a plan that violates something whatever it violates
-// something without: one fault, one kind of weather, one lease or client at a time.
-// What is drawn for the rest stays as it is.
+// Shorten minimizes a failing plan. It removes one element at a time, such as a
+// fault, a [Weather] effect, an acquire or a client, as long as the plan still
+// produces some violation. Random choices for the remaining elements do not
+// change.
 func Shorten(t *testing.T, p Plan) Plan {
 	for again := true; again; {
 		again = false
@@ -21,7 +22,7 @@ func Shorten(t *testing.T, p Plan) Plan {
 	return p
 }
 
-// shorter are the plans that lack one thing.
+// shorter returns the plans that result from removing one element from p.
 func (p Plan) shorter() (all []Plan) {
 	for i := range p.Faults {
 		q := p

@@ -16,14 +16,14 @@ import (
 )
 
 var (
-	seeds   = flag.Int("sim.seeds", 1500/slower, "how many seeds the swarm runs")
-	start   = flag.Uint64("sim.start", 1, "its first seed")
-	shorter = flag.Bool("sim.short", true, "look for what of a failing schedule is enough")
-	verbose = flag.Bool("sim.log", false, "print all that happens in a schedule that fails")
+	seeds   = flag.Int("sim.seeds", 1500/slower, "number of seeds to run")
+	start   = flag.Uint64("sim.start", 1, "first seed to run")
+	shorter = flag.Bool("sim.short", true, "minimize a failing plan")
+	verbose = flag.Bool("sim.log", false, "print the event log of a failing run")
 )
 
-// TestSwarmHoldsNoKeyTwice runs schedules until one violates something. It says so
-// with the command that runs that one again, and with what of it is enough.
+// TestSwarmHoldsNoKeyTwice runs random plans. At the first violation, it prints
+// a command that reproduces it and a minimized script.
 func TestSwarmHoldsNoKeyTwice(t *testing.T) { runSwarm(t, Draw, "unidentified") }
 
 // Draw never picks two nodes, where a quorum requires both.
@@ -67,23 +67,24 @@ func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 			}
 		}
 		if sum.beside == 0 {
-			t.Errorf("no flight was beside another in %d schedules", sum.schedules)
+			t.Errorf("no concurrent batches on a connection in %d schedules", sum.schedules)
 		}
 	}
 }
 
-// report says what a seed violates.
+// report fails the test with the violations in r and logs how to reproduce
+// them.
 func report(t *testing.T, p Plan, r Result) {
 	t.Helper()
 	t.Errorf("seed %d:\n\t%s", p.Seed, strings.Join(r.Violations, "\n\t"))
-	t.Logf("again: go test ./sim -run %s -sim.seeds 1 -sim.start %d -sim.log", t.Name(), p.Seed)
+	t.Logf("to reproduce: go test ./sim -run %s -sim.seeds 1 -sim.start %d -sim.log", t.Name(), p.Seed)
 	if !*shorter {
 		return
 	}
 	short := Shorten(t, p)
 	short.Verbose = true
 	r = Run(t, short)
-	t.Logf("this is enough (go test ./sim -run TestScript -sim.script FILE):\n%s\twhich violates\n\t%s", short, strings.Join(r.Violations, "\n\t"))
+	t.Logf("minimized script (go test ./sim -run TestScript -sim.script FILE):\n%s\tviolations:\n\t%s", short, strings.Join(r.Violations, "\n\t"))
 	if *verbose {
 		for _, s := range r.Log {
 			fmt.Println(s)
@@ -91,7 +92,7 @@ func report(t *testing.T, p Plan, r Result) {
 	}
 }
 
-// summary is what a run of many schedules amounts to.
+// A summary accumulates statistics over many runs.
 type summary struct {
 	schedules, grants, events, beside int
 
@@ -129,12 +130,12 @@ func (s *summary) String() string {
 	for kind, n := range s.ops {
 		ops = append(ops, fmt.Sprint(redlock.OpKind(kind), " ", n))
 	}
-	return fmt.Sprintf("%d schedules, %.1f simulated hours, %d events, %d grants, %d flights beside others, operations: %s, %d distinct traces, %.0f schedules a minute; faults: %s",
+	return fmt.Sprintf("%d schedules, %.1f simulated hours, %d events, %d grants, %d concurrent batches, operations: %s, %d distinct traces, %.0f schedules per minute; faults: %s",
 		s.schedules, s.time.Hours(), s.events, s.grants, s.beside, strings.Join(ops, ", "), len(s.traces),
 		float64(s.schedules)/time.Since(s.began).Minutes(), strings.Join(faults, ", "))
 }
 
-// TestSameSeedSameTrace: what a seed shows once it shows again (I11).
+// Runs must be reproducible from their seed.
 func TestSameSeedSameTrace(t *testing.T) {
 	n := uint64(max(1, min(*seeds, 400/slower)))
 	for seed := *start; seed < *start+n; seed++ {
@@ -149,10 +150,9 @@ func TestSameSeedSameTrace(t *testing.T) {
 	}
 }
 
-// TestMain gives the driver and the goroutines that it waits for one processor:
-// they take turns anyway. The garbage of a Locker is larger than what it leaves in
-// its pool until the collection after next, but not by so much that these might be
-// rarer still: with 400 the heap would grow without end.
+// TestMain uses one CPU, because the driver and the other goroutines alternate
+// anyway. It raises GOGC only moderately: a Locker's pooled objects survive
+// until the second collection, so at 400 the heap would grow without bound.
 func TestMain(m *testing.M) {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(150)

@@ -10,16 +10,23 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Step is one thing that a script has a client do.
+// A Step is a client action in a script. Each client runs its steps in order.
+// The verbs are:
+//
+//   - try, acquire: call TryAcquire or Acquire
+//   - keep, extend, release: call KeepAlive, Extend or Release
+//   - write: write to a store that checks fencing tokens
+//   - work: stay busy, not counting time spent paused or suspended
+//   - check: stop using the lease if its context is canceled
 type Step struct {
-	At     time.Duration
-	Client int
-	Verb   string        // see verbs
-	Key    string        // of the lock
-	For    time.Duration // how long acquire tries, how long extend extends
+	At     time.Duration // earliest start time
+	Client int           // zero-based client index
+	Verb   string        // action to perform
+	Key    string        // lock key
+	For    time.Duration // timeout for acquire, TTL for extend, or duration of work
 }
 
-// verbs are what a client can be told to do.
+// verbs maps each Step.Verb to its implementation.
 var verbs = map[string]func(c *worker, s Step, h *hold){
 	"try": func(c *worker, s Step, _ *hold) {
 		c.acquireStep(s, func() (*redlock.Lease, error) { return c.locker.TryAcquire(context.Background(), s.Key) })
@@ -48,7 +55,7 @@ var verbs = map[string]func(c *worker, s Step, h *hold){
 		var err error
 		if h.lease.Context().Err() != nil {
 			err = context.Cause(h.lease.Context())
-			delete(c.has, s.Key) // a holder who asks does no more under it
+			delete(c.has, s.Key) // a holder that detects the loss stops using the lease
 		}
 		c.reportStep(s, err)
 	},
@@ -58,7 +65,8 @@ var verbs = map[string]func(c *worker, s Step, h *hold){
 	},
 }
 
-// busy is work that takes d. Time in which the process is halted is none of it.
+// busy simulates work that takes d, excluding time during which the process is
+// halted.
 func (c *worker) busy(d time.Duration) {
 	w := c.world
 	for d > 0 && !c.isGone() {
@@ -72,7 +80,7 @@ func (c *worker) busy(d time.Duration) {
 	}
 }
 
-// runScript does what the script says.
+// runScript runs the client's steps in Plan.Script.
 func (c *worker) runScript() {
 	has := map[string]*hold{}
 	c.has = has
@@ -90,14 +98,14 @@ func (c *worker) runScript() {
 		case c.isGone():
 			return
 		case h == nil && s.Verb != "try" && s.Verb != "acquire":
-			c.reportStep(s, errors.New("it has none"))
+			c.reportStep(s, errors.New("no lease held"))
 		default:
 			verbs[s.Verb](c, s, h)
 		}
 	}
 }
 
-// acquireStep is a step that asks for a lease.
+// acquireStep runs a step that acquires a lease by calling get.
 func (c *worker) acquireStep(s Step, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	lease, err := get()
@@ -108,7 +116,7 @@ func (c *worker) acquireStep(s Step, get func() (*redlock.Lease, error)) {
 	c.reportStep(s, err)
 }
 
-// append is a write to the store that the key guards.
+// append writes to the fenced store under h.
 func (c *client) append(h *hold) error {
 	w := c.world
 	w.mu.Lock()
@@ -119,13 +127,13 @@ func (c *client) append(h *hold) error {
 	return nil
 }
 
-// refused is what a write with a stale fence is told.
+// refused is the error for a write with a stale fencing token.
 type refused struct{}
 
-func (refused) Error() string { return "refused, a newer lease has been there" }
+func (refused) Error() string { return "rejected (stale fencing token)" }
 func (refused) Unwrap() error { return fence.ErrStale }
 
-// reportStep puts what has become of a step into the story.
+// reportStep records the result of s for Result.Story and Result.Done.
 func (c *worker) reportStep(s Step, err error) {
 	w := c.world
 	w.mu.Lock()
@@ -147,7 +155,7 @@ func (c *worker) reportStep(s Step, err error) {
 				break
 			}
 		}
-		if text := err.Error(); strings.HasPrefix(text, "refused") {
+		if text := err.Error(); strings.HasPrefix(text, "rejected") {
 			became, _, _ = strings.Cut(text, "\n")
 			became += "; " + redlock.ErrLost.Error()
 		}

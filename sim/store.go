@@ -34,8 +34,8 @@ func (j *judge) scheduleWrites(h *hold) {
 	plan()
 }
 
-// append is one append under a lease. Without fences the store takes all that comes, and
-// there is nothing to judge.
+// append writes one element to the store with h's fencing token, and checks
+// that a valid lease is not rejected. It does nothing if fencing is disabled.
 func (j *judge) append(h *hold) error {
 	w := j.world
 	if !w.plan.Fenced {
@@ -50,14 +50,15 @@ func (j *judge) append(h *hold) error {
 	if err != nil {
 		a.Outcome = history.Fail
 		if w.plan.exclusive() && h.open(w.now) && !h.crashed {
-			w.violates("%s holds %s, and its fence is refused", h.client.name, h.name)
+			w.violates("%s holds %s, but the store rejected its fencing token", h.client.name, h.name)
 		}
 	}
 	j.appends = append(j.appends, a)
 	return err
 }
 
-// checkHistory is the opinion of a judge who knows only what clients were told.
+// checkHistory checks the run independently with package history, which sees
+// only what the clients observed.
 func (j *judge) checkHistory() {
 	p := &j.world.plan
 	run := history.Run{Appends: j.appends, TimingBroken: !p.exclusive()}

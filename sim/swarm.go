@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// drawFaults draws which kinds of faults a schedule has, and then the faults.
+// drawFaults picks a random subset of the fault kinds that p allows and returns
+// random faults of those kinds.
 func drawFaults(p *Plan) []Fault {
 	d := dice(mix(p.Seed)).on(forFaults)
-	var names []string // each as often as it is to come
+	var names []string // the kinds enabled for this plan
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		k := kinds[name]
 		switch {
 		case k.breaks == timing && p.Timely, k.breaks == memory && p.Keeping:
 			continue
 		case k.breaks == durable && (p.Durable || !p.Timely):
-			continue // beyond the drift, nothing is promised of fences that are lost
+			continue // after data loss, the order of fencing tokens depends on bounded drift
 		}
 		weight := k.often
 		if weight == 0 {
@@ -29,10 +30,10 @@ func drawFaults(p *Plan) []Fault {
 	if len(names) == 0 {
 		return nil
 	}
-	// Faults come while something is going on.
+	// Inject faults while the workload is likely to be running.
 	end := min(p.Length, time.Duration(p.Acts)*(p.Think+p.beat()/4+time.Duration(p.Long*float64(p.beat())*2)))
 	var faults []Fault
-	stepped := map[[2]int]bool{} // a clock is stepped once, so that it is not too far off
+	stepped := map[[2]int]bool{} // step each clock at most once, to stay within clockError
 	for range pick(&d, 0, 1, 2, 3, 4, 6, 8, 12) {
 		name := pick(&d, names...)
 		k := kinds[name]

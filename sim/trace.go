@@ -7,11 +7,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// trace is a hash of all that happened, in order. Tokens are numbered in the order
-// in which they come up, since they are random.
+// A trace is an order-sensitive hash of a run. Lock tokens are random, so it
+// numbers them in order of first appearance.
 type trace struct {
 	sum     uint64
-	instant []uint64 // what has happened since nothing moved, in no order
+	instant []uint64 // unordered entries for the current instant
 	tokens  map[redlock.Token]uint64
 }
 
@@ -25,7 +25,7 @@ const (
 	trFault
 )
 
-// add notes something.
+// add records an entry for the current instant.
 func (t *trace) add(what ...uint64) {
 	sum := uint64(0)
 	for _, x := range what {
@@ -34,8 +34,9 @@ func (t *trace) add(what ...uint64) {
 	t.instant = append(t.instant, sum)
 }
 
-// flush ends an instant, before time goes on: what several goroutines did in it is put
-// in an order.
+// flush adds the current instant's entries to the hash. It sorts them first so
+// that goroutine scheduling cannot affect the result. It must be called before
+// time advances.
 func (t *trace) flush() {
 	if len(t.instant) == 0 {
 		return
@@ -47,7 +48,7 @@ func (t *trace) flush() {
 	t.instant = t.instant[:0]
 }
 
-// op notes what a node has done.
+// op records an operation that n executed.
 func (t *trace) op(n *node, c *client, op *redlock.Op) {
 	w := n.world
 	var rise fence.Token
@@ -61,7 +62,7 @@ func (t *trace) op(n *node, c *client, op *redlock.Op) {
 	}
 }
 
-// token is a token's number.
+// token returns the sequence number of token, or zero if token is empty.
 func (t *trace) token(token redlock.Token) uint64 {
 	if token == "" {
 		return 0
@@ -77,7 +78,7 @@ func (t *trace) token(token redlock.Token) uint64 {
 	return n
 }
 
-// hashOf is a short text as a number.
+// hashOf returns the 64-bit FNV-1a hash of s.
 func hashOf(s string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range len(s) {

@@ -9,17 +9,17 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// worker is a goroutine of a client's process that wants leases.
+// A worker is a client goroutine that acquires leases.
 type worker struct {
 	*client
 	number int
 
-	rest       event // the end of its sleep
+	rest       event // ends the current sleep
 	asleep     bool
-	wakeOnLoss *hold            // the loss of which wakes it
+	wakeOnLoss *hold            // if non-nil, losing this lease ends the sleep
 	woken      chan struct{}    // capacity 1
-	has        map[string]*hold // in a script, by key
-	doing      Done             // in a script
+	has        map[string]*hold // leases acquired by script steps, by key
+	doing      Done             // the current script step
 }
 
 func newWorker(c *client, number int) *worker {
@@ -28,12 +28,12 @@ func newWorker(c *client, number int) *worker {
 	return k
 }
 
-// rank orders what happens to a process's workers in one nanosecond.
+// rank returns the tiebreaker for the worker's events.
 func (c *worker) rank(kind uint64) uint64 {
 	return c.client.rank(rankWorker) + 2*uint64(c.number) + kind
 }
 
-// run is the worker's life.
+// run is the body of the worker's goroutine.
 func (c *worker) run() {
 	c.work()
 	w := c.world
@@ -42,7 +42,7 @@ func (c *worker) run() {
 	w.workers--
 }
 
-// work is what the script says, or else a few things at random.
+// work runs the script, or a random workload if there is no script.
 func (c *worker) work() {
 	w := c.world
 	if w.plan.Script != nil {
@@ -55,7 +55,7 @@ func (c *worker) work() {
 		return
 	}
 	acts, think := w.plan.Acts, w.plan.Think
-	if c.contends() { // it tries again and again
+	if c.contends() {
 		acts, think = 3*acts, think/8
 	}
 	c.sleep(d.between(0, 2*think))
@@ -65,11 +65,11 @@ func (c *worker) work() {
 	}
 }
 
-// contends reports whether the worker is one of those who all want the first key.
+// contends reports whether the worker always competes for the first key.
 func (c *worker) contends() bool { return c.number%2 == 1 }
 
-// nextKey is the key that it is to have next. The first worker wants what those of other
-// processes want; every second one of the others has a key of its own.
+// nextKey returns the key to acquire next. Worker 0 picks a random shared key,
+// odd workers use the first shared key, and the rest each use a private key.
 func (c *worker) nextKey(d *dice) string {
 	switch {
 	case c.number == 0:
@@ -80,10 +80,10 @@ func (c *worker) nextKey(d *dice) string {
 	return fmt.Sprint("own", c.place, ".", c.number)
 }
 
-// sleep waits for d by the process's clock, or until it has crashed.
+// sleep blocks for d on the client's clock, or until the client crashes.
 func (c *worker) sleep(d time.Duration) { c.sleepUnlessLost(d, nil) }
 
-// sleepUnlessLost is sleep that ends early when h is lost.
+// sleepUnlessLost is like sleep, but returns early if h is lost.
 func (c *worker) sleepUnlessLost(d time.Duration, h *hold) {
 	w := c.world
 	w.mu.Lock()
@@ -101,7 +101,7 @@ func (c *worker) sleepUnlessLost(d time.Duration, h *hold) {
 	<-c.woken
 }
 
-// wake ends the worker's sleep. world.mu is held.
+// wake ends the worker's sleep. world.mu must be held.
 func (c *worker) wake() {
 	if c.asleep {
 		c.asleep, c.wakeOnLoss = false, nil
@@ -116,14 +116,15 @@ func (c *client) isGone() bool {
 	return c.gone
 }
 
-// done reports whether the worker is to begin nothing more.
+// done reports whether the client's workers should stop starting new calls.
 func (c *client) done() bool {
 	c.world.mu.Lock()
 	defer c.world.mu.Unlock()
 	return c.gone || c.closing || c.world.now > c.world.plan.Length
 }
 
-// act is a lease from its beginning to its end, or the attempt to get one.
+// act tries to acquire a lease with a random method and, on success, holds it
+// for a while.
 func (c *worker) act(d *dice) {
 	p := &c.world.plan
 	name := c.nextKey(d)
@@ -137,7 +138,7 @@ func (c *worker) act(d *dice) {
 		locker, timeout = view, p.nodeTimeout(ttl)
 	}
 	patience := d.about(500*time.Microsecond, p.beat()*3/2)
-	if d.chance(0.5) { // most calls are not cut short
+	if d.chance(0.5) { // give most calls enough time to finish
 		patience += 2 * timeout
 	}
 	ctx, cancel := c.within(patience)
@@ -168,11 +169,12 @@ func (c *worker) act(d *dice) {
 	}
 }
 
-// acquireAndHold gets a lease, has it for a while and gives it back, or not.
+// acquireAndHold acquires a lease with get, holds it for a while, and then
+// releases it or lets it expire.
 func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Duration, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	var lease *redlock.Lease
-	if began-c.born < dialTimeout { // the first connections are waited for
+	if began-c.born < dialTimeout { // the call may wait for the initial connections
 		limit += dialTimeout
 	}
 	err := c.timed("acquire", limit, func() (err error) {
@@ -193,18 +195,18 @@ func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Durati
 	}
 	c.hold(d, h)
 	if !h.kept && d.chance(0.15) {
-		return // it is forgotten, and runs out
+		return // let the lease expire
 	}
 	c.release(h)
 	if d.chance(0.1) {
 		c.pause(d)
 		if err := lease.Release(context.Background()); !errors.Is(err, redlock.ErrReleased) && !c.done() {
-			c.violates("a second Release says %v", err)
+			c.violates("a second Release returned %v", err)
 		}
 	}
 }
 
-// hold has a lease for a while, and extends it now and then.
+// hold keeps h for a random time and extends it up to twice.
 func (c *worker) hold(d *dice, h *hold) {
 	p := &c.world.plan
 	span := d.about(50*time.Microsecond, p.beat()/4)
@@ -228,12 +230,12 @@ func (c *worker) hold(d *dice, h *hold) {
 		cancel()
 		c.pause(d)
 		if errors.Is(err, redlock.ErrLost) && h.lease.Remaining() > 0 {
-			c.violates("Extend says lost, and the lease is held")
+			c.violates("Extend returned ErrLost, but Remaining is positive")
 		}
 	}
 }
 
-// release gives a lease back.
+// release releases h and checks the result.
 func (c *worker) release(h *hold) {
 	c.releasing(h)
 	err := c.timed("release", h.timeout, func() error { return h.lease.Release(context.Background()) })
@@ -246,7 +248,8 @@ func (c *worker) release(h *hold) {
 	}
 }
 
-// pause lets the library's own goroutines come to rest before the worker goes on.
+// pause sleeps briefly so that the library's goroutines block before the worker
+// continues.
 func (c *worker) pause(d *dice) { c.sleep(d.between(1, 20*time.Microsecond)) }
 
 // timed makes a call and traces its result. It checks the duration as startTimer
@@ -289,7 +292,8 @@ func (c *worker) startTimer(what string, limit time.Duration) (stop func() time.
 	}
 }
 
-// registerLease registers a lease.
+// registerLease reports a newly acquired lease to the judge and returns its
+// hold.
 func (c *worker) registerLease(lease *redlock.Lease, name string, began, timeout time.Duration) *hold {
 	left := lease.Remaining()
 	token, digest, fence := lease.Token(), lease.Token().Digest(), lease.Fence()
@@ -306,7 +310,7 @@ func (c *worker) registerLease(lease *redlock.Lease, name string, began, timeout
 	return h
 }
 
-// releasing notes that a lease is about to be released.
+// releasing records that h is about to be released.
 func (c *client) releasing(h *hold) {
 	w := c.world
 	w.mu.Lock()
@@ -314,7 +318,8 @@ func (c *client) releasing(h *hold) {
 	w.judge.releasing(h)
 }
 
-// holds reports whether the worker has not heard that it has lost a lease.
+// holds reports whether the client is alive and has not been notified that h is
+// lost.
 func (c *client) holds(h *hold) bool {
 	w := c.world
 	w.mu.Lock()
@@ -331,14 +336,14 @@ func (c *client) violates(format string, args ...any) {
 	}
 }
 
-// clockNow is the time of the world, for workers.
+// clockNow returns the simulated time. w.mu must not be held.
 func (w *world) clockNow() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.now
 }
 
-// classes are what errors can be.
+// classes lists the errors that library calls may return.
 var classes = []error{
 	redlock.ErrHeld, redlock.ErrNoQuorum, redlock.ErrTooSlow, redlock.ErrLost, redlock.ErrReleased,
 	redlock.ErrClosed, context.DeadlineExceeded, context.Canceled,
@@ -346,7 +351,8 @@ var classes = []error{
 
 const classOther = 99
 
-// class is an error as the trace has it: what it is, not how it is worded.
+// class returns a number that identifies err independently of its text: zero
+// for nil, its one-based position in classes, or classOther.
 func class(err error) uint64 {
 	for i, is := range classes {
 		if errors.Is(err, is) {

@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// What draws are for. Each has its own dice.
+// Labels of the independent random streams; see dice.on.
 const (
 	forPlan uint64 = iota
 	forFaults
@@ -32,7 +32,7 @@ const (
 	forUnidentified
 )
 
-// Which of two events at one nanosecond comes first.
+// Ranks order events that are due in the same nanosecond.
 const (
 	rankFault uint64 = iota
 	rankArrive
@@ -44,33 +44,32 @@ const (
 	rankJudge
 )
 
-// world is one schedule under way. Everything in it runs in one bubble of
-// testing/synctest and takes turns: the driver takes the next event from the
-// agenda, lets it happen, and waits until nothing moves any more before it takes
-// the next. Its time is the agenda's; that of the bubble stands still. So the order of what happens is
-// that of the agenda, and the same each time.
+// A world is a running simulation inside a testing/synctest bubble. A driver
+// goroutine runs the next event on the agenda and then waits until all other
+// goroutines block, which makes the order of events deterministic. Simulated
+// time comes from the agenda; the bubble's clock never advances.
 type world struct {
 	plan  Plan
 	dice  dice
 	start time.Time
 
-	mu      sync.Mutex // guards all of the world while goroutines run
+	mu      sync.Mutex // guards all simulation state while other goroutines run
 	now     time.Duration
-	shown   atomic.Int64 // now, as clocks show it
+	shown   atomic.Int64 // copy of now that clocks read without mu
 	agenda  agenda
-	planned uint64   // events so far
-	due     []*event // what happens now; the driver's
-	parked  []*conn  // whose lanes are about to put a flight together
-	calm    bool     // no more faults
+	planned uint64   // number of events scheduled by at
+	due     []*event // events being dispatched; used only by the driver
+	parked  []*conn  // connections blocked in Gather
+	calm    bool     // fault injection has ended
 
 	nodes   []*node
-	clients []*client // one per place; a client that has crashed is replaced
-	workers int       // that are still at work
+	clients []*client // indexed by client.place; a replacement takes a crashed client's slot
+	workers int       // number of workers still running
 
-	faultEnds []*func()     // what ends each fault; nil once it has
-	over      time.Duration // when the last of those that have begun is over
-	pending   int           // faults that have not begun; a script is played to its end
-	restarted bool          // some node was
+	faultEnds []*func()     // functions that end the started faults; set to nil once called
+	over      time.Duration // latest end time of any started fault
+	pending   int           // faults not yet started; a scripted run waits for them
+	restarted bool          // at least one node has restarted
 	owners    map[redlock.Token]*client
 	jobs      []*job // all leases that were handed over
 
@@ -78,8 +77,8 @@ type world struct {
 	trace  trace
 	counts map[string]int
 	events int
-	beside int  // flights that were sent while another was under way on the connection
-	hung   bool // it does not come to its end
+	beside int  // see Result.Beside
+	hung   bool // the run deadlocked or exceeded mostEvents
 	ops    [redlock.OpRelease + 1]int
 	says   []string
 	story  []string
@@ -87,34 +86,34 @@ type world struct {
 	done   []Done
 }
 
-// mostEvents is far more than any schedule has that ends.
+// mostEvents is the number of events after which a run is considered hung. Runs
+// that terminate need far fewer.
 const mostEvents = 100_000
 
-// Result is what became of a schedule.
+// A Result reports the outcome of [Run].
 type Result struct {
-	Violations []string
-	Trace      uint64 // a hash of everything that happened at nodes and to workers, in order
-	Grants     int
-	Ops        [redlock.OpRelease + 1]int // that nodes carried out, by kind
-	Events     int
-	Beside     int            // flights that were sent while another was under way on their connection
-	Time       time.Duration  // of the world
-	Faults     map[string]int // that happened, by kind
-	Story      []string       // what became of a script's steps, and what went wrong
-	Log        []string       // everything in words, if Plan.Verbose
+	Violations []string                   // invariant violations; empty if the run passed
+	Trace      uint64                     // order-sensitive hash of all node and worker activity
+	Grants     int                        // number of leases granted
+	Ops        [redlock.OpRelease + 1]int // number of operations executed by nodes, by kind
+	Events     int                        // number of simulation events
+	Beside     int                        // number of batches sent while another was in flight on the same connection
+	Time       time.Duration              // simulated duration of the run
+	Faults     map[string]int             // number of faults and other notable events, by name
+	Story      []string                   // step results, faults and violations, if Plan.Script is set
+	Log        []string                   // detailed event log, if Plan.Verbose is set
 
-	// If Plan.Recorded: who had a key on which node, and what became of a script's steps.
-	Kept []Kept
-	Done []Done
+	// The remaining fields are filled in only if Plan.Recorded is set.
 
-	// If Plan.Recorded: what clients saw, and what the store had accepted.
-	Record   []history.Event
-	Accepted []history.Entry
+	Kept     []Kept          // intervals during which nodes stored keys
+	Done     []Done          // results of script steps
+	Record   []history.Event // history observed by the clients
+	Accepted []history.Entry // writes accepted by the fenced store
 }
 
 // Run plays a schedule. The same plan gives the same result.
 func Run(t *testing.T, p Plan) (r Result) {
-	defer func() { // a bubble panics when goroutines are left in it (I9)
+	defer func() { // synctest panics if goroutines leak (I9)
 		if left := recover(); left != nil {
 			r.Violations = append(r.Violations, fmt.Sprint(left))
 		}
@@ -145,19 +144,19 @@ func newWorld(p Plan) *world {
 	return w
 }
 
-// skew is how far off somebody's wall clock is from the beginning.
+// skew returns the initial error of the wall clock identified by whose.
 func (w *world) skew(whose uint64) time.Duration {
 	d := w.dice.on(forSkew, whose)
 	return pick(&d, -w.plan.Skew, w.plan.Skew, d.between(-w.plan.Skew, w.plan.Skew))
 }
 
-// play runs a schedule to its end.
+// play runs the workload, ends all faults and performs the final checks.
 func (w *world) play() {
 	for _, c := range w.clients {
 		c.start()
 	}
 	w.drive(func() bool { return w.workers == 0 && (w.plan.Script == nil || w.pending == 0) })
-	if d := w.dice.on(forPlan, 2); d.chance(0.5) { // what goes wrong goes on for its time
+	if d := w.dice.on(forPlan, 2); d.chance(0.5) { // let active faults run for their full duration
 		w.pass(max(0, w.over-w.now))
 		w.drive(func() bool { return w.workers == 0 })
 	}
@@ -165,7 +164,8 @@ func (w *world) play() {
 	w.epilogue()
 }
 
-// drive lets events happen until done, which is asked when nothing moves.
+// drive dispatches events until done returns true or the run hangs. It calls
+// done only while all other goroutines are blocked.
 func (w *world) drive(done func() bool) {
 	for {
 		w.settle()
@@ -179,7 +179,7 @@ func (w *world) drive(done func() bool) {
 			}
 			if len(w.agenda) == 0 || w.events > mostEvents {
 				w.hung = true
-				w.violates("it does not end: %d events, and %d to come", w.events, len(w.agenda))
+				w.violates("simulation did not terminate: %d events run, %d pending", w.events, len(w.agenda))
 				return
 			}
 			w.due = w.next(w.due[:0])
@@ -189,15 +189,16 @@ func (w *world) drive(done func() bool) {
 	}
 }
 
-// pass lets a span of time go by.
+// pass runs the simulation for d.
 func (w *world) pass(d time.Duration) {
 	end := w.now + d
 	w.drive(func() bool { return len(w.agenda) == 0 || w.agenda[0].at > end })
 	w.setTime(end)
 }
 
-// next appends the next event to dst, or all timers that fire together: which of them was
-// first to be set is up to the scheduler.
+// next removes the next event from the agenda and appends it to dst. Timers
+// with the same time and rank are taken together, because the Go scheduler
+// decided which was set first.
 func (w *world) next(dst []*event) []*event {
 	e := heap.Pop(&w.agenda).(*event)
 	dst = append(dst, e)
@@ -207,7 +208,8 @@ func (w *world) next(dst []*event) []*event {
 	return dst
 }
 
-// dispatch lets what is due at one moment happen to one client, or elsewhere.
+// dispatch advances time and runs the events returned by next, or defers them
+// if their client is halted.
 func (w *world) dispatch(due []*event) {
 	if whose := due[0].whose; whose.isHalted() {
 		whose.held = append(whose.held, due...)
@@ -228,14 +230,15 @@ func (w *world) dispatch(due []*event) {
 	}
 }
 
-// setTime lets it be later. Clocks read the time without w.mu.
+// setTime sets the simulated time. Clocks read it without w.mu.
 func (w *world) setTime(now time.Duration) {
 	w.now = now
 	w.shown.Store(int64(now))
 }
 
-// settle returns when nothing moves. Lanes that are about to put a flight together
-// wait until then, and do it at once: they do not interact.
+// settle waits until all other goroutines are blocked. It then wakes the lanes
+// waiting in Gather and repeats. Lanes are independent, so they can build their
+// batches concurrently.
 func (w *world) settle() {
 	for {
 		synctest.Wait()
@@ -245,8 +248,8 @@ func (w *world) settle() {
 	}
 }
 
-// gather lets the lanes go on that are about to put a flight together, and reports
-// whether there were any.
+// gather wakes the lanes waiting in Gather, except those of halted clients, and
+// reports whether it woke any.
 func (w *world) gather() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -264,28 +267,29 @@ func (w *world) gather() bool {
 	return some
 }
 
-// at plans something.
+// at schedules do for the given time.
 func (w *world) at(at time.Duration, rank uint64, quiet bool, do func()) {
 	w.planned++
 	w.agenda.set(&event{at: at, rank: rank, nth: w.planned, quiet: quiet, do: do})
 }
 
-// after is at, from now.
+// after schedules do to run after d.
 func (w *world) after(d time.Duration, rank uint64, quiet bool, do func()) {
 	w.at(w.now+d, rank, quiet, do)
 }
 
-// count notes that a fault has happened.
+// count increments an entry of Result.Faults.
 func (w *world) count(kind string) { w.counts[kind]++ }
 
-// logf adds to the log.
+// logf appends a line to Result.Log if Plan.Verbose is set.
 func (w *world) logf(format string, args ...any) {
 	if w.plan.Verbose {
 		w.says = append(w.says, fmt.Sprintf("%v ", w.now)+fmt.Sprintf(format, args...))
 	}
 }
 
-// narrate adds to the story of a script.
+// narrate is like logf, but in a scripted run it also appends the line to
+// Result.Story.
 func (w *world) narrate(format string, args ...any) {
 	if w.plan.Script != nil {
 		w.story = append(w.story, fmt.Sprintf("%v ", w.now.Round(time.Millisecond))+fmt.Sprintf(format, args...))
@@ -293,7 +297,8 @@ func (w *world) narrate(format string, args ...any) {
 	w.logf(format, args...)
 }
 
-// violates notes that something has happened that must not.
+// violates records an invariant violation. test/mutants/verdict.go matches the
+// text of these messages.
 func (w *world) violates(format string, args ...any) {
 	v := fmt.Sprintf(format, args...)
 	w.judge.violations = append(w.judge.violations, fmt.Sprintf("at %v: %s", w.now, v))
