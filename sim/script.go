@@ -81,8 +81,11 @@ func (p *Plan) numbers() []setting[int] {
 	}
 }
 
-// Parse reads a script. What it does not set is as for three nodes and two clients
-// on which all assumptions hold.
+// Parse returns the plan that a script describes, or an error that quotes the
+// first invalid line. The defaults are three nodes, two clients, one key, a TTL
+// and MaxTTL of one second, a Length of one hour and a delay of up to 1ms. All
+// flags default to false, so mutual exclusion is checked only if the script
+// sets both "timely" and "keeping".
 func Parse(text string) (Plan, error) {
 	p := Plan{
 		Nodes: 3, Clients: 2, Keys: 1, TTL: time.Second, MaxTTL: time.Second, Length: time.Hour,

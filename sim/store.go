@@ -7,9 +7,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// scheduleWrites has a holder use the store that its key guards: claim it, before it would
-// read anything, and append to it once or twice, each some time after the other and
-// whatever has become of the lease by then.
+// scheduleWrites schedules, for 70% of leases, two or three appends to the
+// fenced store at random intervals. The appends continue after the lease ends
+// and stop at the first rejection.
 func (j *judge) scheduleWrites(h *hold) {
 	w := j.world
 	d := w.dice.on(forStore, hashOf(h.name), uint64(h.client.id), uint64(h.from))

@@ -111,7 +111,9 @@ type Result struct {
 	Accepted []history.Entry // writes accepted by the fenced store
 }
 
-// Run plays a schedule. The same plan gives the same result.
+// Run simulates p in a [synctest] bubble. It reports violations in the result
+// instead of failing t. Runs of the same plan are identical, except where the
+// Go scheduler orders goroutines of one client; see the package comment.
 func Run(t *testing.T, p Plan) (r Result) {
 	defer func() { // synctest panics if goroutines leak (I9)
 		if left := recover(); left != nil {
