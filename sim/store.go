@@ -7,10 +7,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// visit has a holder use the store that its key guards: claim it, before it would
-// read anything, and append to it once or twice, each some time after the other and
-// whatever has become of the lease by then.
-func (j *judge) visit(h *hold) {
+// scheduleWrites schedules, for 70% of leases, two or three appends to the
+// fenced store at random intervals. The appends continue after the lease ends
+// and stop at the first rejection.
+func (j *judge) scheduleWrites(h *hold) {
 	w := j.world
 	d := w.dice.on(forStore, hashOf(h.name), uint64(h.client.id), uint64(h.from))
 	if d.chance(0.3) {
@@ -34,8 +34,8 @@ func (j *judge) visit(h *hold) {
 	plan()
 }
 
-// append is one append under a lease. Without fences the store takes all that comes, and
-// there is nothing to judge.
+// append writes one element to the store with h's fencing token, and checks
+// that a valid lease is not rejected. It does nothing if fencing is disabled.
 func (j *judge) append(h *hold) error {
 	w := j.world
 	if !w.plan.Fenced {
@@ -50,15 +50,16 @@ func (j *judge) append(h *hold) error {
 	if err != nil {
 		a.Outcome = history.Fail
 		if w.plan.exclusive() && h.open(w.now) && !h.crashed {
-			w.violates("%s holds %s, and its fence is refused", h.client.name, h.name)
+			w.violates("%s holds %s, but the store rejected its fencing token", h.client.name, h.name)
 		}
 	}
 	j.appends = append(j.appends, a)
 	return err
 }
 
-// second is the opinion of a judge who knows only what clients were told.
-func (j *judge) second() {
+// checkHistory checks the run independently with package history, which sees
+// only what the clients observed.
+func (j *judge) checkHistory() {
 	p := &j.world.plan
 	run := history.Run{Appends: j.appends, TimingBroken: !p.exclusive()}
 	if len(j.appends) > 0 {
