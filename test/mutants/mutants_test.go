@@ -92,7 +92,7 @@ func TestEveryPatchAppliesToTheTree(t *testing.T) {
 const found = `=== RUN   TestSwarmHoldsNoKeyTwice
     sim_test.go:34: seed 12:
         	at 2s: n1 has p:k0 with token t after all was closed
-        	at 1.25s: two hold k1: c1, and c2 for 3ms more
+        	at 1.25s: two holders of k1: c1 acquired it while c2's lease was valid for another 3ms
     sim_test.go:58: again: go test ./sim
 --- FAIL: TestSwarmHoldsNoKeyTwice (0.09s)
 FAIL
