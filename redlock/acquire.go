@@ -94,7 +94,8 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 	return l.reportResult(ctx, "acquire", key, begun, lease, failure)
 }
 
-// tryInTurn waits in the queue, and then attempts until it succeeds or ctx is done.
+// tryInTurn waits in the Locker's queue for key, and then retries until it
+// acquires the key or ctx is done.
 func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure

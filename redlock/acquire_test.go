@@ -183,7 +183,7 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 		mem[2].Stop()
 		mem[3].Put("k", "somebody-else", time.Hour)
 		_, err := l.TryAcquire(t.Context(), "k")
-		for _, want := range []string{"n2 unknown: NOAUTH", "n3 unknown: no answer", "n4 denied: held by " + Token("somebody-else").Digest(), "n5 unsent: not connected: connection refused", "1 of 5 granted, 3 needed"} {
+		for _, want := range []string{"n2 unknown: NOAUTH", "n3 unknown: timeout", "n4 denied: held by " + Token("somebody-else").Digest(), "n5 unsent: not connected: connection refused", "1 of 5 granted, 3 needed"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%q is missing in: %v", want, err)
 			}

@@ -12,15 +12,19 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// Audit asks every node what it is, and says which may vote, which may not and
-// why, and what is wrong with them or with the set of them. It is for start-up,
-// for an alarm that runs now and then, and for the person who looks.
+// Audit checks the configuration and health of all nodes. The report lists
+// which nodes count toward the quorum, why the others do not, and any problems
+// with a node or with the whole set. Call it at startup, from periodic
+// monitoring, or when troubleshooting.
 //
-// Each node is asked on a connection of its own, which tries commands that change
-// nothing on a key that nobody uses; the lock's own work is not disturbed. A node
-// that does not answer is part of the report: it is given its dial timeout, and a
-// second, or twice NodeTimeout if that is more, from then on. The error is ctx's if
-// that is done first, or ErrClosed; there is no report then.
+// Audit does not interfere with locking. It opens a separate connection to each
+// node and tests permissions with harmless commands on an unused key. Each node
+// has its dial timeout to connect, and then the longer of 1 s and twice
+// [Config.NodeTimeout] to reply. An unresponsive node is a finding, not an
+// error.
+//
+// If ctx is done or the Locker is closed, Audit returns no report and an error
+// that wraps ctx's error or [ErrClosed].
 func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	if !l.beginCall() {
 		return nil, fmt.Errorf("audit: %w", ErrClosed)
@@ -29,8 +33,8 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("audit: %w", contextError(ctx))
 	}
-	// Nodes are not told ctx's deadline, lest they end a moment before it does,
-	// and that looks like their own fault.
+	// Hide ctx's deadline from the nodes. Otherwise a query could time out just
+	// before ctx is done and be reported as a node failure.
 	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	key := l.prefixedKey("audit:" + string(newToken()))
@@ -42,8 +46,8 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	}
 	came := make(chan reply, len(l.lanes))
 	for i, lane := range l.lanes {
-		// Close waits for these. Audit does not: a dialer that heeds no context
-		// must not keep its caller.
+		// Close waits for these goroutines. Audit does not, so that a dialer
+		// that ignores its context cannot block the caller.
 		l.group.Go(func() error {
 			facts, err := l.fetchFacts(asking, lane.Node, key)
 			came <- reply{i, facts, err}
@@ -67,27 +71,28 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	return audit.Judge(answers, l.auditRules()), nil
 }
 
-// fetchFacts asks one node for its facts.
+// fetchFacts queries n for its facts on a new connection.
 func (l *Locker) fetchFacts(ctx context.Context, n Node, key string) (*Facts, error) {
 	patience := max(redisnode.DialTimeout, 2*l.nodeTimeout)
-	conn, err := n.Connect(ctx, 2*patience) // a call that takes longer than patience ends otherwise
+	conn, err := n.Connect(ctx, 2*patience) // doubled so that the timeout below fires first
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
 	inTime, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	// A call on it ends with its socket, not with a context.
+	// Only closing the socket interrupts a call on conn.
 	defer context.AfterFunc(inTime, func() { conn.Close() })()
 	facts, err := conn.Facts(inTime, key, l.clock)
 	var slow net.Error
 	if err != nil && (inTime.Err() != nil || errors.As(err, &slow) && slow.Timeout()) {
-		return nil, fmt.Errorf("nothing within %v: %w", patience, err)
+		return nil, fmt.Errorf("no reply within %v: %w", patience, err)
 	}
 	return facts, err
 }
 
-// auditAnswer puts what node i says of itself, or why it does not, beside what was seen of it.
+// auditAnswer combines the result of fetchFacts for node i with the state that
+// the Locker has observed for that node.
 func (l *Locker) auditAnswer(i int, facts *Facts, err error) audit.Answer {
 	standing := l.nodeError(i, l.clock.Now())
 	return audit.Answer{

@@ -12,15 +12,16 @@ import (
 const (
 	maxNodes  = 15
 	maxKeyLen = 1024 // bytes, prefix included
-	fenceTTLs = 10   // FenceTTL is at least so many MaxTTLs, and a minute
+	fenceTTLs = 10   // minimum ratio of FenceTTL to MaxTTL
 )
 
-// Config holds a Locker's settings. The zero value is a good start.
+// A Config configures a [Locker]. The zero value is valid and uses the
+// defaults.
 type Config struct {
-	// TTL is how long the nodes keep a key that nobody extends, and so how
-	// long a crashed holder blocks others. 0 means 10 s. Ten times the 99th
-	// percentile of the work under the lock is a start; longer work extends or
-	// renews.
+	// TTL is how long the nodes keep a lock that is not extended, and therefore
+	// how long a crashed holder blocks other clients. If zero, it is 10 s. A
+	// good starting point is ten times the 99th-percentile duration of the work
+	// under the lock. For longer work, extend or renew the lease.
 	TTL time.Duration
 
 	// NodeTimeout limits how long a call waits for replies from a majority. An
@@ -33,71 +34,85 @@ type Config struct {
 	// for simultaneous TryAcquire calls to resolve a split vote.
 	NodeTimeout time.Duration
 
-	// MaxTTL is the largest TTL that any client of these nodes may use; all
-	// clients must agree on it. 0 means 30 s. A larger TTL is refused.
-	// Unless DurableNodes is set, new and restarted nodes are quarantined for
-	// this long, so prefer a short TTL that is renewed to a large MaxTTL.
+	// MaxTTL is the longest TTL that any client of these nodes may use; longer
+	// TTLs are rejected. All clients must use the same value. If zero, it is 30
+	// s. Unless DurableNodes is set, new and restarted nodes are quarantined
+	// for about this long, so prefer renewing a short TTL to raising MaxTTL.
 	MaxTTL time.Duration
 
-	// MaxHold ends the renewals of a kept-alive lease this long after its caller got
-	// it, so that work which hangs does not hold its lock for ever. The lease then runs
-	// out, and says that this is why. 0 means no limit.
+	// MaxHold limits how long a lease is renewed automatically after the caller
+	// receives it, so that hung work cannot hold a lock forever. The lease then
+	// expires with an [ErrLost] that mentions MaxHold. If zero, there is no
+	// limit.
 	MaxHold time.Duration
 
-	// Drift bounds how differently nodes and this client count a TTL. It is
-	// taken off every validity.
+	// Drift bounds how far the clocks of the nodes and this client may diverge
+	// during a TTL. That allowance is subtracted from each lease's validity.
+	// The zero value allows 1% of the TTL plus 2 ms.
 	Drift clock.Drift
 
-	// Backoff says how long Acquire waits after its nth attempt in a row that
-	// failed, counted from 0. While a lock passes from holder to holder n has a
-	// bound, which sinks from 4 to 2 as the caller is passed over, so that all get
-	// their turn. nil means FullJitter(2ms, 250ms). It may be called concurrently;
-	// a negative result counts as 0.
+	// Backoff returns how long Acquire waits after its nth consecutive failed
+	// attempt, counting from 0. It may be called concurrently. A negative
+	// result is treated as zero. If nil, [FullJitter] from 2 ms to 250 ms is
+	// used.
+	//
+	// While the lock keeps changing holders, n is capped so that long waiters
+	// do not starve. The cap falls from 4 to 2 as other clients overtake the
+	// caller.
 	Backoff func(n int) time.Duration
 
-	// Fenced has every lease come with a fence, [Lease.Fence]: a number that is
-	// larger than that of any lease on the key before. It costs the nodes a script
-	// instead of a SET, and a second key for each key that was ever locked. All
-	// clients whose writes the same resource checks must have it set.
+	// Fenced gives each lease a fencing token, a number greater than that of
+	// every earlier lease on the key; see [Lease.Fence]. All clients that write
+	// to the same protected resource must set it.
+	//
+	// Acquiring then runs a script instead of SET, and the nodes store a second
+	// key, the fence counter, for each key ever locked.
 	Fenced bool
 
-	// FenceTTL is how long a node remembers the fence of a key that nobody
-	// locks any more. 0 means the larger of 24 h and ten times MaxTTL; less than
-	// ten times MaxTTL, or than a minute, is refused.
+	// FenceTTL is how long a node keeps the fence counter of a key that is no
+	// longer being locked. If zero, it is the longer of 24 h and ten times
+	// MaxTTL. With Fenced, it must be at least one minute and at least ten
+	// times MaxTTL.
 	FenceTTL time.Duration
 
-	// DurableNodes is the operator's word that the nodes keep every key that
-	// they have granted through any restart: appendonly yes, appendfsync always,
-	// no-appendfsync-on-rewrite no, and disks that do not lie. A restarted node
-	// then votes at once, unless it was known to this client before, and now says that it
-	// has no append-only file. Otherwise what it grants does not count until every lock
-	// that it may have forgotten has ended, MaxTTL and about a second later, and
-	// not for at least 5 s where there are fences.
+	// DurableNodes asserts that the nodes never lose a granted key in a
+	// restart. That requires "appendonly yes", "appendfsync always",
+	// "no-appendfsync-on-rewrite no", and disks that honor fsync. The Locker
+	// trusts the assertion and counts a restarted node at once, unless it knew
+	// the node before the restart and the node now reports no append-only file.
+	//
+	// If false, a restarted node is quarantined until any lock that it lost
+	// must have expired: for MaxTTL plus about a second, and at least 5 s with
+	// Fenced.
 	DurableNodes bool
 
-	// AllowUnidentified has nodes vote that do not say what they are, because
-	// INFO is not permitted or a proxy stands before them. Restarts, replicas and
-	// two names for one server then go unnoticed.
+	// AllowUnidentified lets nodes vote even if they do not identify
+	// themselves, for example because an ACL or a proxy blocks INFO. For such
+	// nodes, the Locker cannot detect restarts, replicas, or two addresses of
+	// one server.
 	AllowUnidentified bool
 
-	// KeyPrefix is put before every key on the nodes.
+	// KeyPrefix is prepended to every key stored on the nodes.
 	KeyPrefix string
 
-	// Name is who this process is, such as os.Hostname says, for others to see who holds a
-	// lock: in errors, votes and inspections, and on the nodes behind the token. TakeOver replaces
-	// the name and Resume keeps it. The limit is 128 bytes. If empty, locks carry no name.
+	// Name identifies this process as the holder of its locks; the host name is
+	// a good choice. It is stored on the nodes after the lock token, and other
+	// clients see it in errors, votes and inspections. TakeOver replaces a
+	// lock's name and Resume keeps it. Name must be printable and at most 128
+	// bytes long. If empty, locks carry no name.
 	Name string
 
-	// Clock is where time comes from. nil means clock.System.
+	// Clock is the source of time. If nil, [clock.System] is used.
 	Clock clock.Clock
 
-	// Trace is told what happens. nil means nobody is.
+	// Trace specifies optional hooks for lock and node events.
 	Trace *Trace
 }
 
-// FullJitter is a back-off that grows from first to limit, doubling each time,
-// and draws each wait evenly from zero to there, so that rivals who fail
-// together do not try again together.
+// FullJitter returns an exponential backoff function for [Config.Backoff]. Each
+// delay is uniformly random between zero and a ceiling, which starts at first
+// and doubles with each failure up to limit. The randomness keeps clients that
+// fail together from retrying together.
 func FullJitter(first, limit time.Duration) func(n int) time.Duration {
 	first, limit = max(first, 1), max(limit, 1)
 	return func(n int) time.Duration {
@@ -109,7 +124,7 @@ func FullJitter(first, limit time.Duration) func(n int) time.Duration {
 	}
 }
 
-// withDefaults fills in what is zero.
+// withDefaults returns c with defaults in place of zero values.
 func (c Config) withDefaults() Config {
 	if c.TTL == 0 {
 		c.TTL = 10 * time.Second
@@ -132,8 +147,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate says what is wrong with a Config, defaults filled in, naming each
-// field and what would be right.
+// validate returns an error that lists the invalid fields of c, or nil.
+// Defaults must already be applied.
 func (c Config) validate() error {
 	var errs []error
 	if err := c.checkTTL("Config.TTL", c.TTL); err != nil {
@@ -142,16 +157,16 @@ func (c Config) validate() error {
 		errs = append(errs, err)
 	}
 	if c.MaxHold < 0 {
-		errs = append(errs, invalidf("Config.MaxHold is %v: want 0 for no limit, or more", c.MaxHold))
+		errs = append(errs, invalidf("Config.MaxHold is %v: must be positive, or 0 for no limit", c.MaxHold))
 	}
 	if least := max(time.Minute, fenceTTLs*c.MaxTTL); c.Fenced && c.FenceTTL < least {
-		errs = append(errs, invalidf("Config.FenceTTL is %v: want at least %d times Config.MaxTTL, and a minute, %v here, so that no fence is forgotten while it matters", c.FenceTTL, fenceTTLs, least))
+		errs = append(errs, invalidf("Config.FenceTTL is %v: must be at least %v (the longer of one minute and %d times Config.MaxTTL) so that fence counters outlive leases", c.FenceTTL, least, fenceTTLs))
 	}
 	if err := c.Drift.Validate(); err != nil {
 		errs = append(errs, invalidf("Config.%w", err))
 	}
 	if len(c.KeyPrefix) >= maxKeyLen {
-		errs = append(errs, invalidf("Config.KeyPrefix has %d bytes: with a key after it, at most %d fit", len(c.KeyPrefix), maxKeyLen-1))
+		errs = append(errs, invalidf("Config.KeyPrefix has %d bytes: the limit is %d, to leave room for a key", len(c.KeyPrefix), maxKeyLen-1))
 	}
 	if err := checkName(c.Name); err != nil {
 		errs = append(errs, err)
@@ -159,20 +174,20 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// checkTTL says whether ttl may be asked of the nodes. name is what the
-// caller calls it.
+// checkTTL returns an error if ttl is out of range. name is the field or
+// parameter to cite in the error.
 func (c Config) checkTTL(name string, ttl time.Duration) error {
 	switch {
 	case ttl <= 0:
-		return invalidf("%s is %v: a lock without an expiry would never end, want 1ms to %v", name, ttl, c.MaxTTL)
+		return invalidf("%s is %v: must be between 1ms and %v, because every lock must expire", name, ttl, c.MaxTTL)
 	case ttl < time.Millisecond:
-		return invalidf("%s is %v: nodes count whole milliseconds, want 1ms to %v", name, ttl, c.MaxTTL)
+		return invalidf("%s is %v: must be between 1ms and %v, because nodes store TTLs in milliseconds", name, ttl, c.MaxTTL)
 	case c.MaxTTL < time.Millisecond || c.MaxTTL > maxTTLLimit:
-		return invalidf("Config.MaxTTL is %v: want 1ms to %v", c.MaxTTL, maxTTLLimit)
+		return invalidf("Config.MaxTTL is %v: must be between 1ms and %v", c.MaxTTL, maxTTLLimit)
 	case ttl > c.MaxTTL:
 		return invalidf("%s is %v: Config.MaxTTL allows at most %v", name, ttl, c.MaxTTL)
 	case c.Drift.Validate() == nil && protocol.Validity(ttl, 0, c.Drift) <= 0:
-		return invalidf("%s is %v: the allowance for clock drift, %v, would use it up", name, ttl, c.Drift.Over(ttl))
+		return invalidf("%s is %v: must exceed the clock drift allowance of %v", name, ttl, c.Drift.Over(ttl))
 	}
 	return nil
 }
@@ -183,53 +198,55 @@ const maxTTLLimit = 365 * 24 * time.Hour
 // maxDefaultNodeTimeout keeps a long TTL from delaying the report of an outage.
 const maxDefaultNodeTimeout = time.Second
 
-// nodeTimeout is the NodeTimeout that goes with ttl.
+// nodeTimeout returns the effective NodeTimeout for ttl, or an error if the two
+// are incompatible.
 func (c Config) nodeTimeout(ttl time.Duration) (time.Duration, error) {
 	switch {
 	case c.NodeTimeout == 0:
 		timeout := max(min(50*time.Millisecond, ttl/5), min(ttl/20, maxDefaultNodeTimeout))
 		if protocol.Validity(ttl, timeout, c.Drift) <= protocol.Notice(ttl) {
-			return 0, invalidf("a TTL of %v leaves no validity once nodes have answered, with an allowance for clock drift of %v: want a longer TTL", ttl, c.Drift.Over(ttl))
+			return 0, invalidf("TTL %v is too short to cover the node timeout and the clock drift allowance of %v", ttl, c.Drift.Over(ttl))
 		}
 		return timeout, nil
 	case c.NodeTimeout < 0:
-		return 0, invalidf("Config.NodeTimeout is %v: want 0 for the default, or up to a quarter of the TTL, %v", c.NodeTimeout, ttl/4)
+		return 0, invalidf("Config.NodeTimeout is %v: must be between 0 (the default) and %v, a quarter of the TTL", c.NodeTimeout, ttl/4)
 	case c.NodeTimeout > ttl/4:
-		return 0, invalidf("Config.NodeTimeout is %v: want at most a quarter of the TTL %v, %v, so that a slow node leaves some validity", c.NodeTimeout, ttl, ttl/4)
+		return 0, invalidf("Config.NodeTimeout is %v: must be at most %v, a quarter of the %v TTL, so that slow replies cannot use up the lease", c.NodeTimeout, ttl/4, ttl)
 	case protocol.Validity(ttl, c.NodeTimeout, c.Drift) <= protocol.Notice(ttl):
-		return 0, invalidf("Config.NodeTimeout is %v: with a TTL of %v and an allowance for clock drift of %v, no validity would be left", c.NodeTimeout, ttl, c.Drift.Over(ttl))
+		return 0, invalidf("Config.NodeTimeout is %v: TTL %v is too short to cover this timeout and the clock drift allowance of %v", c.NodeTimeout, ttl, c.Drift.Over(ttl))
 	}
 	return c.NodeTimeout, nil
 }
 
-// checkKey says whether key may be locked.
+// checkKey returns an error if key is not a valid lock key.
 func (c Config) checkKey(key string) error {
 	switch n := len(c.KeyPrefix) + len(key); {
 	case key == "":
-		return invalidf("the key is empty: name what is locked")
+		return invalidf("key is empty")
 	case n > maxKeyLen:
-		return invalidf("the key has %d bytes with its prefix: at most %d are allowed", n, maxKeyLen)
+		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
 	case c.Fenced:
 		return checkFenced(c.KeyPrefix + key)
 	}
 	return nil
 }
 
-// checkNodes says whether nodes may vote together.
+// checkNodes returns an error unless nodes has 1 to maxNodes distinct, non-nil
+// entries.
 func checkNodes(nodes []Node) error {
 	if len(nodes) == 0 {
-		return invalidf("there are no nodes: want 1 to %d, best 3 or 5", maxNodes)
+		return invalidf("there are no nodes: need 1 to %d, typically 3 or 5", maxNodes)
 	}
 	if len(nodes) > maxNodes {
-		return invalidf("there are %d nodes: want 1 to %d, best 3 or 5", len(nodes), maxNodes)
+		return invalidf("too many nodes (%d): need 1 to %d, typically 3 or 5", len(nodes), maxNodes)
 	}
 	seen := make(map[string]int, len(nodes))
 	for i, n := range nodes {
 		if n == nil {
-			return invalidf("node %d of %d is nil: want one made by Redis or Dial", i+1, len(nodes))
+			return invalidf("node %d of %d is nil: create nodes with Redis, or use Dial", i+1, len(nodes))
 		}
 		if j, dup := seen[n.String()]; dup {
-			return invalidf("nodes %d and %d are both %s: each node has one vote, and two names for one server make a majority of nothing", j+1, i+1, n)
+			return invalidf("duplicate node %s (entries %d and %d)", n, j+1, i+1)
 		}
 		seen[n.String()] = i
 	}

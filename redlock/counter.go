@@ -2,13 +2,12 @@ package redlock
 
 import "strings"
 
-// fenceMark is what the name of a counter has after that of its lock.
+// fenceMark follows the lock key in the name of its fence counter.
 const fenceMark = ":fence"
 
-// counterKey names the key that counts the fences of a lock. It begins with the
-// lock's name, so whoever may use the one by a key pattern may use the other,
-// and has the same hash tag, so that a node in cluster mode keeps both in one
-// slot. checkFenced has excluded the keys that have no such name.
+// counterKey returns the name of key's fence counter. The name starts with key,
+// so that one ACL key pattern covers both, and it hashes to the same cluster
+// slot. key must have passed checkFenced.
 func counterKey(key string) string {
 	if strings.ContainsAny(key, "{}") {
 		return key + fenceMark
@@ -16,23 +15,24 @@ func counterKey(key string) string {
 	return key + fenceMark + ":{" + key + "}"
 }
 
-// checkFenced says whether a key, prefix included, can have a counter.
+// checkFenced returns an error if key, which includes the prefix, cannot have a
+// fence counter or is itself the name of one.
 func checkFenced(key string) error {
 	if strings.ContainsAny(key, "{}") && hashTag(key) == "" {
-		return invalidf("the key %q has braces that are no hash tag, so a counter of its fences could not be kept in its slot: "+
-			"want a tag that is not empty, as in {user}:cart, or no braces", key)
+		return invalidf("key %q has braces but no valid hash tag, so its fence counter cannot share its cluster slot: "+
+			"use a non-empty tag, as in {user}:cart, or remove the braces", key)
 	}
 	for i := 1; i < len(key); i++ {
 		if strings.HasPrefix(key[i:], fenceMark) && counterKey(key[:i]) == key {
-			return invalidf("the key %q is where the fences of the key %q are counted: want another name", key, key[:i])
+			return invalidf("key %q is reserved for the fence counter of key %q: use another name", key, key[:i])
 		}
 	}
 	return nil
 }
 
-// hashTag is the part of a key that decides on its slot: what stands between the
-// first brace and the next closing one (Redis cluster specification, hash tags).
-// "" means that all of the key does.
+// hashTag returns key's Redis Cluster hash tag: the text between the first "{"
+// and the next "}". It returns "" if there is no tag, in which case the whole
+// key determines the slot.
 func hashTag(key string) string {
 	_, rest, _ := strings.Cut(key, "{")
 	tag, _, closed := strings.Cut(rest, "}")

@@ -517,7 +517,7 @@ func TestErrorNamesEveryNodesTrouble(t *testing.T) {
 			vote quorum.Vote
 			text string
 		}{
-			{quorum.Granted, ""}, {quorum.Unsent, "NOAUTH"}, {quorum.Unknown, "no answer"}, {quorum.Denied, ""}, {quorum.Unsent, "refused"},
+			{quorum.Granted, ""}, {quorum.Unsent, "NOAUTH"}, {quorum.Unknown, "timeout"}, {quorum.Denied, ""}, {quorum.Unsent, "refused"},
 		} {
 			v := failure.Votes[i]
 			if v.Node != nodes[i].String() || v.Vote != want.vote || (v.Err == nil) != (want.text == "") || v.Err != nil && !strings.Contains(v.Err.Error(), want.text) {

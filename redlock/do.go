@@ -47,7 +47,7 @@ func (e *ranError) Unwrap() error { return e.error }
 // do calls fn under the lease that acquire returns.
 func (l *Locker) do(ctx context.Context, key string, acquire func(context.Context, string) (*Lease, error), fn func(ctx context.Context, lease *Lease) error) error {
 	if fn == nil {
-		return invalidf("fn is nil: want what to do under the lock")
+		return invalidf("function to run under the lock is nil")
 	}
 	lease, err := acquire(ctx, key)
 	if err != nil {
@@ -81,15 +81,15 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 	return fn(work)
 }
 
-// releaseAfterDo releases the lease of a Do whose work has ended. It returns why the work may
-// have run without the lock, or nil: what becomes of the release has no part in that, and
-// a caller that was told of it would do again what has been done.
+// releaseAfterDo releases a lease after Do's function has returned. It returns
+// an error only if the function may have run without the lock. Reporting a
+// failed release would make the caller repeat work that has succeeded.
 func (p pendingRelease) releaseAfterDo(ctx context.Context) error {
 	if err := p.send(ctx); errors.Is(err, ErrLost) {
-		return err // with the nodes' answers
+		return err // includes the votes
 	}
 	if ended := p.lease.endCause(); !errors.Is(ended, ErrReleased) {
 		return ended
 	}
-	return nil // also if the work itself has released it
+	return nil // also if the function released the lease itself
 }

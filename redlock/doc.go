@@ -1,81 +1,111 @@
-// Package redlock is a lock that a majority of independent Redis masters
-// grants: it keeps working while a minority of them is down, and no single
-// restart gives it to two.
+// Package redlock implements a distributed lock on a set of independent Redis
+// masters, called nodes. A lock is held when a quorum, meaning a majority of
+// the nodes, has granted it. Locking keeps working while a minority is down,
+// and restarting one node cannot cause two clients to hold the same lock.
 //
-// # Using it
+// # Usage
 //
-// [Locker.Do] is the whole life of a lock: it waits, renews while the work runs,
-// ends the work's context when the lease is lost, and releases. [Locker.Acquire]
-// and [Locker.TryAcquire] return a [Lease] to be kept alive or extended, and
-// released, by the caller. [Locker.Audit] says which nodes may vote, and what is
-// wrong with them.
+// Create a [Locker] with [Dial] or [New] and share it between goroutines. Most
+// programs then need only [Locker.Do], which waits for a lock, renews it while
+// a function runs, and releases it:
 //
-// Not getting a lock has three reasons, and each wants something else done:
-// [ErrHeld] (wait), [ErrNoQuorum] (call somebody), [ErrTooSlow] (the same, or a
-// longer TTL). [ErrLost] says that a lease was ours and is not: stop. [Ran] reports
-// whether Do called its function.
+//	err := locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
+//		return placeOrder(ctx) // ctx is canceled if the lock is lost
+//	})
 //
-// # The algorithm
+// [Locker.Acquire] and [Locker.TryAcquire] return a [Lease], which the caller
+// must renew or extend as needed, and release. [Locker.Audit] checks the nodes'
+// configuration and reports which of them count toward the quorum.
 //
-// A [Locker] has a fixed set of N [Node]s. To acquire a key it draws a fresh
-// random token, reads the clock, and sends
+// # Errors
+//
+// Use [errors.Is] to distinguish these cases:
+//   - [ErrHeld]: another client holds the lock. Wait, or retry later.
+//   - [ErrNoQuorum]: too few nodes are available. Alert an operator.
+//   - [ErrTooSlow]: acquiring the lock used up its TTL. Alert an operator, or
+//     use a longer TTL.
+//   - [ErrLost]: the lock was acquired but is no longer held. Stop the work.
+//
+// [Ran] reports whether Do called its function. An [AttemptError] holds the
+// result from each node.
+//
+// # Algorithm
+//
+// A Locker has a fixed set of nodes. To acquire a key, it generates a random
+// lock token, reads the clock, and sends
 //
 //	SET key token NX PX ttl GET
 //
-// to all nodes at once. If a majority of all N grants, the lease is valid for
+// to all nodes concurrently. If a majority of the whole set grants the key, the
+// caller may rely on the lock for a period called the lease's validity:
 //
 //	TTL - (time since the clock was read) - (allowance for clock drift)
 //
-// Otherwise whatever was granted, or may yet be, is released again, and Acquire
-// tries anew after a random back-off. Extending and releasing compare the token on
-// the node and need a majority too. This is the algorithm at
+// Otherwise the Locker releases the key on every node that has granted it or
+// still might, and Acquire retries after a random backoff. Extending and
+// releasing compare the token on each node, and also need a majority. This is
+// the algorithm described at
 // https://redis.io/docs/latest/develop/use/patterns/distributed-locks/, with
-// what its critics asked for where it is in a client's power.
+// client-side safeguards for its known weaknesses.
 //
-// # What is promised
+// # Guarantees
 //
-// As long as the assumptions below hold, no two leases on a key are valid at once.
-// [Lease.Remaining] and the Err of [Lease.Context] never say held after the validity,
-// also after the machine's own kernel has suspended it, or its wall clock was stepped.
-// Nothing of an attempt or lease that is over stays on a node that can be reached. A node
-// that is down, hung or slow delays nobody as long as a majority agrees. A caller's
-// context ends every call within NodeTimeout.
+// Under the assumptions listed in Limitations:
+//   - No two leases on a key are valid at the same time.
+//   - [Lease.Remaining] and the Err method of [Lease.Context] never report an
+//     expired lease as held, even after a system suspend or a step of the wall
+//     clock.
+//   - Failed attempts and ended leases leave no lock keys on reachable nodes.
+//   - A node that is down, hung or slow delays no caller while a majority
+//     agrees.
+//   - Calls return within [Config.NodeTimeout] after their context is done.
 //
-// With [Config.Fenced] every lease has a number, [Lease.Fence], that is larger than that of
-// any lease on the key which was there before it was asked for, whatever clocks, pauses and
-// networks do, as long as nodes keep their data. What to do with it is in package fence.
+// With [Config.Fenced], each lease has a fencing token, returned by
+// [Lease.Fence]. It is greater than the fencing token of every lease on the key
+// that was granted before this one was requested. That holds despite clock
+// errors, pauses and network faults, provided that the nodes keep their data.
+// Package [github.com/quorumlock/quorumlock/fence] uses fencing tokens to
+// reject stale writes.
 //
-// # Who votes
+// # Voting and quarantine
 //
-// A node has no vote, and is sent nothing, if it is a replica, another address of a
-// server that votes already, a member of a cluster that has other nodes, or does not say
-// what it is. The last of these [Config.AllowUnidentified] lets vote, and then nothing of
-// this section holds for it.
+// A node is excluded from voting, and receives no lock commands, if it is a
+// replica, a second address of a server that already votes, a member of a
+// multi-node Redis Cluster, or a server that does not identify itself through
+// INFO. [Config.AllowUnidentified] lets unidentified servers vote, without any
+// of the protections in this section.
 //
-// A node that has restarted may have forgotten locks that are still held. It is in
-// quarantine until the longest of them has ended, 32 s by default: it is sent everything,
-// and nothing that it grants or extends counts. So a restart of a minority is not noticed.
-// While a majority is in quarantine, also when all nodes have just been started, nobody gets
-// a lock: TryAcquire returns ErrNoQuorum and says in each [Vote] for how much longer, and
-// Acquire waits. [Config.DurableNodes] is the operator's word that restarts lose nothing;
-// then they cost nothing. A lease that is renewed outlives the restarts of all nodes, one
-// after the other: those that have lost its key are given it back.
+// A restarted node may have lost the keys of locks that are still held. It is
+// therefore quarantined until those locks must have expired, 32 s by default. A
+// quarantined node receives all commands, but its grants and extensions do not
+// count toward the quorum.
 //
-// # What is not
+// Restarting a minority of the nodes does not affect callers. While a majority
+// is quarantined, as it is when all nodes have just started, no lock can be
+// acquired: Acquire waits, and TryAcquire returns ErrNoQuorum with the
+// remaining time in each [Vote]. If the nodes persist every write, set
+// [Config.DurableNodes] to skip the quarantine after a restart. A renewed lease
+// survives a rolling restart of all nodes, because each renewal restores the
+// key on nodes that have lost it.
 //
-// A lease is a lock for a time. It rests on clocks that run alike and are not set forward,
-// on nodes that keep the keys which they have granted, and on clients that have the same
-// nodes and MaxTTL. It does not stop its holder: a process that is paused, or a write that is
-// under way in the network, goes on after the lease has ended, and only the resource that is
-// written to can refuse it, with a condition in the write itself. Where two at once would
-// cost money, let the database decide: a unique constraint, or a conditional update. All
-// conditions, and what happens when one fails, are in docs/safety.md.
+// # Limitations
 //
-// # What a Locker keeps
+// Mutual exclusion assumes that clocks run at similar rates and are not set
+// forward, that nodes keep the keys they have granted, and that all clients use
+// the same nodes and the same [Config.MaxTTL].
 //
-// One connection and one goroutine per node, or a few where the node is far, two goroutines
-// besides, and none per lock or per call, renewals under way excepted. [Locker.Close] ends
-// them all.
+// A lease expires, but cannot stop its holder. A paused process can resume, and
+// a delayed write can arrive, after the lease has ended. Only the protected
+// resource can reject such a write, by checking a condition atomically with it.
+// Where two concurrent holders would be costly, also use a unique constraint or
+// a conditional update in the database. See docs/safety.md in the repository
+// for all assumptions and the effect of violating each.
+//
+// # Resource use
+//
+// A Locker uses one connection and one goroutine per node, or a few for a
+// high-latency node, plus two background goroutines. It keeps none per lock or
+// per call, except for renewals in progress. [Locker.Close] frees them all.
 package redlock
 
 // To read the implementation, start with attempt in acquire.go. It builds on these

@@ -11,33 +11,38 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
+// Errors returned by this package wrap these values. Test for them with
+// [errors.Is].
 var (
-	// ErrHeld means that too many nodes hold the key for other clients to leave
-	// a quorum, or that the key changed hands between the last attempts.
-	// Wait, or try later. Waiting does not help if the error says that the
-	// caller holds the lock itself, or that the key's value is not a lock.
+	// ErrHeld means that the lock is taken: too many nodes hold the key for
+	// other clients to leave a quorum, or the key changed holders between the
+	// last attempts. Wait, or retry later. Waiting does not help if the message
+	// says that the caller holds the lock itself, or that the key's value is
+	// not a lock.
 	ErrHeld = errors.New("held by another")
 
-	// ErrNoQuorum: too few nodes have voted. Whether the lock is free is not
-	// known; nodes are down, out of reach, in quarantine after a restart, or no
-	// voters, or have lost what they had just granted, and each Vote says which.
-	// Alarm somebody.
+	// ErrNoQuorum means that too few nodes voted, so the state of the lock is
+	// unknown. Nodes may be down, unreachable, quarantined or excluded from
+	// voting, or may have lost a key that they had just granted.
+	// [AttemptError.Votes] has the reason for each node. Alert an operator.
 	ErrNoQuorum = errors.New("no quorum")
 
-	// ErrTooSlow: a quorum granted, but by then the validity was used up.
+	// ErrTooSlow means that a quorum granted the lock, but so late that the
+	// lease had already expired.
 	ErrTooSlow = errors.New("too slow: a quorum granted, but no validity was left")
 
-	// ErrLost: the lease was ours and is not any more. Stop.
+	// ErrLost means that a lease expired, or that a majority of nodes no longer
+	// holds its key. Another client may have the lock, so stop the work.
 	ErrLost = errors.New("lease lost")
 
-	// ErrReleased: the lease has been released by its holder.
+	// ErrReleased means that the lease has been released or handed over.
 	ErrReleased = errors.New("lease released")
 
-	// ErrClosed: the Locker is closed.
+	// ErrClosed means that [Locker.Close] has been called.
 	ErrClosed = errors.New("locker closed")
 
-	// ErrInvalid: a setting, key or duration that cannot be used. The error
-	// names it and what would be right; nothing was sent.
+	// ErrInvalid means that a setting or argument is invalid. The message names
+	// the value and the requirement. Nothing was sent to the nodes.
 	ErrInvalid = errors.New("invalid")
 )
 
@@ -45,20 +50,30 @@ func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
 }
 
-// AttemptError says why an operation on a key did not succeed. It wraps its
-// causes: one of the sentinels of this package, and the context's error where
-// that ended a wait.
+// An AttemptError describes a failed operation on a key. It wraps one of this
+// package's sentinel errors, the error of the context that interrupted the
+// operation, or both.
 type AttemptError struct {
-	Op          string // acquire, extend, release, inspect, hand over, take over or resume
-	Key         string
-	Attempts    int           // how many rounds were tried, 0 if the nodes were never asked
-	Elapsed     time.Duration // from the call to its end
-	Local       bool          // a valid lease of this process holds the key; no node was asked
-	Votes       []Vote        // of the last round, one per node
+	// Op is the operation that failed: "acquire", "extend", "release", "inspect",
+	// "hand over", "take over" or "resume".
+	Op string
+	// Key is the lock's key, without Config.KeyPrefix.
+	Key string
+	// Attempts is how many times the operation was tried on the nodes. It is zero
+	// if no node was queried.
+	Attempts int
+	// Elapsed is the duration of the call, including any waiting.
+	Elapsed time.Duration
+	// Local reports that a valid lease of the same Locker holds the key, so no
+	// node was queried.
+	Local bool
+	// Votes holds each node's result in the last attempt.
+	Votes []Vote
+
 	causes      []error
-	interrupted bool          // by the end of its context, or of the Locker
+	interrupted bool          // the context was done or the Locker was closed
 	split       bool          // the vote was split, so a retry may find the key free
-	timeout     time.Duration // how long nodes had, for a try that others may share
+	timeout     time.Duration // the attempt's time limit, for callers that share its result
 }
 
 // Error names the key, the cause and each node that did not grant.
@@ -85,8 +100,9 @@ func (e *AttemptError) Error() string {
 	return b.String()
 }
 
-// Unwrap returns the causes, for errors.Is and errors.As. The votes' errors are
-// not among them: that a node timed out is not the end of the caller's context.
+// Unwrap returns the causes, for [errors.Is] and [errors.As]. It omits the
+// errors in Votes, so that a node's timeout is not mistaken for the caller's
+// deadline.
 func (e *AttemptError) Unwrap() []error { return e.causes }
 
 // interruptedBy returns the failure of a call that err, a context's error or
@@ -100,9 +116,10 @@ func (e *AttemptError) interruptedBy(err error) *AttemptError {
 	return c
 }
 
-// contextError is why ctx is done: its error, and its cause if that is another. A cause that is
-// this package's own, as where a group of goroutines ends with the first that fails, is
-// about another operation: it is quoted, and found by no errors.Is.
+// contextError returns an error that wraps both ctx.Err and ctx's cause. A
+// cause that comes from this package is quoted instead of wrapped: it belongs
+// to another operation, such as the first failure in an errgroup, so errors.Is
+// must not match it.
 func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if containsLockError(cause) {

@@ -348,10 +348,10 @@ func TestTheReasonOfALossGoesAllTheWay(t *testing.T) {
 		then func(mem []*nodetest.Node, clk *clock.Skewed)
 		want string
 	}{
-		"max hold": {Config{MaxHold: 3 * time.Second}, func([]*nodetest.Node, *clock.Skewed) {}, "Config.MaxHold, 3s"},
+		"max hold": {Config{MaxHold: 3 * time.Second}, func([]*nodetest.Node, *clock.Skewed) {}, "Config.MaxHold (3s)"},
 		"outage":   {Config{MaxHold: time.Minute}, func(mem []*nodetest.Node, _ *clock.Skewed) { takeDown(mem, errors.New("no route to host")) }, "no route to host"},
 		"suspend":  {Config{MaxHold: 3 * time.Second}, func(_ []*nodetest.Node, clk *clock.Skewed) { clk.Suspend(time.Minute) }, "the machine was suspended"},
-		"flush":    {Config{}, func(mem []*nodetest.Node, _ *clock.Skewed) { vanish(mem) }, "a majority of nodes no longer holds it"},
+		"flush":    {Config{}, func(mem []*nodetest.Node, _ *clock.Skewed) { vanish(mem) }, "a majority of nodes no longer holds the lock"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -481,7 +481,7 @@ func TestANodeThatWasNotWaitedForIsSaidToBeSo(t *testing.T) {
 		synctest.Wait()
 		mem[2].Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
 		_, err := l.TryAcquire(t.Context(), "k")
-		if text := fmt.Sprint(err); !errors.Is(err, ErrNoQuorum) || !strings.Contains(text, "n3 unknown: no answer was waited for") {
+		if text := fmt.Sprint(err); !errors.Is(err, ErrNoQuorum) || !strings.Contains(text, "n3 unknown: reply not needed") {
 			t.Errorf("got %v", err)
 		}
 	})

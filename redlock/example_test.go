@@ -15,7 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// The examples need five Redis masters to run; they are compiled here.
+// The examples need five Redis masters, so go test compiles but does not run
+// them.
 var urls = []string{
 	"redis://127.0.0.1:7101", "redis://127.0.0.1:7102", "redis://127.0.0.1:7103",
 	"redis://127.0.0.1:7104", "redis://127.0.0.1:7105",
@@ -26,7 +27,7 @@ func placeOrder(context.Context) error { return nil }
 func Example() {
 	locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second})
 	if err != nil {
-		log.Fatal(err) // a setting or URL that cannot work
+		log.Fatal(err) // invalid URL or setting
 	}
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -36,8 +37,9 @@ func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 
-	// A wrong address or password of one node harms nothing until another one fails:
-	// ask now. It also says how long servers that have just started are waited for.
+	// Audit at startup: a wrong address or password for one node would
+	// otherwise go unnoticed until more nodes fail. The report also shows how
+	// long newly started nodes remain quarantined.
 	report, err := locker.Audit(ctx)
 	if err != nil {
 		log.Print(err)
@@ -50,7 +52,7 @@ func Example() {
 	}
 
 	err = locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
-		return placeOrder(ctx) // ctx ends if the lock is lost
+		return placeOrder(ctx) // ctx is canceled if the lock is lost
 	})
 	switch ran := redlock.Ran(err); {
 	case err == nil:
@@ -85,7 +87,7 @@ func ExampleLocker_TryAcquire() {
 
 	lease, err := locker.TryAcquire(context.Background(), "report:2026-11")
 	if errors.Is(err, redlock.ErrHeld) {
-		return // it is being made
+		return // another process is generating the report
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -101,8 +103,8 @@ func ExampleLocker_TryAcquire() {
 	}
 }
 
-// A Trace that logs each lease and counts what operators watch: key, token
-// digest, time to acquire, what was left at release, and the outcome.
+// This example counts failures by cause, and logs each lease's key, token
+// digest, time to acquire, time left at release, and outcome.
 func ExampleTrace() {
 	logger := slog.New(slog.NewTextHandler(os.Stdout, nil))
 	var held, noQuorum, tooSlow, notReleased, lost atomic.Int64
@@ -143,8 +145,8 @@ func ExampleTrace() {
 	}()
 }
 
-// A short TTL for most locks, a longer one for some, over one set of
-// connections.
+// This example uses a short TTL for most locks and a longer one for a slow job.
+// Both Lockers share the same connections.
 func ExampleLocker_WithTTL() {
 	locker, err := redlock.Dial(urls, redlock.Config{TTL: 3 * time.Second, MaxTTL: time.Minute})
 	if err != nil {
@@ -168,7 +170,8 @@ func ExampleLocker_WithTTL() {
 	lease.Release(context.Background())
 }
 
-// An order has several items, and nobody else may sell any of them meanwhile.
+// This example locks all items of an order, so that no other process can sell
+// any of them while the order is placed.
 func ExampleLocker_DoAll() {
 	locker, err := redlock.Dial(urls, redlock.Config{Fenced: true})
 	if err != nil {
@@ -179,9 +182,9 @@ func ExampleLocker_DoAll() {
 
 	err = locker.DoAll(context.Background(), order, func(ctx context.Context, leases redlock.Leases) error {
 		for _, item := range order {
-			fmt.Println(item, leases[item].Fence()) // for the write that takes it from the stock
+			fmt.Println(item, leases[item].Fence()) // pass this fencing token to the stock update
 		}
-		return placeOrder(ctx) // ctx ends if any of the locks is lost
+		return placeOrder(ctx) // ctx is canceled if any of the locks is lost
 	})
 	if err != nil {
 		fmt.Println(err)

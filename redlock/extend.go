@@ -11,15 +11,17 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// Extend makes the lease last for ttl from now, if that is later than its end
-// now; it never shortens it. It asks all nodes and needs a majority that still
-// holds the lease and is not in quarantine. If there is one, nodes that have no such
-// key are given it back afterwards.
+// Extend makes the lease last for ttl from the time of the call, less the
+// allowance for clock drift. It never shortens the lease. It needs a majority
+// of nodes that still hold the key and are not quarantined. After a success, it
+// restores the key in the background on nodes that lack it.
 //
-// With nil, the validity counts from this call. With ErrNoQuorum, ErrTooSlow or
-// ctx's error the lease is as it was, and may be extended again. ErrLost means
-// that it has ended, ErrReleased that it had been released, ErrInvalid that ttl
-// is not a whole millisecond or more, or above Config.MaxTTL.
+// The error wraps
+//   - [ErrNoQuorum], [ErrTooSlow] or ctx's error if the lease is unchanged.
+//     Extend may be retried.
+//   - [ErrLost], [ErrReleased] or [ErrClosed] if the lease has ended.
+//   - [ErrInvalid] if ttl is below 1 ms, does not exceed the allowance for
+//     clock drift, or is above [Config.MaxTTL].
 func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	if l.isZero() {
 		return errNoLease
@@ -34,8 +36,9 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 	return l.extend(ctx, ttl, false)
 }
 
-// errNotHeld is how a lease is lost before its validity has ended.
-var errNotHeld = errors.New("a majority of nodes no longer holds it")
+// errNotHeld is the reason for losing a lease that has not expired. The
+// simulator matches the word "majority".
+var errNotHeld = errors.New("a majority of nodes no longer holds the lock")
 
 func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) error {
 	start := l.locker.clock.Now()
@@ -61,7 +64,7 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		return l.opError("extend", start, nil, contextError(ctx))
 	}
 	r := l.acquire.deriveRound(l.locker.core, OpExtend, ttl, start)
-	held := l.Context() // nothing is extended once the lease has ended
+	held := l.Context() // stop waiting if the lease ends
 	r.send(l.locker.lanes)
 	l.locker.awaitRoundOrStop(r, patience, false, ctx.Done(), held.Done())
 	outcome, votes := r.finish(l.locker.lanes)
@@ -80,11 +83,11 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 	if l.checkExpiry(now) == 0 {
 		return l.opError("extend", start, votes, l.endCause())
 	}
-	return l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow for one that was won
+	return l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow if the round was won
 }
 
-// extendValidity moves the end of the validity to ttl from start, less the drift,
-// if that is later, and reports false if the lease has ended.
+// extendValidity moves the lease's expiry to start plus ttl, less drift, unless
+// it is already later. It reports whether the lease is still held.
 func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock.Instant) bool {
 	span := protocol.Validity(ttl, 0, l.locker.cfg.Drift)
 	l.mu.Lock()
@@ -102,24 +105,23 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 	return true
 }
 
-// restoreMissingKeys gives the lease's key back to the nodes that had none in a round of
-// extensions that a quorum has granted: they have lost it, or were away when it
-// was acquired. Otherwise restarts that no lease notices one by one would add up
-// to its loss.
+// restoreMissingKeys sets the lease's key on the nodes that lacked it during a
+// successful extension, because they lost it or missed the acquire. Otherwise a
+// rolling restart would eventually cost the lease its majority.
 //
-// They did not count in that round, and do in later ones like any other, so that a
-// lease may come to rest on other nodes than it began with. That a quorum has held
-// the key all the while does not make this sound: a node that has forgotten whom it
-// granted the key must be out of quarantine before it counts.
+// These nodes count in later rounds, so the lease's quorum can move to
+// different nodes. That is safe only because of the quarantine, even though
+// some quorum held the key throughout: a node that lost a grant to another
+// client must not count until that grant has expired.
 func (l *Lease) restoreMissingKeys(extended *round, ttl time.Duration) {
 	extended.onReply(func(i int, reply Reply) {
-		if reply.Holder == "" && (reply.Vote == quorum.Denied || reply.Nothing) { // in quarantine that is no vote
+		if reply.Holder == "" && (reply.Vote == quorum.Denied || reply.Nothing) { // Nothing marks a quarantined node's denial
 			l.restoreKey(i, ttl)
 		}
 	})
 }
 
-// restoreKey has node i set the key anew, if the lease is held.
+// restoreKey sets the key again on node i, if the lease is still held.
 func (l *Lease) restoreKey(i int, ttl time.Duration) {
 	node := l.locker.lanes[i]
 	op := l.acquire.deriveOp(OpAcquire, ttl, l.fence)
@@ -128,7 +130,8 @@ func (l *Lease) restoreKey(i int, ttl time.Duration) {
 	queued := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl) && node.Restore(&lane.Call{Op: &op, Grant: &l.acquire.grants[i]}, now)
 	l.mu.Unlock()
 	if queued && l.fence != 0 {
-		// The node's own clock may have kept its counter below the fence.
+		// An acquire caps the counter by the node's clock, which may leave it
+		// below the fencing token.
 		op := l.acquire.deriveOp(OpStamp, 0, l.fence)
 		node.Submit(&lane.Call{Op: &op}, now)
 	}

@@ -11,16 +11,17 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// agreeOnFence agrees with a quorum on the fence of an attempt that a quorum has granted.
+// agreeOnFence chooses the fencing token for an attempt that a quorum has
+// granted, and makes sure that a quorum has recorded it.
 //
-// Each node has raised its own counter with the lock. The fence is the largest
-// that they came to, and a node counts for it only if this attempt itself made
-// its counter exactly that while it owned the lock there: with the lock, or by a
-// stamp afterwards. That a counter is as high as the fence proves nothing, since
-// another attempt may have raised it, and count it for itself.
+// Each node raised its fence counter when it granted the key, and the highest
+// result becomes the fencing token. A node counts toward it only if this
+// attempt set the counter to exactly that value while holding the key there, by
+// the acquire or by a later OpStamp. A counter that is merely high enough
+// proves nothing: another attempt may have raised it and counted it too.
 //
-// When a quorum came to the same number at once, that is all. Nodes that are
-// below it, or grant later, are stamped all the same, without anybody waiting.
+// If a quorum already returned the highest value, there is no second round.
+// Nodes that are behind, or that grant late, are updated in the background.
 func (l *Locker) agreeOnFence(ctx context.Context, acquire *acquireRound, limit time.Duration) (fence.Token, quorum.Outcome, []Vote) {
 	top, agreed := acquire.highestFence()
 	m := &fenceAgreement{locker: l, acquire: acquire, fence: top}
@@ -36,8 +37,8 @@ func (l *Locker) agreeOnFence(ctx context.Context, acquire *acquireRound, limit 
 	return top, outcome, votes
 }
 
-// highestFence is the largest fence among the grants that count, and whether a quorum
-// is at it.
+// highestFence returns the highest fence counter among the counted grants, and
+// whether a quorum returned that value.
 func (r *round) highestFence() (top fence.Token, agreed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -50,19 +51,22 @@ func (r *round) highestFence() (top fence.Token, agreed bool) {
 	return granted.Largest, granted.Agreed(len(r.calls))
 }
 
-// errAbove: a grant came after the fence was chosen, too high to be part of it.
-var errAbove = errors.New("its counter was above the others'")
+// errAbove marks a grant that arrived after the fencing token was chosen, and
+// cannot count because its counter is higher.
+var errAbove = errors.New("fence counter is above the chosen fencing token")
 
-// fenceAgreement takes the answers to an attempt's acquires to the fence it is for.
+// A fenceAgreement raises the nodes' fence counters to an attempt's fencing
+// token as their acquire replies arrive.
 type fenceAgreement struct {
 	locker  *Locker
 	acquire *acquireRound
 	fence   fence.Token
-	votes   *round // nil if it is agreed on already
+	votes   *round // the OpStamp round; nil if a quorum already agrees
 }
 
-// raiseNodeFence sees to it that node i, which has answered the acquire, comes to the fence,
-// and that this is voted on if it counts.
+// raiseNodeFence handles node i's reply to the acquire. It raises the node's
+// counter if that is below the fencing token, and arranges for the node's vote
+// in m.votes, if any.
 func (m *fenceAgreement) raiseNodeFence(i int, acquired Reply) {
 	below := acquired.Fence != 0 && acquired.Fence < m.fence
 	counts := m.votes != nil && acquired.Vote == quorum.Granted
@@ -70,14 +74,14 @@ func (m *fenceAgreement) raiseNodeFence(i int, acquired Reply) {
 		m.votes.sendOne(m.locker.lanes, i)
 		return
 	}
-	if below { // in quarantine, or late: it is to know, and nobody waits for it
+	if below { // quarantined or late, so update the node without waiting
 		op := m.acquire.deriveOp(OpStamp, 0, m.fence)
 		m.locker.lanes[i].Submit(&lane.Call{Op: &op}, m.locker.clock.Now())
 	}
 	if m.votes == nil {
 		return
 	}
-	reply := acquired // kept
+	reply := acquired // Answer retains the pointer
 	if counts && !protocol.Joins(acquired.Fence, m.fence) {
 		reply = Reply{Vote: quorum.Unknown, Err: errAbove}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-var errHandedOver = fmt.Errorf("%w: it was handed over", ErrReleased)
+var errHandedOver = fmt.Errorf("%w by HandOver", ErrReleased)
 
 // HandOver ends the lease in this process and leaves the lock on the nodes. It
 // returns a string for [Locker.TakeOver] that contains the token and the fencing
@@ -44,7 +44,7 @@ func (l *Lease) HandOver() (token string, err error) {
 	return token, err
 }
 
-var errMayRepeat = fmt.Errorf("%w: a node did not reply to a resent acquire, so the token might work twice", ErrLost)
+var errMayRepeat = fmt.Errorf("%w: a node did not reply to a resent acquire, so the token could be taken over twice", ErrLost)
 
 // awaitResends waits up to NodeTimeout for acquires that were resent after a
 // reconnect, and reports whether all have finished. A late one could restore the
@@ -79,7 +79,8 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 	return l.reportResult(ctx, op, key, begun, lease, failure)
 }
 
-// tryInherit calls get once no other goroutine is trying for key out of turn.
+// tryInherit calls get once no other goroutine is trying to acquire key outside
+// the queue.
 func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (lease *Lease, failure *AttemptError) {
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
@@ -91,7 +92,7 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 			break
 		}
 		if other == nil {
-			if l.watchdog.findLease(token) == nil { // another has come since
+			if l.watchdog.findLease(token) == nil { // a different local lease now holds the key
 				return nil, newAttemptError(fmt.Errorf("%w: %w", ErrLost, errNotHeld))
 			}
 			return nil, heldLocally.clone()
@@ -103,8 +104,9 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 	}
 	defer func() { l.endTry(key, lease, nil) }() // a failure does not show whether key is free
 	if l.watchdog.findLease(token) != nil {
-		// Whoever had it here was told that it is lost, and it is about to be undone.
-		return nil, newAttemptError(fmt.Errorf("%w: this process had it, and it has ended", ErrLost))
+		// This Locker has reported the lease as lost and is about to delete its
+		// key.
+		return nil, newAttemptError(fmt.Errorf("%w: the lease with this token has already ended in this process", ErrLost))
 	}
 	if lease, failure = get(ctx, key, token, known); failure != nil {
 		return nil, failure
@@ -123,7 +125,7 @@ func (l *Locker) inheritedLease(ctx context.Context, key string, c *acquireRound
 	case outcome != quorum.Won:
 	case l.cfg.Fenced && number == 0:
 		if cause = l.outcomeError(ctx, quorum.Short); cause == ErrNoQuorum {
-			cause = fmt.Errorf("%w that agrees on its fence", ErrNoQuorum)
+			cause = fmt.Errorf("%w on the fencing token", ErrNoQuorum)
 		}
 	case l.hasValidity(start, now):
 		return l.newLease(ctx, key, c, number, start, now), nil
@@ -132,11 +134,15 @@ func (l *Locker) inheritedLease(ctx context.Context, key string, c *acquireRound
 	return nil, &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
 }
 
-// readFence is the number that the counters of a quorum are at that has extended the lease. To
-// a node that has the key, acquiring it again with its token is a question for the counter.
-// Nodes that have not are not asked: they would set it, and count on. A counter may be above
-// the fence where somebody else had the key for a moment, or where the node got the key back:
-// after that has happened to a majority, only who handed the lease over knows its fence.
+// readFence recovers an inherited lease's fencing token from the nodes' fence
+// counters. It returns zero if no quorum has the same value.
+//
+// It reads a counter by repeating the acquire, which changes nothing on a node
+// that already holds the token. It skips nodes that did not extend the lease,
+// because they would set the key and raise the counter. A counter can exceed
+// the fencing token if another client briefly held the key there, or if the key
+// was restored. Once that has happened on a majority, only the string from
+// HandOver has the correct value.
 func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.Token {
 	r := l.newRound(op, extended.start)
 	r.until = allVoted
@@ -147,7 +153,7 @@ func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.To
 			r.Answer(i, &Reply{Vote: quorum.Unsent, Err: errNotExtended}, r.start)
 		}
 	}
-	l.awaitRound(ctx, r, 2*l.nodeTimeout) // as much as is left, and that again
+	l.awaitRound(ctx, r, 2*l.nodeTimeout) // counted from the start of the extension
 	r.finish(l.lanes)
 	at := make(map[fence.Token]int)
 	for _, reply := range r.replies() {
@@ -161,10 +167,10 @@ func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.To
 	return 0
 }
 
-var errNotExtended = errors.New("not asked for the fence, since it had not extended the lease")
+var errNotExtended = errors.New("fence counter not read because the node did not extend the lease")
 
-// newInheritedRound stands for the acquire of a lease that this process has not made: any
-// node may have the key, for as long as another process may have asked for.
+// newInheritedRound returns a placeholder for an acquire that another process
+// made. It assumes that any node may hold the key for up to MaxTTL.
 func (l *Locker) newInheritedRound(key string, token Token) *acquireRound {
 	start := l.clock.Now()
 	acquire := l.newAcquireRound(key, token, l.cfg.MaxTTL, start)

@@ -8,33 +8,36 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// Inspection is what the nodes said about a key at one moment. It is out of
-// date when it is read: it is for people and for metrics, never for deciding who
-// may go ahead.
+// An Inspection is a snapshot of a key's state on the nodes. It may already be
+// stale when it is returned, so use it for diagnostics and metrics, never for
+// mutual exclusion.
 type Inspection struct {
+	// Key is the inspected key, without Config.KeyPrefix.
 	Key string
-	// Held: a majority of nodes holds the key for one lease, or for another
-	// program's lock.
+	// Held reports whether a majority of nodes holds the key for the same
+	// lease, or for the same lock of another program.
 	Held bool
-	// Holder is the digest of that lease's token.
+	// Holder is the digest of the holder's lock token, if Held is true.
 	Holder string
-	// HolderName is the Config.Name of who has it, if he has one.
+	// HolderName is the holder's [Config.Name], if any.
 	HolderName string
-	// Remaining is how long a majority will hold it if nobody extends it.
+	// Remaining is how long a majority will keep the key unless it is extended.
 	Remaining time.Duration
-	// NoLock says of what a majority holds under the key that this lock has not written
-	// it: a value that is no token, a key without an end, or one of another type. Most
-	// likely the lock is named like a key of the application, and nobody gets it.
-	// nil otherwise.
+	// NoLock is non-nil if the key on a majority of nodes was not written by
+	// this package: its value is not a lock token, it has no TTL, or it is not
+	// a string. Usually the lock's name collides with an application key. The
+	// lock cannot be acquired while that key exists.
 	NoLock error
-	// Votes has what each node holds: granted with a holder, denied if it has no
-	// such key, and with an Err if what it has can be no lock.
+	// Votes holds each node's result: Granted, with the holder, if the node has
+	// the key, and Denied if it does not. A vote's Err is set if the key on
+	// that node cannot be a lock.
 	Votes []Vote
 }
 
-// Inspect asks all nodes who holds key, and waits for all of them, or for
-// Config.NodeTimeout. If those that did not answer could change the result, the
-// error is ErrNoQuorum, and the Inspection says what is known.
+// Inspect reports who holds key. It queries all nodes and waits up to
+// [Config.NodeTimeout] for all replies. If the missing replies could change the
+// result, it returns a partial Inspection and an error that wraps
+// [ErrNoQuorum].
 func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	if err := l.cfg.checkKey(key); err != nil {
 		return nil, err
@@ -72,7 +75,7 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	return seen, nil
 }
 
-// String says in a few words who holds the key, and for how much longer.
+// String returns a short description of the key's holder and remaining TTL.
 func (i Inspection) String() string {
 	switch {
 	case i.Held && i.Holder != "":

@@ -13,12 +13,14 @@ import (
 // maxRenewals limits concurrent renewals to twice what a lane can have in flight.
 const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
 
-// KeepAlive renews the lease when a third of its TTL is used up, until it is released or
-// lost, or Config.MaxHold has passed since it was acquired; then it runs out, and the
-// error that says so names MaxHold. A renewal that fails is tried again, as long as the
-// lease is held: after a short pause where nodes refuse or cannot be reached, and after a
-// tenth of the TTL where a majority does not answer. KeepAlive returns at once, and may be
-// called again.
+// KeepAlive renews the lease in the background each time a third of its TTL has
+// elapsed. It returns immediately, and further calls have no effect.
+//
+// Renewal stops when the lease ends, or when [Config.MaxHold] has passed since
+// it was acquired. In the latter case the lease expires with an error that
+// mentions MaxHold. A failed renewal is retried while the lease is held: after
+// a short pause if nodes return errors or are unreachable, and after a tenth of
+// the TTL if a majority does not reply.
 func (l *Lease) KeepAlive() {
 	if l.isZero() {
 		return
@@ -29,15 +31,16 @@ func (l *Lease) KeepAlive() {
 	l.locker.watchdog.watch(l, l.locker.clock.Now())
 }
 
-// renewAfter is when to renew the lease, counted from its start; 0 if it is not
-// to be renewed, or is being. l.mu is held.
+// renewAfter returns when the next renewal is due, relative to l.start. It
+// returns zero if renewal is off or in progress. l.mu must be held.
 func (l *Lease) renewAfter(now clock.Instant) time.Duration {
 	l.spent = l.spent || l.kept && l.pastMaxHoldLocked(now)
 	if !l.kept || l.renewing || l.spent || l.locker.isClosing() {
 		return 0
 	}
-	// Two thirds of a TTL before the end, which an Extend may have put far off;
-	// but never at once, however much of a short TTL is the drift's.
+	// Renew two thirds of a TTL before the expiry, which Extend may have moved
+	// far ahead. The lower bound prevents a busy loop if drift takes most of
+	// the TTL.
 	return max(l.span/3, l.span-2*l.locker.ttl/3)
 }
 
@@ -55,34 +58,36 @@ func (l *Lease) pastMaxHold(now clock.Instant) bool {
 	return l.pastMaxHoldLocked(now)
 }
 
-// pastMaxHoldLocked reports whether Config.MaxHold is over. l.mu is held.
+// pastMaxHoldLocked reports whether Config.MaxHold has elapsed. l.mu must be
+// held.
 func (l *Lease) pastMaxHoldLocked(now clock.Instant) bool {
 	return l.locker.cfg.MaxHold > 0 && !l.work.IsZero() && now.Upper(l.work) >= l.locker.cfg.MaxHold
 }
 
-// expiryError is why the validity has ended: why nothing has lengthened it. What a renewal
-// failed with is quoted, not wrapped: to the holder the lease is lost, and that is all.
+// expiryError returns the reason why the lease expired instead of being
+// renewed. It quotes a renewal's error without wrapping it, so that the
+// holder's error matches only ErrLost.
 func (l *Lease) expiryError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.kept && l.failed != nil:
-		return fmt.Errorf("its validity ended, and renewing it had failed: %v", l.failed)
+		return fmt.Errorf("expired after a failed renewal: %v", l.failed)
 	case l.spent:
-		return fmt.Errorf("its validity ended, and it was not renewed any more after Config.MaxHold, %v", l.locker.cfg.MaxHold)
+		return fmt.Errorf("expired because renewal stopped after Config.MaxHold (%v)", l.locker.cfg.MaxHold)
 	case l.kept:
-		return errors.New("its validity ended before it was renewed: the process was paused or short of processor time, " +
-			"the machine was suspended, or its clock was put forward")
+		return errors.New("expired before it could be renewed: the process was paused or starved of CPU, " +
+			"the machine was suspended, or its clock was set forward")
 	}
-	return errors.New("its validity ended")
+	return errors.New("expired")
 }
 
-// renew extends the lease, trying again until it succeeds or the lease ends. It
-// waits longer for answers than callers do, who wait themselves: where nodes are too
-// busy to answer in time, to ask them again would only make them busier, until many
-// leases have run out. Between tries it does not pause for long: what was not sent in
-// time has lost its place in the queues, and is due before leases that were renewed
-// meanwhile.
+// renew extends the lease, retrying until it succeeds or the lease ends.
+//
+// It waits longer for replies than Extend does, because early retries would add
+// load to nodes that are already slow and could make many leases expire. It
+// pauses only briefly between attempts: a renewal that timed out unsent has
+// lost its place in the lanes, although it is more urgent than newer ones.
 func (l *Lease) renew() {
 	ctx := l.Context()
 	defer func() {

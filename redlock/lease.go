@@ -12,35 +12,36 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// Lease is a lock that is held for a time. It ends with Release, at the end of
-// its validity, or when an extension finds that a majority of nodes no longer
-// holds it; its Context ends then.
+// A Lease is a lock held for a limited time. It ends when it is released or
+// handed over, when it expires, when an extension finds that a majority of
+// nodes no longer holds it, or when its Locker is closed. [Lease.Context] is
+// then canceled.
 //
-// All methods may be called concurrently, and on a Lease that no Locker has made,
-// nil included: that one is not held.
+// A Lease is safe for concurrent use. Its methods may be called on a nil or
+// zero Lease, which is never held.
 type Lease struct {
 	locker   *Locker
 	key      string
 	token    Token
 	fence    fence.Token
-	attempts int             // rounds it took
+	attempts int             // attempts needed to acquire the lease
 	won      clock.Instant   // when it was acquired
-	acquire  *acquireRound   // what has set the key
-	parent   context.Context // the one it was acquired with: for its values alone
+	acquire  *acquireRound   // the round that set the key
+	parent   context.Context // the acquiring call's context; only its values are used
 	resumed  bool            // it came from Resume, so other processes may share its token
-	watched  watched         // belongs to the watchdog
+	watched  watched         // guarded by watchdog.mu
 
-	mu       sync.Mutex    // guards what follows
-	work     clock.Instant // since when its caller has it; zero while other keys are waited for
+	mu       sync.Mutex    // guards the fields below
+	work     clock.Instant // start of MaxHold; zero while the call waits for other keys
 	start    clock.Instant
 	span     time.Duration // validity, counted from start
-	promised time.Duration // the latest end of any validity so far by the lower reading, counted from won
-	ended    error         // why it is not held: ErrLost, ErrReleased or ErrClosed
+	promised time.Duration // latest expiry ever reported, relative to won by Instant.Lower
+	ended    error         // nil while held; then wraps ErrLost, ErrReleased or ErrClosed
 	released bool
-	kept     bool // renewed
+	kept     bool // KeepAlive has been called
 	renewing bool
-	spent    bool            // MaxHold was over while it was held
-	failed   error           // why the last renewal did not succeed
+	spent    bool            // MaxHold elapsed while the lease was held
+	failed   error           // error of the last renewal, or nil
 	running  bool            // a function of Do, TryDo or DoAll runs under the lease
 	drained  chan struct{}   // made if Close waits for that function; closed on release
 	ctx      *leaseContext   // the result of Context, made on first use
@@ -57,10 +58,10 @@ func (l *Locker) newLease(ctx context.Context, key string, acquire *acquireRound
 	}
 }
 
-// isZero reports whether l is no Locker's, as what a failed acquire returns.
+// isZero reports whether l is a zero Lease or nil, as after a failed acquire.
 func (l *Lease) isZero() bool { return l == nil || l.locker == nil }
 
-// Key is the key as it was given to the Locker, without Config.KeyPrefix.
+// Key returns the lease's key, without [Config.KeyPrefix].
 func (l *Lease) Key() string {
 	if l == nil {
 		return ""
@@ -68,8 +69,9 @@ func (l *Lease) Key() string {
 	return l.key
 }
 
-// Token is what the nodes store for this lease. Whoever knows it can release
-// the lock: keep it out of logs, which print only its digest.
+// Token returns the lock token, the random value that the nodes store for this
+// lease. Anyone who knows it can release the lock, so keep string(token) out of
+// logs. Printing the Token itself shows only its digest.
 func (l *Lease) Token() Token {
 	if l == nil {
 		return ""
@@ -77,10 +79,10 @@ func (l *Lease) Token() Token {
 	return l.token
 }
 
-// Fence is what a resource tells this lease from older ones by: of two leases on a
-// key, the later has the larger fence, and no two leases have the same. It stays
-// the same through extensions. 0 without Config.Fenced. See package
-// [github.com/quorumlock/quorumlock/fence] for what to do with it.
+// Fence returns the lease's fencing token, or zero if [Config.Fenced] is false.
+// Fencing tokens for a key strictly increase with each lease, so a resource can
+// use them to reject stale writes; see package
+// [github.com/quorumlock/quorumlock/fence]. Extend does not change the token.
 func (l *Lease) Fence() fence.Token {
 	if l == nil {
 		return 0
@@ -88,22 +90,25 @@ func (l *Lease) Fence() fence.Token {
 	return l.fence
 }
 
-// String names the lease, without its token.
+// String returns a description with the lease's key and token digest. It is
+// safe to log.
 func (l *Lease) String() string {
 	return fmt.Sprintf("lease %s on %q", l.Token().Digest(), l.Key())
 }
 
-// GoString is String.
+// GoString returns the same text as String, so that %#v does not reveal the
+// token.
 func (l *Lease) GoString() string { return l.String() }
 
-// LogValue is the key and the token's digest.
+// LogValue implements [slog.LogValuer]. It returns the key and the token's
+// digest.
 func (l *Lease) LogValue() slog.Value {
 	return slog.GroupValue(slog.String("key", l.Key()), slog.String("token", l.Token().Digest()))
 }
 
-// Remaining is how long the lease may still be relied on, by the clocks of this
-// machine. Time in which its own kernel had suspended it counts; a pause of a virtual
-// machine by its host may not show. 0 means it is not held.
+// Remaining returns how long the lease remains valid according to the local
+// clocks, or zero if it is not held. It accounts for time spent in a system
+// suspend, but may miss time during which a hypervisor paused the machine.
 func (l *Lease) Remaining() time.Duration {
 	if l.isZero() {
 		return 0
@@ -111,9 +116,9 @@ func (l *Lease) Remaining() time.Duration {
 	return l.checkExpiry(l.locker.clock.Now())
 }
 
-// Until is when the validity ends, by the wall clock; the zero time if the
-// lease is not held. It is for showing: a wall clock that is set later changes
-// what it means, [Lease.Remaining] does not.
+// Until returns the wall-clock time at which the lease expires, or the zero
+// time if it is not held. Use it only for display: unlike [Lease.Remaining],
+// the result becomes wrong if the wall clock is adjusted.
 func (l *Lease) Until() time.Time {
 	if l.isZero() {
 		return time.Time{}
@@ -126,16 +131,19 @@ func (l *Lease) Until() time.Time {
 	return now.Wall().Add(left)
 }
 
-// Context ends when the lease does, with a cause that is ErrLost, ErrReleased
-// or ErrClosed; while the process runs, that is before the validity ends. Its
-// Err consults the clock, so it is right even before Done has been closed; the
-// Err of contexts derived from it is not and lags by up to min(TTL/20, 100 ms)
-// after a suspend. It carries the values of the context the lease was acquired
-// with, and not its end.
+// Context returns a context that is canceled when the lease ends, with a cause
+// that wraps [ErrLost], [ErrReleased] or [ErrClosed]. Unless the process is
+// paused, it is canceled before the validity runs out. It inherits the values
+// of the context that acquired the lease, but not its deadline or cancellation.
 //
-// A process that is paused notices nothing until it runs again, and a virtual machine
-// that its host has paused perhaps not even then, until the next renewal: a check before
-// a write does not protect the write. Only the resource can, by a fence.
+// The context's Err method reads the clock, so it detects an expiry even if
+// Done has not been closed yet. Derived contexts do not, and may lag by up to
+// min(TTL/20, 100 ms) after a system suspend.
+//
+// Checking the context before a write does not make the write safe. The process
+// can be paused after the check, and a paused virtual machine may not notice
+// the expiry until its next renewal. To reject stale writes, the resource must
+// check a fencing token; see [Lease.Fence].
 func (l *Lease) Context() context.Context {
 	if l.isZero() {
 		ctx, cancel := context.WithCancelCause(context.Background())
@@ -160,12 +168,13 @@ func (l *Lease) heldAt(now clock.Instant) bool {
 	return l.ended == nil && l.validityLeft(now) > 0
 }
 
-// validityLeft is what is left of the validity. l.mu is held.
+// validityLeft returns the time until the lease expires. l.mu must be held.
 func (l *Lease) validityLeft(now clock.Instant) time.Duration {
 	return l.span - now.Upper(l.start)
 }
 
-// checkExpiry ends the lease if its time has come, and returns what is left.
+// checkExpiry marks the lease as lost if it has expired. It returns the
+// remaining validity, or zero if the lease has ended.
 func (l *Lease) checkExpiry(now clock.Instant) time.Duration { return l.checkExpiryWith(now, callNow) }
 
 // checkExpiryWith is like checkExpiry, but passes the call of Trace.Lost to tell.
@@ -183,8 +192,8 @@ func (l *Lease) checkExpiryWith(now clock.Instant, tell func(hook func())) time.
 	return left
 }
 
-// markLost ends a lease that was not released. Whoever is told so stays told: no later answer
-// revives it. tell calls the hook.
+// markLost ends the lease with ErrLost, unless it has already ended. The loss
+// is final, whatever replies arrive later. tell runs the Trace.Lost hook.
 func (l *Lease) markLost(now clock.Instant, why error, tell func(hook func())) {
 	cause := fmt.Errorf("%w: %w", ErrLost, why)
 	if !l.end(cause, false) {
@@ -202,13 +211,14 @@ func (l *Lease) markLost(now clock.Instant, why error, tell func(hook func())) {
 	tell(func() { l.locker.trace.lost(l, now.Lower(l.won), cause) })
 }
 
-// endTurn lets the next one of this process try for the key, and reports whether it may. It may
-// always once nodes have answered the release.
+// endTurn offers the key to the next local waiter, and reports whether the
+// queue let it proceed. It always does if answered is true, meaning that the
+// nodes have replied to the release.
 func (l *Lease) endTurn(now clock.Instant, answered bool) bool {
 	return l.locker.queue.Free(l.key, (*holder)(l), now, l.acquire.anyDenied(), answered)
 }
 
-// undo releases what a lost lease has left, in case nobody ever releases it.
+// undo deletes the keys of a lost lease, whose holder may never call Release.
 func (l *Lease) undo() {
 	if l.resumed { // see mayBeResumedElsewhere
 		return
@@ -217,8 +227,9 @@ func (l *Lease) undo() {
 	l.releasePrevious()
 }
 
-// end ends the lease, once: it reports whether this call did. released: nothing more is due
-// for it than what the caller does.
+// end ends the lease with cause and cancels its contexts. It returns false if
+// the lease had already ended. released means that the caller takes care of the
+// keys on the nodes, so no later release is needed.
 func (l *Lease) end(cause error, released bool) bool {
 	l.mu.Lock()
 	if l.ended != nil {
@@ -234,7 +245,7 @@ func (l *Lease) end(cause error, released bool) bool {
 	return true
 }
 
-// endCause is why the lease has ended.
+// endCause returns the reason why the lease ended, or nil if it has not.
 func (l *Lease) endCause() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -2,17 +2,19 @@ package redlock
 
 import "sync"
 
-// lifetime is the state of a Locker: open, then closing, when only what is
-// under way goes on, and leases are still released; then idle, when nothing
-// starts any more; then closed.
+// A lifetime tracks a Locker's shutdown through four states:
+//   - open: any operation may start.
+//   - closing: running operations continue, and leases can still be released.
+//   - idle: no operation is running, and none can start.
+//   - closed: Close has finished.
 type lifetime struct {
 	closing chan struct{} // closed by the first Close
-	idle    chan struct{} // closed when closing, and nothing is under way
-	closed  chan struct{} // closed when the first Close is through
-	result  error         // what it returned; set before closed is closed
+	idle    chan struct{} // closed when the last operation ends during Close
+	closed  chan struct{} // closed when the first Close finishes
+	result  error         // result of the first Close; set before closed is closed
 
-	stateMu sync.Mutex // guards what follows
-	calls   int        // operations under way
+	stateMu sync.Mutex // guards the fields below
+	calls   int        // operations in progress
 	ending  bool
 }
 
@@ -24,8 +26,8 @@ func newLifetime() lifetime {
 	}
 }
 
-// beginCall starts an operation, unless the Locker is closing. After true, endCall
-// must be called.
+// beginCall registers an operation, unless the Locker is closing. If it returns
+// true, the caller must call endCall.
 func (l *lifetime) beginCall() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
@@ -36,8 +38,8 @@ func (l *lifetime) beginCall() bool {
 	return true
 }
 
-// beginLeaseCall starts an operation on a lease, which may still be released while the
-// Locker is closing. After true, endCall must be called.
+// beginLeaseCall is like beginCall, but succeeds until the Locker is idle, so
+// that leases can be released during Close.
 func (l *lifetime) beginLeaseCall() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
@@ -48,7 +50,7 @@ func (l *lifetime) beginLeaseCall() bool {
 	return true
 }
 
-// endCall ends an operation.
+// endCall marks a registered operation as finished.
 func (l *lifetime) endCall() {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()
@@ -58,8 +60,9 @@ func (l *lifetime) endCall() {
 	}
 }
 
-// beginClose begins the end, once: it reports whether this call did. Closing is
-// itself an operation, so that its releases are out before the Locker is idle.
+// beginClose starts the shutdown and reports whether this call was the first.
+// It registers Close as an operation, so that the Locker cannot become idle
+// before Close has sent its releases.
 func (l *lifetime) beginClose() bool {
 	l.stateMu.Lock()
 	defer l.stateMu.Unlock()

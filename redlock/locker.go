@@ -15,18 +15,20 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// Locker acquires locks on a fixed set of nodes. It is made once per process
-// and set of nodes, used concurrently, and closed at the end.
+// A Locker acquires locks on a fixed set of nodes. It is safe for concurrent
+// use. Create one per process and node set with [New] or [Dial], and call
+// [Locker.Close] when it is no longer needed.
 type Locker struct {
 	*core
 	ttl         time.Duration
 	nodeTimeout time.Duration
 }
 
-// core is what all views of a Locker share.
+// core is the state that a Locker shares with those derived from it by WithTTL.
 //
-// Where mutexes are held together, they are taken in this order: the watchdog's or the queue's,
-// a lease's, a lane's. lifetime.stateMu, a round's and the electorate's are taken last.
+// Lock order: the watchdog's or the queue's mutex, then a lease's, then a
+// lane's. lifetime.stateMu and the mutexes of rounds and the electorate come
+// last.
 type core struct {
 	cfg      Config
 	clock    clock.Clock
@@ -41,27 +43,27 @@ type core struct {
 	hooks    pool           // calls Trace.Lost
 	renewals pool
 	cancel   context.CancelCauseFunc
-	ready    chan struct{} // closed when a quorum of lanes is connected, or can't be at first
+	ready    chan struct{} // closed once the first connections reach a quorum or cannot
 	lifetime
 
-	mu  sync.Mutex // guards what follows
-	met quorum.Ballot
+	mu  sync.Mutex    // guards met
+	met quorum.Ballot // result of each lane's first connection attempt
 }
 
-// New returns a Locker on nodes, which must be the same for all clients that
-// exclude each other. One node is a lock on that node alone, an even number
-// tolerates no more failures than the odd one below it, and 3 or 5 are usual.
+// New returns a Locker that uses nodes. All clients that share locks must use
+// the same nodes. Three nodes tolerate one failure, and five tolerate two. A
+// single node works but tolerates none, and an even number tolerates no more
+// than the odd number below it.
 //
-// New connects in the background. It does not fail because nodes are down, or may
-// not vote: a Locker made during an outage works when it is over, and one made when
-// all nodes have just been started, when they are out of quarantine. It returns
-// ErrInvalid for settings that cannot work.
+// New connects in the background, and succeeds even if nodes are down or cannot
+// vote. The Locker starts working once a majority is reachable and out of
+// quarantine. If nodes or cfg is invalid, the error wraps [ErrInvalid].
 func New(nodes []Node, cfg Config) (*Locker, error) {
 	cfg = cfg.withDefaults()
 	if err := errors.Join(checkNodes(nodes), cfg.validate()); err != nil {
 		return nil, err
 	}
-	// The Locker's own life: it ends with Close, not with any caller's context.
+	// Only Close cancels this context.
 	ctx, cut := context.WithCancelCause(context.Background())
 	c := &core{
 		cfg:      cfg,
@@ -105,9 +107,10 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout}, nil
 }
 
-// WithTTL returns a view of the Locker with another TTL. It shares everything
-// else, Close included. It returns ErrInvalid under New's rules for
-// Config.TTL and Config.NodeTimeout.
+// WithTTL returns a Locker that uses ttl for its leases and shares all other
+// state with l. Closing either closes both. It returns [ErrInvalid] if [New]
+// would reject ttl as Config.TTL, including if it is too short for
+// [Config.NodeTimeout].
 func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	if err := l.cfg.checkTTL("ttl", ttl); err != nil {
 		return nil, err
@@ -122,8 +125,9 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	return &Locker{core: l.core, ttl: ttl, nodeTimeout: nodeTimeout}, nil
 }
 
-// recordFirstConnect notes a lane's first connection, or its first failure to connect: a ballot takes no
-// second vote.
+// recordFirstConnect records whether lane i's first connection attempt
+// succeeded. Later calls have no effect, because a ballot ignores repeated
+// votes.
 func (c *core) recordFirstConnect(i int, up bool) {
 	vote := quorum.Unsent
 	if up {
@@ -139,7 +143,8 @@ func (c *core) recordFirstConnect(i int, up bool) {
 
 func (c *core) prefixedKey(key string) string { return c.cfg.KeyPrefix + key }
 
-// nodeError is why node i does not count at the moment, or nil.
+// nodeError returns the reason why node i does not currently count toward the
+// quorum, or nil if it counts.
 func (c *core) nodeError(i int, now clock.Instant) error {
 	if err := c.lanes[i].Standing(now); err != nil {
 		return err

@@ -42,7 +42,7 @@ func (l *Locker) AcquireAll(ctx context.Context, keys []string) (Leases, error) 
 // canceled when any of the leases ends.
 func (l *Locker) DoAll(ctx context.Context, keys []string, fn func(ctx context.Context, leases Leases) error) error {
 	if fn == nil {
-		return invalidf("fn is nil: want what to do under the locks")
+		return invalidf("function to run under the locks is nil")
 	}
 	leases, err := l.AcquireAll(ctx, keys)
 	if err != nil {
@@ -70,7 +70,7 @@ func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*ke
 	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	switch {
 	case len(keys) == 0:
-		return nil, invalidf("there are no keys: name what is locked")
+		return nil, invalidf("no keys to acquire")
 	case len(keys) > MaxKeys:
 		return nil, invalidf("%d keys exceed the limit of %d per call: lock fewer, coarser keys", len(keys), MaxKeys)
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// firstTimeout is how long the node that is asked first may hold up the others: it is one
-// node, and one that is hung is to cost little.
+// firstTimeout limits how long an attempt waits for the node that it queries
+// first, so that one hung node adds little delay.
 const firstTimeout = 50 * time.Millisecond
 
-var errNotAsked = errors.New("not asked, since the node that was asked first did not grant")
+var errNotAsked = errors.New("not queried because the first node did not grant the lock")
 
 // A pollPlan specifies how an attempt queries the nodes.
 type pollPlan struct {
@@ -57,7 +57,8 @@ func (l *Locker) pollAll(ctx context.Context, r *round) (quorum.Outcome, []Vote)
 	return r.finish(l.lanes)
 }
 
-// pollFirst asks one node, and the others if it grants or is slow. It returns the one's vote.
+// pollFirst sends r to node first, and then to the other nodes if that node
+// grants or is slow. It returns the first node's vote.
 func (l *Locker) pollFirst(ctx context.Context, r *round, first int) quorum.Vote {
 	answered := make(chan struct{})
 	r.onReply(func(int, Reply) { close(answered) })
@@ -85,8 +86,9 @@ func (l *Locker) pollFirst(ctx context.Context, r *round, first int) quorum.Vote
 	return vote
 }
 
-// enoughVoted reports whether enough nodes voted to grant a lock, as far as they were asked.
-// If not, the lack of them is why the attempt failed, and one node alone would not show it.
+// enoughVoted reports whether a majority of nodes voted or was deliberately
+// skipped. If not, the attempt failed because of an outage, which querying a
+// single node would not reveal.
 func enoughVoted(votes []Vote) bool {
 	voting := 0
 	for _, v := range votes {

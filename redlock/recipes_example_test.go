@@ -11,9 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// onceFor runs a job that many hosts start at about the same time, on one of them. The lock is
-// held for atLeast, also when the job is done before: a host whose clock is late by less
-// finds it taken. ran is false where another host has it.
+// onceFor runs job on only one of several hosts that start it at about the same
+// time. It holds the lock for atLeast even if job finishes sooner, so that a
+// host that starts up to that much later skips the job. If another host holds
+// the lock, onceFor returns false and a nil error.
 func onceFor(ctx context.Context, locker *redlock.Locker, name string, atLeast time.Duration, job func(context.Context) error) (ran bool, err error) {
 	err = locker.TryDo(ctx, "cron:"+name, func(ctx context.Context, _ *redlock.Lease) error {
 		over := time.After(atLeast)
@@ -31,8 +32,9 @@ func onceFor(ctx context.Context, locker *redlock.Locker, name string, atLeast t
 	return ran, err
 }
 
-// soon does work under the lock on key if it gets that within patience. The work may take
-// longer; its context ends with ctx, or when the lock is lost.
+// soon waits up to patience for the lock on key, and then calls work under it.
+// The timeout does not apply to work, whose context is canceled when ctx is
+// done or the lock is lost.
 func soon(ctx context.Context, locker *redlock.Locker, key string, patience time.Duration, work func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -92,7 +94,8 @@ func ExampleLocker_TakeOver() {
 	fmt.Println(placeOrder(lease.Context()))
 }
 
-// A nightly report that cron starts on every host.
+// This example generates a nightly report once, although cron starts it on
+// every host.
 func Example_cron() {
 	locker, err := redlock.Dial(urls, redlock.Config{})
 	if err != nil {
@@ -103,8 +106,9 @@ func Example_cron() {
 	fmt.Println(ran, err)
 }
 
-// lead has one of all processes run work at a time, until ctx ends. work has to return
-// when its context ends, which it does before another process becomes the leader.
+// lead runs work in one process at a time until ctx is done. The context passed
+// to work is canceled before another process can become the leader, and work
+// must then return.
 func lead(ctx context.Context, locker *redlock.Locker, work func(context.Context) error) error {
 	for ctx.Err() == nil {
 		err := locker.Do(ctx, "leader", func(ctx context.Context, _ *redlock.Lease) error { return work(ctx) })
@@ -115,9 +119,10 @@ func lead(ctx context.Context, locker *redlock.Locker, work func(context.Context
 	return context.Cause(ctx)
 }
 
-// One leader, who stops in time when it loses the lock, and stands for it again.
+// This example elects a leader. A leader that loses the lock stops working and
+// rejoins the election.
 func Example_leader() {
-	locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second}) // how long there is none when one crashes
+	locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second}) // failover time after a leader crashes
 	if err != nil {
 		return
 	}
@@ -134,21 +139,21 @@ func Example_leader() {
 	}))
 }
 
-// cache is what many processes read, and one is to make when it has ended.
+// A cache stores values that are shared between processes and can expire.
 type cache interface {
 	Get(ctx context.Context, key string) (value string, found bool)
 	Set(ctx context.Context, key, value string)
 }
 
-// cached is what the cache has for key. If it has nothing, one process makes it, and the
-// others wait for that.
+// cached returns the cached value for key. On a miss, one process builds the
+// value while the others wait, which prevents a cache stampede.
 func cached(ctx context.Context, locker *redlock.Locker, c cache, key string, build func(context.Context) (string, error)) (string, error) {
 	value, found := c.Get(ctx, key)
 	if found {
 		return value, nil
 	}
 	err := locker.Do(ctx, "build:"+key, func(ctx context.Context, _ *redlock.Lease) (err error) {
-		if value, found = c.Get(ctx, key); found { // another has, while this one waited
+		if value, found = c.Get(ctx, key); found { // another process built it during the wait
 			return nil
 		}
 		if value, err = build(ctx); err == nil {
@@ -159,8 +164,8 @@ func cached(ctx context.Context, locker *redlock.Locker, c cache, key string, bu
 	return value, err
 }
 
-// oneOf acquires one of n locks, so that n may hold one at a time. They are tried from a random
-// one on; if all are taken the error is ErrHeld.
+// oneOf implements a semaphore by acquiring any one of n locks. It tries each
+// once, starting at a random index, and returns ErrHeld if all are held.
 func oneOf(ctx context.Context, locker *redlock.Locker, name string, n int) (lease *redlock.Lease, err error) {
 	first := rand.IntN(n)
 	for i := range n {
@@ -172,11 +177,13 @@ func oneOf(ctx context.Context, locker *redlock.Locker, name string, n int) (lea
 	return lease, err
 }
 
-// sets are several sets of nodes, each with a name that stays, over which locks are spread.
+// sets shards locks across several node sets. Each set's name must never
+// change.
 type sets map[string]*redlock.Locker
 
-// of is the set that has a key: the one whose name together with the key has the highest
-// hash. So a new set takes its share of keys from all others, and no other key moves.
+// of returns the Locker for key by rendezvous hashing: the set whose name has
+// the highest hash with key wins. Adding a set moves only the keys that the new
+// set takes over.
 func (s sets) of(key string) *redlock.Locker {
 	var locker *redlock.Locker
 	var highest uint64
@@ -191,7 +198,7 @@ func (s sets) of(key string) *redlock.Locker {
 	return locker
 }
 
-// mixed spreads what hashes of similar texts have in common.
+// mixed scrambles the bits of x, so that similar strings get unrelated hashes.
 func mixed(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
@@ -200,8 +207,9 @@ func mixed(x uint64) uint64 {
 	return x ^ x>>33
 }
 
-// doWhileMoving is Do while a set is being added: the lock is held where it was and where it
-// will be. Those who know only one of the two are excluded either way.
+// doWhileMoving is like Do, for use while a node set is being added. It locks
+// key in both its old and its new set, which excludes clients that use either
+// layout.
 func doWhileMoving(ctx context.Context, before, after sets, key string, fn func(ctx context.Context) error) error {
 	was, will := before.of(key), after.of(key)
 	return was.Do(ctx, key, func(ctx context.Context, _ *redlock.Lease) error {

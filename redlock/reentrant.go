@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// errReentrant is ErrHeld where it is the caller itself that holds the lock: it would
-// wait for itself.
+// errReentrant is the form of ErrHeld for a caller that already holds the lock
+// and would deadlock by waiting.
 var errReentrant error = reentrantError{}
 
 type reentrantError struct{}
@@ -18,11 +18,12 @@ func (reentrantError) Error() string {
 }
 func (reentrantError) Unwrap() error { return ErrHeld }
 
-// leaseContextKey is the key under which the context of a lease has itself.
+// leaseContextKey is the context key for the innermost *leaseContext.
 type leaseContextKey struct{}
 
-// isReentrant reports whether ctx ends with a lease on key that is held: whoever
-// acquires key with it waits for what cannot come before ctx is done.
+// isReentrant reports whether ctx is bound to a held lease on key. Waiting for
+// key with such a context cannot succeed, because the context is canceled
+// before the key becomes free.
 func (l *Locker) isReentrant(ctx context.Context, key string) bool {
 	type link struct{ ctx, lease context.Context }
 	var within []link // from ctx outwards
@@ -39,14 +40,16 @@ func (l *Locker) isReentrant(ctx context.Context, key string) bool {
 	}
 }
 
-// mayOutlive reports whether ctx may go on after the lease whose context it was made from, as
-// by context.WithoutCancel or a type of the user's: a job that begins when the work is done
-// may wait for the same lock. Where both do not end as one, only the name of a context
-// tells, and that may be made of users' values.
+// mayOutlive reports whether ctx, which derives from the context lease, may
+// remain active after lease is canceled, as with context.WithoutCancel or a
+// custom type. Such a context may legitimately wait for the same lock.
+//
+// If the Done channels differ, the only evidence is ctx's String method, which
+// formats user values and so may panic.
 func mayOutlive(ctx, lease context.Context) (may bool) {
 	defer func() {
 		if recover() != nil {
-			may = true // who is not refused waits, and ctx ends that
+			may = true // if in doubt, let the caller wait until ctx is done
 		}
 	}()
 	if ctx.Done() == lease.Done() {

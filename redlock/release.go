@@ -10,19 +10,22 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// Release gives the lock back: it deletes the lease's key on all nodes, where
-// it is still the lease's. From the moment it is called the lease is not held.
+// Release ends the lease and deletes its key on every node where the key still
+// holds the lease's token. The lease is no longer held from the moment of the
+// call, whatever the result.
 //
-// nil means that the lease was held until this call and a majority of nodes has
-// deleted it: whoever tries next will find it free. Otherwise the error is an
-// *AttemptError with each node's vote, and it is ErrLost if the lease had been
-// lost before or a majority did not hold it any more, though its validity had not
-// ended; ErrNoQuorum if too few nodes answered: what they hold goes when they can be
-// reached, or with its TTL, and the work that was done under the lock is done.
-// A second Release is ErrReleased and sends nothing.
+// A nil error means that the lease was held until the call, and that the key is
+// now free on a majority of nodes. Otherwise the error is an [*AttemptError]
+// that wraps
+//   - [ErrLost] if the lease was already lost, or if a majority no longer held
+//     the key although the lease had not expired.
+//   - [ErrNoQuorum] if too few nodes replied. Their keys are deleted when they
+//     become reachable, or expire. Work done under the lock need not be
+//     repeated.
+//   - [ErrReleased] if the lease was already released. Nothing is sent.
 //
-// Release takes at most Config.NodeTimeout, also when ctx is done: a caller that
-// is cancelled still gives the lock back.
+// Release ignores the cancellation of ctx, so a canceled caller still frees the
+// lock. It takes at most [Config.NodeTimeout].
 func (l *Lease) Release(ctx context.Context) error {
 	return l.release(ctx, ErrReleased)
 }
@@ -95,7 +98,8 @@ func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time
 func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	r := l.acquire.deriveRound(l.locker.core, OpRelease, 0, start)
 	r.send(l.locker.lanes)
-	// The next one of this process may go now: the lanes keep the order.
+	// The next local waiter can start now: the lanes send its acquire after
+	// this release.
 	freed := l.endTurn(start, false)
 	l.locker.awaitRoundOrStop(r, l.locker.nodeTimeout, false, nil, nil)
 	if !freed {
@@ -109,7 +113,7 @@ func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	case lost != nil:
 		err = l.opError("release", start, r.snapshot(l.locker.lanes), lost)
 	case outcome == quorum.Refused && l.isExpired(l.locker.clock.Now()):
-		// The keys may have ended by themselves while the release was on its way.
+		// The keys may have expired while the release was in flight.
 	case outcome == quorum.Refused:
 		err = l.opError("release", start, votes, fmt.Errorf("%w: %w", ErrLost, errNotHeld))
 	case outcome != quorum.Won:
@@ -145,7 +149,8 @@ func (l *Lease) leaveKey() {
 	}
 }
 
-// isExpired reports whether the validity has ended, whatever has ended the lease.
+// isExpired reports whether the lease's validity has run out, even if the lease
+// ended earlier for another reason.
 func (l *Lease) isExpired(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

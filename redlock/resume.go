@@ -30,11 +30,12 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 	return l.inherit(ctx, "resume", key, token, l.resume)
 }
 
-// resume is one attempt to go on with the lease that has token, and this fence if it is known.
+// resume makes one attempt to continue the lease that has token. known is its
+// fencing token, or zero if unknown.
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) (lease *Lease, failure *AttemptError) {
 	acquire := l.newInheritedRound(key, token)
 	start, number, outcome, votes := l.extendInherited(ctx, acquire, known, false)
-	if outcome == quorum.Won && l.cfg.Fenced && number == 0 { // some node may have another counter: the others know
+	if outcome == quorum.Won && l.cfg.Fenced && number == 0 { // the fastest majority disagrees, so wait for all nodes
 		start, number, outcome, votes = l.extendInherited(ctx, acquire, known, true)
 	}
 	lease, failure = l.inheritedLease(ctx, key, acquire, start, number, outcome, votes)
@@ -57,8 +58,9 @@ func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
 	return l.isExpired(now) || errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
 }
 
-// extendInherited extends the lease of another process, and reads its fence if that is not
-// known; 0 if no quorum agrees on one. all: it waits for every node, not for a quorum.
+// extendInherited extends another process's lease and, if known is zero, reads
+// its fencing token. number is zero if no quorum agrees on one. If all is true,
+// it waits for every node instead of a quorum.
 func (l *Locker) extendInherited(ctx context.Context, acquire *acquireRound, known fence.Token, all bool) (start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) {
 	start = l.clock.Now()
 	extended := acquire.deriveRound(l.core, OpExtend, l.ttl, start)

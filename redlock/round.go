@@ -12,44 +12,45 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// errSilent is why a node's vote is unknown when its answer has not come by the
-// time the round ended.
-var errSilent = errors.New("no answer so far")
+// errSilent marks a node whose reply was still needed when the round timed out
+// or was interrupted.
+var errSilent = errors.New("timeout")
 
-// errNotAwaited is the same where it says nothing about the node.
-var errNotAwaited = errors.New("no answer was waited for, since the others had decided")
+// errNotAwaited marks a node that had not replied when the other nodes decided
+// the round. It does not indicate a fault.
+var errNotAwaited = errors.New("reply not needed")
 
-// round is one operation asked of all nodes at once, and the ballot of their
-// answers. It decides as soon as it can, and goes on taking late answers.
+// A round sends one operation to all nodes and counts their votes. It is
+// decided as early as possible, but keeps recording late replies.
 type round struct {
 	op     Op
 	start  clock.Instant // read before anything was sent
-	ahead  time.Duration // how long one node was asked before the others, whose time begins then
-	calls  []lane.Call   // one per node, and the lane's
+	ahead  time.Duration // time spent on the node queried first; added to the timeout
+	calls  []lane.Call   // one per node, owned by that node's lane
 	voters *protocol.Electorate
 
 	firstDenied bool // the node queried first denied, so the others were not queried
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	votes  []vote     // one per node
 	until  goal
-	aside  int // votes that are set aside
+	aside  int // number of votes deferred by deferVote
 	ballot quorum.Ballot
-	waiter chan<- struct{}          // of the call that waits for the ballot to decide; nil if none does
-	follow func(i int, reply Reply) // told of each answer, without mu
+	waiter chan<- struct{}          // signaled when the round reaches its goal; may be nil
+	follow func(i int, reply Reply) // called for each reply, without mu held
 
-	few struct { // room for both
+	few struct { // inline storage that avoids allocations for up to five nodes
 		calls [5]lane.Call
 		votes [5]vote
 	}
 }
 
-// vote is what a round has of a node's answer.
+// A vote records one node's reply in a round.
 type vote struct {
-	answer *Reply // nil if it has none
+	answer *Reply // nil until the vote is counted
 	rtt    time.Duration
-	came   bool // the answer is the node's
-	aside  bool // for a release: there is nothing to release
+	came   bool // answer was passed to Answer, not filled in by finish
+	aside  bool // deferred because the node has nothing to release
 }
 
 // newRound prepares the same operation for all nodes.
@@ -59,7 +60,7 @@ func (c *core) newRound(op Op, start clock.Instant) *round {
 	return r
 }
 
-// newRound prepares the same operation for n nodes, none of which is in quarantine.
+// newRound prepares op for n nodes, without quarantine checks.
 func newRound(n int, op Op, start clock.Instant) *round {
 	r := &round{}
 	r.prepare(n, op, start)
@@ -78,7 +79,7 @@ func (r *round) prepare(n int, op Op, start clock.Instant) {
 	}
 }
 
-// send queues the round's calls with all lanes.
+// send queues the round's operation on every lane.
 func (r *round) send(lanes []*lane.Lane) {
 	for i := range lanes {
 		r.sendOne(lanes, i)
@@ -95,23 +96,23 @@ func (r *round) sendOne(lanes []*lane.Lane, i int) {
 	}
 }
 
-// vote is what a node has said by now.
+// vote returns node i's current vote.
 func (r *round) vote(i int) quorum.Vote {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ballot.Vote(i)
 }
 
-// anyDenied reports whether a node has said that somebody else has the key.
+// anyDenied reports whether any node has denied the operation.
 func (r *round) anyDenied() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ballot.Tally().Denied > 0
 }
 
-// deferVote keeps the vote of a node that has nothing to release until the others
-// have voted: the key is as free there as if it had been deleted, but a node that
-// was not reached says nothing of those that still hold it.
+// deferVote postpones the vote of a node that has nothing to release until the
+// other nodes have voted. The key is free on that node, but counting it early
+// could end the round before the nodes that do hold the key have replied.
 func (r *round) deferVote(i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,8 +124,8 @@ func (r *round) deferVote(i int) {
 	}
 }
 
-// Answer implements lane.Asker: it counts a node's reply. It may be called for a call that has been
-// given up: the ballot then takes it as a late vote.
+// Answer implements lane.Asker by counting node i's reply. It may be called
+// after the round has finished, in which case the reply is a late vote.
 func (r *round) Answer(i int, reply *Reply, now clock.Instant) {
 	var quarantined *QuarantineError
 	switch {
@@ -149,8 +150,8 @@ func (r *round) Answer(i int, reply *Reply, now clock.Instant) {
 	}
 }
 
-// onReply calls f for every node's answer, once: here for those that have come, and
-// for the others as they come. With nil, nothing is called for the others.
+// onReply calls f once for each node's reply: immediately for replies already
+// received, and on arrival for the rest. A nil f stops further calls.
 func (r *round) onReply(f func(i int, reply Reply)) {
 	var came []int
 	r.mu.Lock()
@@ -162,7 +163,7 @@ func (r *round) onReply(f func(i int, reply Reply)) {
 	}
 	r.mu.Unlock()
 	for _, i := range came {
-		f(i, *r.votes[i].answer) // an answer that has come stays as it is
+		f(i, *r.votes[i].answer) // a received reply never changes, so mu is not needed
 	}
 }
 
@@ -177,33 +178,34 @@ func (r *round) countVote(i int, reply *Reply, rtt time.Duration) {
 	}
 }
 
-// setWaiter has told receive once when the ballot decides; nil takes that back. It reports
-// false when the ballot has decided before, and nothing will come.
+// setWaiter arranges for one send on told when the round reaches its goal. A
+// nil channel cancels that. If the goal has already been reached, setWaiter
+// returns false and nothing is sent.
 func (r *round) setWaiter(told chan<- struct{}) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.reachedGoal() {
-		r.waiter = nil // finish counts on, but it has been decided
+		r.waiter = nil // votes counted later must not wake a stale waiter
 		return false
 	}
 	r.waiter = told
 	return true
 }
 
-// wakeWaiter wakes who waits. r.mu is held.
+// wakeWaiter signals the waiting call, if any. r.mu must be held.
 func (r *round) wakeWaiter() {
 	if r.waiter != nil {
 		select {
 		case r.waiter <- struct{}{}:
-		default: // its time is over at the same moment
+		default: // already woken by its timeout
 		}
 		r.waiter = nil
 	}
 }
 
-// finish stops waiting: what was not sent by now is never sent, releases
-// excepted, and what was not answered counts as unknown. It returns the final
-// outcome, and the votes that made it unless it is Won.
+// finish ends the wait for the round. If the round is undecided, it withdraws
+// unsent operations other than releases, and counts missing replies as unknown.
+// It returns the final outcome and the votes, as result does.
 func (r *round) finish(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 	r.mu.Lock()
 	if r.reachedGoal() && (r.aside == 0 || r.ballot.Outcome() != quorum.Open) {
@@ -234,7 +236,8 @@ func (r *round) finish(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 	return r.result(lanes)
 }
 
-// result is the outcome with its votes. r.mu is held.
+// result returns the outcome and the votes. It omits the votes of a won round
+// unless the goal is allVoted. r.mu must be held.
 func (r *round) result(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 	if r.ballot.Outcome() == quorum.Won && r.until != allVoted {
 		return quorum.Won, nil
@@ -242,7 +245,7 @@ func (r *round) result(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 	return r.ballot.Outcome(), r.snapshotLocked(lanes)
 }
 
-// replies are what the nodes have said, once finish has been called.
+// replies returns each node's reply. Call it only after finish.
 func (r *round) replies() []*Reply {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -281,7 +284,8 @@ func (c *core) newAcquireRound(key string, token Token, ttl time.Duration, start
 	return a
 }
 
-// deriveOp is another operation on the round's key, with its token and counter.
+// deriveOp returns a new operation with the round's key, token and fence
+// counter.
 func (a *acquireRound) deriveOp(kind OpKind, ttl time.Duration, number fence.Token) Op {
 	op := a.op
 	op.Kind, op.TTL, op.Fence, op.Previous = kind, ttl, number, ""

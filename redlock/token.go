@@ -14,25 +14,25 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// Who has a Config.Name puts it behind his tokens, after a space. To nodes, and to clients
-// that know of no names, that is a token like any other: they compare the whole of it.
+// Config.Name is appended to the lock token after a space. Nodes and clients
+// compare the whole value, so they need not know about names.
 
-// maxName is how many bytes a name may have: it goes with every command.
+// maxName limits Config.Name, in bytes, because it is sent with every command.
 const maxName = 128
 
 func checkName(name string) error {
 	switch {
 	case len(name) > maxName:
-		return invalidf("Config.Name has %d bytes: at most %d are allowed", len(name), maxName)
+		return invalidf("Config.Name has %d bytes: the limit is %d", len(name), maxName)
 	case !utf8.ValidString(name), strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return invalidf("Config.Name is %q: want printable text, such as the host's name", name)
+		return invalidf("Config.Name is %q: must be printable text, such as a host name", name)
 	case strings.TrimSpace(name) != name:
-		return invalidf("Config.Name is %q: want it without spaces around it", name)
+		return invalidf("Config.Name is %q: must not start or end with a space", name)
 	}
 	return nil
 }
 
-// withHolderName is a token with the name of its holder behind it.
+// withHolderName returns t with name appended, unless name is empty.
 func withHolderName(t Token, name string) Token {
 	if name == "" {
 		return t
@@ -40,7 +40,7 @@ func withHolderName(t Token, name string) Token {
 	return t + " " + Token(name)
 }
 
-// holderName is the name behind a token, "" if it has none.
+// holderName returns the holder's name in t, or "" if there is no valid name.
 func holderName(t Token) string {
 	_, name, _ := strings.Cut(string(t), " ")
 	if name == "" || isForeign(t) || checkName(name) != nil {
@@ -49,15 +49,16 @@ func holderName(t Token) string {
 	return name
 }
 
-// isForeign reports whether a value that a key holds is no Token. Other programs' locks may
-// hold any text, so the key is held all the same.
+// isForeign reports whether t, a value read from a node, is not in this
+// package's token format. The key still counts as held, because other programs'
+// locks can have any value.
 func isForeign(t Token) bool {
-	id, _, _ := strings.Cut(string(t), " ") // the holder's name may be behind it
+	id, _, _ := strings.Cut(string(t), " ") // drop the holder's name
 	return t != "" && (len(id) != 36 || uuid.Validate(id) != nil)
 }
 
-// errForeign: what a key holds was not written by this library.
-var errForeign = errors.New("a value that no lock of this library has written, but the application or another program")
+// errForeign describes a key whose value this package did not write.
+var errForeign = errors.New("value is not a lock token (the key may belong to the application or another lock library)")
 
 // newToken returns a random token. It avoids uuid.New, whose source of randomness
 // an application can replace or pool.
@@ -67,21 +68,21 @@ func newToken() Token {
 
 var digest = regexp.MustCompile(`^[0-9a-f]{8}$`)
 
-// checkToken says whether text can be a lease's token.
+// checkToken returns an error if text is not a well-formed lock token.
 func checkToken(text string) error {
 	switch {
 	case text == "":
-		return invalidf("the token is empty: want what Lease.HandOver has returned, or string(lease.Token())")
+		return invalidf("token is empty: pass the result of Lease.HandOver or string(lease.Token())")
 	case digest.MatchString(text):
-		return invalidf("%q is only the digest of a token, as logs and JSON have it: want what Lease.HandOver has returned, or string(lease.Token())", text)
+		return invalidf("%q is a token digest, as shown in logs and JSON: pass the result of Lease.HandOver or string(lease.Token())", text)
 	case isForeign(Token(text)):
-		return invalidf("the token is none, a text of %d bytes: want what Lease.HandOver has returned, or string(lease.Token())", len(text))
+		return invalidf("malformed token (%d bytes): pass the result of Lease.HandOver or string(lease.Token())", len(text))
 	}
 	return nil
 }
 
-// formatHandOver is the text that a lease is handed over by: its fence, if it has one, and its
-// token.
+// formatHandOver returns the string for HandOver: "number/token", or only the
+// lock token if the fencing token is zero.
 func formatHandOver(t Token, number fence.Token) string {
 	if number == 0 {
 		return string(t)
@@ -89,7 +90,8 @@ func formatHandOver(t Token, number fence.Token) string {
 	return strconv.FormatInt(int64(number), 10) + "/" + string(t)
 }
 
-// parseHandOver is what such a text, or a token alone, says. A fence of 0 is not known.
+// parseHandOver is the inverse of formatHandOver. number is zero if text has no
+// fencing token.
 func parseHandOver(text string) (token string, number fence.Token) {
 	digits, token, found := strings.Cut(text, "/")
 	n, err := strconv.ParseInt(digits, 10, 64)

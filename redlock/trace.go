@@ -10,90 +10,97 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// Trace has hooks that a Locker calls as things happen, for logs and metrics.
-// A nil hook is not called. Hooks may run concurrently, must return quickly, since whoever
-// caused the event waits for most of them, and must not call the Locker or its leases. Lost
-// may come after Released. None of them is given a token, only its
-// digest.
+// A Trace is a set of hooks that a Locker calls for logging, metrics and
+// tracing. Any hook may be nil. Hooks may run concurrently, and Lost may be
+// called after Released. They must return quickly, because most of them block
+// the operation that they report, and they must not call the Locker or its
+// leases. Events contain the digest of a lock token, never the token itself.
 //
-// An event has the context of its call, which is where a log finds the request and
-// a tracer the span above. The context may have ended. What belongs to the lease
-// rather than to a call, as a renewal or a loss, has the values of the context that
-// the lease was acquired with, and no end. A hook must not keep it, and printing an
-// event leaves it out: its values are for no log.
+// An event's Context lets a hook find request values and the parent span. It is
+// the context of the call, and may already be canceled. For background events,
+// such as a renewal or a loss, it has the values of the context that acquired
+// the lease and is never canceled. Hooks must not retain it. Printing an event
+// omits the context, because its values may be sensitive.
 type Trace struct {
-	// Acquired is called once for each call that acquires, takes over or resumes a lease, when it
-	// has been won or given up; for several keys at once, for each lease and each failure of
-	// the call.
+	// Acquired is called once when a call that acquires, takes over or resumes
+	// a lease succeeds or fails. For a call on several keys, it is called for
+	// each lease acquired, and once more if the call fails.
 	Acquired func(AcquireEvent)
-	// Extended is called once per Extend and per attempt to renew.
+	// Extended is called after each renewal attempt and each call of Extend.
 	Extended func(ExtendEvent)
 	// Lost is called when a lease expires, or a majority no longer holds it,
 	// before it is released or handed over.
 	Lost func(LostEvent)
 	// Released is called once per lease, by Release, HandOver or Close.
 	Released func(ReleaseEvent)
-	// Node is called when a connection to a node has been made or has ended, and
-	// when a node that answers has turned out to be no voter.
+	// Node is called when a connection to a node is established, fails or ends,
+	// and when a reachable node is excluded from voting.
 	Node func(NodeEvent)
 }
 
 // callNow calls hook on the current goroutine, instead of submitting it to a pool.
 func callNow(hook func()) { hook() }
 
-// AcquireEvent is the end of an acquisition.
+// An AcquireEvent describes a successful or failed acquisition of a lock.
 type AcquireEvent struct {
-	Key      string
-	Token    string        // digest; "" without a lease
-	Attempts int           // rounds tried
-	Elapsed  time.Duration // from the call to its end, waiting included
-	Validity time.Duration // what was left when the lease was won
-	Err      error         // nil if it was won
-	Fence    fence.Token   // 0 without Config.Fenced
+	Key      string        // lock key, without Config.KeyPrefix
+	Token    string        // digest of the lock token; empty on failure
+	Attempts int           // number of attempts sent to the nodes
+	Elapsed  time.Duration // duration of the call, including waiting
+	Validity time.Duration // time left on the lease when it was acquired
+	Err      error         // reason for the failure; nil on success
+	Fence    fence.Token   // fencing token; zero without Config.Fenced
 
-	Context context.Context `json:"-"` // the call's
+	// Context is the context of the acquiring call.
+	Context context.Context `json:"-"`
 }
 
-// ExtendEvent is the end of an extension.
+// An ExtendEvent describes a successful or failed extension of a lease.
 type ExtendEvent struct {
-	Key       string
-	Token     string
-	Renewal   bool          // by KeepAlive or Do, not by a call of Extend
-	Remaining time.Duration // afterwards
-	Err       error
+	Key       string        // lock key, without Config.KeyPrefix
+	Token     string        // digest of the lock token
+	Renewal   bool          // true for an automatic renewal, false for Extend
+	Remaining time.Duration // time left on the lease after the attempt
+	Err       error         // reason for the failure; nil on success
 
-	Context context.Context `json:"-"` // the call's, or the lease's if it is a Renewal
+	// Context is the context passed to Extend. For a renewal, it has the values
+	// of the context that acquired the lease.
+	Context context.Context `json:"-"`
 }
 
-// LostEvent is the loss of a lease.
+// A LostEvent describes the loss of a lease.
 type LostEvent struct {
-	Key   string
-	Token string
-	Held  time.Duration // since it was acquired
-	Err   error         // why
-	Fence fence.Token   // 0 without Config.Fenced
+	Key   string        // lock key, without Config.KeyPrefix
+	Token string        // digest of the lock token
+	Held  time.Duration // time from acquisition to loss
+	Err   error         // reason for the loss; wraps ErrLost
+	Fence fence.Token   // fencing token; zero without Config.Fenced
 
-	Context context.Context `json:"-"` // the lease's
+	// Context has the values of the context that acquired the lease.
+	Context context.Context `json:"-"`
 }
 
-// ReleaseEvent is the end of a release.
+// A ReleaseEvent describes a successful or failed release or handover of a lease.
 type ReleaseEvent struct {
-	Key       string
-	Token     string
-	Held      time.Duration // since it was acquired
-	Remaining time.Duration // what was left of the validity when Release was called; 0 if it was Lost
-	Elapsed   time.Duration // how long the release took
-	Err       error
-	Fence     fence.Token // 0 without Config.Fenced
+	Key       string        // lock key, without Config.KeyPrefix
+	Token     string        // digest of the lock token
+	Held      time.Duration // time from acquisition to release
+	Remaining time.Duration // time left on the lease at release; zero if it was lost
+	Elapsed   time.Duration // duration of the release
+	Err       error         // reason for the failure; nil on success
+	Fence     fence.Token   // fencing token; zero without Config.Fenced
 
-	Context context.Context `json:"-"` // the call's, or the lease's if Close has released it
+	// Context is the context of the releasing call. For Close and HandOver, it
+	// has the values of the context that acquired the lease.
+	Context context.Context `json:"-"`
 }
 
-// NodeEvent is a connection that begins or ends, or a node that may not vote.
+// A NodeEvent reports that a node has connected, has become unreachable, or is
+// excluded from voting.
 type NodeEvent struct {
-	Node string
-	Up   bool
-	Err  error // why it ended or could not be made, or why the node is no voter
+	Node string // name of the node, as returned by Node.String
+	Up   bool   // whether the node is connected and not excluded
+	Err  error  // why the connection failed or ended, or why the node is excluded
 }
 
 // Join returns a Trace that calls the hooks of a and then those of b. Either may be
@@ -121,35 +128,36 @@ func chainHooks[E any](a, b func(E)) func(E) {
 	return func(e E) { a(e); b(e) }
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e AcquireEvent) String() string {
 	type plain AcquireEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e ExtendEvent) String() string {
 	type plain ExtendEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e LostEvent) String() string {
 	type plain LostEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// String is the event without its context.
+// String formats the event, omitting its context.
 func (e ReleaseEvent) String() string {
 	type plain ReleaseEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// detachedContext is the context that the lease was acquired with, without its end.
+// detachedContext returns the context that acquired the lease, without its
+// deadline or cancellation.
 func (l *Lease) detachedContext() context.Context { return context.WithoutCancel(l.parent) }
 
 func (t *Trace) acquireFailed(ctx context.Context, why *AttemptError) {

@@ -123,5 +123,6 @@ func (l *Locker) tryTimeoutError(other *turn.Try) *AttemptError {
 	return failure
 }
 
-// heldLocally is why nobody else in this process gets a key.
+// heldLocally is the failure for a key that a lease of the same Locker holds.
+// It is shared, so clone it before modifying or returning it.
 var heldLocally = AttemptError{causes: []error{ErrHeld}, Local: true}

@@ -12,31 +12,39 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// Vote is what one node said to an operation.
+// A Vote is one node's result for an operation.
 type Vote struct {
+	// Node is the node's name, usually its address.
 	Node string
+	// Vote tells whether the node granted or denied the operation, gave no
+	// usable reply, or was never sent it.
 	Vote quorum.Vote
-	// RTT is how long the answer took, queueing included; 0 without answer.
+	// RTT is the time until the reply arrived, including time in local queues.
+	// It is zero if there was no reply.
 	RTT time.Duration
-	// Holder is the digest of the token that the key held instead, if known.
+	// Holder is the digest of the lock token that the node found in the key, if
+	// the node reported one.
 	Holder string
-	// HolderName is the Config.Name of who holds it, if he has one.
+	// HolderName is the [Config.Name] of the key's holder, if any.
 	HolderName string
-	// Remaining is how long the key has left, where that was asked: by Inspect.
+	// Remaining is the key's remaining TTL, or zero if unknown. Redis nodes
+	// report it only for [Locker.Inspect].
 	Remaining time.Duration
-	// Foreign: what the key held is a value that no lock of this library has written.
-	// It is a key of the application, and then nobody gets the lock before it is gone, or
-	// another program's lock.
+	// Foreign reports that the key's value was not written by this package. It
+	// is application data or another program's lock, and the node cannot grant
+	// the key while that value exists.
 	Foreign bool
-	// Quarantined is how much longer nothing that the node grants counts; 0 if it
-	// does. Vote is then Unknown, or Unsent, and Err a *QuarantineError.
+	// Quarantined is the time left in the node's quarantine, or zero. If it is
+	// positive, Vote is Unknown or Unsent, and Err is a [*QuarantineError].
 	Quarantined time.Duration
-	// Err is why there is no definite answer. With quorum.Denied it says that the
-	// key holds something that is no lock: nobody gets it before that is gone.
+	// Err is the reason why the node gave no definite vote. If Vote is Denied,
+	// a non-nil Err means that the key holds data that is not a lock, which
+	// blocks the lock until it is removed.
 	Err error
 }
 
-// String describes the vote, without secrets.
+// String returns a description of the vote that contains no tokens or
+// credentials.
 func (v Vote) String() string {
 	switch {
 	case v.Err != nil:
@@ -82,7 +90,7 @@ func describeVotes(votes []Vote) (granted int, others []string) {
 	return granted, slices.Insert(others, 0, fmt.Sprintf("%s %v", who, longest))
 }
 
-// describeHolder is who holds a key, in words.
+// describeHolder formats a key's holder and, if left is positive, its expiry.
 func describeHolder(name, digest string, left time.Duration) string {
 	who := digest
 	if name != "" {
@@ -94,14 +102,14 @@ func describeHolder(name, digest string, left time.Duration) string {
 	return "held by " + who
 }
 
-// snapshot lists what each node has said by now.
+// snapshot returns the current vote of each node.
 func (r *round) snapshot(lanes []*lane.Lane) []Vote {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.snapshotLocked(lanes)
 }
 
-// snapshotLocked is what each node has said so far. r.mu is held.
+// snapshotLocked is like snapshot, but r.mu must be held.
 func (r *round) snapshotLocked(lanes []*lane.Lane) []Vote {
 	votes := make([]Vote, len(r.votes))
 	for i, v := range r.votes {

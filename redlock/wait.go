@@ -8,35 +8,36 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// waiter is what wakes a call that waits for nodes. It is used by one after another,
-// since a round needs little memory otherwise.
+// A waiter wakes a call that is waiting for a round. Waiters are pooled,
+// because they would otherwise be a large part of a round's allocations.
 type waiter struct {
 	woken chan struct{} // capacity 1
 
-	// What follows belongs to the waiters.
+	// The fields below are guarded by waiters.mu.
 	due          time.Duration
-	wakeOnClose  bool // it waits only as long as the Locker is open
+	wakeOnClose  bool // also wake the call when the Locker starts closing
 	before, next *waiter
 }
 
 func (w *waiter) wake() {
 	select {
 	case w.woken <- struct{}{}:
-	default: // it is told already
+	default: // already signaled
 	}
 }
 
-// waiters are the calls that wait for nodes. One timer serves them all: it is set for the
-// first whose time will be over, and most have gone by then.
+// waiters times out the calls that are waiting for rounds. They share one
+// timer, set to the earliest deadline, because most finish long before it
+// fires.
 type waiters struct {
 	clock  clock.Clock
 	born   clock.Instant
 	wake   chan struct{} // capacity 1
 	unused sync.Pool     // of *waiter
 
-	mu      sync.Mutex    // guards what follows, and what is said of them in each waiter
-	ring    waiter        // all of them, by when they are due, behind one that stands for none
-	next    time.Duration // when it looks for those whose time is over; 0 if nobody waits
+	mu      sync.Mutex    // guards the fields below and the waiters in ring
+	ring    waiter        // sentinel of a circular list sorted by deadline
+	next    time.Duration // when the timer fires, relative to born; zero if idle
 	closing bool
 }
 
@@ -47,12 +48,12 @@ func newWaiters(c clock.Clock) *waiters {
 	return s
 }
 
-// add has w told at due at the latest.
+// add registers w to be woken no later than due, which is relative to s.born.
 func (s *waiters) add(w *waiter, due time.Duration, wakeOnClose bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.ring.before
-	for before != &s.ring && before.due > due { // hardly ever: most have one NodeTimeout
+	for before != &s.ring && before.due > due { // rare, because most calls have the same timeout
 		before = before.before
 	}
 	*w = waiter{woken: w.woken, due: due, wakeOnClose: wakeOnClose, before: before, next: before.next}
@@ -69,7 +70,7 @@ func (s *waiters) add(w *waiter, due time.Duration, wakeOnClose bool) {
 	}
 }
 
-// remove has w not be told any more.
+// remove unregisters w.
 func (s *waiters) remove(w *waiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +78,7 @@ func (s *waiters) remove(w *waiter) {
 	w.before, w.next = nil, nil
 }
 
-// close tells those who wait only as long as the Locker is open.
+// close wakes all current and future waiters that have wakeOnClose set.
 func (s *waiters) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,12 +90,13 @@ func (s *waiters) close() {
 	}
 }
 
-// run tells those whose time is over, until stop is closed. The Locker waits for it.
+// run wakes waiters at their deadlines until stop is closed. Close waits for
+// it.
 func (s *waiters) run(stop <-chan struct{}) {
 	timer := s.clock.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		var fired <-chan time.Time // with nobody to wake it sleeps until somebody comes
+		var fired <-chan time.Time // nil while there is no deadline
 		if left := s.wakeDue(s.clock.Now().Lower(s.born)); left > 0 {
 			timer.Reset(left)
 			fired = timer.C()
@@ -108,8 +110,8 @@ func (s *waiters) run(stop <-chan struct{}) {
 	}
 }
 
-// wakeDue tells those whose time is over, and returns how long the next one has; 0 if there
-// is none.
+// wakeDue wakes the waiters whose deadlines have passed. It returns the time
+// until the next deadline, or zero if there is none.
 func (s *waiters) wakeDue(at time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,8 +125,8 @@ func (s *waiters) wakeDue(at time.Duration) time.Duration {
 	return w.due - at
 }
 
-// awaitRound waits for r to be decided, until limit has passed since it began at most, and only
-// as long as ctx is not done and the Locker is open.
+// awaitRound waits until r reaches its goal, limit has passed since r started,
+// ctx is done, or the Locker starts closing.
 func (l *Locker) awaitRound(ctx context.Context, r *round, limit time.Duration) {
 	l.awaitRoundOrStop(r, limit, true, ctx.Done(), nil)
 }
@@ -138,7 +140,7 @@ func (l *Locker) awaitRoundOrStop(r *round, limit time.Duration, wakeOnClose boo
 		return
 	}
 	l.waiters.add(w, r.start.Lower(l.waiters.born)+r.ahead+limit, wakeOnClose)
-	if done == nil && stop == nil { // as nearly always, and for half the price
+	if done == nil && stop == nil { // common case; a receive costs half as much as a select
 		<-w.woken
 	} else {
 		select {
@@ -150,12 +152,13 @@ func (l *Locker) awaitRoundOrStop(r *round, limit time.Duration, wakeOnClose boo
 	l.waiters.remove(w)
 	r.setWaiter(nil)
 	select {
-	case <-w.woken: // it was told once more, at the same moment
+	case <-w.woken: // drain a concurrent signal before w is reused
 	default:
 	}
 }
 
-// sleep waits for d, or returns why not.
+// sleep waits for d. It returns an error if ctx is done or the Locker is closed
+// first.
 func (l *Locker) sleep(ctx context.Context, d time.Duration) error {
 	if ctx.Err() != nil {
 		return contextError(ctx)
@@ -181,7 +184,8 @@ func (l *Locker) yield(ctx context.Context, d time.Duration) error {
 	return l.sleep(ctx, d)
 }
 
-// awaitSignal waits for c to be closed, or returns why not.
+// awaitSignal waits for c to be closed. It returns an error if ctx is done or
+// the Locker is closed first.
 func (l *Locker) awaitSignal(ctx context.Context, c <-chan struct{}) error {
 	if ctx.Err() != nil {
 		return contextError(ctx)

@@ -9,46 +9,46 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// watchdog watches over all leases of a Locker: it ends each before its validity
-// does, and has those that are kept alive renewed.
+// A watchdog tracks all leases of a Locker. It starts their renewals, and ends
+// each lease just before its validity runs out.
 //
-// It sleeps until the next lease is due on the monotonic clock. That clock is
-// not the one that validity is counted by, so at every tick it works out all
-// leases anew: after a suspend, or a step of the wall clock, a lease is ended a
-// tick late at most.
+// It sleeps on the monotonic clock, but validity also accounts for system
+// suspends and wall-clock steps. It therefore recomputes all deadlines on every
+// tick, so that after such an event a lease ends at most one tick late.
 type watchdog struct {
 	clock clock.Clock
 	born  clock.Instant
 	wake  chan struct{} // capacity 1
 
-	mu    sync.Mutex // guards what follows, and each lease's watched
+	mu    sync.Mutex // guards the fields below and each Lease.watched
 	due   dueHeap
 	tick  time.Duration
-	next  time.Duration // when it wakes up by itself
-	plans time.Duration // when it works out all leases anew
+	next  time.Duration // next scheduled wakeup, relative to born
+	plans time.Duration // next recomputation of all deadlines, relative to born
 }
 
 const maxTick = 100 * time.Millisecond
 
-// watched is a lease as its watchdog knows it.
+// watched is the watchdog's state for one lease.
 type watched struct {
-	index int // in the heap, plus one; 0 if it is not watched
+	index int // heap index plus one; zero if the lease is not watched
 	start clock.Instant
-	span  time.Duration // to the lease's end, counted from start
-	renew time.Duration // to its renewal, counted from start; 0 if it is not renewed
-	due   time.Duration // on the watchdog's clock
-	lost  bool          // what it has left on the nodes is due
+	span  time.Duration // time from start to the lease's end
+	renew time.Duration // time from start to the next renewal; zero if none
+	due   time.Duration // next deadline, relative to watchdog.born
+	lost  bool          // the lease is lost, and due is when to delete its keys
 }
 
 func newWatchdog(c clock.Clock) *watchdog {
 	return &watchdog{clock: c, born: c.Now(), wake: make(chan struct{}, 1), tick: maxTick}
 }
 
-// watch takes note of a lease that was just won, or of its new end or renewal.
+// watch starts tracking l, or reschedules it after its expiry or renewal state
+// has changed.
 func (k *watchdog) watch(l *Lease, now clock.Instant) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	l.mu.Lock() // inside k.mu, so that no older picture comes after a newer one
+	l.mu.Lock() // under k.mu, so that stale state cannot overwrite newer state
 	w := watched{start: l.start, span: l.span - protocol.Notice(l.locker.ttl), renew: l.renewAfter(now)}
 	ended := l.ended != nil
 	l.mu.Unlock()
@@ -69,11 +69,12 @@ func (k *watchdog) watch(l *Lease, now clock.Instant) {
 	}
 }
 
-// checkInterval is how late the end of the lease may be noticed after a suspend.
+// checkInterval returns the longest acceptable delay in detecting the lease's
+// expiry after a system suspend.
 func (l *Lease) checkInterval() time.Duration { return max(time.Millisecond, l.locker.ttl/20) }
 
-// schedule works out when a lease is due: validity is counted by the upper reading,
-// sleeping by the lower one. k.mu is held.
+// schedule computes l's next deadline. Validity uses the upper bound on elapsed
+// time, and sleeping uses the lower bound. k.mu must be held.
 func (k *watchdog) schedule(l *Lease, now clock.Instant) {
 	w := &l.watched
 	if w.lost {
@@ -86,10 +87,10 @@ func (k *watchdog) schedule(l *Lease, now clock.Instant) {
 	w.due = now.Lower(k.born) + left - now.Upper(w.start)
 }
 
-// undoLater keeps a lease that was lost until all that its holder was ever promised is
-// over by the slowest reading, and then has it undone. Until then the nodes keep it,
-// in favour of a holder who has looked at Remaining and not at Context.
-// It is watched all the while, so that Close does not miss it.
+// undoLater schedules the deletion of a lost lease's keys for when the latest
+// expiry ever reported has passed, even on the slowest clock. The delay
+// protects a holder that relies on an earlier result of Remaining instead of on
+// Context. The lease stays watched until then, so that Close finds it.
 func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -104,14 +105,15 @@ func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 	k.wakeUp()
 }
 
-// mayUndo reports whether l was lost and all that its holder was ever promised is over.
+// mayUndo reports whether the keys of an ended lease are due for deletion: it
+// was not released, and the latest expiry ever reported has passed.
 func (l *Lease) mayUndo(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.released && l.promised <= now.Lower(l.won)
 }
 
-// remove ends the watch over a lease.
+// remove stops tracking l.
 func (k *watchdog) remove(l *Lease) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -120,7 +122,8 @@ func (k *watchdog) remove(l *Lease) {
 	}
 }
 
-// findLease is the one with token, if it is watched: held, or lost and not undone yet.
+// findLease returns the watched lease that has token, or nil. The lease may be
+// lost and awaiting cleanup.
 func (k *watchdog) findLease(token Token) *Lease {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -132,7 +135,7 @@ func (k *watchdog) findLease(token Token) *Lease {
 	return nil
 }
 
-// leases lists the leases that are watched.
+// leases returns all watched leases.
 func (k *watchdog) leases() []*Lease {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -146,7 +149,8 @@ func (k *watchdog) wakeUp() {
 	}
 }
 
-// run watches until stop is closed. The Locker waits for it.
+// run handles leases as they become due, until stop is closed. Close waits for
+// it.
 func (k *watchdog) run(stop <-chan struct{}) {
 	timer := k.clock.NewTimer(maxTick)
 	defer timer.Stop()
@@ -156,7 +160,7 @@ func (k *watchdog) run(stop <-chan struct{}) {
 		for _, l := range due {
 			l.handleDue(now)
 		}
-		var fired <-chan time.Time // with no lease to watch it sleeps until one comes
+		var fired <-chan time.Time // nil while there are no leases
 		if wait > 0 {
 			timer.Reset(wait)
 			fired = timer.C()
@@ -170,8 +174,8 @@ func (k *watchdog) run(stop <-chan struct{}) {
 	}
 }
 
-// collectDue returns the leases that are due, and how long to sleep until more are; 0
-// if there is nothing to watch.
+// collectDue returns the leases that are due and the time until the next check.
+// wait is zero if no leases are watched.
 func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -191,7 +195,7 @@ func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Durati
 	}
 	for k.due[0].watched.due <= at {
 		due = append(due, k.due[0])
-		k.due[0].watched.due = at + k.tick // until it has been attended to
+		k.due[0].watched.due = at + k.tick // provisional, until handleDue reschedules it
 		heap.Fix(&k.due, 0)
 	}
 	wait = max(1, min(k.due[0].watched.due, k.plans)-at)
@@ -199,10 +203,11 @@ func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Durati
 	return due, wait
 }
 
-// handleDue does what is due for a lease.
+// handleDue expires, renews or cleans up a lease whose deadline has passed.
 func (l *Lease) handleDue(now clock.Instant) {
 	if l.endCause() != nil {
-		// It may have been due for something else, and lost only since it was found to be.
+		// The lease may have been lost after collectDue chose it for another
+		// reason, so its cleanup is not necessarily due.
 		if l.mayUndo(now) {
 			l.undo()
 			l.locker.watchdog.remove(l)

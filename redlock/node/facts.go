@@ -1,65 +1,89 @@
 package node
 
-// Facts are what a node says of itself and what was measured of it. What it
-// does not say is empty.
+// Facts holds the properties of a node that an audit queries or measures.
+// Fields that the node does not report have their zero value.
 type Facts struct {
-	// Server is redis, valkey, or what else the server calls itself, and Version
-	// its own. RedisVersion is that of the Redis it is like.
-	Server       string `json:"server,omitempty"`
-	Version      string `json:"version,omitempty"`
+	// Server is the product name that the server reports, such as "redis" or
+	// "valkey".
+	Server string `json:"server,omitempty"`
+	// Version is the version of the server product.
+	Version string `json:"version,omitempty"`
+	// RedisVersion is the Redis version that the server claims compatibility
+	// with.
 	RedisVersion string `json:"redis_version,omitempty"`
 
-	// RunID names the process.
+	// RunID identifies the server process. It changes with each restart.
 	RunID string `json:"-"`
-	// UptimeS is by the node's wall clock.
+	// UptimeS is the server's uptime in seconds, measured by its wall clock.
 	UptimeS int64 `json:"uptime_s"`
-	// Role is master, replica or sentinel.
+	// Role is "master", "replica" or "sentinel".
 	Role string `json:"role,omitempty"`
-	// Cluster is whether the node is in cluster mode, and ClusterNodes how many
-	// nodes it knows there, itself included.
-	Cluster      bool `json:"cluster,omitempty"`
-	ClusterNodes int  `json:"cluster_nodes,omitempty"`
-	// Loading: it is reading its data, and answers little else.
+	// Cluster reports whether the node runs in cluster mode.
+	Cluster bool `json:"cluster,omitempty"`
+	// ClusterNodes is the number of cluster members that the node knows,
+	// including itself.
+	ClusterNodes int `json:"cluster_nodes,omitempty"`
+	// Loading reports that the node is loading its data set and rejects most
+	// commands.
 	Loading bool `json:"loading,omitempty"`
 
-	MaxMemory       int64       `json:"maxmemory_bytes"` // 0: no limit
-	MaxMemoryPolicy string      `json:"maxmemory_policy,omitempty"`
-	Persistence     Persistence `json:"persistence"`
+	// MaxMemory is the node's memory limit in bytes, or zero for no limit.
+	MaxMemory int64 `json:"maxmemory_bytes"`
+	// MaxMemoryPolicy is the node's eviction policy, such as "noeviction".
+	MaxMemoryPolicy string `json:"maxmemory_policy,omitempty"`
+	// Persistence describes how the node saves its data to disk.
+	Persistence Persistence `json:"persistence"`
 
-	// RoundTripMS is the shortest of a few round trips.
+	// RoundTripMS is the shortest of several measured round trips, in
+	// milliseconds.
 	RoundTripMS float64 `json:"round_trip_ms"`
-	// Clock is what its TIME was against this machine's.
+	// Clock compares the node's TIME with the client's clock. It is nil if
+	// unknown.
 	Clock *ClockFacts `json:"clock,omitempty"`
 
-	// Refused are the commands that the node does not run for this user, of those
-	// that were tried, as ACL names them: "client|kill". Unknown are those of them that it
-	// does not know at all, for any user. RefusedKey is why it refuses the key that they
-	// were tried on, and RefusedWrites why it writes nothing at present.
-	Refused       []string `json:"refused,omitempty"`
-	Unknown       []string `json:"unknown,omitempty"`
-	RefusedKey    string   `json:"refused_key,omitempty"`
-	RefusedWrites string   `json:"refused_writes,omitempty"`
-	// RefusedInfo is why the node says nothing of itself.
+	// Refused lists the tested commands that the node rejects for this user, in
+	// ACL notation such as "client|kill".
+	Refused []string `json:"refused,omitempty"`
+	// Unknown lists the commands in Refused that the node does not recognize
+	// for any user.
+	Unknown []string `json:"unknown,omitempty"`
+	// RefusedKey is the node's error message if it denies access to the test
+	// key.
+	RefusedKey string `json:"refused_key,omitempty"`
+	// RefusedWrites is the node's error message if it currently rejects writes.
+	RefusedWrites string `json:"refused_writes,omitempty"`
+	// RefusedInfo is the node's error message if it rejects INFO.
 	RefusedInfo string `json:"refused_info,omitempty"`
 }
 
-// Persistence is what a node keeps on disk. The first three are its
-// configuration, in the words of redis.conf; "" is not known.
+// Persistence holds the settings and status of a node's snapshots and
+// append-only file. Settings use the values of redis.conf. An empty field is
+// unknown.
 type Persistence struct {
-	AppendOnly       string `json:"appendonly,omitempty"`
-	AppendFsync      string `json:"appendfsync,omitempty"`
+	// AppendOnly is the appendonly setting: "yes" or "no".
+	AppendOnly string `json:"appendonly,omitempty"`
+	// AppendFsync is the appendfsync setting: "always", "everysec" or "no".
+	AppendFsync string `json:"appendfsync,omitempty"`
+	// NoFsyncOnRewrite is the no-appendfsync-on-rewrite setting: "yes" or "no".
 	NoFsyncOnRewrite string `json:"no_appendfsync_on_rewrite,omitempty"`
-	// Save is when snapshots are made, "no" for never.
+	// Save is the snapshot schedule, or "no" if snapshots are disabled.
 	Save string `json:"save,omitempty"`
-	// Whether the last snapshot, the last write to the append-only file and its
-	// last rewrite went well: ok or err.
-	LastSave    string `json:"last_save,omitempty"`
-	LastAppend  string `json:"last_append,omitempty"`
+	// LastSave is the status of the last snapshot: "ok" or "err".
+	LastSave string `json:"last_save,omitempty"`
+	// LastAppend is the status of the last write to the append-only file: "ok"
+	// or "err".
+	LastAppend string `json:"last_append,omitempty"`
+	// LastRewrite is the status of the last rewrite of the append-only file:
+	// "ok" or "err".
 	LastRewrite string `json:"last_rewrite,omitempty"`
 }
 
-// ClockFacts are how a node's clock stands to another.
+// ClockFacts holds the measured offset of a node's clock from the client's.
 type ClockFacts struct {
-	AheadMS  float64 `json:"ahead_ms"`  // how far it is ahead; negative: behind
-	WithinMS float64 `json:"within_ms"` // how wrong that may be: half the round trip
+	// AheadMS is how far the node's clock is ahead, in milliseconds. It is
+	// negative if the node's clock is behind.
+	AheadMS float64 `json:"ahead_ms"`
+	// WithinMS is the error bound of AheadMS: half the round trip, in
+	// milliseconds.
+	WithinMS float64 `json:"within_ms"`
 }

@@ -1,9 +1,10 @@
-// Package node is the contract between a lock and the nodes that grant it: what a node is
-// asked, what it answers, and what it says of itself.
+// Package node defines the interface between a redlock.Locker and the servers
+// that grant its locks.
 //
-// Who has another kind of node implements [Node] and [Conn], and gives them to redlock.New.
-// A node carries out what it is sent in order, and answers for itself alone. It knows no
-// votes, no quorum and no validity, and keeps no promise that needs a second node.
+// To use a custom kind of server, implement [Node] and [Conn] and pass the
+// nodes to redlock.New. A node only executes operations in order and reports
+// its own results. The Locker handles quorums, lease validity and everything
+// else that involves more than one node.
 package node
 
 import (
@@ -15,115 +16,125 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// Node is one voter: an independent Redis master as redlock.Redis and redlock.Dial
-// make it, or a simulated one. Connect may be called while another call of it is under way.
+// A Node is a server that votes on locks: an independent Redis master, as
+// created by redlock.Redis and redlock.Dial, or a simulated one. Connect must
+// be safe for concurrent use.
 //
-// Node and [Conn] gain no methods.
+// No methods will be added to Node or [Conn].
 type Node interface {
-	// String names the node in votes and errors. It holds no credentials, and
-	// two nodes of a Locker have different names.
+	// String returns the node's name for votes and errors. The name must be
+	// unique within a Locker and must not contain credentials.
 	String() string
 
-	// Connect opens one connection, ready for work, and returns once it knows
-	// whom it has reached, or with an error when ctx is done. limit bounds each
-	// later call on the connection: no answer for that long means that the
-	// connection is dead.
+	// Connect opens a connection, and returns once it is ready for use and its
+	// [Peer] is known. It returns an error if ctx is done first. limit is the
+	// timeout for each later call on the connection; a connection that does not
+	// reply within limit is considered dead.
 	Connect(ctx context.Context, limit time.Duration) (Conn, error)
 }
 
-// Conn is one ordered connection to a node. What is sent on it is carried out
-// in the order of sending, and once it has ended it stays so: a Conn never
-// connects anew on its own. While a call of Send is running, others may be called, on
-// other keys, and Close while any call is.
+// A Conn is a connection to a node. It executes operations in the order in
+// which they are sent. A Conn that has failed or been closed never reconnects.
+// Send may be called concurrently for different keys, and Close may be called
+// concurrently with any method.
 //
-// A Conn may have a method Idle(context.Context) error besides. It returns why the
-// connection has ended as soon as it has, or nil when the context is done. Nothing else is
-// called meanwhile, but Close.
+// A Conn may also implement
+//
+//	Idle(context.Context) error
+//
+// Idle blocks until the connection ends and returns the cause, or returns nil
+// when the context is done. Only Close is called while Idle is running.
 type Conn interface {
-	// Peer says whom the connection reached.
+	// Peer returns the identity of the connected server.
 	Peer() Peer
 
-	// Gather is called before a flight is put together, and returns when whoever
-	// is about to queue something for it has done so, or soon.
+	// Gather is called before a batch for Send is assembled. It may yield
+	// briefly, so that other goroutines can add their operations to the batch.
 	Gather()
 
-	// Send has the node carry out the flight's operations in their order, and
-	// fills in the Reply of each. Operations are safe to carry out twice.
+	// Send executes a batch of operations in order and sets the Reply of each.
+	// Operations are safe to execute twice. An empty batch is a health check.
 	//
-	// An error means that the connection has ended. Replies that are filled in
-	// stand, the others are Unknown, also some that had come by then: those
-	// operations may have been carried out, and as long as the node has not
-	// killed the connection, may still be. The Locker sends those again whose Err is
-	// the one returned, once, on its next connection. An empty flight asks whether
-	// the node is there.
+	// An error means that the connection has ended. Replies that Send has set
+	// remain valid. The rest are Unknown, even if the node had already replied:
+	// those operations may have been executed, and may still be until the node
+	// kills the connection. The Locker resends an operation once, on its next
+	// connection, if its Reply.Err is the returned error.
 	Send(ctx context.Context, flight []*Op) error
 
-	// Kill has the node end the connection with this id and discard whatever
-	// it had not read from it. That the connection is already gone is no error.
-	// The id must come from the same process: [Peer] tells.
+	// Kill makes the node close the connection whose [Peer.ID] is id and
+	// discard its unread commands. It is not an error if that connection no
+	// longer exists. id must come from the same server process, as identified
+	// by [Peer.RunID].
 	Kill(ctx context.Context, id int64) error
 
-	// Facts asks the node what it is. What the user may do is tried on key, which
-	// nobody uses and which is not there afterwards. clk is read around questions
-	// for the time. An error means that the connection has ended. So it may have
-	// without one: nothing else is sent on a connection that was asked this.
+	// Facts queries the node's configuration and state. It tests permissions on
+	// key, which must be unused and does not exist afterward. It reads clk
+	// before and after querying the node's time.
+	//
+	// An error means that the connection has ended. The connection may be
+	// unusable even after a success, so the caller sends nothing more on it.
 	Facts(ctx context.Context, key string, clk clock.Clock) (*Facts, error)
 
-	// Close ends the connection; a running Send returns. It may be repeated.
+	// Close closes the connection and unblocks any Send in progress. It may be
+	// called more than once.
 	Close() error
 }
 
-// Peer is what a connection has reached, by the node's own word.
+// A Peer describes the server behind a connection, as reported by that server.
 type Peer struct {
-	// ID is the node's own number for this connection, 0 if it would not tell.
-	// Numbers start anew when a node restarts.
+	// ID is the server's client ID for this connection, or zero if unknown. IDs
+	// are reused after a restart.
 	ID int64
-	// RunID names the node's process, differently after each start, or is ""
-	// if the node would not tell. Then nothing below is known either.
+	// RunID identifies the server process and changes with each restart. If it
+	// is empty, the server did not identify itself and the properties below are
+	// unknown.
 	RunID string
-	// Untold is why the node would not tell what it is, in its own words, where it has
-	// said why.
+	// Untold is the server's error message, if any, from refusing to identify
+	// itself.
 	Untold string
-	// Uptime is how long the process has run, by the node's wall clock and in
-	// whole seconds: up to a second more or less than it has. A clock that was
-	// stepped makes it wrong, and may make it negative.
+	// Uptime is how long the server has been running, in whole seconds by its
+	// wall clock. It may be off by a second in either direction. A clock step
+	// makes it wrong, and possibly negative.
 	Uptime time.Duration
-	// ReplicationID names the data set that the node has taken over from another
-	// and then gone on with as a master, or is "" if it has only ever had its own.
+	// ReplicationID identifies the data set of a master that was promoted after
+	// replicating another server. It is empty if the server has only ever had
+	// its own data.
 	ReplicationID string
-	// Replica: the node copies another.
+	// Replica reports whether the server is a replica.
 	Replica bool
-	// Volatile: it says that it writes no append-only file.
+	// Volatile is true if the server reports that its append-only file is
+	// disabled.
 	Volatile bool
-	// RoundTrip is the shortest time in which a question was answered so far; 0 if that
-	// is not known.
+	// RoundTrip is the shortest round-trip time measured so far, or zero if
+	// unknown.
 	RoundTrip time.Duration
-	// ClusterNodes is how many nodes its cluster has, itself included: 0 if it
-	// is not in cluster mode, -1 if it would not tell.
+	// ClusterNodes is the size of the server's cluster, including itself. It is
+	// 0 if cluster mode is off, and -1 if the server did not report the size.
 	ClusterNodes int
 }
 
-// OpKind is what an operation does. In a flight, operations stand in the
-// order of their kinds.
+// An OpKind selects the action of an [Op]. The operations in a batch are sorted
+// by kind.
 type OpKind uint8
 
 const (
-	// OpAcquire sets the key to the token, with the TTL, if there is no key.
-	// A key that holds the token already counts as granted. With a counter it
-	// also raises that, by one or to the fence proposed, whichever is more, but no
-	// further than a second ahead of the node's clock; for a key that holds the
-	// token already the counter stays as it is.
+	// OpAcquire sets Key to Token with the given TTL, if Key does not exist.
+	//
+	// If Counter is set, it also raises the fence counter to Fence, capped at
+	// one second ahead of the node's clock, and always by at least one. A key
+	// that already holds Token counts as granted, and its counter is unchanged.
 	OpAcquire OpKind = iota
-	// OpStamp sets the counter to the fence if the key holds the token and the
-	// counter is not above it.
+	// OpStamp sets the fence counter to Fence, if Key holds Token and the
+	// counter is not already higher.
 	OpStamp
-	// OpExtend sets the key's remaining time to the TTL if it holds the token
-	// and has less left. It never creates a key and never shortens its time. A
-	// counter then lasts for its own TTL from now.
+	// OpExtend raises Key's remaining time to TTL, if Key holds Token. It never
+	// creates a key or shortens its TTL. It also resets the TTL of the fence
+	// counter, if any, to CounterTTL.
 	OpExtend
-	// OpInspect reads the key and its remaining time.
+	// OpInspect reads Key's value and remaining TTL.
 	OpInspect
-	// OpRelease deletes the key if it holds the token.
+	// OpRelease deletes Key if it holds Token.
 	OpRelease
 	// OpSwap replaces the key's value with Token if it is Previous, and then
 	// acts like OpExtend. A key that already holds Token counts as granted. It
@@ -137,7 +148,7 @@ type Swapper interface {
 	CanSwap() bool
 }
 
-// String is the kind in one word.
+// String returns the kind's name, such as "acquire".
 func (k OpKind) String() string {
 	switch k {
 	case OpAcquire:
@@ -156,42 +167,46 @@ func (k OpKind) String() string {
 	return "op"
 }
 
-// Op is one operation on one key of one node.
+// An Op is an operation on one key, as sent to one node.
 type Op struct {
-	Kind  OpKind
-	Key   string        // as the node knows it
-	Token Token         // not for OpInspect
-	TTL   time.Duration // for OpAcquire, OpExtend and OpSwap; a node rounds it up to its own unit
+	Kind  OpKind        // action to perform
+	Key   string        // key on the node, including any prefix
+	Token Token         // lock token; unused by OpInspect
+	TTL   time.Duration // for OpAcquire, OpExtend and OpSwap; rounded up to the node's resolution
 
-	// Counter is the key whose number rises with every lease on Key, "" for a
-	// lock without fences. The operations of a flight that are of one kind all
-	// have one, with the same CounterTTL, or none has.
+	// Counter is the name of Key's fence counter, which increases with each
+	// lease. It is empty if fencing is off. Within a batch, operations of the
+	// same kind either all have a Counter, with the same CounterTTL, or all
+	// have none.
 	Counter    string
-	CounterTTL time.Duration // how long the counter outlives its last change
-	Fence      fence.Token   // proposed by OpAcquire, set by OpStamp
+	CounterTTL time.Duration // how long the fence counter is kept after its last update
+	Fence      fence.Token   // fencing token that OpAcquire proposes or OpStamp stores
 
-	Reply Reply // filled in by Conn.Send
+	Reply Reply // result of the operation, set by Conn.Send
 
 	Previous Token // the token that OpSwap replaces
 }
 
-// Reply is a node's answer to an operation.
+// A Reply is one node's result for an [Op].
 type Reply struct {
-	// Vote is Granted if the node did what it was asked (and for OpInspect if
-	// there is a key), Denied if it definitely did not, and Unknown, with Err
-	// set, for everything else.
+	// Vote is Granted if the node applied the operation or, for OpInspect, if
+	// the key exists. It is Denied if the node definitely did not apply it. In
+	// all other cases it is Unknown, and Err is set.
 	Vote quorum.Vote
-	// Nothing is for a vote that is Unknown because the node has refused the
-	// operation and has certainly not carried it out.
+	// Nothing reports that the operation certainly had no effect although Vote
+	// is Unknown, because the node rejected it with an error.
 	Nothing bool
-	// Holder is what the key held instead, where the node says so. With Denied,
-	// "" is no key for OpExtend, OpRelease and OpSwap, and not known for OpAcquire.
+	// Holder is the value that the node found in the key, if reported. When
+	// Vote is Denied, an empty Holder means that the key does not exist
+	// (OpExtend, OpRelease, OpSwap) or that its value is unknown (OpAcquire).
 	Holder Token
-	// Fence is what the counter was raised to (OpAcquire with a counter).
+	// Fence is the value of the fence counter after an OpAcquire with a
+	// Counter.
 	Fence fence.Token
-	// Remaining is what the key had left (OpInspect); 0 if it has no end.
+	// Remaining is the key's remaining TTL for OpInspect, or zero if it has no
+	// TTL.
 	Remaining time.Duration
-	// Err is why the vote is Unknown. With Denied it says that the key holds
-	// something that is no lock.
+	// Err is the reason for an Unknown vote. If Vote is Denied, a non-nil Err
+	// means that the key holds data that is not a lock.
 	Err error
 }

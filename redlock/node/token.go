@@ -6,17 +6,18 @@ import (
 	"log/slog"
 )
 
-// Token proves ownership of a key to a node: whoever knows it may extend and
-// release. It is what the nodes store, 36 characters of a random UUID (RFC
-// 9562, version 4; 122 random bits from crypto/rand), and behind them the holder's
-// Config.Name, if he has one.
+// A Token is the value that the nodes store in a lock's key. It proves
+// ownership: anyone who knows it can extend or release the lock. It consists of
+// a 36-character UUID (RFC 9562, version 4, with 122 bits from crypto/rand),
+// followed by a space and the holder's Config.Name if that is set.
 //
-// Printing and logging a Token shows only its digest; string(token) is the
-// token itself.
+// Printing or logging a Token shows only its digest. Use string(token) to get
+// the secret value.
 type Token string
 
-// Digest is a short name for the token that does not give it away: the first
-// eight hexadecimal digits of its SHA-256 sum, "" for no token.
+// Digest returns an identifier for the token that is safe to log: the first
+// eight hexadecimal digits of its SHA-256 hash. It returns "" for an empty
+// token.
 func (t Token) Digest() string {
 	if t == "" {
 		return ""
@@ -27,14 +28,15 @@ func (t Token) Digest() string {
 	return string(text[:])
 }
 
-// String is the digest, so that a token does not end up in a log by accident.
+// String returns the digest, so that the token is not logged by accident.
 func (t Token) String() string { return t.Digest() }
 
-// GoString is the digest.
+// GoString returns the digest, so that %#v does not reveal the token.
 func (t Token) GoString() string { return t.Digest() }
 
-// LogValue is the digest.
+// LogValue implements [slog.LogValuer]. It returns the digest.
 func (t Token) LogValue() slog.Value { return slog.StringValue(t.Digest()) }
 
-// MarshalText is the digest, so JSON does not give the token away either.
+// MarshalText returns the digest, so that JSON output does not reveal the
+// token.
 func (t Token) MarshalText() ([]byte, error) { return []byte(t.Digest()), nil }
