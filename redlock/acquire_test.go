@@ -183,10 +183,13 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 		mem[2].Stop()
 		mem[3].Put("k", "somebody-else", time.Hour)
 		_, err := l.TryAcquire(t.Context(), "k")
-		for _, want := range []string{"n2 unknown: NOAUTH", "n3 unknown: timeout", "n4 denied: held by " + Token("somebody-else").Digest(), "n5 unsent: not connected: connection refused", "1 of 5 granted, 3 needed"} {
+		for _, want := range []string{"n2: NOAUTH", "n4: held by " + Token("somebody-else").Digest(), "n5: not connected: connection refused", "no quorum (1 of 5 nodes)"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%q is missing in: %v", want, err)
 			}
+		}
+		if strings.Contains(err.Error(), "n3") || err.(*AttemptError).Votes[2].Err != errNotAwaited {
+			t.Errorf("got %v, want the unneeded node n3 only in Votes", err)
 		}
 		if strings.Contains(err.Error(), "somebody-else") {
 			t.Errorf("a token in the error: %v", err)

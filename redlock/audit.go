@@ -27,11 +27,11 @@ import (
 // that wraps ctx's error or [ErrClosed].
 func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 	if !l.beginCall() {
-		return nil, fmt.Errorf("audit: %w", ErrClosed)
+		return nil, &lockerError{"audit", ErrClosed}
 	}
 	defer l.endCall()
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("audit: %w", contextError(ctx))
+		return nil, &lockerError{"audit", contextError(ctx)}
 	}
 	// Hide ctx's deadline from the nodes. Otherwise a query could time out just
 	// before ctx is done and be reported as a node failure.
@@ -60,13 +60,13 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 		case r := <-came:
 			answers[r.node] = l.auditAnswer(r.node, r.facts, r.err)
 		case <-ctx.Done():
-			return nil, fmt.Errorf("audit: %w", contextError(ctx))
+			return nil, &lockerError{"audit", contextError(ctx)}
 		case <-l.closing:
-			return nil, fmt.Errorf("audit: %w", ErrClosed)
+			return nil, &lockerError{"audit", ErrClosed}
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("audit: %w", contextError(ctx))
+		return nil, &lockerError{"audit", contextError(ctx)}
 	}
 	return audit.Judge(answers, l.auditRules()), nil
 }

@@ -18,8 +18,9 @@ import (
 // goroutines and connections, except for a Dialer or CredentialsProvider that
 // ignores its context. It waits for an unreachable node until the keys there have
 // expired, which can take a TTL, so ctx should have a deadline. If ctx is done
-// first, Close closes the connections and returns ctx's error. In either case the
-// error says which nodes may still have keys, and for how long.
+// first, Close closes the connections and returns an error that wraps ctx's
+// cause. In either case the error says which nodes may still have keys, and for
+// how long.
 //
 // Later calls wait for the first and return its result.
 func (l *Locker) Close(ctx context.Context) error {
@@ -28,7 +29,7 @@ func (l *Locker) Close(ctx context.Context) error {
 		case <-l.closed:
 			return l.result
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return &lockerError{"close", context.Cause(ctx)}
 		}
 	}
 	l.waiters.close()
@@ -50,7 +51,9 @@ func (l *Locker) Close(ctx context.Context) error {
 	for _, lane := range l.lanes {
 		left = append(left, lane.Leftover())
 	}
-	l.result = joinErrors(left...)
+	if err := joinErrors(left...); err != nil {
+		l.result = &lockerError{"close", err}
+	}
 	l.cancel(ErrClosed)
 	close(l.closed)
 	return l.result
@@ -78,9 +81,9 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 	case 0:
 		return nil
 	case 1:
-		return fmt.Errorf("redlock: close: key %q %w", abandoned[0].key, errAbandoned)
+		return fmt.Errorf("key %q %w", abandoned[0].key, errAbandoned)
 	}
-	return fmt.Errorf("redlock: close: key %q and %d more %w", abandoned[0].key, len(abandoned)-1, errAbandoned)
+	return fmt.Errorf("key %q and %d more %w", abandoned[0].key, len(abandoned)-1, errAbandoned)
 }
 
 var errAbandoned = errors.New("left to expire: function still running")

@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -171,7 +170,7 @@ func (c Config) validate() error {
 	if err := checkName(c.Name); err != nil {
 		errs = append(errs, err)
 	}
-	return errors.Join(errs...)
+	return joinErrors(errs...)
 }
 
 // checkTTL returns an error if ttl is out of range. name is the field or

@@ -517,14 +517,14 @@ func TestErrorNamesEveryNodesTrouble(t *testing.T) {
 			vote quorum.Vote
 			text string
 		}{
-			{quorum.Granted, ""}, {quorum.Unsent, "NOAUTH"}, {quorum.Unknown, "timeout"}, {quorum.Denied, ""}, {quorum.Unsent, "refused"},
+			{quorum.Granted, ""}, {quorum.Unsent, "NOAUTH"}, {quorum.Unknown, "reply not needed"}, {quorum.Denied, ""}, {quorum.Unsent, "refused"},
 		} {
 			v := failure.Votes[i]
 			if v.Node != nodes[i].String() || v.Vote != want.vote || (v.Err == nil) != (want.text == "") || v.Err != nil && !strings.Contains(v.Err.Error(), want.text) {
 				t.Errorf("vote %d: %v, want %v %s", i+1, v, want.vote, want.text)
 			}
-			if v.Err != nil && !strings.Contains(err.Error(), v.Err.Error()) {
-				t.Errorf("the error does not say what node %d does: %v", i+1, err)
+			if listed := v.Err != errNotAwaited; v.Err != nil && strings.Contains(err.Error(), v.Err.Error()) != listed {
+				t.Errorf("got %v, want node %d listed: %t", err, i+1, listed)
 			}
 		}
 		if strings.Contains(printed(err), "somebody-else") {

@@ -44,6 +44,24 @@ type ranError struct{ error }
 
 func (e *ranError) Unwrap() error { return e.error }
 
+// A leaseEndError joins the error of Do's function with the reason why its lease
+// ended early. The message keeps the two apart.
+type leaseEndError struct{ fn, ended error }
+
+// withLeaseEnd adds ended to the function's error, which may be nil.
+func withLeaseEnd(fn, ended error) error {
+	if fn == nil {
+		return ended
+	}
+	return &leaseEndError{fn, ended}
+}
+
+func (e *leaseEndError) Unwrap() []error { return []error{e.fn, e.ended} }
+
+func (e *leaseEndError) Error() string {
+	return e.ended.Error() + "; function returned: " + unprefixed(e.fn)
+}
+
 // do calls fn under the lease that acquire returns.
 func (l *Locker) do(ctx context.Context, key string, acquire func(context.Context, string) (*Lease, error), fn func(ctx context.Context, lease *Lease) error) error {
 	if fn == nil {
@@ -70,7 +88,7 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 	}
 	defer func() {
 		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.releaseAfterDo(ctx) }); ended != nil {
-			err = joinErrors(err, ended)
+			err = withLeaseEnd(err, ended)
 		}
 		if err != nil && containsLockError(err) {
 			err = &ranError{err}

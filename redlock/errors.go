@@ -19,36 +19,55 @@ var (
 	// last attempts. Wait, or retry later. Waiting does not help if the message
 	// says that the caller holds the lock itself, or that the key's value is
 	// not a lock.
-	ErrHeld = errors.New("held by another")
+	ErrHeld = errors.New("redlock: held by another client")
 
 	// ErrNoQuorum means that too few nodes voted, so the state of the lock is
 	// unknown. Nodes may be down, unreachable, quarantined or excluded from
 	// voting, or may have lost a key that they had just granted.
 	// [AttemptError.Votes] has the reason for each node. Alert an operator.
-	ErrNoQuorum = errors.New("no quorum")
+	ErrNoQuorum = errors.New("redlock: no quorum")
 
 	// ErrTooSlow means that a quorum granted the lock, but so late that the
 	// lease had already expired.
-	ErrTooSlow = errors.New("too slow: a quorum granted, but no validity was left")
+	ErrTooSlow = errors.New("redlock: too slow: lease expired before a quorum granted it")
 
 	// ErrLost means that a lease expired, or that a majority of nodes no longer
 	// holds its key. Another client may have the lock, so stop the work.
-	ErrLost = errors.New("lease lost")
+	ErrLost = errors.New("redlock: lease lost")
 
 	// ErrReleased means that the lease has been released or handed over.
-	ErrReleased = errors.New("lease released")
+	ErrReleased = errors.New("redlock: lease released")
 
 	// ErrClosed means that [Locker.Close] has been called.
-	ErrClosed = errors.New("locker closed")
+	ErrClosed = errors.New("redlock: locker closed")
 
 	// ErrInvalid means that a setting or argument is invalid. The message names
 	// the value and the requirement. Nothing was sent to the nodes.
-	ErrInvalid = errors.New("invalid")
+	ErrInvalid = errors.New("redlock: invalid argument")
 )
 
-func invalidf(format string, args ...any) error {
-	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
+// errorPrefix starts the message of every error that the package returns.
+const errorPrefix = "redlock: "
+
+// unprefixed returns err's message for use inside another message.
+func unprefixed(err error) string { return strings.TrimPrefix(err.Error(), errorPrefix) }
+
+// An invalidError matches ErrInvalid, but prints only its specific cause.
+type invalidError struct{ cause error }
+
+func invalidf(format string, args ...any) error { return &invalidError{fmt.Errorf(format, args...)} }
+
+func (e *invalidError) Error() string   { return errorPrefix + e.cause.Error() }
+func (e *invalidError) Unwrap() []error { return []error{ErrInvalid, e.cause} }
+
+// A lockerError is the failure of an operation that has no key, such as Close.
+type lockerError struct {
+	op    string
+	cause error
 }
+
+func (e *lockerError) Error() string { return errorPrefix + e.op + ": " + unprefixed(e.cause) }
+func (e *lockerError) Unwrap() error { return e.cause }
 
 // An AttemptError describes a failed operation on a key. It wraps one of this
 // package's sentinel errors, the error of the context that interrupted the
@@ -76,28 +95,24 @@ type AttemptError struct {
 	timeout     time.Duration // the attempt's time limit, for callers that share its result
 }
 
-// Error names the key, the cause and each node that did not grant.
+// Error returns the operation, the key and the cause on one line. For [ErrHeld],
+// it names the holder if known, and mentions a node only if its key is not a
+// lock. For other causes, it lists the nodes that did not grant the operation,
+// except those whose reply was not needed. Votes has the full details.
 func (e *AttemptError) Error() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s %q: ", e.Op, e.Key)
-	for i, c := range e.causes {
-		if i > 0 {
-			b.WriteString(": ")
+	parts := []string{fmt.Sprintf("%s%s %q", errorPrefix, e.Op, e.Key)}
+	for _, cause := range e.causes {
+		if cause == ErrHeld {
+			parts = append(parts, e.describeHeld())
+		} else {
+			parts = append(parts, unprefixed(cause))
 		}
-		b.WriteString(e.describeCause(c))
 	}
-	if e.Local && !errors.Is(e, errReentrant) {
-		b.WriteString(" in this process; if that is the caller: a lock is not re-entrant")
+	text := strings.Join(parts, ": ")
+	if len(e.Votes) == 0 || errors.Is(e, ErrHeld) {
+		return text
 	}
-	granted, others := describeVotes(e.Votes)
-	if n := len(e.Votes); n > 0 {
-		fmt.Fprintf(&b, " (%d of %d granted, %d needed", granted, n, quorum.Majority(n))
-		for _, o := range others {
-			b.WriteString("; " + o)
-		}
-		b.WriteString(")")
-	}
-	return b.String()
+	return text + " " + e.describeVotes()
 }
 
 // Unwrap returns the causes, for [errors.Is] and [errors.As]. It omits the
@@ -123,7 +138,7 @@ func (e *AttemptError) interruptedBy(err error) *AttemptError {
 func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	if containsLockError(cause) {
-		return fmt.Errorf("%w: %v", err, cause)
+		return fmt.Errorf("%w: %s", err, unprefixed(cause))
 	}
 	if errors.Is(cause, err) {
 		return cause
@@ -139,24 +154,6 @@ func containsLockError(err error) bool {
 		}
 	}
 	return errors.As(err, new(*AttemptError))
-}
-
-// describeCause is a cause of a failure. Where all who deny the key name one holder, it is he.
-func (e *AttemptError) describeCause(cause error) string {
-	name := ""
-	for _, v := range e.Votes {
-		switch {
-		case v.Vote != quorum.Denied || v.Holder == "":
-		case v.HolderName == "", name != "" && name != v.HolderName:
-			return cause.Error()
-		default:
-			name = v.HolderName
-		}
-	}
-	if name == "" || !errors.Is(cause, ErrHeld) || cause.Error() != ErrHeld.Error() {
-		return cause.Error()
-	}
-	return "held by " + name
 }
 
 // joinedError is like the result of errors.Join, but prints on one line so that it
@@ -177,12 +174,12 @@ func (e *joinedError) Error() string {
 	const most = 20 // a call on many keys may have an error for each
 	var texts []string
 	for _, err := range e.errs[:min(most, len(e.errs))] {
-		texts = append(texts, err.Error())
+		texts = append(texts, unprefixed(err))
 	}
 	if len(e.errs) > most {
 		texts = append(texts, fmt.Sprintf("and %d more", len(e.errs)-most))
 	}
-	return strings.Join(texts, "; ")
+	return errorPrefix + strings.Join(texts, "; ")
 }
 
 // newAttemptError returns an AttemptError with the given causes.

@@ -156,19 +156,19 @@ func TestNodesInQuarantineAreNamedTogether(t *testing.T) {
 		votes []Vote
 		want  string
 	}{
-		{[]Vote{q1}, "0 of 1 granted, 1 needed; n1 unknown: quarantined for 9s more: restarted 4s ago, MaxTTL 10s"},
-		{[]Vote{q1, q2, q3}, "0 of 3 granted, 2 needed; 3 nodes quarantined for 9s more: restarted 3s ago, MaxTTL 10s"},
+		{[]Vote{q1}, "0 of 1 nodes): n1: quarantined for 9s more: restarted 4s ago, MaxTTL 10s"},
+		{[]Vote{q1, q2, q3}, "0 of 3 nodes): all nodes quarantined for 9s more: restarted 3s ago, MaxTTL 10s"},
 		{
 			[]Vote{{Node: "n1", Vote: quorum.Granted}, q2, {Node: "n3", Vote: quorum.Denied, Holder: "abcd"}},
-			"1 of 3 granted, 2 needed; n2 unknown: quarantined for 9s more: restarted 3s ago, MaxTTL 10s; n3 denied: held by abcd",
+			"1 of 3 nodes): n2: quarantined for 9s more: restarted 3s ago, MaxTTL 10s; n3: held by abcd",
 		},
 		{
 			[]Vote{{Node: "n0", Vote: quorum.Unsent, Err: errors.New("not connected: refused")}, q1, q3, {Node: "n4", Vote: quorum.Granted}, q2},
-			"1 of 5 granted, 3 needed; n1, n3, n2 quarantined for 9s more: restarted 3s ago, MaxTTL 10s; n0 unsent: not connected: refused",
+			"1 of 5 nodes): n1, n3, n2: quarantined for 9s more: restarted 3s ago, MaxTTL 10s; n0: not connected: refused",
 		},
 	} {
 		err := &AttemptError{Op: "acquire", Key: "k", Votes: c.votes, causes: []error{ErrNoQuorum}}
-		if got, want := err.Error(), `acquire "k": no quorum (`+c.want+")"; got != want {
+		if got, want := err.Error(), `redlock: acquire "k": no quorum (`+c.want; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
@@ -472,7 +472,7 @@ func TestALockIsNotReentrantAndSaysSo(t *testing.T) {
 }
 
 // A healthy node whose answer nobody waited for is not made to look slow.
-func TestANodeThatWasNotWaitedForIsSaidToBeSo(t *testing.T) {
+func TestErrorOmitsNodeWhoseReplyWasNotNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -481,8 +481,11 @@ func TestANodeThatWasNotWaitedForIsSaidToBeSo(t *testing.T) {
 		synctest.Wait()
 		mem[2].Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
 		_, err := l.TryAcquire(t.Context(), "k")
-		if text := fmt.Sprint(err); !errors.Is(err, ErrNoQuorum) || !strings.Contains(text, "n3 unknown: reply not needed") {
-			t.Errorf("got %v", err)
+		if text := fmt.Sprint(err); !errors.Is(err, ErrNoQuorum) || !strings.Contains(text, "n2: ") || strings.Contains(text, "n3") {
+			t.Fatalf("got %v, want ErrNoQuorum that lists n2 and omits n3", err)
+		}
+		if got, want := err.(*AttemptError).Votes[2].String(), "n3 unknown: reply not needed"; got != want {
+			t.Errorf("got vote %q, want %q", got, want)
 		}
 	})
 }

@@ -72,7 +72,7 @@ func (l *Lease) expiryError() error {
 	defer l.mu.Unlock()
 	switch {
 	case l.kept && l.failed != nil:
-		return fmt.Errorf("expired after a failed renewal: %v", l.failed)
+		return fmt.Errorf("expired after a failed renewal: %s", unprefixed(l.failed))
 	case l.spent:
 		return fmt.Errorf("expired because renewal stopped after Config.MaxHold (%v)", l.locker.cfg.MaxHold)
 	case l.kept:

@@ -159,7 +159,7 @@ func (l *Lease) Context() context.Context {
 	return l.ctx
 }
 
-var errNoLease = fmt.Errorf("%w: there is no lease, its acquire has failed", ErrInvalid)
+var errNoLease = invalidf("lease is nil or empty: check the error from acquiring it")
 
 // heldAt reports whether the lease is held at now.
 func (l *Lease) heldAt(now clock.Instant) bool {

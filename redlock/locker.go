@@ -2,7 +2,6 @@ package redlock
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -60,7 +59,7 @@ type core struct {
 // quarantine. If nodes or cfg is invalid, the error wraps [ErrInvalid].
 func New(nodes []Node, cfg Config) (*Locker, error) {
 	cfg = cfg.withDefaults()
-	if err := errors.Join(checkNodes(nodes), cfg.validate()); err != nil {
+	if err := joinErrors(checkNodes(nodes), cfg.validate()); err != nil {
 		return nil, err
 	}
 	// Only Close cancels this context.

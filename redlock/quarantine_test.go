@@ -149,7 +149,7 @@ func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
 		synctest.Wait()
 		failure := noQuorum(t, l, "k")
 		synctest.Wait() // all have answered
-		const want = "acquire \"k\": no quorum (0 of 5 granted, 3 needed; 5 nodes quarantined for 9s more: restarted 4s ago, MaxTTL 10s)"
+		const want = "redlock: acquire \"k\": no quorum (0 of 5 nodes): all nodes quarantined for 9s more: restarted 4s ago, MaxTTL 10s"
 		if got := failure.Error(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}

@@ -14,7 +14,7 @@ var errReentrant error = reentrantError{}
 type reentrantError struct{}
 
 func (reentrantError) Error() string {
-	return "the caller holds it already, and a lock is not re-entrant"
+	return "redlock: already held by the caller (locks are not re-entrant)"
 }
 func (reentrantError) Unwrap() error { return ErrHeld }
 

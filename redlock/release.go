@@ -140,7 +140,7 @@ func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool)
 	return left, first
 }
 
-var errExpiredInClose = fmt.Errorf("%w: %w, and the validity ended before the function returned", ErrLost, ErrClosed)
+var errExpiredInClose = joinErrors(fmt.Errorf("%w: expired before the function returned", ErrLost), ErrClosed)
 
 // leaveKey stops sending the lease's acquires, and leaves the key on the nodes.
 func (l *Lease) leaveKey() {

@@ -136,7 +136,7 @@ func TestAResumeThatFailsLeavesNothing(t *testing.T) {
 		if _, err := l.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrLost) {
 			t.Errorf("it says %v", err)
 		}
-		if told.Err == nil || !strings.HasPrefix(told.Err.Error(), `resume "job": `) {
+		if told.Err == nil || !strings.HasPrefix(told.Err.Error(), `redlock: resume "job": `) {
 			t.Errorf("the hook is told %v", told.Err)
 		}
 		synctest.Wait()
@@ -154,7 +154,7 @@ func TestWhatIsOverIsNotResumed(t *testing.T) {
 		token := handOver(t, lease, err)
 		nodes[0].Down()
 		nodes[1].Down()
-		if _, err := theirs.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `resume "job"`) {
+		if _, err := theirs.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `redlock: resume "job"`) {
 			t.Errorf("without a quorum it says %v", err)
 		}
 		nodes[0].Up()

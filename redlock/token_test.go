@@ -32,7 +32,7 @@ func TestOthersSeeWhoHoldsALock(t *testing.T) {
 		}
 		_, err = nobody.TryAcquire(t.Context(), "stock:42")
 		var why *redlock.AttemptError
-		if !errors.Is(err, redlock.ErrHeld) || !errors.As(err, &why) || !strings.HasPrefix(err.Error(), `acquire "stock:42": held by orders 7f9c4, Köln (`) {
+		if !errors.Is(err, redlock.ErrHeld) || !errors.As(err, &why) || err.Error() != `redlock: acquire "stock:42": held by orders 7f9c4, Köln` {
 			t.Fatalf("another is told %v", err)
 		}
 		for _, v := range why.Votes {
@@ -48,7 +48,7 @@ func TestOthersSeeWhoHoldsALock(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := fmt.Sprintf("held by orders 7f9c4, Köln (%s) for 2.1s more", lease.Token().Digest())
+		want := fmt.Sprintf("held by orders 7f9c4, Köln (%s), expires in 2.1s", lease.Token().Digest())
 		if seen.String() != want || !strings.HasSuffix(seen.Votes[0].String(), want) || seen.NoLock != nil {
 			t.Errorf("an inspection says %v, and its votes %v", seen, seen.Votes)
 		}
@@ -59,7 +59,7 @@ func TestOthersSeeWhoHoldsALock(t *testing.T) {
 		if lease, err = nobody.TryAcquire(t.Context(), "stock:42"); err != nil || len(lease.Token()) != 36 {
 			t.Fatalf("without a name the token has %d characters: %v", len(lease.Token()), err)
 		}
-		if _, err := orders.TryAcquire(t.Context(), "stock:42"); !strings.HasPrefix(err.Error(), `acquire "stock:42": held by another (`) {
+		if _, err := orders.TryAcquire(t.Context(), "stock:42"); err.Error() != `redlock: acquire "stock:42": held by another client` {
 			t.Errorf("who is held up by nobody in particular is told %v", err)
 		}
 	})
@@ -89,5 +89,5 @@ func ExampleConfig_name() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(seen) // held by orders-7f9c4 (1c9d5b02) for 2.1s more
+	fmt.Println(seen) // held by orders-7f9c4 (1c9d5b02), expires in 2.1s
 }

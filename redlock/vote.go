@@ -3,8 +3,6 @@ package redlock
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -16,7 +14,7 @@ import (
 type Vote struct {
 	// Node is the node's name, usually its address.
 	Node string
-	// Vote tells whether the node granted or denied the operation, gave no
+	// Vote records whether the node granted or denied the operation, gave no
 	// usable reply, or was never sent it.
 	Vote quorum.Vote
 	// RTT is the time until the reply arrived, including time in local queues.
@@ -46,60 +44,10 @@ type Vote struct {
 // String returns a description of the vote that contains no tokens or
 // credentials.
 func (v Vote) String() string {
-	switch {
-	case v.Err != nil:
-		return fmt.Sprintf("%s %s: %v", v.Node, v.Vote, v.Err)
-	case v.Foreign:
-		return fmt.Sprintf("%s %s: held by %s, %v", v.Node, v.Vote, v.Holder, errForeign)
-	case v.Holder != "":
-		return fmt.Sprintf("%s %s: %s", v.Node, v.Vote, describeHolder(v.HolderName, v.Holder, v.Remaining))
+	if detail := v.detail(); detail != "" {
+		return fmt.Sprintf("%s %s: %s", v.Node, v.Vote, detail)
 	}
 	return fmt.Sprintf("%s %s", v.Node, v.Vote)
-}
-
-// describeVotes is how many votes were granted, and what the others were. Nodes in
-// quarantine are so for one reason, mostly: several are named together, with the
-// one that is so longest.
-func describeVotes(votes []Vote) (granted int, others []string) {
-	var names []string
-	var longest *QuarantineError
-	for _, v := range votes {
-		var why *QuarantineError
-		switch {
-		case v.Vote == quorum.Granted:
-			granted++
-		case errors.As(v.Err, &why):
-			names = append(names, v.Node)
-			if longest == nil || why.For > longest.For {
-				longest = why
-			}
-		default:
-			others = append(others, v.String())
-		}
-	}
-	if longest == nil {
-		return granted, others
-	}
-	who := strings.Join(names, ", ")
-	switch len(names) {
-	case 1:
-		who += " unknown:"
-	case len(votes):
-		who = fmt.Sprintf("%d nodes", len(names))
-	}
-	return granted, slices.Insert(others, 0, fmt.Sprintf("%s %v", who, longest))
-}
-
-// describeHolder formats a key's holder and, if left is positive, its expiry.
-func describeHolder(name, digest string, left time.Duration) string {
-	who := digest
-	if name != "" {
-		who = fmt.Sprintf("%s (%s)", name, digest)
-	}
-	if left > 0 {
-		return fmt.Sprintf("held by %s for %v more", who, max(left.Round(100*time.Millisecond), time.Millisecond))
-	}
-	return "held by " + who
 }
 
 // snapshot returns the current vote of each node.

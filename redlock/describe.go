@@ -1,0 +1,144 @@
+package redlock
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/quorum"
+)
+
+// The functions in this file format votes. Only Error and String methods call
+// them, so a failed attempt costs no formatting unless it is printed.
+
+// describeHeld returns the message for ErrHeld. It adds each distinct sign that
+// the key is not a lock, because waiting may not help in that case.
+func (e *AttemptError) describeHeld() string {
+	if e.Local {
+		return "held by this process (locks are not re-entrant)"
+	}
+	text := "held by " + cmp.Or(commonHolderName(e.Votes), "another client") + describeExpiry(majorityTTL(e.Votes))
+	var hints []string
+	for _, v := range e.Votes {
+		hint := v.Err
+		if hint == nil && v.Foreign {
+			hint = errForeign
+		}
+		if v.Vote == quorum.Denied && hint != nil && !slices.Contains(hints, hint.Error()) {
+			hints = append(hints, hint.Error())
+			text += fmt.Sprintf("; %s: %v", v.Node, hint)
+		}
+	}
+	return text
+}
+
+// commonHolderName returns the name shared by all holders that the denying nodes
+// reported, or "" if there is no such name.
+func commonHolderName(votes []Vote) (name string) {
+	for _, v := range votes {
+		switch {
+		case v.Vote != quorum.Denied || v.Holder == "":
+		case v.HolderName == "", name != "" && name != v.HolderName:
+			return ""
+		default:
+			name = v.HolderName
+		}
+	}
+	return name
+}
+
+// majorityTTL returns how long one holder keeps the key on a majority of nodes.
+// It returns zero unless a majority reported a TTL for the same holder.
+func majorityTTL(votes []Vote) time.Duration {
+	ttls := make(map[string][]time.Duration)
+	for _, v := range votes {
+		if v.Vote == quorum.Denied && v.Holder != "" && v.Remaining > 0 {
+			ttls[v.Holder] = append(ttls[v.Holder], v.Remaining)
+		}
+	}
+	for _, left := range ttls {
+		if spare := len(left) - quorum.Majority(len(votes)); spare >= 0 {
+			slices.Sort(left)
+			return left[spare]
+		}
+	}
+	return 0
+}
+
+// describeVotes returns the number of grants, followed by the reasons of the
+// other nodes. Quarantined nodes usually share a cause, so they are listed
+// together with the longest remaining time.
+func (e *AttemptError) describeVotes() string {
+	noQuorum := slices.Contains(e.causes, ErrNoQuorum)
+	var granted int
+	var reasons, quarantined []string
+	var longest *QuarantineError
+	for _, v := range e.Votes {
+		var why *QuarantineError
+		switch {
+		case v.Vote == quorum.Granted:
+			granted++
+		case v.Err == errNotAwaited, v.Err == errNotAsked:
+		case v.Err == errSilent && !noQuorum: // the wait may have been interrupted
+			reasons = append(reasons, v.Node+": no reply yet")
+		case errors.As(v.Err, &why):
+			quarantined = append(quarantined, v.Node)
+			if longest == nil || why.For > longest.For {
+				longest = why
+			}
+		case v.Vote == quorum.Denied && e.Op != "acquire":
+			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), "key not found"))
+		default:
+			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), v.Vote.String()))
+		}
+	}
+	if longest != nil {
+		nodes := strings.Join(quarantined, ", ") + ":"
+		if n := len(quarantined); n > 1 && n == len(e.Votes) {
+			nodes = "all nodes"
+		}
+		reasons = slices.Insert(reasons, 0, fmt.Sprintf("%s %v", nodes, longest))
+	}
+	count := fmt.Sprintf("%d of %d nodes", granted, len(e.Votes))
+	if !noQuorum {
+		count += " succeeded"
+	}
+	if len(reasons) == 0 {
+		return "(" + count + ")"
+	}
+	return "(" + count + "): " + strings.Join(reasons, "; ")
+}
+
+// detail returns the vote's error or holder as text, or "" if it has neither.
+func (v Vote) detail() string {
+	switch {
+	case v.Err != nil:
+		return v.Err.Error()
+	case v.Foreign:
+		return fmt.Sprintf("held by %s: %v", v.Holder, errForeign)
+	case v.Holder != "":
+		return describeHolder(v.HolderName, v.Holder, v.Remaining)
+	}
+	return ""
+}
+
+// describeHolder formats a key's holder and, if left is positive, its expiry.
+func describeHolder(name, digest string, left time.Duration) string {
+	holder := digest
+	if name != "" {
+		holder = fmt.Sprintf("%s (%s)", name, digest)
+	}
+	return "held by " + holder + describeExpiry(left)
+}
+
+// describeExpiry returns a suffix such as ", expires in 2.1s", or "" if left is
+// not positive.
+func describeExpiry(left time.Duration) string {
+	if left <= 0 {
+		return ""
+	}
+	return fmt.Sprintf(", expires in %v", max(left.Round(100*time.Millisecond), time.Millisecond))
+}
