@@ -58,7 +58,8 @@
 //   - Failed attempts and ended leases leave no lock keys on reachable nodes.
 //   - A node that is down, hung or slow delays no caller while a majority
 //     agrees.
-//   - Calls return within [Config.NodeTimeout] after their context is done.
+//   - A call on one key returns within [Config.NodeTimeout] after its context
+//     is done, except that Do and TryDo always wait for their function.
 //
 // With [Config.Fenced], each lease has a fencing token, returned by
 // [Lease.Fence]. It is greater than the fencing token of every lease on the key

@@ -26,7 +26,8 @@ type Trace struct {
 	// a lease succeeds or fails. For a call on several keys, it is called for
 	// each lease acquired, and once more if the call fails.
 	Acquired func(AcquireEvent)
-	// Extended is called after each renewal attempt and each call of Extend.
+	// Extended is called after each renewal attempt and each call of Extend,
+	// unless Extend rejects its ttl or the Locker has shut down.
 	Extended func(ExtendEvent)
 	// Lost is called when a lease expires, or a majority no longer holds it,
 	// before it is released or handed over.
