@@ -1323,7 +1323,7 @@ func TestREADMEProgram(t *testing.T) {
 		{inside: `go locker.Close(context.Background()); <-ctx.Done()`, want: "the lock ended"},
 		{before: `locker.Close(ctx)`, want: "not started: canceled"},
 		{before: `cancel()`, want: "not started: canceled"},
-		{setUp: onAll("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "check what was done: context canceled; release"},
+		{setUp: onAll("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "check what was done: redlock: release"},
 		{setUp: onAll("set", "stock:42", "other"), before: shortWait, want: "not started: another process"},
 		{setUp: func() { servers[0].Kill(); servers[1].Kill() }, before: shortWait, want: "not started: too few servers"},
 	}
@@ -1347,6 +1347,9 @@ func TestREADMEProgram(t *testing.T) {
 			test.setUp()
 		}
 		out, err := exec.CommandContext(t.Context(), binary, fmt.Sprint(i)).CombinedOutput()
+		if want := "; function returned: context canceled"; strings.HasSuffix(test.want, "redlock: release") && !strings.Contains(string(out), want) {
+			t.Errorf("got output without %q:\n%s", want, out)
+		}
 		ran := strings.Contains(string(out), "only I work")
 		if err != nil || !strings.Contains(string(out), test.want) || ran == strings.HasPrefix(test.want, "not started") {
 			t.Errorf("case %d: want %q, got error %v and output\n%s", i, test.want, err, out)
