@@ -18,7 +18,7 @@ import (
 // usual is what nodes are judged by in these tests, where nothing else is said.
 var usual = Rules{Rules: protocol.Rules{MaxTTL: 30 * time.Second}, NodeTimeout: 50 * time.Millisecond, Prefixed: true}
 
-// goodNodes are n nodes with nothing to say about them but that they restart empty.
+// goodNodes returns the answers of n healthy, durable nodes.
 func goodNodes(n int) (answers []Answer) {
 	for i := range n {
 		answers = append(answers, Answer{Node: fmt.Sprint("n", i+1), Facts: &node.Facts{

@@ -121,7 +121,7 @@ func (l *Lane) disown(g *Grant) (done bool) {
 	switch c := g.acquire; {
 	case c == nil, l.dequeue(c):
 	case c.state == sent:
-		g.unwanted, c.over = true, true // conclude sees to it
+		g.unwanted, c.over = true, true // finishCall schedules the release
 	default:
 		return false
 	}

@@ -43,7 +43,7 @@ type Lane struct {
 	born   clock.Instant
 	wake   chan struct{} // capacity 1: there may be something to do
 
-	mu       sync.Mutex    // guards what follows, all calls, and all keys
+	mu       sync.Mutex    // guards what follows, all calls, and all grants
 	soon     time.Duration // by when those with the least patience have given a flight up
 	stays    bool          // the node kills no connection, so what one leaves unanswered is not sent again
 	queue    []*Call
@@ -239,7 +239,7 @@ func (l *Lane) Withdraw(c *Call) bool {
 // dequeue has a call not be sent, if it has not been yet. l.mu is held.
 func (l *Lane) dequeue(c *Call) bool {
 	if c.state == queued {
-		c.state = unsent // fill passes it over
+		c.state = unsent // fillFlight skips it
 		l.dead++
 		if c.Grant != nil && c == c.Grant.acquire {
 			c.Grant.state = never

@@ -5,10 +5,10 @@
 -- milliseconds, fences in microseconds since 1970.
 -- Returns n if all are set and each counter is what was proposed, else for each lock
 -- its counter if it is the token's (again: then nothing is changed), what it holds
--- instead, 0 if that is no string, or -1 if the counter is no number; the lock is not
+-- instead, 0 if that is no string, or -1 if the counter is invalid (or missing for a held lock); the lock is not
 -- set then.
 -- A counter rises by one at least, to what was proposed if that is more, but not
--- to more than a second ahead of this node's clock.
+-- by proposal to more than a second ahead of this node's clock.
 local ahead = 1000000
 local largest = 9007199254740991 -- the last integer that a double tells from the next
 local call, find = redis.call, string.find

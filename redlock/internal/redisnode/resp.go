@@ -51,7 +51,7 @@ const (
 	valueNumber
 	valueError
 	valueList  // n values follow
-	valuePush  // n values follow; next passes it over
+	valuePush  // n values follow; readReply skips them
 	valueOther // as it stands on the wire; of a kind that no lock asks for
 )
 
@@ -173,7 +173,7 @@ func (r *respReader) skip(n int64) error {
 	return nil
 }
 
-// skipElements reads what is in v, which next has returned, if it is a list.
+// skipElements reads what is in v, which readReply has returned, if it is a list.
 func (r *respReader) skipElements(v value) error {
 	if v.kind != valueList {
 		return nil

@@ -55,7 +55,7 @@ func TestARowEnds(t *testing.T) {
 	})
 }
 
-// ended is a lease that has ended by the time it is asked.
+// ended is a Holder that has expired but is not yet marked as ended.
 type ended struct{}
 
 func (ended) HeldAt(clock.Instant) bool { return false }
