@@ -21,7 +21,7 @@ func TestSetOfNodesIsJudged(t *testing.T) {
 		5: nil,
 		6: {"note : 6 nodes bear the loss of no more than 5 do"},
 	} {
-		got := Judge(goodNodes(n), usual)
+		got := Judge(goodNodes(n), defaultRules)
 		wantFindings(t, got, want)
 		if got.Voters != n || got.Quorum != n/2+1 || !got.QuorumMayVote {
 			t.Errorf("%d nodes: %+v", n, got)
@@ -41,10 +41,10 @@ func TestDurableNodesAreNoticed(t *testing.T) {
 		{func(a []Answer, _ *Rules) { a[2].Facts.Persistence.AppendFsync = "" }, false},
 		{func(a []Answer, _ *Rules) { a[2].Facts = nil }, false},
 	} {
-		a, r := goodNodes(3), usual
+		a, r := goodNodes(3), defaultRules
 		test.change(a, &r)
 		report := Judge(a, r)
-		got := slices.ContainsFunc(report.Findings, func(f Finding) bool { return fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text) == quiet })
+		got := slices.ContainsFunc(report.Findings, func(f Finding) bool { return fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text) == durableNote })
 		if got != test.want {
 			t.Errorf("%+v", report.Findings)
 		}
@@ -80,7 +80,7 @@ func TestReportSurvivesJSON(t *testing.T) {
 	a[1].Facts.UptimeS = 3
 	a[1].Facts.Refused = []string{"client|kill"}
 	a[2].Facts, a[2].Err = nil, errors.New("gone")
-	report := Judge(a, usual)
+	report := Judge(a, defaultRules)
 	text, err := json.Marshal(report)
 	if err != nil {
 		t.Fatal(err)
@@ -97,7 +97,7 @@ func TestReportSurvivesJSON(t *testing.T) {
 	if !reflect.DeepEqual(*report, back) {
 		t.Errorf("%s\ncomes back as %+v", text, back)
 	}
-	durable := usual
+	durable := defaultRules
 	durable.Durable = true
 	if text, _ := json.Marshal(Judge(goodNodes(3), durable)); !strings.Contains(string(text), `"findings":[]`) {
 		t.Errorf("no findings are not an empty list: %s", text)

@@ -84,15 +84,15 @@ func Judge(answers []Answer, r Rules) *Report {
 
 // exclusion is what keeps a node from voting, and what to do about it.
 type exclusion struct {
-	why, todo  string        // todo is "" if nobody knows
+	why, fix   string        // todo is "" if nobody knows
 	quarantine time.Duration // 0: not that
 }
 
 func (b *exclusion) text() string {
-	if b.todo == "" || strings.Contains(b.why, b.todo) {
+	if b.fix == "" || strings.Contains(b.why, b.fix) {
 		return b.why
 	}
-	return b.why + ": " + b.todo
+	return b.why + ": " + b.fix
 }
 
 // admitAll has an electorate judge what the nodes say now. Of two names for one server that
@@ -138,7 +138,7 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 		if rediserr.Is(a.Err) {
 			why = "takes no work from this client"
 		}
-		return &exclusion{why: fmt.Sprintf("%s: %v", why, a.Err), todo: rediserr.Remedy(a.Err)}
+		return &exclusion{why: fmt.Sprintf("%s: %v", why, a.Err), fix: rediserr.Remedy(a.Err)}
 	}
 	var barred *protocol.BarredError
 	if errors.As(elected, &barred) {
@@ -151,23 +151,23 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 	case a.Run != "" && a.Run != f.RunID && !r.Durable:
 		return quarantineExclusion(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last asked", MaxTTL: r.MaxTTL})
 	case a.Hung:
-		return &exclusion{why: a.Standing.Error(), todo: "ask again in a moment"}
+		return &exclusion{why: a.Standing.Error(), fix: "ask again in a moment"}
 	case a.Standing != nil: // not connected, or no voter when it was
-		return &exclusion{why: "is " + a.Standing.Error(), todo: "ask again in a moment"}
+		return &exclusion{why: "is " + a.Standing.Error(), fix: "ask again in a moment"}
 	case errors.As(elected, &quarantined):
 		return quarantineExclusion(quarantined)
 	case f.Loading:
-		return &exclusion{why: "is loading its data", todo: "wait until it has; it answers nothing else before"}
+		return &exclusion{why: "is loading its data", fix: "wait until it has; it answers nothing else before"}
 	case f.RefusedWrites != "":
-		return &exclusion{why: "writes nothing (" + f.RefusedWrites + ")", todo: rediserr.Remedy(rediserr.Error(f.RefusedWrites))}
+		return &exclusion{why: "writes nothing (" + f.RefusedWrites + ")", fix: rediserr.Remedy(rediserr.Error(f.RefusedWrites))}
 	case f.RefusedKey != "" && r.Prefixed:
 		return &exclusion{
-			why:  "does not let its user touch the keys of the lock (" + f.RefusedKey + ")",
-			todo: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",
+			why: "does not let its user touch the keys of the lock (" + f.RefusedKey + ")",
+			fix: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",
 		}
 	}
 	if missing := r.missingCommands(f); slices.ContainsFunc(missing, r.neededToVote) {
-		return &exclusion{why: "does not let its user run " + strings.Join(missing, ", "), todo: permissionFix(f, missing...)}
+		return &exclusion{why: "does not let its user run " + strings.Join(missing, ", "), fix: permissionFix(f, missing...)}
 	}
 	return nil
 }
@@ -177,38 +177,38 @@ func permanentExclusion(f *node.Facts, e *protocol.BarredError) *exclusion {
 	switch {
 	case e.Bar == protocol.SameServer:
 		return &exclusion{
-			why:  "is the same server as " + e.Twin,
-			todo: "take one of the two off the list of every client, and put a server of its own in its place; one server has one vote",
+			why: "is the same server as " + e.Twin,
+			fix: "take one of the two off the list of every client, and put a server of its own in its place; one server has one vote",
 		}
 	case e.Bar == protocol.Member:
 		return &exclusion{
-			why:  fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes),
-			todo: "put a server of its own in its place; a cluster moves keys, and lets replicas take over. One node alone in its cluster is fine",
+			why: fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes),
+			fix: "put a server of its own in its place; a cluster moves keys, and lets replicas take over. One node alone in its cluster is fine",
 		}
 	case f.Role == "sentinel":
-		return &exclusion{why: "is a sentinel", todo: "put a master in its place, on a port of its own"}
+		return &exclusion{why: "is a sentinel", fix: "put a master in its place, on a port of its own"}
 	case e.Bar == protocol.Replica:
 		return &exclusion{
-			why:  "is a " + f.Role,
-			todo: "put a master of its own in its place; a copy lags behind, and forgets what it had not copied",
+			why: "is a " + f.Role,
+			fix: "put a master of its own in its place; a copy lags behind, and forgets what it had not copied",
 		}
 	case f.RunID != "":
-		return &exclusion{why: "is in cluster mode, and does not say whether it is alone there", todo: permissionFix(f, "cluster|info")}
+		return &exclusion{why: "is in cluster mode, and does not say whether it is alone there", fix: permissionFix(f, "cluster|info")}
 	}
 	reason := "INFO names no run_id, as behind a proxy"
 	if f.RefusedInfo != "" {
 		reason = "INFO: " + f.RefusedInfo
 	}
 	return &exclusion{
-		why:  "does not say what it is (" + reason + ")",
-		todo: identityFix(f) + "; otherwise a restart that forgot every lock would go unnoticed",
+		why: "does not say what it is (" + reason + ")",
+		fix: identityFix(f) + "; otherwise a restart that forgot every lock would go unnoticed",
 	}
 }
 
 func quarantineExclusion(q *node.QuarantineError) *exclusion {
 	return &exclusion{
 		why:        "is " + q.Error(),
-		todo:       "wait; a lock that it may have forgotten could still be held until then",
+		fix:        "wait; a lock that it may have forgotten could still be held until then",
 		quarantine: q.For,
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // usual is what nodes are judged by in these tests, where nothing else is said.
-var usual = Rules{Rules: protocol.Rules{MaxTTL: 30 * time.Second}, NodeTimeout: 50 * time.Millisecond, Prefixed: true}
+var defaultRules = Rules{Rules: protocol.Rules{MaxTTL: 30 * time.Second}, NodeTimeout: 50 * time.Millisecond, Prefixed: true}
 
 // goodNodes returns the answers of n healthy, durable nodes.
 func goodNodes(n int) (answers []Answer) {
@@ -34,7 +34,7 @@ func goodNodes(n int) (answers []Answer) {
 
 // quiet is a set of three nodes about which one thing is to be said, which is
 // left out of what a test wants: that they could be called durable.
-const quiet = "note : all nodes keep every key through a restart, if their configuration file says the same (CONFIG REWRITE): with Config.DurableNodes on all clients, a restart would cost no quarantine"
+const durableNote = "note : all nodes keep every key through a restart, if their configuration file says the same (CONFIG REWRITE): with Config.DurableNodes on all clients, a restart would cost no quarantine"
 
 func TestFactsAreJudged(t *testing.T) {
 	refused := os.NewSyscallError("connect", syscall.ECONNREFUSED)
@@ -230,7 +230,7 @@ func TestFactsAreJudged(t *testing.T) {
 		}, "123", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, r := goodNodes(3), usual
+			a, r := goodNodes(3), defaultRules
 			test.change(a, &r)
 			got := Judge(a, r)
 			wantFindings(t, got, test.want)
@@ -255,7 +255,7 @@ func wantFindings(t *testing.T, r *Report, want []string) {
 	t.Helper()
 	var got []string
 	for _, f := range r.Findings {
-		if text := fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text); text != quiet {
+		if text := fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text); text != durableNote {
 			got = append(got, text)
 		}
 	}

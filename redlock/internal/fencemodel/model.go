@@ -45,11 +45,11 @@ type attempt struct {
 	phase phase
 	fence Counter // from the moment it is chosen
 	floor Counter // the largest fence returned before it began; until it returns
-	at    [maxNodes]dealings
+	at    [maxNodes]exchange
 }
 
 // dealings are those of an attempt with one node.
-type dealings struct {
+type exchange struct {
 	sends uint8   // how often its request may still be carried out
 	heard Counter // the fence with which the client counts the node; until it returns
 }

@@ -8,7 +8,7 @@ import (
 // everything visits all states there are: no two count as one, and none is left
 // out as settled. It returns them and how far away the first broken property
 // is, or 0.
-func everything(m *Model) (states map[state]bool, broken int) {
+func searchUnreduced(m *Model) (states map[state]bool, broken int) {
 	states = map[state]bool{}
 	front := m.initialStates()
 	for depth := 1; len(front) > 0; depth++ {
@@ -36,7 +36,7 @@ func TestReductionsLeaveNothingOut(t *testing.T) {
 		{Protocol: Shipped(), TimingHolds: true, Nodes: 1, Attempts: 3, Proposals: 2, Sends: 1},
 		{Protocol: ResendCounts(Shipped()), TimingHolds: true, Nodes: 2, Attempts: 2, Sends: 2},
 	} {
-		states, broken := everything(&m)
+		states, broken := searchUnreduced(&m)
 		if broken != 0 {
 			t.Fatalf("%+v: broken at depth %d", m, broken)
 		}
@@ -59,7 +59,7 @@ func TestReductionsLeaveNothingOut(t *testing.T) {
 
 func TestReductionsLeaveNoTraceLonger(t *testing.T) {
 	m := Model{Protocol: Shipped(), TimingHolds: true, Nodes: 3, Attempts: 2, Sends: 1, Losses: 1}
-	_, broken := everything(&m)
+	_, broken := searchUnreduced(&m)
 	if result := m.Search(); result.Trace.Len() != broken {
 		t.Errorf("%d steps, and without reductions %d", result.Trace.Len(), broken)
 	}

@@ -45,7 +45,7 @@ const (
 func setsToken(op *node.Op) bool { return op.Kind == node.OpAcquire || op.Kind == node.OpSwap }
 
 // errOurs is for an acquire that was sent again, to a node that does not say who has the key.
-var errOurs = errors.New("the key is held, perhaps by an earlier sending of the same request")
+var errMaybeOwnKey = errors.New("the key is held, perhaps by an earlier sending of the same request")
 
 // adjustResentReply is what an answer means to who asked once, of what was sent again and may have found
 // its own work: a release then has nothing left to delete.
@@ -54,7 +54,7 @@ func adjustResentReply(op *node.Op, reply *node.Reply) {
 	case op.Kind == node.OpRelease && reply.Vote == quorum.Denied:
 		reply.Vote = quorum.Granted
 	case op.Kind == node.OpAcquire && reply.Vote == quorum.Denied && reply.Holder == "" && reply.Err == nil:
-		reply.Vote, reply.Err = quorum.Unknown, errOurs
+		reply.Vote, reply.Err = quorum.Unknown, errMaybeOwnKey
 	case setsToken(op):
 		reply.Nothing = false // the first sending may have set the key
 	}

@@ -83,8 +83,8 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	now := l.Clock.Now()
 	l.mu.Lock()
 	l.replaceLink(left, l.before.RunID != peer.RunID, now)
-	l.far, l.latency = peer.RoundTrip >= faraway, peer.RoundTrip
-	l.stays = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.before.RunID && left == atLarge
+	l.far, l.latency = peer.RoundTrip >= farLatency, peer.RoundTrip
+	l.cannotKill = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.before.RunID && left == atLarge
 	given := l.resend(left, now)
 	l.mu.Unlock()
 	l.before = peer
@@ -233,9 +233,9 @@ func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
 	news := was == connecting || was == working || barred && !isBarred(l.reason)
 	reconnects := was == working && !cut
 	if reconnects {
-		again := l.fruitless
-		l.fruitless = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
-		reconnects = !again || !l.fruitless // a node that ends them all is not asked without a pause
+		again := l.shortLived
+		l.shortLived = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
+		reconnects = !again || !l.shortLived // a node that ends them all is not asked without a pause
 	}
 	l.state, l.reason, l.since = down, reason, now
 	var left []*Call

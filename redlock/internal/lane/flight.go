@@ -31,19 +31,19 @@ const MaxFlight = 512
 
 // flightBuilder finds what fits into a flight, and its halves.
 type flightBuilder struct {
-	seen map[string]passage // keys that have been acquired or released, or are in flights under way
-	n    int                // how many operations have joined the flight
-	half int                // how many of them are the first half, 0 as long as there is no second
+	seen map[string]keyState // keys that have been acquired or released, or are in flights under way
+	n    int                 // how many operations have joined the flight
+	half int                 // how many of them are the first half, 0 as long as there is no second
 }
 
 // passage is what a flight does to a key.
-type passage uint8
+type keyState uint8
 
 const (
-	untouched passage = iota
-	freed             // by the first half, which does not acquire it
-	acquired          // and not released since
-	finished          // nothing more fits
+	untouched keyState = iota
+	freed              // by the first half, which does not acquire it
+	acquired           // and not released since
+	finished           // nothing more fits
 )
 
 // fits reports whether op may join the flight that the operations before it
@@ -77,7 +77,7 @@ func (c *flightBuilder) fits(op *node.Op) bool {
 // reset begins a flight, while those are under way.
 func (c *flightBuilder) reset(flights []flight) {
 	if c.seen == nil {
-		c.seen = make(map[string]passage)
+		c.seen = make(map[string]keyState)
 	}
 	clear(c.seen)
 	c.n, c.half = 0, 0
@@ -140,8 +140,8 @@ func (f *flight) reset() {
 // to 5 µs for a script call, and twice that is allowed for each operation.
 const (
 	MaxFlights = 4
-	faraway    = 500 * time.Microsecond
-	eachOp     = 10 * time.Microsecond
+	farLatency = 500 * time.Microsecond
+	timePerOp  = 10 * time.Microsecond
 )
 
 func (l *Lane) isFar() bool {
@@ -245,7 +245,7 @@ func (l *Lane) finishFlight(f *flight, err error) {
 	now := l.Clock.Now()
 	at := l.sinceStart(now)
 	l.mu.Lock()
-	if l.latency = now.Lower(f.sentAt); l.latency < faraway+time.Duration(len(f.calls))*eachOp {
+	if l.latency = now.Lower(f.sentAt); l.latency < farLatency+time.Duration(len(f.calls))*timePerOp {
 		l.far = false
 	}
 	f.sentAt = clock.Instant{}

@@ -43,26 +43,26 @@ type Lane struct {
 	born   clock.Instant
 	wake   chan struct{} // capacity 1: there may be something to do
 
-	mu       sync.Mutex    // guards what follows, all calls, and all grants
-	soon     time.Duration // by when those with the least patience have given a flight up
-	stays    bool          // the node kills no connection, so what one leaves unanswered is not sent again
-	queue    []*Call
-	dead     int // calls in the queue that are not to be sent
-	state    state
-	reason   error // why it takes no work
-	flights  [MaxFlights]flight
-	oldest   clock.Instant // when the first of those under way was sent, zero if none is
-	underway int           // how many calls are
-	far      bool          // several flights may be, since the node is far
-	latency  time.Duration // of the last flight, or else of the handshake
-	cleanup  []*Grant
-	link     *link  // the last connection
-	closing  bool   // nothing new will come
-	hangUp   func() // cuts the connection, the attempt to make one, or the pause before it
+	mu         sync.Mutex    // guards what follows, all calls, and all grants
+	minTimeout time.Duration // by when those with the least patience have given a flight up
+	cannotKill bool          // the node kills no connection, so what one leaves unanswered is not sent again
+	queue      []*Call
+	dead       int // calls in the queue that are not to be sent
+	state      state
+	reason     error // why it takes no work
+	flights    [MaxFlights]flight
+	oldest     clock.Instant // when the first of those under way was sent, zero if none is
+	underway   int           // how many calls are
+	far        bool          // several flights may be, since the node is far
+	latency    time.Duration // of the last flight, or else of the handshake
+	cleanup    []*Grant
+	link       *link  // the last connection
+	closing    bool   // nothing new will come
+	hangUp     func() // cuts the connection, the attempt to make one, or the pause before it
 
 	since      clock.Instant // when the state began
 	served     bool          // the connection has answered a flight
-	fruitless  bool          // the one before had not, and did not last either
+	shortLived bool          // the one before had not, and did not last either
 	unanswered []*Call       // when the connection ended; the next one decides what becomes of them
 	unwatched  bool          // the watch sleeps until a flight is sent
 
@@ -103,14 +103,14 @@ const (
 // New returns a lane that does nothing until it is Run.
 func New(n node.Node, c Config) *Lane {
 	return &Lane{
-		Config:   c,
-		Node:     n,
-		born:     c.Clock.Now(),
-		soon:     c.Late,
-		wake:     make(chan struct{}, 1),
-		begun:    make(chan struct{}, 1),
-		sendLock: make(chan struct{}, 1),
-		link:     &link{server: &server{}}, // on which nothing was sent
+		Config:     c,
+		Node:       n,
+		born:       c.Clock.Now(),
+		minTimeout: c.Late,
+		wake:       make(chan struct{}, 1),
+		begun:      make(chan struct{}, 1),
+		sendLock:   make(chan struct{}, 1),
+		link:       &link{server: &server{}}, // on which nothing was sent
 	}
 }
 
@@ -118,7 +118,7 @@ func New(n node.Node, c Config) *Lane {
 func (l *Lane) Expect(nodeTimeout time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.Late, l.soon = max(l.Late, nodeTimeout), min(l.soon, nodeTimeout)
+	l.Late, l.minTimeout = max(l.Late, nodeTimeout), min(l.minTimeout, nodeTimeout)
 	l.Stall = max(l.Stall, 2*nodeTimeout)
 }
 

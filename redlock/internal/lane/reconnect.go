@@ -65,15 +65,15 @@ type idler interface {
 
 // settled is how long nothing has been asked of a connection when it becomes worth while
 // to watch for its end.
-const settled = 20 * time.Millisecond
+const idleWatchDelay = 20 * time.Millisecond
 
 // waitForWork waits until there may be something to send, and reports true then, or until limit
 // has passed. The error is why the connection has ended. l.sendLock is held.
 func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Timer, limit time.Duration) (woken bool, _ error) {
 	idle, watches := conn.(idler)
-	watches = watches && limit > settled && l.isQuiet()
+	watches = watches && limit > idleWatchDelay && l.isQuiet()
 	if watches {
-		timer.Reset(settled)
+		timer.Reset(idleWatchDelay)
 	} else {
 		timer.Reset(limit)
 	}
@@ -87,7 +87,7 @@ func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Time
 	if !watches {
 		return false, nil
 	}
-	timer.Reset(limit - settled)
+	timer.Reset(limit - idleWatchDelay)
 	return l.waitWhileIdle(ctx, idle, timer)
 }
 
@@ -118,7 +118,7 @@ func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer)
 
 // soonest is when another connection is tried at the earliest, if there are callers who wait
 // for longer than twice that: on a busy machine answers take so long now and then.
-const soonest = 25 * time.Millisecond
+const minProbeDelay = 25 * time.Millisecond
 
 // errOverdue is why a connection is given up for another.
 var errOverdue = errors.New("no answer, while another connection works")
@@ -172,8 +172,8 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 		return oldest, 0
 	}
 	hasty := l.Late / 2
-	if !l.stays {
-		hasty = min(hasty, max(l.soon/2, soonest))
+	if !l.cannotKill {
+		hasty = min(hasty, max(l.minTimeout/2, minProbeDelay))
 	}
 	usual = max(usual, hasty)
 	limit := usual

@@ -42,7 +42,7 @@ func TestQuarantineIsLongEnough(t *testing.T) {
 func one(r Rules) *Electorate { return NewElectorate([]string{"n"}, r, clock.Instant{}) }
 
 // told is what a master says of itself.
-func told(run, data string, uptime time.Duration) node.Peer {
+func master(run, data string, uptime time.Duration) node.Peer {
 	return node.Peer{ID: 1, RunID: run, ReplicationID: data, Uptime: uptime}
 }
 
@@ -63,89 +63,89 @@ func TestWhenANodesGrantsCount(t *testing.T) {
 		meet []meeting
 		want time.Duration // grants count in rounds from here on
 	}{
-		{"long up", Rules{}, []meeting{{5 * time.Second, told("a", "d", month)}}, 5*time.Second + 12*time.Second - month},
-		{"up just long enough", Rules{}, []meeting{{5 * time.Second, told("a", "d", 12*time.Second)}}, 5 * time.Second},
-		{"a second less", Rules{}, []meeting{{5 * time.Second, told("a", "d", 11*time.Second)}}, 6 * time.Second},
-		{"just started", Rules{}, []meeting{{5 * time.Second, told("a", "d", 0)}}, 17 * time.Second},
-		{"wall clock stepped back since", Rules{}, []meeting{{5 * time.Second, told("a", "d", -time.Minute)}}, 17 * time.Second},
+		{"long up", Rules{}, []meeting{{5 * time.Second, master("a", "d", month)}}, 5*time.Second + 12*time.Second - month},
+		{"up just long enough", Rules{}, []meeting{{5 * time.Second, master("a", "d", 12*time.Second)}}, 5 * time.Second},
+		{"a second less", Rules{}, []meeting{{5 * time.Second, master("a", "d", 11*time.Second)}}, 6 * time.Second},
+		{"just started", Rules{}, []meeting{{5 * time.Second, master("a", "d", 0)}}, 17 * time.Second},
+		{"wall clock stepped back since", Rules{}, []meeting{{5 * time.Second, master("a", "d", -time.Minute)}}, 17 * time.Second},
 		{"met again", Rules{}, []meeting{
-			{0, told("a", "d", 3*time.Second)}, {4 * time.Second, told("a", "d", 7*time.Second)},
+			{0, master("a", "d", 3*time.Second)}, {4 * time.Second, master("a", "d", 7*time.Second)},
 		}, 9 * time.Second},
 		{"met again, clock stepped ahead", Rules{}, []meeting{
-			{0, told("a", "d", 3*time.Second)}, {4 * time.Second, told("a", "d", 67*time.Second)},
+			{0, master("a", "d", 3*time.Second)}, {4 * time.Second, master("a", "d", 67*time.Second)},
 		}, 9 * time.Second},
 		{"met again, clock stepped back", Rules{}, []meeting{
-			{0, told("a", "d", 3*time.Second)}, {4 * time.Second, told("a", "d", -53*time.Second)},
+			{0, master("a", "d", 3*time.Second)}, {4 * time.Second, master("a", "d", -53*time.Second)},
 		}, 9 * time.Second},
-		{"restarted", Rules{}, []meeting{{0, told("a", "d", month)}, {time.Minute, told("b", "e", 0)}}, 72 * time.Second},
-		{"restarted, same data", Rules{}, []meeting{{0, told("a", "d", month)}, {time.Minute, told("b", "d", 0)}}, 72 * time.Second},
+		{"restarted", Rules{}, []meeting{{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}}, 72 * time.Second},
+		{"restarted, same data", Rules{}, []meeting{{0, master("a", "d", month)}, {time.Minute, master("b", "d", 0)}}, 72 * time.Second},
 		{"restarted, and says it is long up", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("b", "e", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("b", "e", month)},
 		}, 72 * time.Second},
 		{"restarted twice", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("b", "e", 0)}, {65 * time.Second, told("c", "f", 0)},
+			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {65 * time.Second, master("c", "f", 0)},
 		}, 77 * time.Second},
 		{"restarted, met again", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("b", "e", 0)}, {65 * time.Second, told("b", "e", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {65 * time.Second, master("b", "e", month)},
 		}, 72 * time.Second},
 		{"restarted, as it was before", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("b", "e", 0)}, {65 * time.Second, told("a", "d", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {65 * time.Second, master("a", "d", month)},
 		}, 77 * time.Second},
 		{"other data in the same process", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("a", "e", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
 		{"never another's data", Rules{}, []meeting{
-			{0, told("a", "", month)}, {time.Minute, told("a", "", month)},
+			{0, master("a", "", month)}, {time.Minute, master("a", "", month)},
 		}, 12*time.Second - month},
 		{"another's data for the first time", Rules{}, []meeting{
-			{0, told("a", "", month)}, {time.Minute, told("a", "e", month)},
+			{0, master("a", "", month)}, {time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
 		{"that was long ago", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("a", "", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("a", "", month)},
 		}, 12*time.Second - month},
 		{"and another's again", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("a", "", month)}, {2 * time.Minute, told("a", "e", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("a", "", month)}, {2 * time.Minute, master("a", "e", month)},
 		}, 132 * time.Second},
-		{"replica, then master", Rules{}, []meeting{{0, replica}, {time.Minute, told("a", "e", month)}}, 72 * time.Second},
-		{"… with the same data", Rules{}, []meeting{{0, replica}, {time.Minute, told("a", "d", month)}}, 72 * time.Second},
+		{"replica, then master", Rules{}, []meeting{{0, replica}, {time.Minute, master("a", "e", month)}}, 72 * time.Second},
+		{"… with the same data", Rules{}, []meeting{{0, replica}, {time.Minute, master("a", "d", month)}}, 72 * time.Second},
 		{"master, replica, master", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Second, replica}, {time.Minute, told("a", "d", month)},
+			{0, master("a", "d", month)}, {time.Second, replica}, {time.Minute, master("a", "d", month)},
 		}, 72 * time.Second},
 		{"former replica, met again", Rules{}, []meeting{
-			{0, replica}, {time.Minute, told("a", "e", month)}, {2 * time.Minute, told("a", "e", month)},
+			{0, replica}, {time.Minute, master("a", "e", month)}, {2 * time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
 		{"cluster of three, then of one", Rules{}, []meeting{{0, member}, {time.Minute, alone}}, 72 * time.Second},
 		{"cluster of one", Rules{}, []meeting{{0, alone}}, 12*time.Second - month},
 
-		{"durable, just started", Rules{Durable: true}, []meeting{{5 * time.Second, told("a", "d", 0)}}, 0},
+		{"durable, just started", Rules{Durable: true}, []meeting{{5 * time.Second, master("a", "d", 0)}}, 0},
 		{"durable, restarted", Rules{Durable: true}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("b", "e", 0)},
+			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)},
 		}, 0},
 		{"durable, restarted without its append-only file", Rules{Durable: true}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, node.Peer{ID: 1, RunID: "b", ReplicationID: "e", Volatile: true}},
+			{0, master("a", "d", month)}, {time.Minute, node.Peer{ID: 1, RunID: "b", ReplicationID: "e", Volatile: true}},
 		}, 72 * time.Second},
 		{"durable, other data in the same process", Rules{Durable: true}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("a", "e", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
 		{"durable, restarted with other data and they are replaced then", Rules{Durable: true}, []meeting{
-			{0, told("a", "d", month)}, {time.Minute, told("b", "e", 0)}, {2 * time.Minute, told("b", "f", month)},
+			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {2 * time.Minute, master("b", "f", month)},
 		}, 132 * time.Second},
-		{"durable, former replica", Rules{Durable: true}, []meeting{{0, replica}, {time.Minute, told("a", "e", month)}}, 72 * time.Second},
-		{"durable, former replica that restarted", Rules{Durable: true}, []meeting{{0, replica}, {time.Minute, told("b", "e", 0)}}, 72 * time.Second},
+		{"durable, former replica", Rules{Durable: true}, []meeting{{0, replica}, {time.Minute, master("a", "e", month)}}, 72 * time.Second},
+		{"durable, former replica that restarted", Rules{Durable: true}, []meeting{{0, replica}, {time.Minute, master("b", "e", 0)}}, 72 * time.Second},
 
 		{"unidentified", Rules{Anonymous: true}, []meeting{{0, node.Peer{}}}, 0},
 		{"unidentified for a while", Rules{Anonymous: true}, []meeting{
-			{0, told("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, told("a", "d", month)},
+			{0, master("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, master("a", "d", month)},
 		}, 12*time.Second - month},
 		{"… and restarted meanwhile", Rules{Anonymous: true}, []meeting{
-			{0, told("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, told("b", "d", month)},
+			{0, master("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, master("b", "d", month)},
 		}, 72 * time.Second},
 		{"unidentified while in quarantine", Rules{Anonymous: true}, []meeting{
-			{0, told("a", "d", 0)}, {time.Second, node.Peer{}},
+			{0, master("a", "d", 0)}, {time.Second, node.Peer{}},
 		}, 12 * time.Second},
-		{"refused, then identified", Rules{}, []meeting{{0, node.Peer{}}, {time.Minute, told("a", "d", month)}}, 72*time.Second - month},
+		{"refused, then identified", Rules{}, []meeting{{0, node.Peer{}}, {time.Minute, master("a", "d", month)}}, 72*time.Second - month},
 		{"restarted, and refused for a while", Rules{}, []meeting{
-			{0, told("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, told("b", "e", month)},
+			{0, master("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, master("b", "e", month)},
 		}, 72 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -176,7 +176,7 @@ func TestWhenANodesGrantsCount(t *testing.T) {
 // before the round began.
 func TestQuarantineIsJudgedByTheRoundsBeginning(t *testing.T) {
 	v := one(Rules{MaxTTL: 10 * time.Second})
-	v.admit(0, told("a", "d", 0), 0)
+	v.admit(0, master("a", "d", 0), 0)
 	why := v.quarantined(0, 12*time.Second-1, 13*time.Second)
 	if why == nil {
 		t.Fatal("the round began too early, and counts because its answer is late")
@@ -191,11 +191,11 @@ func TestQuarantineSaysHowLongAndWhy(t *testing.T) {
 		meet []node.Peer
 		at   time.Duration
 	}{
-		"quarantined for 9s more: restarted 3s ago, MaxTTL 10s":              {[]node.Peer{told("a", "d", 3*time.Second)}, 0},
-		"quarantined for 12s more: restarted 1ms ago, MaxTTL 10s":            {[]node.Peer{told("a", "d", month), told("b", "e", 0)}, time.Millisecond},
-		"quarantined for 500ms more: restarted 12s ago, MaxTTL 10s":          {[]node.Peer{told("a", "d", 0)}, 11500 * time.Millisecond},
-		"quarantined for 12s more: had its data replaced 0s ago, MaxTTL 10s": {[]node.Peer{told("a", "d", month), told("a", "e", month)}, 0},
-		"quarantined for 10s more: became a voter 2s ago, MaxTTL 10s":        {[]node.Peer{{RunID: "a", Replica: true}, told("a", "d", month)}, 2 * time.Second},
+		"quarantined for 9s more: restarted 3s ago, MaxTTL 10s":              {[]node.Peer{master("a", "d", 3*time.Second)}, 0},
+		"quarantined for 12s more: restarted 1ms ago, MaxTTL 10s":            {[]node.Peer{master("a", "d", month), master("b", "e", 0)}, time.Millisecond},
+		"quarantined for 500ms more: restarted 12s ago, MaxTTL 10s":          {[]node.Peer{master("a", "d", 0)}, 11500 * time.Millisecond},
+		"quarantined for 12s more: had its data replaced 0s ago, MaxTTL 10s": {[]node.Peer{master("a", "d", month), master("a", "e", month)}, 0},
+		"quarantined for 10s more: became a voter 2s ago, MaxTTL 10s":        {[]node.Peer{{RunID: "a", Replica: true}, master("a", "d", month)}, 2 * time.Second},
 	} {
 		v := one(Rules{MaxTTL: 10 * time.Second})
 		for _, p := range c.meet {
@@ -214,7 +214,7 @@ func TestWhoIsNoVoter(t *testing.T) {
 		why       string // "" if it is one
 		anonymous string // the same with AllowUnidentified
 	}{
-		{"master", told("a", "d", 0), "", ""},
+		{"master", master("a", "d", 0), "", ""},
 		{"replica", node.Peer{RunID: "a", Replica: true}, "it is a replica", "it is a replica"},
 		{"only member of a cluster", node.Peer{RunID: "a", ClusterNodes: 1}, "", ""},
 		{"one of two", node.Peer{RunID: "a", ClusterNodes: 2}, "one of 2 nodes of a cluster", "one of 2 nodes of a cluster"},
@@ -263,7 +263,7 @@ func TestAProcessHasOneVote(t *testing.T) {
 			names := []string{"n0", "n1", "n2"}
 			e := NewElectorate(names, Rules{MaxTTL: time.Second}, clock.Instant{})
 			for i, c := range claims {
-				err := e.admit(c.node, told(c.run, "", month), 0)
+				err := e.admit(c.node, master(c.run, "", month), 0)
 				if c.want == c.node && err != nil || c.want != c.node && (err == nil || !strings.Contains(err.Error(), names[c.want])) {
 					t.Errorf("claim %d, node %d as %s: %v, want node %d", i+1, c.node, c.run, err, c.want)
 				}
@@ -283,15 +283,15 @@ func TestAProcessHasOneVote(t *testing.T) {
 // it was before.
 func TestANodeThatIsNoVoterGivesItsServerUp(t *testing.T) {
 	e := NewElectorate([]string{"x", "y"}, Rules{MaxTTL: time.Second}, clock.Instant{})
-	if err := e.admit(0, told("a", "", month), 0); err != nil {
+	if err := e.admit(0, master("a", "", month), 0); err != nil {
 		t.Fatal(err)
 	}
-	replica := told("b", "", month)
+	replica := master("b", "", month)
 	replica.Replica = true
 	if err := e.admit(0, replica, 0); err == nil {
 		t.Fatal("a replica votes")
 	}
-	if err := e.admit(1, told("a", "", month), 0); err != nil {
+	if err := e.admit(1, master("a", "", month), 0); err != nil {
 		t.Errorf("the other address of the server gets %v", err)
 	}
 }

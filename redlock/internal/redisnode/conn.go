@@ -25,7 +25,7 @@ type redisConn struct {
 	socket      *handshakeConn
 	peer        node.Peer
 	limit       time.Duration
-	welcome     handshakeResult
+	handshake   handshakeResult
 	credentials credentialUpdates
 
 	calling sync.Mutex // held while go-redis is called: it bears no Close meanwhile

@@ -132,12 +132,12 @@ func recordRejection(f *node.Facts, command string, err error) {
 
 // timings is how often a node is asked the time: of that many round trips one is
 // likely to have met no delay.
-const timings = 5
+const timeSamples = 5
 
 // queryTime measures the round trip, and what the node's clock says.
 func (c *redisConn) queryTime(ctx context.Context, clk clock.Clock, f *node.Facts) error {
 	best := time.Duration(math.MaxInt64)
-	for range timings {
+	for range timeSamples {
 		before := clk.Now()
 		its, err := c.conn.Time(ctx).Result()
 		if err != nil && !rediserr.Is(err) {

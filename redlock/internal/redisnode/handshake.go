@@ -28,7 +28,7 @@ func (c *redisConn) open(ctx context.Context, o redis.Options) error {
 		return c.socket, err
 	}
 	o.ReadTimeout, o.WriteTimeout, o.PoolTimeout = c.limit, c.limit, c.limit
-	o.OnConnect = c.welcome.wrapOnConnect(o.OnConnect)
+	o.OnConnect = c.handshake.wrapOnConnect(o.OnConnect)
 	c.client = redis.NewClient(&o)
 	c.conn = c.client.Conn()
 	return err
@@ -89,7 +89,7 @@ func (c *redisConn) identify(ctx context.Context) error {
 	id := pipe.ClientID(ctx)
 	info := pipe.Info(ctx) // all sections: before version 7 it takes one or all
 	_, err := pipe.Exec(ctx)
-	if failed := c.welcome.failure(err); failed != nil {
+	if failed := c.handshake.failure(err); failed != nil {
 		return failed
 	}
 	if err != nil && !rediserr.Is(err) {

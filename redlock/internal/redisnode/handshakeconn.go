@@ -76,7 +76,7 @@ func (h *handshakeConn) recordLine(line []byte) {
 
 // parting is how long a node's last words are waited for, once its end of the connection
 // has closed: what it has said is there.
-const parting = 100 * time.Millisecond
+const errorGracePeriod = 100 * time.Millisecond
 
 // readPendingError hears what the node has said that nobody has read, after a request could not be
 // written because of err.
@@ -84,7 +84,7 @@ func (h *handshakeConn) readPendingError(err error) {
 	if closedLocally(err) {
 		return
 	}
-	h.SetReadDeadline(time.Now().Add(parting))
+	h.SetReadDeadline(time.Now().Add(errorGracePeriod))
 	for {
 		v, err := h.values.readReply()
 		if err != nil {

@@ -35,7 +35,7 @@ func New(opts *redis.Options) node.Node {
 	if opts == nil {
 		return nil
 	}
-	return &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, most)}
+	return &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, maxPendingConnects)}
 }
 
 // redisNode is a Redis master.
@@ -116,7 +116,7 @@ func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (
 	select {
 	case n.connecting <- struct{}{}:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", errHeedless, context.Cause(ctx))
+		return nil, fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
 	}
 	done := make(chan result, 1)
 	go func() {
@@ -132,21 +132,21 @@ func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (
 	select {
 	case r := <-done: // it knows more of why
 		return r.conn, r.err
-	case <-time.After(parting):
+	case <-time.After(errorGracePeriod):
 	}
 	go func() {
 		if late := <-done; late.err == nil {
 			late.conn.Close()
 		}
 	}()
-	return nil, fmt.Errorf("%w: %w", errHeedless, context.Cause(ctx))
+	return nil, fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
 }
 
-var errHeedless = errors.New("it goes on after its time, as a Dialer, CredentialsProvider or OnConnect does that heeds no context")
+var errContextIgnored = errors.New("it goes on after its time, as a Dialer, CredentialsProvider or OnConnect does that heeds no context")
 
 // most is how many attempts to connect may hang: as many as are begun while the system goes
 // on with one to a host that is out of reach, which is two minutes.
-const most = 128
+const maxPendingConnects = 128
 
 // dial makes the socket. It is not left to go-redis, which logs failures.
 func (n *redisNode) dial(ctx context.Context) (net.Conn, error) {

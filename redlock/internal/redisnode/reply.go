@@ -76,7 +76,7 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 
 // coded is a server's own error. What has no code is a proxy's, and the server behind it may
 // have carried out what it was asked, or may yet.
-var coded = regexp.MustCompile(`^[A-Z]+ `)
+var errorCode = regexp.MustCompile(`^[A-Z]+ `)
 
 // setReply is what the answer to a SET means.
 func setReply(op *node.Op, v value, refusal error, plain bool) node.Reply {
@@ -84,7 +84,7 @@ func setReply(op *node.Op, v value, refusal error, plain bool) node.Reply {
 	case refusal != nil && redis.HasErrorPrefix(refusal, "WRONGTYPE"): // there is a key, and it is no lock
 		return node.Reply{Vote: quorum.Denied, Err: refusal}
 	case refusal != nil:
-		return node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: coded.MatchString(refusal.Error())}
+		return node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: errorCode.MatchString(refusal.Error())}
 	case plain && v.kind == valueText, !plain && v.kind == valueNull, !plain && v.kind == valueText && string(v.text) == string(op.Token):
 		return node.Reply{Vote: quorum.Granted}
 	case plain && v.kind == valueNull:

@@ -47,14 +47,14 @@ const maxUnused = 64
 
 // entry is one key's queue.
 type entry struct {
-	holder  Holder    // the lease of this process on the key, or nil; it may have run out
-	trying  bool      // the one at the head asks the nodes
-	asking  bool      // so does somebody out of turn
-	resumes bool      // … for a lease that there is already
-	try     *Try      // for those who wait for that; nil if nobody does
-	waiting list.List // of chan struct{}, the others; each is told once, when its turn has come
-	streak  streak
-	latest  error // why the key was last found unavailable; nil if it was not
+	holder    Holder    // the lease of this process on the key, or nil; it may have run out
+	trying    bool      // the one at the head asks the nodes
+	outOfTurn bool      // so does somebody out of turn
+	resumes   bool      // … for a lease that there is already
+	try       *Try      // for those who wait for that; nil if nobody does
+	waiting   list.List // of chan struct{}, the others; each is told once, when its turn has come
+	streak    streak
+	latest    error // why the key was last found unavailable; nil if it was not
 }
 
 // NewQueue returns an empty queue.
@@ -238,7 +238,7 @@ func (q *Queue) advance(key string, e *entry) {
 		next.Value.(chan struct{}) <- struct{}{}
 		return
 	}
-	if e.asking {
+	if e.outOfTurn {
 		return
 	}
 	delete(q.entries, key)

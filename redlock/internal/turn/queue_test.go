@@ -19,7 +19,7 @@ func TestARowEnds(t *testing.T) {
 			t.Error("over before it began")
 		}
 		r = r.next(clk.Now(), 1, 5)
-		time.Sleep(quiet - time.Nanosecond)
+		time.Sleep(maxQuietStreak - time.Nanosecond)
 		if r.last = clk.Now(); r.shouldYield(clk.Now()) {
 			t.Error("a streak without rivals is over too soon")
 		}
@@ -27,14 +27,14 @@ func TestARowEnds(t *testing.T) {
 		if r.last = clk.Now(); !r.shouldYield(clk.Now()) {
 			t.Error("a streak without rivals is not over")
 		}
-		time.Sleep(quiet)
+		time.Sleep(maxQuietStreak)
 		if r.shouldYield(clk.Now()) {
 			t.Error("others have had a second, and shall go first")
 		}
-		for waiting, want := range map[int]int{0: 1, 3: 4, 100: longest} {
+		for waiting, want := range map[int]int{0: 1, 3: 4, 100: maxStreakLeases} {
 			r = r.next(clk.Now(), 2, waiting)
 			length := 1
-			for ; !r.shouldYield(clk.Now()) && length < 2*longest; length++ {
+			for ; !r.shouldYield(clk.Now()) && length < 2*maxStreakLeases; length++ {
 				r = r.next(clk.Now(), 1, 100)
 			}
 			if length != want {
@@ -49,8 +49,8 @@ func TestARowEnds(t *testing.T) {
 			}
 			r = r.next(clk.Now(), 1, 0)
 		}
-		if streaks != fruitless+1 {
-			t.Errorf("rivals were waited for in %d streaks, want %d", streaks, fruitless+1)
+		if streaks != maxUncontended+1 {
+			t.Errorf("rivals were waited for in %d streaks, want %d", streaks, maxUncontended+1)
 		}
 	})
 }

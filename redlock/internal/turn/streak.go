@@ -13,10 +13,10 @@ const (
 	Yield    = 16 * time.Millisecond
 	maxYield = 250 * time.Millisecond
 
-	longest    = 16          // consecutive leases, where others want the key
-	quiet      = time.Second // how long a streak may last where nobody seems to
-	fruitless  = 8           // streaks without anybody coming, and rivals are gone
-	maxStreaks = 1000        // keys that a queue remembers rivals of
+	maxStreakLeases = 16          // consecutive leases, where others want the key
+	maxQuietStreak  = time.Second // how long a streak may last where nobody seems to
+	maxUncontended  = 8           // streaks without anybody coming, and rivals are gone
+	maxStreaks      = 1000        // keys that a queue remembers rivals of
 
 	// Where no rival is known, every fourth lease is released before the next one is asked
 	// for, and not together with it. That costs one round trip in five, and a rival meets a
@@ -40,8 +40,8 @@ type streak struct {
 func (s streak) next(won clock.Instant, attempts, waiting int) streak {
 	switch {
 	case attempts > 1:
-		return streak{won, won, 1, min(1+waiting, longest), 0}
-	case s.n == 0 || s.shouldYield(won) && s.alone == fruitless:
+		return streak{won, won, 1, min(1+waiting, maxStreakLeases), 0}
+	case s.n == 0 || s.shouldYield(won) && s.alone == maxUncontended:
 		return streak{won, won, 1, 0, 0}
 	case s.shouldYield(won):
 		return streak{won, won, 1, s.limit, s.alone + 1}
@@ -55,7 +55,7 @@ func (s streak) next(won clock.Instant, attempts, waiting int) streak {
 func (s streak) withContention(waiting int) streak {
 	s.alone = 0
 	if s.limit == 0 {
-		s.limit = min(1+waiting, longest)
+		s.limit = min(1+waiting, maxStreakLeases)
 	}
 	return s
 }
@@ -69,18 +69,18 @@ func (s streak) leavesGap() bool { return s.limit == 0 && s.n%freeEvery == freeE
 // chance.
 func (s streak) shouldYield(now clock.Instant) bool {
 	switch {
-	case s.n == 0 || now.Lower(s.last) >= quiet:
+	case s.n == 0 || now.Lower(s.last) >= maxQuietStreak:
 		return false
 	case s.limit == 0:
 		// This must not depend on now: next has to agree with the decision to yield.
-		return s.last.Lower(s.began) >= quiet
+		return s.last.Lower(s.began) >= maxQuietStreak
 	}
 	return s.n >= s.limit
 }
 
 // gapLeft returns how much longer the key must stay free to complete a yield.
 func (s streak) gapLeft(now clock.Instant) time.Duration {
-	gap := min(max(s.last.Lower(s.began)/quiet*Yield, Yield), maxYield)
+	gap := min(max(s.last.Lower(s.began)/maxQuietStreak*Yield, Yield), maxYield)
 	return max(0, gap-now.Lower(s.last))
 }
 

@@ -19,8 +19,8 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	switch {
 	case e.isHeld(now):
 		return false, nil
-	case !e.asking:
-		e.asking, e.resumes = true, resumes
+	case !e.outOfTurn:
+		e.outOfTurn, e.resumes = true, resumes
 		return true, nil
 	case e.try == nil:
 		e.try = &Try{Over: make(chan struct{}), Resumes: e.resumes}
@@ -41,6 +41,6 @@ func (q *Queue) End(key string, h Holder, failure error) {
 		e.try.Failure = failure
 		close(e.try.Over)
 	}
-	e.asking, e.try = false, nil
+	e.outOfTurn, e.try = false, nil
 	q.advance(key, e)
 }
