@@ -6,9 +6,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// decide is what a client may do by itself: with a majority of grants return
-// their largest fence, if a majority counts with just that one, or else choose
-// it and stamp; give up; end its hold.
+// decide appends the client-side moves of attempt a. With a quorum of grants,
+// the client returns the largest fencing token if a quorum is at exactly that
+// value, and otherwise chooses it and starts stamping. It may also abandon the
+// attempt or end its lease.
 func (m *Model) decide(s *state, a int, list []move) []move {
 	at := &s.attempts[a]
 	if at.phase == holding {
@@ -37,9 +38,9 @@ func (m *Model) decide(s *state, a int, list []move) []move {
 	return append(list, move{step{what: givesUp, attempt: a}, to})
 }
 
-// afterReturn is the phase of an attempt that has returned. If timing is
-// broken, nothing depends on whether it still holds, and its keys go when they
-// like.
+// afterReturn returns the phase that follows a successful attempt. Without the
+// timing assumption, keys may expire at any time and no property depends on
+// whether a lease is still held, so the holding phase is skipped.
 func (m *Model) afterReturn() phase {
 	if m.TimingHolds {
 		return holding
@@ -47,7 +48,7 @@ func (m *Model) afterReturn() phase {
 	return ended
 }
 
-// granted sums up the fences heard.
+// granted summarizes the fencing tokens that the attempt has received.
 func (at *attempt) granted() (granted protocol.Fences) {
 	for _, d := range at.at {
 		if d.heard != 0 {
@@ -57,8 +58,8 @@ func (at *attempt) granted() (granted protocol.Fences) {
 	return granted
 }
 
-// choose settles the fence. Grants of lesser ones stay only as keys that the
-// attempt relies on, which is nothing if timing is broken.
+// choose fixes the attempt's fencing token. Grants of smaller values then only
+// mark keys that the attempt relies on, so they are dropped unless timingHolds.
 func (at *attempt) choose(fence Counter, timingHolds bool) {
 	at.fence = fence
 	if at.phase == overdue {
@@ -76,7 +77,8 @@ func (at *attempt) choose(fence Counter, timingHolds bool) {
 	}
 }
 
-// enter begins a phase in which it no longer matters what was heard.
+// enter moves to phase p and clears the recorded grants and the floor, which
+// must be irrelevant in p.
 func (at *attempt) enter(p phase) {
 	at.phase, at.floor = p, 0
 	for n := range at.at {

@@ -1,27 +1,29 @@
-// Package fencemodel goes through everything that can happen between a few
-// nodes and a few attempts under the fence protocol of redlock, and says
-// whether a fence can repeat or run backwards.
+// Package fencemodel is a model checker for redlock's fencing protocol. It
+// explores every execution of a few nodes and attempts, and reports whether a
+// fencing token can repeat or decrease.
 //
-// What clients do is decided by the functions of package protocol that the lock itself
-// uses, and the nodes are the scripts as plain functions (Node). Requests, answers,
-// stamps and releases may be late, lost or repeated; keys may expire and
-// attempts may be given up at any moment. An exhausted search proves something
-// of the small world that was searched only. That such a world is large enough
-// to show what is wrong is seen on the protocols in variants.go, which lack a
-// rule or two of the shipped one: where a rule matters, thirteen steps at most
-// lead to a broken property.
+// Modeled clients call the same functions in package protocol as production
+// code. [Node] reimplements the Lua scripts. Requests, replies, stamps and
+// releases may be delayed, lost or duplicated. Keys may expire and attempts may
+// be abandoned at any time.
+//
+// An exhaustive search is a proof only for the model size searched. The
+// protocols in variants.go, which each change one or two rules, show that this
+// size is enough to expose flaws: removing a necessary rule violates a property
+// within 13 steps.
 package fencemodel
 
-// Model is a protocol in a world small enough to be searched whole.
+// A Model is a protocol together with bounds that are small enough for an
+// exhaustive search.
 type Model struct {
 	Protocol
-	TimingHolds bool    // no key expires that an attempt or a lease still relies on
-	Nodes       int     // at most 5
-	Attempts    int     // at most 3, and with more than 3 nodes at most 2
-	Counters    Counter // the lowest counter begins at 0, the others anywhere up to here
-	Proposals   Counter // a node is proposed anything up to here, at each grant anew
-	Sends       int     // how often a node may carry out one request, at most 3; see request
-	Losses      int     // how many times a node may lose its data, at most 3
+	TimingHolds bool    // the timing assumption: no key expires while an attempt or lease relies on it
+	Nodes       int     // number of nodes, at most 5
+	Attempts    int     // number of attempts, at most 3, or 2 with more than 3 nodes
+	Counters    Counter // largest initial counter value; the lowest counter starts at 0
+	Proposals   Counter // largest proposed fencing token; each grant tries every value up to it
+	Sends       int     // how many times a node may execute one request, at most 3; see request
+	Losses      int     // total number of data losses allowed, at most 3
 }
 
 const (
@@ -29,41 +31,41 @@ const (
 	maxAttempts = 3
 )
 
-// state is the nodes and the attempts at one moment. Messages need no room of
-// their own: a request not yet carried out may be carried out at any later time
-// or never; a stamp or a release may be, again and again, from the moment it
-// exists.
+// A state is a snapshot of all nodes and attempts. Messages are implicit: a
+// pending request may be executed at any later time or never, and a stamp or
+// release may be executed any number of times once it exists.
 type state struct {
 	nodes    [maxNodes]Node
 	attempts [maxAttempts]attempt
-	losses   uint8 // still to come
+	losses   uint8 // data losses still allowed
 }
 
-// attempt is what there is to know about one attempt. What no longer matters to
-// what may follow is zero.
+// An attempt is the state of one attempt to acquire the lock. Fields that can
+// no longer affect the execution are zeroed, so that equivalent states are
+// equal.
 type attempt struct {
 	phase phase
-	fence Counter // from the moment it is chosen
-	floor Counter // the largest fence returned before it began; until it returns
+	fence Counter // the fencing token, once chosen
+	floor Counter // largest fencing token returned before the attempt began; cleared on return
 	at    [maxNodes]exchange
 }
 
-// dealings are those of an attempt with one node.
+// An exchange is the state of an attempt with respect to one node.
 type exchange struct {
-	sends uint8   // how often its request may still be carried out
-	heard Counter // the fence with which the client counts the node; until it returns
+	sends uint8   // how many more times the node may execute the request
+	heard Counter // counter value that the client has recorded for the node; cleared on return
 }
 
 type phase uint8
 
 const (
 	idle     phase = iota
-	asking         // hears grants
-	overdue        // hears grants, too late to return
-	stamping       // has chosen its fence
-	holding        // has returned it
-	ended          // holds no longer
-	failed         // never will
+	asking         // collecting grants
+	overdue        // collecting grants, but too late to succeed
+	stamping       // has chosen its fencing token
+	holding        // has returned its fencing token and holds the lock
+	ended          // no longer holds the lock
+	failed         // will never hold the lock
 )
 
 func (p phase) listening() bool { return p == asking || p == overdue || p == stamping }
@@ -72,9 +74,9 @@ func (p phase) returned() bool  { return p == holding || p == ended }
 
 func token(attempt int) Token { return Token(attempt + 1) }
 
-// initialStates lists the states in which a search begins: nothing is held and nothing
-// is under way. Nodes are interchangeable, so their counters may as well be in
-// order, and only differences between counters matter, so the lowest is 0.
+// initialStates returns the start states of a search, with no lock held and no
+// message in flight. The counters are sorted because nodes are interchangeable,
+// and the lowest is 0 because only their differences matter.
 func (m *Model) initialStates() []state {
 	states := []state{{losses: uint8(m.Losses)}}
 	for n := 1; n < m.Nodes; n++ {

@@ -7,18 +7,18 @@ import (
 
 func toFence(c Counter) fence.Token { return fence.Token(c) }
 
-// move is one thing that may happen, and the state it leads to.
+// A move is a transition: a step and the resulting state.
 type move struct {
 	step step
 	to   state
 }
 
-// moves appends to list everything that may happen next.
+// moves appends all transitions from s to list.
 func (m *Model) moves(s *state, list []move) []move {
 	begun := false
 	for a := range m.Attempts {
 		if s.attempts[a].phase == idle {
-			if !begun { // of the idle ones, which are all alike
+			if !begun { // idle attempts are interchangeable, so start only one
 				list = m.begin(s, a, list)
 				begun = true
 			}
@@ -53,12 +53,15 @@ func (m *Model) begin(s *state, a int, list []move) []move {
 	return append(list, move{step{what: begins, attempt: a}, to})
 }
 
-// request has a node carry out a request. A denial is no move: it changes
-// nothing on the node, and the client is free to give up without one. An answer
-// is heard at once or never: a client that hears it late does nothing that it
-// might not do after waiting. So one execution covers a request that is sent
-// again while its key is there; a second is for one that comes after the key,
-// and for protocols that let it change something.
+// request appends the moves in which node n executes the acquire request of
+// attempt a.
+//
+// A denial is not a move: it leaves the node unchanged, and the client can give
+// up without one. A reply arrives immediately or never, because a late reply is
+// equivalent to a client that waits before acting. One execution therefore
+// covers a request that is resent while its key exists. A second is needed only
+// for a duplicate that arrives after the key is gone, and for variants in which
+// a duplicate changes the node.
 func (m *Model) request(s *state, a, n int, list []move) []move {
 	asker := &s.attempts[a]
 	if asker.at[n].sends == 0 {
@@ -88,8 +91,8 @@ func (m *Model) request(s *state, a, n int, list []move) []move {
 	return list
 }
 
-// recordGrant takes a grant into account. The fence, once chosen, stays, and then only
-// a grant of just that fence counts.
+// recordGrant records a grant from node n. Once the fencing token is chosen,
+// only grants of exactly that value count.
 func (at *attempt) recordGrant(n int, fence Counter) {
 	switch {
 	case at.phase != stamping:
@@ -99,8 +102,9 @@ func (at *attempt) recordGrant(n int, fence Counter) {
 	}
 }
 
-// stamp has a node carry out a stamp. There is one for every node, even where
-// the client would send none: the protocol has to refuse it there.
+// stamp appends the moves in which node n executes the stamp of attempt a.
+// Every node may receive a stamp, even one that a real client would skip, so
+// the protocol itself must reject invalid stamps.
 func (m *Model) stamp(s *state, a, n int, list []move) []move {
 	stamper := &s.attempts[a]
 	if stamper.fence == 0 {
@@ -123,7 +127,8 @@ func (m *Model) stamp(s *state, a, n int, list []move) []move {
 	return list
 }
 
-// release has a node carry out a release, be it before the request or after.
+// release appends the move in which node n executes the release of attempt a,
+// which may arrive before or after the acquire request.
 func (m *Model) release(s *state, a, n int, list []move) []move {
 	releaser := &s.attempts[a]
 	if releaser.phase != ended && releaser.phase != failed {
@@ -138,8 +143,9 @@ func (m *Model) release(s *state, a, n int, list []move) []move {
 	return append(list, move{step{what: releases, attempt: a, node: n}, to})
 }
 
-// expire ends the life of a key. While timing holds, no key of a holder
-// expires, and an attempt that counts on the key is past its validity.
+// expire appends the move in which the key of attempt a expires on node n.
+// Under the timing assumption, a holder's keys do not expire, and a pending
+// attempt that counted the key has run out of validity.
 func (m *Model) expire(s *state, a, n int, list []move) []move {
 	owner := &s.attempts[a]
 	if s.nodes[n].Owner != token(a) || m.TimingHolds && owner.phase == holding {
@@ -153,8 +159,8 @@ func (m *Model) expire(s *state, a, n int, list []move) []move {
 	return append(list, move{step{what: expires, attempt: a, node: n}, to})
 }
 
-// markOverdue is for an attempt that can no longer return. It may not know, and stamp
-// all the same.
+// markOverdue records that the attempt can no longer succeed. The client may be
+// unaware of this and still send stamps.
 func (at *attempt) markOverdue() {
 	if at.phase == stamping {
 		at.enter(failed)
@@ -163,7 +169,7 @@ func (at *attempt) markOverdue() {
 	}
 }
 
-// loseData takes all it has from a node.
+// loseData appends the move in which node n loses its key and counter.
 func (m *Model) loseData(s *state, n int, list []move) []move {
 	if s.losses == 0 || s.nodes[n] == (Node{}) {
 		return list

@@ -1,24 +1,23 @@
 package fencemodel
 
-// Token is an attempt's proof of ownership. Zero is nobody's.
+// A Token is the lock token of an attempt. Zero means no owner.
 type Token uint8
 
-// Counter is what a node counts fences with, and a fence. Zero is no fence:
-// what a node grants is larger.
+// A Counter is the value of a fence counter, or a fencing token. Granted values
+// are always greater than zero.
 type Counter uint8
 
-// Node is what one node keeps of one lock: whose token the lock's key holds,
-// and its fence counter. The zero Node is one that knows nothing. The methods
-// are the scripts, as functions of that state alone.
+// A Node is one node's state for one lock. The zero Node has no data. Its
+// methods are pure equivalents of the Lua scripts.
 type Node struct {
-	Owner   Token
-	Counter Counter
+	Owner   Token   // value of the lock key
+	Counter Counter // value of the fence counter
 }
 
-// Acquire is acquire.lua. It returns the node as it is afterwards and the fence
-// granted to t, or 0 if the lock is another's. The proposal is the client's
-// clock, clamped by the node. A request sent again is granted again and moves
-// nothing.
+// Acquire models acquire.lua. It returns the new state and the fencing token
+// granted to t, or 0 if another token owns the lock. The proposal is the
+// client's clock, as capped by the node. A resent request is granted again
+// without changing the state.
 func (n Node) Acquire(t Token, proposal Counter) (Node, Counter) {
 	switch n.Owner {
 	case t:
@@ -31,8 +30,8 @@ func (n Node) Acquire(t Token, proposal Counter) (Node, Counter) {
 	}
 }
 
-// Stamp is stamp.lua. It returns the node as it is afterwards and whether t
-// itself has brought the counter to exactly fence while it owned the lock.
+// Stamp models stamp.lua. It returns the new state and reports whether t set
+// the counter to exactly fence while owning the lock.
 func (n Node) Stamp(t Token, fence Counter) (Node, bool) {
 	if n.Owner != t || n.Counter > fence {
 		return n, false
@@ -41,8 +40,8 @@ func (n Node) Stamp(t Token, fence Counter) (Node, bool) {
 	return n, true
 }
 
-// Release is release.lua. It returns the node as it is afterwards and whether
-// the lock was t's.
+// Release models release.lua. It returns the new state and reports whether t
+// owned the lock.
 func (n Node) Release(t Token) (Node, bool) {
 	if n.Owner != t {
 		return n, false

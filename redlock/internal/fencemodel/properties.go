@@ -1,23 +1,26 @@
 package fencemodel
 
-// Property is what must hold of every run. Unique and Ordered are required
-// whatever the timing, Successive and Exclusive only while it holds.
+// A Property is a safety property of every execution. [Unique] and [Ordered]
+// are always required. [Successive] and [Exclusive] are required only if
+// Model.TimingHolds is set.
 type Property uint8
 
-// The properties, and Intact for none of them being broken.
+// The properties that a search checks.
 const (
-	Intact     Property = iota
-	Unique              // no two attempts return the same fence
-	Ordered             // who begins after another has returned gets a larger fence
-	Successive          // who returns after another's hold has ended gets a larger fence
-	Exclusive           // nobody returns while another holds
+	Intact     Property = iota // no property is violated
+	Unique                     // no two attempts return the same fencing token
+	Ordered                    // an attempt that begins after another has returned gets a larger fencing token
+	Successive                 // an attempt that returns after a lease has ended gets a larger fencing token
+	Exclusive                  // no attempt returns while another holds the lock
 )
 
+// String returns the property's name in lower case.
 func (p Property) String() string {
 	return [...]string{"intact", "unique", "ordered", "successive", "exclusive"}[p]
 }
 
-// violatedProperty says what is broken when attempt a returns fence in s.
+// violatedProperty returns the property that is violated if attempt a returns
+// fence in state s, or Intact.
 func (m *Model) violatedProperty(s *state, a int, fence Counter) Property {
 	for i := range m.Attempts {
 		if other := &s.attempts[i]; other.phase.returned() && other.fence == fence {
@@ -43,8 +46,9 @@ func (m *Model) violatedProperty(s *state, a int, fence Counter) Property {
 	return Intact
 }
 
-// isSettled says that nothing can break from here on: every property is about two
-// attempts that return, and breaks when the second does.
+// isSettled reports whether the search can skip s because no violation can
+// follow. Every property relates two successful attempts and can fail only when
+// the second returns.
 func (m *Model) isSettled(s *state) bool {
 	mayReturn, returned := 0, 0
 	for i := range m.Attempts {

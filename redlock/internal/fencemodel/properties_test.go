@@ -2,24 +2,24 @@ package fencemodel
 
 import "testing"
 
-func TestPropertiesBreak(t *testing.T) {
+func TestViolatedProperty(t *testing.T) {
 	for _, test := range []struct {
 		name   string
-		other  attempt // than the one that returns fence 5
+		other  attempt // competes with the attempt that returns fencing token 5
 		floor  Counter
-		holds  Property // what is broken if timing holds
-		broken Property // and if it does not
+		holds  Property // violation expected with the timing assumption
+		broken Property // violation expected without it
 	}{
-		{"nobody else", attempt{}, 0, Intact, Intact},
-		{"the same fence is held", attempt{phase: holding, fence: 5}, 0, Unique, Unique},
-		{"the same fence was held", attempt{phase: ended, fence: 5}, 5, Unique, Unique},
-		{"the same fence was chosen", attempt{phase: stamping, fence: 5}, 0, Intact, Intact},
-		{"the same fence was chosen in vain", attempt{phase: failed, fence: 5}, 0, Intact, Intact},
-		{"a larger one was returned before it began", attempt{phase: ended, fence: 6}, 6, Ordered, Ordered},
-		{"a larger one was returned since", attempt{phase: ended, fence: 6}, 0, Successive, Intact},
-		{"a smaller one was returned since", attempt{phase: ended, fence: 4}, 0, Intact, Intact},
-		{"a larger one is held", attempt{phase: holding, fence: 6}, 0, Exclusive, Intact},
-		{"a smaller one is held", attempt{phase: holding, fence: 4}, 4, Exclusive, Intact},
+		{"no other attempt", attempt{}, 0, Intact, Intact},
+		{"same token is held", attempt{phase: holding, fence: 5}, 0, Unique, Unique},
+		{"same token was held", attempt{phase: ended, fence: 5}, 5, Unique, Unique},
+		{"same token was chosen", attempt{phase: stamping, fence: 5}, 0, Intact, Intact},
+		{"same token was chosen by a failed attempt", attempt{phase: failed, fence: 5}, 0, Intact, Intact},
+		{"larger token was returned before it began", attempt{phase: ended, fence: 6}, 6, Ordered, Ordered},
+		{"larger token was returned since", attempt{phase: ended, fence: 6}, 0, Successive, Intact},
+		{"smaller token was returned since", attempt{phase: ended, fence: 4}, 0, Intact, Intact},
+		{"larger token is held", attempt{phase: holding, fence: 6}, 0, Exclusive, Intact},
+		{"smaller token is held", attempt{phase: holding, fence: 4}, 4, Exclusive, Intact},
 	} {
 		s := state{attempts: [maxAttempts]attempt{test.other, {phase: stamping, fence: 5, floor: test.floor}}}
 		for timing, want := range map[bool]Property{timingHolds: test.holds, timingBroken: test.broken} {

@@ -1,14 +1,18 @@
 package fencemodel
 
-// Protocol is what nodes do with the messages of an attempt. What clients do is
-// the same in all of them.
+// A Protocol defines how nodes handle an attempt's messages. Clients behave the
+// same in all protocols.
 type Protocol struct {
+	// Acquire handles an acquire request, like [Node.Acquire].
 	Acquire func(n Node, t Token, proposal Counter) (Node, Counter)
-	Stamp   func(n Node, t Token, fence Counter) (Node, bool)
-	Release func(n Node, t Token, fence Counter) Node // fence is 0 if the attempt chose none
+	// Stamp handles a stamp, like [Node.Stamp].
+	Stamp func(n Node, t Token, fence Counter) (Node, bool)
+	// Release handles a release. fence is 0 if the attempt chose no fencing
+	// token.
+	Release func(n Node, t Token, fence Counter) Node
 }
 
-// Shipped is what redlock's scripts do.
+// Shipped returns the protocol that redlock's scripts implement.
 func Shipped() Protocol {
 	return Protocol{
 		Acquire: Node.Acquire,

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// everything visits all states there are: no two count as one, and none is left
-// out as settled. It returns them and how far away the first broken property
-// is, or 0.
+// searchUnreduced searches m without merging symmetric states or skipping
+// settled ones. It returns the states visited and the depth of the first
+// violation, or 0 if there is none.
 func searchUnreduced(m *Model) (states map[state]bool, broken int) {
 	states = map[state]bool{}
 	front := m.initialStates()
@@ -29,7 +29,7 @@ func searchUnreduced(m *Model) (states map[state]bool, broken int) {
 	return states, 0
 }
 
-func TestReductionsLeaveNothingOut(t *testing.T) {
+func TestReductionsCoverAllStates(t *testing.T) {
 	for _, m := range []Model{
 		{Protocol: Shipped(), TimingHolds: true, Nodes: 3, Attempts: 2, Counters: 1, Sends: 1},
 		{Protocol: Shipped(), TimingHolds: false, Nodes: 2, Attempts: 2, Counters: 1, Proposals: 2, Sends: 1},
@@ -57,15 +57,15 @@ func TestReductionsLeaveNothingOut(t *testing.T) {
 	}
 }
 
-func TestReductionsLeaveNoTraceLonger(t *testing.T) {
+func TestReductionsPreserveShortestTrace(t *testing.T) {
 	m := Model{Protocol: Shipped(), TimingHolds: true, Nodes: 3, Attempts: 2, Sends: 1, Losses: 1}
 	_, broken := searchUnreduced(&m)
 	if result := m.Search(); result.Trace.Len() != broken {
-		t.Errorf("%d steps, and without reductions %d", result.Trace.Len(), broken)
+		t.Errorf("got %d steps, want %d as without reductions", result.Trace.Len(), broken)
 	}
 }
 
-func TestKeyForgetsOnlyTheNumbering(t *testing.T) {
+func TestCanonicalIDIgnoresOnlyNumbering(t *testing.T) {
 	m := Model{Protocol: Shipped(), Nodes: 3, Attempts: 3, Counters: 2, Proposals: 3, Sends: 2, Losses: 1}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
@@ -73,11 +73,11 @@ func TestKeyForgetsOnlyTheNumbering(t *testing.T) {
 		for range 30 {
 			k := m.canonicalID(&s)
 			if renumbered := renumber(&m, &s, random); m.canonicalID(&renumbered) != k {
-				t.Fatalf("two keys, of\n%+v\nand\n%+v", s, renumbered)
+				t.Fatalf("different IDs for\n%+v\nand\n%+v", s, renumbered)
 			}
 			back := m.unpack(k)
 			if m.canonicalID(&back) != k {
-				t.Fatalf("the key of\n%+v\nleads to\n%+v", s, back)
+				t.Fatalf("the ID of\n%+v\nunpacks to\n%+v", s, back)
 			}
 			list := m.moves(&s, nil)
 			if len(list) == 0 {
@@ -88,7 +88,7 @@ func TestKeyForgetsOnlyTheNumbering(t *testing.T) {
 	}
 }
 
-// renumber gives the nodes and attempts of s other numbers.
+// renumber returns s with its nodes and attempts randomly permuted.
 func renumber(m *Model, s *state, random *rand.Rand) state {
 	nodes, attempts := random.Perm(m.Nodes), random.Perm(m.Attempts)
 	to := state{losses: s.losses}
@@ -117,7 +117,7 @@ func TestVisitedKeepsEveryKeyOnce(t *testing.T) {
 		}
 	}
 	if len(seen.ids) != n {
-		t.Fatalf("%d keys of %d", len(seen.ids), n)
+		t.Fatalf("got %d IDs, want %d", len(seen.ids), n)
 	}
 	for i, k := range seen.pathTo(n - 1) {
 		if k != (stateID{uint64(i) % 3, uint64(i)}) {

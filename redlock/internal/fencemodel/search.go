@@ -2,24 +2,25 @@ package fencemodel
 
 import "fmt"
 
-// Result is what a search has found.
+// A Result is the outcome of [Model.Search].
 type Result struct {
-	States int      // visited, of those from which something may still break
-	Depth  int      // how many steps the last of them is away
-	Broken Property // Intact: the world is exhausted, and nothing breaks in it
-	Trace  Trace    // a shortest way to break it
+	States int      // states visited, excluding those that cannot lead to a violation
+	Depth  int      // number of steps to the violation, or to the last state visited
+	Broken Property // the violated property, or Intact if the exhaustive search found none
+	Trace  Trace    // a shortest counterexample, if a property is violated
 }
 
+// String returns a summary of the search, including any counterexample.
 func (r Result) String() string {
 	if r.Broken == Intact {
-		return fmt.Sprintf("%d states visited, the last after %d steps: exhausted", r.States, r.Depth)
+		return fmt.Sprintf("%d states visited, depth %d: no violation", r.States, r.Depth)
 	}
-	return fmt.Sprintf("%d states visited: not %v after %d steps\n%v", r.States, r.Broken, len(r.Trace.steps), r.Trace)
+	return fmt.Sprintf("%d states visited: property %q violated after %d steps\n%v", r.States, r.Broken, len(r.Trace.steps), r.Trace)
 }
 
-// Search visits the states of the model, the nearest first, until a property
-// breaks or there are no more. It panics if the model is larger than its fields
-// allow. A state takes some 60 bytes.
+// Search explores the model breadth-first until it finds a violation or has
+// visited every state. It uses about 60 bytes per state. It panics if m exceeds
+// the limits documented on [Model].
 func (m *Model) Search() Result {
 	if m.Nodes > maxNodes || m.Attempts > maxAttempts || m.idBits() > 128 ||
 		m.Sends >= 1<<sendsBits || m.Losses >= 1<<lossesBits {

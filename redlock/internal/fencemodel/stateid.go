@@ -2,12 +2,12 @@ package fencemodel
 
 import "slices"
 
-// stateID is a state in 128 bits. States that differ only in how nodes and attempts
-// are numbered have the same one.
+// A stateID encodes a state in 128 bits. States that differ only in the
+// numbering of nodes and attempts have the same ID.
 type stateID struct{ high, low uint64 }
 
-// Widths in bits of what a stateID is made of: a header for each attempt and a
-// column for each node.
+// Bit widths of the fields of a stateID, which has a header for each attempt
+// and a column for each node.
 const (
 	ownerBits   = 2
 	counterBits = 4
@@ -51,14 +51,15 @@ func (at *attempt) header() uint64 {
 	return uint64(at.phase)<<(2*counterBits) | uint64(at.fence)<<counterBits | uint64(at.floor)
 }
 
-// numberings are the ways to number one, two and three attempts.
+// numberings lists the permutations of one, two and three attempts.
 var numberings = [maxAttempts + 1][][]int{
 	1: {{0}},
 	2: {{0, 1}, {1, 0}},
 	3: {{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}},
 }
 
-// canonicalID is the least that the numberings give in which the headers are in order.
+// canonicalID returns the smallest encoding of s among the permutations that
+// sort the attempts by header.
 func (m *Model) canonicalID(s *state) stateID {
 	var headers [maxAttempts]uint64
 	for a := range m.Attempts {
@@ -76,8 +77,8 @@ func (m *Model) canonicalID(s *state) stateID {
 	return least
 }
 
-// pack numbers the attempts in the given order, and the nodes so that their
-// columns are in order.
+// pack encodes s with the attempts in the given order and the nodes sorted by
+// column.
 func (m *Model) pack(s *state, order []int) stateID {
 	var number [maxAttempts + 1]uint64 // by token
 	for i, a := range order {
@@ -87,7 +88,7 @@ func (m *Model) pack(s *state, order []int) stateID {
 	for n := range m.Nodes {
 		node := s.nodes[n]
 		if node.Counter >= 1<<counterBits {
-			panic("fencemodel: a counter has outgrown its bits")
+			panic("fencemodel: counter overflows counterBits")
 		}
 		column := number[node.Owner]<<counterBits | uint64(node.Counter)
 		for _, a := range order {
@@ -108,7 +109,7 @@ func (m *Model) pack(s *state, order []int) stateID {
 	return k
 }
 
-// unpack gives one of the states that have the ID.
+// unpack returns one of the equivalent states that have ID k.
 func (m *Model) unpack(k stateID) state {
 	var s state
 	for n := m.Nodes - 1; n >= 0; n-- {

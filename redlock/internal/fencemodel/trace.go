@@ -5,18 +5,18 @@ import (
 	"strings"
 )
 
-// Trace is a run, step by step.
+// A Trace is the sequence of steps in one execution.
 type Trace struct {
 	nodes int
 	first state
 	steps []move
 }
 
-// Len is the number of steps.
+// Len returns the number of steps.
 func (t Trace) Len() int { return len(t.steps) }
 
-// String has a line for each step, in words and with the nodes as they are
-// afterwards: who owns the lock there, and the counter.
+// String returns one line per step, with a description followed by the
+// resulting lock owner and counter of each node.
 func (t Trace) String() string {
 	var b strings.Builder
 	line := func(i int, text string, s *state) {
@@ -26,16 +26,15 @@ func (t Trace) String() string {
 		}
 		b.WriteByte('\n')
 	}
-	line(0, "owner and counter of each node at first", &t.first)
+	line(0, "initial owner and counter of each node", &t.first)
 	for i := range t.steps {
 		line(i+1, t.steps[i].step.String(), &t.steps[i].to)
 	}
 	return b.String()
 }
 
-// trace goes a way again. Its IDs do not say how nodes and attempts are
-// numbered; in the trace all keep the numbers that they have in the first
-// state.
+// trace replays a path of state IDs. IDs do not preserve the numbering of nodes
+// and attempts, so it uses the numbering of the first state throughout.
 func (m *Model) trace(way []stateID) Trace {
 	s := m.unpack(way[0])
 	t := Trace{nodes: m.Nodes, first: s}
@@ -51,13 +50,13 @@ func (m *Model) trace(way []stateID) Trace {
 	return t
 }
 
-// step is what happens in a move.
+// A step describes the event in a move.
 type step struct {
 	what    what
 	attempt int
 	node    int
 	fence   Counter
-	unheard bool // the client never learns of it
+	unheard bool // the client never receives the reply
 }
 
 type what uint8
@@ -79,7 +78,7 @@ func (s step) String() string {
 	a, n := name(token(s.attempt)), s.node+1
 	unheard := ""
 	if s.unheard {
-		unheard = ", unheard"
+		unheard = ", reply lost"
 	}
 	switch s.what {
 	case begins:
@@ -89,13 +88,13 @@ func (s step) String() string {
 	case chooses:
 		return fmt.Sprintf("%s chooses %d, the largest of a majority", a, s.fence)
 	case stamps:
-		return fmt.Sprintf("%s's stamp %d is good on node %d%s", a, s.fence, n, unheard)
+		return fmt.Sprintf("%s's stamp %d succeeds on node %d%s", a, s.fence, n, unheard)
 	case returns:
-		return fmt.Sprintf("%s returns fence %d", a, s.fence)
+		return fmt.Sprintf("%s returns fencing token %d", a, s.fence)
 	case givesUp:
 		return a + " gives up"
 	case ends:
-		return a + "'s hold ends"
+		return a + "'s lease ends"
 	case releases:
 		return fmt.Sprintf("%s's release reaches node %d", a, n)
 	case expires:
@@ -103,7 +102,7 @@ func (s step) String() string {
 	case loses:
 		return fmt.Sprintf("node %d loses its data", n)
 	}
-	panic("fencemodel: a step without a name")
+	panic("fencemodel: unknown step kind")
 }
 
 func name(t Token) string { return "-ABC"[t : t+1] }

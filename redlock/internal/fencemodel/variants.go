@@ -1,7 +1,7 @@
 package fencemodel
 
-// FarEnough is the obvious protocol: a stamp is good wherever the counter is at
-// least the fence, whoever brought it there.
+// FarEnough returns the naive protocol, in which a stamp succeeds once the
+// counter is at least the fencing token, regardless of which attempt raised it.
 func FarEnough() Protocol {
 	p := Shipped()
 	p.Stamp = func(n Node, _ Token, fence Counter) (Node, bool) {
@@ -11,8 +11,8 @@ func FarEnough() Protocol {
 	return p
 }
 
-// OwnedFarEnough has a stamp check who owns the lock, but not who brought the
-// counter past the fence.
+// OwnedFarEnough returns a protocol in which a stamp requires ownership of the
+// lock but accepts a counter that is already above the fencing token.
 func OwnedFarEnough() Protocol {
 	p := Shipped()
 	p.Stamp = func(n Node, t Token, fence Counter) (Node, bool) {
@@ -25,8 +25,8 @@ func OwnedFarEnough() Protocol {
 	return p
 }
 
-// Unowned has a stamp check that it raises the counter itself, but not who owns
-// the lock.
+// Unowned returns a protocol in which a stamp must raise the counter but does
+// not require ownership of the lock.
 func Unowned() Protocol {
 	p := Shipped()
 	p.Stamp = func(n Node, _ Token, fence Counter) (Node, bool) {
@@ -39,7 +39,8 @@ func Unowned() Protocol {
 	return p
 }
 
-// ResendCounts moves the counter once more when a request is sent again.
+// ResendCounts returns a variant of p in which a resent request raises the
+// counter again.
 func ResendCounts(p Protocol) Protocol {
 	p.Acquire = func(n Node, t Token, proposal Counter) (Node, Counter) {
 		if n.Owner == t {
@@ -50,8 +51,8 @@ func ResendCounts(p Protocol) Protocol {
 	return p
 }
 
-// ReleaseRaises brings the counter up to the fence in release, even where
-// another owns the lock.
+// ReleaseRaises returns a variant of p in which a release raises the counter to
+// the fencing token, even if another attempt owns the lock.
 func ReleaseRaises(p Protocol) Protocol {
 	p.Release = func(n Node, t Token, fence Counter) Node {
 		n, _ = n.Release(t)

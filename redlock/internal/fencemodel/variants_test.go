@@ -2,7 +2,7 @@ package fencemodel
 
 import "testing"
 
-// Each is found in as few steps as it takes; -v prints them.
+// Run with -v to print the shortest counterexample for each flaw.
 func TestFlawsAreFound(t *testing.T) {
 	for _, flaw := range []struct {
 		name        string
@@ -12,12 +12,12 @@ func TestFlawsAreFound(t *testing.T) {
 		breaks      Property
 		steps       int
 	}{
-		{"a counter that is far enough, timing holds", FarEnough(), timingHolds, 0, Unique, 12},
-		{"a counter that is far enough, timing broken", FarEnough(), timingBroken, 0, Unique, 11},
-		{"the same with a release that raises, timing holds", ReleaseRaises(FarEnough()), timingHolds, 0, Unique, 12},
-		{"the same with a release that raises, timing broken", ReleaseRaises(FarEnough()), timingBroken, 0, Unique, 11},
+		{"stamp accepts a larger counter, timing holds", FarEnough(), timingHolds, 0, Unique, 12},
+		{"stamp accepts a larger counter, timing broken", FarEnough(), timingBroken, 0, Unique, 11},
+		{"stamp accepts a larger counter and release raises it, timing holds", ReleaseRaises(FarEnough()), timingHolds, 0, Unique, 12},
+		{"stamp accepts a larger counter and release raises it, timing broken", ReleaseRaises(FarEnough()), timingBroken, 0, Unique, 11},
 		{"stamping without owning, timing holds", Unowned(), timingHolds, 0, Successive, 12},
-		{"owning, with a counter that is far enough, timing broken", OwnedFarEnough(), timingBroken, 0, Unique, 13},
+		{"owner's stamp accepts a larger counter, timing broken", OwnedFarEnough(), timingBroken, 0, Unique, 13},
 		{"one node loses its data, timing holds", Shipped(), timingHolds, 1, Unique, 9},
 		{"one node loses its data, timing broken", Shipped(), timingBroken, 1, Unique, 9},
 	} {
@@ -36,23 +36,23 @@ func TestFlawsAreFound(t *testing.T) {
 	}
 }
 
-// What looks like a flaw and is none is kept too, for whoever wonders.
-func TestHarmlessVariantsAreExhausted(t *testing.T) {
+// These variants look flawed but violate no property.
+func TestHarmlessVariantsHaveNoViolation(t *testing.T) {
 	for _, variant := range []struct {
 		name   string
 		model  Model
 		states int
 		deep   bool
 	}{
-		// Only the owner moves the counter, so whatever it reaches is still the
-		// owner's. It costs a round trip, as grants agree less often.
-		{"a request sent again counts again, timing holds",
+		// Only the owner raises the counter, so each value still belongs to one
+		// attempt. Grants agree less often, which costs a round trip.
+		{"resent request raises the counter, timing holds",
 			Model{Protocol: ResendCounts(Shipped()), TimingHolds: timingHolds, Attempts: 2, Sends: 2}, 90_918, false},
-		{"a request sent again counts again, timing broken",
+		{"resent request raises the counter, timing broken",
 			Model{Protocol: ResendCounts(Shipped()), TimingHolds: timingBroken, Attempts: 2, Sends: 2}, 2_030_391, true},
 
-		// It moves the counter under another's lock, but nobody counts the node for
-		// having done so. It costs the owner its stamp there.
+		// The release raises the counter under another attempt's lock, but does
+		// not count as a vote. At worst, the owner's stamp fails on that node.
 		{"release raises without owning, timing holds",
 			Model{Protocol: ReleaseRaises(Shipped()), TimingHolds: timingHolds, Attempts: 2, Counters: 2, Sends: 1}, 9_748, false},
 		{"release raises without owning, timing broken",
@@ -62,16 +62,17 @@ func TestHarmlessVariantsAreExhausted(t *testing.T) {
 		{"release raises without owning, three attempts, timing broken",
 			Model{Protocol: ReleaseRaises(Shipped()), TimingHolds: timingBroken, Attempts: 3, Sends: 1}, 2_395_723, true},
 
-		// Unique and Ordered rest on the stamp having raised the counter itself;
-		// ownership is for Successive.
+		// Unique and Ordered require only that the stamp itself raised the
+		// counter. Ownership is needed for Successive.
 		{"stamping without owning, timing broken",
 			Model{Protocol: Unowned(), TimingHolds: timingBroken, Attempts: 2, Counters: 2, Sends: 1}, 150_733, false},
 		{"stamping without owning, three attempts, timing broken",
 			Model{Protocol: Unowned(), TimingHolds: timingBroken, Attempts: 3, Sends: 1}, 10_281_252, true},
 
-		// The majority from whose grants the fence was chosen is still owned while
-		// timing holds, so nobody else has returned meanwhile.
-		{"owning, with a counter that is far enough, timing holds",
+		// Under the timing assumption, the attempt still owns the quorum from
+		// which it chose its fencing token, so no other attempt can have
+		// returned.
+		{"owner's stamp accepts a larger counter, timing holds",
 			Model{Protocol: OwnedFarEnough(), TimingHolds: timingHolds, Attempts: 3, Sends: 1}, 139_267, false},
 	} {
 		t.Run(variant.name, func(t *testing.T) {

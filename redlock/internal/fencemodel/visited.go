@@ -2,20 +2,20 @@ package fencemodel
 
 import "slices"
 
-// visited is every state found so far, in the order in which it was found and
-// with the one that it was found from. It is also the queue of the search, and
-// what a shortest way is read from.
+// visited is the set of discovered states, in discovery order and with the
+// predecessor of each. It also serves as the search queue and yields shortest
+// paths.
 type visited struct {
 	ids   []stateID
-	from  []int32 // a state's number, or none
-	slots []int32 // where an ID's hash leads: a state's number + 1, or 0
+	from  []int32 // index of each state's predecessor, or none
+	slots []int32 // hash table of indexes into ids, plus 1; 0 marks an empty slot
 }
 
 const none = -1
 
 func newVisited() *visited { return &visited{slots: make([]int32, 1<<16)} }
 
-// add takes in a state found from another, unless it is known.
+// add records state k with predecessor from, unless k is already present.
 func (v *visited) add(k stateID, from int) {
 	if len(v.ids) >= len(v.slots)/4*3 {
 		v.grow()
@@ -29,7 +29,7 @@ func (v *visited) add(k stateID, from int) {
 	v.slots[slot] = int32(len(v.ids))
 }
 
-// slot is where k is, or where it belongs.
+// slot returns the slot that holds k, or the empty slot in which to insert it.
 func (v *visited) slot(k stateID) uint64 {
 	mask := uint64(len(v.slots) - 1)
 	slot := k.hash() & mask
@@ -46,7 +46,7 @@ func (v *visited) grow() {
 	}
 }
 
-// pathTo is how state i was found: a first state, and so on to i.
+// pathTo returns the path from an initial state to state i.
 func (v *visited) pathTo(i int) []stateID {
 	var way []stateID
 	for ; i != none; i = int(v.from[i]) {
