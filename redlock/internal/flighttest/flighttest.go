@@ -1,5 +1,5 @@
-// Package flighttest has what tests of single flights need: operations, and the replies
-// to them in words.
+// Package flighttest helps tests build a flight (a batch of operations), send
+// it to one node and format the replies.
 package flighttest
 
 import (
@@ -12,7 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Connect is a connection to n. It ends with the test.
+// Connect returns a connection to n that is closed when the test ends. It fails
+// the test on error.
 func Connect(t testing.TB, n node.Node, limit time.Duration) node.Conn {
 	t.Helper()
 	c, err := n.Connect(context.Background(), limit)
@@ -23,10 +24,10 @@ func Connect(t testing.TB, n node.Node, limit time.Duration) node.Conn {
 	return c
 }
 
-// Limit is the limit of a connection whose limit does not matter.
+// Limit is a reply timeout for tests that do not depend on its value.
 const Limit = 5 * time.Second
 
-// Of is a flight of these operations.
+// Of returns a flight that consists of ops.
 func Of(ops ...node.Op) []*node.Op {
 	flight := make([]*node.Op, len(ops))
 	for i := range ops {
@@ -35,7 +36,8 @@ func Of(ops ...node.Op) []*node.Op {
 	return flight
 }
 
-// Send sends a flight that the connection must survive.
+// Send sends ops as one flight and returns them with their replies. It fails
+// the test if the connection fails.
 func Send(t testing.TB, c node.Conn, ops ...node.Op) []*node.Op {
 	t.Helper()
 	flight := Of(ops...)
@@ -45,22 +47,27 @@ func Send(t testing.TB, c node.Conn, ops ...node.Op) []*node.Op {
 	return flight
 }
 
+// Acquire returns an operation that acquires key without fencing.
 func Acquire(key string, token node.Token, ttl time.Duration) node.Op {
 	return node.Op{Kind: node.OpAcquire, Key: key, Token: token, TTL: ttl}
 }
 
+// Extend returns an operation that extends key to ttl.
 func Extend(key string, token node.Token, ttl time.Duration) node.Op {
 	return node.Op{Kind: node.OpExtend, Key: key, Token: token, TTL: ttl}
 }
 
+// Inspect returns an operation that reads the value and TTL of key.
 func Inspect(key string) node.Op { return node.Op{Kind: node.OpInspect, Key: key} }
 
+// Release returns an operation that deletes key if it holds token.
 func Release(key string, token node.Token) node.Op {
 	return node.Op{Kind: node.OpRelease, Key: key, Token: token}
 }
 
-// Answers are the replies of a flight, one word each: the vote, or who holds the
-// key, or what is wrong.
+// Answers formats a flight's replies, separated by spaces. Each is a vote
+// followed by any error or holder in parentheses, as in "granted
+// denied(other)".
 func Answers(flight []*node.Op) string {
 	var words []string
 	for _, op := range flight {
