@@ -8,26 +8,30 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Call is one operation for one node.
+// A Call is one operation submitted to one node.
 type Call struct {
+	// Op is the operation to send.
 	Op *node.Op
-	// Grant is what the node may have of the operation's token; nil if that does not change.
+	// Grant tracks the operation's token on the node. It is nil if the
+	// operation does not affect that state.
 	Grant *Grant
-	// Asker is told the answer, and that it is the one of node number Node. nil: nobody is.
+	// Asker receives the reply. If nil, the reply is discarded.
 	Asker Asker
-	Node  int32
+	// Node is the node index passed to Asker.
+	Node int32
 
-	// What follows is guarded by Lane.mu. The reply does not change once it has been told.
+	// Lane.mu guards the fields below. The reply is immutable once delivered.
 	state   callState
-	over    bool // it is not to be sent again
-	again   bool // it has been
-	cleanup bool // it is of the lane's own, and nobody else's
+	over    bool // must not be resent
+	again   bool // has been queued for resending
+	cleanup bool // a cleanup release created by the lane
 	reply   *node.Reply
 }
 
-// Asker is who asks several nodes the same.
+// An Asker collects the replies to an operation that was sent to several nodes.
 type Asker interface {
-	// Answer is told what node i has answered, which may be late. No mutex of the lane's is held.
+	// Answer receives the reply of node i, possibly after the round is decided.
+	// It is called without the lane's mutex held.
 	Answer(i int, reply *node.Reply, now clock.Instant)
 }
 
@@ -38,17 +42,19 @@ const (
 	queued
 	sent
 	answered
-	unsent // it never left the queue
+	unsent // rejected or withdrawn before it was sent
 )
 
 // setsToken reports whether op may put its token on the node, and so needs a release.
 func setsToken(op *node.Op) bool { return op.Kind == node.OpAcquire || op.Kind == node.OpSwap }
 
-// errOurs is for an acquire that was sent again, to a node that does not say who has the key.
-var errMaybeOwnKey = errors.New("the key is held, perhaps by an earlier sending of the same request")
+// errMaybeOwnKey means that a node denied a resent acquire without reporting
+// the holder.
+var errMaybeOwnKey = errors.New("key is held, possibly by an earlier copy of this request")
 
-// adjustResentReply is what an answer means to who asked once, of what was sent again and may have found
-// its own work: a release then has nothing left to delete.
+// adjustResentReply corrects the reply to a resent operation, whose first copy
+// may already have been executed. For example, a resent release that finds
+// nothing to delete counts as successful.
 func adjustResentReply(op *node.Op, reply *node.Reply) {
 	switch {
 	case op.Kind == node.OpRelease && reply.Vote == quorum.Denied:
@@ -56,14 +62,15 @@ func adjustResentReply(op *node.Op, reply *node.Reply) {
 	case op.Kind == node.OpAcquire && reply.Vote == quorum.Denied && reply.Holder == "" && reply.Err == nil:
 		reply.Vote, reply.Err = quorum.Unknown, errMaybeOwnKey
 	case setsToken(op):
-		reply.Nothing = false // the first sending may have set the key
+		reply.Nothing = false // the first copy may have set the key
 	}
 }
 
-// plainGrant is what nearly all replies are. It is shared, and does not change.
+// plainGrant is the most common reply. It is shared and must not be modified.
 var plainGrant = node.Reply{Vote: quorum.Granted}
 
-// stableReply is a reply that stays as it is.
+// stableReply returns a read-only copy of reply that remains valid after the
+// flight's buffers are reused.
 func stableReply(reply *node.Reply) *node.Reply {
 	if *reply == plainGrant {
 		return &plainGrant
@@ -72,7 +79,8 @@ func stableReply(reply *node.Reply) *node.Reply {
 	return &own
 }
 
-// deliverReplies tells who has asked that calls have ended: by their replies, or unsent because of err.
+// deliverReplies passes each call's reply to its Asker. Calls without a reply
+// are reported as Unsent with err.
 func deliverReplies(calls []*Call, err error, now clock.Instant) {
 	for _, c := range calls {
 		if c.Asker == nil {

@@ -10,15 +10,17 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A lane releases by itself what an attempt that failed has left on its node, and keys whose
-// release could not be sent or got no answer. That goes out before anything else. It may
-// come late, when the key has a new holder: only the token it names is deleted.
+// A lane sends cleanup releases for keys left by failed attempts, and for keys
+// whose release was not sent or got no reply. Cleanup takes priority over
+// queued calls. A late cleanup cannot harm a new holder, because a release
+// deletes only its own token.
 
-// sinceStart is now on the lane's own clock, which must not run ahead: a key is given up when it
-// has surely gone.
+// sinceStart returns a lower bound on the time since the lane was created. An
+// overestimate could stop the cleanup of a key that has not expired yet.
 func (l *Lane) sinceStart(now clock.Instant) time.Duration { return now.Lower(l.born) }
 
-// scheduleCleanup has g released, unless the node has certainly nothing of it. l.mu is held.
+// scheduleCleanup schedules a release of g if the node may have its key. l.mu
+// must be held.
 func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
 	if g.state != there {
 		return
@@ -33,8 +35,9 @@ func (l *Lane) scheduleCleanup(g *Grant, at time.Duration) {
 	}
 }
 
-// handleCleanupReply takes the answer to a release of the lane's own: that is all when the node has
-// said whether the key was there, and it is sent again otherwise. l.mu is held.
+// handleCleanupReply handles the reply to a cleanup release. It schedules a
+// retry with backoff if the outcome is unknown or a delayed acquire could still
+// set the key. l.mu must be held.
 func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) {
 	if g.due || vote != quorum.Unknown && !g.mayOutliveRelease() {
 		return
@@ -44,8 +47,8 @@ func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) 
 	l.cleanup = append(l.cleanup, g)
 }
 
-// fillCleanup moves the releases that are due, as far as they fit, into a flight. l.mu
-// is held.
+// fillCleanup appends to flight the cleanup releases that are due and fit. l.mu
+// must be held.
 func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 	l.dropExpired(at)
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
@@ -60,9 +63,9 @@ func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 	return flight
 }
 
-// dropExpired drops the keys that have expired by now. A lane that is closing does not wait longer
-// than that for a node that is away, even if an acquire may still lie unread there: it
-// says so instead. l.mu is held.
+// dropExpired removes expired keys from the cleanup list. A key whose acquire
+// the node may not have read yet is kept, unless the lane is closing. A closing
+// lane drops it after its TTL and counts it for Leftover. l.mu must be held.
 func (l *Lane) dropExpired(at time.Duration) {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
 		unread := g.isUnread()
@@ -78,8 +81,9 @@ func (l *Lane) dropExpired(at time.Duration) {
 	})
 }
 
-// nextWake is how long the lane may rest: until a release is due, or a PING. What is due
-// and not sent waits for a flight to be answered.
+// nextWake returns how long the lane may sleep before a cleanup release or
+// health check is due. It ignores releases that are blocked by an outstanding
+// flight, whose completion wakes the lane.
 func (l *Lane) nextWake() time.Duration {
 	at := l.sinceStart(l.Clock.Now())
 	l.mu.Lock()
@@ -94,7 +98,8 @@ func (l *Lane) nextWake() time.Duration {
 	return wake
 }
 
-// Leftover says what may be left on the node once Run has ended.
+// Leftover returns an error that describes the keys that may remain on the
+// node, or nil if there are none. Call it after [Lane.Run] has returned.
 func (l *Lane) Leftover() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -106,11 +111,12 @@ func (l *Lane) Leftover() error {
 	if keys == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: %d keys may be left, for at most %v after the node answers again", l.Node, keys, ttl)
+	return fmt.Errorf("%s: %d keys may be left, for at most %v after the node is reachable again", l.Node, keys, ttl)
 }
 
-// Disown has nothing more come of a key: its acquire is not sent, or what that sets is released
-// as soon as it is answered. What the node has already is left.
+// Disown cancels g's pending acquire. A queued acquire is dropped, and one in
+// flight is released as soon as its reply arrives. A completed acquire is not
+// undone.
 func (l *Lane) Disown(g *Grant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -128,8 +134,8 @@ func (l *Lane) disown(g *Grant) (done bool) {
 	return true
 }
 
-// Undo sees to it that what a node has of a key, or may yet have, is released before
-// anything is sent that is queued after this call.
+// Undo cancels g's acquire and releases any key that it has set or may still
+// set. The release is sent before any later call for the same key.
 func (l *Lane) Undo(g *Grant) {
 	l.mu.Lock()
 	if !l.disown(g) {

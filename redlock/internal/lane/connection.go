@@ -12,18 +12,20 @@ import (
 )
 
 const (
-	// IdlePing is how long a lane lets its connection lie before it asks
-	// whether the node is still there.
+	// IdlePing is how long a connection may be idle before the lane sends a
+	// health check.
 	IdlePing = 5 * time.Second
-	// Between two attempts to connect.
+	// FirstPause is the delay after a first failure to connect, and LaterPause
+	// is the delay after each further failure.
 	FirstPause, LaterPause = 50 * time.Millisecond, 100 * time.Millisecond
-	// … and to a node that was there, and is no voter.
+	// BarredPause is the delay before reconnecting to a node that is reachable
+	// but not eligible to vote.
 	BarredPause = time.Second
 )
 
-// Run keeps the lane connected and its flights going, until it is closing and
-// has nothing left to do, or ctx is done, which cuts its connection. The
-// Locker waits for it.
+// Run connects to the node, sends flights and reconnects as needed. It returns
+// when the lane is closed and drained, or when ctx is done, which closes the
+// connection. The Locker waits for it to return.
 func (l *Lane) Run(ctx context.Context) {
 	ctx, hangUp := context.WithCancel(ctx)
 	defer hangUp()
@@ -55,8 +57,8 @@ func (l *Lane) Run(ctx context.Context) {
 	}
 }
 
-// connectAndServe makes one connection and uses it until it ends, which is the
-// error, or until there is nothing left to do.
+// connectAndServe opens and serves one connection. It returns nil once the lane
+// is closed and drained, and otherwise the error that ended the connection.
 func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	if l.isDrained() {
 		return nil
@@ -69,7 +71,7 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 		}
 	}
 	defer conn.Close()
-	// A Send ends with its socket, not with ctx.
+	// Send ignores ctx, so close the connection to interrupt it.
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 
 	peer := conn.Peer()
@@ -90,7 +92,7 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	l.before = peer
 	deliverReplies(given, nil, now)
 
-	for f := &l.flights[0]; l.nextWake() == 0; { // what is to be released goes out before the lane takes new work
+	for f := &l.flights[0]; l.nextWake() == 0; { // send cleanup releases before accepting new calls
 		l.fillFlight(conn, f)
 		if err := l.send(ctx, conn, f); err != nil {
 			return err
@@ -100,27 +102,27 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	return l.serve(ctx, conn, timer)
 }
 
-// notAdmitted is why a lane takes no work although its node answers.
+// notAdmitted wraps an error from Config.Admit.
 type notAdmitted struct{ error }
 
 func (e notAdmitted) Unwrap() error { return e.error }
 
 func isBarred(err error) bool { return errors.As(err, new(notAdmitted)) }
 
-// killPrevious makes sure that nothing sent on the connection before is carried out
-// from now on. A node that was stopped carries out what lies in its sockets
-// when it goes on, also on sockets whose other end has closed; an acquire among
-// it would outlive its own release.
+// killPrevious kills the previous connection on the server, so that its unread
+// commands cannot run later, and returns that connection's fate. When a paused
+// node resumes, it executes buffered commands even if the client has closed the
+// socket, so an acquire could run after its own release.
 //
-// Only the process that the connection before reached knows it by its number:
-// after a restart the numbers start anew, and the same one belongs to a stranger.
+// Client IDs are reused after a restart. The kill is therefore sent only to the
+// same server process; otherwise it could close an unrelated connection.
 func killPrevious(ctx context.Context, conn node.Conn, before node.Peer) (fate, error) {
 	now := conn.Peer()
 	switch {
 	case before.ID == 0 || before.RunID == "" || now.RunID == "":
 		return atLarge, nil
 	case before.RunID != now.RunID:
-		return killed, nil // with the process
+		return killed, nil // the restart closed the connection
 	}
 	err := conn.Kill(ctx, before.ID)
 	if errors.Is(err, errors.ErrUnsupported) {
@@ -129,14 +131,16 @@ func killPrevious(ctx context.Context, conn node.Conn, before node.Peer) (fate, 
 	return killed, err
 }
 
-// serve sends flights until the connection ends, or nothing is left to do.
+// serve sends flights until the connection fails or the lane is closed and
+// drained.
 func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) error {
 	ctx, end := context.WithCancelCause(ctx)
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer conn.Close()
 	defer end(nil)
-	// It does not matter which of them carries what, nor which meets the end.
+	// The senders are interchangeable: any of them may carry a call or detect a
+	// failure.
 	shuttle := func(f *flight) error {
 		for f == &l.flights[0] || l.isFar() {
 			more, err := l.nextFlight(ctx, conn, timer, f)
@@ -145,7 +149,7 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 			}
 			if err != nil {
 				end(err)
-				conn.Close() // what the others wait for does not come
+				conn.Close() // unblock the other senders
 				return context.Cause(ctx)
 			}
 			if !more {
@@ -163,8 +167,9 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	return shuttle(&l.flights[0])
 }
 
-// nextFlight waits until there is something to send, and puts it into f. It reports false
-// when nothing is left to do, or when ctx is done, which is the error.
+// nextFlight waits for calls to send and puts them in f, or leaves f empty when
+// a health check is due. It returns false if the lane is closed and drained,
+// and false with an error if ctx is done or the connection fails.
 func (l *Lane) nextFlight(ctx context.Context, conn node.Conn, timer clock.Timer, f *flight) (bool, error) {
 	select {
 	case l.sendLock <- struct{}{}:
@@ -191,13 +196,13 @@ func (l *Lane) nextFlight(ctx context.Context, conn node.Conn, timer clock.Timer
 			continue
 		}
 		l.mu.Lock()
-		l.beginFlight(f, l.Clock.Now()) // a PING; it can hang like any flight
+		l.beginFlight(f, l.Clock.Now()) // a health check can stall like any other flight
 		l.mu.Unlock()
 		return true, nil
 	}
 }
 
-// send sends one flight and takes its answers.
+// send sends one flight and processes its replies.
 func (l *Lane) send(ctx context.Context, conn node.Conn, f *flight) error {
 	err := conn.Send(ctx, f.prepare())
 	if err != nil {
@@ -207,7 +212,7 @@ func (l *Lane) send(ctx context.Context, conn node.Conn, f *flight) error {
 	return err
 }
 
-// markConnected opens the lane for work.
+// markConnected makes the lane accept calls and reports the node as up.
 func (l *Lane) markConnected() {
 	l.mu.Lock()
 	l.state, l.reason = working, nil
@@ -216,9 +221,10 @@ func (l *Lane) markConnected() {
 	l.Changed(true, nil)
 }
 
-// markDisconnected takes the lane out of service, and returns how long to wait before the next
-// connection is made. Where one that did its work has ended that is at once, and what is
-// queued waits for it. cut: no more is to be made.
+// markDisconnected records a connection failure and returns the delay before
+// the next attempt to connect. If a working connection was lost, the delay is
+// zero and queued calls are kept. Otherwise they fail. cut indicates that the
+// lane will not reconnect.
 func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
 	now := l.Clock.Now()
 	reason := err
@@ -228,21 +234,20 @@ func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
 	}
 	l.mu.Lock()
 	was := l.state
-	// That it is no voter, whoever looks at its log wants to know, also if it was
-	// away before.
+	// Report that a node is ineligible even if it was already reported as down.
 	news := was == connecting || was == working || barred && !isBarred(l.reason)
 	reconnects := was == working && !cut
 	if reconnects {
 		again := l.shortLived
 		l.shortLived = !l.served && l.successor == nil && now.Lower(l.since) < LaterPause
-		reconnects = !again || !l.shortLived // a node that ends them all is not asked without a pause
+		reconnects = !again || !l.shortLived // back off if the node drops every connection
 	}
 	l.state, l.reason, l.since = down, reason, now
 	var left []*Call
 	if reconnects {
 		l.state = reconnecting
 	} else {
-		l.queue, l.unanswered = append(l.unanswered, l.queue...), nil // there is no connection after it
+		l.queue, l.unanswered = append(l.unanswered, l.queue...), nil // no connection is available for resending
 		left = l.rejectQueued(now)
 	}
 	l.mu.Unlock()
@@ -261,7 +266,8 @@ func (l *Lane) markDisconnected(err error, cut bool) time.Duration {
 	return FirstPause
 }
 
-// Close has Run return once nothing is queued or to be released any more.
+// Close makes [Lane.Run] return once all calls and cleanup releases have
+// finished. It does not wait.
 func (l *Lane) Close() {
 	l.mu.Lock()
 	l.closing = true

@@ -8,46 +8,47 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// MaxFlight is how many operations go to a node in one flight. On a slow link it
-// bounds how many leases can be kept alive: a node does so many per round trip.
+// MaxFlight is the maximum number of operations in one flight. On a
+// high-latency link, it limits the operations per round trip, and so the number
+// of leases that can be renewed.
 const MaxFlight = 512
 
-// A flight has two halves, and each carries its operations in the order of their
-// kinds, whatever the order they were queued in. The second begins with the first
-// acquire of a key that the first releases: who waits in line for a key is sent for
-// together with the release before. So that a key's operations never overtake each
-// other, a flight does not take
-//   - anything else for a key after that key's release or swap, which it would overtake, nor
-//   - a second acquire of a key, of which one at most may be granted.
+// A flight has up to two halves, each sorted by operation kind rather than
+// queue order. The second half starts at the first acquire of a key that the
+// first half releases, so that a release and the next waiter's acquire share a
+// round trip. To preserve the order of operations on a key, a flight excludes:
+//   - any other operation after the key's release or swap, which sorting could
+//     move ahead of it
+//   - a second acquire of the key, since at most one can be granted
+//   - any operation on a key in an outstanding flight, which may have to be
+//     resent and would then run out of order
 //
-// The other orders are safe: a release queued after its acquire still comes
-// after it, and an extend never creates a key.
+// All other reorderings are safe: a release still follows its acquire, and an
+// extend never creates a key.
 //
-// Nor does it take anything for a key that a flight under way has. What that
-// flight must be sent again for would otherwise come after what was queued behind it.
-//
-// What is not taken waits for a later flight, and all that is queued behind it for its
-// key waits with it. Other keys do not: else one that many want would hold up them all.
+// An excluded operation waits for a later flight, as do all later operations on
+// its key. Other keys proceed, so a hot key does not block the lane.
 
-// flightBuilder finds what fits into a flight, and its halves.
+// A flightBuilder selects the operations of a flight and divides them into
+// halves.
 type flightBuilder struct {
-	seen map[string]keyState // keys that have been acquired or released, or are in flights under way
-	n    int                 // how many operations have joined the flight
-	half int                 // how many of them are the first half, 0 as long as there is no second
+	seen map[string]keyState // keys changed by this flight or used by an outstanding one
+	n    int                 // number of operations accepted
+	half int                 // length of the first half; 0 if there is no second half
 }
 
-// passage is what a flight does to a key.
+// A keyState records the effect on one key of the flight being built.
 type keyState uint8
 
 const (
 	untouched keyState = iota
-	freed              // by the first half, which does not acquire it
-	acquired           // and not released since
-	finished           // nothing more fits
+	freed              // released, and not acquired, in the first half
+	acquired           // acquired and not released since
+	finished           // no further operation on the key fits
 )
 
-// fits reports whether op may join the flight that the operations before it
-// have joined. If not, nothing that comes after it for its key may.
+// fits reports whether op can join the flight, and records it if so. Once it
+// rejects an operation, it rejects all later ones on the same key.
 func (c *flightBuilder) fits(op *node.Op) bool {
 	was := c.seen[op.Key]
 	next := was
@@ -74,7 +75,7 @@ func (c *flightBuilder) fits(op *node.Op) bool {
 	return true
 }
 
-// reset begins a flight, while those are under way.
+// reset starts a new flight that excludes the keys of all outstanding flights.
 func (c *flightBuilder) reset(flights []flight) {
 	if c.seen == nil {
 		c.seen = make(map[string]keyState)
@@ -91,8 +92,8 @@ func (c *flightBuilder) reset(flights []flight) {
 	}
 }
 
-// appendInOrder appends the calls that fitted to dst, as the flight is to carry them: each half
-// in the order of its kinds, each kind in the order of queueing.
+// appendInOrder appends the accepted calls to dst in send order: each half is
+// sorted by kind, and calls of the same kind keep their queue order.
 func (c *flightBuilder) appendInOrder(dst, calls []*Call) []*Call {
 	for _, half := range [2][]*Call{calls[:c.half], calls[c.half:]} {
 		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
@@ -106,15 +107,15 @@ func (c *flightBuilder) appendInOrder(dst, calls []*Call) []*Call {
 	return dst
 }
 
-// flight is what goes to a node at once.
+// A flight is a batch of operations that are sent to a node together.
 type flight struct {
 	calls  []*Call
-	ops    []node.Op // theirs, with the replies to them
+	ops    []node.Op // copies of the calls' operations, which receive the replies
 	sent   []*node.Op
-	sentAt clock.Instant // zero if it is not under way
+	sentAt clock.Instant // zero unless the flight is outstanding
 }
 
-// prepare returns what the node is to do.
+// prepare copies the calls' operations and returns the copies for Conn.Send.
 func (f *flight) prepare() []*node.Op {
 	for _, c := range f.calls {
 		f.ops = append(f.ops, *c.Op)
@@ -131,15 +132,16 @@ func (f *flight) reset() {
 	f.calls, f.ops, f.sent = f.calls[:0], f.ops[:0], f.sent[:0]
 }
 
-// Nearby a node has one flight at a time: each is as deep as can be then, and a wait for
-// the one before it is short. Of a node that is far, several are under way, or an
-// operation would wait half a round trip before it is sent.
+// A low-latency node has one outstanding flight at a time, which maximizes
+// batching and adds little delay. A high-latency ("far") node has several;
+// otherwise an operation would be queued for half a round trip on average.
 //
-// It is far when it took long to answer a first question, and no flight has been fast
-// since. Where the machine is busy, deep flights take time nearby too: a server needs 2.5
-// to 5 µs for a script call, and twice that is allowed for each operation.
+// A node is far if its handshake round trip took at least farLatency and no
+// flight has been faster since. Large flights are slow even on a nearby node,
+// which needs 2.5 to 5 µs per script call, so the threshold grows by twice that
+// for each operation.
 const (
-	MaxFlights = 4
+	MaxFlights = 4 // maximum number of outstanding flights
 	farLatency = 500 * time.Microsecond
 	timePerOp  = 10 * time.Microsecond
 )
@@ -150,23 +152,25 @@ func (l *Lane) isFar() bool {
 	return l.far
 }
 
-// maySend reports whether a flight may go out: one at a time, but to a node that is far.
+// maySend reports whether another flight may be sent now. Only high-latency
+// nodes may have several outstanding.
 func (l *Lane) maySend() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.far || !l.inFlight()
 }
 
-// isQuiet reports whether no flight is under way.
+// isQuiet reports whether no flight is outstanding.
 func (l *Lane) isQuiet() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.inFlight()
 }
 
-// oldestSendTime is when the first of the flights under way was sent, zero if none is. l.mu is held.
+// oldestSendTime returns when the oldest outstanding flight was sent, or zero
+// if there is none. l.mu must be held.
 func (l *Lane) oldestSendTime() (oldestSendTime clock.Instant) {
-	for i := range l.flights { // not a copy: only sentAt is guarded by l.mu
+	for i := range l.flights { // do not copy the flight: l.mu guards only sentAt
 		if at := l.flights[i].sentAt; !at.IsZero() && (oldestSendTime.IsZero() || oldestSendTime.Lower(at) > 0) {
 			oldestSendTime = at
 		}
@@ -174,10 +178,11 @@ func (l *Lane) oldestSendTime() (oldestSendTime clock.Instant) {
 	return oldestSendTime
 }
 
-// inFlight reports whether a flight is under way. l.mu is held.
+// inFlight reports whether a flight is outstanding. l.mu must be held.
 func (l *Lane) inFlight() bool { return !l.oldest.IsZero() }
 
-// oldestFlightAge is how long the oldest flight has been under way, 0 if none is. l.mu is held.
+// oldestFlightAge returns the age of the oldest outstanding flight, or 0 if
+// there is none. l.mu must be held.
 func (l *Lane) oldestFlightAge(now clock.Instant) time.Duration {
 	if !l.inFlight() {
 		return 0
@@ -185,8 +190,8 @@ func (l *Lane) oldestFlightAge(now clock.Instant) time.Duration {
 	return now.Lower(l.oldest)
 }
 
-// fillFlight puts the next flight together, into f: the lane's own releases that are due, then
-// what is queued, as far as it fits.
+// fillFlight builds the next flight in f from the cleanup releases that are
+// due, followed by the queued calls that fit.
 func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	conn.Gather()
 	now := l.Clock.Now()
@@ -205,7 +210,7 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 		switch {
 		case c.state == unsent:
 			l.dead--
-		case c.state == sent && c.over: // on the connection before, and nobody waits for it
+		case c.state == sent && c.over: // queued for resending, but abandoned since
 			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: errGivenUp}, true, at)
 		case !l.builder.fits(c.Op):
 			rest = append(rest, c)
@@ -226,7 +231,8 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	}
 }
 
-// beginFlight notes that f is under way from now on. l.mu is held.
+// beginFlight marks f as outstanding and wakes watchForStall. l.mu must be
+// held.
 func (l *Lane) beginFlight(f *flight, now clock.Instant) {
 	f.sentAt = now
 	l.oldest = l.oldestSendTime()
@@ -239,8 +245,8 @@ func (l *Lane) beginFlight(f *flight, now clock.Instant) {
 	}
 }
 
-// finishFlight takes a flight's answers to whoever asked. err is why the connection has
-// ended, if it has: what it has left unanswered is for the next one.
+// finishFlight delivers a flight's replies. If err is non-nil, the connection
+// has failed, and calls that can be resent are saved for the next connection.
 func (l *Lane) finishFlight(f *flight, err error) {
 	now := l.Clock.Now()
 	at := l.sinceStart(now)
@@ -270,12 +276,13 @@ func (l *Lane) finishFlight(f *flight, err error) {
 	deliverReplies(ended, nil, now)
 	f.reset()
 	if waiting {
-		l.wakeUp() // what this flight kept from another, or from being done
+		l.wakeUp() // this flight may have blocked other calls or shutdown
 	}
 }
 
-// finishCall takes the last answer to a call. ended: its connection did before it could
-// answer all. l.mu is held.
+// finishCall records the final reply to c and schedules any cleanup. ended
+// indicates that the connection failed before all replies arrived. l.mu must be
+// held.
 func (l *Lane) finishCall(c *Call, reply *node.Reply, ended bool, at time.Duration) {
 	c.state = answered
 	cutOff := ended && reply.Vote == quorum.Unknown

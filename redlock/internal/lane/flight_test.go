@@ -9,13 +9,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// arranged is a flight with the end of its first half.
+// arranged holds a flight's calls and the length of its first half.
 type arranged struct {
 	calls []*Call
 	half  int
 }
 
-// fly cuts a queue into flights and arranges each, as a lane does.
+// fly splits a queue into flights and puts each in send order.
 func fly(queue []*Call) (flights []arranged) {
 	var c flightBuilder
 	for len(queue) > 0 {
@@ -30,25 +30,25 @@ func fly(queue []*Call) (flights []arranged) {
 	return flights
 }
 
-func TestFlightsKeepAKeysOrder(t *testing.T) {
+func TestFlightsPreserveKeyOrder(t *testing.T) {
 	kinds := map[byte]node.OpKind{'A': node.OpAcquire, 'S': node.OpStamp, 'E': node.OpExtend, 'I': node.OpInspect, 'R': node.OpRelease}
 	for _, c := range []struct{ queue, want string }{
 		{"Ra Ab Ac Rb", "Ab Ac Ra Rb"},
 		{"Ra Aa", "Ra / Aa"},               // the release comes first
-		{"Aa Ra", "Aa Ra"},                 // an attempt and its undoing share a flight
+		{"Aa Ra", "Aa Ra"},                 // an acquire and its release share a flight
 		{"Aa Ra Aa", "Aa Ra | Aa"},         // the next attempt does not
-		{"Ra Aa Ra", "Ra / Aa Ra"},         // unless it was queued for a lease before
+		{"Ra Aa Ra", "Ra / Aa Ra"},         // also after the previous lease's release
 		{"Ra Aa Ra Aa", "Ra / Aa Ra | Aa"}, //
-		{"Aa Aa", "Aa | Aa"},               // one of two at most may win
+		{"Aa Aa", "Aa | Aa"},               // at most one can be granted
 		{"Ra Aa Aa", "Ra / Aa | Aa"},       //
-		{"Ra Ra", "Ra | Ra"},               // whose token?
+		{"Ra Ra", "Ra | Ra"},               // the tokens may differ
 		{"Ra Ea", "Ra | Ea"},               //
-		{"Ra Ia", "Ra | Ia"},               // a look after the release sees it
+		{"Ra Ia", "Ra | Ia"},               // an inspection observes an earlier release
 		{"Ra Sa", "Ra | Sa"},               //
 		{"Ra Aa Ea", "Ra / Aa Ea"},         //
 		{"Sa Ab Rb Ea", "Ab Sa Ea Rb"},     //
 		{"Ea Ra Ab Ib", "Ab Ea Ib Ra"},     //
-		{"Ra Ab Aa Ac", "Ab Ra / Aa Ac"},   // nothing overtakes what has to wait
+		{"Ra Ab Aa Ac", "Ab Ra / Aa Ac"},   // later calls join the second half
 		{"Ra Rb Ab Rc Aa", "Ra Rb / Ab Aa Rc"},
 		{"Ra Aa Rb Ab", "Ra / Aa Rb | Ab"}, // there is no third half
 		{"Ra Rb Rc Ad Aa", "Ad Ra Rb Rc / Aa"},
@@ -70,7 +70,7 @@ func TestFlightsKeepAKeysOrder(t *testing.T) {
 			}
 		}
 		if got != " "+c.want {
-			t.Errorf("%q flies as %q, want %q", c.queue, got[1:], c.want)
+			t.Errorf("queue %q: got flights %q, want %q", c.queue, got[1:], c.want)
 		}
 	}
 }
@@ -82,9 +82,9 @@ func names(s string) (all []string) {
 	return all
 }
 
-// For each key, releases are seen in their place among all of its operations,
-// acquires among acquires and releases, and nothing is lost.
-func TestFlightsKeepEveryKeysOrder(t *testing.T) {
+// On each key, a release keeps its order relative to all operations, and
+// acquires keep their order relative to each other. No call is dropped.
+func TestFlightsPreserveKeyOrderInRandomQueues(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		var queue []*Call
@@ -96,7 +96,7 @@ func TestFlightsKeepEveryKeysOrder(t *testing.T) {
 		var sent []*Call
 		for _, flight := range fly(slices.Clone(queue)) {
 			if n := len(flight.calls); n > MaxFlight || n == 0 {
-				t.Fatalf("a flight of %d", n)
+				t.Fatalf("got a flight of %d calls, want 1 to MaxFlight", n)
 			}
 			sent = append(sent, flight.calls...)
 		}

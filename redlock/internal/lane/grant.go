@@ -8,28 +8,30 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Grant is what one node may have of one token. Its zero value is for a token that nobody has
-// used yet. The node's Lane.mu guards all of it, and its times are by the lane's clock.
+// A Grant tracks whether one node may be storing one lock token. It determines
+// whether a release is needed, how long to retry it, and whether the key may be
+// set again. The state transitions are:
 //
 //	never ──sent──▶ there ──denied, or released──▶ gone
 //
-// What it is asked decides whether a release is due, for how long, and whether the key may
-// be set anew.
+// The zero Grant represents an unused token. The node's Lane.mu guards all
+// fields, and times are relative to the creation of the lane.
 type Grant struct {
-	acquire *Call // that sets it: the first, or the last that gave it back
+	acquire *Call // the call that sets the key: the original, or the latest restore
 
-	// The connections on which an acquire and an extend were sent that have not been answered.
+	// set and extended are the connections on which an acquire and an extend,
+	// respectively, were sent without a reply so far, or nil.
 	set, extended *link
 
-	ttl   time.Duration // the longest that the node was told
-	since time.Duration // when it may have been set last, if nothing is under way
+	ttl   time.Duration // longest TTL sent to the node
+	since time.Duration // latest time at which the TTL may have started, ignoring calls in flight
 
-	again time.Duration // when to send the release next that is due
+	again time.Duration // when to send the next cleanup release
 
 	state    grantState
-	unwanted bool  // what the acquire that is under way sets is to be released at once
-	due      bool  // the lane releases it by itself
-	tries    uint8 // how often it has, up to 5
+	unwanted bool  // release the key as soon as the acquire in flight completes
+	due      bool  // the grant is in Lane.cleanup
+	tries    uint8 // number of cleanup retries, capped at 5
 }
 
 // Inherited returns the Grant for an unused token that will replace another, and
@@ -39,44 +41,52 @@ func Inherited(ttl time.Duration) Grant { return Grant{ttl: ttl} }
 type grantState uint8
 
 const (
-	never grantState = iota // nothing has reached the node, or it has certainly done nothing
-	there                   // it may have the key
-	gone                    // it has said that it has not
+	never grantState = iota // the acquire was not sent, or definitely had no effect
+	there                   // the node may have the key
+	gone                    // the node has confirmed that it does not have the key
 )
 
-// link is one connection, as those remember it who got no answer on it.
+// A link records the fate of a connection, for grants whose operations got no
+// reply on it.
 type link struct {
 	fate   fate
-	since  time.Duration // when that was found out
+	since  time.Duration // when the fate was determined
 	server *server
 }
 
-// fate is what has become of what a connection has left unread.
+// A fate describes whether the node may still execute a connection's unread
+// commands.
 type fate uint8
 
 const (
-	open    fate = iota // it may be read: the connection lasts, or it is not known what has become of it
-	killed              // it is gone with the connection
-	atLarge             // it may be read, since the connection could not be killed
+	open    fate = iota // they may run: the connection is open or its state is unknown
+	killed              // they were discarded with the connection
+	atLarge             // they may run: the connection was replaced but could not be killed
 )
 
-// server is one process of a node. With it end all its connections.
+// A server represents one Redis process. When it ends, so do all its
+// connections.
 type server struct{ ended bool }
 
-// mayAct reports whether what was sent on a connection may still be carried out.
+// mayAct reports whether commands sent on l may still be executed. l may be
+// nil.
 func (l *link) mayAct() bool { return l != nil && l.fate != killed && !l.server.ended }
 
-// maySetLater reports whether the node may still set the key. No time is long enough then.
+// maySetLater reports whether the node may still execute the acquire. If so,
+// there is no bound on when the key expires.
 func (g *Grant) maySetLater() bool { return g.set.mayAct() }
 
-// mayOutliveRelease reports whether one release is not enough, as an acquire may come behind it: it
-// went unanswered on a connection that could not be killed.
+// mayOutliveRelease reports whether the acquire could run after a release,
+// because it got no reply on a connection that could not be killed. The release
+// must then be repeated.
 func (g *Grant) mayOutliveRelease() bool { return g.maySetLater() && g.set.fate == atLarge }
 
-// isUnread reports whether an acquire is under way, or lies in a connection whose fate is not known.
+// isUnread reports whether the acquire is in flight, or got no reply on a
+// connection whose fate is still unknown.
 func (g *Grant) isUnread() bool { return g.maySetLater() && g.set.fate == open }
 
-// latestExpiry is when the key has expired at the latest, unless it is unread.
+// latestExpiry returns the time by which the key will have expired. The bound
+// does not hold while isUnread reports true.
 func (g *Grant) latestExpiry(d clock.Drift) time.Duration {
 	since, ttl := g.since, g.maxLifetime()
 	for _, l := range []*link{g.set, g.extended} {
@@ -87,8 +97,9 @@ func (g *Grant) latestExpiry(d clock.Drift) time.Duration {
 	return since + ttl + d.Over(ttl)
 }
 
-// maxLifetime is for how long the node may have the key from now on. An extend that is still to
-// come may be read at its last moment.
+// maxLifetime returns the longest time that the node may keep the key. A
+// pending extend doubles it, because the extend could run just before the key
+// expires.
 func (g *Grant) maxLifetime() time.Duration {
 	if g.extended.mayAct() {
 		return 2 * g.ttl
@@ -96,14 +107,14 @@ func (g *Grant) maxLifetime() time.Duration {
 	return g.ttl
 }
 
-// recordSend notes that op goes out on a connection.
+// recordSend records that op is being sent on the given connection.
 func (g *Grant) recordSend(op *node.Op, on *link, now time.Duration) {
 	switch op.Kind {
 	case node.OpAcquire, node.OpSwap:
 		g.state, g.set, g.since = there, on, now
 	case node.OpExtend:
 		if g.extended.mayAct() && g.extended.fate == atLarge {
-			break // it may come later than this one
+			break // keep tracking the earlier extend, which may run after this one
 		}
 		g.extended = on
 	default:
@@ -112,7 +123,8 @@ func (g *Grant) recordSend(op *node.Op, on *link, now time.Duration) {
 	g.ttl = max(g.ttl, op.TTL)
 }
 
-// recordReply notes the node's answer to op. cutOff: there was none, and there will be none.
+// recordReply records the node's reply to op. cutOff indicates that the
+// connection failed before a reply arrived.
 func (g *Grant) recordReply(op *node.Op, reply *node.Reply, cutOff bool, now time.Duration) {
 	switch {
 	case op.Kind == node.OpRelease:

@@ -1,16 +1,21 @@
-// Package lane is the one way to a node.
+// Package lane orders and batches the operations sent to one node.
 //
-// All operations of a Locker on a node go through its [Lane], in flights on one connection. It
-// promises that they are carried out in the order in which they came, as far as that matters,
-// and that nothing stays behind: what an attempt or a lease may have left is released as soon
-// as the node can be reached, never before its own acquire, and until it has surely gone. A
-// [Grant] is what the node may have of one token.
+// A Locker sends all lock operations for a node through that node's [Lane],
+// which writes them to one connection in batches called flights. Operations on
+// a key run in submission order wherever the order affects correctness.
 //
-// A lane knows no votes and no other node: others decide whom it serves, and what an answer
-// counts for. It knows no Redis either, but the contract in package node.
+// A lane also cleans up keys that an attempt or lease may have left behind,
+// tracking each in a [Grant]. It releases such a key as soon as the node is
+// reachable, never before the key's acquire, and retries until the key is
+// certain to be gone.
 //
-// Lane.mu may be taken while mutexes of other packages are held, and none is taken inside it.
-// The flight that is being put together belongs to who holds Lane.sendLock, which comes before mu.
+// A lane depends on the interfaces in package node, not on Redis or on other
+// lanes. Its caller decides whether the node may vote and how replies are
+// counted.
+//
+// Lock order: Lane.mu may be acquired while holding mutexes of other packages,
+// and no mutex is acquired while holding it. Lane.sendLock, which guards the
+// flight being built, is acquired before Lane.mu.
 package lane
 
 import (
@@ -25,82 +30,89 @@ import (
 )
 
 var (
-	// ErrStalled is why a lane takes no work although it is connected.
-	ErrStalled = errors.New("has not answered for a while, and is sent nothing more until it does")
-	// ErrTakenBack is why a release is not sent: its acquire was still queued.
-	ErrTakenBack = errors.New("its acquire was taken back")
+	// ErrStalled means that a connected lane is rejecting calls because a reply
+	// is overdue.
+	ErrStalled = errors.New("stopped responding; requests are suspended until it replies")
+	// ErrTakenBack means that a release was unnecessary because its acquire was
+	// still queued and has been withdrawn.
+	ErrTakenBack = errors.New("acquire was withdrawn before it was sent")
 
-	errNeverHeld = errors.New("it never held the key")
-	errGivenUp   = errors.New("no answer so far")
+	errNeverHeld = errors.New("node never held the key")
+	errGivenUp   = errors.New("no reply before the request was abandoned")
 )
 
-// Lane is the one way to a node. Nobody waits for it: a lane that is not
-// connected, or whose flight is overdue, refuses work at once; releases that
-// it cannot send then it makes its own.
+// A Lane is the ordered queue of operations for one node. Submitting never
+// blocks: a lane that is down or stalled rejects calls immediately, and retries
+// rejected releases in the background. It is safe for concurrent use.
 type Lane struct {
-	Config // Late and Stall are guarded by mu
-	Node   node.Node
+	Config           // Late and Stall are guarded by mu
+	Node   node.Node // the node that receives the operations
 	born   clock.Instant
-	wake   chan struct{} // capacity 1: there may be something to do
+	wake   chan struct{} // capacity 1; signals that there may be work
 
-	mu         sync.Mutex    // guards what follows, all calls, and all grants
-	minTimeout time.Duration // by when those with the least patience have given a flight up
-	cannotKill bool          // the node kills no connection, so what one leaves unanswered is not sent again
+	mu         sync.Mutex    // guards the fields up to forgottenTTL, and all calls and grants
+	minTimeout time.Duration // shortest node timeout of any caller
+	cannotKill bool          // old connections cannot be killed, so their calls are not resent
 	queue      []*Call
-	dead       int // calls in the queue that are not to be sent
+	dead       int // number of withdrawn calls still in queue
 	state      state
-	reason     error // why it takes no work
+	reason     error // why the lane is rejecting calls
 	flights    [MaxFlights]flight
-	oldest     clock.Instant // when the first of those under way was sent, zero if none is
-	underway   int           // how many calls are
-	far        bool          // several flights may be, since the node is far
-	latency    time.Duration // of the last flight, or else of the handshake
+	oldest     clock.Instant // send time of the oldest outstanding flight, or zero
+	underway   int           // number of calls in outstanding flights
+	far        bool          // the node has high latency, so flights may overlap
+	latency    time.Duration // round-trip time of the last flight, or else of the handshake
 	cleanup    []*Grant
-	link       *link  // the last connection
-	closing    bool   // nothing new will come
-	hangUp     func() // cuts the connection, the attempt to make one, or the pause before it
+	link       *link  // the most recent connection
+	closing    bool   // Close has been called
+	hangUp     func() // interrupts Run, whether it is serving, connecting or backing off
 
 	since      clock.Instant // when the state began
-	served     bool          // the connection has answered a flight
-	shortLived bool          // the one before had not, and did not last either
-	unanswered []*Call       // when the connection ended; the next one decides what becomes of them
-	unwatched  bool          // the watch sleeps until a flight is sent
+	served     bool          // a flight has completed on this connection
+	shortLived bool          // the previous connection failed quickly, without completing a flight
+	unanswered []*Call       // calls interrupted by a connection failure; see resend
+	unwatched  bool          // watchForStall is sleeping until the next flight
 
-	forgotten    int // keys given up while their acquires may still lie unread
+	forgotten    int // keys dropped from cleanup although their acquires may still run
 	forgottenTTL time.Duration
 
-	begun chan struct{} // capacity 1: wakes the watch
+	begun chan struct{} // capacity 1; wakes watchForStall
 
-	before    node.Peer // whom the last connection reached; this and the next belong to the lane's goroutine
-	successor node.Conn // made while an answer was overdue; the next connection
+	// These fields are owned by the goroutine that calls Run.
+	before    node.Peer // peer of the most recent connection
+	successor node.Conn // next connection, opened while a reply was overdue
 
-	sendLock chan struct{} // capacity 1: held while a flight is put together, and guards what follows
+	sendLock chan struct{} // capacity 1; held while building a flight; guards the fields below
 	builder  flightBuilder
 	filling  []*Call
 }
 
-// Config is what a lane is made with.
+// Config holds the settings of a [Lane].
 type Config struct {
-	Clock clock.Clock
-	Drift clock.Drift
-	Late  time.Duration // a flight older than this has been given up by those it was for
-	Stall time.Duration // a flight older than this has the lane refuse work
-	Limit time.Duration // a flight older than this ends the connection
+	Clock clock.Clock   // source of time and timers
+	Drift clock.Drift   // drift allowance for key expiry
+	Late  time.Duration // flight age at which callers have stopped waiting
+	Stall time.Duration // flight age at which the lane starts rejecting calls
+	Limit time.Duration // flight age at which the connection is closed
 
-	Admit   func(node.Peer, clock.Instant) error // says why who has been reached is sent nothing
-	Changed func(up bool, why error)             // told of connections, of the first failure to make one, and of a node that is not admitted
+	// Admit is called for each new connection. If it returns an error, the lane
+	// closes the connection without sending operations.
+	Admit func(node.Peer, clock.Instant) error
+	// Changed is called when a connection is established or lost, when the
+	// first attempt to connect fails, and when Admit starts rejecting the node.
+	Changed func(up bool, why error)
 }
 
 type state uint8
 
 const (
-	connecting state = iota // for the first time: the queue waits for it
-	down                    // no work is taken
+	connecting state = iota // first connection in progress; calls are queued
+	down                    // calls are rejected
 	working
-	reconnecting // the connection has ended, and the queue waits for the next one
+	reconnecting // connection lost; calls are queued for the next one
 )
 
-// New returns a lane that does nothing until it is Run.
+// New returns a lane for n. It does not connect until [Lane.Run] is called.
 func New(n node.Node, c Config) *Lane {
 	return &Lane{
 		Config:     c,
@@ -110,11 +122,12 @@ func New(n node.Node, c Config) *Lane {
 		wake:       make(chan struct{}, 1),
 		begun:      make(chan struct{}, 1),
 		sendLock:   make(chan struct{}, 1),
-		link:       &link{server: &server{}}, // on which nothing was sent
+		link:       &link{server: &server{}}, // placeholder until the first connection
 	}
 }
 
-// Expect makes the lane bear with a node that takes up to nodeTimeout to answer.
+// Expect adjusts the lane's thresholds for a caller that waits up to
+// nodeTimeout for a reply.
 func (l *Lane) Expect(nodeTimeout time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,8 +135,8 @@ func (l *Lane) Expect(nodeTimeout time.Duration) {
 	l.Stall = max(l.Stall, 2*nodeTimeout)
 }
 
-// Submit queues a call. If the lane takes no work it returns why, and the call
-// will never be sent.
+// Submit queues c. It returns an error if the lane is rejecting calls or c is
+// an unnecessary release. In that case, c is never sent.
 func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	l.mu.Lock()
 	err := l.rejectReason(now)
@@ -146,7 +159,7 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 		c.state = queued
 		l.queue = append(l.queue, c)
 		if release && g.mayOutliveRelease() {
-			l.scheduleCleanup(g, l.sinceStart(now)) // once is not enough
+			l.scheduleCleanup(g, l.sinceStart(now)) // the acquire may run after this release
 		}
 	default:
 		c.state = unsent
@@ -161,7 +174,7 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	return err
 }
 
-// Standing is why no work is taken at the moment, or nil.
+// Standing returns the reason why the lane is rejecting calls, or nil.
 func (l *Lane) Standing(now clock.Instant) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -175,22 +188,24 @@ func (l *Lane) Latency() time.Duration {
 	return l.latency
 }
 
-// WasMet reports whether the node has been connected to, or could not be.
+// WasMet reports whether the first attempt to connect has finished,
+// successfully or not.
 func (l *Lane) WasMet() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.state != connecting
 }
 
-// isLate reports whether what is queued now would be sent late. An acquire whose
-// release comes before it was sent is then taken back; otherwise both are about to
-// be sent, together, and the node's answer to the release is worth more than what
-// it costs. l.mu is held.
+// isLate reports whether a call queued now would be delayed. If so, a release
+// withdraws its acquire if that is still queued. Otherwise both are about to be
+// sent together, and the node's vote on the release is worth the small cost.
+// l.mu must be held.
 func (l *Lane) isLate(now clock.Instant) bool {
 	return l.state != working || l.oldestFlightAge(now) > l.Late
 }
 
-// rejectReason is why no work is taken at the moment, or nil. l.mu is held.
+// rejectReason returns the reason why the lane is rejecting calls, or nil. l.mu
+// must be held.
 func (l *Lane) rejectReason(now clock.Instant) error {
 	switch {
 	case l.state == down, l.state == reconnecting && now.Lower(l.since) > l.Stall:
@@ -201,15 +216,16 @@ func (l *Lane) rejectReason(now clock.Instant) error {
 	return nil
 }
 
-// rejectQueued empties the queue of a lane that takes no work, so that it does not
-// grow while the node is away. l.mu is held.
+// rejectQueued empties the queue, so that it does not grow while the node is
+// unavailable, and returns the failed calls for deliverReplies. l.mu must be
+// held.
 func (l *Lane) rejectQueued(now clock.Instant) []*Call {
 	var left []*Call
 	for _, c := range l.queue {
 		switch c.state {
 		case unsent:
 			continue
-		case sent: // on the connection before
+		case sent: // sent on the previous connection
 			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: l.reason}, true, l.sinceStart(now))
 		default:
 			c.state = unsent
@@ -223,9 +239,9 @@ func (l *Lane) rejectQueued(now clock.Instant) []*Call {
 	return left
 }
 
-// Withdraw takes back a call that nobody waits for any more, and reports whether it was
-// in time: then it is never sent. A release is not taken back: that nobody waits
-// for it any longer does not make it less due.
+// Withdraw cancels a call whose reply is no longer needed. It reports whether
+// the call was still unsent, in which case it is never sent. Releases are never
+// withdrawn, because the key must be deleted even if no caller is waiting.
 func (l *Lane) Withdraw(c *Call) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -236,7 +252,8 @@ func (l *Lane) Withdraw(c *Call) bool {
 	return l.dequeue(c)
 }
 
-// dequeue has a call not be sent, if it has not been yet. l.mu is held.
+// dequeue cancels c if it is still queued, and reports whether c is unsent.
+// l.mu must be held.
 func (l *Lane) dequeue(c *Call) bool {
 	if c.state == queued {
 		c.state = unsent // fillFlight skips it
@@ -248,9 +265,10 @@ func (l *Lane) dequeue(c *Call) bool {
 	return c.state == unsent
 }
 
-// Restore queues c, which gives a node back a key that it has lost, and reports whether it
-// did: not while an acquire from before may still be carried out, which the release of
-// c alone would not undo.
+// Restore queues c, an acquire that sets a key again on a node that has lost
+// it, and reports whether it did. It returns false if the lane is rejecting
+// calls, or if an earlier acquire may still run, since releasing c would not
+// undo that one.
 func (l *Lane) Restore(c *Call, now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -264,8 +282,9 @@ func (l *Lane) Restore(c *Call, now clock.Instant) bool {
 	return true
 }
 
-// Leave has nothing more sent that sets a key, which somebody else goes on with. What the
-// node has already, or may yet read, is left.
+// Leave stops g's acquire from being sent or resent, because the lease is
+// passing to another owner. It does not release a key that the node has set or
+// may still set.
 func (l *Lane) Leave(g *Grant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -273,7 +292,8 @@ func (l *Lane) Leave(g *Grant) {
 	l.dequeue(g.acquire)
 }
 
-// Adopt notes that the node may have the key of c, an acquire that another process has sent.
+// Adopt records that the node may have the key of c, an acquire that another
+// process sent.
 func (l *Lane) Adopt(c *Call, now clock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,22 +11,23 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Connections end while their nodes are well: a balancer or the server's timeout closes
-// what is idle, a firewall forgets it and tells nobody. So the end of one is no answer to
-// what it carried. That waits for the next connection, and is sent again there once
-// nothing of the one before can be carried out any more. What is sent twice counts as
-// once: tokens see to that.
+// A connection can fail while its node is healthy: a load balancer or server
+// timeout closes it when idle, or a firewall silently drops it. Calls in flight
+// therefore do not fail with their connection. They are resent on the next one,
+// once the old connection's commands can no longer run. Lock tokens make the
+// operations idempotent.
 
-// shouldResend reports whether a call is to be sent again on the next connection: it got no
-// answer before err ended this one. Once is enough, as it may be the call itself that ends
-// them. Lane.mu is held.
+// shouldResend reports whether to resend c because err ended the connection
+// before its reply arrived. A call is resent only once, since it may itself be
+// causing the failures. Lane.mu must be held.
 func (c *Call) shouldResend(reply *node.Reply, err error) bool {
 	silent := reply.Vote == quorum.Unknown && errors.Is(err, reply.Err)
 	return silent && !c.cleanup && !c.again && !c.over
 }
 
-// resend has a new connection take over what the one before left unanswered, ahead of all
-// that was queued since. It returns the calls that are not sent again. l.mu is held.
+// resend moves the calls that got no reply on the previous connection to the
+// front of the queue. It fails and returns those that were abandoned, or all of
+// them if that connection could not be killed. l.mu must be held.
 func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 	var again []*Call
 	for _, c := range l.unanswered {
@@ -41,7 +42,7 @@ func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 	l.unanswered = nil
 	for _, c := range l.queue {
 		if c.state == queued && c.Op.Kind == node.OpRelease && c.Grant.mayOutliveRelease() {
-			l.scheduleCleanup(c.Grant, l.sinceStart(now)) // once is not enough
+			l.scheduleCleanup(c.Grant, l.sinceStart(now)) // the acquire may run after this release
 		}
 	}
 	l.queue = append(again, l.queue...)
@@ -56,19 +57,20 @@ func (l *Lane) MayRepeat(g *Grant) bool {
 	return g.acquire.again && g.acquire.Op.Kind == node.OpAcquire && g.maySetLater()
 }
 
-// idler is a Conn that notices its end also while nothing is asked of it.
+// An idler is a Conn that can detect a disconnect while idle.
 type idler interface {
-	// Idle returns why the connection has ended once it has, or nil when ctx is done.
-	// Nothing else is called meanwhile, but Close.
+	// Idle blocks until the connection fails and returns the error, or returns
+	// nil when ctx is done. Only Close may be called concurrently.
 	Idle(ctx context.Context) error
 }
 
-// settled is how long nothing has been asked of a connection when it becomes worth while
-// to watch for its end.
+// idleWatchDelay is how long a connection must be idle before the lane starts
+// watching it for a disconnect.
 const idleWatchDelay = 20 * time.Millisecond
 
-// waitForWork waits until there may be something to send, and reports true then, or until limit
-// has passed. The error is why the connection has ended. l.sendLock is held.
+// waitForWork waits up to limit for the lane to be woken, and reports whether
+// it was. It returns an error if the connection fails or ctx is done.
+// l.sendLock must be held.
 func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Timer, limit time.Duration) (woken bool, _ error) {
 	idle, watches := conn.(idler)
 	watches = watches && limit > idleWatchDelay && l.isQuiet()
@@ -91,7 +93,8 @@ func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Time
 	return l.waitWhileIdle(ctx, idle, timer)
 }
 
-// waitWhileIdle is the rest of a rest, in which the end of the connection is noticed.
+// waitWhileIdle continues waitForWork while also watching conn for a
+// disconnect.
 func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer) (woken bool, _ error) {
 	idling, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
@@ -101,7 +104,7 @@ func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer)
 	}()
 	defer func() {
 		stop()
-		for range ended { // nothing else is called before it has returned
+		for range ended { // Idle must return before conn is used again
 		}
 	}()
 	select {
@@ -116,15 +119,17 @@ func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer)
 	}
 }
 
-// soonest is when another connection is tried at the earliest, if there are callers who wait
-// for longer than twice that: on a busy machine answers take so long now and then.
+// minProbeDelay is the minimum wait for a reply before trying a second
+// connection, provided that some callers wait more than twice as long. Replies
+// occasionally take this long on a busy machine.
 const minProbeDelay = 25 * time.Millisecond
 
-// errOverdue is why a connection is given up for another.
-var errOverdue = errors.New("no answer, while another connection works")
+// errOverdue means that a stalled connection was replaced with a working one.
+var errOverdue = errors.New("reply overdue; switching to a new connection")
 
-// watchForStall has another connection tried when an answer is overdue. If that one works before
-// the answer has come, it takes the place of conn: end is told why.
+// watchForStall opens a second connection when a reply is overdue. If it
+// connects before the reply arrives, watchForStall saves it as l.successor,
+// calls end with errOverdue and closes conn.
 func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.CancelCauseFunc) {
 	timer := l.Clock.NewTimer(0)
 	defer timer.Stop()
@@ -158,10 +163,14 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 	}
 }
 
-// untilOverdue is when the oldest flight under way was sent, and when to look again if its
-// answer is not overdue yet. It is after half the time that some callers wait, or after usual
-// if that is longer, and later where the connection has answered nothing so far, as the
-// node may just be slow. If there is no flight, the watch is woken by the next.
+// untilOverdue returns the send time of the oldest outstanding flight and the
+// delay until the next check, which is not positive if the reply is overdue.
+// With no flight outstanding, it returns zeros, and the next flight wakes
+// watchForStall.
+//
+// A reply is overdue after half of the callers' node timeout, or after usual if
+// that is longer. A connection that has not completed a flight gets at least
+// BarredPause, because the node may just be slow.
 func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -183,20 +192,21 @@ func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left tim
 	return oldest, min(limit-now.Lower(oldest), usual)
 }
 
-// hasFlightSentBy reports whether a flight that was sent then, or before, is under way.
+// hasFlightSentBy reports whether a flight sent at or before sentAt is
+// outstanding.
 func (l *Lane) hasFlightSentBy(sentAt clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.inFlight() && sentAt.Lower(l.oldest) >= 0
 }
 
-// replaceLink puts a new connection in the place of the one before, which has met its fate. All
-// releases of the lane's own are due. l.mu is held.
+// replaceLink records the previous connection's fate, starts a new link, and
+// makes all cleanup releases due immediately. l.mu must be held.
 func (l *Lane) replaceLink(left fate, restarted bool, now clock.Instant) {
 	l.link.fate, l.link.since = left, l.sinceStart(now)
 	reached := l.link.server
 	if restarted && left == killed {
-		reached.ended = true // and with it all that could not be killed
+		reached.ended = true // the restart also closed connections that could not be killed
 		reached = &server{}
 	}
 	l.link = &link{server: reached}
