@@ -9,19 +9,27 @@ import (
 )
 
 var (
-	// ErrNoFence: a grant came without one, which only nodes made elsewhere do.
-	ErrNoFence = errors.New("it granted the key without a fence")
-	// ErrGone: a stamp found the key of nobody.
-	ErrGone = errors.New("what it granted is not there any more")
-	// ErrEndless: an inspection found a key that lasts for ever, which no lock does.
-	ErrEndless = errors.New("a key without an end, so it is no lock, but a key of the application")
+	// ErrNoFence means that a node granted a fenced acquire without a valid
+	// fencing token. Only custom Node implementations do this.
+	ErrNoFence = errors.New("granted without a fencing token")
+	// ErrGone means that a node no longer had the key it had granted when the
+	// client tried to set the fence counter.
+	ErrGone = errors.New("granted key no longer exists")
+	// ErrEndless means that an inspected key has no TTL and so cannot be a
+	// lock.
+	ErrEndless = errors.New("key has no TTL, so it is application data and not a lock")
 )
 
-// Count is what a node's reply to op counts as, and why if that is no definite vote. A
-// grant in quarantine does not count, nor one without the fence that it should have. A
-// stamp that finds nobody's key is no denial: nobody holds the lock, but the node no longer
-// knows that it granted it. Nor is it one that a node which has forgotten it has no key to
-// extend, swap or release: quarantined is then what [Electorate.Forgotten] says.
+// Count converts a node's reply to op into a vote, and returns the error that
+// explains the vote, if any. These replies become [quorum.Unknown]:
+//   - a granted acquire, stamp, extend or swap from a quarantined node
+//   - a grant that has an error or lacks a required fencing token
+//   - a stamp that finds no key: the node lost the grant, but no other client
+//     holds the key there
+//   - an extend, swap or release that finds no key on a node that may have lost
+//     it in a restart
+//
+// For the last case, quarantined must come from [Electorate.Forgotten].
 func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (quorum.Vote, error) {
 	switch granted := reply.Vote == quorum.Granted; {
 	case granted && quarantined != nil && (op.Kind <= node.OpExtend || op.Kind == node.OpSwap):
@@ -46,15 +54,15 @@ func Over(b *quorum.Ballot, aside int) bool {
 	return b.Outcome() != quorum.Open || b.Tally().Pending == aside
 }
 
-// Fences is what the nodes that count for an attempt have raised their counters to. The
-// fence of its lease is the largest.
+// Fences summarizes the fence counters of the nodes whose grants count for an
+// attempt. The largest becomes the lease's fencing token.
 type Fences struct {
-	Largest fence.Token
-	At      int // how many nodes came to just that
-	Granted int // … and to any
+	Largest fence.Token // largest counter value
+	At      int         // number of nodes at exactly Largest
+	Granted int         // number of nodes that granted
 }
 
-// With is f and one more node.
+// With returns f updated with one more node's counter value.
 func (f Fences) With(granted fence.Token) Fences {
 	f.Granted++
 	switch {
@@ -66,11 +74,13 @@ func (f Fences) With(granted fence.Token) Fences {
 	return f
 }
 
-// Agreed reports whether a quorum of so many nodes is at the largest, which is then the
-// fence. Otherwise it has to be stamped on a quorum first.
+// Agreed reports whether a quorum of the given number of nodes is at Largest.
+// If not, Largest must be stamped on a quorum before it is used as a fencing
+// token.
 func (f Fences) Agreed(nodes int) bool { return f.At >= quorum.Majority(nodes) }
 
-// Joins reports whether a node counts for a fence by what its counter was raised to, with the
-// lock or by a stamp: only by just that. That a counter is higher proves nothing, since
-// another attempt may have raised it, and count it for itself.
+// Joins reports whether a node counts toward the quorum for the chosen fencing
+// token, given the value to which an acquire or stamp raised its counter. The
+// values must be equal: if the counter is higher, another attempt may have
+// produced the chosen value there and counted the node for itself.
 func Joins(raised, chosen fence.Token) bool { return raised == chosen }

@@ -1,11 +1,13 @@
-// Package protocol decides: who may vote, what an answer counts as, which fence a lease gets,
-// and for how long it is valid. Safety rests on what stands here.
+// Package protocol makes the lock's safety decisions: which nodes may vote, how
+// a reply is counted, which fencing token a lease gets, and how long it is
+// valid.
 //
-// All of it are functions of plain values, and an [Electorate], which remembers what nodes
-// have said of themselves. Nothing here sends, waits or starts a goroutine, and it knows
-// neither Redis nor connections. The model of fences searches the same functions.
+// It consists of pure functions and [Electorate], which tracks the identity of
+// each node. It performs no I/O, never waits, starts no goroutines and does not
+// depend on Redis. The model checker in package fencemodel calls the same
+// functions.
 //
-// An Electorate takes its mutex alone: inside it no other is taken.
+// No other mutex is acquired while an Electorate's mutex is held.
 package protocol
 
 import (
@@ -19,65 +21,66 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// A node votes if it is an independent master, and its grants count once every
-// lock that it may have forgotten has ended. So there are two ways not to count.
+// A node can be excluded from the quorum in two ways.
 //
-// No voter is a replica, a second address of a server that votes already, or a
-// member of a cluster that has other nodes: it has no vote of its own, and
-// nothing that it says counts. It is sent nothing.
+// A barred node is not an independent master: it is a replica, a second address
+// of a server that already votes, or a member of a multi-node cluster. It
+// receives no operations and has no vote.
 //
-// Quarantined is a node that has just started, or whose data have just been
-// replaced: it may have granted a lock that it knows nothing of any more, so no
-// grant, stamp or extension by it counts until the longest of them would be over.
-// Not even an extension: somebody may count what it has forgotten in a round
-// that is still going on. Until then it is sent to like any other, so that it
-// fills up with the locks of today, and what it denies it knows.
+// A quarantined node has recently started or had its data replaced, so it may
+// have lost locks that it granted. Its grants, stamps and extensions do not
+// count until all such locks would have expired. Extensions are included
+// because another client's unfinished round may still count a lost grant. The
+// node keeps receiving operations, so that it accumulates the current locks,
+// and its denials count.
 
-// ErrNoVoter is why a node is sent nothing although it answers. It is a [*BarredError].
+// ErrNoVoter means that a node is reachable but not eligible to vote, and so
+// receives no operations. Every [*BarredError] matches it.
 var ErrNoVoter = errors.New("not a voter")
 
-// BarredError is why a node has no vote of its own.
+// A BarredError explains why a node is not eligible to vote.
 type BarredError struct {
-	Bar  Bar
-	Twin string // the other name of the server, for SameServer
+	Bar  Bar    // the reason
+	Twin string // for SameServer, the name of the node that already votes
 	why  string
 }
 
-// Bar is what a node is that has no vote of its own.
+// A Bar is a reason why a node is not eligible to vote.
 type Bar uint8
 
 const (
-	Unidentified Bar = iota // it does not say what it is, or whether it is alone in its cluster
-	Replica
-	Member     // of a cluster that has other nodes
-	SameServer // as another that votes already
+	Unidentified Bar = iota // the node does not report its run_id or its cluster size
+	Replica                 // the node is not a master
+	Member                  // the node belongs to a multi-node cluster
+	SameServer              // the same server already votes under another name
 )
 
+// Error returns "not a voter" followed by the reason.
 func (e *BarredError) Error() string { return ErrNoVoter.Error() + ": " + e.why }
 
 // Is reports whether target is ErrNoVoter.
 func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
 
-// Rules are what decides on who votes.
+// Rules holds the settings that determine which nodes may vote.
 type Rules struct {
-	MaxTTL    time.Duration
-	Drift     clock.Drift
-	Fenced    bool
-	Durable   bool // a restart loses nothing
-	Anonymous bool // a node need not say what it is
+	MaxTTL    time.Duration // longest TTL that any client uses
+	Drift     clock.Drift   // allowance for clock drift
+	Fenced    bool          // leases have fencing tokens
+	Durable   bool          // nodes keep all keys across a restart
+	Anonymous bool          // nodes may vote without reporting their identity
 }
 
-// fencedQuarantine is how long a quarantine lasts at least where there are fences. Those
-// that a node has forgotten must have been overtaken by the clock: a second is for
-// how far ahead of it they may be, a second for the uptime's precision, and the
-// rest for how wrong the clocks may be.
+// fencedQuarantine is the minimum quarantine when fencing is enabled. The clock
+// must pass every fencing token that the node has lost. One second covers how
+// far a token may be ahead of the clock, one covers the resolution of the
+// uptime, and the rest covers clock error.
 const fencedQuarantine = 5 * time.Second
 
-// Quarantine is how long after a start all locks from before it have ended.
+// Quarantine returns how long after a node starts all locks that it granted
+// earlier are certain to have expired.
 func (r Rules) Quarantine() time.Duration {
 	need := r.MaxTTL + r.Drift.Over(r.MaxTTL)
-	// A node counts its uptime in whole seconds, and may be up to a second
-	// younger than it says.
+	// Uptime is reported in whole seconds and may be up to a second too high.
 	need = (need + time.Second - 1).Truncate(time.Second) + time.Second
 	if r.Fenced {
 		need = max(need, fencedQuarantine)
@@ -85,8 +88,9 @@ func (r Rules) Quarantine() time.Duration {
 	return need
 }
 
-// Electorate is who of a Locker's nodes has a vote, and since when. Its times are by a
-// clock that neither a step nor a suspend makes run ahead.
+// An Electorate tracks which of a Locker's nodes may vote, and from when. It
+// uses a lower bound on elapsed time, so a clock step or a suspend cannot
+// shorten a quarantine. It is safe for concurrent use.
 type Electorate struct {
 	rules Rules
 	need  time.Duration // how long a quarantine lasts
@@ -97,24 +101,27 @@ type Electorate struct {
 	nodes []member
 }
 
-// member is what is known of one node's right to vote.
+// A member is the voting state of one node. Its times are relative to
+// Electorate.born.
 type member struct {
-	barred bool          // it was no voter when last seen
-	server string        // the process that it is, "" if that is not known or another's
-	run    string        // the process that was met last, "" if none was
-	data   string        // and the data set that it had taken over
-	until  time.Duration // grants count in rounds that begin from here on
-	since  time.Duration // when that happened which it is in quarantine for
-	what   string        // what that was
+	barred bool          // not an independent master when last identified
+	server string        // run_id that this node votes for; empty if unknown or rejected
+	run    string        // last admitted run_id; empty if there is none
+	data   string        // replication ID last reported by that process
+	until  time.Duration // grants count in rounds that start at or after this time
+	since  time.Duration // time of the event that caused the quarantine
+	what   string        // description of that event
 }
 
-// NewElectorate returns that of the nodes with these names, none of which has been met yet.
+// NewElectorate returns an Electorate for the named nodes, none of which has
+// been contacted yet.
 func NewElectorate(names []string, r Rules, now clock.Instant) *Electorate {
 	return &Electorate{rules: r, need: r.Quarantine(), names: names, born: now, nodes: make([]member, len(names))}
 }
 
-// Admit takes note of whom a new connection to node i has reached. The error is why that
-// has no vote of its own.
+// Admit records that a new connection to node i has reached p, and starts a
+// quarantine if needed. It returns a [*BarredError] if p is not eligible to
+// vote.
 func (e *Electorate) Admit(i int, p node.Peer, now clock.Instant) error {
 	return e.admit(i, p, now.Lower(e.born))
 }
@@ -123,18 +130,18 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	n := &e.nodes[i]
-	n.server = "" // also where two nodes change places: the one that is refused gives up what it had claimed
+	n.server = "" // drop the claim even on rejection, so that two nodes can swap servers
 	if err := e.rules.checkVoter(p); err != nil {
 		n.barred = n.barred || p.Replica || p.ClusterNodes > 1
 		return err
 	}
 	if p.RunID == "" {
-		return nil // nothing can be known, and that was accepted
+		return nil // allowed by Rules.Anonymous; restarts cannot be detected
 	}
 	for j := range e.nodes {
 		if e.nodes[j].server == p.RunID {
 			n.barred = true
-			return &BarredError{SameServer, e.names[j], "it is the same server as " + e.names[j] + ", and has one vote"}
+			return &BarredError{SameServer, e.names[j], "it is the same server as " + e.names[j] + ", which already votes"}
 		}
 	}
 	n.server = p.RunID
@@ -142,11 +149,11 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	return nil
 }
 
-// checkVoter is why a node that says this of itself has no vote of its own, or nil.
+// checkVoter returns a *BarredError if p is not eligible to vote, or nil.
 func (r Rules) checkVoter(p node.Peer) error {
 	switch {
 	case p.RunID == "" && !r.Anonymous, p.ClusterNodes < 0 && !r.Anonymous:
-		return &BarredError{Bar: Unidentified, why: "it does not say what it is, so a restart would go unnoticed: " +
+		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
 			infoFix(p) + ", or set Config.AllowUnidentified" + unidentifiedReason(p)}
 	case p.Replica:
 		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote"}
@@ -156,7 +163,8 @@ func (r Rules) checkVoter(p node.Peer) error {
 	return nil
 }
 
-// unidentifiedReason is why a node does not say what it is, in brackets.
+// unidentifiedReason returns the node's error reply to INFO or CLUSTER INFO in
+// parentheses, or "" if there was none.
 func unidentifiedReason(p node.Peer) string {
 	if p.Untold == "" {
 		return ""
@@ -164,7 +172,7 @@ func unidentifiedReason(p node.Peer) string {
 	return " (" + p.Untold + ")"
 }
 
-// infoFix is how it is brought to say so.
+// infoFix returns advice on making an unidentified node report its identity.
 func infoFix(p node.Peer) string {
 	switch rediserr.Of(rediserr.Error(p.Untold)) {
 	case rediserr.Command:
@@ -172,15 +180,15 @@ func infoFix(p node.Peer) string {
 	case rediserr.Unknown:
 		return rediserr.Restore("info")
 	}
-	return "have it answer INFO, and in cluster mode CLUSTER INFO, whole, as a server does that is behind no proxy"
+	return "bypass any proxy that filters INFO (and CLUSTER INFO in cluster mode)"
 }
 
-// observePeer takes note of the process that a new connection has reached.
+// observePeer records the server process that a new connection has reached, and
+// starts a quarantine if it may have lost keys.
 //
-// How long that has been up it says by its wall clock, which may have been
-// stepped, most likely soon after it started. So that is believed once, of a
-// process that was there before this client: a change that happens in front of
-// us is timed by our own clock.
+// The reported uptime depends on the node's wall clock, which may have been
+// stepped, most likely soon after startup. It is therefore trusted only on
+// first contact. Later restarts are timed with the client's clock.
 func (n *member) observePeer(p node.Peer, at, need time.Duration, durable bool) {
 	quarantine := func(since time.Duration, what string) {
 		n.until, n.since, n.what = since+need, since, what
@@ -192,7 +200,7 @@ func (n *member) observePeer(p node.Peer, at, need time.Duration, durable bool) 
 		quarantine(at, "became a voter")
 	case n.run != "" && !restarted && replaced:
 		quarantine(at, "had its data replaced")
-	case restarted && durable && !(p.Volatile && n.run != ""): // CONFIG SET alone is forgotten too
+	case restarted && durable && !(p.Volatile && n.run != ""): // a restart also reverts an unsaved CONFIG SET appendonly
 	case n.run == "":
 		quarantine(at-max(0, p.Uptime), "restarted")
 	case restarted:
@@ -202,13 +210,13 @@ func (n *member) observePeer(p node.Peer, at, need time.Duration, durable bool) 
 	n.run, n.data = p.RunID, p.ReplicationID
 }
 
-// Quarantined is why what node i grants in a round that began then does not count, or
-// nil. It is the beginning that matters: the fence that the round proposes was
-// read from the clock then, and is above all that the node may have forgotten
-// only if that had ended.
+// Quarantined returns an error if node i was quarantined when a round began, or
+// nil if its grants count in that round. The start matters because the round
+// reads its proposed fencing token from the clock at that time. The proposal is
+// certain to exceed all lost counters only if the quarantine was already over.
 func (e *Electorate) Quarantined(i int, began, now clock.Instant) *node.QuarantineError {
 	e.mu.Lock()
-	over := e.nodes[i].until <= 0 // before there was a round, as of most nodes
+	over := e.nodes[i].until <= 0 // common case: no quarantine since the Electorate was created
 	e.mu.Unlock()
 	if over {
 		return nil
@@ -216,8 +224,10 @@ func (e *Electorate) Quarantined(i int, began, now clock.Instant) *node.Quaranti
 	return e.quarantined(i, began.Lower(e.born), now.Lower(e.born))
 }
 
-// Forgotten is Quarantined where no client counts the node: it has restarted, and nobody has
-// been told to take its word all the same. That it has no key then says nothing of the lock.
+// Forgotten is like [Electorate.Quarantined], but reports only quarantines that
+// every client observes: those caused by a restart, when neither Rules.Durable
+// nor Rules.Anonymous is set. A missing key on such a node does not show that
+// the lease is lost.
 func (e *Electorate) Forgotten(i int, began, now clock.Instant) *node.QuarantineError {
 	e.mu.Lock()
 	restarted := e.nodes[i].what == "restarted"
@@ -242,7 +252,7 @@ func (e *Electorate) quarantined(i int, began, at time.Duration) *node.Quarantin
 	}
 }
 
-// Met is the process that node i was when last met, "" if that is not known.
+// Met returns the run_id with which node i was last admitted, or "" if unknown.
 func (e *Electorate) Met(i int) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// All locks from before a start are over MaxTTL later by the slowest clock, and a
-// node that counts its uptime in whole seconds may be a second younger than it says.
+// The quarantine must cover MaxTTL on the slowest clock, plus one second for
+// the resolution of the uptime.
 func TestQuarantineIsLongEnough(t *testing.T) {
 	for _, c := range []struct {
 		maxTTL time.Duration
@@ -22,7 +22,7 @@ func TestQuarantineIsLongEnough(t *testing.T) {
 		{time.Second, clock.Drift{}, 3 * time.Second},
 		{10 * time.Second, clock.Drift{}, 12 * time.Second},
 		{30 * time.Second, clock.Drift{}, 32 * time.Second},
-		{time.Hour, clock.Drift{}, 3638 * time.Second},                                                     // 36.002 s are the drift
+		{time.Hour, clock.Drift{}, 3638 * time.Second},                                                     // the drift allowance is 36.002 s
 		{1500 * time.Millisecond, clock.Drift{Rate: 0.25, Slack: 125 * time.Millisecond}, 3 * time.Second}, // 2 s exactly
 		{1501 * time.Millisecond, clock.Drift{Rate: 0.25, Slack: 125 * time.Millisecond}, 4 * time.Second},
 		{10 * time.Second, clock.Drift{Rate: 0.5, Slack: time.Second}, 17 * time.Second},
@@ -31,25 +31,26 @@ func TestQuarantineIsLongEnough(t *testing.T) {
 		if got := (Rules{MaxTTL: c.maxTTL, Drift: c.drift}).Quarantine(); got != c.want {
 			t.Errorf("MaxTTL %v with %+v: %v, want %v", c.maxTTL, c.drift, got, c.want)
 		}
-		// With fences there must be time for clocks to overtake what is forgotten.
+		// With fencing, the clocks also need time to pass any lost counter.
 		if got := (Rules{MaxTTL: c.maxTTL, Drift: c.drift, Fenced: true}).Quarantine(); got != max(c.want, 5*time.Second) {
-			t.Errorf("MaxTTL %v with %+v and fences: %v", c.maxTTL, c.drift, got)
+			t.Errorf("MaxTTL %v with %+v and Fenced: %v", c.maxTTL, c.drift, got)
 		}
 	}
 }
 
-// one is the electorate of one node.
+// one returns an Electorate with a single node.
 func one(r Rules) *Electorate { return NewElectorate([]string{"n"}, r, clock.Instant{}) }
 
-// told is what a master says of itself.
+// master returns the Peer of a standalone master.
 func master(run, data string, uptime time.Duration) node.Peer {
 	return node.Peer{ID: 1, RunID: run, ReplicationID: data, Uptime: uptime}
 }
 
 const month = 30 * 24 * time.Hour
 
-// The times are the lane's own, and a quarantine takes 12 s.
-func TestWhenANodesGrantsCount(t *testing.T) {
+// Times are relative to the creation of the Electorate. A quarantine lasts 12
+// s.
+func TestQuarantineEndTime(t *testing.T) {
 	type meeting struct {
 		at time.Duration
 		node.Peer
@@ -61,57 +62,57 @@ func TestWhenANodesGrantsCount(t *testing.T) {
 		name string
 		cfg  Rules
 		meet []meeting
-		want time.Duration // grants count in rounds from here on
+		want time.Duration // grants count in rounds that start at or after this time
 	}{
-		{"long up", Rules{}, []meeting{{5 * time.Second, master("a", "d", month)}}, 5*time.Second + 12*time.Second - month},
+		{"long uptime", Rules{}, []meeting{{5 * time.Second, master("a", "d", month)}}, 5*time.Second + 12*time.Second - month},
 		{"up just long enough", Rules{}, []meeting{{5 * time.Second, master("a", "d", 12*time.Second)}}, 5 * time.Second},
 		{"a second less", Rules{}, []meeting{{5 * time.Second, master("a", "d", 11*time.Second)}}, 6 * time.Second},
 		{"just started", Rules{}, []meeting{{5 * time.Second, master("a", "d", 0)}}, 17 * time.Second},
 		{"wall clock stepped back since", Rules{}, []meeting{{5 * time.Second, master("a", "d", -time.Minute)}}, 17 * time.Second},
-		{"met again", Rules{}, []meeting{
+		{"reconnected", Rules{}, []meeting{
 			{0, master("a", "d", 3*time.Second)}, {4 * time.Second, master("a", "d", 7*time.Second)},
 		}, 9 * time.Second},
-		{"met again, clock stepped ahead", Rules{}, []meeting{
+		{"reconnected, clock stepped ahead", Rules{}, []meeting{
 			{0, master("a", "d", 3*time.Second)}, {4 * time.Second, master("a", "d", 67*time.Second)},
 		}, 9 * time.Second},
-		{"met again, clock stepped back", Rules{}, []meeting{
+		{"reconnected, clock stepped back", Rules{}, []meeting{
 			{0, master("a", "d", 3*time.Second)}, {4 * time.Second, master("a", "d", -53*time.Second)},
 		}, 9 * time.Second},
 		{"restarted", Rules{}, []meeting{{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}}, 72 * time.Second},
 		{"restarted, same data", Rules{}, []meeting{{0, master("a", "d", month)}, {time.Minute, master("b", "d", 0)}}, 72 * time.Second},
-		{"restarted, and says it is long up", Rules{}, []meeting{
+		{"restarted, reports a long uptime", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("b", "e", month)},
 		}, 72 * time.Second},
 		{"restarted twice", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {65 * time.Second, master("c", "f", 0)},
 		}, 77 * time.Second},
-		{"restarted, met again", Rules{}, []meeting{
+		{"restarted, reconnected", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {65 * time.Second, master("b", "e", month)},
 		}, 72 * time.Second},
-		{"restarted, as it was before", Rules{}, []meeting{
+		{"restarted, earlier run_id returns", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {65 * time.Second, master("a", "d", month)},
 		}, 77 * time.Second},
-		{"other data in the same process", Rules{}, []meeting{
+		{"data replaced in the same process", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
-		{"never another's data", Rules{}, []meeting{
+		{"never replicated", Rules{}, []meeting{
 			{0, master("a", "", month)}, {time.Minute, master("a", "", month)},
 		}, 12*time.Second - month},
-		{"another's data for the first time", Rules{}, []meeting{
+		{"first replication ID", Rules{}, []meeting{
 			{0, master("a", "", month)}, {time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
-		{"that was long ago", Rules{}, []meeting{
+		{"replication ID cleared", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("a", "", month)},
 		}, 12*time.Second - month},
-		{"and another's again", Rules{}, []meeting{
+		{"replication ID cleared, then set", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("a", "", month)}, {2 * time.Minute, master("a", "e", month)},
 		}, 132 * time.Second},
 		{"replica, then master", Rules{}, []meeting{{0, replica}, {time.Minute, master("a", "e", month)}}, 72 * time.Second},
-		{"… with the same data", Rules{}, []meeting{{0, replica}, {time.Minute, master("a", "d", month)}}, 72 * time.Second},
+		{"replica, then master with the same data", Rules{}, []meeting{{0, replica}, {time.Minute, master("a", "d", month)}}, 72 * time.Second},
 		{"master, replica, master", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Second, replica}, {time.Minute, master("a", "d", month)},
 		}, 72 * time.Second},
-		{"former replica, met again", Rules{}, []meeting{
+		{"former replica, reconnected", Rules{}, []meeting{
 			{0, replica}, {time.Minute, master("a", "e", month)}, {2 * time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
 		{"cluster of three, then of one", Rules{}, []meeting{{0, member}, {time.Minute, alone}}, 72 * time.Second},
@@ -124,10 +125,10 @@ func TestWhenANodesGrantsCount(t *testing.T) {
 		{"durable, restarted without its append-only file", Rules{Durable: true}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, node.Peer{ID: 1, RunID: "b", ReplicationID: "e", Volatile: true}},
 		}, 72 * time.Second},
-		{"durable, other data in the same process", Rules{Durable: true}, []meeting{
+		{"durable, data replaced in the same process", Rules{Durable: true}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("a", "e", month)},
 		}, 72 * time.Second},
-		{"durable, restarted with other data and they are replaced then", Rules{Durable: true}, []meeting{
+		{"durable, restarted, then data replaced", Rules{Durable: true}, []meeting{
 			{0, master("a", "d", month)}, {time.Minute, master("b", "e", 0)}, {2 * time.Minute, master("b", "f", month)},
 		}, 132 * time.Second},
 		{"durable, former replica", Rules{Durable: true}, []meeting{{0, replica}, {time.Minute, master("a", "e", month)}}, 72 * time.Second},
@@ -137,14 +138,14 @@ func TestWhenANodesGrantsCount(t *testing.T) {
 		{"unidentified for a while", Rules{Anonymous: true}, []meeting{
 			{0, master("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, master("a", "d", month)},
 		}, 12*time.Second - month},
-		{"… and restarted meanwhile", Rules{Anonymous: true}, []meeting{
+		{"restarted while unidentified", Rules{Anonymous: true}, []meeting{
 			{0, master("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, master("b", "d", month)},
 		}, 72 * time.Second},
 		{"unidentified while in quarantine", Rules{Anonymous: true}, []meeting{
 			{0, master("a", "d", 0)}, {time.Second, node.Peer{}},
 		}, 12 * time.Second},
-		{"refused, then identified", Rules{}, []meeting{{0, node.Peer{}}, {time.Minute, master("a", "d", month)}}, 72*time.Second - month},
-		{"restarted, and refused for a while", Rules{}, []meeting{
+		{"rejected, then identified", Rules{}, []meeting{{0, node.Peer{}}, {time.Minute, master("a", "d", month)}}, 72*time.Second - month},
+		{"restarted, rejected for a while", Rules{}, []meeting{
 			{0, master("a", "d", month)}, {time.Second, node.Peer{}}, {time.Minute, master("b", "e", month)},
 		}, 72 * time.Second},
 	} {
@@ -172,21 +173,21 @@ func TestWhenANodesGrantsCount(t *testing.T) {
 	}
 }
 
-// That the time has come by when an answer lands is not enough: it must have come
-// before the round began.
-func TestQuarantineIsJudgedByTheRoundsBeginning(t *testing.T) {
+// The quarantine must end before the round starts, not just before the reply
+// arrives.
+func TestQuarantineAppliesAtRoundStart(t *testing.T) {
 	v := one(Rules{MaxTTL: 10 * time.Second})
 	v.admit(0, master("a", "d", 0), 0)
 	why := v.quarantined(0, 12*time.Second-1, 13*time.Second)
 	if why == nil {
-		t.Fatal("the round began too early, and counts because its answer is late")
+		t.Fatal("a late reply counted for a round that started during the quarantine")
 	}
 	if why.For <= 0 {
-		t.Errorf("in quarantine for %v more", why.For)
+		t.Errorf("For = %v, want > 0", why.For)
 	}
 }
 
-func TestQuarantineSaysHowLongAndWhy(t *testing.T) {
+func TestQuarantineErrorReportsDurationAndCause(t *testing.T) {
 	for want, c := range map[string]struct {
 		meet []node.Peer
 		at   time.Duration
@@ -207,11 +208,11 @@ func TestQuarantineSaysHowLongAndWhy(t *testing.T) {
 	}
 }
 
-func TestWhoIsNoVoter(t *testing.T) {
+func TestAdmitRejectsIneligibleNodes(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		peer      node.Peer
-		why       string // "" if it is one
+		why       string // substring of the error; empty if the node may vote
 		anonymous string // the same with AllowUnidentified
 	}{
 		{"master", master("a", "d", 0), "", ""},
@@ -220,9 +221,9 @@ func TestWhoIsNoVoter(t *testing.T) {
 		{"one of two", node.Peer{RunID: "a", ClusterNodes: 2}, "one of 2 nodes of a cluster", "one of 2 nodes of a cluster"},
 		{"one of six", node.Peer{RunID: "a", ClusterNodes: 6}, "one of 6 nodes of a cluster", "one of 6 nodes of a cluster"},
 		{"replica in a cluster", node.Peer{RunID: "a", Replica: true, ClusterNodes: 6}, "it is a replica", "it is a replica"},
-		{"says nothing", node.Peer{ID: 7}, "INFO", ""},
-		{"says nothing of its cluster", node.Peer{RunID: "a", ClusterNodes: -1}, "CLUSTER INFO", ""},
-		{"says nothing but that it is a replica", node.Peer{Replica: true}, "INFO", "it is a replica"},
+		{"unidentified", node.Peer{ID: 7}, "INFO", ""},
+		{"unknown cluster size", node.Peer{RunID: "a", ClusterNodes: -1}, "CLUSTER INFO", ""},
+		{"unidentified replica", node.Peer{Replica: true}, "INFO", "it is a replica"},
 	} {
 		for allowed, want := range map[bool]string{false: c.why, true: c.anonymous} {
 			err := one(Rules{MaxTTL: time.Second, Anonymous: allowed}).admit(0, c.peer, 0)
@@ -232,32 +233,32 @@ func TestWhoIsNoVoter(t *testing.T) {
 			case want != "" && (!errors.Is(err, ErrNoVoter) || !strings.Contains(err.Error(), want)):
 				t.Errorf("%s, AllowUnidentified %v: got %v, want %q", c.name, allowed, err, want)
 			case !allowed && want != "" && c.anonymous == "" && !strings.Contains(err.Error(), "Config.AllowUnidentified"):
-				t.Errorf("%s: %v: it does not say what to do", c.name, err)
+				t.Errorf("%s: got %v, want a mention of Config.AllowUnidentified", c.name, err)
 			}
 		}
 	}
 }
 
-// Each server process has one vote, whatever its addresses are and however often
-// they are connected to.
+// A server process has one vote, regardless of its number of addresses and of
+// reconnections.
 func TestAProcessHasOneVote(t *testing.T) {
 	type claim struct {
 		node int
 		run  string
-		want int // the node that is it; the one that asks if it may
+		want int // node that votes for the process; equals node if the claim succeeds
 	}
 	for name, claims := range map[string][]claim{
-		"three processes":              {{0, "a", 0}, {1, "b", 1}, {2, "c", 2}},
-		"connected anew":               {{0, "a", 0}, {1, "b", 1}, {0, "a", 0}, {1, "b", 1}},
-		"a second address":             {{0, "a", 0}, {1, "a", 0}, {1, "a", 0}, {2, "c", 2}},
-		"… that is connected to first": {{1, "a", 1}, {0, "a", 1}, {2, "c", 2}, {0, "a", 1}},
-		"three addresses":              {{0, "a", 0}, {1, "a", 0}, {2, "a", 0}},
-		"restarted":                    {{0, "a", 0}, {0, "b", 0}, {1, "a", 1}},
-		"the first restarted, and the second comes first": {{0, "a", 0}, {1, "a", 0}, {0, "b", 0}, {1, "b", 0}, {1, "a", 1}},
-		// Each is refused once what the other has; that it gives its own up lets the
-		// other have it.
-		"changed places": {{0, "a", 0}, {1, "b", 1}, {0, "b", 1}, {1, "a", 1}, {0, "b", 0}},
-		"went round":     {{0, "a", 0}, {1, "b", 1}, {2, "c", 2}, {0, "b", 1}, {1, "c", 2}, {2, "a", 2}, {1, "c", 1}, {0, "b", 0}},
+		"three processes":                     {{0, "a", 0}, {1, "b", 1}, {2, "c", 2}},
+		"reconnected":                         {{0, "a", 0}, {1, "b", 1}, {0, "a", 0}, {1, "b", 1}},
+		"a second address":                    {{0, "a", 0}, {1, "a", 0}, {1, "a", 0}, {2, "c", 2}},
+		"second address connects first":       {{1, "a", 1}, {0, "a", 1}, {2, "c", 2}, {0, "a", 1}},
+		"three addresses":                     {{0, "a", 0}, {1, "a", 0}, {2, "a", 0}},
+		"restarted":                           {{0, "a", 0}, {0, "b", 0}, {1, "a", 1}},
+		"first address reaches a new process": {{0, "a", 0}, {1, "a", 0}, {0, "b", 0}, {1, "b", 0}, {1, "a", 1}},
+		// A rejected node drops its previous claim, which lets the other node
+		// take it.
+		"swapped": {{0, "a", 0}, {1, "b", 1}, {0, "b", 1}, {1, "a", 1}, {0, "b", 0}},
+		"rotated": {{0, "a", 0}, {1, "b", 1}, {2, "c", 2}, {0, "b", 1}, {1, "c", 2}, {2, "a", 2}, {1, "c", 1}, {0, "b", 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			names := []string{"n0", "n1", "n2"}
@@ -279,9 +280,9 @@ func TestAProcessHasOneVote(t *testing.T) {
 	}
 }
 
-// An address that has come to lead to a replica keeps nobody else from being the server that
-// it was before.
-func TestANodeThatIsNoVoterGivesItsServerUp(t *testing.T) {
+// When an address starts to point to a replica, another address can claim its
+// previous server.
+func TestBarredNodeReleasesServerClaim(t *testing.T) {
 	e := NewElectorate([]string{"x", "y"}, Rules{MaxTTL: time.Second}, clock.Instant{})
 	if err := e.admit(0, master("a", "", month), 0); err != nil {
 		t.Fatal(err)
@@ -289,9 +290,9 @@ func TestANodeThatIsNoVoterGivesItsServerUp(t *testing.T) {
 	replica := master("b", "", month)
 	replica.Replica = true
 	if err := e.admit(0, replica, 0); err == nil {
-		t.Fatal("a replica votes")
+		t.Fatal("a replica was admitted")
 	}
 	if err := e.admit(1, master("a", "", month), 0); err != nil {
-		t.Errorf("the other address of the server gets %v", err)
+		t.Errorf("admitting the server's other address: got %v, want nil", err)
 	}
 }

@@ -8,16 +8,17 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Holding is what a majority of nodes has under a key.
+// A Holding describes the state of a key on a quorum of nodes.
 type Holding struct {
-	Held    bool          // they agree on one token
-	Token   node.Token    // which may be "", of another program
-	Left    time.Duration // until the majority is gone
-	NoLock  error         // why what a majority has can be no lock
-	Certain bool          // the answers that are missing could change nothing
+	Held    bool          // a quorum stores the same token
+	Token   node.Token    // that token; may be empty if another program set the key
+	Left    time.Duration // time until fewer than a quorum store the token
+	NoLock  error         // non-nil if the key is not a lock on a quorum of nodes
+	Certain bool          // the missing replies could not change the result
 }
 
-// Inspected sums up what nodes have answered to an inspection, as it counts.
+// Inspected summarizes the replies to an inspection. It expects one reply per
+// node, with the vote and error returned by [Count].
 func Inspected(replies []*node.Reply) Holding {
 	majority := quorum.Majority(len(replies))
 	left := make(map[node.Token][]time.Duration)
@@ -44,7 +45,7 @@ func Inspected(replies []*node.Reply) Holding {
 		most = max(most, len(left))
 		if len(left) >= majority {
 			slices.Sort(left)
-			return Holding{Held: true, Token: token, Left: left[len(left)-majority], Certain: true} // gone with one of its last members
+			return Holding{Held: true, Token: token, Left: left[len(left)-majority], Certain: true} // the expiry that breaks the quorum
 		}
 	}
 	return Holding{Certain: most+silent < majority}

@@ -6,16 +6,16 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// Validity is how long a lease may still be relied on, elapsed after the
-// moment before its first request was sent. Every node's timer started later
-// than that and may run fast by the drift bound, so the whole TTL, less the
-// bound, counts from there.
+// Validity returns how much longer a lease can be relied on: ttl minus elapsed
+// and the drift allowance. elapsed must be measured from before the first
+// request was sent, so that every node's timer started later. The allowance
+// covers timers that run fast.
 func Validity(ttl, elapsed time.Duration, d clock.Drift) time.Duration {
 	return ttl - elapsed - d.Over(ttl)
 }
 
-// Notice is how long before the end of its validity a lease of this ttl ends,
-// so that the holder is told in time.
+// Notice returns how long before the end of its validity a lease with the given
+// ttl expires, so that the holder is notified in time.
 func Notice(ttl time.Duration) time.Duration {
 	return min(10*time.Millisecond, ttl/50)
 }
