@@ -9,44 +9,46 @@ import (
 	"github.com/quorumlock/quorumlock/internal/reason"
 )
 
-// Error is an error that a node has answered.
+// An Error is an error reply from a node.
 type Error string
 
+// Error returns the text of the reply.
 func (e Error) Error() string { return string(e) }
 
-// RedisError makes it a redis.Error.
+// RedisError implements redis.Error.
 func (Error) RedisError() {}
 
-// answer is what such an error is, also one of go-redis: a redis.Error.
+// answer is equivalent to redis.Error. It matches Error and the error replies
+// of go-redis.
 type answer interface {
 	error
 	RedisError()
 }
 
-// Is reports whether err came from the node as an answer to a command.
+// Is reports whether err is or wraps an error reply from a node.
 func Is(err error) bool { return errors.As(err, new(answer)) }
 
-// Kind is what a node's error is about.
+// A Kind is a category of error reply.
 type Kind uint8
 
 const (
-	Other   Kind = iota // no error, or one about the arguments
-	Command             // the user may not run it
-	Unknown             // the node does not know it: it has been renamed, or a proxy leaves it out
-	Key                 // the user may not touch the key
-	State               // nobody may, at present
+	Other   Kind = iota // not an error reply, or an error caused by the arguments
+	Command             // the ACL denies the command
+	Unknown             // the command was renamed, or a proxy does not support it
+	Key                 // the ACL denies access to the key
+	State               // the node currently rejects the command for all users
 )
 
-// Of reads an answer to a command that was tried.
+// Of classifies the error returned by a command.
 func Of(err error) Kind {
-	if !Is(err) || err.Error() == "redis: nil" { // redis.Nil, which is no error
+	if !Is(err) || err.Error() == "redis: nil" { // redis.Nil is a null reply
 		return Other
 	}
 	text := reason.Of(err.Error())
 	switch code, _, _ := strings.Cut(text, " "); code {
 	case "NOPERM":
-		// "this user has no permissions to access one of the keys used as
-		// arguments", from 7.2 on "No permissions to access a key".
+		// Before Redis 7.2: "this user has no permissions to access one of the
+		// keys used as arguments". Since 7.2: "No permissions to access a key".
 		if strings.Contains(text, " to access ") {
 			return Key
 		}
@@ -57,7 +59,7 @@ func Of(err error) Kind {
 		}
 		return Other
 	case "NOSCRIPT", "WRONGTYPE", "MOVED", "ASK", "CROSSSLOT":
-		return Other // it would have run
+		return Other // the command itself is allowed
 	}
 	return State
 }

@@ -7,9 +7,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A server's error is about permission, about the key, about its state, or about
-// what was asked, in the words of every version.
-func TestRefusalsAreToldApart(t *testing.T) {
+// The cases cover the wording of every supported server version.
+func TestOfClassifiesErrorReplies(t *testing.T) {
 	for text, want := range map[string]Kind{
 		"NOPERM this user has no permissions to run the 'get' command or its subcommand":       Command,
 		"NOPERM this user has no permissions to run the 'client|kill' command":                 Command,

@@ -14,35 +14,37 @@ import (
 	"github.com/quorumlock/quorumlock/internal/reason"
 )
 
-// remedies are for what servers say, by how that begins.
+// remedies maps prefixes of error replies to suggested fixes. The first match
+// wins.
 var remedies = []struct{ says, remedy string }{
-	{"NOAUTH", "give this client the node's password, as in redis://user:password@host:port"},
-	{"WRONGPASS", "correct the user or the password that this client has; ACL LIST on the node shows its users"},
-	{"ERR invalid password", "correct the password that this client has"},
-	{"ERR AUTH <password> called without any password", "take the password from this client, or give the node one: CONFIG SET requirepass"},
-	{"ERR DB index is out of range", "have this client use a database that the node has: CONFIG GET databases says how many"},
-	{"ERR invalid DB index", "have this client use a database that the node has: CONFIG GET databases says how many"},
-	{"ERR SELECT is not allowed in cluster mode", "have this client use database 0"},
-	{"ERR Client names cannot contain", "have this client use a ClientName without spaces"},
-	{"ERR max number of clients", "CONFIG SET maxclients to more, or end connections that nobody needs: CLIENT LIST shows them"},
-	{"DENIED", "give the node a password, or, where only friends reach it, CONFIG SET protected-mode no"},
+	{"NOAUTH", "configure the node's password, as in redis://user:password@host:port"},
+	{"WRONGPASS", "correct the client's username or password; ACL LIST shows the node's users"},
+	{"ERR invalid password", "correct the client's password"},
+	{"ERR AUTH <password> called without any password", "remove the client's password, or set one on the node with CONFIG SET requirepass"},
+	{"ERR DB index is out of range", "use an existing database; CONFIG GET databases shows how many there are"},
+	{"ERR invalid DB index", "use an existing database; CONFIG GET databases shows how many there are"},
+	{"ERR SELECT is not allowed in cluster mode", "use database 0"},
+	{"ERR Client names cannot contain", "use a ClientName without spaces"},
+	{"ERR max number of clients", "raise the limit with CONFIG SET maxclients, or close unused connections (see CLIENT LIST)"},
+	{"DENIED", "set a password on the node or, on a trusted network only, run CONFIG SET protected-mode no"},
 	{"BUSY", BusyPasses},
-	{"LOADING", "wait until it has read its data"},
-	{"MASTERDOWN", "put a master of its own in its place; it is a replica"},
-	{"CLUSTERDOWN Hash slot not served", "give it all slots: redis-cli --cluster fix HOST:PORT"},
-	{"MISCONF Errors writing to the AOF", "free its disk; writes then go on by themselves"},
-	{"MISCONF", "see its log, and whether its disk is full; writes go on once a BGSAVE has gone well"},
-	{"OOM", "give it more memory, CONFIG SET maxmemory, or delete keys"},
-	{"NOREPLICAS", "CONFIG SET min-replicas-to-write 0; a voter needs no replicas"},
+	{"LOADING", "wait until the node has loaded its data"},
+	{"MASTERDOWN", "replace this replica with an independent master"},
+	{"CLUSTERDOWN Hash slot not served", "assign all slots to the node: redis-cli --cluster fix HOST:PORT"},
+	{"MISCONF Errors writing to the AOF", "free disk space on the node; writes resume automatically"},
+	{"MISCONF", "check the node's log and disk space; writes resume after a successful BGSAVE"},
+	{"OOM", "raise the limit with CONFIG SET maxmemory, or delete keys"},
+	{"NOREPLICAS", "run CONFIG SET min-replicas-to-write 0; lock nodes do not need replicas"},
 }
 
-const BusyPasses = "wait, it passes when that has ended; SCRIPT KILL or FUNCTION KILL ends it"
+// BusyPasses is the suggested fix for a BUSY reply.
+const BusyPasses = "wait for the script to finish, or stop it with SCRIPT KILL or FUNCTION KILL"
 
-// named is the command that a server of some version does not permit.
+// named extracts the denied command from a NOPERM reply of any server version.
 var named = regexp.MustCompile(`^NOPERM .* to run the '([^']+)' command`)
 
-// Remedy is what mends what a node has said, or what a library has met on the way to it. It
-// is "" where the cause is not known: nobody is sent to look in the wrong place.
+// Remedy returns a suggested fix for an error reply, network error or TLS
+// error. It returns "" for an unknown cause, because a guess could mislead.
 func Remedy(err error) string {
 	var reply answer
 	if errors.As(err, &reply) {
@@ -65,38 +67,39 @@ func Remedy(err error) string {
 	)
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return "give this client the certificate of the authority that has signed the node's, in TLSConfig.RootCAs"
+		return "add the CA that signed the node's certificate to TLSConfig.RootCAs"
 	case errors.As(err, new(x509.HostnameError)):
-		return "use a name that its certificate has, or set TLSConfig.ServerName to one"
+		return "use a host name listed in the node's certificate, or set TLSConfig.ServerName to one"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return "renew its certificate, or set this machine's clock right"
+		return "renew the node's certificate, or correct this machine's clock"
 	case errors.As(err, new(tls.RecordHeaderError)), errors.Is(err, ErrNoTLS):
-		return "see whether it hangs, and whether this port of it is for TLS (rediss://) or not (redis://)"
+		return "check that the node is responsive, and whether this port uses TLS (rediss://) or not (redis://)"
 	case errors.As(err, &remote) && remote.Op == "remote error" && strings.Contains(remote.Err.Error(), "certificate"):
-		return "give this client a certificate that the node accepts, in TLSConfig.Certificates"
+		return "set TLSConfig.Certificates to a client certificate that the node accepts"
 	case errors.As(err, &dns) && dns.IsNotFound:
-		return "see whether it is up, as a stopped container or pod has no name, and whether its name is right"
+		return "check the host name and that the node is running; a stopped container or pod has no DNS record"
 	case errors.As(err, &dns) && dns.IsTimeout:
-		return "see whether the DNS server answers"
+		return "check that the DNS server is reachable"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "see whether it is up, and listens on this port"
+		return "check that the node is running and listens on this port"
 	case errors.Is(err, fs.ErrNotExist):
-		return "see whether it is up, and where its unixsocket is"
+		return "check that the node is running and that the path matches its unixsocket setting"
 	case errors.Is(err, fs.ErrPermission) && errors.As(err, &remote) && remote.Net == "unix":
-		return "let this process use the socket: unixsocketperm"
+		return "give this process access to the socket with the node's unixsocketperm setting"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH), errors.Is(err, os.ErrDeadlineExceeded), errors.As(err, &slow) && slow.Timeout():
-		return "see whether it is up, and whether this machine reaches it"
+		return "check that the node is running and reachable from this machine"
 	}
 	return ""
 }
 
-// Permit says how a user is allowed to run commands.
+// Permit returns the ACL SETUSER command that allows the given commands.
 func Permit(commands ...string) string {
 	return "ACL SETUSER … +" + strings.Join(commands, " +")
 }
 
-// Restore says how a node gets to know commands that its configuration has renamed.
+// Restore returns the suggested fix for commands that a node does not recognize
+// because they were renamed or a proxy blocks them.
 func Restore(commands ...string) string {
 	names := strings.ToUpper(strings.ReplaceAll(strings.Join(commands, ", "), "|", " "))
-	return "it does not know " + names + ": take rename-command out of its configuration and restart it, or connect past the proxy that leaves them out"
+	return "to enable " + names + ", remove rename-command from the node's configuration and restart it, or bypass the proxy"
 }
