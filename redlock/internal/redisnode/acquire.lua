@@ -1,23 +1,30 @@
--- Sets each lock that nobody holds, and raises its counter with it.
--- KEYS[i]  a lock key, KEYS[n+i] its counter, where n is how many locks there are.
--- ARGV[3i-2]  the token, ARGV[3i-1] the lock's time to live, ARGV[3i] the fence
--- proposed, and the last ARGV the counters' time to live; times are in
--- milliseconds, fences in microseconds since 1970.
--- Returns n if all are set and each counter is what was proposed, else for each lock
--- its counter if it is the token's (again: then nothing is changed), what it holds
--- instead, 0 if that is no string, or -1 if the counter is invalid (or missing for a held lock); the lock is not
--- set then.
--- A counter rises by one at least, to what was proposed if that is more, but not
--- by proposal to more than a second ahead of this node's clock.
+-- Acquires each of n locks that is free, and raises its fence counter. TTLs are
+-- in milliseconds, and fencing tokens in microseconds since the Unix epoch.
+--
+-- KEYS[i] is a lock and KEYS[n+i] its counter. ARGV[3i-2] is the lock token,
+-- ARGV[3i-1] the lock's TTL, and ARGV[3i] the proposed fencing token. The last
+-- ARGV is the counters' TTL.
+--
+-- A counter becomes the larger of its value plus one and the proposal. The
+-- proposal is capped at one second ahead of this node's clock.
+--
+-- Returns n if all locks were set and all proposals accepted. Otherwise
+-- returns, for each lock:
+--   - the counter, if the lock holds the token (a repeated call changes
+--     nothing)
+--   - the lock's value, if it holds another string
+--   - 0 if the lock key is not a string
+--   - -1 if the counter is not a number, is too large, or is missing although
+--     the lock holds the token; the lock is left unchanged
 local ahead = 1000000
-local largest = 9007199254740991 -- the last integer that a double tells from the next
+local largest = 9007199254740991 -- 2^53-1, the largest safe integer in a double
 local call, find = redis.call, string.find
 local time = call('TIME')
 local limit = time[1] * 1000000 + time[2] + ahead
 local n = #KEYS / 2
 local counts = call('MGET', unpack(KEYS, n + 1))
 local outlives = ARGV[#ARGV]
-local proposed = 0 -- how many counters are what was proposed
+local proposed = 0 -- number of accepted proposals
 local answer = {}
 for i = 1, n do
   local lock, token, digits = KEYS[i], ARGV[3 * i - 2], ARGV[3 * i]
@@ -39,7 +46,7 @@ for i = 1, n do
     call('SET', KEYS[n + i], digits, 'PX', outlives)
     answer[i] = fence
   else
-    local holder = call('MGET', lock)[1] -- GET would end the script for a key of another type
+    local holder = call('MGET', lock)[1] -- GET fails on other types
     if holder and holder ~= token then
       answer[i] = holder
     elseif not count or holder and count == 0 then

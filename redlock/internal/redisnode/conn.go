@@ -18,9 +18,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// redisConn is a connection to a Redis node. go-redis makes it and asks who is there;
-// what the lock does goes past it, each flight as one pipeline. So flights cost little,
-// and one can be sent before the one before it is answered.
+// A redisConn is a connection to a Redis node. go-redis performs the handshake
+// and identifies the server. Lock operations bypass go-redis: each flight is
+// written to the socket as one pipeline. This is cheaper, and allows sending a
+// flight before the previous one has completed.
 type redisConn struct {
 	socket      *handshakeConn
 	peer        node.Peer
@@ -28,31 +29,31 @@ type redisConn struct {
 	handshake   handshakeResult
 	credentials credentialUpdates
 
-	calling sync.Mutex // held while go-redis is called: it bears no Close meanwhile
+	calling sync.Mutex // held during go-redis calls, which must not overlap with Close
 	client  *redis.Client
 	conn    *redis.Conn
 
-	writing sync.Mutex // held while a request is written, and guards what follows
+	writing sync.Mutex // held while writing a request; guards the fields below
 	request []byte
-	fenced  bool          // an acquire with a fence has been sent
-	last    chan struct{} // closed when what was sent last has been read
-	torn    error         // why a request was not written to its end
+	fenced  bool          // a fenced acquire has been sent
+	last    chan struct{} // closed when the replies to the latest request have been read
+	torn    error         // error from an incomplete write
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	dialect dialect
 	ended   error
 }
 
-// Peer implements Conn.
+// Peer implements [node.Conn].
 func (c *redisConn) Peer() node.Peer { return c.peer }
 
-// Gather implements Conn: whoever can run does so first. Flights grow deeper by
-// that, and nobody waits for a timer.
+// Gather implements [node.Conn]. It yields to runnable goroutines so that they
+// can queue operations, which makes flights larger without a timer delay.
 func (c *redisConn) Gather() { runtime.Gosched() }
 
-// Close implements Conn.
+// Close implements [node.Conn].
 func (c *redisConn) Close() error {
-	err := c.socket.Close() // ends the calls that are running
+	err := c.socket.Close() // interrupts calls in progress
 	c.credentials.close()
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -61,7 +62,7 @@ func (c *redisConn) Close() error {
 	return err
 }
 
-// Kill implements Conn.
+// Kill implements [node.Conn].
 func (c *redisConn) Kill(ctx context.Context, id int64) error {
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -72,7 +73,7 @@ func (c *redisConn) Kill(ctx context.Context, id int64) error {
 	return err
 }
 
-// Send implements Conn.
+// Send implements [node.Conn].
 func (c *redisConn) Send(_ context.Context, flight []*node.Op) error {
 	if len(flight) == 0 {
 		return c.ping()
@@ -90,15 +91,16 @@ func (c *redisConn) Send(_ context.Context, flight []*node.Op) error {
 	return err
 }
 
-// refused is why a connection has ended that the node can do nothing more on. It is not the
-// error that replies have: those operations are not to be sent again.
+// refused wraps an error reply that made the connection unusable. It has no
+// Unwrap method, so it does not match the operations' own errors under
+// errors.Is, and the lane does not resend them.
 type refused struct{ error }
 
 func (e refused) As(target any) bool { return errors.As(e.error, target) }
 
-// ping asks whether the node is there, and whether it is what it was: it may have
-// copied another meanwhile, and then gone on as a master, without ending any
-// connection.
+// ping checks that the node is alive and that its replication state is
+// unchanged. A node can become a replica and then a master again without
+// closing any connection.
 func (c *redisConn) ping() error {
 	question := []string{"info", "replication"}
 	if c.peer.RunID == "" {
@@ -115,21 +117,22 @@ func (c *redisConn) ping() error {
 		switch {
 		case err != nil:
 			return err
-		case c.peer.RunID == "" && (v.kind != valueError || strings.HasPrefix(string(v.text), "MISCONF ")): // it is there
+		case c.peer.RunID == "" && (v.kind != valueError || strings.HasPrefix(string(v.text), "MISCONF ")): // the node is alive
 			return nil
 		case v.kind == valueError:
 			return rediserr.Error(v.text)
 		}
 		is := peerFromInfo(parseInfo(string(v.text)))
 		if is.Replica != c.peer.Replica || is.ReplicationID != c.peer.ReplicationID {
-			return errors.New("it has become another node's replica, or been one")
+			return errors.New("node became a replica, at least temporarily")
 		}
 		return nil
 	})
 }
 
-// roundTrip sends a request that write appends, and has read read the answer when all that
-// was asked before has been answered. An error of read ends the connection.
+// roundTrip sends the request that write appends, waits until the replies to
+// all earlier requests have been read, and calls read. Any error closes the
+// connection.
 func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) error {
 	mine := make(chan struct{})
 	defer close(mine)
@@ -146,7 +149,8 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 		}
 		c.request = write(c.request)
 		c.socket.SetWriteDeadline(sent.Add(c.limit))
-		// Nothing may follow a part of a request: the node would take it for the rest.
+		// Send nothing after a partial write: the node would parse it as the
+		// rest of this request.
 		_, c.torn = c.socket.Conn.Write(c.request)
 		err = c.torn
 		torn = err != nil
@@ -180,36 +184,37 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 	return err
 }
 
-// closeReason is why the connection has ended, or nil.
+// closeReason returns the error that closed the connection, or nil.
 func (c *redisConn) closeReason() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.ended
 }
 
-// largestRequest is how much room for requests is kept: a flight of keys that are not
-// long fits in.
+// largestRequest is the largest request buffer kept for reuse, in bytes. It
+// fits a full flight with keys of typical length.
 const largestRequest = 1 << 18
 
-// closeWithError ends the connection.
+// closeWithError closes the socket and records why. Only the first call has an
+// effect.
 func (c *redisConn) closeWithError(why error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ended == nil {
-		c.ended = fmt.Errorf("the connection has ended: %w", why)
+		c.ended = fmt.Errorf("connection closed: %w", why)
 		c.socket.Close()
 	}
 }
 
-// exec sends a flight as one pipeline and fills in the replies. It returns the
-// operations that the node refused because of their form, without carrying them
-// out; sent again, they go in another.
+// exec sends a flight as one pipeline and fills in the replies. If the node
+// rejects operations because of their encoding, without executing them, exec
+// updates f and returns them to be sent again.
 func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err error) {
-	for _, op := range flight { // what was said to it before is no answer now
+	for _, op := range flight { // discard replies from an earlier send
 		op.Reply = node.Reply{}
 	}
 	sent := *f
-	var gone error // why the node can do nothing more on this connection
+	var gone error // a reply that makes the connection unusable
 	read := 0
 	err = c.roundTrip(func(b []byte) []byte { return c.appendFlight(b, flight, sent) }, func() error {
 		for read < len(flight) {
@@ -241,8 +246,9 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err e
 	return again, err
 }
 
-// adaptDialect changes the dialect if that is what the node refused, and reports
-// whether it was. The connection remembers what the node will never take.
+// adaptDialect updates f if a different encoding could avoid refusal, and
+// reports whether it did. Permanent restrictions are also saved for later
+// flights on the connection.
 func (c *redisConn) adaptDialect(f *dialect, refusal error, p command, sent dialect) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -255,15 +261,15 @@ func (c *redisConn) adaptDialect(f *dialect, refusal error, p command, sent dial
 	case !set && !sent.perKey && redis.HasErrorPrefix(refusal, "CROSSSLOT"):
 		f.perKey, c.dialect.perKey = true, true
 	case len(p) > 1 && redis.HasErrorPrefix(refusal, "NOPERM"):
-		f.perKey = true // it may be about one of the keys
+		f.perKey = true // the ACL may deny only some of the keys
 	default:
 		return false
 	}
 	return true
 }
 
-// containsRelease reports whether the flight has released what acquire was to set. That must
-// not be sent again then: it would outlive its own release.
+// containsRelease reports whether flight releases the key and token of acquire.
+// Such an acquire must not be resent, because it would run after its release.
 func containsRelease(flight []*node.Op, acquire *node.Op) bool {
 	return slices.ContainsFunc(flight, func(op *node.Op) bool {
 		return op.Kind == node.OpRelease && op.Key == acquire.Key && op.Token == acquire.Token

@@ -12,12 +12,12 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// credentialUpdates are credentials that change while a connection lasts. go-redis logs in anew
-// when its pool has the connection back, and it never has: so the lock does it, ahead
-// of what it sends next.
+// credentialUpdates receives rotated credentials for an open connection.
+// go-redis reauthenticates only when a connection returns to its pool, which
+// this one never does, so roundTrip sends AUTH before the next request instead.
 type credentialUpdates struct {
 	mu   sync.Mutex
-	next auth.Credentials // that the node has not been told; nil if it knows the last
+	next auth.Credentials // not yet sent to the node; nil if there is no update
 
 	unsubscribe auth.UnsubscribeFunc
 }
@@ -29,11 +29,13 @@ func (t *credentialUpdates) OnNext(c auth.Credentials) {
 	t.next = c
 }
 
-// OnError implements [auth.CredentialsListener]. While the node lets the connection live
-// nothing is wrong; the next one is told why there are no credentials.
+// OnError implements [auth.CredentialsListener]. It ignores the error: the
+// connection is usable until the node closes it, and the next attempt to
+// connect reports a provider that is still failing.
 func (t *credentialUpdates) OnError(error) {}
 
-// take returns the credentials that the node is to be told now, or nil.
+// take returns and clears the pending credentials. It returns nil if there are
+// none.
 func (t *credentialUpdates) take() auth.Credentials {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +50,7 @@ func (t *credentialUpdates) close() {
 	}
 }
 
-// appendLogin appends the command that logs in to a request.
+// appendLogin appends an AUTH command to b.
 func appendLogin(b []byte, c auth.Credentials) []byte {
 	user, password := c.BasicAuth()
 	if user == "" {
@@ -57,19 +59,21 @@ func appendLogin(b []byte, c auth.Credentials) []byte {
 	return appendBulkString(appendBulkString(appendBulkString(appendArrayHeader(b, 3), "auth"), user), password)
 }
 
-// readAuthReply reads the answer to that. A connection whose user may have gone ends.
+// readAuthReply reads the reply to AUTH. A rejection is returned as an error,
+// which closes the connection, because the previous user may have been revoked.
 func (r *respReader) readAuthReply() error {
 	v, err := r.readReply()
 	switch {
 	case err != nil:
 		return err
 	case v.kind == valueError:
-		return fmt.Errorf("it refuses the new credentials: %w", rediserr.Error(v.text))
+		return fmt.Errorf("node rejected the new credentials: %w", rediserr.Error(v.text))
 	}
 	return r.skipElements(v)
 }
 
-// subscribeCredentials is o with the credentials that its provider has now, which t then follows.
+// subscribeCredentials subscribes t to o's StreamingCredentialsProvider, if
+// any, and returns o with the provider's current credentials.
 func subscribeCredentials(ctx context.Context, o redis.Options, t *credentialUpdates) (_ redis.Options, err error) {
 	p := o.StreamingCredentialsProvider
 	if p == nil {
@@ -85,7 +89,7 @@ func subscribeCredentials(ctx context.Context, o redis.Options, t *credentialUpd
 		now, t.unsubscribe, err = p.Subscribe(t)
 	}
 	if err == nil && now == nil {
-		err = errors.New("it has none")
+		err = errors.New("no credentials returned")
 	}
 	if err != nil {
 		return o, fmt.Errorf("redis.Options.StreamingCredentialsProvider: %w", err)

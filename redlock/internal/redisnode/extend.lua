@@ -1,13 +1,16 @@
--- Gives each key that holds its token at least a new time to live.
--- KEYS[i]  a lock key, ARGV[i] the token of its lease, ARGV[n+i] the time in
--- milliseconds, where n is how many locks there are.
--- KEYS[n+i]  its counter, and ARGV[2n+1] the counters' time to live, for locks with
--- fences. What is no number there is not a counter, and is left alone.
--- Returns n if all hold, else for each key 1 if it holds its token, 0 if
--- there is none (or one of another type), or what it holds instead.
--- It never creates a key and never shortens one's time, unless somebody has taken
--- its end away; running it twice is the same as once.
-local largest = 9007199254740991 -- the last integer that a double tells from the next
+-- Extends each of n locks that still holds its token to at least a given TTL.
+--
+-- KEYS[i] is a lock, ARGV[i] its token, and ARGV[n+i] the TTL in milliseconds.
+-- For fenced locks, KEYS[n+i] is the fence counter and ARGV[2n+1] the counters'
+-- TTL. A value that is not a valid counter is left alone.
+--
+-- Returns n if all locks hold their tokens. Otherwise returns, for each lock, 1
+-- if it holds its token, 0 if it does not exist or is not a string, or else its
+-- value.
+--
+-- It never creates a key or shortens a lock's TTL, but does set a TTL on a lock
+-- whose TTL was removed. It is safe to run twice.
+local largest = 9007199254740991 -- 2^53-1, the largest safe integer in a double
 local n = math.floor(#ARGV / 2)
 local held = redis.call('MGET', unpack(KEYS))
 local ours = 0

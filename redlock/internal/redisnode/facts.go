@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Facts implements Conn.
+// Facts implements [node.Conn].
 func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -24,7 +24,7 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 	if err == nil {
 		err = c.queryTime(ctx, clk, f)
 	}
-	if err == nil { // last: after a refusal to write, go-redis gives the connection up
+	if err == nil { // must be last: go-redis drops the connection after a rejected write
 		err = c.probePermissions(ctx, key, f)
 	}
 	if err != nil {
@@ -33,16 +33,16 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 	return f, nil
 }
 
-// settings are what CONFIG GET is asked for.
+// settings lists the parameters to read with CONFIG GET.
 var settings = []string{"appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save"}
 
-// queryInfo has the node say what it is.
+// queryInfo fills in f from INFO, CLUSTER INFO and CONFIG GET.
 func (c *redisConn) queryInfo(ctx context.Context, f *node.Facts) error {
 	pipe := c.conn.Pipeline()
 	info := pipe.Info(ctx)
 	cluster := pipe.ClusterInfo(ctx)
 	var config []*redis.MapStringStringCmd
-	for _, s := range settings { // before Redis 7, one call takes one name
+	for _, s := range settings { // before Redis 7, CONFIG GET accepts only one parameter
 		config = append(config, pipe.ConfigGet(ctx, s))
 	}
 	if _, err := pipe.Exec(ctx); err != nil && !rediserr.Is(err) {
@@ -73,7 +73,7 @@ func (c *redisConn) queryInfo(ctx context.Context, f *node.Facts) error {
 	return nil
 }
 
-// readInfo takes what stands in INFO.
+// readInfo fills in f from the fields of INFO.
 func readInfo(f *node.Facts, info map[string]string) {
 	f.Server, f.RedisVersion = "redis", info["redis_version"]
 	f.Version = f.RedisVersion
@@ -106,8 +106,9 @@ func readInfo(f *node.Facts, info map[string]string) {
 	}
 }
 
-// readConfig takes what CONFIG GET says. Of the append-only file INFO knows too,
-// and better: whether there is one now, not whether there is to be one.
+// readConfig fills in f from the results of CONFIG GET. For appendonly, INFO
+// takes precedence because it reports the actual rather than the configured
+// state.
 func readConfig(f *node.Facts, set map[string]string) {
 	p := &f.Persistence
 	if p.AppendOnly == "" {
@@ -118,7 +119,8 @@ func readConfig(f *node.Facts, set map[string]string) {
 	p.Save = set["save"]
 }
 
-// recordRejection notes that the node does not run a command, if that is what err says.
+// recordRejection records command in f if err shows that it is denied or
+// unknown.
 func recordRejection(f *node.Facts, command string, err error) {
 	r := rediserr.Of(err)
 	if r != rediserr.Command && r != rediserr.Unknown || slices.Contains(f.Refused, command) {
@@ -130,11 +132,12 @@ func recordRejection(f *node.Facts, command string, err error) {
 	}
 }
 
-// timings is how often a node is asked the time: of that many round trips one is
-// likely to have met no delay.
+// timeSamples is the number of TIME calls per audit, enough that one of them is
+// likely to be free of delays.
 const timeSamples = 5
 
-// queryTime measures the round trip, and what the node's clock says.
+// queryTime measures the round-trip time and the node's clock offset, using the
+// fastest sample.
 func (c *redisConn) queryTime(ctx context.Context, clk clock.Clock, f *node.Facts) error {
 	best := time.Duration(math.MaxInt64)
 	for range timeSamples {
@@ -157,8 +160,9 @@ func (c *redisConn) queryTime(ctx context.Context, clk clock.Clock, f *node.Fact
 	return nil
 }
 
-// clockFacts are what it means that a node, asked at sent, said that it was its,
-// and that this took so long: it looked at its clock some time in between.
+// clockFacts estimates a node's clock offset from the send time, duration and
+// result of a TIME call. The node read its clock at some point during the call,
+// so the error is at most half the duration.
 func clockFacts(sent time.Time, took time.Duration, its time.Time) *node.ClockFacts {
 	return &node.ClockFacts{
 		AheadMS:  toMillis(its.Sub(sent.Add(took / 2))),
@@ -166,7 +170,7 @@ func clockFacts(sent time.Time, took time.Duration, its time.Time) *node.ClockFa
 	}
 }
 
-// toMillis is d in milliseconds, to the microsecond.
+// toMillis returns d in milliseconds, rounded to the microsecond.
 func toMillis(d time.Duration) float64 {
 	return float64(d.Round(time.Microsecond)) / float64(time.Millisecond)
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// open puts a go-redis client on the socket. When that has ended the client cannot
-// get another.
+// open creates a go-redis client that uses c.socket and cannot reconnect.
 func (c *redisConn) open(ctx context.Context, o redis.Options) error {
 	o, err := subscribeCredentials(ctx, o, &c.credentials)
 	var once sync.Once
@@ -34,15 +33,16 @@ func (c *redisConn) open(ctx context.Context, o redis.Options) error {
 	return err
 }
 
-// handshakeResult is how go-redis' handshake has ended. Which of the commands behind it have
-// an error does not say that: it differs from version to version.
+// A handshakeResult records the outcome of the go-redis handshake. It cannot be
+// inferred from the errors of the first commands, which vary between versions.
 type handshakeResult struct {
 	mu      sync.Mutex
-	reached bool  // its last step, OnConnect, has been taken,
-	err     error // and this came of it
+	reached bool  // the handshake reached its last step, OnConnect
+	err     error // the result of OnConnect
 }
 
-// wrapOnConnect is an OnConnect that takes note of what comes of the user's own.
+// wrapOnConnect returns an OnConnect hook that calls the user's hook, if any,
+// and records the result.
 func (w *handshakeResult) wrapOnConnect(own func(context.Context, *redis.Conn) error) func(context.Context, *redis.Conn) error {
 	return func(ctx context.Context, conn *redis.Conn) (err error) {
 		if own != nil {
@@ -55,20 +55,21 @@ func (w *handshakeResult) wrapOnConnect(own func(context.Context, *redis.Conn) e
 	}
 }
 
-// failure is why there is no connection, or nil. said is the error of what was sent behind
-// the handshake.
+// failure returns the handshake's error, or nil if it succeeded. said is the
+// error from the first commands sent on the connection.
 func (w *handshakeResult) failure(said error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.reached {
-		return cmp.Or(said, errors.New("the handshake has not been finished"))
+		return cmp.Or(said, errors.New("handshake did not complete"))
 	}
 	return w.err
 }
 
-// notReadyError is err if that is no refusal to say what the node is: it will answer when it is
-// let do so, or when this client has logged in. To take it for one that never says would
-// give up the quarantine where AllowUnidentified is set.
+// notReadyError returns err if it means that the node is temporarily
+// unavailable or requires authentication, and nil otherwise. Such a node must
+// not be treated as unidentified: with AllowUnidentified, it would skip its
+// quarantine.
 func notReadyError(err error) error {
 	for _, code := range []string{"NOAUTH", "BUSY", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN"} {
 		if redis.HasErrorPrefix(err, code+" ") {
@@ -81,13 +82,14 @@ func notReadyError(err error) error {
 	return nil
 }
 
-// identify learns whom the connection has reached, as far as the user may ask.
+// identify sets c.peer and c.dialect from CLIENT ID, INFO and CLUSTER INFO, as
+// far as the ACL allows them.
 func (c *redisConn) identify(ctx context.Context) error {
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	pipe := c.conn.Pipeline()
 	id := pipe.ClientID(ctx)
-	info := pipe.Info(ctx) // all sections: before version 7 it takes one or all
+	info := pipe.Info(ctx) // before Redis 7, INFO does not accept a list of sections
 	_, err := pipe.Exec(ctx)
 	if failed := c.handshake.failure(err); failed != nil {
 		return failed
@@ -129,15 +131,15 @@ func (c *redisConn) identify(ctx context.Context) error {
 	return nil
 }
 
-// peerFromInfo is what INFO says.
+// peerFromInfo builds a Peer from the fields of INFO.
 func peerFromInfo(info map[string]string) node.Peer {
 	up, err := strconv.ParseInt(info["uptime_in_seconds"], 10, 32)
 	if err != nil {
-		up = 0 // nonsense is no proof that it has not just started
+		up = 0 // to be safe, assume that the node has just started
 	}
 	data := info["master_replid"]
 	if before := info["master_replid2"]; before != "" && strings.Trim(before, "0") == "" {
-		data = "" // it has followed nobody; the id itself changes with every first replica
+		data = "" // never a replica; master_replid also changes when a first replica attaches
 	}
 	return node.Peer{
 		RunID:         info["run_id"],
@@ -148,8 +150,8 @@ func peerFromInfo(info map[string]string) node.Peer {
 	}
 }
 
-// isClusterMode is whether INFO is that of a node in cluster mode. Redis says it
-// twice; Valkey calls the mode server_mode.
+// isClusterMode reports whether info comes from a node in cluster mode. Redis
+// sets both fields checked here; Valkey renames redis_mode to server_mode.
 func isClusterMode(info map[string]string) bool {
 	return info["cluster_enabled"] == "1" || info["redis_mode"] == "cluster"
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// handshakeConn is a socket whose answers are read by go-redis first, and by flights
-// later: it gives go-redis no more than a line at a time, so that nothing that
-// comes after what go-redis reads is left in go-redis' hands. And it measures: the first
-// questions are short ones.
+// A handshakeConn is a socket that is read first by go-redis and later directly
+// through values. Read returns at most one line at a time, so go-redis cannot
+// buffer data beyond its own replies. It also measures the round-trip time of
+// the handshake, whose commands are cheap.
 type handshakeConn struct {
 	net.Conn
 	values    respReader
 	asked     time.Time
-	roundTrip time.Duration // the shortest of those that go-redis waited for
+	roundTrip time.Duration // shortest round trip of a go-redis request
 
 	errorLine []byte // the last line that go-redis has read, if it is an error
 	replied   bool   // the server has sent a complete line
-	within    bool   // a line has been read in part
-	alert     error  // by which a node has ended TLS
+	within    bool   // a line has been partially read
+	alert     error  // TLS alert received from the node
 }
 
 func newHandshakeConn(socket net.Conn) *handshakeConn {
@@ -62,7 +62,8 @@ func (h *handshakeConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// recordLine remembers an error until something else is said.
+// recordLine saves an error reply in h.errorLine until the next line starts.
+// line may be a fragment.
 func (h *handshakeConn) recordLine(line []byte) {
 	if !h.within {
 		h.errorLine = h.errorLine[:0]
@@ -74,12 +75,13 @@ func (h *handshakeConn) recordLine(line []byte) {
 	h.replied = h.replied || !h.within
 }
 
-// parting is how long a node's last words are waited for, once its end of the connection
-// has closed: what it has said is there.
+// errorGracePeriod is how long to wait for a more specific error after a write
+// fails or an attempt to connect is canceled. It is short because any final
+// reply from the node has already arrived.
 const errorGracePeriod = 100 * time.Millisecond
 
-// readPendingError hears what the node has said that nobody has read, after a request could not be
-// written because of err.
+// readPendingError drains unread replies after a write failed with err, and
+// records a final error reply or TLS alert.
 func (h *handshakeConn) readPendingError(err error) {
 	if closedLocally(err) {
 		return
@@ -89,7 +91,7 @@ func (h *handshakeConn) readPendingError(err error) {
 		v, err := h.values.readReply()
 		if err != nil {
 			var alert *net.OpError
-			if errors.As(err, &alert) && alert.Op == "remote error" { // so says package tls
+			if errors.As(err, &alert) && alert.Op == "remote error" { // how crypto/tls reports an alert
 				h.alert = err
 			}
 			return
@@ -101,20 +103,21 @@ func (h *handshakeConn) readPendingError(err error) {
 	}
 }
 
-// annotateError is err, behind what the node said before it hung up, if that was an error: a
-// server that takes no connection says why, and closes it at once.
+// annotateError prefixes err with the error reply or TLS alert, if any, that
+// the node sent before disconnecting. A server that rejects a connection sends
+// the reason and closes it immediately.
 func (h *handshakeConn) annotateError(err error) error {
 	said, complained := bytes.CutPrefix(bytes.TrimSpace(h.errorLine), []byte("-"))
 	if err != nil && h.alert != nil {
-		return fmt.Errorf("%w, and it hung up: %w", h.alert, err)
+		return fmt.Errorf("%w; node closed the connection: %w", h.alert, err)
 	}
 	if err == nil || rediserr.Is(err) || closedLocally(err) || !complained {
 		return err
 	}
-	return fmt.Errorf("%w, and it hung up: %w", rediserr.Error(reason.Of(string(said))), err)
+	return fmt.Errorf("%w; node closed the connection: %w", rediserr.Error(reason.Of(string(said))), err)
 }
 
-// closedLocally reports whether it was this side that gave the connection up.
+// closedLocally reports whether err results from a local close or timeout.
 func closedLocally(err error) bool {
 	var slow net.Error
 	return errors.Is(err, net.ErrClosed) || errors.As(err, &slow) && slow.Timeout()

@@ -7,20 +7,21 @@ import (
 	"time"
 )
 
-// Idle implements idler.
+// Idle blocks until the connection fails or ctx is done. It returns the
+// connection's error in the first case and nil in the second. See [node.Conn].
 func (c *redisConn) Idle(ctx context.Context) error {
 	var err error
-	if c.socket.SetReadDeadline(time.Time{}) == nil { // else nothing could call it back
+	if c.socket.SetReadDeadline(time.Time{}) == nil { // without deadlines, the read could not be interrupted
 		back := make(chan struct{})
 		stop := context.AfterFunc(ctx, func() {
 			defer close(back)
 			c.socket.SetReadDeadline(time.Unix(1, 0))
 		})
-		for err == nil { // a push may come; it stays there for whoever asks next
+		for err == nil { // leave any push message buffered for the next reader
 			_, err = c.socket.values.Peek(c.socket.values.Buffered() + 1)
 		}
 		if !stop() {
-			<-back // or it would cut short the next answer
+			<-back // a late SetReadDeadline would interrupt the next read
 			return nil
 		}
 	}

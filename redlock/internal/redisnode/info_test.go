@@ -13,7 +13,7 @@ func TestInfoIsRead(t *testing.T) {
 		info, config string
 		want         node.Facts
 	}{
-		"nothing": {"", "", node.Facts{}},
+		"empty": {"", "", node.Facts{}},
 		"redis 6.2, a replica that is loading": {
 			"# Server\r\nredis_version:6.2.14\r\nredis_mode:standalone\r\nrun_id:abc\r\nuptime_in_seconds:7\r\n" +
 				"# Persistence\r\nloading:1\r\nrdb_last_bgsave_status:err\r\naof_enabled:0\r\naof_last_write_status:ok\r\n" +
@@ -35,9 +35,9 @@ func TestInfoIsRead(t *testing.T) {
 				},
 			},
 		},
-		"no INFO":            {"", "appendonly:yes\r\nappendfsync:everysec", node.Facts{Persistence: node.Persistence{AppendOnly: "yes", AppendFsync: "everysec"}}},
-		"another's own name": {"redis_version:7.4.0\r\nserver_name:redis\r\n", "", node.Facts{Server: "redis", Version: "7.4.0", RedisVersion: "7.4.0"}},
-		"numbers that are none": {"redis_version:7.4.0\r\nuptime_in_seconds:x\r\nmaxmemory:much\r\nloading\r\n", "", node.Facts{
+		"no INFO":           {"", "appendonly:yes\r\nappendfsync:everysec", node.Facts{Persistence: node.Persistence{AppendOnly: "yes", AppendFsync: "everysec"}}},
+		"server_name redis": {"redis_version:7.4.0\r\nserver_name:redis\r\n", "", node.Facts{Server: "redis", Version: "7.4.0", RedisVersion: "7.4.0"}},
+		"malformed numbers": {"redis_version:7.4.0\r\nuptime_in_seconds:x\r\nmaxmemory:much\r\nloading\r\n", "", node.Facts{
 			Server: "redis", Version: "7.4.0", RedisVersion: "7.4.0",
 		}},
 	} {
@@ -50,7 +50,7 @@ func TestInfoIsRead(t *testing.T) {
 	}
 }
 
-func TestWhatIsAskedOfNodesIsRoundedUp(t *testing.T) {
+func TestCeilMillisRoundsUp(t *testing.T) {
 	for d, want := range map[time.Duration]int64{
 		time.Millisecond: 1, 1500 * time.Microsecond: 2, time.Second: 1000, time.Second + 1: 1001, 1: 1,
 	} {

@@ -8,8 +8,8 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// Taken says of every field of redis.Options whether a node takes it over. Those that
-// it does not are an application's own business, or the lock has its own way.
+// Taken maps the name of each [redis.Options] field to whether [New] copies it.
+// The other fields are irrelevant to locking or are overridden.
 var Taken = map[string]bool{
 	"Network": true, "Addr": true, "Dialer": true, "DialTimeout": true, "TLSConfig": true,
 	"Username": true, "Password": true, "AuthEmptyPassword": true,
@@ -17,7 +17,7 @@ var Taken = map[string]bool{
 	"DB": true, "ClientName": true, "Protocol": true, "OnConnect": true,
 	"IdentitySuffix": true, "DisableIdentity": true, "DisableIndentity": true,
 
-	"NodeAddress": false, "MaintNotificationsConfig": false, "PushNotificationProcessor": false, // a cluster's moves
+	"NodeAddress": false, "MaintNotificationsConfig": false, "PushNotificationProcessor": false, // cluster migrations
 	"MaxRetries": false, "MinRetryBackoff": false, "MaxRetryBackoff": false, "Limiter": false, "FailingTimeoutSeconds": false, "UnstableResp3": false,
 	"DialerRetries": false, "DialerRetryTimeout": false, "DialerRetryBackoff": false, "MaxConcurrentDials": false,
 	"ReadTimeout": false, "WriteTimeout": false, "PoolTimeout": false, "ContextTimeoutEnabled": false,
@@ -33,10 +33,10 @@ var Taken = map[string]bool{
 // connOptions returns the options for a node's connections.
 func connOptions(opts *redis.Options) redis.Options {
 	o := redis.Options{
-		// One connection, and never a second: order is everything.
+		// Operations are ordered only within a single connection.
 		PoolSize:         1,
 		PipelinePoolSize: -1,
-		// Nothing is sent twice behind the lane's back.
+		// Only the lane may resend an operation.
 		MaxRetries:            -1,
 		DialerRetries:         1,
 		ContextTimeoutEnabled: true,
@@ -64,7 +64,7 @@ func connOptions(opts *redis.Options) redis.Options {
 		o.DialTimeout = DialTimeout
 	}
 	if o.Protocol == 0 {
-		o.Protocol = 2 // nothing here needs pushes
+		o.Protocol = 2 // RESP3 push messages are not needed
 	}
 	return o
 }

@@ -12,27 +12,27 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// probePermissions finds out what this user may do, by trying on a key that nobody uses.
-// Each command is one that changes nothing even where it is permitted: the node
-// looks at permissions after it has counted the arguments, and before it reads
-// them.
+// probePermissions tests the user's permissions by running commands on an
+// unused key, and records rejections in f. No command has an effect even if
+// allowed. Invalid arguments work as probes because Redis checks permissions
+// after the argument count but before parsing the arguments.
 func (c *redisConn) probePermissions(ctx context.Context, key string, f *node.Facts) error {
 	trials := []struct {
 		command string
 		args    []any
 	}{
-		{"set", []any{"set", key, "", "nx", "xx", "get"}}, // a contradiction
+		{"set", []any{"set", key, "", "nx", "xx", "get"}}, // NX and XX conflict
 		{"get", []any{"get", key}},
 		{"mget", []any{"mget", key}},
 		{"del", []any{"del", key}},
 		{"exists", []any{"exists", key}},
 		{"pttl", []any{"pttl", key}},
-		{"pexpire", []any{"pexpire", key, "never"}}, // no number
+		{"pexpire", []any{"pexpire", key, "never"}}, // invalid TTL
 		{"eval", []any{"eval", "return 0", 1, key}},
-		{"evalsha", []any{"evalsha", strings.Repeat("0", 40), 1, key}}, // no script
+		{"evalsha", []any{"evalsha", strings.Repeat("0", 40), 1, key}}, // nonexistent script
 		{"ping", []any{"ping"}},
 		{"client|id", []any{"client", "id"}},
-		{"client|kill", []any{"client", "kill", "id", int64(math.MaxInt64)}}, // nobody's; 0 is everybody before version 7
+		{"client|kill", []any{"client", "kill", "id", int64(math.MaxInt64)}}, // unused ID; before Redis 7, 0 matches all clients
 	}
 	pipe := c.conn.Pipeline()
 	var cmds []*redis.Cmd

@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// tornSocket takes only a part of the second request, and counts them.
+// A tornSocket counts writes and fails the second one halfway through.
 type tornSocket struct {
 	net.Conn
 	requests int
@@ -29,9 +29,9 @@ func (s *tornSocket) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Nothing is sent behind a part of a request, also while what was sent before it is not
-// answered yet; and what was, has its answer.
-func TestNothingFollowsAPartOfARequest(t *testing.T) {
+// After a partial write, nothing more is sent, even while an earlier request is
+// pending. The earlier request still gets its reply.
+func TestSendStopsAfterPartialWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
@@ -46,25 +46,25 @@ func TestNothingFollowsAPartOfARequest(t *testing.T) {
 			synctest.Wait()
 		}
 		if socket.requests != 2 {
-			t.Errorf("%d requests, want 2: nothing after the one that was torn", socket.requests)
+			t.Errorf("got %d writes, want 2 (none after the partial write)", socket.requests)
 		}
 		io.WriteString(there, "$-1\r\n")
 		sends.Wait()
 		if got := flighttest.Answers(flights[0]); got != "granted" || errs[0] != nil {
-			t.Errorf("the first is %s, %v", got, errs[0])
+			t.Errorf("flight 0: got %s, %v; want granted, nil", got, errs[0])
 		}
 		for i := 1; i < 3; i++ {
 			if vote := flights[i][0].Reply.Vote; vote != quorum.Unknown || !errors.Is(errs[i], os.ErrDeadlineExceeded) {
-				t.Errorf("number %d is %v, %v", i, vote, errs[i])
+				t.Errorf("flight %d: got %v, %v; want unknown and a timeout", i, vote, errs[i])
 			}
 		}
 	})
 }
 
-// A node that reads nothing more until its answers are taken has them taken while
-// the next flight is being written.
-func TestAnswersAreReadWhileARequestIsWritten(t *testing.T) {
-	here, there := net.Pipe() // takes nothing that is not being read
+// A node may stop reading until its replies are consumed, so replies must be
+// read while the next flight is being written.
+func TestSendReadsRepliesDuringWrite(t *testing.T) {
+	here, there := net.Pipe() // unbuffered
 	defer there.Close()
 	c := &redisConn{socket: newHandshakeConn(here), limit: 5 * time.Second}
 	read := func(n int) {
@@ -83,7 +83,7 @@ func TestAnswersAreReadWhileARequestIsWritten(t *testing.T) {
 		return len(appendSet(nil, &op, false))
 	}
 	read(send())
-	read(send()) // its answer is not waited for yet, but the first one's
+	read(send()) // this Send waits for the first to read its reply
 	size := send()
 	read(1)
 	for range 2 {
@@ -96,8 +96,8 @@ func TestAnswersAreReadWhileARequestIsWritten(t *testing.T) {
 	sends.Wait()
 }
 
-// Once something has come that is no answer, nothing that follows is one.
-func TestNothingIsReadAfterNonsense(t *testing.T) {
+// After a protocol error, later data must not be treated as replies.
+func TestSendStopsReadingAfterProtocolError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()

@@ -1,12 +1,14 @@
-// Package redisnode is a node that is a Redis or Valkey server: what the server is told,
-// and what its answers mean.
+// Package redisnode implements [node.Node] for Redis and Valkey servers. It
+// encodes lock operations as commands and interprets the replies.
 //
-// It promises that a connection is one and stays one, that what is sent on it is carried out
-// in order, and that an answer which is not certain is Unknown. Keys are set only where
-// there is none, and extended or deleted only where they hold the caller's token: the
-// scripts see to that. It knows nothing of other nodes, of queues, or of what is done with a vote.
+// A connection uses one socket and never reconnects. Its operations are
+// executed in order, and any uncertain reply is reported as Unknown. A key is
+// created only if it does not exist, and the scripts extend or delete it only
+// if it holds the caller's token. Queueing and vote counting are left to other
+// packages.
 //
-// Of a connection's mutexes, mu may be taken inside writing. calling is taken alone.
+// Lock order: redisConn.writing before redisConn.mu. redisConn.calling is never
+// held together with either.
 package redisnode
 
 import (
@@ -25,12 +27,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// DialTimeout is how long connecting to a node may take, logging in included,
-// where redis.Options do not say.
+// DialTimeout is the default time limit for connecting to a node, including
+// authentication. It applies if redis.Options.DialTimeout is not positive.
 const DialTimeout = time.Second
 
-// New returns the node at opts: a Redis or Valkey master, version 6 or later. It takes
-// from opts only how to connect. New(nil) is nil.
+// New returns a node for the Redis or Valkey master, version 6 or later, that
+// opts describes. It uses only the connection settings marked in [Taken]. It
+// returns nil if opts is nil.
 func New(opts *redis.Options) node.Node {
 	if opts == nil {
 		return nil
@@ -41,10 +44,10 @@ func New(opts *redis.Options) node.Node {
 // redisNode is a Redis master.
 type redisNode struct {
 	opts       redis.Options
-	connecting chan struct{} // one for each attempt that has not ended
+	connecting chan struct{} // semaphore that limits unfinished attempts to connect
 }
 
-// String is the address, in one spelling per address.
+// String returns the node's address, with the host name in lower case.
 func (n *redisNode) String() string {
 	host, port, err := net.SplitHostPort(n.opts.Addr)
 	if n.opts.Network == "unix" || err != nil {
@@ -53,7 +56,7 @@ func (n *redisNode) String() string {
 	return net.JoinHostPort(strings.ToLower(host), port)
 }
 
-// Connect implements Node.
+// Connect implements [node.Node].
 func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
 	inTime, cancel := context.WithTimeout(ctx, n.opts.DialTimeout)
 	defer cancel()
@@ -69,8 +72,9 @@ func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn
 	return nil, connectError{err}
 }
 
-// connectError is an error that came while the caller's context was not over. Whatever
-// deadline is in it, it must not pass for the caller's own.
+// A connectError is a failure to connect that occurred before the caller's
+// context was done. It hides context errors from errors.Is, so that a dial
+// timeout is not mistaken for the caller's own deadline.
 type connectError struct{ error }
 
 func (e connectError) Is(target error) bool {
@@ -84,7 +88,7 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	if err != nil {
 		return nil, err
 	}
-	// go-redis heeds the deadline of a context, but not its cancellation.
+	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	c := &redisConn{socket: newHandshakeConn(socket), limit: limit}
 	if err = c.open(ctx, n.opts); err == nil {
@@ -94,7 +98,7 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 		}
 	}
 	if !stop() {
-		if cause := context.Cause(ctx); err == nil || errors.Is(err, net.ErrClosed) { // by the end of ctx
+		if cause := context.Cause(ctx); err == nil || errors.Is(err, net.ErrClosed) { // closed by the AfterFunc above
 			err = cause
 		} else {
 			err = fmt.Errorf("%w: %w", cause, err)
@@ -107,7 +111,9 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	return c, nil
 }
 
-// connectOrAbandon is connect, or ctx's end if something of the user's goes on after that.
+// connectOrAbandon is like connect, but returns shortly after ctx is done even
+// if a user-supplied callback is still blocked. A connection that completes
+// later is closed.
 func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (*redisConn, error) {
 	type result struct {
 		conn *redisConn
@@ -130,7 +136,7 @@ func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (
 	case <-ctx.Done():
 	}
 	select {
-	case r := <-done: // it knows more of why
+	case r := <-done: // prefer connect's more specific error
 		return r.conn, r.err
 	case <-time.After(errorGracePeriod):
 	}
@@ -142,13 +148,14 @@ func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (
 	return nil, fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
 }
 
-var errContextIgnored = errors.New("it goes on after its time, as a Dialer, CredentialsProvider or OnConnect does that heeds no context")
+var errContextIgnored = errors.New("connect abandoned; Dialer, CredentialsProvider or OnConnect may be ignoring its context")
 
-// most is how many attempts to connect may hang: as many as are begun while the system goes
-// on with one to a host that is out of reach, which is two minutes.
+// maxPendingConnects limits the unfinished attempts to connect to one node. It
+// covers the attempts started during the two minutes that the operating system
+// takes to give up on an unreachable host.
 const maxPendingConnects = 128
 
-// dial makes the socket. It is not left to go-redis, which logs failures.
+// dial opens the socket. It does not use go-redis, which would log failures.
 func (n *redisNode) dial(ctx context.Context) (net.Conn, error) {
 	o := &n.opts
 	if o.Dialer != nil {
@@ -168,7 +175,7 @@ func (n *redisNode) dial(ctx context.Context) (net.Conn, error) {
 	secure := tls.Client(socket, cfg)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		socket.Close()
-		if ctx.Err() != nil { // a server that speaks none waits for the end of a line
+		if ctx.Err() != nil { // a server without TLS blocks, waiting for a newline
 			err = fmt.Errorf("%w: %w", rediserr.ErrNoTLS, err)
 		}
 		return nil, redisaddr.ExplainTLS(err, o)

@@ -1,8 +1,10 @@
--- Deletes each key that still holds its token.
--- KEYS[i]  a lock key, ARGV[i] the token that its lease was given.
--- Returns #KEYS if all were deleted, else for each key 1 if it was deleted, 0 if
--- there is none (or one of another type), or what it holds instead.
--- Running it twice deletes nothing more.
+-- Deletes each lock that still holds its token. It is safe to run twice.
+--
+-- KEYS[i] is a lock and ARGV[i] its token.
+--
+-- Returns #KEYS if all locks were deleted. Otherwise returns, for each lock, 1
+-- if it was deleted, 0 if it does not exist or is not a string, or else its
+-- value.
 local held = redis.call('MGET', unpack(KEYS))
 local n = 0
 for i, token in ipairs(ARGV) do
@@ -10,7 +12,7 @@ for i, token in ipairs(ARGV) do
     n = n + 1
   end
 end
-if n == #KEYS then -- as nearly always
+if n == #KEYS then -- the common case
   redis.call('DEL', unpack(KEYS))
   return n
 end

@@ -17,11 +17,12 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// errNoLock is why a script denies a key that is not another's.
-var errNoLock = errors.New("the key holds something that is no lock")
+// errNoLock means that the acquire script found a key that is not a string.
+var errNoLock = errors.New("key holds a value that is not a lock")
 
-// read reads what the node answers to p and fills in the replies. refusal is an error
-// that the node has answered to all of it.
+// read reads the node's reply to p and sets the Reply of each operation.
+// refusal is an error reply to the command as a whole. err is an I/O or
+// protocol error.
 func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 	r := &c.socket.values
 	if isSet(p[0]) && !sent.plain && r.skipNull() {
@@ -74,14 +75,15 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 	return refusal, err
 }
 
-// coded is a server's own error. What has no code is a proxy's, and the server behind it may
-// have carried out what it was asked, or may yet.
+// errorCode matches the code that starts every Redis error reply. An error
+// without a code comes from a proxy, so the server may have executed the
+// command or may still do so.
 var errorCode = regexp.MustCompile(`^[A-Z]+ `)
 
-// setReply is what the answer to a SET means.
+// setReply interprets the reply to a SET.
 func setReply(op *node.Op, v value, refusal error, plain bool) node.Reply {
 	switch {
-	case refusal != nil && redis.HasErrorPrefix(refusal, "WRONGTYPE"): // there is a key, and it is no lock
+	case refusal != nil && redis.HasErrorPrefix(refusal, "WRONGTYPE"): // the key exists but is not a lock
 		return node.Reply{Vote: quorum.Denied, Err: refusal}
 	case refusal != nil:
 		return node.Reply{Vote: quorum.Unknown, Err: refusal, Nothing: errorCode.MatchString(refusal.Error())}
@@ -92,11 +94,12 @@ func setReply(op *node.Op, v value, refusal error, plain bool) node.Reply {
 	case v.kind == valueText:
 		return node.Reply{Vote: quorum.Denied, Holder: node.Token(v.text)}
 	}
-	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("SET was answered %v", v)}
+	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("unexpected SET reply: %v", v)}
 }
 
-// readHolder reads who has the key that a plain SET has not set. It may have set it when it was
-// sent before.
+// readHolder reads the reply to the GET that follows a plain SET, and records
+// the holder if the SET was denied. If the key holds op's own token, an earlier
+// send succeeded and the denial becomes a grant.
 func (r *respReader) readHolder(op *node.Op) error {
 	v, err := r.readReply()
 	if err != nil || op.Reply.Vote != quorum.Denied {
@@ -113,12 +116,13 @@ func (r *respReader) readHolder(op *node.Op) error {
 	return r.skipElements(v)
 }
 
-// readInspection is what the answers to GET, which is v, and to PTTL mean.
+// readInspection reads the PTTL reply and combines it with the GET reply v. It
+// returns the result, any error reply, and any I/O or protocol error.
 func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, error) {
-	holder := node.Token(v.text) // reading on takes the text away
+	holder := node.Token(v.text) // the next read invalidates v.text
 	var odd error
 	if v.kind != valueText && v.kind != valueNull {
-		odd = fmt.Errorf("GET was answered %v", v)
+		odd = fmt.Errorf("unexpected GET reply: %v", v)
 	}
 	if err := r.skipElements(v); err != nil {
 		return node.Reply{}, nil, err
@@ -131,13 +135,13 @@ func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, 
 	case left.kind == valueError:
 		refusal = cmp.Or[error](refusal, rediserr.Error(left.text))
 	case left.kind != valueNumber:
-		odd = cmp.Or(odd, fmt.Errorf("PTTL was answered %v", left))
+		odd = cmp.Or(odd, fmt.Errorf("unexpected PTTL reply: %v", left))
 	}
 	if err := r.skipElements(left); err != nil {
 		return node.Reply{}, nil, err
 	}
 	switch {
-	case redis.HasErrorPrefix(refusal, "WRONGTYPE"): // there is a key, and it is no lock
+	case redis.HasErrorPrefix(refusal, "WRONGTYPE"): // the key exists but is not a lock
 		return node.Reply{Vote: quorum.Denied, Err: refusal}, nil, nil
 	case refusal != nil:
 		return node.Reply{Vote: quorum.Unknown, Err: refusal}, refusal, nil
@@ -146,14 +150,14 @@ func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, 
 	case odd != nil:
 		return node.Reply{Vote: quorum.Unknown, Err: odd}, nil, nil
 	case left.n == -1:
-		return node.Reply{Vote: quorum.Granted, Holder: holder}, nil, nil // it has no end
-	case left.n < 0: // it ended between the two questions
+		return node.Reply{Vote: quorum.Granted, Holder: holder}, nil, nil // the key has no TTL
+	case left.n < 0: // the key expired between GET and PTTL
 		return node.Reply{Vote: quorum.Denied}, nil, nil
 	}
 	return node.Reply{Vote: quorum.Granted, Holder: holder, Remaining: time.Duration(max(1, left.n)) * time.Millisecond}, nil, nil
 }
 
-// scriptReply is what a script's answer for one operation means.
+// scriptReply interprets a script's result for one operation.
 func scriptReply(op *node.Op, v value) node.Reply {
 	switch {
 	case v.kind == valueText:
@@ -168,28 +172,30 @@ func scriptReply(op *node.Op, v value) node.Reply {
 	case v.n == 1:
 		return node.Reply{Vote: quorum.Granted}
 	case v.n == -1 && op.Counter != "":
-		return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("its fences cannot be counted: %q holds no number, or too large a one", op.Counter)}
+		return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("invalid fence counter %q: missing, not a number or too large", op.Counter)}
 	}
 	return unexpectedReply(op, v)
 }
 
-// unexpectedReply is for an answer that op's script never gives.
+// unexpectedReply returns an Unknown reply for a value that op's script cannot
+// return.
 func unexpectedReply(op *node.Op, v value) node.Reply {
-	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("the %s script answered %v", op.Kind, v)}
+	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("unexpected %s script reply: %v", op.Kind, v)}
 }
 
-// isRedirect reports whether a node takes no writes, as it is no master of the key.
+// isRedirect reports whether refusal means that the node is not the key's
+// master.
 func isRedirect(refusal error) bool {
 	return redis.HasErrorPrefix(refusal, "READONLY") || redis.HasErrorPrefix(refusal, "MOVED")
 }
 
-// redactTokens is what a node says, without the tokens of p, which some repeat, whole or in
-// part.
+// redactTokens removes p's tokens from an error reply. Some servers echo all or
+// part of a command's arguments.
 func redactTokens(text string, p command) string {
 	text = reason.WithoutWords(text)
 	for _, op := range p {
 		for _, token := range []node.Token{op.Token, op.Previous} {
-			if len(token) > 8 { // no word of a server's
+			if len(token) > 8 { // a shorter token could match an ordinary word
 				text = strings.ReplaceAll(text, string(token), token.Digest())
 			}
 		}
@@ -197,12 +203,12 @@ func redactTokens(text string, p command) string {
 	return text
 }
 
-// rejectedBeforeRun reports whether a script that answered err was refused as a whole. One
-// that had begun may have done its work for some of its keys.
+// rejectedBeforeRun reports whether err proves that a script wrote nothing.
+// After other errors, the script may have changed some of its keys.
 func rejectedBeforeRun(err error) bool {
 	for _, prefix := range []string{
-		"NOSCRIPT", "NOAUTH", "LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN", "CROSSSLOT", "MOVED", // before it began
-		"READONLY", "MISCONF", "NOREPLICAS", "OOM", // at its first write
+		"NOSCRIPT", "NOAUTH", "LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN", "CROSSSLOT", "MOVED", // rejected before the script starts
+		"READONLY", "MISCONF", "NOREPLICAS", "OOM", // rejected at the script's first write
 	} {
 		if redis.HasErrorPrefix(err, prefix) {
 			return true

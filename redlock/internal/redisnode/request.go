@@ -7,17 +7,18 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// dialect is how operations are put to a node.
+// A dialect selects how operations are encoded for a node.
 type dialect struct {
-	plain  bool // before Redis 7, SET refuses NX together with GET: a GET follows it
-	perKey bool // each key has a script call of its own: a member of a cluster takes only keys of one slot in one
-	whole  bool // scripts go in full: the node has lost them
+	plain  bool // send SET NX and GET separately; before Redis 7, they cannot be combined
+	perKey bool // call scripts once per key; in cluster mode, a call cannot span slots
+	whole  bool // use EVAL instead of EVALSHA, because the script is not cached
 }
 
-// command is one command of a pipeline, two for OpInspect and a plain SET, and what it carries.
+// A command is a group of operations encoded as one Redis command, or as two
+// for OpInspect and a plain SET.
 type command []*node.Op
 
-// firstCommand is the first command of a flight.
+// firstCommand returns the operations that form the first command of flight.
 func (f dialect) firstCommand(flight []*node.Op) command {
 	if op := flight[0]; op.Kind == node.OpInspect || isSet(op) || f.perKey {
 		return flight[:1]
@@ -25,10 +26,11 @@ func (f dialect) firstCommand(flight []*node.Op) command {
 	return sameKindPrefix(flight)
 }
 
-// isSet reports whether an operation is a SET; the others are scripts, and OpInspect.
+// isSet reports whether op is sent as a SET. All other operations except
+// OpInspect use scripts.
 func isSet(op *node.Op) bool { return op.Kind == node.OpAcquire && op.Counter == "" }
 
-// appendFlight appends the commands of a flight to a request. c.writing is held.
+// appendFlight appends the commands for flight to b. c.writing must be held.
 func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte {
 	for len(flight) > 0 {
 		p := f.firstCommand(flight)
@@ -40,8 +42,8 @@ func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte 
 			b = appendBulkString(appendBulkString(appendArrayHeader(b, 2), "get"), op.Key)
 			b = appendBulkString(appendBulkString(appendArrayHeader(b, 2), "pttl"), op.Key)
 		default:
-			// The first acquire brings its script along, known to the node or not: one
-			// that had to be sent again would come after what stands behind it.
+			// Always use EVAL for the first fenced acquire: a resend after
+			// NOSCRIPT would run after the operations that follow it.
 			first := op.Kind == node.OpAcquire && !c.fenced
 			c.fenced = c.fenced || first
 			b = appendCall(b, p, f.whole || first)
@@ -50,8 +52,8 @@ func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte 
 	return b
 }
 
-// appendSet appends the SET for an acquire, which asks who has the key instead. plain: a
-// GET asks that.
+// appendSet appends the SET command for an acquire. It requests the current
+// holder with the GET option or, if plain is set, with a separate GET.
 func appendSet(b []byte, op *node.Op, plain bool) []byte {
 	if plain {
 		b = append(b, "*6\r\n$3\r\nset\r\n"...)
@@ -67,7 +69,8 @@ func appendSet(b []byte, op *node.Op, plain bool) []byte {
 	return appendBulkString(appendBulkString(appendArrayHeader(b, 2), "get"), op.Key)
 }
 
-// sameKindPrefix is the operations at the head of flight that are of one kind.
+// sameKindPrefix returns the longest prefix of flight whose operations have the
+// same kind.
 func sameKindPrefix(flight []*node.Op) command {
 	for n, op := range flight {
 		if op.Kind != flight[0].Kind {
@@ -77,8 +80,8 @@ func sameKindPrefix(flight []*node.Op) command {
 	return flight
 }
 
-// ceilMillis is d in whole milliseconds, rounded up: what is asked of a node
-// is never less than what is believed.
+// ceilMillis returns d in milliseconds, rounded up so that the TTL on the node
+// is never shorter than the client assumes.
 func ceilMillis(d time.Duration) int64 {
 	ms := d / time.Millisecond
 	if d%time.Millisecond > 0 && ms < math.MaxInt64 {

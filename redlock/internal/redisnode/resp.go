@@ -11,17 +11,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/reason"
 )
 
-// The part of the Redis serialization protocol, versions 2 and 3, that flights need:
-// https://redis.io/docs/latest/develop/reference/protocol-spec/.
+// This file implements the subset of RESP2 and RESP3 that lock operations need.
+// See https://redis.io/docs/latest/develop/reference/protocol-spec/.
 
-// appendArrayHeader appends the head of a command of n words to a request.
+// appendArrayHeader appends the header of an array of n elements.
 func appendArrayHeader(b []byte, n int) []byte {
 	b = append(b, '*')
 	b = strconv.AppendInt(b, int64(n), 10)
 	return append(b, "\r\n"...)
 }
 
-// appendBulkString appends a word of a command.
+// appendBulkString appends word as a bulk string.
 func appendBulkString(b []byte, word string) []byte {
 	b = append(b, '$')
 	b = strconv.AppendInt(b, int64(len(word)), 10)
@@ -30,17 +30,17 @@ func appendBulkString(b []byte, word string) []byte {
 	return append(b, "\r\n"...)
 }
 
-// appendBulkInt appends a number as a word of a command.
+// appendBulkInt appends n as a decimal bulk string.
 func appendBulkInt(b []byte, n int64) []byte {
 	var digits [20]byte
 	return appendBulkString(b, string(strconv.AppendInt(digits[:0], n, 10)))
 }
 
-// value is what a node has answered, or the head of a list of values.
+// A value is a RESP scalar, or the header of an array or push message.
 type value struct {
 	kind valueKind
-	n    int64  // the number, or how many there are in the list
-	text []byte // good until more is read
+	n    int64  // the integer, or the number of elements
+	text []byte // valid until the next read
 }
 
 type valueKind uint8
@@ -52,40 +52,41 @@ const (
 	valueError
 	valueList  // n values follow
 	valuePush  // n values follow; readReply skips them
-	valueOther // as it stands on the wire; of a kind that no lock asks for
+	valueOther // a type that lock commands never return; text is the raw line
 )
 
-// String says what it is. It does not repeat what may be a token.
+// String describes v for error messages. It omits the contents of strings and
+// errors, which may include a token.
 func (v value) String() string {
 	switch v.kind {
 	case valueNull:
-		return "nothing"
+		return "null"
 	case valueText:
-		return "a text"
+		return "a string"
 	case valueError:
 		return "an error"
 	case valueNumber:
 		return strconv.FormatInt(v.n, 10)
 	case valueList:
-		return fmt.Sprintf("a list of %d", v.n)
+		return fmt.Sprintf("an array of %d", v.n)
 	}
 	return strconv.Quote(string(v.text))
 }
 
-var errNotRESP = errors.New("what came is not what a Redis server says")
+var errNotRESP = errors.New("reply is not valid Redis protocol (RESP)")
 
-// Bounds of what is believed of an answer: the longest text that Redis takes, more than
-// it says in a line, and more than a flight carries.
+// Size limits for replies.
 const (
-	longestText = 512 << 20
-	longestLine = 1 << 16
-	longestList = 1 << 16
+	longestText = 512 << 20 // the largest string that Redis accepts
+	longestLine = 1 << 16   // longer than any line that Redis sends
+	longestList = 1 << 16   // more elements than any flight has
 )
 
-// respReader reads what a node says.
+// A respReader decodes replies from a node.
 type respReader struct{ bufio.Reader }
 
-// skipNull takes the next value if it has come and is null, as nearly every SET is answered.
+// skipNull consumes the next value if it is an already buffered RESP2 null, and
+// reports whether it did. This is the fast path for a successful SET.
 func (r *respReader) skipNull() bool {
 	const null = "$-1\r\n"
 	there, _ := r.Peek(min(len(null), r.Buffered()))
@@ -96,8 +97,8 @@ func (r *respReader) skipNull() bool {
 	return true
 }
 
-// readReply reads one value. Of a list it is the head. A push is no answer, and passed over:
-// somebody's OnConnect has asked for it.
+// readReply reads one value, or only the header of an array. It skips push
+// messages, which a user's OnConnect hook may have enabled.
 func (r *respReader) readReply() (value, error) {
 	for {
 		v, err := r.readValue()
@@ -110,7 +111,7 @@ func (r *respReader) readReply() (value, error) {
 	}
 }
 
-// readValue reads one value, which may be the head of a push.
+// readValue reads one value, which may be the header of a push message.
 func (r *respReader) readValue() (value, error) {
 	line, err := r.readLine()
 	if err != nil {
@@ -132,7 +133,7 @@ func (r *respReader) readValue() (value, error) {
 	case '#', ',', '(':
 		return value{kind: valueOther, text: line}, nil
 	case '$', '=', '*', '>':
-		kind := line[0] // reading on takes the line away
+		kind := line[0] // the next read invalidates line
 		n, err := strconv.ParseInt(string(line[1:]), 10, 32)
 		isText := kind == '$' || kind == '='
 		switch {
@@ -146,7 +147,7 @@ func (r *respReader) readValue() (value, error) {
 			return value{kind: valuePush, n: n}, nil
 		}
 		text, err := r.readBulk(int(n))
-		if kind == '=' && err == nil { // what INFO is in version 3: txt:…
+		if kind == '=' && err == nil { // RESP3 returns INFO as a verbatim string with the prefix "txt:"
 			if len(text) < 4 || text[3] != ':' {
 				return value{}, errNotRESP
 			}
@@ -157,7 +158,8 @@ func (r *respReader) readValue() (value, error) {
 	return value{}, errNotRESP
 }
 
-// skip reads n values and whatever is in them, without recursion, however deep it is.
+// skip discards n values and their nested elements. It does not recurse, so
+// deep nesting cannot overflow the stack.
 func (r *respReader) skip(n int64) error {
 	for ; n > 0; n-- {
 		v, err := r.readValue()
@@ -173,7 +175,8 @@ func (r *respReader) skip(n int64) error {
 	return nil
 }
 
-// skipElements reads what is in v, which readReply has returned, if it is a list.
+// skipElements discards the elements of v if it is an array. v must be the last
+// value returned by readReply.
 func (r *respReader) skipElements(v value) error {
 	if v.kind != valueList {
 		return nil
@@ -181,7 +184,7 @@ func (r *respReader) skipElements(v value) error {
 	return r.skip(v.n)
 }
 
-// readLine reads a line that is not empty, without its end.
+// readLine reads a non-empty line and returns it without the CRLF.
 func (r *respReader) readLine() ([]byte, error) {
 	line, err := r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
@@ -205,7 +208,7 @@ func (r *respReader) readLine() ([]byte, error) {
 	return line, nil
 }
 
-// readBulk reads a text of n bytes and the end of its line.
+// readBulk reads a string of n bytes and the CRLF that follows it.
 func (r *respReader) readBulk(n int) ([]byte, error) {
 	var text []byte
 	var err error
@@ -213,7 +216,7 @@ func (r *respReader) readBulk(n int) ([]byte, error) {
 		if text, err = r.Peek(n); err == nil {
 			r.Discard(n)
 		}
-	} else { // room is made for it as it comes, whatever n says
+	} else { // n is untrusted, so allocate only as data arrives
 		var all bytes.Buffer
 		_, err = io.CopyN(&all, r, int64(n))
 		text = all.Bytes()

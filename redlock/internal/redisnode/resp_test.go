@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// valuesOf reads text, in as small parts as its length allows, until the end or an error.
+// valuesOf decodes text one byte at a time, until EOF or another error.
 func valuesOf(text string) (all []string, err error) {
 	var r respReader
 	r.Reset(iotest.OneByteReader(strings.NewReader(text)))
@@ -36,9 +36,8 @@ func valuesOf(text string) (all []string, err error) {
 	}
 }
 
-// What a node says is read as it stands on the wire, in both versions of the protocol;
-// a part of an answer is none.
-func TestValuesAreRead(t *testing.T) {
+// The cases cover RESP2, RESP3, and truncated and malformed replies.
+func TestReadReplyDecodesRESP(t *testing.T) {
 	long := strings.Repeat("x", 10_000)
 	for _, c := range []struct {
 		text string
@@ -46,9 +45,9 @@ func TestValuesAreRead(t *testing.T) {
 		err  error
 	}{
 		{"+OK\r\n:7\r\n:-1\r\n", `"OK" 7 -1`, io.EOF},
-		{"$-1\r\n_\r\n*-1\r\n", "nothing nothing nothing", io.EOF},
+		{"$-1\r\n_\r\n*-1\r\n", "null null null", io.EOF},
 		{"$0\r\n\r\n$5\r\na\r\nbc\r\n", `"" "a\r\nbc"`, io.EOF},
-		{"*2\r\n:1\r\n$3\r\nhis\r\n", `a list of 2 1 "his"`, io.EOF},
+		{"*2\r\n:1\r\n$3\r\nhis\r\n", `an array of 2 1 "his"`, io.EOF},
 		{"-ERR no\r\n", `"ERR no"`, io.EOF},
 		{"#t\r\n,1.5\r\n(123\r\n", `"#t" ",1.5" "(123"`, io.EOF},
 		{"$10000\r\n" + long + "\r\n:1\r\n", `"` + long + `" 1`, io.EOF},
@@ -82,8 +81,7 @@ func TestValuesAreRead(t *testing.T) {
 	}
 }
 
-// A length is not believed before that much has come.
-func TestLengthsTakeNoRoom(t *testing.T) {
+func TestReadReplyDoesNotPreallocateDeclaredLength(t *testing.T) {
 	const text = "$500000000\r\nhis"
 	if n := testing.AllocsPerRun(1, func() { valuesOf(text) }); n > 100 {
 		t.Errorf("%v allocations", n)
@@ -95,11 +93,11 @@ func TestLengthsTakeNoRoom(t *testing.T) {
 		}
 	})
 	if n := result.AllocedBytesPerOp(); n > 1<<20 {
-		t.Errorf("%d bytes for three that came", n)
+		t.Errorf("allocated %d bytes for 3 bytes of data, want at most 1 MiB", n)
 	}
 }
 
-// endless says the same again and again, that many bytes.
+// endless is a reader that repeats a string for a given number of bytes.
 type endless struct {
 	says string
 	left int
@@ -114,35 +112,33 @@ func (e *endless) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// However deep lists and pushes are in each other, reading them takes no more room.
-func TestDepthTakesNoRoom(t *testing.T) {
+func TestSkipHandlesDeepNesting(t *testing.T) {
 	for _, says := range []string{">1\r\n", "*1\r\n"} {
 		var r respReader
-		r.Reset(&endless{says, 32 << 20}) // more than recursion has room for
+		r.Reset(&endless{says, 32 << 20}) // deep enough to overflow the stack of a recursive parser
 		if err := r.skip(1); err != io.EOF {
 			t.Errorf("%q: %v", says, err)
 		}
 	}
 }
 
-// A line without an end is given up.
-func TestLinesHaveABound(t *testing.T) {
+func TestReadReplyLimitsLineLength(t *testing.T) {
 	e := &endless{"x", 1 << 20}
 	var r respReader
 	r.Reset(e)
 	if v, err := r.readReply(); err != errNotRESP || e.left == 0 {
-		t.Errorf("got %v, %v with %d bytes to come", v, err, e.left)
+		t.Errorf("got %v, %v with %d bytes unread", v, err, e.left)
 	}
 }
 
-// FuzzValues: whatever comes is read to its end without a panic.
+// FuzzValues checks that decoding any input terminates without a panic.
 func FuzzValues(f *testing.F) {
 	for _, text := range []string{"+OK\r\n", "$3\r\nhis\r\n", "*2\r\n:1\r\n_\r\n", ">1\r\n+x\r\n:1\r\n", "*1\r\n*1\r\n*1\r\n"} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if _, err := valuesOf(string(b)); err == nil {
-			t.Error("no end")
+			t.Error("got nil error at the end of the input")
 		}
 		var r respReader
 		r.Reset(bytes.NewReader(b))
@@ -154,8 +150,8 @@ func FuzzValues(f *testing.F) {
 	})
 }
 
-// What an answer to SET means, with GET and before one.
-func TestAnswersToSETAreRead(t *testing.T) {
+// The cases cover SET with the GET option, and SET followed by a separate GET.
+func TestReadInterpretsSETReplies(t *testing.T) {
 	const token = "0b93a7c2"
 	for _, c := range []struct {
 		answer string
@@ -168,17 +164,17 @@ func TestAnswersToSETAreRead(t *testing.T) {
 		{"$3\r\nhis\r\n", false, "denied(his)"},
 		{"$0\r\n\r\n", false, "denied"},
 		{"+OK\r\n$8\r\n0b93a7c2\r\n", true, "granted"},
-		{"+OK\r\n$-1\r\n", true, "granted"},            // it has ended since
-		{"$-1\r\n$8\r\n0b93a7c2\r\n", true, "granted"}, // when it was sent before
+		{"+OK\r\n$-1\r\n", true, "granted"},            // expired before the GET
+		{"$-1\r\n$8\r\n0b93a7c2\r\n", true, "granted"}, // set by an earlier send
 		{"$-1\r\n$3\r\nhis\r\n", true, "denied(his)"},
 		{"_\r\n_\r\n", true, "denied"},
 		{"$-1\r\n-WRONGTYPE Operation against a key\r\n", true, "denied(WRONGTYPE Operation against a key)"},
 		{"-LOADING Redis is loading\r\n-LOADING Redis is loading\r\n", true, "unknown(LOADING Redis is loading)"},
 		{"-WRONGTYPE Operation against a key\r\n", false, "denied(WRONGTYPE Operation against a key)"},
 		{"-LOADING Redis is loading\r\n", false, "unknown(LOADING Redis is loading)"},
-		{":1\r\n", false, `unknown(SET was answered 1)`},
-		{"*2\r\n:1\r\n:2\r\n", false, `unknown(SET was answered a list of 2)`},
-		{"#t\r\n", false, `unknown(SET was answered "#t")`},
+		{":1\r\n", false, `unknown(unexpected SET reply: 1)`},
+		{"*2\r\n:1\r\n:2\r\n", false, `unknown(unexpected SET reply: an array of 2)`},
+		{"#t\r\n", false, `unknown(unexpected SET reply: "#t")`},
 	} {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
@@ -191,17 +187,17 @@ func TestAnswersToSETAreRead(t *testing.T) {
 			t.Errorf("%q plain=%t: got %s, want %s", c.answer, c.plain, got, c.want)
 		}
 		if nothing := flight[0].Reply.Nothing; nothing != (refusal != nil && flight[0].Reply.Vote == quorum.Unknown) {
-			t.Errorf("%q: nothing was done: %t", c.answer, nothing)
+			t.Errorf("%q: unexpected Reply.Nothing = %t", c.answer, nothing)
 		}
 		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
-			t.Errorf("%q: then comes %v, %v", c.answer, next, err)
+			t.Errorf("%q: next reply: got %v, %v; want 7", c.answer, next, err)
 		}
 	}
 }
 
-// An answer to a script that is not one for each operation, nor the one that stands for
-// all of them, says nothing of any.
-func TestOddAnswersToScriptsSayNothing(t *testing.T) {
+// A script must return one result per operation, or the count that means that
+// all succeeded. Any other reply makes every vote Unknown.
+func TestUnexpectedScriptRepliesAreUnknown(t *testing.T) {
 	fenced := node.Op{Kind: node.OpAcquire, Key: "k", Counter: "c", Token: "t", TTL: time.Minute, Fence: 7}
 	stamp := node.Op{Kind: node.OpStamp, Key: "k", Counter: "c", Token: "t", Fence: 7}
 	for _, c := range []struct {
@@ -239,28 +235,28 @@ func TestOddAnswersToScriptsSayNothing(t *testing.T) {
 				t.Errorf("%q to %v of %d: got %v, want %v", c.answer, c.op.Kind, c.n, op.Reply.Vote, c.want)
 			}
 			if f := op.Reply.Fence; (f == 7) != (op.Kind == node.OpAcquire && c.want == quorum.Granted) {
-				t.Errorf("%q to %v of %d: the fence %v", c.answer, c.op.Kind, c.n, f)
+				t.Errorf("%q to %v of %d: unexpected fencing token %v", c.answer, c.op.Kind, c.n, f)
 			}
 		}
 		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
-			t.Errorf("%q: then comes %v, %v", c.answer, next, err)
+			t.Errorf("%q: next reply: got %v, %v; want 7", c.answer, next, err)
 		}
 	}
 }
 
-// What the answers to GET and PTTL mean. What comes after them stays, whatever they
-// are; and who holds the key is not told in an error.
-func TestAnswersToGETAndPTTLAreRead(t *testing.T) {
+// An inspection consumes exactly two replies, whatever their types, and its
+// errors do not reveal the holder's token.
+func TestReadInterpretsGETAndPTTLReplies(t *testing.T) {
 	for answer, want := range map[string]string{
 		"$3\r\nhis\r\n:5\r\n":             "granted(his)",
 		"$-1\r\n:-2\r\n":                  "denied",
 		"-WRONGTYPE Operation\r\n:5\r\n":  "denied(WRONGTYPE Operation)",
 		"-NOPERM no\r\n-NOPERM no\r\n":    "unknown(NOPERM no)",
 		"$3\r\nhis\r\n-NOPERM no\r\n":     "unknown(NOPERM no)",
-		"$3\r\nhis\r\n+OK\r\n":            "unknown(PTTL was answered a text)",
-		"$3\r\nhis\r\n*2\r\n:1\r\n:2\r\n": "unknown(PTTL was answered a list of 2)",
-		"*2\r\n:1\r\n:2\r\n:5\r\n":        "unknown(GET was answered a list of 2)",
-		":1\r\n:5\r\n":                    "unknown(GET was answered 1)",
+		"$3\r\nhis\r\n+OK\r\n":            "unknown(unexpected PTTL reply: a string)",
+		"$3\r\nhis\r\n*2\r\n:1\r\n:2\r\n": "unknown(unexpected PTTL reply: an array of 2)",
+		"*2\r\n:1\r\n:2\r\n:5\r\n":        "unknown(unexpected GET reply: an array of 2)",
+		":1\r\n:5\r\n":                    "unknown(unexpected GET reply: 1)",
 	} {
 		conn := redisConn{socket: &handshakeConn{}}
 		conn.socket.values.Reset(strings.NewReader(answer + ":7\r\n"))
@@ -272,13 +268,13 @@ func TestAnswersToGETAndPTTLAreRead(t *testing.T) {
 			t.Errorf("%q: got %s, want %s", answer, got, want)
 		}
 		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
-			t.Errorf("%q: then comes %v, %v", answer, next, err)
+			t.Errorf("%q: next reply: got %v, %v; want 7", answer, next, err)
 		}
 	}
 }
 
-// What go-redis does not ask for stays for those who come after it.
-func TestHandoverGivesNoMoreThanALine(t *testing.T) {
+// Data that go-redis does not consume must remain available to later readers.
+func TestHandshakeConnReadsOneLineAtATime(t *testing.T) {
 	here, there := net.Pipe()
 	defer here.Close()
 	go func() {
@@ -293,11 +289,11 @@ func TestHandoverGivesNoMoreThanALine(t *testing.T) {
 		}
 	}
 	if v, err := h.values.readReply(); err != nil || v.n != 7 {
-		t.Errorf("then comes %v, %v", v, err)
+		t.Errorf("next reply: got %v, %v; want 7", v, err)
 	}
 }
 
-// BenchmarkValues is what is done with each answer of a flight.
+// BenchmarkValues measures decoding the replies to a flight of 64 operations.
 func BenchmarkValues(b *testing.B) {
 	text := []byte(strings.Repeat("$-1\r\n", 64))
 	var r respReader
@@ -312,8 +308,7 @@ func BenchmarkValues(b *testing.B) {
 	}
 }
 
-// An answer that makes no sense is named without the token that may be in it.
-func TestNonsenseShowsNoToken(t *testing.T) {
+func TestReplyErrorsOmitToken(t *testing.T) {
 	const token = "0b93a7c2-secret"
 	for _, c := range []struct {
 		op     node.Op

@@ -20,7 +20,8 @@ var (
 	//go:embed swap.lua
 	swapSource string
 
-	// Scripts are those of the operations that are not a plain command.
+	// Scripts holds the Lua script for each operation kind that uses one,
+	// indexed by [node.OpKind].
 	Scripts = [...]Script{
 		node.OpAcquire: newScript(acquireSource),
 		node.OpStamp:   newScript(stampSource),
@@ -33,15 +34,15 @@ var (
 // CanSwap implements node.Swapper.
 func (*redisNode) CanSwap() bool { return true }
 
-// Script is a Lua script and the sum that names it on a node.
+// A Script holds the source of a Lua script and its SHA-1 digest for EVALSHA.
 type Script struct{ Source, Sum string }
 
 func newScript(source string) Script {
 	return Script{source, redis.NewScript(source).Hash()}
 }
 
-// appendCall appends the call of the script for ops, which are of one kind, to a
-// request. whole: it brings the script along.
+// appendCall appends one script call for ops, which must all have the same
+// kind. It uses EVAL if whole is set, and EVALSHA otherwise.
 func appendCall(b []byte, ops []*node.Op, whole bool) []byte {
 	kind, n := ops[0].Kind, len(ops)
 	fenced := ops[0].Counter != "" && kind != node.OpRelease

@@ -1,11 +1,16 @@
--- Raises the counter of each lock that still holds its token to a given fence.
--- KEYS[i]  a lock key, KEYS[n+i] its counter, where n is how many locks there are.
--- ARGV[2i-1]  the token, ARGV[2i] the fence, and the last ARGV the counters' time to
--- live in milliseconds.
--- Returns for each lock 1 if its counter is the fence now and the lock the
--- token's, what the lock holds instead, 0 if there is none or the counter is above
--- the fence, or -1 if the counter is no number; nothing is changed then.
--- Running it twice is the same as once.
+-- For each of n locks that still holds its token, raises the fence counter to a
+-- given fencing token. It is safe to run twice.
+--
+-- KEYS[i] is a lock and KEYS[n+i] its counter. ARGV[2i-1] is the lock token and
+-- ARGV[2i] the fencing token. The last ARGV is the counters' TTL in
+-- milliseconds.
+--
+-- Returns one result for each lock, and writes only in the first case:
+--   - 1 if the lock holds the token and the counter now equals the fencing
+--     token
+--   - the lock's value, if it holds another string
+--   - 0 if the lock does not exist or is not a string, or the counter is larger
+--   - -1 if the counter is missing or not a number
 local n = #KEYS / 2
 local held = redis.call('MGET', unpack(KEYS))
 local outlives = ARGV[#ARGV]
