@@ -1,14 +1,15 @@
-// Package turn says whose turn it is to try for a key.
+// Package turn schedules competing attempts to acquire a key.
 //
-// Within a process that is first come, first served: a [Queue] lets one at a time ask the
-// nodes. Between processes it is a matter of manners: who hands a key on within its own
-// process ends that now and then, so that others find the key free, and who waits asks one
-// node first, the same as its [Rivals] do.
+// Within a process, a [Queue] lets one goroutine at a time contact the nodes,
+// in FIFO order. Between processes, fairness is cooperative. A process that
+// keeps reacquiring a key periodically leaves it free for others, and waiting
+// processes all poll the same node first (see [Rivals]).
 //
-// A mistake here can make somebody wait too long, and nothing else: who holds a key is for
-// nodes to say. The package knows neither nodes nor leases, but what it is told of them.
+// The package affects only waiting times, never safety, because the nodes
+// decide which client holds a key. It does not access nodes or leases directly.
 //
-// A Queue calls its [Holder]s while its mutex is held, so a holder's own may be taken inside.
+// Lock order: a Queue calls [Holder] methods with its mutex held, so that mutex
+// comes before the holder's.
 package turn
 
 import (
@@ -25,34 +26,35 @@ import (
 // ErrHeldLocally is [Turn.Latest] after a lease of this process has won the key.
 var ErrHeldLocally = errors.New("held in this process")
 
-// Holder is a lease of this process.
+// A Holder is a lease owned by this process.
 type Holder interface {
+	// HeldAt reports whether the lease is valid at now.
 	HeldAt(now clock.Instant) bool
+	// HasEnded reports whether the lease has been marked as ended.
 	HasEnded() bool
 }
 
-// Queue is where the goroutines of this process that want one key wait, first
-// come first served, so that a process has one contender per key on the nodes
-// however many of its goroutines want it. A key that nobody wants or holds has
-// no entry.
+// A Queue orders the goroutines that are waiting for each key, first in, first
+// out, so that the nodes see one contender per process and key. It has entries
+// only for keys that are held or wanted. It is safe for concurrent use.
 type Queue struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	entries map[string]*entry
-	unused  []*entry          // so that most keys need no new one
+	unused  []*entry          // free list, to avoid allocations
 	streaks map[string]streak // recent streaks of keys that have no entry
 }
 
-// maxUnused is how many unused entries are kept.
+// maxUnused limits the length of the free list.
 const maxUnused = 64
 
 // entry is one key's queue.
 type entry struct {
-	holder    Holder    // the lease of this process on the key, or nil; it may have run out
-	trying    bool      // the one at the head asks the nodes
-	outOfTurn bool      // so does somebody out of turn
-	resumes   bool      // … for a lease that there is already
-	try       *Try      // for those who wait for that; nil if nobody does
-	waiting   list.List // of chan struct{}, the others; each is told once, when its turn has come
+	holder    Holder    // this process's lease on the key, or nil; it may have expired
+	trying    bool      // the goroutine at the head of the queue has its turn
+	outOfTurn bool      // an attempt that bypasses the queue is in progress
+	resumes   bool      // that attempt is for an existing lease
+	try       *Try      // shared with callers waiting for that attempt; nil if there are none
+	waiting   list.List // one chan struct{} per waiter, signaled once when its turn starts
 	streak    streak
 	latest    error // why the key was last found unavailable; nil if it was not
 }
@@ -94,7 +96,7 @@ func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk
 		return Turn{Mine: true, Yield: e.yieldLeft(clk.Now()), Latest: e.latest}
 	}
 	select {
-	case <-turn: // it came at the same moment: it is the next one's
+	case <-turn: // the turn arrived concurrently; pass it to the next waiter
 		e.trying = false
 	default:
 		e.waiting.Remove(me)
@@ -112,7 +114,7 @@ func (q *Queue) Fail(key string, why error) {
 	}
 }
 
-// Leave ends the caller's turn, in which it has won nothing.
+// Leave ends the turn of a caller that did not acquire key.
 func (q *Queue) Leave(key string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -121,7 +123,8 @@ func (q *Queue) Leave(key string) {
 	q.advance(key, e)
 }
 
-// Hold ends the caller's turn, in which it has won the key for h, after so many attempts.
+// Hold ends the turn of a caller that acquired key as lease h, at time won and
+// after the given number of attempts.
 func (q *Queue) Hold(key string, h Holder, won clock.Instant, attempts int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -132,9 +135,13 @@ func (q *Queue) Hold(key string, h Holder, won clock.Instant, attempts int) {
 	q.advance(key, e)
 }
 
-// Free notes that h has ended, which is the next one's turn, and reports whether it is
-// already: now and then the nodes are to have answered the release before. met: a node had
-// denied h the key, which others had there.
+// Free records that lease h has ended and gives the turn to the next waiter.
+// met indicates that a node denied h because another client held the key there.
+// answered indicates that the release round is over.
+//
+// To give other processes a chance, some releases must finish before the next
+// turn starts. In that case Free does nothing and returns false, and the caller
+// must call it again with answered set.
 func (q *Queue) Free(key string, h Holder, now clock.Instant, met, answered bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -178,7 +185,8 @@ func (q *Queue) Count(key string, h Holder, won clock.Instant, attempts int) {
 	}
 }
 
-// Awaited reports whether somebody of this process tries for key in turn, or waits to.
+// Awaited reports whether a goroutine has the turn for key or is waiting for
+// it.
 func (q *Queue) Awaited(key string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -201,8 +209,8 @@ func (e *entry) yieldLeft(now clock.Instant) time.Duration {
 	return 0
 }
 
-// setHolder notes the holder. One that has ended meanwhile may have been freed
-// already, and would never be again.
+// setHolder records h as the holder unless it has already ended. Free may
+// already have been called for such a lease, and nothing would remove it.
 func (e *entry) setHolder(h Holder) {
 	e.latest = ErrHeldLocally
 	if !h.HasEnded() {
@@ -210,7 +218,7 @@ func (e *entry) setHolder(h Holder) {
 	}
 }
 
-// entry returns key's queue, made if need be. q.mu is held.
+// entry returns the entry for key, creating it if needed. q.mu must be held.
 func (q *Queue) entry(key string) *entry {
 	e := q.entries[key]
 	if e == nil {
@@ -226,8 +234,8 @@ func (q *Queue) entry(key string) *entry {
 	return e
 }
 
-// advance gives the turn to whoever is next, if it is free, and drops an entry
-// that is no longer used. q.mu is held.
+// advance gives the turn to the next waiter if the key is available, or removes
+// the entry if it is unused. q.mu must be held.
 func (q *Queue) advance(key string, e *entry) {
 	if e.trying || e.holder != nil {
 		return

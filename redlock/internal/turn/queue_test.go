@@ -9,27 +9,27 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// Where others are known to want the key, a streak is as long as the line was when it
-// began.
-func TestARowEnds(t *testing.T) {
+// Under contention, a streak is limited to the length of the queue at its
+// start.
+func TestStreakIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		var r streak
 		if r.shouldYield(clk.Now()) {
-			t.Error("over before it began")
+			t.Error("empty streak yields")
 		}
 		r = r.next(clk.Now(), 1, 5)
 		time.Sleep(maxQuietStreak - time.Nanosecond)
 		if r.last = clk.Now(); r.shouldYield(clk.Now()) {
-			t.Error("a streak without rivals is over too soon")
+			t.Error("uncontended streak yields before its time limit")
 		}
 		time.Sleep(time.Nanosecond)
 		if r.last = clk.Now(); !r.shouldYield(clk.Now()) {
-			t.Error("a streak without rivals is not over")
+			t.Error("uncontended streak does not yield at its time limit")
 		}
 		time.Sleep(maxQuietStreak)
 		if r.shouldYield(clk.Now()) {
-			t.Error("others have had a second, and shall go first")
+			t.Error("streak yields although the key was free for a second")
 		}
 		for waiting, want := range map[int]int{0: 1, 3: 4, 100: maxStreakLeases} {
 			r = r.next(clk.Now(), 2, waiting)
@@ -38,10 +38,10 @@ func TestARowEnds(t *testing.T) {
 				r = r.next(clk.Now(), 1, 100)
 			}
 			if length != want {
-				t.Errorf("with %d in line a streak is %d long, want %d", waiting, length, want)
+				t.Errorf("%d waiters: got streak length %d, want %d", waiting, length, want)
 			}
 		}
-		// Nobody comes any more: after some streaks there are no rivals.
+		// After several streaks without a competitor, the limit is lifted.
 		streaks := 0
 		for ; r.limit > 0 && streaks < 100; streaks++ {
 			for !r.shouldYield(clk.Now()) {
@@ -50,7 +50,7 @@ func TestARowEnds(t *testing.T) {
 			r = r.next(clk.Now(), 1, 0)
 		}
 		if streaks != maxUncontended+1 {
-			t.Errorf("rivals were waited for in %d streaks, want %d", streaks, maxUncontended+1)
+			t.Errorf("limit lifted after %d streaks, want %d", streaks, maxUncontended+1)
 		}
 	})
 }
@@ -61,15 +61,14 @@ type ended struct{}
 func (ended) HeldAt(clock.Instant) bool { return false }
 func (ended) HasEnded() bool            { return false }
 
-// A queue remembers rivals of keys that nobody here wants at the moment, but not of any
-// number of keys.
-func TestAQueueRemembersRivals(t *testing.T) {
+// A Queue remembers contention for a bounded number of idle keys.
+func TestQueueRemembersContention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		q := NewQueue()
 		cycle := func(key string, attempts int, met bool) {
 			if !q.Enter(t.Context(), nil, key, clk, clk.Now()).Mine {
-				t.Fatal("it is nobody's turn")
+				t.Fatal("Enter did not grant the turn")
 			}
 			q.Hold(key, ended{}, clk.Now(), attempts)
 			q.Free(key, ended{}, clk.Now(), met, true)
@@ -78,17 +77,17 @@ func TestAQueueRemembersRivals(t *testing.T) {
 		cycle("wanted", 2, false)
 		cycle("met", 1, true)
 		if len(q.entries) != 0 || len(q.streaks) != 2 || q.streaks["met"].limit == 0 {
-			t.Fatalf("%d entries and rivals of %d keys are kept, want those with rivals", len(q.entries), len(q.streaks))
+			t.Fatalf("got %d entries and %d streaks, want only the 2 contended streaks", len(q.entries), len(q.streaks))
 		}
 		if turn := q.Enter(t.Context(), nil, "wanted", clk, clk.Now()); !turn.Mine || turn.Yield != Yield {
-			t.Error("rivals are forgotten at once")
+			t.Error("Enter on a contended key did not grant the turn with a yield")
 		}
 		q.Leave("wanted")
 		for i := range 10 * maxStreaks {
 			cycle(fmt.Sprint(i), 2, false)
 		}
 		if len(q.streaks) > maxStreaks {
-			t.Errorf("rivals of %d keys are kept, want %d at most", len(q.streaks), maxStreaks)
+			t.Errorf("got %d saved streaks, want at most %d", len(q.streaks), maxStreaks)
 		}
 	})
 }

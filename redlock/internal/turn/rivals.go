@@ -2,29 +2,30 @@ package turn
 
 import "hash/fnv"
 
-// Everyone is what [Rivals.First] is when all nodes are to be asked at once.
+// Everyone is the value of [Rivals.First] that means to contact all nodes at
+// once.
 const Everyone = -1
 
-// Rivals is what a call of Acquire has learnt of those it is behind.
+// Rivals tracks the competing clients that one Acquire call has observed.
 //
-// Who waits in another process for a lock that passes from hand to hand has to ask
-// often to find it free, and asks in vain nearly always. So it asks one node first,
-// the same as its rivals do, and the others only if that one grants: most attempts
-// then cost one command, and of two rivals that find the lock free at once one is
-// stopped there, where otherwise they might split the votes.
+// When a lock changes holders quickly, a waiter must poll often, and most polls
+// fail. All waiters therefore try the same node first, and contact the others
+// only if it grants. Most attempts then cost one command, and that node breaks
+// the tie between waiters that could otherwise split the vote.
 type Rivals struct {
-	First    int // the node to ask before the others, or Everyone
-	Failures int // what Config.Backoff is to be asked for
+	First    int // index of the node to try first, or Everyone
+	Failures int // argument for the next call to Config.Backoff
 
-	key    string // the name that nodes know
-	seen   int    // the node that has told the holder
-	holder string // the digest of the token there
-	passed int    // how often the lock was seen with yet another holder
+	key    string // the key as stored on the nodes
+	seen   int    // index of the node that last reported a holder
+	holder string // digest of that holder's token
+	passed int    // number of holder changes observed
 	same   int    // attempts that have seen the current holder again
 }
 
-// Bounds of Failures while the lock is passed on: with the default back-off, pauses of up to
-// 32 ms for who has been passed over once, and up to 8 ms for who has been passed over for long.
+// Limits on Failures while the lock keeps changing holders. With the default
+// backoff, a waiter pauses for up to 32 ms after one change, and up to 8 ms
+// after many.
 const (
 	patient = 5
 	eager   = 2
@@ -35,25 +36,29 @@ const (
 // Yield per second of holding time, so a waiter rarely misses a yield.
 const pollsPerStep = 128
 
-// NewRivals prepares for attempts on key.
+// NewRivals returns the initial state for attempts on key.
 func NewRivals(key string) Rivals { return Rivals{key: key, First: Everyone, Failures: -1} }
 
-// Expect prepares for rivals.
+// Expect assumes that the key is contended: the next attempt tries a single
+// node first, and the backoff skips its shortest delays.
 func (r *Rivals) Expect(nodes int) { r.First, r.Failures = r.firstNode(nodes), patient-2 }
 
-// firstNode is the number of the node to begin with.
+// firstNode returns the index of the node to try first. It depends only on the
+// key and the number of nodes, so competitors agree on it.
 func (r *Rivals) firstNode(nodes int) int {
 	h := fnv.New32a()
 	h.Write([]byte(r.key))
 	return int(h.Sum32() % uint32(nodes))
 }
 
-// Learn takes what the nodes said to an attempt that has failed: who holds the key, by the
-// digest of the token, "" for nobody known; and whether enough of them voted. If not, the
-// lack of them is why the attempt failed, and one node alone would not show it.
+// Learn updates r after a failed attempt. holderOn returns the token digest
+// that a node reported, or "" if unknown. enough indicates that enough nodes
+// voted. If not, the next attempt contacts all nodes, because a single node
+// cannot reveal a missing quorum.
 //
-// Failures grows with each. While the lock is passed on, it has a bound, which is
-// the lower the more often the caller has been passed over, that all get their turn.
+// Each call increments Failures. While the lock keeps changing holders,
+// Failures is capped, and the cap drops with each change so that long-time
+// waiters do not starve.
 func (r *Rivals) Learn(nodes int, holderOn func(node int) string, enough bool) {
 	r.Failures++
 	r.First = Everyone
@@ -68,7 +73,7 @@ func (r *Rivals) Learn(nodes int, holderOn func(node int) string, enough bool) {
 		case r.holder != "" && r.seen == n && r.holder != holder:
 			r.passed, r.same = r.passed+1, 0
 			r.Failures = min(r.Failures, max(eager, patient-r.passed))
-			if r.passed%8 != 0 && enough { // one node knows nothing of a quorum
+			if r.passed%8 != 0 && enough { // periodically contact all nodes to check the quorum
 				r.First = n
 			}
 		case r.passed > 0 && enough:

@@ -7,20 +7,22 @@ import (
 )
 
 const (
-	// After a streak, a process leaves the key free for Yield per second that the
-	// streak lasted, but at least Yield and at most maxYield. With the default
-	// backoff, a waiter polls about that often; see Rivals.Learn.
+	// Yield is how long a process leaves a key free for each second of
+	// consecutive local leases. The total is at least Yield and at most
+	// maxYield. With the default backoff, a waiter polls about that often; see
+	// [Rivals.Learn].
 	Yield    = 16 * time.Millisecond
 	maxYield = 250 * time.Millisecond
 
-	maxStreakLeases = 16          // consecutive leases, where others want the key
-	maxQuietStreak  = time.Second // how long a streak may last where nobody seems to
-	maxUncontended  = 8           // streaks without anybody coming, and rivals are gone
-	maxStreaks      = 1000        // keys that a queue remembers rivals of
+	maxStreakLeases = 16          // maximum leases in a streak under contention
+	maxQuietStreak  = time.Second // maximum duration of a streak without known contention
+	maxUncontended  = 8           // streaks without a competitor before contention is considered over
+	maxStreaks      = 1000        // maximum number of idle keys whose streaks are saved
 
-	// Where no rival is known, every fourth lease is released before the next one is asked
-	// for, and not together with it. That costs one round trip in five, and a rival meets a
-	// free key within four leases, and not only after a second.
+	// Without known contention, every fourth release completes before the next
+	// acquire is sent, instead of being batched with it. This costs one round
+	// trip in five, and lets a competitor find the key free within four leases
+	// rather than after a second.
 	freeEvery = 4
 )
 
@@ -29,14 +31,14 @@ const (
 // find the key free. Streaks are therefore bounded, as in lock cohorting.
 type streak struct {
 	began, last clock.Instant // when the first lease was won, and when the last one ended
-	n           int           // leases
-	limit       int           // of n; 0 if no other process is known to want the key
-	alone       int           // how many streaks before this one ended without anybody coming
+	n           int           // number of leases
+	limit       int           // maximum n; 0 if no other process is known to want the key
+	alone       int           // number of preceding streaks that saw no competitor
 }
 
-// next is the streak with one more lease. waiting is how many are in the queue. One that
-// took more than one attempt had rivals: it is the first of a new streak, in which those
-// who wait now get their turn.
+// next returns the streak after one more lease. waiting is the length of the
+// local queue. A lease that took several attempts indicates contention, and
+// starts a new streak sized for the current waiters.
 func (s streak) next(won clock.Instant, attempts, waiting int) streak {
 	switch {
 	case attempts > 1:
@@ -50,8 +52,9 @@ func (s streak) next(won clock.Instant, attempts, waiting int) streak {
 	}
 }
 
-// withContention is the streak once a node has denied one of its leases, which others had there: they
-// came while the key was free, and more cannot be known of them.
+// withContention returns s marked as contended. It is used when a node denied
+// one of the streak's leases, which is the only sign that another process tried
+// to acquire the key while it was free.
 func (s streak) withContention(waiting int) streak {
 	s.alone = 0
 	if s.limit == 0 {
@@ -60,13 +63,13 @@ func (s streak) withContention(waiting int) streak {
 	return s
 }
 
-// leavesGap reports whether others may find the key free after this lease, which the
-// next one's acquire would follow at once: that is how a process that is not known to
-// have rivals meets them.
+// leavesGap reports whether the next acquire must wait for the current lease's
+// release to complete. The gap lets a process discover competitors that it does
+// not know about yet.
 func (s streak) leavesGap() bool { return s.limit == 0 && s.n%freeEvery == freeEvery-1 }
 
-// shouldYield reports whether others should go first. After a pause they have had the
-// chance.
+// shouldYield reports whether to let other processes go first. This is
+// unnecessary if the key has been idle for maxQuietStreak.
 func (s streak) shouldYield(now clock.Instant) bool {
 	switch {
 	case s.n == 0 || now.Lower(s.last) >= maxQuietStreak:

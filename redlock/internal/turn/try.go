@@ -2,16 +2,18 @@ package turn
 
 import "github.com/quorumlock/quorumlock/clock"
 
-// Try is an attempt out of turn. All who came before it was begun share its end.
+// A Try is an attempt that bypasses the queue. Callers that arrived before it
+// began share its result.
 type Try struct {
-	Over    chan struct{} // closed at its end
-	Resumes bool          // it is for a lease that there is already
-	Failure error         // why nobody else gets the key; nil if it says nothing to others
+	Over    chan struct{} // closed when the attempt ends
+	Resumes bool          // the attempt is for an existing lease
+	Failure error         // error for the waiting callers; nil if the result does not apply to them
 }
 
-// Begin begins a try, and reports whether it did: not while another is under way, which it
-// returns then, nor while a lease of this process holds the key. After true the caller must
-// call End. resumes: the try is for a lease that there is already.
+// Begin starts an attempt on key that bypasses the queue, and reports whether
+// it did. If so, the caller must call [Queue.End]. Otherwise, other is the
+// attempt already in progress, or nil if this process holds the key. resumes
+// indicates that the attempt is for an existing lease.
 func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, other *Try) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -28,8 +30,8 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 	return false, e.try
 }
 
-// End ends the try, which has won the key for h unless that is nil. failure is for those who
-// wait for its end.
+// End finishes the attempt started by [Queue.Begin]. h is the acquired lease,
+// or nil. Callers waiting for the attempt receive failure in [Try.Failure].
 func (q *Queue) End(key string, h Holder, failure error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
