@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// permissionFix says what lets a user run commands that the node has refused.
+// permissionFix returns advice on enabling commands that the node rejected.
 func permissionFix(f *node.Facts, commands ...string) string {
 	var ways, denied, unknown []string
 	for _, c := range commands {
@@ -27,10 +27,10 @@ func permissionFix(f *node.Facts, commands ...string) string {
 	return strings.Join(ways, "; ")
 }
 
-// identityFix says what has a node say what it is.
+// identityFix returns advice on making the node report its run_id.
 func identityFix(f *node.Facts) string {
-	if !slices.Contains(f.Refused, "info") { // it answers, with something else
-		return "connect to the server itself, past any proxy; one without a run_id votes only with Config.AllowUnidentified"
+	if !slices.Contains(f.Refused, "info") { // INFO succeeded but had no run_id
+		return "connect to the server directly, or set Config.AllowUnidentified to let it vote without a run_id"
 	}
 	return permissionFix(f, "info")
 }

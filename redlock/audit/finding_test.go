@@ -12,14 +12,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-func TestSetOfNodesIsJudged(t *testing.T) {
+func TestJudgeReportsNodeCount(t *testing.T) {
 	for n, want := range map[int][]string{
-		1: {"note : one node is a lock on that node alone"},
+		1: {"note : one node is a single point of failure"},
 		2: {"note : with two nodes, both are needed"},
 		3: nil,
-		4: {"note : 4 nodes bear the loss of no more than 3 do"},
+		4: {"note : 4 nodes tolerate no more failures than 3:"},
 		5: nil,
-		6: {"note : 6 nodes bear the loss of no more than 5 do"},
+		6: {"note : 6 nodes tolerate no more failures than 5:"},
 	} {
 		got := Judge(goodNodes(n), defaultRules)
 		wantFindings(t, got, want)
@@ -29,8 +29,9 @@ func TestSetOfNodesIsJudged(t *testing.T) {
 	}
 }
 
-// That nodes could be called durable is said if all are, and nobody says so.
-func TestDurableNodesAreNoticed(t *testing.T) {
+// DurableNodes is suggested only if all nodes are durable and it is not yet
+// set.
+func TestJudgeSuggestsDurableNodes(t *testing.T) {
 	for _, test := range []struct {
 		change func(a []Answer, r *Rules)
 		want   bool
@@ -51,9 +52,9 @@ func TestDurableNodesAreNoticed(t *testing.T) {
 	}
 }
 
-// A clock is compared with the middle of the others, so that one that is wrong
-// does not make the others so.
-func TestClockIsComparedWithTheMiddleOfTheOthers(t *testing.T) {
+// Comparing with the median keeps one wrong clock from making the others look
+// wrong.
+func TestOffsetFromMedian(t *testing.T) {
 	for _, test := range []struct{ clocks, want []float64 }{
 		{[]float64{0}, []float64{0}},
 		{[]float64{0, 7}, []float64{-7, 7}},
@@ -91,26 +92,26 @@ func TestReportSurvivesJSON(t *testing.T) {
 	}
 	for i := range report.Nodes {
 		if f := report.Nodes[i].Facts; f != nil {
-			f.RunID = "" // is not told whole
+			f.RunID = "" // omitted from JSON
 		}
 	}
 	if !reflect.DeepEqual(*report, back) {
-		t.Errorf("%s\ncomes back as %+v", text, back)
+		t.Errorf("%s\ndecodes to %+v", text, back)
 	}
 	durable := defaultRules
 	durable.Durable = true
 	if text, _ := json.Marshal(Judge(goodNodes(3), durable)); !strings.Contains(string(text), `"findings":[]`) {
-		t.Errorf("no findings are not an empty list: %s", text)
+		t.Errorf("got %s, want an empty findings array", text)
 	}
 }
 
-func TestAFindingIsALine(t *testing.T) {
+func TestFindingString(t *testing.T) {
 	for want, f := range map[string]Finding{
-		"problem: n2 is a replica":       {Problem, "n2", "is a replica"},
-		"note: one node is a lock on it": {Severity: Note, Text: "one node is a lock on it"},
+		"problem: n2 is a replica":     {Problem, "n2", "is a replica"},
+		"note: there is only one node": {Severity: Note, Text: "there is only one node"},
 	} {
 		if f.String() != want {
-			t.Errorf("it says %q, want %q", f, want)
+			t.Errorf("got %q, want %q", f, want)
 		}
 	}
 }

@@ -16,32 +16,48 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Answer is what one node has said to an audit.
+// An Answer is the input to [Judge] for one node: the facts that the node
+// reported, and the Locker's own view of it.
 type Answer struct {
-	Node  string
+	// Node is the node's name.
+	Node string
+	// Facts describes the node. It is nil if the node could not be queried.
 	Facts *node.Facts
-	Err   error // why there are none
+	// Err is the reason why Facts is nil.
+	Err error
 
-	// Met: the Locker has connected to the node, or tried to. Standing is then why it
-	// counts no vote of it; it has seen more than the node says.
-	Met      bool
+	// Met reports whether the Locker has finished at least one attempt to
+	// connect to the node, successfully or not.
+	Met bool
+	// Standing is the reason why the Locker currently excludes the node from
+	// the quorum, or nil. It can reflect events that Facts does not show, such
+	// as a restart that the Locker observed.
 	Standing error
-	Hung     bool   // since it does not answer what it was sent
-	Barred   bool   // since it has no vote of its own
-	Run      string // the process that it met, "" if it does not know
+	// Hung reports whether the node is excluded because a reply is overdue.
+	Hung bool
+	// Barred reports whether the node is excluded because it is not eligible
+	// to vote, for example because it is a replica.
+	Barred bool
+	// Run is the run_id that the Locker last accepted for the node, or empty
+	// if unknown.
+	Run string
 }
 
-// Rules are what nodes are judged by: those by which they vote, and what is good for the lock.
+// Rules holds the Locker settings that [Judge] checks the nodes against.
 type Rules struct {
+	// Rules holds the settings that determine which nodes may vote.
 	protocol.Rules
+	// NodeTimeout is how long the Locker waits for a node's reply.
 	NodeTimeout time.Duration
-	Prefixed    bool // all keys begin with Config.KeyPrefix
+	// Prefixed reports whether the Locker's Config.KeyPrefix is set.
+	Prefixed bool
 }
 
-// Judge says what follows from what the nodes have said.
+// Judge checks the answers, one per node, against r. It returns a report of
+// which nodes may vote and of any problems found. It performs no I/O.
 func Judge(answers []Answer, r Rules) *Report {
 	report := &Report{Quorum: quorum.Majority(len(answers)), Findings: []Finding{}}
-	clocks := []node.ClockFacts{{}} // this machine's first
+	clocks := []node.ClockFacts{{}} // index 0 is the local clock
 	for _, a := range answers {
 		if a.Facts != nil && a.Facts.Clock != nil {
 			clocks = append(clocks, *a.Facts.Clock)
@@ -82,10 +98,10 @@ func Judge(answers []Answer, r Rules) *Report {
 	return report
 }
 
-// exclusion is what keeps a node from voting, and what to do about it.
+// An exclusion is the reason why a node cannot vote, with a suggested fix.
 type exclusion struct {
-	why, fix   string        // todo is "" if nobody knows
-	quarantine time.Duration // 0: not that
+	why, fix   string        // fix is empty if none is known
+	quarantine time.Duration // remaining quarantine; 0 for other reasons
 }
 
 func (b *exclusion) text() string {
@@ -95,8 +111,9 @@ func (b *exclusion) text() string {
 	return b.why + ": " + b.fix
 }
 
-// admitAll has an electorate judge what the nodes say now. Of two names for one server that
-// which the Locker has admitted keeps the vote, else the first.
+// admitAll applies the voting rules to the reported facts and returns, for each
+// node, why it cannot vote, or nil. If two names refer to one server, the name
+// that the Locker has admitted keeps the vote, or else the first.
 func (r Rules) admitAll(answers []Answer) []error {
 	names, why := make([]string, len(answers)), make([]error, len(answers))
 	for i, a := range answers {
@@ -119,7 +136,8 @@ func (r Rules) admitAll(answers []Answer) []error {
 	return why
 }
 
-// peerFromFacts is what a Locker's connection would be told by a node with these facts.
+// peerFromFacts returns the Peer that a connection to a node with facts f would
+// report.
 func peerFromFacts(f *node.Facts) node.Peer {
 	p := node.Peer{
 		RunID: f.RunID, Uptime: fromSeconds(f.UptimeS), Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
@@ -130,13 +148,14 @@ func peerFromFacts(f *node.Facts) node.Peer {
 	return p
 }
 
-// findExclusion is what keeps a node from voting, or nil. elected is what an electorate says of it.
+// findExclusion returns the reason why a node cannot vote, or nil. elected is
+// the node's result from admitAll.
 func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 	f := a.Facts
 	if f == nil {
-		why := "does not answer"
+		why := "does not answer" // the doctor command matches this prefix
 		if rediserr.Is(a.Err) {
-			why = "takes no work from this client"
+			why = "rejects this client"
 		}
 		return &exclusion{why: fmt.Sprintf("%s: %v", why, a.Err), fix: rediserr.Remedy(a.Err)}
 	}
@@ -149,72 +168,74 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 	case errors.As(a.Standing, &quarantined):
 		return quarantineExclusion(quarantined)
 	case a.Run != "" && a.Run != f.RunID && !r.Durable:
-		return quarantineExclusion(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last asked", MaxTTL: r.MaxTTL})
+		return quarantineExclusion(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL})
 	case a.Hung:
-		return &exclusion{why: a.Standing.Error(), fix: "ask again in a moment"}
-	case a.Standing != nil: // not connected, or no voter when it was
-		return &exclusion{why: "is " + a.Standing.Error(), fix: "ask again in a moment"}
+		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
+	case a.Standing != nil: // disconnected, or ineligible when last connected
+		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
 	case errors.As(elected, &quarantined):
 		return quarantineExclusion(quarantined)
 	case f.Loading:
-		return &exclusion{why: "is loading its data", fix: "wait until it has; it answers nothing else before"}
+		return &exclusion{why: "is loading its data", fix: "wait; it rejects lock commands until loading finishes"}
 	case f.RefusedWrites != "":
-		return &exclusion{why: "writes nothing (" + f.RefusedWrites + ")", fix: rediserr.Remedy(rediserr.Error(f.RefusedWrites))}
+		return &exclusion{why: "rejects writes (" + f.RefusedWrites + ")", fix: rediserr.Remedy(rediserr.Error(f.RefusedWrites))}
 	case f.RefusedKey != "" && r.Prefixed:
 		return &exclusion{
-			why: "does not let its user touch the keys of the lock (" + f.RefusedKey + ")",
+			why: "denies this user access to the lock keys (" + f.RefusedKey + ")",
 			fix: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",
 		}
 	}
 	if missing := r.missingCommands(f); slices.ContainsFunc(missing, r.neededToVote) {
-		return &exclusion{why: "does not let its user run " + strings.Join(missing, ", "), fix: permissionFix(f, missing...)}
+		return &exclusion{why: "does not allow this user to run " + strings.Join(missing, ", "), fix: permissionFix(f, missing...)}
 	}
 	return nil
 }
 
-// permanentExclusion is what keeps a node from ever voting as it is.
+// permanentExclusion returns the exclusion for a node that cannot vote until it
+// is reconfigured or replaced.
 func permanentExclusion(f *node.Facts, e *protocol.BarredError) *exclusion {
 	switch {
 	case e.Bar == protocol.SameServer:
 		return &exclusion{
 			why: "is the same server as " + e.Twin,
-			fix: "take one of the two off the list of every client, and put a server of its own in its place; one server has one vote",
+			fix: "replace one of the two addresses with an independent server on every client; a server has only one vote",
 		}
 	case e.Bar == protocol.Member:
 		return &exclusion{
 			why: fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes),
-			fix: "put a server of its own in its place; a cluster moves keys, and lets replicas take over. One node alone in its cluster is fine",
+			fix: "replace it with a standalone server or a single-node cluster; larger clusters move keys and fail over to replicas",
 		}
 	case f.Role == "sentinel":
-		return &exclusion{why: "is a sentinel", fix: "put a master in its place, on a port of its own"}
+		return &exclusion{why: "is a sentinel", fix: "use the address and port of a master instead"}
 	case e.Bar == protocol.Replica:
 		return &exclusion{
 			why: "is a " + f.Role,
-			fix: "put a master of its own in its place; a copy lags behind, and forgets what it had not copied",
+			fix: "replace it with an independent master; a replica lags behind and can miss locks",
 		}
 	case f.RunID != "":
-		return &exclusion{why: "is in cluster mode, and does not say whether it is alone there", fix: permissionFix(f, "cluster|info")}
+		return &exclusion{why: "is in cluster mode but does not report the cluster size", fix: permissionFix(f, "cluster|info")}
 	}
-	reason := "INFO names no run_id, as behind a proxy"
+	reason := "INFO has no run_id, possibly because of a proxy"
 	if f.RefusedInfo != "" {
 		reason = "INFO: " + f.RefusedInfo
 	}
 	return &exclusion{
-		why: "does not say what it is (" + reason + ")",
-		fix: identityFix(f) + "; otherwise a restart that forgot every lock would go unnoticed",
+		why: "does not report its identity (" + reason + ")",
+		fix: identityFix(f) + "; the run_id is needed to detect restarts that lose locks",
 	}
 }
 
 func quarantineExclusion(q *node.QuarantineError) *exclusion {
 	return &exclusion{
 		why:        "is " + q.Error(),
-		fix:        "wait; a lock that it may have forgotten could still be held until then",
+		fix:        "wait; clients may still hold locks that the node has lost",
 		quarantine: q.For,
 	}
 }
 
-// offsetFromMedian is how a clock stands to the middle of the others, or of all where the
-// others are even in number and have no middle.
+// offsetFromMedian returns the offset of clocks[self] from the median of the
+// other clocks. If their number is even, it includes clocks[self] so that there
+// is a single middle value.
 func offsetFromMedian(clocks []node.ClockFacts, self int) node.ClockFacts {
 	others := slices.Clone(clocks)
 	if len(clocks)%2 == 0 {

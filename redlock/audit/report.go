@@ -1,9 +1,11 @@
-// Package audit says what is wrong with the nodes of a lock, in words, and what to do about it.
+// Package audit diagnoses problems with a Locker's Redis nodes and suggests
+// fixes.
 //
-// [Judge] is a function of what nodes have said and of what a Locker has seen of them: it
-// asks nobody, and the same answers get the same [Report]. redlock.Locker.Audit is the
-// way to one. It knows the contract of a node, and neither connections nor locks: a report
-// without findings does not promise that a lock can be had.
+// Most programs obtain a [Report] from redlock.Locker.Audit, which queries the
+// nodes and calls [Judge]. Judge is a pure function of the facts that the nodes
+// reported and the state that the Locker observed. It opens no connections and
+// acquires no locks, so a report without findings does not guarantee that an
+// acquire will succeed.
 package audit
 
 import (
@@ -12,49 +14,68 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Report is what an Audit found out about the nodes of a Locker. It is out of
-// date when it is read: it is for people and for alarms, never for deciding who
-// may go ahead. As JSON its fields keep their names; fields may be added.
+// A Report is the result of auditing a Locker's nodes. It is a snapshot for
+// operators and alerts, and may already be stale when read. Never use it to
+// decide whether work that needs a lock may proceed.
+//
+// The JSON field names are stable. New fields may be added.
 type Report struct {
-	// Nodes are in the order in which they were given to New or Dial.
+	// Nodes describes each node, in the order passed to redlock.New or
+	// redlock.Dial.
 	Nodes []NodeReport `json:"nodes"`
-	// Findings are what somebody should know or do, the worst first.
+	// Findings lists the problems, warnings and notes, most severe first.
 	Findings []Finding `json:"findings"`
-	// Voters is how many nodes may vote now, and Quorum how many have to.
-	Voters        int  `json:"voters"`
-	Quorum        int  `json:"quorum"`
+	// Voters is the number of nodes whose grants currently count toward the
+	// quorum.
+	Voters int `json:"voters"`
+	// Quorum is the number of grants needed to acquire a lock.
+	Quorum int `json:"quorum"`
+	// QuorumMayVote reports whether Voters is at least Quorum.
 	QuorumMayVote bool `json:"quorum_may_vote"`
 }
 
-// NodeReport is what is known of one node.
+// A NodeReport is the audit result for one node.
 type NodeReport struct {
+	// Node is the node's name, usually its address.
 	Node string `json:"node"`
-	// Votes is whether its grants count at present, and WhyNot why they don't.
-	Votes  bool   `json:"votes"`
+	// Votes reports whether the node's grants currently count toward the
+	// quorum.
+	Votes bool `json:"votes"`
+	// WhyNot explains why Votes is false. It is empty if Votes is true.
 	WhyNot string `json:"why_not,omitempty"`
-	// QuarantinedS is for how much longer its grants don't count because it may
-	// have forgotten some; 0 if that is not why.
+	// QuarantinedS is the remaining quarantine in seconds. A node that may have
+	// lost keys, as in a restart, cannot vote until they would have expired.
+	// QuarantinedS is zero if the node votes or is excluded for another reason.
 	QuarantinedS float64 `json:"quarantined_s,omitempty"`
-	// Run is the beginning of its run_id: two names with the same are one server.
+	// Run is the first eight characters of the node's run_id. Two nodes with
+	// the same non-empty Run are the same server.
 	Run string `json:"run,omitempty"`
-	// Durable is whether it keeps every key through a restart: yes, no or unknown.
+	// Durable states whether the node keeps every key across a restart: "yes",
+	// "no" or "unknown". It is empty if Facts is nil.
 	Durable string `json:"durable,omitempty"`
-	// ClockOffset is how its clock stands to the middle of the others, this
-	// machine's included. (That in Facts is against this machine's alone.)
+	// ClockOffset is the offset of the node's clock from the median of the
+	// other clocks, including the local one, or nil if it could not be
+	// measured. In contrast, Facts.Clock is relative to the local clock only.
 	ClockOffset *node.ClockFacts `json:"clock_offset,omitempty"`
-	// Facts are what it says of itself; nil if it does not answer.
+	// Facts holds the node's reported configuration and state. It is nil if the
+	// node could not be queried.
 	Facts *node.Facts `json:"facts,omitempty"`
 }
 
-// Finding is something to know or to do about a node, or about all of them
-// together where Node is "".
+// A Finding is a problem, warning or note about one node or about the node set
+// as a whole.
 type Finding struct {
+	// Severity indicates how serious the finding is.
 	Severity Severity `json:"severity"`
-	Node     string   `json:"node,omitempty"`
-	Text     string   `json:"text"`
+	// Node is the name of the affected node. It is empty if the finding is not
+	// about a single node.
+	Node string `json:"node,omitempty"`
+	// Text describes the finding and, if known, the fix. If Node is set, Text
+	// continues a sentence that starts with the node's name.
+	Text string `json:"text"`
 }
 
-// String is the finding in a line.
+// String formats the finding on one line, as in "problem: n2 is a replica".
 func (f Finding) String() string {
 	if f.Node == "" {
 		return fmt.Sprintf("%s: %s", f.Severity, f.Text)
@@ -62,14 +83,16 @@ func (f Finding) String() string {
 	return fmt.Sprintf("%s: %s %s", f.Severity, f.Node, f.Text)
 }
 
-// Severity is how bad a finding is.
+// A Severity indicates how serious a [Finding] is.
 type Severity string
 
 const (
-	// Problem: a node has no vote, or does not do what the Config relies on.
+	// Problem means that a node cannot vote, that a node does not meet the
+	// requirements of the Locker's configuration, or that there is no quorum.
 	Problem Severity = "problem"
-	// Warning: it works, and will not always, or the audit could not see.
+	// Warning means that locking works now but may fail under some conditions,
+	// or that the audit could not verify a requirement.
 	Warning Severity = "warning"
-	// Note: good to know.
+	// Note marks an informational finding that requires no action.
 	Note Severity = "note"
 )
