@@ -12,16 +12,16 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-func TestSetOfNodesIsJudged(t *testing.T) {
+func TestJudgeReportsNodeCount(t *testing.T) {
 	for n, want := range map[int][]string{
-		1: {"note : one node is a lock on that node alone"},
+		1: {"note : one node is a single point of failure"},
 		2: {"note : with two nodes, both are needed"},
 		3: nil,
-		4: {"note : 4 nodes bear the loss of no more than 3 do"},
+		4: {"note : 4 nodes tolerate no more failures than 3:"},
 		5: nil,
-		6: {"note : 6 nodes bear the loss of no more than 5 do"},
+		6: {"note : 6 nodes tolerate no more failures than 5:"},
 	} {
-		got := Judge(goodNodes(n), usual)
+		got := Judge(goodNodes(n), defaultRules)
 		wantFindings(t, got, want)
 		if got.Voters != n || got.Quorum != n/2+1 || !got.QuorumMayVote {
 			t.Errorf("%d nodes: %+v", n, got)
@@ -29,8 +29,9 @@ func TestSetOfNodesIsJudged(t *testing.T) {
 	}
 }
 
-// That nodes could be called durable is said if all are, and nobody says so.
-func TestDurableNodesAreNoticed(t *testing.T) {
+// DurableNodes is suggested only if all nodes are durable and it is not yet
+// set.
+func TestJudgeSuggestsDurableNodes(t *testing.T) {
 	for _, test := range []struct {
 		change func(a []Answer, r *Rules)
 		want   bool
@@ -41,19 +42,19 @@ func TestDurableNodesAreNoticed(t *testing.T) {
 		{func(a []Answer, _ *Rules) { a[2].Facts.Persistence.AppendFsync = "" }, false},
 		{func(a []Answer, _ *Rules) { a[2].Facts = nil }, false},
 	} {
-		a, r := goodNodes(3), usual
+		a, r := goodNodes(3), defaultRules
 		test.change(a, &r)
 		report := Judge(a, r)
-		got := slices.ContainsFunc(report.Findings, func(f Finding) bool { return fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text) == quiet })
+		got := slices.ContainsFunc(report.Findings, func(f Finding) bool { return fmt.Sprintf("%s %s: %s", f.Severity, f.Node, f.Text) == durableNote })
 		if got != test.want {
 			t.Errorf("%+v", report.Findings)
 		}
 	}
 }
 
-// A clock is compared with the middle of the others, so that one that is wrong
-// does not make the others so.
-func TestClockIsComparedWithTheMiddleOfTheOthers(t *testing.T) {
+// Comparing with the median keeps one wrong clock from making the others look
+// wrong.
+func TestOffsetFromMedian(t *testing.T) {
 	for _, test := range []struct{ clocks, want []float64 }{
 		{[]float64{0}, []float64{0}},
 		{[]float64{0, 7}, []float64{-7, 7}},
@@ -80,7 +81,7 @@ func TestReportSurvivesJSON(t *testing.T) {
 	a[1].Facts.UptimeS = 3
 	a[1].Facts.Refused = []string{"client|kill"}
 	a[2].Facts, a[2].Err = nil, errors.New("gone")
-	report := Judge(a, usual)
+	report := Judge(a, defaultRules)
 	text, err := json.Marshal(report)
 	if err != nil {
 		t.Fatal(err)
@@ -91,26 +92,26 @@ func TestReportSurvivesJSON(t *testing.T) {
 	}
 	for i := range report.Nodes {
 		if f := report.Nodes[i].Facts; f != nil {
-			f.RunID = "" // is not told whole
+			f.RunID = "" // omitted from JSON
 		}
 	}
 	if !reflect.DeepEqual(*report, back) {
-		t.Errorf("%s\ncomes back as %+v", text, back)
+		t.Errorf("%s\ndecodes to %+v", text, back)
 	}
-	durable := usual
+	durable := defaultRules
 	durable.Durable = true
 	if text, _ := json.Marshal(Judge(goodNodes(3), durable)); !strings.Contains(string(text), `"findings":[]`) {
-		t.Errorf("no findings are not an empty list: %s", text)
+		t.Errorf("got %s, want an empty findings array", text)
 	}
 }
 
-func TestAFindingIsALine(t *testing.T) {
+func TestFindingString(t *testing.T) {
 	for want, f := range map[string]Finding{
-		"problem: n2 is a replica":       {Problem, "n2", "is a replica"},
-		"note: one node is a lock on it": {Severity: Note, Text: "one node is a lock on it"},
+		"problem: n2 is a replica":     {Problem, "n2", "is a replica"},
+		"note: there is only one node": {Severity: Note, Text: "there is only one node"},
 	} {
 		if f.String() != want {
-			t.Errorf("it says %q, want %q", f, want)
+			t.Errorf("got %q, want %q", f, want)
 		}
 	}
 }
