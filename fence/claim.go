@@ -6,66 +6,70 @@ import (
 	"fmt"
 )
 
-// Schema makes the table that [Table] needs, under the default name. It has one
-// row per resource, which must stay as long as late holders may come. For
-// another name, use it with that name in the place of this.
+// Schema is the SQL statement that creates the table used by [Table], with the
+// default name "fence". To use another name, replace it in the statement. The
+// table has one row per resource. Do not delete a row while a former lock
+// holder might still write to that resource.
 //
-// The collation is C because the order and equality of its text never change:
-// an index on another one may have to be rebuilt after an upgrade of the
-// system's C library, and until then find a resource's row or make it anew.
+// The key uses the C collation because its ordering and equality never change.
+// With another collation, an upgrade of the system's C library can corrupt the
+// index. Until the index is rebuilt, a claim could miss a resource's row and
+// insert a duplicate.
 const Schema = `CREATE TABLE IF NOT EXISTS fence (
 	resource text   COLLATE "C" PRIMARY KEY,
 	last     bigint NOT NULL
 )`
 
-// Table is the name of the table, made by [Schema], that remembers the largest
-// fence of each resource. It may have its schema before it, as in
-// "shop.fence". Empty means "fence". It is quoted, so case counts, and a table
-// that was created without quotes has a name in lower case.
+// A Table is the name of a PostgreSQL table, created with [Schema], that stores
+// the highest fencing token of each resource. The name may be schema-qualified,
+// as in "shop.fence". If empty, "fence" is used.
 //
-// It is written for PostgreSQL.
+// The name is quoted in SQL and is therefore case-sensitive. Use lower case for
+// a table that was created with an unquoted name.
 type Table string
 
-// claim takes the row's lock before it compares, and compares with what has been
-// committed by then. An equal fence is the same lease, in its next transaction.
+// claim locks the resource's row and then compares the token with the latest
+// committed one. It accepts an equal token, which comes from another
+// transaction of the same lease.
 const claim = `INSERT INTO %s AS seen (resource, last) VALUES ($1, $2)
 ON CONFLICT (resource) DO UPDATE SET last = EXCLUDED.last WHERE seen.last <= EXCLUDED.last`
 
-// Claim enters the resource with the fence t for the rest of the transaction. It
-// is the first statement of a transaction on the resource: whatever the
-// transaction's writes depend on is read after it, and in the same transaction.
-// (What happens otherwise is shown at the top of this page.)
+// Claim records fencing token t for resource and locks the resource until tx
+// ends. It must be the first statement in tx that involves the resource: read
+// all data that the writes depend on after Claim and in the same transaction.
+// Otherwise updates can be lost, as the package documentation shows.
 //
-// It waits for transactions that have claimed the resource and not ended, or
-// until ctx ends. Then no other transaction enters until this one has ended. If
-// a larger fence has been committed, the error wraps [ErrStale]; nothing has
-// changed, and the caller rolls back. Any other error is the database's, and can
-// be told by errors.As.
+// Claim blocks until other transactions that have claimed the resource end, or
+// until ctx is done. If a higher token has been committed, Claim changes
+// nothing and returns an error wrapping [ErrStale]; the caller should roll
+// back. Any other error comes from the database and can be inspected with
+// [errors.As].
 //
-// When the transaction commits, t is the largest fence of the resource and every
-// smaller one is refused from then on. When it is rolled back, by a lost
-// connection too, t has not been there, and neither have its writes. The same
-// lease may claim as often as it likes, also when it does not know whether its
-// last commit has come through.
+// If tx commits, t becomes the resource's highest token and all lower tokens
+// are rejected from then on. If tx rolls back, for example because the
+// connection is lost, the claim is undone along with the writes. A lease may
+// claim a resource any number of times, even if the outcome of its last commit
+// is unknown.
 //
-// A holder that is paused inside its transaction keeps everybody out, until the
-// database ends its session: set idle_in_transaction_session_timeout, and begin
-// the transaction with the context of the lease. Several resources are claimed
-// in the same order everywhere, or transactions deadlock.
+// A holder that is paused during its transaction blocks all other claims on the
+// resource until the database ends its session. Set
+// idle_in_transaction_session_timeout, and begin the transaction with the
+// lease's context. To avoid deadlocks, always claim multiple resources in the
+// same order.
 //
 // # Isolation
 //
-// It holds at every level:
+// Claim is safe at every isolation level:
 //
-//   - READ COMMITTED: a claim that had to wait compares with the fence that was
-//     committed meanwhile, and later statements see what was committed with it.
-//     Only here can reading before the claim lose an update unnoticed.
-//   - REPEATABLE READ: a claim that had to wait for one that then commits
-//     fails with SQLSTATE 40001, even when its fence is larger, and so does one
-//     that follows reads from before such a commit. The transaction is rolled
-//     back and begun again, with the same fence.
-//   - SERIALIZABLE: the same, and any statement or the commit may fail with 40001
-//     as well.
+//   - READ COMMITTED: a claim that waited for another transaction is checked
+//     against the token that transaction committed, and later statements see
+//     its writes. This is the only level at which reading before Claim can
+//     silently lose an update.
+//   - REPEATABLE READ: a claim fails with SQLSTATE 40001, even if its token is
+//     higher, if another claim commits while it waits or has committed since
+//     the transaction's first read. Roll back and retry with the same token.
+//   - SERIALIZABLE: as with REPEATABLE READ. In addition, any statement or the
+//     commit may fail with 40001.
 func (name Table) Claim(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
 	if err := t.check(); err != nil {
 		return err
@@ -76,14 +80,14 @@ func (name Table) Claim(ctx context.Context, tx *sql.Tx, resource string, t Toke
 	}
 	result, err := tx.ExecContext(ctx, fmt.Sprintf(claim, table), resource, int64(t))
 	if err != nil {
-		return fmt.Errorf("claim %q: %w", resource, err)
+		return fmt.Errorf("fence: claim %q: %w", resource, err)
 	}
 	entered, err := result.RowsAffected()
 	if err != nil {
-		return fmt.Errorf("claim %q: %w", resource, err)
+		return fmt.Errorf("fence: claim %q: %w", resource, err)
 	}
 	if entered == 0 {
-		return fmt.Errorf("claim %q with fence %s: %w", resource, t, ErrStale)
+		return fmt.Errorf("%w: claim %q with token %s", ErrStale, resource, t)
 	}
 	return nil
 }

@@ -1,45 +1,50 @@
-// Package fence is the resource's side of a lock: it refuses the writes of a
-// holder who was paused, while the lock went on to another.
+// Package fence uses fencing tokens to protect a resource from stale writes.
 //
-// A lock that ends by itself cannot keep such a holder from writing late. What
-// can is the resource, if every lease carries a number that is larger than that
-// of any lease before it, if every write brings the number along, and if the
-// resource remembers the largest that it has seen: once 42 has been there, 41 is
-// refused with [ErrStale]. What then decides is the order that the resource saw,
-// not who believes to hold the lock. Logging the number, or comparing it
-// anywhere but in one step with the write, protects nothing.
+// A lock with a TTL cannot stop a process that was paused from writing after
+// its lease has expired and another process has acquired the lock. Only the
+// resource can reject that write. Each lease carries a fencing token that is
+// higher than that of every earlier lease, each write includes the token, and
+// the resource stores the highest token it has seen. Once the resource has seen
+// token 42, it rejects token 41 with [ErrStale], regardless of which process
+// believes it holds the lock. The check must be atomic with the write: logging
+// the token or checking it separately gives no protection.
 //
-// The number is a [Token]. What remembers it depends on the resource:
+// A fencing token has type [Token]. Choose the guard that suits the resource:
 //
-//   - [Gate] for one in this process.
-//   - [Row] for a row of a database that one conditional write per lease changes.
-//   - [Table] for any transaction: it claims the resource on entry, before the
-//     first read. This is the one to take when in doubt.
-//   - [Redis] for what is kept in Redis, and changed by a script there.
+//   - [Gate] protects a resource in this process.
+//   - [Row] protects a database row that each lease changes with one
+//     conditional write.
+//   - [Table] protects any database transaction by claiming the resource before
+//     the first read. If in doubt, use Table.
+//   - [Redis] protects data in Redis that is modified by a Lua script.
 //
-// All writers of a resource take part, by the same means, or it does not hold.
+// All writers of a resource must use the same guard.
 //
 // # Claim before the first read
 //
-// A fence that is shown only with the write comes too late for what the write is
-// computed from. With 41 the late holder and 42 the rightful one:
+// Checking the token only on writes does not protect a read-modify-write. In
+// this example, an expired lease has token 41, the current lease has token 42,
+// and each holder sells one item:
 //
 //	42 reads 10
-//	41 reads 10, writes 9     accepted: nothing newer has been here yet
-//	42 writes 9               accepted: and two are sold, but one is missing
+//	41 reads 10, writes 9     accepted: the resource has not seen 42 yet
+//	42 writes 9               accepted: two items sold, but only one deducted
 //
-// Both fences were checked, in the right order, and an update is lost. So the
-// first thing that 42 does is to say that it is here, by [Table.Claim],
-// [Redis.Claim] or inside [Gate.Do]; then 41 is refused. [Row] needs no claim, as
-// its write reads and changes the row in one step, and for the same reason must
-// not be given what was computed from an earlier read.
+// Both writes pass the check, yet an update is lost. To prevent this, a holder
+// must record its token before it reads, by calling [Table.Claim] or
+// [Redis.Claim] or by reading inside [Gate.Do]. The write with token 41 is then
+// rejected. [Row] needs no claim because it reads and updates the row in one
+// statement. For the same reason, do not use Row to write values computed from
+// an earlier read.
 //
-// # What it rests on
+// # Assumptions
 //
-// The resource must not forget. A replica that is promoted without the last
-// commits has forgotten the fences in them, and lets in once more what had been
-// refused. Fences must be unique to a lease, since a fence equal to the largest
-// is taken to be the same lease again, in its second write. They need not come
-// from this lock: a sequence of the database that also holds the resource does,
-// and so does the revision that a consensus service gives to its locks.
+// The resource must store tokens durably. A replica that is promoted without
+// the latest commits loses the tokens in them, and accepts tokens that were
+// previously rejected.
+//
+// Each lease must have a unique token, because a token equal to the highest one
+// is treated as another write by the same lease. Tokens need not come from
+// package redlock. A sequence in the database that stores the resource also
+// works, as does the revision number of a lock in a consensus service.
 package fence

@@ -12,7 +12,7 @@ import (
 )
 
 func ExampleGate() {
-	var gate fence.Gate // one for the stock, beside it
+	var gate fence.Gate // protects available
 	available := 10
 	take := func(t fence.Token) error {
 		return gate.Do(t, func() error {
@@ -21,19 +21,20 @@ func ExampleGate() {
 		})
 	}
 
-	// The holder of 41 is paused, its lock ends, and 42 is the next.
+	// The holder of token 41 is paused until its lease expires. The next
+	// holder, with token 42, writes first.
 	fmt.Println("42:", take(42))
 	fmt.Println("41:", take(41))
 	fmt.Println("left:", available)
 	// Output:
 	// 42: <nil>
-	// 41: fence 41: stale fence: 42 has come before
+	// 41: fence: stale fencing token: write with token 41, highest seen is 42
 	// left: 9
 }
 
-// The transaction may read and write as it likes, after it has claimed what it
-// reads. It is begun with the context of the lease, so that it does not outlive
-// it by much, and with fence.Schema applied to the database.
+// After claiming a resource, a transaction can read and write it freely. Begin
+// the transaction with the lease's context so that it is rolled back if the
+// lease is lost. The table must already exist; see fence.Schema.
 func ExampleTable_Claim() {
 	const fences = fence.Table("shop.fence")
 
@@ -60,7 +61,7 @@ func ExampleTable_Claim() {
 		}
 		return tx.Commit()
 	}
-	_ = take // with lease.Context() and lease.Fence()
+	_ = take // call with lease.Context() and lease.Fence()
 }
 
 func ExampleRow_Update() {
@@ -69,9 +70,9 @@ func ExampleRow_Update() {
 		err := stock.Update(ctx, tx, t, "available = available - $2", "available >= $2", n)
 		switch {
 		case errors.Is(err, fence.ErrStale):
-			return fmt.Errorf("no longer the holder: stop: %w", err)
+			return fmt.Errorf("lock no longer held: %w", err)
 		case errors.Is(err, fence.ErrCondition):
-			return fmt.Errorf("sold out: tell the customer: %w", err)
+			return fmt.Errorf("sold out: %w", err)
 		case errors.Is(err, fence.ErrNoRow):
 			return fmt.Errorf("no such product: %w", err)
 		}
@@ -80,7 +81,8 @@ func ExampleRow_Update() {
 	_ = take
 }
 
-// A statement of one's own, because it returns something.
+// This example uses a custom UPDATE statement because it needs a RETURNING
+// clause.
 func ExampleRow_Refusal() {
 	take := func(ctx context.Context, tx *sql.Tx, t fence.Token, product int64) (left int, err error) {
 		err = tx.QueryRowContext(ctx, `

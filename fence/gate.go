@@ -5,40 +5,42 @@ import (
 	"sync"
 )
 
-// Gate guards one resource of this process, and lets writes to it pass in the
-// order of their fences. The zero Gate is ready and has seen no fence. It must
-// not be copied, and lives as long as what it guards: a new Gate has forgotten
-// what the old one had seen. It keeps one number, however many leases come.
+// A Gate protects one in-process resource by rejecting writes with stale
+// fencing tokens. It stores only the highest token it has seen. Keep the same
+// Gate for the lifetime of the resource, because a new Gate accepts any valid
+// token.
 //
-// Its methods may be called from several goroutines at once.
+// The zero value is ready to use. A Gate is safe for concurrent use and must
+// not be copied.
 type Gate struct {
 	mu   sync.Mutex // guards last, and is held while a write runs
 	last Token
 }
 
-// Do runs write, unless a larger fence than t has come before: then it returns
-// an error that wraps [ErrStale], and write does not run. The error of write is
-// returned as it is. Once t has come, every smaller fence is refused, whatever
-// became of write.
+// Do calls write and returns its error unchanged. If g has already seen a
+// fencing token higher than t, Do instead returns an error wrapping [ErrStale]
+// without calling write. Once Do has accepted t, it rejects all lower tokens,
+// even if write fails or panics.
 //
-// One write runs at a time, and until it has returned all others wait, also
-// those with a larger fence. It should be short, should contain the reads that
-// it depends on, and must not call Do of the same Gate.
+// Only one write runs at a time. Other calls block until it returns, even if
+// their tokens are higher. The write function should be short and should
+// include the reads it depends on. It must not call Do on the same Gate.
 func (g *Gate) Do(t Token, write func() error) error {
-	// Only checking t would be simpler to call, and wrong: between a check and
-	// a write of the caller's, a larger fence can come and write.
+	// Do takes a callback because the check and the write must be atomic.
+	// Otherwise a holder with a higher token could write between them.
 	if err := t.check(); err != nil {
 		return err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if stale(t, g.last) {
-		return fmt.Errorf("fence %s: %w: %s has come before", t, ErrStale, g.last)
+		return fmt.Errorf("%w: write with token %s, highest seen is %s", ErrStale, t, g.last)
 	}
 	g.last = t
 	return write()
 }
 
-// stale is whether a resource that has seen last refuses t. Equal fences are the
-// same lease, so one lease may write as often as it likes.
+// stale reports whether a resource whose highest token is last must reject t.
+// An equal token belongs to the same lease, which may write any number of
+// times.
 func stale(t, last Token) bool { return t < last }

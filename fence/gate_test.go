@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestGateRefusesALateHolder(t *testing.T) {
+func TestGateRejectsStaleToken(t *testing.T) {
 	var gate Gate
 	pass := func() error { return nil }
 	for _, step := range []struct {
@@ -18,44 +18,43 @@ func TestGateRefusesALateHolder(t *testing.T) {
 		{41, nil},
 		{42, nil},
 		{41, ErrStale},
-		{42, nil}, // the same lease, again
+		{42, nil}, // second write by the same lease
 		{41, ErrStale},
 		{100, nil},
 		{42, ErrStale},
 	} {
 		if err := gate.Do(step.token, pass); !errors.Is(err, step.want) {
-			t.Errorf("fence %s: %v, want %v", step.token, err, step.want)
+			t.Errorf("token %s: got %v, want %v", step.token, err, step.want)
 		}
 	}
 }
 
-func TestGateRemembersAFenceWhoseWriteFailed(t *testing.T) {
+func TestGateRecordsTokenOfFailedWrite(t *testing.T) {
 	var gate Gate
 	full := errors.New("disk full")
 	if err := gate.Do(42, func() error { return full }); err != full {
-		t.Errorf("the write's error became %v", err)
+		t.Errorf("got %v, want the write's error unchanged", err)
 	}
 	func() {
 		defer func() { recover() }()
 		gate.Do(43, func() error { panic("half written") })
 	}()
-	if err := gate.Do(42, func() error { t.Error("written by 42"); return nil }); !errors.Is(err, ErrStale) {
-		t.Errorf("42 after 43: %v", err)
+	if err := gate.Do(42, func() error { t.Error("write ran with stale token 42"); return nil }); !errors.Is(err, ErrStale) {
+		t.Errorf("token 42 after 43: got %v, want ErrStale", err)
 	}
 	if err := gate.Do(43, func() error { return nil }); err != nil {
 		t.Errorf("43 again: %v", err)
 	}
 }
 
-// However many holders come at once and in whatever order, what the resource
-// accepts never goes back, one write runs at a time, and nobody is refused for
-// a fence that was not there before.
-func TestGateKeepsTheOrderUnderConcurrency(t *testing.T) {
+// Under concurrent use, accepted tokens never decrease, writes do not overlap,
+// and the highest token is never rejected.
+func TestGateOrdersConcurrentWrites(t *testing.T) {
 	for seed := range uint64(20) {
 		const goroutines, writes, leases = 16, 200, 50
 		var (
 			gate     Gate
-			accepted []Token // by the gate alone, so the race detector watches it
+			accepted []Token // guarded only by gate, so the race detector checks its locking
 			inside   atomic.Int32
 			start    = make(chan struct{})
 			group    sync.WaitGroup
@@ -77,10 +76,10 @@ func TestGateKeepsTheOrderUnderConcurrency(t *testing.T) {
 						return nil
 					})
 					if ran != (err == nil) {
-						t.Errorf("fence %s: %v, and its write ran: %t", token, err, ran)
+						t.Errorf("token %s: Do returned %v, but write ran = %t", token, err, ran)
 					}
 					if err != nil && (!errors.Is(err, ErrStale) || token == leases) {
-						t.Errorf("fence %s: %v", token, err)
+						t.Errorf("token %s: %v", token, err)
 					}
 				}
 			})
@@ -94,7 +93,7 @@ func TestGateKeepsTheOrderUnderConcurrency(t *testing.T) {
 			}
 		}
 		if len(accepted) == 0 || accepted[len(accepted)-1] != leases {
-			t.Fatalf("seed %d: the largest fence is not the last that was accepted: %v", seed, accepted)
+			t.Fatalf("seed %d: accepted tokens do not end with the highest token: %v", seed, accepted)
 		}
 	}
 }

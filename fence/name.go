@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// quotedTable is a table's name, alone or after that of its schema, as SQL takes
-// it literally.
+// quotedTable quotes a table name, which may be schema-qualified, for use in
+// SQL.
 func quotedTable(name string) (string, error) {
 	schema, table, qualified := strings.Cut(name, ".")
 	if !qualified {
@@ -23,14 +23,14 @@ func quotedTable(name string) (string, error) {
 	return schema + "." + table, nil
 }
 
-// longestName is where PostgreSQL cuts a name off, without an error.
+// maxNameLen is the length at which PostgreSQL silently truncates identifiers.
 const longestName = 63
 
-// quoted is one name as SQL takes it literally. It refuses names that would need
-// more than the quotes.
+// quoted returns name as a quoted SQL identifier. It accepts only simple ASCII
+// names, which need no escaping.
 func quoted(name string) (string, error) {
 	if name == "" || len(name) > longestName || '0' <= name[0] && name[0] <= '9' || strings.ContainsFunc(name, odd) {
-		return "", fmt.Errorf("fence: %q is no name: want letters, digits and _ of ASCII, no digit first, 1 to %d of them", name, longestName)
+		return "", fmt.Errorf("fence: invalid SQL identifier %q: want 1 to %d ASCII letters, digits or underscores, not starting with a digit", name, longestName)
 	}
 	return `"` + name + `"`, nil
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNamesAreQuotedOrRefused(t *testing.T) {
+func TestTableNamesAreQuotedOrRejected(t *testing.T) {
 	long := strings.Repeat("x", longestName)
 	for _, c := range []struct{ name, want string }{
 		{"fence", `"fence"`},
@@ -32,7 +32,7 @@ func TestNamesAreQuotedOrRefused(t *testing.T) {
 	}
 }
 
-func TestTheFenceIsTheLastPlaceholder(t *testing.T) {
+func TestUpdateUsesLastPlaceholderForToken(t *testing.T) {
 	for _, c := range []struct{ condition, want string }{
 		{"", `UPDATE "stock" SET left = left - 1, "last_fence" = $2 WHERE (id = $1) AND "last_fence" < $2`},
 		{"left > 0 OR TRUE", `UPDATE "stock" SET left = left - 1, "last_fence" = $2 WHERE (id = $1) AND (left > 0 OR TRUE) AND "last_fence" < $2`},

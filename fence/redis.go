@@ -11,66 +11,68 @@ import (
 //go:embed guard.lua
 var guard string
 
-// staleReply is the code of the error with which guard.lua refuses.
+// staleReply is the error code that guard.lua returns for a stale token.
 const staleReply = "STALEFENCE"
 
-// Redis guards what is kept in Redis. It is the way to run a script there, on the
-// server that holds the resource; with go-redis:
+// Redis protects data in Redis or Valkey from writes with stale fencing tokens.
+// It is a function, supplied by the caller, that runs a Lua script on the
+// server that stores the data. For example, with go-redis:
 //
 //	guard := fence.Redis(func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
 //		return redis.NewScript(script).Run(ctx, client, keys, args...).Result()
 //	})
 //
-// It returns the server's errors as they are, or wrapped with their text. The
-// server is any Redis or Valkey.
+// The function may wrap the server's errors, but must preserve their text.
 //
-// Each resource has a key for the largest fence that has come to it: a key of
-// its own, none of the lock's. It never expires. All keys of one call must be in one hash slot, for which it
-// is enough that they have the same part in braces:
+// Each resource needs a dedicated key, separate from the lock's keys, that
+// stores its highest token. That key never expires. All keys in a call must be
+// in the same hash slot, which a common hash tag ensures:
 //
 //	{stock:42}          the resource
-//	{stock:42}:fence    its fence
+//	{stock:42}:fence    its highest fencing token
 //
-// Redis forgets more easily than a database. After a restart without a
-// persistence that writes every command, or after a fail-over to a replica that
-// was behind, the largest fence may be gone, and the next stale one is let in.
+// Redis can lose the highest token and then accept a stale one. This can happen
+// after a failover to a lagging replica, or after a restart unless the server
+// persists every write.
 type Redis func(ctx context.Context, script string, keys []string, args ...any) (any, error)
 
-// Claim enters the resource, whose fence is at key, with the fence t: from then
-// on every smaller fence is refused. It comes before the first read of what a
-// later write depends on. (What happens otherwise is shown at the top of this
-// page.) If a larger fence has come before, the error wraps [ErrStale] and
-// nothing has changed. Claiming again with the same fence changes nothing.
+// Claim records fencing token t at key, so that all lower tokens are rejected
+// from then on. Call it before reading any data that a later write depends on.
+// Otherwise updates can be lost, as the package documentation shows.
 //
-// A claim lasts until a larger fence comes, which may be at any time: writes that
-// follow are guarded too, by [Redis.Run].
+// If key holds a higher token, Claim changes nothing and returns an error
+// wrapping [ErrStale]. Claiming again with the same token has no effect.
+//
+// A higher token can supersede the claim at any time, so use [Redis.Run] for
+// the writes that follow.
 func (r Redis) Claim(ctx context.Context, key string, t Token) error {
 	_, err := r.Run(ctx, key, t, "return 1", nil)
 	return err
 }
 
-// Run runs a script of the caller's, in one step with a check that no larger
-// fence than t has come before; t is remembered at key. If one has, the error
-// wraps [ErrStale] and nothing has changed. Otherwise Run returns what the script
-// does, through r.
+// Run atomically checks fencing token t, records it at key and runs script. It
+// returns the script's result as returned by r. If key holds a higher token,
+// Run changes nothing and returns an error wrapping [ErrStale]. If key holds a
+// value that is not a fencing token, Run changes nothing and returns the
+// server's error.
 //
-// The script's keys begin at KEYS[2] and its args at ARGV[2], since KEYS[1] is
-// key and ARGV[1] is t. This one sets a string:
+// KEYS[1] is key and ARGV[1] is t, so the script's keys start at KEYS[2] and
+// its args at ARGV[2]. For example, this script sets a string:
 //
 //	return redis.call('SET', KEYS[2], ARGV[2])
 //
-// It should return something, since go-redis makes an error of nothing. It may
-// run twice, where a client sends again what was not answered, and a context that
-// ends does not say whether it ran; so it should do the same when it is done
-// twice. What differs from call to call belongs into args: a server keeps the scripts
-// that it has run, before Redis 7.4 and Valkey 8 all of them for ever, and later ones
-// the last few hundred, so that others have to be sent again.
+// The script should return a value, because go-redis reports a nil reply as an
+// error. It should also be idempotent: a client may resend it if the reply is
+// lost, and it may have run even if ctx is canceled.
 //
-// The script may begin with a line like #!lua flags=allow-oom, where the server knows
-// that. The flag no-writes is left out, since t is written.
+// Pass values that vary between calls in args, not in the script text, because
+// the server caches each distinct script. Before Redis 7.4 and Valkey 8, that
+// cache is unbounded. Later versions keep the last few hundred scripts, and
+// evicted scripts must be sent again.
 //
-// If key holds something that is no fence, the server's error says so and nothing
-// has changed.
+// The script may start with a shebang line such as "#!lua flags=allow-oom" if
+// the server supports it. Run removes the no-writes flag because it must write
+// t.
 func (r Redis) Run(ctx context.Context, key string, t Token, script string, keys []string, args ...any) (any, error) {
 	if err := t.check(); err != nil {
 		return nil, err
@@ -81,13 +83,13 @@ func (r Redis) Run(ctx context.Context, key string, t Token, script string, keys
 	}
 	answer, err := r(ctx, whole, append([]string{key}, keys...), append([]any{t.String()}, args...)...)
 	if err != nil && strings.Contains(err.Error(), staleReply) {
-		return nil, fmt.Errorf("fence %s at %q: %w: %w", t, key, ErrStale, err)
+		return nil, fmt.Errorf("%w: write to %q with token %s: %w", ErrStale, key, t, err)
 	}
 	return answer, err
 }
 
-// behindGuard is script with the guard before it, but for a first line that says what
-// kind of script it is: that stays the first.
+// prependGuard inserts guard.lua at the start of script, after the shebang line
+// if there is one. It removes the no-writes flag from that line.
 func behindGuard(script string) (string, error) {
 	if !strings.HasPrefix(script, "#!") {
 		return guard + script, nil
@@ -95,7 +97,7 @@ func behindGuard(script string) (string, error) {
 	line, rest, _ := strings.Cut(script, "\n")
 	words := strings.Fields(line)
 	if words[0] != "#!lua" {
-		return "", fmt.Errorf("fence: the script begins with %s: the guard takes scripts in Lua, #!lua", words[0])
+		return "", fmt.Errorf("fence: unsupported script shebang %s: want #!lua", words[0])
 	}
 	for i, word := range words {
 		if flags, ok := strings.CutPrefix(word, "flags="); ok {

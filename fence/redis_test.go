@@ -20,7 +20,8 @@ const (
 	set        = "return redis.call('SET', KEYS[2], ARGV[2])"
 )
 
-// guarded is a Redis server of this test's, a client of it, and the guard.
+// guarded starts a Redis server for the test and returns a client and a guard
+// for it.
 func guarded(t *testing.T) (*redis.Client, fence.Redis) {
 	t.Helper()
 	redisproc.Require(t)
@@ -52,7 +53,7 @@ func holds(t *testing.T, client *redis.Client, key, want string) {
 	}
 }
 
-func TestRedisRefusesALateHolder(t *testing.T) {
+func TestRedisRejectsStaleToken(t *testing.T) {
 	client, guard := guarded(t)
 	for _, step := range []struct {
 		token fence.Token
@@ -74,9 +75,9 @@ func TestRedisRefusesALateHolder(t *testing.T) {
 	holds(t, client, stockFence, "42")
 }
 
-// The late holder has shown nothing when the new one reads: refusing it at its
-// write takes a claim before that read.
-func TestRedisClaimBeforeTheReadSavesTheUpdate(t *testing.T) {
+// The stale holder writes between the new holder's read and write. The stale
+// write is rejected only if the new holder claimed the resource before reading.
+func TestRedisClaimBeforeReadPreventsLostUpdate(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		claim bool
@@ -84,7 +85,7 @@ func TestRedisClaimBeforeTheReadSavesTheUpdate(t *testing.T) {
 		sold  int
 	}{
 		{"no claim: an update is lost", false, nil, 2},
-		{"claim on entry", true, fence.ErrStale, 1},
+		{"claim before read", true, fence.ErrStale, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			client, guard := guarded(t)
@@ -96,7 +97,7 @@ func TestRedisClaimBeforeTheReadSavesTheUpdate(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			holds(t, client, stock, "10") // what both compute 9 from
+			holds(t, client, stock, "10") // both holders read 10 and compute 9
 			sold := 0
 			sell := func(token fence.Token, want error) {
 				_, err := guard.Run(t.Context(), stockFence, token, set, []string{stock}, "9")
@@ -109,20 +110,20 @@ func TestRedisClaimBeforeTheReadSavesTheUpdate(t *testing.T) {
 			}
 			sell(41, c.late)
 			sell(42, nil)
-			holds(t, client, stock, "9") // one is missing, whatever was sold
+			holds(t, client, stock, "9") // the stock drops by one even if two items were sold
 			if sold != c.sold {
 				t.Errorf("%d were sold, want %d", sold, c.sold)
 			}
 			if err := guard.Claim(t.Context(), stockFence, 41); !errors.Is(err, fence.ErrStale) {
-				t.Errorf("41 claims: %v", err)
+				t.Errorf("Claim with token 41: got %v, want ErrStale", err)
 			}
 		})
 	}
 }
 
-func TestRedisComparesLargeFencesExactly(t *testing.T) {
+func TestRedisComparesLargeTokensExactly(t *testing.T) {
 	for _, last := range []fence.Token{
-		2, 10, // not as text, where "10" comes before "9"
+		2, 10, // a string comparison would order "10" before "9"
 		1_800_000_000_000_000, 1_800_000_000_000_001,
 		1<<53 - 2, 1<<53 - 1,
 	} {
@@ -145,7 +146,7 @@ func TestRedisComparesLargeFencesExactly(t *testing.T) {
 	}
 }
 
-func TestRedisRefusesWhatIsNoFence(t *testing.T) {
+func TestRedisRejectsInvalidTokens(t *testing.T) {
 	client, guard := guarded(t)
 	for _, other := range []string{"", "gone", "nan", "inf", "-1", "0x29", "4e1", "41.5", " 41", "9007199254740992", "99999999999999999999"} {
 		if err := client.Set(t.Context(), stockFence, other, 0).Err(); err != nil {
@@ -171,14 +172,15 @@ func TestRedisRefusesWhatIsNoFence(t *testing.T) {
 
 	for _, token := range []fence.Token{-1, 0, 1 << 53} {
 		if err := guard.Claim(t.Context(), "other", token); err == nil || errors.Is(err, fence.ErrStale) {
-			t.Errorf("fence %s: %v", token, err)
+			t.Errorf("token %s: got %v, want a validation error", token, err)
 		}
 	}
 	holds(t, client, "other", "")
 }
 
-// The script is also for callers in other languages, who have no Token.
-func TestGuardScriptRefusesArgumentsThatAreNoFence(t *testing.T) {
+// The script validates the token itself because clients in other languages may
+// run it directly.
+func TestGuardScriptRejectsInvalidArguments(t *testing.T) {
 	client, guard := guarded(t)
 	var script string
 	capture := fence.Redis(func(ctx context.Context, s string, keys []string, args ...any) (any, error) {
@@ -197,7 +199,7 @@ func TestGuardScriptRefusesArgumentsThatAreNoFence(t *testing.T) {
 	holds(t, client, stockFence, "41")
 }
 
-func TestRedisRunReturnsWhatTheScriptReturns(t *testing.T) {
+func TestRedisRunReturnsScriptResult(t *testing.T) {
 	_, guard := guarded(t)
 	answer, err := guard.Run(t.Context(), stockFence, 42, "return {KEYS[2], ARGV[2], ARGV[3]}", []string{stock}, "a", 7)
 	if got, ok := answer.([]any); err != nil || !ok || len(got) != 3 || got[0] != stock || got[1] != "a" || got[2] != "7" {
@@ -205,11 +207,11 @@ func TestRedisRunReturnsWhatTheScriptReturns(t *testing.T) {
 	}
 	_, err = guard.Run(t.Context(), stockFence, 42, "return redis.error_reply('SOLDOUT')", nil)
 	if err == nil || errors.Is(err, fence.ErrStale) || !strings.Contains(err.Error(), "SOLDOUT") {
-		t.Errorf("the script's own error: %v", err)
+		t.Errorf("got %v, want the script's SOLDOUT error", err)
 	}
 }
 
-func TestRedisAcceptsNoFenceAfterALargerOne(t *testing.T) {
+func TestRedisOrdersConcurrentWrites(t *testing.T) {
 	client, guard := guarded(t)
 	const holders = 50
 	var (
@@ -233,7 +235,7 @@ func TestRedisAcceptsNoFenceAfterALargerOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := 1; i < len(accepted); i++ {
-		if accepted[i] <= accepted[i-1] { // all of one length
+		if accepted[i] <= accepted[i-1] { // equal lengths, so string order is numeric order
 			t.Errorf("%s was accepted after %s", accepted[i], accepted[i-1])
 		}
 	}
@@ -242,9 +244,9 @@ func TestRedisAcceptsNoFenceAfterALargerOne(t *testing.T) {
 	}
 }
 
-// From Redis 7 on a script may say at its beginning what kind it is; before that, the
-// server refuses it with the guard and without.
-func TestRedisRunsScriptsThatSayWhatTheyAre(t *testing.T) {
+// Shebang lines require Redis 7. Older servers reject them with or without the
+// guard.
+func TestRedisRunsScriptsWithShebang(t *testing.T) {
 	client, guard := guarded(t)
 	alone := client.Eval(t.Context(), "#!lua\nreturn 1", nil).Err()
 	for _, head := range []string{"#!lua", "#!lua flags=allow-oom", "#!lua flags=no-writes,allow-oom", "#!lua flags=no-writes", "#!lua\r"} {
@@ -261,11 +263,11 @@ func TestRedisRunsScriptsThatSayWhatTheyAre(t *testing.T) {
 					t.Errorf("%q: %v, want the server's %v", head, err, alone)
 				}
 			case !errors.Is(err, want), want == nil && got != "x":
-				t.Errorf("%q with fence %v: %v, %v; want %v", head, token, got, err, want)
+				t.Errorf("%q with token %v: got %v, %v; want %v", head, token, got, err, want)
 			}
 		}
 	}
 	if _, err := guard.Run(t.Context(), stockFence, 42, "#!js\n1", nil); err == nil || !strings.Contains(err.Error(), "#!js") {
-		t.Errorf("another language: %v", err)
+		t.Errorf("got %v, want an error that mentions #!js", err)
 	}
 }

@@ -8,69 +8,77 @@ import (
 )
 
 var (
-	// ErrCondition says that a write was refused by its own condition, such as
-	// having enough in stock, while its fence was not stale.
-	ErrCondition = errors.New("condition not met")
+	// ErrCondition indicates that a row was not updated because the caller's
+	// condition, such as sufficient stock, was false. The fencing token was not
+	// stale.
+	ErrCondition = errors.New("fence: condition not met")
 
-	// ErrNoRow says that there is no such row to write to.
-	ErrNoRow = errors.New("no such row")
+	// ErrNoRow indicates that the row to update does not exist.
+	ErrNoRow = errors.New("fence: no such row")
 )
 
-// Row is a row that remembers the fence of its last write in a column of its
-// own. It takes one write from each lease:
+// A Row identifies a PostgreSQL row that stores the fencing token of its last
+// write in a dedicated column. It allows one write per lease, using a statement
+// such as:
 //
 //	UPDATE product_stock SET available = available - 1, last_fence = $1
 //	WHERE product_id = $2 AND available >= 1 AND last_fence < $1
 //
-// The comparison is strict, so that a write that is sent twice is done once. A
-// lease that writes several times, or writes what it has computed from an
-// earlier read that the condition does not compare, uses a [Table].
+// The comparison is strict, so a write that is sent twice is applied only once.
+// Use a [Table] instead if a lease writes more than once, or writes values
+// computed from an earlier read that the condition does not recheck.
 //
-// Table, Where and Fence are the program's own words, never input. It is written
-// for PostgreSQL.
+// The Table, Where and Fence fields become part of the SQL text and must not
+// contain untrusted input.
 type Row struct {
-	// Table is the name of the row's table, quoted as that of [Table].
+	// Table is the name of the table that contains the row. It is
+	// case-sensitive and may be schema-qualified, as described for [Table].
 	Table string
 
-	// Where is the condition that is true for this row alone, such as
-	// "product_id = $1".
+	// Where is an SQL condition that matches only this row, such as "product_id
+	// = $1".
 	Where string
 
-	// Args are the values of $1 and so on in Where.
+	// Args holds the values for the placeholders in Where, starting at $1.
 	Args []any
 
-	// Fence is the name of the column, BIGINT NOT NULL, in which a row that no
-	// lease has written to has 0. It is quoted as well. Empty means
-	// "last_fence".
+	// Fence is the case-sensitive name of the column that stores the fencing
+	// token. The column must be BIGINT NOT NULL and contain 0 until a lease
+	// first writes to the row. If empty, "last_fence" is used.
 	Fence string
 }
 
-// Update changes the row as set says, such as "available = available - $2", and
-// sets its fence to t, if the condition holds, such as "available >= $2", and no
-// fence as large as t has been there. An empty condition always holds. The
-// placeholders in set and condition count on from those in Where: args begin at
-// $len(r.Args)+1. Both are the program's own words, never input.
+// Update applies the SQL assignments in set to the row and stores fencing token
+// t, provided that condition is true and t is higher than the row's token. For
+// example, set might be "available = available - $2" and condition "available
+// >= $2". An empty condition is always true. Placeholders for args are numbered
+// from len(r.Args)+1, after those in r.Where. Neither set nor condition may
+// contain untrusted input.
 //
-// If nothing was written, the error wraps [ErrStale], [ErrCondition] or
-// [ErrNoRow]. ErrStale is also what a second write of the same lease gets: after
-// a commit of which it is not known whether it has come through, it says that t
-// or a larger fence is there. These three leave the transaction as it was. Any
-// other error is the database's, can be told by errors.As, and leaves nothing
-// but to roll back.
+// If the write is rejected, the error wraps [ErrStale], [ErrCondition] or
+// [ErrNoRow], and tx remains usable. A second write by the same lease also
+// fails with ErrStale. When retrying a commit whose outcome is unknown,
+// ErrStale therefore means that either this lease or a newer one has updated
+// the row.
 //
-// It waits for transactions that have written to the row and not ended, or until
-// ctx ends.
+// Any other error comes from the database, can be inspected with [errors.As],
+// and requires a rollback.
+//
+// Update blocks until other transactions that have written to the row end, or
+// until ctx is done.
 //
 // # Isolation
 //
-//   - READ COMMITTED: a write that had to wait decides by the row as it was
-//     committed meanwhile. The reason is looked for in a second statement: a row
-//     that another transaction adds in between counts as ErrCondition.
-//   - REPEATABLE READ and SERIALIZABLE: a write to a row that was changed since
-//     the transaction's first statement fails with SQLSTATE 40001, unless the
-//     row was out of question already as it was then; that is what the reason
-//     goes by, too. With SERIALIZABLE, any statement and the commit may fail so.
-//     The transaction is rolled back and begun again, with the same fence.
+//   - READ COMMITTED: an update that waited for another transaction is
+//     evaluated against the row that transaction committed. A second statement
+//     determines why a write was rejected. If another transaction inserts the
+//     row between the two statements, the error is ErrCondition.
+//   - REPEATABLE READ and SERIALIZABLE: if the row has changed since the
+//     transaction's first statement, Update fails with SQLSTATE 40001. However,
+//     if the row in the transaction's snapshot already fails the checks, Update
+//     reports that rejection instead. With SERIALIZABLE, any statement or the
+//     commit may fail with 40001. After that error, roll back and retry with
+//     the same token.
 func (r Row) Update(ctx context.Context, tx *sql.Tx, t Token, set, condition string, args ...any) error {
 	if err := t.check(); err != nil {
 		return err
@@ -82,51 +90,51 @@ func (r Row) Update(ctx context.Context, tx *sql.Tx, t Token, set, condition str
 	all := append(append(append([]any{}, r.Args...), args...), int64(t))
 	result, err := tx.ExecContext(ctx, update(table, column, r.Where, set, condition, len(all)), all...)
 	if err != nil {
-		return fmt.Errorf("update %s: %w", table, err)
+		return fmt.Errorf("fence: update %s: %w", table, err)
 	}
 	rows, err := result.RowsAffected()
 	switch {
 	case err != nil:
-		return fmt.Errorf("update %s: %w", table, err)
+		return fmt.Errorf("fence: update %s: %w", table, err)
 	case rows == 0:
 		return r.Refusal(ctx, tx, t)
 	case rows > 1:
-		return fmt.Errorf("update %s: %d rows, want one: %s", table, rows, r.Where)
+		return fmt.Errorf("fence: update %s: Row.Where matched %d rows, want 1: %s", table, rows, r.Where)
 	}
 	return nil
 }
 
-// Refusal says why a conditional write of t to the row, one that was written by
-// hand, has changed nothing. It is asked in the same transaction, after the
-// write. The error wraps [ErrStale], [ErrCondition] or [ErrNoRow], or is the
-// database's; it is never nil.
+// Refusal returns the reason that the caller's own conditional UPDATE with
+// fencing token t did not change the row. Call it after that statement, in the
+// same transaction. The error is never nil. It wraps [ErrStale],
+// [ErrCondition], [ErrNoRow] or a database error.
 func (r Row) Refusal(ctx context.Context, tx *sql.Tx, t Token) error {
 	table, column, err := r.names()
 	if err != nil {
 		return err
 	}
-	// A later statement than the write, never a part of it: one statement sees
-	// the table as it was at its beginning, before it waited for the row, and
-	// would find the old fence and call it the condition.
+	// This query must be separate from the UPDATE. A single statement would
+	// read the snapshot taken before it waited for the row lock, see the old
+	// token, and report ErrCondition instead of ErrStale.
 	var last int64
 	err = tx.QueryRowContext(ctx, "SELECT "+column+" FROM "+table+" WHERE "+r.Where, r.Args...).Scan(&last)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return fmt.Errorf("write to %s with fence %s: %w", table, t, ErrNoRow)
+		return fmt.Errorf("%w: update %s with token %s", ErrNoRow, table, t)
 	case err != nil:
-		return fmt.Errorf("fence of %s: %w", table, err)
+		return fmt.Errorf("fence: read fencing token from %s: %w", table, err)
 	case written(t, Token(last)):
-		return fmt.Errorf("write to %s with fence %s: %w: %d is there", table, t, ErrStale, last)
+		return fmt.Errorf("%w: update %s with token %s, row already has %d", ErrStale, table, t, last)
 	}
-	return fmt.Errorf("write to %s with fence %s: %w", table, t, ErrCondition)
+	return fmt.Errorf("%w: update %s with token %s", ErrCondition, table, t)
 }
 
-// written is whether a row whose last write had the fence last refuses t, where
-// one write is all that a lease has.
+// written reports whether a row that stores token last has already been updated
+// by the lease with token t or by a newer lease.
 func written(t, last Token) bool { return t <= last }
 
-// update is the statement that writes to the row; its last placeholder, number
-// token, is the fence.
+// update builds the UPDATE statement. The token parameter is the number of the
+// last placeholder, which holds the fencing token.
 func update(table, column, where, set, condition string, token int) string {
 	if condition != "" {
 		condition = " AND (" + condition + ")"
@@ -135,7 +143,7 @@ func update(table, column, where, set, condition string, token int) string {
 		table, set, column, token, where, condition, column, token)
 }
 
-// names are the table's and the column's, quoted.
+// names returns the quoted names of the table and its fencing token column.
 func (r Row) names() (table, column string, err error) {
 	fence := r.Fence
 	if fence == "" {

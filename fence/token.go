@@ -6,41 +6,43 @@ import (
 	"strconv"
 )
 
-// ErrStale says that a newer lease has been at the resource: whoever shows this
-// fence is no longer the holder, and stops. Nothing was written, and the same
-// fence will be refused for ever. From a [Row], which takes one write from each
-// lease, it may also say that this lease has had its own.
-var ErrStale = errors.New("stale fence")
+// ErrStale indicates that a write or claim was rejected because the resource
+// has seen a higher fencing token. Nothing was written. The caller no longer
+// holds the lock and should stop: retrying with the same token always fails.
+//
+// A [Row] allows only one write per lease, so it also returns ErrStale if the
+// same lease has already updated the row.
+var ErrStale = errors.New("fence: stale fencing token")
 
-// Token is a fence: of two leases on a key, one after the other, the later has
-// the larger token, and no two leases have the same. The zero Token is none.
+// A Token is a fencing token. Each lease on a key has a higher token than all
+// earlier leases on that key. The zero value means no token.
 //
-// Tokens are there to be compared. Their distance means nothing and gaps are
-// normal, so never subtract them or count on the next one. A token is below
-// 2^53, and so stays exact where numbers are doubles: in JSON, JavaScript and
-// Lua. It fits a BIGINT; a 32-bit column is too small for it.
+// Only the order of tokens is meaningful. Gaps are normal, so do not subtract
+// tokens or predict the next one. Tokens are below 2^53 and therefore remain
+// exact as double-precision numbers in JSON, JavaScript and Lua. Store them in
+// a BIGINT column; 32 bits are not enough.
 //
-// As an argument of database/sql and in encoding/json a Token is a number; to
-// what takes text only, such as go-redis, give its String.
+// Packages database/sql and encoding/json encode a Token as a number. For APIs
+// that do not accept the type, such as go-redis, use [Token.String].
 type Token int64
 
-// largest is the largest integer whose successor a double still tells from it.
+// largest is the highest valid token. Above it, a float64 cannot distinguish
+// all consecutive integers.
 const largest Token = 1<<53 - 1
 
-// Valid reports whether t may be the fence of a lease: above 0 and below 2^53.
-// Everything in this package refuses any other, with an error that is not
-// ErrStale.
+// Valid reports whether t is greater than 0 and less than 2^53. All methods in
+// this package reject an invalid token with an error other than [ErrStale].
 func (t Token) Valid() bool { return t > 0 && t <= largest }
 
-// String is t in decimal digits, also for the zero Token.
+// String returns t in decimal. The zero Token is "0".
 func (t Token) String() string { return strconv.FormatInt(int64(t), 10) }
 
 func (t Token) check() error {
 	switch {
 	case t == 0:
-		return errors.New("fence: the lease has no fence: set Config.Fenced")
+		return errors.New("fence: lease has no fencing token: set redlock.Config.Fenced")
 	case !t.Valid():
-		return fmt.Errorf("fence: %s is not a fence: want a number above 0 and below 2^53", t)
+		return fmt.Errorf("fence: invalid fencing token %s: want a value above 0 and below 2^53", t)
 	}
 	return nil
 }

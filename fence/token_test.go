@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTokensOutsideTheRangeAreRefusedAndNotStale(t *testing.T) {
+func TestOutOfRangeTokensAreInvalidNotStale(t *testing.T) {
 	for _, c := range []struct {
 		token Token
 		valid bool
@@ -24,7 +24,7 @@ func TestTokensOutsideTheRangeAreRefusedAndNotStale(t *testing.T) {
 		ran := false
 		err := gate.Do(c.token, func() error { ran = true; return nil })
 		if (err == nil) != c.valid || ran != c.valid || errors.Is(err, ErrStale) {
-			t.Errorf("%s: gate says %v, write ran: %t", c.token, err, ran)
+			t.Errorf("%s: Do returned %v, write ran: %t", c.token, err, ran)
 		}
 	}
 }
@@ -32,7 +32,7 @@ func TestTokensOutsideTheRangeAreRefusedAndNotStale(t *testing.T) {
 func TestValidTokensStayExactAsDoubles(t *testing.T) {
 	for _, token := range []Token{1, 1_800_000_000_000_001, largest - 1, largest} {
 		if Token(float64(token)) != token {
-			t.Errorf("%s is another number as a double", token)
+			t.Errorf("%s loses precision as a double", token)
 		}
 		if float64(token) == float64(token+1) {
 			t.Errorf("%s and its successor are the same double", token)
@@ -43,7 +43,7 @@ func TestValidTokensStayExactAsDoubles(t *testing.T) {
 		}
 		var back Token
 		if err := json.Unmarshal(text, &back); err != nil || back != token {
-			t.Errorf("%s back from JSON: %s, %v", text, back, err)
+			t.Errorf("%s decoded from JSON: %s, %v", text, back, err)
 		}
 		if token.String() != string(text) {
 			t.Errorf("String is %s, JSON %s", token, text)
