@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// sampleOrder is an order of some items, its names out of order.
+// sampleOrder returns a JSON order with several items and unsorted member
+// names.
 func sampleOrder() []byte {
 	items := make([]string, 6)
 	for i := range items {

@@ -7,25 +7,26 @@ import (
 	"unicode/utf8"
 )
 
-// Limits bound what a JSON text may be. The zero Limits are the defaults.
+// Limits restricts the size and nesting depth of JSON input. The zero value
+// selects the defaults.
 type Limits struct {
-	Bytes int // length of the text; 0 means 1 MiB
-	Depth int // levels of objects and arrays within each other, up to 1000; 0 means 64
+	Bytes int // maximum input length; 0 means 1 MiB
+	Depth int // maximum nesting depth of objects and arrays, at most 1,000; 0 means 64
 }
 
-// maxDepth bounds the stack, and the work: an object whose names are out of order
-// is copied once, and so is what is inside it, level by level.
+// maxDepth bounds stack use and CPU time. Sorting an object copies its
+// contents, so a nested value may be copied once per level.
 const maxDepth = 1000
 
-// Validate returns an error that names the field and what would be right, if a
-// field is out of range.
+// Validate returns an error if a field of l is out of range. The message starts
+// with the field's name and gives its valid range.
 func (l Limits) Validate() error {
 	l = l.withDefaults()
 	if l.Bytes < 0 {
-		return fmt.Errorf("Limits.Bytes is %d: want a number of bytes above 0, such as 1048576", l.Bytes)
+		return fmt.Errorf("Limits.Bytes is %d: want a positive size, such as 1048576", l.Bytes)
 	}
 	if l.Depth < 0 || l.Depth > maxDepth {
-		return fmt.Errorf("Limits.Depth is %d: want a number of levels from 1 to %d, such as 64", l.Depth, maxDepth)
+		return fmt.Errorf("Limits.Depth is %d: want a depth from 1 to %d, such as 64", l.Depth, maxDepth)
 	}
 	return nil
 }
@@ -40,21 +41,23 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Canonical appends the canonical form of one JSON text to dst, which must not
-// share memory with it. Texts have the same canonical form exactly if they have
-// the same value: the same names with the same values in each object, the same
-// elements in the same order in each array, the same code points in each string,
-// the same decimal numbers.
+// Canonical appends the canonical form of a JSON document to dst and returns
+// the extended slice. The dst and json slices must not overlap. Two documents
+// have the same canonical form if and only if their values are equal: objects
+// have the same members, arrays have the same elements in the same order,
+// strings have the same code points, and numbers have the same decimal value.
 //
-// The form is itself JSON, without white space, the names of an object sorted
-// by their UTF-16 code units, strings with as few escapes as there can be. A
-// number is written out if it is zero or from 1e-6 to below 1e21 in size, with
-// an exponent otherwise, without zeros that do not count; -0 is 0. So it is
-// never longer than about five times the text, whatever the exponents say.
+// The canonical form is JSON with no white space, minimal string escapes, and
+// object members sorted by the UTF-16 code units of their names. A number uses
+// plain notation if it is zero or its magnitude is in [1e-6, 1e21), and
+// exponent notation otherwise. Insignificant zeros are removed, and -0 becomes
+// 0. The output is at most about five times as long as the input, however large
+// the exponents are.
 //
-// A byte order mark before the text is passed over, as RFC 8259 allows.
+// A leading UTF-8 byte order mark is ignored, as RFC 8259 allows.
 //
-// The error is an [*InputError], unless limits are not valid.
+// If limits is invalid, Canonical returns the error from [Limits.Validate]. Any
+// other error is an [*InputError].
 func Canonical(dst, json []byte, limits Limits) ([]byte, error) {
 	return appendCanonical(dst, json, limits, nil)
 }
@@ -66,7 +69,7 @@ func appendCanonical(dst, json []byte, limits Limits, normalize func([]byte) []b
 	limits = limits.withDefaults()
 	if len(json) > limits.Bytes {
 		return nil, &InputError{limits.Bytes, ErrTooLarge,
-			fmt.Sprintf("want at most %d bytes, not %d", limits.Bytes, len(json))}
+			fmt.Sprintf("want at most %d bytes, got %d", limits.Bytes, len(json))}
 	}
 	r := reader{in: json, limit: limits.Depth, normalize: normalize}
 	if err := r.mark(); err != nil {
@@ -77,35 +80,36 @@ func appendCanonical(dst, json []byte, limits Limits, normalize func([]byte) []b
 		return nil, err
 	}
 	if r.next(); r.at < len(json) {
-		return nil, r.unexpected("want the end, after one value")
+		return nil, r.unexpected("want end of input after the top-level value")
 	}
 	return dst, nil
 }
 
-// reader goes through a text once, from the front.
+// A reader parses JSON in a single pass.
 type reader struct {
 	in    []byte
-	at    int // what is before it has been read
-	depth int // levels that are open
-	limit int // how many may be
+	at    int // offset of the next unread byte
+	depth int // current nesting depth
+	limit int // maximum nesting depth
 
-	normalize func([]byte) []byte // of Config; may be nil
+	normalize func([]byte) []byte // Config.Normalize; may be nil
 }
 
-// mark reads the byte order mark that editors and .NET put before a text. That of
-// UTF-16 is refused by its name, as what follows it makes no sense to anybody.
+// skipBOM skips the UTF-8 byte order mark that some editors and .NET emit. It
+// rejects a UTF-16 mark explicitly, because a generic syntax error would be
+// confusing.
 func (r *reader) mark() error {
 	switch {
 	case bytes.HasPrefix(r.in, []byte("\xEF\xBB\xBF")):
 		r.at = 3
 	case bytes.HasPrefix(r.in, []byte("\xFF\xFE")), bytes.HasPrefix(r.in, []byte("\xFE\xFF")):
-		return r.refuse(0, ErrSyntax, "want UTF-8, not UTF-16")
+		return r.refuse(0, ErrSyntax, "want UTF-8, got UTF-16")
 	}
 	return nil
 }
 
-// peek is the byte at hand, not read yet. At the end it is 0, which is no part of
-// JSON either.
+// peek returns the next byte without consuming it. At the end of the input it
+// returns 0, a byte that is never valid in JSON.
 func (r *reader) peek() byte {
 	if r.at < len(r.in) {
 		return r.in[r.at]
@@ -113,7 +117,7 @@ func (r *reader) peek() byte {
 	return 0
 }
 
-// next skips white space and is the byte after it, not read yet.
+// next skips white space and returns the next byte without consuming it.
 func (r *reader) next() byte {
 	for {
 		switch c := r.peek(); c {
@@ -198,7 +202,7 @@ func (r *reader) object(dst []byte) ([]byte, error) {
 	}
 	for {
 		if r.next() != '"' {
-			return nil, r.unexpected(`want a name, which begins with "`)
+			return nil, r.unexpected("want a member name in double quotes")
 		}
 		offset := r.at
 		name, err := r.text()
@@ -226,7 +230,7 @@ func (r *reader) object(dst []byte) ([]byte, error) {
 	}
 }
 
-// open reads the bracket that begins a level.
+// open consumes an opening bracket or brace and enforces the depth limit.
 func (r *reader) open() error {
 	if r.depth == r.limit {
 		return r.refuse(r.at, ErrTooDeep, fmt.Sprintf("want at most %d levels", r.limit))
@@ -236,7 +240,7 @@ func (r *reader) open() error {
 	return nil
 }
 
-// close reads the bracket that ends it.
+// close consumes a closing bracket or brace and returns dst unchanged.
 func (r *reader) close(dst []byte) []byte {
 	r.depth--
 	r.at++
@@ -247,16 +251,17 @@ func (r *reader) refuse(at int, err error, want string) error {
 	return &InputError{at, err, want}
 }
 
-// unexpected refuses what is at hand, and says what it is.
+// unexpected returns a syntax error that describes the character at the current
+// offset.
 func (r *reader) unexpected(want string) error {
-	got := "the end"
+	got := "end of input"
 	if r.at < len(r.in) {
-		got = "a byte that is no UTF-8"
+		got = "invalid UTF-8"
 		if c, n := utf8.DecodeRune(r.in[r.at:]); c != utf8.RuneError || n > 1 {
 			got = strconv.QuoteRune(c)
 		}
 	}
-	return r.refuse(r.at, ErrSyntax, want+", not "+got)
+	return r.refuse(r.at, ErrSyntax, want+", got "+got)
 }
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }

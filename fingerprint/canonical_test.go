@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// canonical is the canonical form under the default limits.
+// canonical returns the canonical form of text, using the default limits.
 func canonical(t *testing.T, text string) string {
 	t.Helper()
 	out, err := Canonical(nil, []byte(text), Limits{})
@@ -29,7 +29,7 @@ func TestCanonicalForm(t *testing.T) {
 		"false":                                  `false`,
 		"[ ]":                                    `[]`,
 		"{ }":                                    `{}`,
-		"\ufeff{\"\ufeff\": 1}":                  "{\"\ufeff\":1}", // a byte order mark is none in a string
+		"\ufeff{\"\ufeff\": 1}":                  "{\"\ufeff\":1}", // U+FEFF is preserved inside a string
 		"[1 , [ ] , { } , 2]":                    `[1,[],{},2]`,    // elements keep their order
 		"{\"quantity\": 1,\n \"productId\": 42}": `{"productId":42,"quantity":1}`,
 		`{"b":{"z":1,"y":[{"d":1,"c":2}]},"a":null}`:         `{"a":null,"b":{"y":[{"c":2,"d":1}],"z":1}}`,
@@ -38,7 +38,7 @@ func TestCanonicalForm(t *testing.T) {
 		`"\"\\\b\f\n\r\t\u0000\u001F\u007f"`:                 `"\"\\\b\f\n\r\t\u0000\u001f` + "\x7f" + `"`,
 		`"\u0022\u005c\u0008\u000C\u000a\u000D\u0009"`:       `"\"\\\b\f\n\r\t"`,
 		"\"é\u2028<>&\uFFFD\uFFFF\"":                         "\"é\u2028<>&\uFFFD\uFFFF\"",
-		`{"\u006eame":1,"a\"b":2,"a#b":3}`:                   `{"a\"b":2,"a#b":3,"name":1}`, // by the character, not by its escape
+		`{"\u006eame":1,"a\"b":2,"a#b":3}`:                   `{"a\"b":2,"a#b":3,"name":1}`, // sorted by unescaped name
 		`{"\uffff":1,"😀":2,"\ue000":3,"\ud7ff":4,"z":5}`:     "{\"z\":5,\"\uD7FF\":4,\"😀\":2,\"\uE000\":3,\"\uFFFF\":1}",
 		`{"😁":1,"😀b":2,"😀":3,"é":4,"e\u0301":5,"\uE000x":6}`: "{\"e\u0301\":5,\"é\":4,\"😀\":3,\"😀b\":2,\"😁\":1,\"\uE000x\":6}",
 	} {
@@ -55,16 +55,17 @@ func TestCanonicalAppends(t *testing.T) {
 	}
 }
 
-func TestCanonicalLeavesItsInput(t *testing.T) {
+func TestCanonicalDoesNotModifyInput(t *testing.T) {
 	in := []byte(`{"b": "\u0041", "a": 1.50}`)
 	before := bytes.Clone(in)
 	if _, err := Canonical(nil, in, Limits{}); err != nil || !bytes.Equal(in, before) {
-		t.Errorf("%v, and %s became %s", err, before, in)
+		t.Errorf("error %v; input was %s, is now %s", err, before, in)
 	}
 }
 
-// What is refused is refused at the byte that is wrong, and for the right reason.
-func TestWhatReadersMayDifferOnIsRefused(t *testing.T) {
+// Each error must report the offset of the invalid byte and wrap the right
+// sentinel.
+func TestCanonicalRejectsInvalidOrAmbiguousInput(t *testing.T) {
 	for _, c := range []struct {
 		in     string
 		offset int
@@ -72,7 +73,7 @@ func TestWhatReadersMayDifferOnIsRefused(t *testing.T) {
 	}{
 		{"", 0, ErrSyntax},
 		{"  ", 2, ErrSyntax},
-		{"\ufeff\ufeff{}", 3, ErrSyntax}, // one byte order mark is none of the text, two are
+		{"\ufeff\ufeff{}", 3, ErrSyntax}, // only one byte order mark is skipped
 		{" \ufeff{}", 1, ErrSyntax},
 		{"\ufeff", 3, ErrSyntax},
 		{"\xff\xfe{\x00}\x00", 0, ErrSyntax}, // UTF-16
@@ -128,19 +129,19 @@ func TestWhatReadersMayDifferOnIsRefused(t *testing.T) {
 		{"0x10", 1, ErrSyntax},
 		{"1_000", 1, ErrSyntax},
 		{"1.2.3", 3, ErrSyntax},
-		{`{"a":1,"b":2,"a":1}`, 13, ErrDuplicate}, // with the same value too
+		{`{"a":1,"b":2,"a":1}`, 13, ErrDuplicate}, // even with equal values
 		{`{"a":1,"\u0061":2}`, 7, ErrDuplicate},
 		{`{"b":1,"a":[{"c":1,"d":2,"c":3}]}`, 25, ErrDuplicate},
 		{`{"":1,"":2}`, 6, ErrDuplicate},
 		{"\"a\xff\"", 2, ErrUnicode},
-		{"\"\xc0\xaf\"", 1, ErrUnicode},         // / in two bytes
+		{"\"\xc0\xaf\"", 1, ErrUnicode},         // overlong encoding of /
 		{"\"\xed\xa0\x80\"", 1, ErrUnicode},     // a surrogate in UTF-8
 		{"\"\xf4\x90\x80\x80\"", 1, ErrUnicode}, // beyond U+10FFFF
-		{"\"ok\uFFFD\xe2\x82\"", 6, ErrUnicode}, // cut short
+		{"\"ok\uFFFD\xe2\x82\"", 6, ErrUnicode}, // truncated sequence
 		{"{\"\x80\":1}", 2, ErrUnicode},
 		{`"\ud83d"`, 1, ErrUnicode},
 		{`"a\ude00"`, 2, ErrUnicode},
-		{`"\ude00\ud83d"`, 1, ErrUnicode}, // the wrong way round
+		{`"\ude00\ud83d"`, 1, ErrUnicode}, // reversed surrogate pair
 		{`"\ud83d\ud83d"`, 1, ErrUnicode},
 		{`"\ud83dx\ude00"`, 1, ErrUnicode},
 		{`"\ud83d\u0041"`, 1, ErrUnicode},
@@ -158,18 +159,18 @@ func TestWhatReadersMayDifferOnIsRefused(t *testing.T) {
 			continue
 		}
 		if out != nil {
-			t.Errorf("%q: refused, yet there is %q", c.in, out)
+			t.Errorf("%q: got output %q with an error, want nil", c.in, out)
 		}
 	}
 }
 
-func TestErrorsSayWhatWouldBeRight(t *testing.T) {
+func TestErrorsDescribeExpectedInput(t *testing.T) {
 	for in, want := range map[string]string{
-		`{"a":1,"a":2}`: "offset 7: duplicate name: want each name of an object once",
-		`{"a" 1}`:       `offset 5: not strict JSON: want : after a name, not '1'`,
-		`[1`:            `offset 2: not strict JSON: want , or ] after an element, not the end`,
-		"\xff":          `offset 0: not strict JSON: want a value, not a byte that is no UTF-8`,
-		`["\ud83d"]`:    `offset 2: not Unicode: want a surrogate pair, a high one and then a low one`,
+		`{"a":1,"a":2}`: "offset 7: duplicate name: want unique member names",
+		`{"a" 1}`:       `offset 5: invalid JSON: want : after a name, got '1'`,
+		`[1`:            `offset 2: invalid JSON: want , or ] after an element, got end of input`,
+		"\xff":          `offset 0: invalid JSON: want a value, got invalid UTF-8`,
+		`["\ud83d"]`:    `offset 2: invalid Unicode: want a high surrogate followed by a low surrogate`,
 	} {
 		if _, err := Canonical(nil, []byte(in), Limits{}); err == nil || err.Error() != want {
 			t.Errorf("%q: got %v, want %s", in, err, want)
@@ -177,9 +178,9 @@ func TestErrorsSayWhatWouldBeRight(t *testing.T) {
 	}
 }
 
-// An error may be logged and shown to the client: a long or secret text is not in
-// it.
-func TestErrorsDoNotQuoteTheText(t *testing.T) {
+// Errors may be logged or shown to clients, so they must not include long or
+// secret input.
+func TestErrorsDoNotQuoteInput(t *testing.T) {
 	secret := strings.Repeat("4111111111111111", 1000)
 	for _, in := range []string{
 		`{"` + secret + `":1,"` + secret + `":2}`,
@@ -196,7 +197,7 @@ func TestErrorsDoNotQuoteTheText(t *testing.T) {
 	}
 }
 
-func TestTextsOverTheLimitAreRefusedUnread(t *testing.T) {
+func TestCanonicalRejectsOversizedInputWithoutParsing(t *testing.T) {
 	for _, limit := range []int{0, 10} {
 		size := limit
 		if limit == 0 {
@@ -215,7 +216,7 @@ func TestTextsOverTheLimitAreRefusedUnread(t *testing.T) {
 	}
 }
 
-func TestDeepTextsAreRefused(t *testing.T) {
+func TestCanonicalRejectsDeepNesting(t *testing.T) {
 	nest := func(levels int) string {
 		return strings.Repeat(`[{"a":`, levels/2) + strings.Repeat("[", levels%2) +
 			strings.Repeat("]", levels%2) + strings.Repeat("}]", levels/2)
@@ -233,7 +234,7 @@ func TestDeepTextsAreRefused(t *testing.T) {
 		{`{"a":{"a":{}}}`, 2, ErrTooDeep},
 		{"[]", 1, nil},
 		{"[[]]", 1, ErrTooDeep},
-		{"[" + strings.Repeat("[],{},", 100) + "[]]", 2, nil}, // side by side
+		{"[" + strings.Repeat("[],{},", 100) + "[]]", 2, nil}, // siblings do not add depth
 		{strings.Repeat("[", 1000) + strings.Repeat("]", 1000), 1000, nil},
 		{strings.Repeat("[", 5_000_000), 1000, ErrTooDeep},
 		{strings.Repeat(`{"a":`, 1_000_000), 1000, ErrTooDeep},
@@ -245,11 +246,11 @@ func TestDeepTextsAreRefused(t *testing.T) {
 	}
 	var refused *InputError
 	if _, err := Canonical(nil, []byte(`[1,[[]]]`), Limits{Depth: 2}); !errors.As(err, &refused) || refused.Offset != 4 {
-		t.Errorf("want the bracket that is too deep, at 4: %v", err)
+		t.Errorf("got %v, want an error at offset 4, the first bracket over the limit", err)
 	}
 }
 
-func TestLimitsOutOfRangeAreRefusedByName(t *testing.T) {
+func TestLimitsValidateNamesInvalidField(t *testing.T) {
 	for field, limits := range map[string]Limits{
 		"Limits.Bytes":         {Bytes: -1},
 		"Limits.Depth":         {Depth: -1},
@@ -257,10 +258,10 @@ func TestLimitsOutOfRangeAreRefusedByName(t *testing.T) {
 	} {
 		err := limits.Validate()
 		if err == nil || !strings.HasPrefix(err.Error(), field) {
-			t.Errorf("%+v: %v, want one that begins with %s", limits, err, field)
+			t.Errorf("%+v: got %v, want prefix %s", limits, err, field)
 		}
 		if _, err := Canonical(nil, []byte("1"), limits); err == nil {
-			t.Errorf("%+v were used", limits)
+			t.Errorf("Canonical accepted invalid limits %+v", limits)
 		}
 	}
 	if err := (Limits{}).Validate(); err != nil {
@@ -268,21 +269,22 @@ func TestLimitsOutOfRangeAreRefusedByName(t *testing.T) {
 	}
 }
 
-func TestSpellingDoesNotMatterAndValuesDo(t *testing.T) {
+func TestCanonicalFormDependsOnlyOnValue(t *testing.T) {
 	for seed := range uint64(2000) {
 		random := rand.New(rand.NewPCG(8785, seed))
 		tree := grow(random, 4)
 		a, b, c := respell(random, tree), respell(random, tree), respell(random, change(random, tree))
 		if canonical(t, a) != canonical(t, b) {
-			t.Fatalf("seed %d: %s\nand %s\nare the same, and become %s\nand %s", seed, a, b, canonical(t, a), canonical(t, b))
+			t.Fatalf("seed %d: %s\nand %s\nare equal, but canonicalize to %s\nand %s", seed, a, b, canonical(t, a), canonical(t, b))
 		}
 		if canonical(t, a) == canonical(t, c) {
-			t.Fatalf("seed %d: %s\nand %s\ndiffer, and become %s", seed, a, c, canonical(t, a))
+			t.Fatalf("seed %d: %s\nand %s\ndiffer, but both canonicalize to %s", seed, a, c, canonical(t, a))
 		}
 	}
 }
 
-// sameValue compares two trees, numbers by their value.
+// sameValue reports whether two decoded JSON values are equal, comparing
+// numbers numerically.
 func sameValue(a, b any) bool {
 	switch a := a.(type) {
 	case map[string]any:
@@ -320,8 +322,8 @@ func sameNumber(a, b string) bool {
 	if digitsA == "0" || digitsB == "0" {
 		return digitsA == digitsB
 	}
-	// Large exponents are too large for big, and their difference never is: with
-	// more than the digits account for, the numbers differ.
+	// Exponents can be too large for math/big, so scale by their difference. If
+	// the difference exceeds the number of digits, the numbers cannot be equal.
 	distance := exponentA - exponentB
 	if max(distance, -distance) > int64(len(a)+len(b)) {
 		return false
@@ -337,7 +339,8 @@ func sameNumber(a, b string) bool {
 	return x.Cmp(y) == 0
 }
 
-// repeats reports whether an object of a valid text has a name twice.
+// repeats reports whether any object in text, which must be valid JSON, has a
+// duplicate name.
 func repeats(text []byte) bool {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
@@ -390,15 +393,15 @@ func FuzzCanonical(f *testing.F) {
 		switch {
 		case err == nil:
 		case !errors.As(err, &refused):
-			t.Fatalf("%q: %v is no InputError", text, err)
+			t.Fatalf("%q: got %v, want an InputError", text, err)
 		case refused.Offset < 0 || refused.Offset > len(text):
-			t.Fatalf("%q: %v is out of the text", text, err)
+			t.Fatalf("%q: offset is outside the input: %v", text, err)
 		case valid && errors.Is(err, ErrSyntax):
 			t.Fatalf("%q: %v, but it is valid", text, err)
 		case valid && errors.Is(err, ErrDuplicate) && !repeats(plain):
-			t.Fatalf("%q: %v, but it has no name twice", text, err)
+			t.Fatalf("%q: %v, but it has no duplicate names", text, err)
 		case valid && errors.Is(err, ErrUnicode) && utf8.Valid(text) && !bytes.Contains(bytes.ToLower(text), []byte(`\ud`)):
-			t.Fatalf("%q: %v, but it is Unicode", text, err)
+			t.Fatalf("%q: %v, but it is valid Unicode", text, err)
 		}
 		if err != nil {
 			return
@@ -414,16 +417,16 @@ func FuzzCanonical(f *testing.F) {
 			t.Fatalf("%q: became %q", text, out)
 		}
 		if again := canonical(t, string(out)); again != string(out) {
-			t.Fatalf("%q: became %q, and that %q", text, out, again)
+			t.Fatalf("%q: first pass returned %q, second pass returned %q", text, out, again)
 		}
 		random := rand.New(rand.NewPCG(seed, 0))
 		other := respell(random, tree)
 		if len(other) < limits.Bytes && canonical(t, other) != string(out) {
-			t.Fatalf("%q: became %q, but spelled as %q it is %q", text, out, other, canonical(t, other))
+			t.Fatalf("%q canonicalizes to %q, but the equivalent %q canonicalizes to %q", text, out, other, canonical(t, other))
 		}
 		changed := respell(random, change(random, tree))
 		if len(changed) < limits.Bytes && canonical(t, changed) == string(out) {
-			t.Fatalf("%q and %q differ, and are both %q", text, changed, out)
+			t.Fatalf("%q and %q differ, but both canonicalize to %q", text, changed, out)
 		}
 	})
 }

@@ -1,51 +1,55 @@
-// Package fingerprint tells whether two requests ask for the same thing, so that
-// a key that is sent again with another request is noticed and not answered with
-// the first one's result.
+// Package fingerprint computes hashes that identify equivalent requests. A
+// server uses them to detect that an idempotency key has been reused for a
+// different request, so that it does not return the wrong stored result.
 //
-// A [Scheme] makes fingerprints, by one of three ways:
+// A [Scheme] computes fingerprints in three ways:
 //
-//   - [Scheme.JSON] of a JSON text as a whole.
-//   - [Scheme.Fields] of the fields that you choose. This is the one to take where
-//     requests also carry what is no part of their intent: times, trace ids,
-//     the client's version.
-//   - [Scheme.Sum] of any parts, such as method, path and [Canonical] JSON.
+//   - [Scheme.JSON] hashes an entire JSON document.
+//   - [Scheme.Fields] hashes selected fields. Use it if requests include data
+//     that does not affect the operation, such as timestamps, trace IDs or the
+//     client version.
+//   - [Scheme.Sum] hashes arbitrary parts, such as a method, a path and
+//     [Canonical] JSON.
 //
-// The order of an object's names, white space, escapes in strings and the
-// spelling of numbers do not matter: 1, 1.0 and 10e-1 are one number. Everything
-// else does: an added name, null in place of nothing, "1" in place of 1, the last
-// digit of any number.
+// JSON fingerprints ignore the order of object members, white space, string
+// escapes and number notation: 1, 1.0 and 10e-1 are equal. Any other difference
+// changes the fingerprint, such as an extra member, null instead of an absent
+// member, "1" instead of 1, or the last digit of a long number.
 //
 // # Numbers are exact
 //
-// The canonical form is that of RFC 8785, except that numbers are decimal
-// numbers and never pass through floating point. There, 1234567890123456789 and
-// 1234567890123456788 become the same bytes, as they are the same double, and two
-// orders that differ in such an id would get each other's result. Here they
-// differ. Numbers that a double holds with all their digits, which are those of
-// ordinary size with up to 15 of them, have the bytes of RFC 8785.
+// The canonical form follows RFC 8785, except that numbers are exact decimals
+// and are never converted to floating point. RFC 8785 encodes
+// 1234567890123456789 and 1234567890123456788 identically because they round to
+// the same float64, so orders with these two IDs could receive each other's
+// results. This package distinguishes them. A number whose digits survive
+// conversion to float64, such as one of ordinary magnitude with up to 15
+// significant digits, is encoded as in RFC 8785.
 //
-// # What is refused
+// # Rejected input
 //
-// What two readers may understand differently has no fingerprint: a name that
-// occurs twice in an object, invalid UTF-8, half a surrogate pair, anything that
-// is not strict JSON. Neither has what is too large or too deep ([Limits]). Errors wrap
-// one of the package's sentinels, and for JSON are an [*InputError].
+// The package rejects input that parsers might interpret differently: duplicate
+// member names, invalid UTF-8, unpaired surrogates and anything else that is
+// not strict JSON. It also rejects input that exceeds the size or depth in
+// [Limits]. These errors wrap one of the package's sentinel errors. For JSON
+// input, they have type [*InputError].
 //
 // # Versions
 //
-// Which fields are in a fingerprint, in which units and with which defaults, is
-// a contract with the fingerprints that are stored already. When it changes, or
-// when the key does, so must [Config].Version: it is in the sum, and in front of
-// the text, as in "v1:9c6f…". While records of the old version are still there,
-// both schemes are kept, and [Print.Version] says which of them a record is
-// compared by.
+// A new fingerprint is comparable with a stored one only if both use the same
+// fields, units, defaults and key. Change [Config.Version] whenever any of
+// these changes. The version is included in the hash and prefixes the
+// fingerprint, as in "v1:9c6f…". Keep both schemes while records with the old
+// version exist, and use [Print.Version] to select the scheme for each record.
 //
-// # What it does not do
+// # Limitations
 //
-// By itself it does not normalise Unicode: é as one code point and as e with an accent
-// are two strings; see [Config].Normalize, if clients mix them. It does not know units,
-// defaults or upper case that means the same as lower case. And without a key a
-// fingerprint hides nothing: who can guess the request, a card number say, can
-// compute the sum and compare. Give [Config].Key where records are read by people
-// who must not learn the requests.
+// Unicode is not normalized by default: é as a single code point differs from e
+// followed by a combining accent. Set [Config.Normalize] if clients send both
+// forms. The package does not convert units, apply defaults or fold case.
+//
+// Without a key, a fingerprint does not keep a request secret. Anyone who can
+// guess the contents, such as a card number, can confirm the guess by hashing
+// it. Set [Config.Key] if people with access to the records must not learn the
+// requests.
 package fingerprint

@@ -6,41 +6,46 @@ import (
 )
 
 var (
-	// ErrTooLarge says that the text is longer than [Limits] allow. It has not
-	// been read.
-	ErrTooLarge = errors.New("text too large")
+	// ErrTooLarge indicates that the input is longer than [Limits.Bytes]. The
+	// input was not parsed.
+	ErrTooLarge = errors.New("input too large")
 
-	// ErrTooDeep says that objects and arrays are nested deeper than [Limits]
-	// allow.
+	// ErrTooDeep indicates that objects and arrays are nested more deeply than
+	// [Limits.Depth] allows.
 	ErrTooDeep = errors.New("nested too deeply")
 
-	// ErrSyntax says that the text is not JSON as RFC 8259 has it.
-	ErrSyntax = errors.New("not strict JSON")
+	// ErrSyntax indicates that the input is not valid JSON as defined by RFC
+	// 8259.
+	ErrSyntax = errors.New("invalid JSON")
 
-	// ErrUnicode says that a string is not Unicode: bytes that are no UTF-8, or
-	// half a surrogate pair.
-	ErrUnicode = errors.New("not Unicode")
+	// ErrUnicode indicates that a string contains invalid UTF-8 or an unpaired
+	// surrogate.
+	ErrUnicode = errors.New("invalid Unicode")
 
-	// ErrDuplicate says that a name occurs twice in an object, so that readers
-	// may differ in which of the values they take.
+	// ErrDuplicate indicates that an object has two members with the same name.
+	// Such an object is ambiguous because parsers disagree on which value to
+	// use.
 	ErrDuplicate = errors.New("duplicate name")
 
-	// ErrRange says that a number's exponent has more than 15 digits, once there is
-	// one digit before the point.
+	// ErrRange indicates that a number's exponent has more than 15 digits when
+	// the number is written in normalized scientific notation.
 	ErrRange = errors.New("exponent out of range")
 )
 
-// InputError says where a JSON text was refused, and why. It quotes nothing of
-// the text but one character, so it may be logged and shown to the client.
+// An InputError describes where and why JSON input was rejected. It quotes at
+// most one character of the input, so it is safe to log and to show to the
+// client.
 type InputError struct {
-	Offset int    // of the byte that was refused, from 0
-	Err    error  // one of the package's sentinels
-	Want   string // what would be right there
+	Offset int    // zero-based offset of the rejected byte
+	Err    error  // the cause, one of this package's sentinel errors
+	Want   string // description of the expected input
 }
 
+// Error returns the offset, the cause and the expected input. The message has
+// no package prefix, so that it can be included in a response to the client.
 func (e *InputError) Error() string {
 	return fmt.Sprintf("offset %d: %v: %s", e.Offset, e.Err, e.Want)
 }
 
-// Unwrap is the sentinel.
+// Unwrap returns the sentinel error e.Err.
 func (e *InputError) Unwrap() error { return e.Err }

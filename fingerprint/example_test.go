@@ -34,14 +34,14 @@ func Example() {
 	// another product: false
 }
 
-// What is no part of the intent, such as the time at which the client sent it,
-// is left out by not naming it.
+// Add only the fields that define the operation. Omit others, such as the time
+// the request was sent.
 func ExampleScheme_Fields() {
 	scheme, err := fingerprint.New(fingerprint.Config{Version: "orders-1"})
 	if err != nil {
 		log.Fatal(err)
 	}
-	var coupon *string // the request has none
+	var coupon *string // the request has no coupon
 	order := scheme.Fields().
 		String("productId", "42").
 		Int("quantity", 1).
@@ -68,7 +68,7 @@ func ExampleScheme_Fields() {
 	// orders-1:816e241d088225dcec0449d09e8d3953f6292d65e5cf37ac1cc1a4ddaccb6c50
 }
 
-// The same body on another path is another request.
+// Requests with the same body but different paths have different fingerprints.
 func ExampleScheme_Sum() {
 	scheme, err := fingerprint.New(fingerprint.Config{})
 	if err != nil {
@@ -85,8 +85,8 @@ func ExampleScheme_Sum() {
 	// false
 }
 
-// Since version 2 the address counts too. Records made before are compared by
-// version 1, for as long as there are any.
+// Version 2 adds the address to the fingerprint. Older records are still
+// compared using version 1.
 func ExamplePrint_Version() {
 	v1, err := fingerprint.New(fingerprint.Config{Version: "orders-1"})
 	if err != nil {
@@ -123,13 +123,13 @@ func ExamplePrint_Version() {
 func ExampleInputError() {
 	_, err := fingerprint.Canonical(nil, []byte(`{"quantity": 1, "quantity": 100}`), fingerprint.Limits{})
 	fmt.Println(err)
-	var refused *fingerprint.InputError
-	if errors.As(err, &refused) {
-		fmt.Println("at byte", refused.Offset)
+	var inputErr *fingerprint.InputError
+	if errors.As(err, &inputErr) {
+		fmt.Println("at byte", inputErr.Offset)
 	}
 	fmt.Println(errors.Is(err, fingerprint.ErrDuplicate))
 	// Output:
-	// offset 16: duplicate name: want each name of an object once
+	// offset 16: duplicate name: want unique member names
 	// at byte 16
 	// true
 }

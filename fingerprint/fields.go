@@ -7,18 +7,22 @@ import (
 	"unicode/utf8"
 )
 
-// Fields are the chosen fields of one request. Their order does not matter, their
-// kind does: the string "1" is not the number 1, and an empty string, null and a
-// field that is not there are three things.
+// Fields builds a fingerprint from selected fields of a request. Create one
+// with [Scheme.Fields]. It is not safe for concurrent use. The methods that add
+// a field return the receiver for chaining, and [Fields.Sum] reports their
+// errors.
 //
-// The fingerprint is that of the JSON object with these fields, so one of [Scheme.JSON]
-// of such an object is equal to it. Fields are for use by one goroutine.
+// The fingerprint equals the one that [Scheme.JSON] returns for an object with
+// the same fields. Field order is ignored, but types are not: the string "1"
+// differs from the number 1, and an empty string, null and an absent field are
+// all distinct.
 //
-// There is no method for float64: what it holds of 0.1 depends on how it was
-// computed. Decimal takes what the request said.
+// There is no method for float64, because its rounding error depends on how the
+// value was computed. Pass the number's original text to [Fields.Decimal]
+// instead.
 type Fields struct {
 	scheme *Scheme
-	values map[string][]byte // canonical, by name
+	values map[string][]byte // canonical JSON values by field name
 	errs   []error
 }
 
@@ -27,7 +31,8 @@ func (s *Scheme) Fields() *Fields {
 	return &Fields{scheme: s, values: map[string][]byte{}}
 }
 
-// String adds a string. It must be valid UTF-8, and so must every name.
+// String adds a string field. The value, like every field name, must be valid
+// UTF-8.
 func (f *Fields) String(name, value string) *Fields {
 	if !utf8.ValidString(value) {
 		return f.refuse(name, fmt.Errorf("%w: want UTF-8", ErrUnicode))
@@ -35,8 +40,9 @@ func (f *Fields) String(name, value string) *Fields {
 	return f.add(name, appendText(nil, f.scheme.Text([]byte(value))))
 }
 
-// OptString adds a string that a request may leave out, in which case it means
-// fallback: value nil and value fallback are the same.
+// OptString adds an optional string field, using fallback if value is nil. A
+// request that omits the field thus has the same fingerprint as one that sets
+// it to fallback.
 func (f *Fields) OptString(name string, value *string, fallback string) *Fields {
 	if value == nil {
 		return f.String(name, fallback)
@@ -44,18 +50,19 @@ func (f *Fields) OptString(name string, value *string, fallback string) *Fields 
 	return f.String(name, *value)
 }
 
-// Int adds a whole number.
+// Int adds an integer field.
 func (f *Fields) Int(name string, value int64) *Fields {
 	return f.add(name, strconv.AppendInt(nil, value, 10))
 }
 
-// Decimal adds the number that value spells, as JSON does: "12.50", "-3", "1e6".
-// 12.5 and 12.50 are the same.
+// Decimal adds a numeric field. The value must be a JSON number, such as
+// "12.50", "-3" or "1e6". Equal numbers, such as 12.5 and 12.50, produce the
+// same fingerprint.
 func (f *Fields) Decimal(name, value string) *Fields {
 	r := reader{in: []byte(value)}
 	number, err := r.number(nil)
 	if err == nil && r.at < len(r.in) {
-		err = r.unexpected("want the end, after the number")
+		err = r.unexpected("want end of input after the number")
 	}
 	if err != nil {
 		return f.refuse(name, err)
@@ -63,16 +70,17 @@ func (f *Fields) Decimal(name, value string) *Fields {
 	return f.add(name, number)
 }
 
-// Bool adds true or false.
+// Bool adds a boolean field.
 func (f *Fields) Bool(name string, value bool) *Fields {
 	return f.add(name, strconv.AppendBool(nil, value))
 }
 
-// Null adds null, which is not the same as adding nothing.
+// Null adds a field whose value is null. A null field differs from an absent
+// one.
 func (f *Fields) Null(name string) *Fields { return f.add(name, []byte("null")) }
 
-// JSON adds a JSON text as it came, such as the list of an order's items. The
-// scheme's limits hold for it.
+// JSON adds a field whose value is raw JSON, such as an array of order items.
+// The value is canonicalized and must be within the scheme's [Limits].
 func (f *Fields) JSON(name string, text []byte) *Fields {
 	canonical, err := f.scheme.Canonical(nil, text, f.scheme.limits)
 	if err != nil {
@@ -81,8 +89,9 @@ func (f *Fields) JSON(name string, text []byte) *Fields {
 	return f.add(name, canonical)
 }
 
-// Sum is the fingerprint of the fields. The error names every field that was
-// refused, and wraps why: ErrDuplicate for a name that was added twice.
+// Sum returns the fingerprint of the fields. If any fields were invalid, it
+// returns an error that names each one and wraps its cause, such as
+// [ErrDuplicate] for a name that was added twice.
 func (f *Fields) Sum() (Print, error) {
 	canonical, err := f.Canonical()
 	if err != nil {
@@ -91,8 +100,9 @@ func (f *Fields) Sum() (Print, error) {
 	return f.scheme.Sum(canonical), nil
 }
 
-// Canonical is the object that [Fields.Sum] is the fingerprint of, to be one part of
-// [Scheme.Sum] among others, or to show why two fingerprints differ.
+// Canonical returns the canonical JSON object that [Fields.Sum] hashes, or the
+// same error as Sum. Use it to combine the fields with other parts in
+// [Scheme.Sum], or to find out why two fingerprints differ.
 func (f *Fields) Canonical() ([]byte, error) {
 	if len(f.errs) > 0 {
 		return nil, errors.Join(f.errs...)
@@ -108,17 +118,17 @@ func (f *Fields) Canonical() ([]byte, error) {
 
 func (f *Fields) add(name string, value []byte) *Fields {
 	if !utf8.ValidString(name) {
-		return f.refuse(name, fmt.Errorf("%w: want a name in UTF-8", ErrUnicode))
+		return f.refuse(name, fmt.Errorf("%w: want a UTF-8 field name", ErrUnicode))
 	}
 	name = string(f.scheme.Text([]byte(name)))
 	if _, there := f.values[name]; there {
-		return f.refuse(name, fmt.Errorf("%w: want each field once", ErrDuplicate))
+		return f.refuse(name, fmt.Errorf("%w: want unique field names", ErrDuplicate))
 	}
 	f.values[name] = value
 	return f
 }
 
 func (f *Fields) refuse(name string, err error) *Fields {
-	f.errs = append(f.errs, fmt.Errorf("field %q: %w", name, err))
+	f.errs = append(f.errs, fmt.Errorf("fingerprint: field %q: %w", name, err))
 	return f
 }

@@ -16,7 +16,7 @@ func mustSum(t *testing.T, f *Fields) Print {
 	return p
 }
 
-func TestFieldsAreTheObjectWithThem(t *testing.T) {
+func TestFieldsMatchEquivalentJSONObject(t *testing.T) {
 	scheme := newScheme(t, Config{})
 	coupon := "WINTER"
 	fields := scheme.Fields().
@@ -38,7 +38,7 @@ func TestFieldsAreTheObjectWithThem(t *testing.T) {
 	}
 	if got := mustSum(t, fields); got != want {
 		object, _ := fields.Canonical()
-		t.Errorf("got %s, of %s, want that of %s", got, object, text)
+		t.Errorf("got %s for %s, want the fingerprint of %s", got, object, text)
 	}
 	if again := mustSum(t, fields); again != want {
 		t.Errorf("the second sum is %s, the first was %s", again, want)
@@ -53,16 +53,17 @@ func TestOrderOfFieldsDoesNotMatter(t *testing.T) {
 	a := mustSum(t, scheme.Fields().String("productId", "42").Int("quantity", 1))
 	b := mustSum(t, scheme.Fields().Int("quantity", 1).String("productId", "42"))
 	if a != b {
-		t.Errorf("%s and %s", a, b)
+		t.Errorf("got %s and %s, want equal fingerprints", a, b)
 	}
 }
 
-// A field that is there, empty, null or not there: all differ, and so do kinds.
-func TestKindsOfFieldsDiffer(t *testing.T) {
+// Empty, null and absent fields have distinct fingerprints, as do values of
+// different types.
+func TestFieldsDistinguishTypes(t *testing.T) {
 	scheme := newScheme(t, Config{})
 	prints := map[Print]string{}
 	for what, f := range map[string]*Fields{
-		"not there":   scheme.Fields(),
+		"absent":      scheme.Fields(),
 		"empty":       scheme.Fields().String("a", ""),
 		"null":        scheme.Fields().Null("a"),
 		`"null"`:      scheme.Fields().String("a", "null"),
@@ -73,29 +74,29 @@ func TestKindsOfFieldsDiffer(t *testing.T) {
 		`"true"`:      scheme.Fields().String("a", "true"),
 		"[]":          scheme.Fields().JSON("a", []byte("[]")),
 		"{}":          scheme.Fields().JSON("a", []byte("{}")),
-		"another":     scheme.Fields().String("b", ""),
+		"other name":  scheme.Fields().String("b", ""),
 		"both":        scheme.Fields().String("a", "").String("b", ""),
-		"in one":      scheme.Fields().String("a", `","b":"`),
+		"with quotes": scheme.Fields().String("a", `","b":"`),
 		"exact":       scheme.Fields().Decimal("a", "1234567890123456789"),
 		"exact too":   scheme.Fields().Int("a", 1234567890123456788),
 		"as a string": scheme.Fields().String("a", "1234567890123456789"),
 	} {
 		p := mustSum(t, f)
 		if other, there := prints[p]; there {
-			t.Errorf("%s and %s have one fingerprint", what, other)
+			t.Errorf("%s and %s have the same fingerprint", what, other)
 		}
 		prints[p] = what
 	}
 }
 
-func TestEqualFieldsOfDifferentSpellingAreEqual(t *testing.T) {
+func TestFieldsIgnoreNotation(t *testing.T) {
 	scheme := newScheme(t, Config{})
 	euro, empty := "EUR", ""
 	for _, c := range []struct {
 		what string
 		a, b *Fields
 	}{
-		{"a default and what it means", scheme.Fields().OptString("c", nil, "EUR"), scheme.Fields().OptString("c", &euro, "USD")},
+		{"an omitted and an explicit default", scheme.Fields().OptString("c", nil, "EUR"), scheme.Fields().OptString("c", &euro, "USD")},
 		{"a string and an optional one", scheme.Fields().String("c", ""), scheme.Fields().OptString("c", &empty, "EUR")},
 		{"12.5 and 12.50", scheme.Fields().Decimal("c", "12.5"), scheme.Fields().Decimal("c", "12.50")},
 		{"a decimal and an integer", scheme.Fields().Decimal("c", "-10e0"), scheme.Fields().Int("c", -10)},
@@ -106,7 +107,7 @@ func TestEqualFieldsOfDifferentSpellingAreEqual(t *testing.T) {
 	}
 }
 
-func TestEveryRefusedFieldIsNamed(t *testing.T) {
+func TestFieldsErrorNamesEveryInvalidField(t *testing.T) {
 	scheme := newScheme(t, Config{Limits: Limits{Depth: 1}})
 	for name, c := range map[string]struct {
 		fields *Fields
@@ -132,6 +133,6 @@ func TestEveryRefusedFieldIsNamed(t *testing.T) {
 	}
 	_, err := scheme.Fields().Decimal("price", "x").Int("fine", 1).String("note", "\xff").Sum()
 	if !errors.Is(err, ErrSyntax) || !errors.Is(err, ErrUnicode) || strings.Contains(err.Error(), "fine") {
-		t.Errorf("two fields are wrong: %v", err)
+		t.Errorf("got %v, want errors for exactly the two invalid fields", err)
 	}
 }

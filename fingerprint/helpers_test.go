@@ -13,7 +13,7 @@ import (
 	"unicode/utf16"
 )
 
-// decode reads a text with encoding/json, numbers as they are spelled.
+// decode parses text with encoding/json, keeping numbers as json.Number.
 func decode(t *testing.T, text []byte) any {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(text))
@@ -25,7 +25,8 @@ func decode(t *testing.T, text []byte) any {
 	return tree
 }
 
-// respell writes a tree in one of the many ways that mean the same.
+// respell encodes tree as JSON with random member order, white space, escapes
+// and number notation.
 func respell(random *rand.Rand, tree any) string {
 	space := func() string { return strings.Repeat(" \t\n\r", 2)[random.IntN(4):][:random.IntN(4)] }
 	var s string
@@ -75,7 +76,8 @@ func respellString(random *rand.Rand, text string) string {
 	return s + `"`
 }
 
-// parts takes a number apart: it is digits × 10^exponent.
+// parts splits a JSON number into its sign and its magnitude, digits ×
+// 10^exponent.
 func parts(number string) (sign, digits string, exponent int64) {
 	number = strings.ToLower(number)
 	if strings.HasPrefix(number, "-") {
@@ -159,7 +161,7 @@ func change(random *rand.Rand, tree any) any {
 	return []any{false, json.Number("0"), "", "null", []any{}, map[string]any{}}[random.IntN(6)]
 }
 
-// grow makes a tree up.
+// randomTree returns a random JSON value nested at most levels deep.
 func grow(random *rand.Rand, levels int) any {
 	text := func() string {
 		var s string

@@ -5,8 +5,9 @@ import (
 	"strconv"
 )
 
-// decimal is the number 0.digits × 10^point, digits without zeros at either end.
-// Every number but zero is that in exactly one way; zero has no digits.
+// A decimal represents the number 0.digits × 10^point. The digits have no
+// leading or trailing zeros, so every nonzero number has a unique
+// representation. Zero has no digits.
 type decimal struct {
 	negative bool
 	digits   []byte
@@ -32,7 +33,7 @@ func (r *reader) number(dst []byte) ([]byte, error) {
 	if r.peek() == '.' {
 		r.at++
 		if fraction = r.digits(); len(fraction) == 0 {
-			return nil, r.unexpected("want a digit after the point")
+			return nil, r.unexpected("want a digit after the decimal point")
 		}
 	}
 	d.digits = whole
@@ -67,7 +68,8 @@ func (r *reader) digits() []byte {
 	return r.in[from:r.at]
 }
 
-// exponent reads what is behind the e. From farExponent on it is that.
+// exponent reads the signed exponent after "e" or "E", clamping its magnitude
+// to exponentClamp.
 func (r *reader) exponent() (int64, error) {
 	negative := false
 	switch r.peek() {
@@ -79,7 +81,7 @@ func (r *reader) exponent() (int64, error) {
 	}
 	digits := r.digits()
 	if len(digits) == 0 {
-		return 0, r.unexpected("want a digit of the exponent")
+		return 0, r.unexpected("want a digit in the exponent")
 	}
 	var exponent int64
 	for _, c := range digits {
@@ -91,25 +93,26 @@ func (r *reader) exponent() (int64, error) {
 	return exponent, nil
 }
 
-// maxExponent is how large an exponent may be, and how small, once there is one
-// digit before the point. It is judged there, so that all spellings of a number
-// are accepted or none. Larger ones could not be added to without care, and who
-// computes with such numbers would refuse them.
+// maxExponent is the maximum magnitude of an exponent in normalized scientific
+// notation. Checking the normalized form treats all notations of a number
+// alike. Larger exponents would need overflow checks, and applications would
+// reject such numbers anyway.
 const maxExponent = 1e15 - 1
 
-// farExponent is out of range for any number of digits that fits in memory, and
-// ten times as much is still an int64.
+// exponentClamp caps an exponent while it is parsed. It is large enough to
+// remain out of range after normalizing any number that fits in memory, and
+// small enough to be multiplied by 10 without overflowing an int64.
 const farExponent = 1e17
 
 func (d decimal) inRange() bool {
 	return len(d.digits) == 0 || -maxExponent <= d.point-1 && d.point-1 <= maxExponent
 }
 
-// append writes the number as ECMAScript writes doubles, but with all its digits.
+// append appends d to dst in ECMAScript number format, but without rounding.
 func (d decimal) append(dst []byte) []byte {
 	n := int64(len(d.digits))
 	if n == 0 {
-		return append(dst, '0') // -0 as well
+		return append(dst, '0') // -0 also becomes 0
 	}
 	if d.negative {
 		dst = append(dst, '-')

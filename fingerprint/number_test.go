@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-func TestNumbersHaveOneForm(t *testing.T) {
+func TestNumbersHaveOneCanonicalForm(t *testing.T) {
 	for want, spellings := range map[string]string{
 		"0":                            "0 -0 0.0 -0.00 0e0 -0e5 0e99999999999999999999 0.0e-99999999999999999999",
 		"1":                            "1 1.0 1.00 1e0 1E0 1e+0 1e-0 100e-2 0.1e1 0.01E+2 10e-1 1e00000000000000000000",
@@ -43,8 +43,8 @@ func TestNumbersHaveOneForm(t *testing.T) {
 	}
 }
 
-// Doubles cannot tell these apart.
-func TestNumbersThatAreOneDoubleDiffer(t *testing.T) {
+// A float64 cannot represent the difference within each pair.
+func TestNumbersKeepPrecisionBeyondFloat64(t *testing.T) {
 	for _, pair := range [][2]string{
 		{"1234567890123456789", "1234567890123456788"},
 		{"9007199254740992", "9007199254740993"},
@@ -62,12 +62,12 @@ func TestNumbersThatAreOneDoubleDiffer(t *testing.T) {
 		x, _ := strconv.ParseFloat(pair[0], 64)
 		y, _ := strconv.ParseFloat(pair[1], 64)
 		if x != y && !(math.IsInf(y, 1) && pair[1] == "1e400") {
-			t.Errorf("%s and %s are two doubles: no example", pair[0], pair[1])
+			t.Errorf("invalid test case: %s and %s differ as float64 values", pair[0], pair[1])
 		}
 	}
 }
 
-func TestExponentsOutOfRangeAreRefused(t *testing.T) {
+func TestExponentsOutOfRangeAreRejected(t *testing.T) {
 	for _, in := range []string{
 		"1e1000000000000000", "10e999999999999999", "1e-1000000000000000", "0.1e-999999999999999",
 		"1e9223372036854775807", "1e9223372036854775808", "1e18446744073709551616", "-1e-9223372036854775809",
@@ -80,7 +80,8 @@ func TestExponentsOutOfRangeAreRefused(t *testing.T) {
 	}
 }
 
-// Whatever an exponent says, memory is for the text that came.
+// Memory use depends on the length of the input, not on the size of its
+// exponents.
 func TestHugeExponentsAreNotExpanded(t *testing.T) {
 	in := []byte("[" + strings.Repeat("1e999999999,-1.5e-999999999,1e20,1e-6,", 100) + "0e999999999]")
 	var before, after runtime.MemStats
@@ -94,13 +95,13 @@ func TestHugeExponentsAreNotExpanded(t *testing.T) {
 		t.Errorf("%d bytes became %d", len(in), len(out))
 	}
 	if used := after.TotalAlloc - before.TotalAlloc; used > 1<<20 {
-		t.Errorf("%d bytes took %d", len(in), used)
+		t.Errorf("%d bytes of input allocated %d bytes, want at most 1 MiB", len(in), used)
 	}
 }
 
-// Two spellings have one form exactly if they are the same number, by the
-// arithmetic of math/big.
-func TestNumbersAreEqualIfTheirValuesAre(t *testing.T) {
+// Two numbers have the same canonical form if and only if math/big considers
+// them equal.
+func TestNumberEqualityMatchesMathBig(t *testing.T) {
 	random := rand.New(rand.NewPCG(8785, 1))
 	digits := func(most int) string {
 		s := make([]byte, 1+random.IntN(most))
@@ -135,20 +136,21 @@ func TestNumbersAreEqualIfTheirValuesAre(t *testing.T) {
 			equal++
 		}
 		if got := canonical(t, a) == canonical(t, b); got != same {
-			t.Fatalf("%s and %s: one form: %v, one number: %v", a, b, got, same)
+			t.Fatalf("%s and %s: canonical forms equal = %v, want %v", a, b, got, same)
 		}
 		if z, ok := new(big.Rat).SetString(canonical(t, a)); !ok || z.Cmp(x) != 0 {
 			t.Fatalf("%s became %s", a, canonical(t, a))
 		}
 	}
 	if equal < 50 {
-		t.Errorf("only %d of the pairs were two spellings of a number", equal)
+		t.Errorf("got %d pairs of equal numbers in different notations, want at least 50", equal)
 	}
 }
 
-// The shortest digits that make a double, which is how every program writes it,
-// have the form of RFC 8785. For single numbers encoding/json writes that form.
-func TestDoublesHaveTheFormOfRFC8785(t *testing.T) {
+// Programs usually print a float64 with the fewest digits that round-trip. Such
+// numbers must canonicalize as in RFC 8785, whose number format encoding/json
+// also uses.
+func TestDoublesMatchRFC8785(t *testing.T) {
 	random := rand.New(rand.NewPCG(8785, 2))
 	check := func(f float64) {
 		if math.IsNaN(f) || math.IsInf(f, 0) || f == 0 {

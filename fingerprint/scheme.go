@@ -13,31 +13,37 @@ import (
 	"unicode/utf8"
 )
 
-// Config says how fingerprints are made. The zero Config is valid.
+// A Config configures a [Scheme]. The zero value is valid.
 type Config struct {
-	// Version names the contract: what goes into a fingerprint and how, and with
-	// which key. Fingerprints of two versions are never equal. It has 1 to 32
-	// letters, digits and any of "-", "_" and "."; empty means "v1".
+	// Version identifies how fingerprints are computed. Change it whenever the
+	// hashed fields, their encoding or Key changes. Fingerprints with different
+	// versions are never equal. It must consist of 1 to 32 ASCII letters,
+	// digits, "-", "_" or ".". If empty, "v1" is used.
 	Version string
 
-	// Key makes the sums HMAC-SHA256, so that nobody without it can find out a
-	// request by trying. It has at least 16 bytes, better 32 of them at random.
-	// Nil means none, and sums are SHA-256. A key that is empty but not nil is
-	// refused, as it comes from a setting that is missing.
+	// Key is an optional HMAC-SHA256 key. It prevents anyone without the key
+	// from recovering a request by hashing guesses. It must be at least 16
+	// bytes long; 32 random bytes are recommended. If nil, plain SHA-256 is
+	// used. An empty non-nil key is rejected because it usually indicates a
+	// missing setting.
 	Key []byte
 
-	// Limits bound JSON texts.
+	// Limits restricts the size and nesting depth of JSON input.
 	Limits Limits
 
-	// Normalize makes one of texts that look alike and are spelled with other code
-	// points, such as é, before they are compared: norm.NFC.Bytes of
-	// golang.org/x/text/unicode/norm, for clients on several systems. It gets valid
-	// UTF-8 and returns such, and may be called at the same time. It is a part of the
-	// contract, so Version has to be another than "v1". Nil leaves texts as they are.
+	// Normalize optionally normalizes strings before they are hashed, so that
+	// different Unicode representations of a character such as é compare equal.
+	// If clients run on different platforms, use norm.NFC.Bytes from
+	// golang.org/x/text/unicode/norm. If nil, strings are not normalized.
+	//
+	// Normalize receives valid UTF-8, must return valid UTF-8, and must be safe
+	// for concurrent use. Because it changes fingerprints, it requires a
+	// Version other than "v1".
 	Normalize func(text []byte) []byte
 }
 
-// Scheme makes fingerprints. Its methods may be called at the same time.
+// A Scheme computes fingerprints. Create one with [New]. It is safe for
+// concurrent use.
 type Scheme struct {
 	version   string
 	key       []byte
@@ -45,24 +51,23 @@ type Scheme struct {
 	normalize func([]byte) []byte
 }
 
-// New returns the scheme that config describes, or an error that names the
-// field that is not valid and what would be right. It does not keep the slices
-// of config.
+// New returns a Scheme with the given configuration. If a field is invalid, the
+// error names the field and its valid values. New makes a copy of config.Key.
 func New(config Config) (*Scheme, error) {
 	if config.Version == "" {
 		config.Version = "v1"
 	}
 	if !validVersion(config.Version) {
-		return nil, fmt.Errorf(`Config.Version is %q: want 1 to 32 letters, digits, "-", "_" or ".", such as "v1"`, config.Version)
+		return nil, fmt.Errorf(`fingerprint: Config.Version is %q: want 1 to 32 letters, digits, "-", "_" or ".", such as "v1"`, config.Version)
 	}
 	if config.Key != nil && len(config.Key) < 16 {
-		return nil, fmt.Errorf("Config.Key has %d bytes: want at least 16, or nil for sums without a key", len(config.Key))
+		return nil, fmt.Errorf("fingerprint: Config.Key has %d bytes: want at least 16, or nil for unkeyed SHA-256", len(config.Key))
 	}
 	if err := config.Limits.Validate(); err != nil {
-		return nil, fmt.Errorf("Config.%w", err)
+		return nil, fmt.Errorf("fingerprint: Config.%w", err)
 	}
 	if config.Normalize != nil && config.Version == "v1" {
-		return nil, errors.New(`Config.Normalize is set and Config.Version is "v1", as it is without: want a version of its own, such as "v2"`)
+		return nil, errors.New(`fingerprint: Config.Normalize changes fingerprints and requires a Config.Version other than "v1", such as "v2"`)
 	}
 	return &Scheme{
 		version:   config.Version,
@@ -77,8 +82,9 @@ func validVersion(version string) bool {
 	return len(version) <= 32 && strings.Trim(version, letters) == "" && version != ""
 }
 
-// JSON is the fingerprint of a JSON text: Sum of its [Canonical] form, with the
-// errors of that.
+// JSON returns the fingerprint of a JSON document, which is the [Scheme.Sum] of
+// its canonical form. It returns an [*InputError] if the document is invalid or
+// exceeds the scheme's limits.
 func (s *Scheme) JSON(text []byte) (Print, error) {
 	canonical, err := s.Canonical(nil, text, s.limits)
 	if err != nil {
@@ -87,17 +93,19 @@ func (s *Scheme) JSON(text []byte) (Print, error) {
 	return s.Sum(canonical), nil
 }
 
-// Limits are those of the Config.
+// Limits returns the [Config.Limits] that s was created with.
 func (s *Scheme) Limits() Limits { return s.limits }
 
-// Canonical is the package's [Canonical], with strings as Config.Normalize makes them.
-// It is for texts that are one part of [Scheme.Sum] among others.
+// Canonical is like the [Canonical] function, but also applies
+// [Config.Normalize] to strings. Use it to combine JSON with other parts in
+// [Scheme.Sum].
 func (s *Scheme) Canonical(dst, json []byte, limits Limits) ([]byte, error) {
 	return appendCanonical(dst, json, limits, s.normalize)
 }
 
-// Text is text as Config.Normalize makes it, for parts of [Scheme.Sum] that are no
-// JSON. What is no UTF-8 stays as it is. The result may share memory with text.
+// Text applies [Config.Normalize] to text. Use it to prepare non-JSON parts for
+// [Scheme.Sum]. It returns text unchanged if Normalize is nil or text is not
+// valid UTF-8. The result may share memory with text.
 func (s *Scheme) Text(text []byte) []byte {
 	if s.normalize == nil || !utf8.Valid(text) {
 		return text
@@ -105,12 +113,12 @@ func (s *Scheme) Text(text []byte) []byte {
 	return s.normalize(text)
 }
 
-// Sum is the fingerprint of parts, as they are. Where one part ends and the next
-// begins is in it: ("a", "bc") and ("ab", "c") differ, and so do ("a") and
-// ("a", "").
+// Sum returns the fingerprint of parts, without canonicalizing or normalizing
+// them. Boundaries between parts are significant: ("a", "bc") differs from
+// ("ab", "c"), and ("a") differs from ("a", "").
 //
-// It is the sum over the version and each of the parts, in order, every one of
-// them after its length in eight bytes, the most significant first.
+// The hash input is the version followed by the parts in order, each prefixed
+// with its length as a big-endian 64-bit integer.
 func (s *Scheme) Sum(parts ...[]byte) Print {
 	var h hash.Hash
 	if len(s.key) > 0 {
@@ -129,20 +137,21 @@ func (s *Scheme) Sum(parts ...[]byte) Print {
 	return Print(s.version + ":" + hex.EncodeToString(h.Sum(nil)))
 }
 
-// Print is a fingerprint as it is stored: the version, a colon and 64 lower-case
-// hexadecimal digits. The empty Print is none.
+// A Print is a fingerprint in its stored form: the version, a colon and 64
+// lowercase hexadecimal digits. The empty Print means no fingerprint.
 type Print string
 
-// Version is the version of the scheme that made p, and empty if p is none.
+// Version returns the version of the scheme that computed p, or "" if p is
+// empty.
 func (p Print) Version() string {
 	version, _, _ := strings.Cut(string(p), ":")
 	return version
 }
 
-// Equal reports whether p and q are the same fingerprint. It takes the same time
-// wherever they differ, and so tells nobody how close a guess was. The empty
-// Print equals nothing, itself included: two requests of which nothing is known
-// are not the same one.
+// Equal reports whether p and q are the same fingerprint. It compares in
+// constant time, so timing does not reveal how close a guess was. An empty
+// Print does not identify a request and is not equal to any Print, including
+// itself.
 func (p Print) Equal(q Print) bool {
 	return p != "" && subtle.ConstantTimeCompare([]byte(p), []byte(q)) == 1
 }

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// order is a request as a client may send it, and what it means.
+// order is a request as a client might send it, and orderSame is its canonical
+// form.
 const (
 	order     = `{"quantity": 1.0, "productId": "42", "couponId": null, "addressVersion": "7"}`
 	orderSame = `{"addressVersion":"7","couponId":null,"productId":"42","quantity":1}`
@@ -22,9 +23,9 @@ func newScheme(t *testing.T, config Config) *Scheme {
 	return scheme
 }
 
-// The sums were computed by another program, in another language. If one of them
-// changes, every stored fingerprint stops matching.
-func TestSumsStayWhatTheyAre(t *testing.T) {
+// The expected hashes come from an independent implementation in another
+// language. If they change, stored fingerprints no longer match.
+func TestSumMatchesGoldenValues(t *testing.T) {
 	plain := newScheme(t, Config{})
 	second := newScheme(t, Config{Version: "orders-2"})
 	keyed := newScheme(t, Config{Key: []byte("0123456789abcdef0123456789abcdef")})
@@ -60,9 +61,9 @@ func TestJSONIsTheSumOfTheCanonicalForm(t *testing.T) {
 	}
 }
 
-// Two different orders must not have one fingerprint, whichever field they differ
-// in; the same order must not have two.
-func TestEveryFieldCounts(t *testing.T) {
+// Orders that differ in any field have different fingerprints. Equivalent
+// orders have the same fingerprint.
+func TestJSONFingerprintCoversEveryField(t *testing.T) {
 	scheme := newScheme(t, Config{})
 	prints := map[Print]string{}
 	for _, text := range []string{
@@ -84,16 +85,16 @@ func TestEveryFieldCounts(t *testing.T) {
 			t.Fatal(err)
 		}
 		if other, there := prints[p]; there {
-			t.Errorf("%s and %s have one fingerprint", text, other)
+			t.Errorf("%s and %s have the same fingerprint", text, other)
 		}
 		prints[p] = text
 	}
 	if p, err := scheme.JSON([]byte(order)); err != nil || prints[p] != orderSame {
-		t.Errorf("%s: %s, %v, want that of %s", order, p, err, orderSame)
+		t.Errorf("%s: %s, %v, want the fingerprint of %s", order, p, err, orderSame)
 	}
 }
 
-func TestJSONRefusesWhatCanonicalDoes(t *testing.T) {
+func TestJSONReturnsCanonicalErrors(t *testing.T) {
 	scheme := newScheme(t, Config{Limits: Limits{Bytes: 20, Depth: 2}})
 	for in, want := range map[string]error{
 		`{"a":1,"a":1}`:         ErrDuplicate,
@@ -110,7 +111,7 @@ func TestJSONRefusesWhatCanonicalDoes(t *testing.T) {
 	}
 }
 
-func TestWherePartsEndIsInTheSum(t *testing.T) {
+func TestSumDependsOnPartBoundaries(t *testing.T) {
 	scheme := newScheme(t, Config{})
 	prints := map[Print]string{}
 	for _, parts := range []string{"", "|", "||", "a", "a|", "|a", "a|bc", "ab|c", "abc", "abc|", "a|b|c"} {
@@ -120,41 +121,42 @@ func TestWherePartsEndIsInTheSum(t *testing.T) {
 		}
 		p := scheme.Sum(split...)
 		if other, there := prints[p]; there {
-			t.Errorf("%q and %q have one fingerprint", parts, other)
+			t.Errorf("%q and %q have the same fingerprint", parts, other)
 		}
 		prints[p] = parts
 	}
 }
 
-func TestVersionIsInTheSumAndInFrontOfIt(t *testing.T) {
+func TestVersionIsHashedAndPrefixed(t *testing.T) {
 	first, second := newScheme(t, Config{}).Sum([]byte("a")), newScheme(t, Config{Version: "v2"}).Sum([]byte("a"))
 	if first.Equal(second) || first[3:] == second[3:] {
-		t.Errorf("%s and %s: want two sums", first, second)
+		t.Errorf("%s and %s: want different hashes", first, second)
 	}
 	if first.Version() != "v1" || second.Version() != "v2" || Print("").Version() != "" {
 		t.Errorf("versions %q, %q and %q", first.Version(), second.Version(), Print("").Version())
 	}
-	// The version is a part like any other and does not flow into the next.
+	// The version is length-prefixed too, so it cannot merge with the first
+	// part.
 	if a, b := newScheme(t, Config{Version: "v1a"}).Sum([]byte("b")), newScheme(t, Config{Version: "v1"}).Sum([]byte("ab")); a[4:] == b[3:] {
-		t.Errorf("%s and %s: want two sums", a, b)
+		t.Errorf("%s and %s: want different hashes", a, b)
 	}
 }
 
-func TestKeyIsInTheSum(t *testing.T) {
+func TestSumDependsOnKey(t *testing.T) {
 	key := bytes.Repeat([]byte("k"), 16)
 	plain, keyed := newScheme(t, Config{}), newScheme(t, Config{Key: key})
 	other := newScheme(t, Config{Key: bytes.Repeat([]byte("l"), 16)})
 	a, b, c := plain.Sum([]byte("a")), keyed.Sum([]byte("a")), other.Sum([]byte("a"))
 	if a == b || b == c || a == c {
-		t.Errorf("without a key %s, with one %s, with another %s", a, b, c)
+		t.Errorf("got %s (no key), %s (first key), %s (second key); want all different", a, b, c)
 	}
 	key[0] = 'x'
 	if now := keyed.Sum([]byte("a")); now != b {
-		t.Errorf("the caller changed the key, and the sum became %s", now)
+		t.Errorf("modifying the caller's key slice changed the fingerprint to %s", now)
 	}
 }
 
-func TestEqualIsOnlyTheSameFingerprint(t *testing.T) {
+func TestEqualRequiresExactMatch(t *testing.T) {
 	scheme := newScheme(t, Config{})
 	p := scheme.Sum([]byte("a"))
 	if !p.Equal(scheme.Sum([]byte("a"))) {
@@ -173,11 +175,11 @@ func TestEqualIsOnlyTheSameFingerprint(t *testing.T) {
 		}
 	}
 	if Print("").Equal("") {
-		t.Error("two requests of which nothing is known are equal")
+		t.Error("empty fingerprints compare equal")
 	}
 }
 
-func TestConfigOutOfRangeIsRefusedByName(t *testing.T) {
+func TestNewNamesInvalidField(t *testing.T) {
 	for _, c := range []struct {
 		field  string
 		config Config
@@ -187,27 +189,29 @@ func TestConfigOutOfRangeIsRefusedByName(t *testing.T) {
 		{"Config.Version", Config{Version: "v1\n"}},
 		{"Config.Version", Config{Version: "é"}},
 		{"Config.Version", Config{Version: strings.Repeat("v", 33)}},
-		{"Config.Key", Config{Key: []byte{}}}, // a setting that is missing
+		{"Config.Key", Config{Key: []byte{}}}, // as from a missing setting
 		{"Config.Key", Config{Key: make([]byte, 15)}},
 		{"Config.Limits.Bytes", Config{Limits: Limits{Bytes: -1}}},
 		{"Config.Limits.Depth", Config{Limits: Limits{Depth: 1001}}},
 		{"Config.Normalize", Config{Normalize: bytes.ToLower}},
 		{"Config.Normalize", Config{Normalize: bytes.ToLower, Version: "v1"}},
 	} {
-		if _, err := New(c.config); err == nil || !strings.HasPrefix(err.Error(), c.field+" ") {
-			t.Errorf("%+v: %v, want one that begins with %s", c.config, err, c.field)
+		if _, err := New(c.config); err == nil || !strings.HasPrefix(err.Error(), "fingerprint: "+c.field+" ") {
+			t.Errorf("%+v: got %v, want prefix fingerprint: %s", c.config, err, c.field)
 		}
 	}
 	newScheme(t, Config{Version: "Orders_2026-11.b", Key: make([]byte, 16), Limits: Limits{Bytes: 1, Depth: 1}})
 }
 
-// composed stands for a normal form of Unicode, which the standard library has not.
+// composed is a minimal substitute for Unicode NFC, which the standard library
+// lacks.
 func composed(text []byte) []byte {
 	return bytes.ReplaceAll(text, []byte("e\u0301"), []byte("é"))
 }
 
-// A café is one whichever system has typed it, where the scheme says so.
-func TestNormalizedTextsAreOne(t *testing.T) {
+// With Normalize set, the composed and decomposed forms of "café" have the same
+// fingerprint.
+func TestNormalizeEquatesUnicodeForms(t *testing.T) {
 	plain := newScheme(t, Config{Version: "v2"})
 	normal := newScheme(t, Config{Version: "v2", Normalize: composed})
 	const one, other = `{"café": ["un café"], "a": 1}`, `{"a": 1, "cafe\u0301": ["un cafe\u0301"]}`
@@ -220,28 +224,29 @@ func TestNormalizedTextsAreOne(t *testing.T) {
 		return p
 	}
 	if sum(plain, one) == sum(plain, other) {
-		t.Error("they are the same without Normalize")
+		t.Error("fingerprints are equal without Normalize")
 	}
 	if sum(normal, one) != sum(normal, other) || sum(normal, one) != sum(plain, one) {
-		t.Error("they differ with Normalize, or a text that is in its form has changed")
+		t.Error("fingerprints differ with Normalize, or Normalize changed the fingerprint of normalized input")
 	}
 	if sum(normal, one) == sum(normal, `{"cafe": ["un café"], "a": 1}`) {
-		t.Error("a letter without its accent is the same")
+		t.Error("removing an accent did not change the fingerprint")
 	}
 	fields := func(name, value string) Print { return mustSum(t, normal.Fields().String(name, value)) }
 	if a := fields("café", "é"); a != fields("cafe\u0301", "e\u0301") || a != sum(normal, `{"cafe\u0301":"é"}`) {
 		t.Error("fields differ")
 	}
 	if got := normal.Text([]byte("\xff e\u0301")); string(got) != "\xff e\u0301" {
-		t.Errorf("what is no UTF-8 became %q", got)
+		t.Errorf("Text changed invalid UTF-8 to %q", got)
 	}
-	// Readers that normalise see one name twice.
+	// The two names are duplicates after normalization.
 	if _, err := normal.JSON([]byte(`{"é": 1, "e\u0301": 2}`)); !errors.Is(err, ErrDuplicate) {
-		t.Errorf("two names that are one: %v", err)
+		t.Errorf("equivalent names: got %v, want ErrDuplicate", err)
 	}
 }
 
-// Wherever a text is cut into parts, each cut is another fingerprint.
+// Splitting the same bytes at different offsets must produce different
+// fingerprints.
 func FuzzSum(f *testing.F) {
 	f.Add([]byte("abc"), 0, 1)
 	f.Add([]byte("\x00\x00\x00\x00\x00\x00\x00\x00\x00"), 0, 8)
@@ -259,7 +264,7 @@ func FuzzSum(f *testing.F) {
 			t.Fatalf("%q cut at %d and at %d: %s and %s", text, i, j, a, b)
 		}
 		if whole := scheme.Sum(text); whole.Equal(a) {
-			t.Fatalf("%q and that cut at %d: %s", text, i, a)
+			t.Fatalf("%q has the same fingerprint whole and split at %d: %s", text, i, a)
 		}
 	})
 }

@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// text reads a string, from quote to quote, and returns it without escapes and in the
-// form in which strings are compared. The result may share memory with the input.
+// text reads a quoted string and returns its unescaped, normalized contents.
+// The result may share memory with the input.
 func (r *reader) text() ([]byte, error) {
 	text, err := r.raw()
 	if err == nil && r.normalize != nil {
@@ -24,9 +24,10 @@ func (r *reader) raw() ([]byte, error) {
 		case r.at == len(r.in):
 			return nil, r.unexpected(`want " at the end of a string`)
 		case r.in[r.at] < ' ':
-			return nil, r.unexpected("want control characters escaped")
+			return nil, r.unexpected("want control characters to be escaped")
 		case r.in[r.at] == '\\':
-			// What it escapes is looked at later; it does not end the string.
+			// Skip the escaped byte, which may be a quote. unescape validates
+			// it later.
 			escapes = true
 			if r.at++; r.at == len(r.in) || r.in[r.at] < ' ' {
 				return nil, r.unexpected(`want one of "\/bfnrtu after \`)
@@ -44,7 +45,8 @@ func (r *reader) raw() ([]byte, error) {
 	return r.unescape(raw, from)
 }
 
-// validPrefix is how many bytes of s come before the first that is no UTF-8.
+// validPrefix returns the length of the longest prefix of s that is valid
+// UTF-8.
 func validPrefix(s []byte) int {
 	i := 0
 	for i < len(s) {
@@ -57,7 +59,8 @@ func validPrefix(s []byte) int {
 	return i
 }
 
-// unescape replaces the escapes of a string that stands at offset from.
+// unescape decodes the escape sequences in raw, which starts at input offset
+// from.
 func (r *reader) unescape(raw []byte, from int) ([]byte, error) {
 	text := make([]byte, 0, len(raw))
 	for {
@@ -66,8 +69,8 @@ func (r *reader) unescape(raw []byte, from int) ([]byte, error) {
 		if !escaped {
 			return text, nil
 		}
-		at := from + len(plain) // of the backslash
-		n := 1                  // bytes of the escape behind it
+		at := from + len(plain) // offset of the backslash
+		n := 1                  // length of the escape, excluding the backslash
 		switch c := rest[0]; c {
 		case '"', '\\', '/':
 			text = append(text, c)
@@ -93,7 +96,7 @@ func (r *reader) unescape(raw []byte, from int) ([]byte, error) {
 					low, _ = hex4(rest[7:])
 				}
 				if unit = utf16.DecodeRune(unit, low); unit == utf8.RuneError {
-					return nil, r.refuse(at, ErrUnicode, "want a surrogate pair, a high one and then a low one")
+					return nil, r.refuse(at, ErrUnicode, "want a high surrogate followed by a low surrogate")
 				}
 				n = 11
 			}
@@ -105,7 +108,8 @@ func (r *reader) unescape(raw []byte, from int) ([]byte, error) {
 	}
 }
 
-// hex4 is the number in the first four bytes of s, and 0 if they are no digits.
+// hex4 parses four hexadecimal digits at the start of s. It returns 0, false on
+// failure.
 func hex4(s []byte) (rune, bool) {
 	if len(s) < 4 {
 		return 0, false
@@ -127,7 +131,7 @@ func hex4(s []byte) (rune, bool) {
 	return unit, true
 }
 
-// appendText appends a string in quotes, and escapes only what has to be.
+// appendText appends text as a JSON string with minimal escaping.
 func appendText(dst, text []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
