@@ -7,16 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A system call for every reading would cost more than all the rest of an
-// acquire. While the machine is awake the boot clock goes with the monotonic
-// one, so a recent sample is carried on by that: for bootAge, and as long as the
-// wall clock has gone along as well, which a suspend would have moved.
+// A system call on every clock read would cost more than the rest of an
+// acquire. The boot clock advances with the monotonic clock while the machine
+// is awake, so boottime extrapolates from a cached sample. It takes a new
+// sample after bootAge, or if the wall and monotonic clocks diverge by
+// bootSlip, as they do after a suspend.
 const (
 	bootAge  = 10 * time.Millisecond
 	bootSlip = time.Millisecond
 )
 
-// sample is the boot clock at a moment.
+// A sample is a boot clock reading and the time it was taken.
 type sample struct {
 	at   time.Time
 	boot time.Duration
@@ -24,7 +25,8 @@ type sample struct {
 
 var lastSample atomic.Pointer[sample]
 
-// boottime is the time since boot, suspended time included, at now.
+// boottime returns the time from boot until now, including time spent
+// suspended. It returns 0 if the boot clock is unavailable.
 func boottime(now time.Time) time.Duration {
 	if s := lastSample.Load(); s != nil {
 		mono, wall := now.Sub(s.at), now.Round(0).Sub(s.at.Round(0))
@@ -34,8 +36,8 @@ func boottime(now time.Time) time.Duration {
 	}
 	var ts unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) != nil {
-		// Seccomp profiles have been seen to refuse it; Upper then still has
-		// the wall clock to notice a suspend by.
+		// Some seccomp profiles block this call. Upper can still detect a
+		// suspend from the wall clock.
 		return 0
 	}
 	s := &sample{at: now, boot: time.Duration(ts.Nano())}
@@ -43,8 +45,8 @@ func boottime(now time.Time) time.Duration {
 	return s.boot
 }
 
-// carries reports whether a sample still tells the boot clock when the two other
-// clocks have gone on by mono and wall.
+// canExtrapolate reports whether a boot clock sample is still usable after the
+// monotonic clock has advanced by mono and the wall clock by wall.
 func carries(mono, wall time.Duration) bool {
 	return mono >= 0 && mono < bootAge && (wall-mono).Abs() < bootSlip
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestBootSampleIsCarriedOnOnlyWhileAwake(t *testing.T) {
+func TestBootSampleIsReusedOnlyWhileAwake(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		name       string
@@ -26,15 +26,15 @@ func TestBootSampleIsCarriedOnOnlyWhileAwake(t *testing.T) {
 	}
 }
 
-func TestBootClockGoesWithTheMonotonicOne(t *testing.T) {
+func TestBootClockTracksMonotonicClock(t *testing.T) {
 	var last Instant
-	for range 100000 { // through many samples
+	for range 100000 { // long enough to span several samples
 		now := System{}.Now()
 		if now.boot == 0 {
 			t.Fatal("no CLOCK_BOOTTIME")
 		}
 		if !last.IsZero() && now.Upper(last)-now.Lower(last) > time.Second {
-			t.Fatalf("upper %v, lower %v in a machine that was awake", now.Upper(last), now.Lower(last))
+			t.Fatalf("Upper = %v, Lower = %v; want them within 1s without a suspend", now.Upper(last), now.Lower(last))
 		}
 		last = now
 	}

@@ -1,65 +1,68 @@
-// Package clock owns time and how wrong it may be.
+// Package clock measures elapsed time and bounds the error of that measurement.
 //
-// A lease rests on elapsed time, and no single clock of a machine is right
-// about it: Go's monotonic clock stops while the machine is suspended, the boot
-// clock does not, and the wall clock is stepped by people and by time daemons.
-// A virtual machine that its host pauses may see none of them move.
-// So an [Instant] holds all of them, and elapsed time has two readings:
-// [Instant.Upper] for whatever must not be under-measured (how much of a
-// validity is used up, whether a lease is lost), and [Instant.Lower] for
-// whatever must not be over-measured (whether a key has surely gone from a node
-// that has been out of sight). Confusing the two is unsafe.
+// Leases depend on elapsed time, which no single system clock measures
+// reliably. Go's monotonic clock stops while the machine is suspended. The boot
+// clock keeps running. Operators and time daemons can step the wall clock. All
+// three may stop while a host pauses a virtual machine.
+//
+// An [Instant] therefore records all three clocks and provides two bounds on
+// elapsed time. Use [Instant.Upper] when an underestimate is unsafe, for
+// example to compute a lease's remaining validity or to decide whether it has
+// expired. Use [Instant.Lower] when an overestimate is unsafe, for example to
+// decide whether a key must have expired on an unreachable node.
 package clock
 
 import "time"
 
-// Clock is where a lock takes its time from. Its methods may be called
-// concurrently.
+// A Clock provides the current time and timers. Implementations must be safe
+// for concurrent use.
 type Clock interface {
-	// Now reads the clocks.
+	// Now returns the current instant.
 	Now() Instant
-	// NewTimer returns a timer that fires once after d. A timer may fire
-	// late, and one that was set before a suspend fires after it; it is for
-	// waking up, never for deciding: who is woken reads Now.
+	// NewTimer returns a timer that fires once after d. The timer may fire
+	// late, particularly if the machine is suspended. Use it only to wake up,
+	// and then call Now to find out how much time has passed.
 	NewTimer(d time.Duration) Timer
 }
 
-// Timer is a timer of a [Clock]. As with [time.Timer], a Stop or Reset that
-// has returned leaves no stale value in the channel.
+// A Timer is a single-shot timer created by a [Clock]. As with [time.Timer],
+// its channel delivers no stale value after Stop or Reset returns.
 type Timer interface {
-	// C receives once when the timer fires.
+	// C returns the channel that receives a value when the timer fires.
 	C() <-chan time.Time
-	// Reset makes the timer fire after d from now.
+	// Reset changes the timer to fire after duration d.
 	Reset(d time.Duration)
 	// Stop prevents the timer from firing.
 	Stop()
 }
 
-// Instant is one moment as the clocks of one machine saw it. Instants of
-// different machines, or of different Clocks, cannot be compared. The zero
-// Instant is no moment.
+// An Instant is a reading of a machine's monotonic, boot and wall clocks.
+// Instants from different machines or different Clocks cannot be compared. The
+// zero value represents an unset time.
 type Instant struct {
 	at   time.Time     // wall clock and Go's monotonic reading
-	boot time.Duration // boot clock, which counts suspended time; 0 where there is none
-	slip time.Duration // what a Skewed clock's wall has been stepped by
+	boot time.Duration // boot clock, which includes suspended time; 0 if unavailable
+	slip time.Duration // wall clock offset applied by a Skewed clock
 }
 
-// Upper is an upper bound of the time that went by from since to t: the
-// largest of what the monotonic clock, the boot clock and the wall clock say.
-// A wall clock stepped forward lengthens it, one stepped back changes nothing.
+// Upper returns an upper bound on the time elapsed between since and t: the
+// longest interval measured by the monotonic, boot and wall clocks. Stepping
+// the wall clock forward increases the result. Stepping it back does not affect
+// the other two clocks.
 func (t Instant) Upper(since Instant) time.Duration {
 	wall := t.at.Round(0).Sub(since.at.Round(0)) + t.slip - since.slip
 	return max(t.Lower(since), t.boot-since.boot, wall)
 }
 
-// Lower is a lower bound of the time that went by from since to t: what the
-// monotonic clock says, which neither a step nor a suspend lengthens.
+// Lower returns a lower bound on the time elapsed between since and t. It uses
+// only the monotonic clock, so neither a wall clock step nor a suspend
+// increases the result.
 func (t Instant) Lower(since Instant) time.Duration {
 	return t.at.Sub(since.at)
 }
 
-// Wall is the wall clock's reading. It is for showing to people and for
-// telling others, never for measuring.
+// Wall returns the wall clock time of t. Use it for display or to send to other
+// processes, never to measure elapsed time.
 func (t Instant) Wall() time.Time {
 	return t.at.Round(0).Add(t.slip)
 }
@@ -69,12 +72,17 @@ func (t Instant) IsZero() bool {
 	return t.at.IsZero()
 }
 
-// System is the machine's clock. On Linux it also reads CLOCK_BOOTTIME, so a
-// suspend counts as elapsed time even if the wall clock is stepped back
-// afterwards (more than 10 ms later); elsewhere it rests on the wall clock for
-// that. What the machine's own kernel does not know of, such as a pause of a virtual
-// machine by its host, no clock may show. The zero value is ready to use. Inside a testing/synctest bubble, where
-// the boot clock is real and the other two are not, use a [Skewed] one.
+// System is a [Clock] that reads the operating system's clocks. The zero value
+// is ready to use.
+//
+// On Linux it also reads CLOCK_BOOTTIME, so a suspend counts as elapsed time
+// even if the wall clock is later stepped back, provided that the step occurs
+// more than 10 ms after resuming. On other systems, only the wall clock reveals
+// a suspend. A pause that the kernel cannot observe, such as a host pausing a
+// virtual machine, may go undetected.
+//
+// Use [Skewed] instead inside a [testing/synctest] bubble, which fakes the wall
+// and monotonic clocks but not the boot clock.
 type System struct{}
 
 // Now implements [Clock].

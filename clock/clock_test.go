@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-func TestReadingsOfElapsedTime(t *testing.T) {
+func TestElapsedTimeBounds(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		rate         float64
 		do           func(c *Skewed)
 		upper, lower time.Duration
 	}{
-		{"nothing", 1, func(*Skewed) {}, 10 * time.Second, 10 * time.Second},
+		{"no skew", 1, func(*Skewed) {}, 10 * time.Second, 10 * time.Second},
 		{"wall stepped forward", 1, func(c *Skewed) { c.Step(time.Hour) }, time.Hour + 10*time.Second, 10 * time.Second},
 		{"wall stepped back", 1, func(c *Skewed) { c.Step(-time.Hour) }, 10 * time.Second, 10 * time.Second},
 		{"suspended", 1, func(c *Skewed) { c.Suspend(time.Minute) }, 70 * time.Second, 10 * time.Second},
@@ -82,10 +82,10 @@ func TestTimersFollowTheRate(t *testing.T) {
 		timer.Reset(time.Second)
 		<-timer.C()
 		if took := time.Since(began); took != 7*time.Second {
-			t.Errorf("then 1s on one half as fast ended at %v, want 7s", took)
+			t.Errorf("1s timer at half speed fired at %v, want 7s", took)
 		}
 		if got := c.Now().Lower(before); got != time.Second {
-			t.Errorf("it counted %v", got)
+			t.Errorf("clock advanced by %v, want 1s", got)
 		}
 		timer.Reset(time.Second)
 		timer.Stop()
@@ -98,12 +98,12 @@ func TestTimersFollowTheRate(t *testing.T) {
 	})
 }
 
-func TestSkewedRefusesARateThatIsNotPositive(t *testing.T) {
+func TestSkewedPanicsOnNonPositiveRate(t *testing.T) {
 	for _, rate := range []float64{0, -1, math.NaN()} {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("rate %v was taken", rate)
+					t.Errorf("NewSkewed(%v) did not panic", rate)
 				}
 			}()
 			NewSkewed(rate)
@@ -111,7 +111,7 @@ func TestSkewedRefusesARateThatIsNotPositive(t *testing.T) {
 	}
 }
 
-func TestSleepEndsWithItsContext(t *testing.T) {
+func TestSleepReturnsWhenContextIsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewSkewed(1)
 		began := time.Now()
@@ -124,7 +124,7 @@ func TestSleepEndsWithItsContext(t *testing.T) {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 		if err := Sleep(ctx, c, 0); err == nil {
-			t.Error("slept under a done context")
+			t.Error("Sleep with an expired context returned nil")
 		}
 	})
 }
@@ -133,8 +133,8 @@ func TestDriftCoversBothClocksOverTheSpan(t *testing.T) {
 	if got := (Drift{}).Over(10 * time.Second); got != 102*time.Millisecond {
 		t.Errorf("default over 10s: %v, want 102ms", got)
 	}
-	// The exact need, with both clocks at their worst, never exceeds what Over
-	// gives for their sum of rates.
+	// With Rate set to the sum of both clocks' rate errors, Over must cover the
+	// exact worst-case drift.
 	for _, node := range []float64{0, 0.0005, 0.005, 0.083} {
 		for _, client := range []float64{0, 0.0005, 0.005, 0.083} {
 			d := Drift{Rate: node + client, Slack: time.Millisecond}
@@ -159,10 +159,10 @@ func TestDriftCoversBothClocksOverTheSpan(t *testing.T) {
 	}
 }
 
-func TestDriftOutOfRangeIsRefusedByName(t *testing.T) {
+func TestDriftValidateRejectsOutOfRangeFields(t *testing.T) {
 	for _, d := range []Drift{{Rate: -1}, {Rate: 1}, {Rate: math.NaN()}, {Rate: math.Inf(1)}, {Slack: -1}} {
 		if d.Validate() == nil {
-			t.Errorf("%+v was taken", d)
+			t.Errorf("Validate accepted %+v", d)
 		}
 	}
 	for _, d := range []Drift{{}, {Rate: 0.17}, {Slack: time.Second}} {

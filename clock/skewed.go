@@ -7,43 +7,42 @@ import (
 	"time"
 )
 
-// Skewed is a Clock that is wrong in a known way, for tests and simulations.
-// It follows package time unless told otherwise, so inside a testing/synctest bubble it is as virtual
-// as the bubble; it can run fast or slow, its wall clock can be stepped, and it
-// can be suspended. Its methods may be called concurrently.
+// Skewed is a [Clock] with controllable errors, for tests and simulations. It
+// can run fast or slow, step its wall clock and simulate a suspend. By default
+// it is driven by package time, so it follows the fake clock inside a
+// [testing/synctest] bubble. It is safe for concurrent use.
 type Skewed struct {
-	now func() time.Time // the time it follows
+	now func() time.Time // underlying time source
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	rate      float64
-	turned    time.Time     // when rate took effect, in the time it follows
-	elapsed   time.Duration // what the monotonic clock had counted by then
-	wall      time.Duration // all steps of the wall clock
-	suspended time.Duration // all suspended time
+	turned    time.Time     // source time at which rate took effect
+	elapsed   time.Duration // monotonic reading when rate took effect
+	wall      time.Duration // total wall clock offset from steps and suspends
+	suspended time.Duration // total time suspended
 }
 
-// epoch is what a Skewed clock's monotonic reading counts from. Only
-// differences of it are ever seen.
+// epoch is the initial reading of a Skewed clock. Callers see only differences
+// between readings.
 var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// NewSkewed returns a clock whose monotonic clock runs at rate times real
-// time: 1 is right, 1.01 is one percent fast. It panics when rate is not
-// positive.
+// NewSkewed returns a clock that runs at rate times real time: 1 is accurate,
+// and 1.01 is 1% fast. It panics if rate is not positive.
 func NewSkewed(rate float64) *Skewed {
 	return NewSkewedOn(time.Now, rate)
 }
 
-// NewSkewedOn is NewSkewed for a simulation that has a time of its own, which now
-// tells and which never goes back. The clock's readings follow that; its timers
-// are package time's.
+// NewSkewedOn is like [NewSkewed], but uses now as its time source, for
+// simulations that keep their own time. The times returned by now must never
+// decrease. Timers still use package time.
 func NewSkewedOn(now func() time.Time, rate float64) *Skewed {
 	c := &Skewed{now: now, turned: now()}
 	c.setRate(rate)
 	return c
 }
 
-// SetRate changes the rate from now on. It panics when rate is not positive.
-// Timers that are already set keep the rate they were set with.
+// SetRate changes the speed of the clock. Running timers are not affected.
+// SetRate panics if rate is not positive.
 func (c *Skewed) SetRate(rate float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,8 +66,8 @@ func (c *Skewed) Step(d time.Duration) {
 	c.wall += d
 }
 
-// Suspend makes the clock look as if the machine had just slept for d: wall
-// and boot clock go on by d, the monotonic clock does not.
+// Suspend simulates a system suspend of duration d. It immediately advances the
+// wall and boot clocks by d, but not the monotonic clock.
 func (c *Skewed) Suspend(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,12 +83,14 @@ func (c *Skewed) Now() Instant {
 	return Instant{at: epoch.Add(elapsed), boot: elapsed + c.suspended, slip: c.wall}
 }
 
-// NewTimer implements [Clock]: a timer of d on this clock.
+// NewTimer implements [Clock]. The duration d is measured at the clock's
+// current rate.
 func (c *Skewed) NewTimer(d time.Duration) Timer {
 	return skewedTimer{time.NewTimer(c.real(d)), c}
 }
 
-// at is what this clock counts while real goes by.
+// scale converts a real duration to a duration on this clock. c.mu must be
+// held.
 func (c *Skewed) at(real time.Duration) time.Duration {
 	if c.rate == 1 {
 		return real
@@ -97,15 +98,15 @@ func (c *Skewed) at(real time.Duration) time.Duration {
 	return time.Duration(float64(real) * c.rate)
 }
 
-// real is how long this clock takes to count d.
+// real converts a duration on this clock to a real duration.
 func (c *Skewed) real(d time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.rate == 1 {
 		return d
 	}
-	// Rounded up: a timer that fired before this clock had counted d would be
-	// set again for what is missing, for ever if that is nothing in real time.
+	// Round up. If a timer fired early, the caller would reset it for the
+	// remainder, and would loop forever if that remainder rounded to zero.
 	return time.Duration(math.Ceil(float64(d) / c.rate))
 }
 

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Sleep waits until d has gone by on c, or ctx is done. It returns ctx's error
-// in the second case, and at once if ctx is done already.
+// Sleep blocks until d has elapsed on c and returns nil. If ctx is done before
+// or during the wait, Sleep returns ctx.Err() immediately.
 func Sleep(ctx context.Context, c Clock, d time.Duration) error {
 	if err := ctx.Err(); err != nil {
 		return err
