@@ -1,40 +1,42 @@
-// Package quorum counts votes. It knows neither what is voted on nor when: no
-// key, no client and no duration.
+// Package quorum counts votes and decides whether they form a majority. It is
+// independent of keys, clients and time.
 //
-// Two quorums of the same voters share at least one voter. Everything the lock
-// promises rests on that, and so on every client counting a majority of all
-// voters there are, never of those it happens to reach.
+// Any two quorums of the same voters have at least one voter in common. All of
+// the lock's guarantees depend on this property, so every client must require a
+// majority of all voters, not just of the reachable ones.
 package quorum
 
 import "strconv"
 
-// Majority is how many of n voters are a quorum: more than half of them. It
-// panics when n is not positive.
+// Majority returns the quorum size for n voters, n/2 + 1. It panics if n is not
+// positive.
 func Majority(n int) int {
 	if n <= 0 {
-		panic("quorum: " + strconv.Itoa(n) + " voters")
+		panic("quorum: voter count " + strconv.Itoa(n) + " is not positive")
 	}
 	return n/2 + 1
 }
 
-// Vote is what one voter said. The zero Vote is no answer yet.
+// A Vote is the result of a request to one voter. The zero value is [Pending].
 type Vote uint8
 
 const (
-	// Pending: no answer yet.
+	// Pending means that the voter has not replied yet.
 	Pending Vote = iota
-	// Granted: a definite yes.
+	// Granted means that the voter accepted the request.
 	Granted
-	// Denied: a definite no.
+	// Denied means that the voter rejected the request.
 	Denied
-	// Unknown: the voter was asked, and no definite answer will be waited
-	// for. It may have done what it was asked, or may still do it.
+	// Unknown means that the request was sent, but the caller is no longer
+	// waiting for a definite reply. The voter may have applied the request or
+	// may still apply it.
 	Unknown
-	// Unsent: the voter was never asked, so it has done nothing.
+	// Unsent means that the request was never sent, so the voter cannot have
+	// applied it.
 	Unsent
 )
 
-// String is the vote in one word.
+// String returns the lowercase name of the vote, such as "granted".
 func (v Vote) String() string {
 	switch v {
 	case Pending:
@@ -51,23 +53,23 @@ func (v Vote) String() string {
 	return "Vote(" + strconv.Itoa(int(v)) + ")"
 }
 
-// Outcome is what a set of votes amounts to.
+// An Outcome is the overall result of a set of votes. The zero value is [Open].
 type Outcome uint8
 
 const (
-	// Open: the votes still to come decide.
+	// Open means that the outcome still depends on pending votes.
 	Open Outcome = iota
-	// Won: a quorum granted.
+	// Won means that a quorum granted the request.
 	Won
-	// Refused: so many denied that no quorum could have come about, whatever
-	// the silent voters would have said.
+	// Refused means that enough voters denied the request to rule out a quorum,
+	// regardless of the other votes.
 	Refused
-	// Short: too few voters answered. There is no quorum, and it is not the
-	// denials alone that prevent it.
+	// Short means that there is no quorum because too few voters gave a
+	// definite reply. The denials alone would not have ruled out a quorum.
 	Short
 )
 
-// String is the outcome in one word.
+// String returns the lowercase name of the outcome, such as "won".
 func (o Outcome) String() string {
 	switch o {
 	case Open:
@@ -82,25 +84,30 @@ func (o Outcome) String() string {
 	return "Outcome(" + strconv.Itoa(int(o)) + ")"
 }
 
-// Tally is how many voters gave each vote.
+// A Tally counts the voters for each kind of [Vote].
 type Tally struct {
-	Pending, Granted, Denied, Unknown, Unsent int
+	Pending int // voters that have not replied yet
+	Granted int // voters that accepted the request
+	Denied  int // voters that rejected the request
+	Unknown int // voters that may or may not have applied the request
+	Unsent  int // voters to which the request was never sent
 }
 
-// Voters is the number of voters.
+// Voters returns the total number of voters.
 func (t Tally) Voters() int {
 	return t.Pending + t.Granted + t.Denied + t.Unknown + t.Unsent
 }
 
-// Decide says what the votes amount to. Once it is not Open, no further vote
-// changes it.
+// Decide returns the outcome of the votes in t. If the result is not [Open],
+// the pending votes cannot change it. Decide panics if t has no voters.
 //
-// It stays Open while a quorum can still be reached, and also while only its
-// reason is unclear: whether a lock is held by another or its nodes are out of
-// reach are two different things to whoever asked.
+// The result is Open while pending votes could still complete a quorum. It also
+// remains Open until they settle whether a failure is [Refused] or [Short],
+// because callers must distinguish a lock held by another client from
+// unreachable nodes.
 func Decide(t Tally) Outcome {
 	q := Majority(t.Voters())
-	refusal := t.Voters() - q + 1 // this many denials leave no room for a quorum
+	refusal := t.Voters() - q + 1 // minimum number of denials that rules out a quorum
 	switch {
 	case t.Granted >= q:
 		return Won
@@ -112,25 +119,26 @@ func Decide(t Tally) Outcome {
 	return Open
 }
 
-// Ballot takes one vote from each of a fixed set of voters. It decides once,
-// and goes on taking late votes after that: they no longer matter to the
-// outcome, but who holds what does. A Ballot is not safe for concurrent use.
+// A Ballot collects one vote from each of a fixed set of voters. Once decided,
+// its outcome never changes. It still records late votes so that the caller can
+// tell which voters granted the request. A Ballot is not safe for concurrent
+// use.
 type Ballot struct {
 	votes   []Vote
 	tally   Tally
 	outcome Outcome
 }
 
-// NewBallot returns a ballot of n voters, numbered from 0. It panics when n is
+// NewBallot returns a ballot for n voters, numbered from 0. It panics if n is
 // not positive.
 func NewBallot(n int) Ballot {
 	Majority(n)
 	return Ballot{votes: make([]Vote, n), tally: Tally{Pending: n}}
 }
 
-// Cast records voter i's vote and returns the outcome. A voter votes once: the
-// second vote of one is ignored, except that Unknown gives way to a definite
-// answer that comes late. Casting Pending does nothing.
+// Cast records v as the vote of voter i and returns the ballot's outcome. A
+// second vote from the same voter is ignored, except that [Granted] or [Denied]
+// replaces [Unknown]. Casting [Pending] has no effect.
 func (b *Ballot) Cast(i int, v Vote) Outcome {
 	old := b.votes[i]
 	late := old == Unknown && (v == Granted || v == Denied)
@@ -146,13 +154,14 @@ func (b *Ballot) Cast(i int, v Vote) Outcome {
 	return b.outcome
 }
 
-// Outcome is the outcome so far. Once it is not Open it stays as it is.
+// Outcome returns the current outcome. Any outcome other than [Open] is final.
 func (b *Ballot) Outcome() Outcome { return b.outcome }
 
-// Vote is voter i's vote.
+// Vote returns the vote of voter i.
 func (b *Ballot) Vote(i int) Vote { return b.votes[i] }
 
-// Tally is the count of votes, late ones included.
+// Tally returns the vote counts, including votes cast after the outcome was
+// decided.
 func (b *Ballot) Tally() Tally { return b.tally }
 
 func (t *Tally) of(v Vote) *int {

@@ -14,17 +14,17 @@ func TestMajorityIsMoreThanHalf(t *testing.T) {
 	}
 	for n := 1; n <= 15; n++ {
 		if q := Majority(n); 2*q <= n || 2*(q-1) > n {
-			t.Errorf("Majority(%d) = %d: two quorums must meet, and no more than that", n, q)
+			t.Errorf("Majority(%d) = %d, want the smallest size at which any two quorums overlap", n, q)
 		}
 	}
 }
 
-func TestMajorityOfNobodyPanics(t *testing.T) {
+func TestMajorityPanicsWithoutVoters(t *testing.T) {
 	for _, n := range []int{0, -1} {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("Majority(%d) returned", n)
+					t.Errorf("Majority(%d) did not panic", n)
 				}
 			}()
 			Majority(n)
@@ -45,8 +45,8 @@ func tallies(n int, f func(Tally)) {
 	}
 }
 
-// reachable is the set of outcomes that votes still to come may lead to, found
-// by trying them all rather than by arithmetic.
+// reachable returns the possible final outcomes of t. It enumerates the pending
+// votes so as to be independent of the arithmetic in Decide.
 func reachable(t Tally, memo map[Tally]map[Outcome]bool) map[Outcome]bool {
 	if r, ok := memo[t]; ok {
 		return r
@@ -86,7 +86,7 @@ func TestDecideIsExactInEveryState(t *testing.T) {
 			got := Decide(tally)
 			if len(can) > 1 {
 				if got != Open {
-					t.Errorf("%+v: decided %v, but votes to come may make it %v", tally, got, can)
+					t.Errorf("%+v: decided %v, but pending votes can lead to %v", tally, got, can)
 				}
 			} else if !can[got] {
 				t.Errorf("%+v: got %v, want %v", tally, got, can)
@@ -125,7 +125,7 @@ func TestBallotAgreesWithDecideInEveryOrder(t *testing.T) {
 	}
 }
 
-func TestLateVotesCountButTurnNothing(t *testing.T) {
+func TestBallotRecordsLateVotesWithoutChangingOutcome(t *testing.T) {
 	b := NewBallot(5)
 	for i, v := range []Vote{Granted, Denied, Denied, Unknown} {
 		b.Cast(i, v)
@@ -159,7 +159,7 @@ func TestVoterVotesOnce(t *testing.T) {
 	b.Cast(0, Unknown)
 	b.Cast(0, Unsent)
 	if b.Vote(0) != Unknown {
-		t.Error("unsent replaced unknown: whoever was asked was asked")
+		t.Error("Unsent replaced Unknown, although the request was already sent")
 	}
 }
 
