@@ -11,7 +11,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// shop is a service that sells what it has, one order for an item at a time.
+// shop is an example service that uses a lock to serialize the orders for each
+// item.
 type shop struct {
 	locks *redlock.Locker
 	stock map[string]int
@@ -21,7 +22,7 @@ var errSoldOut = errors.New("sold out")
 
 func (s *shop) sell(ctx context.Context, item string, work time.Duration) error {
 	return s.locks.Do(ctx, "stock:"+item, func(ctx context.Context, _ *redlock.Lease) error {
-		select { // asks the bank
+		select { // simulate a call to the payment provider
 		case <-time.After(work):
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -34,10 +35,10 @@ func (s *shop) sell(ctx context.Context, item string, work time.Duration) error 
 	})
 }
 
-var t *testing.T // that of your test
+var t *testing.T // stands in for the parameter of your test function
 
 func ExampleNew() {
-	// func TestTheLastBookIsSoldOnce(t *testing.T)
+	// func TestLastBookIsSoldOnce(t *testing.T)
 	synctest.Test(t, func(t *testing.T) {
 		s := &shop{locks: redlocktest.New(t), stock: map[string]int{"book": 1}}
 		sold := make(chan error)
@@ -51,15 +52,15 @@ func ExampleNew() {
 }
 
 func ExampleNodes() {
-	// func TestNothingIsSoldOnceTheLockIsLost(t *testing.T)
+	// func TestSellFailsAfterLockIsLost(t *testing.T)
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		s := &shop{locks: nodes.Locker(t, redlock.Config{}), stock: map[string]int{"book": 1}}
-		nodes[0].Down() // a minority, so nobody notices
+		nodes[0].Down() // the other two nodes still form a quorum
 		time.AfterFunc(time.Second, func() { nodes.Lose("stock:book") })
 		err := s.sell(t.Context(), "book", time.Minute)
 		if !errors.Is(err, redlock.ErrLost) || s.stock["book"] != 1 {
-			t.Errorf("sell says %v, and %d books are left", err, s.stock["book"])
+			t.Errorf("got %v with %d books left, want ErrLost with 1", err, s.stock["book"])
 		}
 	})
 }

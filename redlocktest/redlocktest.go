@@ -1,11 +1,11 @@
-// Package redlocktest is for the tests of services that use a lock: it makes a real
-// [redlock.Locker] whose nodes are in memory. There is no server to start, no
-// quarantine to wait for and no port to find, and everything runs in a bubble of
-// [testing/synctest] too, where waiting takes no time.
+// Package redlocktest provides a real [redlock.Locker] backed by in-memory
+// nodes, for testing code that uses locks. It needs no server or port, and new
+// nodes are not quarantined. It also works inside a [testing/synctest] bubble,
+// where waiting takes no real time.
 //
 //	locker := redlocktest.New(t)
 //
-// Where a test needs several processes, or nodes that fail, it makes the nodes first:
+// To simulate multiple processes or node failures, create the nodes first:
 //
 //	nodes := redlocktest.NewNodes(3)
 //	mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
@@ -24,17 +24,19 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// New returns a Locker on three nodes of its own, which is closed when the test ends.
+// New returns a Locker with the default configuration and three new in-memory
+// nodes. The Locker is closed when the test ends.
 func New(t testing.TB) *redlock.Locker {
 	t.Helper()
 	return NewNodes(3).Locker(t, redlock.Config{})
 }
 
-// Nodes are what Lockers that exclude each other have in common.
+// Nodes is a set of in-memory nodes. Lockers created from the same Nodes
+// compete for the same locks.
 type Nodes []*Node
 
-// NewNodes returns n nodes that hold nothing and have a vote at once. In a bubble they
-// are made inside it.
+// NewNodes returns n empty nodes that count toward the quorum immediately. If
+// the test uses [testing/synctest], call NewNodes inside the bubble.
 func NewNodes(n int) Nodes {
 	var nodes Nodes
 	for i := range max(0, n) {
@@ -45,15 +47,17 @@ func NewNodes(n int) Nodes {
 	return nodes
 }
 
-// Locker returns a Locker on the nodes, as each process of a service has one. It is
-// closed when the test ends; the nodes are up again by then. Settings that
-// cannot work end the test. Without Config.Clock, time is that of the test's bubble, if it
-// has one.
+// Locker returns a new Locker that uses the nodes. Create one for each
+// simulated process. It calls t.Fatal if cfg or the number of nodes is invalid.
+// When the test ends, all nodes are brought back up and the Locker is closed.
+//
+// If cfg.Clock is nil, the Locker follows package time, including the fake
+// clock of a [testing/synctest] bubble.
 func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	t.Helper()
 	if cfg.Clock == nil {
 		c := clock.NewSkewed(1)
-		c.Step(time.Since(c.Now().Wall())) // the time of day is that of the test's database too
+		c.Step(time.Since(c.Now().Wall())) // match the wall clock that the rest of the test sees
 		cfg.Clock = c
 	}
 	var nodes []redlock.Node
@@ -66,7 +70,7 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	}
 	t.Cleanup(func() {
 		for _, node := range n {
-			node.Up() // or Close would wait for what it may hold
+			node.Up() // otherwise Close would wait to release keys on this node
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -75,38 +79,43 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	return locker
 }
 
-// Lose has all nodes forget key, Config.KeyPrefix included, as if somebody had deleted
-// it. Whoever holds it has lost it, and is told by the next renewal, after a third of the TTL;
-// anybody else gets the lock from now on.
+// Lose simulates the loss of a lock by deleting key from all nodes. The key
+// must include any [redlock.Config.KeyPrefix]. Other clients can acquire the
+// lock immediately. The holder detects the loss at its next renewal; renewals
+// occur every third of the TTL.
 func (n Nodes) Lose(key string) {
 	for _, node := range n {
 		node.mem.Delete(key)
 	}
 }
 
-// Node is one of the masters that vote.
+// A Node is an in-memory substitute for a Redis master, with methods that
+// inject faults.
 type Node struct{ mem *nodetest.Node }
 
-var errDown = errors.New("redlocktest: the node is down")
+var errDown = errors.New("redlocktest: node is down")
 
-// Down ends the node's connections and lets nobody connect. It keeps its keys, as a node
-// does that is cut off. The lock goes on as long as a majority is up.
+// Down simulates a network partition: the node closes its connections and
+// refuses new ones, but keeps its keys. Locks remain available while a majority
+// of the nodes is up.
 func (n *Node) Down() {
 	n.mem.Set(func(b *nodetest.Behaviour) { b.Refuse = errDown })
 	n.mem.Cut()
 }
 
-// Up ends Down and Slow. Lockers connect anew within 100 ms.
+// Up undoes [Node.Down] and [Node.Slow]. Lockers reconnect within 100 ms.
 func (n *Node) Up() {
 	n.mem.Set(func(b *nodetest.Behaviour) { b.Refuse, b.Lag = nil, 0 })
 }
 
-// Slow has the node take so long for every answer; 0 is as before.
+// Slow delays every reply from the node by the given duration. Zero removes the
+// delay.
 func (n *Node) Slow(by time.Duration) {
 	n.mem.Set(func(b *nodetest.Behaviour) { b.Lag = by })
 }
 
-// Wipe restarts the node without its keys. As with a real one, what it grants then does not
-// count until every lock that it may have forgotten has ended: Config.MaxTTL and
-// about a second, unless Config.DurableNodes says that a restart loses nothing.
+// Wipe simulates a restart that loses all keys. Like a real node, the node is
+// then quarantined: it does not count toward the quorum until the lost keys
+// would have expired, which takes [redlock.Config.MaxTTL] plus about one
+// second. Lockers with [redlock.Config.DurableNodes] set skip the quarantine.
 func (n *Node) Wipe() { n.mem.Restart(false) }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// The examples are tests of a service, so they are run as such.
+// The examples need a *testing.T, so they run as subtests.
 func TestExamplesPass(tt *testing.T) {
 	for name, example := range map[string]func(){"New": ExampleNew, "Nodes": ExampleNodes} {
 		tt.Run(name, func(tt *testing.T) {
@@ -22,20 +22,20 @@ func TestExamplesPass(tt *testing.T) {
 	}
 }
 
-func TestItWorksOutsideOfABubble(t *testing.T) {
+func TestLockerWorksWithoutSynctest(t *testing.T) {
 	locker := redlocktest.New(t)
 	lease, err := locker.TryAcquire(t.Context(), "stock:42")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if left := time.Until(lease.Until()); left < time.Second || left > time.Minute {
-		t.Errorf("it ends in %v, by the time of day", left)
+		t.Errorf("lease expires in %v by the wall clock, want 1s to 1m", left)
 	}
 	if err := lease.Release(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if report, err := locker.Audit(t.Context()); err != nil || report.Voters != 3 {
-		t.Errorf("the audit says %+v, %v", report, err)
+		t.Errorf("Audit = %+v, %v; want 3 voters", report, err)
 	}
 }
 
@@ -48,19 +48,19 @@ func TestLockersOnTheSameNodesExcludeEachOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := theirs.TryAcquire(t.Context(), "k"); !errors.Is(err, redlock.ErrHeld) {
-			t.Errorf("while it is held, another gets %v", err)
+			t.Errorf("TryAcquire of a held lock: got %v, want ErrHeld", err)
 		}
 		nodes.Lose("k")
 		if _, err := theirs.TryAcquire(t.Context(), "k"); err != nil {
-			t.Errorf("once it is lost, another gets %v", err)
+			t.Errorf("TryAcquire after Lose: got %v, want nil", err)
 		}
 		if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, redlock.ErrLost) {
-			t.Errorf("and the holder is told %v", err)
+			t.Errorf("Extend after Lose: got %v, want ErrLost", err)
 		}
 	})
 }
 
-func TestNodesFail(t *testing.T) {
+func TestTryAcquireWithNodeFaults(t *testing.T) {
 	type step = func(redlocktest.Nodes)
 	on := func(f func(*redlocktest.Node), which ...int) step {
 		return func(n redlocktest.Nodes) {
@@ -80,12 +80,12 @@ func TestNodesFail(t *testing.T) {
 	}{
 		{"one is down", redlock.Config{}, []step{on(down, 1)}, nil},
 		{"two are down", redlock.Config{}, []step{on(down, 0, 1)}, redlock.ErrNoQuorum},
-		{"and up again", redlock.Config{}, []step{on(down, 0, 1), wait(time.Second), on(up, 0, 1), wait(time.Second)}, nil},
+		{"two have recovered", redlock.Config{}, []step{on(down, 0, 1), wait(time.Second), on(up, 0, 1), wait(time.Second)}, nil},
 		{"one is slow", redlock.Config{}, []step{on(slow, 1)}, nil},
 		{"two are slow", redlock.Config{}, []step{on(slow, 0, 1)}, redlock.ErrNoQuorum},
 		{"two are wiped", redlock.Config{}, []step{on(wipe, 0, 1), wait(time.Second)}, redlock.ErrNoQuorum},
-		{"long ago", redlock.Config{}, []step{on(wipe, 0, 1), wait(time.Minute)}, nil},
-		{"and are durable", redlock.Config{DurableNodes: true}, []step{on(wipe, 0, 1), wait(time.Second)}, nil},
+		{"quarantine has ended", redlock.Config{}, []step{on(wipe, 0, 1), wait(time.Minute)}, nil},
+		{"DurableNodes skips quarantine", redlock.Config{DurableNodes: true}, []step{on(wipe, 0, 1), wait(time.Second)}, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -98,14 +98,14 @@ func TestNodesFail(t *testing.T) {
 					step(nodes)
 				}
 				if _, err := locker.TryAcquire(t.Context(), "k"); !errors.Is(err, test.want) {
-					t.Errorf("TryAcquire says %v, want %v", err, test.want)
+					t.Errorf("TryAcquire: got %v, want %v", err, test.want)
 				}
 			})
 		})
 	}
 }
 
-// refusing notes why a test was ended.
+// fatalRecorder records the error passed to Fatal instead of failing the test.
 type refusing struct {
 	testing.TB
 	why string
@@ -116,7 +116,7 @@ func (r *refusing) Fatal(args ...any) {
 	runtime.Goexit()
 }
 
-func TestWhatCannotWorkEndsTheTestAndSaysWhy(t *testing.T) {
+func TestLockerFailsTestOnInvalidConfig(t *testing.T) {
 	for _, test := range []struct {
 		nodes int
 		cfg   redlock.Config
@@ -133,7 +133,7 @@ func TestWhatCannotWorkEndsTheTestAndSaysWhy(t *testing.T) {
 			redlocktest.NewNodes(test.nodes).Locker(r, test.cfg)
 		}()
 		if <-over; !strings.Contains(r.why, test.want) {
-			t.Errorf("%d nodes, %+v: it says %q, want %q", test.nodes, test.cfg, r.why, test.want)
+			t.Errorf("%d nodes, %+v: got %q, want %q", test.nodes, test.cfg, r.why, test.want)
 		}
 	}
 }
