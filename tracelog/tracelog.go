@@ -1,12 +1,13 @@
-// Package tracelog writes what happens to locks and to idempotent operations into a log:
+// Package tracelog logs lock and idempotency events with [log/slog]:
 //
 //	redlock.Config{Trace: tracelog.Lock(slog.Default())}
 //	idempotency.Config{Trace: tracelog.Idempotency(slog.Default())}
 //
-// At level Warn is what somebody should look into, at Info what is good to know, and at
-// Debug everything else. Each line is logged with the context of its call, from which a
-// handler may take the request. Keys of locks are written as they are, those of idempotency
-// as digests, and tokens never.
+// Events that need investigation are logged at level Warn, notable events at
+// Info, and routine events at Debug. Each record is logged with the context of
+// the call that caused it, so a handler can add request attributes. Lock keys
+// are logged verbatim. Idempotency keys and lock tokens are logged only as
+// digests.
 package tracelog
 
 import (
@@ -18,7 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Lock is a Trace that writes to log.
+// Lock returns hooks for [redlock.Config.Trace] that write lock and node events
+// to log.
 func Lock(log *slog.Logger) *redlock.Trace {
 	return &redlock.Trace{
 		Acquired: func(e redlock.AcquireEvent) {
@@ -42,13 +44,14 @@ func Lock(log *slog.Logger) *redlock.Trace {
 			if !e.Up {
 				at = level(e.Err)
 			}
-			// It belongs to no call.
+			// Node events are not tied to a call, so they have no context.
 			write(context.Background(), log, at, "node", e.Err, slog.String("node", e.Node), slog.Bool("up", e.Up))
 		},
 	}
 }
 
-// Idempotency is a Trace that writes to log.
+// Idempotency returns hooks for [idempotency.Config.Trace] that write
+// idempotency events to log.
 func Idempotency(log *slog.Logger) *idempotency.Trace {
 	return &idempotency.Trace{
 		Claimed: func(e idempotency.ClaimEvent) {
@@ -70,7 +73,7 @@ func Idempotency(log *slog.Logger) *idempotency.Trace {
 			switch {
 			case !e.Stored:
 				at = slog.LevelWarn
-			case e.NoEffect: // as when a client sends too much
+			case e.NoEffect: // for example, a rate-limited request
 				at = min(at, slog.LevelInfo)
 			}
 			write(e.Context, log, at, "run", e.Err, slog.String("operation", e.Operation), slog.String("key", e.Key),
@@ -84,15 +87,15 @@ func Idempotency(log *slog.Logger) *idempotency.Trace {
 			write(e.Context, log, level(e.Err), "lost", e.Err, slog.String("operation", e.Operation), slog.String("key", e.Key),
 				slog.Int64("attempt", e.Attempt))
 		},
-		Called: func(e idempotency.CallEvent) { // what comes of a failure is told by the others
+		Called: func(e idempotency.CallEvent) { // always Debug: the other hooks report the effects of a failure
 			write(e.Context, log, slog.LevelDebug, "store", e.Err, slog.String("operation", e.Operation), slog.String("step", e.Step),
 				slog.Int("tries", e.Tries), slog.Duration("took", e.Elapsed))
 		},
 	}
 }
 
-// level is Debug for what happens every day: there is no error, another was quicker, the
-// caller has gone or the program ends.
+// level returns Debug for routine results (success, contention, shutdown and
+// cancellation) and Warn for any other error.
 func level(err error) slog.Level {
 	for _, usual := range []error{nil, redlock.ErrHeld, redlock.ErrClosed, context.Canceled} {
 		if errors.Is(err, usual) {

@@ -15,7 +15,8 @@ import (
 
 type request struct{}
 
-// byRequest is a handler that takes the request from the context, as those of programs do.
+// byRequest is a handler that adds the request ID from the context, as an
+// application's handler would.
 type byRequest struct{ slog.Handler }
 
 func (h byRequest) Handle(ctx context.Context, r slog.Record) error {
@@ -34,7 +35,7 @@ func logger(out *strings.Builder, at slog.Level) *slog.Logger {
 	}})})
 }
 
-func TestWhatIsWrittenAtWhichLevel(t *testing.T) {
+func TestEventLevelsAndAttributes(t *testing.T) {
 	ctx := context.WithValue(t.Context(), request{}, "r1")
 	var out strings.Builder
 	lock, records := tracelog.Lock(logger(&out, slog.LevelDebug)), tracelog.Idempotency(logger(&out, slog.LevelDebug))
