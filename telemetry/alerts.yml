@@ -1,7 +1,7 @@
-# Alerts on what quorumlock measures, in levels that call for different things: efficiency
-# costs time, protection means that something went wrong and was caught. What must never
-# happen is the program's own to say: examples/orders/alerts.yml shows the third level.
-# The thresholds are a start. README.md says what to do about each.
+# Prometheus alerts for quorumlock. Level "efficiency" means that time is lost, and
+# "protection" that a fault was caught. The third level, "invariant", is specific to
+# each application; see examples/orders/alerts.yml.
+# Tune the thresholds for your service. README.md has a runbook for each alert.
 groups:
   - name: quorumlock-efficiency
     rules:
@@ -12,8 +12,8 @@ groups:
         for: 10m
         labels: {level: efficiency, severity: info}
         annotations:
-          summary: "Locks on {{ $labels.quorumlock_resource }} are waited for"
-          description: "One in a hundred that were won took {{ $value | humanizeDuration }} or more."
+          summary: "Long waits for locks on {{ $labels.quorumlock_resource }}"
+          description: "The p99 latency of successful acquires is {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#lockwaitlong
       - alert: LeaseNearlyUsedUp
         expr: |
@@ -22,8 +22,8 @@ groups:
         for: 15m
         labels: {level: efficiency, severity: ticket}
         annotations:
-          summary: "Work under the lock on {{ $labels.quorumlock_resource }} takes nearly the whole lease"
-          description: "{{ $value | humanizePercentage }} of releases had less than 0.1 s left."
+          summary: "Leases on {{ $labels.quorumlock_resource }} nearly expire before they are released"
+          description: "{{ $value | humanizePercentage }} of releases had less than 0.1 s of validity left."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#leasenearlyusedup
       - alert: LockNodeDown
         expr: |
@@ -31,8 +31,8 @@ groups:
         for: 5m
         labels: {level: efficiency, severity: ticket}
         annotations:
-          summary: "{{ $labels.server_address }} does not vote"
-          description: "Locks are still to be had. When a majority of nodes is gone, none are."
+          summary: "Lock node {{ $labels.server_address }} does not count toward the quorum"
+          description: "Locks remain available only while a majority of the nodes can vote."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#locknodedown
       - alert: LockNoQuorum
         expr: |
@@ -42,8 +42,8 @@ groups:
         for: 1m
         labels: {level: efficiency, severity: page}
         annotations:
-          summary: "No locks are to be had"
-          description: "{{ $value | humanizePercentage }} of nodes do not vote, or of tries found too few that do."
+          summary: "Locks cannot be acquired: no quorum"
+          description: "{{ $value | humanizePercentage }} of acquires failed to reach a quorum, or that share of the nodes cannot vote."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#locknoquorum
       - alert: RecordsUnavailable
         expr: |
@@ -52,8 +52,8 @@ groups:
         for: 1m
         labels: {level: efficiency, severity: page}
         annotations:
-          summary: "The store of idempotency records does not answer"
-          description: "{{ $value | humanizePercentage }} of claims got no answer."
+          summary: "The idempotency store is unavailable"
+          description: "{{ $value | humanizePercentage }} of attempts to claim an idempotency key could not reach the store."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#recordsunavailable
 
   - name: quorumlock-protection
@@ -63,8 +63,8 @@ groups:
           sum by (quorumlock_resource) (increase(quorumlock_fence_checks_total{error_type="stale"}[1h])) > 3
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "Fences have refused late writes to {{ $labels.quorumlock_resource }}"
-          description: "{{ $value | humanize }} in an hour. Nothing was harmed."
+          summary: "Stale writes to {{ $labels.quorumlock_resource }} were rejected"
+          description: "{{ $value | humanize }} writes had a stale fencing token in the last hour. They changed no data."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#latewritesrefused
       - alert: LeasesLost
         expr: |
@@ -72,7 +72,7 @@ groups:
         labels: {level: protection, severity: ticket}
         annotations:
           summary: "Locks on {{ $labels.quorumlock_resource }} were lost while they were held"
-          description: "{{ $value | humanize }} in an hour. What was written without a fence meanwhile may have met another's write."
+          description: "{{ $value | humanize }} leases were lost in the last hour. Writes without a fencing token may have conflicted with another holder's writes."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#leaseslost
       - alert: RunsTakenOver
         expr: |
@@ -80,8 +80,8 @@ groups:
             - sum by (quorumlock_operation) (increase(quorumlock_idempotency_reconciliations_total{quorumlock_idempotency_verdict="cannot_tell"}[1h])) > 3
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "Requests of {{ $labels.quorumlock_operation }} were cut off and taken over"
-          description: "{{ $value | humanize }} in an hour."
+          summary: "Executions of {{ $labels.quorumlock_operation }} were interrupted and taken over"
+          description: "{{ $value | humanize }} takeovers in the last hour."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#runstakenover
       - alert: KeysMisused
         expr: |
@@ -90,8 +90,8 @@ groups:
         for: 15m
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "A client of {{ $labels.quorumlock_operation }} uses keys for more than one request"
-          description: "{{ $value | humanizePercentage }} of claims had a key that was used for another request."
+          summary: "A client of {{ $labels.quorumlock_operation }} reuses idempotency keys for different requests"
+          description: "{{ $value | humanizePercentage }} of claims had a key that was already used for a different request."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#keysmisused
       - alert: OutcomesUnknown
         expr: |
@@ -99,6 +99,6 @@ groups:
         for: 15m
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "Nobody knows what became of requests of {{ $labels.quorumlock_operation }}"
-          description: "{{ $value }} records wait for a person."
+          summary: "Requests for {{ $labels.quorumlock_operation }} have unknown outcomes"
+          description: "{{ $value }} idempotency records must be resolved manually."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#outcomesunknown

@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/telemetry"
 )
 
-// willing is a node that grants everything at once: what is left is the library's own
-// work.
+// grantingNode is a node that grants every request immediately, so that
+// benchmarks measure only the library.
 type willing string
 
 func (w willing) String() string { return string(w) }
@@ -79,8 +79,8 @@ func measured(t testing.TB) *telemetry.Telemetry {
 	return m
 }
 
-// BenchmarkCycle is an acquire and its release on five nodes that take no time, with and
-// without measurements.
+// BenchmarkCycle measures an acquire and release on five zero-latency nodes,
+// with and without telemetry.
 func BenchmarkCycle(b *testing.B) {
 	for _, c := range []struct {
 		name  string
@@ -96,7 +96,7 @@ func BenchmarkCycle(b *testing.B) {
 	}
 }
 
-// BenchmarkHooks is what telemetry adds to a cycle, alone.
+// BenchmarkHooks measures only the telemetry hooks for an acquire and release.
 func BenchmarkHooks(b *testing.B) {
 	hooks := measured(b).Lock()
 	b.ReportAllocs()
@@ -106,13 +106,13 @@ func BenchmarkHooks(b *testing.B) {
 	}
 }
 
-func TestMeasuringALockAllocatesNothing(t *testing.T) {
+func TestLockHooksDoNotAllocate(t *testing.T) {
 	hooks := measured(t).Lock()
 	ctx := t.Context()
 	if n := testing.AllocsPerRun(1000, func() {
 		hooks.Acquired(redlock.AcquireEvent{Key: "stock:42", Attempts: 1, Elapsed: time.Millisecond, Context: ctx})
 		hooks.Released(redlock.ReleaseEvent{Key: "stock:42", Held: time.Second, Remaining: time.Second, Context: ctx})
 	}); n != 0 {
-		t.Errorf("%v allocations for an acquire and its release", n)
+		t.Errorf("got %v allocations per acquire and release, want 0", n)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 )
 
-// classes are the declared ones, the longest first.
+// classes holds the configured key prefixes, longest first.
 type classes []string
 
 func sorted(names []string) classes {
@@ -17,8 +17,8 @@ func sorted(names []string) classes {
 	return c
 }
 
-// of is the number of the class that key belongs to: the longest that it begins with, or
-// that after the last.
+// of returns the index of the longest class that is a prefix of key, or len(c)
+// if none is.
 func (c classes) of(key string) int {
 	for i, class := range c {
 		if strings.HasPrefix(key, class) {
@@ -28,7 +28,7 @@ func (c classes) of(key string) int {
 	return len(c)
 }
 
-// name is that of a class by its number.
+// name returns the name of class i, or _OTHER if i is len(c).
 func (c classes) name(i int) string {
 	if i < len(c) {
 		return c[i]
@@ -36,7 +36,8 @@ func (c classes) name(i int) string {
 	return other
 }
 
-// attributes are those of each class, by its number.
+// attributes returns the attribute set of each class in index order, followed
+// by the set for _OTHER.
 func (c classes) attributes(key attribute.Key) []attrs {
 	all := make([]attrs, len(c)+1)
 	for i := range all {

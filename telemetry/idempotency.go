@@ -15,10 +15,11 @@ import (
 
 const outcome = attribute.Key("quorumlock.idempotency.outcome")
 
-// outcomes are what a claim may find, by idempotency.Outcome.
+// outcomes holds the attribute value for each idempotency.Outcome.
 var outcomes = [...]string{"created", "in_progress", "replay", "mismatch", "takeover", "unknown"}
 
-// answers are outcomes, and after them why there was none.
+// claimResults holds the attribute sets for claims: one per outcome, followed
+// by one per error type.
 var answers = func() (all []attrs) {
 	for _, name := range outcomes {
 		all = append(all, attrs{outcome.String(name)})
@@ -37,8 +38,9 @@ func named(key attribute.Key, names ...string) (all []attrs) {
 	return all
 }
 
-// Idempotency is for idempotency.Config's Trace. [idempotency.Join] adds hooks of the
-// program's own.
+// Idempotency returns hooks for [idempotency.Config.Trace] that record
+// idempotency metrics and spans. Use [idempotency.Join] to combine them with
+// other hooks.
 func (t *Telemetry) Idempotency() *idempotency.Trace {
 	return &idempotency.Trace{Claimed: t.claimed, Ran: t.ran, Reconciled: t.reconciled, Called: t.called}
 }
@@ -89,13 +91,15 @@ func (t *Telemetry) called(e idempotency.CallEvent) {
 	t.store.record(e.Context, e.Elapsed, number(steps, e.Step), reasonOf(e.Err))
 }
 
-// Swept is told what [idempotency.Guard.Sweep] has found among the records of operation.
+// Swept records the number of records with an unknown outcome that
+// [idempotency.Guard.Sweep] found for operation. Call it after each sweep.
 func (t *Telemetry) Swept(ctx context.Context, operation string, r idempotency.SweepReport) {
 	class := t.operations.name(t.operations.of(operation))
 	t.unknown.Record(ctx, int64(r.Unknown), metric.WithAttributes(attribute.String("quorumlock.operation", class)))
 }
 
-// Submitted is for httpguard.SubmitConfig's Decided.
+// Submitted records the decision that [httpguard.SubmitOnce] made for r. Assign
+// it to [httpguard.SubmitConfig.Decided].
 func (t *Telemetry) Submitted(r *http.Request, d httpguard.Decision, _ error) {
 	decision := attribute.String("quorumlock.submit.decision", d.String())
 	t.decisions.Add(r.Context(), 1, metric.WithAttributes(attribute.String("http.route", route(r)), decision))
@@ -104,8 +108,9 @@ func (t *Telemetry) Submitted(r *http.Request, d httpguard.Decision, _ error) {
 	}
 }
 
-// route is the pattern that the mux has found for r, without method and host. The path
-// would make a series of every visitor.
+// route returns the ServeMux pattern that matched r, without the method and
+// host, or _OTHER if there is none. Using the request path would create an
+// unbounded number of series.
 func route(r *http.Request) string {
 	if i := strings.Index(r.Pattern, "/"); i >= 0 {
 		return r.Pattern[i:]

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 )
 
-// A maker makes instruments and keeps their errors.
+// A maker creates instruments and collects any errors.
 type maker struct {
 	meter metric.Meter
 	errs  []error
@@ -20,8 +20,9 @@ func (m *maker) note(err error) {
 	}
 }
 
-// combined is every combination of one of each of sets, the last changing the fastest.
-// They are made once, so that to record costs no allocation and nobody can add to them.
+// combined returns a measurement option for each element of the Cartesian
+// product of sets, with the last set varying fastest. Precomputing the options
+// avoids allocations when recording and bounds the number of series.
 func combined(sets [][]attrs) []metric.MeasurementOption {
 	all := []attrs{nil}
 	for _, set := range sets {
@@ -40,11 +41,11 @@ func combined(sets [][]attrs) []metric.MeasurementOption {
 	return options
 }
 
-// A histogram is of seconds, by up to two attributes.
+// A histogram records durations in seconds, with up to two attributes.
 type histogram struct {
 	metric.Float64Histogram
 	as    [][]metric.RecordOption
-	width int // of the last attribute
+	width int // number of values of the last attribute
 }
 
 func (m *maker) histogram(name, what string, boundaries []float64, sets ...[]attrs) histogram {
@@ -61,16 +62,16 @@ func (h histogram) record(ctx context.Context, d time.Duration, first, second in
 	h.Record(ctx, d.Seconds(), h.as[first*h.width+second]...)
 }
 
-// A tally counts by up to two attributes. Its series begin at 0, all at once: for one that
-// begins at 1 nothing has increased yet, and what must never happen would raise no alarm the
-// first time.
+// A tally is a counter with up to two attributes. All of its series are
+// initialized to 0. Prometheus sees no increase in a series that first appears
+// at 1, so alerts would otherwise miss the first event.
 type tally struct {
 	adder
 	as    [][]metric.AddOption
-	width int // of the last attribute
+	width int // number of values of the last attribute
 }
 
-// adder is a counter, or one that also goes down.
+// An adder is an Int64Counter or an Int64UpDownCounter.
 type adder interface {
 	Add(ctx context.Context, n int64, as ...metric.AddOption)
 }
@@ -108,7 +109,7 @@ func (m *maker) gauge(name, unit, what string) metric.Int64Gauge {
 	return i
 }
 
-// plain is a counter whose series begin when they are first needed.
+// lazyCounter returns a counter whose series are created on first use.
 func (m *maker) plain(name, unit, what string) metric.Int64Counter {
 	i, err := m.meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(what))
 	m.note(err)

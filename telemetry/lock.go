@@ -15,7 +15,8 @@ import (
 
 const errorType = attribute.Key("error.type")
 
-// Lock is for redlock.Config's Trace. [redlock.Join] adds hooks of the program's own.
+// Lock returns hooks for [redlock.Config.Trace] that record lock metrics and
+// spans. Use [redlock.Join] to combine them with other hooks.
 func (t *Telemetry) Lock() *redlock.Trace {
 	return &redlock.Trace{Acquired: t.acquired, Extended: t.extended, Lost: t.lost, Released: t.released}
 }
@@ -47,15 +48,16 @@ func (t *Telemetry) released(e redlock.ReleaseEvent) {
 	class := t.resources.of(e.Key)
 	t.remaining.record(e.Context, e.Remaining, class, reasonOf(e.Err))
 	if e.Remaining == 0 {
-		return // it was lost before, and has been told of
+		return // the lease was already lost, so the Lost hook records its end
 	}
 	if errors.Is(e.Err, redlock.ErrLost) {
-		t.losses.add(e.Context, 1, class) // that is only found out now
+		t.losses.add(e.Context, 1, class) // the release itself detected the loss
 	}
 	t.ended(e.Context, e.Key, e.Held, e.Remaining, e.Err, e.Fence)
 }
 
-// ended is called once for each lease.
+// ended records the end of a lease. It is called once per lease, on release or
+// loss.
 func (t *Telemetry) ended(ctx context.Context, key string, held, remaining time.Duration, err error, f fence.Token) {
 	class, why := t.resources.of(key), reasonOf(err)
 	t.active.add(ctx, -1, class)
@@ -65,11 +67,12 @@ func (t *Telemetry) ended(ctx context.Context, key string, held, remaining time.
 	}
 }
 
-// traced reports whether there is a span above that somebody will see. Without one none is
-// made: spans of health checks and renewals would be orphans by the thousand.
+// traced reports whether ctx has a recording span. Spans are created only under
+// such a parent, because health checks and renewals would otherwise produce
+// thousands of orphan spans.
 func traced(ctx context.Context) bool { return trace.SpanFromContext(ctx).IsRecording() }
 
-// span is of something that is over and has taken so long.
+// span records a span that ends now and has the given duration.
 func (t *Telemetry) span(ctx context.Context, name string, took time.Duration, a ...attribute.KeyValue) {
 	now := time.Now()
 	_, s := t.tracer.Start(ctx, name, trace.WithTimestamp(now.Add(-took)), trace.WithAttributes(a...))
@@ -88,13 +91,15 @@ func (t *Telemetry) lockSpan(ctx context.Context, what, key string, took time.Du
 	t.span(ctx, what+" "+class, took, a...)
 }
 
-// Fence is told what became of a write that a fence guards: key is what was locked for it,
-// and err what [fence.Row] or another guard returned.
+// Fence records the result of a write protected by a fencing token. The key is
+// the lock's key, and err is the result of [fence.Row.Update] or another guard
+// in package fence. Call it after every such write, including successful ones.
 func (t *Telemetry) Fence(ctx context.Context, key string, err error) {
 	t.checks.count(ctx, t.resources.of(key), fenceVerdict(err))
 }
 
-// Audited is told what [redlock.Locker.Audit] has found. [Watch] does so by itself.
+// Audited records which nodes count toward the quorum, according to a report
+// from [redlock.Locker.Audit]. [Watch.Run] calls it automatically.
 func (t *Telemetry) Audited(ctx context.Context, r *redlock.Report) {
 	for _, n := range r.Nodes {
 		votes := int64(0)

@@ -18,9 +18,9 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
-// The README's table has the metrics that there are, with their names in Prometheus and
-// their attributes.
-func TestTheTableOfMetricsIsRight(t *testing.T) {
+// The README must list exactly the exported metrics, with their Prometheus
+// names and attributes.
+func TestREADMEListsExportedMetrics(t *testing.T) {
 	w := newWorld(t, shop)
 	for _, key := range []string{"stock:42", "orders"} {
 		w.everything(t.Context(), key)
@@ -59,7 +59,7 @@ func TestTheTableOfMetricsIsRight(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
-			t.Errorf("%s has the attributes %q, and the table says %q", r[1], got, want)
+			t.Errorf("%s has the attributes %q, but the README lists %q", r[1], got, want)
 		}
 	}
 	for name := range exported {
@@ -69,8 +69,8 @@ func TestTheTableOfMetricsIsRight(t *testing.T) {
 
 var rules = []string{"alerts.yml", "../examples/orders/alerts.yml"}
 
-// Whoever is woken up by an alert finds what to do.
-func TestEveryAlertHasItsPartOfTheREADME(t *testing.T) {
+// Every alert must link to its own section of the README.
+func TestEveryAlertHasRunbook(t *testing.T) {
 	page := read(t, "README.md")
 	for _, file := range rules {
 		text := read(t, file)
@@ -80,20 +80,21 @@ func TestEveryAlertHasItsPartOfTheREADME(t *testing.T) {
 		}
 		for _, a := range alerts {
 			if !strings.Contains(page, "\n### "+a[1]+"\n") || !strings.Contains(text, "telemetry/README.md#"+strings.ToLower(a[1])+"\n") {
-				t.Errorf("%s: there is no part of README.md for it, or no link there", a[1])
+				t.Errorf("%s: missing README.md section or runbook link", a[1])
 			}
 		}
 	}
 }
 
-// promtool checks the rules, and has each fire in one case and not in another.
+// TestAlerts uses promtool to validate the rules and to check that each alert
+// fires only when expected.
 func TestAlerts(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatalf("promtool is required here: %v", err)
 		}
-		t.Skipf("it comes with Prometheus: %v", err)
+		t.Skipf("promtool not found; install Prometheus: %v", err)
 	}
 	run := func(args ...string) {
 		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
@@ -107,24 +108,25 @@ func TestAlerts(t *testing.T) {
 		cases := read(t, tests)
 		for _, a := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(read(t, file), -1) {
 			if !strings.Contains(cases, `{alertname="`+a[1]+`"}`) {
-				t.Errorf("%s: no case in %s has it fire", a[1], tests)
+				t.Errorf("%s: no case in %s triggers this alert", a[1], tests)
 			}
 		}
 	}
 }
 
-// Whoever imports this gets OpenTelemetry's API, and chooses an SDK.
-func TestTheSDKIsTheProgramsToChoose(t *testing.T) {
+// The package must depend only on the OpenTelemetry API, so that applications
+// can choose the SDK.
+func TestPackageDoesNotImportSDK(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(out), "go.opentelemetry.io/otel/metric\n") {
-		t.Errorf("the API is not there: %s", out)
+		t.Errorf("dependencies do not include the OpenTelemetry API: %s", out)
 	}
 	for _, other := range []string{"go.opentelemetry.io/otel/sdk", "go.opentelemetry.io/otel/exporters", "github.com/prometheus/"} {
 		if strings.Contains(string(out), "\n"+other) {
-			t.Errorf("it reaches %s", other)
+			t.Errorf("unexpected dependency on %s", other)
 		}
 	}
 }

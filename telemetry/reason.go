@@ -9,9 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// causes are what an error may be, in the order in which they are looked for: one that
-// ended a wait also says why there was something to wait for, and that is what counts.
-// Never is an error's text an attribute.
+// causes maps errors to error.type values. The first match wins. Context errors
+// come last because an error from an interrupted wait also wraps the reason for
+// waiting, which is more useful. Error text is never used as an attribute.
 var causes = []struct {
 	name string
 	is   error
@@ -22,13 +22,13 @@ var causes = []struct {
 	{"no_quorum", redlock.ErrNoQuorum},
 	{"too_slow", redlock.ErrTooSlow},
 	{"closed", redlock.ErrClosed},
-	{"unavailable", idempotency.ErrStoreUnavailable}, // also where it took too long
+	{"unavailable", idempotency.ErrStoreUnavailable}, // includes store timeouts
 	{"deadline_exceeded", context.DeadlineExceeded},
 	{"canceled", context.Canceled},
 }
 
-// reasons are values of error.type, by the number that reasonOf gives; the first is that
-// there was no error.
+// reasons holds the error.type attribute sets, indexed by the result of
+// reasonOf. Index 0 means success and has no attribute.
 var reasons = errorTypes("lost", "held", "no_quorum", "too_slow", "closed", "deadline_exceeded", "canceled", "unavailable", "unstored", other)
 
 func errorTypes(names ...string) []attrs {
@@ -39,7 +39,8 @@ func errorTypes(names ...string) []attrs {
 	return all
 }
 
-// number is the one of the set that has value.
+// indexOf returns the index of the entry in set with the given value, or the
+// last index if there is none.
 func number(set []attrs, value string) int {
 	for i, a := range set {
 		if len(a) > 0 && a[0].Value.AsString() == value {
@@ -61,7 +62,8 @@ func reasonOf(err error) int {
 	return len(reasons) - 1
 }
 
-// fenceVerdicts are what may become of a write under a fence.
+// fenceVerdicts holds the error.type attribute sets for fenced writes, indexed
+// by the result of fenceVerdict.
 var fenceVerdicts = errorTypes("stale", "condition", "no_row", other)
 
 func fenceVerdict(err error) int {

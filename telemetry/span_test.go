@@ -22,7 +22,7 @@ func text(attributes []attribute.KeyValue) string {
 	return strings.Join(all, " ")
 }
 
-func TestALockHasTwoSpansBelowThatOfItsRequest(t *testing.T) {
+func TestSpansAreChildrenOfRequestSpan(t *testing.T) {
 	w := newWorld(t, shop)
 	ctx, request := w.tracer.Tracer("").Start(t.Context(), "POST /orders")
 	w.Lock().Acquired(redlock.AcquireEvent{Key: "stock:SECRET", Attempts: 2, Elapsed: 3 * time.Second, Fence: 7, Context: ctx})
@@ -55,24 +55,25 @@ func TestALockHasTwoSpansBelowThatOfItsRequest(t *testing.T) {
 			t.Errorf("%s for %v: %s\nwant %+v", s.Name(), took, text(s.Attributes()), want[i])
 		}
 		if i < len(spans)-1 && s.Parent().SpanID() != request.SpanContext().SpanID() {
-			t.Errorf("%s is not below the request", s.Name())
+			t.Errorf("%s is not a child of the request span", s.Name())
 		}
 	}
 }
 
-// Health checks, renewals and clean-up belong to no request, and leave no spans.
-func TestThereAreNoOrphans(t *testing.T) {
+// Health checks, renewals and cleanup run outside any request and must not
+// create spans.
+func TestSpansRequireRecordingParent(t *testing.T) {
 	w := newWorld(t, shop)
 	w.everything(t.Context(), "stock:42")
 	over, request := w.tracer.Tracer("").Start(t.Context(), "POST /orders")
 	request.End()
 	w.everything(over, "stock:42")
 	if spans := w.spans.Ended(); len(spans) != 1 {
-		t.Errorf("%d spans, want that of the request alone", len(spans))
+		t.Errorf("got %d spans, want only the request span", len(spans))
 	}
 }
 
-func TestKeysAreInSpansWhereTheyAreWanted(t *testing.T) {
+func TestSpansIncludeKeysOnlyIfEnabled(t *testing.T) {
 	for _, wanted := range []bool{false, true} {
 		w := newWorld(t, telemetry.Config{Resources: []string{"stock"}, Keys: wanted})
 		ctx, request := w.tracer.Tracer("").Start(t.Context(), "request")
@@ -83,7 +84,7 @@ func TestKeysAreInSpansWhereTheyAreWanted(t *testing.T) {
 			there = there || strings.Contains(s.Name()+text(s.Attributes()), "SECRET")
 		}
 		if there != wanted {
-			t.Errorf("Keys is %v, and keys are in spans: %v", wanted, there)
+			t.Errorf("Config.Keys = %v, but spans contain keys = %v", wanted, there)
 		}
 	}
 }

@@ -1,9 +1,14 @@
-// Package telemetry measures what redlock, fence, idempotency and httpguard do, through
-// OpenTelemetry's API. The program chooses the SDK, and who gets the measurements.
+// Package telemetry records OpenTelemetry metrics and spans for packages
+// redlock, fence, idempotency and httpguard. It uses only the OpenTelemetry
+// API; the application chooses the SDK and exporters.
 //
-// No key ever becomes a series or an attribute: a measurement is sorted by the class that
-// its key belongs to, and the classes are declared beforehand. README.md beside this has
-// the table of metrics, the alerts and what to do about each.
+// To bound the number of series, metrics are grouped by class: a key prefix
+// declared in [Config].
+//
+// Keys never appear in attributes.
+//
+// The README.md in this directory lists the metrics and alerts, with a runbook
+// for each alert.
 package telemetry
 
 import (
@@ -16,27 +21,32 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Config says who gets the measurements, and how they are sorted.
+// A Config specifies the OpenTelemetry providers and how metrics are grouped.
+// The zero value is valid.
 type Config struct {
-	// Meter and Tracer are the SDK's. nil means OpenTelemetry's global ones.
-	Meter  metric.MeterProvider
+	// Meter is the provider for metrics. If nil, the global provider is used.
+	Meter metric.MeterProvider
+
+	// Tracer is the provider for spans. If nil, the global provider is used.
 	Tracer trace.TracerProvider
 
-	// Resources are classes of locks and of rows that fences guard, such as "stock"
-	// for the keys stock:1 to stock:999. A key belongs to the longest that it begins
-	// with, and to _OTHER if there is none. There are about 150 series for each in use.
+	// Resources lists the key prefixes, called classes, that group the metrics
+	// for locks and fenced writes. For example, "stock" covers the keys stock:1
+	// to stock:999. A key belongs to the longest matching prefix, or to _OTHER
+	// if none matches. Each class in use produces about 150 series.
 	Resources []string
 
-	// Operations are classes of idempotent operations, in the same way.
+	// Operations lists the operation name prefixes that group idempotency
+	// metrics. They are matched in the same way as Resources.
 	Operations []string
 
-	// Keys has the spans of locks show the keys. It is for programs whose keys name
-	// no people.
+	// Keys adds the lock key to lock spans as an attribute. Enable it only if
+	// keys contain no personal data.
 	Keys bool
 }
 
-// Telemetry turns what happens into measurements and spans. All methods may be called
-// concurrently, and cost the lock about a microsecond.
+// A Telemetry records events as metrics and spans. It is safe for concurrent
+// use and adds about a microsecond to a lock operation.
 type Telemetry struct {
 	tracer     trace.Tracer
 	keys       bool
@@ -46,11 +56,11 @@ type Telemetry struct {
 	acquire, hold, remaining histogram // resource, reason
 	rounds, losses, active   tally     // resource
 	renewals                 tally     // reason
-	checks                   tally     // resource, verdict of the fence
+	checks                   tally     // resource, fence verdict
 	voting                   metric.Int64Gauge
 
-	claims          tally     // operation, answer
-	age             histogram // operation, answer
+	claims          tally     // operation, claim result
+	age             histogram // operation, claim result
 	run             histogram // operation, reason
 	reconciliations tally     // operation, verdict
 	store           histogram // step, reason
@@ -61,8 +71,10 @@ type Telemetry struct {
 
 const scope = "github.com/quorumlock/quorumlock/telemetry"
 
-// New returns a Telemetry, or an error that names the class that is none. Of two in one
-// process the measurements are added up.
+// New returns a Telemetry with the given configuration. It returns an error if
+// an entry in c.Resources or c.Operations is empty, duplicated or "_OTHER", or
+// if an instrument cannot be created. Instances that share a meter provider
+// contribute to the same metrics.
 func New(c Config) (*Telemetry, error) {
 	resources, err1 := newClasses("Resources", c.Resources)
 	operations, err2 := newClasses("Operations", c.Operations)
@@ -79,28 +91,28 @@ func New(c Config) (*Telemetry, error) {
 	m := &maker{meter: c.Meter.Meter(scope)}
 	resource, operation := resources.attributes("quorumlock.resource"), operations.attributes("quorumlock.operation")
 
-	t.acquire = m.histogram("quorumlock.lock.acquire.duration", "From asking for a lock to having it or giving up.", work, resource, reasons)
-	t.hold = m.histogram("quorumlock.lock.hold.duration", "From winning a lock to releasing or losing it.", work, resource, reasons)
-	t.remaining = m.histogram("quorumlock.lock.release.remaining", "Validity that was left at the release.", left, resource, reasons)
-	t.rounds = m.counter("quorumlock.lock.rounds", "{round}", "Attempts over all nodes.", resource)
-	t.losses = m.counter("quorumlock.lock.losses", "{lease}", "Leases that ended before they were released.", resource)
+	t.acquire = m.histogram("quorumlock.lock.acquire.duration", "Time to acquire a lock or fail, including waiting.", work, resource, reasons)
+	t.hold = m.histogram("quorumlock.lock.hold.duration", "Time from acquiring a lock to releasing or losing it.", work, resource, reasons)
+	t.remaining = m.histogram("quorumlock.lock.release.remaining", "Lease validity remaining at release.", left, resource, reasons)
+	t.rounds = m.counter("quorumlock.lock.rounds", "{round}", "Acquire attempts, each sent to all nodes.", resource)
+	t.losses = m.counter("quorumlock.lock.losses", "{lease}", "Leases lost before they were released.", resource)
 	t.renewals = m.counter("quorumlock.lock.renewals", "{renewal}", "Attempts to renew a lease.", reasons)
 	t.active = m.upDown("quorumlock.lock.active", "{lease}", "Leases that this process holds.", resource)
-	t.voting = m.gauge("quorumlock.lock.node.voting", "{node}", "Whether the node may vote, 1 or 0.")
-	t.checks = m.counter("quorumlock.fence.checks", "{check}", "Writes under a fence.", resource, fenceVerdicts)
+	t.voting = m.gauge("quorumlock.lock.node.voting", "{node}", "1 if the node counts toward the quorum, otherwise 0.")
+	t.checks = m.counter("quorumlock.fence.checks", "{check}", "Writes checked against a fencing token.", resource, fenceVerdicts)
 
-	t.claims = m.counter("quorumlock.idempotency.claims", "{claim}", "Claims of keys.", operation, answers)
-	t.age = m.histogram("quorumlock.idempotency.age", "Age of what a claim found unfinished.", ages, operation, answers)
-	t.run = m.histogram("quorumlock.idempotency.run.duration", "What was to be run once.", work, operation, reasons)
-	t.reconciliations = m.counter("quorumlock.idempotency.reconciliations", "{reconciliation}", "Questions to the Reconciler.", operation, verdicts)
-	t.store = m.histogram("quorumlock.idempotency.store.duration", "Steps in the store.", quick, steps, reasons)
-	t.unknown = m.gauge("quorumlock.idempotency.unknown", "{record}", "Records whose outcome nobody knows, at the last sweep.")
+	t.claims = m.counter("quorumlock.idempotency.claims", "{claim}", "Attempts to claim an idempotency key.", operation, answers)
+	t.age = m.histogram("quorumlock.idempotency.age", "Age of unfinished idempotency records found by claims.", ages, operation, answers)
+	t.run = m.histogram("quorumlock.idempotency.run.duration", "Execution time of idempotent operations.", work, operation, reasons)
+	t.reconciliations = m.counter("quorumlock.idempotency.reconciliations", "{reconciliation}", "Attempts to determine the outcome of an interrupted operation.", operation, verdicts)
+	t.store = m.histogram("quorumlock.idempotency.store.duration", "Duration of idempotency store calls, including retries.", quick, steps, reasons)
+	t.unknown = m.gauge("quorumlock.idempotency.unknown", "{record}", "Idempotency records with an unknown outcome in the last sweep.")
 
-	t.decisions = m.plain("quorumlock.submit.decisions", "{request}", "What became of submissions.")
+	t.decisions = m.plain("quorumlock.submit.decisions", "{request}", "Requests handled by SubmitOnce, by decision.")
 	return t, errors.Join(m.errs...)
 }
 
-// Boundaries of histograms, in seconds.
+// Histogram bucket boundaries, in seconds.
 var (
 	work  = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30}
 	left  = []float64{0, .01, .05, .1, .25, .5, 1, 2.5, 5, 10, 30}
@@ -108,25 +120,27 @@ var (
 	ages  = []float64{.1, 1, 5, 15, 60, 300, 1800, 3600, 21600, 86400}
 )
 
-// other is where everything goes that has no name of its own.
+// other is the fallback attribute value for unrecognized keys, errors, steps
+// and routes.
 const other = "_OTHER"
 
-// newClasses returns an error that names the class that is none.
+// newClasses validates names and returns them sorted longest first. Errors
+// refer to the given Config field.
 func newClasses(field string, names []string) (classes, error) {
 	seen := map[string]bool{}
 	for i, name := range names {
 		switch {
 		case name == "":
-			return nil, fmt.Errorf("telemetry.Config.%s: class %d of %d is empty, and every key begins with it", field, i+1, len(names))
+			return nil, fmt.Errorf("telemetry: Config.%s: class %d of %d is empty and would match every key", field, i+1, len(names))
 		case name == other:
-			return nil, fmt.Errorf("telemetry.Config.%s: %s is the class of what has no other", field, other)
+			return nil, fmt.Errorf("telemetry: Config.%s: %s is reserved for keys that match no class", field, other)
 		case seen[name]:
-			return nil, fmt.Errorf("telemetry.Config.%s: %q is there twice", field, name)
+			return nil, fmt.Errorf("telemetry: Config.%s: %q is listed twice", field, name)
 		}
 		seen[name] = true
 	}
 	return sorted(names), nil
 }
 
-// attrs is a combination of attributes, perhaps none.
+// attrs is a possibly empty set of attributes.
 type attrs = []attribute.KeyValue

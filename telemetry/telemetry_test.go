@@ -26,7 +26,8 @@ import (
 	"github.com/quorumlock/quorumlock/telemetry"
 )
 
-// world is a program that measures, as its monitoring sees it.
+// A fixture is a Telemetry connected to a Prometheus registry and a span
+// recorder.
 type world struct {
 	*telemetry.Telemetry
 	spans    *tracetest.SpanRecorder
@@ -51,14 +52,14 @@ func newWorld(t testing.TB, c telemetry.Config) *world {
 	return w
 }
 
-// scrape is what Prometheus reads.
+// scrape returns the metrics in the Prometheus text format.
 func (w *world) scrape() string {
 	out := httptest.NewRecorder()
 	promhttp.HandlerFor(w.registry, promhttp.HandlerOpts{}).ServeHTTP(out, httptest.NewRequest("GET", "/metrics", nil))
 	return out.Body.String()
 }
 
-// series are the lines of a scrape that are no comments.
+// series returns the non-comment lines of a scrape.
 func (w *world) series() (all []string) {
 	for line := range strings.Lines(w.scrape()) {
 		if !strings.HasPrefix(line, "#") {
@@ -70,7 +71,7 @@ func (w *world) series() (all []string) {
 
 var shop = telemetry.Config{Resources: []string{"stock", "submit", "cache"}, Operations: []string{"orders", "refunds", "mails"}}
 
-// everything has each hook told of everything that may come.
+// emitAll calls each hook with every kind of event.
 func (w *world) everything(ctx context.Context, key string) {
 	lock, records := w.Lock(), w.Idempotency()
 	for _, err := range []error{
@@ -114,8 +115,8 @@ func (w *world) everything(ctx context.Context, key string) {
 	w.Submitted(httptest.NewRequestWithContext(ctx, "POST", "/"+key, nil), httpguard.Refused, nil)
 }
 
-// Whatever comes in keys, it makes no series: those there are have been declared.
-func TestSeriesStayFewWhateverKeysCome(t *testing.T) {
+// The number of series depends on the configured classes, not on the keys.
+func TestMetricCardinalityIsBounded(t *testing.T) {
 	w := newWorld(t, shop)
 	for n := range 100_000 {
 		prefix := [...]string{"stock:", "submit:", "cache:", "orders", "refunds", "mails", "user-"}[n%7]
@@ -131,17 +132,17 @@ func TestSeriesStayFewWhateverKeysCome(t *testing.T) {
 	}
 	series := w.series()
 	if len(series) > 2000 || len(series) < 500 {
-		t.Errorf("%d series, want up to 2000", len(series))
+		t.Errorf("got %d series, want 500 to 2,000", len(series))
 	}
 	t.Logf("%d series", len(series))
 	for _, s := range series {
 		if strings.Contains(s, "SECRET") {
-			t.Fatalf("a key is in it: %s", s)
+			t.Fatalf("series contains a key: %s", s)
 		}
 	}
 }
 
-func TestAKeyBelongsToTheLongestClassThatItBeginsWith(t *testing.T) {
+func TestKeyClassIsLongestMatchingPrefix(t *testing.T) {
 	w := newWorld(t, telemetry.Config{Resources: []string{"stock", "stock:vip", "cart"}})
 	for _, key := range []string{"stock:1", "stock:vip:1", "stock:vip:2", "cart", "car", "user:u1001"} {
 		w.Lock().Lost(redlock.LostEvent{Key: key, Context: t.Context()})
@@ -149,16 +150,16 @@ func TestAKeyBelongsToTheLongestClassThatItBeginsWith(t *testing.T) {
 	for class, want := range map[string]int{"stock": 1, "stock:vip": 2, "cart": 1, "_OTHER": 2} {
 		line := fmt.Sprintf(`quorumlock_lock_losses_total{quorumlock_resource=%q} %d`, class, want)
 		if !slices.Contains(w.series(), line) {
-			t.Errorf("%s is not there", line)
+			t.Errorf("missing series %s", line)
 		}
 	}
 }
 
-func TestAClassThatIsNoneIsNamed(t *testing.T) {
+func TestNewRejectsInvalidClass(t *testing.T) {
 	for want, c := range map[string]telemetry.Config{
-		"Config.Resources: class 2 of 2 is empty": {Resources: []string{"stock", ""}},
-		`Config.Operations: "orders" is there`:    {Operations: []string{"orders", "orders"}},
-		"Config.Resources: _OTHER":                {Resources: []string{"_OTHER"}},
+		"Config.Resources: class 2 of 2 is empty":     {Resources: []string{"stock", ""}},
+		`Config.Operations: "orders" is listed twice`: {Operations: []string{"orders", "orders"}},
+		"Config.Resources: _OTHER":                    {Resources: []string{"_OTHER"}},
 	} {
 		if _, err := telemetry.New(c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -166,8 +167,9 @@ func TestAClassThatIsNoneIsNamed(t *testing.T) {
 	}
 }
 
-// For a counter that begins at 1 nothing has increased, and no alarm is raised.
-func TestWhatMustNotHappenCountsFromZero(t *testing.T) {
+// A counter that first appears at 1 shows no increase, so alerts would miss the
+// first event.
+func TestAlertCountersStartAtZero(t *testing.T) {
 	series := newWorld(t, shop).series()
 	for _, want := range []string{
 		`quorumlock_lock_losses_total{quorumlock_resource="stock"} 0`,
@@ -178,7 +180,7 @@ func TestWhatMustNotHappenCountsFromZero(t *testing.T) {
 		`quorumlock_idempotency_claims_total{error_type="unavailable",quorumlock_operation="orders"} 0`,
 	} {
 		if !slices.Contains(series, want) {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing series %s", want)
 		}
 	}
 }
@@ -220,8 +222,9 @@ func TestMeasurements(t *testing.T) {
 	}
 }
 
-// Whoever waits until its time is over during an outage has met the outage.
-func TestAWaitThatEndedCountsAsWhatWasWaitedFor(t *testing.T) {
+// A call that times out during an outage is attributed to the outage, not to
+// the deadline.
+func TestTimeoutIsLabeledWithUnderlyingCause(t *testing.T) {
 	w := newWorld(t, shop)
 	w.Lock().Acquired(redlock.AcquireEvent{Key: "stock:1", Err: errors.Join(context.DeadlineExceeded, redlock.ErrNoQuorum), Context: t.Context()})
 	w.Idempotency().Claimed(idempotency.ClaimEvent{Operation: "orders", Err: errors.Join(context.DeadlineExceeded, idempotency.ErrStoreUnavailable), Context: t.Context()})
@@ -230,19 +233,20 @@ func TestAWaitThatEndedCountsAsWhatWasWaitedFor(t *testing.T) {
 		`quorumlock_idempotency_claims_total{error_type="unavailable",quorumlock_operation="orders"} 1`,
 	} {
 		if !slices.Contains(w.series(), want) {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing series %s", want)
 		}
 	}
 }
 
-// Held leases are counted right on each way that a lease may end.
-func TestActiveIsWhatIsHeld(t *testing.T) {
+// The active count drops exactly once per lease, whether it is released, lost
+// or both.
+func TestActiveCountsHeldLeases(t *testing.T) {
 	w := newWorld(t, shop)
 	lock := w.Lock()
 	active := func(want int) {
 		t.Helper()
 		if line := fmt.Sprintf(`quorumlock_lock_active{quorumlock_resource="stock"} %d`, want); !slices.Contains(w.series(), line) {
-			t.Errorf("%s is not there", line)
+			t.Errorf("missing series %s", line)
 		}
 	}
 	for range 3 {
@@ -254,11 +258,11 @@ func TestActiveIsWhatIsHeld(t *testing.T) {
 	active(2)
 	lock.Lost(redlock.LostEvent{Key: "stock:1", Err: redlock.ErrLost, Context: t.Context()})
 	active(1)
-	lock.Released(redlock.ReleaseEvent{Key: "stock:1", Err: redlock.ErrLost, Context: t.Context()}) // the lost one
+	lock.Released(redlock.ReleaseEvent{Key: "stock:1", Err: redlock.ErrLost, Context: t.Context()}) // release the lost lease
 	active(1)
 }
 
-func TestTwoOfOneProcessAreAddedUp(t *testing.T) {
+func TestInstancesShareMetrics(t *testing.T) {
 	w := newWorld(t, shop)
 	again := shop
 	again.Meter, again.Tracer = w.meter, w.tracer
@@ -275,7 +279,7 @@ func TestTwoOfOneProcessAreAddedUp(t *testing.T) {
 		`quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock"} 2`,
 	} {
 		if !slices.Contains(w.series(), want) {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing series %s", want)
 		}
 	}
 }

@@ -11,31 +11,31 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// every is the pause between two audits, and stale how old an answer may be.
 const (
-	every = 10 * time.Second
-	stale = time.Minute
+	every = 10 * time.Second // time between audits
+	stale = time.Minute      // readiness fails if the last audit is older
 )
 
-// A Watch audits the nodes of a Locker for as long as Run runs, and answers probes with what
-// was found last: a node that hangs delays none. It answers 200 while a quorum of nodes may
-// vote, and else 503; either way it names the nodes that don't, and says why.
+// A Watch is an [http.Handler] for readiness probes. [Watch.Run] periodically
+// audits the nodes of a Locker, and the handler serves the latest result, so an
+// unresponsive node never delays a probe. A Watch is safe for concurrent use.
 type Watch struct {
 	telemetry *Telemetry
 	locker    *redlock.Locker
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	report *redlock.Report
 	err    error
 	at     time.Time
 }
 
-// Watch returns a Watch over the nodes of l.
+// Watch returns a [Watch] for the nodes of l. Call [Watch.Run] to start it.
 func (t *Telemetry) Watch(l *redlock.Locker) *Watch {
 	return &Watch{telemetry: t, locker: l}
 }
 
-// Run audits every 10 s until ctx ends.
+// Run audits the nodes immediately and then every 10 seconds, updating the
+// readiness status and the node metrics. It blocks until ctx is done.
 func (w *Watch) Run(ctx context.Context) {
 	next := time.NewTicker(every)
 	defer next.Stop()
@@ -58,7 +58,7 @@ func (w *Watch) Run(ctx context.Context) {
 	}
 }
 
-// readiness is the answer to a probe.
+// readiness is the JSON body of a probe response.
 type readiness struct {
 	Status  string    `json:"status"` // ready or unavailable
 	Why     string    `json:"why,omitempty"`
@@ -72,7 +72,12 @@ type missing struct {
 	Why  string `json:"why"`
 }
 
-// ServeHTTP implements http.Handler. What it says about the nodes is not for strangers.
+// ServeHTTP responds with status 200 if the latest audit found enough voting
+// nodes for a quorum. It responds with 503 otherwise, including when that audit
+// failed, is more than a minute old or has not run yet.
+//
+// The JSON body lists each node that cannot vote and the reason. It reveals
+// node addresses, so do not expose the handler publicly.
 func (w *Watch) ServeHTTP(out http.ResponseWriter, _ *http.Request) {
 	w.mu.Lock()
 	report, err, at := w.report, w.err, w.at
@@ -84,7 +89,7 @@ func (w *Watch) ServeHTTP(out http.ResponseWriter, _ *http.Request) {
 	out.Header().Set("Content-Type", "application/json")
 	out.Header().Set("Cache-Control", "no-store")
 	out.WriteHeader(status)
-	json.NewEncoder(out).Encode(answer) // to a client that may have gone
+	json.NewEncoder(out).Encode(answer) // fails only if the client has disconnected
 }
 
 func judge(r *redlock.Report, err error, at, now time.Time) readiness {
@@ -109,7 +114,7 @@ func judge(r *redlock.Report, err error, at, now time.Time) readiness {
 	if r.QuorumMayVote {
 		a.Status = "ready"
 	} else {
-		a.Why = fmt.Sprintf("%d of %d nodes may vote, and it takes %d", r.Voters, len(r.Nodes), r.Quorum)
+		a.Why = fmt.Sprintf("no quorum: %d of %d nodes can vote, need %d", r.Voters, len(r.Nodes), r.Quorum)
 	}
 	return a
 }

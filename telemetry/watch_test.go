@@ -17,9 +17,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// A probe is told which node is missing, and the instance stays ready for as long as a quorum
-// is there.
-func TestReadyWhileAQuorumIsThere(t *testing.T) {
+// The probe lists unavailable nodes and reports ready as long as a quorum
+// remains.
+func TestWatchIsReadyWithQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var servers []*respfake.Server
 		var nodes []redlock.Node
@@ -67,11 +67,11 @@ func TestReadyWhileAQuorumIsThere(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		expect(http.StatusOK, `"voters":2`, `"node":"10.0.0.2:6379"`, "does not answer")
 		if want := `quorumlock_lock_node_voting{server_address="10.0.0.2:6379"} 0`; !slices.Contains(w.series(), want) {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing series %s", want)
 		}
 		servers[0].Refuse(true)
 		time.Sleep(15 * time.Second)
-		expect(http.StatusServiceUnavailable, "1 of 3 nodes may vote, and it takes 2", `"node":"10.0.0.1:6379"`)
+		expect(http.StatusServiceUnavailable, "no quorum: 1 of 3 nodes can vote, need 2", `"node":"10.0.0.1:6379"`)
 
 		servers[0].Refuse(false)
 		servers[1].Continue()

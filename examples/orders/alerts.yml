@@ -1,5 +1,5 @@
-# Alerts of the shop, beside those in telemetry/alerts.yml. Copy them, and put your own
-# invariants in their place: on that level somebody is woken up to stop writing.
+# Alerts for the orders service, in addition to telemetry/alerts.yml. Copy them and
+# substitute your own invariants. A violation pages an operator, who should stop writes.
 groups:
   - name: orders-protection
     rules:
@@ -8,8 +8,8 @@ groups:
           sum(increase(orders_placements_total{outcome="duplicate"}[1h])) > 3
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "The unique key has caught orders that came twice"
-          description: "{{ $value | humanize }} in an hour got past the idempotency records."
+          summary: "The database's unique constraint rejected duplicate orders"
+          description: "{{ $value | humanize }} duplicates bypassed the idempotency check in the last hour."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#databasecaughtduplicates
       - alert: PaymentsStuck
         expr: |
@@ -17,8 +17,8 @@ groups:
         for: 1m
         labels: {level: protection, severity: page}
         annotations:
-          summary: "A payment has had no answer for 15 minutes, or nobody can tell"
-          description: "The partner may have taken the money, and the customer waits."
+          summary: "A payment has been pending for over 15 minutes, or the payment age metric is missing"
+          description: "The payment provider may have charged a customer who is still waiting for confirmation."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#paymentsstuck
 
   - name: orders-invariant
@@ -28,8 +28,8 @@ groups:
           max by (invariant) (orders_invariant_violations) > 0
         labels: {level: invariant, severity: page}
         annotations:
-          summary: "The books do not agree: {{ $labels.invariant }}"
-          description: "{{ $value }} found. Products whose stock cannot be trusted are halted already."
+          summary: "Data invariant violated: {{ $labels.invariant }}"
+          description: "{{ $value }} violations found. Sales of products with inconsistent stock have been halted."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#invariantbroken
       - alert: InvariantsUnchecked
         expr: |
@@ -37,6 +37,6 @@ groups:
         for: 1m
         labels: {level: invariant, severity: page}
         annotations:
-          summary: "Nobody checks the books"
-          description: "If an invariant broke now, nobody would notice."
+          summary: "Invariant checks are not running"
+          description: "Invariant violations will go undetected until the checks resume."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#invariantsunchecked

@@ -1,5 +1,5 @@
-# Each alert is quiet while all is well, in the first hour and a half, and then fires, alone.
-# Run by promtool; every sample is a minute after the one before.
+# Rule tests for promtool. Each case has 90 healthy minutes without alerts, after which
+# only the alert under test fires. Samples are one minute apart.
 rule_files: [../alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -31,7 +31,7 @@ tests:
       - {expr: *firing, eval_time: 23m}
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 100m, exp_samples: [{labels: '{alertname="LockNodeDown"}', value: 1}]}
-  - name: LockNoQuorum. That others hold the lock is no outage.
+  - name: LockNoQuorum, ignoring contention
     interval: 1m
     input_series:
       - {series: 'quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock"}', values: '0+60x90 5400+0x60'}
@@ -40,7 +40,7 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{alertname="LockNoQuorum"}', value: 1}]}
-  - name: LockNoQuorum, while all wait for a lock and no call ends
+  - name: LockNoQuorum, while all acquires are still blocked
     interval: 1m
     input_series:
       - {series: 'quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock"}', values: '0x150'}
@@ -73,7 +73,7 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{alertname="LeasesLost"}', value: 1}]}
-  - name: RunsTakenOver. Whom nobody can tell about is taken over by each sweep.
+  - name: RunsTakenOver, ignoring unknown outcomes that every sweep takes over
     interval: 1m
     input_series:
       - {series: 'quorumlock_idempotency_claims_total{quorumlock_operation="orders",quorumlock_idempotency_outcome="takeover"}', values: '0+1x89 90 91 96+1x60'}

@@ -1,4 +1,4 @@
-# As telemetry/testdata/alerts.yml: each alert is quiet while all is well, and then fires, alone.
+# Rule tests for promtool. Each case starts healthy, and then only the alert under test fires.
 rule_files: [../alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -20,7 +20,7 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 110m, exp_samples: [{labels: '{alertname="PaymentsStuck"}', value: 1}]}
-  - name: PaymentsStuck, since there is no such metric
+  - name: PaymentsStuck, when the metric is missing
     interval: 1m
     input_series:
       - *checked
@@ -38,7 +38,7 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 91m, exp_samples: [{labels: '{alertname="InvariantBroken"}', value: 1}]}
-  - name: InvariantsUnchecked, since the checks have stopped
+  - name: InvariantsUnchecked, when the checks have stopped
     interval: 1m
     input_series:
       - *paying
@@ -46,7 +46,7 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 94m}
       - {expr: *firing, eval_time: 98m, exp_samples: [{labels: '{alertname="InvariantsUnchecked"}', value: 1}]}
-  - name: InvariantsUnchecked, since there is no such metric
+  - name: InvariantsUnchecked, when the metric is missing
     interval: 1m
     input_series:
       - *paying

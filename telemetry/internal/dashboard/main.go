@@ -1,9 +1,8 @@
-// Command dashboard writes dashboard.json of the library and of the orders service, from the
-// table in panels.go:
+// Command dashboard generates the Grafana dashboards for the library and the
+// orders service from the definitions in panels.go. Run it from the repository
+// root:
 //
 //	go run ./telemetry/internal/dashboard
-//
-// at the root of the repository.
 package main
 
 import (
@@ -29,7 +28,7 @@ func main() {
 	}
 }
 
-// files are the dashboards by where they are kept.
+// files maps the path of each dashboard to the function that generates it.
 var files = map[string]func() ([]byte, error){
 	"telemetry/dashboard.json":       func() ([]byte, error) { return build("quorumlock", "quorumlock_lock_rounds_total", library) },
 	"examples/orders/dashboard.json": func() ([]byte, error) { return build("orders", "orders_placements_total", orders) },
@@ -48,10 +47,11 @@ func write(root string) error {
 	return nil
 }
 
-// build lays out rows of panels. The jobs to choose from are those that have metric.
+// build returns the JSON for a dashboard with the given rows. Its job selector
+// lists the jobs that export metric.
 func build(name, metric string, rows []row) ([]byte, error) {
 	source := common.DataSourceRef{Type: cog.ToPtr("prometheus"), Uid: cog.ToPtr("${source}")}
-	//lint:ignore SA1019 Grafana before 12 reads no other format, and later ones read this too.
+	//lint:ignore SA1019 Grafana versions before 12 require this format, and later versions still accept it.
 	b := dashboard.NewDashboardBuilder(name).Uid(name).Tags([]string{"quorumlock"}).Readonly().
 		Refresh("30s").Time("now-3h", "now").Timezone(common.TimeZoneBrowser).Tooltip(dashboard.DashboardCursorSyncCrosshair).
 		WithVariable(dashboard.NewDatasourceVariableBuilder("source").Label("Prometheus").Type("prometheus")).

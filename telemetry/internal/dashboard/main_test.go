@@ -10,19 +10,19 @@ import (
 
 const root = "../../.."
 
-func TestDashboardsAreThoseOfTheTable(t *testing.T) {
+func TestDashboardsAreUpToDate(t *testing.T) {
 	for name, make := range files {
 		want, err := make()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if kept, err := os.ReadFile(filepath.Join(root, name)); err != nil || !bytes.Equal(kept, want) {
-			t.Errorf("%s is not what the table makes: go run ./telemetry/internal/dashboard (%v)", name, err)
+			t.Errorf("%s is out of date: go run ./telemetry/internal/dashboard (%v)", name, err)
 		}
 	}
 }
 
-func TestPanelsCanBeRead(t *testing.T) {
+func TestPanelsAreLabeledAndDoNotOverlap(t *testing.T) {
 	for name, make := range files {
 		text, err := make()
 		if err != nil {
@@ -46,7 +46,7 @@ func TestPanelsCanBeRead(t *testing.T) {
 			for x := p.GridPos.X; x < p.GridPos.X+p.GridPos.W; x++ {
 				for y := p.GridPos.Y; y < p.GridPos.Y+p.GridPos.H; y++ {
 					if other, there := taken[[2]int{x, y}]; there {
-						t.Fatalf("%s: %s lies on %s", name, p.Title, other)
+						t.Fatalf("%s: %s overlaps %s", name, p.Title, other)
 					}
 					taken[[2]int{x, y}] = p.Title
 				}
