@@ -22,8 +22,7 @@ type Skewed struct {
 	suspended time.Duration // total time suspended
 }
 
-// epoch is the initial reading of a Skewed clock. Callers see only differences
-// between readings.
+// epoch is the initial monotonic and wall clock reading of a Skewed clock.
 var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // NewSkewed returns a clock that runs at rate times real time: 1 is accurate,

@@ -42,8 +42,8 @@ ON CONFLICT (resource) DO UPDATE SET last = EXCLUDED.last WHERE seen.last <= EXC
 // Claim blocks until other transactions that have claimed the resource end, or
 // until ctx is done. If a higher token has been committed, Claim changes
 // nothing and returns an error wrapping [ErrStale]; the caller should roll
-// back. Any other error comes from the database and can be inspected with
-// [errors.As].
+// back. Claim also fails if t or the table name is invalid. Database errors are
+// wrapped and can be inspected with [errors.As].
 //
 // If tx commits, t becomes the resource's highest token and all lower tokens
 // are rejected from then on. If tx rolls back, for example because the

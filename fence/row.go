@@ -61,8 +61,9 @@ type Row struct {
 // ErrStale therefore means that either this lease or a newer one has updated
 // the row.
 //
-// Any other error comes from the database, can be inspected with [errors.As],
-// and requires a rollback.
+// After any other error, roll back tx. Such an error means that t or a name is
+// invalid, that the statement updated more than one row, or that the database
+// failed. Database errors can be inspected with [errors.As].
 //
 // Update blocks until other transactions that have written to the row end, or
 // until ctx is done.

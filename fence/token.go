@@ -30,8 +30,9 @@ type Token int64
 // all consecutive integers.
 const largest Token = 1<<53 - 1
 
-// Valid reports whether t is greater than 0 and less than 2^53. All methods in
-// this package reject an invalid token with an error other than [ErrStale].
+// Valid reports whether t is greater than 0 and less than 2^53. The methods
+// that claim or write to a resource reject an invalid token with an error other
+// than [ErrStale].
 func (t Token) Valid() bool { return t > 0 && t <= largest }
 
 // String returns t in decimal. The zero Token is "0".

@@ -5,7 +5,8 @@
 // To bound the number of series, metrics are grouped by class: a key prefix
 // declared in [Config].
 //
-// Keys never appear in attributes.
+// Keys never appear in metrics. Spans include lock keys only if [Config.Keys]
+// is set.
 //
 // The README.md in this directory lists the metrics and alerts, with a runbook
 // for each alert.

@@ -59,10 +59,10 @@ var library = []row{
 	{"Idempotency", []panel{
 		{"Claims by outcome", "ops", rate("quorumlock_idempotency_claims_total", "quorumlock_idempotency_outcome, error_type", "{{quorumlock_idempotency_outcome}}{{error_type}}"),
 			"replay: a client retried. mismatch: a key was reused for a different request. takeover: an execution was interrupted. unavailable: a store outage.", false},
-		{"Age of in-progress records", "s", quantiles("quorumlock_idempotency_age_seconds", "", "quorumlock_idempotency_outcome"),
+		{"Age of unfinished records", "s", quantiles("quorumlock_idempotency_age_seconds", "", "quorumlock_idempotency_outcome"),
 			"High values indicate stalled requests. Low values indicate clients that retry too soon.", false},
 		{"Store latency by step", "s", quantiles("quorumlock_idempotency_store_duration_seconds", "", "quorumlock_idempotency_step"),
-			"Each request with an idempotency key makes at least two store calls.", false},
+			"An executed request makes at least two store calls. A replay needs only one.", false},
 		{"Submissions by decision", "ops", rate("quorumlock_submit_decisions_total", "quorumlock_submit_decision", "{{quorumlock_submit_decision}}"),
 			"refused: a duplicate submission, such as a double click. bypassed: admitted unchecked because locks were unavailable.", false},
 	}},
