@@ -30,7 +30,7 @@ var lastSample atomic.Pointer[sample]
 func boottime(now time.Time) time.Duration {
 	if s := lastSample.Load(); s != nil {
 		mono, wall := now.Sub(s.at), now.Round(0).Sub(s.at.Round(0))
-		if carries(mono, wall) {
+		if canExtrapolate(mono, wall) {
 			return s.boot + mono
 		}
 	}
@@ -47,6 +47,6 @@ func boottime(now time.Time) time.Duration {
 
 // canExtrapolate reports whether a boot clock sample is still usable after the
 // monotonic clock has advanced by mono and the wall clock by wall.
-func carries(mono, wall time.Duration) bool {
+func canExtrapolate(mono, wall time.Duration) bool {
 	return mono >= 0 && mono < bootAge && (wall-mono).Abs() < bootSlip
 }

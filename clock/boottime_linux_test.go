@@ -20,7 +20,7 @@ func TestBootSampleIsReusedOnlyWhileAwake(t *testing.T) {
 		{"suspended for a moment", ms, 3 * ms, false},
 		{"wall clock stepped back", ms, -time.Hour, false},
 	} {
-		if got := carries(c.mono, c.wall); got != c.want {
+		if got := canExtrapolate(c.mono, c.wall); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}

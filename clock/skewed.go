@@ -16,7 +16,7 @@ type Skewed struct {
 
 	mu        sync.Mutex // guards the fields below
 	rate      float64
-	turned    time.Time     // source time at which rate took effect
+	rateSince time.Time     // source time at which rate took effect
 	elapsed   time.Duration // monotonic reading when rate took effect
 	wall      time.Duration // total wall clock offset from steps and suspends
 	suspended time.Duration // total time suspended
@@ -35,7 +35,7 @@ func NewSkewed(rate float64) *Skewed {
 // simulations that keep their own time. The times returned by now must never
 // decrease. Timers still use package time.
 func NewSkewedOn(now func() time.Time, rate float64) *Skewed {
-	c := &Skewed{now: now, turned: now()}
+	c := &Skewed{now: now, rateSince: now()}
 	c.setRate(rate)
 	return c
 }
@@ -46,8 +46,8 @@ func (c *Skewed) SetRate(rate float64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
-	c.elapsed += c.at(now.Sub(c.turned))
-	c.turned = now
+	c.elapsed += c.scale(now.Sub(c.rateSince))
+	c.rateSince = now
 	c.setRate(rate)
 }
 
@@ -78,7 +78,7 @@ func (c *Skewed) Suspend(d time.Duration) {
 func (c *Skewed) Now() Instant {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	elapsed := c.elapsed + c.at(c.now().Sub(c.turned))
+	elapsed := c.elapsed + c.scale(c.now().Sub(c.rateSince))
 	return Instant{at: epoch.Add(elapsed), boot: elapsed + c.suspended, slip: c.wall}
 }
 
@@ -90,7 +90,7 @@ func (c *Skewed) NewTimer(d time.Duration) Timer {
 
 // scale converts a real duration to a duration on this clock. c.mu must be
 // held.
-func (c *Skewed) at(real time.Duration) time.Duration {
+func (c *Skewed) scale(real time.Duration) time.Duration {
 	if c.rate == 1 {
 		return real
 	}

@@ -24,17 +24,17 @@ func quotedTable(name string) (string, error) {
 }
 
 // maxNameLen is the length at which PostgreSQL silently truncates identifiers.
-const longestName = 63
+const maxNameLen = 63
 
 // quoted returns name as a quoted SQL identifier. It accepts only simple ASCII
 // names, which need no escaping.
 func quoted(name string) (string, error) {
-	if name == "" || len(name) > longestName || '0' <= name[0] && name[0] <= '9' || strings.ContainsFunc(name, odd) {
-		return "", fmt.Errorf("fence: invalid SQL identifier %q: want 1 to %d ASCII letters, digits or underscores, not starting with a digit", name, longestName)
+	if name == "" || len(name) > maxNameLen || '0' <= name[0] && name[0] <= '9' || strings.ContainsFunc(name, invalidNameRune) {
+		return "", fmt.Errorf("fence: invalid SQL identifier %q: want 1 to %d ASCII letters, digits or underscores, not starting with a digit", name, maxNameLen)
 	}
 	return `"` + name + `"`, nil
 }
 
-func odd(r rune) bool {
+func invalidNameRune(r rune) bool {
 	return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '_')
 }

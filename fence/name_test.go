@@ -6,7 +6,7 @@ import (
 )
 
 func TestTableNamesAreQuotedOrRejected(t *testing.T) {
-	long := strings.Repeat("x", longestName)
+	long := strings.Repeat("x", maxNameLen)
 	for _, c := range []struct{ name, want string }{
 		{"fence", `"fence"`},
 		{"shop.fence", `"shop"."fence"`},

@@ -77,20 +77,20 @@ func (r Redis) Run(ctx context.Context, key string, t Token, script string, keys
 	if err := t.check(); err != nil {
 		return nil, err
 	}
-	whole, err := behindGuard(script)
+	whole, err := prependGuard(script)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := r(ctx, whole, append([]string{key}, keys...), append([]any{t.String()}, args...)...)
+	reply, err := r(ctx, whole, append([]string{key}, keys...), append([]any{t.String()}, args...)...)
 	if err != nil && strings.Contains(err.Error(), staleReply) {
 		return nil, fmt.Errorf("%w: write to %q with token %s: %w", ErrStale, key, t, err)
 	}
-	return answer, err
+	return reply, err
 }
 
 // prependGuard inserts guard.lua at the start of script, after the shebang line
 // if there is one. It removes the no-writes flag from that line.
-func behindGuard(script string) (string, error) {
+func prependGuard(script string) (string, error) {
 	if !strings.HasPrefix(script, "#!") {
 		return guard + script, nil
 	}

@@ -201,9 +201,9 @@ func TestGuardScriptRejectsInvalidArguments(t *testing.T) {
 
 func TestRedisRunReturnsScriptResult(t *testing.T) {
 	_, guard := guarded(t)
-	answer, err := guard.Run(t.Context(), stockFence, 42, "return {KEYS[2], ARGV[2], ARGV[3]}", []string{stock}, "a", 7)
-	if got, ok := answer.([]any); err != nil || !ok || len(got) != 3 || got[0] != stock || got[1] != "a" || got[2] != "7" {
-		t.Errorf("%v, %v", answer, err)
+	reply, err := guard.Run(t.Context(), stockFence, 42, "return {KEYS[2], ARGV[2], ARGV[3]}", []string{stock}, "a", 7)
+	if got, ok := reply.([]any); err != nil || !ok || len(got) != 3 || got[0] != stock || got[1] != "a" || got[2] != "7" {
+		t.Errorf("%v, %v", reply, err)
 	}
 	_, err = guard.Run(t.Context(), stockFence, 42, "return redis.error_reply('SOLDOUT')", nil)
 	if err == nil || errors.Is(err, fence.ErrStale) || !strings.Contains(err.Error(), "SOLDOUT") {

@@ -72,7 +72,7 @@ func appendCanonical(dst, json []byte, limits Limits, normalize func([]byte) []b
 			fmt.Sprintf("want at most %d bytes, got %d", limits.Bytes, len(json))}
 	}
 	r := reader{in: json, limit: limits.Depth, normalize: normalize}
-	if err := r.mark(); err != nil {
+	if err := r.skipBOM(); err != nil {
 		return nil, err
 	}
 	dst, err := r.value(dst)
@@ -98,12 +98,12 @@ type reader struct {
 // skipBOM skips the UTF-8 byte order mark that some editors and .NET emit. It
 // rejects a UTF-16 mark explicitly, because a generic syntax error would be
 // confusing.
-func (r *reader) mark() error {
+func (r *reader) skipBOM() error {
 	switch {
 	case bytes.HasPrefix(r.in, []byte("\xEF\xBB\xBF")):
 		r.at = 3
 	case bytes.HasPrefix(r.in, []byte("\xFF\xFE")), bytes.HasPrefix(r.in, []byte("\xFE\xFF")):
-		return r.refuse(0, ErrSyntax, "want UTF-8, got UTF-16")
+		return r.reject(0, ErrSyntax, "want UTF-8, got UTF-16")
 	}
 	return nil
 }
@@ -233,7 +233,7 @@ func (r *reader) object(dst []byte) ([]byte, error) {
 // open consumes an opening bracket or brace and enforces the depth limit.
 func (r *reader) open() error {
 	if r.depth == r.limit {
-		return r.refuse(r.at, ErrTooDeep, fmt.Sprintf("want at most %d levels", r.limit))
+		return r.reject(r.at, ErrTooDeep, fmt.Sprintf("want at most %d levels", r.limit))
 	}
 	r.depth++
 	r.at++
@@ -247,7 +247,7 @@ func (r *reader) close(dst []byte) []byte {
 	return dst
 }
 
-func (r *reader) refuse(at int, err error, want string) error {
+func (r *reader) reject(at int, err error, want string) error {
 	return &InputError{at, err, want}
 }
 
@@ -261,7 +261,7 @@ func (r *reader) unexpected(want string) error {
 			got = strconv.QuoteRune(c)
 		}
 	}
-	return r.refuse(r.at, ErrSyntax, want+", got "+got)
+	return r.reject(r.at, ErrSyntax, want+", got "+got)
 }
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }

@@ -153,8 +153,8 @@ func TestCanonicalRejectsInvalidOrAmbiguousInput(t *testing.T) {
 		{"\xff", 0, ErrSyntax}, // outside of strings
 	} {
 		out, err := Canonical(nil, []byte(c.in), Limits{})
-		var refused *InputError
-		if !errors.As(err, &refused) || !errors.Is(err, c.err) || refused.Offset != c.offset {
+		var inputErr *InputError
+		if !errors.As(err, &inputErr) || !errors.Is(err, c.err) || inputErr.Offset != c.offset {
 			t.Errorf("%q: got %s, %v, want %v at %d", c.in, out, err, c.err, c.offset)
 			continue
 		}
@@ -209,8 +209,8 @@ func TestCanonicalRejectsOversizedInputWithoutParsing(t *testing.T) {
 		}
 		over := bytes.Repeat([]byte{0xff}, size+1)
 		_, err := Canonical(nil, over, Limits{Bytes: limit})
-		var refused *InputError
-		if !errors.As(err, &refused) || !errors.Is(err, ErrTooLarge) || refused.Offset != size {
+		var inputErr *InputError
+		if !errors.As(err, &inputErr) || !errors.Is(err, ErrTooLarge) || inputErr.Offset != size {
 			t.Errorf("%d bytes under a limit of %d: %v", len(over), limit, err)
 		}
 	}
@@ -244,8 +244,8 @@ func TestCanonicalRejectsDeepNesting(t *testing.T) {
 			t.Errorf("%.20q…, %d bytes, depth %d: %v, want %v", c.in, len(c.in), c.depth, err, c.err)
 		}
 	}
-	var refused *InputError
-	if _, err := Canonical(nil, []byte(`[1,[[]]]`), Limits{Depth: 2}); !errors.As(err, &refused) || refused.Offset != 4 {
+	var inputErr *InputError
+	if _, err := Canonical(nil, []byte(`[1,[[]]]`), Limits{Depth: 2}); !errors.As(err, &inputErr) || inputErr.Offset != 4 {
 		t.Errorf("got %v, want an error at offset 4, the first bracket over the limit", err)
 	}
 }
@@ -272,7 +272,7 @@ func TestLimitsValidateNamesInvalidField(t *testing.T) {
 func TestCanonicalFormDependsOnlyOnValue(t *testing.T) {
 	for seed := range uint64(2000) {
 		random := rand.New(rand.NewPCG(8785, seed))
-		tree := grow(random, 4)
+		tree := randomTree(random, 4)
 		a, b, c := respell(random, tree), respell(random, tree), respell(random, change(random, tree))
 		if canonical(t, a) != canonical(t, b) {
 			t.Fatalf("seed %d: %s\nand %s\nare equal, but canonicalize to %s\nand %s", seed, a, b, canonical(t, a), canonical(t, b))
@@ -389,12 +389,12 @@ func FuzzCanonical(f *testing.F) {
 		out, err := Canonical(nil, text, limits)
 		plain := bytes.TrimPrefix(text, []byte("\ufeff"))
 		valid := json.Valid(plain)
-		var refused *InputError
+		var inputErr *InputError
 		switch {
 		case err == nil:
-		case !errors.As(err, &refused):
+		case !errors.As(err, &inputErr):
 			t.Fatalf("%q: got %v, want an InputError", text, err)
-		case refused.Offset < 0 || refused.Offset > len(text):
+		case inputErr.Offset < 0 || inputErr.Offset > len(text):
 			t.Fatalf("%q: offset is outside the input: %v", text, err)
 		case valid && errors.Is(err, ErrSyntax):
 			t.Fatalf("%q: %v, but it is valid", text, err)

@@ -35,7 +35,7 @@ func (s *Scheme) Fields() *Fields {
 // UTF-8.
 func (f *Fields) String(name, value string) *Fields {
 	if !utf8.ValidString(value) {
-		return f.refuse(name, fmt.Errorf("%w: want UTF-8", ErrUnicode))
+		return f.reject(name, fmt.Errorf("%w: want UTF-8", ErrUnicode))
 	}
 	return f.add(name, appendText(nil, f.scheme.Text([]byte(value))))
 }
@@ -65,7 +65,7 @@ func (f *Fields) Decimal(name, value string) *Fields {
 		err = r.unexpected("want end of input after the number")
 	}
 	if err != nil {
-		return f.refuse(name, err)
+		return f.reject(name, err)
 	}
 	return f.add(name, number)
 }
@@ -84,7 +84,7 @@ func (f *Fields) Null(name string) *Fields { return f.add(name, []byte("null")) 
 func (f *Fields) JSON(name string, text []byte) *Fields {
 	canonical, err := f.scheme.Canonical(nil, text, f.scheme.limits)
 	if err != nil {
-		return f.refuse(name, err)
+		return f.reject(name, err)
 	}
 	return f.add(name, canonical)
 }
@@ -118,17 +118,17 @@ func (f *Fields) Canonical() ([]byte, error) {
 
 func (f *Fields) add(name string, value []byte) *Fields {
 	if !utf8.ValidString(name) {
-		return f.refuse(name, fmt.Errorf("%w: want a UTF-8 field name", ErrUnicode))
+		return f.reject(name, fmt.Errorf("%w: want a UTF-8 field name", ErrUnicode))
 	}
 	name = string(f.scheme.Text([]byte(name)))
 	if _, there := f.values[name]; there {
-		return f.refuse(name, fmt.Errorf("%w: want unique field names", ErrDuplicate))
+		return f.reject(name, fmt.Errorf("%w: want unique field names", ErrDuplicate))
 	}
 	f.values[name] = value
 	return f
 }
 
-func (f *Fields) refuse(name string, err error) *Fields {
+func (f *Fields) reject(name string, err error) *Fields {
 	f.errs = append(f.errs, fmt.Errorf("fingerprint: field %q: %w", name, err))
 	return f
 }

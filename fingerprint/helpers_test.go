@@ -162,7 +162,7 @@ func change(random *rand.Rand, tree any) any {
 }
 
 // randomTree returns a random JSON value nested at most levels deep.
-func grow(random *rand.Rand, levels int) any {
+func randomTree(random *rand.Rand, levels int) any {
 	text := func() string {
 		var s string
 		for range random.IntN(4) {
@@ -188,13 +188,13 @@ func grow(random *rand.Rand, levels int) any {
 	case 5, 6:
 		elements := make([]any, random.IntN(4))
 		for i := range elements {
-			elements[i] = grow(random, levels-1)
+			elements[i] = randomTree(random, levels-1)
 		}
 		return elements
 	}
 	members := map[string]any{}
 	for range random.IntN(6) {
-		members[text()] = grow(random, levels-1)
+		members[text()] = randomTree(random, levels-1)
 	}
 	return members
 }

@@ -27,7 +27,7 @@ func (r *reader) number(dst []byte) ([]byte, error) {
 	case len(whole) == 0:
 		return nil, r.unexpected("want a digit")
 	case len(whole) > 1 && whole[0] == '0':
-		return nil, r.refuse(from, ErrSyntax, "want a number without leading zeros")
+		return nil, r.reject(from, ErrSyntax, "want a number without leading zeros")
 	}
 	var fraction []byte
 	if r.peek() == '.' {
@@ -55,7 +55,7 @@ func (r *reader) number(dst []byte) ([]byte, error) {
 		d.point += exponent
 	}
 	if !d.inRange() {
-		return nil, r.refuse(from, ErrRange, "want an exponent of at most 15 digits")
+		return nil, r.reject(from, ErrRange, "want an exponent of at most 15 digits")
 	}
 	return d.append(dst), nil
 }
@@ -85,7 +85,7 @@ func (r *reader) exponent() (int64, error) {
 	}
 	var exponent int64
 	for _, c := range digits {
-		exponent = min(10*exponent+int64(c-'0'), farExponent)
+		exponent = min(10*exponent+int64(c-'0'), exponentClamp)
 	}
 	if negative {
 		return -exponent, nil
@@ -102,7 +102,7 @@ const maxExponent = 1e15 - 1
 // exponentClamp caps an exponent while it is parsed. It is large enough to
 // remain out of range after normalizing any number that fits in memory, and
 // small enough to be multiplied by 10 without overflowing an int64.
-const farExponent = 1e17
+const exponentClamp = 1e17
 
 func (d decimal) inRange() bool {
 	return len(d.digits) == 0 || -maxExponent <= d.point-1 && d.point-1 <= maxExponent

@@ -73,8 +73,8 @@ func TestExponentsOutOfRangeAreRejected(t *testing.T) {
 		"1e9223372036854775807", "1e9223372036854775808", "1e18446744073709551616", "-1e-9223372036854775809",
 		"1e36893488147419103232", "1e" + strings.Repeat("9", 100_000), "1e-" + strings.Repeat("9", 100_000),
 	} {
-		var refused *InputError
-		if out, err := Canonical(nil, []byte(in), Limits{}); !errors.As(err, &refused) || !errors.Is(err, ErrRange) {
+		var inputErr *InputError
+		if out, err := Canonical(nil, []byte(in), Limits{}); !errors.As(err, &inputErr) || !errors.Is(err, ErrRange) {
 			t.Errorf("%.30s: got %s, %v", in, out, err)
 		}
 	}

@@ -37,7 +37,7 @@ func (r *reader) raw() ([]byte, error) {
 	raw := r.in[from:r.at]
 	r.at++
 	if !utf8.Valid(raw) {
-		return nil, r.refuse(from+validPrefix(raw), ErrUnicode, "want UTF-8")
+		return nil, r.reject(from+validPrefix(raw), ErrUnicode, "want UTF-8")
 	}
 	if !escapes {
 		return raw, nil
@@ -87,7 +87,7 @@ func (r *reader) unescape(raw []byte, from int) ([]byte, error) {
 		case 'u':
 			unit, ok := hex4(rest[1:])
 			if !ok {
-				return nil, r.refuse(at, ErrSyntax, `want four hexadecimal digits after \u`)
+				return nil, r.reject(at, ErrSyntax, `want four hexadecimal digits after \u`)
 			}
 			n = 5
 			if utf16.IsSurrogate(unit) {
@@ -96,13 +96,13 @@ func (r *reader) unescape(raw []byte, from int) ([]byte, error) {
 					low, _ = hex4(rest[7:])
 				}
 				if unit = utf16.DecodeRune(unit, low); unit == utf8.RuneError {
-					return nil, r.refuse(at, ErrUnicode, "want a high surrogate followed by a low surrogate")
+					return nil, r.reject(at, ErrUnicode, "want a high surrogate followed by a low surrogate")
 				}
 				n = 11
 			}
 			text = utf8.AppendRune(text, unit)
 		default:
-			return nil, r.refuse(at, ErrSyntax, `want one of "\/bfnrtu after \`)
+			return nil, r.reject(at, ErrSyntax, `want one of "\/bfnrtu after \`)
 		}
 		raw, from = rest[n:], at+1+n
 	}

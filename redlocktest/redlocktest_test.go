@@ -106,12 +106,12 @@ func TestTryAcquireWithNodeFaults(t *testing.T) {
 }
 
 // fatalRecorder records the error passed to Fatal instead of failing the test.
-type refusing struct {
+type fatalRecorder struct {
 	testing.TB
 	why string
 }
 
-func (r *refusing) Fatal(args ...any) {
+func (r *fatalRecorder) Fatal(args ...any) {
 	r.why = args[0].(error).Error()
 	runtime.Goexit()
 }
@@ -127,7 +127,7 @@ func TestLockerFailsTestOnInvalidConfig(t *testing.T) {
 		{16, redlock.Config{}, "there are 16 nodes"},
 		{3, redlock.Config{TTL: -1}, "Config.TTL"},
 	} {
-		r, over := &refusing{TB: t}, make(chan struct{})
+		r, over := &fatalRecorder{TB: t}, make(chan struct{})
 		go func() {
 			defer close(over)
 			redlocktest.NewNodes(test.nodes).Locker(r, test.cfg)

@@ -17,30 +17,30 @@ import (
 
 // grantingNode is a node that grants every request immediately, so that
 // benchmarks measure only the library.
-type willing string
+type grantingNode string
 
-func (w willing) String() string { return string(w) }
-func (w willing) Connect(context.Context, time.Duration) (redlock.Conn, error) {
-	return willingConn(w), nil
+func (w grantingNode) String() string { return string(w) }
+func (w grantingNode) Connect(context.Context, time.Duration) (redlock.Conn, error) {
+	return grantingConn(w), nil
 }
 
-type willingConn string
+type grantingConn string
 
-func (w willingConn) Peer() redlock.Peer {
+func (w grantingConn) Peer() redlock.Peer {
 	return redlock.Peer{ID: 1, RunID: string(w), Uptime: time.Hour}
 }
-func (w willingConn) Gather()                           { runtime.Gosched() }
-func (w willingConn) Kill(context.Context, int64) error { return nil }
-func (w willingConn) Close() error                      { return nil }
+func (w grantingConn) Gather()                           { runtime.Gosched() }
+func (w grantingConn) Kill(context.Context, int64) error { return nil }
+func (w grantingConn) Close() error                      { return nil }
 
-func (w willingConn) Send(_ context.Context, flight []*redlock.Op) error {
+func (w grantingConn) Send(_ context.Context, flight []*redlock.Op) error {
 	for _, op := range flight {
 		op.Reply = redlock.Reply{Vote: quorum.Granted, Fence: op.Fence}
 	}
 	return nil
 }
 
-func (w willingConn) Facts(context.Context, string, clock.Clock) (*redlock.Facts, error) {
+func (w grantingConn) Facts(context.Context, string, clock.Clock) (*redlock.Facts, error) {
 	return &redlock.Facts{}, nil
 }
 
@@ -48,7 +48,7 @@ func locker(t testing.TB, trace *redlock.Trace) *redlock.Locker {
 	t.Helper()
 	var nodes []redlock.Node
 	for i := range 5 {
-		nodes = append(nodes, willing(fmt.Sprint("node ", i)))
+		nodes = append(nodes, grantingNode(fmt.Sprint("node ", i)))
 	}
 	l, err := redlock.New(nodes, redlock.Config{DurableNodes: true, Trace: trace})
 	if err != nil {

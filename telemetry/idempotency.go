@@ -20,7 +20,7 @@ var outcomes = [...]string{"created", "in_progress", "replay", "mismatch", "take
 
 // claimResults holds the attribute sets for claims: one per outcome, followed
 // by one per error type.
-var answers = func() (all []attrs) {
+var claimResults = func() (all []attrs) {
 	for _, name := range outcomes {
 		all = append(all, attrs{outcome.String(name)})
 	}
@@ -48,7 +48,7 @@ func (t *Telemetry) Idempotency() *idempotency.Trace {
 func (t *Telemetry) claimed(e idempotency.ClaimEvent) {
 	class := t.operations.of(e.Operation)
 	if e.Err != nil || int(e.Outcome) >= len(outcomes) {
-		t.claims.count(e.Context, class, number(answers, reasonName(e.Err)))
+		t.claims.count(e.Context, class, indexOf(claimResults, reasonName(e.Err)))
 		return
 	}
 	t.claims.count(e.Context, class, int(e.Outcome))
@@ -57,7 +57,7 @@ func (t *Telemetry) claimed(e idempotency.ClaimEvent) {
 		t.age.record(e.Context, e.Age, class, int(e.Outcome))
 	}
 	if traced(e.Context) {
-		trace.SpanFromContext(e.Context).SetAttributes(answers[e.Outcome]...)
+		trace.SpanFromContext(e.Context).SetAttributes(claimResults[e.Outcome]...)
 	}
 }
 
@@ -71,7 +71,7 @@ func reasonName(err error) string {
 func (t *Telemetry) ran(e idempotency.RunEvent) {
 	why := reasonOf(e.Err)
 	if !e.Stored {
-		why = number(reasons, "unstored")
+		why = indexOf(reasons, "unstored")
 	}
 	t.run.record(e.Context, e.Elapsed, t.operations.of(e.Operation), why)
 	if traced(e.Context) {
@@ -80,7 +80,7 @@ func (t *Telemetry) ran(e idempotency.RunEvent) {
 }
 
 func (t *Telemetry) reconciled(e idempotency.ReconcileEvent) {
-	class, verdict := t.operations.of(e.Operation), number(verdicts, e.Verdict)
+	class, verdict := t.operations.of(e.Operation), indexOf(verdicts, e.Verdict)
 	t.reconciliations.count(e.Context, class, verdict)
 	if traced(e.Context) {
 		t.span(e.Context, "reconcile "+t.operations.name(class), e.Elapsed, verdicts[verdict]...)
@@ -88,7 +88,7 @@ func (t *Telemetry) reconciled(e idempotency.ReconcileEvent) {
 }
 
 func (t *Telemetry) called(e idempotency.CallEvent) {
-	t.store.record(e.Context, e.Elapsed, number(steps, e.Step), reasonOf(e.Err))
+	t.store.record(e.Context, e.Elapsed, indexOf(steps, e.Step), reasonOf(e.Err))
 }
 
 // Swept records the number of records with an unknown outcome that

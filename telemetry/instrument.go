@@ -110,7 +110,7 @@ func (m *maker) gauge(name, unit, what string) metric.Int64Gauge {
 }
 
 // lazyCounter returns a counter whose series are created on first use.
-func (m *maker) plain(name, unit, what string) metric.Int64Counter {
+func (m *maker) lazyCounter(name, unit, what string) metric.Int64Counter {
 	i, err := m.meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(what))
 	m.note(err)
 	return i

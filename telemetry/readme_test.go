@@ -21,9 +21,9 @@ func read(t *testing.T, name string) string {
 // The README must list exactly the exported metrics, with their Prometheus
 // names and attributes.
 func TestREADMEListsExportedMetrics(t *testing.T) {
-	w := newWorld(t, shop)
+	w := newFixture(t, shop)
 	for _, key := range []string{"stock:42", "orders"} {
-		w.everything(t.Context(), key)
+		w.emitAll(t.Context(), key)
 	}
 	exported := map[string]map[string]bool{} // labels by name
 	label := regexp.MustCompile(`([a-z_]+)="`)

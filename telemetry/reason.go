@@ -41,7 +41,7 @@ func errorTypes(names ...string) []attrs {
 
 // indexOf returns the index of the entry in set with the given value, or the
 // last index if there is none.
-func number(set []attrs, value string) int {
+func indexOf(set []attrs, value string) int {
 	for i, a := range set {
 		if len(a) > 0 && a[0].Value.AsString() == value {
 			return i
@@ -56,7 +56,7 @@ func reasonOf(err error) int {
 	}
 	for _, c := range causes {
 		if errors.Is(err, c.is) {
-			return number(reasons, c.name)
+			return indexOf(reasons, c.name)
 		}
 	}
 	return len(reasons) - 1

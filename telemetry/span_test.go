@@ -23,7 +23,7 @@ func text(attributes []attribute.KeyValue) string {
 }
 
 func TestSpansAreChildrenOfRequestSpan(t *testing.T) {
-	w := newWorld(t, shop)
+	w := newFixture(t, shop)
 	ctx, request := w.tracer.Tracer("").Start(t.Context(), "POST /orders")
 	w.Lock().Acquired(redlock.AcquireEvent{Key: "stock:SECRET", Attempts: 2, Elapsed: 3 * time.Second, Fence: 7, Context: ctx})
 	w.Lock().Extended(redlock.ExtendEvent{Key: "stock:SECRET", Renewal: true, Context: ctx})
@@ -63,11 +63,11 @@ func TestSpansAreChildrenOfRequestSpan(t *testing.T) {
 // Health checks, renewals and cleanup run outside any request and must not
 // create spans.
 func TestSpansRequireRecordingParent(t *testing.T) {
-	w := newWorld(t, shop)
-	w.everything(t.Context(), "stock:42")
+	w := newFixture(t, shop)
+	w.emitAll(t.Context(), "stock:42")
 	over, request := w.tracer.Tracer("").Start(t.Context(), "POST /orders")
 	request.End()
-	w.everything(over, "stock:42")
+	w.emitAll(over, "stock:42")
 	if spans := w.spans.Ended(); len(spans) != 1 {
 		t.Errorf("got %d spans, want only the request span", len(spans))
 	}
@@ -75,9 +75,9 @@ func TestSpansRequireRecordingParent(t *testing.T) {
 
 func TestSpansIncludeKeysOnlyIfEnabled(t *testing.T) {
 	for _, wanted := range []bool{false, true} {
-		w := newWorld(t, telemetry.Config{Resources: []string{"stock"}, Keys: wanted})
+		w := newFixture(t, telemetry.Config{Resources: []string{"stock"}, Keys: wanted})
 		ctx, request := w.tracer.Tracer("").Start(t.Context(), "request")
-		w.everything(ctx, "stock:SECRET")
+		w.emitAll(ctx, "stock:SECRET")
 		request.End()
 		there := false
 		for _, s := range w.spans.Ended() {

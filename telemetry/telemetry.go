@@ -102,14 +102,14 @@ func New(c Config) (*Telemetry, error) {
 	t.voting = m.gauge("quorumlock.lock.node.voting", "{node}", "1 if the node counts toward the quorum, otherwise 0.")
 	t.checks = m.counter("quorumlock.fence.checks", "{check}", "Writes checked against a fencing token.", resource, fenceVerdicts)
 
-	t.claims = m.counter("quorumlock.idempotency.claims", "{claim}", "Attempts to claim an idempotency key.", operation, answers)
-	t.age = m.histogram("quorumlock.idempotency.age", "Age of unfinished idempotency records found by claims.", ages, operation, answers)
+	t.claims = m.counter("quorumlock.idempotency.claims", "{claim}", "Attempts to claim an idempotency key.", operation, claimResults)
+	t.age = m.histogram("quorumlock.idempotency.age", "Age of unfinished idempotency records found by claims.", ages, operation, claimResults)
 	t.run = m.histogram("quorumlock.idempotency.run.duration", "Execution time of idempotent operations.", work, operation, reasons)
 	t.reconciliations = m.counter("quorumlock.idempotency.reconciliations", "{reconciliation}", "Attempts to determine the outcome of an interrupted operation.", operation, verdicts)
 	t.store = m.histogram("quorumlock.idempotency.store.duration", "Duration of idempotency store calls, including retries.", quick, steps, reasons)
 	t.unknown = m.gauge("quorumlock.idempotency.unknown", "{record}", "Idempotency records with an unknown outcome in the last sweep.")
 
-	t.decisions = m.plain("quorumlock.submit.decisions", "{request}", "Requests handled by SubmitOnce, by decision.")
+	t.decisions = m.lazyCounter("quorumlock.submit.decisions", "{request}", "Requests handled by SubmitOnce, by decision.")
 	return t, errors.Join(m.errs...)
 }
 

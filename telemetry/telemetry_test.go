@@ -28,7 +28,7 @@ import (
 
 // A fixture is a Telemetry connected to a Prometheus registry and a span
 // recorder.
-type world struct {
+type fixture struct {
 	*telemetry.Telemetry
 	spans    *tracetest.SpanRecorder
 	tracer   *trace.TracerProvider
@@ -36,9 +36,9 @@ type world struct {
 	registry *prometheus.Registry
 }
 
-func newWorld(t testing.TB, c telemetry.Config) *world {
+func newFixture(t testing.TB, c telemetry.Config) *fixture {
 	t.Helper()
-	w := &world{registry: prometheus.NewRegistry(), spans: tracetest.NewSpanRecorder()}
+	w := &fixture{registry: prometheus.NewRegistry(), spans: tracetest.NewSpanRecorder()}
 	reader, err := exporter.New(exporter.WithRegisterer(w.registry), exporter.WithoutScopeInfo(), exporter.WithoutTargetInfo())
 	if err != nil {
 		t.Fatal(err)
@@ -53,14 +53,14 @@ func newWorld(t testing.TB, c telemetry.Config) *world {
 }
 
 // scrape returns the metrics in the Prometheus text format.
-func (w *world) scrape() string {
+func (w *fixture) scrape() string {
 	out := httptest.NewRecorder()
 	promhttp.HandlerFor(w.registry, promhttp.HandlerOpts{}).ServeHTTP(out, httptest.NewRequest("GET", "/metrics", nil))
 	return out.Body.String()
 }
 
 // series returns the non-comment lines of a scrape.
-func (w *world) series() (all []string) {
+func (w *fixture) series() (all []string) {
 	for line := range strings.Lines(w.scrape()) {
 		if !strings.HasPrefix(line, "#") {
 			all = append(all, strings.TrimSpace(line))
@@ -72,7 +72,7 @@ func (w *world) series() (all []string) {
 var shop = telemetry.Config{Resources: []string{"stock", "submit", "cache"}, Operations: []string{"orders", "refunds", "mails"}}
 
 // emitAll calls each hook with every kind of event.
-func (w *world) everything(ctx context.Context, key string) {
+func (w *fixture) emitAll(ctx context.Context, key string) {
 	lock, records := w.Lock(), w.Idempotency()
 	for _, err := range []error{
 		nil, redlock.ErrHeld, redlock.ErrNoQuorum, redlock.ErrTooSlow, redlock.ErrClosed, context.Canceled, context.DeadlineExceeded, errors.New(key),
@@ -117,12 +117,12 @@ func (w *world) everything(ctx context.Context, key string) {
 
 // The number of series depends on the configured classes, not on the keys.
 func TestMetricCardinalityIsBounded(t *testing.T) {
-	w := newWorld(t, shop)
+	w := newFixture(t, shop)
 	for n := range 100_000 {
 		prefix := [...]string{"stock:", "submit:", "cache:", "orders", "refunds", "mails", "user-"}[n%7]
 		key := fmt.Sprintf("%sSECRET%d", prefix, n)
 		if n < 70 {
-			w.everything(t.Context(), key)
+			w.emitAll(t.Context(), key)
 		}
 		w.Lock().Acquired(redlock.AcquireEvent{Key: key, Context: t.Context()})
 		w.Fence(t.Context(), key, fence.ErrStale)
@@ -143,7 +143,7 @@ func TestMetricCardinalityIsBounded(t *testing.T) {
 }
 
 func TestKeyClassIsLongestMatchingPrefix(t *testing.T) {
-	w := newWorld(t, telemetry.Config{Resources: []string{"stock", "stock:vip", "cart"}})
+	w := newFixture(t, telemetry.Config{Resources: []string{"stock", "stock:vip", "cart"}})
 	for _, key := range []string{"stock:1", "stock:vip:1", "stock:vip:2", "cart", "car", "user:u1001"} {
 		w.Lock().Lost(redlock.LostEvent{Key: key, Context: t.Context()})
 	}
@@ -170,7 +170,7 @@ func TestNewRejectsInvalidClass(t *testing.T) {
 // A counter that first appears at 1 shows no increase, so alerts would miss the
 // first event.
 func TestAlertCountersStartAtZero(t *testing.T) {
-	series := newWorld(t, shop).series()
+	series := newFixture(t, shop).series()
 	for _, want := range []string{
 		`quorumlock_lock_losses_total{quorumlock_resource="stock"} 0`,
 		`quorumlock_lock_losses_total{quorumlock_resource="_OTHER"} 0`,
@@ -186,9 +186,9 @@ func TestAlertCountersStartAtZero(t *testing.T) {
 }
 
 func TestMeasurements(t *testing.T) {
-	w := newWorld(t, shop)
-	w.everything(t.Context(), "stock:42")
-	w.everything(t.Context(), "orders")
+	w := newFixture(t, shop)
+	w.emitAll(t.Context(), "stock:42")
+	w.emitAll(t.Context(), "orders")
 	series := w.series()
 	for _, want := range []string{
 		`quorumlock_lock_acquire_duration_seconds_count{error_type="no_quorum",quorumlock_resource="stock"} 1`,
@@ -225,7 +225,7 @@ func TestMeasurements(t *testing.T) {
 // A call that times out during an outage is attributed to the outage, not to
 // the deadline.
 func TestTimeoutIsLabeledWithUnderlyingCause(t *testing.T) {
-	w := newWorld(t, shop)
+	w := newFixture(t, shop)
 	w.Lock().Acquired(redlock.AcquireEvent{Key: "stock:1", Err: errors.Join(context.DeadlineExceeded, redlock.ErrNoQuorum), Context: t.Context()})
 	w.Idempotency().Claimed(idempotency.ClaimEvent{Operation: "orders", Err: errors.Join(context.DeadlineExceeded, idempotency.ErrStoreUnavailable), Context: t.Context()})
 	for _, want := range []string{
@@ -241,7 +241,7 @@ func TestTimeoutIsLabeledWithUnderlyingCause(t *testing.T) {
 // The active count drops exactly once per lease, whether it is released, lost
 // or both.
 func TestActiveCountsHeldLeases(t *testing.T) {
-	w := newWorld(t, shop)
+	w := newFixture(t, shop)
 	lock := w.Lock()
 	active := func(want int) {
 		t.Helper()
@@ -263,7 +263,7 @@ func TestActiveCountsHeldLeases(t *testing.T) {
 }
 
 func TestInstancesShareMetrics(t *testing.T) {
-	w := newWorld(t, shop)
+	w := newFixture(t, shop)
 	again := shop
 	again.Meter, again.Tracer = w.meter, w.tracer
 	other, err := telemetry.New(again)

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	every = 10 * time.Second // time between audits
-	stale = time.Minute      // readiness fails if the last audit is older
+	auditInterval = 10 * time.Second // time between audits
+	maxAuditAge   = time.Minute      // readiness fails if the last audit is older
 )
 
 // A Watch is an [http.Handler] for readiness probes. [Watch.Run] periodically
@@ -37,7 +37,7 @@ func (t *Telemetry) Watch(l *redlock.Locker) *Watch {
 // Run audits the nodes immediately and then every 10 seconds, updating the
 // readiness status and the node metrics. It blocks until ctx is done.
 func (w *Watch) Run(ctx context.Context) {
-	next := time.NewTicker(every)
+	next := time.NewTicker(auditInterval)
 	defer next.Stop()
 	for {
 		report, err := w.locker.Audit(ctx)
@@ -82,7 +82,7 @@ func (w *Watch) ServeHTTP(out http.ResponseWriter, _ *http.Request) {
 	w.mu.Lock()
 	report, err, at := w.report, w.err, w.at
 	w.mu.Unlock()
-	answer, status := judge(report, err, at, time.Now()), http.StatusOK
+	answer, status := readinessOf(report, err, at, time.Now()), http.StatusOK
 	if answer.Status != "ready" {
 		status = http.StatusServiceUnavailable
 	}
@@ -92,7 +92,7 @@ func (w *Watch) ServeHTTP(out http.ResponseWriter, _ *http.Request) {
 	json.NewEncoder(out).Encode(answer) // fails only if the client has disconnected
 }
 
-func judge(r *redlock.Report, err error, at, now time.Time) readiness {
+func readinessOf(r *redlock.Report, err error, at, now time.Time) readiness {
 	a := readiness{Status: "unavailable"}
 	switch {
 	case at.IsZero():
@@ -101,7 +101,7 @@ func judge(r *redlock.Report, err error, at, now time.Time) readiness {
 	case err != nil:
 		a.Why = err.Error()
 		return a
-	case now.Sub(at) > stale:
+	case now.Sub(at) > maxAuditAge:
 		a.Why = fmt.Sprintf("the last audit was %v ago: is Watch.Run running?", now.Sub(at).Round(time.Second))
 		return a
 	}

@@ -34,7 +34,7 @@ func TestWatchIsReadyWithQuorum(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := newWorld(t, shop)
+		w := newFixture(t, shop)
 		watch := w.Watch(l)
 		probe := func() (status int, text string) {
 			out := httptest.NewRecorder()

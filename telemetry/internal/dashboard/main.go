@@ -79,10 +79,10 @@ func (p panel) build(source common.DataSourceRef) cog.Builder[dashboard.Panel] {
 		targets = append(targets, prometheus.NewDataqueryBuilder().Expr(expr).LegendFormat(q.legend).RefId(string(rune('A'+i))).Datasource(source))
 	}
 	if p.number {
-		return stat.NewPanelBuilder().Title(p.title).Description(p.means).Unit(p.unit).Datasource(source).Targets(targets).Height(4).Span(6).
+		return stat.NewPanelBuilder().Title(p.title).Description(p.description).Unit(p.unit).Datasource(source).Targets(targets).Height(4).Span(6).
 			Thresholds(dashboard.NewThresholdsConfigBuilder().Mode(dashboard.ThresholdsModeAbsolute).Steps([]dashboard.Threshold{
 				{Color: "green"}, {Color: "red", Value: cog.ToPtr(0.5)},
 			}))
 	}
-	return timeseries.NewPanelBuilder().Title(p.title).Description(p.means).Unit(p.unit).Datasource(source).Targets(targets).Height(8).Span(12).Min(0)
+	return timeseries.NewPanelBuilder().Title(p.title).Description(p.description).Unit(p.unit).Datasource(source).Targets(targets).Height(8).Span(12).Min(0)
 }

@@ -5,7 +5,7 @@ package main
 type panel struct {
 	title, unit string
 	queries     []query
-	means       string // how to interpret the panel
+	description string // how to interpret the panel
 	number      bool   // show a single value, green at 0, instead of a graph
 }
 
