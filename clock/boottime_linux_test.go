@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestBootSampleIsCarriedOnOnlyWhileAwake(t *testing.T) {
+func TestBootSampleIsReusedOnlyWhileAwake(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		name       string
@@ -20,21 +20,21 @@ func TestBootSampleIsCarriedOnOnlyWhileAwake(t *testing.T) {
 		{"suspended for a moment", ms, 3 * ms, false},
 		{"wall clock stepped back", ms, -time.Hour, false},
 	} {
-		if got := carries(c.mono, c.wall); got != c.want {
+		if got := canExtrapolate(c.mono, c.wall); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
 }
 
-func TestBootClockGoesWithTheMonotonicOne(t *testing.T) {
+func TestBootClockTracksMonotonicClock(t *testing.T) {
 	var last Instant
-	for range 100000 { // through many samples
+	for range 100000 { // long enough to span several samples
 		now := System{}.Now()
 		if now.boot == 0 {
 			t.Fatal("no CLOCK_BOOTTIME")
 		}
 		if !last.IsZero() && now.Upper(last)-now.Lower(last) > time.Second {
-			t.Fatalf("upper %v, lower %v in a machine that was awake", now.Upper(last), now.Lower(last))
+			t.Fatalf("Upper = %v, Lower = %v; want them within 1s without a suspend", now.Upper(last), now.Lower(last))
 		}
 		last = now
 	}

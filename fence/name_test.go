@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestNamesAreQuotedOrRefused(t *testing.T) {
-	long := strings.Repeat("x", longestName)
+func TestTableNamesAreQuotedOrRejected(t *testing.T) {
+	long := strings.Repeat("x", maxNameLen)
 	for _, c := range []struct{ name, want string }{
 		{"fence", `"fence"`},
 		{"shop.fence", `"shop"."fence"`},
@@ -32,7 +32,7 @@ func TestNamesAreQuotedOrRefused(t *testing.T) {
 	}
 }
 
-func TestTheFenceIsTheLastPlaceholder(t *testing.T) {
+func TestUpdateUsesLastPlaceholderForToken(t *testing.T) {
 	for _, c := range []struct{ condition, want string }{
 		{"", `UPDATE "stock" SET left = left - 1, "last_fence" = $2 WHERE (id = $1) AND "last_fence" < $2`},
 		{"left > 0 OR TRUE", `UPDATE "stock" SET left = left - 1, "last_fence" = $2 WHERE (id = $1) AND (left > 0 OR TRUE) AND "last_fence" < $2`},

@@ -15,32 +15,32 @@ import (
 	"github.com/quorumlock/quorumlock/telemetry"
 )
 
-// willing is a node that grants everything at once: what is left is the library's own
-// work.
-type willing string
+// grantingNode is a node that grants every request immediately, so that
+// benchmarks measure only the library.
+type grantingNode string
 
-func (w willing) String() string { return string(w) }
-func (w willing) Connect(context.Context, time.Duration) (redlock.Conn, error) {
-	return willingConn(w), nil
+func (w grantingNode) String() string { return string(w) }
+func (w grantingNode) Connect(context.Context, time.Duration) (redlock.Conn, error) {
+	return grantingConn(w), nil
 }
 
-type willingConn string
+type grantingConn string
 
-func (w willingConn) Peer() redlock.Peer {
+func (w grantingConn) Peer() redlock.Peer {
 	return redlock.Peer{ID: 1, RunID: string(w), Uptime: time.Hour}
 }
-func (w willingConn) Gather()                           { runtime.Gosched() }
-func (w willingConn) Kill(context.Context, int64) error { return nil }
-func (w willingConn) Close() error                      { return nil }
+func (w grantingConn) Gather()                           { runtime.Gosched() }
+func (w grantingConn) Kill(context.Context, int64) error { return nil }
+func (w grantingConn) Close() error                      { return nil }
 
-func (w willingConn) Send(_ context.Context, flight []*redlock.Op) error {
+func (w grantingConn) Send(_ context.Context, flight []*redlock.Op) error {
 	for _, op := range flight {
 		op.Reply = redlock.Reply{Vote: quorum.Granted, Fence: op.Fence}
 	}
 	return nil
 }
 
-func (w willingConn) Facts(context.Context, string, clock.Clock) (*redlock.Facts, error) {
+func (w grantingConn) Facts(context.Context, string, clock.Clock) (*redlock.Facts, error) {
 	return &redlock.Facts{}, nil
 }
 
@@ -48,7 +48,7 @@ func locker(t testing.TB, trace *redlock.Trace) *redlock.Locker {
 	t.Helper()
 	var nodes []redlock.Node
 	for i := range 5 {
-		nodes = append(nodes, willing(fmt.Sprint("node ", i)))
+		nodes = append(nodes, grantingNode(fmt.Sprint("node ", i)))
 	}
 	l, err := redlock.New(nodes, redlock.Config{DurableNodes: true, Trace: trace})
 	if err != nil {
@@ -79,8 +79,8 @@ func measured(t testing.TB) *telemetry.Telemetry {
 	return m
 }
 
-// BenchmarkCycle is an acquire and its release on five nodes that take no time, with and
-// without measurements.
+// BenchmarkCycle measures an acquire and release on five zero-latency nodes,
+// with and without telemetry.
 func BenchmarkCycle(b *testing.B) {
 	for _, c := range []struct {
 		name  string
@@ -96,7 +96,7 @@ func BenchmarkCycle(b *testing.B) {
 	}
 }
 
-// BenchmarkHooks is what telemetry adds to a cycle, alone.
+// BenchmarkHooks measures only the telemetry hooks for an acquire and release.
 func BenchmarkHooks(b *testing.B) {
 	hooks := measured(b).Lock()
 	b.ReportAllocs()
@@ -106,13 +106,13 @@ func BenchmarkHooks(b *testing.B) {
 	}
 }
 
-func TestMeasuringALockAllocatesNothing(t *testing.T) {
+func TestLockHooksDoNotAllocate(t *testing.T) {
 	hooks := measured(t).Lock()
 	ctx := t.Context()
 	if n := testing.AllocsPerRun(1000, func() {
 		hooks.Acquired(redlock.AcquireEvent{Key: "stock:42", Attempts: 1, Elapsed: time.Millisecond, Context: ctx})
 		hooks.Released(redlock.ReleaseEvent{Key: "stock:42", Held: time.Second, Remaining: time.Second, Context: ctx})
 	}); n != 0 {
-		t.Errorf("%v allocations for an acquire and its release", n)
+		t.Errorf("got %v allocations per acquire and release, want 0", n)
 	}
 }

@@ -26,8 +26,9 @@ import (
 	"github.com/quorumlock/quorumlock/telemetry"
 )
 
-// world is a program that measures, as its monitoring sees it.
-type world struct {
+// A fixture is a Telemetry connected to a Prometheus registry and a span
+// recorder.
+type fixture struct {
 	*telemetry.Telemetry
 	spans    *tracetest.SpanRecorder
 	tracer   *trace.TracerProvider
@@ -35,9 +36,9 @@ type world struct {
 	registry *prometheus.Registry
 }
 
-func newWorld(t testing.TB, c telemetry.Config) *world {
+func newFixture(t testing.TB, c telemetry.Config) *fixture {
 	t.Helper()
-	w := &world{registry: prometheus.NewRegistry(), spans: tracetest.NewSpanRecorder()}
+	w := &fixture{registry: prometheus.NewRegistry(), spans: tracetest.NewSpanRecorder()}
 	reader, err := exporter.New(exporter.WithRegisterer(w.registry), exporter.WithoutScopeInfo(), exporter.WithoutTargetInfo())
 	if err != nil {
 		t.Fatal(err)
@@ -51,15 +52,15 @@ func newWorld(t testing.TB, c telemetry.Config) *world {
 	return w
 }
 
-// scrape is what Prometheus reads.
-func (w *world) scrape() string {
+// scrape returns the metrics in the Prometheus text format.
+func (w *fixture) scrape() string {
 	out := httptest.NewRecorder()
 	promhttp.HandlerFor(w.registry, promhttp.HandlerOpts{}).ServeHTTP(out, httptest.NewRequest("GET", "/metrics", nil))
 	return out.Body.String()
 }
 
-// series are the lines of a scrape that are no comments.
-func (w *world) series() (all []string) {
+// series returns the non-comment lines of a scrape.
+func (w *fixture) series() (all []string) {
 	for line := range strings.Lines(w.scrape()) {
 		if !strings.HasPrefix(line, "#") {
 			all = append(all, strings.TrimSpace(line))
@@ -70,8 +71,8 @@ func (w *world) series() (all []string) {
 
 var shop = telemetry.Config{Resources: []string{"stock", "submit", "cache"}, Operations: []string{"orders", "refunds", "mails"}}
 
-// everything has each hook told of everything that may come.
-func (w *world) everything(ctx context.Context, key string) {
+// emitAll calls each hook with every kind of event.
+func (w *fixture) emitAll(ctx context.Context, key string) {
 	lock, records := w.Lock(), w.Idempotency()
 	for _, err := range []error{
 		nil, redlock.ErrHeld, redlock.ErrNoQuorum, redlock.ErrTooSlow, redlock.ErrClosed, context.Canceled, context.DeadlineExceeded, errors.New(key),
@@ -114,14 +115,14 @@ func (w *world) everything(ctx context.Context, key string) {
 	w.Submitted(httptest.NewRequestWithContext(ctx, "POST", "/"+key, nil), httpguard.Refused, nil)
 }
 
-// Whatever comes in keys, it makes no series: those there are have been declared.
-func TestSeriesStayFewWhateverKeysCome(t *testing.T) {
-	w := newWorld(t, shop)
+// The number of series depends on the configured classes, not on the keys.
+func TestMetricCardinalityIsBounded(t *testing.T) {
+	w := newFixture(t, shop)
 	for n := range 100_000 {
 		prefix := [...]string{"stock:", "submit:", "cache:", "orders", "refunds", "mails", "user-"}[n%7]
 		key := fmt.Sprintf("%sSECRET%d", prefix, n)
 		if n < 70 {
-			w.everything(t.Context(), key)
+			w.emitAll(t.Context(), key)
 		}
 		w.Lock().Acquired(redlock.AcquireEvent{Key: key, Context: t.Context()})
 		w.Fence(t.Context(), key, fence.ErrStale)
@@ -131,34 +132,34 @@ func TestSeriesStayFewWhateverKeysCome(t *testing.T) {
 	}
 	series := w.series()
 	if len(series) > 2000 || len(series) < 500 {
-		t.Errorf("%d series, want up to 2000", len(series))
+		t.Errorf("got %d series, want 500 to 2,000", len(series))
 	}
 	t.Logf("%d series", len(series))
 	for _, s := range series {
 		if strings.Contains(s, "SECRET") {
-			t.Fatalf("a key is in it: %s", s)
+			t.Fatalf("series contains a key: %s", s)
 		}
 	}
 }
 
-func TestAKeyBelongsToTheLongestClassThatItBeginsWith(t *testing.T) {
-	w := newWorld(t, telemetry.Config{Resources: []string{"stock", "stock:vip", "cart"}})
+func TestKeyClassIsLongestMatchingPrefix(t *testing.T) {
+	w := newFixture(t, telemetry.Config{Resources: []string{"stock", "stock:vip", "cart"}})
 	for _, key := range []string{"stock:1", "stock:vip:1", "stock:vip:2", "cart", "car", "user:u1001"} {
 		w.Lock().Lost(redlock.LostEvent{Key: key, Context: t.Context()})
 	}
 	for class, want := range map[string]int{"stock": 1, "stock:vip": 2, "cart": 1, "_OTHER": 2} {
 		line := fmt.Sprintf(`quorumlock_lock_losses_total{quorumlock_resource=%q} %d`, class, want)
 		if !slices.Contains(w.series(), line) {
-			t.Errorf("%s is not there", line)
+			t.Errorf("missing series %s", line)
 		}
 	}
 }
 
-func TestAClassThatIsNoneIsNamed(t *testing.T) {
+func TestNewRejectsInvalidClass(t *testing.T) {
 	for want, c := range map[string]telemetry.Config{
-		"Config.Resources: class 2 of 2 is empty": {Resources: []string{"stock", ""}},
-		`Config.Operations: "orders" is there`:    {Operations: []string{"orders", "orders"}},
-		"Config.Resources: _OTHER":                {Resources: []string{"_OTHER"}},
+		"Config.Resources: class 2 of 2 is empty":     {Resources: []string{"stock", ""}},
+		`Config.Operations: "orders" is listed twice`: {Operations: []string{"orders", "orders"}},
+		"Config.Resources: _OTHER":                    {Resources: []string{"_OTHER"}},
 	} {
 		if _, err := telemetry.New(c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -166,9 +167,10 @@ func TestAClassThatIsNoneIsNamed(t *testing.T) {
 	}
 }
 
-// For a counter that begins at 1 nothing has increased, and no alarm is raised.
-func TestWhatMustNotHappenCountsFromZero(t *testing.T) {
-	series := newWorld(t, shop).series()
+// A counter that first appears at 1 shows no increase, so alerts would miss the
+// first event.
+func TestAlertCountersStartAtZero(t *testing.T) {
+	series := newFixture(t, shop).series()
 	for _, want := range []string{
 		`quorumlock_lock_losses_total{quorumlock_resource="stock"} 0`,
 		`quorumlock_lock_losses_total{quorumlock_resource="_OTHER"} 0`,
@@ -178,15 +180,15 @@ func TestWhatMustNotHappenCountsFromZero(t *testing.T) {
 		`quorumlock_idempotency_claims_total{error_type="unavailable",quorumlock_operation="orders"} 0`,
 	} {
 		if !slices.Contains(series, want) {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing series %s", want)
 		}
 	}
 }
 
 func TestMeasurements(t *testing.T) {
-	w := newWorld(t, shop)
-	w.everything(t.Context(), "stock:42")
-	w.everything(t.Context(), "orders")
+	w := newFixture(t, shop)
+	w.emitAll(t.Context(), "stock:42")
+	w.emitAll(t.Context(), "orders")
 	series := w.series()
 	for _, want := range []string{
 		`quorumlock_lock_acquire_duration_seconds_count{error_type="no_quorum",quorumlock_resource="stock"} 1`,
@@ -220,9 +222,10 @@ func TestMeasurements(t *testing.T) {
 	}
 }
 
-// Whoever waits until its time is over during an outage has met the outage.
-func TestAWaitThatEndedCountsAsWhatWasWaitedFor(t *testing.T) {
-	w := newWorld(t, shop)
+// A call that times out during an outage is attributed to the outage, not to
+// the deadline.
+func TestTimeoutIsLabeledWithUnderlyingCause(t *testing.T) {
+	w := newFixture(t, shop)
 	w.Lock().Acquired(redlock.AcquireEvent{Key: "stock:1", Err: errors.Join(context.DeadlineExceeded, redlock.ErrNoQuorum), Context: t.Context()})
 	w.Idempotency().Claimed(idempotency.ClaimEvent{Operation: "orders", Err: errors.Join(context.DeadlineExceeded, idempotency.ErrStoreUnavailable), Context: t.Context()})
 	for _, want := range []string{
@@ -230,19 +233,20 @@ func TestAWaitThatEndedCountsAsWhatWasWaitedFor(t *testing.T) {
 		`quorumlock_idempotency_claims_total{error_type="unavailable",quorumlock_operation="orders"} 1`,
 	} {
 		if !slices.Contains(w.series(), want) {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing series %s", want)
 		}
 	}
 }
 
-// Held leases are counted right on each way that a lease may end.
-func TestActiveIsWhatIsHeld(t *testing.T) {
-	w := newWorld(t, shop)
+// The active count drops exactly once per lease, whether it is released, lost
+// or both.
+func TestActiveCountsHeldLeases(t *testing.T) {
+	w := newFixture(t, shop)
 	lock := w.Lock()
 	active := func(want int) {
 		t.Helper()
 		if line := fmt.Sprintf(`quorumlock_lock_active{quorumlock_resource="stock"} %d`, want); !slices.Contains(w.series(), line) {
-			t.Errorf("%s is not there", line)
+			t.Errorf("missing series %s", line)
 		}
 	}
 	for range 3 {
@@ -254,12 +258,12 @@ func TestActiveIsWhatIsHeld(t *testing.T) {
 	active(2)
 	lock.Lost(redlock.LostEvent{Key: "stock:1", Err: redlock.ErrLost, Context: t.Context()})
 	active(1)
-	lock.Released(redlock.ReleaseEvent{Key: "stock:1", Err: redlock.ErrLost, Context: t.Context()}) // the lost one
+	lock.Released(redlock.ReleaseEvent{Key: "stock:1", Err: redlock.ErrLost, Context: t.Context()}) // release the lost lease
 	active(1)
 }
 
-func TestTwoOfOneProcessAreAddedUp(t *testing.T) {
-	w := newWorld(t, shop)
+func TestInstancesShareMetrics(t *testing.T) {
+	w := newFixture(t, shop)
 	again := shop
 	again.Meter, again.Tracer = w.meter, w.tracer
 	other, err := telemetry.New(again)
@@ -275,7 +279,7 @@ func TestTwoOfOneProcessAreAddedUp(t *testing.T) {
 		`quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock"} 2`,
 	} {
 		if !slices.Contains(w.series(), want) {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing series %s", want)
 		}
 	}
 }
