@@ -25,9 +25,9 @@ func (s *Server) user(name string) (User, bool) {
 	return u, ok || name == defaultUser
 }
 
-// firstUser is who a new connection speaks as: the default user if it has no
+// initialUser is who a new connection speaks as: the default user if it has no
 // password, else nobody.
-func (s *Server) firstUser() *User {
+func (s *Server) initialUser() *User {
 	if u, _ := s.user(defaultUser); u.Password == "" {
 		return &u
 	}
@@ -47,19 +47,19 @@ func (x *call) login(name, password string) error {
 // forbidden is the error for a command the session may not run, or nil.
 func (x *call) forbidden() error {
 	switch {
-	case x.cmd.free:
+	case x.cmd.noAuth:
 		return nil
 	case x.ses.user == nil:
 		return errNoAuth
 	case !matches(x.name, x.ses.user.Deny):
 		return nil
-	case x.srv.since(7, 2):
+	case x.srv.versionAtLeast(7, 2):
 		login := x.ses.login
 		if login == "" {
 			login = defaultUser
 		}
 		return failf("NOPERM User %s has no permissions to run the '%s' command", login, x.name)
-	case x.srv.since(7, 0):
+	case x.srv.versionAtLeast(7, 0):
 		return failf("NOPERM this user has no permissions to run the '%s' command", x.name)
 	}
 	container, _, _ := strings.Cut(x.name, "|")
@@ -67,7 +67,7 @@ func (x *call) forbidden() error {
 }
 
 func (x *call) errWrongPass() error {
-	if !x.srv.since(6, 2) {
+	if !x.srv.versionAtLeast(6, 2) {
 		return failure("WRONGPASS invalid username-password pair")
 	}
 	return failure("WRONGPASS invalid username-password pair or user is disabled.")
@@ -91,13 +91,13 @@ func auth(x *call) any {
 
 func hello(x *call) any {
 	proto, args := x.ses.proto, x.args
-	if len(args) == 0 && !x.srv.since(6, 2) {
+	if len(args) == 0 && !x.srv.versionAtLeast(6, 2) {
 		return arityError(x.name)
 	}
 	if len(args) > 0 {
 		v, err := parseInt(args[0])
 		switch {
-		case err != nil && x.srv.since(6, 2):
+		case err != nil && x.srv.versionAtLeast(6, 2):
 			return failure("ERR Protocol version is not an integer or out of range")
 		case v != 2 && v != 3:
 			return failure("NOPROTO unsupported protocol version")
@@ -151,7 +151,7 @@ func hello(x *call) any {
 
 func (x *call) errHelloFirst() error {
 	usage := "HELLO AUTH"
-	if x.srv.since(7, 2) {
+	if x.srv.versionAtLeast(7, 2) {
 		usage = "HELLO <proto> AUTH"
 	}
 	return failf("NOAUTH HELLO must be called with the client already authenticated, otherwise the "+

@@ -23,7 +23,7 @@ type command struct {
 	min, max int // number of arguments behind the name; max < 0: any
 	run      func(x *call) any
 	keys     func(args []string) []string // which of them are keys; nil: none
-	free     bool                         // may be run before authentication
+	noAuth   bool                         // may be run before authentication
 	writes   bool                         // and is refused where nothing may
 	major    int                          // first version that has it; 0: all
 	minor    int
@@ -32,9 +32,9 @@ type command struct {
 const many = -1
 
 var commands = map[string]command{
-	"auth":  {min: 1, max: many, run: auth, free: true},
-	"hello": {min: 0, max: many, run: hello, free: true},
-	"quit":  {min: 0, max: many, run: quit, free: true},
+	"auth":  {min: 1, max: many, run: auth, noAuth: true},
+	"hello": {min: 0, max: many, run: hello, noAuth: true},
+	"quit":  {min: 0, max: many, run: quit, noAuth: true},
 
 	"ping":           {min: 0, max: many, run: ping},
 	"select":         {min: 1, max: 1, run: selectDB},
@@ -103,13 +103,13 @@ func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, ref
 		x.args = args[2:]
 	}
 	cmd, known := commands[x.name]
-	known = known && s.since(cmd.major, cmd.minor) && !(s.opt.NoHello && x.name == "hello")
+	known = known && s.versionAtLeast(cmd.major, cmd.minor) && !(s.opt.NoHello && x.name == "hello")
 	wrong := len(x.args) < cmd.min || cmd.max >= 0 && len(x.args) > cmd.max
-	early := s.opt.Valkey != "" || container && !s.since(7, 0) // it asks who it is first
+	early := s.opt.Valkey != "" || container && !s.versionAtLeast(7, 0) // it asks who it is first
 	switch {
-	case early && c.user == nil && !cmd.free && (!known || wrong):
+	case early && c.user == nil && !cmd.noAuth && (!known || wrong):
 		return x, errNoAuth
-	case container && (!known || wrong && !s.since(7, 0)):
+	case container && (!known || wrong && !s.versionAtLeast(7, 0)):
 		return x, s.unknownSubcommand(args)
 	case !known:
 		return x, s.unknownCommand(args)
@@ -128,10 +128,10 @@ func (s *Server) execute(x *call) any {
 	if s.opt.Cluster && x.cmd.keys != nil && !oneSlot(x.cmd.keys(x.args)) {
 		return errCrossSlot
 	}
-	if text := s.answer(x.name); text != "" {
-		return x.refusal(text)
+	if text := s.errorReply(x.name); text != "" {
+		return x.injectedError(text)
 	}
-	if text := s.unwritable(x.now); text != "" && x.cmd.writes {
+	if text := s.writeRejection(x.now); text != "" && x.cmd.writes {
 		return failure(text)
 	}
 	return x.cmd.run(x)
@@ -143,10 +143,10 @@ func arityError(name string) error {
 
 func (s *Server) unknownSubcommand(args []string) error {
 	text := "ERR unknown subcommand '%s'. Try %s HELP."
-	if !s.since(7, 0) {
+	if !s.versionAtLeast(7, 0) {
 		text = "ERR Unknown subcommand or wrong number of arguments for '%s'. Try %s HELP."
 	}
-	if !s.since(6, 2) && strings.EqualFold(args[0], "client") {
+	if !s.versionAtLeast(6, 2) && strings.EqualFold(args[0], "client") {
 		text = strings.TrimSuffix(text, ".")
 	}
 	return failf(text, args[1], strings.ToUpper(args[0]))
@@ -155,7 +155,7 @@ func (s *Server) unknownSubcommand(args []string) error {
 // unknownCommand quotes what was sent, up to about 128 bytes of it.
 func (s *Server) unknownCommand(args []string) error {
 	text, each := "ERR unknown command '%s', with args beginning with: %s", "'%s' "
-	if !s.since(7, 0) {
+	if !s.versionAtLeast(7, 0) {
 		text, each = "ERR unknown command `%s`, with args beginning with: %s", "`%s`, "
 	}
 	const limit = 128

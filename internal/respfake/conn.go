@@ -42,19 +42,19 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // tryRead reads what is there. When that is nothing it returns how long a reader
 // may wait before it has to look again, even if nothing changes.
-func (c *conn) tryRead(b []byte) (int, patience, error) {
+func (c *conn) tryRead(b []byte) (int, waitLimit, error) {
 	now := time.Now()
 	if c.closed {
-		return 0, patience{}, c.fail("read", net.ErrClosed)
+		return 0, waitLimit{}, c.fail("read", net.ErrClosed)
 	}
 	if passed(c.readBy, now) {
-		return 0, patience{}, c.fail("read", os.ErrDeadlineExceeded)
+		return 0, waitLimit{}, c.fail("read", os.ErrDeadlineExceeded)
 	}
 	n, err := c.in.read(now, b)
 	if errno, ok := err.(syscall.Errno); ok {
 		err = c.fail("read", os.NewSyscallError("read", errno))
 	}
-	var wait patience
+	var wait waitLimit
 	if at, ok := c.in.next(); ok {
 		wait.shorten(at.Sub(now))
 	}
@@ -140,20 +140,20 @@ func passed(deadline, now time.Time) bool {
 	return !deadline.IsZero() && !now.Before(deadline)
 }
 
-// patience is a time to wait; zero is without end.
-type patience struct {
+// waitLimit is a time to wait; zero is without end.
+type waitLimit struct {
 	limited bool
 	d       time.Duration
 }
 
-func (p *patience) shorten(d time.Duration) {
+func (p *waitLimit) shorten(d time.Duration) {
 	if !p.limited || d < p.d {
 		p.limited, p.d = true, d
 	}
 }
 
 // until waits for the channel or until patience is over.
-func (p patience) until(ch <-chan struct{}) {
+func (p waitLimit) until(ch <-chan struct{}) {
 	if !p.limited {
 		<-ch
 		return

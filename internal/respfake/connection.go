@@ -23,11 +23,11 @@ func quit(x *call) any {
 func selectDB(x *call) any {
 	n, err := parseInt(x.args[0])
 	switch {
-	case err != nil && !x.srv.since(6, 2):
+	case err != nil && !x.srv.versionAtLeast(6, 2):
 		return failure("ERR invalid DB index")
 	case err != nil:
 		return err
-	case (n < math.MinInt32 || n > math.MaxInt32) && !x.srv.since(6, 2), x.srv.opt.Valkey != "" && x.srv.opt.Cluster && n != 0:
+	case (n < math.MinInt32 || n > math.MaxInt32) && !x.srv.versionAtLeast(6, 2), x.srv.opt.Valkey != "" && x.srv.opt.Cluster && n != 0:
 		return failure("ERR DB index is out of range")
 	case n < math.MinInt32 || n > math.MaxInt32:
 		return failf("ERR value is out of range, value must between %d and %d", math.MinInt32, math.MaxInt32)
@@ -61,9 +61,9 @@ func clientKill(x *call) any {
 			switch {
 			case err != nil && x.srv.opt.Valkey != "":
 				return errSyntax
-			case err != nil && !x.srv.since(7, 0):
+			case err != nil && !x.srv.versionAtLeast(7, 0):
 				return err
-			case err != nil, id <= 0 && x.srv.since(7, 0):
+			case err != nil, id <= 0 && x.srv.versionAtLeast(7, 0):
 				return failure("ERR client-id should be greater than 0")
 			}
 			target = id

@@ -132,7 +132,7 @@ func compare(t *testing.T, fake *Server, addr string, admin *wire, steps []strin
 	ours, theirs := connect(t, fake), dialReal(t, addr)
 	for _, step := range steps {
 		step, isNewer := strings.CutPrefix(step, newer)
-		if isNewer && !fake.since(7, 0) {
+		if isNewer && !fake.versionAtLeast(7, 0) {
 			continue
 		}
 		line := strings.TrimLeft(step, roughly+shape)
@@ -247,7 +247,7 @@ func TestContractInfo(t *testing.T) {
 					}
 				}
 			}
-			if one := w.ask(t, "INFO replication memory"); s.since(7, 0) && (strings.Contains(one, "run_id") || !strings.Contains(one, "maxmemory:0") || !strings.Contains(one, "role:")) {
+			if one := w.ask(t, "INFO replication memory"); s.versionAtLeast(7, 0) && (strings.Contains(one, "run_id") || !strings.Contains(one, "maxmemory:0") || !strings.Contains(one, "role:")) {
 				t.Errorf("two sections: %s", one)
 			}
 		})

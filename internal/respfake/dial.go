@@ -55,11 +55,11 @@ func (s *Server) accept(remote address) *conn {
 		remote:  remote,
 		changed: make(chan struct{}),
 	}
-	c.ses = &session{id: s.lastID, peer: c, proto: 2, user: s.firstUser()}
+	c.ses = &session{id: s.lastID, peer: c, proto: 2, user: s.initialUser()}
 	s.sessions[c.ses.id] = c.ses
-	if s.farewell != "" {
+	if s.acceptError != "" {
 		now := time.Now()
-		s.reply(c.ses, failure(s.farewell), now)
+		s.reply(c.ses, failure(s.acceptError), now)
 		s.hangUp(c.ses, now)
 	}
 	return c

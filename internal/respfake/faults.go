@@ -7,15 +7,15 @@ import (
 
 // faults are what is wrong with the server or its network. Guarded by Server.mu.
 type faults struct {
-	hung      bool
-	refuse    bool
-	blackhole bool
-	late, lag time.Duration
-	losing    ration
-	muting    ration
-	answers   map[string]string // command or "*": error text
-	unwriting string            // why nothing can be written
-	farewell  string            // what new connections are told before they are closed
+	hung         bool
+	refuse       bool
+	blackhole    bool
+	late, lag    time.Duration
+	losing       faultBudget
+	muting       faultBudget
+	errorReplies map[string]string // command or "*": error text
+	writeError   string            // why nothing can be written
+	acceptError  string            // what new connections are told before they are closed
 }
 
 // Hang stops the server as SIGSTOP stops a process: connections are accepted and
@@ -75,7 +75,7 @@ func (s *Server) Late(d time.Duration) {
 func (s *Server) Lose(n int, commands ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.losing = ration{n, commands}
+	s.losing = faultBudget{n, commands}
 }
 
 // Mute lets the next n requests run without a reply; connections stay. Commands
@@ -83,7 +83,7 @@ func (s *Server) Lose(n int, commands ...string) {
 func (s *Server) Mute(n int, commands ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.muting = ration{n, commands}
+	s.muting = faultBudget{n, commands}
 }
 
 // Reply makes every request of this command fail with the given error instead of
@@ -92,12 +92,12 @@ func (s *Server) Mute(n int, commands ...string) {
 func (s *Server) Reply(command, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.answers == nil {
-		s.answers = make(map[string]string)
+	if s.errorReplies == nil {
+		s.errorReplies = make(map[string]string)
 	}
-	s.answers[command] = text
+	s.errorReplies[command] = text
 	if text == "" {
-		delete(s.answers, command)
+		delete(s.errorReplies, command)
 	}
 }
 
@@ -106,15 +106,15 @@ func (s *Server) Reply(command, text string) {
 func (s *Server) RefuseWrites(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unwriting = text
+	s.writeError = text
 }
 
-// unwritable is why nothing can be written, or "".
-func (s *Server) unwritable(now time.Time) string {
-	if s.unwriting == "" && s.info.field("role", now) == "slave" {
+// writeRejection is why nothing can be written, or "".
+func (s *Server) writeRejection(now time.Time) string {
+	if s.writeError == "" && s.info.field("role", now) == "slave" {
 		return "READONLY You can't write against a read only replica."
 	}
-	return s.unwriting
+	return s.writeError
 }
 
 // TurnAway has new connections closed at once, behind an error that nobody has asked for,
@@ -122,14 +122,14 @@ func (s *Server) unwritable(now time.Time) string {
 func (s *Server) TurnAway(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.farewell = text
+	s.acceptError = text
 }
 
-// answer is the error a command is to give, or "". The narrowest rule counts.
-func (f *faults) answer(name string) string {
+// errorReply is the error a command is to give, or "". The narrowest rule counts.
+func (f *faults) errorReply(name string) string {
 	container, _, _ := strings.Cut(name, "|")
 	for _, rule := range []string{name, container, "*"} {
-		if text := f.answers[rule]; text != "" {
+		if text := f.errorReplies[rule]; text != "" {
 			return text
 		}
 	}
@@ -165,14 +165,14 @@ func (s *Server) boot(keepData bool) {
 	}
 }
 
-// A ration is a number of requests that something happens to.
-type ration struct {
+// A faultBudget is a number of requests that something happens to.
+type faultBudget struct {
 	left     int
 	commands []string // none: any
 }
 
 // take says whether it happens to this one.
-func (r *ration) take(name string) bool {
+func (r *faultBudget) take(name string) bool {
 	if r.left <= 0 || len(r.commands) > 0 && !matches(name, r.commands) {
 		return false
 	}
@@ -182,10 +182,10 @@ func (r *ration) take(name string) bool {
 
 // matches says whether a command is among these, by its own name or as a
 // subcommand of one of them.
-func matches(name string, these []string) bool {
+func matches(name string, commands []string) bool {
 	container, _, _ := strings.Cut(name, "|")
-	for _, this := range these {
-		if strings.EqualFold(this, name) || strings.EqualFold(this, container) {
+	for _, command := range commands {
+		if strings.EqualFold(command, name) || strings.EqualFold(command, container) {
 			return true
 		}
 	}

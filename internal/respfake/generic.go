@@ -33,7 +33,7 @@ func ttl(x *call) any {
 }
 
 func pexpire(x *call) any {
-	if len(x.args) > 2 && !x.srv.since(7, 0) {
+	if len(x.args) > 2 && !x.srv.versionAtLeast(7, 0) {
 		return arityError(x.name)
 	}
 	var nx, xx, gt, lt bool
@@ -135,7 +135,7 @@ func flushAll(x *call) any {
 }
 
 func (x *call) syncOrAsync(word string) bool {
-	return x.srv.since(6, 2) && strings.EqualFold(word, "sync") || strings.EqualFold(word, "async")
+	return x.srv.versionAtLeast(6, 2) && strings.EqualFold(word, "sync") || strings.EqualFold(word, "async")
 }
 
 func timeCommand(x *call) any {

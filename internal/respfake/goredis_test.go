@@ -16,10 +16,10 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// clientOf makes a client with one connection and no retries. In a bubble the
+// newClient makes a client with one connection and no retries. In a bubble the
 // address has to be an IP literal and maintenance notifications off: the one starts a
 // look-up outside, the other a goroutine that outlives the client.
-func clientOf(s *Server, change func(*redis.Options)) *redis.Client {
+func newClient(s *Server, change func(*redis.Options)) *redis.Client {
 	opt := &redis.Options{
 		Addr:                     "127.0.0.1:6379",
 		Dialer:                   s.Dialer(),
@@ -55,7 +55,7 @@ func TestGoRedisConnects(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, c.server, func(t *testing.T, s *Server) {
-				rdb := clientOf(s, c.client)
+				rdb := newClient(s, c.client)
 				defer rdb.Close()
 				ctx := t.Context()
 				for _, want := range []string{"", "token"} {
@@ -85,7 +85,7 @@ func TestGoRedisConnects(t *testing.T) {
 func TestGoRedisErrors(t *testing.T) {
 	bubble(t, Options{Cluster: true, Users: map[string]User{"default": {Password: "sec"}, "bob": {Password: "pw", Deny: []string{"info", "client|kill"}}}}, func(t *testing.T, s *Server) {
 		ctx := t.Context()
-		bob := clientOf(s, func(o *redis.Options) { o.Username, o.Password = "bob", "pw" })
+		bob := newClient(s, func(o *redis.Options) { o.Username, o.Password = "bob", "pw" })
 		defer bob.Close()
 		if err := bob.Info(ctx).Err(); !redis.IsPermissionError(err) {
 			t.Errorf("INFO: %v", err)
@@ -96,7 +96,7 @@ func TestGoRedisErrors(t *testing.T) {
 		if err := bob.MGet(ctx, "a", "b").Err(); err == nil || err.Error() != errCrossSlot.Error() {
 			t.Errorf("MGET: %v", err)
 		}
-		wrong := clientOf(s, func(o *redis.Options) { o.Password = "wrong" })
+		wrong := newClient(s, func(o *redis.Options) { o.Password = "wrong" })
 		defer wrong.Close()
 		if err := wrong.Ping(ctx).Err(); !redis.IsAuthError(err) {
 			t.Errorf("wrong password: %v", err)
@@ -108,7 +108,7 @@ func TestGoRedisPipelinesAndScripts(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		const lua = "return {KEYS[1], ARGV[1]}"
 		s.Script(lua, func(_ *Tx, keys, argv []string) any { return []any{keys[0], argv[0]} })
-		rdb := clientOf(s, nil)
+		rdb := newClient(s, nil)
 		defer rdb.Close()
 		ctx := t.Context()
 		script := redis.NewScript(lua)
@@ -130,10 +130,10 @@ func TestGoRedisPipelinesAndScripts(t *testing.T) {
 // What the library meets when a reply does not come.
 func TestGoRedisMeetsLostReplies(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
-		rdb := clientOf(s, nil)
+		rdb := newClient(s, nil)
 		defer rdb.Close()
-		setNX := func(key string, patience time.Duration) error {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+		setNX := func(key string, timeout time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			return rdb.SetNX(ctx, key, "x", time.Minute).Err()
 		}
@@ -174,7 +174,7 @@ func TestGoRedisMeetsLostReplies(t *testing.T) {
 // orderly close costs no error; it has to be so here.
 func TestGoRedisNoticesAClosedIdleConnection(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
-		rdb := clientOf(s, nil)
+		rdb := newClient(s, nil)
 		defer rdb.Close()
 		for i := range 3 {
 			if err := rdb.Set(t.Context(), fmt.Sprint(i), "x", 0).Err(); err != nil {
@@ -194,7 +194,7 @@ func TestNothingIsLeftWhenAllIsClosed(t *testing.T) {
 		// The bubble itself fails when a goroutine is left behind.
 		synctest.Test(t, func(t *testing.T) {
 			s := New(Options{})
-			clients := []*redis.Client{clientOf(s, nil), clientOf(s, nil), clientOf(s, nil)}
+			clients := []*redis.Client{newClient(s, nil), newClient(s, nil), newClient(s, nil)}
 			ask := func(want error) {
 				for _, rdb := range clients {
 					go func() {
@@ -213,7 +213,7 @@ func TestNothingIsLeftWhenAllIsClosed(t *testing.T) {
 				s.Hang()
 				ask(syscall.ECONNRESET)
 				s.Blackhole(true)
-				clients = append(clients, clientOf(s, func(o *redis.Options) { o.PoolSize = 2 }))
+				clients = append(clients, newClient(s, func(o *redis.Options) { o.PoolSize = 2 }))
 				go clients[3].Ping(context.WithoutCancel(t.Context()))
 				synctest.Wait()
 				s.Close()

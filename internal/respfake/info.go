@@ -11,10 +11,10 @@ import (
 
 // info is what INFO, HELLO and CONFIG GET say about a process. Guarded by Server.mu.
 type info struct {
-	started time.Time
-	fields  map[string]string
-	told    map[string]string // by SetInfo; outlives a restart
-	boots   int
+	started   time.Time
+	fields    map[string]string
+	overrides map[string]string // by SetInfo; outlives a restart
+	boots     int
 }
 
 // sections of INFO and their fields, in order.
@@ -63,8 +63,8 @@ func randomID() string {
 }
 
 func (i *info) field(name string, now time.Time) string {
-	if told, ok := i.told[name]; ok {
-		return told
+	if value, ok := i.overrides[name]; ok {
+		return value
 	}
 	if name == "uptime_in_seconds" {
 		return strconv.FormatInt(int64(now.Sub(i.started)/time.Second), 10)
@@ -81,14 +81,14 @@ func (s *Server) SetInfo(field, text string) {
 	if _, known := s.info.fields[field]; !known && field != "uptime_in_seconds" {
 		panic(fmt.Sprintf("respfake: INFO has no field %q", field))
 	}
-	if s.info.told == nil {
-		s.info.told = make(map[string]string)
+	if s.info.overrides == nil {
+		s.info.overrides = make(map[string]string)
 	}
-	s.info.told[field] = text
+	s.info.overrides[field] = text
 }
 
 func infoCommand(x *call) any {
-	if len(x.args) > 1 && !x.srv.since(7, 0) {
+	if len(x.args) > 1 && !x.srv.versionAtLeast(7, 0) {
 		return errSyntax
 	}
 	wanted := make(map[string]bool)

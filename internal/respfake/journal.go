@@ -27,9 +27,9 @@ func (e Entry) String() string {
 	return line
 }
 
-func (s *Server) record(x *call, answer any) {
+func (s *Server) record(x *call, reply any) {
 	e := Entry{Conn: x.ses.id, At: x.now, Name: x.name, Args: slices.Clone(x.args)}
-	if err, ok := answer.(error); ok {
+	if err, ok := reply.(error); ok {
 		e.Err = err.Error()
 	}
 	s.journal = append(s.journal, e)

@@ -22,8 +22,8 @@ type Tx struct {
 	denied string // why a script may not write
 }
 
-// writes ends the script if it may not.
-func (tx *Tx) writes() {
+// checkWritable ends the script if it may not.
+func (tx *Tx) checkWritable() {
 	if tx.denied != "" {
 		panic(denial(tx.denied))
 	}
@@ -74,7 +74,7 @@ func (tx *Tx) MGet(keys ...string) []any {
 // Set writes a string, over a key of any type, and says whether it did: NX and XX
 // may forbid it.
 func (tx *Tx) Set(key, text string, how SetOptions) bool {
-	tx.writes()
+	tx.checkWritable()
 	old := tx.find(key)
 	if how.NX && old != nil || how.XX && old == nil {
 		return false
@@ -93,7 +93,7 @@ func (tx *Tx) Set(key, text string, how SetOptions) bool {
 // Push puts items at the head of a list, one after the other, and returns its new
 // length, or ErrWrongType.
 func (tx *Tx) Push(key string, items ...string) (int, error) {
-	tx.writes()
+	tx.checkWritable()
 	e := tx.find(key)
 	if e == nil {
 		e = &entry{list: []string{}}
@@ -110,7 +110,7 @@ func (tx *Tx) Push(key string, items ...string) (int, error) {
 
 // Del deletes keys and returns how many there were.
 func (tx *Tx) Del(keys ...string) int {
-	tx.writes()
+	tx.checkWritable()
 	n := 0
 	for _, key := range keys {
 		if tx.find(key) != nil {
@@ -137,7 +137,7 @@ func (tx *Tx) PTTL(key string) int64 {
 // PExpire sets what a key has left, and says whether there was one. Zero or less
 // deletes it.
 func (tx *Tx) PExpire(key string, ms int64) bool {
-	tx.writes()
+	tx.checkWritable()
 	e := tx.find(key)
 	if e == nil {
 		return false

@@ -18,7 +18,7 @@ func (s *Server) loop() {
 		if closed {
 			return
 		}
-		var wait patience
+		var wait waitLimit
 		if more {
 			wait.shorten(next.Sub(now))
 		}
@@ -111,24 +111,24 @@ func (s *Server) handle(c *session, args []string, now time.Time) {
 		return
 	}
 	c.lost = lost
-	answer := refused
-	if answer == nil {
-		answer = s.execute(x)
+	reply := refused
+	if reply == nil {
+		reply = s.execute(x)
 	}
-	s.record(x, answer)
+	s.record(x, reply)
 	if !lost && !s.muting.take(x.name) {
-		s.reply(c, answer, now)
+		s.reply(c, reply, now)
 	}
 	if c.quit {
 		s.hangUp(c, now)
 	}
 }
 
-func (s *Server) reply(c *session, answer any, now time.Time) {
+func (s *Server) reply(c *session, reply any, now time.Time) {
 	if c.gone || c.peer.closed {
 		return
 	}
-	c.peer.in.send(now.Add(s.lag), appendReply(nil, answer, c.proto))
+	c.peer.in.send(now.Add(s.lag), appendReply(nil, reply, c.proto))
 	c.peer.wake()
 }
 

@@ -32,8 +32,8 @@ var (
 )
 
 // appendReply adds the wire form of an answer in this protocol version.
-func appendReply(b []byte, answer any, proto int) []byte {
-	switch v := answer.(type) {
+func appendReply(b []byte, reply any, proto int) []byte {
+	switch v := reply.(type) {
 	case nil:
 		if proto == 3 {
 			return append(b, "_\r\n"...)
@@ -70,7 +70,7 @@ func appendReply(b []byte, answer any, proto int) []byte {
 		}
 		return appendEach(appendHead(b, '%', int64(len(v)/2)), v, proto)
 	}
-	panic(fmt.Sprintf("respfake: a script or command answered with a %T", answer))
+	panic(fmt.Sprintf("respfake: a script or command answered with a %T", reply))
 }
 
 func appendHead(b []byte, kind byte, n int64) []byte {

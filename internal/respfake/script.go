@@ -14,10 +14,10 @@ type Script func(tx *Tx, keys, argv []string) any
 // Script registers what the script with this source does. A client still has to
 // load it, with EVAL or SCRIPT LOAD; until then EVALSHA answers NOSCRIPT. A script that
 // was not registered can be loaded but not run.
-func (s *Server) Script(lua string, does Script) {
+func (s *Server) Script(lua string, fn Script) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.scripts[digest(lua)] = does
+	s.scripts[digest(lua)] = fn
 }
 
 func digest(lua string) string {
@@ -48,12 +48,12 @@ func (x *call) runScript(sha string, load bool) any {
 		}
 		return failure("NOSCRIPT No matching script. Please use EVAL.")
 	}
-	does := x.srv.scripts[sha]
-	if does == nil {
+	fn := x.srv.scripts[sha]
+	if fn == nil {
 		return failf("ERR respfake runs no Lua, and no function is registered for script %s", sha)
 	}
 	x.srv.loaded[sha] = true
-	return x.run(does, sha, x.args[2:2+n], x.args[2+n:])
+	return x.run(fn, sha, x.args[2:2+n], x.args[2+n:])
 }
 
 func scriptLoad(x *call) any {
@@ -74,7 +74,7 @@ func scriptExists(x *call) any {
 }
 
 func scriptFlush(x *call) any {
-	if len(x.args) > 0 && !x.srv.since(6, 2) {
+	if len(x.args) > 0 && !x.srv.versionAtLeast(6, 2) {
 		return x.srv.unknownSubcommand([]string{"SCRIPT", "FLUSH"})
 	}
 	if len(x.args) > 1 || len(x.args) == 1 && !x.syncOrAsync(x.args[0]) {

@@ -15,32 +15,32 @@ type raised struct{ error }
 type denial string
 
 // run runs a script.
-func (x *call) run(does Script, sha string, keys, argv []string) (answer any) {
+func (x *call) run(fn Script, sha string, keys, argv []string) (reply any) {
 	defer func() {
-		if met := recover(); met != nil {
-			why, ok := met.(denial)
+		if p := recover(); p != nil {
+			why, ok := p.(denial)
 			if !ok {
-				panic(met)
+				panic(p)
 			}
-			answer = x.srv.met(sha, string(why), true)
+			reply = x.srv.scriptError(sha, string(why), true)
 		}
 	}()
 	tx := x.tx()
-	tx.denied = x.srv.unwritable(x.now)
-	answer = does(tx, keys, argv)
-	if err, ok := answer.(raised); ok {
-		return x.srv.met(sha, err.Error(), false)
+	tx.denied = x.srv.writeRejection(x.now)
+	reply = fn(tx, keys, argv)
+	if err, ok := reply.(raised); ok {
+		return x.srv.scriptError(sha, err.Error(), false)
 	}
-	return answer
+	return reply
 }
 
-// met is the error of a script that has met this one in its first line. Before version
+// scriptError is the error of a script that has met this one in its first line. Before version
 // 7.0 a command that is refused, rather than fails, adds a place of its own.
-func (s *Server) met(sha, text string, refused bool) error {
+func (s *Server) scriptError(sha, text string, refused bool) error {
 	switch {
 	case s.opt.Valkey != "":
 		return failf("%s script: on @user_script:1.", text)
-	case s.since(7, 0):
+	case s.versionAtLeast(7, 0):
 		return failf("%s script: %s, on @user_script:1.", text, sha)
 	case refused:
 		text = "@user_script: 1: -" + text
@@ -48,9 +48,9 @@ func (s *Server) met(sha, text string, refused bool) error {
 	return failf("ERR Error running script (call to f_%s): @user_script:1: %s", sha, text)
 }
 
-// refusal is a command's answer that a test has chosen. What keeps a script from writing
+// injectedError is a command's answer that a test has chosen. What keeps a script from writing
 // it meets only when it runs.
-func (x *call) refusal(text string) error {
+func (x *call) injectedError(text string) error {
 	code, _, _ := strings.Cut(text, " ")
 	switch {
 	case x.name != "eval" && x.name != "evalsha":
@@ -59,7 +59,7 @@ func (x *call) refusal(text string) error {
 		if x.name == "eval" {
 			sha = digest(x.args[0])
 		}
-		return x.srv.met(sha, text, true)
+		return x.srv.scriptError(sha, text, true)
 	}
 	return failure(fmt.Sprint(text))
 }

@@ -105,8 +105,8 @@ func (s *Server) Close() {
 	<-s.done
 }
 
-// since says whether the server's version is at least this one.
-func (s *Server) since(major, minor int) bool {
+// versionAtLeast says whether the server's version is at least this one.
+func (s *Server) versionAtLeast(major, minor int) bool {
 	return s.major > major || s.major == major && s.minor >= minor
 }
 

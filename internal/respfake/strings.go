@@ -62,7 +62,7 @@ func setOptions(x *call) (how SetOptions, wantOld bool, err error) {
 			return how, false, errSyntax
 		}
 	}
-	if how.NX && wantOld && !x.srv.since(7, 0) || wantOld && !x.srv.since(6, 2) {
+	if how.NX && wantOld && !x.srv.versionAtLeast(7, 0) || wantOld && !x.srv.versionAtLeast(6, 2) {
 		return how, false, errSyntax
 	}
 	if unit == 0 {
@@ -82,7 +82,7 @@ func setOptions(x *call) (how SetOptions, wantOld bool, err error) {
 // expireError is Redis' for a time that is no use. The fake gives it for
 // everything beyond 292 years, Redis only beyond 292 million.
 func expireError(x *call) error {
-	if !x.srv.since(7, 0) {
+	if !x.srv.versionAtLeast(7, 0) {
 		return failf("ERR invalid expire time in %s", x.name)
 	}
 	return failf("ERR invalid expire time in '%s' command", x.name)

@@ -33,7 +33,7 @@ type Server struct {
 	started  time.Time
 	peers    peers
 	stop     chan struct{}
-	running  sync.WaitGroup // the goroutines of accept and age; close waits
+	running  sync.WaitGroup // the goroutines of accept and expireKeys; close waits
 }
 
 // Options say what Start starts. The zero value is a new server on a free port of
@@ -74,7 +74,7 @@ func Start(o Options) (*Server, error) {
 		return nil, err
 	}
 	e.running.Go(e.accept)
-	e.running.Go(e.age)
+	e.running.Go(e.expireKeys)
 	return e, nil
 }
 
@@ -98,16 +98,16 @@ func (e *Server) accept() {
 			return
 		}
 		if err == nil {
-			e.server.ServeConn(e.peers.admit(conn))
+			e.server.ServeConn(e.peers.register(conn))
 		}
 	}
 }
 
-// age takes off every key's TTL the time that has passed, in steps of one tick
+// expireKeys takes off every key's TTL the time that has passed, in steps of one tick
 // at most. After a long pause of this process keys live longer than they
 // should: that keeps a lock too long, while a large step would end locks that
 // had only just been given.
-func (e *Server) age() {
+func (e *Server) expireKeys() {
 	ticker := time.NewTicker(Tick)
 	defer ticker.Stop()
 	last := time.Now()
@@ -124,10 +124,10 @@ func (e *Server) age() {
 
 // hook answers what miniredis does not. True means that the command is done.
 func (e *Server) hook(p *server.Peer, command string, args ...string) bool {
-	if command == introduction && len(args) == 1 {
-		return e.peers.meet(p, args[0])
+	if command == identifyCommand && len(args) == 1 {
+		return e.peers.identify(p, args[0])
 	}
-	self := e.peers.of(p)
+	self := e.peers.lookup(p)
 	if self != nil && self.dead() {
 		// It was killed with commands of its own still buffered.
 		return true

@@ -10,34 +10,34 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// introduction is the command with which a connection tells the hook its
+// identifyCommand is the command with which a connection tells the hook its
 // number. miniredis gives the hook a peer but not the peer's connection, and
 // only that can be closed, so each connection says first which one it is.
-const introduction = "REDLOCKBENCHCONNECTION"
+const identifyCommand = "REDLOCKBENCHCONNECTION"
 
 // peers are the connections of an embedded server.
 type peers struct {
-	mu   sync.Mutex // guards what follows
-	last int64
-	byID map[int64]*peer
-	met  map[*server.Peer]*peer
+	mu     sync.Mutex // guards what follows
+	last   int64
+	byID   map[int64]*peer
+	byPeer map[*server.Peer]*peer
 }
 
 // peer is one connection, from when it was accepted until miniredis has done
 // with it.
 type peer struct {
 	net.Conn
-	id     int64
-	intro  []byte        // what it says before its own
-	killed chan struct{} // closed when it was told to end
-	gone   chan struct{} // closed when nothing of it will run any more
+	id       int64
+	preamble []byte        // what it says before its own
+	killed   chan struct{} // closed when it was told to end
+	gone     chan struct{} // closed when nothing of it will run any more
 }
 
 // Read gives the introduction first.
 func (c *peer) Read(b []byte) (int, error) {
-	if len(c.intro) > 0 {
-		n := copy(b, c.intro)
-		c.intro = c.intro[n:]
+	if len(c.preamble) > 0 {
+		n := copy(b, c.preamble)
+		c.preamble = c.preamble[n:]
 		return n, nil
 	}
 	return c.Conn.Read(b)
@@ -52,53 +52,53 @@ func (c *peer) dead() bool {
 	}
 }
 
-// admit numbers a connection.
-func (ps *peers) admit(conn net.Conn) net.Conn {
+// register numbers a connection.
+func (ps *peers) register(conn net.Conn) net.Conn {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.byID == nil {
-		ps.byID, ps.met = make(map[int64]*peer), make(map[*server.Peer]*peer)
+		ps.byID, ps.byPeer = make(map[int64]*peer), make(map[*server.Peer]*peer)
 	}
 	ps.last++
 	id := strconv.FormatInt(ps.last, 10)
 	c := &peer{
-		Conn:   conn,
-		id:     ps.last,
-		intro:  fmt.Appendf(nil, "*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(introduction), introduction, len(id), id),
-		killed: make(chan struct{}),
-		gone:   make(chan struct{}),
+		Conn:     conn,
+		id:       ps.last,
+		preamble: fmt.Appendf(nil, "*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(identifyCommand), identifyCommand, len(id), id),
+		killed:   make(chan struct{}),
+		gone:     make(chan struct{}),
 	}
 	ps.byID[c.id] = c
 	return c
 }
 
-// meet learns which connection a peer is. False means that this was no
-// introduction, but a client that used its word.
-func (ps *peers) meet(p *server.Peer, id string) bool {
+// identify learns which connection a peer is. False means that this was no
+// identifyCommand, but a client that used its word.
+func (ps *peers) identify(p *server.Peer, id string) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	n, err := strconv.ParseInt(id, 10, 64)
 	c := ps.byID[n]
-	if err != nil || c == nil || ps.met[p] != nil {
+	if err != nil || c == nil || ps.byPeer[p] != nil {
 		return false
 	}
-	ps.met[p] = c
+	ps.byPeer[p] = c
 	p.OnDisconnect(func() { // called after the last command of the peer has run
 		ps.mu.Lock()
 		delete(ps.byID, c.id)
-		delete(ps.met, p)
+		delete(ps.byPeer, p)
 		ps.mu.Unlock()
 		close(c.gone)
 	})
 	return true
 }
 
-// of is the connection of a peer, nil for the one that a script is to the
+// lookup is the connection of a peer, nil for the one that a script is to the
 // commands it calls.
-func (ps *peers) of(p *server.Peer) *peer {
+func (ps *peers) lookup(p *server.Peer) *peer {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	return ps.met[p]
+	return ps.byPeer[p]
 }
 
 // client answers the CLIENT commands that miniredis does not know.
