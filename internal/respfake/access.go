@@ -2,12 +2,13 @@ package respfake
 
 import "strings"
 
-// User is someone who may connect.
+// A User is an ACL user of a [Server].
 type User struct {
-	// Password, or "" when every password will do.
+	// Password is the user's password. If empty, any password is accepted.
 	Password string
-	// Deny names commands the user may not run, as "info" or "client|kill"; "client"
-	// means all of its subcommands. AUTH and HELLO are never denied.
+	// Deny lists the commands that the user may not run, such as "info" or
+	// "client|kill". The name "client" covers all CLIENT subcommands. AUTH,
+	// HELLO and QUIT are always allowed.
 	Deny []string
 }
 
@@ -25,8 +26,8 @@ func (s *Server) user(name string) (User, bool) {
 	return u, ok || name == defaultUser
 }
 
-// initialUser is who a new connection speaks as: the default user if it has no
-// password, else nobody.
+// initialUser returns the user of a new connection: the default user if it has
+// no password, or nil if the connection must authenticate.
 func (s *Server) initialUser() *User {
 	if u, _ := s.user(defaultUser); u.Password == "" {
 		return &u
@@ -34,7 +35,8 @@ func (s *Server) initialUser() *User {
 	return nil
 }
 
-// login changes the session's user, or leaves it alone and returns an error.
+// login authenticates the session as the named user. On error, the session
+// keeps its current user.
 func (x *call) login(name, password string) error {
 	u, ok := x.srv.user(name)
 	if !ok || u.Password != "" && u.Password != password {
@@ -44,7 +46,8 @@ func (x *call) login(name, password string) error {
 	return nil
 }
 
-// forbidden is the error for a command the session may not run, or nil.
+// forbidden returns a NOAUTH or NOPERM error if the session may not run the
+// command, and nil otherwise.
 func (x *call) forbidden() error {
 	switch {
 	case x.cmd.noAuth:
@@ -158,7 +161,8 @@ func (x *call) errHelloFirst() error {
 		"%s <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time", usage)
 }
 
-// validName says whether a client may be called this.
+// validName reports whether name is a valid client name: printable ASCII
+// without spaces.
 func validName(name string) bool {
 	for _, c := range []byte(name) {
 		if c < '!' || c > '~' {

@@ -4,7 +4,7 @@ import "strings"
 
 var errCrossSlot = failure("CROSSSLOT Keys in request don't hash to the same slot")
 
-// oneSlot says whether all keys live in one slot.
+// oneSlot reports whether all keys hash to the same cluster slot.
 func oneSlot(keys []string) bool {
 	for i := 1; i < len(keys); i++ {
 		if slot(keys[i]) != slot(keys[0]) {
@@ -14,8 +14,8 @@ func oneSlot(keys []string) bool {
 	return true
 }
 
-// slot is the cluster slot of a key: of its hash tag, the text between the first
-// brace and the next closing one, if there is any text there.
+// slot returns the cluster slot of key. If key has a hash tag, that is,
+// nonempty text between the first "{" and the next "}", only the tag is hashed.
 func slot(key string) int {
 	if _, rest, found := strings.Cut(key, "{"); found {
 		if tag, _, closed := strings.Cut(rest, "}"); closed && tag != "" {
@@ -26,7 +26,8 @@ func slot(key string) int {
 	return int(crc16(key)) % slots
 }
 
-// crc16 is the XMODEM variant: polynomial 0x1021, starting from zero.
+// crc16 returns the CRC-16/XMODEM checksum of s (polynomial 0x1021, initial
+// value 0).
 func crc16(s string) uint16 {
 	var crc uint16
 	for _, b := range []byte(s) {
@@ -42,7 +43,8 @@ func crc16(s string) uint16 {
 	return crc
 }
 
-// clusterInfo has the one field that a lock has to look at.
+// clusterInfo implements CLUSTER INFO. It reports only cluster_state and
+// cluster_known_nodes.
 func clusterInfo(x *call) any {
 	if !x.srv.opt.Cluster {
 		return failure("ERR This instance has cluster support disabled")

@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// A call is one request about to be run.
+// A call is a parsed request and the context in which it runs.
 type call struct {
 	srv  *Server
 	ses  *session
 	now  time.Time
-	name string // lower case, with its subcommand: "client|kill"
+	name string // lowercase, including any subcommand: "client|kill"
 	args []string
 	cmd  command
 }
 
-// tx is the database the session has selected.
+// tx returns a Tx for the session's selected database.
 func (x *call) tx() *Tx { return x.srv.tx(x.ses.db, x.now) }
 
 type command struct {
-	min, max int // number of arguments behind the name; max < 0: any
+	min, max int // number of arguments after the name; no limit if max < 0
 	run      func(x *call) any
-	keys     func(args []string) []string // which of them are keys; nil: none
-	noAuth   bool                         // may be run before authentication
-	writes   bool                         // and is refused where nothing may
-	major    int                          // first version that has it; 0: all
+	keys     func(args []string) []string // returns the key arguments; nil if the command has none
+	noAuth   bool                         // allowed before authentication
+	writes   bool                         // fails while the server rejects writes
+	major    int                          // with minor, the first version to support the command; 0 for all
 	minor    int
 }
 
@@ -74,14 +74,15 @@ var commands = map[string]command{
 	"script|flush":  {min: 0, max: many, run: scriptFlush},
 }
 
-// containers are the commands that are nothing without a subcommand.
+// containers is the set of commands that require a subcommand.
 var containers = map[string]bool{"client": true, "config": true, "cluster": true, "script": true}
 
 func firstKey(args []string) []string { return args[:1] }
 func everyKey(args []string) []string { return args }
 
-// countedKeys are the keys of EVAL: a source, their number, they themselves. A
-// wrong number is the command's to report.
+// countedKeys returns the keys of an EVAL or EVALSHA request, whose arguments
+// are "script numkeys key...". If numkeys is invalid, it returns nil and leaves
+// the error to the command.
 func countedKeys(args []string) []string {
 	n, err := parseInt(args[1])
 	if err != nil || n < 0 || n > int64(len(args)-2) {
@@ -90,8 +91,8 @@ func countedKeys(args []string) []string {
 	return args[2 : 2+n]
 }
 
-// resolve finds out what a request wants. The call has a name even when it is
-// refused.
+// resolve looks up the command of a request and checks the number of arguments.
+// If the request is invalid, refused is the error reply. x.name is always set.
 func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, refused any) {
 	x = &call{srv: s, ses: c, now: now, name: strings.ToLower(args[0]), args: args[1:]}
 	container := containers[x.name]
@@ -105,7 +106,7 @@ func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, ref
 	cmd, known := commands[x.name]
 	known = known && s.versionAtLeast(cmd.major, cmd.minor) && !(s.opt.NoHello && x.name == "hello")
 	wrong := len(x.args) < cmd.min || cmd.max >= 0 && len(x.args) > cmd.max
-	early := s.opt.Valkey != "" || container && !s.versionAtLeast(7, 0) // it asks who it is first
+	early := s.opt.Valkey != "" || container && !s.versionAtLeast(7, 0) // authentication is checked before syntax
 	switch {
 	case early && c.user == nil && !cmd.noAuth && (!known || wrong):
 		return x, errNoAuth
@@ -120,7 +121,8 @@ func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, ref
 	return x, nil
 }
 
-// execute runs a call, or refuses it in the order of Redis' own checks.
+// execute runs x and returns its reply. It first checks whether to reject x, in
+// the same order as Redis.
 func (s *Server) execute(x *call) any {
 	if err := x.forbidden(); err != nil {
 		return err
@@ -152,7 +154,8 @@ func (s *Server) unknownSubcommand(args []string) error {
 	return failf(text, args[1], strings.ToUpper(args[0]))
 }
 
-// unknownCommand quotes what was sent, up to about 128 bytes of it.
+// unknownCommand returns the error reply for an unknown command. Like Redis, it
+// quotes up to about 128 bytes of the arguments.
 func (s *Server) unknownCommand(args []string) error {
 	text, each := "ERR unknown command '%s', with args beginning with: %s", "'%s' "
 	if !s.versionAtLeast(7, 0) {

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// A conn is the client's end of a connection. Writing never blocks: the buffer
-// has no limit. Reading waits on channels and timers only.
+// A conn is the client's end of a connection. Write never blocks because the
+// buffer is unbounded. Read waits only on channels and timers, as synctest
+// requires.
 type conn struct {
 	srv           *Server
 	local, remote address
@@ -17,9 +18,9 @@ type conn struct {
 	// Guarded by srv.mu.
 	in              stream // replies
 	closed          bool
-	broken          bool // the next write gets EPIPE
+	broken          bool // writes fail with EPIPE
 	readBy, writeBy time.Time
-	changed         chan struct{} // closed and replaced when a blocked Read has to look again
+	changed         chan struct{} // closed and replaced to wake blocked Read calls
 }
 
 var (
@@ -40,8 +41,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-// tryRead reads what is there. When that is nothing it returns how long a reader
-// may wait before it has to look again, even if nothing changes.
+// tryRead reads the available bytes without blocking. It also returns how long
+// the caller may wait before retrying: until the next bytes arrive or the read
+// deadline expires. The caller must hold c.srv.mu.
 func (c *conn) tryRead(b []byte) (int, waitLimit, error) {
 	now := time.Now()
 	if c.closed {
@@ -76,8 +78,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	case c.broken:
 		return 0, c.fail("write", os.NewSyscallError("write", syscall.EPIPE))
 	case c.ses.gone:
-		// As with TCP, the peer's close is no error for the first write after it:
-		// the bytes leave, and only the answer to them breaks the connection.
+		// As with TCP, the first write after the peer closes succeeds. The
+		// peer's reset then makes later writes fail.
 		c.broken = true
 		return len(b), nil
 	}
@@ -86,7 +88,8 @@ func (c *conn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Close wakes a blocked Read. What was written before still reaches the server.
+// Close closes the connection and unblocks Read. Bytes already written still
+// reach the server.
 func (c *conn) Close() error {
 	c.srv.mu.Lock()
 	defer c.srv.mu.Unlock()
@@ -135,12 +138,13 @@ func (c *conn) fail(op string, err error) error {
 	return &net.OpError{Op: op, Net: c.remote.network, Source: c.local, Addr: c.remote, Err: err}
 }
 
-// passed says whether a deadline is over; the zero time is none.
+// passed reports whether deadline has expired at now. A zero deadline never
+// expires.
 func passed(deadline, now time.Time) bool {
 	return !deadline.IsZero() && !now.Before(deadline)
 }
 
-// waitLimit is a time to wait; zero is without end.
+// A waitLimit is an optional timeout. The zero value means no timeout.
 type waitLimit struct {
 	limited bool
 	d       time.Duration
@@ -152,7 +156,7 @@ func (p *waitLimit) shorten(d time.Duration) {
 	}
 }
 
-// until waits for the channel or until patience is over.
+// until blocks until it receives from ch or the timeout expires.
 func (p waitLimit) until(ch <-chan struct{}) {
 	if !p.limited {
 		<-ch

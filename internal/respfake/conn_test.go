@@ -22,7 +22,7 @@ func bubble(t *testing.T, opt Options, f func(t *testing.T, s *Server)) {
 	})
 }
 
-func TestWriteSucceedsWhileNobodyReads(t *testing.T) {
+func TestWriteDoesNotBlockDuringHang(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Hang()
@@ -38,12 +38,12 @@ func TestWriteSucceedsWhileNobodyReads(t *testing.T) {
 		}
 		s.Continue()
 		if n := len(s.Log("set")); n != 8 {
-			t.Fatalf("%d of 8 ran", n)
+			t.Fatalf("%d requests ran, want 8", n)
 		}
 	})
 }
 
-func TestReadEndsAtItsDeadline(t *testing.T) {
+func TestReadTimesOutAtDeadline(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		start := time.Now()
@@ -51,13 +51,13 @@ func TestReadEndsAtItsDeadline(t *testing.T) {
 		_, err := w.Read(make([]byte, 1))
 		var timeout net.Error
 		if !errors.Is(err, os.ErrDeadlineExceeded) || !errors.As(err, &timeout) || !timeout.Timeout() {
-			t.Errorf("got %v", err)
+			t.Errorf("Read: got %v, want a timeout", err)
 		}
 		if d := time.Since(start); d != time.Second {
-			t.Errorf("after %v", d)
+			t.Errorf("Read returned after %v, want 1s", d)
 		}
 		if _, err := w.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a second read: %v", err)
+			t.Errorf("second Read: got %v, want a timeout", err)
 		}
 		w.SetDeadline(time.Time{})
 		w.want(t, "PING", "+PONG")
@@ -68,7 +68,7 @@ func TestReadEndsAtItsDeadline(t *testing.T) {
 	})
 }
 
-func TestBlockedReadHeedsANewDeadline(t *testing.T) {
+func TestBlockedReadHonorsNewDeadline(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.SetReadDeadline(time.Now().Add(time.Hour))
@@ -81,12 +81,12 @@ func TestBlockedReadHeedsANewDeadline(t *testing.T) {
 		synctest.Wait()
 		w.SetReadDeadline(time.Now().Add(time.Minute))
 		if d := <-done; d != time.Minute {
-			t.Errorf("after %v", d)
+			t.Errorf("Read returned after %v, want 1m", d)
 		}
 	})
 }
 
-func TestCloseWakesAReader(t *testing.T) {
+func TestConnCloseUnblocksRead(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		failed := make(chan error)
@@ -115,7 +115,7 @@ func TestCloseWakesAReader(t *testing.T) {
 	})
 }
 
-func TestServersCloseWakesAReader(t *testing.T) {
+func TestServerCloseUnblocksRead(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		failed := make(chan error)
@@ -129,10 +129,10 @@ func TestServersCloseWakesAReader(t *testing.T) {
 			t.Errorf("read: %v", err)
 		}
 		if _, err := w.Write([]byte("x")); err != nil {
-			t.Errorf("the first write after the peer's close: %v", err)
+			t.Errorf("first Write after the server closed: %v", err)
 		}
 		if _, err := w.Write([]byte("x")); !errors.Is(err, syscall.EPIPE) {
-			t.Errorf("the second one: %v", err)
+			t.Errorf("second Write: got %v, want EPIPE", err)
 		}
 		if _, err := s.Dialer()(t.Context(), "tcp", "127.0.0.1:1"); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("dial: %v", err)
@@ -149,7 +149,7 @@ func TestCutResetsAConnectionWithUnreadRequests(t *testing.T) {
 		w.send(t, "SET b 1")
 		s.Cut()
 		if got := w.receive(t); got != "+OK" {
-			t.Errorf("the reply sent before: %s", got)
+			t.Errorf("reply sent before Cut = %s, want +OK", got)
 		}
 		if _, err := readReply(w.r); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("read: %v", err)
@@ -168,23 +168,23 @@ func TestAddresses(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		a, b := connect(t, s), connect(t, s)
 		if got := a.RemoteAddr(); got.Network() != "tcp" || got.String() != "127.0.0.1:6379" {
-			t.Errorf("remote %v", got)
+			t.Errorf("RemoteAddr = %v, want the dialed address", got)
 		}
 		if a.LocalAddr() == b.LocalAddr() {
-			t.Errorf("both clients are at %v", a.LocalAddr())
+			t.Errorf("both connections have local address %v", a.LocalAddr())
 		}
 	})
 }
 
-func TestDialHeedsItsContext(t *testing.T) {
+func TestDialHonorsContext(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := s.Dialer()(ended, "tcp", "127.0.0.1:1"); !errors.Is(err, context.Canceled) {
-			t.Errorf("ended context: %v", err)
+			t.Errorf("dial: got %v, want context.Canceled", err)
 		}
 		if n := s.Accepted(); n != 0 {
-			t.Errorf("%d accepted", n)
+			t.Errorf("Accepted = %d, want 0", n)
 		}
 	})
 }

@@ -42,11 +42,11 @@ func selectDB(x *call) any {
 
 func clientID(x *call) any { return x.ses.id }
 
-// clientKill kills by id. The one killed is gone with everything in its buffers
-// before the reply is on its way.
+// clientKill implements CLIENT KILL with the ID and SKIPME filters. It closes
+// other connections and discards their pending requests before it replies.
 func clientKill(x *call) any {
 	if len(x.args) == 1 {
-		return failure("ERR No such client") // the old form, by address
+		return failure("ERR No such client") // the legacy form, CLIENT KILL addr
 	}
 	if len(x.args) == 0 || len(x.args)%2 != 0 {
 		return errSyntax
@@ -83,7 +83,7 @@ func clientKill(x *call) any {
 	killed := 0
 	for id, ses := range x.srv.sessions {
 		switch {
-		case target != 0 && id != target, ses == x.ses && skipMe: // before version 7.0, zero is everybody
+		case target != 0 && id != target, ses == x.ses && skipMe: // before Redis 7.0, ID 0 matches every client
 			continue
 		case ses == x.ses:
 			x.ses.quit = true

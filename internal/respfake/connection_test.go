@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestHungServerRunsWhatClosedConnectionsSent(t *testing.T) {
+func TestContinueRunsRequestsFromClosedConnections(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		old := connect(t, s)
 		s.Hang()
@@ -30,13 +30,14 @@ func TestHungServerRunsWhatClosedConnectionsSent(t *testing.T) {
 			t.Errorf("DEL: %s", got)
 		}
 		if s.Conns() != 1 {
-			t.Errorf("%d connections", s.Conns())
+			t.Errorf("Conns = %d, want 1", s.Conns())
 		}
 	})
 }
 
-// The late SET in its plain form, and what keeps it from running.
-func TestKillDiscardsWhatIsUnderWay(t *testing.T) {
+// A delayed SET from a closed connection runs after a later DEL on a new
+// connection, unless CLIENT KILL discards it.
+func TestKillDiscardsRequestsInFlight(t *testing.T) {
 	for _, kill := range []bool{false, true} {
 		bubble(t, Options{}, func(t *testing.T, s *Server) {
 			old := connect(t, s)
@@ -57,13 +58,13 @@ func TestKillDiscardsWhatIsUnderWay(t *testing.T) {
 				t.Errorf("kill %v: phantom %v", kill, !kill)
 			}
 			if s.Conns() != 1 {
-				t.Errorf("%d connections", s.Conns())
+				t.Errorf("Conns = %d, want 1", s.Conns())
 			}
 		})
 	}
 }
 
-func TestKillComesTooLateForWhatArrivedBefore(t *testing.T) {
+func TestKillDoesNotAffectRequestsServedFirst(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		old, young := connect(t, s), connect(t, s)
 		id := old.ask(t, "CLIENT ID")[1:]
@@ -71,7 +72,8 @@ func TestKillComesTooLateForWhatArrivedBefore(t *testing.T) {
 		young.send(t, "CLIENT KILL ID "+id)
 		old.send(t, "SET phantom x")
 		s.Continue()
-		// Both arrived at one instant: the older connection is served first.
+		// Both requests arrived at the same time, so the older connection is
+		// served first.
 		if got := young.receive(t); got != ":1" || !has(s, "phantom") {
 			t.Errorf("kill %s, phantom %v", got, has(s, "phantom"))
 		}
@@ -79,13 +81,13 @@ func TestKillComesTooLateForWhatArrivedBefore(t *testing.T) {
 			t.Errorf("SET: %s", got)
 		}
 		if _, err := readReply(old.r); err != io.EOF {
-			t.Errorf("the killed one reads %v", err)
+			t.Errorf("read on killed connection: got %v, want EOF", err)
 		}
 		young.want(t, "CLIENT KILL ID "+id, ":0")
 	})
 }
 
-func TestKillBeforeItsTargetIsServedDiscardsItsRequests(t *testing.T) {
+func TestKillDiscardsUnreadRequests(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		old, young := connect(t, s), connect(t, s)
 		id := old.ask(t, "CLIENT ID")[1:]
@@ -98,22 +100,22 @@ func TestKillBeforeItsTargetIsServedDiscardsItsRequests(t *testing.T) {
 			t.Errorf("kill %s, phantom %v", got, has(s, "phantom"))
 		}
 		if _, err := readReply(old.r); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("the killed one reads %v", err)
+			t.Errorf("read on killed connection: got %v, want ECONNRESET", err)
 		}
 	})
 }
 
-func TestKillOfItself(t *testing.T) {
+func TestKillOwnConnectionRequiresSkipMeNo(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		id := w.ask(t, "CLIENT ID")[1:]
 		w.want(t, "CLIENT KILL ID "+id, ":0")
 		w.send(t, "CLIENT KILL ID "+id+" SKIPME no", "SET a 1")
 		if got := w.receive(t); got != ":1" {
-			t.Errorf("got %s", got)
+			t.Errorf("CLIENT KILL = %s, want :1", got)
 		}
 		if _, err := readReply(w.r); err != io.EOF || has(s, "a") {
-			t.Errorf("then %v; what followed ran: %v", err, has(s, "a"))
+			t.Errorf("after CLIENT KILL: read error = %v, SET ran = %v; want EOF, false", err, has(s, "a"))
 		}
 	})
 }

@@ -13,11 +13,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// How a step of the contract is compared: exactly, unless it begins with
+// The fake and the real server must give identical replies to a step, unless
+// the step has one of these prefixes:
 //
-//	~  numbers above zero need only both be above zero
-//	#  runs of digits need only both be there, and loaded modules don't matter
-//	>  only from version 7.0 on: what a server before makes of it, nobody relies on
+//	~  all positive integers are considered equal
+//	#  all digit sequences are considered equal, and loaded modules are ignored
+//	>  skipped before Redis 7.0, where nothing relies on the behavior
 const (
 	roughly = "~"
 	shape   = "#"
@@ -26,7 +27,7 @@ const (
 
 var scenarios = []struct {
 	name  string
-	kind  string // which server: see startReal
+	kind  string // server configuration; see startReal
 	steps []string
 }{
 	{"strings", "plain", []string{
@@ -39,7 +40,7 @@ var scenarios = []struct {
 		"GET", "GET a b", "GET nothing", "MGET k nothing k", "MGET", "INCR n", "INCR n", "SET n 9223372036854775807", "INCR n",
 		"SET n abc", "INCR n", "SET n 5 PX 100000", "INCR n", "~PTTL n", "INCR",
 	}},
-	{"another type", "plain", []string{
+	{"wrong type", "plain", []string{
 		"LPUSH l a b", "LPUSH l c", "SET l x NX GET", "SET l x GET", "SET l x NX", "GET l", "MGET l k", "INCR l", "TYPE l", "TYPE none", "LPUSH k2",
 		"SET s abc", "TYPE s", "LPUSH s a", "PEXPIRE l 100000", "~PTTL l", "SET l x XX PX 100000", "TYPE l", "DEL l", "EXISTS l",
 	}},
@@ -81,11 +82,11 @@ var scenarios = []struct {
 		"EVAL return{err='MY_error'} 0", "EVAL return(true) 0", "EVAL return(false) 0", "EVAL return(nil) 0", "#HELLO 3", "EVAL return(false) 0",
 		"SCRIPT FOO", "SCRIPT", "SCRIPT LOAD", "SCRIPT LOAD a b", ">SCRIPT EXISTS",
 	}},
-	{"nobody yet", "users", []string{
+	{"unauthenticated", "users", []string{
 		"GET a", "PING", "HELLO", "HELLO 3", "HELLO 3 AUTH default bad", "CLIENT ID", "FOO x", "CLIENT FOO", "GET", "AUTH bad", "AUTH default bad",
 		"AUTH nobody x", "AUTH", "AUTH sec", "GET a", "AUTH bad", "GET a", "#HELLO 3 AUTH bob pw", "INFO", "#HELLO 2 AUTH default sec", "PING",
 	}},
-	{"bob", "users", []string{
+	{"restricted user", "users", []string{
 		"AUTH bob wrong", "AUTH bob pw", "#CLIENT ID", "CLIENT KILL ID 99999", ">CLIENT KILL", "INFO", "info server", "DEL a", "DEL", "EVAL x", "EVAL x 0",
 		"SCRIPT FOO", "SCRIPT LOAD return(1)", "SCRIPT FLUSH", "GET a", "HELLO 2 AUTH bob wrong", "GET a", "HELLO 2 AUTH bob", "#HELLO 3 AUTH bob pw SETNAME x",
 		"CLIENT GETNAME", "QUIT",
@@ -161,7 +162,8 @@ func anyDigits(reply string) string {
 	return regexp.MustCompile(`("modules" \*)\[.*\]`).ReplaceAllString(reply, "$1[]")
 }
 
-// TestContractKill compares what becomes of killed connections.
+// TestContractKill checks that CLIENT KILL has the same effect on the fake and
+// on a real server.
 func TestContractKill(t *testing.T) {
 	addr, admin := startReal(t, "plain")
 	is := infoFields(t, admin)
@@ -175,7 +177,7 @@ func TestContractKill(t *testing.T) {
 		id := victim.ask(t, "CLIENT ID")[1:]
 		killer.want(t, "CLIENT KILL ID "+id, ":1")
 		if reply, err := readReply(victim.r); err != io.EOF {
-			t.Errorf("%s: the killed one reads %s, %v", name, reply, err)
+			t.Errorf("%s: read on killed connection = %s, %v; want EOF", name, reply, err)
 		}
 		killer.want(t, "CLIENT KILL ID "+id, ":0")
 		id = killer.ask(t, "CLIENT ID")[1:]
@@ -183,14 +185,14 @@ func TestContractKill(t *testing.T) {
 		killer.want(t, "CLIENT KILL SKIPME yes ID "+id, ":0")
 		killer.want(t, "CLIENT KILL ID "+id+" SKIPME no", ":1")
 		if reply, err := readReply(killer.r); err != io.EOF {
-			t.Errorf("%s: after its own kill it reads %s, %v", name, reply, err)
+			t.Errorf("%s: read after killing own connection = %s, %v; want EOF", name, reply, err)
 		}
 	}
 }
 
-// What keeps a script from writing, and what it meets and does not catch, each version
-// puts into words of its own.
-func TestContractOfFailingScripts(t *testing.T) {
+// The format of rejected writes and uncaught errors in scripts depends on the
+// server version. The fake must match the real server.
+func TestContractScriptErrors(t *testing.T) {
 	const write, read = "return(redis.call('set',KEYS[1],'v'))", "return(redis.call('get',KEYS[1]))"
 	addr, admin := startReal(t, "plain")
 	is := infoFields(t, admin)
@@ -224,7 +226,8 @@ func TestContractOfFailingScripts(t *testing.T) {
 	}
 }
 
-// TestContractInfo compares what INFO says about a process that has just started.
+// TestContractInfo compares the INFO replies of a new fake and a new real
+// server.
 func TestContractInfo(t *testing.T) {
 	for _, cluster := range []bool{false, true} {
 		kind := map[bool]string{false: "plain", true: "cluster"}[cluster]
@@ -254,7 +257,8 @@ func TestContractInfo(t *testing.T) {
 	}
 }
 
-// anyHex hides the digits of a number and of a 40-digit identity, not its length.
+// anyHex masks values that differ between processes. It replaces an integer
+// with "number", and each digit of a hexadecimal ID with "x".
 func anyHex(s string) string {
 	if _, err := strconv.Atoi(s); err == nil {
 		return "number"
@@ -279,8 +283,8 @@ func infoFields(t *testing.T, w *wire) map[string]string {
 
 const hangDeadline = 30 * time.Second
 
-// startReal starts a redis-server of this kind and returns its address and a
-// connection that may do everything.
+// startReal starts a redis-server of the given kind ("plain", "users" or
+// "cluster") and returns its address and a connection with full permissions.
 func startReal(t *testing.T, kind string) (addr string, admin *wire) {
 	t.Helper()
 	redisproc.Require(t)
@@ -310,7 +314,7 @@ func startReal(t *testing.T, kind string) (addr string, admin *wire) {
 		defer tick.Stop()
 		for end := time.Now().Add(hangDeadline); !strings.Contains(admin.ask(t, "CLUSTER INFO"), "cluster_state:ok"); <-tick.C {
 			if time.Now().After(end) {
-				t.Fatal("the cluster does not come up")
+				t.Fatal("timed out waiting for cluster_state:ok")
 			}
 		}
 	}

@@ -9,10 +9,13 @@ import (
 	"time"
 )
 
-// Dialer connects to this server whatever the address; network and address only
-// name the remote end. It fits Dialer of go-redis' Options. A dial to a
-// refusing or closed server fails like one to a port nobody listens on; to a
-// black hole it fails when ctx ends or the server is closed, and not before.
+// Dialer returns a dial function for the Dialer option of go-redis. The
+// function always connects to s; network and addr only set the connection's
+// RemoteAddr.
+//
+// Dialing fails with ECONNREFUSED if s is closed or [Server.Refuse] is on. If
+// [Server.Blackhole] is on, dialing blocks until ctx is done or s is closed,
+// and then fails.
 func (s *Server) Dialer() func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return s.dial
 }
@@ -44,8 +47,9 @@ func (s *Server) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return s.accept(remote), nil
 }
 
-// accept makes both ends of a connection. A stopped process does not hinder it:
-// the kernel accepts on its behalf.
+// accept creates both ends of a connection. It succeeds even during Hang, as
+// the kernel accepts connections for a stopped process. The caller must hold
+// s.mu.
 func (s *Server) accept(remote address) *conn {
 	s.accepted++
 	s.lastID++

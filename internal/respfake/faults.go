@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// faults are what is wrong with the server or its network. Guarded by Server.mu.
+// faults holds the injected server and network faults. It is guarded by
+// Server.mu.
 type faults struct {
 	hung         bool
 	refuse       bool
@@ -13,21 +14,23 @@ type faults struct {
 	late, lag    time.Duration
 	losing       faultBudget
 	muting       faultBudget
-	errorReplies map[string]string // command or "*": error text
-	writeError   string            // why nothing can be written
-	acceptError  string            // what new connections are told before they are closed
+	errorReplies map[string]string // error reply by command name or "*"
+	writeError   string            // error reply to writes; empty if none
+	acceptError  string            // error sent to new connections before closing them
 }
 
-// Hang stops the server as SIGSTOP stops a process: connections are accepted and
-// requests taken, nothing is run and nothing answered.
+// Hang pauses the server, like SIGSTOP. Clients can still connect and send
+// requests, but no request runs or gets a reply until [Server.Continue] is
+// called.
 func (s *Server) Hang() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hung = true
 }
 
-// Continue ends Hang. Before it returns, everything that has arrived meanwhile
-// has been run, also what was sent on connections their clients have closed.
+// Continue resumes the server after [Server.Hang]. Before returning, it runs
+// all requests that have arrived, including those on connections that the
+// client has since closed.
 func (s *Server) Continue() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,59 +39,67 @@ func (s *Server) Continue() {
 	s.poke()
 }
 
-// Refuse makes new dials fail at once while it is on. Connections that exist stay.
+// Refuse sets whether new dials fail immediately with ECONNREFUSED. Existing
+// connections are not affected.
 func (s *Server) Refuse(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refuse = on
 }
 
-// Blackhole makes new dials wait for the end of their context. A dial that waits
-// is not helped by switching it off.
+// Blackhole sets whether new dials block until their context is done or the
+// server is closed. Turning it off does not unblock dials that are already
+// waiting.
 func (s *Server) Blackhole(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.blackhole = on
 }
 
-// Lag makes replies arrive d late; requests run at once. It applies to replies
-// sent from now on and, like Late, never changes the order within a connection.
+// Lag delays subsequent replies by d without delaying the requests. Like
+// [Server.Late], it never reorders data within a connection.
 func (s *Server) Lag(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lag = d
 }
 
-// Late makes requests reach the server d late. It applies to what clients write,
-// and to their closing, from now on: bytes already under way keep their time,
-// so that Late(d), a write and Late(0) let other connections overtake it.
+// Late delays the arrival of subsequent client writes and closes by d. Bytes
+// already in flight keep their arrival time, so a request written between
+// Late(d) and Late(0) can be overtaken by requests on other connections.
 func (s *Server) Late(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.late = d
 }
 
-// Lose lets the next n requests run and loses their replies: behind the last of
-// them that is at hand, their connection is closed. When commands are named,
-// only those count ("set", "client|kill"; "client" means all of its subcommands).
-// A new call replaces what is left of the one before.
+// Lose makes the server run the next n requests, drop their replies and close
+// their connections. A connection is closed after the last consecutive such
+// request that has already arrived on it. Each call replaces the previous
+// setting.
+//
+// If commands are given, only requests for those commands are affected. Names
+// are case-insensitive and have the form "set" or "client|kill". The name
+// "client" covers all CLIENT subcommands.
 func (s *Server) Lose(n int, commands ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.losing = faultBudget{n, commands}
 }
 
-// Mute lets the next n requests run without a reply; connections stay. Commands
-// are named as for Lose.
+// Mute makes the server run the next n requests without replying. Their
+// connections stay open. The optional commands select requests as in
+// [Server.Lose].
 func (s *Server) Mute(n int, commands ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.muting = faultBudget{n, commands}
 }
 
-// Reply makes every request of this command fail with the given error instead of
-// running, for example "READONLY You can't write against a read only replica.".
-// The command is named as for Lose; "*" means every command. An empty text ends it.
+// Reply makes the server reject every request for command with the error text,
+// such as "READONLY You can't write against a read only replica.". An empty
+// text removes the fault. The command is named as in [Server.Lose]; "*" matches
+// every command.
 func (s *Server) Reply(command, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,15 +112,18 @@ func (s *Server) Reply(command, text string) {
 	}
 }
 
-// RefuseWrites makes every write fail with the given error, in scripts too, as when
-// memory is short. An empty text ends it. A server whose role is slave does so by itself.
+// RefuseWrites makes every write fail with the error text, including writes in
+// scripts. It can simulate an out-of-memory error, for example. An empty text
+// removes the fault. A server whose role is "slave" rejects writes even without
+// this fault.
 func (s *Server) RefuseWrites(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writeError = text
 }
 
-// writeRejection is why nothing can be written, or "".
+// writeRejection returns the error reply for writes, or "" if writes are
+// allowed.
 func (s *Server) writeRejection(now time.Time) string {
 	if s.writeError == "" && s.info.field("role", now) == "slave" {
 		return "READONLY You can't write against a read only replica."
@@ -117,15 +131,17 @@ func (s *Server) writeRejection(now time.Time) string {
 	return s.writeError
 }
 
-// TurnAway has new connections closed at once, behind an error that nobody has asked for,
-// as a server does that has too many. An empty text ends it.
+// TurnAway makes the server send the error text to each new connection and
+// close it immediately, as Redis does when it reaches maxclients. An empty text
+// removes the fault.
 func (s *Server) TurnAway(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.acceptError = text
 }
 
-// errorReply is the error a command is to give, or "". The narrowest rule counts.
+// errorReply returns the error that Server.Reply set for the named command, or
+// "" if there is none. The most specific rule wins.
 func (f *faults) errorReply(name string) string {
 	container, _, _ := strings.Cut(name, "|")
 	for _, rule := range []string{name, container, "*"} {
@@ -136,17 +152,19 @@ func (f *faults) errorReply(name string) string {
 	return ""
 }
 
-// Cut closes every connection. What the server has not read of them is lost.
+// Cut closes every connection and discards requests that the server has not
+// read.
 func (s *Server) Cut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cut(time.Now())
 }
 
-// Restart puts a new process in the place of the old one, as after a kill: all
-// connections are cut and what the old one had not read is lost, run_id, process
-// id and uptime are new, client ids start anew, and the script cache is
-// empty. Keys stay only with keepData. A hang is over; other faults stay as they are.
+// Restart simulates killing and restarting the server process. It closes all
+// connections, discards unread requests, assigns a new run_id and process ID,
+// and resets the uptime, client IDs and script cache. It deletes all keys
+// unless keepData is true. Restart ends a [Server.Hang]; other faults remain in
+// effect.
 func (s *Server) Restart(keepData bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,7 +173,7 @@ func (s *Server) Restart(keepData bool) {
 	s.boot(keepData)
 }
 
-// boot starts a process.
+// boot initializes the state of a new server process.
 func (s *Server) boot(keepData bool) {
 	s.lastID = 0
 	s.loaded = make(map[string]bool)
@@ -165,13 +183,14 @@ func (s *Server) boot(keepData bool) {
 	}
 }
 
-// A faultBudget is a number of requests that something happens to.
+// A faultBudget limits a fault to a number of matching requests.
 type faultBudget struct {
 	left     int
-	commands []string // none: any
+	commands []string // if empty, every command matches
 }
 
-// take says whether it happens to this one.
+// take reports whether the fault applies to a request for the named command,
+// and if so decrements the budget.
 func (r *faultBudget) take(name string) bool {
 	if r.left <= 0 || len(r.commands) > 0 && !matches(name, r.commands) {
 		return false
@@ -180,8 +199,8 @@ func (r *faultBudget) take(name string) bool {
 	return true
 }
 
-// matches says whether a command is among these, by its own name or as a
-// subcommand of one of them.
+// matches reports whether name is one of commands or a subcommand of one,
+// ignoring case.
 func matches(name string, commands []string) bool {
 	container, _, _ := strings.Cut(name, "|")
 	for _, command := range commands {

@@ -25,25 +25,25 @@ func names(log []Entry) (out []string) {
 	return out
 }
 
-func TestRefuseLeavesConnections(t *testing.T) {
+func TestRefuseKeepsExistingConnections(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Refuse(true)
 		_, err := s.Dialer()(t.Context(), "tcp", "127.0.0.1:1")
 		var op *net.OpError
 		if !errors.Is(err, syscall.ECONNREFUSED) || !errors.As(err, &op) || op.Op != "dial" {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want a dial error with ECONNREFUSED", err)
 		}
 		w.want(t, "PING", "+PONG")
 		s.Refuse(false)
 		connect(t, s).want(t, "PING", "+PONG")
 		if s.Accepted() != 2 {
-			t.Errorf("accepted %d", s.Accepted())
+			t.Errorf("Accepted = %d, want 2", s.Accepted())
 		}
 	})
 }
 
-func TestBlackholeEndsWithTheContextOrTheServer(t *testing.T) {
+func TestBlackholeBlocksDialUntilDeadlineOrClose(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		s.Blackhole(true)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -52,10 +52,10 @@ func TestBlackholeEndsWithTheContextOrTheServer(t *testing.T) {
 		_, err := s.Dialer()(ctx, "tcp", "127.0.0.1:1")
 		var timeout net.Error
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.As(err, &timeout) || !timeout.Timeout() {
-			t.Errorf("got %v", err)
+			t.Errorf("dial: got %v, want a timeout", err)
 		}
 		if d := time.Since(start); d != 3*time.Second {
-			t.Errorf("after %v", d)
+			t.Errorf("dial returned after %v, want 3s", d)
 		}
 		failed := make(chan error)
 		go func() {
@@ -81,18 +81,18 @@ func TestLagDelaysRepliesNotRequests(t *testing.T) {
 			t.Errorf("ran %v late", at.Sub(start))
 		}
 		s.Lag(0)
-		w.send(t, "PING") // its reply must not overtake
+		w.send(t, "PING") // PONG must not overtake the delayed reply
 		if got := w.receive(t); got != "+OK" || time.Since(start) != time.Second {
-			t.Errorf("%s after %v", got, time.Since(start))
+			t.Errorf("got %s after %v, want +OK after 1s", got, time.Since(start))
 		}
 		w.want(t, "PING", "+PONG")
 		if time.Since(start) != time.Second {
-			t.Errorf("the next one after %v", time.Since(start))
+			t.Errorf("second reply arrived after %v, want 1s", time.Since(start))
 		}
 	})
 }
 
-func TestLateDelaysRequestsOfThisConnectionOnly(t *testing.T) {
+func TestLateLetsOtherConnectionsOvertake(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		a, b := connect(t, s), connect(t, s)
 		start := time.Now()
@@ -101,7 +101,7 @@ func TestLateDelaysRequestsOfThisConnectionOnly(t *testing.T) {
 		s.Late(0)
 		b.want(t, "SET k b NX", "+OK")
 		if got := a.receive(t); got != "$-1" || time.Since(start) != time.Second {
-			t.Errorf("%s after %v", got, time.Since(start))
+			t.Errorf("got %s after %v, want $-1 after 1s", got, time.Since(start))
 		}
 		log := s.Log("set")
 		if log[0].Args[1] != "b" || log[1].At.Sub(start) != time.Second {
@@ -110,7 +110,7 @@ func TestLateDelaysRequestsOfThisConnectionOnly(t *testing.T) {
 	})
 }
 
-func TestLoseRunsAndCloses(t *testing.T) {
+func TestLoseRunsRequestAndClosesConnection(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Lose(1)
@@ -125,7 +125,7 @@ func TestLoseRunsAndCloses(t *testing.T) {
 	})
 }
 
-func TestLoseTakesAWholePipeline(t *testing.T) {
+func TestLoseDropsPipelinedReplies(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Lose(2, "set")
@@ -134,7 +134,7 @@ func TestLoseTakesAWholePipeline(t *testing.T) {
 			t.Errorf("PING: %s", got)
 		}
 		if _, err := readReply(w.r); err != io.EOF {
-			t.Errorf("then %v", err)
+			t.Errorf("read after PONG: got %v, want EOF", err)
 		}
 		if !has(s, "a") || !has(s, "b") {
 			t.Errorf("a ran: %v, b ran: %v", has(s, "a"), has(s, "b"))
@@ -143,7 +143,7 @@ func TestLoseTakesAWholePipeline(t *testing.T) {
 	})
 }
 
-func TestMuteRunsAndStays(t *testing.T) {
+func TestMuteRunsRequestAndKeepsConnection(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Mute(1, "client")
@@ -155,7 +155,7 @@ func TestMuteRunsAndStays(t *testing.T) {
 	})
 }
 
-func TestReplyInsteadOfRunning(t *testing.T) {
+func TestReplyRejectsCommandWithoutRunningIt(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Reply("*", "LOADING Redis is loading the dataset in memory")
@@ -177,7 +177,7 @@ func TestReplyInsteadOfRunning(t *testing.T) {
 	})
 }
 
-func TestRestartIsANewProcess(t *testing.T) {
+func TestRestartResetsProcessState(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		bubble(t, Options{}, func(t *testing.T, s *Server) {
 			s.Script("return 1", func(*Tx, []string, []string) any { return 1 })
@@ -193,7 +193,7 @@ func TestRestartIsANewProcess(t *testing.T) {
 			w.send(t, "SET b 1")
 			s.Restart(keep)
 			if _, err := readReply(w.r); !errors.Is(err, syscall.ECONNRESET) {
-				t.Errorf("the old connection reads %v", err)
+				t.Errorf("read on old connection: got %v, want ECONNRESET", err)
 			}
 			w = connect(t, s)
 			w.want(t, "CLIENT ID", ":1")
@@ -217,7 +217,7 @@ func TestRestartIsANewProcess(t *testing.T) {
 	}
 }
 
-func TestSetInfoOutlivesARestart(t *testing.T) {
+func TestSetInfoPersistsAcrossRestart(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		s.SetInfo("role", "slave")
 		s.SetInfo("maxmemory_policy", "allkeys-lru")
@@ -232,7 +232,7 @@ func TestSetInfoOutlivesARestart(t *testing.T) {
 		w.want(t, "CONFIG GET *policy", `*[$"maxmemory-policy" $"allkeys-lru"]`)
 		defer func() {
 			if recover() == nil {
-				t.Error("a field that does not exist was taken")
+				t.Error("SetInfo did not panic on an unknown field")
 			}
 		}()
 		s.SetInfo("no_such_field", "x")

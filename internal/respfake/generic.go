@@ -9,7 +9,7 @@ import (
 
 func del(x *call) any { return x.tx().Del(x.args...) }
 
-// exists counts a key as often as it is named.
+// exists implements EXISTS. As in Redis, a repeated key is counted each time.
 func exists(x *call) any {
 	n := 0
 	for _, key := range x.args {
@@ -65,7 +65,7 @@ func pexpire(x *call) any {
 		return expireError(x)
 	}
 	key := x.args[0]
-	// A key without expiry counts as one that never ends: nothing is greater.
+	// For GT and LT, a key with no TTL counts as having an infinite TTL.
 	switch left := x.tx().PTTL(key); {
 	case left == -2,
 		nx && left != -1,
@@ -88,7 +88,8 @@ func keysCommand(x *call) any {
 	return found
 }
 
-// scan answers with everything at once, which Redis allows itself too.
+// scan implements SCAN. It returns all matches in one reply, which is valid
+// because COUNT is only a hint.
 func scan(x *call) any {
 	if _, err := strconv.ParseUint(x.args[0], 10, 64); err != nil {
 		return failure("ERR invalid cursor")

@@ -1,7 +1,7 @@
 package respfake
 
-// glob matches as KEYS and SCAN do: * ? [abc] [^a-z] and \ before a character
-// that is meant literally. A slash is a character like any other.
+// glob reports whether s matches pattern in the syntax of KEYS and SCAN: *, ?,
+// [abc], [^a-z] and backslash escapes. A slash has no special meaning.
 func glob(pattern, s string) bool {
 	for len(pattern) > 0 {
 		switch pattern[0] {
@@ -40,8 +40,8 @@ func glob(pattern, s string) bool {
 	return s == ""
 }
 
-// globClass says whether c is in the class that p is the inside of, and returns
-// what follows the class.
+// globClass reports whether c is in a character class and returns the pattern
+// that follows the class. p starts just after the opening bracket.
 func globClass(p string, c byte) (in bool, rest string) {
 	negated := len(p) > 0 && p[0] == '^'
 	if negated {

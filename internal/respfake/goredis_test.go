@@ -16,9 +16,10 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// newClient makes a client with one connection and no retries. In a bubble the
-// address has to be an IP literal and maintenance notifications off: the one starts a
-// look-up outside, the other a goroutine that outlives the client.
+// newClient returns a client with one connection and no retries. To work in a
+// synctest bubble, it uses an IP address, which avoids a DNS lookup outside the
+// bubble, and disables maintenance notifications, whose goroutine would outlive
+// the client.
 func newClient(s *Server, change func(*redis.Options)) *redis.Client {
 	opt := &redis.Options{
 		Addr:                     "127.0.0.1:6379",
@@ -127,8 +128,7 @@ func TestGoRedisPipelinesAndScripts(t *testing.T) {
 	})
 }
 
-// What the library meets when a reply does not come.
-func TestGoRedisMeetsLostReplies(t *testing.T) {
+func TestGoRedisReportsLostReplies(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		rdb := newClient(s, nil)
 		defer rdb.Close()
@@ -150,28 +150,28 @@ func TestGoRedisMeetsLostReplies(t *testing.T) {
 			t.Errorf("muted: %v", err)
 		}
 		if d := time.Since(start); d != time.Second {
-			t.Errorf("muted: after %v", d)
+			t.Errorf("muted SET returned after %v, want 1s", d)
 		}
 		if !has(s, "lost") || !has(s, "muted") {
 			t.Error("a request whose reply is lost did not run")
 		}
 		synctest.Wait()
 		if s.Conns() != 0 {
-			t.Errorf("%d connections after both were given up", s.Conns())
+			t.Errorf("Conns = %d after both requests failed, want 0", s.Conns())
 		}
 		s.Refuse(true)
 		if err := setNX("refused", time.Second); err == nil || has(s, "refused") {
 			t.Errorf("refused: %v", err)
 		}
-		// After as many failed dials as the pool has places, go-redis probes in the
-		// background and looks only once a second whether the client has been closed.
+		// After PoolSize failed dials, go-redis redials in a goroutine that
+		// checks only once per second whether the client is closed.
 		rdb.Close()
 		time.Sleep(time.Second)
 	})
 }
 
-// On a socket go-redis peeks before it uses an idle connection again, so a server's
-// orderly close costs no error; it has to be so here.
+// go-redis peeks at an idle socket before reusing it, so an orderly close by
+// the server causes no error. The same must hold for the fake's connections.
 func TestGoRedisNoticesAClosedIdleConnection(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		rdb := newClient(s, nil)
@@ -184,14 +184,14 @@ func TestGoRedisNoticesAClosedIdleConnection(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if s.Accepted() != 3 {
-			t.Errorf("accepted %d", s.Accepted())
+			t.Errorf("Accepted = %d, want 3", s.Accepted())
 		}
 	})
 }
 
-func TestNothingIsLeftWhenAllIsClosed(t *testing.T) {
+func TestCloseLeaksNoGoroutinesOrConnections(t *testing.T) {
 	for _, faulty := range []bool{false, true} {
-		// The bubble itself fails when a goroutine is left behind.
+		// synctest.Test fails if a goroutine leaks.
 		synctest.Test(t, func(t *testing.T) {
 			s := New(Options{})
 			clients := []*redis.Client{newClient(s, nil), newClient(s, nil), newClient(s, nil)}
@@ -207,7 +207,7 @@ func TestNothingIsLeftWhenAllIsClosed(t *testing.T) {
 			}
 			ask(nil)
 			if n := s.Conns(); n != len(clients) {
-				t.Errorf("%d connections of %d clients", n, len(clients))
+				t.Errorf("Conns = %d, want %d", n, len(clients))
 			}
 			if faulty {
 				s.Hang()

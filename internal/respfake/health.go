@@ -9,19 +9,20 @@ import (
 
 var (
 	errUnread     = errors.New("respfake: unread bytes on an idle connection")
-	errNoSyscalls = errors.New("respfake: there is no socket behind this connection")
+	errNoSyscalls = errors.New("respfake: in-memory connection has no file descriptor")
 )
 
-// SyscallConn lets go-redis see what it sees on a socket: before it takes an idle
-// connection from its pool it peeks, and drops one that the server has closed or
-// that holds a reply nobody waited for. Without this a test would meet write
-// errors that production never meets.
+// SyscallConn supports the connection health check of go-redis. Before reusing
+// an idle connection, go-redis peeks at the socket and discards the connection
+// if it has unread bytes or the server has closed it. Without this method,
+// tests would see write errors that do not occur in production.
 func (c *conn) SyscallConn() (syscall.RawConn, error) { return peek{c}, nil }
 
 type peek struct{ c *conn }
 
-// Read reports what a peek at the socket would find. There is no descriptor to
-// hand out, so the function is not called.
+// Read simulates peeking at the socket. It returns an error if the connection
+// is closed or has unread bytes. It never calls its argument because there is
+// no file descriptor.
 func (p peek) Read(func(fd uintptr) bool) error {
 	p.c.srv.mu.Lock()
 	defer p.c.srv.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// A wire is a client that hides nothing: requests go out as they are, replies come
-// back as one line of text that tells every RESP type apart.
+// A wire is a raw RESP client. It sends requests unchanged and formats each
+// reply as one line that preserves the RESP types.
 type wire struct {
 	net.Conn
 	r *bufio.Reader
@@ -38,7 +38,7 @@ func request(args ...string) []byte {
 	return b
 }
 
-// send writes requests, each of them one line, in one piece.
+// send sends one request per line, all in a single Write.
 func (w *wire) send(t *testing.T, lines ...string) {
 	t.Helper()
 	var b []byte
@@ -73,7 +73,7 @@ func (w *wire) askArgs(t *testing.T, args ...string) string {
 	return w.receive(t)
 }
 
-// want asks and compares.
+// want sends the request in line and checks that the server returns reply.
 func (w *wire) want(t *testing.T, line, reply string) {
 	t.Helper()
 	if got := w.ask(t, line); got != reply {

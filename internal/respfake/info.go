@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// info is what INFO, HELLO and CONFIG GET say about a process. Guarded by Server.mu.
+// info holds the values reported by INFO, HELLO and CONFIG GET. It is guarded
+// by Server.mu.
 type info struct {
 	started   time.Time
 	fields    map[string]string
-	overrides map[string]string // by SetInfo; outlives a restart
+	overrides map[string]string // set by SetInfo; kept across restarts
 	boots     int
 }
 
-// sections of INFO and their fields, in order.
+// sections lists the INFO sections and their fields in output order.
 var sections = []struct {
 	name   string
 	fields []string
@@ -46,7 +47,7 @@ func (i *info) boot(opt Options) {
 		"master_replid":    randomID(),
 		"cluster_enabled":  enabled,
 
-		"cluster_known_nodes": "1", // CLUSTER INFO's
+		"cluster_known_nodes": "1", // reported only by CLUSTER INFO
 	}
 	if opt.Valkey != "" {
 		delete(i.fields, "redis_mode")
@@ -54,8 +55,8 @@ func (i *info) boot(opt Options) {
 	}
 }
 
-// randomID is unlike every other, so that two servers of one test never pass for
-// the same process.
+// randomID returns 40 random hexadecimal digits, so that two servers in a test
+// are never mistaken for the same process.
 func randomID() string {
 	var b [20]byte
 	rand.Read(b[:])
@@ -72,9 +73,11 @@ func (i *info) field(name string, now time.Time) string {
 	return i.fields[name]
 }
 
-// SetInfo makes the server claim something else about itself, in INFO and wherever
-// else it says it: role "slave", another server's run_id, a maxmemory_policy. It holds
-// until it is set again, over restarts too. A field that INFO does not show is refused with a panic.
+// SetInfo overrides an INFO field, such as role, run_id or maxmemory_policy, in
+// every reply that reports it. The value persists across restarts until it is
+// set again.
+//
+// SetInfo panics if INFO does not report field.
 func (s *Server) SetInfo(field, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,7 +107,7 @@ func infoCommand(x *call) any {
 		part := "# " + sec.name + "\r\n"
 		for _, f := range sec.fields {
 			if _, has := x.srv.info.fields[f]; !has && f != "uptime_in_seconds" {
-				continue // another kind of server says it
+				continue // specific to Redis or to Valkey
 			}
 			part += f + ":" + x.srv.info.field(f, x.now) + "\r\n"
 		}
@@ -113,7 +116,8 @@ func infoCommand(x *call) any {
 	return verbatim(strings.Join(parts, "\r\n"))
 }
 
-// configGet knows the parameters a lock has to look at.
+// configGet implements CONFIG GET for maxmemory and maxmemory-policy, the
+// parameters that affect lock safety.
 func configGet(x *call) any {
 	found := mapping{}
 	for _, name := range []string{"maxmemory", "maxmemory-policy"} {

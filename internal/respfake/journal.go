@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// An Entry is one request that the server has taken up, in the order it did.
+// An Entry records a request that the server processed. See [Server.Log].
 type Entry struct {
-	Conn int64     // client id of the connection; ids repeat after a restart
-	At   time.Time // when it was run
-	Name string    // lower case, with the subcommand: "set", "client|kill"
-	Args []string  // what followed the name
-	Err  string    // the error it was answered with, or "" when it ran
+	Conn int64     // client ID of the connection; IDs are reused after a restart
+	At   time.Time // time at which the request was processed
+	Name string    // lowercase command, including any subcommand: "set", "client|kill"
+	Args []string  // arguments after the name
+	Err  string    // error reply, or "" on success
 }
 
-// String is the request on one line; long arguments, such as scripts, are cut.
+// String formats e on one line, truncating long arguments such as scripts.
 func (e Entry) String() string {
 	line := fmt.Sprintf("%s conn %d: %s", e.At.Format("15:04:05.000000"), e.Conn, e.Name)
 	for _, arg := range e.Args {
@@ -35,8 +35,8 @@ func (s *Server) record(x *call, reply any) {
 	s.journal = append(s.journal, e)
 }
 
-// Log returns every request so far, also those the server refused, or only those
-// of the named commands, which are named as for Lose.
+// Log returns the requests processed so far, in order, including rejected ones.
+// The optional commands select requests as in [Server.Lose].
 func (s *Server) Log(commands ...string) []Entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,39 +5,42 @@ import (
 	"time"
 )
 
-// A keyspace is one database. Expired keys are dropped when they are looked at.
+// A keyspace holds the keys of one database. Expired keys are deleted on
+// access.
 type keyspace map[string]*entry
 
 type entry struct {
 	text  string
-	list  []string // not nil: a list
-	until int64    // unix ms of expiry; 0: never
+	list  []string // non-nil if the value is a list
+	until int64    // expiry in Unix milliseconds; 0 means no TTL
 }
 
-// Tx is one database at one instant, as a script sees it. It is valid only within
-// the function it was given to.
+// A Tx provides atomic access to one database at a fixed time, as a Redis
+// script has. It is valid only until the function that received it returns.
 type Tx struct {
 	keys   keyspace
 	now    time.Time
-	denied string // why a script may not write
+	denied string // error reply for writes; empty if writes are allowed
 }
 
-// checkWritable ends the script if it may not.
+// checkWritable aborts the script by panicking with a denial if the server
+// rejects writes.
 func (tx *Tx) checkWritable() {
 	if tx.denied != "" {
 		panic(denial(tx.denied))
 	}
 }
 
-// SetOptions are the options of SET. TTL counts in whole milliseconds; zero means
-// none.
+// SetOptions holds the options for [Tx.Set].
 type SetOptions struct {
-	NX, XX, KeepTTL bool
-	TTL             time.Duration
+	NX      bool          // set the key only if it does not exist
+	XX      bool          // set the key only if it exists
+	KeepTTL bool          // keep the existing expiry unless TTL is set
+	TTL     time.Duration // time to live, truncated to milliseconds; zero means none
 }
 
-// find returns the entry of a live key, or nil. A key lives until the clock is past
-// its expiry: at the very millisecond it is still there.
+// find returns the entry for key, or nil if key is missing or expired. As in
+// Redis, a key still exists during the millisecond of its expiry time.
 func (tx *Tx) find(key string) *entry {
 	e := tx.keys[key]
 	if e != nil && e.until != 0 && tx.now.UnixMilli() > e.until {
@@ -47,7 +50,8 @@ func (tx *Tx) find(key string) *entry {
 	return e
 }
 
-// Get returns a string, whether the key exists, or ErrWrongType.
+// Get returns the string stored at key and reports whether it was found. It
+// returns [ErrWrongType] if key holds a list.
 func (tx *Tx) Get(key string) (text string, found bool, err error) {
 	e := tx.find(key)
 	switch {
@@ -59,8 +63,8 @@ func (tx *Tx) Get(key string) (text string, found bool, err error) {
 	return e.text, true, nil
 }
 
-// MGet returns a string for every key, or nil where there is none, which
-// includes keys of another type.
+// MGet returns the string stored at each key. An element is nil if its key is
+// missing or holds another type.
 func (tx *Tx) MGet(keys ...string) []any {
 	out := make([]any, len(keys))
 	for i, key := range keys {
@@ -71,8 +75,8 @@ func (tx *Tx) MGet(keys ...string) []any {
 	return out
 }
 
-// Set writes a string, over a key of any type, and says whether it did: NX and XX
-// may forbid it.
+// Set stores text at key, replacing a value of any type. It reports false if
+// the NX or XX option prevented the write.
 func (tx *Tx) Set(key, text string, how SetOptions) bool {
 	tx.checkWritable()
 	old := tx.find(key)
@@ -90,8 +94,8 @@ func (tx *Tx) Set(key, text string, how SetOptions) bool {
 	return true
 }
 
-// Push puts items at the head of a list, one after the other, and returns its new
-// length, or ErrWrongType.
+// Push prepends each item in turn to the list at key, like LPUSH, and returns
+// the new length. It returns [ErrWrongType] if key holds a string.
 func (tx *Tx) Push(key string, items ...string) (int, error) {
 	tx.checkWritable()
 	e := tx.find(key)
@@ -108,7 +112,7 @@ func (tx *Tx) Push(key string, items ...string) (int, error) {
 	return len(e.list), nil
 }
 
-// Del deletes keys and returns how many there were.
+// Del deletes keys and returns the number that existed.
 func (tx *Tx) Del(keys ...string) int {
 	tx.checkWritable()
 	n := 0
@@ -121,8 +125,8 @@ func (tx *Tx) Del(keys ...string) int {
 	return n
 }
 
-// PTTL is how many milliseconds a key has left; -1 when it has no expiry, -2 when
-// there is no such key.
+// PTTL returns the remaining TTL of key in milliseconds, -1 if key has no TTL,
+// or -2 if key does not exist.
 func (tx *Tx) PTTL(key string) int64 {
 	e := tx.find(key)
 	switch {
@@ -134,8 +138,8 @@ func (tx *Tx) PTTL(key string) int64 {
 	return e.until - tx.now.UnixMilli()
 }
 
-// PExpire sets what a key has left, and says whether there was one. Zero or less
-// deletes it.
+// PExpire sets the TTL of key to ms milliseconds and reports whether key
+// existed. If ms <= 0, it deletes key.
 func (tx *Tx) PExpire(key string, ms int64) bool {
 	tx.checkWritable()
 	e := tx.find(key)
@@ -149,7 +153,8 @@ func (tx *Tx) PExpire(key string, ms int64) bool {
 	return true
 }
 
-// Type is "string", "list" or "none".
+// Type returns the type of key: "string", "list", or "none" if key does not
+// exist.
 func (tx *Tx) Type(key string) string {
 	e := tx.find(key)
 	switch {
@@ -173,8 +178,9 @@ func (tx *Tx) Keys() []string {
 	return names
 }
 
-// Do gives a test the keys of a database, to look at or to prepare. Nothing else
-// runs meanwhile; it works while the server hangs, and leaves no trace in the log.
+// Do calls f with exclusive access to database db, so that a test can inspect
+// or set up keys. It works during [Server.Hang] and adds nothing to
+// [Server.Log]. f must not call methods of s.
 func (s *Server) Do(db int, f func(tx *Tx)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-func TestKeyLivesUntilTheClockIsPastItsExpiry(t *testing.T) {
+func TestKeyExpiresAfterItsLastMillisecond(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
-		time.Sleep(700 * time.Microsecond) // expiry counts whole milliseconds
+		time.Sleep(700 * time.Microsecond) // expiry times are truncated to milliseconds
 		w.want(t, "SET k v PX 1000", "+OK")
 		time.Sleep(1000 * time.Millisecond)
 		w.want(t, "PTTL k", ":0")
@@ -26,11 +26,11 @@ func TestKeyLivesUntilTheClockIsPastItsExpiry(t *testing.T) {
 	})
 }
 
-func TestTxSeesWhatCommandsSee(t *testing.T) {
+func TestTxSharesKeyspaceWithCommands(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		s.Do(3, func(tx *Tx) {
 			if !tx.Set("a", "1", SetOptions{NX: true, TTL: time.Second}) || tx.Set("a", "2", SetOptions{NX: true}) || tx.Set("x", "2", SetOptions{XX: true}) {
-				t.Error("NX or XX is not heeded")
+				t.Error("Set did not honor NX or XX")
 			}
 			tx.Set("a", "3", SetOptions{KeepTTL: true})
 			if got := tx.PTTL("a"); got != 1000 {
@@ -52,7 +52,7 @@ func TestTxSeesWhatCommandsSee(t *testing.T) {
 				t.Errorf("types %v", got)
 			}
 			if tx.PExpire("none", 5) || !tx.PExpire("l", 5) || !tx.PExpire("a", 2000) {
-				t.Error("PExpire")
+				t.Error("PExpire misreported whether a key exists")
 			}
 		})
 		w := connect(t, s)
@@ -65,11 +65,11 @@ func TestTxSeesWhatCommandsSee(t *testing.T) {
 				t.Errorf("keys %v", got)
 			}
 			if !tx.PExpire("a", 0) || tx.Del("a") != 0 {
-				t.Error("PEXPIRE 0 has left the key")
+				t.Error("PExpire(0) did not delete the key")
 			}
 		})
 		if len(s.Log()) != 3 {
-			t.Errorf("Do is in the log: %v", s.Log())
+			t.Errorf("Log = %v, want 3 requests and no entries from Do", s.Log())
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// loop is the server's only goroutine; Close waits for it.
+// loop runs the event loop on the server's only goroutine. Close waits for it.
 func (s *Server) loop() {
 	defer close(s.done)
 	for {
@@ -33,8 +33,8 @@ func (s *Server) poke() {
 	}
 }
 
-// step serves everything that has arrived by now and returns when the next bytes
-// do, if any are under way.
+// step serves all requests that have arrived by now. If more data is in flight,
+// it returns the next arrival time and true. It does nothing during Hang.
 func (s *Server) step(now time.Time) (next time.Time, more bool) {
 	for !s.hung {
 		c, at := s.earliest()
@@ -50,8 +50,9 @@ func (s *Server) step(now time.Time) (next time.Time, more bool) {
 	return time.Time{}, false
 }
 
-// earliest picks the session whose unread bytes arrived first; of two at the same
-// instant the older session, so that a run repeats.
+// earliest returns the session whose unread bytes have the earliest arrival
+// time, or nil if there is none. Ties go to the older session, which keeps
+// tests deterministic.
 func (s *Server) earliest() (first *session, at time.Time) {
 	for _, c := range s.sessions {
 		t, ok := c.in.next()
@@ -102,7 +103,7 @@ func (s *Server) serve(c *session, now time.Time) {
 	}
 }
 
-// handle runs one request and decides what becomes of its reply.
+// handle runs one request and sends the reply, unless Lose or Mute drops it.
 func (s *Server) handle(c *session, args []string, now time.Time) {
 	x, refused := s.resolve(c, args, now)
 	lost := s.losing.take(x.name)
@@ -132,9 +133,10 @@ func (s *Server) reply(c *session, reply any, now time.Time) {
 	c.peer.wake()
 }
 
-// hangUp ends a session as close does to a socket: requests that nobody read are
-// lost, replies that were sent still arrive, and the client sees a reset instead
-// of an orderly end when something it had sent was thrown away.
+// hangUp closes the server's end of a connection. As with a socket, unread
+// requests are discarded and replies already sent still arrive. The client then
+// reads ECONNRESET if unread bytes had reached the server, and io.EOF
+// otherwise.
 func (s *Server) hangUp(c *session, now time.Time) {
 	if c.gone {
 		return

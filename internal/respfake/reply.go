@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// What a command answers is a plain value: string (bulk), int, int64, nil, []any,
-// error, or one of these.
+// A command returns its reply as a string (sent as a bulk string), int, int64,
+// nil, []any, error, or one of these types.
 type (
 	status   string // a simple string: +OK
-	verbatim string // text: a verbatim string in RESP3
-	mapping  []any  // keys and values in turn: a map in RESP3
+	verbatim string // a verbatim string in RESP3, a bulk string in RESP2
+	mapping  []any  // alternating keys and values: a map in RESP3, an array in RESP2
 )
 
-// A failure is an error reply, in Redis' words.
+// A failure is a Redis error reply.
 type failure string
 
 func (f failure) Error() string { return string(f) }
@@ -23,7 +23,8 @@ func failf(format string, args ...any) failure { return failure(fmt.Sprintf(form
 
 const statusOK = status("OK")
 
-// ErrWrongType is Redis' error for a command on a key that holds another type.
+// ErrWrongType is the error reply to a command on a key that holds the wrong
+// type.
 var ErrWrongType error = failure("WRONGTYPE Operation against a key holding the wrong kind of value")
 
 var (
@@ -31,7 +32,7 @@ var (
 	errNotInteger error = failure("ERR value is not an integer or out of range")
 )
 
-// appendReply adds the wire form of an answer in this protocol version.
+// appendReply appends the encoding of reply in RESP version proto to b.
 func appendReply(b []byte, reply any, proto int) []byte {
 	switch v := reply.(type) {
 	case nil:
@@ -44,7 +45,7 @@ func appendReply(b []byte, reply any, proto int) []byte {
 	case error:
 		return append(append(append(b, '-'), oneLine.Replace(v.Error())...), "\r\n"...)
 	case bool:
-		// What Lua's booleans become.
+		// Redis converts Lua true to 1 and false to nil.
 		if v {
 			return appendReply(b, 1, proto)
 		}
@@ -70,7 +71,7 @@ func appendReply(b []byte, reply any, proto int) []byte {
 		}
 		return appendEach(appendHead(b, '%', int64(len(v)/2)), v, proto)
 	}
-	panic(fmt.Sprintf("respfake: a script or command answered with a %T", reply))
+	panic(fmt.Sprintf("respfake: script or command returned unsupported type %T", reply))
 }
 
 func appendHead(b []byte, kind byte, n int64) []byte {
@@ -86,7 +87,8 @@ func appendEach(b []byte, vs []any, proto int) []byte {
 
 var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
 
-// parseInt reads a number as strictly as Redis: no sign +, no leading zeros.
+// parseInt parses a decimal integer. Like Redis, it rejects a plus sign and
+// leading zeros.
 func parseInt(s string) (int64, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || strconv.FormatInt(n, 10) != s {

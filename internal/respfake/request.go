@@ -7,9 +7,10 @@ const (
 	maxBulk = 512 * 1024 * 1024
 )
 
-// parseRequest reads one request from the front of b. It returns how many bytes
-// that took, 0 when b does not hold a whole one yet. An empty request (*0) has no
-// args and is to be skipped. Inline commands are not understood.
+// parseRequest parses the request at the start of b and returns its arguments
+// and its length n in bytes. If the request is incomplete, n is 0. An empty
+// request (*0) has no arguments, and the caller should skip it. Inline commands
+// are not supported.
 func parseRequest(b []byte) (args []string, n int, err error) {
 	count, n, ok := parseLength(b, '*')
 	switch {
@@ -40,8 +41,9 @@ func parseRequest(b []byte) (args []string, n int, err error) {
 	return args, n, nil
 }
 
-// parseLength reads a line such as "*3\r\n". A wrong first byte is the caller's to
-// report; n is 0 while it is not known and the line is not complete.
+// parseLength parses a header such as "*3\r\n" and returns its value and the
+// number of bytes consumed, n. If more input is needed, n is 0. If the first
+// byte is not kind or the value is invalid, n is positive and ok is false.
 func parseLength(b []byte, kind byte) (length, n int, ok bool) {
 	if len(b) > 0 && b[0] != kind {
 		return 0, 1, false

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRequestsAreParsedPieceByPiece(t *testing.T) {
+func TestParseRequestHandlesPartialInput(t *testing.T) {
 	whole := request("SET", "a key\r\nwith\x00 everything", "")
 	for cut := range whole {
 		if args, n, err := parseRequest(whole[:cut]); n != 0 || err != nil {
@@ -30,13 +30,13 @@ func TestProtocolErrorClosesTheConnection(t *testing.T) {
 			w := connect(t, s)
 			w.Write([]byte(sent))
 			if want == "" {
-				return // not complete: nothing to say yet
+				return // an incomplete request gets no reply
 			}
 			if got := w.receive(t); got != "-ERR Protocol error: "+want {
 				t.Errorf("%q: %s", sent, got)
 			}
 			if reply, err := readReply(w.r); err == nil {
-				t.Errorf("%q: then %s", sent, reply)
+				t.Errorf("%q: got %s after the error, want a closed connection", sent, reply)
 			}
 		})
 	}
@@ -52,8 +52,8 @@ func TestEmptyRequestsAreSkipped(t *testing.T) {
 	})
 }
 
-// Whatever is taken for a whole request is the request it would be if written
-// properly, and never more than was sent.
+// FuzzRequest checks that parseRequest never consumes more than its input, and
+// that encoding and reparsing a parsed request yields the same arguments.
 func FuzzRequest(f *testing.F) {
 	f.Add([]byte("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"))
 	f.Add([]byte("*0\r\n"))
@@ -69,7 +69,7 @@ func FuzzRequest(f *testing.F) {
 		}
 		again, m, err := parseRequest(request(args...))
 		if !slices.Equal(args, again) || m != len(request(args...)) || err != nil {
-			t.Fatalf("%q, then %q: %v", args, again, err)
+			t.Fatalf("parsed %q, reparsed as %q, %v", args, again, err)
 		}
 	})
 }

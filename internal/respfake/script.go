@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// Script is what a Lua script does, in Go. It may return int, int64, string, bool
-// (as Lua's: true is 1, false is nil), nil, []any of these, or an error, whose
-// text is the reply. It must not call the server's methods.
+// A Script is the Go implementation of a Lua script. It may return an int,
+// int64, string, bool, nil, a []any of these, or an error, whose message
+// becomes the error reply. As in Lua, true is sent as 1 and false as nil. A
+// Script must not call methods of the [Server].
 type Script func(tx *Tx, keys, argv []string) any
 
-// Script registers what the script with this source does. A client still has to
-// load it, with EVAL or SCRIPT LOAD; until then EVALSHA answers NOSCRIPT. A script that
-// was not registered can be loaded but not run.
+// Script registers fn as the implementation of the script whose source is lua.
+// EVALSHA fails with NOSCRIPT until a client loads the script with EVAL or
+// SCRIPT LOAD. An unregistered script can be loaded, but running it fails.
 func (s *Server) Script(lua string, fn Script) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,7 +51,7 @@ func (x *call) runScript(sha string, load bool) any {
 	}
 	fn := x.srv.scripts[sha]
 	if fn == nil {
-		return failf("ERR respfake runs no Lua, and no function is registered for script %s", sha)
+		return failf("ERR respfake: script %s has no Go implementation; register one with Server.Script", sha)
 	}
 	x.srv.loaded[sha] = true
 	return x.run(fn, sha, x.args[2:2+n], x.args[2+n:])

@@ -40,7 +40,7 @@ func TestScriptsRunAsRegistered(t *testing.T) {
 	})
 }
 
-func TestUnregisteredScriptIsALoudError(t *testing.T) {
+func TestUnregisteredScriptFails(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		for _, line := range []string{"EVAL nobody_knows 0", "EVALSHA " + digest("x") + " 0"} {
@@ -74,7 +74,7 @@ func TestScriptRunsAtOneInstant(t *testing.T) {
 		w.want(t, "SELECT 2", "+OK")
 		w.want(t, "EVAL hold 1 k", ":50")
 		if has(s, "k") {
-			t.Error("it wrote to database 0")
+			t.Error("script wrote to database 0, want database 2")
 		}
 	})
 }

@@ -5,16 +5,20 @@ import (
 	"strings"
 )
 
-// Raised is an error that redis.call raises in a script which does not catch it. Servers
-// put words around it, each version its own; an error that a script returns stays as it is.
+// Raised marks err as an uncaught error from redis.call. When a [Script]
+// returns the result, the server adds the script location to the message in the
+// format of its Redis version. Other errors returned by a Script are sent
+// unchanged.
 func Raised(err error) error { return raised{err} }
 
 type raised struct{ error }
 
-// denial is why a script may not write. It ends the script.
+// A denial is the panic value that aborts a script when a write is rejected. It
+// holds the error reply.
 type denial string
 
-// run runs a script.
+// run calls fn and returns its reply, converting rejected writes and Raised
+// errors to script errors.
 func (x *call) run(fn Script, sha string, keys, argv []string) (reply any) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -34,8 +38,9 @@ func (x *call) run(fn Script, sha string, keys, argv []string) (reply any) {
 	return reply
 }
 
-// scriptError is the error of a script that has met this one in its first line. Before version
-// 7.0 a command that is refused, rather than fails, adds a place of its own.
+// scriptError returns the reply for a script that failed with the error text on
+// line 1. refused indicates that the script's command was rejected before it
+// ran, in which case Redis before 7.0 includes the location twice.
 func (s *Server) scriptError(sha, text string, refused bool) error {
 	switch {
 	case s.opt.Valkey != "":
@@ -48,8 +53,9 @@ func (s *Server) scriptError(sha, text string, refused bool) error {
 	return failf("ERR Error running script (call to f_%s): @user_script:1: %s", sha, text)
 }
 
-// injectedError is a command's answer that a test has chosen. What keeps a script from writing
-// it meets only when it runs.
+// injectedError returns the reply for an error set by Server.Reply. For EVAL
+// and EVALSHA, errors that reject writes are formatted as script errors,
+// because Redis raises them only once the script is running.
 func (x *call) injectedError(text string) error {
 	code, _, _ := strings.Cut(text, " ")
 	switch {

@@ -7,32 +7,35 @@ import (
 	"time"
 )
 
-// Options say what kind of server it is. The zero Options are a standalone Redis
+// Options configures a [Server]. The zero value selects a standalone Redis
 // 7.0.15 without passwords.
 type Options struct {
-	// Version is what the server says it is, "7.0.15" by default. Before 7.0 it
-	// refuses SET with NX and GET, several INFO sections in one call and options of
-	// PEXPIRE, and wraps errors of scripts; from 7.2 on it knows CLIENT SETINFO.
+	// Version is the Redis version to report and imitate. The default is
+	// "7.0.15". Versions before 7.0 reject SET with both NX and GET, INFO with
+	// several sections, and PEXPIRE with options, and they prefix script errors
+	// with "ERR Error running script". CLIENT SETINFO requires 7.2.
 	Version string
-	// Valkey makes it that version of Valkey, which says that it is like Redis 7.2.4.
+	// Valkey, if set, is the Valkey version to imitate. Version is then
+	// ignored, and the server reports redis_version 7.2.4, as Valkey does.
 	Valkey string
-	// Cluster makes it the single member of a cluster, owner of all slots.
+	// Cluster makes the server a single-node cluster that owns all slots.
 	Cluster bool
 	// NoHello makes HELLO an unknown command, so that clients fall back to RESP2.
 	NoHello bool
-	// Users by name. Without an entry "default", that user has no password and may
-	// run everything.
+	// Users holds the ACL users by name. If there is no "default" entry, the
+	// default user has no password and may run every command.
 	Users map[string]User
 }
 
-// Server is one Redis process with its data, its connections and its network.
-// All methods may be called from any goroutine, but not from a script's function.
+// A Server simulates one Redis process, including its data, connections and
+// network. Its methods are safe for concurrent use, but must not be called from
+// a [Script].
 type Server struct {
 	opt   Options
 	major int
 	minor int
-	wake  chan struct{} // tells the event loop that something may have arrived
-	done  chan struct{} // closed when the event loop has ended
+	wake  chan struct{} // signals the event loop to check for input
+	done  chan struct{} // closed when the event loop exits
 
 	mu       sync.Mutex // guards everything below, and both ends of every connection; never held while waiting
 	closed   bool
@@ -40,14 +43,14 @@ type Server struct {
 	lastID   int64
 	accepted int
 	dbs      [databases]keyspace
-	scripts  map[string]Script // by digest: what a test has registered
+	scripts  map[string]Script // registered implementations by SHA-1 digest
 	loaded   map[string]bool   // script cache: digests a client has loaded
 	info     info
 	journal  []Entry
 	faults
 }
 
-// databases is Redis' default number of them.
+// databases is the number of databases, the same as the Redis default.
 const databases = 16
 
 // A session is the server's end of a connection. Guarded by Server.mu.
@@ -56,22 +59,23 @@ type session struct {
 	peer  *conn
 	in    stream // requests
 	query []byte // read from in, not yet run
-	ended bool   // the client has closed, and everything it wrote is in query
-	gone  bool   // no longer served; whatever it held is discarded
-	lost  bool   // its connection ends with the requests whose replies are lost
-	quit  bool   // its connection ends behind the reply being sent
+	ended bool   // the client has closed, and all its remaining bytes are in query
+	gone  bool   // closed by the server; pending requests are discarded
+	lost  bool   // close after the requests whose replies Lose drops
+	quit  bool   // close after the current reply
 
 	db    int
 	proto int
-	user  *User  // nil: not authenticated
-	login string // the name user has logged in by; "": default
-	name  string // by CLIENT SETNAME
+	user  *User  // nil if not authenticated
+	login string // name of user; "" means the default user
+	name  string // set by CLIENT SETNAME
 }
 
-// errClientClosed ends a session's requests.
+// errClientClosed marks the end of a session's request stream.
 var errClientClosed = errors.New("closed by the client")
 
-// New starts a server. The caller closes it; in a bubble, before the bubble ends.
+// New starts a server. The caller must close it, and in a synctest bubble must
+// do so before the bubble ends. New panics if opt.Version is malformed.
 func New(opt Options) *Server {
 	if opt.Valkey != "" {
 		opt.Version = "7.2.4"
@@ -87,15 +91,15 @@ func New(opt Options) *Server {
 		sessions: make(map[int64]*session),
 	}
 	if _, err := fmt.Sscanf(opt.Version, "%d.%d", &s.major, &s.minor); err != nil {
-		panic(fmt.Sprintf("respfake: version %q: %v", opt.Version, err))
+		panic(fmt.Sprintf("respfake: invalid version %q: %v", opt.Version, err))
 	}
 	s.boot(false)
 	go s.loop()
 	return s
 }
 
-// Close cuts all connections, fails all waiting dials, and returns when the
-// server's goroutine has ended. Closing again is harmless.
+// Close closes all connections, fails all blocked dials, and waits for the
+// server's goroutine to exit. It may be called more than once.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -105,20 +109,20 @@ func (s *Server) Close() {
 	<-s.done
 }
 
-// versionAtLeast says whether the server's version is at least this one.
+// versionAtLeast reports whether the server's version is major.minor or later.
 func (s *Server) versionAtLeast(major, minor int) bool {
 	return s.major > major || s.major == major && s.minor >= minor
 }
 
-// Conns is the number of connections the server has open. One that its client has
-// closed counts until the server has read everything that was sent on it.
+// Conns returns the number of open connections. A connection closed by its
+// client is counted until the server has read everything sent on it.
 func (s *Server) Conns() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.sessions)
 }
 
-// Accepted is how many connections there have ever been, restarts included.
+// Accepted returns the total number of connections accepted, across restarts.
 func (s *Server) Accepted() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,8 +2,9 @@ package respfake
 
 import "testing"
 
-// No 6.2 is at hand to compare with; the texts are those of its source.
-func TestOlderServerRefusesWhatCameWithSeven(t *testing.T) {
+// The expected replies come from the Redis 6.2 source, because no 6.2 server is
+// available for comparison.
+func TestRedis6RejectsRedis7Features(t *testing.T) {
 	bubble(t, Options{Version: "6.2.14", Users: map[string]User{"default": {Deny: []string{"client|kill"}}}}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.want(t, "SET k v NX GET PX 1000", "-ERR syntax error")
@@ -20,8 +21,8 @@ func TestOlderServerRefusesWhatCameWithSeven(t *testing.T) {
 	})
 }
 
-// These texts are those of a Redis 8.0.
-func TestNewerServerKnowsSetInfo(t *testing.T) {
+// The expected replies come from Redis 8.0.
+func TestRedis8SupportsClientSetInfo(t *testing.T) {
 	bubble(t, Options{Version: "8.0.2", Users: map[string]User{"default": {Password: "sec"}, "bob": {Deny: []string{"INFO"}}}}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.want(t, "HELLO 3", "-NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> "+
@@ -33,7 +34,7 @@ func TestNewerServerKnowsSetInfo(t *testing.T) {
 	})
 }
 
-func TestVersionMustBeOne(t *testing.T) {
+func TestNewPanicsOnInvalidVersion(t *testing.T) {
 	defer func() {
 		if recover() == nil {
 			t.Error("no panic")

@@ -2,32 +2,33 @@ package respfake
 
 import "time"
 
-// A stream carries bytes one way. What is sent arrives after some delay, and
-// never before what was sent earlier, because only the first piece is ever looked
-// at. The zero stream is open and empty.
+// A stream is a one-way byte stream with delayed delivery. Data arrives in
+// order whatever its delay, because only the first piece can be read. The zero
+// value is an open, empty stream.
 type stream struct {
 	pieces []piece
 }
 
 type piece struct {
-	at   time.Time // when the reader's side has it
+	at   time.Time // arrival time
 	data []byte
-	end  error // not nil: the stream ends here, and this is how
+	end  error // if non-nil, the stream ends with this error
 }
 
-// send lets data arrive at the given time, or right behind what is still under
-// way. The stream keeps data.
+// send schedules data to arrive at the given time, but not before data sent
+// earlier. The stream takes ownership of data.
 func (s *stream) send(at time.Time, data []byte) {
 	s.pieces = append(s.pieces, piece{at: at, data: data})
 }
 
-// finish lets the reader see err behind everything sent so far.
+// finish ends the stream. The reader gets err after all data sent so far.
 func (s *stream) finish(at time.Time, err error) {
 	s.pieces = append(s.pieces, piece{at: at, end: err})
 }
 
-// read moves what has arrived by now into b. It returns 0 and nil when that is
-// nothing, and the end only when no byte is left before it.
+// read moves bytes that have arrived by now into b. It returns 0, nil if there
+// are none. It returns the error passed to finish only after all preceding
+// bytes have been read.
 func (s *stream) read(now time.Time, b []byte) (int, error) {
 	n := 0
 	for len(s.pieces) > 0 && n < len(b) {
@@ -51,7 +52,8 @@ func (s *stream) read(now time.Time, b []byte) (int, error) {
 	return n, nil
 }
 
-// next is when the next unread byte, or the end, arrives or has arrived.
+// next returns the arrival time of the next unread byte or of the end of the
+// stream. It reports false if nothing is queued.
 func (s *stream) next() (at time.Time, ok bool) {
 	if len(s.pieces) == 0 {
 		return time.Time{}, false
@@ -59,12 +61,12 @@ func (s *stream) next() (at time.Time, ok bool) {
 	return s.pieces[0].at, true
 }
 
-// readable says whether bytes have arrived by now that nobody has read.
+// readable reports whether unread bytes have arrived by now.
 func (s *stream) readable(now time.Time) bool {
 	return len(s.pieces) > 0 && s.pieces[0].end == nil && !s.pieces[0].at.After(now)
 }
 
-// discard loses everything that was not read, also what is under way.
+// discard drops all unread data, including data in flight.
 func (s *stream) discard() {
 	s.pieces = nil
 }

@@ -20,7 +20,7 @@ func get(x *call) any {
 
 func mget(x *call) any { return x.tx().MGet(x.args...) }
 
-// set is SET with NX, XX, GET, PX, EX and KEEPTTL.
+// set implements SET with the options NX, XX, GET, PX, EX and KEEPTTL.
 func set(x *call) any {
 	key, text := x.args[0], x.args[1]
 	how, wantOld, err := setOptions(x)
@@ -79,8 +79,9 @@ func setOptions(x *call) (how SetOptions, wantOld bool, err error) {
 	return how, wantOld, nil
 }
 
-// expireError is Redis' for a time that is no use. The fake gives it for
-// everything beyond 292 years, Redis only beyond 292 million.
+// expireError returns the error reply for an invalid TTL. The fake's SET
+// rejects TTLs above 292 years, whereas the limit in Redis is 292 million
+// years.
 func expireError(x *call) error {
 	if !x.srv.versionAtLeast(7, 0) {
 		return failf("ERR invalid expire time in %s", x.name)
