@@ -33,8 +33,8 @@ var (
 	// slowPackages run only with -all. Slow tests elsewhere check testing.Short.
 	slowPackages = []string{"./examples/orders/drill", "./examples/orders/page"}
 
-	// matrixPackages run on each of matrixServers. They run whole, because a -run
-	// filter would silently miss new and renamed tests.
+	// matrixPackages run on each of matrixServers. They run in full, because a
+	// -run filter would silently miss new and renamed tests.
 	matrixPackages = []string{
 		"./redlock/...", "./fence", "./httpguard", "./idempotency/redisstore", "./sim",
 		"./internal/nodes", "./internal/redisproc", "./internal/respfake",

@@ -172,7 +172,8 @@ func (r *report) failoverLines() []string {
 	return nil
 }
 
-// skipLines groups by reason the skipped tests that passed in no other suite.
+// skipLines returns one summary line per skip reason. It omits skipped tests
+// that passed in another suite.
 func (r *report) skipLines() (lines []string) {
 	type testID struct{ dir, name string }
 	reasons := map[testID]string{}

@@ -60,8 +60,9 @@ func (r *runner) setUpServer(ctx context.Context) error {
 	return nil
 }
 
-// unpack returns the program of one of the servers. If none is in the user's
-// cache, it adds the first that can be obtained.
+// unpack returns the path to the executable of the first of servers that is in
+// the user's cache. If none is cached, it unpacks the first that can be
+// obtained.
 func (r *runner) unpack(ctx context.Context, servers ...server) (program string, err error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -90,7 +91,8 @@ func (r *runner) unpack(ctx context.Context, servers ...server) (program string,
 	return "", errors.New(strings.Join(reasons, "; "))
 }
 
-// findProgram returns the server that buildScript unpacked into dir, if it runs.
+// findProgram returns the path to the server executable that buildScript
+// unpacked into dir. It returns an error if the executable does not run.
 func findProgram(ctx context.Context, dir string) (string, error) {
 	program := filepath.Join(dir, "bin", "valkey-server")
 	if _, err := os.Stat(program); err != nil {
@@ -100,8 +102,8 @@ func findProgram(ctx context.Context, dir string) (string, error) {
 	return program, err
 }
 
-// setUpImages sets QUORUMLOCK_IMAGES unless the user has, and reports whether
-// Docker is available.
+// setUpImages sets QUORUMLOCK_IMAGES if it is empty, and reports whether Docker
+// is available.
 func (r *runner) setUpImages(ctx context.Context, all bool) bool {
 	probe, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

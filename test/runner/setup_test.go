@@ -11,8 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// fakeMachine replaces PATH with a directory, which it returns, of fake commands.
-// The build script succeeds only for source, and a pull only if that is "docker".
+// fakeMachine sets PATH to a directory of fake commands and returns that
+// directory. The fake build script succeeds only for the given source, and
+// docker pull succeeds only if source is "docker".
 func fakeMachine(t *testing.T, source string) string {
 	bin, home := t.TempDir(), t.TempDir()
 	writeFile(t, filepath.Join(bin, "bash"), `#!/bin/sh

@@ -1,5 +1,6 @@
-// Package embedded is a Redis server inside a program: for trying a lock where no
-// Redis is installed. It shows that things work, not how fast they are.
+// Package embedded provides an in-process Redis server for trying out locks
+// where Redis is not installed. It is suitable for demonstrations, not for
+// measuring performance.
 package embedded
 
 import (
@@ -18,36 +19,39 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// Tick is how often the keys of an embedded server grow older. A key
-// may have been set just before, so a node's timer runs ahead by as much.
+// Tick is the interval at which a [Server] decrements TTLs. A key set just
+// before a tick can expire up to Tick early.
 const Tick = 5 * time.Millisecond
 
-// Server is a Redis server in this process: miniredis, with the answers it
-// lacks and that tell a locker whom it reached (INFO, CLIENT ID) and that
-// nothing of an old connection is still to come (CLIENT KILL).
+// A Server is an in-process Redis server. It extends miniredis with the
+// commands that a locker needs to identify the server and connection (INFO,
+// CLIENT ID) and to discard the pending commands of an old connection (CLIENT
+// KILL).
 type Server struct {
 	mini     *miniredis.Miniredis
-	server   *server.Server // its own, which it forgets when it is closed
+	server   *server.Server // saved because mini.Server returns nil after Close
 	listener net.Listener
 	runID    string
 	started  time.Time
 	peers    peers
 	stop     chan struct{}
-	running  sync.WaitGroup // the goroutines of accept and expireKeys; close waits
+	running  sync.WaitGroup // tracks accept and expireKeys; Close waits for both
 }
 
-// Options say what Start starts. The zero value is a new server on a free port of
-// the loopback interface.
+// Options configures a [Server]. The zero value selects a free loopback port
+// and an initial uptime of zero.
 type Options struct {
-	// Addr is the TCP address to listen on, for one that comes back where it was.
+	// Addr is the TCP address to listen on. Set it to restart a server at its
+	// previous address. If empty, a free port on 127.0.0.1 is used.
 	Addr string
 
-	// Uptime is how long it says that it has been up when it starts. One that never
-	// ran before has nothing to forget, and a locker need not wait for it to.
+	// Uptime is the initial uptime reported by INFO. A server that has never
+	// run before cannot have lost keys, so it can safely report a long uptime
+	// to avoid being quarantined by lockers.
 	Uptime time.Duration
 }
 
-// Start starts a server. The caller closes it.
+// Start starts a server with no keys. The caller must close it.
 func Start(o Options) (*Server, error) {
 	if o.Addr == "" {
 		o.Addr = "127.0.0.1:0"
@@ -60,8 +64,9 @@ func Start(o Options) (*Server, error) {
 		started: time.Now().Add(-o.Uptime),
 		stop:    make(chan struct{}),
 	}
-	// This is how miniredis starts without a listener of its own: connections
-	// are accepted here, because a peer that it made of one cannot be closed.
+	// Dial starts miniredis without a listener. Server accepts connections
+	// itself, because miniredis offers no way to close another peer's
+	// connection.
 	unused, err := e.mini.Dial()
 	if err != nil {
 		return nil, err
@@ -78,10 +83,11 @@ func Start(o Options) (*Server, error) {
 	return e, nil
 }
 
-// Addr is the server's TCP address.
+// Addr returns the TCP address that the server listens on.
 func (e *Server) Addr() *net.TCPAddr { return e.listener.Addr().(*net.TCPAddr) }
 
-// Close ends the server and its connections, and returns when they are gone.
+// Close stops the server, closes its connections and waits for their handlers
+// to return. It must be called only once.
 func (e *Server) Close() error {
 	close(e.stop)
 	err := e.listener.Close()
@@ -103,10 +109,10 @@ func (e *Server) accept() {
 	}
 }
 
-// expireKeys takes off every key's TTL the time that has passed, in steps of one tick
-// at most. After a long pause of this process keys live longer than they
-// should: that keeps a lock too long, while a large step would end locks that
-// had only just been given.
+// expireKeys subtracts the elapsed time from every TTL on each tick, until the
+// server is closed. Each step is capped at Tick, so keys expire late after a
+// long process pause. That is the safe direction: one large step could expire
+// locks that were just acquired.
 func (e *Server) expireKeys() {
 	ticker := time.NewTicker(Tick)
 	defer ticker.Stop()
@@ -122,14 +128,15 @@ func (e *Server) expireKeys() {
 	}
 }
 
-// hook answers what miniredis does not. True means that the command is done.
+// hook implements the commands that miniredis lacks. It reports whether it
+// handled the command; if not, miniredis runs it.
 func (e *Server) hook(p *server.Peer, command string, args ...string) bool {
 	if command == identifyCommand && len(args) == 1 {
 		return e.peers.identify(p, args[0])
 	}
 	self := e.peers.lookup(p)
 	if self != nil && self.dead() {
-		// It was killed with commands of its own still buffered.
+		// Discard the buffered commands of a killed connection.
 		return true
 	}
 	switch {
@@ -142,7 +149,7 @@ func (e *Server) hook(p *server.Peer, command string, args ...string) bool {
 	return false
 }
 
-// info is the answer to INFO, whichever sections were asked for.
+// info returns the reply to INFO. It always includes all sections.
 func (e *Server) info() string {
 	return strings.ReplaceAll(fmt.Sprintf(`# Server
 redis_version:7.2.0
@@ -167,7 +174,7 @@ cluster_enabled:0
 `, version(), os.Getpid(), e.runID, e.Addr().Port, int(time.Since(e.started).Seconds()), e.server.ClientsLen()), "\n", "\r\n")
 }
 
-// version is that of miniredis.
+// version returns the version of the miniredis module, or "unknown".
 func version() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {

@@ -14,7 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// hang is how long anything may take before a test gives it up for hung.
+// hang is the timeout after which a test considers an operation stuck.
 const hang = 30 * time.Second
 
 func startForTest(t *testing.T) *Server {
@@ -31,7 +31,7 @@ func startForTest(t *testing.T) *Server {
 	return e
 }
 
-// connect is one connection to a server, with go-redis on it.
+// connect returns a single go-redis connection to e.
 func connect(t *testing.T, e *Server) *redis.Conn {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Addr: e.Addr().String(), MaxRetries: -1})
@@ -54,7 +54,7 @@ func fields(t *testing.T, info string) map[string]string {
 	return f
 }
 
-func TestEmbeddedServerSaysWhoItIs(t *testing.T) {
+func TestInfoIdentifiesServer(t *testing.T) {
 	a, b := startForTest(t), startForTest(t)
 	ctx := t.Context()
 	conn := connect(t, a)
@@ -75,26 +75,26 @@ func TestEmbeddedServerSaysWhoItIs(t *testing.T) {
 		t.Errorf("INFO:\n%s", text)
 	}
 	if text, err := connect(t, a).Info(ctx, "SERVER").Result(); err != nil || fields(t, text)["run_id"] != got["run_id"] {
-		t.Errorf("another connection gets another run_id: %v\n%s", err, text)
+		t.Errorf("INFO on a second connection: error %v, want the same run_id:\n%s", err, text)
 	}
 	if text, err := connect(t, b).Info(ctx).Result(); err != nil || fields(t, text)["run_id"] == got["run_id"] ||
 		fields(t, text)["role"] != "master" || fields(t, text)["cluster_enabled"] != "0" {
-		t.Errorf("another server: %v\n%s", err, text)
+		t.Errorf("INFO on a second server: error %v, want a standalone master with a different run_id:\n%s", err, text)
 	}
 }
 
-func TestEmbeddedServerNumbersConnections(t *testing.T) {
+func TestClientIDIsUniqueAndStable(t *testing.T) {
 	e := startForTest(t)
 	seen := make(map[int64]bool)
 	for range 10 {
 		conn := connect(t, e)
 		id, err := conn.ClientID(t.Context()).Result()
 		if err != nil || id < 1 || seen[id] {
-			t.Fatalf("id %d, %v; before it %v", id, err, seen)
+			t.Fatalf("CLIENT ID = %d, %v; want a positive ID not in %v", id, err, seen)
 		}
 		seen[id] = true
 		if again, err := conn.ClientID(t.Context()).Result(); err != nil || again != id {
-			t.Errorf("id %d, then %d, %v", id, again, err)
+			t.Errorf("CLIENT ID = %d, then %d, %v; want the same ID", id, again, err)
 		}
 		info, err := conn.Do(t.Context(), "CLIENT", "INFO").Text()
 		if err != nil || !strings.HasPrefix(info, fmt.Sprintf("id=%d ", id)) {
@@ -103,7 +103,7 @@ func TestEmbeddedServerNumbersConnections(t *testing.T) {
 	}
 }
 
-// dialRaw is a plain connection to a server, and its number.
+// dialRaw returns a raw TCP connection to e and its client ID.
 func dialRaw(t *testing.T, e *Server) (conn net.Conn, id int64) {
 	t.Helper()
 	conn, err := net.Dial("tcp", e.Addr().String())
@@ -130,25 +130,25 @@ func TestEmbeddedServerKillsAnIdleConnection(t *testing.T) {
 	}
 	n, err := victim.Read(make([]byte, 1))
 	if n != 0 || err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the victim reads %d bytes, %v", n, err)
+		t.Errorf("Read on killed connection = %d, %v; want a closed connection", n, err)
 	}
 	own, err := killer.ClientID(t.Context()).Result()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if n, err := killer.Do(t.Context(), "CLIENT", "KILL", "ID", own).Int64(); err != nil || n != 0 {
-		t.Errorf("it killed itself: %d, %v", n, err)
+		t.Errorf("CLIENT KILL of own ID = %d, %v; want 0", n, err)
 	}
 }
 
-// After CLIENT KILL has answered, nothing that the victim had sent is carried
-// out any more, even if the server had already read it.
-func TestNothingOfAKilledConnectionRunsAfterwards(t *testing.T) {
+// After CLIENT KILL replies, no command from the killed connection may run,
+// even if the server has already read it.
+func TestClientKillDiscardsBufferedCommands(t *testing.T) {
 	const sent, wanted, tries = 400, 5, 2000
 	e := startForTest(t)
 	ctx := t.Context()
 	killer := connect(t, e)
-	cut := 0 // connections killed in the middle of their work
+	cut := 0 // connections killed partway through their pipeline
 	for range tries {
 		victim, id := dialRaw(t, e)
 		fmt.Fprint(victim, strings.Repeat("*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n", sent))
@@ -158,7 +158,7 @@ func TestNothingOfAKilledConnectionRunsAfterwards(t *testing.T) {
 		before, _ := killer.Get(ctx, "n").Int()
 		for range 3 {
 			if after, _ := killer.Get(ctx, "n").Int(); after != before {
-				t.Fatalf("the count went from %d to %d", before, after)
+				t.Fatalf("counter changed from %d to %d after CLIENT KILL", before, after)
 			}
 		}
 		if before > 0 && before < sent {
@@ -170,7 +170,7 @@ func TestNothingOfAKilledConnectionRunsAfterwards(t *testing.T) {
 		killer.Del(ctx, "n")
 		victim.Close()
 	}
-	t.Fatalf("only %d of %d connections were killed in the middle of their work", cut, tries)
+	t.Fatalf("only %d of %d connections were killed partway through their pipeline", cut, tries)
 }
 
 func TestConnectionsThatKillEachOtherDoNotHang(t *testing.T) {
@@ -192,7 +192,7 @@ func TestConnectionsThatKillEachOtherDoNotHang(t *testing.T) {
 		b.Do(ctx, "CLIENT", "KILL", "ID", aID)
 		<-done
 		if ctx.Err() != nil {
-			t.Fatal("they hang")
+			t.Fatal("mutual CLIENT KILL deadlocked")
 		}
 	}
 }
@@ -210,18 +210,18 @@ func TestEmbeddedKeysExpire(t *testing.T) {
 	for deadline := time.Now().Add(hang); ; {
 		n, err := conn.Exists(ctx, "short").Result()
 		if err != nil || time.Now().After(deadline) {
-			t.Fatalf("the key is still there: %v", err)
+			t.Fatalf("key did not expire (error: %v)", err)
 		}
 		if n == 0 {
 			break
 		}
 	}
 	if ttl, err := conn.PTTL(ctx, "long").Result(); err != nil || ttl >= time.Hour || ttl < time.Hour-hang {
-		t.Errorf("the long key has %v left, %v", ttl, err)
+		t.Errorf("PTTL = %v, %v; want just under 1h", ttl, err)
 	}
 }
 
-func TestClosedEmbeddedServerIsGone(t *testing.T) {
+func TestCloseClosesListenerAndConnections(t *testing.T) {
 	e, err := Start(Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -234,15 +234,15 @@ func TestClosedEmbeddedServerIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := conn.Ping(t.Context()).Err(); err == nil {
-		t.Error("its connection still answers")
+		t.Error("PING succeeded after Close")
 	}
 	if c, err := net.Dial("tcp", e.Addr().String()); err == nil {
 		c.Close()
-		t.Error("it still accepts connections")
+		t.Error("Dial succeeded after Close")
 	}
 }
 
-func TestAServerComesBackWhereItWasAndSaysHowLongItIsUp(t *testing.T) {
+func TestStartHonorsAddrAndUptime(t *testing.T) {
 	e, err := Start(Options{Uptime: 24 * time.Hour})
 	if err != nil {
 		t.Fatal(err)
@@ -256,7 +256,7 @@ func TestAServerComesBackWhereItWasAndSaysHowLongItIsUp(t *testing.T) {
 		return seconds
 	}
 	if s := up(e); s < 24*60*60 {
-		t.Errorf("up for %d s, want a day", s)
+		t.Errorf("uptime = %ds, want at least 24h", s)
 	}
 	addr := e.Addr().String()
 	if err := e.Close(); err != nil {
@@ -268,6 +268,6 @@ func TestAServerComesBackWhereItWasAndSaysHowLongItIsUp(t *testing.T) {
 	}
 	defer again.Close()
 	if s := up(again); s > 60 || again.Addr().String() != addr {
-		t.Errorf("%v is up for %d s, want %s since now", again.Addr(), s, addr)
+		t.Errorf("got address %v and uptime %ds, want %s and at most 60s", again.Addr(), s, addr)
 	}
 }

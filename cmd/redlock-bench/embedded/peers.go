@@ -10,30 +10,31 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// identifyCommand is the command with which a connection tells the hook its
-// number. miniredis gives the hook a peer but not the peer's connection, and
-// only that can be closed, so each connection says first which one it is.
+// identifyCommand is a synthetic command that passes a connection's client ID
+// to Server.hook. It is inserted at the start of each connection's input.
+// miniredis gives the hook only a server.Peer, but CLIENT KILL needs the
+// underlying net.Conn in order to close it.
 const identifyCommand = "REDLOCKBENCHCONNECTION"
 
-// peers are the connections of an embedded server.
+// peers tracks the open connections of a Server.
 type peers struct {
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	last   int64
 	byID   map[int64]*peer
 	byPeer map[*server.Peer]*peer
 }
 
-// peer is one connection, from when it was accepted until miniredis has done
-// with it.
+// A peer is an accepted connection. It is tracked until miniredis stops serving
+// it.
 type peer struct {
 	net.Conn
 	id       int64
-	preamble []byte        // what it says before its own
-	killed   chan struct{} // closed when it was told to end
-	gone     chan struct{} // closed when nothing of it will run any more
+	preamble []byte        // unread part of the identifyCommand request
+	killed   chan struct{} // closed by CLIENT KILL
+	gone     chan struct{} // closed after the connection's last command has run
 }
 
-// Read gives the introduction first.
+// Read reads the preamble first, and then the client's data.
 func (c *peer) Read(b []byte) (int, error) {
 	if len(c.preamble) > 0 {
 		n := copy(b, c.preamble)
@@ -52,7 +53,8 @@ func (c *peer) dead() bool {
 	}
 }
 
-// register numbers a connection.
+// register assigns conn a client ID and returns a wrapper whose input starts
+// with identifyCommand.
 func (ps *peers) register(conn net.Conn) net.Conn {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -72,8 +74,9 @@ func (ps *peers) register(conn net.Conn) net.Conn {
 	return c
 }
 
-// identify learns which connection a peer is. False means that this was no
-// identifyCommand, but a client that used its word.
+// identify associates p with the connection that has the given ID. It reports
+// false if the ID is unknown or p is already identified, which means that a
+// client sent identifyCommand itself.
 func (ps *peers) identify(p *server.Peer, id string) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -93,15 +96,16 @@ func (ps *peers) identify(p *server.Peer, id string) bool {
 	return true
 }
 
-// lookup is the connection of a peer, nil for the one that a script is to the
-// commands it calls.
+// lookup returns the connection of p. It returns nil for the internal peer that
+// miniredis uses to run commands from scripts.
 func (ps *peers) lookup(p *server.Peer) *peer {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	return ps.byPeer[p]
 }
 
-// client answers the CLIENT commands that miniredis does not know.
+// client implements the CLIENT subcommands that miniredis lacks, and reports
+// whether it handled sub.
 func (ps *peers) client(p *server.Peer, self *peer, sub string, args []string) bool {
 	switch {
 	case sub == "ID" && len(args) == 0:
@@ -123,8 +127,10 @@ func (ps *peers) client(p *server.Peer, self *peer, sub string, args []string) b
 	return true
 }
 
-// kill ends a connection and returns, with how many there were to end, when
-// nothing of it will run any more. As in Redis, nobody ends itself this way.
+// kill closes the connection with the given ID and waits until none of its
+// commands can run, or until the calling connection, by, is itself killed. It
+// returns the number of connections closed, 0 or 1. Like Redis, it skips the
+// calling connection.
 func (ps *peers) kill(by *peer, id int64) int {
 	ps.mu.Lock()
 	victim := ps.byID[id]
@@ -139,7 +145,7 @@ func (ps *peers) kill(by *peer, id int64) int {
 	victim.Close()
 	select {
 	case <-victim.gone:
-	case <-by.killed: // two that kill each other must not wait for each other
+	case <-by.killed: // avoids a deadlock when two connections kill each other
 	}
 	return 1
 }
