@@ -96,10 +96,10 @@ func (s *Server) Mute(n int, commands ...string) {
 	s.muting = faultBudget{n, commands}
 }
 
-// Reply makes the server reject every request for command with the error text,
-// such as "READONLY You can't write against a read only replica.". An empty
-// text removes the fault. The command is named as in [Server.Lose]; "*" matches
-// every command.
+// Reply makes the server reject every request for command with the error text, such
+// as "READONLY You can't write against a read only replica.". An empty text removes
+// the fault. The command is named as in [Server.Lose], but must be lowercase; "*"
+// matches every command.
 func (s *Server) Reply(command, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

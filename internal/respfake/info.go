@@ -77,7 +77,7 @@ func (i *info) field(name string, now time.Time) string {
 // every reply that reports it. The value persists across restarts until it is
 // set again.
 //
-// SetInfo panics if INFO does not report field.
+// SetInfo panics unless field is an INFO field or cluster_known_nodes.
 func (s *Server) SetInfo(field, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
