@@ -2,12 +2,13 @@ package respfake
 
 import "strings"
 
-// User is someone who may connect.
+// A User is an ACL user of a [Server].
 type User struct {
-	// Password, or "" when every password will do.
+	// Password is the user's password. If empty, any password is accepted.
 	Password string
-	// Deny names commands the user may not run, as "info" or "client|kill"; "client"
-	// means all of its subcommands. AUTH and HELLO are never denied.
+	// Deny lists the commands that the user may not run, such as "info" or
+	// "client|kill". The name "client" covers all CLIENT subcommands. AUTH,
+	// HELLO and QUIT are always allowed.
 	Deny []string
 }
 
@@ -25,16 +26,17 @@ func (s *Server) user(name string) (User, bool) {
 	return u, ok || name == defaultUser
 }
 
-// firstUser is who a new connection speaks as: the default user if it has no
-// password, else nobody.
-func (s *Server) firstUser() *User {
+// initialUser returns the user of a new connection: the default user if it has
+// no password, or nil if the connection must authenticate.
+func (s *Server) initialUser() *User {
 	if u, _ := s.user(defaultUser); u.Password == "" {
 		return &u
 	}
 	return nil
 }
 
-// login changes the session's user, or leaves it alone and returns an error.
+// login authenticates the session as the named user. On error, the session
+// keeps its current user.
 func (x *call) login(name, password string) error {
 	u, ok := x.srv.user(name)
 	if !ok || u.Password != "" && u.Password != password {
@@ -44,22 +46,23 @@ func (x *call) login(name, password string) error {
 	return nil
 }
 
-// forbidden is the error for a command the session may not run, or nil.
+// forbidden returns a NOAUTH or NOPERM error if the session may not run the
+// command, and nil otherwise.
 func (x *call) forbidden() error {
 	switch {
-	case x.cmd.free:
+	case x.cmd.noAuth:
 		return nil
 	case x.ses.user == nil:
 		return errNoAuth
 	case !matches(x.name, x.ses.user.Deny):
 		return nil
-	case x.srv.since(7, 2):
+	case x.srv.versionAtLeast(7, 2):
 		login := x.ses.login
 		if login == "" {
 			login = defaultUser
 		}
 		return failf("NOPERM User %s has no permissions to run the '%s' command", login, x.name)
-	case x.srv.since(7, 0):
+	case x.srv.versionAtLeast(7, 0):
 		return failf("NOPERM this user has no permissions to run the '%s' command", x.name)
 	}
 	container, _, _ := strings.Cut(x.name, "|")
@@ -67,7 +70,7 @@ func (x *call) forbidden() error {
 }
 
 func (x *call) errWrongPass() error {
-	if !x.srv.since(6, 2) {
+	if !x.srv.versionAtLeast(6, 2) {
 		return failure("WRONGPASS invalid username-password pair")
 	}
 	return failure("WRONGPASS invalid username-password pair or user is disabled.")
@@ -91,13 +94,13 @@ func auth(x *call) any {
 
 func hello(x *call) any {
 	proto, args := x.ses.proto, x.args
-	if len(args) == 0 && !x.srv.since(6, 2) {
+	if len(args) == 0 && !x.srv.versionAtLeast(6, 2) {
 		return arityError(x.name)
 	}
 	if len(args) > 0 {
 		v, err := parseInt(args[0])
 		switch {
-		case err != nil && x.srv.since(6, 2):
+		case err != nil && x.srv.versionAtLeast(6, 2):
 			return failure("ERR Protocol version is not an integer or out of range")
 		case v != 2 && v != 3:
 			return failure("NOPROTO unsupported protocol version")
@@ -151,14 +154,15 @@ func hello(x *call) any {
 
 func (x *call) errHelloFirst() error {
 	usage := "HELLO AUTH"
-	if x.srv.since(7, 2) {
+	if x.srv.versionAtLeast(7, 2) {
 		usage = "HELLO <proto> AUTH"
 	}
 	return failf("NOAUTH HELLO must be called with the client already authenticated, otherwise the "+
 		"%s <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time", usage)
 }
 
-// validName says whether a client may be called this.
+// validName reports whether name is a valid client name: printable ASCII
+// without spaces.
 func validName(name string) bool {
 	for _, c := range []byte(name) {
 		if c < '!' || c > '~' {

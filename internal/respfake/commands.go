@@ -6,35 +6,35 @@ import (
 	"time"
 )
 
-// A call is one request about to be run.
+// A call is a parsed request and the context in which it runs.
 type call struct {
 	srv  *Server
 	ses  *session
 	now  time.Time
-	name string // lower case, with its subcommand: "client|kill"
+	name string // lowercase, including any subcommand: "client|kill"
 	args []string
 	cmd  command
 }
 
-// tx is the database the session has selected.
+// tx returns a Tx for the session's selected database.
 func (x *call) tx() *Tx { return x.srv.tx(x.ses.db, x.now) }
 
 type command struct {
-	min, max int // number of arguments behind the name; max < 0: any
+	min, max int // number of arguments after the name; no limit if max < 0
 	run      func(x *call) any
-	keys     func(args []string) []string // which of them are keys; nil: none
-	free     bool                         // may be run before authentication
-	writes   bool                         // and is refused where nothing may
-	major    int                          // first version that has it; 0: all
+	keys     func(args []string) []string // returns the key arguments; nil if the command has none
+	noAuth   bool                         // allowed before authentication
+	writes   bool                         // fails while the server rejects writes
+	major    int                          // with minor, the first version to support the command; 0 for all
 	minor    int
 }
 
 const many = -1
 
 var commands = map[string]command{
-	"auth":  {min: 1, max: many, run: auth, free: true},
-	"hello": {min: 0, max: many, run: hello, free: true},
-	"quit":  {min: 0, max: many, run: quit, free: true},
+	"auth":  {min: 1, max: many, run: auth, noAuth: true},
+	"hello": {min: 0, max: many, run: hello, noAuth: true},
+	"quit":  {min: 0, max: many, run: quit, noAuth: true},
 
 	"ping":           {min: 0, max: many, run: ping},
 	"select":         {min: 1, max: 1, run: selectDB},
@@ -74,14 +74,15 @@ var commands = map[string]command{
 	"script|flush":  {min: 0, max: many, run: scriptFlush},
 }
 
-// containers are the commands that are nothing without a subcommand.
+// containers is the set of commands that require a subcommand.
 var containers = map[string]bool{"client": true, "config": true, "cluster": true, "script": true}
 
 func firstKey(args []string) []string { return args[:1] }
 func everyKey(args []string) []string { return args }
 
-// countedKeys are the keys of EVAL: a source, their number, they themselves. A
-// wrong number is the command's to report.
+// countedKeys returns the keys of an EVAL or EVALSHA request, whose arguments
+// are "script numkeys key...". If numkeys is invalid, it returns nil and leaves
+// the error to the command.
 func countedKeys(args []string) []string {
 	n, err := parseInt(args[1])
 	if err != nil || n < 0 || n > int64(len(args)-2) {
@@ -90,8 +91,8 @@ func countedKeys(args []string) []string {
 	return args[2 : 2+n]
 }
 
-// resolve finds out what a request wants. The call has a name even when it is
-// refused.
+// resolve looks up the command of a request and checks the number of arguments.
+// If the request is invalid, refused is the error reply. x.name is always set.
 func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, refused any) {
 	x = &call{srv: s, ses: c, now: now, name: strings.ToLower(args[0]), args: args[1:]}
 	container := containers[x.name]
@@ -103,13 +104,13 @@ func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, ref
 		x.args = args[2:]
 	}
 	cmd, known := commands[x.name]
-	known = known && s.since(cmd.major, cmd.minor) && !(s.opt.NoHello && x.name == "hello")
+	known = known && s.versionAtLeast(cmd.major, cmd.minor) && !(s.opt.NoHello && x.name == "hello")
 	wrong := len(x.args) < cmd.min || cmd.max >= 0 && len(x.args) > cmd.max
-	early := s.opt.Valkey != "" || container && !s.since(7, 0) // it asks who it is first
+	early := s.opt.Valkey != "" || container && !s.versionAtLeast(7, 0) // authentication is checked before syntax
 	switch {
-	case early && c.user == nil && !cmd.free && (!known || wrong):
+	case early && c.user == nil && !cmd.noAuth && (!known || wrong):
 		return x, errNoAuth
-	case container && (!known || wrong && !s.since(7, 0)):
+	case container && (!known || wrong && !s.versionAtLeast(7, 0)):
 		return x, s.unknownSubcommand(args)
 	case !known:
 		return x, s.unknownCommand(args)
@@ -120,7 +121,8 @@ func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, ref
 	return x, nil
 }
 
-// execute runs a call, or refuses it in the order of Redis' own checks.
+// execute runs x and returns its reply. It first checks whether to reject x, in
+// the same order as Redis.
 func (s *Server) execute(x *call) any {
 	if err := x.forbidden(); err != nil {
 		return err
@@ -128,10 +130,10 @@ func (s *Server) execute(x *call) any {
 	if s.opt.Cluster && x.cmd.keys != nil && !oneSlot(x.cmd.keys(x.args)) {
 		return errCrossSlot
 	}
-	if text := s.answer(x.name); text != "" {
-		return x.refusal(text)
+	if text := s.errorReply(x.name); text != "" {
+		return x.injectedError(text)
 	}
-	if text := s.unwritable(x.now); text != "" && x.cmd.writes {
+	if text := s.writeRejection(x.now); text != "" && x.cmd.writes {
 		return failure(text)
 	}
 	return x.cmd.run(x)
@@ -143,19 +145,20 @@ func arityError(name string) error {
 
 func (s *Server) unknownSubcommand(args []string) error {
 	text := "ERR unknown subcommand '%s'. Try %s HELP."
-	if !s.since(7, 0) {
+	if !s.versionAtLeast(7, 0) {
 		text = "ERR Unknown subcommand or wrong number of arguments for '%s'. Try %s HELP."
 	}
-	if !s.since(6, 2) && strings.EqualFold(args[0], "client") {
+	if !s.versionAtLeast(6, 2) && strings.EqualFold(args[0], "client") {
 		text = strings.TrimSuffix(text, ".")
 	}
 	return failf(text, args[1], strings.ToUpper(args[0]))
 }
 
-// unknownCommand quotes what was sent, up to about 128 bytes of it.
+// unknownCommand returns the error reply for an unknown command. Like Redis, it
+// quotes up to about 128 bytes of the arguments.
 func (s *Server) unknownCommand(args []string) error {
 	text, each := "ERR unknown command '%s', with args beginning with: %s", "'%s' "
-	if !s.since(7, 0) {
+	if !s.versionAtLeast(7, 0) {
 		text, each = "ERR unknown command `%s`, with args beginning with: %s", "`%s`, "
 	}
 	const limit = 128

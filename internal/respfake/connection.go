@@ -23,11 +23,11 @@ func quit(x *call) any {
 func selectDB(x *call) any {
 	n, err := parseInt(x.args[0])
 	switch {
-	case err != nil && !x.srv.since(6, 2):
+	case err != nil && !x.srv.versionAtLeast(6, 2):
 		return failure("ERR invalid DB index")
 	case err != nil:
 		return err
-	case (n < math.MinInt32 || n > math.MaxInt32) && !x.srv.since(6, 2), x.srv.opt.Valkey != "" && x.srv.opt.Cluster && n != 0:
+	case (n < math.MinInt32 || n > math.MaxInt32) && !x.srv.versionAtLeast(6, 2), x.srv.opt.Valkey != "" && x.srv.opt.Cluster && n != 0:
 		return failure("ERR DB index is out of range")
 	case n < math.MinInt32 || n > math.MaxInt32:
 		return failf("ERR value is out of range, value must between %d and %d", math.MinInt32, math.MaxInt32)
@@ -42,11 +42,11 @@ func selectDB(x *call) any {
 
 func clientID(x *call) any { return x.ses.id }
 
-// clientKill kills by id. The one killed is gone with everything in its buffers
-// before the reply is on its way.
+// clientKill implements CLIENT KILL with the ID and SKIPME filters. It closes
+// other connections and discards their pending requests before it replies.
 func clientKill(x *call) any {
 	if len(x.args) == 1 {
-		return failure("ERR No such client") // the old form, by address
+		return failure("ERR No such client") // the legacy form, CLIENT KILL addr
 	}
 	if len(x.args) == 0 || len(x.args)%2 != 0 {
 		return errSyntax
@@ -61,9 +61,9 @@ func clientKill(x *call) any {
 			switch {
 			case err != nil && x.srv.opt.Valkey != "":
 				return errSyntax
-			case err != nil && !x.srv.since(7, 0):
+			case err != nil && !x.srv.versionAtLeast(7, 0):
 				return err
-			case err != nil, id <= 0 && x.srv.since(7, 0):
+			case err != nil, id <= 0 && x.srv.versionAtLeast(7, 0):
 				return failure("ERR client-id should be greater than 0")
 			}
 			target = id
@@ -83,7 +83,7 @@ func clientKill(x *call) any {
 	killed := 0
 	for id, ses := range x.srv.sessions {
 		switch {
-		case target != 0 && id != target, ses == x.ses && skipMe: // before version 7.0, zero is everybody
+		case target != 0 && id != target, ses == x.ses && skipMe: // before Redis 7.0, ID 0 matches every client
 			continue
 		case ses == x.ses:
 			x.ses.quit = true

@@ -16,10 +16,11 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// clientOf makes a client with one connection and no retries. In a bubble the
-// address has to be an IP literal and maintenance notifications off: the one starts a
-// look-up outside, the other a goroutine that outlives the client.
-func clientOf(s *Server, change func(*redis.Options)) *redis.Client {
+// newClient returns a client with one connection and no retries. To work in a
+// synctest bubble, it uses an IP address, which avoids a DNS lookup outside the
+// bubble, and disables maintenance notifications, whose goroutine would outlive
+// the client.
+func newClient(s *Server, change func(*redis.Options)) *redis.Client {
 	opt := &redis.Options{
 		Addr:                     "127.0.0.1:6379",
 		Dialer:                   s.Dialer(),
@@ -55,7 +56,7 @@ func TestGoRedisConnects(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, c.server, func(t *testing.T, s *Server) {
-				rdb := clientOf(s, c.client)
+				rdb := newClient(s, c.client)
 				defer rdb.Close()
 				ctx := t.Context()
 				for _, want := range []string{"", "token"} {
@@ -85,7 +86,7 @@ func TestGoRedisConnects(t *testing.T) {
 func TestGoRedisErrors(t *testing.T) {
 	bubble(t, Options{Cluster: true, Users: map[string]User{"default": {Password: "sec"}, "bob": {Password: "pw", Deny: []string{"info", "client|kill"}}}}, func(t *testing.T, s *Server) {
 		ctx := t.Context()
-		bob := clientOf(s, func(o *redis.Options) { o.Username, o.Password = "bob", "pw" })
+		bob := newClient(s, func(o *redis.Options) { o.Username, o.Password = "bob", "pw" })
 		defer bob.Close()
 		if err := bob.Info(ctx).Err(); !redis.IsPermissionError(err) {
 			t.Errorf("INFO: %v", err)
@@ -96,7 +97,7 @@ func TestGoRedisErrors(t *testing.T) {
 		if err := bob.MGet(ctx, "a", "b").Err(); err == nil || err.Error() != errCrossSlot.Error() {
 			t.Errorf("MGET: %v", err)
 		}
-		wrong := clientOf(s, func(o *redis.Options) { o.Password = "wrong" })
+		wrong := newClient(s, func(o *redis.Options) { o.Password = "wrong" })
 		defer wrong.Close()
 		if err := wrong.Ping(ctx).Err(); !redis.IsAuthError(err) {
 			t.Errorf("wrong password: %v", err)
@@ -108,7 +109,7 @@ func TestGoRedisPipelinesAndScripts(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
 		const lua = "return {KEYS[1], ARGV[1]}"
 		s.Script(lua, func(_ *Tx, keys, argv []string) any { return []any{keys[0], argv[0]} })
-		rdb := clientOf(s, nil)
+		rdb := newClient(s, nil)
 		defer rdb.Close()
 		ctx := t.Context()
 		script := redis.NewScript(lua)
@@ -127,13 +128,12 @@ func TestGoRedisPipelinesAndScripts(t *testing.T) {
 	})
 }
 
-// What the library meets when a reply does not come.
-func TestGoRedisMeetsLostReplies(t *testing.T) {
+func TestGoRedisReportsLostReplies(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
-		rdb := clientOf(s, nil)
+		rdb := newClient(s, nil)
 		defer rdb.Close()
-		setNX := func(key string, patience time.Duration) error {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+		setNX := func(key string, timeout time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			return rdb.SetNX(ctx, key, "x", time.Minute).Err()
 		}
@@ -150,31 +150,31 @@ func TestGoRedisMeetsLostReplies(t *testing.T) {
 			t.Errorf("muted: %v", err)
 		}
 		if d := time.Since(start); d != time.Second {
-			t.Errorf("muted: after %v", d)
+			t.Errorf("muted SET returned after %v, want 1s", d)
 		}
 		if !has(s, "lost") || !has(s, "muted") {
 			t.Error("a request whose reply is lost did not run")
 		}
 		synctest.Wait()
 		if s.Conns() != 0 {
-			t.Errorf("%d connections after both were given up", s.Conns())
+			t.Errorf("Conns = %d after both requests failed, want 0", s.Conns())
 		}
 		s.Refuse(true)
 		if err := setNX("refused", time.Second); err == nil || has(s, "refused") {
 			t.Errorf("refused: %v", err)
 		}
-		// After as many failed dials as the pool has places, go-redis probes in the
-		// background and looks only once a second whether the client has been closed.
+		// After PoolSize failed dials, go-redis redials in a goroutine that
+		// checks only once per second whether the client is closed.
 		rdb.Close()
 		time.Sleep(time.Second)
 	})
 }
 
-// On a socket go-redis peeks before it uses an idle connection again, so a server's
-// orderly close costs no error; it has to be so here.
+// go-redis peeks at an idle socket before reusing it, so an orderly close by
+// the server causes no error. The same must hold for the fake's connections.
 func TestGoRedisNoticesAClosedIdleConnection(t *testing.T) {
 	bubble(t, Options{}, func(t *testing.T, s *Server) {
-		rdb := clientOf(s, nil)
+		rdb := newClient(s, nil)
 		defer rdb.Close()
 		for i := range 3 {
 			if err := rdb.Set(t.Context(), fmt.Sprint(i), "x", 0).Err(); err != nil {
@@ -184,17 +184,17 @@ func TestGoRedisNoticesAClosedIdleConnection(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if s.Accepted() != 3 {
-			t.Errorf("accepted %d", s.Accepted())
+			t.Errorf("Accepted = %d, want 3", s.Accepted())
 		}
 	})
 }
 
-func TestNothingIsLeftWhenAllIsClosed(t *testing.T) {
+func TestCloseLeaksNoGoroutinesOrConnections(t *testing.T) {
 	for _, faulty := range []bool{false, true} {
-		// The bubble itself fails when a goroutine is left behind.
+		// synctest.Test fails if a goroutine leaks.
 		synctest.Test(t, func(t *testing.T) {
 			s := New(Options{})
-			clients := []*redis.Client{clientOf(s, nil), clientOf(s, nil), clientOf(s, nil)}
+			clients := []*redis.Client{newClient(s, nil), newClient(s, nil), newClient(s, nil)}
 			ask := func(want error) {
 				for _, rdb := range clients {
 					go func() {
@@ -207,13 +207,13 @@ func TestNothingIsLeftWhenAllIsClosed(t *testing.T) {
 			}
 			ask(nil)
 			if n := s.Conns(); n != len(clients) {
-				t.Errorf("%d connections of %d clients", n, len(clients))
+				t.Errorf("Conns = %d, want %d", n, len(clients))
 			}
 			if faulty {
 				s.Hang()
 				ask(syscall.ECONNRESET)
 				s.Blackhole(true)
-				clients = append(clients, clientOf(s, func(o *redis.Options) { o.PoolSize = 2 }))
+				clients = append(clients, newClient(s, func(o *redis.Options) { o.PoolSize = 2 }))
 				go clients[3].Ping(context.WithoutCancel(t.Context()))
 				synctest.Wait()
 				s.Close()

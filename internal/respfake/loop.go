@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// loop is the server's only goroutine; Close waits for it.
+// loop runs the event loop on the server's only goroutine. Close waits for it.
 func (s *Server) loop() {
 	defer close(s.done)
 	for {
@@ -18,7 +18,7 @@ func (s *Server) loop() {
 		if closed {
 			return
 		}
-		var wait patience
+		var wait waitLimit
 		if more {
 			wait.shorten(next.Sub(now))
 		}
@@ -33,8 +33,8 @@ func (s *Server) poke() {
 	}
 }
 
-// step serves everything that has arrived by now and returns when the next bytes
-// do, if any are under way.
+// step serves all requests that have arrived by now. If more data is in flight,
+// it returns the next arrival time and true. It does nothing during Hang.
 func (s *Server) step(now time.Time) (next time.Time, more bool) {
 	for !s.hung {
 		c, at := s.earliest()
@@ -50,8 +50,9 @@ func (s *Server) step(now time.Time) (next time.Time, more bool) {
 	return time.Time{}, false
 }
 
-// earliest picks the session whose unread bytes arrived first; of two at the same
-// instant the older session, so that a run repeats.
+// earliest returns the session whose unread bytes have the earliest arrival
+// time, or nil if there is none. Ties go to the older session, which keeps
+// tests deterministic.
 func (s *Server) earliest() (first *session, at time.Time) {
 	for _, c := range s.sessions {
 		t, ok := c.in.next()
@@ -102,7 +103,7 @@ func (s *Server) serve(c *session, now time.Time) {
 	}
 }
 
-// handle runs one request and decides what becomes of its reply.
+// handle runs one request and sends the reply, unless Lose or Mute drops it.
 func (s *Server) handle(c *session, args []string, now time.Time) {
 	x, refused := s.resolve(c, args, now)
 	lost := s.losing.take(x.name)
@@ -111,30 +112,31 @@ func (s *Server) handle(c *session, args []string, now time.Time) {
 		return
 	}
 	c.lost = lost
-	answer := refused
-	if answer == nil {
-		answer = s.execute(x)
+	reply := refused
+	if reply == nil {
+		reply = s.execute(x)
 	}
-	s.record(x, answer)
+	s.record(x, reply)
 	if !lost && !s.muting.take(x.name) {
-		s.reply(c, answer, now)
+		s.reply(c, reply, now)
 	}
 	if c.quit {
 		s.hangUp(c, now)
 	}
 }
 
-func (s *Server) reply(c *session, answer any, now time.Time) {
+func (s *Server) reply(c *session, reply any, now time.Time) {
 	if c.gone || c.peer.closed {
 		return
 	}
-	c.peer.in.send(now.Add(s.lag), appendReply(nil, answer, c.proto))
+	c.peer.in.send(now.Add(s.lag), appendReply(nil, reply, c.proto))
 	c.peer.wake()
 }
 
-// hangUp ends a session as close does to a socket: requests that nobody read are
-// lost, replies that were sent still arrive, and the client sees a reset instead
-// of an orderly end when something it had sent was thrown away.
+// hangUp closes the server's end of a connection. As with a socket, unread
+// requests are discarded and replies already sent still arrive. The client then
+// reads ECONNRESET if unread bytes had reached the server, and io.EOF
+// otherwise.
 func (s *Server) hangUp(c *session, now time.Time) {
 	if c.gone {
 		return

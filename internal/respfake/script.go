@@ -6,18 +6,19 @@ import (
 	"strings"
 )
 
-// Script is what a Lua script does, in Go. It may return int, int64, string, bool
-// (as Lua's: true is 1, false is nil), nil, []any of these, or an error, whose
-// text is the reply. It must not call the server's methods.
+// A Script is the Go implementation of a Lua script. It may return an int,
+// int64, string, bool, nil, a []any of these, or an error, whose message
+// becomes the error reply. As in Lua, true is sent as 1 and false as nil. A
+// Script must not call methods of the [Server].
 type Script func(tx *Tx, keys, argv []string) any
 
-// Script registers what the script with this source does. A client still has to
-// load it, with EVAL or SCRIPT LOAD; until then EVALSHA answers NOSCRIPT. A script that
-// was not registered can be loaded but not run.
-func (s *Server) Script(lua string, does Script) {
+// Script registers fn as the implementation of the script whose source is lua.
+// EVALSHA fails with NOSCRIPT until a client loads the script with EVAL or
+// SCRIPT LOAD. An unregistered script can be loaded, but running it fails.
+func (s *Server) Script(lua string, fn Script) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.scripts[digest(lua)] = does
+	s.scripts[digest(lua)] = fn
 }
 
 func digest(lua string) string {
@@ -48,12 +49,12 @@ func (x *call) runScript(sha string, load bool) any {
 		}
 		return failure("NOSCRIPT No matching script. Please use EVAL.")
 	}
-	does := x.srv.scripts[sha]
-	if does == nil {
-		return failf("ERR respfake runs no Lua, and no function is registered for script %s", sha)
+	fn := x.srv.scripts[sha]
+	if fn == nil {
+		return failf("ERR respfake: script %s has no Go implementation; register one with Server.Script", sha)
 	}
 	x.srv.loaded[sha] = true
-	return x.run(does, sha, x.args[2:2+n], x.args[2+n:])
+	return x.run(fn, sha, x.args[2:2+n], x.args[2+n:])
 }
 
 func scriptLoad(x *call) any {
@@ -74,7 +75,7 @@ func scriptExists(x *call) any {
 }
 
 func scriptFlush(x *call) any {
-	if len(x.args) > 0 && !x.srv.since(6, 2) {
+	if len(x.args) > 0 && !x.srv.versionAtLeast(6, 2) {
 		return x.srv.unknownSubcommand([]string{"SCRIPT", "FLUSH"})
 	}
 	if len(x.args) > 1 || len(x.args) == 1 && !x.syncOrAsync(x.args[0]) {

@@ -5,42 +5,47 @@ import (
 	"strings"
 )
 
-// Raised is an error that redis.call raises in a script which does not catch it. Servers
-// put words around it, each version its own; an error that a script returns stays as it is.
+// Raised marks err as an uncaught error from redis.call. When a [Script]
+// returns the result, the server adds the script location to the message in the
+// format of its Redis version. Other errors returned by a Script are sent
+// unchanged.
 func Raised(err error) error { return raised{err} }
 
 type raised struct{ error }
 
-// denial is why a script may not write. It ends the script.
+// A denial is the panic value that aborts a script when a write is rejected. It
+// holds the error reply.
 type denial string
 
-// run runs a script.
-func (x *call) run(does Script, sha string, keys, argv []string) (answer any) {
+// run calls fn and returns its reply, converting rejected writes and Raised
+// errors to script errors.
+func (x *call) run(fn Script, sha string, keys, argv []string) (reply any) {
 	defer func() {
-		if met := recover(); met != nil {
-			why, ok := met.(denial)
+		if p := recover(); p != nil {
+			why, ok := p.(denial)
 			if !ok {
-				panic(met)
+				panic(p)
 			}
-			answer = x.srv.met(sha, string(why), true)
+			reply = x.srv.scriptError(sha, string(why), true)
 		}
 	}()
 	tx := x.tx()
-	tx.denied = x.srv.unwritable(x.now)
-	answer = does(tx, keys, argv)
-	if err, ok := answer.(raised); ok {
-		return x.srv.met(sha, err.Error(), false)
+	tx.denied = x.srv.writeRejection(x.now)
+	reply = fn(tx, keys, argv)
+	if err, ok := reply.(raised); ok {
+		return x.srv.scriptError(sha, err.Error(), false)
 	}
-	return answer
+	return reply
 }
 
-// met is the error of a script that has met this one in its first line. Before version
-// 7.0 a command that is refused, rather than fails, adds a place of its own.
-func (s *Server) met(sha, text string, refused bool) error {
+// scriptError returns the reply for a script that failed with the error text on
+// line 1. refused indicates that the script's command was rejected before it
+// ran, in which case Redis before 7.0 includes the location twice.
+func (s *Server) scriptError(sha, text string, refused bool) error {
 	switch {
 	case s.opt.Valkey != "":
 		return failf("%s script: on @user_script:1.", text)
-	case s.since(7, 0):
+	case s.versionAtLeast(7, 0):
 		return failf("%s script: %s, on @user_script:1.", text, sha)
 	case refused:
 		text = "@user_script: 1: -" + text
@@ -48,9 +53,10 @@ func (s *Server) met(sha, text string, refused bool) error {
 	return failf("ERR Error running script (call to f_%s): @user_script:1: %s", sha, text)
 }
 
-// refusal is a command's answer that a test has chosen. What keeps a script from writing
-// it meets only when it runs.
-func (x *call) refusal(text string) error {
+// injectedError returns the reply for an error set by Server.Reply. For EVAL
+// and EVALSHA, errors that reject writes are formatted as script errors,
+// because Redis raises them only once the script is running.
+func (x *call) injectedError(text string) error {
 	code, _, _ := strings.Cut(text, " ")
 	switch {
 	case x.name != "eval" && x.name != "evalsha":
@@ -59,7 +65,7 @@ func (x *call) refusal(text string) error {
 		if x.name == "eval" {
 			sha = digest(x.args[0])
 		}
-		return x.srv.met(sha, text, true)
+		return x.srv.scriptError(sha, text, true)
 	}
 	return failure(fmt.Sprint(text))
 }

@@ -10,34 +10,35 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// introduction is the command with which a connection tells the hook its
-// number. miniredis gives the hook a peer but not the peer's connection, and
-// only that can be closed, so each connection says first which one it is.
-const introduction = "REDLOCKBENCHCONNECTION"
+// identifyCommand is a synthetic command that passes a connection's client ID
+// to Server.hook. It is inserted at the start of each connection's input.
+// miniredis gives the hook only a server.Peer, but CLIENT KILL needs the
+// underlying net.Conn in order to close it.
+const identifyCommand = "REDLOCKBENCHCONNECTION"
 
-// peers are the connections of an embedded server.
+// peers tracks the open connections of a Server.
 type peers struct {
-	mu   sync.Mutex // guards what follows
-	last int64
-	byID map[int64]*peer
-	met  map[*server.Peer]*peer
+	mu     sync.Mutex // guards the fields below
+	last   int64
+	byID   map[int64]*peer
+	byPeer map[*server.Peer]*peer
 }
 
-// peer is one connection, from when it was accepted until miniredis has done
-// with it.
+// A peer is an accepted connection. It is tracked until miniredis stops serving
+// it.
 type peer struct {
 	net.Conn
-	id     int64
-	intro  []byte        // what it says before its own
-	killed chan struct{} // closed when it was told to end
-	gone   chan struct{} // closed when nothing of it will run any more
+	id       int64
+	preamble []byte        // unread part of the identifyCommand request
+	killed   chan struct{} // closed by CLIENT KILL
+	gone     chan struct{} // closed after the connection's last command has run
 }
 
-// Read gives the introduction first.
+// Read reads the preamble first, and then the client's data.
 func (c *peer) Read(b []byte) (int, error) {
-	if len(c.intro) > 0 {
-		n := copy(b, c.intro)
-		c.intro = c.intro[n:]
+	if len(c.preamble) > 0 {
+		n := copy(b, c.preamble)
+		c.preamble = c.preamble[n:]
 		return n, nil
 	}
 	return c.Conn.Read(b)
@@ -52,56 +53,59 @@ func (c *peer) dead() bool {
 	}
 }
 
-// admit numbers a connection.
-func (ps *peers) admit(conn net.Conn) net.Conn {
+// register assigns conn a client ID and returns a wrapper whose input starts
+// with identifyCommand.
+func (ps *peers) register(conn net.Conn) net.Conn {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.byID == nil {
-		ps.byID, ps.met = make(map[int64]*peer), make(map[*server.Peer]*peer)
+		ps.byID, ps.byPeer = make(map[int64]*peer), make(map[*server.Peer]*peer)
 	}
 	ps.last++
 	id := strconv.FormatInt(ps.last, 10)
 	c := &peer{
-		Conn:   conn,
-		id:     ps.last,
-		intro:  fmt.Appendf(nil, "*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(introduction), introduction, len(id), id),
-		killed: make(chan struct{}),
-		gone:   make(chan struct{}),
+		Conn:     conn,
+		id:       ps.last,
+		preamble: fmt.Appendf(nil, "*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(identifyCommand), identifyCommand, len(id), id),
+		killed:   make(chan struct{}),
+		gone:     make(chan struct{}),
 	}
 	ps.byID[c.id] = c
 	return c
 }
 
-// meet learns which connection a peer is. False means that this was no
-// introduction, but a client that used its word.
-func (ps *peers) meet(p *server.Peer, id string) bool {
+// identify associates p with the connection that has the given ID. It reports
+// false if the ID is unknown or p is already identified, which means that a
+// client sent identifyCommand itself.
+func (ps *peers) identify(p *server.Peer, id string) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	n, err := strconv.ParseInt(id, 10, 64)
 	c := ps.byID[n]
-	if err != nil || c == nil || ps.met[p] != nil {
+	if err != nil || c == nil || ps.byPeer[p] != nil {
 		return false
 	}
-	ps.met[p] = c
+	ps.byPeer[p] = c
 	p.OnDisconnect(func() { // called after the last command of the peer has run
 		ps.mu.Lock()
 		delete(ps.byID, c.id)
-		delete(ps.met, p)
+		delete(ps.byPeer, p)
 		ps.mu.Unlock()
 		close(c.gone)
 	})
 	return true
 }
 
-// of is the connection of a peer, nil for the one that a script is to the
-// commands it calls.
-func (ps *peers) of(p *server.Peer) *peer {
+// lookup returns the connection of p. It returns nil for the internal peer that
+// miniredis uses to run commands from scripts.
+func (ps *peers) lookup(p *server.Peer) *peer {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	return ps.met[p]
+	return ps.byPeer[p]
 }
 
-// client answers the CLIENT commands that miniredis does not know.
+// client implements the CLIENT subcommands that miniredis lacks, and reports
+// whether it handled sub.
 func (ps *peers) client(p *server.Peer, self *peer, sub string, args []string) bool {
 	switch {
 	case sub == "ID" && len(args) == 0:
@@ -123,8 +127,10 @@ func (ps *peers) client(p *server.Peer, self *peer, sub string, args []string) b
 	return true
 }
 
-// kill ends a connection and returns, with how many there were to end, when
-// nothing of it will run any more. As in Redis, nobody ends itself this way.
+// kill closes the connection with the given ID and waits until none of its
+// commands can run, or until the calling connection, by, is itself killed. It
+// returns the number of connections closed, 0 or 1. Like Redis, it skips the
+// calling connection.
 func (ps *peers) kill(by *peer, id int64) int {
 	ps.mu.Lock()
 	victim := ps.byID[id]
@@ -139,7 +145,7 @@ func (ps *peers) kill(by *peer, id int64) int {
 	victim.Close()
 	select {
 	case <-victim.gone:
-	case <-by.killed: // two that kill each other must not wait for each other
+	case <-by.killed: // avoids a deadlock when two connections kill each other
 	}
 	return 1
 }
