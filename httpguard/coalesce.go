@@ -10,7 +10,7 @@ import (
 )
 
 // errHeldLocally rejects a duplicate of a submission that this process is handling.
-var errHeldLocally = fmt.Errorf("%w in this process", redlock.ErrHeld)
+var errHeldLocally = fmt.Errorf("httpguard: duplicate submission in this process: %w", redlock.ErrHeld)
 
 // lockAttempt is one attempt to acquire the lock for a submission. Concurrent
 // duplicates in this process share its result. Separate attempts would queue behind

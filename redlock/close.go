@@ -29,7 +29,7 @@ func (l *Locker) Close(ctx context.Context) error {
 		case <-l.closed:
 			return l.result
 		case <-ctx.Done():
-			return &lockerError{"close", context.Cause(ctx)}
+			return context.Cause(ctx)
 		}
 	}
 	l.waiters.close()

@@ -20,7 +20,7 @@ func (e *AttemptError) describeHeld() string {
 	if e.Local {
 		return "held by this process (locks are not re-entrant)"
 	}
-	text := "held by " + cmp.Or(commonHolderName(e.Votes), "another client") + describeExpiry(majorityTTL(e.Votes))
+	text := "held by " + cmp.Or(commonHolderName(e.Votes), "another client")
 	var hints []string
 	for _, v := range e.Votes {
 		hint := v.Err
@@ -48,24 +48,6 @@ func commonHolderName(votes []Vote) (name string) {
 		}
 	}
 	return name
-}
-
-// majorityTTL returns how long one holder keeps the key on a majority of nodes.
-// It returns zero unless a majority reported a TTL for the same holder.
-func majorityTTL(votes []Vote) time.Duration {
-	ttls := make(map[string][]time.Duration)
-	for _, v := range votes {
-		if v.Vote == quorum.Denied && v.Holder != "" && v.Remaining > 0 {
-			ttls[v.Holder] = append(ttls[v.Holder], v.Remaining)
-		}
-	}
-	for _, left := range ttls {
-		if spare := len(left) - quorum.Majority(len(votes)); spare >= 0 {
-			slices.Sort(left)
-			return left[spare]
-		}
-	}
-	return 0
 }
 
 // describeVotes returns the number of grants, followed by the reasons of the
@@ -131,14 +113,8 @@ func describeHolder(name, digest string, left time.Duration) string {
 	if name != "" {
 		holder = fmt.Sprintf("%s (%s)", name, digest)
 	}
-	return "held by " + holder + describeExpiry(left)
-}
-
-// describeExpiry returns a suffix such as ", expires in 2.1s", or "" if left is
-// not positive.
-func describeExpiry(left time.Duration) string {
 	if left <= 0 {
-		return ""
+		return "held by " + holder
 	}
-	return fmt.Sprintf(", expires in %v", max(left.Round(100*time.Millisecond), time.Millisecond))
+	return fmt.Sprintf("held by %s, expires in %v", holder, max(left.Round(100*time.Millisecond), time.Millisecond))
 }

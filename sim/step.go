@@ -151,13 +151,13 @@ func (c *worker) reportStep(s Step, err error) {
 	case class(err) != classOther:
 		for _, name := range classes {
 			if errors.Is(err, name) {
-				became = name.Error()
+				became = strings.TrimPrefix(name.Error(), "redlock: ")
 				break
 			}
 		}
 		if text := err.Error(); strings.HasPrefix(text, "rejected") {
 			became, _, _ = strings.Cut(text, "\n")
-			became += "; " + redlock.ErrLost.Error()
+			became += "; lease lost"
 		}
 	default:
 		became = err.Error()
