@@ -1,5 +1,6 @@
-// Command orders is a shop behind every layer of this project, and the drills that show
-// what each layer is for. See README.md beside it.
+// Command orders runs an example order service that uses every layer of
+// quorumlock, and failure drills that show what each layer prevents. See
+// README.md in this directory.
 package main
 
 import (
@@ -15,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver pgx
+	_ "github.com/jackc/pgx/v5/stdlib" // registers the pgx driver
 
 	"github.com/quorumlock/quorumlock/examples/orders/drill"
 	"github.com/quorumlock/quorumlock/examples/orders/local"
@@ -27,12 +28,13 @@ import (
 
 func main() {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
-	if !signal.Ignored(syscall.SIGHUP) { // as nohup has it
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP
 		signals = append(signals, syscall.SIGHUP) // the terminal was closed
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	defer stop()
-	// A second Ctrl-C ends the program at once. Not so the other signals: a terminal that is closed may send two.
+	// Let a second Ctrl-C terminate the program immediately. Keep handling the
+	// other signals, because a closing terminal may send SIGHUP twice.
 	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt) })
 	err := run(ctx, os.Args[1:])
 	var wrong usageError
@@ -40,17 +42,17 @@ func main() {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Print(usage)
 	case errors.As(err, &wrong):
-		fmt.Fprintf(os.Stderr, "orders: %v\n\"orders help\" has the commands\n", err)
+		fmt.Fprintf(os.Stderr, "orders: %v\nRun \"orders help\" for usage.\n", err)
 		os.Exit(2)
 	case err != nil && ctx.Err() != nil:
-		os.Exit(130) // interrupted before it was done
+		os.Exit(130) // interrupted
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "orders:", err)
 		os.Exit(1)
 	}
 }
 
-// usageError is what somebody typed.
+// A usageError reports invalid command-line arguments.
 type usageError struct{ error }
 
 func run(ctx context.Context, args []string) error {
@@ -67,7 +69,7 @@ func run(ctx context.Context, args []string) error {
 			return wrong(err)
 		}
 		return serve.Run(ctx, s, serve.Hooks{})
-	case "instance": // which the drills start
+	case "instance": // internal: started by the drills
 		return drill.Instance(ctx, args)
 	case "drill":
 		err := drill.Main(ctx, args, os.Stdout)
@@ -77,7 +79,7 @@ func run(ctx context.Context, args []string) error {
 		return err
 	case "page":
 		return writePage(args)
-	case "scene": // which the page asks
+	case "scene": // internal: computes scenarios for the demo page
 		scene.ServeLines(os.Stdin, os.Stdout)
 		return nil
 	case "check", "settle", "resume":
@@ -85,7 +87,7 @@ func run(ctx context.Context, args []string) error {
 	case "help":
 		return flag.ErrHelp
 	}
-	return usageError{fmt.Errorf("there is no command %q", command)}
+	return usageError{fmt.Errorf("unknown command %q", command)}
 }
 
 func wrong(err error) error {
@@ -104,12 +106,12 @@ func up(ctx context.Context, args []string) error {
 		return wrong(err)
 	}
 	if fs.NArg() > 0 {
-		return usageError{fmt.Errorf("%q is no flag", fs.Arg(0))}
+		return usageError{fmt.Errorf("unexpected argument %q", fs.Arg(0))}
 	}
 	return local.Up(ctx, *dsn, *listen, os.Stdout)
 }
 
-// writePage makes the page a file of its own.
+// writePage writes the demo page as a standalone HTML file.
 func writePage(args []string) error {
 	fs := flag.NewFlagSet("page", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -118,7 +120,7 @@ func writePage(args []string) error {
 		return wrong(err)
 	}
 	if fs.NArg() > 0 {
-		return usageError{fmt.Errorf("%q is no flag: want -o FILE", fs.Arg(0))}
+		return usageError{fmt.Errorf("unexpected argument %q: want -o FILE", fs.Arg(0))}
 	}
 	if err := page.Write(*file); err != nil {
 		return err
@@ -127,7 +129,7 @@ func writePage(args []string) error {
 	return nil
 }
 
-// people is what somebody does by hand in the shop's database.
+// people runs the admin command check, settle or resume against the database.
 func people(ctx context.Context, command string, args []string) error {
 	fs := flag.NewFlagSet(command, flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -136,11 +138,11 @@ func people(ctx context.Context, command string, args []string) error {
 		return wrong(err)
 	}
 	if *dsn == "" {
-		return usageError{errors.New("-db is missing: want the shop's database, or DATABASE_URL set")}
+		return usageError{errors.New("-db is missing: pass the DSN of the shop's database or set DATABASE_URL")}
 	}
 	db, err := sql.Open("pgx", *dsn)
 	if err != nil {
-		return usageError{errors.New("-db cannot be read: want such as postgres://user:password@host:5432/shop")}
+		return usageError{errors.New("invalid -db: want a DSN such as postgres://user:password@host:5432/shop")}
 	}
 	defer db.Close()
 	s := &shop.Shop{Config: shop.Config{DB: db}}
@@ -150,12 +152,12 @@ func people(ctx context.Context, command string, args []string) error {
 	case "resume":
 		product, err := strconv.ParseInt(fs.Arg(0), 10, 64)
 		if err != nil || fs.NArg() != 1 {
-			return usageError{errors.New("want the product, as in: orders resume 42")}
+			return usageError{errors.New("want one product ID, for example: orders resume 42")}
 		}
 		if resumed, err := s.Move(ctx, "resume", product); err != nil || !resumed {
 			return errors.Join(err, fmt.Errorf("product %d was not halted", product))
 		}
-		fmt.Printf("product %d is sold again\n", product)
+		fmt.Printf("resumed sales of product %d\n", product)
 		return nil
 	}
 	found, err := s.Check(ctx, time.Time{})
@@ -166,13 +168,14 @@ func people(ctx context.Context, command string, args []string) error {
 		fmt.Printf("%s  product %d  %s\n", v.Invariant, v.Product, v.What)
 	}
 	if len(found) > 0 {
-		return errors.New("the books do not agree")
+		return errors.New("check found invariant violations")
 	}
-	fmt.Println("stock, orders and payments agree")
+	fmt.Println("stock, orders and payments are consistent")
 	return nil
 }
 
-// settle enters what the partner has said to a person about a payment.
+// settle resolves an UNCLEAR order with the payment outcome that an operator
+// obtained from the provider.
 func settle(ctx context.Context, s *shop.Shop, args []string) error {
 	var settled bool
 	var err error
@@ -182,10 +185,10 @@ func settle(ctx context.Context, s *shop.Shop, args []string) error {
 	case len(args) == 2 && args[1] == "cancelled":
 		settled, err = s.Move(ctx, "cancelled", args[0], "UNCLEAR", "")
 	default:
-		return usageError{errors.New("want: orders settle o1001 paid TRANSACTION, or: orders settle o1001 cancelled")}
+		return usageError{errors.New("usage: orders settle o1001 paid TRANSACTION, or orders settle o1001 cancelled")}
 	}
 	if err == nil && !settled {
-		err = fmt.Errorf("%s is not UNCLEAR", args[0])
+		err = fmt.Errorf("cannot settle: order %s is not UNCLEAR or does not exist", args[0])
 	}
 	if err == nil {
 		fmt.Printf("%s is %s\n", args[0], args[1])

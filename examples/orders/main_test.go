@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// The test program is "orders" as well.
+// TestMain runs the test binary as the orders command if ORDERS_MAIN is set.
 func TestMain(m *testing.M) {
 	if os.Getenv("ORDERS_MAIN") != "" {
 		main()
@@ -50,8 +50,7 @@ func outcome(t *testing.T, args ...string) (text string, status int) {
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-// One command starts all of it, and an interrupt ends all of it.
-func TestOneCommand(t *testing.T) {
+func TestDefaultCommandServesUntilInterrupted(t *testing.T) {
 	pgproc.Require(t)
 	cmd := orders(t, "-listen", "127.0.0.1:0")
 	out, err := cmd.StdoutPipe()
@@ -75,9 +74,9 @@ func TestOneCommand(t *testing.T) {
 	}
 	if url == "" || dsn == "" {
 		cmd.Process.Kill()
-		t.Fatalf("it has not said where it is: %v\n%s", cmd.Wait(), &stderr)
+		t.Fatalf("startup output lacks the URL or DSN: %v\n%s", cmd.Wait(), &stderr)
 	}
-	go func() { // until the end of the process
+	go func() { // exits with the process
 		for lines.Scan() {
 			t.Log(lines.Text())
 		}
@@ -103,7 +102,7 @@ func TestOneCommand(t *testing.T) {
 		want   string
 		status int
 	}{
-		{"check", "agree", 0},
+		{"check", "are consistent", 0},
 		{"resume 42", "was not halted", 1},
 		{"settle o1001 cancelled", "o1001 is not UNCLEAR", 1},
 	} {
@@ -120,15 +119,15 @@ func TestOneCommand(t *testing.T) {
 		t.Errorf("%v\n%s", err, &stderr)
 	}
 	if _, err := http.Get(url); err == nil {
-		t.Error("it still answers")
+		t.Error("server still responds after shutdown")
 	}
 }
 
-// A terminal that is closed, and then says so twice, leaves time to clean up. Another interrupt leaves none,
-// whatever the program waits for: here for questions.
-func TestASecondInterruptEndsIt(t *testing.T) {
+// Repeated SIGHUPs from a closing terminal must not cut cleanup short. A later
+// interrupt must terminate the process even while it is blocked on stdin.
+func TestSecondInterruptTerminatesProcess(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("it has no signals")
+		t.Skip("requires Unix signals")
 	}
 	cmd := orders(t, "scene")
 	in, err := cmd.StdinPipe()
@@ -145,14 +144,14 @@ func TestASecondInterruptEndsIt(t *testing.T) {
 	answers := bufio.NewScanner(out)
 	for n := range 3 {
 		if _, err := io.WriteString(in, "{}\n"); err != nil || !answers.Scan() {
-			t.Fatalf("it has ended after signal %d: %v, %v", n, err, cmd.Wait())
+			t.Fatalf("process exited after signal %d: %v, %v", n, err, cmd.Wait())
 		}
 		if n < 2 {
 			cmd.Process.Signal(syscall.SIGHUP)
 		}
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }() // ends with the test at the latest
+	go func() { ended <- cmd.Wait() }() // the process is killed when the test ends
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		cmd.Process.Signal(os.Interrupt)
 		select {
@@ -161,17 +160,17 @@ func TestASecondInterruptEndsIt(t *testing.T) {
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
-	t.Error("no interrupt ends it")
+	t.Error("process still running after repeated interrupts")
 }
 
-func TestWhatIsTypedWrongIsNamed(t *testing.T) {
+func TestUsageErrors(t *testing.T) {
 	for args, want := range map[string]string{
-		"shop":              `no command "shop"`,
+		"shop":              `unknown command "shop"`,
 		"-port 1":           "-port",
 		"serve":             "-db is missing",
 		"check":             "-db is missing",
 		"page x.html":       "want -o FILE",
-		"drill luck":        "no drill luck",
+		"drill luck":        "unknown drill luck",
 		"settle -db x=y o1": "settle o1001 paid",
 		"resume -db x=y":    "resume 42",
 	} {
@@ -184,8 +183,8 @@ func TestWhatIsTypedWrongIsNamed(t *testing.T) {
 	}
 }
 
-// What is to be copied stays short, and imports nothing else of this example.
-func TestTheShopCanBeCopied(t *testing.T) {
+// Package shop must stay short and import no example or internal packages.
+func TestShopIsSmallAndSelfContained(t *testing.T) {
 	files, err := filepath.Glob("shop/*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
@@ -212,7 +211,7 @@ func TestTheShopCanBeCopied(t *testing.T) {
 	}
 }
 
-// The type of each problem leads to a heading.
+// Every problem type URL must point to a README heading.
 func TestEveryProblemIsExplained(t *testing.T) {
 	readme, err := os.ReadFile("README.md")
 	if err != nil {
@@ -231,7 +230,7 @@ func TestEveryProblemIsExplained(t *testing.T) {
 		for _, m := range regexp.MustCompile(`NewProblem\(http\.\w+, "([a-z-]+)"`).FindAllSubmatch(text, -1) {
 			found++
 			if !bytes.Contains(readme, []byte("\n### "+string(m[1])+"\n")) {
-				t.Errorf("%s answers %s, and the README has no such heading", name, m[1])
+				t.Errorf("%s returns problem %s, which has no README heading", name, m[1])
 			}
 		}
 	}

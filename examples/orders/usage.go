@@ -1,34 +1,42 @@
 package main
 
-const usage = `orders is a shop behind every layer of this project.
+const usage = `orders is an example order service that uses every layer of quorumlock.
 
   orders [-db DSN] [-listen 127.0.0.1:8080]
-      All of it on this machine: a database, Redis nodes, a payment partner, three
-      instances and a door. Without -db it takes an installed PostgreSQL, or Docker.
+      Run everything locally: a database, Redis nodes, a payment provider, three
+      instances and a load balancer. Without -db or DATABASE_URL, start an
+      installed PostgreSQL, or one in Docker.
   orders drill [NAME...] [-db DSN] [-without LAYER,LAYER] [-json FILE]
-      Breaks it, in schemas of its own, and says what came of it; exit status 1 if
-      anything is not as it must be. Without a name: all, and the table of layers.
-        crash       an instance is killed at each point between two actions
-        redis-down  locks, records or both are gone
-        killed-holder, late-write, lost-release, memory-lock    the lock
-        hundred, other-quantity, record-lost, scenario, double-click    requests that come twice
+      Run failure drills in temporary schemas, and exit with status 1 if any
+      fails. With no NAME, run all except rate.
+        crash       kill an instance after each step of an order
+        redis-down  stop the lock nodes, the idempotency store or both
+        killed-holder, late-write, lost-release, memory-lock
+                    lock failures
+        hundred, other-quantity, record-lost, scenario, double-click
+                    duplicate requests
         bad-input, halt, payments, asked-once, unanswered
-        layers      counts what goes wrong without guard, key, lock, fence, constraint, ids
-        rate        ten thousand orders by 64 clients; only when it is named
+                    invalid input, invariant checks, payments and lost replies
+        layers      count incorrect results with layers disabled:
+                    guard, key, lock, fence, constraint, ids
+        rate        benchmark 10,000 orders from 64 clients
   orders serve FLAGS
-      One instance, as deployed.
-        -db DSN             PostgreSQL; or DATABASE_URL
-        -locks URL,URL,URL  independent Redis masters
-        -records URL        a Redis for idempotency records, or: postgres
-        -partner URL        the payment partner
-        -partner-ids=false  he does not know a payment by its id
-        -redis-down         database (default): it decides alone; refuse: 503
-        -listen ADDR        127.0.0.1:8081
-        -lock-ttl, -lease   3s, 15s
-        -name NAME          in the log
+      Run one instance, as in production.
+        -db DSN             PostgreSQL database (default $DATABASE_URL)
+        -locks URL,URL,URL  independent Redis masters for locks
+        -records URL        Redis for idempotency records, or "postgres"
+        -partner URL        payment provider
+        -partner-ids=false  the provider does not deduplicate payments by ID
+        -redis-down POLICY  if Redis is unavailable, "database" (default) relies
+                            on the constraints, and "refuse" responds with 503
+        -listen ADDR        listen address (default 127.0.0.1:8081)
+        -lock-ttl DURATION  TTL of product locks (default 3s)
+        -lease DURATION     lease on records, payments and events (default 15s)
+        -name NAME          instance name in logs
   orders page [-o explain.html]
-      The page on which one sees why a lock is not enough, as one file that needs no
-      network. Takes the Go toolchain, inside this repository.
+      Write the demo page as one HTML file that works offline. Requires the Go
+      toolchain and must run inside this repository.
   orders check | settle o1001 paid TRANSACTION | settle o1001 cancelled | resume 42
-      For people, with -db or DATABASE_URL.
+      Check the invariants, resolve an UNCLEAR order, or resume sales of a halted
+      product. Requires -db or DATABASE_URL.
 `

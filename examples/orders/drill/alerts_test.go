@@ -18,9 +18,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// A real Prometheus watches the shop: what costs time and what breaks the books raise the
-// alerts that are meant for them, and nobody is woken up on the level of invariants before
-// one is broken.
+// Under a real Prometheus, a lock outage and corrupted stock must each fire the
+// matching alert. No invariant alert may fire while the invariants hold.
 func TestAlertsUnderPrometheus(t *testing.T) {
 	pgproc.Require(t)
 	program, err := exec.LookPath("prometheus")
@@ -35,7 +34,7 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 		s.stock(43, 5)
 		s.three()
 		p, end := s.watched(t, program)
-		defer end() // before the instances do
+		defer end() // stop Prometheus before the instances
 		selling, stop := context.WithCancel(s.ctx)
 		sold := make(chan struct{})
 		go func() {
@@ -49,13 +48,13 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 
 		s.until("orders are counted", func() bool { return len(p.ask(`rate(orders_placements_total{outcome="created"}[10s]) > 0`)) == 3 })
 		s.until("locks are counted", func() bool { return len(p.ask(`rate(quorumlock_lock_hold_duration_seconds_count[10s]) > 0`)) >= 3 })
-		s.pause(10 * time.Second) // longer than any alert waits here
+		s.pause(10 * time.Second) // longer than every alert's "for" duration
 		if fire := p.firing("invariant|protection"); len(fire) > 0 {
-			failf("all is well, and these fire: %v", fire)
+			failf("alerts firing on a healthy shop: %v", fire)
 		}
 		for _, query := range questions() {
 			if len(p.ask(query)) == 0 {
-				failf("there is no answer to %s", query)
+				failf("no results for query %s", query)
 			}
 		}
 
@@ -65,15 +64,15 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 		s.Locks = nil
 		s.until("LockNoQuorum fires", func() bool { return slices.Contains(p.firing(".*"), "LockNoQuorum") })
 		if fire := p.firing("invariant"); len(fire) > 0 {
-			failf("only the locks are gone, and these fire: %v", fire)
+			failf("invariant alerts firing during a lock outage: %v", fire)
 		}
 
 		s.exec("UPDATE product_stock SET available = 7 WHERE product_id = 43")
 		s.until("InvariantBroken fires", func() bool { return slices.Contains(p.firing("invariant"), "InvariantBroken") })
 		if fire := p.firing("invariant"); !slices.Equal(fire, []string{"InvariantBroken"}) {
-			failf("the books are wrong, and these fire: %v", fire)
+			failf("got alerts %v, want only InvariantBroken", fire)
 		}
-		s.say("fires at the end: %v", p.firing(".*"))
+		s.say("alerts firing at the end: %v", p.firing(".*"))
 	})
 	for _, line := range said {
 		t.Log(line)
@@ -83,9 +82,9 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 	}
 }
 
-// questions are the queries of the dashboards, and whether there are the metrics that alerts
-// are about. Some are about what does not happen here: nobody meets a key that is in progress,
-// and nobody sweeps.
+// questions returns the dashboard queries and the metric names used in alerts.
+// It omits those that need an in-progress key or a sweep, which the test does
+// not produce.
 func questions() (all []string) {
 	for _, file := range []string{"../../../telemetry/dashboard.json", "../dashboard.json"} {
 		text, err := os.ReadFile(file)
@@ -105,18 +104,19 @@ func questions() (all []string) {
 		must(err)
 		all = append(all, regexp.MustCompile(`\b(quorumlock|orders)_[a-z_]+_[a-z]+\b`).FindAllString(string(text), -1)...)
 	}
-	others := regexp.MustCompile(`idempotency_age|^quorumlock_(idempotency_unknown|idempotency_outcome|idempotency_verdict|resource|operation)$`) // the last are labels
+	others := regexp.MustCompile(`idempotency_age|^quorumlock_(idempotency_unknown|idempotency_outcome|idempotency_verdict|resource|operation)$`) // the last four are label names
 	return slices.DeleteFunc(all, others.MatchString)
 }
 
-// monitoring is a Prometheus.
+// monitoring is a client for a running Prometheus server.
 type monitoring struct {
 	s   *stage
 	url string
 }
 
-// watched starts one that scrapes the instances each second. Its alerts are those of the
-// files, but that they look back for seconds where those do for minutes.
+// watched starts a Prometheus server that scrapes the instances every second.
+// It loads the project's alert rules with durations shortened from minutes to
+// seconds.
 func (s *stage) watched(t *testing.T, program string) (p monitoring, end func()) {
 	dir := t.TempDir()
 	for name, file := range map[string]string{"quorumlock.yml": "../../../telemetry/alerts.yml", "orders.yml": "../alerts.yml"} {
@@ -144,7 +144,7 @@ func (s *stage) watched(t *testing.T, program string) (p monitoring, end func())
 		log.Close()
 	}
 	defer func() {
-		if p.url == "" { // it has not started
+		if p.url == "" { // startup failed
 			end()
 		}
 	}()
@@ -162,7 +162,7 @@ func (s *stage) watched(t *testing.T, program string) (p monitoring, end func())
 	return started, end
 }
 
-// ask returns the labels of what a query finds now.
+// ask runs an instant query and returns the labels of each result.
 func (p monitoring) ask(query string) (found []map[string]string) {
 	a := p.s.send(http.MethodGet, p.url+"/api/v1/query?query="+url.QueryEscape(query), nil, "")
 	var answer struct {
@@ -180,7 +180,8 @@ func (p monitoring) ask(query string) (found []map[string]string) {
 	return found
 }
 
-// firing are the names of the alerts that fire on these levels.
+// firing returns the sorted names of the firing alerts whose level matches the
+// regular expression levels.
 func (p monitoring) firing(levels string) (names []string) {
 	for _, a := range p.ask(`count by (alertname) (ALERTS{alertstate="firing", level=~"` + levels + `"})`) {
 		names = append(names, a["alertname"])

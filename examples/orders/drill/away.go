@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// What stands in a layer's place when it is away.
+// This file contains the replacements for disabled layers.
 
-// open is a guard that lets everybody in.
+// open is a double-submit locker that admits every request.
 type open struct{}
 
 func (o open) WithTTL(time.Duration) (httpguard.Locker, error)             { return o, nil }
@@ -24,7 +24,7 @@ func (open) Remaining(context.Context, string) time.Duration               { ret
 func (open) KeepAlive()                                                    {}
 func (open) Release(context.Context) error                                 { return nil }
 
-// forgetful has never seen any key.
+// forgetful is an idempotency store that treats every key as new.
 type forgetful struct{}
 
 func (forgetful) Claim(_ context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
@@ -43,19 +43,19 @@ func (forgetful) Get(context.Context, idempotency.Key) (idempotency.Record, erro
 	return idempotency.Record{}, idempotency.ErrNotFound
 }
 
-// noLock is held by everybody at once.
+// noLock is a locker that always succeeds without acquiring a lease.
 type noLock struct{}
 
 func (noLock) TryAcquire(context.Context, string) (*redlock.Lease, error) { return nil, nil }
 func (noLock) Acquire(context.Context, string) (*redlock.Lease, error)    { return nil, nil }
 
-// unconstrained takes out of the tables what refuses an order.
+// unconstrained drops the constraints that prevent duplicates and overselling.
 const unconstrained = `
 	ALTER TABLE orders DROP CONSTRAINT orders_user_idempotency_unique;
 	ALTER TABLE product_stock DROP CONSTRAINT stock_not_negative;
 	DROP INDEX orders_one_open, orders_coupon_once;`
 
-// naive is how an order is placed in many a shop: read, compute, write.
+// naive places an order with a read-modify-write of the stock.
 func naive(ctx context.Context, tx *sql.Tx, o shop.Order, token fence.Token) (answer httpguard.Response, err error) {
 	var available int
 	err = tx.QueryRowContext(ctx, "SELECT available FROM product_stock WHERE product_id = $1", o.ProductID).Scan(&available)
@@ -63,7 +63,7 @@ func naive(ctx context.Context, tx *sql.Tx, o shop.Order, token fence.Token) (an
 		return answer, err
 	}
 	if available < o.Quantity {
-		return answer, shop.NewProblem(http.StatusConflict, "sold-out", "there are not %d left", o.Quantity)
+		return answer, shop.NewProblem(http.StatusConflict, "sold-out", "not enough stock for quantity %d", o.Quantity)
 	}
 	var id string
 	key := sql.NullString{String: o.Key, Valid: o.Key != ""}

@@ -14,21 +14,21 @@ func serveDoor(d *local.Door) (url string, end func()) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(err)
 	server := &http.Server{Handler: d.Handler(), ReadHeaderTimeout: 5 * time.Second}
-	go server.Serve(listener) // ends with end
+	go server.Serve(listener) // stopped by the returned function
 	return "http://" + listener.Addr().String(), func() { server.Close() }
 }
 
-// halt: somebody has changed the stock by hand. That product is not sold until people
-// say so; others are.
+// halt checks that a manual stock edit halts that product until an operator
+// resumes it, and that other products stay on sale.
 func halt(s *stage) {
 	s.stock(42, 5)
 	s.stock(43, 5)
 	all := s.three()
 	s.exec("UPDATE product_stock SET available = 7 WHERE product_id = 42")
-	found, err := s.books() // as every instance does each 10 s
+	found, err := s.books() // the same check that instances run every 10s
 	must(err)
 	if len(found) != 1 || found[0].Invariant != "stock_adrift" || found[0].Product != 42 {
-		failf("found: %v", found)
+		failf("got violations %v, want stock_adrift for product 42", found)
 	}
 	two := strings.Replace(one, "42", "43", 1)
 	refused := s.order(all[0], "u1001", "req-001", one)
@@ -42,7 +42,7 @@ func halt(s *stage) {
 	}
 	again, _ := s.insist(all, "u1001", "req-001", one)
 	if again.status != 201 {
-		failf("after it was resumed: %d %s", again.status, again.body)
+		failf("order after resume: %d %s", again.status, again.body)
 	}
 	s.say("%s: %s; product 42 was halted, 43 was not", found[0].Invariant, found[0].What)
 	s.settled(2, 2)
@@ -52,57 +52,57 @@ func halt(s *stage) {
 func payments(s *stage) {
 	s.stock(42, 200)
 	all := s.three()
-	// 100 pieces cost more than the partner gives.
+	// The price of 100 items exceeds the provider's limit.
 	a, _ := s.insist(all, "u1001", "req-001", strings.Replace(one, `"quantity":1`, `"quantity":100`, 1))
-	s.until("the refused order is cancelled", func() bool {
+	s.until("the declined order is canceled", func() bool {
 		return s.number("SELECT count(*) FROM orders WHERE status = 'CANCELLED'") == 1
 	})
 	if a.status != 201 || s.number("SELECT available FROM product_stock") != 200 {
-		failf("%d, and the stock has not come back", a.status)
+		failf("declined order: got status %d, want 201 and the stock restored", a.status)
 	}
-	s.say("refused: cancelled, and the stock is back")
+	s.say("declined payment: order canceled and stock restored")
 	refused := strings.TrimPrefix(a.header.Get("Location"), "/orders/")
 	url := "http://" + all[0].Addr + a.header.Get("Location") + "/cancel"
 	for range 2 {
 		if c := s.ask("POST", url, "u1001", "", ""); c.status != 200 {
-			failf("cancelling what is cancelled: %d %s", c.status, c.body)
+			failf("cancel an already canceled order: %d %s", c.status, c.body)
 		}
 	}
 	if c := s.ask("POST", url, "u1002", "", ""); c.status != 404 {
-		failf("cancelling another's order: %d %s", c.status, c.body)
+		failf("cancel another user's order: %d %s", c.status, c.body)
 	}
 	a, _ = s.insist(all, "u1001", "req-002", one)
 	s.settled(2, 1)
 	if c := s.ask("POST", "http://"+all[0].Addr+a.header.Get("Location")+"/cancel", "u1001", "", ""); c.status != 409 || c.problem() != "too-late" {
-		failf("cancelling what is paid: %d %s", c.status, c.body)
+		failf("cancel a paid order: %d %s", c.status, c.body)
 	}
-	s.say("paid: too late to cancel")
-	s.exec("ALTER TABLE orders ALTER due_at SET DEFAULT NULL") // the next stays CREATED
+	s.say("paid order: too late to cancel")
+	s.exec("ALTER TABLE orders ALTER due_at SET DEFAULT NULL") // keeps the next order in CREATED
 	b, _ := s.insist(all, "u1001", "req-003", one)
 	url = "http://" + all[0].Addr + b.header.Get("Location") + "/cancel"
 	s.exec("BEGIN; SELECT FROM product_stock FOR UPDATE")
 	c := s.ask("POST", url, "u1001", "", "")
 	s.exec("ROLLBACK")
 	if c.status != 503 || c.problem() != "database-unavailable" {
-		failf("cancelling while another has the stock: %d %s", c.status, c.body)
+		failf("cancel while the stock row is locked: %d %s", c.status, c.body)
 	}
 	if c := s.ask("POST", url, "u1001", "", ""); c.status != 200 || !strings.Contains(c.body, "CANCELLED") {
-		failf("cancelling once it is free: %d %s", c.status, c.body)
+		failf("cancel after the stock row is unlocked: %d %s", c.status, c.body)
 	}
-	s.say("another has the stock: 503, and cancelled by the next try")
+	s.say("stock row locked: cancel returned 503, and the retry succeeded")
 	s.agree()
-	yes := func(id string) int { // as "orders settle" enters it
+	yes := func(id string) int { // confirms a payment as "orders settle" does
 		s.exec(shop.Statement("paid"), id, "UNCLEAR", "typed")
 		return s.number("SELECT count(*) FROM payments WHERE order_id = $1 AND transaction = 'typed'", id)
 	}
 	if yes(strings.TrimPrefix(a.header.Get("Location"), "/orders/")) != 0 || yes(refused) != 1 {
-		failf("a payment's number was replaced, or a late one not kept")
+		failf("a transaction ID was overwritten, or a late confirmation was not stored")
 	}
-	s.say("a second yes changes no payment; one that comes late is kept")
+	s.say("a duplicate payment confirmation was ignored; a late one was stored")
 }
 
-// askedOnce: a partner who knows no ids took the money, and nobody heard it. He is not
-// asked again; a person is.
+// askedOnce kills an instance just after a charge by a provider without payment
+// IDs. The order must become UNCLEAR and must not be charged again.
 func askedOnce(s *stage) {
 	s.stock(42, 5)
 	s.flags = append(s.flags, "-partner-ids=false")
@@ -116,6 +116,6 @@ func askedOnce(s *stage) {
 	if n := len(s.Partner.Charges()); n != 1 {
 		failf("%d charges, want 1", n)
 	}
-	s.say("without ids: 1 charge, and the order is UNCLEAR, for people")
+	s.say("no payment IDs: 1 charge, and the order is UNCLEAR until an operator resolves it")
 	s.agree()
 }

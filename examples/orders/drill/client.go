@@ -12,12 +12,12 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 )
 
-// answer is what a client gets.
+// An answer is an HTTP response or a transport error.
 type answer struct {
 	status int
 	header http.Header
 	body   string
-	err    error // there was none
+	err    error // non-nil if no complete response was received
 }
 
 func (a answer) problem() string {
@@ -28,15 +28,15 @@ func (a answer) problem() string {
 
 var client = &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// order asks an instance for something, with a key unless that is empty.
+// order sends POST /orders to i. An empty key omits the Idempotency-Key header.
 func (s *stage) order(i *local.Instance, user, key, body string) answer {
 	return s.ask(http.MethodPost, "http://"+i.Addr+"/orders", user, key, body)
 }
 
-// knock is order, again for as long as the answer is to come back: on a busy machine Redis
-// may be late for once.
+// knock is like order but retries on 202 and 503, because Redis may
+// occasionally time out on a busy machine.
 func (s *stage) knock(i *local.Instance, user, key, body string) (a answer) {
-	s.until("an instance takes an order", func() bool {
+	s.until("the order gets a status other than 202 or 503", func() bool {
 		a = s.order(i, user, key, body)
 		return a.status != http.StatusServiceUnavailable && a.status != http.StatusAccepted
 	})
@@ -64,8 +64,9 @@ func (s *stage) send(method, url string, header http.Header, body string) answer
 	return answer{res.StatusCode, res.Header, string(text), err}
 }
 
-// insist asks one instance after the other, as clients and gateways do, until the answer
-// is one that stands. before are the statuses until then.
+// insist sends an order to the instances in rotation, retrying on transport
+// errors, 202, 429 and 5xx. It returns the final response and the earlier
+// statuses.
 func (s *stage) insist(among []*local.Instance, user, key, body string) (a answer, before []int) {
 	for deadline := time.Now().Add(patience); ; {
 		a = s.order(among[int(s.turn.Add(1))%len(among)], user, key, body)
@@ -73,20 +74,20 @@ func (s *stage) insist(among []*local.Instance, user, key, body string) (a answe
 			return a, before
 		}
 		if time.Now().After(deadline) {
-			failf("no answer that stands in %v: %v, last %+v", patience, before, a)
+			failf("no final response within %v: statuses %v, last %+v", patience, before, a)
 		}
 		before = append(before, a.status)
 		s.pause(250 * time.Millisecond)
 	}
 }
 
-// tally counts answers by status and reason.
+// tally formats the number of responses for each status and problem type.
 func tally(answers []answer) string {
 	count := map[string]int{}
 	for _, a := range answers {
 		what := strings.TrimSpace(fmt.Sprint(a.status, " ", a.problem()))
 		if a.err != nil {
-			what = "none"
+			what = "no response"
 		}
 		count[what]++
 	}
@@ -97,7 +98,7 @@ func tally(answers []answer) string {
 	return strings.Join(parts, ", ")
 }
 
-// statuses are answers in their order, those in a row that are alike counted.
+// statuses formats status codes in order and collapses repeats: "202 ×3, 201".
 func statuses(all []int) (text string) {
 	for i := 0; i < len(all); {
 		n := 1

@@ -9,7 +9,8 @@ import (
 
 const one = `{"productId":42,"quantity":1,"addressVersion":"3","couponId":null}`
 
-// crash kills an instance at a point, and then does what a client does: it asks again.
+// crash returns a drill that kills an instance at p and retries the order on
+// other instances.
 func crash(p point, flags ...string) func(*stage) {
 	return func(s *stage) {
 		s.strict()
@@ -17,7 +18,7 @@ func crash(p point, flags ...string) func(*stage) {
 		s.stock(42, 1)
 		dying := s.start("-at", p.name)
 		var others []*local.Instance
-		if !p.worker { // otherwise they would be quicker
+		if !p.worker { // other workers could claim the job first, so start those later
 			others = []*local.Instance{s.start(), s.start()}
 		}
 		began := time.Now()
@@ -33,12 +34,12 @@ func crash(p point, flags ...string) func(*stage) {
 			failf("the retry got %d %s", a.status, a.body)
 		}
 		if first.err == nil && first.body != a.body {
-			failf("the first answer was %s, the retry's %s", first.body, a.body)
+			failf("first response %s differs from retry response %s", first.body, a.body)
 		}
 		s.settled(1, 1)
 		if p.worker {
 			took = time.Since(began)
-			s.say("%s; another took over, and all was done after %s", p.there, tenths(took))
+			s.say("%s; another worker finished the order after %s", p.there, tenths(took))
 			return
 		}
 		s.say("%s; the retry got %s after %s", p.there, statuses(append(before, a.status)), tenths(took))
@@ -52,7 +53,7 @@ func crashTwice(s *stage) {
 	first, second, third := s.start("-at", "inserted"), s.start("-at", "stocked"), s.start()
 	s.knock(first, "u1001", "req-001", one)
 	s.reached(first)
-	s.until("the second has taken over, and died", func() bool {
+	s.until("the second instance takes over and crashes", func() bool {
 		return s.order(second, "u1001", "req-001", one).err != nil
 	})
 	s.reached(second)
@@ -61,10 +62,11 @@ func crashTwice(s *stage) {
 		failf("the retry got %d %s", a.status, a.body)
 	}
 	s.settled(1, 1)
-	s.say("two died over it; the retry got %s", statuses(append(before, a.status)))
+	s.say("two instances crashed; the retry got %s", statuses(append(before, a.status)))
 }
 
-// settled waits until all is paid and sent, and checks that everything was done once.
+// settled waits for all payments and events to finish, then checks the
+// invariants and the number of orders, charges and parcels.
 func (s *stage) settled(orders, charges int) {
 	s.until("all orders are paid and their events sent", func() bool {
 		return s.number("SELECT count(*) FROM orders WHERE status NOT IN ('PAID', 'CANCELLED')") == 0 &&

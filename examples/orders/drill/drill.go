@@ -7,59 +7,59 @@ import (
 	"time"
 )
 
-// A Drill does something to the shop and knows what must come of it.
+// A Drill runs a failure scenario against the shop and verifies the outcome.
 type Drill struct {
-	Name, Does string
+	Name, Does string // command-line name and short description
 	run        func(*stage)
 }
 
-// Drills are all there are.
+// Drills returns all drills except [Rate].
 func Drills() []Drill {
 	var all []Drill
 	for _, p := range points {
 		all = append(all, Drill{"crash-" + p.name, "killed at " + p.name, crash(p)})
 		if !p.worker {
-			all = append(all, Drill{"crash-" + p.name + "-postgres", "with the records in the shop's database", crash(p, "-records", "postgres")})
+			all = append(all, Drill{"crash-" + p.name + "-postgres", "with idempotency records in the shop's database", crash(p, "-records", "postgres")})
 		}
 	}
 	for _, policy := range []string{"database", "refuse"} {
 		all = append(all,
-			Drill{"redis-down-locks-" + policy, "the locks are gone", redisDown(true, false, policy)},
-			Drill{"redis-down-records-" + policy, "the records are gone", redisDown(false, true, policy)},
-			Drill{"redis-down-both-" + policy, "all of Redis is gone", redisDown(true, true, policy)})
+			Drill{"redis-down-locks-" + policy, "the lock nodes are down", redisDown(true, false, policy)},
+			Drill{"redis-down-records-" + policy, "the idempotency store is down", redisDown(false, true, policy)},
+			Drill{"redis-down-both-" + policy, "all Redis servers are down", redisDown(true, true, policy)})
 	}
 	return append(all,
-		Drill{"crash-twice", "whoever takes over is killed too", crashTwice},
-		Drill{"unanswered", "a commit goes through, and its answer is lost", unanswered},
-		Drill{"killed-holder", "a process dies with the lock", killedHolder},
-		Drill{"late-write", "a process stands still in its transaction, and goes on when another has been there", lateWrite},
-		Drill{"lost-release", "nobody hears that the lock was released", lostRelease},
-		Drill{"hundred", "a hundred times the same at once", hundred},
-		Drill{"other-quantity", "a hundred times the same key for something else", otherQuantity},
-		Drill{"record-lost", "Redis has forgotten the answer", recordLost},
-		Drill{"scenario", "two clicks, and a gateway that repeats the first", scenario},
+		Drill{"crash-twice", "the instance that takes over is killed too", crashTwice},
+		Drill{"unanswered", "a commit succeeds but its reply is lost", unanswered},
+		Drill{"killed-holder", "a process crashes while holding the lock", killedHolder},
+		Drill{"late-write", "a process pauses in its transaction and resumes after another has written", lateWrite},
+		Drill{"lost-release", "replies to a lock release are lost", lostRelease},
+		Drill{"hundred", "100 identical concurrent requests", hundred},
+		Drill{"other-quantity", "100 requests reuse a key with a different quantity", otherQuantity},
+		Drill{"record-lost", "Redis loses an idempotency record", recordLost},
+		Drill{"scenario", "two clicks, and a load balancer that retries the first", scenario},
 		Drill{"double-click", "two clicks without a key", doubleClick},
-		Drill{"memory-lock", "each process has a lock of its own", memoryLock},
-		Drill{"bad-input", "what clients send", badInput},
-		Drill{"halt", "somebody has changed the stock by hand", halt},
-		Drill{"payments", "a payment is refused, an order is cancelled", payments},
-		Drill{"asked-once", "a partner without ids", askedOnce},
+		Drill{"memory-lock", "each process has a private lock", memoryLock},
+		Drill{"bad-input", "invalid and unusual requests", badInput},
+		Drill{"halt", "the stock is edited manually", halt},
+		Drill{"payments", "declined payments and canceled orders", payments},
+		Drill{"asked-once", "a provider without payment IDs", askedOnce},
 	)
 }
 
-// Rate measures. It is no drill: nothing can go wrong but the books, and it takes both
-// processors for a while.
-var Rate = Drill{"rate", "ten thousand orders by 64 clients, with all layers and with the constraint alone", rate}
+// Rate benchmarks order throughput and latency, then checks the invariants. It
+// injects no faults and is CPU-intensive, so it runs only when requested.
+var Rate = Drill{"rate", "10,000 orders from 64 clients, with all layers and with constraints only", rate}
 
-// Report is what came of a drill.
+// A Report is the result of a drill.
 type Report struct {
-	Drill string   `json:"drill"`
-	Said  []string `json:"said"`
-	Error string   `json:"error,omitempty"`
-	TookS float64  `json:"took_s"`
+	Drill string   `json:"drill"`           // name of the drill
+	Said  []string `json:"said"`            // human-readable observations
+	Error string   `json:"error,omitempty"` // failure message; empty if the drill passed
+	TookS float64  `json:"took_s"`          // duration in seconds
 }
 
-// Run performs a drill in the database at dsn, in a schema of its own.
+// Run runs the drill in a temporary schema of the database at dsn.
 func (d Drill) Run(ctx context.Context, dsn string) Report {
 	began := time.Now()
 	said, err := perform(ctx, dsn, d.run)

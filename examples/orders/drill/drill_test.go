@@ -14,10 +14,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// dsn is of the server that all drills share; "" where there is no PostgreSQL.
+// dsn identifies the server that all drills share. It is empty if PostgreSQL is
+// not installed.
 var dsn string
 
-// The test program is the instances too, as "orders" is.
+// TestMain also lets the test binary run as "orders instance".
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "instance" {
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -62,36 +63,36 @@ func TestDrill(t *testing.T) {
 	}
 }
 
-// All rows are a command's work, as each is some seconds; one of them shows that harm
-// is found where it is, and the other that none is found where there is none.
-func TestLayersAreCounted(t *testing.T) {
+// Each row takes seconds, so test only two: one that must produce duplicates
+// and one that must not. "orders drill layers" runs all rows.
+func TestLayersDetectsDuplicateOrders(t *testing.T) {
 	pgproc.Require(t)
 	for _, c := range Layers(t.Context(), dsn, [][]string{{"key"}, {"key", "constraint"}}) {
 		if c.Error != "" {
 			t.Errorf("%s without %v: %s", c.Experiment, c.Without, c.Error)
 		}
-		if c.Experiment == "100 times the same" && c.Harm != slices.Contains(c.Without, "constraint") {
+		if c.Experiment == "100 duplicates" && c.Harm != slices.Contains(c.Without, "constraint") {
 			t.Errorf("without %v: %d orders", c.Without, c.Counted)
 		}
 	}
 }
 
-// A drill whose point is never reached has shown nothing.
-func TestAPointThatIsNotReachedFails(t *testing.T) {
+// A drill must fail if its fault was never injected.
+func TestDrillFailsIfCrashPointIsNotReached(t *testing.T) {
 	pgproc.Require(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	_, err := perform(ctx, dsn, crash(point{name: "nowhere"}))
 	if err == nil {
-		t.Error("killed at a point that is not there, and all is well")
+		t.Error("drill passed with a nonexistent crash point, want an error")
 	}
 }
 
-func TestWhatCannotBeChosen(t *testing.T) {
+func TestMainRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{{"nothing"}, {"layers", "-without", "luck"}, {"-nonsense"}} {
 		if err := Main(t.Context(), args, t.Output()); err == nil {
-			t.Errorf("%v is taken", args)
+			t.Errorf("Main(%v) succeeded, want a usage error", args)
 		} else if _, ours := err.(UsageError); !ours {
 			t.Errorf("%v: %v", args, err)
 		}

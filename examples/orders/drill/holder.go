@@ -8,7 +8,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// killedHolder: the lock of a process that has died goes to the next with its lease.
+// killedHolder checks that a crashed holder's lock becomes available when its
+// lease expires.
 func killedHolder(s *stage) {
 	s.strict()
 	s.stock(42, 5)
@@ -18,18 +19,19 @@ func killedHolder(s *stage) {
 	s.reached(dying)
 	began := time.Now()
 	if a, _ := s.insist(other, "u1002", "req-001", one); a.status != 201 {
-		failf("the next got %d %s", a.status, a.body)
+		failf("the second order got %d %s", a.status, a.body)
 	}
 	took := time.Since(began)
-	if took > 10*lease { // on however busy a machine
-		failf("the next has the lock %s after the holder's death, whose lease was %v", tenths(took), lease)
+	if took > 10*lease { // generous, to allow for a busy machine
+		failf("lock recovery took too long: %s after the crash, with a lease of %v", tenths(took), lease)
 	}
-	s.say("the next has the lock %s after the holder's death; its lease was %v", tenths(took), lease)
+	s.say("another instance acquired the lock %s after the crash; the lease was %v", tenths(took), lease)
 	s.agree()
 }
 
-// lateWrite: a process stands still inside its transaction for longer than its lease.
-// Another orders the last piece meanwhile. Then the first goes on.
+// lateWrite pauses an instance inside its transaction until its lease expires
+// and another instance sells the last item. When the first instance resumes,
+// its write must be rejected as stale.
 func lateWrite(s *stage) {
 	s.strict()
 	s.stock(42, 1)
@@ -38,20 +40,20 @@ func lateWrite(s *stage) {
 	s.reached(late)
 	a, _ := s.insist([]*local.Instance{next}, "u1002", "req-002", one)
 	if a.status != 201 {
-		failf("the next got %d %s", a.status, a.body)
+		failf("the second order got %d %s", a.status, a.body)
 	}
 	must(proc.Continue(late.Process()))
 	b := <-answered
-	var refused []local.Line // the line comes after the answer
-	s.until("the fence refuses the late write", func() bool {
+	var refused []local.Line // the log line may arrive after the response
+	s.until("the stale write is rejected", func() bool {
 		refused = late.Lines(func(l local.Line) bool { return l["stale"] != nil })
 		return len(refused) > 0
 	})
 	if b.status != 409 || b.problem() != "sold-out" {
-		failf("the late one got %d %s, want sold-out", b.status, b.body)
+		failf("the paused order got %d %s, want sold-out", b.status, b.body)
 	}
-	s.say("the fence refused the late write: %v", refused[0]["stale"])
-	s.say("then it was told: sold out")
+	s.say("fencing rejected the stale write: %v", refused[0]["stale"])
+	s.say("the paused order then failed as sold out")
 	s.settled(1, 1)
 }
 
@@ -72,13 +74,13 @@ func lostRelease(s *stage) {
 	first := s.start("-locks", urls[1:], "-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "1s")
 	second := s.start("-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "2s")
 	answered := s.aside(func() answer { return s.knock(first, "u1001", "req-001", one) })
-	s.reached(first) // it holds the lock, and releases it next
+	s.reached(first) // first holds the lock and is about to release it
 	for _, p := range proxies[:2] {
 		p.Lose(1, "evalsha", "eval")
 	}
 	next := s.aside(func() answer { return s.knock(second, "u1002", "req-002", one) })
 	s.reached(second)
-	holder := func() string { // whom two of three nodes have
+	holder := func() string { // returns the token stored on a quorum, or ""
 		count := map[string]int{}
 		for _, node := range s.Locks {
 			c := s.redis(node.Addr().String())
@@ -91,20 +93,20 @@ func lostRelease(s *stage) {
 		return ""
 	}
 	before := holder()
-	s.pause(400 * time.Millisecond) // in which the first connects again and repeats itself
+	s.pause(400 * time.Millisecond) // lets first reconnect and resend the release
 	after := holder()
 	lost := proxies[0].Tally().Lost + proxies[1].Tally().Lost
 	if lost != 2 {
-		failf("%d answers were lost, want 2", lost)
+		failf("%d replies were lost, want 2", lost)
 	}
 	if before == "" || before != after {
-		failf("the next holder had the lock: %t; and has it still: %t", before != "", after == before)
+		failf("second instance acquired the lock: %t, kept it: %t; want both true", before != "", after == before)
 	}
 	for _, a := range []answer{<-answered, <-next} {
 		if a.status != 201 {
 			failf("an order got %d %s", a.status, a.body)
 		}
 	}
-	s.say("two answers to the release were lost; the next holder's lock stayed")
+	s.say("two replies to the release were lost; the next holder kept its lock")
 	s.settled(2, 2)
 }

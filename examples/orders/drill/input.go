@@ -10,8 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// bodies are what clients send, and what they get. With each goes the same key: one that
-// is refused must not use it up.
+// bodies returns request bodies and their expected responses. All are sent with
+// the same idempotency key, which rejected requests must not consume.
 func bodies() []struct {
 	what, kind, body string
 	status           int
@@ -28,15 +28,15 @@ func bodies() []struct {
 		problem, says    string
 	}{
 		{"a form", "application/x-www-form-urlencoded", "productId=42&quantity=1", 415, "not-json", "want application/json"},
-		{"no type", "", one, 415, "not-json", "want application/json"},
-		{"compressed, and says so", kind + " gzip", zipped.String(), 415, "not-json", "not compressed"},
-		{"compressed, and does not", kind, zipped.String(), 400, "bad-order", "not JSON"},
-		{"nothing", kind, "", 400, "bad-order", "not JSON"},
-		{"a list", kind, "[" + one + "]", 400, "bad-order", "want an object"},
+		{"no Content-Type", "", one, 415, "not-json", "want application/json"},
+		{"gzip with Content-Encoding", kind + " gzip", zipped.String(), 415, "not-json", "not compressed"},
+		{"gzip without Content-Encoding", kind, zipped.String(), 400, "bad-order", "invalid JSON"},
+		{"an empty body", kind, "", 400, "bad-order", "invalid JSON"},
+		{"an array", kind, "[" + one + "]", 400, "bad-order", "want an object"},
 		{"null", kind, "null", 400, "bad-order", "want an object"},
-		{"half of it", kind, one[:20], 400, "bad-order", "not JSON"},
-		{"UTF-16", kind, "\xff\xfe{\x00}\x00", 400, "bad-order", "not JSON"},
-		{"a name twice", kind, `{"productId":42,"quantity":1,"quantity":2}`, 400, "bad-order", "duplicate"},
+		{"truncated JSON", kind, one[:20], 400, "bad-order", "invalid JSON"},
+		{"UTF-16", kind, "\xff\xfe{\x00}\x00", 400, "bad-order", "invalid JSON"},
+		{"a duplicate field", kind, `{"productId":42,"quantity":1,"quantity":2}`, 400, "bad-order", "duplicate"},
 		{"an unknown field", kind, `{"productId":42,"quantity":1,"gift":true}`, 400, "bad-order", `"field":"gift"`},
 		{"a field in upper case", kind, `{"productID":42,"quantity":1}`, 400, "bad-order", "productId"},
 		{"no quantity", kind, `{"productId":42}`, 400, "bad-order", "quantity"},
@@ -47,27 +47,28 @@ func bodies() []struct {
 		{"quantity null", kind, `{"productId":42,"quantity":null}`, 400, "bad-order", "1 to 100"},
 		{"product 1e30", kind, `{"productId":1e30,"quantity":1}`, 400, "bad-order", `"field":"productId"`},
 		{"a product of 20 digits", kind, `{"productId":99999999999999999999,"quantity":1}`, 400, "bad-order", `"field":"productId"`},
-		{"a name for a product", kind, `{"productId":"shoe","quantity":1}`, 400, "bad-order", `"field":"productId"`},
+		{"a non-numeric product ID", kind, `{"productId":"shoe","quantity":1}`, 400, "bad-order", `"field":"productId"`},
 		{"a coupon of 65 bytes", kind, `{"productId":42,"quantity":1,"couponId":"` + strings.Repeat("x", 65) + `"}`, 400, "bad-order", "64 bytes"},
 		{"a coupon with a zero byte", kind, `{"productId":42,"quantity":1,"couponId":"\u0000"}`, 400, "bad-order", `"field":"couponId"`},
 		{"an empty coupon", kind, `{"productId":42,"quantity":1,"couponId":""}`, 400, "bad-order", "or null"},
 		{"17 KiB", kind, `{"productId":42,"quantity":1,"couponId":"` + strings.Repeat("x", 17<<10) + `"}`, 413, "too-large", "16384"},
-		{"a product that is not there", kind, `{"productId":7,"quantity":1}`, 404, "no-such-product", "7"},
-		// All of these are one order.
+		{"an unknown product", kind, `{"productId":7,"quantity":1}`, 404, "no-such-product", "7"},
+		// The remaining bodies all describe the same order.
 		{"as documented", kind, one, 201, "", "o"},
-		{"other order, 1.0, charset", kind + "; charset=utf-8", `{"couponId":null, "addressVersion":"3", "quantity":1.0, "productId":42}`, 201, "", "o"},
-		{"numbers as text", kind, `{"productId":"42","quantity":"1","addressVersion":"3"}`, 201, "", "o"},
+		{"reordered fields, 1.0, charset", kind + "; charset=utf-8", `{"couponId":null, "addressVersion":"3", "quantity":1.0, "productId":42}`, 201, "", "o"},
+		{"numbers as strings", kind, `{"productId":"42","quantity":"1","addressVersion":"3"}`, 201, "", "o"},
 		{"a byte order mark", kind, "\xef\xbb\xbf" + one, 201, "", "o"},
 	}
 }
 
-// badInput sends every body over HTTP.
+// badInput checks the responses to invalid and unusual bodies, headers and
+// paths.
 func badInput(s *stage) {
 	s.stock(42, 5)
 	i := s.start()
 	for _, b := range bodies() {
 		var a answer
-		s.until("an answer to "+b.what, func() bool {
+		s.until("the service responds to "+b.what, func() bool {
 			kind, zipped := strings.CutSuffix(b.kind, " gzip")
 			header := http.Header{"X-User": {"u1001"}, "Idempotency-Key": {"req-001"}}
 			if kind != "" {
@@ -100,11 +101,11 @@ func badInput(s *stage) {
 		}
 	}
 	s.settled(1, 1)
-	s.say("%d bodies, each with the answer that it should have; 1 order", len(bodies()))
+	s.say("%d request bodies got the expected responses; 1 order", len(bodies()))
 }
 
-// memoryLock: the lock is a set in each process, or as good as that: a Redis that only
-// one instance knows.
+// memoryLock shows that per-process locks oversell. It simulates them by giving
+// each instance a private Redis node.
 func memoryLock(s *stage) {
 	s.exec(unconstrained)
 	s.stock(42, 1)
@@ -115,12 +116,12 @@ func memoryLock(s *stage) {
 		answers = append(answers, s.aside(func() answer { return s.knock(i, fmt.Sprintf("u%d", n), "req-001", one) }))
 		s.reached(i)
 	}
-	for n, i := range s.instances { // all of them are in their transactions now
+	for n, i := range s.instances { // every instance is now paused inside its transaction
 		must(proc.Continue(i.Process()))
 		<-answers[n]
 	}
 	if n := s.sold(); n != len(s.instances) {
-		failf("%d sold of 1 on %d instances", n, len(s.instances))
+		failf("sold %d items from a stock of 1, want %d (one per instance)", n, len(s.instances))
 	}
-	s.say("%d instances, each with a lock of its own: %d sold of 1", len(s.instances), s.sold())
+	s.say("%d instances with private locks sold %d items from a stock of 1", len(s.instances), s.sold())
 }

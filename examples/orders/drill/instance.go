@@ -1,8 +1,8 @@
-// Package drill kills, stops and cuts off real instances of the shop, takes layers away
-// from it, and says what came of it.
+// Package drill tests the shop under failure. It kills, pauses and disconnects
+// real instances, disables layers, and reports the results.
 //
-// The service has nothing in it for this: an instance is changed from outside, by the
-// values it is put together from.
+// The service contains no fault injection code. Drills inject faults by
+// replacing its dependencies through [serve.Hooks].
 package drill
 
 import (
@@ -17,22 +17,24 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 )
 
-// layers are what can be taken away.
+// layers lists the layers that -without can disable.
 var layers = []string{"guard", "key", "lock", "fence", "constraint", "ids"}
 
-// parseLayers reads names with commas between them.
+// parseLayers parses a comma-separated list of layer names.
 func parseLayers(text string) ([]string, error) {
 	names := strings.FieldsFunc(text, func(c rune) bool { return c == ',' || c == ' ' })
 	for _, name := range names {
 		if !slices.Contains(layers, name) {
-			return nil, fmt.Errorf("-without has %q: want any of %s, with commas between them", name, strings.Join(layers, ","))
+			return nil, fmt.Errorf("-without: unknown layer %q: want a comma-separated list of %s", name, strings.Join(layers, ","))
 		}
 	}
 	return names, nil
 }
 
-// Instance is "serve" without some layers, and with something that happens to the
-// process when it comes to a point for the first time.
+// Instance runs the service like "orders serve", with extra flags for fault
+// injection. The -without flag disables layers. When the process first reaches
+// the point named by -at, it performs the -do action: kill, stop, or wait for
+// the -for duration.
 func Instance(ctx context.Context, args []string) error {
 	var at trap
 	var without string

@@ -11,16 +11,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// An experiment counts something that must be small, with some layers away.
+// An experiment counts orders, items sold or charges with some layers disabled.
 type experiment struct {
 	name  string
-	right int // what it must count while there is anything that holds
-	// harmed says whether more is expected.
+	right int // the correct count
+	// harmed reports whether the disabled layers should cause an excessive
+	// count.
 	harmed func(gone func(string) bool) bool
 	run    func(*stage, string) int
 }
 
-// row is which layers are away, for the table of all.
+// rows lists the disabled layers for each row of the full table.
 var rows = []string{
 	"", "guard", "key", "lock", "fence", "constraint", "ids",
 	"guard,constraint", "key,constraint", "lock,constraint", "fence,constraint", "guard,key,lock,fence,constraint",
@@ -30,34 +31,35 @@ var experiments = []experiment{
 	{"two clicks, no key", 1, func(gone func(string) bool) bool {
 		return gone("constraint") && gone("guard")
 	}, twoClicks},
-	{"100 times the same", 1, func(gone func(string) bool) bool {
+	{"100 duplicates", 1, func(gone func(string) bool) bool {
 		return gone("constraint") && gone("key")
 	}, hundredTimes},
-	{"40 people, 5 pieces", 5, func(gone func(string) bool) bool {
+	{"40 buyers, 5 items", 5, func(gone func(string) bool) bool {
 		return gone("constraint") && gone("lock")
 	}, fortyPeople},
-	{"holder paused, 1 piece", 1, func(gone func(string) bool) bool {
+	{"holder paused, 1 item", 1, func(gone func(string) bool) bool {
 		return gone("constraint") && (gone("lock") || gone("fence"))
 	}, holderPaused},
 	{"record lost", 1, func(gone func(string) bool) bool { return gone("constraint") }, recordGone},
 	{"killed while paying", 1, func(gone func(string) bool) bool { return gone("ids") }, killedPaying},
 }
 
-// Cell is what an experiment has counted.
+// A Cell is the result of one experiment with one set of layers disabled.
 type Cell struct {
-	Without    []string `json:"without"`
-	Experiment string   `json:"experiment"`
-	Counted    int      `json:"counted"`
-	Right      int      `json:"right"`
-	Harm       bool     `json:"harm_expected"`
-	Tries      int      `json:"tries"`   // how often it was tried
-	Harmed     int      `json:"harmed"`  // how often the harm has shown
-	Caught     int      `json:"caught"`  // by unique keys of the database, in the last try
-	Refused    int      `json:"refused"` // by the fence, in the last try
-	Error      string   `json:"error,omitempty"`
+	Without    []string `json:"without"`         // disabled layers
+	Experiment string   `json:"experiment"`      // human-readable name of the experiment
+	Counted    int      `json:"counted"`         // orders, items sold or charges in the last attempt
+	Right      int      `json:"right"`           // the correct count
+	Harm       bool     `json:"harm_expected"`   // whether Counted is expected to exceed Right
+	Tries      int      `json:"tries"`           // number of attempts
+	Harmed     int      `json:"harmed"`          // attempts in which Counted exceeded Right
+	Caught     int      `json:"caught"`          // duplicates rejected by unique indexes in the last attempt
+	Refused    int      `json:"refused"`         // stale writes rejected in the last attempt
+	Error      string   `json:"error,omitempty"` // failure message; empty if the result was as expected
 }
 
-// tries is how often harm that is expected may stay away: some of it is a race.
+// tries is the maximum number of attempts to reproduce an expected failure.
+// Some failures depend on a race.
 const tries = 5
 
 func try(ctx context.Context, dsn string, without []string, e experiment) Cell {
@@ -71,7 +73,7 @@ func try(ctx context.Context, dsn string, without []string, e experiment) Cell {
 			}
 			s.strict()
 			c.Counted = e.run(s, strings.Join(without, ","))
-			s.end() // their logs are whole then
+			s.end() // stop the instances so that their logs are complete
 			c.Caught, c.Refused = s.count("placed", "duplicate")+s.count("problem", "order-open"), s.stale()
 		})
 		if err != nil {
@@ -86,7 +88,7 @@ func try(ctx context.Context, dsn string, without []string, e experiment) Cell {
 		}
 	}
 	if harmed := c.Counted > c.Right; harmed != c.Harm || c.Counted < c.Right {
-		c.Error = fmt.Sprintf("%d, want %s", c.Counted, c.want())
+		c.Error = fmt.Sprintf("got %d, want %s", c.Counted, c.want())
 	}
 	return c
 }
@@ -117,7 +119,7 @@ func (s *stage) threeWithout(without string) []*local.Instance {
 
 func twoClicks(s *stage, without string) int {
 	s.stock(42, 5)
-	s.Partner.Away.Store(true) // once the first is paid, another is one
+	s.Partner.Away.Store(true) // keep the first order unpaid; after payment, a second order is legitimate
 	s.flags = append(s.flags, "-without", without, "-lock-ttl", "4s", "-lease", "15s")
 	slow, other := s.start("-at", "inserted", "-do", "wait", "-for", "1s"), s.start()
 	answered := s.aside(func() answer { return s.knock(slow, "u1001", "", one) })
@@ -188,7 +190,8 @@ func Layers(ctx context.Context, dsn string, sets [][]string) []Cell {
 	return cells
 }
 
-// table writes cells as the README has them: bold is what went wrong.
+// table writes cells as the Markdown table in the README, with incorrect counts
+// in bold.
 func table(out io.Writer, cells []Cell) {
 	fmt.Fprint(out, "| without |")
 	for _, e := range experiments {
@@ -214,7 +217,7 @@ func table(out io.Writer, cells []Cell) {
 		case c.Caught > 0:
 			fmt.Fprintf(out, " %d, %d caught |", c.Counted, c.Caught)
 		case c.Refused > 0:
-			fmt.Fprintf(out, " %d, late write refused |", c.Counted)
+			fmt.Fprintf(out, " %d, stale write rejected |", c.Counted)
 		default:
 			fmt.Fprintf(out, " %d |", c.Counted)
 		}

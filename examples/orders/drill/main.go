@@ -16,7 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 )
 
-// abreast does something n times, a few at a time: drills mostly wait.
+// abreast calls do for each index below n, three at a time. Drills spend most
+// of their time waiting.
 func abreast(n int, do func(int)) {
 	var group errgroup.Group
 	group.SetLimit(3)
@@ -26,14 +27,16 @@ func abreast(n int, do func(int)) {
 	group.Wait()
 }
 
-// UsageError is what somebody typed.
+// A UsageError reports invalid command-line arguments.
 type UsageError struct{ error }
 
-// Unwrap returns what is wrong.
+// Unwrap returns the underlying error.
 func (e UsageError) Unwrap() error { return e.error }
 
-// Main is "orders drill": the drills whose names begin with one of those in args, or all
-// and the table of layers.
+// Main implements "orders drill". It runs the drills that match the name
+// prefixes in args, or [Drills] and [Layers] if there are none, and writes the
+// results to out. It returns an error if any drill fails, and a [UsageError] if
+// args is invalid.
 func Main(ctx context.Context, args []string, out io.Writer) error {
 	fs := flag.NewFlagSet("drill", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -79,7 +82,7 @@ func Main(ctx context.Context, args []string, out io.Writer) error {
 		}
 	})
 	if withLayers {
-		fmt.Fprintf(out, "\n%d experiments, without one layer or another: a minute or more\n", len(sets)*len(experiments))
+		fmt.Fprintf(out, "\nRunning %d experiments with layers disabled; this can take a minute or more.\n", len(sets)*len(experiments))
 		result.Layers = Layers(ctx, db.DSN, sets)
 		fmt.Fprintln(out)
 		table(out, result.Layers)
@@ -102,13 +105,14 @@ func Main(ctx context.Context, args []string, out io.Writer) error {
 		return ctx.Err()
 	}
 	if failed > 0 {
-		return fmt.Errorf("%d of %d are not as they must be", failed, len(drills)+len(result.Layers))
+		return fmt.Errorf("%d of %d drills and experiments failed", failed, len(drills)+len(result.Layers))
 	}
 	fmt.Fprintf(out, "\n%d passed, 0 failed\n", len(drills)+len(result.Layers))
 	return nil
 }
 
-// chosenSets are the sets of layers to take away: one that was named, or all of rows.
+// chosenSets returns the sets of layers to disable: the set given by -without,
+// or every set in rows if the flag is empty.
 func chosenSets(without string) (sets [][]string, err error) {
 	all := rows
 	if without != "" {
@@ -138,7 +142,7 @@ func chosen(names []string) (drills []Drill, layers bool, err error) {
 		if name == "layers" {
 			layers = true
 		} else if len(drills) == before {
-			return nil, false, errors.New("there is no drill " + name + `: "orders help" has them`)
+			return nil, false, errors.New("unknown drill " + name + `: see "orders help" for the list`)
 		}
 	}
 	return drills, layers, nil

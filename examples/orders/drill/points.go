@@ -17,30 +17,30 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// A point lies between two things that the service does. Each is met from outside: by
-// the lock's trace, the store of records, the statements that go to the database, the
-// requests that go to the partner.
+// A point is a place between two steps of an order where a drill can inject a
+// fault. Points are detected through hooks on the locker, the idempotency
+// store, SQL statements and payment requests.
 type point struct {
-	name, there string // there is what a crash leaves
-	worker      bool   // met by who pays and sends, not by a request
+	name, there string // the point's name, and the state that a crash leaves behind
+	worker      bool   // reached by a background worker rather than a request
 }
 
 var points = []point{
-	{"claimed", "the record says that somebody is at it", false},
-	{"locked", "and the lock is held", false},
-	{"inserted", "an open transaction, with the order", false},
-	{"stocked", "and the stock", false},
-	{"journalled", "and the journal", false},
-	{"committed", "the order; the record says that somebody is at it", false},
-	{"released", "the same, and the lock is free", false},
-	{"completed", "all but the answer", false},
-	{"paying", "PAYING, and the partner was not asked", true},
-	{"charged", "PAYING, and the money was taken", true},
-	{"paid", "PAID, and nobody was told", true},
-	{"sent", "told, and not marked as told", true},
+	{"claimed", "idempotency record in progress", false},
+	{"locked", "record in progress, lock held", false},
+	{"inserted", "order inserted but not committed", false},
+	{"stocked", "stock updated but not committed", false},
+	{"journalled", "journal written but not committed", false},
+	{"committed", "order committed, lock held", false},
+	{"released", "order committed, lock released", false},
+	{"completed", "record completed, response not sent", false},
+	{"paying", "PAYING, provider not yet called", true},
+	{"charged", "PAYING, customer charged", true},
+	{"paid", "PAID, event not sent", true},
+	{"sent", "event sent but not marked as sent", true},
 }
 
-// trap is what happens at a point, once in a process.
+// A trap injects a fault the first time that the process reaches a given point.
 type trap struct {
 	point string
 	do    string // kill, stop or wait
@@ -48,7 +48,9 @@ type trap struct {
 	shut  atomic.Bool
 }
 
-// reach is called at every point. What it prints is there before anything happens.
+// reach triggers the trap if point matches and the trap has not yet fired. It
+// logs before injecting the fault, so the drill can verify that the point was
+// reached.
 func (t *trap) reach(point string) {
 	if point != t.point || t.shut.Swap(true) {
 		return
@@ -59,7 +61,7 @@ func (t *trap) reach(point string) {
 		if self, err := os.FindProcess(os.Getpid()); err == nil {
 			self.Kill()
 		}
-		select {} // until the signal has come
+		select {} // block until the signal is delivered
 	case "stop":
 		stopSelf()
 	default:
@@ -84,7 +86,7 @@ func (t *trap) lockTrace() *redlock.Trace {
 
 type sqlKey struct{}
 
-// journal marks a connection whose transaction has written all of an order.
+// journal marks a connection whose order transaction is ready to commit.
 const journal = "journalled"
 
 // TraceQueryStart implements pgx.QueryTracer.
@@ -120,7 +122,8 @@ func (t *trap) TraceQueryEnd(ctx context.Context, conn *pgx.Conn, data pgx.Trace
 	}
 }
 
-// trappedStore is a store of records with points in it.
+// trappedStore adds the "claimed" and "completed" points to an idempotency
+// store.
 type trappedStore struct {
 	idempotency.Store
 	trap *trap
@@ -144,7 +147,8 @@ func (s trappedStore) Complete(ctx context.Context, r idempotency.CompleteReques
 	return c, err
 }
 
-// transport sends requests to the partner. Without stable ids each gets one of its own.
+// transport returns a payment transport that adds the "charged" point. If
+// freshIDs is true, it gives each request a random payment ID.
 func (t *trap) transport(freshIDs bool) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
 		if freshIDs {

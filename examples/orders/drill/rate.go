@@ -19,11 +19,11 @@ const (
 	rateClients = 64
 )
 
-// rate places ten thousand orders, each of its own, on three instances: for a hundred
-// products, and for one that all want.
+// rate benchmarks 10,000 distinct orders on three instances, first across 100
+// products and then for a single contended product.
 func rate(s *stage) {
 	s.flags = append(s.flags, "-lock-ttl", "3s", "-lease", "15s")
-	nodes := "Redis inside this program, which shows that it works and not how fast"
+	nodes := "embedded Redis (timings are not representative)"
 	if _, err := redisproc.Find(); err == nil {
 		nodes = "redis-server"
 		var urls []string
@@ -35,7 +35,7 @@ func rate(s *stage) {
 		}
 		s.flags = append(s.flags, "-locks", strings.Join(urls[:3], ","), "-records", urls[3])
 	}
-	s.say("%d orders by %d clients on 3 instances; %s", rateOrders, rateClients, nodes)
+	s.say("%d orders from %d clients on 3 instances; %s", rateOrders, rateClients, nodes)
 	product := int64(0)
 	for _, products := range []int{100, 1} {
 		for _, without := range []string{"", "guard,key,lock,fence"} {
@@ -44,7 +44,7 @@ func rate(s *stage) {
 			}
 			name := "all layers"
 			if without != "" {
-				name = "the constraint alone"
+				name = "constraints only"
 			}
 			first := len(s.instances)
 			s.start("-without", without)
@@ -62,14 +62,14 @@ func rate(s *stage) {
 	found, err := s.books()
 	must(err)
 	if len(found) > 0 {
-		failf("the books do not agree: %v", found)
+		failf("invariant violations: %v", found)
 	}
 }
 
-// measure returns the rate, and how long orders took. An order that was told to come back
-// takes until it is placed.
+// measure places the orders and returns a summary of throughput and latency.
+// Latency includes retries.
 func (s *stage) measure(among []*local.Instance, after int64, products int) string {
-	// Nodes that have just started do not vote for some seconds.
+	// The first order waits out the quarantine of newly started nodes.
 	s.insist(among, "first", fmt.Sprint(after), fmt.Sprintf(`{"productId":%d,"quantity":1}`, after+1))
 	transport := &http.Transport{MaxIdleConnsPerHost: rateClients}
 	defer transport.CloseIdleConnections()
@@ -116,7 +116,7 @@ func (s *stage) measure(among []*local.Instance, after int64, products int) stri
 	}
 	text := fmt.Sprintf("%5.0f orders/s, p50 %v, p99 %v", float64(len(took))/elapsed.Seconds(), at(0.5), at(0.99))
 	if len(again) > 0 {
-		text += "; told to come again: " + tally(again)
+		text += "; retried: " + tally(again)
 	}
 	return text
 }

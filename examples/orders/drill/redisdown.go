@@ -6,7 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 )
 
-// redisDown ends Redis in the middle of selling 5 pieces to 41 people.
+// redisDown returns a drill that sells one of 5 items, stops the selected Redis
+// servers, and then sends 41 concurrent orders.
 func redisDown(locks, records bool, policy string) func(*stage) {
 	return func(s *stage) {
 		s.stock(42, 5)
@@ -25,7 +26,7 @@ func redisDown(locks, records bool, policy string) func(*stage) {
 			must(s.Records.Close())
 			s.Records = nil
 		}
-		ask := s.knock // the database alone may be busy
+		ask := s.knock // retry, because the database may be busy without Redis
 		if policy == "refuse" {
 			ask = s.order
 		}
@@ -41,13 +42,13 @@ func redisDown(locks, records bool, policy string) func(*stage) {
 			}
 		}
 		if sold != want || left != 5-want {
-			failf("%d orders and %d pieces left, want %d and %d; answers: %s", sold, left, want, 5-want, tally(answers))
+			failf("%d orders and %d items left, want %d and %d; responses: %s", sold, left, want, 5-want, tally(answers))
 		}
-		s.say("%s: %d orders for 5 pieces, %d left; answers: %s", policy, sold, left, tally(answers))
+		s.say("%s: %d orders for 5 items, %d left; responses: %s", policy, sold, left, tally(answers))
 		found, err := s.books()
 		must(err)
 		if len(found) > 0 {
-			failf("the books do not agree: %v", found)
+			failf("invariant violations: %v", found)
 		}
 	}
 }

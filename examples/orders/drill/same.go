@@ -11,12 +11,13 @@ func (s *stage) three() []*local.Instance {
 	return []*local.Instance{s.start(), s.start(), s.start()}
 }
 
-// hundred: the same request a hundred times at once. Whoever was told to wait asks again.
+// hundred sends 100 identical requests concurrently and then retries them. All
+// must eventually receive the same order.
 func hundred(s *stage) {
 	s.stock(42, 200)
 	all := s.three()
 	answers := together(100, func(n int) answer { return s.order(all[n%3], "u1001", "req-001", one) })
-	s.say("answers at once: %s", tally(answers))
+	s.say("initial responses: %s", tally(answers))
 	bodies := map[string]bool{}
 	for range answers {
 		a, _ := s.insist(all, "u1001", "req-001", one)
@@ -26,17 +27,18 @@ func hundred(s *stage) {
 		if a.status == 201 {
 			bodies[a.body] = true
 		} else if a.status != 202 && a.status != 503 {
-			failf("an answer was %d %s", a.status, a.body)
+			failf("unexpected response %d %s", a.status, a.body)
 		}
 	}
 	if len(bodies) != 1 {
-		failf("%d different answers: %v", len(bodies), bodies)
+		failf("got %d distinct response bodies, want 1: %v", len(bodies), bodies)
 	}
 	s.settled(1, 1)
 	s.say("1 order, 1 charge, and every retry got the same bytes")
 }
 
-// otherQuantity: a key that was used, for something else.
+// otherQuantity checks that reusing a key with a different quantity returns
+// 409.
 func otherQuantity(s *stage) {
 	s.stock(42, 200)
 	all := s.three()
@@ -45,13 +47,14 @@ func otherQuantity(s *stage) {
 		return s.knock(all[n%3], "u1001", "req-001", strings.Replace(one, `"quantity":1`, `"quantity":2`, 1))
 	})
 	if got := tally(answers); got != "100 × 409 mismatch" {
-		failf("answers: %s", got)
+		failf("got %s, want 100 × 409 mismatch", got)
 	}
 	s.say("100 conflicts")
 	s.settled(1, 1)
 }
 
-// recordLost: Redis forgets what was answered. The table of orders does not.
+// recordLost checks that the orders table deduplicates retries after Redis
+// loses the idempotency record.
 func recordLost(s *stage) {
 	s.strict()
 	s.stock(42, 1)
@@ -60,7 +63,7 @@ func recordLost(s *stage) {
 	c := s.redis(s.Records.Addr().String())
 	defer c.Close()
 	if n, err := c.Del(s.ctx, "idem:orders:u1001:req-001").Result(); n != 1 || err != nil {
-		failf("%d records were deleted, %w", n, err)
+		failf("deleted %d records, want 1: %w", n, err)
 	}
 	other := s.knock(all[0], "u1001", "req-001", strings.Replace(one, `"quantity":1`, `"quantity":2`, 1))
 	if other.status != 409 || other.problem() != "mismatch" {
@@ -71,12 +74,12 @@ func recordLost(s *stage) {
 		failf("%d %s, want %s", again.status, again.body, first.body)
 	}
 	s.until("the database has caught the duplicate", func() bool { return s.count("placed", "duplicate") > 0 })
-	s.say("the same order, from the unique key; with another quantity: a conflict")
+	s.say("the unique constraint found the original order; a different quantity got 409")
 	s.settled(1, 1)
 }
 
-// scenario: somebody clicks, clicks again after 2 s, and the door has repeated the
-// first by then, as no answer came in time.
+// scenario simulates a user who clicks twice, 2s apart, while the load balancer
+// times out and retries the first request.
 func scenario(s *stage) {
 	s.strict()
 	s.stock(42, 1)
@@ -86,7 +89,7 @@ func scenario(s *stage) {
 	url, closeDoor := serveDoor(door)
 	defer closeDoor()
 	click := func() (a answer) {
-		s.until("the door has an answer", func() bool {
+		s.until("the load balancer returns a status below 500", func() bool {
 			a = s.ask("POST", url+"/orders", "u1001", "req-001", one)
 			return a.status < 500
 		})
@@ -100,17 +103,18 @@ func scenario(s *stage) {
 	final, _ := s.insist(all, "u1001", "req-001", one)
 	for _, each := range []answer{a, b} {
 		if each.status != 202 && each.body != final.body {
-			failf("one was told %d %s, another %s", each.status, each.body, final.body)
+			failf("a click got %d %s, want 202 or %s", each.status, each.body, final.body)
 		}
 	}
 	if final.status != 201 || s.number("SELECT available FROM product_stock") != 0 {
 		failf("%d %s", final.status, final.body)
 	}
-	s.say("the clicks got %s, and asked again both have %s", tally([]answer{a, b}), strings.TrimSpace(final.body))
+	s.say("the clicks got %s; a retry returned %s", tally([]answer{a, b}), strings.TrimSpace(final.body))
 	s.settled(1, 1)
 }
 
-// doubleClick: two without a key at once, and a third when that is paid.
+// doubleClick sends two overlapping requests without a key, and a third after
+// the order is paid. Only the second must be rejected.
 func doubleClick(s *stage) {
 	s.strict()
 	s.stock(42, 5)
@@ -124,6 +128,6 @@ func doubleClick(s *stage) {
 	if first.status != 201 || second.status != 429 || third.status != 201 {
 		failf("%d, %d, %d, want 201, 429, 201", first.status, second.status, third.status)
 	}
-	s.say("201, 429, and when that was paid 201")
+	s.say("first click 201, second click 429, new order after payment 201")
 	s.settled(2, 2)
 }

@@ -18,28 +18,30 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 )
 
-// patience is how long anything may take before a drill gives it up. On a busy machine a
-// hundred orders that wait for one lock take a while.
+// patience is the timeout for each step of a drill. It allows for 100 orders
+// queuing for one lock on a busy machine.
 const patience = 2 * time.Minute
 
-// leases of the lock and of records in drills, so that nobody waits long for the dead.
+// lease is the lock TTL and record lease in drills. It is short so that crash
+// recovery is fast.
 const lease = time.Second
 
-// stage is a shop of its own for one drill: tables, Redis, partner and instances.
+// A stage is the isolated environment of one drill: a schema, Redis servers, a
+// payment provider and instances.
 type stage struct {
 	*local.World
 	ctx       context.Context
-	flags     []string // for every instance
+	flags     []string // passed to every instance
 	db        *pgx.Conn
 	schema    string
 	instances []*local.Instance
 	turn      atomic.Uint32
-	said      []string // what the drill has found out
+	said      []string // lines for the report
 }
 
 var schemas atomic.Int32
 
-// failure ends a drill from wherever it is; attempt catches it.
+// A failure is the panic value that aborts a drill. attempt recovers it.
 type failure struct{ error }
 
 func must(err error) {
@@ -50,12 +52,12 @@ func must(err error) {
 
 func failf(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
 
-// say adds to what is reported.
+// say adds a line to the drill's report.
 func (s *stage) say(format string, args ...any) {
 	s.said = append(s.said, fmt.Sprintf(format, args...))
 }
 
-// perform runs a drill on a stage of its own.
+// perform runs drill on a new stage and returns its report lines.
 func perform(ctx context.Context, dsn string, drill func(*stage)) (said []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*patience)
 	defer cancel()
@@ -70,7 +72,7 @@ func perform(ctx context.Context, dsn string, drill func(*stage)) (said []string
 	return s.said, errors.Join(err, s.close())
 }
 
-// attempt runs do and returns the failure that has ended it, if any.
+// attempt calls do and converts a failure panic into an error.
 func attempt(do func()) (err error) {
 	defer func() {
 		switch caught := recover().(type) {
@@ -85,7 +87,8 @@ func attempt(do func()) (err error) {
 	return nil
 }
 
-// aside does something meanwhile. It ends with the drill.
+// aside runs do in a goroutine and returns a channel for its result. do must
+// return when the drill's context is canceled.
 func (s *stage) aside(do func() answer) <-chan answer {
 	answered := make(chan answer, 1)
 	go func() {
@@ -98,7 +101,7 @@ func (s *stage) aside(do func() answer) <-chan answer {
 	return answered
 }
 
-// together does something n times at once.
+// together makes n concurrent calls to do and returns their results.
 func together(n int, do func(n int) answer) []answer {
 	answers, errs := make([]answer, n), make([]error, n)
 	var all sync.WaitGroup
@@ -121,7 +124,7 @@ func (s *stage) open(dsn string) {
 	must(err)
 }
 
-// within is dsn with another schema.
+// within returns dsn with search_path set to schema.
 func within(dsn, schema string) string {
 	switch {
 	case !strings.Contains(dsn, "://"):
@@ -149,12 +152,13 @@ func (s *stage) close() error {
 	return errors.Join(errs...)
 }
 
-// end has every instance finish what it does.
+// end shuts down all instances gracefully.
 func (s *stage) end() {
 	together(len(s.instances), func(n int) answer { s.instances[n].Close(); return answer{} })
 }
 
-// lastLines are the ends of the instances' logs, for who wonders.
+// lastLines returns the last four log lines of each instance, for failure
+// reports.
 func (s *stage) lastLines() string {
 	var b strings.Builder
 	for _, i := range s.instances {
@@ -167,7 +171,7 @@ func (s *stage) lastLines() string {
 	return b.String()
 }
 
-// start starts an instance with more flags than those of the stage.
+// start starts an instance with the stage's flags followed by the given flags.
 func (s *stage) start(flags ...string) *local.Instance {
 	name := string(rune('a' + len(s.instances)))
 	args := append(append(append([]string{"instance", "-name", name}, s.Flags()...), s.flags...), flags...)
@@ -192,7 +196,7 @@ func (s *stage) stock(product int64, pieces int) {
 	must(local.Stock(s.ctx, s.DSN, product, pieces, 1999))
 }
 
-// number is what a statement counts.
+// number runs a query that returns one integer.
 func (s *stage) number(statement string, args ...any) (n int) {
 	must(s.db.QueryRow(s.ctx, statement, args...).Scan(&n))
 	return n
@@ -206,30 +210,30 @@ func (s *stage) pause(d time.Duration) {
 	}
 }
 
-// until waits for something to be so.
+// until polls a condition until it is true, and fails the drill on timeout.
 func (s *stage) until(what string, is func() bool) {
 	for deadline := time.Now().Add(patience); !is(); s.pause(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			failf("not in %v: %s", patience, what)
+			failf("timed out after %v waiting until %s", patience, what)
 		}
 	}
 }
 
-// reached waits until an instance has come to its point. A drill whose point is never
-// reached has shown nothing, and fails.
+// reached waits for i to reach its fault injection point. It fails the drill
+// otherwise, because the fault was never injected.
 func (s *stage) reached(i *local.Instance) {
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	if _, err := i.Await(ctx, func(l local.Line) bool { return l["msg"] == "reached" }); err != nil {
-		failf("the point was not reached: %w", err)
+		failf("fault injection point not reached: %w", err)
 	}
 }
 
-// strict has instances refuse what they cannot guard: a drill that is about a layer wants it
-// to be there.
+// strict makes new instances respond with 503 if Redis is unavailable, so that
+// a timeout cannot bypass the layer under test.
 func (s *stage) strict() { s.flags = append(s.flags, "-redis-down", "refuse") }
 
-// count is how many requests had this in their line of the log.
+// count returns the number of log lines whose named field equals value.
 func (s *stage) count(name string, value any) (n int) {
 	for _, i := range s.instances {
 		n += len(i.Lines(func(l local.Line) bool { return l[name] == value }))
@@ -237,11 +241,10 @@ func (s *stage) count(name string, value any) (n int) {
 	return n
 }
 
-// redis is a client for one of the nodes.
+// redis returns a new client for addr. The caller must close it.
 func (s *stage) redis(addr string) *redis.Client { return redis.NewClient(&redis.Options{Addr: addr}) }
 
-// leftovers are keys in Redis that would stay too long: without an end, or locks that
-// have outlived their lease.
+// leftovers returns the Redis keys that have no TTL or an excessive one.
 func (s *stage) leftovers() (left []string) {
 	for _, node := range append(s.Locks[:len(s.Locks):len(s.Locks)], s.Records) {
 		c := s.redis(node.Addr().String())
@@ -253,23 +256,23 @@ func (s *stage) leftovers() (left []string) {
 			must(err)
 			lock := strings.HasPrefix(key, "lock:stock:") && !strings.Contains(key, ":fence")
 			if ends == -1 || lock && ends > 5*time.Second || ends > 25*time.Hour {
-				left = append(left, fmt.Sprintf("%s for %v", key, ends))
+				left = append(left, fmt.Sprintf("%s (TTL %v)", key, ends))
 			}
 		}
 	}
 	return left
 }
 
-// agree checks what must hold after everything: the books, and nothing left in Redis
-// beyond its time.
+// agree fails the drill if an invariant is violated or a Redis key has a
+// missing or excessive TTL.
 func (s *stage) agree() {
 	found, err := s.books()
 	must(err)
 	if len(found) > 0 {
-		failf("the books do not agree: %v", found)
+		failf("invariant violations: %v", found)
 	}
 	if left := s.leftovers(); len(left) > 0 {
-		failf("left in Redis: %v", left)
+		failf("Redis keys with a missing or excessive TTL: %v", left)
 	}
 }
 

@@ -2,4 +2,4 @@
 
 package drill
 
-func stopSelf() { panic("a process cannot be stopped here") }
+func stopSelf() { panic("drill: pausing a process is not supported on this platform") }

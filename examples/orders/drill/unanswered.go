@@ -13,8 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 )
 
-// deaf makes connections to the database that end when an order's commit has been sent:
-// it is carried out, and nobody hears so.
+// deaf wraps dial so that a database connection closes after sending an order's
+// commit: the commit succeeds, but its reply is lost. It has no effect unless
+// the trap's point is "unanswered".
 func (t *trap) deaf(dial pgconn.DialFunc) pgconn.DialFunc {
 	if t.point != "unanswered" {
 		return dial
@@ -43,19 +44,20 @@ func (c *deafConn) Read(b []byte) (int, error) {
 	if !c.sent {
 		return c.Conn.Read(b)
 	}
-	time.Sleep(100 * time.Millisecond) // in which the server does it
+	time.Sleep(100 * time.Millisecond) // give the server time to commit
 	c.trap.reach("unanswered")
 	return 0, errors.Join(io.ErrUnexpectedEOF, c.Close())
 }
 
-// unanswered: a commit goes through, and its answer is lost. With a key the client is told
-// to ask again, and gets the order that is there; without one, where to look for it.
+// unanswered drops the reply to a successful commit. With an idempotency key, a
+// retry must return the committed order. Without one, the 503 response must
+// include the order's Location.
 func unanswered(s *stage) {
 	s.strict()
 	s.stock(42, 2)
 	lose := func(user, key string) (i *local.Instance, a answer) {
 		i = s.start("-at", "unanswered", "-do", "wait", "-for", "0s")
-		s.until("a commit has no answer", func() bool { // before it, Redis may be late for once
+		s.until("a commit reply is lost", func() bool { // retry, because Redis may time out before the commit
 			a = s.order(i, user, key, one)
 			return a.problem() == "database-unavailable"
 		})
@@ -71,8 +73,8 @@ func unanswered(s *stage) {
 	_, b := lose("u1002", "")
 	there := s.ask("GET", "http://"+i.Addr+b.header.Get("Location"), "u1002", "", "")
 	if there.status != 200 || b.header.Get("Retry-After") != "" {
-		failf("without a key: %v %s, and there %d %s", b.header, b.body, there.status, there.body)
+		failf("without a key: %v %s; GET of its Location returned %d %s", b.header, b.body, there.status, there.body)
 	}
-	s.say("without a key: 503 with the place of the order")
+	s.say("without a key: 503 with the order's Location")
 	s.settled(2, 2)
 }

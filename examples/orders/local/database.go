@@ -1,5 +1,5 @@
-// Package local starts what the shop needs on this machine: a database, Redis nodes, a
-// payment partner, instances of the service and a door in front of them.
+// Package local runs the shop and its dependencies on one machine: a database,
+// Redis nodes, a payment provider, service instances and a load balancer.
 package local
 
 import (
@@ -19,37 +19,39 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// errNoPostgres says how to get one.
-var errNoPostgres = errors.New(`this takes PostgreSQL, and there is none: neither installed, nor Docker to run one in. To get one:
+// errNoPostgres explains how to install PostgreSQL.
+var errNoPostgres = errors.New(`cannot start PostgreSQL: found no working installation and no Docker. To install:
   Debian, Ubuntu   sudo apt install postgresql
   Fedora, RHEL     sudo dnf install postgresql-server
   macOS            brew install postgresql@17
   Windows          winget install Docker.DockerDesktop
   or use yours     go run ./examples/orders -db postgres://user:password@host:5432/database`)
 
-// Database is a PostgreSQL server, started here unless it was given.
+// A Database is a PostgreSQL server, either started by [StartDatabase] or
+// supplied by the user.
 type Database struct {
-	DSN   string
-	From  string // for people
+	DSN   string // connection string
+	From  string // human-readable origin of the server
 	close func() error
 
-	client *os.Process // that of Docker, if it runs there
+	client *os.Process // the docker run process, or nil without Docker
 }
 
-// Close ends the server, if it was started here.
+// Close stops the server if [StartDatabase] started it.
 func (d *Database) Close() error { return d.close() }
 
-// StartDatabase uses dsn if it is not empty, else an installed PostgreSQL, else one in
-// Docker.
+// StartDatabase returns the database at dsn. If dsn is empty, it starts a
+// temporary server from the local PostgreSQL installation or, failing that, in
+// Docker. The caller must close the Database.
 func StartDatabase(ctx context.Context, dsn string) (*Database, error) {
 	if dsn != "" {
-		return &Database{DSN: dsn, From: "as given", close: func() error { return nil }}, nil
+		return &Database{DSN: dsn, From: "existing server", close: func() error { return nil }}, nil
 	}
 	_, missing := pgproc.Find()
 	if missing == nil {
 		server, err := pgproc.Start(ctx)
 		if err == nil {
-			return &Database{DSN: server.DSN("postgres"), From: "installed here", close: server.Close}, nil
+			return &Database{DSN: server.DSN("postgres"), From: "local installation", close: server.Close}, nil
 		}
 		missing = err
 	}
@@ -59,15 +61,16 @@ func StartDatabase(ctx context.Context, dsn string) (*Database, error) {
 		}
 		return nil, fmt.Errorf("%w\n(%w)", errNoPostgres, missing)
 	}
-	fmt.Fprintln(os.Stderr, "PostgreSQL is not installed, and starts in Docker. The first time that takes a download.")
+	fmt.Fprintln(os.Stderr, "No working PostgreSQL installation found; using Docker. The first run downloads the image.")
 	return startContainer(ctx)
 }
 
-// image is any with a shell and PostgreSQL; ORDERS_POSTGRES_IMAGE names another.
+// image is the default Docker image. ORDERS_POSTGRES_IMAGE can override it with
+// any image that contains a shell and PostgreSQL.
 const image = "postgres:17"
 
-// script ends the server when its standard input ends: the container goes with this
-// process, however that ends.
+// script runs PostgreSQL until standard input is closed, so the container stops
+// even if this process is killed.
 const script = `
 PATH=$PATH:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)
 data=$(mktemp -d) || exit
@@ -105,7 +108,7 @@ func startContainer(ctx context.Context) (*Database, error) {
 		From: name + " in Docker", client: cmd.Process,
 		close: func() error {
 			stdin.Close()
-			late := time.AfterFunc(5*time.Second, func() { cmd.Process.Kill() }) // while it downloads it does not read
+			late := time.AfterFunc(5*time.Second, func() { cmd.Process.Kill() }) // docker ignores stdin while pulling an image
 			defer late.Stop()
 			<-client.Done()
 			return nil
@@ -114,7 +117,7 @@ func startContainer(ctx context.Context) (*Database, error) {
 	for {
 		select {
 		case <-client.Done():
-			return nil, fmt.Errorf("PostgreSQL in Docker ended: %w\n%s", client.Wait(), strings.TrimSpace(said.String()))
+			return nil, fmt.Errorf("PostgreSQL in Docker exited: %w\n%s", client.Wait(), strings.TrimSpace(said.String()))
 		case <-ctx.Done():
 			return nil, errors.Join(ctx.Err(), d.Close())
 		case <-time.After(100 * time.Millisecond):

@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// fromHost makes an image of the PostgreSQL that Debian's packages have installed here:
-// the server, what it loads, and a shell with what the script calls.
+// fromHost builds a Docker image from the host's Debian PostgreSQL packages. It
+// contains the server, its libraries, a shell and the tools that script uses.
 const fromHost = `
 set -e
 bin=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1)
@@ -35,7 +35,7 @@ func TestDatabaseInDocker(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	pgproc.Require(t) // the image is made of it
+	pgproc.Require(t) // the image is built from the local installation
 	if err := exec.CommandContext(t.Context(), "docker", "info").Run(); err != nil {
 		if os.Getenv("CI") == "true" {
 			t.Fatalf("Docker is required here: %v", err)
@@ -63,14 +63,15 @@ func TestDatabaseInDocker(t *testing.T) {
 		t.Errorf("%q, %v", version, err)
 	}
 	conn.Close(ctx)
-	// As when this process is killed, which takes the client with it.
+	// Simulate a crash of this process, which would also kill the Docker
+	// client.
 	if err := db.client.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	for {
 		out, err := exec.CommandContext(ctx, "docker", "ps", "-aq", "--filter", "ancestor="+name).CombinedOutput()
 		if err != nil {
-			t.Fatalf("the container is left: %s, %v", out, err)
+			t.Fatalf("container was not removed: %s, %v", out, err)
 		}
 		if strings.TrimSpace(string(out)) == "" {
 			break
@@ -79,8 +80,8 @@ func TestDatabaseInDocker(t *testing.T) {
 	db.Close()
 }
 
-// While an image is downloaded, the client of Docker reads nothing that could end it.
-func TestADownloadEndsWithItsContext(t *testing.T) {
+// The Docker client ignores stdin while pulling an image, so it must be killed.
+func TestStartContainerCancelsImagePull(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "docker"), []byte("#!/bin/sh\nexec sleep 600\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -89,7 +90,7 @@ func TestADownloadEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { // until the end of the test program if it hangs
+	go func() { // leaks if startContainer hangs
 		_, err := startContainer(ctx)
 		ended <- err
 	}()
@@ -99,15 +100,14 @@ func TestADownloadEndsWithItsContext(t *testing.T) {
 			t.Error(err)
 		}
 	case <-time.After(time.Minute):
-		t.Error("it still waits for the download")
+		t.Error("startContainer did not return after its deadline")
 	}
 }
 
-// Where there is no PostgreSQL, the message says how to get one, in a line for each system.
-func TestWhereThereIsNoDatabase(t *testing.T) {
+func TestNoPostgresErrorListsInstallCommands(t *testing.T) {
 	for _, want := range []string{"apt install", "dnf install", "brew install", "winget install", "-db postgres://"} {
 		if lines := strings.Count(errNoPostgres.Error(), want); lines != 1 {
-			t.Errorf("%q is there %d times: %v", want, lines, errNoPostgres)
+			t.Errorf("%q appears %d times, want 1: %v", want, lines, errNoPostgres)
 		}
 	}
 }

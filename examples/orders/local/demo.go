@@ -20,26 +20,26 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// demo is what the page does to the shop, below /demo/: it sends orders, and kills what they
-// rest on. It must be reached from this machine only; see here.
+// demo serves the /demo/ API, which lets the page send orders and kill nodes
+// and instances. Its handler must be wrapped with localOnly.
 type demo struct {
-	url    string // of the door
+	url    string // URL of the load balancer
 	world  *World
 	crew   *crew
-	locker *redlock.Locker // which knows who may vote
-	trying sync.Mutex      // held while layers are away
+	locker *redlock.Locker // used to audit which nodes can vote
+	trying sync.Mutex      // held while a layers drill runs
 
-	mu    sync.Mutex     // guards what follows, and the nodes of world
-	dead  map[int]string // nodes, and where they were
+	mu    sync.Mutex     // guards dead, ended, runs and world.Locks
+	dead  map[int]string // addresses of killed nodes, by index
 	ended bool
 	runs  []*Run
 
-	looking  sync.Mutex // guards what follows: nothing else waits for who looks
+	looking  sync.Mutex // guards the fields below; separate from mu because queries may be slow
 	state    State
 	lookedAt time.Time
 }
 
-// Bounds of what the page can ask for.
+// Limits on the page's actions.
 const (
 	mostAtOnce = 100
 	mostRuns   = 8
@@ -58,12 +58,13 @@ func newDemo(url string, world *World, crew *crew) (*demo, error) {
 	return &demo{url: url, world: world, crew: crew, locker: locker, dead: map[int]string{}}, nil
 }
 
-// close leaves the nodes to those who have started them.
+// close disables the node controls and closes the locker. World.Close stops the
+// nodes that are still running.
 func (d *demo) close(ctx context.Context) error {
 	d.mu.Lock()
 	d.ended = true
 	for n := range d.dead {
-		d.world.Locks[n] = nil // it is closed
+		d.world.Locks[n] = nil // already closed
 	}
 	d.mu.Unlock()
 	return d.locker.Close(ctx)
@@ -80,12 +81,14 @@ func (d *demo) handler() http.Handler {
 	return mux
 }
 
-// wanted is what was wrong with a request: 400.
+// wanted is a validation error that describes the expected input. It results in
+// a 400 response.
 type wanted string
 
 func (w wanted) Error() string { return "want " + string(w) }
 
-// take reads a request's JSON and answers with what becomes of it.
+// take returns a handler that decodes the JSON request body and passes it to
+// do. The status is 400 for invalid input and 500 for other errors.
 func take[T any](do func(context.Context, T) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var v T
@@ -93,7 +96,7 @@ func take[T any](do func(context.Context, T) error) http.HandlerFunc {
 		in.DisallowUnknownFields()
 		err := in.Decode(&v)
 		if err != nil {
-			err = wanted(fmt.Sprintf("JSON such as the page sends: %v", err))
+			err = wanted(fmt.Sprintf("a valid JSON request: %v", err))
 		} else {
 			err = do(r.Context(), v)
 		}
@@ -114,18 +117,18 @@ func reply(w http.ResponseWriter, v any) {
 	json.NewEncoder(w).Encode(v)
 }
 
-// Orders are requests that are sent at once, all alike.
+// Orders describes a batch of identical order requests to send concurrently.
 type Orders struct {
-	User     string `json:"user"`
-	Key      string `json:"key"` // "": none
-	Quantity int    `json:"quantity"`
-	Times    int    `json:"times"`
+	User     string `json:"user"`     // X-User header
+	Key      string `json:"key"`      // Idempotency-Key header; omitted if empty
+	Quantity int    `json:"quantity"` // items per order
+	Times    int    `json:"times"`    // number of requests, 1 to 100
 }
 
-// order sends them to the door, as clients do.
+// order sends the batch through the load balancer and waits for the responses.
 func (d *demo) order(ctx context.Context, o Orders) error {
 	if o.Times < 1 || o.Times > mostAtOnce || o.User == "" || len(o.User) > 64 || len(o.Key) > 64 {
-		return wanted(fmt.Sprintf("times from 1 to %d, a user, and texts of at most 64 bytes", mostAtOnce))
+		return wanted(fmt.Sprintf("times from 1 to %d, a user of 1 to 64 bytes, and a key of at most 64 bytes", mostAtOnce))
 	}
 	d.begin(o)
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -158,9 +161,10 @@ func (d *demo) send(ctx context.Context, o Orders) error {
 	return err
 }
 
-// Node says which node of the lock is to be killed, or started again where it was, empty.
+// A Node is a request to kill a lock node or, if the node is already down, to
+// restart it at the same address with no data.
 type Node struct {
-	Node int `json:"node"` // from 1
+	Node int `json:"node"` // node number, starting at 1
 }
 
 func (d *demo) node(_ context.Context, n Node) error {
@@ -183,23 +187,23 @@ func (d *demo) node(_ context.Context, n Node) error {
 	return d.world.Locks[i].Close()
 }
 
-// Process says what is to become of an instance: kill or stop, which is for a while.
+// A Process is a request to kill or pause an instance.
 type Process struct {
-	Name string `json:"name"`
-	Do   string `json:"do"`
+	Name string `json:"name"` // instance name: "a", "b" or "c"
+	Do   string `json:"do"`   // "kill", or "stop" to pause for 5 seconds
 }
 
 func (d *demo) instance(_ context.Context, p Process) error {
 	i := d.crew.named(p.Name)
 	switch {
 	case i == nil:
-		return wanted("an instance that runs: a, b or c")
+		return wanted("the name of a running instance: a, b or c")
 	case p.Do == "kill":
-		i.Kill() // the page looks once it is gone, and before the crew has started another
+		i.Kill() // waits for the exit, so the page sees the instance down before it restarts
 		return nil
 	case p.Do == "stop":
 		if err := proc.Stop(i.Process()); errors.Is(err, errors.ErrUnsupported) {
-			return errors.New("this system cannot stop a process for a while")
+			return errors.New("pausing a process is not supported on this platform")
 		} else if err != nil {
 			return err
 		}
@@ -209,37 +213,39 @@ func (d *demo) instance(_ context.Context, p Process) error {
 	return wanted("do: kill or stop")
 }
 
-// Record is one of an idempotency key.
+// A Record identifies an idempotency record to delete.
 type Record struct {
-	User string `json:"user"`
-	Key  string `json:"key"`
+	User string `json:"user"` // user who sent the order
+	Key  string `json:"key"`  // idempotency key
 }
 
-// forget has Redis forget an answer, as it does when it is restarted.
+// forget deletes an idempotency record to simulate data loss in Redis.
 func (d *demo) forget(ctx context.Context, r Record) error {
 	client := redis.NewClient(&redis.Options{Addr: d.world.Records.Addr().String()})
 	defer client.Close()
 	return client.Del(ctx, "idem:orders:"+r.User+":"+r.Key).Err()
 }
 
-// State is how things are: what the page shows beside the requests.
+// State is a snapshot of the running shop for the demo page.
 type State struct {
-	Runs      []*Run      `json:"runs"` // the newest first
-	Orders    int         `json:"orders"`
-	Stock     int         `json:"stock"`
-	Charges   int         `json:"charges"`
-	Nodes     []NodeState `json:"nodes"`
-	Instances []string    `json:"instances"` // those that run
+	Runs      []*Run      `json:"runs"`      // recent batches, newest first
+	Orders    int         `json:"orders"`    // number of orders
+	Stock     int         `json:"stock"`     // remaining items of product 42
+	Charges   int         `json:"charges"`   // number of successful payments
+	Nodes     []NodeState `json:"nodes"`     // status of each lock node
+	Instances []string    `json:"instances"` // names of the running instances
 }
 
-// NodeState is a node as a locker sees it.
+// NodeState is the status of a lock node, as reported by
+// [redlock.Locker.Audit].
 type NodeState struct {
-	Up    bool    `json:"up"`
-	Votes bool    `json:"votes"`
-	Wait  float64 `json:"wait"` // for how many seconds it will not vote
+	Up    bool    `json:"up"`    // whether the node is reachable
+	Votes bool    `json:"votes"` // whether the node counts toward the quorum
+	Wait  float64 `json:"wait"`  // remaining quarantine, in seconds
 }
 
-// look asks the database and the nodes, once a second however many look.
+// look returns the shop's state. It caches database and node results for one
+// second.
 func (d *demo) look(ctx context.Context) State {
 	d.looking.Lock()
 	defer d.looking.Unlock()
@@ -258,7 +264,7 @@ func (d *demo) look(ctx context.Context) State {
 func (d *demo) ask(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	if conn, err := pgx.Connect(ctx, d.world.DSN); err == nil { // else the last numbers stay
+	if conn, err := pgx.Connect(ctx, d.world.DSN); err == nil { // on error, keep the previous counts
 		conn.QueryRow(ctx, `SELECT (SELECT count(*) FROM orders), (SELECT available FROM product_stock WHERE product_id = 42),
 			(SELECT count(*) FROM payments WHERE transaction IS NOT NULL)`).Scan(&d.state.Orders, &d.state.Stock, &d.state.Charges)
 		conn.Close(ctx)

@@ -18,18 +18,18 @@ import (
 
 var layerNames = regexp.MustCompile(`^(guard|key|lock|fence|constraint|ids)(,(guard|key|lock|fence|constraint|ids)){0,5}$`)
 
-// without tries the shop without some of its layers: a drill, in a process and schemas of
-// its own.
+// without handles POST /demo/layers. It runs the layers drill with the
+// requested layers disabled, in a separate process and temporary schemas.
 func (d *demo) without(w http.ResponseWriter, r *http.Request) {
 	var layers struct {
 		Without string `json:"without"`
 	}
 	if json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&layers) != nil || !layerNames.MatchString(layers.Without) {
-		http.Error(w, "want without: guard, key, lock, fence, constraint or ids, with commas between them", http.StatusBadRequest)
+		http.Error(w, "invalid request: \"without\" must be a comma-separated list of guard, key, lock, fence, constraint or ids", http.StatusBadRequest)
 		return
 	}
 	if !d.trying.TryLock() {
-		http.Error(w, "one at a time: another is being tried", http.StatusConflict)
+		http.Error(w, "another drill is running; retry when it has finished", http.StatusConflict)
 		return
 	}
 	defer d.trying.Unlock()
@@ -55,16 +55,16 @@ func (d *demo) drill(ctx context.Context, without string) (page.Row, error) {
 	defer cancel()
 	file := filepath.Join(dir, "layers.json")
 	cmd := exec.CommandContext(ctx, program, "drill", "layers", "-without", without, "-db", d.world.DSN, "-json", file)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it ends its own instances
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // lets the drill stop its instances
 	cmd.WaitDelay = 15 * time.Second
-	said, failed := cmd.CombinedOutput() // also where a cell is not as it must be: that is shown
+	said, failed := cmd.CombinedOutput() // a failed experiment still writes results to display
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return page.Row{}, fmt.Errorf("%w\n%s", errors.Join(failed, err), said)
 	}
 	rows, _, err := page.Rows(text)
 	if err == nil && len(rows) != 1 {
-		err = fmt.Errorf("the drill has %d rows: want one", len(rows))
+		err = fmt.Errorf("layers drill returned %d rows, want 1", len(rows))
 	}
 	if err != nil {
 		return page.Row{}, err

@@ -6,17 +6,18 @@ import (
 	"strings"
 )
 
-// Run is what the page has sent at once, and what its requests met, alike ones together.
+// A Run summarizes one batch of requests sent from the demo page.
 type Run struct {
-	Title string `json:"title"`
-	Paths []Path `json:"paths"`
+	Title string `json:"title"` // human-readable description of the batch
+	Paths []Path `json:"paths"` // requests grouped by outcome
 }
 
-// Path is the way of a request through the layers, up to the one that has answered.
+// A Path lists a request's outcome at each layer, up to the layer that
+// responded.
 type Path struct {
-	Times  int      `json:"times"`
-	Layers []string `json:"layers"` // what guard, key, lock, fence and database said
-	Status string   `json:"status"`
+	Times  int      `json:"times"`  // number of requests that took this path
+	Layers []string `json:"layers"` // outcomes in order: guard, key, lock, fence, database
+	Status string   `json:"status"` // HTTP status code
 }
 
 func (d *demo) begin(o Orders) {
@@ -34,8 +35,8 @@ func (d *demo) begin(o Orders) {
 	d.runs = d.runs[:min(len(d.runs), mostRuns)]
 }
 
-// heard takes in a line of an instance's log. Paths are replaced, never changed: what was
-// given out is still being read.
+// heard adds a logged order request to the newest run. It copies the run,
+// because other goroutines may still be reading earlier snapshots.
 func (d *demo) heard(line Line) {
 	if line["msg"] != "request" || line["route"] != "POST /orders" {
 		return
@@ -57,7 +58,7 @@ func (d *demo) heard(line Line) {
 	d.runs[0] = &run
 }
 
-// pathOf reads a line of the log. Whoever answers is the last to say something.
+// pathOf derives a request's Path from its log line.
 func pathOf(line Line) Path {
 	text := func(name string) string {
 		if line[name] == nil {
@@ -71,38 +72,38 @@ func pathOf(line Line) Path {
 	case problem == "submitted-twice":
 		return said("second click")
 	case problem == "bad-order":
-		return said("no order")
+		return said("invalid order")
 	case key == "replay":
-		return said("has a key", "same answer again")
+		return said("skipped", "replayed")
 	case problem == "mismatch":
-		return said("has a key", "of another order")
+		return said("skipped", "body mismatch")
 	case key == "" && text("lock") == "" && text("unlocked") == "" && problem != "":
-		return said("has a key", strings.ReplaceAll(problem, "-", " "))
+		return said("skipped", strings.ReplaceAll(problem, "-", " "))
 	}
 	layers := []string{"first click", "none"}
 	switch {
-	case key != "" && text("attempt") == "0": // the records gave no answer, and the database decides alone
-		layers = []string{"has a key", "out of reach"}
+	case key != "" && text("attempt") == "0": // the idempotency store was unavailable
+		layers = []string{"skipped", "unavailable"}
 	case key != "":
-		layers = []string{"has a key", "new"}
+		layers = []string{"skipped", "new"}
 	}
 	switch {
 	case text("unlocked") != "":
-		layers = append(layers, "out of reach", "none")
+		layers = append(layers, "unavailable", "none")
 	case text("fence") == "":
 		return said(append(layers, "busy")...)
 	default:
-		fence := "newest"
+		fence := "current"
 		if text("stale") != "" {
-			fence = "late, once more"
+			fence = "stale, retried"
 		}
-		layers = append(layers, "held", fence)
+		layers = append(layers, "acquired", fence)
 	}
 	switch placed := text("placed"); placed {
 	case "created":
 		layers = append(layers, "new order")
 	case "duplicate":
-		layers = append(layers, "was there already")
+		layers = append(layers, "duplicate")
 	default:
 		layers = append(layers, strings.ReplaceAll(problem, "-", " "))
 	}

@@ -13,45 +13,45 @@ import (
 	"time"
 )
 
-// Door shares requests out among instances, as a gateway does. What may be repeated
-// (it reads, or has an Idempotency-Key) it sends to the next instance when one gives
-// no answer in time. What was never sent it repeats too.
+// A Door is a round-robin load balancer. If an instance fails to respond in
+// time, the Door tries the next one, provided that the request is a GET, has an
+// Idempotency-Key or was never sent.
 type Door struct {
-	Timeout time.Duration   // for each instance
-	Addrs   func() []string // of the instances
+	Timeout time.Duration   // time limit for each attempt
+	Addrs   func() []string // returns the addresses of the running instances
 	turn    atomic.Uint64
 }
 
-// Handler is the door as a server has it.
+// Handler returns a reverse proxy that forwards requests through d.
 func (d *Door) Handler() http.Handler {
 	return &httputil.ReverseProxy{
 		Transport: d,
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(&url.URL{Scheme: "http", Host: "instance"}) // RoundTrip knows which
+			r.SetURL(&url.URL{Scheme: "http", Host: "instance"}) // RoundTrip selects the real host
 			r.SetXForwarded()
 		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			http.Error(w, "no instance gives an answer: "+err.Error(), http.StatusBadGateway)
+			http.Error(w, "no instance responded: "+err.Error(), http.StatusBadGateway)
 		},
 	}
 }
 
-// transport has no connections of its own to lose: one that an instance has closed
-// would look like a request that may have been carried out.
+// transport disables keep-alives. A failure on an idle connection that the
+// instance had closed would look like a request with an unknown outcome.
 var transport = &http.Transport{DisableKeepAlives: true}
 
 // RoundTrip implements http.RoundTripper.
 func (d *Door) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body []byte
 	var err error
-	if r.Body != nil { // what is longer than that the service refuses by what it gets
+	if r.Body != nil { // truncating is safe: the service rejects bodies far below this limit
 		if body, err = io.ReadAll(io.LimitReader(r.Body, 1<<20)); err != nil {
 			return nil, err
 		}
 	}
 	addrs := d.Addrs()
 	first := d.turn.Add(1)
-	err = errors.New("none is running")
+	err = errors.New("all instances are down")
 	for n := range addrs {
 		ctx, cancel := context.WithTimeout(r.Context(), d.Timeout)
 		again := r.Clone(ctx)
@@ -71,7 +71,7 @@ func (d *Door) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, err
 }
 
-// neverSent is whether no connection could be made.
+// neverSent reports whether err is a failure to connect.
 func neverSent(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"

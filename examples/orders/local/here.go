@@ -7,21 +7,23 @@ import (
 	"strings"
 )
 
-// here passes on requests of this machine's own, from pages of this address. Others could
-// have somebody's browser kill things: from another origin, or by a name that leads here.
+// localOnly rejects requests that are remote, proxied or unsafe and
+// cross-origin. Otherwise, a website could use CSRF or DNS rebinding to kill
+// the demo's processes through the user's browser.
 func here(next http.Handler) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 		passed := r.Header.Get("Forwarded") + r.Header.Get("X-Forwarded-For") + r.Header.Get("Via")
 		if local == nil || !loopback(local.String()) || !loopback(r.RemoteAddr) || !loopback(r.Host) || passed != "" {
-			http.Error(w, "this page is for the machine that it runs on: open it there, at http://127.0.0.1 and its port", http.StatusForbidden)
+			http.Error(w, "the demo page accepts only local requests: open http://127.0.0.1:PORT on the machine that runs it", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
 	}))
 }
 
-// loopback is whether host, with a port or without, is this machine.
+// loopback reports whether host, which may include a port, is localhost or a
+// loopback address.
 func loopback(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

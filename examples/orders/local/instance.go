@@ -17,23 +17,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// Instance is a process of the service.
+// An Instance is a child process that runs the service.
 type Instance struct {
 	Addr string // host and port that it listens on
 
 	process *proc.Process
 	stderr  strings.Builder // read only after the process has exited
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	lines []Line
 	more  chan struct{} // closed when there are more lines
 }
 
-// Line is one of its log.
+// A Line is a decoded JSON log entry.
 type Line map[string]any
 
-// StartInstance runs this program with args, and returns once it listens. It is told
-// each line of the log; nil tells nobody. On Linux the process ends with this one.
+// StartInstance runs the current executable with args and waits until it is
+// listening. If tell is not nil, it is called for each log line. On Linux, the
+// child is killed when this process exits.
 func StartInstance(ctx context.Context, tell func(Line), args ...string) (*Instance, error) {
 	program, err := os.Executable()
 	if err != nil {
@@ -54,7 +55,7 @@ func StartInstance(ctx context.Context, tell func(Line), args ...string) (*Insta
 	line, err := i.Await(ctx, func(l Line) bool { return l["msg"] == "listening" })
 	if err != nil {
 		i.Kill()
-		return nil, fmt.Errorf("an instance did not start: %w", err)
+		return nil, fmt.Errorf("start instance: %w", err)
 	}
 	i.Addr, _ = line["addr"].(string)
 	return i, nil
@@ -92,8 +93,9 @@ func (i *Instance) add(line Line) {
 	i.more = make(chan struct{})
 }
 
-// Await returns the first line, from the start of the process on, that is as wanted, or
-// why there will be none.
+// Await returns the first log line that satisfies the predicate, including
+// lines logged before the call. It returns an error if the process exits or ctx
+// is canceled before a line matches.
 func (i *Instance) Await(ctx context.Context, is func(Line) bool) (Line, error) {
 	for seen := 0; ; {
 		i.mu.Lock()
@@ -115,7 +117,7 @@ func (i *Instance) Await(ctx context.Context, is func(Line) bool) (Line, error) 
 			left := len(i.lines) > seen
 			i.mu.Unlock()
 			if !left {
-				return nil, fmt.Errorf("the process ended: %w", i.Err())
+				return nil, fmt.Errorf("process exited: %w", i.Err())
 			}
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -123,7 +125,7 @@ func (i *Instance) Await(ctx context.Context, is func(Line) bool) (Line, error) 
 	}
 }
 
-// Lines are those of its log that are as wanted, until now.
+// Lines returns the lines logged so far that satisfy the predicate.
 func (i *Instance) Lines(is func(Line) bool) []Line {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -136,10 +138,10 @@ func (i *Instance) Lines(is func(Line) bool) []Line {
 	return found
 }
 
-// Process is for signals.
+// Process returns the underlying process so that callers can signal it.
 func (i *Instance) Process() *os.Process { return i.process.OS() }
 
-// Ended is closed when the process is gone.
+// Ended returns a channel that is closed when the process exits.
 func (i *Instance) Ended() <-chan struct{} { return i.process.Done() }
 
 // Err returns the process's exit error, joined with its standard error output.
@@ -155,13 +157,15 @@ func (i *Instance) Err() error {
 	return err
 }
 
-// Kill ends the process at once and waits until it is gone.
+// Kill kills the process and waits for it to exit.
 func (i *Instance) Kill() { i.process.Kill() }
 
-// Close asks the process to end, and kills it if it has not done so soon.
+// Close sends SIGTERM and waits for the process to exit. It kills the process
+// after 12 seconds, or immediately on Windows.
 func (i *Instance) Close() {
-	// Not an interrupt: one from the terminal may have come already, and a second ends it at once.
-	i.process.OS().Signal(syscall.SIGTERM) // which Windows does not have: it is killed there
+	// Avoid SIGINT: the terminal may have sent one already, and a second would
+	// abort the graceful shutdown.
+	i.process.OS().Signal(syscall.SIGTERM) // unsupported on Windows
 	select {
 	case <-i.Ended():
 	case <-time.After(closeTime()):
@@ -173,5 +177,5 @@ func closeTime() time.Duration {
 	if runtime.GOOS == "windows" {
 		return 0
 	}
-	return 12 * time.Second // serve takes 10 s at most
+	return 12 * time.Second // graceful shutdown takes at most 10s
 }

@@ -15,12 +15,14 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/page"
 )
 
-// instances is how many of the service there are.
+// instances is the number of service processes that Up starts.
 const instances = 3
 
-// Up runs all of it until ctx ends: a database, unless dsn names one, and everything else.
+// Up runs the shop, its dependencies and the demo page until ctx is canceled.
+// If dsn is empty, it also starts a database. It writes instructions and
+// request logs to out.
 func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
-	// Taken first: whether the address is free is known at once.
+	// Listen first to fail fast if the address is in use.
 	listener, err := net.Listen("tcp", listen)
 	if err != nil {
 		return fmt.Errorf("-listen: %w", err)
@@ -37,7 +39,7 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, world.Close()) }()
-	fmt.Fprintf(out, "Redis       %d nodes for locks and one for records, inside this program\n", len(world.Locks))
+	fmt.Fprintf(out, "Redis       %d nodes for locks and 1 for idempotency records, all embedded\n", len(world.Locks))
 
 	crew := &crew{flags: world.Flags(), running: make([]*Instance, instances), out: out}
 	defer crew.all.Wait()
@@ -87,7 +89,7 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 	}
 }
 
-// reached is an address by which this machine reaches a listener.
+// reached returns the address that local clients should dial to reach addr.
 func reached(addr net.Addr) string {
 	at := addr.(*net.TCPAddr)
 	if at.IP.IsUnspecified() {
@@ -97,27 +99,27 @@ func reached(addr net.Addr) string {
 }
 
 const welcome = `
-Open http://%[1]s in a browser: it shows what each layer is for.
+Open http://%[1]s in a browser to see what each layer does.
 
-The shop is there too, and has 100 pieces of product 42. Send this twice:
+The shop starts with 100 items of product 42. Send this request twice:
 
   curl -i http://%[1]s/orders -H 'X-User: u1001' -H 'Idempotency-Key: req-001' \
     -H 'Content-Type: application/json' -d '{"productId":42,"quantity":1}'
 
 For "orders check", "settle" and "resume":  export DATABASE_URL='%[2]s'
-Ctrl-C ends all of it. What each request met, layer by layer:
+Press Ctrl-C to stop. The log below shows how each layer handles each request.
 
 `
 
-// crew keeps the instances running.
+// A crew starts the instances and restarts them when they exit.
 type crew struct {
 	flags []string
 	out   io.Writer
 	all   sync.WaitGroup // one goroutine for each instance; Up waits
 
-	mu      sync.Mutex // guards what follows, and out
+	mu      sync.Mutex // guards the fields below, and out
 	running []*Instance
-	heard   func(Line) // is told each line too; nil: nobody is
+	heard   func(Line) // optional callback for each log line
 }
 
 func (c *crew) hear(heard func(Line)) {
@@ -126,7 +128,7 @@ func (c *crew) hear(heard func(Line)) {
 	c.heard = heard
 }
 
-// named is an instance that runs, or nil.
+// named returns the running instance with the given name, or nil.
 func (c *crew) named(name string) *Instance {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,7 +154,8 @@ func (c *crew) names() []string {
 
 func nameOf(n int) string { return string(rune('a' + n)) }
 
-// start returns when all run for the first time, or ctx ends. They end with ctx.
+// start launches the instances and waits until each has started or failed.
+// Canceling ctx ends the wait and stops the instances.
 func (c *crew) start(ctx context.Context) error {
 	first := make(chan error, instances)
 	for n := range instances {
@@ -163,14 +166,15 @@ func (c *crew) start(ctx context.Context) error {
 		select {
 		case err := <-first:
 			errs = append(errs, err)
-		case <-ctx.Done(): // perhaps before any was begun
+		case <-ctx.Done(): // supervise sends nothing if ctx was already canceled
 			return ctx.Err()
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// supervise runs instance n, and again when it ends.
+// supervise runs instance n and restarts it until ctx is canceled. It sends the
+// result of the initial start to first.
 func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
 	name := nameOf(n)
 	for again := false; ctx.Err() == nil; again = true {
@@ -189,7 +193,7 @@ func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
 			case <-ctx.Done():
 				i.Close()
 			case <-i.Ended():
-				c.tell(Line{"instance": name, "msg": "ended, and is started again", "err": fmt.Sprint(i.Err())})
+				c.tell(Line{"instance": name, "msg": "exited, restarting", "err": fmt.Sprint(i.Err())})
 			}
 			c.set(n, nil)
 		}
@@ -218,7 +222,8 @@ func (c *crew) addrs() []string {
 	return addrs
 }
 
-// tell writes a line of a log for people: what comes first to mind first.
+// tell passes a log line to the callback and prints it in human-readable form,
+// beginning with the instance, status and route.
 func (c *crew) tell(line Line) {
 	if line["msg"] == "listening" {
 		return

@@ -8,8 +8,7 @@ import (
 	"testing/synctest"
 )
 
-// Whoever interrupts before the instances are begun does not wait for them.
-func TestNoInstanceIsWaitedForAfterTheEnd(t *testing.T) {
+func TestSupervisorStartReturnsIfAlreadyCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

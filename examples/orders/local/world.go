@@ -14,24 +14,24 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/partner"
 )
 
-// World is what the instances of a shop share.
+// A World holds the dependencies that the shop's instances share.
 type World struct {
-	DSN     string
-	Locks   []*embedded.Server
-	Records *embedded.Server
-	Partner *partner.Partner
+	DSN     string             // PostgreSQL connection string
+	Locks   []*embedded.Server // lock nodes
+	Records *embedded.Server   // idempotency store
+	Partner *partner.Partner   // payment provider
 
 	pay *http.Server
-	url string // of the partner
+	url string // URL of the payment provider
 }
 
-// New starts three Redis nodes for locks, one for records, and a payment partner. The
-// caller closes them.
+// New starts three lock nodes, a Redis server for idempotency records and a
+// payment provider. The caller must close the World.
 func New(dsn string) (*World, error) {
 	w := &World{DSN: dsn, Partner: &partner.Partner{}}
 	for range 4 {
-		// A node that never ran before has nothing to forget. One that was just started
-		// would not vote for some seconds.
+		// Report a long uptime to skip the restart quarantine. This is safe
+		// because a new node cannot have lost any locks.
 		node, err := embedded.Start(embedded.Options{Uptime: 24 * time.Hour})
 		if err != nil {
 			return nil, errors.Join(err, w.Close())
@@ -45,11 +45,11 @@ func New(dsn string) (*World, error) {
 	}
 	w.url = "http://" + listener.Addr().String()
 	w.pay = &http.Server{Handler: w.Partner, ReadHeaderTimeout: 5 * time.Second}
-	go w.pay.Serve(listener) // ends with Close
+	go w.pay.Serve(listener) // stopped by Close
 	return w, nil
 }
 
-// Close ends all of it.
+// Close stops the payment provider and the Redis servers.
 func (w *World) Close() error {
 	var errs []error
 	if w.pay != nil {
@@ -63,7 +63,7 @@ func (w *World) Close() error {
 	return errors.Join(errs...)
 }
 
-// Flags are those of "serve" for an instance in this world.
+// Flags returns the "orders serve" flags that connect an instance to w.
 func (w *World) Flags() []string {
 	var locks []string
 	for _, node := range w.Locks {
@@ -75,7 +75,8 @@ func (w *World) Flags() []string {
 	}
 }
 
-// Stock puts pieces of a new product on the shelf. One that is there stays as it is.
+// Stock creates a product with the given stock level and price. It does nothing
+// if the product exists.
 func Stock(ctx context.Context, dsn string, product int64, pieces, cents int) error {
 	conn, err := pgx.Connect(ctx, dsn)
 	if err != nil {

@@ -6,22 +6,23 @@ import (
 	"strings"
 	"testing"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // the driver pgx
+	_ "github.com/jackc/pgx/v5/stdlib" // registers the pgx driver
 
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
 const manyOrders = `
-SET session_replication_role = replica; -- which looks up no foreign keys
+SET session_replication_role = replica; -- skips foreign key checks
 INSERT INTO orders (user_id, product_id, quantity, address_version, idempotency_key, request_fingerprint, status, amount_cents, created_at, due_at)
 	SELECT 'u' || n, 42, 1, '', 'req-001', '', 'PAID', 1999, now() - n * interval '1 h', NULL FROM generate_series(1, 50000) AS n;
 INSERT INTO payments (payment_request_id, order_id, amount_cents, transaction) SELECT order_id || ':pay', order_id, 1999, 't' FROM orders;
 INSERT INTO stock_journal (entry_id, product_id, change, order_id) SELECT order_id || ':stock', 42, -1, order_id FROM orders;
 ANALYZE;`
 
-// What every instance asks again and again reads the orders that it is about, and not all there have ever been.
-func TestALargeShopIsWatchedByItsIndexes(t *testing.T) {
+// Every instance runs these queries periodically, so they must not scan the
+// whole orders or payments table.
+func TestMonitoringQueriesUseIndexes(t *testing.T) {
 	pgproc.Require(t)
 	server, err := pgproc.Start(t.Context())
 	if err != nil {
@@ -37,15 +38,15 @@ func TestALargeShopIsWatchedByItsIndexes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, query := range map[string]string{
-		"the check of a day": strings.ReplaceAll(shop.Statement("check"), "$1", "now() - interval '1 day'"),
-		"the oldest payment": oldest,
+		"invariant check":      strings.ReplaceAll(shop.Statement("check"), "$1", "now() - interval '1 day'"),
+		"oldest payment query": oldest,
 	} {
 		var plan string
 		if err := db.QueryRowContext(t.Context(), "EXPLAIN (FORMAT JSON) "+query).Scan(&plan); err != nil {
 			t.Fatal(err)
 		}
 		if regexp.MustCompile(`"Seq Scan",[^{}]*"Relation Name": "(orders|payments)"`).MatchString(plan) {
-			t.Errorf("%s reads all of a table:\n%s", name, plan)
+			t.Errorf("%s uses a sequential scan:\n%s", name, plan)
 		}
 	}
 }

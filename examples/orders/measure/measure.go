@@ -1,5 +1,5 @@
-// Package measure counts what the shop does. It stands around the shop, by the values that
-// one is put together from, so that the shop knows nothing of it.
+// Package measure adds Prometheus metrics to the shop. It wraps the functions
+// in [shop.Config], so package shop needs no instrumentation code.
 package measure
 
 import (
@@ -26,7 +26,7 @@ import (
 	"github.com/quorumlock/quorumlock/telemetry"
 )
 
-// Measure has the metrics of one instance: those of telemetry, and the shop's own.
+// A Measure collects the library and order metrics of one instance.
 type Measure struct {
 	*telemetry.Telemetry
 	registry *prometheus.Registry
@@ -36,7 +36,8 @@ type Measure struct {
 	violations, checked  metric.Int64Gauge
 }
 
-// New returns a Measure that has counted nothing yet. db is the shop's.
+// New returns a Measure with its own registry. Each scrape queries db, the
+// shop's database, for the age of the oldest unresolved payment.
 func New(db *sql.DB) (*Measure, error) {
 	m := &Measure{registry: prometheus.NewRegistry()}
 	reader, err := exporter.New(exporter.WithRegisterer(m.registry), exporter.WithoutScopeInfo(), exporter.WithoutTargetInfo())
@@ -53,11 +54,11 @@ func New(db *sql.DB) (*Measure, error) {
 	}
 	meter := m.provider.Meter("orders")
 	var errs [5]error
-	m.placements, errs[0] = meter.Int64Counter("orders.placements", metric.WithUnit("{order}"), metric.WithDescription("What became of orders in the database."))
-	m.payments, errs[1] = meter.Int64Counter("orders.payments", metric.WithUnit("{payment}"), metric.WithDescription("What the partner said."))
-	m.violations, errs[2] = meter.Int64Gauge("orders.invariant.violations", metric.WithUnit("{violation}"), metric.WithDescription("Found by the last check of the books."))
-	m.checked, errs[3] = meter.Int64Gauge("orders.invariant.checked", metric.WithUnit("s"), metric.WithDescription("When the books were checked last."))
-	_, errs[4] = meter.Float64ObservableGauge("orders.paying.age", metric.WithUnit("s"), metric.WithDescription("Since when the oldest payment has no answer."),
+	m.placements, errs[0] = meter.Int64Counter("orders.placements", metric.WithUnit("{order}"), metric.WithDescription("Attempts to write an order to the database, by outcome."))
+	m.payments, errs[1] = meter.Int64Counter("orders.payments", metric.WithUnit("{payment}"), metric.WithDescription("Requests to the payment provider, by outcome."))
+	m.violations, errs[2] = meter.Int64Gauge("orders.invariant.violations", metric.WithUnit("{violation}"), metric.WithDescription("Violations found by the last invariant check."))
+	m.checked, errs[3] = meter.Int64Gauge("orders.invariant.checked", metric.WithUnit("s"), metric.WithDescription("Unix time of the last completed invariant check."))
+	_, errs[4] = meter.Float64ObservableGauge("orders.paying.age", metric.WithUnit("s"), metric.WithDescription("Age of the oldest unresolved payment."),
 		metric.WithFloat64Callback(func(ctx context.Context, o metric.Float64Observer) error {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
@@ -68,7 +69,7 @@ func New(db *sql.DB) (*Measure, error) {
 			o.Observe(age)
 			return nil
 		}))
-	for _, outcome := range []string{"created", "duplicate", "stale"} { // an alert sees the first only after a 0
+	for _, outcome := range []string{"created", "duplicate", "stale"} { // start at 0 so that alerts detect the first increase
 		m.placements.Add(context.Background(), 0, as("outcome", outcome))
 	}
 	return m, errors.Join(errs[:]...)
@@ -81,7 +82,8 @@ func as(name, value string) metric.MeasurementOption {
 	return metric.WithAttributes(attribute.String(name, value))
 }
 
-// Shop has a shop measured.
+// Shop instruments c. It wraps Place, Pay and Checked, and replaces Trace and
+// Decided. Call it before [shop.New].
 func (m *Measure) Shop(c *shop.Config) {
 	c.Trace, c.Decided = m.Idempotency(), m.Submitted
 	place, pay, checked := c.Place, c.Pay, c.Checked
@@ -90,7 +92,7 @@ func (m *Measure) Shop(c *shop.Config) {
 		outcome := outcomeOf(answer, token, err)
 		m.placements.Add(ctx, 1, as("outcome", outcome))
 		if resource := fmt.Sprintf("stock:%d", o.ProductID); token > 0 {
-			switch outcome { // others have not come as far as the fence
+			switch outcome { // other outcomes do not reach the fencing token check
 			case "created", "stale":
 				m.Fence(ctx, resource, err)
 			case "sold_out", "halted":
@@ -129,11 +131,13 @@ func (m *Measure) Shop(c *shop.Config) {
 	}
 }
 
-// invariants are the names of what the shop checks.
+// invariants holds one match per invariant in check.sql. Submatch 1 is its
+// name.
 var invariants = regexp.MustCompile(`SELECT '(\w+)'`).FindAllStringSubmatch(shop.Statement("check"), -1)
 
-// outcomeOf is one of a few words: created, unlocked (created, without a lock), duplicate
-// (the unique key caught it), stale, halted, sold_out and other reasons to refuse.
+// outcomeOf returns the outcome label for an attempt to place an order:
+// created, unlocked (created without a lock), duplicate (caught by the unique
+// constraint), stale, failed, or a rejection reason such as halted or sold_out.
 func outcomeOf(answer httpguard.Response, token fence.Token, err error) string {
 	var p *shop.Problem
 	switch {
@@ -152,8 +156,8 @@ func outcomeOf(answer httpguard.Response, token fence.Token, err error) string {
 	return "created"
 }
 
-// Handler is the service with /metrics, and with /readyz/locks, which says which nodes for
-// locks are missing.
+// Handler wraps service with HTTP metrics and adds two routes: /metrics, and
+// /readyz/locks, which lists unavailable lock nodes.
 func (m *Measure) Handler(service http.Handler, locks *telemetry.Watch) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{}))

@@ -16,15 +16,15 @@ import (
 	"github.com/quorumlock/quorumlock/httpguard"
 )
 
-// away is a database that cannot be reached.
+// away is a database connector that always fails.
 type away struct{}
 
-func (away) Connect(context.Context) (driver.Conn, error) { return nil, errors.New("away") }
+func (away) Connect(context.Context) (driver.Conn, error) { return nil, errors.New("unreachable") }
 func (away) Driver() driver.Driver                        { return nil }
 
-// What the shop says comes through unchanged, and is counted under the word that alerts and
-// dashboard have for it.
-func TestWhatBecameOfOrdersIsCounted(t *testing.T) {
+// The wrappers must pass errors through unchanged and count outcomes under the
+// labels that the alerts and the dashboard use.
+func TestShopCountsOutcomes(t *testing.T) {
 	db := sql.OpenDB(away{})
 	defer db.Close()
 	m, err := New(db)
@@ -57,18 +57,18 @@ func TestWhatBecameOfOrdersIsCounted(t *testing.T) {
 	} {
 		answer, fails = o.answer, o.err
 		if _, err := c.Place(t.Context(), nil, shop.Order{User: "SECRET", ProductID: 42}, o.token); err != o.err {
-			t.Errorf("%v became %v", o.err, err)
+			t.Errorf("Place error: want %v, got %v", o.err, err)
 		}
 	}
 	for _, fails = range []error{nil, shop.ErrRefused, errors.New("EOF")} {
 		if _, err := c.Pay(t.Context(), "SECRET", 1); err != fails {
-			t.Errorf("%v became %v", fails, err)
+			t.Errorf("Pay error: want %v, got %v", fails, err)
 		}
 	}
 	c.Checked([]shop.Violation{{Invariant: "key_twice"}, {Invariant: "key_twice"}}, nil)
-	c.Checked(nil, errors.New("no answer")) // which is no news of the books
+	c.Checked(nil, errors.New("timeout")) // a failed check must not reset the gauges
 	if told != 2 {
-		t.Errorf("the shop's own hook was told %d times, want 2", told)
+		t.Errorf("original Checked hook called %d times, want 2", told)
 	}
 
 	out := httptest.NewRecorder()
@@ -85,10 +85,10 @@ func TestWhatBecameOfOrdersIsCounted(t *testing.T) {
 		`quorumlock_fence_checks_total{error_type="condition",quorumlock_resource="stock"} 2`,
 	} {
 		if !strings.Contains(out.Body.String(), want+"\n") {
-			t.Errorf("%s is not there", want)
+			t.Errorf("missing metric %s", want)
 		}
 	}
 	if strings.Contains(out.Body.String(), "SECRET") {
-		t.Errorf("what is nobody's business is in\n%s", out.Body)
+		t.Errorf("metrics leak private data:\n%s", out.Body)
 	}
 }

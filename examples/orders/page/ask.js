@@ -1,6 +1,6 @@
 'use strict';
-// ask takes a question to the library and promises its answer: to the one in this file, or
-// to the service that has served the page.
+// ask sends a query to the library and returns a promise of the result. It uses
+// the embedded WebAssembly build if there is one, and the server otherwise.
 const ask = (() => {
   const library = document.getElementById('library');
   if (!library) {
@@ -12,7 +12,7 @@ const ask = (() => {
   }
   const ready = new Promise((done, fail) => {
     window.libraryIsReady = done;
-    setTimeout(() => start(library).catch(fail)); // the page is drawn first
+    setTimeout(() => start(library).catch(fail)); // let the page render first
   });
   return async question => {
     await ready;
@@ -27,10 +27,10 @@ async function start(library) {
   const go = new Go();
   const {instance} = await WebAssembly.instantiate(program, go.importObject);
   await go.run(instance);
-  window.askLibrary = (_, answer) => answer('{"wrong": {"field": "the page", "want": "to be loaded again"}}');
+  window.askLibrary = (_, answer) => answer('{"wrong": {"field": "simulator stopped", "want": "a page reload"}}');
 }
 
-// unwrap undoes what wrap in single.go does: a character is a byte of a windows-1252 file.
+// unwrap reverses wrap in single.go. Each character is one windows-1252 byte.
 function unwrap(text) {
   const high = '\u20ac\x81\u201a\u0192\u201e\u2026\u2020\u2021\u02c6\u2030\u0160\u2039\u0152\x8d\u017d\x8f' +
     '\x90\u2018\u2019\u201c\u201d\u2022\u2013\u2014\u02dc\u2122\u0161\u203a\u0153\x9d\u017e\u0178';

@@ -23,7 +23,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/serve"
 )
 
-// The test program is "orders scene" and "orders serve" as well.
+// TestMain also lets the test binary run as "orders scene" and "orders serve".
 func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) == 2 && os.Args[1] == "scene":
@@ -47,10 +47,10 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// hang is how long anything in the browser may take before it is given up for hung.
+// hang is the timeout for each browser action.
 const hang = time.Minute
 
-// browser is a Chromium that reaches this machine alone.
+// browser starts a Chromium that can reach only 127.0.0.1.
 func browser(t *testing.T) context.Context {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
@@ -66,19 +66,19 @@ func browser(t *testing.T) context.Context {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	if err := chromedp.Do(ctx); err != nil { // it ends with this context, and not with that of a tab
+	if err := chromedp.Do(ctx); err != nil { // tie the browser's lifetime to this context rather than a tab's
 		t.Fatal(err)
 	}
 	return ctx
 }
 
-// window is a page that was opened, in a window of a size and a colour scheme.
+// A window is an open browser tab with a fixed size and color scheme.
 type window struct {
 	t   *testing.T
 	ctx context.Context
 
 	mu   sync.Mutex // guards said
-	said []string   // on the console
+	said []string   // console messages
 }
 
 func open(t *testing.T, browser context.Context, url string, width int64, scheme string) *window {
@@ -116,7 +116,7 @@ func (b *window) do(steps ...chromedp.Action[chromedp.Void]) {
 	run(b, chromedp.Steps(steps...))
 }
 
-// run does something in a tab.
+// run performs an action in the tab and fails the test on error.
 func run[T any](b *window, a chromedp.Action[T]) T {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, hang)
@@ -126,7 +126,7 @@ func run[T any](b *window, a chromedp.Action[T]) T {
 		ctx, cancel := context.WithTimeout(b.ctx, hang)
 		defer cancel()
 		text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](`document.querySelector('main').innerText`))
-		b.t.Fatalf("%v; the console has %q, and the page\n%s", err, b.console(), text)
+		b.t.Fatalf("%v; console: %q; page text:\n%s", err, b.console(), text)
 	}
 	return v
 }
@@ -137,7 +137,7 @@ func (b *window) console() string {
 	return strings.Join(b.said, "\n")
 }
 
-// served is the page as the shop serves it, without the shop.
+// served serves the page without a running shop and returns its URL.
 func served(t *testing.T, live bool) string {
 	t.Helper()
 	child := &page.Child{}
@@ -151,12 +151,12 @@ func served(t *testing.T, live bool) string {
 	return server.URL
 }
 
-// TestLooks takes pictures for people to look at before a change is handed in: of every
-// width, light and dark.
+// TestLooks saves screenshots for manual review, at three widths in light and
+// dark mode.
 func TestLooks(t *testing.T) {
 	dir := os.Getenv("PAGE_PICTURES")
 	if dir == "" {
-		t.Skip("for people: PAGE_PICTURES=DIRECTORY")
+		t.Skip("set PAGE_PICTURES to a directory to save screenshots")
 	}
 	url, b := served(t, false)+os.Getenv("PAGE_LINK"), browser(t) // such as /#asks=true
 	for _, width := range []int64{360, 800, 1280} {
@@ -167,7 +167,7 @@ func TestLooks(t *testing.T) {
 				t.Fatal(err)
 			}
 			if said := tab.console(); said != "" {
-				t.Errorf("the console has %s", said)
+				t.Errorf("unexpected console output: %s", said)
 			}
 		}
 	}

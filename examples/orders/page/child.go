@@ -10,16 +10,19 @@ import (
 	"time"
 )
 
-// ErrTooLong is for a scene that does not end soon.
-var ErrTooLong = errors.New("this scene takes too long")
+// ErrTooLong is returned by [Child.Ask] when a query times out.
+var ErrTooLong = errors.New("page: scenario simulation timed out")
 
-// most is how long an answer may take. Tests, which share their machine, take longer.
+// most is the time limit for one query. Tests raise it for busy machines.
 var most = 2 * time.Second
 
-// Child answers questions in a process of its own, "orders scene": package sim plays in a
-// test, which ends its process. It is started when it is asked, and anew where it has ended.
+// A Child is an [Asker] backed by an "orders scene" subprocess. The subprocess
+// is needed because package sim runs inside a test, and the test runner exits
+// its process. It starts on first use and restarts after a failure.
+//
+// The zero value is ready to use. A Child is safe for concurrent use.
 type Child struct {
-	mu  sync.Mutex // guards what follows; one question at a time
+	mu  sync.Mutex // guards the fields below and serializes queries
 	cmd *exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Reader
@@ -34,10 +37,10 @@ func (c *Child) Ask(question []byte) ([]byte, error) {
 		if err := c.start(); err != nil {
 			return nil, err
 		}
-		limit = 10 * most // the process starts meanwhile, on whatever machine this is
+		limit = 10 * most // allow for process startup on a slow machine
 	}
 	late := time.AfterFunc(limit, func() { c.cmd.Process.Kill() })
-	c.in.Write(append(question, '\n')) // what is wrong with it is seen in the answer
+	c.in.Write(append(question, '\n')) // if the write fails, so does the read below
 	answer, err := c.out.ReadBytes('\n')
 	if !late.Stop() {
 		err = ErrTooLong
@@ -70,7 +73,7 @@ func (c *Child) start() error {
 	return nil
 }
 
-// end ends the process, if there is one.
+// end kills the subprocess, if any. c.mu must be held.
 func (c *Child) end() {
 	if c.cmd != nil {
 		c.in.Close()
@@ -80,7 +83,7 @@ func (c *Child) end() {
 	}
 }
 
-// Close ends the process.
+// Close stops the subprocess.
 func (c *Child) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,7 +2,8 @@ package page
 
 import "time"
 
-// What tests outside of the package need: they import package local, which imports this one.
+// Exported for the tests, which are in an external package to avoid an import
+// cycle through package local.
 var (
 	Put  = put
 	Wrap = wrap

@@ -1,11 +1,12 @@
 'use strict';
-// The same request again: all that was done so far is asked anew each time.
+// Drives the retry demo. The library keeps no state, so each query replays all
+// steps.
 (() => {
   const form = document.getElementById('send'), rows = document.getElementById('exchanges');
   const send = (user, body) => ({do: 'send', user, body});
   let steps = [send('u1001', 'one'), send('u1001', 'turned'), send('u1001', 'two'), send('u1002', 'one')], answered = steps;
 
-  // el makes an element, whose text stays text.
+  // el creates an element. String children are inserted as text, never as HTML.
   function el(name, ...inside) {
     const e = document.createElement(name);
     e.append(...inside);
@@ -16,7 +17,7 @@
     return el('tr',
       el('td', el('b', e.user), ' ', el('code', e.sent)),
       el('td', el('code', e.store)),
-      el('td', el('b', e.status), e.draft === e.status ? ' ' : ` (${e.draft} by the IETF draft) `, e.answer, el('small', e.headers)),
+      el('td', el('b', e.status), e.draft === e.status ? ' ' : ` (${e.draft} in the IETF draft) `, e.answer, el('small', e.headers)),
       el('td', e.ran ? 'yes' : 'no'));
   }
 
@@ -30,19 +31,19 @@
   const refused = apart('');
 
   async function show() {
-    const asked = steps; // there may be others before the answer
+    const asked = steps; // steps may change while the query is in flight
     const {keys, wrong} = await ask({keys: {steps: asked}});
     if (!keys) {
       if (steps === asked) steps = answered;
-      refused.firstChild.textContent = 'want ' + wrong.want;
-      rows.append(refused); // where it is there already, it moves
+      refused.firstChild.textContent = 'Expected ' + wrong.want;
+      rows.append(refused); // moves the row if it is already present
       return;
     }
     answered = asked;
     const left = [...keys.exchanges];
-    rows.replaceChildren(...asked.map(s => s.do === 'send' ? row(left.shift()) : apart(s.do === 'wait' ? s.text : `There is ${form.there.selectedOptions[0].text}.`)));
+    rows.replaceChildren(...asked.map(s => s.do === 'send' ? row(left.shift()) : apart(s.do === 'wait' ? s.text : `Starting with ${form.there.selectedOptions[0].text}.`)));
     document.getElementById('records').replaceChildren(...keys.records.map(r => el('p',
-      el('code', el('b', r.key)), ` is ${r.state}, attempt ${r.attempt}, `, r.lease && `leased for ${r.lease} more, `, `kept for ${r.kept}, fingerprint `, el('code', r.fingerprint))));
+      el('code', el('b', r.key)), ` is ${r.state}, attempt ${r.attempt}, `, r.lease && `lease expires in ${r.lease}, `, `retained for ${r.kept}, fingerprint `, el('code', r.fingerprint))));
     form.hidden = false;
   }
 
@@ -62,5 +63,5 @@
     steps = [...steps, {do: 'wait', seconds, text: event.target.textContent}, send(form.user.value, form.body.value)];
     show();
   });
-  if (window.WebAssembly && window.DecompressionStream) show().catch(() => {}); // the first answers are there
+  if (window.WebAssembly && window.DecompressionStream) show().catch(() => {}); // on failure, keep the prerendered rows
 })();

@@ -6,19 +6,20 @@ import (
 	"strings"
 )
 
-// Row is what has come of each experiment without some of the shop's layers.
+// A Row holds the results of all experiments with one set of layers disabled.
 type Row struct {
-	Without string `json:"without"` // as -without takes it; "" for none
-	Cells   []Cell `json:"cells"`
+	Without string `json:"without"` // comma-separated disabled layers; empty if none
+	Cells   []Cell `json:"cells"`   // one result per experiment
 }
 
-// Cell is what an experiment has counted.
+// A Cell is the displayed result of one experiment.
 type Cell struct {
-	Text string `json:"text"`
-	Harm bool   `json:"harm"`
+	Text string `json:"text"` // the count, with an optional remark
+	Harm bool   `json:"harm"` // whether the count exceeds the correct value
 }
 
-// Rows reads what "orders drill layers -json" has written.
+// Rows parses the output of "orders drill layers -json" and returns the table
+// rows and the experiment names.
 func Rows(result []byte) (rows []Row, experiments []string, err error) {
 	var r struct {
 		Layers []struct {
@@ -50,14 +51,14 @@ func Rows(result []byte) (rows []Row, experiments []string, err error) {
 		case c.Caught > 0:
 			cell.Text += fmt.Sprintf(", %d caught", c.Caught)
 		case c.Refused > 0:
-			cell.Text += ", late refused"
+			cell.Text += ", stale rejected"
 		}
 		row.Cells = append(row.Cells, cell)
 	}
 	return rows, experiments, nil
 }
 
-// Name is the row's layers for people.
+// Name returns a human-readable label for the row's disabled layers.
 func (r Row) Name() string {
 	switch strings.Count(r.Without, ",") {
 	case 4:

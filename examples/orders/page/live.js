@@ -1,5 +1,6 @@
 'use strict';
-// The real thing: what the user does to the running shop, and what it says, each second.
+// Drives the live demo: sends user actions to the shop and polls its state
+// every second.
 (() => {
   const $ = id => document.getElementById(id);
   const live = $('live'), user = 'u' + Math.floor(Math.random() * 9000 + 1000);
@@ -19,7 +20,8 @@
     look();
   }
 
-  // A button waits for its answer: the first of all protections from a second click.
+  // Disable a button until its response arrives, the simplest defense against
+  // double clicks.
   live.addEventListener('click', async event => {
     const button = event.target.closest('button');
     if (!button) return;
@@ -36,7 +38,7 @@
       else if (stop) await post('instance', {name: stop, do: 'stop'});
       else if (kill) await post('instance', {name: kill, do: 'kill'});
       else if (key) await post('forget', {user, key});
-    } catch { /* look says since when there is no answer */ }
+    } catch { /* look() reports the outage */ }
     button.disabled = false;
   });
 
@@ -49,14 +51,14 @@
 
   function draw(state) {
     const many = (n, one, more) => [el('b', {}, n), ` ${n === 1 ? one : more}`];
-    $('counts').replaceChildren(...many(state.orders, 'order', 'orders'), ', ', ...many(state.stock, 'piece left', 'pieces left'), ', ', ...many(state.charges, 'payment', 'payments'));
+    $('counts').replaceChildren(...many(state.orders, 'order', 'orders'), ', ', ...many(state.stock, 'item left', 'items left'), ', ', ...many(state.charges, 'payment', 'payments'));
     update($('nodes'), state.nodes.map((n, i) => {
-      const says = n.votes ? 'votes' : n.wait ? `no vote for ${Math.ceil(n.wait)} s` : n.up ? 'no vote' : 'dead';
-      return [n.up, `n${i + 1} ${says}`, [n.up ? ['kill', `kill node ${i + 1}`, {node: i + 1}] : ['start, empty', `start node ${i + 1} again`, {node: i + 1}]]];
+      const says = n.votes ? 'up' : n.wait ? `quarantined for ${Math.ceil(n.wait)} s` : n.up ? 'cannot vote' : 'down';
+      return [n.up, `n${i + 1} ${says}`, [n.up ? ['kill', `kill node ${i + 1}`, {node: i + 1}] : ['restart empty', `restart node ${i + 1}`, {node: i + 1}]]];
     }));
     update($('instances'), ['a', 'b', 'c'].map(name => {
       const runs = state.instances.includes(name);
-      return [runs, `instance ${name}${runs ? '' : ' starts'}`, runs ? [['stop for 5 s', `stop instance ${name} for 5 seconds`, {stop: name}], ['kill', `kill instance ${name}`, {kill: name}]] : []];
+      return [runs, `instance ${name}${runs ? '' : ' restarting'}`, runs ? [['pause 5 s', `pause instance ${name} for 5 seconds`, {stop: name}], ['kill', `kill instance ${name}`, {kill: name}]] : []];
     }));
     const rows = state.runs.flatMap(run => {
       const title = el('tr', {className: 'apart'}, el('td', {colSpan: 7}, run.title));
@@ -69,7 +71,8 @@
     $('runs').hidden = !rows.length;
   }
 
-  // update leaves what has not changed, and with it somebody's focus.
+  // update rebuilds parent only if its content has changed, to preserve
+  // keyboard focus.
   function update(parent, things) {
     const now = JSON.stringify(things);
     if (parent.dataset.now === now) return;
@@ -78,21 +81,21 @@
       el('span', {className: on ? 'thing' : 'thing off'}, text, ...buttons.map(b => button(...b)))));
   }
 
-  // A click in the table has the shop tried without those layers, in tables of its own.
+  // Each button reruns its row's experiments in temporary schemas.
   $('layers').addEventListener('click', async event => {
     const {without} = event.target.dataset;
     if (!without) return;
     const all = $('layers').querySelectorAll('button'), row = event.target.closest('tr');
     all.forEach(b => b.disabled = true);
-    event.target.textContent = 'tries';
-    event.target.nextSibling?.remove(); // why it failed before
+    event.target.textContent = 'running';
+    event.target.nextSibling?.remove(); // clear the previous error
     try {
       const answer = await fetch('/demo/layers', {method: 'POST', headers: {'Content-Type': 'application/json'}, body: JSON.stringify({without})});
       if (!answer.ok) throw new Error(await answer.text());
       (await answer.json()).cells.forEach((cell, i) => Object.assign(row.cells[i + 1], {textContent: cell.text, className: cell.harm ? 'harm' : ''}));
-      event.target.textContent = 'again';
+      event.target.textContent = 'rerun';
     } catch (error) {
-      event.target.textContent = 'try';
+      event.target.textContent = 'run';
       event.target.after(el('small', {}, error.message));
     }
     all.forEach(b => b.disabled = false);
@@ -109,7 +112,7 @@
       since = null;
     } catch {
       since = since || new Date();
-      $('counts').textContent = `The shop has given no answer since ${since.toLocaleTimeString()}.`;
+      $('counts').textContent = `The shop has not responded since ${since.toLocaleTimeString()}.`;
     }
     live.classList.toggle('gone', Boolean(since));
     looking = false;

@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// shop starts all of it, and returns its address.
+// shop starts the shop and its dependencies and returns its URL.
 func shop(t *testing.T) string {
 	t.Helper()
 	pgproc.Require(t)
@@ -38,16 +38,17 @@ func shop(t *testing.T) string {
 	lines := bufio.NewScanner(out)
 	for lines.Scan() {
 		if url := regexp.MustCompile(`Open (http://\S+)`).FindStringSubmatch(lines.Text()); url != nil {
-			go io.Copy(io.Discard, out) // until it ends
+			go io.Copy(io.Discard, out) // exits when the shop stops
 			return url[1]
 		}
 	}
-	t.Fatal("the shop has not said where it is")
+	t.Fatal("startup output contains no URL")
 	return ""
 }
 
-// A hundred clicks make one order, and a node that is killed is seen to be.
-func TestTheRealThing(t *testing.T) {
+// 100 identical requests must create one order, and the page must show killed
+// nodes and instances.
+func TestLiveDemo(t *testing.T) {
 	b := browser(t)
 	url := shop(t)
 	tab := open(t, b, url, 1280, "light")
@@ -61,21 +62,21 @@ func TestTheRealThing(t *testing.T) {
 	tab.until(done)
 	press("[data-order=hundred]")
 	tab.until(done + ` && document.querySelector('#runs').textContent.includes('100 at once')`)
-	// However they were answered, and by whichever layer, all are there, and one order is.
+	// All 101 requests must be listed, regardless of which layer responded.
 	tab.until(`[...document.querySelectorAll('#runs tbody tr:not(.apart) td:first-child')].reduce((n, cell) => n + (parseInt(cell.textContent) || 1), 0) === 101`)
-	tab.until(`document.querySelector('#counts').textContent.startsWith('1 order, 99 pieces left')`)
+	tab.until(`document.querySelector('#counts').textContent.startsWith('1 order, 99 items left')`)
 	press("[data-order=other]")
-	tab.until(`document.querySelector('#runs').textContent.includes('of another order')`)
+	tab.until(`document.querySelector('#runs').textContent.includes('body mismatch')`)
 	press("[data-order=nokey]")
-	tab.until(`document.querySelector('#counts').textContent.startsWith('2 orders, 98 pieces left')`)
+	tab.until(`document.querySelector('#counts').textContent.startsWith('2 orders, 98 items left')`)
 	press(`[data-node="2"].nothing, #nodes button[data-node="2"]`)
-	tab.until(`document.querySelector('#nodes').textContent.includes('n2 dead')`)
+	tab.until(`document.querySelector('#nodes').textContent.includes('n2 down')`)
 	press("[data-order=new]")
-	tab.until(`document.querySelector('#counts').textContent.startsWith('3 orders, 97 pieces left')`)
+	tab.until(`document.querySelector('#counts').textContent.startsWith('3 orders, 97 items left')`)
 	press(`#nodes button[data-node="2"]`)
-	tab.until(`document.querySelector('#nodes').textContent.includes('n2 no vote for')`)
+	tab.until(`document.querySelector('#nodes').textContent.includes('n2 quarantined for')`)
 	press("[data-kill=a]")
-	tab.until(`document.querySelector('#instances').textContent.includes('instance a starts')`)
+	tab.until(`document.querySelector('#instances').textContent.includes('instance a restarting')`)
 	if dir := os.Getenv("PAGE_PICTURES"); dir != "" {
 		phone := open(t, b, url, 360, "dark")
 		phone.until(`document.querySelector('#runs tbody tr')`)
@@ -85,12 +86,13 @@ func TestTheRealThing(t *testing.T) {
 			}
 		}
 	}
-	tab.until(`!document.querySelector('#instances').textContent.includes('instance a starts')`)
+	tab.until(`!document.querySelector('#instances').textContent.includes('instance a restarting')`)
 	if said := tab.console(); said != "" {
-		t.Errorf("the console has %s", said)
+		t.Errorf("unexpected console output: %s", said)
 	}
 
-	// Neither the pages of others nor other names get at it. The shop itself is for all.
+	// The demo routes reject foreign origins, foreign hosts and proxies. The
+	// shop's own routes do not.
 	for _, c := range []struct {
 		path, header, value string
 		want                int

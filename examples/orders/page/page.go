@@ -1,5 +1,5 @@
-// Package page is the page on which one sees why a lock is not enough: served by the shop,
-// or a single file.
+// Package page renders the interactive demo page that explains why a lock is
+// not enough. The page can be served over HTTP or written as a standalone file.
 package page
 
 import (
@@ -17,12 +17,14 @@ var files embed.FS
 
 var scripts = []string{"ask.js", "timeline.js", "keys.js"}
 
-// widths are those of the pictures that are there before any script runs: on a large
-// screen, a small one and a phone.
+// widths lists the pixel widths of the prerendered timelines for a desktop, a
+// tablet and a phone. They are shown until the scripts run.
 var widths = []float64{792, 736, 328}
 
-// Asker answers a question: see scene.Question. Question and answer are JSON.
+// An Asker evaluates queries from the page.
 type Asker interface {
+	// Ask takes a JSON-encoded [scene.Question] and returns a JSON-encoded
+	// [scene.Answer].
 	Ask(question []byte) (answer []byte, err error)
 }
 
@@ -36,7 +38,7 @@ type script struct {
 	Text template.JS
 }
 
-// content is what index.html is filled with.
+// content is the template data for index.html.
 type content struct {
 	Charset  string
 	Single   bool
@@ -52,10 +54,10 @@ type content struct {
 	CSS     template.CSS
 	Scripts []script
 	Exec    template.JS   // the Go distribution's wasm_exec.js
-	Library template.HTML // the library for the browser, packed
+	Library template.HTML // compressed and escaped WebAssembly binary
 }
 
-// fill is the page, with the default scene drawn.
+// fill renders the page with the default scenario.
 func fill(a Asker, c content) ([]byte, error) {
 	page, err := template.ParseFS(files, "index.html")
 	if err != nil {
@@ -106,7 +108,8 @@ func fill(a Asker, c content) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// put puts a question that is ours, and so has an answer.
+// put sends q to a and decodes the result. A rejected query is returned as an
+// error.
 func put(a Asker, q scene.Question) (answer scene.Answer, err error) {
 	question, err := json.Marshal(q)
 	if err != nil {
@@ -120,7 +123,7 @@ func put(a Asker, q scene.Question) (answer scene.Answer, err error) {
 		return answer, err
 	}
 	if answer.Wrong != nil {
-		return answer, fmt.Errorf("the page asks %s: %w", question, answer.Wrong)
+		return answer, fmt.Errorf("page: query %s: %w", question, answer.Wrong)
 	}
 	return answer, nil
 }

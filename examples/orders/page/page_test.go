@@ -25,7 +25,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/page/scene"
 )
 
-// single is the page as one file, made once, in singleDir.
+// single builds the standalone page in singleDir once and returns its path.
 var single = sync.OnceValues(func() (file string, err error) {
 	if singleDir, err = os.MkdirTemp("", "orders-page"); err != nil {
 		return "", err
@@ -45,7 +45,7 @@ func singleFile(t *testing.T) string {
 	return file
 }
 
-// until waits for a condition of the page.
+// until waits for a JavaScript expression to become truthy.
 func (b *window) until(condition string) {
 	b.t.Helper()
 	run(b, chromedp.Evaluate[bool](`new Promise(done => { const look = () => (`+condition+`) ? done(true) : setTimeout(look, 20); look(); })`, chromedp.EvalAwaitPromise))
@@ -56,7 +56,8 @@ func (b *window) text(id string) string {
 	return run(b, chromedp.Evaluate[string](`document.getElementById('`+id+`').textContent`))
 }
 
-// at is where a handle is, in the window.
+// at scrolls a handle into view and returns the viewport coordinates of its
+// center.
 func (b *window) at(handle string) (x, y float64) {
 	b.t.Helper()
 	at := run(b, chromedp.Evaluate[[]float64](`(() => {
@@ -73,7 +74,8 @@ func (b *window) value(handle string) float64 {
 	return run(b, chromedp.Evaluate[float64](`Number(document.querySelector('[data-name=`+handle+`]').getAttribute('aria-valuenow'))`))
 }
 
-// agrees checks that what the page shows is what the library says here about its link.
+// agrees checks that the page's headline matches the one that the native
+// library computes for the same settings.
 func (b *window) agrees(a page.Asker) {
 	b.t.Helper()
 	link := run(b, chromedp.Evaluate[string](`document.getElementById('picture').dataset.link`))
@@ -82,13 +84,13 @@ func (b *window) agrees(a page.Asker) {
 		b.t.Fatal(err)
 	}
 	if got := b.text("headline"); got != answer.Scene.Headline {
-		b.t.Errorf("the page says %q, and the library %q: %s", got, answer.Scene.Headline, link)
+		b.t.Errorf("headline = %q, want %q for %s", got, answer.Scene.Headline, link)
 	}
 }
 
 const idle = `document.getElementById('picture').dataset.idle === 'true'`
 
-// The single file works from a disk and without a network, by mouse, touch and keys.
+// The standalone file must work offline with mouse, touch and keyboard input.
 func TestSingleFile(t *testing.T) {
 	b := browser(t)
 	file := singleFile(t)
@@ -99,7 +101,7 @@ func TestSingleFile(t *testing.T) {
 	defer native.Close()
 	tab := open(t, b, "file://"+file, 1280, "light")
 
-	// By mouse: A's pause becomes short.
+	// Mouse: shorten A's pause.
 	x, y := tab.at("pauseFor")
 	tab.do(chromedp.DragAndDropXY(x, y, x-180, y, 12))
 	tab.until(idle)
@@ -108,16 +110,16 @@ func TestSingleFile(t *testing.T) {
 	}
 	tab.agrees(native)
 
-	// By keys: the same handle, which has kept its focus.
+	// Keyboard: the dragged handle must still have focus.
 	before := tab.value("pauseFor")
 	tab.do(chromedp.KeyEvent(kb.ArrowRight), chromedp.KeyEvent(kb.ArrowRight, chromedp.KeyModifiers(chromedp.ModifierShift)))
 	tab.until(idle)
 	if v := tab.value("pauseFor"); v < before+1.05 || v > before+1.15 {
-		t.Errorf("the pause was %v s, and by two keys %v", before, v)
+		t.Errorf("two key presses changed the pause from %v s to %v s, want 1.1 s more", before, v)
 	}
 	tab.agrees(native)
 
-	// A node dies where it is pressed, and comes back where it is pressed again.
+	// The first click crashes the node, and the second restarts it.
 	for _, second := range []float64{1, 2} {
 		at := run(tab, chromedp.Evaluate[[]float64](fmt.Sprintf(`(() => {
 			const box = document.querySelector('[data-node="2"]').getBoundingClientRect(), grid = document.querySelectorAll('#picture .grid')[%v];
@@ -130,16 +132,16 @@ func TestSingleFile(t *testing.T) {
 		t.Errorf("after two presses on node 2: %s", link)
 	}
 
-	// Each story comes to what it is for.
+	// Each preset must produce its expected outcome.
 	for i, story := range scene.Stories() {
 		run(tab, chromedp.Evaluate[bool](fmt.Sprintf(`document.querySelectorAll('.stories button')[%d].click() || true`, i)))
 		tab.until(idle)
 		if kind := run(tab, chromedp.Evaluate[string](`document.getElementById('headline').dataset.kind`)); kind != string(story.Comes) {
-			t.Errorf("%s comes to %s", story.Title, kind)
+			t.Errorf("%s: unexpected outcome %s", story.Title, kind)
 		}
 	}
 
-	// The four requests are there, and one more.
+	// Add a request to the four initial ones.
 	tab.until(`document.querySelectorAll('#exchanges tr').length === 4 && !document.getElementById('send').hidden`)
 	tab.do(chromedp.Click(chromedp.CSS("#send .main")))
 	tab.until(`document.querySelectorAll('#exchanges tr').length === 5`)
@@ -147,14 +149,15 @@ func TestSingleFile(t *testing.T) {
 		t.Errorf("the requests got %s", got)
 	}
 
-	// There is room for so many. What was there stays, and something else begins anew.
+	// Exceeding the step limit keeps the existing rows. Choosing another
+	// initial state resets them.
 	run(tab, chromedp.Evaluate[bool](`(() => {
 		for (let n = 0; n < 30; n++) document.querySelector('[data-later="15"]').click();
 		return true;
 	})()`))
-	tab.until(`document.getElementById('exchanges').textContent.includes('to begin anew')`)
+	tab.until(`document.getElementById('exchanges').textContent.includes('to reset')`)
 	if n := run(tab, chromedp.Evaluate[int](`document.querySelectorAll('#exchanges tr').length`)); n < 50 || n > 61 {
-		t.Errorf("there are %d rows", n)
+		t.Errorf("got %d rows, want 50 to 61", n)
 	}
 	run(tab, chromedp.Evaluate[bool](`(() => {
 		const there = document.querySelector('[name=there]');
@@ -165,13 +168,13 @@ func TestSingleFile(t *testing.T) {
 
 	took := run(tab, chromedp.Evaluate[[]float64](`window.took`))
 	slices.Sort(took)
-	t.Logf("%d scenes: median %.0f ms, slowest %.0f ms", len(took), took[len(took)/2], took[len(took)-1])
-	t.Logf("of the processor a scene takes %v", tab.processor(100))
+	t.Logf("%d scenarios: median %.0f ms, slowest %.0f ms", len(took), took[len(took)/2], took[len(took)-1])
+	t.Logf("CPU time per scenario: %v", tab.processor(100))
 	if n := run(tab, chromedp.Evaluate[int](`performance.getEntriesByType('resource').length`)); n != 0 {
-		t.Errorf("it has made %d requests", n)
+		t.Errorf("page made %d network requests, want 0", n)
 	}
 	if said := tab.console(); said != "" {
-		t.Errorf("the console has %s", said)
+		t.Errorf("unexpected console output: %s", said)
 	}
 
 	phone := open(t, b, "file://"+file, 360, "dark")
@@ -190,15 +193,16 @@ func TestSingleFile(t *testing.T) {
 	phone.do(touch(input.DispatchTouchEventTypeTouchEnd))
 	phone.until(idle)
 	if v := phone.value("comes"); v < before+1 {
-		t.Errorf("B came at %v s, and by touch at %v", before, v)
+		t.Errorf("touch drag moved B's arrival from %v s to %v s, want at least 1 s later", before, v)
 	}
 	phone.agrees(native)
 	if said := phone.console(); said != "" {
-		t.Errorf("the console of the phone has %s", said)
+		t.Errorf("unexpected console output on the phone: %s", said)
 	}
 }
 
-// processor is what a scene takes of it, asked and drawn, whatever else the machine does.
+// processor returns the average CPU time to compute and render a scenario.
+// Unlike wall time, it does not depend on the machine's load.
 func (b *window) processor(scenes int) time.Duration {
 	b.t.Helper()
 	spent := func(ctx context.Context, t *chromedp.Target) (time.Duration, error) {
@@ -225,15 +229,15 @@ func (b *window) processor(scenes int) time.Duration {
 	return (run(b, spent) - before) / time.Duration(scenes)
 }
 
-// Whoever does not see the page hears what each thing is, and nothing is wider than the
-// window.
-func TestEverythingHasANameAndRoom(t *testing.T) {
+// Every control must have an accessible name, and the page must not scroll
+// horizontally.
+func TestPageIsAccessibleAndFitsViewport(t *testing.T) {
 	url, b := served(t, false), browser(t)
 	for _, width := range []int64{360, 800, 1280} {
 		tab := open(t, b, url+"/#down=2:1:2&nodes=5", width, "light")
 		tab.until(idle + ` && document.querySelector('[data-name=back2]')`)
 		if over := run(tab, chromedp.Evaluate[int](`document.documentElement.scrollWidth - innerWidth`)); over > 0 {
-			t.Errorf("at %d it is %d px too wide", width, over)
+			t.Errorf("width %d: page is %d px too wide", width, over)
 		}
 		tree := run(tab, func(ctx context.Context, t *chromedp.Target) (accessibility.GetFullAXTreeResult, error) {
 			return cdp.Call(ctx, t, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
@@ -253,13 +257,13 @@ func TestEverythingHasANameAndRoom(t *testing.T) {
 			}
 		}
 		if found["slider"] != 7 || found["checkbox"] != 2 || found["radio"] != 6 || found["combobox"] != 3 {
-			t.Errorf("at %d there are %v", width, found)
+			t.Errorf("width %d: unexpected control counts %v", width, found)
 		}
 	}
 }
 
-// Here no shop is behind the page, and so a try fails.
-func TestWhyATryHasFailedIsThereToRead(t *testing.T) {
+// The drill request fails because no shop is running.
+func TestPageShowsDrillError(t *testing.T) {
 	tab := open(t, browser(t), served(t, true), 1280, "light")
 	tab.do(chromedp.Click(chromedp.CSS("[data-without=key]")))
 	tab.until(`document.getElementById('layers').innerText.includes('404 page not found')`)
@@ -270,8 +274,7 @@ func TestWhyATryHasFailedIsThereToRead(t *testing.T) {
 	}
 }
 
-// The two ways to the library have the same answers.
-func TestBrowserAndServiceAnswerAlike(t *testing.T) {
+func TestWasmAndNativeResultsMatch(t *testing.T) {
 	tab := open(t, browser(t), "file://"+singleFile(t), 800, "light")
 	native := &page.Child{}
 	defer native.Close()
@@ -297,12 +300,12 @@ func TestBrowserAndServiceAnswerAlike(t *testing.T) {
 		}
 		got := run(tab, chromedp.Evaluate[string](fmt.Sprintf(`new Promise(done => askLibrary(%q, done))`, question), chromedp.EvalAwaitPromise))
 		if got != string(bytes.TrimSpace(want)) {
-			t.Errorf("%s\nin the browser: %s\nhere: %s", question, got, want)
+			t.Errorf("%s\nwasm: %s\nnative: %s", question, got, want)
 		}
 	}
 }
 
-func TestAScriptBytesAreWrapped(t *testing.T) {
+func TestWrapEscapesUnsafeBytes(t *testing.T) {
 	all := make([]byte, 256)
 	for i := range all {
 		all[i] = byte(i)

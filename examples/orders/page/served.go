@@ -9,8 +9,9 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/page/scene"
 )
 
-// Handler serves the page at /, its files below /page/, and answers at /scene. It is live
-// where a running shop can be asked, below /demo/.
+// Handler returns a handler that serves the page at /, its assets under /page/
+// and queries at /scene. If live is true, the page includes controls for a
+// running shop, whose API the caller must serve under /demo/.
 func Handler(a Asker, live bool) (http.Handler, error) {
 	page, err := fill(a, content{Charset: "utf-8", Live: live})
 	if err != nil {
@@ -26,7 +27,7 @@ func Handler(a Asker, live bool) (http.Handler, error) {
 	mux.HandleFunc("POST /scene", func(w http.ResponseWriter, r *http.Request) {
 		question, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<14))
 		if err != nil {
-			http.Error(w, "a question is shorter than this", http.StatusRequestEntityTooLarge)
+			http.Error(w, "request body exceeds 16 KiB", http.StatusRequestEntityTooLarge)
 			return
 		}
 		answer, err := a.Ask(oneLine(question))
@@ -48,7 +49,8 @@ func Handler(a Asker, live bool) (http.Handler, error) {
 	return mux, nil
 }
 
-// oneLine is JSON without line breaks, which it may have between its parts only.
+// oneLine replaces line breaks with spaces. This preserves valid JSON, where
+// line breaks occur only between tokens.
 func oneLine(text []byte) []byte {
 	line := make([]byte, len(text))
 	for i, c := range text {

@@ -12,12 +12,13 @@ import (
 	"strings"
 )
 
-// program is what runs in the browser.
+// program is the import path of the WebAssembly command.
 const program = "github.com/quorumlock/quorumlock/examples/orders/page/wasm"
 
-// Write makes the page a single file, with the library in it as WebAssembly.
+// Write writes the page as a standalone HTML file that embeds the library as
+// WebAssembly. It requires the Go toolchain and must run inside the repository.
 func Write(file string) error {
-	if err := os.WriteFile(file, nil, 0o644); err != nil { // known before the minute that follows
+	if err := os.WriteFile(file, nil, 0o644); err != nil { // fail before the slow build
 		return err
 	}
 	c := content{Charset: "windows-1252", Single: true}
@@ -40,7 +41,7 @@ func Write(file string) error {
 	return os.WriteFile(file, page, 0o644)
 }
 
-// compile is the library for the browser, packed.
+// compile builds the WebAssembly binary and returns it compressed and escaped.
 func compile() ([]byte, error) {
 	dir, err := os.MkdirTemp("", "orders-page")
 	if err != nil {
@@ -51,7 +52,7 @@ func compile() ([]byte, error) {
 	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", out, program)
 	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
 	if text, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("this takes the Go toolchain, inside the repository: go build %s: %w\n%s", program, err, bytes.TrimSpace(text))
+		return nil, fmt.Errorf("page: go build %s (install Go and run inside the repository): %w\n%s", program, err, bytes.TrimSpace(text))
 	}
 	wasm, err := os.ReadFile(out)
 	if err != nil {
@@ -69,9 +70,10 @@ func compile() ([]byte, error) {
 	return wrap(packed.Bytes()), nil
 }
 
-// wrap makes bytes the text of a script in a windows-1252 file, in which each byte is one
-// character: base64 would be a third longer. What HTML would read as something else gets a
-// backslash, and has one bit turned.
+// wrap encodes data for a script element in a windows-1252 document, one
+// character per byte; base64 would be a third larger. It escapes backslashes
+// and bytes that are special to HTML as a backslash followed by the byte XOR
+// 0x20.
 func wrap(data []byte) []byte {
 	out := make([]byte, 0, len(data)+len(data)/32)
 	for _, c := range data {
@@ -85,7 +87,7 @@ func wrap(data []byte) []byte {
 	return out
 }
 
-// wasmExec is what the Go distribution has for running a program in a browser.
+// wasmExec returns wasm_exec.js from the Go distribution.
 func wasmExec() ([]byte, error) {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {

@@ -1,13 +1,14 @@
 'use strict';
-// The timeline: what the answer says is drawn, and what the user does is asked.
+// Drives the timeline: turns user input into queries and renders the results.
 (() => {
   const $ = id => document.getElementById(id);
   const picture = $('picture'), figure = picture.parentElement, switches = $('switches');
   const drawn = document.createElement('div'), grips = new Map(), nodes = [];
-  const took = window.took = []; // by each scene, in ms
+  const took = window.took = []; // latency of each query, in ms
   let scene, next, busy = false, drag, width, address;
 
-  // One question is under way at a time; of those that come meanwhile the newest is next.
+  // show runs one query at a time. Of the queries that arrive meanwhile, it
+  // keeps only the newest.
   async function show(question) {
     next = question;
     if (busy) return;
@@ -23,12 +24,12 @@
         if (answer.scene) draw(answer.scene);
         else tell(answer.wrong.field + ': want ' + answer.wrong.want);
       } catch (error) {
-        tell(`No answer, so the last picture stays: ${error.message}`);
+        tell(`Could not update the timeline: ${error.message}`);
       }
       took.push(performance.now() - before);
     }
     busy = false;
-    if (scene && picture.clientWidth !== width) change(); // it has changed meanwhile
+    if (scene && picture.clientWidth !== width) change(); // resized during the query
     else picture.dataset.idle = true;
   }
 
@@ -56,12 +57,12 @@
     place(p);
     if (s.corrected) tell(s.corrected);
     picture.dataset.link = s.link;
-    clearTimeout(address); // a browser takes few changes of its address a second
+    clearTimeout(address); // debounce, because browsers rate-limit URL updates
     address = setTimeout(() => history.replaceState(null, '', '#' + s.link), 400);
   }
 
-  // place puts the handles where the picture has them. They stay the same elements, so that
-  // one keeps its focus and its pointer.
+  // place positions the handles. It reuses their elements to preserve focus and
+  // pointer capture.
   function place(p) {
     const names = new Set(p.handles.map(h => h.name));
     for (const [name, grip] of grips) if (!names.has(name)) { grip.remove(); grips.delete(name); }
@@ -98,7 +99,8 @@
 
   const handle = name => scene.picture.handles.find(h => h.name === name);
 
-  // Where hit areas overlap, the nearest handle is meant.
+  // nearest returns the handle closest to the pointer, since hit areas can
+  // overlap.
   function nearest(event) {
     const box = picture.getBoundingClientRect(), x = event.clientX - box.left, y = event.clientY - box.top;
     const far = h => Math.hypot(h.x - x, h.y - y);
@@ -146,7 +148,8 @@
     const node = event.target.dataset.node;
     if (!node) return;
     const p = scene.picture, x = event.clientX - picture.getBoundingClientRect().left;
-    // By keys, and on its name, it is a second of the story.
+    // A key press or a click on the label has no position in time; 0 selects
+    // the default.
     const at = event.detail && x > p.left ? (x - p.left) / p.perSecond : 0;
     change({press: {node: Number(node), at}});
   });
@@ -175,7 +178,7 @@
       prompt('Copy this:', text);
     }
   }
-  $('copylink').addEventListener('click', () => copy(location.href.split('#')[0] + '#' + scene.link, 'The link is copied.'));
+  $('copylink').addEventListener('click', () => copy(location.href.split('#')[0] + '#' + scene.link, 'Link copied.'));
   $('copytest').addEventListener('click', () => copy(scene.script, 'Copied. Save it to FILE, then: go test ./sim -run TestScript -sim.script FILE -v'));
 
   const begin = () => show({link: location.hash.slice(1)});

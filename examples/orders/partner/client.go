@@ -10,8 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 )
 
-// Client asks the provider at url. With ids he knows a payment by its id; without, he
-// takes money for each request.
+// Client returns a [shop.Partner] that calls the payment provider at url. If
+// ids is true, it sends the payment ID so that the provider can deduplicate
+// retries. Otherwise, every call creates a charge.
 func Client(client *http.Client, url string, ids bool) shop.Partner {
 	return func(ctx context.Context, id string, cents int64) (string, error) {
 		method, target := http.MethodPut, url+"/payments/"+id
@@ -33,7 +34,7 @@ func Client(client *http.Client, url string, ids bool) shop.Partner {
 		}
 		var c Charge
 		if err := json.NewDecoder(res.Body).Decode(&c); err != nil || res.StatusCode != http.StatusOK || c.Transaction == "" {
-			return "", fmt.Errorf("payment %s: the answer was %s", id, res.Status)
+			return "", fmt.Errorf("payment %s: unexpected response from provider (%s)", id, res.Status)
 		}
 		return c.Transaction, nil
 	}

@@ -1,8 +1,8 @@
-// Package partner is a payment provider in memory, and a client for one.
+// Package partner implements a fake in-memory payment provider and its client.
 //
-// PUT /payments/{id} takes money once for each id, and answers the same however often
-// it comes. POST /payments is how providers do it who know no ids: each request takes
-// money.
+// PUT /payments/{id} charges once per ID and returns the same response to
+// retries. POST /payments imitates a provider without idempotency support:
+// every request creates a charge.
 package partner
 
 import (
@@ -13,27 +13,30 @@ import (
 	"sync/atomic"
 )
 
-// Limit is what it takes at most at once, in cents. More is refused.
+// Limit is the maximum amount of a charge, in cents. Larger charges are
+// declined.
 const Limit = 100_000
 
-// Partner is the provider. The zero Partner has taken nothing yet.
+// A Partner is a fake payment provider. The zero value is ready to use, and its
+// methods are safe for concurrent use.
 type Partner struct {
-	// Away makes it answer 503, as when it is down.
+	// Away simulates an outage. While it is true, payment requests fail with
+	// 503.
 	Away atomic.Bool
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	taken []Charge
 	byID  map[string]Charge
 }
 
-// Charge is money taken.
+// A Charge is a successful payment.
 type Charge struct {
-	Transaction string `json:"transaction"`
-	ID          string `json:"id,omitempty"`
-	AmountCents int64  `json:"amountCents"`
+	Transaction string `json:"transaction"`  // ID assigned by the provider
+	ID          string `json:"id,omitempty"` // payment ID chosen by the client, if any
+	AmountCents int64  `json:"amountCents"`  // amount charged
 }
 
-// Charges are all there were.
+// Charges returns a copy of all charges, oldest first.
 func (p *Partner) Charges() []Charge {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,7 +54,7 @@ func (p *Partner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (p *Partner) take(w http.ResponseWriter, r *http.Request) {
 	if p.Away.Load() {
-		answer(w, http.StatusServiceUnavailable, map[string]string{"error": "away"})
+		answer(w, http.StatusServiceUnavailable, map[string]string{"error": "service unavailable"})
 		return
 	}
 	var c Charge
@@ -59,19 +62,19 @@ func (p *Partner) take(w http.ResponseWriter, r *http.Request) {
 		answer(w, http.StatusBadRequest, map[string]string{"error": `want {"amountCents":1999}`})
 		return
 	}
-	c.ID = r.PathValue("id") // not what the body says
+	c.ID = r.PathValue("id") // ignore any ID in the body
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if earlier, ok := p.byID[c.ID]; ok && c.ID != "" {
 		if earlier.AmountCents != c.AmountCents {
-			answer(w, http.StatusConflict, map[string]string{"error": "this id was used for another amount"})
+			answer(w, http.StatusConflict, map[string]string{"error": "this payment ID was used with a different amount"})
 			return
 		}
 		answer(w, http.StatusOK, earlier)
 		return
 	}
 	if c.AmountCents > Limit {
-		answer(w, http.StatusPaymentRequired, map[string]string{"error": fmt.Sprintf("more than %d", Limit)})
+		answer(w, http.StatusPaymentRequired, map[string]string{"error": fmt.Sprintf("amount exceeds the limit of %d cents", Limit)})
 		return
 	}
 	c.Transaction = fmt.Sprintf("t%d", len(p.taken)+1)
@@ -86,5 +89,5 @@ func (p *Partner) take(w http.ResponseWriter, r *http.Request) {
 func answer(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(v) // to a client that may have gone
+	json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }

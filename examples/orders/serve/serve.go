@@ -1,5 +1,5 @@
-// Package serve is one instance of the shop as it is deployed: flags, connections, a
-// server that ends in order.
+// Package serve runs one production instance of the shop. It parses flags,
+// opens connections and serves HTTP with graceful shutdown.
 package serve
 
 import (
@@ -27,20 +27,22 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Parts are how an instance is connected.
+// Parts holds the connection settings of an instance.
 type Parts struct {
-	DB     *pgx.ConnConfig
-	Locks  redlock.Config
-	Client *http.Client // for the partner
+	DB     *pgx.ConnConfig // PostgreSQL connection settings
+	Locks  redlock.Config  // settings for product and double-submit locks
+	Client *http.Client    // client for the payment provider
 }
 
-// Hooks change an instance before it is used. The drills do so; nil changes nothing.
+// Hooks modify an instance's configuration during startup. The drills use them
+// to inject faults. Nil hooks are skipped.
 type Hooks struct {
-	Parts func(*Parts)
-	Shop  func(*shop.Config)
+	Parts func(*Parts)       // called before connections are opened
+	Shop  func(*shop.Config) // called before the shop is created
 }
 
-// Run serves until ctx ends, and then finishes what has been begun.
+// Run serves requests until ctx is canceled, then waits up to 10 seconds for
+// running requests and jobs to finish.
 func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	log := slog.New(slog.NewJSONHandler(os.Stdout, nil)).With("instance", s.Name)
 	db, err := databaseConfig(s.DB)
@@ -65,7 +67,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	pool.SetMaxOpenConns(20)
 	pool.SetMaxIdleConns(20)
 	if err := migrate(ctx, pool, shop.Statement("schema")); err != nil {
-		return fmt.Errorf("the database: %w", err)
+		return fmt.Errorf("create shop tables: %w", err)
 	}
 	measure, err := measure.New(pool)
 	if err != nil {
@@ -79,7 +81,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		locker.Close(ctx) // what is left then ends with its TTL
+		locker.Close(ctx) // unreleased locks expire with their TTL
 	}()
 
 	c := shop.Config{
@@ -88,7 +90,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 		NeedRedis: s.RedisDown == "refuse", Lease: s.Lease,
 		Checked: func(found []shop.Violation, err error) {
 			if err != nil {
-				log.Error("the books were not checked", "err", err)
+				log.Error("cannot check invariants", "err", err)
 			}
 			if len(found) > 0 {
 				log.Error("invariants broken", "found", found)
@@ -96,7 +98,8 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 		},
 	}
 	if s.Records == "postgres" {
-		// A pool of its own: a renewal must not wait behind orders.
+		// Use a separate pool so that lease renewals do not queue behind
+		// orders.
 		own := stdlib.OpenDB(*p.DB)
 		defer own.Close()
 		own.SetMaxOpenConns(5)
@@ -105,7 +108,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 			return err
 		}
 		if err := migrate(ctx, own, fmt.Sprintf(recordsOnce, records.Schema())); err != nil {
-			return fmt.Errorf("the database: %w", err)
+			return fmt.Errorf("create idempotency table: %w", err)
 		}
 		c.Records, c.CompleteTx = records, records.CompleteTx
 		forgetting, stop := context.WithCancel(ctx)
@@ -146,7 +149,8 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	return serve(ctx, listener, measure.Handler(service, watch), service.Work, watch.Run)
 }
 
-// serve ends the server when ctx does: no new requests, then no new work, then nothing.
+// serve runs the HTTP server and background jobs until ctx is canceled. It then
+// waits up to 10 seconds in total for requests and jobs to finish.
 func serve(ctx context.Context, listener net.Listener, handler http.Handler, work ...func(context.Context)) error {
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, IdleTimeout: 2 * time.Minute}
 	worked := make(chan struct{})
@@ -176,7 +180,8 @@ func serve(ctx context.Context, listener net.Listener, handler http.Handler, wor
 	return err
 }
 
-// forget removes expired records from the database. It ends with ctx.
+// forget deletes expired idempotency records every minute until ctx is
+// canceled.
 func forget(ctx context.Context, log *slog.Logger, records *pgstore.Store) {
 	for {
 		n, err := records.DeleteExpired(ctx, 1000)
@@ -194,7 +199,8 @@ func forget(ctx context.Context, log *slog.Logger, records *pgstore.Store) {
 	}
 }
 
-// recordsOnce makes the table of records where it is not there, for the reason in schema.sql.
+// recordsOnce creates the idempotency table if it is missing. See schema.sql
+// for why it does not rely on IF NOT EXISTS.
 const recordsOnce = `SELECT pg_advisory_xact_lock(1001);
 DO $once$ BEGIN IF to_regclass('idempotency_record') IS NULL THEN %s END IF; END $once$`
 
@@ -211,11 +217,12 @@ func migrate(ctx context.Context, db *sql.DB, statements string) error {
 	return tx.Commit()
 }
 
-// databaseConfig bounds how long anything in the database may take or wait.
+// databaseConfig parses dsn and sets a connect timeout. It also sets statement,
+// lock and idle transaction timeouts unless dsn specifies them.
 func databaseConfig(dsn string) (*pgx.ConnConfig, error) {
 	config, err := pgx.ParseConfig(dsn)
 	if err != nil {
-		return nil, errors.New("-db cannot be read: want such as postgres://user:password@host:5432/shop")
+		return nil, errors.New("invalid -db: want a DSN such as postgres://user:password@host:5432/shop")
 	}
 	for name, value := range map[string]string{
 		"statement_timeout": "5s", "lock_timeout": "3s", "idle_in_transaction_session_timeout": "10s",

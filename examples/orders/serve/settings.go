@@ -13,24 +13,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// Settings are the flags of "orders serve".
+// Settings holds the flag values of "orders serve".
 type Settings struct {
-	Name, Listen string
-	DB           string
-	Locks        []string
-	Records      string
-	Partner      string
-	PartnerIDs   bool
-	RedisDown    string
-	LockTTL      time.Duration
-	Lease        time.Duration
+	Name, Listen string        // instance name for logs, and listen address
+	DB           string        // PostgreSQL DSN
+	Locks        []string      // URLs of the lock nodes
+	Records      string        // Redis URL of the idempotency store, or "postgres"
+	Partner      string        // base URL of the payment provider
+	PartnerIDs   bool          // whether the provider deduplicates payments by ID
+	RedisDown    string        // policy during a Redis outage: "database" or "refuse"
+	LockTTL      time.Duration // TTL of product locks
+	Lease        time.Duration // lease on idempotency records, payments and events
 }
 
-// maxTTL is the longest lease on a lock that any instance may take; SubmitOnce takes 5 s.
+// maxTTL is the longest lock TTL that any instance may use. It must cover the
+// 5s TTL of httpguard.SubmitOnce.
 const maxTTL = 6 * time.Second
 
-// Parse reads flags. An error names the flag and what would be right. Flags that are
-// more than these can be added by more.
+// Parse parses and validates the flags of "orders serve". If more is not nil,
+// Parse calls it first to register additional flags.
 func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	var s Settings
 	fs := flag.NewFlagSet("serve", flag.ContinueOnError)
@@ -87,7 +88,7 @@ func (s *Settings) parseAddresses(locks []string) (err error) {
 
 func (s Settings) check() error {
 	if s.DB == "" {
-		return errors.New("-db is missing: want a DSN such as postgres://user:password@host:5432/shop, or DATABASE_URL set")
+		return errors.New("-db is missing: pass a DSN such as postgres://user:password@host:5432/shop, or set DATABASE_URL")
 	}
 	if _, err := databaseConfig(s.DB); err != nil {
 		return err
@@ -96,10 +97,10 @@ func (s Settings) check() error {
 		return fmt.Errorf("-listen is %q: want an address such as 127.0.0.1:8081", s.Listen)
 	}
 	if !isURL(s.Partner, "http", "https") {
-		return errors.New("-partner is missing or cannot be read: want the URL of the payment partner, such as https://pay.example.com")
+		return errors.New("-partner is missing or invalid: want the URL of the payment provider, such as https://pay.example.com")
 	}
 	if s.RedisDown != "database" && s.RedisDown != "refuse" {
-		return fmt.Errorf("-redis-down is %q: want database, to let it decide alone, or refuse, to answer 503", s.RedisDown)
+		return fmt.Errorf("-redis-down is %q: want database (continue without Redis) or refuse (respond with 503)", s.RedisDown)
 	}
 	if s.LockTTL < 100*time.Millisecond || s.LockTTL > maxTTL {
 		return fmt.Errorf("-lock-ttl is %v: want 100ms to %v", s.LockTTL, maxTTL)

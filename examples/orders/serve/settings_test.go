@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestNonsenseInAFlagIsNamed(t *testing.T) {
+func TestParseErrorNamesInvalidFlag(t *testing.T) {
 	t.Setenv("DATABASE_URL", "")
 	right := map[string]string{
 		"-db": "postgres://u:secret@h/shop", "-locks": "redis://a:1,redis://b:1,redis://c:1",

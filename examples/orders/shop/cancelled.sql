@@ -1,4 +1,5 @@
--- The wish of the user $3, or the partner's no: the stock goes back with it.
+-- Cancels order $1 if its status is $2, and restores its stock. $3 is the
+-- requesting user, or '' to skip the owner check, as for a declined payment.
 WITH moved AS (
 	UPDATE orders SET status = 'CANCELLED', due_at = NULL
 	WHERE order_id = $1 AND status = $2 AND $3 IN ('', user_id)

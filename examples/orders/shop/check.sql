@@ -1,13 +1,13 @@
--- What must never be, an entry for each. The first three halt their product: nobody
--- knows what of it may still be sold. It is one statement, and sees one moment. Of all
--- orders there may be millions, so it looks at those since $1.
+-- Returns a JSON array of invariant violations. The first three kinds halt the
+-- product because its stock is unreliable. A single statement sees a consistent
+-- snapshot. Only orders created since $1 are checked, as there may be millions.
 WITH recent AS NOT MATERIALIZED (
 	SELECT * FROM orders WHERE created_at >= $1
 ), found AS (
 	SELECT 'stock_below_zero' AS invariant, true AS halts, product_id, available || ' available' AS what
 	FROM product_stock WHERE available < 0
 	UNION ALL
-	SELECT 'stock_adrift', true, product_id, format('%s available, %s by the journal', available, coalesce(change, 0))
+	SELECT 'stock_adrift', true, product_id, format('%s available, %s according to the journal', available, coalesce(change, 0))
 	FROM product_stock
 	LEFT JOIN (SELECT product_id, sum(change) AS change FROM stock_journal GROUP BY product_id) AS journal USING (product_id)
 	WHERE available <> coalesce(change, 0)

@@ -1,4 +1,5 @@
--- The order that a new one has met: first that of the same intent.
+-- Finds the existing order that conflicts with a new one. A match on the
+-- idempotency key takes precedence.
 SELECT reason, order_id, request_fingerprint
 FROM (
 	SELECT 1 AS rank, 'key' AS reason, order_id, request_fingerprint FROM orders

@@ -1,5 +1,5 @@
--- Takes the order that has waited longest. due_at is the lease: whoever dies with
--- the order leaves it to the next worker then.
+-- Claims the order that has been due longest. due_at acts as a lease: if the
+-- worker crashes, another worker can claim the order after that time.
 UPDATE orders
 SET looks = looks + 1, due_at = now() + least($1 * 2 ^ least(looks, 20), 600) * interval '1 s'
 WHERE order_id = (

@@ -1,4 +1,4 @@
--- Takes the oldest event that nobody is sending.
+-- Claims the oldest due, unsent event for $1 seconds.
 UPDATE outbox SET due_at = now() + $1 * interval '1 s'
 WHERE event_id = (
 	SELECT event_id FROM outbox WHERE sent_at IS NULL AND due_at <= now()

@@ -10,8 +10,8 @@ import (
 
 type lineKey struct{}
 
-// logged writes a line for each request: what became of it, and at which layer. No key,
-// token or body is in it.
+// logged logs one line per request with the outcome at each layer. It omits idempotency keys, raw lock
+// tokens and bodies.
 func (s *Shop) logged(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, line, answer := time.Now(), map[string]any{}, &statusWriter{w, http.StatusOK}
@@ -33,7 +33,7 @@ func (s *Shop) logged(next http.Handler) http.Handler {
 	})
 }
 
-// note adds names and values to the line of the request that ctx belongs to.
+// note adds key-value pairs to the log line of the request associated with ctx.
 func note(ctx context.Context, pairs ...any) {
 	line, _ := ctx.Value(lineKey{}).(map[string]any)
 	for i := 0; line != nil && i < len(pairs); i += 2 {

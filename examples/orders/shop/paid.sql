@@ -1,4 +1,5 @@
--- The partner's yes. Its number is kept even if the order has moved on, and never replaced.
+-- Records a successful payment. The transaction ID $3 is stored even if the
+-- order's status is no longer $2, and is never overwritten.
 WITH answered AS (
 	UPDATE payments SET transaction = $3 WHERE order_id = $1 AND transaction IS NULL
 ), moved AS (

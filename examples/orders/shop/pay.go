@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// Partner takes the money for an order, once for each id however often he is asked, and
-// returns his own number for it. Errors are ErrRefused, or that there was no answer.
+// A Partner charges an amount through the payment provider, at most once per id, and returns the provider's
+// transaction ID. Any error other than [ErrRefused] means that the outcome is unknown.
 type Partner func(ctx context.Context, id string, cents int64) (transaction string, err error)
 
-// ErrRefused says that no money was taken, and none will be.
+// ErrRefused indicates that the provider permanently declined a payment and charged nothing.
 var ErrRefused = errors.New("payment refused")
 
-// Move takes an order along an edge between two states. An order that is not where the
-// edge begins stays as it is: nothing is done twice, and nothing revived.
+// Move runs the state transition in the SQL file named by edge and reports whether it applied. A row that
+// is not in the transition's source state keeps its state, so Move is safe to repeat.
 func (s *Shop) Move(ctx context.Context, edge string, args ...any) (moved bool, err error) {
 	result, err := s.DB.ExecContext(ctx, Statement(edge), args...)
 	if err != nil {
@@ -26,9 +26,9 @@ func (s *Shop) Move(ctx context.Context, edge string, args ...any) (moved bool, 
 	return n == 1, err
 }
 
-// payNext takes the order that is due as far as it goes. No transaction is open while
-// the partner is asked. If he gives no answer, or this process dies, the order is due
-// again when the lease ends, and he is asked with the same id.
+// payNext processes the payment of the next due order. No transaction is open during the call to the
+// provider. After a timeout or crash, the order becomes due again when its lease expires, and the payment
+// is retried with the same ID unless AskOnce is set.
 func (s *Shop) payNext(ctx context.Context) error {
 	var id, status string
 	var cents int64
@@ -38,9 +38,9 @@ func (s *Shop) payNext(ctx context.Context) error {
 		moved, err = s.Move(ctx, "paying", id)
 	}
 	if !moved {
-		return err // without one the user was quicker, and has cancelled it
+		return err // nil if the user canceled the order first
 	}
-	transaction, err := "", errors.New("order "+id+": the partner may have been asked, and knows no ids")
+	transaction, err := "", errors.New("order "+id+": payment outcome unknown, and the provider cannot deduplicate a retry")
 	if status == "CREATED" || !s.AskOnce {
 		transaction, err = s.Pay(ctx, id+":pay", cents)
 	}
@@ -52,12 +52,12 @@ func (s *Shop) payNext(ctx context.Context) error {
 	case errors.Is(err, ErrRefused):
 		_, err = s.Move(ctx, "cancelled", id, "PAYING", "")
 	case s.AskOnce:
-		s.Move(ctx, "unclear", id) // or the next worker does so
+		s.Move(ctx, "unclear", id) // on failure, the next worker marks the order
 	}
 	return err
 }
 
-// cancel may be repeated. Once the partner may have been asked it is too late.
+// cancel cancels an order unless its payment has started. It is idempotent.
 func (s *Shop) cancel(w http.ResponseWriter, r *http.Request) {
 	status, id := "", r.PathValue("id")
 	_, err := s.Move(r.Context(), "cancelled", id, "CREATED", orderOf(r).User)
@@ -66,15 +66,15 @@ func (s *Shop) cancel(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case err == nil && status != "CANCELLED":
-		NewProblem(http.StatusConflict, "too-late", "the order is %s", status).send(w)
+		NewProblem(http.StatusConflict, "too-late", "cannot cancel an order with status %s", status).send(w)
 	case err == nil || errors.Is(err, sql.ErrNoRows) || !isText(id, 64):
 		s.show("order-now")(w, r)
 	default:
-		NewProblem(http.StatusServiceUnavailable, "database-unavailable", "try again").send(w)
+		NewProblem(http.StatusServiceUnavailable, "database-unavailable", "the database is unavailable; retry later").send(w)
 	}
 }
 
-// show answers with the JSON that a statement makes for a user, an id and a key.
+// show returns a handler that runs statement with the user, path ID and key, and sends its JSON result.
 func (s *Shop) show(statement string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		found, err := []byte(nil), sql.ErrNoRows
@@ -82,9 +82,9 @@ func (s *Shop) show(statement string) http.HandlerFunc {
 			err = s.DB.QueryRowContext(r.Context(), Statement(statement), orderOf(r).User, id, key).Scan(&found)
 		}
 		if errors.Is(err, sql.ErrNoRows) {
-			NewProblem(http.StatusNotFound, "not-found", "there is none, or not yet").send(w)
+			NewProblem(http.StatusNotFound, "not-found", "not found; if the order is still being placed, retry later").send(w)
 		} else if err != nil {
-			NewProblem(http.StatusServiceUnavailable, "database-unavailable", "try again").send(w)
+			NewProblem(http.StatusServiceUnavailable, "database-unavailable", "the database is unavailable; retry later").send(w)
 		} else {
 			w.Header().Set("Content-Type", "application/json")
 			w.Write(append(found, '\n'))

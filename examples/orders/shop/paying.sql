@@ -1,4 +1,5 @@
--- CREATED to PAYING: from here on the partner may have been asked.
+-- Moves an order from CREATED to PAYING. From then on, it may have been
+-- charged.
 WITH moved AS (
 	UPDATE orders SET status = 'PAYING' WHERE order_id = $1 AND status = 'CREATED'
 	RETURNING order_id, amount_cents

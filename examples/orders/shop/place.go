@@ -15,10 +15,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// errUnanswered: the commit was sent, and nobody knows whether it went through.
-var errUnanswered = errors.New("the commit was not answered")
+// errUnanswered indicates that the order's transaction may or may not have committed.
+var errUnanswered = errors.New("commit outcome unknown")
 
-// create answers POST /orders, behind everything that New has put before it.
+// create handles POST /orders, behind the middleware that New installs.
 func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
 	ctx, o, run := r.Context(), *orderOf(r), httpguard.RunOf(r.Context())
 	if run != nil {
@@ -34,20 +34,20 @@ func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
 	note(ctx, "placed", "refused", "err", err.Error())
 	var p *Problem
 	if !errors.As(err, &p) {
-		p = NewProblem(http.StatusServiceUnavailable, "database-unavailable", "try again, with the same key if you have sent one")
+		p = NewProblem(http.StatusServiceUnavailable, "database-unavailable", "the database is unavailable; retry with the same Idempotency-Key, if you sent one")
 	}
-	if errors.Is(err, errUnanswered) && run == nil { // once it is paid, the same without a key is another order
-		p.Detail, p.location = "it may have been placed: look there before you send it again", answer.Header.Get("Location")
+	if errors.Is(err, errUnanswered) && run == nil { // without a key, a retry after payment would create a second order
+		p.Detail, p.location = "the order may have been placed; check the Location URL before retrying", answer.Header.Get("Location")
 	}
-	// Those two answers stand. After an unanswered commit the key stays too, and the
-	// next retry asks reconcile. Otherwise nothing was done, and a retry runs.
+	// Sold-out and coupon-used responses are final and are replayed. An uncertain commit also keeps its
+	// record, so that a retry reconciles it. Other failures had no effect, so a retry may execute again.
 	if p.name != "sold-out" && p.name != "coupon-used" && !errors.Is(err, errUnanswered) {
 		run.Means(httpguard.NoEffect)
 	}
 	p.send(w)
 }
 
-// Created is the first answer to an order, and every later one to the same request.
+// Created returns the 201 response for the order with the given ID. Retries receive the same response.
 func Created(id string) httpguard.Response {
 	return httpguard.Response{
 		Status: http.StatusCreated,
@@ -56,8 +56,8 @@ func Created(id string) httpguard.Response {
 	}
 }
 
-// order takes the product's lock and writes the order. Who was paused for so long that
-// another has had the lock begins once more.
+// order acquires the product's lock and writes the order. If the lease turns out to be stale, for example
+// after a process pause, it retries once with a new lease.
 func (s *Shop) order(ctx context.Context, o Order) (answer httpguard.Response, err error) {
 	for range 2 {
 		lease, err := s.lock(ctx, fmt.Sprintf("stock:%d", o.ProductID))
@@ -65,7 +65,7 @@ func (s *Shop) order(ctx context.Context, o Order) (answer httpguard.Response, e
 			return answer, err
 		}
 		answer, err = s.write(ctx, o, lease)
-		if lease != nil { // what was committed stands, whatever became of the lock
+		if lease != nil { // a failed release does not affect a committed order
 			note(ctx, "left_ms", lease.Remaining().Milliseconds(), "lost", lease.Release(ctx) != nil)
 		}
 		if !errors.Is(err, fence.ErrStale) {
@@ -73,11 +73,11 @@ func (s *Shop) order(ctx context.Context, o Order) (answer httpguard.Response, e
 		}
 		note(ctx, "stale", err.Error())
 	}
-	return answer, NewProblem(http.StatusServiceUnavailable, "busy", "others were quicker, twice: try again")
+	return answer, NewProblem(http.StatusServiceUnavailable, "busy", "the product's lock was lost twice before the order was saved; retry later")
 }
 
-// lock is the lease on key. It is nil where the locks cannot be reached and the
-// database decides alone.
+// lock acquires key, waiting up to 2s if it is held. If the nodes are unavailable and NeedRedis is false,
+// it returns nil, nil, and the order relies on the database constraints.
 func (s *Shop) lock(ctx context.Context, key string) (*redlock.Lease, error) {
 	asked := time.Now()
 	lease, err := s.Locks.TryAcquire(ctx, key)
@@ -92,15 +92,16 @@ func (s *Shop) lock(ctx context.Context, key string) (*redlock.Lease, error) {
 		note(ctx, "token", lease.Token().Digest(), "fence", lease.Fence())
 		return lease, nil
 	case errors.Is(err, redlock.ErrHeld) || ctx.Err() != nil:
-		return nil, NewProblem(http.StatusServiceUnavailable, "busy", "many want this product: try again")
+		return nil, NewProblem(http.StatusServiceUnavailable, "busy", "too many concurrent orders for this product; retry later")
 	case s.NeedRedis:
-		return nil, NewProblem(http.StatusServiceUnavailable, "lock-unavailable", "nothing was ordered: try again")
+		return nil, NewProblem(http.StatusServiceUnavailable, "lock-unavailable", "the lock service is unavailable and no order was placed; retry later")
 	}
 	note(ctx, "unlocked", err.Error())
 	return nil, nil
 }
 
-// write is the transaction. Once begun, neither the lock's end nor the client's ends it: the fence decides.
+// write runs the order's transaction. Once started, it continues even if the lease expires or the client
+// disconnects; the fencing token protects against stale writes.
 func (s *Shop) write(ctx context.Context, o Order, lease *redlock.Lease) (answer httpguard.Response, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
@@ -110,7 +111,7 @@ func (s *Shop) write(ctx context.Context, o Order, lease *redlock.Lease) (answer
 	}
 	defer tx.Rollback()
 	if lease != nil && lease.Remaining() == 0 {
-		return answer, fmt.Errorf("%w: the lock was lost while the database was waited for", fence.ErrStale)
+		return answer, fmt.Errorf("%w: lock lost while waiting for the database", fence.ErrStale)
 	}
 	if answer, err = s.Place(ctx, tx, o, lease.Fence()); err != nil {
 		return answer, err
@@ -127,8 +128,8 @@ func (s *Shop) write(ctx context.Context, o Order, lease *redlock.Lease) (answer
 	return answer, err
 }
 
-// Place inserts the order before it takes the stock: a retry for the last piece must
-// find its order, and not that all are sold.
+// Place is the standard [Placer]. It inserts the order before decrementing the stock, so that a retried
+// order for the last item finds the original order instead of failing as sold out.
 func Place(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (answer httpguard.Response, err error) {
 	id, key := "", sql.NullString{String: o.Key, Valid: o.Key != ""}
 	err = tx.QueryRowContext(ctx, Statement("order"),
@@ -146,21 +147,20 @@ func Place(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (answer 
 	return Created(id), err
 }
 
-// met is the order that stands in the way of o: its own, from an earlier attempt, or
-// one that a unique index does not allow another beside.
+// met handles a unique index conflict. It returns the existing order if o is a retry, or else an error.
 func met(ctx context.Context, tx *sql.Tx, o Order, key sql.NullString) (answer httpguard.Response, err error) {
 	var reason, id string
 	var print fingerprint.Print
 	err = tx.QueryRowContext(ctx, Statement("conflict"), o.User, o.ProductID, key, o.CouponID).Scan(&reason, &id, &print)
 	switch {
-	case err != nil: // also where what stood in the way has gone: a retry finds it so
+	case err != nil: // includes ErrNoRows if the conflict has since cleared; the client can retry
 	case reason == "coupon":
-		err = NewProblem(http.StatusConflict, "coupon-used", "this coupon has been used")
+		err = NewProblem(http.StatusConflict, "coupon-used", "this coupon has already been used")
 	case reason == "open":
-		p := NewProblem(http.StatusConflict, "order-open", "you have ordered this and not paid yet: for a second one, send an Idempotency-Key")
+		p := NewProblem(http.StatusConflict, "order-open", "you already have an unpaid order for this product; send an Idempotency-Key to place another")
 		p.location, err = "/orders/"+id, p
 	case !print.Equal(o.Print):
-		err = NewProblem(http.StatusConflict, "mismatch", "this Idempotency-Key was used for another order")
+		err = NewProblem(http.StatusConflict, "mismatch", "this Idempotency-Key was used for a different order; use a new key")
 	}
 	note(ctx, "placed", "duplicate")
 	answer = Created(id)
@@ -168,8 +168,8 @@ func met(ctx context.Context, tx *sql.Tx, o Order, key sql.NullString) (answer h
 	return answer, err
 }
 
-// takeStock decides and writes in one step, and so is right without a lock as well.
-// The fence refuses who comes late, also where a write is computed from a read.
+// takeStock decrements the stock with one conditional UPDATE, which is correct even without a lock. A
+// nonzero fencing token also rejects stale holders, as a read-modify-write would require.
 func takeStock(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) error {
 	const set, condition = "available = available - $2", "available >= $2 AND halted = ''"
 	var err error
@@ -190,15 +190,15 @@ func takeStock(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) erro
 	}
 	switch halted {
 	case "":
-		return NewProblem(http.StatusConflict, "sold-out", "there are not %d left", o.Quantity)
+		return NewProblem(http.StatusConflict, "sold-out", "not enough stock for quantity %d", o.Quantity)
 	case "none":
-		return NewProblem(http.StatusNotFound, "no-such-product", "there is no product %d", o.ProductID)
+		return NewProblem(http.StatusNotFound, "no-such-product", "product %d does not exist", o.ProductID)
 	}
-	return NewProblem(http.StatusServiceUnavailable, "product-halted", "its books are being looked into: try again later")
+	return NewProblem(http.StatusServiceUnavailable, "product-halted", "sales of this product are suspended for an inventory check; retry later")
 }
 
-// reconcile says what became of a request whose process died. "It did not happen" is safe to say though
-// its transaction may be open still: the unique key refuses the later of the two, which then finds the other.
+// reconcile determines whether an interrupted request placed its order. DidNotHappen is safe even if that
+// transaction is still open: the unique constraint stops the second insert, which returns the first order.
 func (s *Shop) reconcile(ctx context.Context, r idempotency.Record) (idempotency.Verdict, error) {
 	var id string
 	var print fingerprint.Print
@@ -206,5 +206,5 @@ func (s *Shop) reconcile(ctx context.Context, r idempotency.Record) (idempotency
 	if errors.Is(err, sql.ErrNoRows) || err == nil && !print.Equal(r.Fingerprint) {
 		return idempotency.DidNotHappen(), nil
 	}
-	return idempotency.Happened(Created(id).Result()), err // with an error it counts as "cannot tell"
+	return idempotency.Happened(Created(id).Result()), err // a non-nil error leaves the outcome unknown
 }

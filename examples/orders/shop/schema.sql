@@ -1,7 +1,9 @@
--- Runs at every start, and makes the tables the first time. What changes later is a migration of its own.
-SELECT pg_advisory_xact_lock(1001); -- instances start at the same time
+-- Runs at every startup and creates the tables if they are missing. Add schema
+-- changes as separate migrations.
+SELECT pg_advisory_xact_lock(1001); -- instances may start concurrently
 DO $schema$ BEGIN
--- Not CREATE ... IF NOT EXISTS: for an index that waits for every open order, and new orders wait for it.
+-- Avoid CREATE INDEX IF NOT EXISTS: even if the index exists, it waits for open
+-- order transactions and blocks new ones.
 IF to_regclass('product_stock') IS NOT NULL THEN
 	RETURN;
 END IF;
@@ -11,9 +13,9 @@ CREATE SEQUENCE order_number START 1001;
 CREATE TABLE product_stock (
 	product_id  bigint PRIMARY KEY,
 	available   int    NOT NULL,
-	last_fence  bigint NOT NULL DEFAULT 0,  -- of the last lease that has written here
+	last_fence  bigint NOT NULL DEFAULT 0,  -- fencing token of the last writer
 	price_cents int    NOT NULL,
-	halted      text   NOT NULL DEFAULT '', -- why nobody may order it; see check.sql
+	halted      text   NOT NULL DEFAULT '', -- why sales are halted, or ''; see check.sql
 	CONSTRAINT stock_not_negative CHECK (available >= 0)
 );
 
@@ -24,16 +26,16 @@ CREATE TABLE orders (
 	quantity            int    NOT NULL,
 	address_version     text   NOT NULL,
 	coupon_id           text,
-	idempotency_key     text, -- null for who sends none
+	idempotency_key     text, -- null if the client sent none
 	request_fingerprint text   NOT NULL,
 	status              text   NOT NULL DEFAULT 'CREATED'
 		CHECK (status IN ('CREATED', 'PAYING', 'PAID', 'CANCELLED', 'UNCLEAR')),
 	amount_cents        bigint NOT NULL,
 	created_at          timestamptz NOT NULL DEFAULT now(),
 	paid_at             timestamptz,
-	due_at              timestamptz DEFAULT now(), -- when a worker may look at it; null: nothing to do
+	due_at              timestamptz DEFAULT now(), -- when a worker may claim it; null if no work remains
 	looks               int    NOT NULL DEFAULT 0,
-	-- The last line: whatever Redis has forgotten, one intent is one order.
+	-- Guarantees one order per idempotency key, even if Redis loses data.
 	CONSTRAINT orders_user_idempotency_unique UNIQUE (user_id, idempotency_key)
 );
 CREATE INDEX orders_due ON orders (due_at) WHERE due_at IS NOT NULL;
@@ -52,11 +54,11 @@ CREATE TABLE stock_journal (
 CREATE INDEX stock_journal_product ON stock_journal (product_id) INCLUDE (change);
 
 CREATE TABLE payments (
-	payment_request_id text PRIMARY KEY, -- o1001:pay, which the partner gets
+	payment_request_id text PRIMARY KEY, -- o1001:pay; sent to the provider
 	order_id           text   NOT NULL UNIQUE REFERENCES orders,
 	amount_cents       bigint NOT NULL,
 	asked_at           timestamptz NOT NULL DEFAULT now(),
-	transaction        text -- the partner's number; null: no answer, or a no
+	transaction        text -- the provider's ID; null if pending or declined
 );
 
 CREATE TABLE outbox (
@@ -69,15 +71,17 @@ CREATE TABLE outbox (
 );
 CREATE INDEX outbox_due ON outbox (due_at) WHERE sent_at IS NULL;
 
--- The receiver's, which may get an event twice. In earnest it has a database of its own.
+-- Belongs to the event consumer, which may receive duplicates. In production,
+-- the consumer would have its own database.
 CREATE TABLE parcels (
 	event_id text PRIMARY KEY,
 	order_id text NOT NULL UNIQUE
 );
 END $schema$;
 
--- Came later. Where tables are there already, new orders wait while these are made; a start that takes 5 s for it
--- gives up. A large shop makes them before, with CREATE INDEX CONCURRENTLY.
+-- Migration: building these indexes blocks new orders, and startup fails if it
+-- takes more than 5 s. On a large database, create them in advance with CREATE
+-- INDEX CONCURRENTLY.
 DO $later$ BEGIN
 IF to_regclass('orders_created') IS NULL OR to_regclass('orders_unsettled') IS NULL THEN
 	CREATE INDEX IF NOT EXISTS orders_created ON orders (created_at);

@@ -1,7 +1,8 @@
-// Package shop is POST /orders, with its payment. Copy it.
+// Package shop implements POST /orders and payment processing. It is meant to be copied.
 //
-// An order passes a guard, an idempotency key, a lock and one transaction. The last decides alone; the
-// others save work and tell clients more. Read on in order.go, place.go, pay.go and work.go.
+// An order passes through a double-submit guard, an idempotency key check, a lock and one transaction. The
+// transaction guarantees correctness; the other layers reduce load and improve responses. To follow an
+// order, read order.go, place.go, pay.go and work.go.
 package shop
 
 import (
@@ -21,44 +22,45 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Config is what a Shop stands on. Every instance has the same.
+// Config holds the dependencies and settings of a [Shop]. All instances must use the same settings.
 type Config struct {
-	DB      *sql.DB
-	Log     *slog.Logger
-	Submit  httpguard.Locker  // keeps out the second click of who sends no key
-	Records idempotency.Store // the first answer to each key
-	Place   Placer            // Place: what is written, and on which conditions
-	Pay     Partner           // takes the money
-	Locks   interface {       // one order at a time for each product: a *redlock.Locker
+	DB      *sql.DB           // PostgreSQL database with the tables in schema.sql
+	Log     *slog.Logger      // receives request logs and worker errors
+	Submit  httpguard.Locker  // blocks double submits of requests without an idempotency key
+	Records idempotency.Store // stores the first response for each idempotency key
+	Place   Placer            // writes the order; normally [Place]
+	Pay     Partner           // charges the customer
+	Locks   interface {       // serializes the orders for each product; normally a *redlock.Locker
 		TryAcquire(ctx context.Context, key string) (*redlock.Lease, error)
 		Acquire(ctx context.Context, key string) (*redlock.Lease, error)
 	}
 
-	NeedRedis bool          // answer 503 when Redis is away; otherwise the database decides alone
-	AskOnce   bool          // the partner knows no ids: a payment without an answer is for people
-	Lease     time.Duration // how long a process that has died keeps others from a key, a payment, an event
+	NeedRedis bool          // respond with 503 if Redis is unavailable, instead of relying on the database
+	AskOnce   bool          // never retry a payment; an unknown outcome marks the order UNCLEAR
+	Lease     time.Duration // how long a crashed instance blocks an idempotency key, payment or event
 
-	Trace   *idempotency.Trace // is told what becomes of keys; nil is nobody, as for Decided
-	Decided func(*http.Request, httpguard.Decision, error)
-	Checked func([]Violation, error) // is told each 10 s what is wrong with the books, or why nobody knows
+	Trace   *idempotency.Trace                             // optional hooks for idempotency events
+	Decided func(*http.Request, httpguard.Decision, error) // optional hook for double-submit decisions
+	Checked func([]Violation, error)                       // called every 10s with the result of [Shop.Check]
 
-	// CompleteTx completes the record in the order's transaction; nil unless both are in one database.
+	// CompleteTx, if set, completes the record in the order's transaction. Records must use DB.
 	CompleteTx func(context.Context, *sql.Tx, *idempotency.Execution, idempotency.Result) error
 }
 
-// Placer writes an order in tx and returns the answer. Errors are a *Problem, or fence.ErrStale for a new lease.
+// A Placer writes an order in tx and returns the response. It returns a [*Problem] to reject the order, or
+// [fence.ErrStale] to request a retry with a new lease.
 type Placer func(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (httpguard.Response, error)
 
-// Shop is one instance of the service.
+// A Shop is one instance of the order service.
 type Shop struct {
 	Config
 	http.Handler
 }
 
-// New returns a Shop, or what is wrong with c.
+// New returns a Shop, or an error if c is invalid.
 func New(c Config) (*Shop, error) {
 	if c.DB == nil || c.Log == nil || c.Place == nil || c.Pay == nil || c.Locks == nil || c.Checked == nil || c.Lease <= 0 {
-		return nil, errors.New("shop.Config: DB, Log, Place, Pay, Locks, Checked and Lease are all needed")
+		return nil, errors.New("shop: Config requires DB, Log, Place, Pay, Locks, Checked and a positive Lease")
 	}
 	s := &Shop{Config: c}
 	once, err1 := httpguard.SubmitOnce(c.Submit, httpguard.SubmitConfig{
@@ -68,8 +70,8 @@ func New(c Config) (*Shop, error) {
 	})
 	guard, err2 := idempotency.New(c.Records, idempotency.Config{
 		Lease: c.Lease, Reconciler: s.reconcile, Trace: c.Trace,
-		StoreTimeout: 250 * time.Millisecond, // an outage costs each request twice that
-		UnknownRetry: time.Second,            // as the table of orders always knows
+		StoreTimeout: 250 * time.Millisecond, // an outage delays each request by twice this timeout
+		UnknownRetry: time.Second,            // short, because the orders table can always resolve the outcome
 	})
 	idempotent, err3 := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
 		Principal: func(r *http.Request) string { return orderOf(r).User },
@@ -99,11 +101,11 @@ func New(c Config) (*Shop, error) {
 //go:embed *.sql
 var statements embed.FS
 
-// Statement is what a file of this folder says. That of schema makes the tables.
+// Statement returns the embedded file name+".sql", or panics if it is missing. "schema" creates the tables.
 func Statement(name string) string {
 	text, err := statements.ReadFile(name + ".sql")
 	if err != nil {
-		panic(err) // the name is ours
+		panic(err)
 	}
 	return string(text)
 }

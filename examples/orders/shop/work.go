@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Work pays orders, sends events and checks the books until ctx ends. It finishes what it
-// has begun.
+// Work processes payments, sends events and checks invariants until ctx is canceled. It waits for running
+// jobs to finish before returning.
 func (s *Shop) Work(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -22,7 +22,7 @@ func (s *Shop) Work(ctx context.Context) {
 			if err == nil {
 				continue
 			}
-			if !errors.Is(err, sql.ErrNoRows) { // then nothing is due
+			if !errors.Is(err, sql.ErrNoRows) { // ErrNoRows means that no job is due
 				s.Log.Error("work", "err", err)
 			}
 			select {
@@ -36,12 +36,11 @@ func (s *Shop) Work(ctx context.Context) {
 	all.Go(func() { job(10*time.Second, s.checkInvariants) })
 }
 
-// sendNext sends the oldest event of the outbox and marks it afterwards. So each is
-// sent, and some twice.
+// sendNext delivers the oldest due outbox event, then marks it as sent. Delivery is at least once.
 func (s *Shop) sendNext(ctx context.Context) error {
 	var event, order string
 	err := s.DB.QueryRowContext(ctx, Statement("event"), s.Lease.Seconds()).Scan(&event, &order)
-	if err == nil { // This stands for the service that packs parcels, and knows an event by its id.
+	if err == nil { // The insert simulates a shipping service that deduplicates by event ID.
 		_, err = s.DB.ExecContext(ctx, "INSERT INTO parcels (event_id, order_id) VALUES ($1, $2) ON CONFLICT DO NOTHING", event, order)
 	}
 	if err == nil {
@@ -50,15 +49,15 @@ func (s *Shop) sendNext(ctx context.Context) error {
 	return err
 }
 
-// Violation is something that must never be.
+// A Violation describes a broken database invariant.
 type Violation struct {
-	Invariant, What string
-	Product         int64
+	Invariant, What string // the invariant's name in check.sql, and human-readable details
+	Product         int64  // ID of the affected product
 }
 
-// Check returns what is wrong with the books, as far as orders since then go, and halts
-// products whose stock cannot be trusted: Place refuses them then, on every instance, and
-// nothing else stops. People lift that with Move("resume"), once all agrees.
+// Check returns the invariant violations in the stock and in orders created at or after since. It halts
+// products whose stock is unreliable: [Place] rejects them on every instance until an operator corrects the
+// data and calls [Shop.Move] with "resume". Other products are unaffected.
 func (s *Shop) Check(ctx context.Context, since time.Time) (found []Violation, err error) {
 	var rows []byte
 	if err := s.DB.QueryRowContext(ctx, Statement("check"), since).Scan(&rows); err != nil {
@@ -67,8 +66,8 @@ func (s *Shop) Check(ctx context.Context, since time.Time) (found []Violation, e
 	return found, json.Unmarshal(rows, &found)
 }
 
-// checkInvariants looks at a day's orders, however many there are in all.
+// checkInvariants runs the periodic check. To limit its cost, it covers only the last day's orders.
 func (s *Shop) checkInvariants(ctx context.Context) error {
 	s.Checked(s.Check(ctx, time.Now().AddDate(0, 0, -1)))
-	return sql.ErrNoRows // nothing is due until the next time
+	return sql.ErrNoRows // makes Work wait for the next interval
 }

@@ -10,50 +10,51 @@ import (
 	"testing"
 )
 
-// Question is what the page wants to know: a scene, or what a request gets.
+// A Question is a query from the page. One of its fields must be set.
 type Question struct {
-	Scene *Ask     `json:"scene,omitempty"`
-	Keys  *Request `json:"keys,omitempty"`
+	Scene *Ask     `json:"scene,omitempty"` // simulates a lock scenario
+	Keys  *Request `json:"keys,omitempty"`  // runs the idempotency demo
 }
 
-// Answer has what was asked for, or what was wrong with the question.
+// An Answer is the result of a [Question]. Exactly one field is set.
 type Answer struct {
-	Scene *Scene      `json:"scene,omitempty"`
-	Keys  *Reply      `json:"keys,omitempty"`
-	Wrong *WrongError `json:"wrong,omitempty"`
+	Scene *Scene      `json:"scene,omitempty"` // result of Question.Scene
+	Keys  *Reply      `json:"keys,omitempty"`  // result of Question.Keys
+	Wrong *WrongError `json:"wrong,omitempty"` // why the query was rejected
 }
 
-// Ask asks for a scene: that of a link, if there is one, or of settings, after what the user
-// has just done to them.
+// An Ask requests a lock scenario. Its settings come from Link, Settings or
+// [Default], in that order of precedence, and are then modified by Turn and
+// Press.
 type Ask struct {
-	Link     string             `json:"link,omitempty"`
-	Settings *Settings          `json:"settings,omitempty"`
-	Turn     map[string]float64 `json:"turn,omitempty"`  // handles, by name
-	Press    *Press             `json:"press,omitempty"` // a node
-	Width    float64            `json:"width"`
-	Span     float64            `json:"span,omitempty"` // seconds that are shown; 0: as many as it takes
-	Strict   bool               `json:"strict,omitempty"`
+	Link     string             `json:"link,omitempty"`     // settings encoded by [Settings.Link]
+	Settings *Settings          `json:"settings,omitempty"` // used if Link is empty
+	Turn     map[string]float64 `json:"turn,omitempty"`     // new values, by handle name
+	Press    *Press             `json:"press,omitempty"`    // optional click on a node
+	Width    float64            `json:"width"`              // timeline width in pixels, clamped to 280-1600
+	Span     float64            `json:"span,omitempty"`     // seconds to show, at most 60; 0 fits the scenario
+	Strict   bool               `json:"strict,omitempty"`   // reject invalid settings instead of correcting them
 }
 
-// Press is a press on a node at a moment.
+// A Press is a click on a node's row in the timeline.
 type Press struct {
-	Node int     `json:"node"`
-	At   float64 `json:"at"`
+	Node int     `json:"node"` // node number, starting at 1
+	At   float64 `json:"at"`   // clicked time in seconds; 0 selects a default
 }
 
-// Scene is a scene as it is shown.
+// A Scene is a simulated scenario, ready for display.
 type Scene struct {
-	Settings  Settings `json:"settings"`
-	Kind      Kind     `json:"kind"`
-	Headline  string   `json:"headline"`
-	Why       string   `json:"why"`
-	Picture   Picture  `json:"picture"`
-	Link      string   `json:"link"`
-	Script    string   `json:"script"`
-	Corrected string   `json:"corrected,omitempty"` // what was out of range, and is no more
+	Settings  Settings `json:"settings"`            // settings after corrections
+	Kind      Kind     `json:"kind"`                // classification of the outcome
+	Headline  string   `json:"headline"`            // one-line summary of the outcome
+	Why       string   `json:"why"`                 // explanation shown below the headline
+	Picture   Picture  `json:"picture"`             // rendered timeline
+	Link      string   `json:"link"`                // URL fragment that reproduces the scenario
+	Script    string   `json:"script"`              // equivalent script for package sim
+	Corrected string   `json:"corrected,omitempty"` // notice that an invalid setting was corrected
 }
 
-// Answer answers one question.
+// Answer evaluates q. Simulations run under t.
 func (q Question) Answer(t *testing.T) Answer {
 	switch {
 	case q.Scene != nil:
@@ -94,13 +95,13 @@ func (a *Ask) answer(t *testing.T) Answer {
 	scene := &Scene{Settings: s, Picture: p.draw(min(max(a.Width, 280), 1600), min(max(a.Span, 0), 60)), Link: s.Link(), Script: s.Script()}
 	scene.Kind, scene.Headline, scene.Why = p.sentence()
 	if wrong != nil && a.Turn == nil {
-		scene.Corrected = fmt.Sprintf("%s was out of range: it takes %s.", wrong.Field, wrong.Want)
+		scene.Corrected = fmt.Sprintf("Corrected an invalid value for %s: expected %s.", wrong.Field, wrong.Want)
 	}
 	return Answer{Scene: scene}
 }
 
-// setValue sets one of the dials to about a value. The end of the pause is a handle too: it
-// sets its length.
+// setValue sets the named slider to value, clamped to its range and rounded to
+// a tenth. It ignores unknown names and NaN.
 func (s *Settings) setValue(name string, value float64) {
 	for _, d := range s.dials() {
 		if d.name == name && !math.IsNaN(value) {
@@ -109,7 +110,7 @@ func (s *Settings) setValue(name string, value float64) {
 	}
 }
 
-// Link is the settings as the part of an address after #.
+// Link encodes s as a URL fragment, without the leading #.
 func (s Settings) Link() string {
 	var parts []string
 	add := func(name, value string) { parts = append(parts, name+"="+value) }
@@ -126,12 +127,13 @@ func (s Settings) Link() string {
 	return strings.Join(parts, "&")
 }
 
-// fromLink reads what Link has written; what it does not set is as by default.
+// fromLink parses the output of Settings.Link. Omitted settings keep their
+// defaults.
 func fromLink(link string) (Settings, *WrongError) {
 	s := Default()
 	values, err := url.ParseQuery(link)
 	if err != nil {
-		return s, &WrongError{"link", "a link as it was copied"}
+		return s, &WrongError{"link", "a valid query string"}
 	}
 	var wrong *WrongError
 	for name, all := range values {
@@ -156,7 +158,7 @@ func fromLink(link string) (Settings, *WrongError) {
 		default:
 			i := slices.IndexFunc(s.dials()[:5], func(d dial) bool { return d.name == name })
 			if i < 0 {
-				wrong = &WrongError{"link", "settings that there are"}
+				wrong = &WrongError{"link", "settings with known names"}
 				continue
 			}
 			var f float64
@@ -165,7 +167,7 @@ func fromLink(link string) (Settings, *WrongError) {
 			}
 		}
 		if err != nil {
-			wrong = &WrongError{name, "a value as in a link that was copied"}
+			wrong = &WrongError{name, "a value in the format that Copy link produces"}
 		}
 	}
 	return s, wrong

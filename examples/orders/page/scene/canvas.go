@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// canvas is an SVG picture under way. Colours and fonts are the page's: it has classes only.
+// A canvas builds an SVG image. It emits class names and leaves colors and
+// fonts to the page's style sheet.
 type canvas struct {
 	strings.Builder
 	width  float64
-	labels []label // where there is text already
+	labels []label // text drawn so far
 }
 
-// label is the space that a text takes, as far as that can be told without its font.
+// A label is a string and its estimated bounding box.
 type label struct {
 	text                     string
 	left, top, right, bottom float64
@@ -21,7 +22,7 @@ type label struct {
 
 const (
 	textSize   = 13.0
-	perLetter  = 0.58 * textSize // a little more than most fonts take on average
+	perLetter  = 0.58 * textSize // slightly above the average character width of most fonts
 	lineHeight = 16.0
 )
 
@@ -37,14 +38,14 @@ func (c *canvas) line(class string, x1, y1, x2, y2 float64) {
 	c.add(`<path class="%s" d="M%.1f %.1fL%.1f %.1f"/>`, class, x1, y1, x2, y2)
 }
 
-// text writes at x, its middle at y.
+// text draws a label that starts at x and is vertically centered on y.
 func (c *canvas) text(class string, x, y float64, text string) {
 	c.labels = append(c.labels, label{text, x, y - lineHeight/2, x + widthOf(text), y + lineHeight/2})
 	c.add(`<text class="%s" x="%.1f" y="%.1f">%s</text>`, class, x, y+4.5, html.EscapeString(text))
 }
 
-// fit writes the first of the texts for which there is room between left and right, and in
-// the middle if it is to be there.
+// fit draws the first of texts that fits between left and right, centered if
+// middle is true. It reports whether any text fit.
 func (c *canvas) fit(class string, left, right, y float64, middle bool, texts ...string) bool {
 	for _, text := range texts {
 		w := widthOf(text)
@@ -60,8 +61,8 @@ func (c *canvas) fit(class string, left, right, y float64, middle bool, texts ..
 	return false
 }
 
-// near writes the first text that has room to the right of x, else the first that has to its
-// left.
+// near draws the first of texts that fits to the right of x or, failing that,
+// the first that fits to its left. It reports whether any text fit.
 func (c *canvas) near(class string, x, gap, y, least, most float64, texts ...string) bool {
 	for _, text := range texts {
 		if x+gap+widthOf(text) <= most {

@@ -6,57 +6,59 @@ import (
 	"time"
 )
 
-// Picture is a scene drawn, and where one can take hold of it.
+// A Picture is a rendered timeline and the positions of its controls, in
+// pixels.
 type Picture struct {
-	SVG       string    `json:"svg"`
-	Width     float64   `json:"width"`
-	Height    float64   `json:"height"`
-	Left      float64   `json:"left"`      // where time begins
-	PerSecond float64   `json:"perSecond"` // how wide a second is
-	Span      float64   `json:"span"`      // how many there are
-	Handles   []Handle  `json:"handles"`
-	Lanes     []Lane    `json:"lanes"`  // of the nodes
-	Groups    []float64 `json:"groups"` // how high the first two parts are
+	SVG       string    `json:"svg"`       // image markup
+	Width     float64   `json:"width"`     // image width
+	Height    float64   `json:"height"`    // image height
+	Left      float64   `json:"left"`      // x coordinate of time zero
+	PerSecond float64   `json:"perSecond"` // pixels per second
+	Span      float64   `json:"span"`      // seconds shown
+	Handles   []Handle  `json:"handles"`   // draggable controls
+	Lanes     []Lane    `json:"lanes"`     // one row per node
+	Groups    []float64 `json:"groups"`    // heights of the Redis and shop sections
 }
 
-// Handle is a setting that can be dragged, at a place of the picture.
+// A Handle is a draggable control for one setting.
 type Handle struct {
-	Name  string  `json:"name"` // of the setting
-	Label string  `json:"label"`
-	Says  string  `json:"says"`
-	Value float64 `json:"value"`
-	Least float64 `json:"least"`
-	Most  float64 `json:"most"`
-	X     float64 `json:"x"`
-	Y     float64 `json:"y"`
-	Class string  `json:"class"`
+	Name  string  `json:"name"`  // name of the setting
+	Label string  `json:"label"` // accessible name
+	Says  string  `json:"says"`  // value as text for screen readers
+	Value float64 `json:"value"` // current value, in seconds
+	Least float64 `json:"least"` // minimum value
+	Most  float64 `json:"most"`  // maximum value
+	X     float64 `json:"x"`     // horizontal center, in pixels
+	Y     float64 `json:"y"`     // vertical center, in pixels
+	Class string  `json:"class"` // CSS class
 }
 
-// Lane is where a node is drawn.
+// A Lane is a node's row in the timeline.
 type Lane struct {
-	Node int     `json:"node"`
-	Y    float64 `json:"y"`
-	Says string  `json:"says"`
+	Node int     `json:"node"` // node number, starting at 1
+	Y    float64 `json:"y"`    // vertical center, in pixels
+	Says string  `json:"says"` // node status for screen readers
 }
 
 const (
-	gutter  = 34.0 // for names
+	gutter  = 34.0 // width reserved for row names
 	margin  = 10.0
 	laneH   = 18.0
 	laneGap = 5.0
 	barH    = 34.0
-	apart   = 15.0 // two handles, at least
+	apart   = 15.0 // minimum distance between handles
 )
 
-// drawing is a picture under way.
+// A drawing holds the state for rendering a Picture.
 type drawing struct {
 	canvas
 	*played
 	pic Picture
-	top float64 // of what comes next
+	top float64 // y coordinate of the next element
 }
 
-// draw draws a scene so wide, with so many seconds, or as many as it takes if span is 0.
+// draw renders span seconds of the scenario at the given width. A span of 0
+// fits the whole scenario.
 func (p *played) draw(width, span float64) Picture { return p.drawn(width, span).pic }
 
 func (p *played) drawn(width, span float64) *drawing {
@@ -84,7 +86,7 @@ func (p *played) drawn(width, span float64) *drawing {
 	return d
 }
 
-// span is a round number of seconds in which all of the scene has room.
+// span returns a round number of seconds, at most 60, that covers the scenario.
 func (p *played) span() float64 {
 	last := max(seconds(p.Lease), seconds(p.Pause)+seconds(p.PauseFor))
 	for i := range p.people {
@@ -101,7 +103,7 @@ func (p *played) span() float64 {
 	return 60
 }
 
-// x is where a moment is.
+// x converts a time to an x coordinate.
 func (d *drawing) x(at time.Duration) float64 {
 	return d.pic.Left + min(at.Seconds(), d.pic.Span)*d.pic.PerSecond
 }
@@ -126,7 +128,7 @@ func (d *drawing) axis() {
 	}
 }
 
-// group begins a part of the picture.
+// group draws a section heading.
 func (d *drawing) group(title, about string) {
 	d.top += 16
 	if !d.fit("title", 0, d.right(), d.top, false, title+": "+about) {
@@ -153,9 +155,9 @@ func spoken(s float64) string {
 	return fmt.Sprintf("%g seconds", s)
 }
 
-// redis has a lane for each node: who has the key there.
+// redis draws one row per node, showing which process holds the key there.
 func (d *drawing) redis() {
-	d.group("Redis", "who has the lock")
+	d.group("Redis", "lock holder on each node")
 	first := d.top
 	for n := range d.Nodes {
 		y := d.top
@@ -168,12 +170,12 @@ func (d *drawing) redis() {
 				continue
 			}
 			who := d.people[k.Client].name
-			has := who + " has the lock"
+			has := who + " holds the lock"
 			if d.Database != Ignores {
-				has = fmt.Sprintf("%s has lock %d", who, d.people[k.Client].number)
+				has = fmt.Sprintf("%s holds token %d", who, d.people[k.Client].number)
 			}
 			x, end := d.x(k.From), d.x(min(k.Until, d.deathOf(n, k.From)))
-			if k.From >= quiet.from && k.From < quiet.until { // it has the key, and that does not count
+			if k.From >= quiet.from && k.From < quiet.until { // the node is quarantined, so its vote does not count
 				d.box("uncounted "+who, x, y+1, end-x, laneH-2, 3)
 				continue
 			}
@@ -183,7 +185,7 @@ func (d *drawing) redis() {
 		d.top += laneH + laneGap
 	}
 	d.top += 7
-	// The lease as a measure of its own, from the moment in which A has the lock.
+	// Draw the lease duration as a ruler that starts when A acquires the lock.
 	a := d.people[0].got
 	if !d.people[0].works() {
 		a = 0
@@ -196,7 +198,8 @@ func (d *drawing) redis() {
 	d.top += 20
 }
 
-// deathOf is when a node dies that was there at a moment.
+// deathOf returns the time of the node's crash at or after from, or the maximum
+// duration if there is none.
 func (d *drawing) deathOf(node int, from time.Duration) time.Duration {
 	for _, down := range d.Down {
 		if at := seconds(down.At); down.Node == node+1 && at >= from {
@@ -206,7 +209,8 @@ func (d *drawing) deathOf(node int, from time.Duration) time.Duration {
 	return math.MaxInt64
 }
 
-// away draws while a node is down, and while it does not vote afterwards, which it returns.
+// away draws a node's downtime and quarantine, and returns the quarantine
+// interval.
 func (d *drawing) away(node int, y float64) (quiet span) {
 	for _, down := range d.Down {
 		if down.Node != node+1 {
@@ -223,18 +227,19 @@ func (d *drawing) away(node int, y float64) (quiet span) {
 				}
 			}
 			d.box("novote", end, y, d.x(quiet.until)-end, laneH, 3)
-			d.fit("note", max(end, x+apart)+12, votes-4, y+laneH/2, false, "empty, so it has no vote yet", "has no vote yet", "no vote")
+			d.fit("note", max(end, x+apart)+12, votes-4, y+laneH/2, false, "quarantined after restart", "quarantined", "no vote")
 			d.handle(fmt.Sprintf("back%d", down.Node), down.Back, y+laneH/2, "death")
 		}
 		d.box("dead", x, y, end-x, laneH, 3)
-		d.fit("note", x+12, end-10, y+laneH/2, false, "dead")
+		d.fit("note", x+12, end-10, y+laneH/2, false, "down")
 		d.handle(fmt.Sprintf("down%d", down.Node), down.At, y+laneH/2, "death")
 	}
 	return quiet
 }
 
-// votesAgain is when a node that came back empty counts again, as package redlock has it:
-// every lock that it has forgotten is over then, and every fence overtaken by the clock.
+// votesAgain returns the time when a restarted node leaves quarantine, using
+// the same rule as package redlock. By then, every lost lock has expired and
+// the clock has passed every lost fence counter.
 func (p *played) votesAgain(d Down) time.Duration {
 	need := (seconds(p.Lease)*101/100 + time.Second - 1).Truncate(time.Second) + time.Second
 	if p.Database != Ignores {
@@ -248,27 +253,27 @@ func (p *played) nodeSays(node int) string {
 		switch {
 		case d.Node != node:
 		case d.Back == 0:
-			return fmt.Sprintf("node %d dies at %s", node, spoken(d.At))
+			return fmt.Sprintf("node %d crashes at %s", node, spoken(d.At))
 		default:
-			return fmt.Sprintf("node %d dies at %s and comes back empty at %s", node, spoken(d.At), spoken(d.Back))
+			return fmt.Sprintf("node %d crashes at %s and restarts with no data at %s", node, spoken(d.At), spoken(d.Back))
 		}
 	}
-	return fmt.Sprintf("node %d is well", node)
+	return fmt.Sprintf("node %d is healthy", node)
 }
 
-// shop has a bar for A and one for B: when they are at work.
+// shop draws the intervals in which A and B wait and work.
 func (d *drawing) shop() {
-	d.group("Shop", "who is at work")
+	d.group("Shop", "running processes")
 	spans, together := d.together()
 	if a := &d.people[0]; a.checked != 0 {
-		answer := "asks: still has it"
+		answer := "check: lease valid"
 		if a.told {
-			answer = "asks: has it no more"
+			answer = "check: lease expired"
 		}
 		x := d.x(a.checked)
 		d.top += 12
 		d.line("limit", x, d.top-8, x, d.top+4)
-		d.near("note", x, 6, d.top-6, d.pic.Left, d.right(), answer, "asks")
+		d.near("note", x, 6, d.top-6, d.pic.Left, d.right(), answer, "check")
 	}
 	top := d.top + 4
 	both := 2*barH + 10
@@ -284,7 +289,7 @@ func (d *drawing) shop() {
 			x, end := d.x(p.asked), d.x(p.got)
 			d.line("waits", x+8, middle, end, middle)
 			if !p.works() {
-				d.fit("over", x+14, end-4, middle, true, "waits, and gives up", "gives up")
+				d.fit("over", x+14, end-4, middle, true, "waits, then times out", "timeout")
 			} else {
 				d.fit("over", x+14, end-4, middle, true, "waits for the lock", "waits")
 			}
@@ -293,25 +298,26 @@ func (d *drawing) shop() {
 			d.works(i, y)
 		}
 		if i == 1 {
-			d.near("note", d.x(seconds(d.Comes)), 14, middle, d.pic.Left, d.x(seconds(d.Comes)), fmt.Sprintf("comes at %g s", d.Comes), "comes")
+			d.near("note", d.x(seconds(d.Comes)), 14, middle, d.pic.Left, d.x(seconds(d.Comes)), fmt.Sprintf("arrives at %g s", d.Comes), "arrives")
 			d.handle("comes", d.Comes, middle, "B")
 		}
 	}
 	d.top = top + both + 8
 	if len(spans) > 0 {
-		d.around("alarm", d.x(spans[0].from), d.x(spans[len(spans)-1].until), d.top+10, "two at work for "+says(together))
+		d.around("alarm", d.x(spans[0].from), d.x(spans[len(spans)-1].until), d.top+10, "both run for "+says(together))
 	}
 	d.top += 22
 }
 
-// around writes a text under what goes from x to end.
+// around draws text centered between x and end, shifted to stay inside the
+// picture.
 func (d *drawing) around(class string, x, end, y float64, text string) {
 	w := widthOf(text)
 	at := min(max((x+end-w)/2, d.pic.Left), d.right()-w)
 	d.text(class, at, y, text)
 }
 
-// works draws the bar of somebody's work, with the pause in it if it is A's.
+// works draws the work bar of process i, including the pause for process A.
 func (d *drawing) works(i int, y float64) {
 	p := &d.people[i]
 	part := func(from, until time.Duration, texts ...string) {
@@ -324,22 +330,22 @@ func (d *drawing) works(i int, y float64) {
 	}
 	pause, on := seconds(d.Pause), seconds(d.Pause)+seconds(d.PauseFor)
 	if i == 1 {
-		part(p.got, p.end, "works")
+		part(p.got, p.end, "runs")
 		return
 	}
 	x, end := d.x(pause), d.x(on)
 	switch {
 	case d.PauseFor == 0 && pause < p.end:
 		d.box("work "+p.name, d.x(p.got), y, d.x(p.end)-d.x(p.got), barH, 4)
-		works := d.fit("in", d.x(p.got)+10, x-12, y+barH/2, true, "works")
-		if !d.fit("in", x+14, d.x(p.end)-14, y+barH/2, false, "pull to pause A", "pull to pause") && !works {
-			d.fit("in", x+14, d.x(p.end)-14, y+barH/2, true, "works")
+		works := d.fit("in", d.x(p.got)+10, x-12, y+barH/2, true, "runs")
+		if !d.fit("in", x+14, d.x(p.end)-14, y+barH/2, false, "drag to pause A", "drag to pause") && !works {
+			d.fit("in", x+14, d.x(p.end)-14, y+barH/2, true, "runs")
 		}
 	case on <= p.got || pause >= p.end:
-		part(p.got, p.end, "works")
+		part(p.got, p.end, "runs")
 	default:
-		part(p.got, pause, "works")
-		part(on, p.end, "works on", "works")
+		part(p.got, pause, "runs")
+		part(on, p.end, "resumes", "runs")
 	}
 	if d.PauseFor > 0 {
 		d.box("paused", x, y+3, end-x, barH-6, 4)
@@ -350,7 +356,7 @@ func (d *drawing) works(i int, y float64) {
 	d.handle("work", p.end.Seconds(), y+barH/2, "A")
 }
 
-// spread moves handles apart that are at one place, so that one can take hold of each.
+// spread separates overlapping handles so that each can be dragged.
 func (d *drawing) spread() {
 	for i := range d.pic.Handles {
 		for j := range i {

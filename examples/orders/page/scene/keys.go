@@ -16,60 +16,59 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
 )
 
-// Request is all that has been done with one key so far. It is done anew for each answer, so
-// that nothing has to be kept between two questions.
+// A Request is the full history of the idempotency demo. Each query replays it
+// from the start, so no state is kept between queries.
 type Request struct {
-	Steps []Step `json:"steps"`
+	Steps []Step `json:"steps"` // in order; at most 60
 }
 
-// Step is a request that somebody sends, time that passes, or something that is there
-// before.
+// A Step sends a request, advances the clock or creates an initial record.
 type Step struct {
-	Do      string  `json:"do"`             // send, wait, or one of the states
-	User    string  `json:"user,omitempty"` // sends
-	Body    string  `json:"body,omitempty"` // one of bodies
-	Seconds float64 `json:"seconds,omitempty"`
+	Do      string  `json:"do"`                // "send", "wait", "running", "died" or "unknown"
+	User    string  `json:"user,omitempty"`    // user ID, for "send"
+	Body    string  `json:"body,omitempty"`    // "one", "turned" or "two", for "send"
+	Seconds float64 `json:"seconds,omitempty"` // duration, for "wait"
 }
 
-// bodies are what can be ordered under the key.
+// bodies maps Step.Body values to request bodies.
 var bodies = map[string]string{
 	"one":    `{"productId":42,"quantity":1}`,
 	"turned": `{"quantity":1.0, "productId":42}`,
 	"two":    `{"productId":42,"quantity":2}`,
 }
 
-// Reply is what became of all steps.
+// A Reply is the result of replaying a [Request].
 type Reply struct {
-	Exchanges []Exchange `json:"exchanges"`
-	Records   []Record   `json:"records"`
-	Runs      int        `json:"runs"` // of the handler
+	Exchanges []Exchange `json:"exchanges"` // one per "send" step
+	Records   []Record   `json:"records"`   // final contents of the store
+	Runs      int        `json:"runs"`      // number of handler executions
 }
 
-// Exchange is a request and its answer.
+// An Exchange is an HTTP request and its response.
 type Exchange struct {
 	Step
-	Sent    string `json:"sent"`
-	Store   string `json:"store"` // what it says to the claim
-	Ran     bool   `json:"ran"`   // the handler did
-	Status  int    `json:"status"`
-	Draft   int    `json:"draft"` // the status with httpguard.Draft
-	Headers string `json:"headers"`
-	Answer  string `json:"answer"`
+	Sent    string `json:"sent"`    // request body
+	Store   string `json:"store"`   // outcome of claiming the idempotency key
+	Ran     bool   `json:"ran"`     // whether the handler ran
+	Status  int    `json:"status"`  // status code with [httpguard.Accepted]
+	Draft   int    `json:"draft"`   // status code with [httpguard.Draft]
+	Headers string `json:"headers"` // selected response headers, one per line
+	Answer  string `json:"answer"`  // response body, or the title of a problem
 }
 
-// Record is what the store has.
+// A Record is an idempotency record formatted for display.
 type Record struct {
-	Key         string `json:"key"`
-	Fingerprint string `json:"fingerprint"`
-	State       string `json:"state"`
-	Attempt     int64  `json:"attempt"`
-	Lease       string `json:"lease"` // what is left of it
-	Kept        string `json:"kept"`  // for how long
+	Key         string `json:"key"`         // storage key
+	Fingerprint string `json:"fingerprint"` // abbreviated request fingerprint
+	State       string `json:"state"`       // name of the record's state
+	Attempt     int64  `json:"attempt"`     // attempt number, starting at 1
+	Lease       string `json:"lease"`       // remaining lease time; empty if none
+	Kept        string `json:"kept"`        // remaining retention time
 }
 
 const mostSteps = 60
 
-// FirstRequests are sent before anybody has touched the page.
+// FirstRequests returns the requests that the page shows when it loads.
 func FirstRequests() Request {
 	return Request{[]Step{
 		{Do: "send", User: "u1001", Body: "one"}, {Do: "send", User: "u1001", Body: "turned"},
@@ -79,7 +78,7 @@ func FirstRequests() Request {
 
 func (r *Request) answer() Answer {
 	if len(r.Steps) > mostSteps {
-		return Answer{Wrong: &WrongError{"steps", fmt.Sprintf("%d requests and pauses at most: to begin anew, change \"Begin with\"", mostSteps)}}
+		return Answer{Wrong: &WrongError{"steps", fmt.Sprintf("at most %d requests and waits; to reset, change \"Start with\"", mostSteps)}}
 	}
 	accepted, draft := newCounter(httpguard.Accepted), newCounter(httpguard.Draft)
 	reply := &Reply{Exchanges: []Exchange{}}
@@ -101,14 +100,15 @@ func (r *Request) answer() Answer {
 	return Answer{Keys: reply}
 }
 
-// counter is where orders are placed: the middleware, on a store and a clock of its own.
+// A counter is a minimal order service: the real idempotency middleware with an
+// in-memory store and a fake clock.
 type counter struct {
 	http.Handler
 	store *memstore.Store
 	clock clock.Clock
-	now   time.Time // by which the clock goes
+	now   time.Time // current time of the fake clock
 	runs  int
-	claim idempotency.ClaimEvent // the last
+	claim idempotency.ClaimEvent // most recent claim
 }
 
 func newCounter(statuses httpguard.Statuses) *counter {
@@ -118,12 +118,12 @@ func newCounter(statuses httpguard.Statuses) *counter {
 	guard, err := idempotency.New(c.store, idempotency.Config{
 		Clock: c.clock, Holder: "instance a",
 		Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
-			return idempotency.DidNotHappen(), nil // whoever died here had not placed the order
+			return idempotency.DidNotHappen(), nil // in this demo, interrupted requests never placed an order
 		},
 		Trace: &idempotency.Trace{Claimed: func(e idempotency.ClaimEvent) { c.claim = e }},
 	})
 	if err != nil {
-		panic(err) // the configuration is ours, as below
+		panic(err) // unreachable: the configuration is fixed
 	}
 	once, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
 		Principal: func(r *http.Request) string { return r.Header.Get("X-User") },
@@ -138,7 +138,7 @@ func newCounter(statuses httpguard.Statuses) *counter {
 	return c
 }
 
-// place is the handler that must run once.
+// place is the order handler that the middleware protects.
 func (c *counter) place(w http.ResponseWriter, _ *http.Request) {
 	c.runs++
 	id := fmt.Sprintf("o%d", 1000+c.runs)
@@ -148,7 +148,8 @@ func (c *counter) place(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintf(w, `{"orderId":"%s","status":"CREATED"}`, id)
 }
 
-// do takes one step. Requests have an exchange.
+// do runs a step and reports whether it was valid. The Exchange is nil unless
+// the step sends a request.
 func (c *counter) do(s Step) (*Exchange, bool) {
 	switch s.Do {
 	case "send":
@@ -179,11 +180,11 @@ func (c *counter) send(s Step) *Exchange {
 	}
 }
 
-// interrupted leaves the record of a request whose owner is at it, has died, or could not
-// tell what became of it, by the calls that such an owner makes.
+// interrupted creates the record of a request that is in progress, has crashed
+// or has an unknown outcome. It makes the same store calls as a real execution.
 func (c *counter) interrupted(how string) bool {
 	ctx, owner := context.Background(), idempotency.NewToken()
-	twin := newCounter(httpguard.Accepted) // which knows the fingerprint that the middleware makes
+	twin := newCounter(httpguard.Accepted) // used only to obtain the middleware's fingerprint
 	twin.send(Step{User: "u1001", Body: "one"})
 	for r := range twin.store.List(ctx, idempotency.Filter{}) {
 		const lease, day = 15 * time.Second, 24 * time.Hour
@@ -194,10 +195,10 @@ func (c *counter) interrupted(how string) bool {
 		case how == "died":
 			c.now = c.now.Add(lease + time.Second)
 		case how == "unknown" && err == nil:
-			err = c.store.MarkUnknown(ctx, idempotency.UnknownRequest{Key: r.Key, Owner: owner, Reason: "no answer", Pause: 2 * lease, Retention: day})
+			err = c.store.MarkUnknown(ctx, idempotency.UnknownRequest{Key: r.Key, Owner: owner, Reason: "no response", Pause: 2 * lease, Retention: day})
 		}
 		if err != nil {
-			panic(err) // the store is new, in memory, and the request complete
+			panic(err) // unreachable: the store is in memory and the request is valid
 		}
 	}
 	return true
@@ -207,7 +208,7 @@ func (c *counter) records() []Record {
 	records, now := []Record{}, c.clock.Now().Wall()
 	for r, err := range c.store.List(context.Background(), idempotency.Filter{}) {
 		if err != nil {
-			break // only of a context that has ended
+			break // List fails only if its context is canceled
 		}
 		record := Record{
 			Key: "idem:" + r.Key.String(), Fingerprint: fmt.Sprintf("%.15s\u2026", r.Fingerprint), State: r.State.String(), Attempt: r.Attempt,
@@ -231,7 +232,7 @@ func roughly(d time.Duration) string {
 	}
 }
 
-// answerWriter keeps an answer.
+// An answerWriter records an HTTP response.
 type answerWriter struct {
 	header http.Header
 	status int
@@ -251,7 +252,7 @@ func (w *answerWriter) Write(b []byte) (int, error) {
 	return w.Buffer.Write(b)
 }
 
-// headers are those that tell a client something here.
+// headers formats the response headers that the demo displays.
 func (w *answerWriter) headers() string {
 	var lines []string
 	for _, name := range []string{"Idempotent-Replayed", "Location", "Retry-After"} {
@@ -262,7 +263,8 @@ func (w *answerWriter) headers() string {
 	return strings.Join(lines, "\n")
 }
 
-// words are the body: of a problem what it is, for people.
+// words returns the title of a problem response, or the body of any other
+// response.
 func (w *answerWriter) words() string {
 	var problem struct{ Title string }
 	if json.Unmarshal(w.Bytes(), &problem) == nil && problem.Title != "" {

@@ -8,15 +8,14 @@ import (
 
 func sent(user, body string) Step { return Step{Do: "send", User: user, Body: body} }
 
-// In every state of a record the next request gets what the middleware says.
 func TestRequestsInEveryState(t *testing.T) {
 	one, turned, two, other := sent("u1001", "one"), sent("u1001", "turned"), sent("u1001", "two"), sent("u1002", "one")
 	for _, c := range []struct {
 		name  string
 		steps []Step
-		want  string // of each request: what the store says, the status, that of the draft, and whether the handler ran
+		want  string // per request: claim outcome, status, draft status, whether the handler ran
 	}{
-		{"nothing", []Step{one, turned, two, other}, "0 CREATED 201 201 true, 2 REPLAY 201 201 false, 3 FINGERPRINT_MISMATCH 409 422 false, 0 CREATED 201 201 true"},
+		{"no record", []Step{one, turned, two, other}, "0 CREATED 201 201 true, 2 REPLAY 201 201 false, 3 FINGERPRINT_MISMATCH 409 422 false, 0 CREATED 201 201 true"},
 		{"running", []Step{{Do: "running"}, one, two, other}, "1 IN_PROGRESS 202 409 false, 3 FINGERPRINT_MISMATCH 409 422 false, 0 CREATED 201 201 true"},
 		{"died", []Step{{Do: "died"}, one, one}, "4 TAKEOVER 201 201 true, 2 REPLAY 201 201 false"},
 		{"unknown", []Step{{Do: "unknown"}, one, {Do: "wait", Seconds: 31}, one}, "5 UNKNOWN 202 409 false, 4 TAKEOVER 201 201 true"},
@@ -40,7 +39,7 @@ func TestRequestsInEveryState(t *testing.T) {
 	}
 	for _, wrong := range [][]Step{{{Do: "pray"}}, {sent("", "one")}, {sent("u1", "three")}, make([]Step, 99)} {
 		if a := (&Request{wrong}).answer(); a.Wrong == nil {
-			t.Errorf("%v is answered", wrong)
+			t.Errorf("steps %v were accepted, want an error", wrong)
 		}
 	}
 }

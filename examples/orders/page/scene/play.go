@@ -10,37 +10,38 @@ import (
 	"github.com/quorumlock/quorumlock/sim"
 )
 
-// played is what became of a scene.
+// A played holds the result of simulating a scenario.
 type played struct {
 	Settings
 	people [2]person // A and B
 	kept   []sim.Kept
-	wrong  []string // what must not be, by the simulator's judge
+	wrong  []string // safety violations found by the simulator
 }
 
-// person is A or B: a process that wants the lock, works and writes.
+// A person is one of the two simulated clients, A and B. It acquires the lock,
+// reads the stock, works and writes.
 type person struct {
 	name    string
-	asked   time.Duration // for the lock
-	got     time.Duration // the lock; or gave up
-	end     time.Duration // of its work: it has written, or heard that it must not
-	without error         // why it never got the lock
-	checked time.Duration // it asked whether it still has the lock; 0: it did not
-	told    bool          // that it is gone
-	over    bool          // it was gone when it wrote
-	refused bool          // its write was
+	asked   time.Duration // when it requested the lock
+	got     time.Duration // when it acquired the lock or gave up
+	end     time.Duration // when it wrote, or found that its lease was lost
+	without error         // acquire error, if any
+	checked time.Duration // when it checked its lease; 0 if it did not
+	told    bool          // the check found the lease lost
+	over    bool          // the lease had expired when it wrote
+	refused bool          // its write was rejected as stale
 	fence   fence.Token
-	number  int // of the fence, for people: they are long, and what counts is which is larger
-	read    int // what it found in stock
+	number  int // short stand-in for the fencing token, with the same ordering
+	read    int // stock level that it read
 }
 
 func (p *person) works() bool  { return p.without == nil }
 func (p *person) writes() bool { return p.works() && !p.told }
 func (p *person) sold() bool   { return p.writes() && !p.refused }
 
-const pieces = 10 // in stock
+const pieces = 10 // initial stock
 
-// play has the library play a scene.
+// play runs the scenario in the simulator.
 func play(t *testing.T, s Settings) (*played, error) {
 	plan, err := sim.Parse(s.Script())
 	if err != nil {
@@ -59,7 +60,7 @@ func play(t *testing.T, s Settings) (*played, error) {
 	return p, nil
 }
 
-// did takes in what became of a step.
+// did records the result of a simulator step.
 func (p *person) did(d sim.Done) {
 	switch {
 	case d.Verb == "acquire":
@@ -68,13 +69,13 @@ func (p *person) did(d sim.Done) {
 	case !p.works() || p.told:
 	case d.Verb == "check":
 		p.end, p.checked, p.told = d.Until, d.Until, d.Err != nil
-	case d.Verb == "write": // the last one counts
+	case d.Verb == "write": // the final write overrides the fence check on entry
 		p.end, p.refused, p.over = d.Until, errors.Is(d.Err, fence.ErrStale), errors.Is(d.Err, redlock.ErrLost)
 	}
 }
 
-// count numbers the fences, and finds what each has read: it reads on entry, and writes one
-// less in the end.
+// count assigns the displayed fencing tokens and computes the stock level that
+// each process read when it acquired the lock.
 func (p *played) count() {
 	a, b := &p.people[0], &p.people[1]
 	a.number, b.number = 41, 42
@@ -89,7 +90,7 @@ func (p *played) count() {
 	then.read = p.stock(then.got)
 }
 
-// stock is what there is at a moment.
+// stock returns the stock level stored in the database at the given time.
 func (p *played) stock(at time.Duration) int {
 	stock := pieces
 	written := time.Duration(-1)
@@ -101,7 +102,8 @@ func (p *played) stock(at time.Duration) int {
 	return stock
 }
 
-// sold is how many have been, by what the database has taken.
+// sold returns the number of sales that the database has accepted by the given
+// time.
 func (p *played) sold(at time.Duration) (n int) {
 	for i := range p.people {
 		if w := &p.people[i]; w.sold() && w.end <= at {
@@ -111,12 +113,13 @@ func (p *played) sold(at time.Duration) (n int) {
 	return n
 }
 
-// span is a time from and until.
+// A span is a time interval.
 type span struct{ from, until time.Duration }
 
 func (s span) length() time.Duration { return max(0, s.until-s.from) }
 
-// overlap is when both were in the middle of it, standing still or not.
+// overlap returns the interval in which both processes were in the critical
+// section, including any pause.
 func (p *played) overlap() span {
 	a, b := &p.people[0], &p.people[1]
 	if !a.works() || !b.works() {
@@ -125,7 +128,8 @@ func (p *played) overlap() span {
 	return span{max(a.got, b.got), min(a.end, b.end)}
 }
 
-// together is when both were at work: in their overlap, without A's pause.
+// together returns the intervals in which both processes were running in the
+// critical section, and their total length. It excludes A's pause.
 func (p *played) together() (spans []span, sum time.Duration) {
 	all := p.overlap()
 	pause, on := seconds(p.Pause), seconds(p.Pause)+seconds(p.PauseFor)

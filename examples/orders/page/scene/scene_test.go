@@ -20,17 +20,17 @@ func played1(t *testing.T, s Settings) *played {
 	return p
 }
 
-func TestStoriesComeToWhatTheyAreFor(t *testing.T) {
+func TestStoriesHaveExpectedOutcomes(t *testing.T) {
 	for _, story := range Stories() {
 		kind, headline, why := played1(t, story.Settings).sentence()
 		t.Logf("%s: %s %s", story.Title, headline, why)
 		if kind != story.Comes {
-			t.Errorf("%s comes to %s: want %s", story.Title, kind, story.Comes)
+			t.Errorf("%s: got outcome %s, want %s", story.Title, kind, story.Comes)
 		}
 	}
 }
 
-// random is any setting that one can come to.
+// random returns random valid settings.
 func random(r *rand.Rand) Settings {
 	s := Default()
 	for _, d := range s.dials() {
@@ -51,9 +51,9 @@ func random(r *rand.Rand) Settings {
 	return s
 }
 
-// What the page calls two at work is what the nodes say: when the second got the lock a
-// majority of them had its key, and the first had not ended.
-func TestTwoAtWorkIsTheTruth(t *testing.T) {
+// When the page reports an overlap, a majority of the nodes must have held the
+// second process's key before the first process finished.
+func TestOverlapMatchesNodeState(t *testing.T) {
 	kinds := map[Kind]int{}
 	for seed := range uint64(300) {
 		s := random(rand.New(rand.NewPCG(seed, 1)))
@@ -63,7 +63,7 @@ func TestTwoAtWorkIsTheTruth(t *testing.T) {
 		both := p.overlap()
 		if both.length() == 0 {
 			if kind == Refused || kind == Lost {
-				t.Errorf("%s, and never two:\n%s", kind, s.Script())
+				t.Errorf("outcome %s without an overlap:\n%s", kind, s.Script())
 			}
 			continue
 		}
@@ -78,10 +78,10 @@ func TestTwoAtWorkIsTheTruth(t *testing.T) {
 			}
 		}
 		if has <= s.Nodes/2 || p.people[1-second].end <= both.from {
-			t.Errorf("two at work at %v, and %d of %d nodes have the second one's key:\n%s", both.from, has, s.Nodes, s.Script())
+			t.Errorf("invalid overlap at %v: %d of %d nodes hold the second process's key:\n%s", both.from, has, s.Nodes, s.Script())
 		}
 		if sold := pieces - p.stock(time.Hour); kind == Refused && sold != 1 {
-			t.Errorf("refused, and %d sold: %+v\n%s", sold, p.people, s.Script())
+			t.Errorf("sold %d with a rejected write, want 1: %+v\n%s", sold, p.people, s.Script())
 		}
 	}
 	long := Default()
@@ -91,12 +91,12 @@ func TestTwoAtWorkIsTheTruth(t *testing.T) {
 	t.Log(kinds)
 	for _, kind := range []Kind{Alone, Barely, Luck, Refused, Lost, Told, NoQuorum, Waited} {
 		if kinds[kind] == 0 {
-			t.Errorf("no scene was %s: %v", kind, kinds)
+			t.Errorf("no scenario had outcome %s: %v", kind, kinds)
 		}
 	}
 }
 
-func TestNoLabelIsOnAnother(t *testing.T) {
+func TestLabelsDoNotOverlap(t *testing.T) {
 	for seed := range uint64(200) {
 		s := random(rand.New(rand.NewPCG(seed, 2)))
 		p := played1(t, s)
@@ -104,11 +104,11 @@ func TestNoLabelIsOnAnother(t *testing.T) {
 			d := p.drawn(width, 0)
 			for i, a := range d.labels {
 				if a.left < 0 || a.right > width+1 {
-					t.Errorf("%q is outside, at %.0f of %v:\n%s", a.text, a.left, width, s.Link())
+					t.Errorf("%q is out of bounds at x=%.0f, width %v:\n%s", a.text, a.left, width, s.Link())
 				}
 				for _, b := range d.labels[:i] {
 					if a.left < b.right && b.left < a.right && a.top < b.bottom-1 && b.top < a.bottom-1 {
-						t.Errorf("%q is on %q, %v wide:\n%s", a.text, b.text, width, s.Link())
+						t.Errorf("%q overlaps %q at width %v:\n%s", a.text, b.text, width, s.Link())
 					}
 				}
 			}
@@ -116,7 +116,7 @@ func TestNoLabelIsOnAnother(t *testing.T) {
 	}
 }
 
-func TestLinksAreRead(t *testing.T) {
+func TestLinkParsing(t *testing.T) {
 	for seed := range uint64(200) {
 		s := random(rand.New(rand.NewPCG(seed, 3)))
 		got, wrong := fromLink(s.Link())
@@ -146,13 +146,12 @@ func TestLinksAreRead(t *testing.T) {
 			t.Errorf("%s: %q, want %q", link, got, want)
 		}
 		if a := (&Ask{Link: link, Width: 300}).answer(t); a.Scene == nil || want != "" && a.Scene.Corrected == "" {
-			t.Errorf("%s: the page does not take the nearest: %+v", link, a.Wrong)
+			t.Errorf("%s: invalid setting was not corrected: %+v", link, a.Wrong)
 		}
 	}
 }
 
-// The picture has nodes vote again when the library has them.
-func TestNodesThatForgetVoteAgain(t *testing.T) {
+func TestDrawnQuarantineMatchesLibrary(t *testing.T) {
 	for i, lease := range []float64{0.3, 1, 2.5, 3, 6, 0.3, 1, 2.5, 3, 10} {
 		s := Default()
 		if i < 5 {
@@ -162,14 +161,14 @@ func TestNodesThatForgetVoteAgain(t *testing.T) {
 		s.Down = []Down{{1, 0.5, 1.2}}
 		p := played1(t, s)
 		b, votes := p.people[1], p.votesAgain(s.Down[0])
-		if lease == 10 { // longer than it has patience
+		if lease == 10 { // the quarantine outlasts B's acquire timeout
 			if b.works() {
-				t.Errorf("B has the lock at %v", b.got)
+				t.Errorf("B acquired the lock at %v, want a timeout", b.got)
 			}
 			continue
 		}
 		if !b.works() || b.got < votes || b.got > votes+500*time.Millisecond {
-			t.Errorf("lease %v: B has the lock at %v, %v; the picture says %v", lease, b.got, b.without, votes)
+			t.Errorf("lease %v: B's acquire returned at %v (error %v), want success shortly after %v", lease, b.got, b.without, votes)
 		}
 	}
 }

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// onItsWay is how long a write takes to the database: a pause may fall in there too, after
-// the holder has asked whether it still has the lock.
+// onItsWay is the time that a write takes to reach the database. A pause can
+// begin in this window, after the holder has checked its lease.
 const onItsWay = 200 * time.Millisecond
 
-// patience is how long one waits for the lock.
+// patience is the timeout for acquiring the lock.
 const patience = 10 * time.Second
 
-// Script is the scene for package sim, which plays it the same.
+// Script returns a script that reproduces the scenario in package sim.
 func (s Settings) Script() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	line("# A is c1, B is c2. To play it: go test ./sim -run TestScript -sim.script FILE -v")
+	line("# A is c1, B is c2. To run: go test ./sim -run TestScript -sim.script FILE -v")
 	line("timely\nkeeping")
 	if s.Database != Ignores {
 		line("fenced")
@@ -31,13 +31,13 @@ func (s Settings) Script() string {
 			step("keep stock")
 		}
 		if s.Database == Entry {
-			step("write stock # it says that it is here, and reads")
+			step("write stock # register the fencing token and read the stock")
 		}
 		step("work stock %v", seconds(s.Work)-onItsWay)
 		if s.Asks {
 			step("check stock")
 		}
-		step("work stock %v # the write is on its way", onItsWay)
+		step("work stock %v # the write is in flight", onItsWay)
 		step("write stock")
 		step("release stock")
 	}

@@ -7,8 +7,10 @@ import (
 	"testing"
 )
 
-// Serve answers questions until there are no more, and then ends the process. Package sim
-// plays in a test, and this makes one outside of "go test". Text is a question in JSON.
+// Serve evaluates queries until next reports false, then exits the process.
+// Each call to next returns a JSON-encoded [Question] and a callback for the
+// encoded [Answer]. Serve uses [testing.Main] because package sim requires a
+// [testing.T].
 func Serve(next func() (text []byte, answer func([]byte), ok bool)) {
 	everything := func(string, string) (bool, error) { return true, nil }
 	testing.Main(everything, []testing.InternalTest{{Name: "Scenes", F: func(t *testing.T) {
@@ -24,18 +26,19 @@ func Serve(next func() (text []byte, answer func([]byte), ok bool)) {
 
 func respond(t *testing.T, text []byte) []byte {
 	var q Question
-	a := Answer{Wrong: &WrongError{"question", "JSON as the page sends it"}}
+	a := Answer{Wrong: &WrongError{"question", "a valid JSON query"}}
 	if json.Unmarshal(text, &q) == nil {
 		a = q.Answer(t)
 	}
 	answer, err := json.Marshal(a)
 	if err != nil {
-		panic(err) // an answer is plain data
+		panic(err) // unreachable: an Answer is plain data
 	}
 	return answer
 }
 
-// ServeLines is Serve with a question in each line of in, and its answer in one of out.
+// ServeLines is like [Serve], but reads one query per line from in and writes
+// one result per line to out.
 func ServeLines(in io.Reader, out io.Writer) {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, 1<<20)

@@ -1,5 +1,5 @@
-// Package scene computes what the page shows, by the library itself: a question goes in,
-// an answer comes out, and whoever asks draws it and decides nothing.
+// Package scene computes the demo page's content by running the real library.
+// The page sends a [Question] and only renders the [Answer].
 package scene
 
 import (
@@ -9,42 +9,43 @@ import (
 	"time"
 )
 
-// Settings are the handles and switches of the timeline. Times are in seconds.
+// Settings describes a scenario in which processes A and B compete for a lock.
+// Times are in seconds.
 type Settings struct {
-	Work     float64 `json:"work"`     // how long A and B work, pauses not counted
-	Lease    float64 `json:"lease"`    // for which a lock is given
-	Pause    float64 `json:"pause"`    // when A's process stands still
-	PauseFor float64 `json:"pauseFor"` // and for how long
-	Comes    float64 `json:"comes"`    // when B wants the lock
-	Renew    bool    `json:"renew"`    // the lease, as long as somebody works
-	Asks     bool    `json:"asks"`     // whether it still has the lock, before it writes
-	Database string  `json:"database"` // which fences it looks at: see databases
-	Nodes    int     `json:"nodes"`
-	Down     []Down  `json:"down"` // at most one for each node
+	Work     float64 `json:"work"`     // how long each process works, excluding pauses
+	Lease    float64 `json:"lease"`    // TTL of the lock
+	Pause    float64 `json:"pause"`    // when A pauses
+	PauseFor float64 `json:"pauseFor"` // how long A pauses
+	Comes    float64 `json:"comes"`    // when B requests the lock
+	Renew    bool    `json:"renew"`    // whether holders renew the lease while working
+	Asks     bool    `json:"asks"`     // whether holders check the lease before writing
+	Database string  `json:"database"` // fencing mode: [Ignores], [Writes] or [Entry]
+	Nodes    int     `json:"nodes"`    // number of nodes: 1, 3 or 5
+	Down     []Down  `json:"down"`     // crashes, at most one per node
 }
 
-// Down is a node that dies, and comes back empty.
+// A Down describes a node's crash and its optional restart with no data.
 type Down struct {
-	Node int     `json:"node"` // counted from 1
-	At   float64 `json:"at"`
-	Back float64 `json:"back"` // 0: it does not
+	Node int     `json:"node"` // node number, starting at 1
+	At   float64 `json:"at"`   // crash time, in seconds
+	Back float64 `json:"back"` // restart time, in seconds; 0 means never
 }
 
-// What the database does with fences.
+// Fencing modes for Settings.Database.
 const (
-	Ignores = "ignores"
-	Writes  = "writes" // it compares them with each write
-	Entry   = "entry"  // … and with the first read, so that it knows B from when B begins
+	Ignores = "ignores" // never check fencing tokens
+	Writes  = "writes"  // check the token on writes only
+	Entry   = "entry"   // also check and record the token on the initial read
 )
 
 var databases = []string{Ignores, Writes, Entry}
 
-// Default is the scene that everybody sees first.
+// Default returns the scenario that the page shows when it loads.
 func Default() Settings {
 	return Settings{Work: 2.5, Lease: 3, Pause: 1.5, PauseFor: 2.5, Comes: 3.5, Database: Entry, Nodes: 3, Down: []Down{}}
 }
 
-// dial is a setting that one turns.
+// A dial is a numeric setting and its valid range.
 type dial struct {
 	name, label string
 	is          *float64
@@ -53,31 +54,33 @@ type dial struct {
 
 func (s *Settings) dials() []dial {
 	all := []dial{
-		{"lease", "lease", &s.Lease, 0.3, 10},
-		{"pause", "pause of A, beginning", &s.Pause, 0, 15},
-		{"pauseFor", "pause of A, length", &s.PauseFor, 0, 15},
-		{"work", "work", &s.Work, 0.3, 15},
-		{"comes", "B comes", &s.Comes, 0.1, 15},
+		{"lease", "lease duration", &s.Lease, 0.3, 10},
+		{"pause", "start of A's pause", &s.Pause, 0, 15},
+		{"pauseFor", "length of A's pause", &s.PauseFor, 0, 15},
+		{"work", "work duration", &s.Work, 0.3, 15},
+		{"comes", "B's arrival", &s.Comes, 0.1, 15},
 	}
 	for i := range s.Down {
 		d := &s.Down[i]
-		all = append(all, dial{fmt.Sprintf("down%d", d.Node), fmt.Sprintf("node %d dies", d.Node), &d.At, 0.1, 30})
+		all = append(all, dial{fmt.Sprintf("down%d", d.Node), fmt.Sprintf("node %d crashes", d.Node), &d.At, 0.1, 30})
 		if d.Back != 0 {
-			all = append(all, dial{fmt.Sprintf("back%d", d.Node), fmt.Sprintf("node %d comes back", d.Node), &d.Back, d.At + 0.1, 30})
+			all = append(all, dial{fmt.Sprintf("back%d", d.Node), fmt.Sprintf("node %d restarts", d.Node), &d.Back, d.At + 0.1, 30})
 		}
 	}
 	return all
 }
 
-// WrongError is a setting that cannot be, and what would be right.
+// A WrongError describes an invalid field in a query.
 type WrongError struct {
-	Field string `json:"field"`
-	Want  string `json:"want"`
+	Field string `json:"field"` // name of the invalid field
+	Want  string `json:"want"`  // description of the valid values
 }
 
+// Error returns the field's name and a description of its valid values.
 func (e *WrongError) Error() string { return e.Field + ": want " + e.Want }
 
-// right is s with every setting as near to what it was as may be, and what was wrong.
+// right returns s with invalid settings clamped, reset or removed, and an error
+// that describes the first one, if any.
 func (s Settings) right() (Settings, *WrongError) {
 	var wrong *WrongError
 	refuse := func(field, format string, args ...any) {
@@ -105,15 +108,16 @@ func (s Settings) right() (Settings, *WrongError) {
 	for _, d := range s.dials() {
 		near := math.Round(min(max(*d.is, d.least), d.most)*10) / 10
 		if math.Abs(*d.is-near) > 1e-6 {
-			refuse(d.name, "%g to %g s, in tenths", math.Round(d.least*10)/10, d.most)
+			refuse(d.name, "%g to %g s, in steps of 0.1", math.Round(d.least*10)/10, d.most)
 		}
 		*d.is = near
 	}
 	return s, wrong
 }
 
-// press is what a press on a node does at a moment: it dies, comes back, or was never away.
-// At 0 it is a second after what was before.
+// press applies a click on a node at the given time. Successive clicks crash
+// the node, restart it and remove the outage. A time of 0 means one second
+// after the crash, or after the start if the node has not crashed.
 func (s Settings) press(node int, at float64) Settings {
 	i := slices.IndexFunc(s.Down, func(d Down) bool { return d.Node == node })
 	if at == 0 {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// database has the stock over time, and what A and B read and write.
+// database draws the stock level over time and the reads and writes of A and B.
 func (d *drawing) database() {
-	d.group("Database", "how many are in stock")
+	d.group("Database", "stock level")
 	y := d.top
 	from := time.Duration(0)
 	for from < math.MaxInt64 {
@@ -22,7 +22,7 @@ func (d *drawing) database() {
 		if is == be {
 			d.fit("note", x+8, end-6, y+laneH/2+2, false, fmt.Sprintf("%d in stock", is), fmt.Sprint(is))
 		} else {
-			d.fit("alarm", x+8, end-6, y+laneH/2+2, false, fmt.Sprintf("%d in stock: there are %d", is, be), fmt.Sprintf("%d, not %d", is, be), fmt.Sprintf("%d!", is))
+			d.fit("alarm", x+8, end-6, y+laneH/2+2, false, fmt.Sprintf("%d in stock, should be %d", is, be), fmt.Sprintf("%d, not %d", is, be), fmt.Sprintf("%d!", is))
 		}
 		from = until
 	}
@@ -39,7 +39,8 @@ func (d *drawing) database() {
 	d.top += 4
 }
 
-// nextChange is the next moment in which somebody's write is taken.
+// nextChange returns the time of the next accepted write, or the maximum
+// duration if there is none.
 func (p *played) nextChange(after time.Duration) time.Duration {
 	next := time.Duration(math.MaxInt64)
 	for i := range p.people {
@@ -50,8 +51,8 @@ func (p *played) nextChange(after time.Duration) time.Duration {
 	return next
 }
 
-// dealings are what somebody reads and writes: a line of its own, so that nothing of A's
-// and B's ever overlaps.
+// dealings draws the read and write of p. Each process has its own row so that
+// their labels cannot overlap.
 func (d *drawing) dealings(p *person, y float64) {
 	d.text("name "+p.name, 8, y, p.name)
 	x, end := d.x(p.got), d.x(p.end)
@@ -62,23 +63,23 @@ func (d *drawing) dealings(p *person, y float64) {
 	switch {
 	case p.told:
 		d.add(`<path class="stop" d="M%.1f %.1fh8"/>`, end-4, y)
-		last = []string{"is told, and writes nothing", "writes nothing"}
+		last = []string{"lease lost, writes nothing", "writes nothing"}
 	case p.refused:
 		class = "no"
 		d.add(`<path class="no" d="M%.1f %.1fl8 8m0 -8l-8 8"/>`, end-4, y-4)
-		last = []string{fmt.Sprintf("writes %d with lock %d: refused", p.read-1, p.number), fmt.Sprintf("lock %d: refused", p.number), "refused"}
+		last = []string{fmt.Sprintf("writes %d with token %d: rejected", p.read-1, p.number), fmt.Sprintf("token %d: rejected", p.number), "rejected"}
 	default:
 		d.add(`<circle class="write %s" cx="%.1f" cy="%.1f" r="5"/>`, p.name, end, y)
 		last = []string{fmt.Sprintf("writes %d", p.read-1)}
 		if d.Database != Ignores {
-			last = append([]string{fmt.Sprintf("writes %d with lock %d", p.read-1, p.number)}, last...)
+			last = append([]string{fmt.Sprintf("writes %d with token %d", p.read-1, p.number)}, last...)
 		}
 	}
 	read := []string{fmt.Sprintf("reads %d", p.read)}
 	if d.Database == Entry {
-		read = append([]string{fmt.Sprintf("reads %d with lock %d", p.read, p.number)}, read...)
+		read = append([]string{fmt.Sprintf("reads %d with token %d", p.read, p.number)}, read...)
 	}
-	// The end says more than the beginning: it has its place first.
+	// Place the write label first, because it matters more than the read label.
 	texts := len(d.labels)
 	before := end - 4
 	if d.near(class, end, 10, y, x+14, d.right(), last...) && d.labels[texts].left < end {

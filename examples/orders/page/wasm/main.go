@@ -1,6 +1,6 @@
 //go:build js
 
-// Command wasm answers the page's questions in the browser.
+// Command wasm evaluates the demo page's queries in the browser.
 package main
 
 import (
@@ -12,11 +12,11 @@ import (
 
 type asked struct {
 	text   string
-	answer js.Value // is called with the answer
+	answer js.Value // callback that receives the result
 }
 
 func main() {
-	debug.SetGCPercent(400) // a scene's garbage is small, and a collection is longer than a frame
+	debug.SetGCPercent(400) // scenarios allocate little, and a collection takes longer than a frame
 	questions := make(chan asked, 1)
 	js.Global().Set("askLibrary", js.FuncOf(func(_ js.Value, args []js.Value) any {
 		questions <- asked{args[0].String(), args[1]}
