@@ -48,7 +48,8 @@ func halt(s *stage) {
 	s.settled(2, 2)
 }
 
-// payments: a no, a wish to cancel, and a partner who knows no ids.
+// payments checks declined payments, cancellations, and duplicate or late
+// payment confirmations.
 func payments(s *stage) {
 	s.stock(42, 200)
 	all := s.three()

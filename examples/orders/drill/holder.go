@@ -57,8 +57,8 @@ func lateWrite(s *stage) {
 	s.settled(1, 1)
 }
 
-// lostRelease: the release reaches two of three nodes, and its answers are lost. It is
-// sent again, and must not take the lock from whoever has it by then.
+// lostRelease drops the replies to a release from two of the three nodes. The
+// resent release must not delete the next holder's lock.
 func lostRelease(s *stage) {
 	s.strict()
 	s.stock(42, 5)

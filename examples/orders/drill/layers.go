@@ -178,7 +178,8 @@ func killedPaying(s *stage, without string) int {
 	return len(s.Partner.Charges())
 }
 
-// Layers runs every experiment without each of these sets of layers, width at a time.
+// Layers runs every experiment with each set of layers disabled, three at a
+// time. The results are ordered by set, then by experiment.
 func Layers(ctx context.Context, dsn string, sets [][]string) []Cell {
 	cells := make([]Cell, 0, len(sets)*len(experiments))
 	for _, without := range sets {
@@ -205,7 +206,7 @@ func table(out io.Writer, cells []Cell) {
 			case 0:
 				name = "nothing"
 			case len(layers) - 1:
-				name = "all of these"
+				name = "all but one"
 			}
 			fmt.Fprintf(out, "| %s |", name)
 		}

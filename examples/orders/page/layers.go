@@ -62,7 +62,7 @@ func Rows(result []byte) (rows []Row, experiments []string, err error) {
 func (r Row) Name() string {
 	switch strings.Count(r.Without, ",") {
 	case 4:
-		return "all of these"
+		return "all but ids"
 	case 0:
 		if r.Without == "" {
 			return "nothing"
