@@ -83,7 +83,7 @@ func run(ctx context.Context, args []string) error {
 		scene.ServeLines(os.Stdin, os.Stdout)
 		return nil
 	case "check", "settle", "resume":
-		return people(ctx, command, args)
+		return runAdmin(ctx, command, args)
 	case "help":
 		return flag.ErrHelp
 	}
@@ -129,8 +129,8 @@ func writePage(args []string) error {
 	return nil
 }
 
-// people runs the admin command check, settle or resume against the database.
-func people(ctx context.Context, command string, args []string) error {
+// runAdmin runs the admin command check, settle or resume against the database.
+func runAdmin(ctx context.Context, command string, args []string) error {
 	fs := flag.NewFlagSet(command, flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	dsn := fs.String("db", os.Getenv("DATABASE_URL"), "")

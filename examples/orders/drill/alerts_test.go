@@ -33,7 +33,7 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 		s.stock(42, 100_000)
 		s.stock(43, 5)
 		s.three()
-		p, end := s.watched(t, program)
+		p, end := s.startPrometheus(t, program)
 		defer end() // stop Prometheus before the instances
 		selling, stop := context.WithCancel(s.ctx)
 		sold := make(chan struct{})
@@ -52,7 +52,7 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 		if fire := p.firing("invariant|protection"); len(fire) > 0 {
 			failf("alerts firing on a healthy shop: %v", fire)
 		}
-		for _, query := range questions() {
+		for _, query := range monitoredQueries() {
 			if len(p.ask(query)) == 0 {
 				failf("no results for query %s", query)
 			}
@@ -72,7 +72,7 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 		if fire := p.firing("invariant"); !slices.Equal(fire, []string{"InvariantBroken"}) {
 			failf("got alerts %v, want only InvariantBroken", fire)
 		}
-		s.say("alerts firing at the end: %v", p.firing(".*"))
+		s.logf("alerts firing at the end: %v", p.firing(".*"))
 	})
 	for _, line := range said {
 		t.Log(line)
@@ -82,10 +82,10 @@ func TestAlertsUnderPrometheus(t *testing.T) {
 	}
 }
 
-// questions returns the dashboard queries and the metric names used in alerts.
+// monitoredQueries returns the dashboard queries and the metric names used in alerts.
 // It omits those that need an in-progress key or a sweep, which the test does
 // not produce.
-func questions() (all []string) {
+func monitoredQueries() (all []string) {
 	for _, file := range []string{"../../../telemetry/dashboard.json", "../dashboard.json"} {
 		text, err := os.ReadFile(file)
 		must(err)
@@ -114,10 +114,10 @@ type monitoring struct {
 	url string
 }
 
-// watched starts a Prometheus server that scrapes the instances every second.
+// startPrometheus starts a Prometheus server that scrapes the instances every second.
 // It loads the project's alert rules with durations shortened from minutes to
 // seconds.
-func (s *stage) watched(t *testing.T, program string) (p monitoring, end func()) {
+func (s *stage) startPrometheus(t *testing.T, program string) (p monitoring, end func()) {
 	dir := t.TempDir()
 	for name, file := range map[string]string{"quorumlock.yml": "../../../telemetry/alerts.yml", "orders.yml": "../alerts.yml"} {
 		rules, err := os.ReadFile(file)
@@ -165,16 +165,16 @@ func (s *stage) watched(t *testing.T, program string) (p monitoring, end func())
 // ask runs an instant query and returns the labels of each result.
 func (p monitoring) ask(query string) (found []map[string]string) {
 	a := p.s.send(http.MethodGet, p.url+"/api/v1/query?query="+url.QueryEscape(query), nil, "")
-	var answer struct {
+	var response struct {
 		Data struct {
 			Result []struct{ Metric map[string]string }
 		}
 	}
 	must(a.err)
-	if err := json.Unmarshal([]byte(a.body), &answer); err != nil || a.status != http.StatusOK {
+	if err := json.Unmarshal([]byte(a.body), &response); err != nil || a.status != http.StatusOK {
 		failf("%s: %d %s", query, a.status, a.body)
 	}
-	for _, r := range answer.Data.Result {
+	for _, r := range response.Data.Result {
 		found = append(found, r.Metric)
 	}
 	return found

@@ -56,21 +56,21 @@ const unconstrained = `
 	DROP INDEX orders_one_open, orders_coupon_once;`
 
 // naive places an order with a read-modify-write of the stock.
-func naive(ctx context.Context, tx *sql.Tx, o shop.Order, token fence.Token) (answer httpguard.Response, err error) {
+func naive(ctx context.Context, tx *sql.Tx, o shop.Order, token fence.Token) (response httpguard.Response, err error) {
 	var available int
 	err = tx.QueryRowContext(ctx, "SELECT available FROM product_stock WHERE product_id = $1", o.ProductID).Scan(&available)
 	if err != nil {
-		return answer, err
+		return response, err
 	}
 	if available < o.Quantity {
-		return answer, shop.NewProblem(http.StatusConflict, "sold-out", "not enough stock for quantity %d", o.Quantity)
+		return response, shop.NewProblem(http.StatusConflict, "sold-out", "not enough stock for quantity %d", o.Quantity)
 	}
 	var id string
 	key := sql.NullString{String: o.Key, Valid: o.Key != ""}
 	err = tx.QueryRowContext(ctx, shop.Statement("order"),
 		o.User, o.ProductID, o.Quantity, o.AddressVersion, o.CouponID, key, o.Print).Scan(&id)
 	if err != nil {
-		return answer, err
+		return response, err
 	}
 	if token > 0 {
 		row := fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{o.ProductID}}

@@ -22,13 +22,13 @@ func crash(p point, flags ...string) func(*stage) {
 			others = []*local.Instance{s.start(), s.start()}
 		}
 		began := time.Now()
-		first := s.knock(dying, "u1001", "req-001", one)
+		first := s.orderWithRetry(dying, "u1001", "req-001", one)
 		s.reached(dying)
 		<-dying.Ended()
 		if p.worker {
 			others = []*local.Instance{s.start(), s.start()}
 		}
-		a, before := s.insist(others, "u1001", "req-001", one)
+		a, before := s.orderUntilFinal(others, "u1001", "req-001", one)
 		took := time.Since(began)
 		if a.status != 201 {
 			failf("the retry got %d %s", a.status, a.body)
@@ -39,10 +39,10 @@ func crash(p point, flags ...string) func(*stage) {
 		s.settled(1, 1)
 		if p.worker {
 			took = time.Since(began)
-			s.say("%s; another worker finished the order after %s", p.there, tenths(took))
+			s.logf("%s; another worker finished the order after %s", p.there, tenths(took))
 			return
 		}
-		s.say("%s; the retry got %s after %s", p.there, statuses(append(before, a.status)), tenths(took))
+		s.logf("%s; the retry got %s after %s", p.there, statuses(append(before, a.status)), tenths(took))
 	}
 }
 
@@ -51,18 +51,18 @@ func crashTwice(s *stage) {
 	s.strict()
 	s.stock(42, 1)
 	first, second, third := s.start("-at", "inserted"), s.start("-at", "stocked"), s.start()
-	s.knock(first, "u1001", "req-001", one)
+	s.orderWithRetry(first, "u1001", "req-001", one)
 	s.reached(first)
 	s.until("the second instance takes over and crashes", func() bool {
 		return s.order(second, "u1001", "req-001", one).err != nil
 	})
 	s.reached(second)
-	a, before := s.insist([]*local.Instance{third}, "u1001", "req-001", one)
+	a, before := s.orderUntilFinal([]*local.Instance{third}, "u1001", "req-001", one)
 	if a.status != 201 {
 		failf("the retry got %d %s", a.status, a.body)
 	}
 	s.settled(1, 1)
-	s.say("two instances crashed; the retry got %s", statuses(append(before, a.status)))
+	s.logf("two instances crashed; the retry got %s", statuses(append(before, a.status)))
 }
 
 // settled waits for all payments and events to finish, then checks the
@@ -81,7 +81,7 @@ func (s *stage) settled(orders, charges int) {
 	if n := s.number("SELECT count(*) FROM parcels"); n != charges {
 		failf("%d parcels, want %d", n, charges)
 	}
-	s.agree()
+	s.checkConsistency()
 }
 
 func tenths(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }

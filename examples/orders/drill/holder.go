@@ -15,18 +15,18 @@ func killedHolder(s *stage) {
 	s.stock(42, 5)
 	dying := s.start("-at", "locked")
 	other := []*local.Instance{s.start()}
-	s.knock(dying, "u1001", "req-001", one)
+	s.orderWithRetry(dying, "u1001", "req-001", one)
 	s.reached(dying)
 	began := time.Now()
-	if a, _ := s.insist(other, "u1002", "req-001", one); a.status != 201 {
+	if a, _ := s.orderUntilFinal(other, "u1002", "req-001", one); a.status != 201 {
 		failf("the second order got %d %s", a.status, a.body)
 	}
 	took := time.Since(began)
 	if took > 10*lease { // generous, to allow for a busy machine
 		failf("lock recovery took too long: %s after the crash, with a lease of %v", tenths(took), lease)
 	}
-	s.say("another instance acquired the lock %s after the crash; the lease was %v", tenths(took), lease)
-	s.agree()
+	s.logf("another instance acquired the lock %s after the crash; the lease was %v", tenths(took), lease)
+	s.checkConsistency()
 }
 
 // lateWrite pauses an instance inside its transaction until its lease expires
@@ -36,9 +36,9 @@ func lateWrite(s *stage) {
 	s.strict()
 	s.stock(42, 1)
 	late, next := s.start("-at", "inserted", "-do", "stop", "-lease", "15s"), s.start()
-	answered := s.aside(func() answer { return s.knock(late, "u1001", "req-001", one) })
+	answered := s.async(func() response { return s.orderWithRetry(late, "u1001", "req-001", one) })
 	s.reached(late)
-	a, _ := s.insist([]*local.Instance{next}, "u1002", "req-002", one)
+	a, _ := s.orderUntilFinal([]*local.Instance{next}, "u1002", "req-002", one)
 	if a.status != 201 {
 		failf("the second order got %d %s", a.status, a.body)
 	}
@@ -52,8 +52,8 @@ func lateWrite(s *stage) {
 	if b.status != 409 || b.problem() != "sold-out" {
 		failf("the paused order got %d %s, want sold-out", b.status, b.body)
 	}
-	s.say("fencing rejected the stale write: %v", refused[0]["stale"])
-	s.say("the paused order then failed as sold out")
+	s.logf("fencing rejected the stale write: %v", refused[0]["stale"])
+	s.logf("the paused order then failed as sold out")
 	s.settled(1, 1)
 }
 
@@ -73,12 +73,12 @@ func lostRelease(s *stage) {
 	}
 	first := s.start("-locks", urls[1:], "-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "1s")
 	second := s.start("-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "2s")
-	answered := s.aside(func() answer { return s.knock(first, "u1001", "req-001", one) })
+	answered := s.async(func() response { return s.orderWithRetry(first, "u1001", "req-001", one) })
 	s.reached(first) // first holds the lock and is about to release it
 	for _, p := range proxies[:2] {
 		p.Lose(1, "evalsha", "eval")
 	}
-	next := s.aside(func() answer { return s.knock(second, "u1002", "req-002", one) })
+	next := s.async(func() response { return s.orderWithRetry(second, "u1002", "req-002", one) })
 	s.reached(second)
 	holder := func() string { // returns the token stored on a quorum, or ""
 		count := map[string]int{}
@@ -102,11 +102,11 @@ func lostRelease(s *stage) {
 	if before == "" || before != after {
 		failf("second instance acquired the lock: %t, kept it: %t; want both true", before != "", after == before)
 	}
-	for _, a := range []answer{<-answered, <-next} {
+	for _, a := range []response{<-answered, <-next} {
 		if a.status != 201 {
 			failf("an order got %d %s", a.status, a.body)
 		}
 	}
-	s.say("two replies to the release were lost; the next holder kept its lock")
+	s.logf("two replies to the release were lost; the next holder kept its lock")
 	s.settled(2, 2)
 }

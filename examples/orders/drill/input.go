@@ -67,7 +67,7 @@ func badInput(s *stage) {
 	s.stock(42, 5)
 	i := s.start()
 	for _, b := range bodies() {
-		var a answer
+		var a response
 		s.until("the service responds to "+b.what, func() bool {
 			kind, zipped := strings.CutSuffix(b.kind, " gzip")
 			header := http.Header{"X-User": {"u1001"}, "Idempotency-Key": {"req-001"}}
@@ -101,7 +101,7 @@ func badInput(s *stage) {
 		}
 	}
 	s.settled(1, 1)
-	s.say("%d request bodies got the expected responses; 1 order", len(bodies()))
+	s.logf("%d request bodies got the expected responses; 1 order", len(bodies()))
 }
 
 // memoryLock shows that per-process locks oversell. It simulates them by giving
@@ -110,10 +110,10 @@ func memoryLock(s *stage) {
 	s.exec(unconstrained)
 	s.stock(42, 1)
 	s.strict()
-	var answers []<-chan answer
+	var answers []<-chan response
 	for n, node := range s.Locks {
 		i := s.start("-without", "constraint,fence", "-locks", "redis://"+node.Addr().String(), "-at", "inserted", "-do", "stop")
-		answers = append(answers, s.aside(func() answer { return s.knock(i, fmt.Sprintf("u%d", n), "req-001", one) }))
+		answers = append(answers, s.async(func() response { return s.orderWithRetry(i, fmt.Sprintf("u%d", n), "req-001", one) }))
 		s.reached(i)
 	}
 	for n, i := range s.instances { // every instance is now paused inside its transaction
@@ -123,5 +123,5 @@ func memoryLock(s *stage) {
 	if n := s.sold(); n != len(s.instances) {
 		failf("sold %d items from a stock of 1, want %d (one per instance)", n, len(s.instances))
 	}
-	s.say("%d instances with private locks sold %d items from a stock of 1", len(s.instances), s.sold())
+	s.logf("%d instances with private locks sold %d items from a stock of 1", len(s.instances), s.sold())
 }

@@ -56,7 +56,7 @@ func Instance(ctx context.Context, args []string) error {
 		Parts: func(p *serve.Parts) {
 			p.Locks.Fenced = !gone("fence")
 			p.Locks.Trace = at.lockTrace()
-			p.DB.Tracer, p.DB.DialFunc = &at, at.deaf(p.DB.DialFunc)
+			p.DB.Tracer, p.DB.DialFunc = &at, at.dropCommitReply(p.DB.DialFunc)
 			p.Client.Transport = at.transport(gone("ids"))
 		},
 		Shop: func(c *shop.Config) {

@@ -122,9 +122,9 @@ func twoClicks(s *stage, without string) int {
 	s.Partner.Away.Store(true) // keep the first order unpaid; after payment, a second order is legitimate
 	s.flags = append(s.flags, "-without", without, "-lock-ttl", "4s", "-lease", "15s")
 	slow, other := s.start("-at", "inserted", "-do", "wait", "-for", "1s"), s.start()
-	answered := s.aside(func() answer { return s.knock(slow, "u1001", "", one) })
+	answered := s.async(func() response { return s.orderWithRetry(slow, "u1001", "", one) })
 	s.reached(slow)
-	s.knock(other, "u1001", "", one)
+	s.orderWithRetry(other, "u1001", "", one)
 	<-answered
 	return s.orders()
 }
@@ -132,14 +132,14 @@ func twoClicks(s *stage, without string) int {
 func hundredTimes(s *stage, without string) int {
 	s.stock(42, 200)
 	all := s.threeWithout(without)
-	together(100, func(int) answer { a, _ := s.insist(all, "u1001", "req-001", one); return a })
+	together(100, func(int) response { a, _ := s.orderUntilFinal(all, "u1001", "req-001", one); return a })
 	return s.orders()
 }
 
 func fortyPeople(s *stage, without string) int {
 	s.stock(42, 5)
 	all := s.threeWithout(without)
-	together(40, func(n int) answer { a, _ := s.insist(all, fmt.Sprintf("u%d", n), "req-001", one); return a })
+	together(40, func(n int) response { a, _ := s.orderUntilFinal(all, fmt.Sprintf("u%d", n), "req-001", one); return a })
 	return s.sold()
 }
 
@@ -147,9 +147,9 @@ func holderPaused(s *stage, without string) int {
 	s.stock(42, 1)
 	s.flags = append(s.flags, "-without", without, "-lease", "15s")
 	late, next := s.start("-at", "inserted", "-do", "stop"), s.start()
-	answered := s.aside(func() answer { return s.knock(late, "u1001", "req-001", one) })
+	answered := s.async(func() response { return s.orderWithRetry(late, "u1001", "req-001", one) })
 	s.reached(late)
-	s.insist([]*local.Instance{next}, "u1002", "req-001", one)
+	s.orderUntilFinal([]*local.Instance{next}, "u1002", "req-001", one)
 	must(proc.Continue(late.Process()))
 	<-answered
 	return s.sold()
@@ -158,11 +158,11 @@ func holderPaused(s *stage, without string) int {
 func recordGone(s *stage, without string) int {
 	s.stock(42, 5)
 	all := s.threeWithout(without)
-	s.insist(all, "u1001", "req-001", one)
+	s.orderUntilFinal(all, "u1001", "req-001", one)
 	c := s.redis(s.Records.Addr().String())
 	defer c.Close()
 	must(c.FlushAll(s.ctx).Err())
-	s.insist(all, "u1001", "req-001", one)
+	s.orderUntilFinal(all, "u1001", "req-001", one)
 	return s.orders()
 }
 
@@ -170,7 +170,7 @@ func killedPaying(s *stage, without string) int {
 	s.stock(42, 5)
 	s.flags = append(s.flags, "-without", without)
 	dying := s.start("-at", "charged")
-	s.knock(dying, "u1001", "req-001", one)
+	s.orderWithRetry(dying, "u1001", "req-001", one)
 	s.reached(dying)
 	<-dying.Ended()
 	s.start()
@@ -187,7 +187,7 @@ func Layers(ctx context.Context, dsn string, sets [][]string) []Cell {
 			cells = append(cells, Cell{Without: without})
 		}
 	}
-	abreast(len(cells), func(n int) { cells[n] = try(ctx, dsn, cells[n].Without, experiments[n%len(experiments)]) })
+	runParallel(len(cells), func(n int) { cells[n] = try(ctx, dsn, cells[n].Without, experiments[n%len(experiments)]) })
 	return cells
 }
 

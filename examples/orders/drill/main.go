@@ -16,9 +16,9 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 )
 
-// abreast calls do for each index below n, three at a time. Drills spend most
+// runParallel calls do for each index below n, three at a time. Drills spend most
 // of their time waiting.
-func abreast(n int, do func(int)) {
+func runParallel(n int, do func(int)) {
 	var group errgroup.Group
 	group.SetLimit(3)
 	for i := range n {
@@ -71,7 +71,7 @@ func Main(ctx context.Context, args []string, out io.Writer) error {
 	result.Drills = make([]Report, len(drills))
 	failed := 0
 	var mu sync.Mutex // guards out and failed
-	abreast(len(drills), func(n int) {
+	runParallel(len(drills), func(n int) {
 		r := drills[n].Run(ctx, db.DSN)
 		mu.Lock()
 		defer mu.Unlock()

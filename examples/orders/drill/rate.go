@@ -35,7 +35,7 @@ func rate(s *stage) {
 		}
 		s.flags = append(s.flags, "-locks", strings.Join(urls[:3], ","), "-records", urls[3])
 	}
-	s.say("%d orders from %d clients on 3 instances; %s", rateOrders, rateClients, nodes)
+	s.logf("%d orders from %d clients on 3 instances; %s", rateOrders, rateClients, nodes)
 	product := int64(0)
 	for _, products := range []int{100, 1} {
 		for _, without := range []string{"", "guard,key,lock,fence"} {
@@ -50,7 +50,7 @@ func rate(s *stage) {
 			s.start("-without", without)
 			s.start("-without", without)
 			s.start("-without", without)
-			s.say("%d products, %-21s %s", products, name+":", s.measure(s.instances[first:], product, products))
+			s.logf("%d products, %-21s %s", products, name+":", s.measure(s.instances[first:], product, products))
 			s.end()
 			s.instances = s.instances[:0]
 			product += int64(products)
@@ -59,7 +59,7 @@ func rate(s *stage) {
 	if n := s.orders(); n != 4*rateOrders {
 		failf("%d orders, want %d", n, 4*rateOrders)
 	}
-	found, err := s.books()
+	found, err := s.violations()
 	must(err)
 	if len(found) > 0 {
 		failf("invariant violations: %v", found)
@@ -70,14 +70,14 @@ func rate(s *stage) {
 // Latency includes retries.
 func (s *stage) measure(among []*local.Instance, after int64, products int) string {
 	// The first order waits out the quarantine of newly started nodes.
-	s.insist(among, "first", fmt.Sprint(after), fmt.Sprintf(`{"productId":%d,"quantity":1}`, after+1))
+	s.orderUntilFinal(among, "first", fmt.Sprint(after), fmt.Sprintf(`{"productId":%d,"quantity":1}`, after+1))
 	transport := &http.Transport{MaxIdleConnsPerHost: rateClients}
 	defer transport.CloseIdleConnections()
-	hurried := &http.Client{Timeout: patience, Transport: transport}
+	hurried := &http.Client{Timeout: stepTimeout, Transport: transport}
 	took := make([]time.Duration, rateOrders-1)
 	var next atomic.Int64
 	var mu sync.Mutex // guards again
-	var again []answer
+	var again []response
 	began := time.Now()
 	place := func(n int64) {
 		asked := time.Now()
@@ -86,7 +86,7 @@ func (s *stage) measure(among []*local.Instance, after int64, products int) stri
 			r, err := http.NewRequestWithContext(s.ctx, "POST", "http://"+among[(int(n)+try)%len(among)].Addr+"/orders", strings.NewReader(body))
 			must(err)
 			r.Header = http.Header{"X-User": {fmt.Sprint("u", n)}, "Idempotency-Key": {fmt.Sprint(after)}, "Content-Type": {"application/json"}}
-			why := answer{}
+			why := response{}
 			res, err := hurried.Do(r)
 			if why.err = err; err == nil {
 				io.Copy(io.Discard, res.Body)
@@ -103,11 +103,11 @@ func (s *stage) measure(among []*local.Instance, after int64, products int) stri
 		}
 		took[n] = time.Since(asked)
 	}
-	together(rateClients, func(int) answer {
+	together(rateClients, func(int) response {
 		for n := next.Add(1) - 1; n < int64(len(took)); n = next.Add(1) - 1 {
 			place(n)
 		}
-		return answer{}
+		return response{}
 	})
 	elapsed := time.Since(began)
 	slices.Sort(took)

@@ -16,11 +16,11 @@ func (s *stage) three() []*local.Instance {
 func hundred(s *stage) {
 	s.stock(42, 200)
 	all := s.three()
-	answers := together(100, func(n int) answer { return s.order(all[n%3], "u1001", "req-001", one) })
-	s.say("initial responses: %s", tally(answers))
+	answers := together(100, func(n int) response { return s.order(all[n%3], "u1001", "req-001", one) })
+	s.logf("initial responses: %s", tally(answers))
 	bodies := map[string]bool{}
 	for range answers {
-		a, _ := s.insist(all, "u1001", "req-001", one)
+		a, _ := s.orderUntilFinal(all, "u1001", "req-001", one)
 		bodies[a.body] = true
 	}
 	for _, a := range answers {
@@ -34,7 +34,7 @@ func hundred(s *stage) {
 		failf("got %d distinct response bodies, want 1: %v", len(bodies), bodies)
 	}
 	s.settled(1, 1)
-	s.say("1 order, 1 charge, and every retry got the same bytes")
+	s.logf("1 order, 1 charge, and every retry got the same bytes")
 }
 
 // otherQuantity checks that reusing a key with a different quantity returns
@@ -42,14 +42,14 @@ func hundred(s *stage) {
 func otherQuantity(s *stage) {
 	s.stock(42, 200)
 	all := s.three()
-	s.insist(all, "u1001", "req-001", one)
-	answers := together(100, func(n int) answer {
-		return s.knock(all[n%3], "u1001", "req-001", strings.Replace(one, `"quantity":1`, `"quantity":2`, 1))
+	s.orderUntilFinal(all, "u1001", "req-001", one)
+	answers := together(100, func(n int) response {
+		return s.orderWithRetry(all[n%3], "u1001", "req-001", strings.Replace(one, `"quantity":1`, `"quantity":2`, 1))
 	})
 	if got := tally(answers); got != "100 × 409 mismatch" {
 		failf("got %s, want 100 × 409 mismatch", got)
 	}
-	s.say("100 conflicts")
+	s.logf("100 conflicts")
 	s.settled(1, 1)
 }
 
@@ -59,22 +59,22 @@ func recordLost(s *stage) {
 	s.strict()
 	s.stock(42, 1)
 	all := s.three()
-	first, _ := s.insist(all, "u1001", "req-001", one)
+	first, _ := s.orderUntilFinal(all, "u1001", "req-001", one)
 	c := s.redis(s.Records.Addr().String())
 	defer c.Close()
 	if n, err := c.Del(s.ctx, "idem:orders:u1001:req-001").Result(); n != 1 || err != nil {
 		failf("deleted %d records, want 1: %w", n, err)
 	}
-	other := s.knock(all[0], "u1001", "req-001", strings.Replace(one, `"quantity":1`, `"quantity":2`, 1))
+	other := s.orderWithRetry(all[0], "u1001", "req-001", strings.Replace(one, `"quantity":1`, `"quantity":2`, 1))
 	if other.status != 409 || other.problem() != "mismatch" {
 		failf("with another quantity: %d %s, want mismatch", other.status, other.body)
 	}
-	again, _ := s.insist(all, "u1001", "req-001", one)
+	again, _ := s.orderUntilFinal(all, "u1001", "req-001", one)
 	if again.status != 201 || again.body != first.body {
 		failf("%d %s, want %s", again.status, again.body, first.body)
 	}
 	s.until("the database has caught the duplicate", func() bool { return s.count("placed", "duplicate") > 0 })
-	s.say("the unique constraint found the original order; a different quantity got 409")
+	s.logf("the unique constraint found the original order; a different quantity got 409")
 	s.settled(1, 1)
 }
 
@@ -88,20 +88,20 @@ func scenario(s *stage) {
 	door := &local.Door{Timeout: time.Second, Addrs: func() []string { return []string{all[2].Addr, all[0].Addr, all[1].Addr} }}
 	url, closeDoor := serveDoor(door)
 	defer closeDoor()
-	click := func() (a answer) {
+	click := func() (a response) {
 		s.until("the load balancer returns a status below 500", func() bool {
 			a = s.ask("POST", url+"/orders", "u1001", "req-001", one)
 			return a.status < 500
 		})
 		return a
 	}
-	first := s.aside(click)
+	first := s.async(click)
 	s.reached(slow)
 	s.pause(2 * time.Second)
-	second := s.aside(click)
+	second := s.async(click)
 	a, b := <-first, <-second
-	final, _ := s.insist(all, "u1001", "req-001", one)
-	for _, each := range []answer{a, b} {
+	final, _ := s.orderUntilFinal(all, "u1001", "req-001", one)
+	for _, each := range []response{a, b} {
 		if each.status != 202 && each.body != final.body {
 			failf("a click got %d %s, want 202 or %s", each.status, each.body, final.body)
 		}
@@ -109,7 +109,7 @@ func scenario(s *stage) {
 	if final.status != 201 || s.number("SELECT available FROM product_stock") != 0 {
 		failf("%d %s", final.status, final.body)
 	}
-	s.say("the clicks got %s; a retry returned %s", tally([]answer{a, b}), strings.TrimSpace(final.body))
+	s.logf("the clicks got %s; a retry returned %s", tally([]response{a, b}), strings.TrimSpace(final.body))
 	s.settled(1, 1)
 }
 
@@ -119,15 +119,15 @@ func doubleClick(s *stage) {
 	s.strict()
 	s.stock(42, 5)
 	slow, other := s.start("-at", "inserted", "-do", "wait", "-for", "2s"), s.start()
-	answered := s.aside(func() answer { return s.knock(slow, "u1001", "", one) })
+	answered := s.async(func() response { return s.orderWithRetry(slow, "u1001", "", one) })
 	s.reached(slow)
-	second := s.knock(other, "u1001", "", one)
+	second := s.orderWithRetry(other, "u1001", "", one)
 	first := <-answered
 	s.settled(1, 1)
-	third := s.knock(other, "u1001", "", one)
+	third := s.orderWithRetry(other, "u1001", "", one)
 	if first.status != 201 || second.status != 429 || third.status != 201 {
 		failf("%d, %d, %d, want 201, 429, 201", first.status, second.status, third.status)
 	}
-	s.say("first click 201, second click 429, new order after payment 201")
+	s.logf("first click 201, second click 429, new order after payment 201")
 	s.settled(2, 2)
 }

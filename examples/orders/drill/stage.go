@@ -18,9 +18,9 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 )
 
-// patience is the timeout for each step of a drill. It allows for 100 orders
+// stepTimeout is the timeout for each step of a drill. It allows for 100 orders
 // queuing for one lock on a busy machine.
-const patience = 2 * time.Minute
+const stepTimeout = 2 * time.Minute
 
 // lease is the lock TTL and record lease in drills. It is short so that crash
 // recovery is fast.
@@ -52,14 +52,14 @@ func must(err error) {
 
 func failf(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
 
-// say adds a line to the drill's report.
-func (s *stage) say(format string, args ...any) {
+// logf adds a line to the drill's report.
+func (s *stage) logf(format string, args ...any) {
 	s.said = append(s.said, fmt.Sprintf(format, args...))
 }
 
 // perform runs drill on a new stage and returns its report lines.
 func perform(ctx context.Context, dsn string, drill func(*stage)) (said []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*patience)
+	ctx, cancel := context.WithTimeout(ctx, 10*stepTimeout)
 	defer cancel()
 	s := &stage{ctx: ctx, flags: []string{"-lock-ttl", lease.String(), "-lease", lease.String()}}
 	err = attempt(func() {
@@ -87,14 +87,14 @@ func attempt(do func()) (err error) {
 	return nil
 }
 
-// aside runs do in a goroutine and returns a channel for its result. do must
+// async runs do in a goroutine and returns a channel for its result. do must
 // return when the drill's context is canceled.
-func (s *stage) aside(do func() answer) <-chan answer {
-	answered := make(chan answer, 1)
+func (s *stage) async(do func() response) <-chan response {
+	answered := make(chan response, 1)
 	go func() {
-		var a answer
+		var a response
 		if err := attempt(func() { a = do() }); err != nil {
-			a = answer{err: err}
+			a = response{err: err}
 		}
 		answered <- a
 	}()
@@ -102,8 +102,8 @@ func (s *stage) aside(do func() answer) <-chan answer {
 }
 
 // together makes n concurrent calls to do and returns their results.
-func together(n int, do func(n int) answer) []answer {
-	answers, errs := make([]answer, n), make([]error, n)
+func together(n int, do func(n int) response) []response {
+	answers, errs := make([]response, n), make([]error, n)
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() { errs[i] = attempt(func() { answers[i] = do(i) }) })
@@ -144,7 +144,7 @@ func (s *stage) close() error {
 		errs = append(errs, s.World.Close())
 	}
 	if s.db != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), patience)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), stepTimeout)
 		defer cancel()
 		_, err := s.db.Exec(ctx, "DROP SCHEMA IF EXISTS "+s.schema+" CASCADE")
 		errs = append(errs, err, s.db.Close(ctx))
@@ -154,7 +154,7 @@ func (s *stage) close() error {
 
 // end shuts down all instances gracefully.
 func (s *stage) end() {
-	together(len(s.instances), func(n int) answer { s.instances[n].Close(); return answer{} })
+	together(len(s.instances), func(n int) response { s.instances[n].Close(); return response{} })
 }
 
 // lastLines returns the last four log lines of each instance, for failure
@@ -179,7 +179,7 @@ func (s *stage) start(flags ...string) *local.Instance {
 	if i := slices.Index(args, "-locks"); slices.Contains(args[i+2:], "-locks") {
 		args = slices.Delete(args, i, i+2)
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
 	defer cancel()
 	i, err := local.StartInstance(ctx, nil, args...)
 	must(err)
@@ -212,9 +212,9 @@ func (s *stage) pause(d time.Duration) {
 
 // until polls a condition until it is true, and fails the drill on timeout.
 func (s *stage) until(what string, is func() bool) {
-	for deadline := time.Now().Add(patience); !is(); s.pause(20 * time.Millisecond) {
+	for deadline := time.Now().Add(stepTimeout); !is(); s.pause(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			failf("timed out after %v waiting until %s", patience, what)
+			failf("timed out after %v waiting until %s", stepTimeout, what)
 		}
 	}
 }
@@ -222,7 +222,7 @@ func (s *stage) until(what string, is func() bool) {
 // reached waits for i to reach its fault injection point. It fails the drill
 // otherwise, because the fault was never injected.
 func (s *stage) reached(i *local.Instance) {
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
 	defer cancel()
 	if _, err := i.Await(ctx, func(l local.Line) bool { return l["msg"] == "reached" }); err != nil {
 		failf("fault injection point not reached: %w", err)
@@ -263,10 +263,10 @@ func (s *stage) leftovers() (left []string) {
 	return left
 }
 
-// agree fails the drill if an invariant is violated or a Redis key has a
+// checkConsistency fails the drill if an invariant is violated or a Redis key has a
 // missing or excessive TTL.
-func (s *stage) agree() {
-	found, err := s.books()
+func (s *stage) checkConsistency() {
+	found, err := s.violations()
 	must(err)
 	if len(found) > 0 {
 		failf("invariant violations: %v", found)
@@ -276,7 +276,7 @@ func (s *stage) agree() {
 	}
 }
 
-func (s *stage) books() (found []shop.Violation, err error) {
+func (s *stage) violations() (found []shop.Violation, err error) {
 	var rows []byte
 	if err := s.db.QueryRow(s.ctx, shop.Statement("check"), time.Time{}).Scan(&rows); err != nil {
 		return nil, err

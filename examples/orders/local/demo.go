@@ -23,11 +23,11 @@ import (
 // demo serves the /demo/ API, which lets the page send orders and kill nodes
 // and instances. Its handler must be wrapped with localOnly.
 type demo struct {
-	url    string // URL of the load balancer
-	world  *World
-	crew   *crew
-	locker *redlock.Locker // used to audit which nodes can vote
-	trying sync.Mutex      // held while a layers drill runs
+	url        string // URL of the load balancer
+	world      *World
+	supervisor *supervisor
+	locker     *redlock.Locker // used to audit which nodes can vote
+	trying     sync.Mutex      // held while a layers drill runs
 
 	mu    sync.Mutex     // guards dead, ended, runs and world.Locks
 	dead  map[int]string // addresses of killed nodes, by index
@@ -46,7 +46,7 @@ const (
 	standstill = 5 * time.Second
 )
 
-func newDemo(url string, world *World, crew *crew) (*demo, error) {
+func newDemo(url string, world *World, supervisor *supervisor) (*demo, error) {
 	var addrs []string
 	for _, node := range world.Locks {
 		addrs = append(addrs, "redis://"+node.Addr().String())
@@ -55,7 +55,7 @@ func newDemo(url string, world *World, crew *crew) (*demo, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &demo{url: url, world: world, crew: crew, locker: locker, dead: map[int]string{}}, nil
+	return &demo{url: url, world: world, supervisor: supervisor, locker: locker, dead: map[int]string{}}, nil
 }
 
 // close disables the node controls and closes the locker. World.Close stops the
@@ -72,35 +72,35 @@ func (d *demo) close(ctx context.Context) error {
 
 func (d *demo) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /demo/state", func(w http.ResponseWriter, r *http.Request) { reply(w, d.look(r.Context())) })
-	mux.HandleFunc("POST /demo/orders", take(d.order))
-	mux.HandleFunc("POST /demo/node", take(d.node))
-	mux.HandleFunc("POST /demo/instance", take(d.instance))
-	mux.HandleFunc("POST /demo/forget", take(d.forget))
+	mux.HandleFunc("GET /demo/state", func(w http.ResponseWriter, r *http.Request) { reply(w, d.snapshot(r.Context())) })
+	mux.HandleFunc("POST /demo/orders", jsonHandler(d.order))
+	mux.HandleFunc("POST /demo/node", jsonHandler(d.node))
+	mux.HandleFunc("POST /demo/instance", jsonHandler(d.instance))
+	mux.HandleFunc("POST /demo/forget", jsonHandler(d.forget))
 	mux.HandleFunc("POST /demo/layers", d.without)
 	return mux
 }
 
-// wanted is a validation error that describes the expected input. It results in
+// inputError is a validation error that describes the expected input. It results in
 // a 400 response.
-type wanted string
+type inputError string
 
-func (w wanted) Error() string { return "want " + string(w) }
+func (w inputError) Error() string { return "want " + string(w) }
 
-// take returns a handler that decodes the JSON request body and passes it to
+// jsonHandler returns a handler that decodes the JSON request body and passes it to
 // do. The status is 400 for invalid input and 500 for other errors.
-func take[T any](do func(context.Context, T) error) http.HandlerFunc {
+func jsonHandler[T any](do func(context.Context, T) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var v T
 		in := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<12))
 		in.DisallowUnknownFields()
 		err := in.Decode(&v)
 		if err != nil {
-			err = wanted(fmt.Sprintf("a valid JSON request: %v", err))
+			err = inputError(fmt.Sprintf("a valid JSON request: %v", err))
 		} else {
 			err = do(r.Context(), v)
 		}
-		var wrong wanted
+		var wrong inputError
 		switch {
 		case errors.As(err, &wrong):
 			http.Error(w, err.Error(), http.StatusBadRequest)
@@ -128,7 +128,7 @@ type Orders struct {
 // order sends the batch through the load balancer and waits for the responses.
 func (d *demo) order(ctx context.Context, o Orders) error {
 	if o.Times < 1 || o.Times > mostAtOnce || o.User == "" || len(o.User) > 64 || len(o.Key) > 64 {
-		return wanted(fmt.Sprintf("times from 1 to %d, a user of 1 to 64 bytes, and a key of at most 64 bytes", mostAtOnce))
+		return inputError(fmt.Sprintf("times from 1 to %d, a user of 1 to 64 bytes, and a key of at most 64 bytes", mostAtOnce))
 	}
 	d.begin(o)
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
@@ -172,7 +172,7 @@ func (d *demo) node(_ context.Context, n Node) error {
 	defer d.mu.Unlock()
 	i := n.Node - 1
 	if i < 0 || i >= len(d.world.Locks) || d.ended {
-		return wanted(fmt.Sprintf("a node from 1 to %d", len(d.world.Locks)))
+		return inputError(fmt.Sprintf("a node from 1 to %d", len(d.world.Locks)))
 	}
 	if addr, dead := d.dead[i]; dead {
 		node, err := embedded.Start(embedded.Options{Addr: addr})
@@ -194,10 +194,10 @@ type Process struct {
 }
 
 func (d *demo) instance(_ context.Context, p Process) error {
-	i := d.crew.named(p.Name)
+	i := d.supervisor.named(p.Name)
 	switch {
 	case i == nil:
-		return wanted("the name of a running instance: a, b or c")
+		return inputError("the name of a running instance: a, b or c")
 	case p.Do == "kill":
 		i.Kill() // waits for the exit, so the page sees the instance down before it restarts
 		return nil
@@ -210,7 +210,7 @@ func (d *demo) instance(_ context.Context, p Process) error {
 		time.AfterFunc(standstill, func() { proc.Continue(i.Process()) }) // fails harmlessly if it has exited
 		return nil
 	}
-	return wanted("do: kill or stop")
+	return inputError("do: kill or stop")
 }
 
 // A Record identifies an idempotency record to delete.
@@ -244,9 +244,9 @@ type NodeState struct {
 	Wait  float64 `json:"wait"`  // remaining quarantine, in seconds
 }
 
-// look returns the shop's state. It caches database and node results for one
+// snapshot returns the shop's state. It caches database and node results for one
 // second.
-func (d *demo) look(ctx context.Context) State {
+func (d *demo) snapshot(ctx context.Context) State {
 	d.looking.Lock()
 	defer d.looking.Unlock()
 	if time.Since(d.lookedAt) > time.Second {
@@ -254,7 +254,7 @@ func (d *demo) look(ctx context.Context) State {
 		d.lookedAt = time.Now()
 	}
 	state := d.state
-	state.Instances = d.crew.names()
+	state.Instances = d.supervisor.names()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	state.Runs = slices.Clone(d.runs)

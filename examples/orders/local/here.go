@@ -10,7 +10,7 @@ import (
 // localOnly rejects requests that are remote, proxied or unsafe and
 // cross-origin. Otherwise, a website could use CSRF or DNS rebinding to kill
 // the demo's processes through the user's browser.
-func here(next http.Handler) http.Handler {
+func localOnly(next http.Handler) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 		passed := r.Header.Get("Forwarded") + r.Header.Get("X-Forwarded-For") + r.Header.Get("Via")

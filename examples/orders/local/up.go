@@ -41,11 +41,11 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 	defer func() { err = errors.Join(err, world.Close()) }()
 	fmt.Fprintf(out, "Redis       %d nodes for locks and 1 for idempotency records, all embedded\n", len(world.Locks))
 
-	crew := &crew{flags: world.Flags(), running: make([]*Instance, instances), out: out}
-	defer crew.all.Wait()
+	supervisor := &supervisor{flags: world.Flags(), running: make([]*Instance, instances), out: out}
+	defer supervisor.all.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if err := crew.start(ctx); err != nil {
+	if err := supervisor.start(ctx); err != nil {
 		return err
 	}
 	for product, pieces := range map[int64]int{42: 100, 43: 1} {
@@ -53,8 +53,8 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 			return err
 		}
 	}
-	door := &Door{Timeout: 10 * time.Second, Addrs: crew.addrs}
-	demo, err := newDemo("http://"+reached(listener.Addr()), world, crew)
+	door := &Door{Timeout: 10 * time.Second, Addrs: supervisor.addrs}
+	demo, err := newDemo("http://"+dialAddr(listener.Addr()), world, supervisor)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 		defer cancel()
 		demo.close(ctx)
 	}()
-	crew.hear(demo.heard)
+	supervisor.hear(demo.heard)
 	child := &page.Child{}
 	defer child.Close()
 	explained, err := page.Handler(child, true)
@@ -73,9 +73,9 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 	mux := http.NewServeMux()
 	mux.Handle("/", door.Handler())
 	for _, path := range []string{"/{$}", "/page/", "/scene"} {
-		mux.Handle(path, here(explained))
+		mux.Handle(path, localOnly(explained))
 	}
-	mux.Handle("/demo/", here(demo.handler()))
+	mux.Handle("/demo/", localOnly(demo.handler()))
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(listener) }()
@@ -89,8 +89,8 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 	}
 }
 
-// reached returns the address that local clients should dial to reach addr.
-func reached(addr net.Addr) string {
+// dialAddr returns the address that local clients should dial to reach addr.
+func dialAddr(addr net.Addr) string {
 	at := addr.(*net.TCPAddr)
 	if at.IP.IsUnspecified() {
 		return fmt.Sprintf("127.0.0.1:%d", at.Port)
@@ -111,8 +111,8 @@ Press Ctrl-C to stop. The log below shows how each layer handles each request.
 
 `
 
-// A crew starts the instances and restarts them when they exit.
-type crew struct {
+// A supervisor starts the instances and restarts them when they exit.
+type supervisor struct {
 	flags []string
 	out   io.Writer
 	all   sync.WaitGroup // one goroutine for each instance; Up waits
@@ -122,14 +122,14 @@ type crew struct {
 	heard   func(Line) // optional callback for each log line
 }
 
-func (c *crew) hear(heard func(Line)) {
+func (c *supervisor) hear(heard func(Line)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.heard = heard
 }
 
 // named returns the running instance with the given name, or nil.
-func (c *crew) named(name string) *Instance {
+func (c *supervisor) named(name string) *Instance {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for n, i := range c.running {
@@ -140,7 +140,7 @@ func (c *crew) named(name string) *Instance {
 	return nil
 }
 
-func (c *crew) names() []string {
+func (c *supervisor) names() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	names := []string{}
@@ -156,7 +156,7 @@ func nameOf(n int) string { return string(rune('a' + n)) }
 
 // start launches the instances and waits until each has started or failed.
 // Canceling ctx ends the wait and stops the instances.
-func (c *crew) start(ctx context.Context) error {
+func (c *supervisor) start(ctx context.Context) error {
 	first := make(chan error, instances)
 	for n := range instances {
 		c.all.Go(func() { c.supervise(ctx, n, first) })
@@ -175,7 +175,7 @@ func (c *crew) start(ctx context.Context) error {
 
 // supervise runs instance n and restarts it until ctx is canceled. It sends the
 // result of the initial start to first.
-func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
+func (c *supervisor) supervise(ctx context.Context, n int, first chan<- error) {
 	name := nameOf(n)
 	for again := false; ctx.Err() == nil; again = true {
 		i, err := StartInstance(ctx, c.tell, append([]string{"serve", "-name", name}, c.flags...)...)
@@ -204,13 +204,13 @@ func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
 	}
 }
 
-func (c *crew) set(n int, i *Instance) {
+func (c *supervisor) set(n int, i *Instance) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.running[n] = i
 }
 
-func (c *crew) addrs() []string {
+func (c *supervisor) addrs() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var addrs []string
@@ -224,7 +224,7 @@ func (c *crew) addrs() []string {
 
 // tell passes a log line to the callback and prints it in human-readable form,
 // beginning with the instance, status and route.
-func (c *crew) tell(line Line) {
+func (c *supervisor) tell(line Line) {
 	if line["msg"] == "listening" {
 		return
 	}

@@ -12,7 +12,7 @@ func TestSupervisorStartReturnsIfAlreadyCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		c := &crew{running: make([]*Instance, instances), out: io.Discard}
+		c := &supervisor{running: make([]*Instance, instances), out: io.Discard}
 		if err := c.start(ctx); !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}

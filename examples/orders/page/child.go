@@ -13,8 +13,8 @@ import (
 // ErrTooLong is returned by [Child.Ask] when a query times out.
 var ErrTooLong = errors.New("page: scenario simulation timed out")
 
-// most is the time limit for one query. Tests raise it for busy machines.
-var most = 2 * time.Second
+// queryTimeout is the time limit for one query. Tests raise it for busy machines.
+var queryTimeout = 2 * time.Second
 
 // A Child is an [Asker] backed by an "orders scene" subprocess. The subprocess
 // is needed because package sim runs inside a test, and the test runner exits
@@ -32,12 +32,12 @@ type Child struct {
 func (c *Child) Ask(question []byte) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	limit := most
+	limit := queryTimeout
 	if c.cmd == nil {
 		if err := c.start(); err != nil {
 			return nil, err
 		}
-		limit = 10 * most // allow for process startup on a slow machine
+		limit = 10 * queryTimeout // allow for process startup on a slow machine
 	}
 	late := time.AfterFunc(limit, func() { c.cmd.Process.Kill() })
 	c.in.Write(append(question, '\n')) // if the write fails, so does the read below

@@ -9,4 +9,4 @@ var (
 	Wrap = wrap
 )
 
-func init() { most = time.Minute }
+func init() { queryTimeout = time.Minute }

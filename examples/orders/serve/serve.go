@@ -114,7 +114,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 		forgetting, stop := context.WithCancel(ctx)
 		stopped := make(chan struct{})
 		go func() { // Run waits for it
-			forget(forgetting, log, records)
+			purgeRecords(forgetting, log, records)
 			close(stopped)
 		}()
 		defer func() {
@@ -180,9 +180,9 @@ func serve(ctx context.Context, listener net.Listener, handler http.Handler, wor
 	return err
 }
 
-// forget deletes expired idempotency records every minute until ctx is
+// purgeRecords deletes expired idempotency records every minute until ctx is
 // canceled.
-func forget(ctx context.Context, log *slog.Logger, records *pgstore.Store) {
+func purgeRecords(ctx context.Context, log *slog.Logger, records *pgstore.Store) {
 	for {
 		n, err := records.DeleteExpired(ctx, 1000)
 		if err != nil && ctx.Err() == nil {

@@ -88,10 +88,10 @@ func (o *Order) read(body []byte) (field string, err error) {
 		ok, want := false, "only productId, quantity, addressVersion and couponId"
 		switch name {
 		case "productId":
-			o.ProductID = whole(value)
+			o.ProductID = parseUint(value)
 			ok, want = o.ProductID > 0 && o.ProductID < 1<<63-1, "an integer above 0 and below 2^63-1, as a number or a string"
 		case "quantity":
-			o.Quantity = int(min(whole(value), 101))
+			o.Quantity = int(min(parseUint(value), 101))
 			ok, want = o.Quantity > 0 && o.Quantity <= 100, "an integer from 1 to 100"
 		case "addressVersion":
 			ok, want = json.Unmarshal(value, &o.AddressVersion) == nil && isText(o.AddressVersion, 64), "a string of up to 64 bytes"
@@ -115,9 +115,9 @@ func (o *Order) read(body []byte) (field string, err error) {
 // stored fingerprints with both versions.
 var intents, _ = fingerprint.New(fingerprint.Config{Version: "orders-1"})
 
-// whole parses an optionally quoted unsigned integer, capped at 2^63-1. It returns 0 for other values.
+// parseUint parses an optionally quoted unsigned integer, capped at 2^63-1. It returns 0 for other values.
 // Canonicalization has already converted 1.0 to 1.
-func whole(value json.RawMessage) int64 {
+func parseUint(value json.RawMessage) int64 {
 	n, _ := strconv.ParseUint(string(bytes.Trim(value, `"`)), 10, 63)
 	return int64(n)
 }

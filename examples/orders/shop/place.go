@@ -15,8 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// errUnanswered indicates that the order's transaction may or may not have committed.
-var errUnanswered = errors.New("commit outcome unknown")
+// errCommitUnknown indicates that the order's transaction may or may not have committed.
+var errCommitUnknown = errors.New("commit outcome unknown")
 
 // create handles POST /orders, behind the middleware that New installs.
 func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
@@ -36,12 +36,12 @@ func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
 	if !errors.As(err, &p) {
 		p = NewProblem(http.StatusServiceUnavailable, "database-unavailable", "the database is unavailable; retry with the same Idempotency-Key, if you sent one")
 	}
-	if errors.Is(err, errUnanswered) && run == nil { // without a key, a retry after payment would create a second order
+	if errors.Is(err, errCommitUnknown) && run == nil { // without a key, a retry after payment would create a second order
 		p.Detail, p.location = "the order may have been placed; check the Location URL before retrying", answer.Header.Get("Location")
 	}
 	// Sold-out and coupon-used responses are final and are replayed. An uncertain commit also keeps its
 	// record, so that a retry reconciles it. Other failures had no effect, so a retry may execute again.
-	if p.name != "sold-out" && p.name != "coupon-used" && !errors.Is(err, errUnanswered) {
+	if p.name != "sold-out" && p.name != "coupon-used" && !errors.Is(err, errCommitUnknown) {
 		run.Means(httpguard.NoEffect)
 	}
 	p.send(w)
@@ -123,7 +123,7 @@ func (s *Shop) write(ctx context.Context, o Order, lease *redlock.Lease) (answer
 		err = tx.Commit()
 	}
 	if err != nil {
-		err = fmt.Errorf("%w: %w", errUnanswered, err)
+		err = fmt.Errorf("%w: %w", errCommitUnknown, err)
 	}
 	return answer, err
 }
@@ -135,7 +135,7 @@ func Place(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (answer 
 	err = tx.QueryRowContext(ctx, Statement("order"),
 		o.User, o.ProductID, o.Quantity, o.AddressVersion, o.CouponID, key, o.Print).Scan(&id)
 	if errors.Is(err, sql.ErrNoRows) {
-		return met(ctx, tx, o, key)
+		return resolveConflict(ctx, tx, o, key)
 	}
 	if err == nil {
 		err = takeStock(ctx, tx, o, token)
@@ -147,8 +147,8 @@ func Place(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) (answer 
 	return Created(id), err
 }
 
-// met handles a unique index conflict. It returns the existing order if o is a retry, or else an error.
-func met(ctx context.Context, tx *sql.Tx, o Order, key sql.NullString) (answer httpguard.Response, err error) {
+// resolveConflict handles a unique index conflict. It returns the existing order if o is a retry, or else an error.
+func resolveConflict(ctx context.Context, tx *sql.Tx, o Order, key sql.NullString) (answer httpguard.Response, err error) {
 	var reason, id string
 	var print fingerprint.Print
 	err = tx.QueryRowContext(ctx, Statement("conflict"), o.User, o.ProductID, key, o.CouponID).Scan(&reason, &id, &print)

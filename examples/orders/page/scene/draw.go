@@ -52,17 +52,17 @@ const (
 // A drawing holds the state for rendering a Picture.
 type drawing struct {
 	canvas
-	*played
+	*simulation
 	pic Picture
 	top float64 // y coordinate of the next element
 }
 
 // draw renders span seconds of the scenario at the given width. A span of 0
 // fits the whole scenario.
-func (p *played) draw(width, span float64) Picture { return p.drawn(width, span).pic }
+func (p *simulation) draw(width, span float64) Picture { return p.drawn(width, span).pic }
 
-func (p *played) drawn(width, span float64) *drawing {
-	d := &drawing{played: p}
+func (p *simulation) drawn(width, span float64) *drawing {
+	d := &drawing{simulation: p}
 	d.canvas.width = width
 	if span == 0 {
 		span = p.span()
@@ -87,10 +87,10 @@ func (p *played) drawn(width, span float64) *drawing {
 }
 
 // span returns a round number of seconds, at most 60, that covers the scenario.
-func (p *played) span() float64 {
+func (p *simulation) span() float64 {
 	last := max(seconds(p.Lease), seconds(p.Pause)+seconds(p.PauseFor))
-	for i := range p.people {
-		last = max(last, p.people[i].end)
+	for i := range p.processes {
+		last = max(last, p.processes[i].end)
 	}
 	for _, d := range p.Down {
 		last = max(last, seconds(d.At), seconds(d.Back))
@@ -169,10 +169,10 @@ func (d *drawing) redis() {
 			if k.Node != n || k.Until-k.From < 20*time.Millisecond {
 				continue
 			}
-			who := d.people[k.Client].name
+			who := d.processes[k.Client].name
 			has := who + " holds the lock"
 			if d.Database != Ignores {
-				has = fmt.Sprintf("%s holds token %d", who, d.people[k.Client].number)
+				has = fmt.Sprintf("%s holds token %d", who, d.processes[k.Client].number)
 			}
 			x, end := d.x(k.From), d.x(min(k.Until, d.deathOf(n, k.From)))
 			if k.From >= quiet.from && k.From < quiet.until { // the node is quarantined, so its vote does not count
@@ -186,8 +186,8 @@ func (d *drawing) redis() {
 	}
 	d.top += 7
 	// Draw the lease duration as a ruler that starts when A acquires the lock.
-	a := d.people[0].got
-	if !d.people[0].works() {
+	a := d.processes[0].got
+	if !d.processes[0].works() {
 		a = 0
 	}
 	x, end := d.x(a), d.x(a+seconds(d.Lease))
@@ -240,7 +240,7 @@ func (d *drawing) away(node int, y float64) (quiet span) {
 // votesAgain returns the time when a restarted node leaves quarantine, using
 // the same rule as package redlock. By then, every lost lock has expired and
 // the clock has passed every lost fence counter.
-func (p *played) votesAgain(d Down) time.Duration {
+func (p *simulation) votesAgain(d Down) time.Duration {
 	need := (seconds(p.Lease)*101/100 + time.Second - 1).Truncate(time.Second) + time.Second
 	if p.Database != Ignores {
 		need = max(need, 5*time.Second)
@@ -248,7 +248,7 @@ func (p *played) votesAgain(d Down) time.Duration {
 	return seconds(d.Back) + need
 }
 
-func (p *played) nodeSays(node int) string {
+func (p *simulation) nodeSays(node int) string {
 	for _, d := range p.Down {
 		switch {
 		case d.Node != node:
@@ -265,7 +265,7 @@ func (p *played) nodeSays(node int) string {
 func (d *drawing) shop() {
 	d.group("Shop", "running processes")
 	spans, together := d.together()
-	if a := &d.people[0]; a.checked != 0 {
+	if a := &d.processes[0]; a.checked != 0 {
 		answer := "check: lease valid"
 		if a.told {
 			answer = "check: lease expired"
@@ -280,8 +280,8 @@ func (d *drawing) shop() {
 	for _, s := range spans {
 		d.box("both", d.x(s.from), top-6, max(d.x(s.until)-d.x(s.from), 3), both+12, 6)
 	}
-	for i := range d.people {
-		p := &d.people[i]
+	for i := range d.processes {
+		p := &d.processes[i]
 		y := top + float64(i)*(barH+10)
 		middle := y + barH/2
 		d.text("name "+p.name, 8, middle, p.name)
@@ -304,7 +304,7 @@ func (d *drawing) shop() {
 	}
 	d.top = top + both + 8
 	if len(spans) > 0 {
-		d.around("alarm", d.x(spans[0].from), d.x(spans[len(spans)-1].until), d.top+10, "both run for "+says(together))
+		d.around("alarm", d.x(spans[0].from), d.x(spans[len(spans)-1].until), d.top+10, "both run for "+formatSeconds(together))
 	}
 	d.top += 22
 }
@@ -319,7 +319,7 @@ func (d *drawing) around(class string, x, end, y float64, text string) {
 
 // works draws the work bar of process i, including the pause for process A.
 func (d *drawing) works(i int, y float64) {
-	p := &d.people[i]
+	p := &d.processes[i]
 	part := func(from, until time.Duration, texts ...string) {
 		if until <= from {
 			return

@@ -80,7 +80,7 @@ func (r *Request) answer() Answer {
 	if len(r.Steps) > mostSteps {
 		return Answer{Wrong: &WrongError{"steps", fmt.Sprintf("at most %d requests and waits; to reset, change \"Start with\"", mostSteps)}}
 	}
-	accepted, draft := newCounter(httpguard.Accepted), newCounter(httpguard.Draft)
+	accepted, draft := newOrderService(httpguard.Accepted), newOrderService(httpguard.Draft)
 	reply := &Reply{Exchanges: []Exchange{}}
 	for _, s := range r.Steps {
 		if s.Do == "send" && (bodies[s.Body] == "" || s.User == "" || len(s.User) > 64) {
@@ -100,9 +100,9 @@ func (r *Request) answer() Answer {
 	return Answer{Keys: reply}
 }
 
-// A counter is a minimal order service: the real idempotency middleware with an
+// An orderService is a minimal order service: the real idempotency middleware with an
 // in-memory store and a fake clock.
-type counter struct {
+type orderService struct {
 	http.Handler
 	store *memstore.Store
 	clock clock.Clock
@@ -111,8 +111,8 @@ type counter struct {
 	claim idempotency.ClaimEvent // most recent claim
 }
 
-func newCounter(statuses httpguard.Statuses) *counter {
-	c := &counter{now: time.Now()}
+func newOrderService(statuses httpguard.Statuses) *orderService {
+	c := &orderService{now: time.Now()}
 	c.clock = clock.NewSkewedOn(func() time.Time { return c.now }, 1)
 	c.store = memstore.New(c.clock)
 	guard, err := idempotency.New(c.store, idempotency.Config{
@@ -139,7 +139,7 @@ func newCounter(statuses httpguard.Statuses) *counter {
 }
 
 // place is the order handler that the middleware protects.
-func (c *counter) place(w http.ResponseWriter, _ *http.Request) {
+func (c *orderService) place(w http.ResponseWriter, _ *http.Request) {
 	c.runs++
 	id := fmt.Sprintf("o%d", 1000+c.runs)
 	w.Header().Set("Location", "/orders/"+id)
@@ -150,7 +150,7 @@ func (c *counter) place(w http.ResponseWriter, _ *http.Request) {
 
 // do runs a step and reports whether it was valid. The Exchange is nil unless
 // the step sends a request.
-func (c *counter) do(s Step) (*Exchange, bool) {
+func (c *orderService) do(s Step) (*Exchange, bool) {
 	switch s.Do {
 	case "send":
 		return c.send(s), true
@@ -163,7 +163,7 @@ func (c *counter) do(s Step) (*Exchange, bool) {
 	return nil, false
 }
 
-func (c *counter) send(s Step) *Exchange {
+func (c *orderService) send(s Step) *Exchange {
 	r, err := http.NewRequest(http.MethodPost, "http://shop/orders", strings.NewReader(bodies[s.Body]))
 	if err != nil {
 		panic(err)
@@ -182,9 +182,9 @@ func (c *counter) send(s Step) *Exchange {
 
 // interrupted creates the record of a request that is in progress, has crashed
 // or has an unknown outcome. It makes the same store calls as a real execution.
-func (c *counter) interrupted(how string) bool {
+func (c *orderService) interrupted(how string) bool {
 	ctx, owner := context.Background(), idempotency.NewToken()
-	twin := newCounter(httpguard.Accepted) // used only to obtain the middleware's fingerprint
+	twin := newOrderService(httpguard.Accepted) // used only to obtain the middleware's fingerprint
 	twin.send(Step{User: "u1001", Body: "one"})
 	for r := range twin.store.List(ctx, idempotency.Filter{}) {
 		const lease, day = 15 * time.Second, 24 * time.Hour
@@ -204,7 +204,7 @@ func (c *counter) interrupted(how string) bool {
 	return true
 }
 
-func (c *counter) records() []Record {
+func (c *orderService) records() []Record {
 	records, now := []Record{}, c.clock.Now().Wall()
 	for r, err := range c.store.List(context.Background(), idempotency.Filter{}) {
 		if err != nil {

@@ -10,17 +10,17 @@ import (
 	"github.com/quorumlock/quorumlock/sim"
 )
 
-// A played holds the result of simulating a scenario.
-type played struct {
+// A simulation holds the result of simulating a scenario.
+type simulation struct {
 	Settings
-	people [2]person // A and B
-	kept   []sim.Kept
-	wrong  []string // safety violations found by the simulator
+	processes [2]process // A and B
+	kept      []sim.Kept
+	wrong     []string // safety violations found by the simulator
 }
 
-// A person is one of the two simulated clients, A and B. It acquires the lock,
+// A process is one of the two simulated clients, A and B. It acquires the lock,
 // reads the stock, works and writes.
-type person struct {
+type process struct {
 	name    string
 	asked   time.Duration // when it requested the lock
 	got     time.Duration // when it acquired the lock or gave up
@@ -35,33 +35,33 @@ type person struct {
 	read    int // stock level that it read
 }
 
-func (p *person) works() bool  { return p.without == nil }
-func (p *person) writes() bool { return p.works() && !p.told }
-func (p *person) sold() bool   { return p.writes() && !p.refused }
+func (p *process) works() bool  { return p.without == nil }
+func (p *process) writes() bool { return p.works() && !p.told }
+func (p *process) sold() bool   { return p.writes() && !p.refused }
 
 const pieces = 10 // initial stock
 
 // play runs the scenario in the simulator.
-func play(t *testing.T, s Settings) (*played, error) {
+func play(t *testing.T, s Settings) (*simulation, error) {
 	plan, err := sim.Parse(s.Script())
 	if err != nil {
 		return nil, err
 	}
 	plan.Recorded = true
 	r := sim.Run(t, plan)
-	p := &played{Settings: s, kept: r.Kept, wrong: r.Violations}
-	for i := range p.people {
-		p.people[i].name = string(rune('A' + i))
+	p := &simulation{Settings: s, kept: r.Kept, wrong: r.Violations}
+	for i := range p.processes {
+		p.processes[i].name = string(rune('A' + i))
 	}
 	for _, d := range r.Done {
-		p.people[d.Client].did(d)
+		p.processes[d.Client].did(d)
 	}
 	p.count()
 	return p, nil
 }
 
 // did records the result of a simulator step.
-func (p *person) did(d sim.Done) {
+func (p *process) did(d sim.Done) {
 	switch {
 	case d.Verb == "acquire":
 		p.asked, p.got, p.end = d.From, d.Until, d.Until
@@ -76,8 +76,8 @@ func (p *person) did(d sim.Done) {
 
 // count assigns the displayed fencing tokens and computes the stock level that
 // each process read when it acquired the lock.
-func (p *played) count() {
-	a, b := &p.people[0], &p.people[1]
+func (p *simulation) count() {
+	a, b := &p.processes[0], &p.processes[1]
 	a.number, b.number = 41, 42
 	if b.fence < a.fence && b.works() {
 		a.number, b.number = 42, 41
@@ -91,11 +91,11 @@ func (p *played) count() {
 }
 
 // stock returns the stock level stored in the database at the given time.
-func (p *played) stock(at time.Duration) int {
+func (p *simulation) stock(at time.Duration) int {
 	stock := pieces
 	written := time.Duration(-1)
-	for i := range p.people {
-		if w := &p.people[i]; w.sold() && w.end <= at && w.end > written {
+	for i := range p.processes {
+		if w := &p.processes[i]; w.sold() && w.end <= at && w.end > written {
 			stock, written = w.read-1, w.end
 		}
 	}
@@ -104,9 +104,9 @@ func (p *played) stock(at time.Duration) int {
 
 // sold returns the number of sales that the database has accepted by the given
 // time.
-func (p *played) sold(at time.Duration) (n int) {
-	for i := range p.people {
-		if w := &p.people[i]; w.sold() && w.end <= at {
+func (p *simulation) sold(at time.Duration) (n int) {
+	for i := range p.processes {
+		if w := &p.processes[i]; w.sold() && w.end <= at {
 			n++
 		}
 	}
@@ -120,8 +120,8 @@ func (s span) length() time.Duration { return max(0, s.until-s.from) }
 
 // overlap returns the interval in which both processes were in the critical
 // section, including any pause.
-func (p *played) overlap() span {
-	a, b := &p.people[0], &p.people[1]
+func (p *simulation) overlap() span {
+	a, b := &p.processes[0], &p.processes[1]
 	if !a.works() || !b.works() {
 		return span{}
 	}
@@ -130,7 +130,7 @@ func (p *played) overlap() span {
 
 // together returns the intervals in which both processes were running in the
 // critical section, and their total length. It excludes A's pause.
-func (p *played) together() (spans []span, sum time.Duration) {
+func (p *simulation) together() (spans []span, sum time.Duration) {
 	all := p.overlap()
 	pause, on := seconds(p.Pause), seconds(p.Pause)+seconds(p.PauseFor)
 	for _, s := range []span{{all.from, min(all.until, pause)}, {max(all.from, on, pause), all.until}} {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func played1(t *testing.T, s Settings) *played {
+func mustPlay(t *testing.T, s Settings) *simulation {
 	t.Helper()
 	p, err := play(t, s)
 	if err != nil {
@@ -22,7 +22,7 @@ func played1(t *testing.T, s Settings) *played {
 
 func TestStoriesHaveExpectedOutcomes(t *testing.T) {
 	for _, story := range Stories() {
-		kind, headline, why := played1(t, story.Settings).sentence()
+		kind, headline, why := mustPlay(t, story.Settings).sentence()
 		t.Logf("%s: %s %s", story.Title, headline, why)
 		if kind != story.Comes {
 			t.Errorf("%s: got outcome %s, want %s", story.Title, kind, story.Comes)
@@ -57,7 +57,7 @@ func TestOverlapMatchesNodeState(t *testing.T) {
 	kinds := map[Kind]int{}
 	for seed := range uint64(300) {
 		s := random(rand.New(rand.NewPCG(seed, 1)))
-		p := played1(t, s)
+		p := mustPlay(t, s)
 		kind, _, _ := p.sentence()
 		kinds[kind]++
 		both := p.overlap()
@@ -68,7 +68,7 @@ func TestOverlapMatchesNodeState(t *testing.T) {
 			continue
 		}
 		second := 0
-		if p.people[1].got > p.people[0].got {
+		if p.processes[1].got > p.processes[0].got {
 			second = 1
 		}
 		has := 0
@@ -77,16 +77,16 @@ func TestOverlapMatchesNodeState(t *testing.T) {
 				has++
 			}
 		}
-		if has <= s.Nodes/2 || p.people[1-second].end <= both.from {
+		if has <= s.Nodes/2 || p.processes[1-second].end <= both.from {
 			t.Errorf("invalid overlap at %v: %d of %d nodes hold the second process's key:\n%s", both.from, has, s.Nodes, s.Script())
 		}
 		if sold := pieces - p.stock(time.Hour); kind == Refused && sold != 1 {
-			t.Errorf("sold %d with a rejected write, want 1: %+v\n%s", sold, p.people, s.Script())
+			t.Errorf("sold %d with a rejected write, want 1: %+v\n%s", sold, p.processes, s.Script())
 		}
 	}
 	long := Default()
 	long.Work, long.PauseFor, long.Renew = 15, 0, true
-	kind, _, _ := played1(t, long).sentence()
+	kind, _, _ := mustPlay(t, long).sentence()
 	kinds[kind]++
 	t.Log(kinds)
 	for _, kind := range []Kind{Alone, Barely, Luck, Refused, Lost, Told, NoQuorum, Waited} {
@@ -99,7 +99,7 @@ func TestOverlapMatchesNodeState(t *testing.T) {
 func TestLabelsDoNotOverlap(t *testing.T) {
 	for seed := range uint64(200) {
 		s := random(rand.New(rand.NewPCG(seed, 2)))
-		p := played1(t, s)
+		p := mustPlay(t, s)
 		for _, width := range []float64{328, 736, 792} {
 			d := p.drawn(width, 0)
 			for i, a := range d.labels {
@@ -159,8 +159,8 @@ func TestDrawnQuarantineMatchesLibrary(t *testing.T) {
 		}
 		s.Lease, s.Work, s.PauseFor, s.Nodes, s.Comes = lease, 0.3, 0, 1, 1.3
 		s.Down = []Down{{1, 0.5, 1.2}}
-		p := played1(t, s)
-		b, votes := p.people[1], p.votesAgain(s.Down[0])
+		p := mustPlay(t, s)
+		b, votes := p.processes[1], p.votesAgain(s.Down[0])
 		if lease == 10 { // the quarantine outlasts B's acquire timeout
 			if b.works() {
 				t.Errorf("B acquired the lock at %v, want a timeout", b.got)

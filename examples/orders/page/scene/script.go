@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// onItsWay is the time that a write takes to reach the database. A pause can
+// writeLatency is the time that a write takes to reach the database. A pause can
 // begin in this window, after the holder has checked its lease.
-const onItsWay = 200 * time.Millisecond
+const writeLatency = 200 * time.Millisecond
 
-// patience is the timeout for acquiring the lock.
-const patience = 10 * time.Second
+// acquireTimeout is the timeout for acquiring the lock.
+const acquireTimeout = 10 * time.Second
 
 // Script returns a script that reproduces the scenario in package sim.
 func (s Settings) Script() string {
@@ -26,18 +26,18 @@ func (s Settings) Script() string {
 	line("nodes %d\nttl %v\nmaxttl %v\ndelay 10us", s.Nodes, lease, lease)
 	for i, at := range []time.Duration{0, seconds(s.Comes)} {
 		step := func(format string, args ...any) { line("at %v c%d %s", at, i+1, fmt.Sprintf(format, args...)) }
-		step("acquire stock %v", patience)
+		step("acquire stock %v", acquireTimeout)
 		if s.Renew {
 			step("keep stock")
 		}
 		if s.Database == Entry {
 			step("write stock # register the fencing token and read the stock")
 		}
-		step("work stock %v", seconds(s.Work)-onItsWay)
+		step("work stock %v", seconds(s.Work)-writeLatency)
 		if s.Asks {
 			step("check stock")
 		}
-		step("work stock %v # the write is in flight", onItsWay)
+		step("work stock %v # the write is in flight", writeLatency)
 		step("write stock")
 		step("release stock")
 	}

@@ -27,9 +27,9 @@ func (d *drawing) database() {
 		from = until
 	}
 	d.top += laneH + 14
-	for i := range d.people {
-		if p := &d.people[i]; p.works() {
-			d.dealings(p, d.top+8)
+	for i := range d.processes {
+		if p := &d.processes[i]; p.works() {
+			d.drawAccesses(p, d.top+8)
 		} else {
 			d.text("name "+p.name, 8, d.top+8, p.name)
 			d.text("note", d.pic.Left, d.top+8, "writes nothing")
@@ -41,19 +41,19 @@ func (d *drawing) database() {
 
 // nextChange returns the time of the next accepted write, or the maximum
 // duration if there is none.
-func (p *played) nextChange(after time.Duration) time.Duration {
+func (p *simulation) nextChange(after time.Duration) time.Duration {
 	next := time.Duration(math.MaxInt64)
-	for i := range p.people {
-		if w := &p.people[i]; w.sold() && w.end > after {
+	for i := range p.processes {
+		if w := &p.processes[i]; w.sold() && w.end > after {
 			next = min(next, w.end)
 		}
 	}
 	return next
 }
 
-// dealings draws the read and write of p. Each process has its own row so that
+// drawAccesses draws the read and write of p. Each process has its own row so that
 // their labels cannot overlap.
-func (d *drawing) dealings(p *person, y float64) {
+func (d *drawing) drawAccesses(p *process, y float64) {
 	d.text("name "+p.name, 8, y, p.name)
 	x, end := d.x(p.got), d.x(p.end)
 	d.add(`<circle class="read %s" cx="%.1f" cy="%.1f" r="4"/>`, p.name, x, y)
