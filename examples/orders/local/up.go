@@ -15,12 +15,14 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/page"
 )
 
-// instances is how many of the service there are.
+// instances is the number of service processes that Up starts.
 const instances = 3
 
-// Up runs all of it until ctx ends: a database, unless dsn names one, and everything else.
+// Up runs the shop, its dependencies and the demo page until ctx is canceled.
+// If dsn is empty, it also starts a database. It writes instructions and
+// request logs to out.
 func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
-	// Taken first: whether the address is free is known at once.
+	// Listen first to fail fast if the address is in use.
 	listener, err := net.Listen("tcp", listen)
 	if err != nil {
 		return fmt.Errorf("-listen: %w", err)
@@ -37,13 +39,13 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, world.Close()) }()
-	fmt.Fprintf(out, "Redis       %d nodes for locks and one for records, inside this program\n", len(world.Locks))
+	fmt.Fprintf(out, "Redis       %d nodes for locks and 1 for idempotency records, all embedded\n", len(world.Locks))
 
-	crew := &crew{flags: world.Flags(), running: make([]*Instance, instances), out: out}
-	defer crew.all.Wait()
+	supervisor := &supervisor{flags: world.Flags(), running: make([]*Instance, instances), out: out}
+	defer supervisor.all.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if err := crew.start(ctx); err != nil {
+	if err := supervisor.start(ctx); err != nil {
 		return err
 	}
 	for product, pieces := range map[int64]int{42: 100, 43: 1} {
@@ -51,8 +53,8 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 			return err
 		}
 	}
-	door := &Door{Timeout: 10 * time.Second, Addrs: crew.addrs}
-	demo, err := newDemo("http://"+reached(listener.Addr()), world, crew)
+	door := &Door{Timeout: 10 * time.Second, Addrs: supervisor.addrs}
+	demo, err := newDemo("http://"+dialAddr(listener.Addr()), world, supervisor)
 	if err != nil {
 		return err
 	}
@@ -61,7 +63,7 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 		defer cancel()
 		demo.close(ctx)
 	}()
-	crew.hear(demo.heard)
+	supervisor.hear(demo.heard)
 	child := &page.Child{}
 	defer child.Close()
 	explained, err := page.Handler(child, true)
@@ -71,9 +73,9 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 	mux := http.NewServeMux()
 	mux.Handle("/", door.Handler())
 	for _, path := range []string{"/{$}", "/page/", "/scene"} {
-		mux.Handle(path, here(explained))
+		mux.Handle(path, localOnly(explained))
 	}
-	mux.Handle("/demo/", here(demo.handler()))
+	mux.Handle("/demo/", localOnly(demo.handler()))
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(listener) }()
@@ -87,8 +89,8 @@ func Up(ctx context.Context, dsn, listen string, out io.Writer) (err error) {
 	}
 }
 
-// reached is an address by which this machine reaches a listener.
-func reached(addr net.Addr) string {
+// dialAddr returns the address that local clients should dial to reach addr.
+func dialAddr(addr net.Addr) string {
 	at := addr.(*net.TCPAddr)
 	if at.IP.IsUnspecified() {
 		return fmt.Sprintf("127.0.0.1:%d", at.Port)
@@ -97,37 +99,37 @@ func reached(addr net.Addr) string {
 }
 
 const welcome = `
-Open http://%[1]s in a browser: it shows what each layer is for.
+Open http://%[1]s in a browser to see what each layer does.
 
-The shop is there too, and has 100 pieces of product 42. Send this twice:
+The shop starts with 100 items of product 42. Send this request twice:
 
   curl -i http://%[1]s/orders -H 'X-User: u1001' -H 'Idempotency-Key: req-001' \
     -H 'Content-Type: application/json' -d '{"productId":42,"quantity":1}'
 
 For "orders check", "settle" and "resume":  export DATABASE_URL='%[2]s'
-Ctrl-C ends all of it. What each request met, layer by layer:
+Press Ctrl-C to stop. The log below shows how each layer handles each request.
 
 `
 
-// crew keeps the instances running.
-type crew struct {
+// A supervisor starts the instances and restarts them when they exit.
+type supervisor struct {
 	flags []string
 	out   io.Writer
 	all   sync.WaitGroup // one goroutine for each instance; Up waits
 
-	mu      sync.Mutex // guards what follows, and out
+	mu      sync.Mutex // guards the fields below, and out
 	running []*Instance
-	heard   func(Line) // is told each line too; nil: nobody is
+	heard   func(Line) // optional callback for each log line
 }
 
-func (c *crew) hear(heard func(Line)) {
+func (c *supervisor) hear(heard func(Line)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.heard = heard
 }
 
-// named is an instance that runs, or nil.
-func (c *crew) named(name string) *Instance {
+// named returns the running instance with the given name, or nil.
+func (c *supervisor) named(name string) *Instance {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for n, i := range c.running {
@@ -138,7 +140,7 @@ func (c *crew) named(name string) *Instance {
 	return nil
 }
 
-func (c *crew) names() []string {
+func (c *supervisor) names() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	names := []string{}
@@ -152,8 +154,9 @@ func (c *crew) names() []string {
 
 func nameOf(n int) string { return string(rune('a' + n)) }
 
-// start returns when all run for the first time, or ctx ends. They end with ctx.
-func (c *crew) start(ctx context.Context) error {
+// start launches the instances and waits until each has started or failed.
+// Canceling ctx ends the wait and stops the instances.
+func (c *supervisor) start(ctx context.Context) error {
 	first := make(chan error, instances)
 	for n := range instances {
 		c.all.Go(func() { c.supervise(ctx, n, first) })
@@ -163,15 +166,16 @@ func (c *crew) start(ctx context.Context) error {
 		select {
 		case err := <-first:
 			errs = append(errs, err)
-		case <-ctx.Done(): // perhaps before any was begun
+		case <-ctx.Done(): // supervise sends nothing if ctx was already canceled
 			return ctx.Err()
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// supervise runs instance n, and again when it ends.
-func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
+// supervise runs instance n and restarts it until ctx is canceled. It sends the
+// result of the initial start to first.
+func (c *supervisor) supervise(ctx context.Context, n int, first chan<- error) {
 	name := nameOf(n)
 	for again := false; ctx.Err() == nil; again = true {
 		i, err := StartInstance(ctx, c.tell, append([]string{"serve", "-name", name}, c.flags...)...)
@@ -189,7 +193,7 @@ func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
 			case <-ctx.Done():
 				i.Close()
 			case <-i.Ended():
-				c.tell(Line{"instance": name, "msg": "ended, and is started again", "err": fmt.Sprint(i.Err())})
+				c.tell(Line{"instance": name, "msg": "exited, restarting", "err": fmt.Sprint(i.Err())})
 			}
 			c.set(n, nil)
 		}
@@ -200,13 +204,13 @@ func (c *crew) supervise(ctx context.Context, n int, first chan<- error) {
 	}
 }
 
-func (c *crew) set(n int, i *Instance) {
+func (c *supervisor) set(n int, i *Instance) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.running[n] = i
 }
 
-func (c *crew) addrs() []string {
+func (c *supervisor) addrs() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var addrs []string
@@ -218,8 +222,9 @@ func (c *crew) addrs() []string {
 	return addrs
 }
 
-// tell writes a line of a log for people: what comes first to mind first.
-func (c *crew) tell(line Line) {
+// tell passes a log line to the callback and prints it in human-readable form,
+// beginning with the instance, status and route.
+func (c *supervisor) tell(line Line) {
 	if line["msg"] == "listening" {
 		return
 	}

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// onItsWay is how long a write takes to the database: a pause may fall in there too, after
-// the holder has asked whether it still has the lock.
-const onItsWay = 200 * time.Millisecond
+// writeLatency is the time that a write takes to reach the database. A pause can
+// begin in this window, after the holder has checked its lease.
+const writeLatency = 200 * time.Millisecond
 
-// patience is how long one waits for the lock.
-const patience = 10 * time.Second
+// acquireTimeout is the timeout for acquiring the lock.
+const acquireTimeout = 10 * time.Second
 
-// Script is the scene for package sim, which plays it the same.
+// Script returns a script that reproduces the scenario in package sim.
 func (s Settings) Script() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	line("# A is c1, B is c2. To play it: go test ./sim -run TestScript -sim.script FILE -v")
+	line("# A is c1, B is c2. To run: go test ./sim -run TestScript -sim.script FILE -v")
 	line("timely\nkeeping")
 	if s.Database != Ignores {
 		line("fenced")
@@ -26,18 +26,18 @@ func (s Settings) Script() string {
 	line("nodes %d\nttl %v\nmaxttl %v\ndelay 10us", s.Nodes, lease, lease)
 	for i, at := range []time.Duration{0, seconds(s.Comes)} {
 		step := func(format string, args ...any) { line("at %v c%d %s", at, i+1, fmt.Sprintf(format, args...)) }
-		step("acquire stock %v", patience)
+		step("acquire stock %v", acquireTimeout)
 		if s.Renew {
 			step("keep stock")
 		}
 		if s.Database == Entry {
-			step("write stock # it says that it is here, and reads")
+			step("write stock # register the fencing token and read the stock")
 		}
-		step("work stock %v", seconds(s.Work)-onItsWay)
+		step("work stock %v", seconds(s.Work)-writeLatency)
 		if s.Asks {
 			step("check stock")
 		}
-		step("work stock %v # the write is on its way", onItsWay)
+		step("work stock %v # the write is in flight", writeLatency)
 		step("write stock")
 		step("release stock")
 	}
