@@ -134,7 +134,7 @@ func (c *Pool) Sleep(d time.Duration) {
 // Done returns a channel that is closed when all workers have stopped.
 func (c *Pool) Done() <-chan struct{} { return c.done }
 
-// Stop lets the workers finish their current cycle. It cancels the calls that are still
+// Stop ends holds early and waits for the workers. It cancels the calls that are still
 // in flight after timeout and returns their number; some of them may never return. Stop
 // must be called only once.
 func (c *Pool) Stop(timeout time.Duration) (abandoned int) {

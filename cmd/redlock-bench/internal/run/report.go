@@ -21,8 +21,8 @@ type report struct {
 	output.Heading
 	Settings reportSettings `json:"settings"`
 	Nodes    []reportNode   `json:"nodes"`
-	Faults   []reportAct    `json:"faults,omitempty"`   // of a drill, in the order in which they were made
-	Timeline []beat         `json:"timeline,omitempty"` // of a drill
+	Faults   []reportAct    `json:"faults,omitempty"` // of a drill, in the order in which they were made
+	Timeline []beat         `json:"timeline,omitempty"`
 	Phases   []reportPhase  `json:"phases"`
 	Busy     *reportBusy    `json:"busy,omitempty"`    // of -busy
 	Outcome  *outcomes      `json:"outcome,omitempty"` // of a drill

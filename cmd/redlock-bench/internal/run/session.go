@@ -37,7 +37,7 @@ type stage struct {
 }
 
 // run starts the nodes, puts the load on them, and judges what happened. When ctx ends it
-// stops early and judges what there is. An error means that there is nothing to judge.
+// stops early and judges what there is. Errors come from setup, cleanup or the history file.
 func (s session) run(ctx context.Context) (r report, err error) {
 	// Made now, so that a long run does not end with a name that is wrong.
 	written, err := createHistory(s.history)
