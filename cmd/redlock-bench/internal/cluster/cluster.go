@@ -95,9 +95,9 @@ func (c *Cluster) AddProxies(rtt []time.Duration) error {
 		if err != nil {
 			return err
 		}
-		p.Lag(away(rtt, i))
+		p.Lag(addedRTT(rtt, i))
 		if c.Nodes != nil {
-			c.Nodes[i].Proxy, c.Nodes[i].Far = p, away(rtt, i)
+			c.Nodes[i].Proxy, c.Nodes[i].Far = p, addedRTT(rtt, i)
 		}
 		through[i] = "redis://" + p.Addr()
 		c.stop = append(c.stop, func() error { p.Close(); return nil })
@@ -107,7 +107,7 @@ func (c *Cluster) AddProxies(rtt []time.Duration) error {
 }
 
 // away is what is added to round trips to a node: each is given one in turn.
-func away(rtt []time.Duration, node int) time.Duration {
+func addedRTT(rtt []time.Duration, node int) time.Duration {
 	if len(rtt) == 0 {
 		return 0
 	}

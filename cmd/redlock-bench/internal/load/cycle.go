@@ -47,9 +47,9 @@ var FailureNames = [numResults - Held]string{"held", "no_quorum", "too_slow", "l
 
 // Why a cycle ended before its time.
 var (
-	errOver   = errors.New("the load was over")
-	errWaited = errors.New("waited in vain")
-	errLost   = errors.New("the lease ended while it was held")
+	errStopped     = errors.New("the load was over")
+	errWaitTimeout = errors.New("waited in vain")
+	errLost        = errors.New("the lease ended while it was held")
 )
 
 // classify says which result an error is. A node's own error is among the causes of a
@@ -64,8 +64,8 @@ func classify(err error) Result {
 		is    Result
 	}{
 		{errLost, Lost},
-		{errOver, Interrupted},
-		{errWaited, TimedOut},
+		{errStopped, Interrupted},
+		{errWaitTimeout, TimedOut},
 		{redlock.ErrClosed, Closed},
 		{redlock.ErrLost, Lost},
 		{redlock.ErrHeld, Held},
@@ -90,7 +90,7 @@ func (c *Pool) Between(from, to time.Duration) iter.Seq2[int, Cycle] {
 			own := w.cycles // what is in it does not change any more
 			w.mu.Unlock()
 			for i := len(own) - 1; i >= 0 && own[i].Ended >= from; i-- {
-				if own[i].Ended < to && !yield(w.place, own[i]) {
+				if own[i].Ended < to && !yield(w.index, own[i]) {
 					return
 				}
 			}
@@ -215,7 +215,7 @@ func Replay(cfg Config, logs ...WorkerLog) *Pool {
 	c.Workers = len(logs)
 	for i, log := range logs {
 		c.workers = append(c.workers, &worker{
-			id: cfg.FirstID + i, place: i, names: []string{log.Key}, cycles: log.Cycles, firstError: log.FirstErrors,
+			id: cfg.FirstID + i, index: i, names: []string{log.Key}, cycles: log.Cycles, firstError: log.FirstErrors,
 		})
 	}
 	return c

@@ -67,18 +67,18 @@ func NumberedKeys(prefix string, n int) []string {
 // epoch passed to Start.
 type Pool struct {
 	Config
-	epoch   time.Time
-	workers []*worker
-	ctx     context.Context // ends when calls are given up
-	cancel  context.CancelFunc
-	over    chan struct{} // closed when everybody is to stop after the cycle they are in
-	done    chan struct{} // closed when all have stopped
+	epoch    time.Time
+	workers  []*worker
+	ctx      context.Context // ends when calls are given up
+	cancel   context.CancelFunc
+	stopping chan struct{} // closed when everybody is to stop after the cycle they are in
+	done     chan struct{} // closed when all have stopped
 }
 
 // worker is one of a pool.
 type worker struct {
 	*Pool
-	id, place int // among all workers, and among the pool's
+	id, index int // among all workers, and among the pool's
 	locker    rival.Locker
 	names     []string
 	rand      *rand.Rand
@@ -98,12 +98,12 @@ type worker struct {
 // Stop is called.
 func (l Config) Start(ctx context.Context, epoch time.Time) *Pool {
 	l.Backoff = cmp.Or(l.Backoff, failurePause)
-	c := &Pool{Config: l, epoch: epoch, over: make(chan struct{}), done: make(chan struct{})}
+	c := &Pool{Config: l, epoch: epoch, stopping: make(chan struct{}), done: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	var group sync.WaitGroup
 	for i := range l.Workers {
 		w := &worker{
-			Pool: c, id: l.FirstID + i, place: i, locker: l.Lockers[i%len(l.Lockers)], names: l.Keys(i),
+			Pool: c, id: l.FirstID + i, index: i, locker: l.Lockers[i%len(l.Lockers)], names: l.Keys(i),
 			rand: rand.New(rand.NewPCG(l.Seed, uint64(i))), timer: time.NewTimer(time.Hour),
 		}
 		c.workers = append(c.workers, w)
@@ -139,22 +139,22 @@ func (c *Pool) Done() <-chan struct{} { return c.done }
 // must be called only once.
 func (c *Pool) Stop(timeout time.Duration) (abandoned int) {
 	defer c.cancel()
-	close(c.over)
-	if c.ended(timeout) {
+	close(c.stopping)
+	if c.waitDone(timeout) {
 		return 0
 	}
 	abandoned = len(c.InFlight())
 	c.cancel()
-	c.ended(cli.CloseTimeout)
+	c.waitDone(cli.CloseTimeout)
 	return abandoned
 }
 
 // ended waits until all have stopped, or for so long.
-func (c *Pool) ended(patience time.Duration) bool {
+func (c *Pool) waitDone(timeout time.Duration) bool {
 	select {
 	case <-c.done:
 		return true
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		return false
 	}
 }
@@ -184,27 +184,27 @@ func (w *worker) work(todo int) {
 		if w.Rate > 0 {
 			// What is late is not left out: who wants a lock does not wait with that
 			// until others have one.
-			due = began + time.Duration(float64(n*w.Workers+w.place)/float64(w.Rate)*float64(time.Second))
-			w.rest(due - w.Now())
+			due = began + time.Duration(float64(n*w.Workers+w.index)/float64(w.Rate)*float64(time.Second))
+			w.pause(due - w.Now())
 		}
 		select {
-		case <-w.over:
+		case <-w.stopping:
 			return
 		default:
-			w.once(due)
+			w.runCycle(due)
 		}
 	}
 }
 
 // rest lets a time pass, or ends with the load.
-func (w *worker) rest(d time.Duration) {
+func (w *worker) pause(d time.Duration) {
 	if d <= 0 {
 		return
 	}
 	w.timer.Reset(d)
 	select {
 	case <-w.timer.C:
-	case <-w.over:
+	case <-w.stopping:
 	case <-w.ctx.Done():
 	}
 }
@@ -222,7 +222,7 @@ func (w *worker) returned() time.Duration {
 }
 
 // once does one cycle, which was due at a moment.
-func (w *worker) once(due time.Duration) {
+func (w *worker) runCycle(due time.Duration) {
 	c := Cycle{key: int32(w.rand.IntN(len(w.names))), Due: due, Called: w.begin(false)}
 	lease, err := w.acquire(w.names[c.key])
 	c.Acquired = w.returned()
@@ -252,7 +252,7 @@ func (w *worker) once(due time.Duration) {
 	c.Released = w.begin(true)
 	err = lease.Release(context.WithoutCancel(w.ctx))
 	c.Ended = w.returned()
-	if err != nil && errors.Is(end, errOver) {
+	if err != nil && errors.Is(end, errStopped) {
 		end = nil // a release that failed did so whenever it was
 	}
 	w.record(c, errors.Join(end, err))
@@ -269,7 +269,7 @@ func (w *worker) record(c Cycle, err error) {
 	}
 	w.mu.Unlock()
 	if c.Result >= Held {
-		w.rest(rand.N(w.Backoff))
+		w.pause(rand.N(w.Backoff))
 	}
 }
 
@@ -310,9 +310,9 @@ func (w *worker) acquire(key string) (lease rival.Lease, err error) {
 	case err == nil:
 		return lease, nil
 	case w.ctx.Err() != nil:
-		return nil, fmt.Errorf("%w: %w", errOver, err)
+		return nil, fmt.Errorf("%w: %w", errStopped, err)
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("%w: %w", errWaited, err)
+		return nil, fmt.Errorf("%w: %w", errWaitTimeout, err)
 	}
 	return nil, err
 }
@@ -332,8 +332,8 @@ func (w *worker) holdLease(lease rival.Known) error {
 		return nil
 	case <-lost:
 		return fmt.Errorf("%w: %w", errLost, context.Cause(lease.Context()))
-	case <-w.over:
+	case <-w.stopping:
 	case <-w.ctx.Done():
 	}
-	return errOver
+	return errStopped
 }

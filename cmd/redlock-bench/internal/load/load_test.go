@@ -22,7 +22,7 @@ func short(cycles int) Config {
 
 func TestLoadDoesItsCycles(t *testing.T) {
 	for _, n := range []int{1, 3, 4, 101} {
-		c := doLoad(t, t.Context(), short(n), &rivaltest.FakeLocker{})
+		c := runLoad(t, t.Context(), short(n), &rivaltest.FakeLocker{})
 		all, holds := Summarize(c.Between(0, Forever)), c.History().Holds
 		if all.OK != int64(n) || len(holds) != n || all.Cycle.TotalCount() != int64(n) {
 			t.Errorf("%d cycles, %d holds and %d times, want %d", all.OK, len(holds), all.Cycle.TotalCount(), n)
@@ -43,7 +43,7 @@ func TestFailuresAreToldApart(t *testing.T) {
 		Held: redlock.ErrHeld, NoQuorum: errors.Join(redlock.ErrNoQuorum, node), TooSlow: redlock.ErrTooSlow, Lost: redlock.ErrLost,
 		Closed: redlock.ErrClosed, TimedOut: context.DeadlineExceeded, Other: errors.New("what is this"),
 	} {
-		c := doLoad(t, t.Context(), short(20), &rivaltest.FakeLocker{AcquireErr: func(n int64) error {
+		c := runLoad(t, t.Context(), short(20), &rivaltest.FakeLocker{AcquireErr: func(n int64) error {
 			if n%4 == 0 {
 				return fmt.Errorf("acquire: %w", err)
 			}
@@ -60,7 +60,7 @@ func TestFailuresAreToldApart(t *testing.T) {
 }
 
 func TestFailedReleaseIsAFailedCycle(t *testing.T) {
-	c := doLoad(t, t.Context(), short(10), &rivaltest.FakeLocker{ReleaseErr: redlock.ErrLost})
+	c := runLoad(t, t.Context(), short(10), &rivaltest.FakeLocker{ReleaseErr: redlock.ErrLost})
 	if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 10 || len(c.History().Holds) != 10 {
 		t.Errorf("%+v", all)
 	}
@@ -72,7 +72,7 @@ func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 	for _, renew := range []bool{false, true} {
 		l := short(4)
 		l.Hold, l.Renew = time.Hour, renew
-		c := doLoad(t, t.Context(), l, &rivaltest.FakeLocker{Lifetime: time.Millisecond})
+		c := runLoad(t, t.Context(), l, &rivaltest.FakeLocker{Lifetime: time.Millisecond})
 		if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 4 {
 			t.Errorf("%+v", all)
 		}
@@ -84,7 +84,7 @@ func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 	}
 	l := short(4)
 	l.Hold, l.Renew = time.Millisecond, true
-	for _, h := range doLoad(t, t.Context(), l, &rivaltest.FakeLocker{}).History().Holds {
+	for _, h := range runLoad(t, t.Context(), l, &rivaltest.FakeLocker{}).History().Holds {
 		if h.Lost != 0 || h.Until < h.Released {
 			t.Errorf("hold %+v", h)
 		}
@@ -94,7 +94,7 @@ func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 func TestWaitIsBounded(t *testing.T) {
 	l := short(4)
 	l.Try, l.Wait = false, time.Millisecond
-	c := doLoad(t, t.Context(), l, &rivaltest.FakeLocker{AcquireErr: func(int64) error { return redlock.ErrHeld }})
+	c := runLoad(t, t.Context(), l, &rivaltest.FakeLocker{AcquireErr: func(int64) error { return redlock.ErrHeld }})
 	if all := Summarize(c.Between(0, Forever)); all.Failures["timeout"] != 4 || all.Failed != 4 {
 		t.Errorf("%+v", all)
 	}
@@ -110,7 +110,7 @@ func TestEndCutsCyclesShort(t *testing.T) {
 			cancel()
 		}
 	}}
-	c := doLoad(t, ctx, Config{Workers: 4, Hold: time.Hour, Keys: func(int) []string { return []string{"k"} }}, l)
+	c := runLoad(t, ctx, Config{Workers: 4, Hold: time.Hour, Keys: func(int) []string { return []string{"k"} }}, l)
 	if all := Summarize(c.Between(0, Forever)); all.Interrupted != 4 || all.OK != 0 || all.Failed != 0 {
 		t.Errorf("%+v", all)
 	}
@@ -121,16 +121,16 @@ func TestEndCutsCyclesShort(t *testing.T) {
 
 // slowLocker takes its time, or hangs whatever its context does.
 type slowLocker struct {
-	takes time.Duration
-	deaf  chan struct{} // nil: it does not hang
+	delay   time.Duration
+	unblock chan struct{} // nil: it does not hang
 }
 
 func (l slowLocker) Acquire(context.Context, string) (rival.Lease, error) {
-	if l.deaf != nil {
-		<-l.deaf
+	if l.unblock != nil {
+		<-l.unblock
 		return nil, errors.New("too late")
 	}
-	time.Sleep(l.takes)
+	time.Sleep(l.delay)
 	return l, nil
 }
 
@@ -140,8 +140,8 @@ func (slowLocker) Close(context.Context) error   { return nil }
 // Who is about to be served is, and who hangs does not hold up the rest.
 func TestCallsThatHangAreGivenUpAndCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		deaf := make(chan struct{})
-		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []rival.Locker{slowLocker{takes: 9 * time.Millisecond}, slowLocker{deaf: deaf}}}
+		unblock := make(chan struct{})
+		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []rival.Locker{slowLocker{delay: 9 * time.Millisecond}, slowLocker{unblock: unblock}}}
 		c := l.Start(t.Context(), time.Now())
 		c.Sleep(905 * time.Millisecond)
 		if calls := c.InFlight(); len(calls) != 4 {
@@ -153,7 +153,7 @@ func TestCallsThatHangAreGivenUpAndCounted(t *testing.T) {
 		if all := Summarize(c.Between(0, Forever)); all.OK != 2*101 || all.Interrupted+all.Failed != 0 {
 			t.Errorf("%+v", all)
 		}
-		close(deaf)
+		close(unblock)
 		synctest.Wait()
 	})
 }
@@ -162,7 +162,7 @@ func TestHolderWritesUnderItsFence(t *testing.T) {
 	store := new(history.Store)
 	l := &rivaltest.FakeLocker{NextFence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
 	one := Config{Workers: 1, Cycles: 3, Store: store, FirstID: 7, Keys: func(int) []string { return []string{"k"} }}
-	run := doLoad(t, t.Context(), one, l).History()
+	run := runLoad(t, t.Context(), one, l).History()
 	run.Log = store.Log()
 	if v := run.Judge(); !v.Clean() || v.Appended != 3 || len(run.Appends) != 3 {
 		t.Errorf("%d of %d appends are there: %v", v.Appended, len(run.Appends), v.Faults())
@@ -175,13 +175,13 @@ func TestHolderWritesUnderItsFence(t *testing.T) {
 		t.Fatal(err)
 	}
 	one.Cycles = 1
-	if a := doLoad(t, t.Context(), one, l).History().Appends[0]; a.Outcome != history.Fail {
+	if a := runLoad(t, t.Context(), one, l).History().Appends[0]; a.Outcome != history.Fail {
 		t.Errorf("append %+v", a)
 	}
 }
 
 // doLoad has a load done and returns what the workers saw.
-func doLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *Pool {
+func runLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *Pool {
 	t.Helper()
 	l.Lockers = []rival.Locker{locker}
 	c := l.Start(ctx, time.Now().Add(-time.Second))

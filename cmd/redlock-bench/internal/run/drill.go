@@ -37,7 +37,7 @@ func parseDrill(args []string) (settings, error) {
 	if !given["nodes"] {
 		*set = []string{"spawn:5"}
 	}
-	if s.nodes, err = parseHarmed((*set)[len(*set)-1]); err != nil {
+	if s.nodes, err = parseDrillNodes((*set)[len(*set)-1]); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	from := "-fault"
@@ -46,7 +46,7 @@ func parseDrill(args []string) (settings, error) {
 		s.schedule, err = nodes.Preset(*named, s.nodes.Count, s.quarantine())
 	}
 	if err == nil {
-		err = s.arrange(given["d"])
+		err = s.buildPlan(given["d"])
 	}
 	if err != nil {
 		return s, fmt.Errorf("flag %s: %w", from, err)
@@ -56,7 +56,7 @@ func parseDrill(args []string) (settings, error) {
 }
 
 // arrange makes the plan, and without -d the length that goes with it.
-func (s *settings) arrange(lengthGiven bool) (err error) {
+func (s *settings) buildPlan(lengthGiven bool) (err error) {
 	if s.plan, err = nodes.Schedule(s.schedule, s.nodes.Count); err != nil {
 		return err
 	}
@@ -117,8 +117,8 @@ func DrillCommand(args []string, c cli.Console) (int, error) {
 
 // newDrill is a drill of the quorum lock.
 func newDrill(s settings, text io.Writer) session {
-	return session{settings: s, text: text, up: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
-		return s.throughFaults(ctx, on, r, text)
+	return session{settings: s, text: text, start: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
+		return s.runDrill(ctx, on, r, text)
 	}}
 }
 
@@ -126,12 +126,12 @@ const (
 	// keptTTLs is for how many TTLs a lease is held that is renewed.
 	keptTTLs = 3
 	// readyPatience is how long the first locks may take to come, beyond a quarantine.
-	readyPatience = 20 * time.Second
+	warmUpTimeout = 20 * time.Second
 )
 
 // together are the loads of a drill, all at the same time: the two of a run, and a worker
 // for each locker that holds a lease for long and renews it.
-func (s settings) together(lockers []rival.Locker) []load.Config {
+func (s settings) drillWorkloads(lockers []rival.Locker) []load.Config {
 	all := s.phases()
 	all[0].Workers, all[0].Hold = s.workers/2, s.hold
 	all[1].Workers = s.workers - all[0].Workers
@@ -151,11 +151,11 @@ func (s settings) together(lockers []rival.Locker) []load.Config {
 }
 
 // throughFaults puts the load on while the plan is played, and heals all nodes afterwards.
-func (s settings) throughFaults(ctx context.Context, on stage, r *report, text io.Writer) (run history.Run, err error) {
+func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.Writer) (run history.Run, err error) {
 	if need := s.quarantine(); need > 0 {
 		fmt.Fprintf(text, "\nwaiting until nodes vote: one that has just started does so %v later\n", need)
 	}
-	err = load.WarmUp(ctx, on.lockers, s.quarantine()+readyPatience)
+	err = load.WarmUp(ctx, on.lockers, s.quarantine()+warmUpTimeout)
 	if ctx.Err() != nil {
 		return run, fmt.Errorf("interrupted before it began: %w", ctx.Err())
 	}
@@ -163,7 +163,7 @@ func (s settings) throughFaults(ctx context.Context, on stage, r *report, text i
 		return run, fmt.Errorf("no lock can be had before anything is at fault: %w", err)
 	}
 	t := timeline{out: text, epoch: time.Now(), fault: make([]nodes.Fault, len(on.URLs))}
-	loads := s.together(on.lockers)
+	loads := s.drillWorkloads(on.lockers)
 	for _, l := range loads {
 		t.pools = append(t.pools, l.Start(ctx, t.epoch))
 	}
@@ -184,23 +184,23 @@ func (s settings) throughFaults(ctx context.Context, on stage, r *report, text i
 		own := c.History()
 		run.Holds, run.Appends = append(run.Holds, own.Holds...), append(run.Appends, own.Appends...)
 		r.Phases = append(r.Phases, summarizePhase(c, end))
-		say(text, "phase", r.Phases[len(r.Phases)-1])
+		render(text, "phase", r.Phases[len(r.Phases)-1])
 	}
 	if store := loads[0].Store; store != nil {
 		run.Log = store.Log()
 	}
-	r.Timeline = t.beats
+	r.Timeline = t.intervals
 	if steps < len(s.plan) && ctx.Err() == nil {
 		r.Check.fault("only %d of %d faults were made before the end came: want a longer -d", steps, len(s.plan))
 	}
-	r.take(t.acts, run.Holds, s, end)
-	say(text, "outcome", r.Outcome)
+	r.addFaults(t.acts, run.Holds, s, end)
+	render(text, "outcome", r.Outcome)
 	return run, nil
 }
 
 // parseHarmed reads the value of -nodes for a drill, which takes only nodes that it may
 // harm.
-func parseHarmed(text string) (cli.NodeSet, error) {
+func parseDrillNodes(text string) (cli.NodeSet, error) {
 	kind, project, named := strings.Cut(strings.TrimSpace(text), ":")
 	if kind == cli.KindCompose && named == (project != "") && !strings.ContainsAny(project, ":@") {
 		return cli.NodeSet{Kind: cli.KindCompose, Count: nodes.ComposeNodes, Project: project}, nil

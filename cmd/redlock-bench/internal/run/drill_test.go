@@ -38,7 +38,7 @@ func testDrill(t *testing.T, args ...string) (session, *bytes.Buffer) {
 
 // until ends a drill early, as Ctrl-C does, with the first lease that was asked for after a
 // line with some words had come.
-func until(t *testing.T, d *session, text io.Writer, words string) context.Context {
+func stopAfter(t *testing.T, d *session, text io.Writer, words string) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	t.Cleanup(func() {
@@ -46,17 +46,17 @@ func until(t *testing.T, d *session, text io.Writer, words string) context.Conte
 			t.Errorf("%q never came, or no lease after it", words)
 		}
 	})
-	var said atomic.Bool
+	var printed atomic.Bool
 	dial := d.open
 	*d = newDrill(d.settings, writerFunc(func(b []byte) (int, error) {
 		if bytes.Contains(b, []byte(words)) {
-			said.Store(true)
+			printed.Store(true)
 		}
 		return text.Write(b)
 	}))
 	d.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
 		l, err := dial(urls, cfg)
-		return &endingLocker{Locker: l, said: &said, end: cancel}, err
+		return &endingLocker{Locker: l, printed: &printed, end: cancel}, err
 	}
 	return ctx
 }
@@ -67,14 +67,14 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 type endingLocker struct {
 	rival.Locker
-	said *atomic.Bool
-	end  func()
+	printed *atomic.Bool
+	end     func()
 }
 
 func (e *endingLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
-	said := e.said.Load()
+	printed := e.printed.Load()
 	l, err := e.Locker.(rival.Trier).TryAcquire(ctx, key)
-	if said && err == nil {
+	if printed && err == nil {
 		e.end()
 	}
 	return l, err
@@ -98,7 +98,7 @@ func wantCleanDrill(t *testing.T, r report, err error, text string) {
 func TestGrantsGoOnWhileAMinorityIsDead(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-durable", "-fenced", "-d", "1h", "-fault", "kill:minority@100ms")
-	r, err := d.run(until(t, &d, text, ": PING is not answered"))
+	r, err := d.run(stopAfter(t, &d, text, ": PING is not answered"))
 	wantCleanDrill(t, r, err, text.String())
 	if r.Outcome.Minority.Grants == 0 || len(r.Outcome.Recoveries) != 0 {
 		t.Errorf("outcome %+v", r.Outcome)
@@ -117,7 +117,7 @@ func TestGrantsGoOnWhileAMinorityIsDead(t *testing.T) {
 func TestGrantsComeBackWithAMajority(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-durable", "-ttl", "1s", "-d", "1h", "-fault", "kill:majority@100ms,heal@1s")
-	r, err := d.run(until(t, &d, text, ": PING is answered"))
+	r, err := d.run(stopAfter(t, &d, text, ": PING is answered"))
 	wantCleanDrill(t, r, err, text.String())
 	if len(r.Outcome.Recoveries) != 1 || r.Outcome.Recoveries[0].FirstGrantS == nil {
 		t.Fatalf("outcome %+v", r.Outcome)
@@ -134,7 +134,7 @@ func TestWipedMajorityIsInQuarantine(t *testing.T) {
 	}
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "500ms", "-d", "1h", "-fault", "wipe:majority@100ms")
-	r, err := d.run(until(t, &d, text, "a key put there before is gone"))
+	r, err := d.run(stopAfter(t, &d, text, "a key put there before is gone"))
 	wantCleanDrill(t, r, err, text.String())
 	if len(r.Outcome.Recoveries) != 1 || r.Outcome.Recoveries[0].FirstGrantS == nil {
 		t.Fatalf("outcome %+v", r.Outcome)
@@ -151,7 +151,7 @@ func TestFaultsOnTheWayAreSeen(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-durable", "-d", "1h", "-nodes", "spawn:5", "-fault",
 		"cut:n1@0s,hole:n2@0s,heal@1ms,mute:n3@2ms,stop:n4@2ms,heal@3ms,lag:n5=300ms@4ms,restart:n1@5ms,heal:n5@6ms")
-	r, err := d.run(until(t, &d, text, "heal n5: PING is answered"))
+	r, err := d.run(stopAfter(t, &d, text, "heal n5: PING is answered"))
 	wantCleanDrill(t, r, err, text.String())
 	var kinds []string
 	for _, f := range r.Faults {
@@ -166,7 +166,7 @@ func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-keys", "1", "-hold", "5ms", "-d", "1h", "-fault", "restart:1@50ms")
 	d.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{Broken: true}, nil }
-	r, err := d.run(until(t, &d, text, "another run_id"))
+	r, err := d.run(stopAfter(t, &d, text, "another run_id"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +184,7 @@ func TestGrantWithoutAQuorumFailsTheDrill(t *testing.T) {
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", "kill:1@50ms")
 	all := &rivaltest.FakeLocker{}
 	d.open = func([]string, redlock.Config) (rival.Locker, error) { return all, nil }
-	r, err := d.run(until(t, &d, text, "PING is not answered"))
+	r, err := d.run(stopAfter(t, &d, text, "PING is not answered"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,8 +204,8 @@ func TestLieAboutDurabilityFailsTheDrill(t *testing.T) {
 		cfg.DurableNodes = true
 		return rival.Dial(urls, cfg)
 	}
-	ctx := until(t, &d, text, "a key put there before is gone")
-	d.up = func(ctx context.Context, set cli.NodeSet, _ bool) (*cluster.Cluster, error) {
+	ctx := stopAfter(t, &d, text, "a key put there before is gone")
+	d.start = func(ctx context.Context, set cli.NodeSet, _ bool) (*cluster.Cluster, error) {
 		return cluster.Start(ctx, set, true) // the nodes report persistence, but the wipe deletes their files
 	}
 	r, err := d.run(ctx)
@@ -248,18 +248,18 @@ func TestQuarantineIsTheLocks(t *testing.T) {
 }
 
 // unharmed is a server to which nothing can be done.
-type unharmed struct {
+type immuneServer struct {
 	nodes.Server
 	addr string
 	err  error
 }
 
-func (u unharmed) Addr() string                                  { return u.addr }
-func (u unharmed) Kill(context.Context) error                    { return u.err }
-func (u unharmed) Pause(context.Context) error                   { return u.err }
-func (u unharmed) Resume(context.Context) error                  { return nil }
-func (u unharmed) Restart(context.Context, redisproc.Data) error { return u.err }
-func (u unharmed) Close(context.Context) error                   { return nil }
+func (u immuneServer) Addr() string                                  { return u.addr }
+func (u immuneServer) Kill(context.Context) error                    { return u.err }
+func (u immuneServer) Pause(context.Context) error                   { return u.err }
+func (u immuneServer) Resume(context.Context) error                  { return nil }
+func (u immuneServer) Restart(context.Context, redisproc.Data) error { return u.err }
+func (u immuneServer) Close(context.Context) error                   { return nil }
 
 func TestFaultThatDidNotHappenFailsTheDrill(t *testing.T) {
 	for _, test := range []struct {
@@ -274,10 +274,10 @@ func TestFaultThatDidNotHappenFailsTheDrill(t *testing.T) {
 		d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", test.fault)
 		sound := &rivaltest.FakeLocker{} // with which nothing else is wrong
 		d.open = func([]string, redlock.Config) (rival.Locker, error) { return sound, nil }
-		ctx := until(t, &d, text, "DID NOT HAPPEN")
-		d.up = func(ctx context.Context, _ cli.NodeSet, _ bool) (*cluster.Cluster, error) {
+		ctx := stopAfter(t, &d, text, "DID NOT HAPPEN")
+		d.start = func(ctx context.Context, _ cli.NodeSet, _ bool) (*cluster.Cluster, error) {
 			c, err := cluster.Start(ctx, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}, false)
-			c.Nodes = []*nodes.Node{nodes.Of(unharmed{addr: strings.TrimPrefix(c.URLs[0], "redis://"), err: test.err})}
+			c.Nodes = []*nodes.Node{nodes.Of(immuneServer{addr: strings.TrimPrefix(c.URLs[0], "redis://"), err: test.err})}
 			return c, err
 		}
 		r, err := d.run(ctx)

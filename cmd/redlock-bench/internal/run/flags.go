@@ -63,14 +63,14 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]st
 }
 
 // mostAway is the longest round trip that -rtt takes.
-const mostAway = 10 * time.Second
+const maxRTT = 10 * time.Second
 
 func (s *settings) parseRTT(text string) error {
 	s.rtt = nil
 	for _, word := range strings.Split(text, ",") {
 		d, err := time.ParseDuration(strings.TrimSpace(word))
-		if err != nil || d < 0 || d > mostAway {
-			return fmt.Errorf("want a time with its unit from 0s to %v, such as 1ms, or several with commas between them", mostAway)
+		if err != nil || d < 0 || d > maxRTT {
+			return fmt.Errorf("want a time with its unit from 0s to %v, such as 1ms, or several with commas between them", maxRTT)
 		}
 		s.rtt = append(s.rtt, d)
 	}

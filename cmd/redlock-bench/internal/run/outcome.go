@@ -24,24 +24,24 @@ type reportAct struct {
 // outcomes are what the faults of a drill did to the lock. They are reported and not
 // judged: how long something takes is also up to the machine.
 type outcomes struct {
-	Grants          int        `json:"grants"`
-	LongestGapS     float64    `json:"longest_gap_s"` // without a grant
-	LongestGapFromS float64    `json:"longest_gap_from_s"`
-	Calm            beyond     `json:"calm"`              // while no node was at fault
-	Minority        beyond     `json:"minority"`          // while some were, and a quorum was not
-	Recoveries      []recovery `json:"recoveries"`        // from a majority being silent
-	AimBeyondMS     float64    `json:"aim_beyond_ms"`     // of minority
-	AimFirstGrantS  float64    `json:"aim_first_grant_s"` // of recoveries
+	Grants          int            `json:"grants"`
+	LongestGapS     float64        `json:"longest_gap_s"` // without a grant
+	LongestGapFromS float64        `json:"longest_gap_from_s"`
+	Calm            acquireLatency `json:"calm"`              // while no node was at fault
+	Minority        acquireLatency `json:"minority"`          // while some were, and a quorum was not
+	Recoveries      []recovery     `json:"recoveries"`        // from a majority being silent
+	AimBeyondMS     float64        `json:"aim_beyond_ms"`     // of minority
+	AimFirstGrantS  float64        `json:"aim_first_grant_s"` // of recoveries
 }
 
 // beyond is how long acquires took beyond their waits for holders.
-type beyond struct {
+type acquireLatency struct {
 	Grants    int     `json:"grants"`
 	LongestMS float64 `json:"longest_ms"`
 	AtS       float64 `json:"at_s"` // when that was acquired
 }
 
-func (b beyond) String() string {
+func (b acquireLatency) String() string {
 	if b.Grants == 0 {
 		return "none"
 	}
@@ -57,11 +57,11 @@ type recovery struct {
 
 // aimBeyond is how long an acquire is to take at most beyond its wait for a holder
 // while a minority is at fault.
-const aimBeyond = 300 * time.Millisecond
+const acquireTarget = 300 * time.Millisecond
 
 // take adds to the report what was done to nodes and what that did to the lock, and what is
 // wrong with it.
-func (r *report) take(acts []nodes.Played, holds []history.Hold, s settings, end time.Duration) {
+func (r *report) addFaults(acts []nodes.Played, holds []history.Hold, s settings, end time.Duration) {
 	need := s.quarantine()
 	out := nodes.Outages(acts, len(r.Nodes), need, s.ttl, end)
 	r.Outcome = measure(holds, out, end)
@@ -89,7 +89,7 @@ func (r *report) take(acts []nodes.Played, holds []history.Hold, s settings, end
 
 // measure is what the faults did to the lock, by what was held. It sorts holds.
 func measure(holds []history.Hold, out history.Outages, end time.Duration) *outcomes {
-	o := &outcomes{Grants: len(holds), Recoveries: []recovery{}, AimBeyondMS: cli.Millis(aimBeyond)}
+	o := &outcomes{Grants: len(holds), Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
 	for i, took := range history.Waits(holds) {
 		b, at := &o.Calm, holds[i].Acquired
 		if atFault := out.AtFault(at-took, at); atFault >= out.TooMany() {

@@ -22,7 +22,7 @@ type report struct {
 	Settings reportSettings `json:"settings"`
 	Nodes    []reportNode   `json:"nodes"`
 	Faults   []reportAct    `json:"faults,omitempty"` // of a drill, in the order in which they were made
-	Timeline []beat         `json:"timeline,omitempty"`
+	Timeline []interval     `json:"timeline,omitempty"`
 	Phases   []reportPhase  `json:"phases"`
 	Busy     *reportBusy    `json:"busy,omitempty"`    // of -busy
 	Outcome  *outcomes      `json:"outcome,omitempty"` // of a drill
@@ -111,10 +111,10 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 	r := report{Heading: output.NewHeading(), Settings: reportSettings{
 		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: cli.Millis(s.ttl),
 		NodeTimeoutMS: cli.Millis(s.nodeTimeout), Keys: s.keys, HoldMS: cli.Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
-		Proxied: s.relayed(), Rate: s.rate,
+		Proxied: s.proxied(), Rate: s.rate,
 	}}
 	switch {
-	case s.harms():
+	case s.isDrill():
 		r.Settings.LengthS, r.Settings.QuarantineS = s.length.Seconds(), s.quarantine().Seconds()
 	case s.cycles == 0:
 		r.Settings.PhaseS = s.length.Seconds()

@@ -31,7 +31,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 	r.Started = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	r.Machine = output.Machine{CPUs: 2, CPU: "Some CPU", GOMAXPROCS: 2, OS: "linux", Arch: "amd64", Kernel: "6.1", Go: "go1.26"}
 	r.Software = output.Software{Bench: "v0.1.0", Library: "v0.1.0", GoRedis: "v9.23.0"}
-	say(text, "head", struct {
+	render(text, "head", struct {
 		report
 		Plan []nodes.Act
 	}{r, s.plan})
@@ -53,9 +53,9 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		c := load.Replay(cfg, w)
 		run.Holds = append(run.Holds, c.History().Holds...)
 		r.Phases = append(r.Phases, summarizePhase(c, 10*time.Second))
-		say(text, "phase", r.Phases[i])
+		render(text, "phase", r.Phases[i])
 	}
-	if s.harms() {
+	if s.isDrill() {
 		var acts []nodes.Played
 		for i, p := range []nodes.Played{
 			{Began: 1000 * millisecond, Done: 1010 * millisecond, Seen: 1020 * millisecond, Proof: "PING is not answered"},
@@ -65,19 +65,19 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		} {
 			p.Act = s.plan[i]
 			acts = append(acts, p)
-			text.WriteString(lineOf(p) + "\n")
+			text.WriteString(formatAct(p) + "\n")
 		}
 		run.Holds = append(run.Holds, history.Hold{
 			Key: "shared:2", Holder: 2, Fence: 1000, Called: 2400 * millisecond, Acquired: 2500 * millisecond, Until: 4 * time.Second, Released: 2505 * millisecond,
 		})
-		r.take(acts, run.Holds, s, 10*time.Second)
-		say(text, "outcome", r.Outcome)
+		r.addFaults(acts, run.Holds, s, 10*time.Second)
+		render(text, "outcome", r.Outcome)
 	} else {
 		run.Holds = append(run.Holds, history.Hold{Key: "shared:1", Holder: 2, Called: 8 * time.Second, Acquired: 8102 * millisecond, Until: 9 * time.Second})
 	}
 	r.judge(run, []cluster.NodeState{{URL: "redis://127.0.0.1:7001", Keys: []string{"redlock-bench:{1}:shared:2"}}, {}, {URL: "redis://127.0.0.1:7003", Err: errors.New("connection refused")}},
 		errors.New("context deadline exceeded\n127.0.0.1:7003: 1 keys may be left"))
-	say(text, "foot", r)
+	render(text, "foot", r)
 	return r
 }
 
@@ -105,7 +105,7 @@ func TestReportsAsTextAndJSON(t *testing.T) {
 	good := report{Nodes: make([]reportNode, 2)}
 	good.Interrupted = true
 	good.judge(history.Run{Holds: []history.Hold{{Key: "own:0:1", Fence: 1000, Acquired: 1, Until: 9}}}, make([]cluster.NodeState, 2), nil)
-	say(&text, "foot", good)
+	render(&text, "foot", good)
 	clitest.Golden(t, "clean.txt", text.Bytes())
 }
 

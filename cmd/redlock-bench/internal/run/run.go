@@ -55,13 +55,13 @@ func Command(args []string, c cli.Console) (int, error) {
 
 // newRun is a run of the quorum lock.
 func newRun(s settings, text io.Writer) session {
-	return session{settings: s, text: text, up: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on stage, r *report) (history.Run, error) {
-		return s.inTurn(ctx, on, r, text)
+	return session{settings: s, text: text, start: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
+		return s.runPhases(ctx, on, r, text)
 	}}
 }
 
 // inTurn does the phases of a run one after the other, and beside them what -busy says.
-func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Writer) (all history.Run, err error) {
+func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.Writer) (all history.Run, err error) {
 	load.WarmUp(ctx, on.lockers, cluster.ConnectTimeout) // if it fails, so will the first that counts
 	t := timeline{out: text, epoch: time.Now()}
 	if s.busy > 0 {
@@ -75,7 +75,7 @@ func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Write
 		defer func() {
 			end()
 			r.Busy = summarizeBusy(busy)
-			say(text, "busy", r.Busy)
+			render(text, "busy", r.Busy)
 		}()
 	}
 	for _, l := range s.phases() {
@@ -88,9 +88,9 @@ func (s settings) inTurn(ctx context.Context, on stage, r *report, text io.Write
 		took := t.follow(ctx, s.length, nil, func() {}) - began
 		all.Holds = append(all.Holds, t.pools[0].History().Holds...)
 		r.Phases = append(r.Phases, summarizePhase(t.pools[0], took))
-		say(text, "phase", r.Phases[len(r.Phases)-1])
+		render(text, "phase", r.Phases[len(r.Phases)-1])
 	}
-	r.Timeline = t.beats
+	r.Timeline = t.intervals
 	if len(all.Holds) == 0 && ctx.Err() == nil {
 		r.Check.fault("no lock was to be had, so there was nothing to check")
 	}

@@ -22,16 +22,16 @@ import (
 // session is a run or a drill: load on nodes, and a verdict on what came of it.
 type session struct {
 	settings
-	text io.Writer
-	up   func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) // what it is on
-	open func(urls []string, cfg redlock.Config) (rival.Locker, error)                     // what is measured
+	text  io.Writer
+	start func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) // what it is on
+	open  func(urls []string, cfg redlock.Config) (rival.Locker, error)                     // what is measured
 
 	// load puts the load on, adds what it did to the report, and returns what was held.
-	load func(ctx context.Context, on stage, r *report) (history.Run, error)
+	load func(ctx context.Context, on testbed, r *report) (history.Run, error)
 }
 
 // stage is where the load of a session runs.
-type stage struct {
+type testbed struct {
 	*cluster.Cluster
 	lockers []rival.Locker // with -busy the last is to hold the key
 }
@@ -45,13 +45,13 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, err
 	}
 	defer written.Close()
-	c, err := s.up(ctx, s.nodes, s.durable)
+	c, err := s.start(ctx, s.nodes, s.durable)
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	c.Durable = s.durable || c.Durable && !s.harms()
-	if s.relayed() {
+	c.Durable = s.durable || c.Durable && !s.isDrill()
+	if s.proxied() {
 		if err := c.AddProxies(s.rtt); err != nil {
 			return r, err
 		}
@@ -65,12 +65,12 @@ func (s session) run(ctx context.Context) (r report, err error) {
 		return r, err
 	}
 	r = s.report(found, c.Durable)
-	say(s.text, "head", struct {
+	render(s.text, "head", struct {
 		report
 		Plan []nodes.Act
 	}{r, s.plan})
 
-	on := stage{Cluster: c}
+	on := testbed{Cluster: c}
 	for range s.lockers + min(1, s.busy) {
 		l, err := s.open(c.URLs, s.config(c, prefix))
 		if err != nil {
@@ -91,13 +91,13 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
 	defer cancel()
 	c.DeleteCounters(after, found)
-	say(s.text, "foot", r)
+	render(s.text, "foot", r)
 	return r, writeHistory(written, run.Holds)
 }
 
 // maxTTL is the largest TTL of any client.
 func (s settings) maxTTL() time.Duration {
-	if s.harms() {
+	if s.isDrill() {
 		return s.ttl // so that nodes that restart vote soon
 	}
 	return max(s.ttl, 30*time.Second)
@@ -114,11 +114,11 @@ func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
 }
 
 // harms says whether faults are made.
-func (s settings) harms() bool { return len(s.plan) > 0 }
+func (s settings) isDrill() bool { return len(s.plan) > 0 }
 
 // relayed says whether nodes are reached through proxies: where they are to be far, or
 // something is to happen on the way.
-func (s settings) relayed() bool {
+func (s settings) proxied() bool {
 	return len(s.rtt) > 0 || slices.ContainsFunc(s.plan, func(a nodes.Act) bool { return a.Fault.OnTheWay() })
 }
 

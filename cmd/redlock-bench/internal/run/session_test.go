@@ -262,7 +262,7 @@ func TestJSONParses(t *testing.T) {
 }
 
 // fencesOf runs a session on a lock inside this process with such fences.
-func fencesOf(t *testing.T, of func(n int64) fence.Token, args ...string) (report, string) {
+func runWithTokens(t *testing.T, of func(n int64) fence.Token, args ...string) (report, string) {
 	t.Helper()
 	s, text := testSession(t, "embedded:1", args...)
 	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{NextFence: of}, nil }
@@ -287,7 +287,7 @@ func TestFencesThatDoNotRiseFailTheRun(t *testing.T) {
 		{"they are none", func(n int64) fence.Token { return fence.Token(1<<53 + n) }, " is none"},
 	} {
 		// One key, so that any two leases can be compared.
-		r, text := fencesOf(t, test.of, "-fenced", "-keys", "1", "-c", "1")
+		r, text := runWithTokens(t, test.of, "-fenced", "-keys", "1", "-c", "1")
 		if r.Check.Clean || r.Check.Overlaps != 0 || r.status(nil, false) != cli.ExitFailure {
 			t.Errorf("%s: check %+v", test.name, r.Check)
 		}
@@ -301,11 +301,11 @@ func TestFencesThatDoNotRiseFailTheRun(t *testing.T) {
 
 func TestRunSaysHowManyFencesWereJudged(t *testing.T) {
 	rising := func(n int64) fence.Token { return fence.Token(n) }
-	r, text := fencesOf(t, rising, "-fenced")
+	r, text := runWithTokens(t, rising, "-fenced")
 	if !r.Check.Clean || r.Check.Fenced != 160 || r.Check.FenceFaults != 0 || !strings.Contains(text, "\n  fences rise: 160 checked\n") {
 		t.Errorf("check %+v\n%s", r.Check, text)
 	}
-	r, text = fencesOf(t, nil)
+	r, text = runWithTokens(t, nil)
 	if !r.Check.Clean || r.Check.Fenced != 0 || strings.Contains(text, "fence") {
 		t.Errorf("without fences: check %+v\n%s", r.Check, text)
 	}

@@ -25,7 +25,7 @@ var textFuncs = map[string]any{
 var texts = template.Must(template.New("").Funcs(textFuncs).Parse(textSource))
 
 // say prints one of the texts.
-func say(w io.Writer, text string, about any) {
+func render(w io.Writer, text string, about any) {
 	var b strings.Builder
 	if err := texts.ExecuteTemplate(&b, text, about); err != nil {
 		panic(err) // a name that is wrong, which every test of it finds

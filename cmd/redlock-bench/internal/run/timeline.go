@@ -16,18 +16,18 @@ import (
 // timeline tells people what happens while it happens, a line for each second and one for
 // each act, and keeps it for the report.
 type timeline struct {
-	out   io.Writer
-	epoch time.Time
-	pools []*load.Pool
-	beats []beat
-	acts  []nodes.Played
-	fault []nodes.Fault // of each node
-	last  time.Duration
+	out       io.Writer
+	epoch     time.Time
+	pools     []*load.Pool
+	intervals []interval
+	acts      []nodes.Played
+	fault     []nodes.Fault // of each node
+	last      time.Duration
 }
 
 // beat is a stretch of the timeline, about a second long. As JSON its field names stay
 // what they are; fields may be added.
-type beat struct {
+type interval struct {
 	UntilS    float64          `json:"until_s"` // since the load began; from where the last ended
 	Grants    int64            `json:"grants"`
 	Rate      float64          `json:"grants_per_s"`
@@ -40,7 +40,7 @@ type beat struct {
 // follow tells of seconds until the load has lasted for its length, or has done its cycles,
 // and of acts until there are no more. It ends the load, calls over, and returns when the
 // load was over.
-func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan nodes.Played, over func()) (end time.Duration) {
+func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan nodes.Played, onStop func()) (end time.Duration) {
 	fmt.Fprintf(t.out, "\n%8s %9s %10s %10s  %s\n", "time", "leases/s", "own p99", "shared p99", "failures")
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -51,7 +51,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 	for {
 		select {
 		case <-tick:
-			t.beat()
+			t.recordInterval()
 			continue
 		case a, more := <-acts:
 			if !more {
@@ -65,19 +65,19 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		}
 		tick, interrupted, done, last = nil, nil, nil, nil
 		load.Parallel(len(t.pools), func(i int) error { t.pools[i].Stop(load.StopTimeout); return nil })
-		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.beats) == 0 {
-			t.beat()
+		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.intervals) == 0 {
+			t.recordInterval()
 		}
-		over()
+		onStop()
 		if acts == nil {
 			return end
 		}
 	}
 }
 
-func (t *timeline) beat() {
+func (t *timeline) recordInterval() {
 	now := time.Since(t.epoch)
-	b := beat{UntilS: now.Seconds(), Failed: make(map[string]int64)}
+	b := interval{UntilS: now.Seconds(), Failed: make(map[string]int64)}
 	own, shared := load.NewDurations(), load.NewDurations()
 	for _, c := range t.pools {
 		to := own
@@ -107,7 +107,7 @@ func (t *timeline) beat() {
 		}
 	}
 	t.last = now
-	t.beats = append(t.beats, b)
+	t.intervals = append(t.intervals, b)
 	fmt.Fprintln(t.out, b.line())
 }
 
@@ -121,11 +121,11 @@ func (t *timeline) act(a nodes.Played) {
 	if a.Seen > 0 {
 		t.acts = append(t.acts, a)
 	}
-	fmt.Fprintln(t.out, lineOf(a))
+	fmt.Fprintln(t.out, formatAct(a))
 }
 
 // line is a second in one line.
-func (b beat) line() string {
+func (b interval) line() string {
 	own, shared := cli.NoValue, cli.NoValue
 	if b.P99Own > 0 {
 		own = cli.FormatMicros(b.P99Own)
@@ -145,7 +145,7 @@ func (b beat) line() string {
 }
 
 // line is an act in one line, when it has begun or when it was seen to have happened.
-func lineOf(p nodes.Played) string {
+func formatAct(p nodes.Played) string {
 	switch {
 	case p.Seen == 0:
 		return fmt.Sprintf("%7.1fs * %v", p.Began.Seconds(), p.Act)
