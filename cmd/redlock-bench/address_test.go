@@ -22,7 +22,7 @@ func TestRepeatedNodesAccumulate(t *testing.T) {
 	bench.Check(t, cli.ExitProblems, "of 3 nodes may vote", append([]string{"doctor"}, flags...)...)
 	bench.Check(t, cli.ExitOK, "no lock left on 3 of 3 nodes", append([]string{"run", "-durable", "-n", "4", "-c", "1"}, flags...)...)
 	dead := []string{"compare", "-nodes", deadNode(t), "-nodes", deadNode(t), "-nodes", deadNode(t)}
-	bench.Check(t, cli.ExitFailure, "0 of 3 nodes answer", dead...)
+	bench.Check(t, cli.ExitFailure, "0 of 3 nodes reachable", dead...)
 }
 
 func TestNodesAcceptCommonAddressForms(t *testing.T) {

@@ -85,8 +85,9 @@ func TestFreeKeepsForeignValues(t *testing.T) {
 	}
 }
 
-// Nobody holds a key when a majority says so, not when nodes refuse to tell.
-func TestRefusalIsNoFreeLock(t *testing.T) {
+// A lock may be reported as free only if a majority confirms it. Authentication
+// errors confirm nothing.
+func TestAuthErrorIsNotReportedAsFreeLock(t *testing.T) {
 	var urls []string
 	for i := range 3 {
 		m := miniredis.RunT(t)
@@ -101,13 +102,13 @@ func TestRefusalIsNoFreeLock(t *testing.T) {
 	for _, args := range [][]string{{"free", "-yes", "-nodes", nodes, "stock:7"}, {"locks", "-nodes", nodes}} {
 		var out, errs bytes.Buffer
 		status := execute(args, cli.Console{Stdout: &out, Stderr: &errs})
-		if status == cli.ExitOK || !strings.Contains(out.String(), "NOAUTH") || strings.Contains(out.String()+errs.String(), "no locks") || strings.Contains(errs.String(), "nobody") {
+		if status == cli.ExitOK || !strings.Contains(out.String(), "NOAUTH") || strings.Contains(out.String()+errs.String(), "no locks") || strings.Contains(errs.String(), "not held") {
 			t.Errorf("%s: exit status %d\n%s%s", args[0], status, &out, &errs)
 		}
 	}
 }
 
-func TestLocksAndFreeRefuseWhatIsNoUse(t *testing.T) {
+func TestLocksAndFreeRejectInvalidArguments(t *testing.T) {
 	for _, args := range []string{
 		"locks", "locks -nodes embedded:3", "locks -nodes redis://ADDR stock:42",
 		"free -nodes redis://ADDR", "free -nodes redis://ADDR a b", "free stock:42", "free -nodes spawn:3 stock:42",

@@ -21,14 +21,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 )
 
-// hang is how long anything may take before a test gives it up for hung.
+// hang is the timeout after which a child process is considered hung.
 const hang = 30 * time.Second
 
-// mainEnv makes this test program the command itself.
+// mainEnv names the environment variable that makes the test binary run main.
 const mainEnv = "REDLOCK_BENCH_TEST_MAIN"
 
 func TestMain(m *testing.M) {
-	// A child that measures is this program too, and must not run the tests again.
+	// compare re-executes this binary for each measurement. The child must not
+	// run the tests again.
 	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == compare.MeasureName {
 		main()
 	}
@@ -36,7 +37,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// program is the command itself, to be started by begin. It ends with the test.
+// program returns an unstarted redlock-bench process, which is killed when the
+// test ends.
 func program(t *testing.T, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(t.Context(), hang)
 	t.Cleanup(cancel)
@@ -45,7 +47,7 @@ func program(t *testing.T, args ...string) *exec.Cmd {
 	return c
 }
 
-// begin starts a program and returns what it prints.
+// begin starts c and returns its standard output.
 func begin(t *testing.T, c *exec.Cmd) io.ReadCloser {
 	t.Helper()
 	out, err := c.StdoutPipe()
@@ -66,8 +68,8 @@ func TestCommands(t *testing.T) {
 	for _, test := range []struct {
 		args   string
 		status int
-		stdout string // how it begins
-		stderr string // what it holds
+		stdout string // expected prefix
+		stderr string // expected substring
 	}{
 		{"version", 0, "redlock-bench ", ""},
 		{"version -h", 0, "Usage: redlock-bench version", ""},
@@ -75,12 +77,12 @@ func TestCommands(t *testing.T) {
 		{"help -h", 0, "Usage: redlock-bench [command]", ""},
 		{"help run", 0, "Usage: redlock-bench [run]", ""},
 		{"help version", 0, "Usage: redlock-bench version", ""},
-		{"help json", 0, "Every command writes", ""},
+		{"help json", 0, "The -json flag writes", ""},
 		{"help doctor", 0, "Usage: redlock-bench doctor", ""},
 		{"help compare", 0, "Usage: redlock-bench compare", ""},
 		{"compare -h", 0, "Usage: redlock-bench compare", ""},
-		{"compare -reps 0", 2, "", "\"redlock-bench help compare\" says more"},
-		{"compare -nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@ADDR: "},
+		{"compare -reps 0", 2, "", "\"redlock-bench help compare\" for usage"},
+		{"compare -nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes reachable, need 1\nredis://u:xxxxx@ADDR: "},
 		{"compare -nodes redis://ADDR -html /no/such/dir/x", 2, "", "flag -html: open /no/such/dir/x: "},
 		{"compare -nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x: "},
 		{"compare -nodes redis://ADDR -write /no/such/dir/x", 2, "", "flag -write: open /no/such/dir/x: "},
@@ -93,29 +95,29 @@ func TestCommands(t *testing.T) {
 		{"--help", 0, "Usage: redlock-bench [run]", ""},
 		{"-c 3 -help", 0, "Usage: redlock-bench [run]", ""},
 		{"walk", 2, "", "unknown command: want compare, "},
-		{"redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
-		{"redis://:hunter2@ADDR -c 3", 2, "", "\"redlock-bench help run\" says more"},
-		{"version now", 2, "", "an argument that is no flag"},
-		{"help walk", 2, "", "help takes the name of a command, or json"},
+		{"redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
+		{"redis://:hunter2@ADDR -c 3", 2, "", "\"redlock-bench help run\" for usage"},
+		{"version now", 2, "", "unexpected argument"},
+		{"help walk", 2, "", "unknown help topic: want one command name or json"},
 		{"-c 0", 2, "", `invalid value "0" for flag -c: want a whole number from 1 to 4096`},
 		{"run -c 0", 2, "", `invalid value "0" for flag -c`},
-		{"-c 3 run", 2, "", `"run" stands after the flags: the command comes first, redlock-bench run [flags]`},
-		{"doctor -durable doctor", 2, "", `"doctor" stands after the flags: the command comes first, redlock-bench doctor [flags]`},
-		{"compare -quick compare", 2, "", `"compare" stands after the flags`},
+		{"-c 3 run", 2, "", `"run" must come before the flags: redlock-bench run [flags]`},
+		{"doctor -durable doctor", 2, "", `"doctor" must come before the flags: redlock-bench doctor [flags]`},
+		{"compare -quick compare", 2, "", `"compare" must come before the flags`},
 		{"-nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x"},
 		{"-nodes redis://ADDR -history /no/such/dir/x", 2, "", "flag -history: open /no/such/dir/x"},
-		{"-nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes answer, and 1 are needed\nredis://u:xxxxx@ADDR: "},
+		{"-nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes reachable, need 1\nredis://u:xxxxx@ADDR: "},
 		{"doctor", 2, "", "flag -nodes: want embedded:N, spawn:N, or URLs"},
-		{"doctor -c 3", 2, "", "\"redlock-bench help doctor\" says more"},
-		{"doctor redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"doctor -c 3", 2, "", "\"redlock-bench help doctor\" for usage"},
+		{"doctor redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
 		{"doctor -nodes redis://ADDR,redis://:hunter2@ADDR", 2, "", "nodes 1 and 2 are both ADDR"},
 		{"doctor -nodes redis://u:hunter2@ADDR", 3, "redlock-bench ", ""},
 		{"doctor -nodes embedded:1 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
 		{"doctor -nodes embedded:1 -durable -json -", 1, "{\n", "verdict: works, with warnings, 1 of 1 nodes may vote, 1 are needed\n"},
 		{"drill -fault kil:2@3s", 2, "", "flag -fault: \"kil:2@3s\": unknown fault \"kil\""},
-		{"drill -c 0", 2, "", "\"redlock-bench help drill\" says more"},
+		{"drill -c 0", 2, "", "\"redlock-bench help drill\" for usage"},
 		{"drill -nodes redis://:hunter2@ADDR", 2, "", "flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT"},
-		{"drill redis://:hunter2@ADDR", 2, "", "servers go to -nodes"},
+		{"drill redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
 		{"drill -nodes spawn:3 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
 		{"-nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
 		{"run -nodes embedded:1 -n 8 -c 4", 0, "redlock-bench ", ""},
@@ -128,7 +130,7 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-func TestJSONGoesWhereItIsWanted(t *testing.T) {
+func TestJSONIsWrittenToFileOrStdout(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "out.json")
 	for _, name := range []string{file, "-"} {
 		stdout, stderr, status := bench.Run("-nodes", "embedded:1", "-n", "8", "-c", "4", "-json", name)
@@ -145,7 +147,7 @@ func TestJSONGoesWhereItIsWanted(t *testing.T) {
 			t.Errorf("-json %s: exit status %d, %v:\n%s", name, status, err, object)
 		}
 		if !strings.Contains(text, "verdict: clean") {
-			t.Errorf("-json %s: the text is not where it should be:\n%s", name, text)
+			t.Errorf("-json %s: text report is missing from the expected stream:\n%s", name, text)
 		}
 	}
 }
@@ -167,8 +169,7 @@ func deadNode(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// Every flag is explained, and nothing else is.
-func TestUsageKnowsTheFlags(t *testing.T) {
+func TestHelpListsExactlyTheSupportedFlags(t *testing.T) {
 	for usage, flags := range map[string]string{
 		help("run"):     "nodes c d n ttl keys hold seed fenced durable json history rtt rate busy",
 		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced durable seed json rtt rate",
@@ -177,23 +178,23 @@ func TestUsageKnowsTheFlags(t *testing.T) {
 	} {
 		for name := range strings.FieldsSeq(flags) {
 			if !strings.Contains(usage, "\n  -"+name+" ") {
-				t.Errorf("-%s is not explained", name)
+				t.Errorf("-%s is not documented", name)
 			}
 		}
 		if got, want := strings.Count(usage, "\n  -"), len(strings.Fields(flags)); got != want {
-			t.Errorf("%d flags are explained, want %d", got, want)
+			t.Errorf("%d flags are documented, want %d", got, want)
 		}
 	}
 }
 
-func TestNodesAtADistance(t *testing.T) {
+func TestRunReportsRTTAndBusyKey(t *testing.T) {
 	stdout, stderr, status := bench.Run(strings.Fields("-nodes embedded:3 -n 8 -c 2 -rtt 30ms,31ms -busy 3")...)
-	if status != cli.ExitOK || !strings.Contains(stdout, "round trips take 30ms longer") || !strings.Contains(stdout, "busy key: tried ") {
+	if status != cli.ExitOK || !strings.Contains(stdout, "added round-trip delay: 30ms") || !strings.Contains(stdout, "busy key: tried ") {
 		t.Errorf("exit status %d\n%s%s", status, stdout, stderr)
 	}
 }
 
-// A run that had no lock has checked nothing, and does not end as if it had.
+// A run that acquired no lock has checked nothing and must not pass.
 func TestRunWithoutALockIsNotClean(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -204,7 +205,7 @@ func TestRunWithoutALockIsNotClean(t *testing.T) {
 	}
 	defer c.Close()
 	// The nodes have just started, so all of them are quarantined.
-	bench.Check(t, cli.ExitFailure, "no lock was to be had", "run", "-nodes", strings.Join(c.URLs, ","), "-d", "50ms", "-ttl", "10s")
+	bench.Check(t, cli.ExitFailure, "no lock was acquired", "run", "-nodes", strings.Join(c.URLs, ","), "-d", "50ms", "-ttl", "10s")
 }
 
 // Only the test binary of a main package records the versions of its dependencies.

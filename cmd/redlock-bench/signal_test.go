@@ -14,9 +14,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// Neither a terminal that is closed nor a reader that has seen enough, as in
-// "| head", leaves servers or their directories behind.
-func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
+// Closing the terminal or the output pipe, as "| head" does, must not leak
+// servers or their directories.
+func TestDrillCleansUpWhenOutputCloses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -38,7 +38,7 @@ func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
 				}
 			}
 			if left, err := os.ReadDir(dir); err != nil || len(left) == 0 {
-				t.Fatalf("servers keep nothing in %s: %v", dir, err)
+				t.Fatalf("no server directories in %s: %v", dir, err)
 			}
 			if err := leave(c, out); err != nil {
 				t.Fatal(err)
@@ -46,7 +46,7 @@ func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
 			io.Copy(io.Discard, text)
 			c.Wait()
 			if got := c.ProcessState.ExitCode(); got != cli.ExitInterrupted {
-				t.Errorf("it ended with %v", c.ProcessState)
+				t.Errorf("got %v, want exit status 130", c.ProcessState)
 			}
 			if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
 				t.Errorf("left behind: %v, %v", left, err)
@@ -55,9 +55,9 @@ func TestDrillThatNobodyReadsLeavesNothing(t *testing.T) {
 	}
 }
 
-// A connection that is written to after its node has died makes the system send
-// the same signal as a pipe that nobody reads.
-func TestBrokenConnectionInterruptsNothing(t *testing.T) {
+// Writing to a dead node's connection raises SIGPIPE, just as a closed output
+// pipe does.
+func TestSIGPIPEDoesNotInterruptRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -82,7 +82,7 @@ func TestBrokenConnectionInterruptsNothing(t *testing.T) {
 func TestInterruptEndsARunCleanly(t *testing.T) {
 	c := program(t, "-nodes", "embedded:3", "-c", "8", "-d", "1h")
 	out := bufio.NewReader(begin(t, c))
-	for line := ""; !strings.HasPrefix(line, "    1."); { // a second of the load
+	for line := ""; !strings.HasPrefix(line, "    1."); { // the first timeline row
 		var err error
 		if line, err = out.ReadString('\n'); err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestInterruptEndsARunCleanly(t *testing.T) {
 	}
 }
 
-// Ctrl-C in a drill ends it, heals its nodes, and leaves no server behind.
+// Ctrl-C stops the drill, which still heals the nodes and prints a verdict.
 func TestInterruptEndsADrill(t *testing.T) {
 	redisproc.Require(t)
 	c := program(t, "drill", "-nodes", "spawn:3", "-durable", "-ttl", "4s", "-node-timeout", "1s", "-d", "1h", "-fault", "stop:n2@0s")

@@ -41,7 +41,7 @@ type Cluster struct {
 // Start starts the nodes of set, or attaches to them if they already run. If onDisk is
 // set, spawned nodes persist every write. On success, the caller must call Close.
 func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err error) {
-	c = &Cluster{Durable: set.Kind != cli.KindRemote} // what this program runs it does not restart
+	c = &Cluster{Durable: set.Kind != cli.KindRemote} // only a drill restarts local nodes
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -106,7 +106,8 @@ func (c *Cluster) AddProxies(rtt []time.Duration) error {
 	return nil
 }
 
-// away is what is added to round trips to a node: each is given one in turn.
+// addedRTT returns the delay for a node, assigning the values of rtt in
+// rotation.
 func addedRTT(rtt []time.Duration, node int) time.Duration {
 	if len(rtt) == 0 {
 		return 0
@@ -116,9 +117,9 @@ func addedRTT(rtt []time.Duration, node int) time.Duration {
 
 // NodeState is the result of inspecting one node.
 type NodeState struct {
-	URL    string   // redacted
-	Server string   // such as "redis 7.0.15"
-	Keys   []string // lock keys
+	URL    string   // node address with the password redacted
+	Server string   // server version, such as "redis 7.0.15"
+	Keys   []string // lock keys under the inspected prefix
 	Err    error    // why the inspection failed
 
 	counters []string // keys of fencing token counters, which outlive their locks
@@ -171,7 +172,7 @@ func (c *Cluster) DeleteCounters(ctx context.Context, found []NodeState) {
 func NewClient(nodeURL string) (nodes.Direct, error) {
 	opts, err := redis.ParseURL(nodeURL)
 	if err != nil {
-		return nodes.Direct{}, fmt.Errorf("%s cannot be read", cli.RedactURL(nodeURL))
+		return nodes.Direct{}, fmt.Errorf("invalid node URL %s", cli.RedactURL(nodeURL))
 	}
 	opts.DialTimeout = ConnectTimeout
 	return nodes.Reach(opts), nil
@@ -196,10 +197,10 @@ func Leftovers(found []NodeState) (keys []history.Left, failed []NodeState) {
 func CheckUsable(found []NodeState) error {
 	keys, notAsked := Leftovers(found)
 	if len(keys) > 0 {
-		return fmt.Errorf("%s has key %q, which this run did not make: it is not touched, and nothing was run", keys[0].Node, keys[0].Key)
+		return fmt.Errorf("run not started: %s already has key %q under this run's prefix; the key was not modified", keys[0].Node, keys[0].Key)
 	}
 	if need := quorum.Majority(len(found)); len(found)-len(notAsked) < need {
-		errs := []error{fmt.Errorf("%d of %d nodes answer, and %d are needed", len(found)-len(notAsked), len(found), need)}
+		errs := []error{fmt.Errorf("no quorum: %d of %d nodes reachable, need %d", len(found)-len(notAsked), len(found), need)}
 		for _, s := range notAsked {
 			errs = append(errs, fmt.Errorf("%s: %w", s.URL, s.Err))
 		}

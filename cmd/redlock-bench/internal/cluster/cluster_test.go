@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-func TestForeignKeysAreNotTouched(t *testing.T) {
+func TestCheckUsableRejectsExistingKeys(t *testing.T) {
 	err := CheckUsable([]NodeState{{URL: "redis://a"}, {URL: "redis://b", Keys: []string{"redlock-bench:{1}:k"}}})
-	if err == nil || !strings.Contains(err.Error(), `redis://b has key "redlock-bench:{1}:k", which this run did not make`) {
+	if err == nil || !strings.Contains(err.Error(), `redis://b already has key "redlock-bench:{1}:k" under this run's prefix`) {
 		t.Errorf("error %v", err)
 	}
 }
@@ -19,7 +19,7 @@ func TestRunNeedsAMajorityOfNodes(t *testing.T) {
 		t.Errorf("two of three: %v", err)
 	}
 	err := CheckUsable([]NodeState{{}, down, down})
-	if err == nil || !strings.Contains(err.Error(), "1 of 3 nodes answer, and 2 are needed\nredis://c: connection refused") {
+	if err == nil || !strings.Contains(err.Error(), "1 of 3 nodes reachable, need 2\nredis://c: connection refused") {
 		t.Errorf("one of three: %v", err)
 	}
 }

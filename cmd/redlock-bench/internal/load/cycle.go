@@ -17,11 +17,17 @@ import (
 // event that did not occur is zero. Cycle has no pointers, so that the garbage
 // collector does not scan millions of them during a measurement.
 type Cycle struct {
-	key    int32 // index into the worker's keys
-	Result Result
-	Fence  fence.Token
+	key    int32       // index into the worker's keys
+	Result Result      // how the cycle ended
+	Fence  fence.Token // fencing token, or zero if there is none
 
-	Due, Called, Acquired, Until, Lost, Released, Ended time.Duration
+	Due      time.Duration // scheduled start
+	Called   time.Duration // when acquire was called
+	Acquired time.Duration // when acquire succeeded
+	Until    time.Duration // end of the lease's validity, if known
+	Lost     time.Duration // when the worker noticed that the lease was lost
+	Released time.Duration // when Release was called
+	Ended    time.Duration // when the cycle's last call returned
 }
 
 // Result classifies the outcome of a cycle.
@@ -29,15 +35,15 @@ type Result uint8
 
 // Results of a cycle. Held and all later values are failures.
 const (
-	OK          Result = iota
-	Interrupted        // the workload ended during the cycle
-	Held
-	NoQuorum
-	TooSlow
-	Lost
-	TimedOut
-	Closed
-	Other
+	OK          Result = iota // acquire, hold and release all succeeded
+	Interrupted               // the workload ended during the cycle
+	Held                      // another client held the lock
+	NoQuorum                  // too few nodes were available
+	TooSlow                   // acquiring used up the lease's validity
+	Lost                      // the lease was lost before it was released
+	TimedOut                  // a call timed out or was canceled
+	Closed                    // the locker was closed
+	Other                     // any other error
 	numResults
 )
 
@@ -45,16 +51,16 @@ const (
 // Held.
 var FailureNames = [numResults - Held]string{"held", "no_quorum", "too_slow", "lost", "timeout", "closed", "other"}
 
-// Why a cycle ended before its time.
+// Reasons for a cycle to end early.
 var (
-	errStopped     = errors.New("the load was over")
-	errWaitTimeout = errors.New("waited in vain")
-	errLost        = errors.New("the lease ended while it was held")
+	errStopped     = errors.New("workload stopped")
+	errWaitTimeout = errors.New("timed out waiting for the lock")
+	errLost        = errors.New("lease lost while held")
 )
 
-// classify says which result an error is. A node's own error is among the causes of a
-// failed attempt, so contexts come last: a node that was too slow is not a caller who
-// gave up.
+// classify maps err to a Result. It checks context errors last, because a
+// failed attempt wraps per-node errors and a node timeout must not count as a
+// caller timeout.
 func classify(err error) Result {
 	if err == nil {
 		return OK
@@ -87,7 +93,7 @@ func (c *Pool) Between(from, to time.Duration) iter.Seq2[int, Cycle] {
 	return func(yield func(int, Cycle) bool) {
 		for _, w := range c.workers {
 			w.mu.Lock()
-			own := w.cycles // what is in it does not change any more
+			own := w.cycles // append-only, so safe to read after unlocking
 			w.mu.Unlock()
 			for i := len(own) - 1; i >= 0 && own[i].Ended >= from; i-- {
 				if own[i].Ended < to && !yield(w.index, own[i]) {
@@ -134,8 +140,8 @@ func (c *Pool) FirstErrors() map[string]string {
 	return errs
 }
 
-// Latencies are kept to two digits: about 1 %, which is closer than two runs come to
-// each other.
+// Range of the latency histograms. They keep two significant digits (about 1%),
+// which is finer than the variation between runs.
 const (
 	shortest = time.Microsecond
 	longest  = 10 * time.Minute
@@ -152,10 +158,10 @@ func (t Durations) Add(d time.Duration) { t.RecordValue(int64(min(max(d, 0), lon
 
 // Latency holds percentiles in microseconds, accurate to about 1%.
 type Latency struct {
-	P50  float64 `json:"p50_us"`
-	P99  float64 `json:"p99_us"`
-	P999 float64 `json:"p99_9_us"`
-	Max  float64 `json:"max_us"`
+	P50  float64 `json:"p50_us"`   // median
+	P99  float64 `json:"p99_us"`   // 99th percentile
+	P999 float64 `json:"p99_9_us"` // 99.9th percentile
+	Max  float64 `json:"max_us"`   // maximum
 }
 
 // Latency returns the percentiles, or nil if the histogram is empty.
@@ -171,7 +177,7 @@ func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsec
 
 // Summary aggregates a set of cycles.
 type Summary struct {
-	OK, Interrupted, Failed int64
+	OK, Interrupted, Failed int64            // number of cycles by outcome
 	Failures                map[string]int64 // has an entry for each of FailureNames
 	// Durations of successful cycles. Acquire and Cycle count from the scheduled start.
 	Acquire, Hold, Release, Cycle Durations
@@ -203,8 +209,8 @@ func Summarize(cycles iter.Seq2[int, Cycle]) Summary {
 
 // WorkerLog holds the results of one worker, for Replay.
 type WorkerLog struct {
-	Key         string // used by all cycles
-	Cycles      []Cycle
+	Key         string            // used by all cycles
+	Cycles      []Cycle           // oldest first
 	FirstErrors [numResults]error // indexed by Result
 }
 

@@ -20,19 +20,19 @@ import (
 // Config describes a workload in which each worker repeatedly acquires, holds and
 // releases a lock.
 type Config struct {
-	Name    string
+	Name    string         // identifies the workload in reports
 	Lockers []rival.Locker // shared by the workers
-	Workers int
-	Cycles  int // total for all workers; 0 means until stopped
-	Seed    uint64
+	Workers int            // number of concurrent workers
+	Cycles  int            // total for all workers; 0 means until stopped
+	Seed    uint64         // random seed for choosing keys
 
 	Keys    func(worker int) []string // returns the keys that a worker picks from
 	Try     bool                      // make one attempt instead of waiting for the holder
 	Wait    time.Duration             // maximum wait for a key; 0 means no limit
-	Hold    time.Duration
-	Renew   bool          // keep leases alive while they are held
-	Rate    int           // cycles started per second by all workers; 0 means back to back
-	Backoff time.Duration // maximum pause after a failure; 0 means failurePause
+	Hold    time.Duration             // how long each lease is held
+	Renew   bool                      // keep leases alive while they are held
+	Rate    int                       // cycles started per second by all workers; 0 means back to back
+	Backoff time.Duration             // maximum pause after a failure; 0 means failurePause
 
 	FirstID int            // ID of the first worker, to keep concurrent workloads apart
 	Store   *history.Store // if not nil, receives one append per fenced lease
@@ -41,8 +41,8 @@ type Config struct {
 const (
 	// KeysPerWorker is the number of keys that DistinctKeys returns.
 	KeysPerWorker = 8
-	// failurePause keeps nodes that are down, and answer at once, from being asked all
-	// the time.
+	// failurePause is the default Backoff. It prevents a busy loop when calls
+	// fail immediately because nodes are down.
 	failurePause = 10 * time.Millisecond
 )
 
@@ -69,26 +69,26 @@ type Pool struct {
 	Config
 	epoch    time.Time
 	workers  []*worker
-	ctx      context.Context // ends when calls are given up
+	ctx      context.Context // canceled to abort calls in flight
 	cancel   context.CancelFunc
-	stopping chan struct{} // closed when everybody is to stop after the cycle they are in
-	done     chan struct{} // closed when all have stopped
+	stopping chan struct{} // closed to stop the workers after their current cycle
+	done     chan struct{} // closed when all workers have stopped
 }
 
-// worker is one of a pool.
+// A worker runs cycles sequentially on one goroutine.
 type worker struct {
 	*Pool
-	id, index int // among all workers, and among the pool's
+	id, index int // id is unique across pools; index is the position in this pool
 	locker    rival.Locker
 	names     []string
 	rand      *rand.Rand
 	timer     *time.Timer
-	leases    int // under which it has written
+	leases    int // number of leases that attempted a write to Store
 
-	calling   atomic.Int64 // since when a call is under way; 0: none is
-	releasing atomic.Bool  // which call that is
+	calling   atomic.Int64 // start time of the call in flight, or 0 if there is none
+	releasing atomic.Bool  // whether that call is a release
 
-	mu         sync.Mutex // guards what follows, which others read while it works
+	mu         sync.Mutex // guards the fields below
 	cycles     []Cycle
 	appends    []history.Append
 	firstError [numResults]error
@@ -134,9 +134,10 @@ func (c *Pool) Sleep(d time.Duration) {
 // Done returns a channel that is closed when all workers have stopped.
 func (c *Pool) Done() <-chan struct{} { return c.done }
 
-// Stop ends holds early and waits for the workers. It cancels the calls that are still
-// in flight after timeout and returns their number; some of them may never return. Stop
-// must be called only once.
+// Stop tells the workers to release their leases and start no new cycles, and
+// waits for them. It cancels the calls that are still in flight after timeout
+// and returns their number; some of them may never return. Stop must be called
+// only once.
 func (c *Pool) Stop(timeout time.Duration) (abandoned int) {
 	defer c.cancel()
 	close(c.stopping)
@@ -149,7 +150,7 @@ func (c *Pool) Stop(timeout time.Duration) (abandoned int) {
 	return abandoned
 }
 
-// ended waits until all have stopped, or for so long.
+// waitDone waits up to timeout and reports whether all workers have stopped.
 func (c *Pool) waitDone(timeout time.Duration) bool {
 	select {
 	case <-c.done:
@@ -161,8 +162,8 @@ func (c *Pool) waitDone(timeout time.Duration) bool {
 
 // Call is an acquire or release that is in flight.
 type Call struct {
-	Releasing bool
-	Began     time.Duration
+	Releasing bool          // true for a release, false for an acquire
+	Began     time.Duration // start time, relative to the pool's epoch
 }
 
 // InFlight returns the calls that have not returned yet.
@@ -175,15 +176,16 @@ func (c *Pool) InFlight() (calls []Call) {
 	return calls
 }
 
-// work does so many cycles, or with a negative number as many as there is time for.
+// work runs todo cycles. If todo is negative, it runs until the pool stops.
 func (w *worker) work(todo int) {
 	defer w.timer.Stop()
 	began := w.Now()
 	for n := 0; n != todo && w.ctx.Err() == nil; n++ {
 		due := w.Now()
 		if w.Rate > 0 {
-			// What is late is not left out: who wants a lock does not wait with that
-			// until others have one.
+			// Never skip overdue cycles: real requests keep arriving during a
+			// stall, so skipping them would hide latency (coordinated
+			// omission).
 			due = began + time.Duration(float64(n*w.Workers+w.index)/float64(w.Rate)*float64(time.Second))
 			w.pause(due - w.Now())
 		}
@@ -196,7 +198,7 @@ func (w *worker) work(todo int) {
 	}
 }
 
-// rest lets a time pass, or ends with the load.
+// pause blocks for d or until the pool stops.
 func (w *worker) pause(d time.Duration) {
 	if d <= 0 {
 		return
@@ -221,7 +223,8 @@ func (w *worker) returned() time.Duration {
 	return w.Now()
 }
 
-// once does one cycle, which was due at a moment.
+// runCycle acquires, holds and releases one lock. due is the scheduled start
+// time.
 func (w *worker) runCycle(due time.Duration) {
 	c := Cycle{key: int32(w.rand.IntN(len(w.names))), Due: due, Called: w.begin(false)}
 	lease, err := w.acquire(w.names[c.key])
@@ -243,7 +246,7 @@ func (w *worker) runCycle(due time.Duration) {
 		c.Lost = w.Now()
 	}
 	if known != nil && w.Renew {
-		c.Until = 0 // of one that was lost it is not known, and the loss is what ended it
+		c.Until = 0 // unknown for a lost lease, whose hold ends at c.Lost
 		if c.Lost == 0 {
 			c.Until = w.Now() + known.Remaining()
 		}
@@ -253,13 +256,12 @@ func (w *worker) runCycle(due time.Duration) {
 	err = lease.Release(context.WithoutCancel(w.ctx))
 	c.Ended = w.returned()
 	if err != nil && errors.Is(end, errStopped) {
-		end = nil // a release that failed did so whenever it was
+		end = nil // a failed release counts as a failure even during shutdown
 	}
 	w.record(c, errors.Join(end, err))
 }
 
-// record keeps a cycle, and pauses after a failure. Only one that succeeded from acquire
-// to release, and whose lease lasted, is ok.
+// record classifies and stores a cycle, and backs off if it failed.
 func (w *worker) record(c Cycle, err error) {
 	c.Result = classify(err)
 	w.mu.Lock()
@@ -273,8 +275,9 @@ func (w *worker) record(c Cycle, err error) {
 	}
 }
 
-// write appends to the guarded store under a lease's fence, if there are both: at the end
-// of the lease, also when it was lost, since that is when a write may come too late.
+// write appends to Store with the cycle's fencing token. It does nothing
+// without a store or a token. It is called at the end of the hold, even if the
+// lease was lost, because that is when a write may be stale.
 func (w *worker) write(c Cycle) {
 	if w.Store == nil || !c.Fence.Valid() {
 		return
@@ -285,7 +288,7 @@ func (w *worker) write(c Cycle) {
 		Holder: w.id, Lease: w.leases, Called: w.Now(), Outcome: history.OK,
 	}
 	if err := w.Store.Append(a.Key, a.Fence, a.Element); err != nil {
-		a.Outcome = history.Fail // the store refuses what is late, and nothing else goes wrong in it
+		a.Outcome = history.Fail // the store fails only for a stale token
 	}
 	a.Returned = w.Now()
 	w.mu.Lock()
@@ -293,7 +296,8 @@ func (w *worker) write(c Cycle) {
 	w.appends = append(w.appends, a)
 }
 
-// acquire tries once or waits, as the load says.
+// acquire makes one attempt if Try is set and the locker supports it. Otherwise
+// it waits for the lock, for at most Wait if that is set.
 func (w *worker) acquire(key string) (lease rival.Lease, err error) {
 	ctx := w.ctx
 	if trier, can := w.locker.(rival.Trier); can && w.Try {
@@ -317,7 +321,8 @@ func (w *worker) acquire(key string) (lease rival.Lease, err error) {
 	return nil, err
 }
 
-// holdLease holds a lease for as long as the load says, and says why if it was shorter.
+// holdLease blocks for the configured hold time. It returns an error early if
+// the lease is lost or the pool stops. lease may be nil.
 func (w *worker) holdLease(lease rival.Known) error {
 	if w.Hold == 0 {
 		return nil

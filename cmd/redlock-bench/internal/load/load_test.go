@@ -15,17 +15,17 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// short is a load of so many cycles.
+// short returns a four-worker workload with the given total number of cycles.
 func short(cycles int) Config {
 	return Config{Workers: 4, Cycles: cycles, Try: true, Backoff: time.Millisecond, Keys: func(w int) []string { return NumberedKeys(fmt.Sprint(w), 2) }}
 }
 
-func TestLoadDoesItsCycles(t *testing.T) {
+func TestPoolRunsConfiguredNumberOfCycles(t *testing.T) {
 	for _, n := range []int{1, 3, 4, 101} {
 		c := runLoad(t, t.Context(), short(n), &rivaltest.FakeLocker{})
 		all, holds := Summarize(c.Between(0, Forever)), c.History().Holds
 		if all.OK != int64(n) || len(holds) != n || all.Cycle.TotalCount() != int64(n) {
-			t.Errorf("%d cycles, %d holds and %d times, want %d", all.OK, len(holds), all.Cycle.TotalCount(), n)
+			t.Errorf("%d cycles, %d holds and %d latency samples, want %d", all.OK, len(holds), all.Cycle.TotalCount(), n)
 		}
 		for _, h := range holds {
 			if h.Called < time.Second || h.Acquired < h.Called || h.Released < h.Acquired || h.Until < h.Released {
@@ -35,13 +35,12 @@ func TestLoadDoesItsCycles(t *testing.T) {
 	}
 }
 
-// Cycles are counted by how they ended, and only those that succeeded count as done or as
-// time taken.
-func TestFailuresAreToldApart(t *testing.T) {
+// Failed cycles are counted by kind and excluded from throughput and latency.
+func TestFailuresAreClassified(t *testing.T) {
 	node := fmt.Errorf("node timed out: %w", context.DeadlineExceeded)
 	for want, err := range map[Result]error{
 		Held: redlock.ErrHeld, NoQuorum: errors.Join(redlock.ErrNoQuorum, node), TooSlow: redlock.ErrTooSlow, Lost: redlock.ErrLost,
-		Closed: redlock.ErrClosed, TimedOut: context.DeadlineExceeded, Other: errors.New("what is this"),
+		Closed: redlock.ErrClosed, TimedOut: context.DeadlineExceeded, Other: errors.New("unexpected error"),
 	} {
 		c := runLoad(t, t.Context(), short(20), &rivaltest.FakeLocker{AcquireErr: func(n int64) error {
 			if n%4 == 0 {
@@ -66,8 +65,8 @@ func TestFailedReleaseIsAFailedCycle(t *testing.T) {
 	}
 }
 
-// A lease that is renewed lasts until its last extension, and one that is lost until its
-// holder is told.
+// In the history, a renewed lease is valid until its last renewal expires, and
+// a lost lease until the holder is notified.
 func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 	for _, renew := range []bool{false, true} {
 		l := short(4)
@@ -100,13 +99,13 @@ func TestWaitIsBounded(t *testing.T) {
 	}
 }
 
-// A load that ends while a worker waits or holds has cut that cycle short; it has not
-// failed. What was held is released.
-func TestEndCutsCyclesShort(t *testing.T) {
+// Cycles that are waiting or holding when the workload stops count as
+// interrupted, not failed. Their leases are released.
+func TestCancelInterruptsCycles(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	l := &rivaltest.FakeLocker{OnBlocked: func(waiting int64) {
-		if waiting == 3 { // the fourth holds
+		if waiting == 3 { // the fourth worker holds the lock
 			cancel()
 		}
 	}}
@@ -119,10 +118,10 @@ func TestEndCutsCyclesShort(t *testing.T) {
 	}
 }
 
-// slowLocker takes its time, or hangs whatever its context does.
+// A slowLocker delays or blocks each Acquire, ignoring its context.
 type slowLocker struct {
 	delay   time.Duration
-	unblock chan struct{} // nil: it does not hang
+	unblock chan struct{} // if not nil, Acquire blocks until it is closed
 }
 
 func (l slowLocker) Acquire(context.Context, string) (rival.Lease, error) {
@@ -137,18 +136,18 @@ func (l slowLocker) Acquire(context.Context, string) (rival.Lease, error) {
 func (slowLocker) Release(context.Context) error { return nil }
 func (slowLocker) Close(context.Context) error   { return nil }
 
-// Who is about to be served is, and who hangs does not hold up the rest.
-func TestCallsThatHangAreGivenUpAndCounted(t *testing.T) {
+// Stop lets slow calls finish but does not wait forever for hung calls.
+func TestStopAbandonsAndCountsHungCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unblock := make(chan struct{})
 		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []rival.Locker{slowLocker{delay: 9 * time.Millisecond}, slowLocker{unblock: unblock}}}
 		c := l.Start(t.Context(), time.Now())
 		c.Sleep(905 * time.Millisecond)
 		if calls := c.InFlight(); len(calls) != 4 {
-			t.Errorf("%d calls are under way", len(calls))
+			t.Errorf("got %d calls in flight, want 4", len(calls))
 		}
 		if hanging := c.Stop(time.Second); hanging != 2 {
-			t.Errorf("%d hang, want 2", hanging)
+			t.Errorf("got %d abandoned calls, want 2", hanging)
 		}
 		if all := Summarize(c.Between(0, Forever)); all.OK != 2*101 || all.Interrupted+all.Failed != 0 {
 			t.Errorf("%+v", all)
@@ -158,19 +157,19 @@ func TestCallsThatHangAreGivenUpAndCounted(t *testing.T) {
 	})
 }
 
-func TestHolderWritesUnderItsFence(t *testing.T) {
+func TestWorkerWritesWithFencingToken(t *testing.T) {
 	store := new(history.Store)
 	l := &rivaltest.FakeLocker{NextFence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
 	one := Config{Workers: 1, Cycles: 3, Store: store, FirstID: 7, Keys: func(int) []string { return []string{"k"} }}
 	run := runLoad(t, t.Context(), one, l).History()
 	run.Log = store.Log()
 	if v := run.Judge(); !v.Clean() || v.Appended != 3 || len(run.Appends) != 3 {
-		t.Errorf("%d of %d appends are there: %v", v.Appended, len(run.Appends), v.Faults())
+		t.Errorf("%d of %d appends stored: %v", v.Appended, len(run.Appends), v.Faults())
 	}
 	if a := run.Appends[2]; a.Holder != 7 || a.Lease != 3 || a.Fence != 1003 || a.Outcome != history.OK || a.Returned < a.Called {
 		t.Errorf("append %+v", a)
 	}
-	// Somebody with a larger fence has been there.
+	// A write with a higher token makes the worker's next write stale.
 	if err := store.Append("k", 5000, "theirs"); err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +179,8 @@ func TestHolderWritesUnderItsFence(t *testing.T) {
 	}
 }
 
-// doLoad has a load done and returns what the workers saw.
+// runLoad runs l until it completes or ctx is canceled, and returns the stopped
+// pool.
 func runLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *Pool {
 	t.Helper()
 	l.Lockers = []rival.Locker{locker}
@@ -189,7 +189,7 @@ func runLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *
 	case <-c.Done():
 	case <-ctx.Done():
 	case <-time.After(30 * time.Second):
-		t.Error("it hangs")
+		t.Error("workload did not finish within 30s")
 	}
 	c.Stop(0)
 	return c

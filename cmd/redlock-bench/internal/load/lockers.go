@@ -29,7 +29,7 @@ func WarmUp(ctx context.Context, lockers []rival.Locker, timeout time.Duration) 
 	return Parallel(len(lockers), func(i int) error {
 		lease, err := lockers[i].Acquire(ctx, fmt.Sprint("warm-up:", i))
 		if err == nil {
-			lease.Release(ctx) // or it runs out
+			lease.Release(ctx) // on failure, the lock expires
 		}
 		return err
 	})

@@ -20,10 +20,10 @@ import (
 
 // Heading holds the fields that every report starts with.
 type Heading struct {
-	Started     time.Time `json:"started"`
-	Interrupted bool      `json:"interrupted"`
-	Software    Software  `json:"software"`
-	Machine     Machine   `json:"machine"`
+	Started     time.Time `json:"started"`     // when the command started
+	Interrupted bool      `json:"interrupted"` // whether it was stopped early
+	Software    Software  `json:"software"`    // versions under test
+	Machine     Machine   `json:"machine"`     // host that ran the command
 }
 
 // NewHeading returns the heading for a report that starts now.
@@ -39,13 +39,13 @@ func (h Heading) Banner() string {
 
 // Machine describes the host that a benchmark ran on.
 type Machine struct {
-	CPUs       int    `json:"cpus"`
-	CPU        string `json:"cpu,omitempty"`
-	GOMAXPROCS int    `json:"gomaxprocs"`
-	OS         string `json:"os"`
-	Arch       string `json:"arch"`
-	Kernel     string `json:"kernel,omitempty"`
-	Go         string `json:"go"`
+	CPUs       int    `json:"cpus"`             // number of usable logical CPUs
+	CPU        string `json:"cpu,omitempty"`    // model name, if known
+	GOMAXPROCS int    `json:"gomaxprocs"`       // value of runtime.GOMAXPROCS
+	OS         string `json:"os"`               // runtime.GOOS
+	Arch       string `json:"arch"`             // runtime.GOARCH
+	Kernel     string `json:"kernel,omitempty"` // kernel version, if known
+	Go         string `json:"go"`               // Go version
 }
 
 func thisMachine() Machine {
@@ -59,16 +59,17 @@ func thisMachine() Machine {
 	return m
 }
 
+// String returns a one-line description of m.
 func (m Machine) String() string {
 	return fmt.Sprintf("%d CPUs (%s), GOMAXPROCS %d, %s/%s %s, %s", m.CPUs, cmp.Or(m.CPU, "unknown"), m.GOMAXPROCS, m.OS, m.Arch, m.Kernel, m.Go)
 }
 
 // Software lists the versions that a benchmark was built from.
 type Software struct {
-	Bench   string `json:"redlock_bench"`
-	Commit  string `json:"commit,omitempty"`
-	Library string `json:"quorumlock"`
-	GoRedis string `json:"go_redis"`
+	Bench   string `json:"redlock_bench"`    // redlock-bench version
+	Commit  string `json:"commit,omitempty"` // Git commit, if known
+	Library string `json:"quorumlock"`       // quorumlock version
+	GoRedis string `json:"go_redis"`         // go-redis version
 }
 
 // CurrentSoftware returns the versions in this executable. The result is cached,
@@ -86,14 +87,15 @@ var CurrentSoftware = sync.OnceValue(func() Software {
 	return s
 })
 
-// pseudoCommit finds the commit in the version of a module that has no tag there.
+// pseudoCommit matches the commit hash in a module pseudo-version.
 var pseudoCommit = regexp.MustCompile(`[.-]\d{14}-([0-9a-f]{12})(?:\+|$)`)
 
-// changes is said of a commit with something else on top.
+// changes is appended to the commit hash if the working tree has uncommitted
+// changes.
 const changes = ", with changes"
 
-// commitOf is the commit that a program was built from, "" if its build did not note that:
-// go run and -buildvcs=false do not.
+// commitOf returns the commit recorded in info, or "" if there is none, as with
+// go run or -buildvcs=false.
 func commitOf(info *debug.BuildInfo) string {
 	commit, changed := "", false
 	for _, s := range info.Settings {
@@ -113,8 +115,8 @@ func commitOf(info *debug.BuildInfo) string {
 	return commit
 }
 
-// sourceCommit is the commit that the sources of this program are at now, where they are
-// still in a repository on this machine.
+// sourceCommit returns the current HEAD of the Git checkout that this program
+// was built from, or "" if that checkout is unavailable.
 func sourceCommit() string {
 	_, file, _, _ := runtime.Caller(0)
 	if !filepath.IsAbs(file) { // built with -trimpath
@@ -124,7 +126,8 @@ func sourceCommit() string {
 		out, err := exec.Command("git", append([]string{"-C", filepath.Dir(file)}, args...)...).Output()
 		return strings.TrimSpace(string(out)), err
 	}
-	// A module in the cache may lie in somebody's repository, which does not know the file.
+	// The module cache may be inside an unrelated repository, so check that
+	// this file is tracked.
 	if _, err := git("ls-files", "--error-unmatch", filepath.Base(file)); err != nil {
 		return ""
 	}

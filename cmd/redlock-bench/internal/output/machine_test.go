@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCommitIsKnownFromTheBuild(t *testing.T) {
+func TestCommitOfReadsBuildInfo(t *testing.T) {
 	for _, test := range []struct {
 		version, revision, modified, want string
 	}{

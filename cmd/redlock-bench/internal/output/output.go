@@ -7,7 +7,7 @@ import (
 )
 
 // EmbeddedNote is the caveat printed with all results from embedded servers.
-const EmbeddedNote = "embedded servers: this shows that it works, not how fast Redis is"
+const EmbeddedNote = "embedded servers: results do not reflect Redis performance"
 
 // OneLine joins the lines of e with semicolons.
 func OneLine(e string) string { return strings.ReplaceAll(e, "\n", "; ") }

@@ -12,15 +12,15 @@ import (
 
 // Table is a table of results that can be rendered as text, Markdown or HTML.
 type Table struct {
-	Title       string
-	Head        []string
-	TextColumns int // number of leading columns that hold text; the rest hold numbers
-	Rows        [][]string
-	Notes       []string // one sentence each
-	Width       int      // String wraps text cells at this width; 0 means no limit
+	Title       string     // optional in text output
+	Head        []string   // column headings
+	TextColumns int        // number of leading columns that hold text; the rest hold numbers
+	Rows        [][]string // formatted cells, in the order of Head
+	Notes       []string   // sentences printed below the table
+	Width       int        // String wraps text cells at this width; 0 means no limit
 }
 
-// writer is the table as the library wants it, its cells of words no wider than width.
+// writer converts t to a go-pretty table that wraps text cells at width.
 func (t Table) writer(width int) pretty.Writer {
 	w := pretty.NewWriter()
 	style := pretty.StyleDefault

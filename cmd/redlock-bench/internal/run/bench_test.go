@@ -14,9 +14,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// BenchmarkCycle is one acquire and its release on five nodes, by one goroutine
-// and by 64 for each processor, each on keys of its own; without fences and with
-// them. Embedded servers run in this process: their allocations are counted too.
+// BenchmarkCycle measures an uncontended acquire and release on five nodes,
+// with one goroutine and with 64 per CPU, with and without fencing tokens.
+// Embedded servers run in this process, so their allocations are included.
 func BenchmarkCycle(b *testing.B) {
 	for _, kind := range []string{cli.KindEmbedded, cli.KindSpawn} {
 		b.Run(kind, func(b *testing.B) {
@@ -62,8 +62,8 @@ func oneCycle(b *testing.B, l *redlock.Locker, key string) {
 	}
 }
 
-// lockerOn is a Locker on five nodes, connected and warm; what it took to get
-// there is not counted.
+// lockerOn starts five nodes and returns a warmed-up Locker for them. It resets
+// the benchmark timer to exclude the setup.
 func lockerOn(b *testing.B, kind string, fenced bool) *redlock.Locker {
 	b.Helper()
 	c, err := cluster.Start(b.Context(), cli.NodeSet{Kind: kind, Count: 5}, false)
@@ -71,7 +71,7 @@ func lockerOn(b *testing.B, kind string, fenced bool) *redlock.Locker {
 		b.Fatal(err)
 	}
 	cfg := settings{ttl: 10 * time.Second, fenced: fenced}.config(c, "bench:")
-	cfg.NodeTimeout = cfg.TTL / 4 // a busy machine makes no cycle fail
+	cfg.NodeTimeout = cfg.TTL / 4 // avoid timeouts on a busy machine
 	l, err := redlock.Dial(c.URLs, cfg)
 	if err != nil {
 		b.Fatal(err)

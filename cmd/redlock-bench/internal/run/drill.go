@@ -18,7 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// parseDrill reads the arguments of the drill command.
+// parseDrill parses and validates the arguments of the drill command.
 func parseDrill(args []string) (settings, error) {
 	s := settings{workers: 16, lockers: 3, length: 10 * time.Second, ttl: 2 * time.Second, keys: 4, hold: 5 * time.Millisecond, seed: 1}
 	fs := flag.NewFlagSet("drill", flag.ContinueOnError)
@@ -32,7 +32,7 @@ func parseDrill(args []string) (settings, error) {
 		return s, err
 	}
 	if given["fault"] && given["preset"] {
-		return s, errors.New("flags -fault and -preset: give one of them, a schedule or the name of one")
+		return s, errors.New("flags -fault and -preset are mutually exclusive")
 	}
 	if !given["nodes"] {
 		*set = []string{"spawn:5"}
@@ -55,30 +55,31 @@ func parseDrill(args []string) (settings, error) {
 		cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "ttl", s.ttl, s.ttl/4))
 }
 
-// arrange makes the plan, and without -d the length that goes with it.
+// buildPlan parses and validates s.schedule and stores the result in s.plan.
+// Unless lengthGiven is set, it also derives s.length from the plan.
 func (s *settings) buildPlan(lengthGiven bool) (err error) {
 	if s.plan, err = nodes.Schedule(s.schedule, s.nodes.Count); err != nil {
 		return err
 	}
-	cannot := nodes.Unplug // processes have no network of their own
+	cannot := nodes.Unplug // spawned processes share the host's network
 	if s.nodes.Kind == cli.KindCompose {
-		cannot = nodes.Wipe // the data of a container are in a volume
+		cannot = nodes.Wipe // containers keep their data in a volume
 	}
 	harm, restarts := false, false
 	for _, a := range s.plan {
 		switch {
 		case a.Fault == cannot:
 			can := slices.DeleteFunc(slices.Clone(nodes.Faults), func(f nodes.Fault) bool { return f == cannot })
-			return fmt.Errorf("%q: nodes of -nodes %s cannot have that: want %s", a.Text, s.nodes.Kind, cli.OneOf(can))
+			return fmt.Errorf("%q: not supported with -nodes %s: want %s", a.Text, s.nodes.Kind, cli.OneOf(can))
 		case a.Fault == nodes.Wipe && s.durable:
-			return fmt.Errorf("%q: a wiped node forgets, and -durable says that none does: leave one of them out", a.Text)
+			return fmt.Errorf("%q: wipe deletes a node's data and cannot be combined with -durable", a.Text)
 		case lengthGiven && a.At >= s.length:
-			return fmt.Errorf("%q: at %v the drill is over: want less than -d %v, or a longer -d", a.Text, a.At, s.length)
+			return fmt.Errorf("%q: time %v must be less than -d %v: schedule it earlier or increase -d", a.Text, a.At, s.length)
 		}
 		harm, restarts = harm || a.Fault != nodes.Heal, restarts || a.Fault.Restarts()
 	}
 	if !lengthGiven {
-		// Long enough to see what comes of the last.
+		// Leave time to observe recovery from the last fault.
 		s.length = s.plan[len(s.plan)-1].At + s.ttl + 3*time.Second
 		if restarts {
 			s.length += max(0, s.quarantine()-s.ttl)
@@ -87,12 +88,13 @@ func (s *settings) buildPlan(lengthGiven bool) (err error) {
 	if err := nodes.Choose(s.plan, s.nodes.Count, s.seed); err != nil || harm {
 		return err
 	}
-	return errors.New("nothing goes wrong in it: want a fault, such as kill:2@3s")
+	return errors.New("schedule has no faults: add one, such as kill:2@3s")
 }
 
-// quarantine is how long a node that has restarted does not vote, by the lock's own
-// rule: until every lock that it may have forgotten has ended. It counts uptime in
-// whole seconds, and with fences it is not less than 5 s.
+// quarantine returns how long a restarted node is excluded from the quorum. It
+// mirrors the library's rule: every lock that the node may have lost must have
+// expired. Uptime is counted in whole seconds, and the minimum with fencing
+// tokens is 5s.
 func (s settings) quarantine() time.Duration {
 	if s.durable {
 		return 0
@@ -115,7 +117,8 @@ func DrillCommand(args []string, c cli.Console) (int, error) {
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newDrill(s, text).run(ctx) }, report.status), nil
 }
 
-// newDrill is a drill of the quorum lock.
+// newDrill returns a session for the drill command that prints its report to
+// text.
 func newDrill(s settings, text io.Writer) session {
 	return session{settings: s, text: text, start: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
 		return s.runDrill(ctx, on, r, text)
@@ -123,14 +126,16 @@ func newDrill(s settings, text io.Writer) session {
 }
 
 const (
-	// keptTTLs is for how many TTLs a lease is held that is renewed.
+	// keptTTLs is how long a renewed lease is held, as a multiple of the TTL.
 	keptTTLs = 3
-	// readyPatience is how long the first locks may take to come, beyond a quarantine.
+	// warmUpTimeout limits the wait for the first locks after the initial
+	// quarantine.
 	warmUpTimeout = 20 * time.Second
 )
 
-// together are the loads of a drill, all at the same time: the two of a run, and a worker
-// for each locker that holds a lease for long and renews it.
+// drillWorkloads returns the workloads that a drill runs concurrently: the two
+// phases of a run, and one worker per locker that holds and renews a long-lived
+// lease.
 func (s settings) drillWorkloads(lockers []rival.Locker) []load.Config {
 	all := s.phases()
 	all[0].Workers, all[0].Hold = s.workers/2, s.hold
@@ -150,17 +155,18 @@ func (s settings) drillWorkloads(lockers []rival.Locker) []load.Config {
 	return all
 }
 
-// throughFaults puts the load on while the plan is played, and heals all nodes afterwards.
+// runDrill runs the workloads while injecting the planned faults, then heals
+// all nodes. It adds the results to r and returns the recorded history.
 func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.Writer) (run history.Run, err error) {
 	if need := s.quarantine(); need > 0 {
-		fmt.Fprintf(text, "\nwaiting until nodes vote: one that has just started does so %v later\n", need)
+		fmt.Fprintf(text, "\nwaiting for a quorum: nodes cannot vote for %v after they start\n", need)
 	}
 	err = load.WarmUp(ctx, on.lockers, s.quarantine()+warmUpTimeout)
 	if ctx.Err() != nil {
-		return run, fmt.Errorf("interrupted before it began: %w", ctx.Err())
+		return run, fmt.Errorf("interrupted during setup: %w", ctx.Err())
 	}
 	if err != nil {
-		return run, fmt.Errorf("no lock can be had before anything is at fault: %w", err)
+		return run, fmt.Errorf("warm-up failed before any fault was injected: %w", err)
 	}
 	t := timeline{out: text, epoch: time.Now(), fault: make([]nodes.Fault, len(on.URLs))}
 	loads := s.drillWorkloads(on.lockers)
@@ -171,7 +177,7 @@ func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.W
 	playing, stop := context.WithCancel(ctx)
 	defer stop()
 	steps := 0
-	go func() { // until everything has been healed
+	go func() { // exits after healing all nodes
 		defer close(acts)
 		p := nodes.Player{Nodes: on.Nodes, Plan: s.plan, Epoch: t.epoch, Tell: func(a nodes.Played) { acts <- a }}
 		steps = p.Play(playing)
@@ -191,15 +197,15 @@ func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.W
 	}
 	r.Timeline = t.intervals
 	if steps < len(s.plan) && ctx.Err() == nil {
-		r.Check.fault("only %d of %d faults were made before the end came: want a longer -d", steps, len(s.plan))
+		r.Check.fault("only %d of %d faults were injected before the drill ended: increase -d", steps, len(s.plan))
 	}
 	r.addFaults(t.acts, run.Holds, s, end)
 	render(text, "outcome", r.Outcome)
 	return run, nil
 }
 
-// parseHarmed reads the value of -nodes for a drill, which takes only nodes that it may
-// harm.
+// parseDrillNodes parses the -nodes flag of a drill. It accepts only spawned
+// and Compose nodes, which are safe to inject faults into.
 func parseDrillNodes(text string) (cli.NodeSet, error) {
 	kind, project, named := strings.Cut(strings.TrimSpace(text), ":")
 	if kind == cli.KindCompose && named == (project != "") && !strings.ContainsAny(project, ":@") {
@@ -208,5 +214,5 @@ func parseDrillNodes(text string) (cli.NodeSet, error) {
 	if set, err := cli.ParseNodes(text); err == nil && set.Kind == cli.KindSpawn {
 		return set, nil
 	}
-	return cli.NodeSet{}, fmt.Errorf("want spawn:N with N from 1 to %d, compose or compose:PROJECT: a drill harms its nodes, so it takes none but these", cli.MaxNodes)
+	return cli.NodeSet{}, fmt.Errorf("want spawn:N with N from 1 to %d, compose or compose:PROJECT: a drill cannot inject faults into other nodes", cli.MaxNodes)
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// testDrill is a drill whose text can be read. The lock has all the time that a busy
-// machine may take.
+// testDrill returns a drill and the buffer that receives its text report. The
+// node timeout is long enough for a busy machine.
 func testDrill(t *testing.T, args ...string) (session, *bytes.Buffer) {
 	t.Helper()
 	s, err := parseDrill(append([]string{"-c", "8", "-keys", "2", "-hold", "1ms", "-lockers", "2"}, args...))
@@ -36,14 +36,15 @@ func testDrill(t *testing.T, args ...string) (session, *bytes.Buffer) {
 	return d, &text
 }
 
-// until ends a drill early, as Ctrl-C does, with the first lease that was asked for after a
-// line with some words had come.
+// stopAfter instruments d and returns a context that simulates Ctrl-C. Once d
+// has printed words, the first new TryAcquire that succeeds cancels the
+// context.
 func stopAfter(t *testing.T, d *session, text io.Writer, words string) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	t.Cleanup(func() {
 		if cancel(); errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			t.Errorf("%q never came, or no lease after it", words)
+			t.Errorf("timed out waiting for output %q followed by a grant", words)
 		}
 	})
 	var printed atomic.Bool
@@ -95,7 +96,7 @@ func wantCleanDrill(t *testing.T, r report, err error, text string) {
 	}
 }
 
-func TestGrantsGoOnWhileAMinorityIsDead(t *testing.T) {
+func TestGrantsContinueDuringMinorityOutage(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-durable", "-fenced", "-d", "1h", "-fault", "kill:minority@100ms")
 	r, err := d.run(stopAfter(t, &d, text, ": PING is not answered"))
@@ -110,11 +111,11 @@ func TestGrantsGoOnWhileAMinorityIsDead(t *testing.T) {
 		t.Errorf("check %+v", r.Check)
 	}
 	if !r.Interrupted || r.status(err, true) != cli.ExitInterrupted || !strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
-		t.Errorf("the text ends otherwise:\n%s", text)
+		t.Errorf("want a clean, interrupted drill:\n%s", text)
 	}
 }
 
-func TestGrantsComeBackWithAMajority(t *testing.T) {
+func TestGrantsResumeAfterMajorityOutage(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-durable", "-ttl", "1s", "-d", "1h", "-fault", "kill:majority@100ms,heal@1s")
 	r, err := d.run(stopAfter(t, &d, text, ": PING is answered"))
@@ -123,28 +124,28 @@ func TestGrantsComeBackWithAMajority(t *testing.T) {
 		t.Fatalf("outcome %+v", r.Outcome)
 	}
 	if failed := r.Phases[0].Failed["no_quorum"]; failed == 0 {
-		t.Errorf("nobody has noticed:\n%s", text)
+		t.Errorf("the outage caused no no_quorum failures:\n%s", text)
 	}
 }
 
-// Servers that have just started, or have just lost what they knew, are waited for.
+// New and wiped nodes grant no locks until their quarantine ends.
 func TestWipedMajorityIsInQuarantine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "500ms", "-d", "1h", "-fault", "wipe:majority@100ms")
-	r, err := d.run(stopAfter(t, &d, text, "a key put there before is gone"))
+	r, err := d.run(stopAfter(t, &d, text, "the marker key is gone"))
 	wantCleanDrill(t, r, err, text.String())
 	if len(r.Outcome.Recoveries) != 1 || r.Outcome.Recoveries[0].FirstGrantS == nil {
 		t.Fatalf("outcome %+v", r.Outcome)
 	}
 	if e := r.Phases[0].Errors["no_quorum"]; !strings.Contains(text.String(), "quarantine") || e == "" {
-		t.Errorf("nobody was in quarantine: %q\n%s", e, text)
+		t.Errorf("no quarantine reported: %q\n%s", e, text)
 	}
 }
 
-func TestFaultsOnTheWayAreSeen(t *testing.T) {
+func TestDrillVerifiesNetworkFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -158,7 +159,7 @@ func TestFaultsOnTheWayAreSeen(t *testing.T) {
 		kinds = append(kinds, f.Kind)
 	}
 	if got := strings.Join(kinds, " "); got != "cut hole heal mute stop heal lag restart heal" {
-		t.Errorf("played %s", got)
+		t.Errorf("unexpected fault sequence: %s", got)
 	}
 }
 
@@ -166,7 +167,7 @@ func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-keys", "1", "-hold", "5ms", "-d", "1h", "-fault", "restart:1@50ms")
 	d.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{Broken: true}, nil }
-	r, err := d.run(stopAfter(t, &d, text, "another run_id"))
+	r, err := d.run(stopAfter(t, &d, text, "new run_id"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +179,8 @@ func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 	}
 }
 
-// A lock that does not ask its nodes grants while they are dead.
+// The fake locker never contacts the nodes, so it keeps granting while they are
+// down.
 func TestGrantWithoutAQuorumFailsTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", "kill:1@50ms")
@@ -196,15 +198,16 @@ func TestGrantWithoutAQuorumFailsTheDrill(t *testing.T) {
 	}
 }
 
-// Whoever says of nodes that forget that they are durable has locks granted twice.
-func TestLieAboutDurabilityFailsTheDrill(t *testing.T) {
+// Setting DurableNodes for nodes that lose data skips the quarantine, so a lock
+// can be granted twice.
+func TestIncorrectDurableNodesFailsTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "25s", "-d", "1h", "-fault", "wipe:majority@50ms")
 	d.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
 		cfg.DurableNodes = true
 		return rival.Dial(urls, cfg)
 	}
-	ctx := stopAfter(t, &d, text, "a key put there before is gone")
+	ctx := stopAfter(t, &d, text, "the marker key is gone")
 	d.start = func(ctx context.Context, set cli.NodeSet, _ bool) (*cluster.Cluster, error) {
 		return cluster.Start(ctx, set, true) // the nodes report persistence, but the wipe deletes their files
 	}
@@ -217,8 +220,9 @@ func TestLieAboutDurabilityFailsTheDrill(t *testing.T) {
 	}
 }
 
-// What the drill takes for the quarantine is what the lock says of it.
-func TestQuarantineIsTheLocks(t *testing.T) {
+// The drill computes the quarantine period itself and must agree with
+// Locker.Audit.
+func TestDrillQuarantineMatchesLibrary(t *testing.T) {
 	redisproc.Require(t)
 	c, err := cluster.Start(t.Context(), cli.NodeSet{Kind: cli.KindSpawn, Count: 1}, false)
 	if err != nil {
@@ -247,7 +251,7 @@ func TestQuarantineIsTheLocks(t *testing.T) {
 	}
 }
 
-// unharmed is a server to which nothing can be done.
+// An immuneServer ignores all injected faults.
 type immuneServer struct {
 	nodes.Server
 	addr string
@@ -261,20 +265,20 @@ func (u immuneServer) Resume(context.Context) error                  { return ni
 func (u immuneServer) Restart(context.Context, redisproc.Data) error { return u.err }
 func (u immuneServer) Close(context.Context) error                   { return nil }
 
-func TestFaultThatDidNotHappenFailsTheDrill(t *testing.T) {
+func TestIneffectiveFaultFailsTheDrill(t *testing.T) {
 	for _, test := range []struct {
 		fault string
 		err   error
 		want  string
 	}{
-		{"kill:n1@1ms", nil, "it still answers"},
-		{"restart:n1@1ms", nil, "it is still the same process"},
+		{"kill:n1@1ms", nil, "node still replies to PING"},
+		{"restart:n1@1ms", nil, "node did not restart: run_id is unchanged"},
 		{"stop:n1@1ms", errors.New("no such process"), "no such process"},
 	} {
 		d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", test.fault)
-		sound := &rivaltest.FakeLocker{} // with which nothing else is wrong
+		sound := &rivaltest.FakeLocker{} // shared, so that holds never overlap
 		d.open = func([]string, redlock.Config) (rival.Locker, error) { return sound, nil }
-		ctx := stopAfter(t, &d, text, "DID NOT HAPPEN")
+		ctx := stopAfter(t, &d, text, "DID NOT TAKE EFFECT")
 		d.start = func(ctx context.Context, _ cli.NodeSet, _ bool) (*cluster.Cluster, error) {
 			c, err := cluster.Start(ctx, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}, false)
 			c.Nodes = []*nodes.Node{nodes.Of(immuneServer{addr: strings.TrimPrefix(c.URLs[0], "redis://"), err: test.err})}
@@ -293,7 +297,7 @@ func TestFaultThatDidNotHappenFailsTheDrill(t *testing.T) {
 	}
 }
 
-func TestDrillsFlagsAreRead(t *testing.T) {
+func TestParseDrillAcceptsValidFlags(t *testing.T) {
 	const schedule = "kill:n1@2s"
 	defaults := settings{
 		nodes: cli.NodeSet{Kind: cli.KindSpawn, Count: 5}, schedule: schedule,
@@ -326,7 +330,7 @@ func TestDrillsFlagsAreRead(t *testing.T) {
 	}
 }
 
-func TestDrillWithoutAScheduleHasAPreset(t *testing.T) {
+func TestParseDrillExpandsPresets(t *testing.T) {
 	for args, want := range map[string]string{
 		"":                                   "kill:minority@2s,heal@5s",
 		"-preset majority":                   "kill:majority@2s,heal@5s",
@@ -342,28 +346,28 @@ func TestDrillWithoutAScheduleHasAPreset(t *testing.T) {
 	}
 }
 
-func TestBadFlagsOfADrillNameTheRightValue(t *testing.T) {
+func TestParseDrillExplainsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"-fault kil:2@3s":                  `flag -fault: "kil:2@3s": unknown fault "kil"`,
-		"-fault kill:4@3s,kill:2@4s":       `flag -fault: "kill:2@4s": 2 nodes wanted, and only 1 of 5 have no fault then`,
-		"-fault kill:2@3s -d 3s":           `flag -fault: "kill:2@3s": at 3s the drill is over: want less than -d 3s`,
-		"-fault kill:n4@1s -nodes spawn:3": `flag -fault: "kill:n4@1s": there is no n4: nodes are n1 to n3`,
-		"-fault wipe:1@1s -durable":        `"wipe:1@1s": a wiped node forgets, and -durable says that none does: leave one of them out`,
-		"-fault wipe:1@1s -nodes compose":  `"wipe:1@1s": nodes of -nodes compose cannot have that: want kill, restart, stop, unplug, cut, hole, mute, lag or heal`,
-		"-fault unplug:1@1s":               `"unplug:1@1s": nodes of -nodes spawn cannot have that: want kill, restart, wipe, stop, cut, hole, mute, lag or heal`,
-		"-fault heal@1s":                   `flag -fault: "heal@1s": no node has a fault then`,
-		"-fault kill:1@1s -preset wipe":    `flags -fault and -preset: give one of them`,
+		"-fault kill:4@3s,kill:2@4s":       `flag -fault: "kill:2@4s": cannot fault 2 nodes: only 1 of 5 healthy at that time`,
+		"-fault kill:2@3s -d 3s":           `flag -fault: "kill:2@3s": time 3s must be less than -d 3s`,
+		"-fault kill:n4@1s -nodes spawn:3": `flag -fault: "kill:n4@1s": unknown node n4: nodes are n1 to n3`,
+		"-fault wipe:1@1s -durable":        `"wipe:1@1s": wipe deletes a node's data and cannot be combined with -durable`,
+		"-fault wipe:1@1s -nodes compose":  `"wipe:1@1s": not supported with -nodes compose: want kill, restart, stop, unplug, cut, hole, mute, lag or heal`,
+		"-fault unplug:1@1s":               `"unplug:1@1s": not supported with -nodes spawn: want kill, restart, wipe, stop, cut, hole, mute, lag or heal`,
+		"-fault heal@1s":                   `flag -fault: "heal@1s": no node has a fault at that time`,
+		"-fault kill:1@1s -preset wipe":    `flags -fault and -preset are mutually exclusive`,
 		"-preset minor":                    `flag -preset: unknown preset "minor": want one of [majority minority`,
-		"-preset minority -nodes spawn:2":  `flag -preset: "kill:minority@2s": of 2 nodes none may be missing`,
-		"-preset majority -d 4s":           `flag -preset: "heal@5s": at 5s the drill is over: want less than -d 4s`,
-		"-nodes embedded:3":                `flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT: a drill harms its nodes`,
+		"-preset minority -nodes spawn:2":  `flag -preset: "kill:minority@2s": a minority requires at least 3 nodes, got 2`,
+		"-preset majority -d 4s":           `flag -preset: "heal@5s": time 5s must be less than -d 4s`,
+		"-nodes embedded:3":                `flag -nodes: want spawn:N with N from 1 to 15, compose or compose:PROJECT: a drill cannot inject faults into other nodes`,
 		"-nodes redis://h":                 `flag -nodes: want spawn:N`,
 		"-nodes compose:":                  `flag -nodes: want spawn:N`,
 		"-nodes spawn:16":                  `flag -nodes: want spawn:N with N from 1 to 15`,
 		"-lockers 0":                       `"0" for flag -lockers: want a whole number from 1 to 64`,
-		"-ttl 50ms":                        `"50ms" for flag -ttl: want a time with its unit from 100ms to 1h0m0s, such as 2s`,
-		"-ttl 1s -hold 501ms":              `501ms for flag -hold: want at most half of -ttl 1s, 500ms`,
-		"-ttl 1s -node-timeout 251ms":      `251ms for flag -node-timeout: want at most a quarter of -ttl 1s, 250ms`,
+		"-ttl 50ms":                        `"50ms" for flag -ttl: want a duration from 100ms to 1h0m0s, such as 2s`,
+		"-ttl 1s -hold 501ms":              `501ms for flag -hold: want at most half of -ttl 1s (500ms)`,
+		"-ttl 1s -node-timeout 251ms":      `251ms for flag -node-timeout: want at most a quarter of -ttl 1s (250ms)`,
 	} {
 		_, err := parseDrill(strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) {

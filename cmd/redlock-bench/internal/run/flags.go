@@ -13,35 +13,35 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// settings are what a run or a drill was asked for.
+// settings holds the parsed flags of a run or drill.
 type settings struct {
 	nodes   cli.NodeSet
 	workers int
 	length  time.Duration
 	ttl     time.Duration
-	keys    int // that workers fight for
+	keys    int // number of shared keys
 	hold    time.Duration
-	rtt     []time.Duration // added to the way to nodes, in turn
-	rate    int             // cycles a second on keys of their own; 0: as many as can be
+	rtt     []time.Duration // added round-trip delays, assigned to nodes in rotation
+	rate    int             // cycles per second on distinct keys; 0 means unlimited
 	seed    uint64
 	fenced  bool
-	durable bool   // nodes forget nothing in a restart
+	durable bool   // nodes keep every key across a restart
 	json    string // a file name, "-" for stdout, "" for none
 
-	// Of a run.
-	cycles  int    // of each phase; 0: as many as fit into length
-	busy    int    // goroutines that want one key which is held elsewhere
+	// Flags of the run command.
+	cycles  int    // per phase; if 0, each phase runs for length
+	busy    int    // number of goroutines that keep trying a held key
 	history string // a file name, "" for none
 
-	// Of a drill.
+	// Flags of the drill command.
 	lockers     int
-	nodeTimeout time.Duration // 0: the lock's own
-	schedule    string        // of faults, a preset's written out
-	plan        []nodes.Act   // the same with nodes chosen
+	nodeTimeout time.Duration // 0 means the library's default
+	schedule    string        // value of -fault, or the expanded preset
+	plan        []nodes.Act   // parsed schedule with target nodes chosen
 }
 
-// define defines the flags that a run and a drill have both. What is set already is what
-// they are unless they are given. It returns the values of -nodes.
+// define registers the flags that run and drill share, using the numeric fields
+// of s as defaults. It returns a pointer to the values of -nodes.
 func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]string) {
 	cli.IntFlag(fs, &s.workers, "c", 4096)
 	cli.DurationFlag(fs, &s.length, "d", time.Millisecond, 24*time.Hour)
@@ -62,7 +62,7 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]st
 	return redisaddr.Flag(fs, "nodes")
 }
 
-// mostAway is the longest round trip that -rtt takes.
+// maxRTT is the largest delay that -rtt accepts.
 const maxRTT = 10 * time.Second
 
 func (s *settings) parseRTT(text string) error {
@@ -70,7 +70,7 @@ func (s *settings) parseRTT(text string) error {
 	for _, word := range strings.Split(text, ",") {
 		d, err := time.ParseDuration(strings.TrimSpace(word))
 		if err != nil || d < 0 || d > maxRTT {
-			return fmt.Errorf("want a time with its unit from 0s to %v, such as 1ms, or several with commas between them", maxRTT)
+			return fmt.Errorf("want a duration from 0s to %v, such as 1ms, or a comma-separated list of durations", maxRTT)
 		}
 		s.rtt = append(s.rtt, d)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-func TestFlagsAreRead(t *testing.T) {
+func TestParseRunAcceptsValidFlags(t *testing.T) {
 	defaults := settings{
 		nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 5}, workers: 64, length: 5 * time.Second,
 		ttl: 10 * time.Second, keys: 4, hold: time.Millisecond, seed: 1, lockers: 1,
@@ -50,20 +50,20 @@ func TestFlagsAreRead(t *testing.T) {
 	}
 }
 
-func TestBadFlagsNameTheRightValue(t *testing.T) {
+func TestParseRunExplainsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"-c 0":                                `"0" for flag -c: want a whole number from 1 to 4096`,
 		"-c many":                             `"many" for flag -c: want a whole number from 1 to 4096`,
 		"-c 5000":                             `"5000" for flag -c: want a whole number from 1 to 4096`,
-		"-d 5":                                `"5" for flag -d: want a time with its unit from 1ms to 24h0m0s, such as 5s`,
-		"-d -1s":                              `"-1s" for flag -d: want a time`,
+		"-d 5":                                `"5" for flag -d: want a duration from 1ms to 24h0m0s, such as 5s`,
+		"-d -1s":                              `"-1s" for flag -d: want a duration`,
 		"-n 0":                                `"0" for flag -n: want a whole number from 1 to`,
-		"-d 1s -n 5":                          `flags -d and -n: give one of them`,
-		"-ttl 1ms":                            `"1ms" for flag -ttl: want a time with its unit from 20ms to 1h0m0s`,
+		"-d 1s -n 5":                          `flags -d and -n are mutually exclusive`,
+		"-ttl 1ms":                            `"1ms" for flag -ttl: want a duration from 20ms to 1h0m0s`,
 		"-keys 0":                             `"0" for flag -keys: want a whole number from 1 to`,
-		"-hold -1ms":                          `"-1ms" for flag -hold: want a time with its unit from 0s`,
-		"-hold 6s":                            `6s for flag -hold: want at most half of -ttl 10s, 5s`,
-		"-ttl 1s -hold 501ms":                 `501ms for flag -hold: want at most half of -ttl 1s, 500ms`,
+		"-hold -1ms":                          `"-1ms" for flag -hold: want a duration from 0s`,
+		"-hold 6s":                            `6s for flag -hold: want at most half of -ttl 10s (5s)`,
+		"-ttl 1s -hold 501ms":                 `501ms for flag -hold: want at most half of -ttl 1s (500ms)`,
 		"-seed -1":                            `"-1" for flag -seed: want a whole number from 0`,
 		"-json":                               `flag needs an argument: -json`,
 		"-frobnicate":                         `flag provided but not defined: -frobnicate`,
@@ -73,16 +73,16 @@ func TestBadFlagsNameTheRightValue(t *testing.T) {
 		"-nodes spawn:x":                      `flag -nodes: "spawn:x": want spawn:N with N from 1 to 15`,
 		"-nodes localhost":                    `flag -nodes: want embedded:N, spawn:N, or URLs`,
 		"-nodes http://h":                     `flag -nodes: want embedded:N, spawn:N, or URLs`,
-		"-nodes redis://h/x":                  `flag -nodes: URL 1 of 1 cannot be read: want redis://user:password@host:port/db`,
-		"-nodes redis://a:1,,redis://b:2":     `flag -nodes: there is nothing between two commas behind URL 1`,
-		"-nodes redis://a,h":                  `URL 2 of 2 cannot be read`,
-		"-rtt 3":                              "want a time with its unit",
-		"-rtt 1ms,,2ms":                       "want a time with its unit",
-		"-rtt -1ms":                           "want a time with its unit",
-		"-rtt 1ms -nodes redis://127.0.0.1:1": "servers at URLs are as far as they are",
+		"-nodes redis://h/x":                  `flag -nodes: URL 1 of 1 is invalid: want redis://user:password@host:port/db`,
+		"-nodes redis://a:1,,redis://b:2":     `flag -nodes: empty entry after URL 1`,
+		"-nodes redis://a,h":                  `URL 2 of 2 is invalid`,
+		"-rtt 3":                              "want a duration",
+		"-rtt 1ms,,2ms":                       "want a duration",
+		"-rtt -1ms":                           "want a duration",
+		"-rtt 1ms -nodes redis://127.0.0.1:1": "cannot add delay to remote servers",
 		"-rate 0":                             "want a whole number from 1",
 		"-busy x":                             "want a whole number from 1",
-		"-c 3 more":                           `an argument that is no flag: every flag starts with -`,
+		"-c 3 more":                           `unexpected argument: flags must start with -`,
 	} {
 		_, err := parseRun(strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -99,8 +99,8 @@ func TestHelpIsNotAnError(t *testing.T) {
 	}
 }
 
-// Whatever is wrong with a URL, what may be its password is not repeated.
-func TestErrorsDoNotRepeatPasswords(t *testing.T) {
+// Errors must omit any part of a malformed URL that could be a password.
+func TestParseRunErrorsOmitPasswords(t *testing.T) {
 	for _, value := range []string{
 		"redis://user:hunter2@h:port",
 		"redis://user:hunter2@h/db",

@@ -10,57 +10,59 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// reportAct is something that was done to nodes.
+// reportAct describes one executed step of the fault schedule.
 type reportAct struct {
 	Kind   string   `json:"kind"`
 	Nodes  []string `json:"nodes"` // n1 is the first
 	LagMS  float64  `json:"lag_ms,omitempty"`
 	BeganS float64  `json:"began_s"` // since the load began
 	DoneS  float64  `json:"done_s"`
-	Proof  string   `json:"proof,omitempty"` // what showed that it had happened
-	Error  string   `json:"error,omitempty"` // why it did not
+	Proof  string   `json:"proof,omitempty"` // evidence that the fault took effect
+	Error  string   `json:"error,omitempty"` // injection or verification error
 }
 
-// outcomes are what the faults of a drill did to the lock. They are reported and not
-// judged: how long something takes is also up to the machine.
+// outcomes describes how a drill's faults affected availability and latency.
+// These values depend on the machine, so they do not affect the verdict.
 type outcomes struct {
 	Grants          int            `json:"grants"`
-	LongestGapS     float64        `json:"longest_gap_s"` // without a grant
+	LongestGapS     float64        `json:"longest_gap_s"` // longest time without a grant
 	LongestGapFromS float64        `json:"longest_gap_from_s"`
-	Calm            acquireLatency `json:"calm"`              // while no node was at fault
-	Minority        acquireLatency `json:"minority"`          // while some were, and a quorum was not
-	Recoveries      []recovery     `json:"recoveries"`        // from a majority being silent
-	AimBeyondMS     float64        `json:"aim_beyond_ms"`     // of minority
-	AimFirstGrantS  float64        `json:"aim_first_grant_s"` // of recoveries
+	Calm            acquireLatency `json:"calm"`              // while all nodes were healthy
+	Minority        acquireLatency `json:"minority"`          // while a minority was faulted or quarantined
+	Recoveries      []recovery     `json:"recoveries"`        // one per majority outage
+	AimBeyondMS     float64        `json:"aim_beyond_ms"`     // target for Minority.LongestMS
+	AimFirstGrantS  float64        `json:"aim_first_grant_s"` // target for each recovery's FirstGrantS
 }
 
-// beyond is how long acquires took beyond their waits for holders.
+// acquireLatency describes the slowest of a set of acquires, excluding time
+// spent waiting for another holder.
 type acquireLatency struct {
 	Grants    int     `json:"grants"`
 	LongestMS float64 `json:"longest_ms"`
-	AtS       float64 `json:"at_s"` // when that was acquired
+	AtS       float64 `json:"at_s"` // when the slowest acquire returned
 }
 
 func (b acquireLatency) String() string {
 	if b.Grants == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%s of %d, at %s", cli.FormatMicros(b.LongestMS*1000), b.Grants, seconds(b.AtS))
+	return fmt.Sprintf("%s (n=%d), at %s", cli.FormatMicros(b.LongestMS*1000), b.Grants, seconds(b.AtS))
 }
 
-// recovery is a majority that was silent and came back.
+// A recovery describes a majority outage, which lasted from SilentS to BackS.
 type recovery struct {
 	SilentS     float64  `json:"silent_s"`
 	BackS       float64  `json:"back_s"`
-	FirstGrantS *float64 `json:"first_grant_s"` // after that; null if there was none
+	FirstGrantS *float64 `json:"first_grant_s"` // time from BackS to the next grant; nil if there was none
 }
 
-// aimBeyond is how long an acquire is to take at most beyond its wait for a holder
-// while a minority is at fault.
+// acquireTarget is the target for the slowest acquire while a minority is
+// faulted, excluding time spent waiting for another holder.
 const acquireTarget = 300 * time.Millisecond
 
-// take adds to the report what was done to nodes and what that did to the lock, and what is
-// wrong with it.
+// addFaults adds the injected faults and their effects to r. It records
+// violations for faults that did not take effect and for leases granted without
+// a quorum.
 func (r *report) addFaults(acts []nodes.Played, holds []history.Hold, s settings, end time.Duration) {
 	need := s.quarantine()
 	out := nodes.Outages(acts, len(r.Nodes), need, s.ttl, end)
@@ -73,7 +75,7 @@ func (r *report) addFaults(acts []nodes.Played, holds []history.Hold, s settings
 		}
 		if a.Err != nil {
 			ra.Error = a.Err.Error()
-			r.Check.fault("%v at %.1fs did not happen, so this drill says nothing of it: %s", a.Act, ra.BeganS, output.OneLine(ra.Error))
+			r.Check.fault("%v at %.1fs did not take effect and was not tested: %s", a.Act, ra.BeganS, output.OneLine(ra.Error))
 		}
 		r.Faults = append(r.Faults, ra)
 	}
@@ -87,7 +89,8 @@ func (r *report) addFaults(acts []nodes.Played, holds []history.Hold, s settings
 	}
 }
 
-// measure is what the faults did to the lock, by what was held. It sorts holds.
+// measure computes acquire latencies, the longest gap between grants, and
+// recovery times. It sorts holds in place.
 func measure(holds []history.Hold, out history.Outages, end time.Duration) *outcomes {
 	o := &outcomes{Grants: len(holds), Recoveries: []recovery{}, AimBeyondMS: cli.Millis(acquireTarget)}
 	for i, took := range history.Waits(holds) {
@@ -106,7 +109,7 @@ func measure(holds []history.Hold, out history.Outages, end time.Duration) *outc
 	o.LongestGapS, o.LongestGapFromS = (to - from).Seconds(), from.Seconds()
 	for silent, back := range out.Silent {
 		if back >= end {
-			continue // healed after the load
+			continue // healed only after the load stopped
 		}
 		r := recovery{SilentS: silent.Seconds(), BackS: back.Seconds()}
 		for _, h := range holds {

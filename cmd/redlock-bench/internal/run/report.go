@@ -15,67 +15,68 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// report is the outcome of a run or a drill. As JSON its field names stay what they are;
-// fields may be added. Times are in the unit that the name ends with.
+// A report is the result of a run or drill. Its JSON field names are stable,
+// but fields may be added. The suffix of a time field gives its unit.
 type report struct {
 	output.Heading
 	Settings reportSettings `json:"settings"`
 	Nodes    []reportNode   `json:"nodes"`
-	Faults   []reportAct    `json:"faults,omitempty"` // of a drill, in the order in which they were made
+	Faults   []reportAct    `json:"faults,omitempty"` // drill only, in injection order
 	Timeline []interval     `json:"timeline,omitempty"`
 	Phases   []reportPhase  `json:"phases"`
-	Busy     *reportBusy    `json:"busy,omitempty"`    // of -busy
-	Outcome  *outcomes      `json:"outcome,omitempty"` // of a drill
+	Busy     *reportBusy    `json:"busy,omitempty"`    // only with -busy
+	Outcome  *outcomes      `json:"outcome,omitempty"` // drill only
 	Check    reportCheck    `json:"check"`
 }
 
-// reportSettings are the flags, and what follows from them.
+// reportSettings holds the flag values and the settings derived from them.
 type reportSettings struct {
 	Nodes         string    `json:"nodes"` // embedded, spawn, remote or compose
 	Schedule      string    `json:"schedule,omitempty"`
 	Workers       int       `json:"workers"`
 	Lockers       int       `json:"lockers"`
-	PhaseS        float64   `json:"phase_s,omitempty"` // of a run, unless cycles were given
+	PhaseS        float64   `json:"phase_s,omitempty"` // run only; omitted with -n
 	LengthS       float64   `json:"length_s,omitempty"`
 	Cycles        int       `json:"cycles,omitempty"`
 	TTLMS         float64   `json:"ttl_ms"`
-	QuarantineS   float64   `json:"quarantine_s"`              // of a node that has restarted
-	NodeTimeoutMS float64   `json:"node_timeout_ms,omitempty"` // unless it is the lock's own
+	QuarantineS   float64   `json:"quarantine_s"`              // quarantine period after a node restarts
+	NodeTimeoutMS float64   `json:"node_timeout_ms,omitempty"` // omitted for the library's default
 	Keys          int       `json:"keys"`
 	HoldMS        float64   `json:"hold_ms"`
 	Seed          uint64    `json:"seed"`
 	Fenced        bool      `json:"fenced"`
-	Durable       bool      `json:"durable"` // nodes forget nothing
-	Proxied       bool      `json:"proxied"` // nodes are reached through proxies of this program
+	Durable       bool      `json:"durable"` // nodes are assumed not to lose data
+	Proxied       bool      `json:"proxied"` // connections go through in-process proxies
 	RTTMS         []float64 `json:"rtt_ms,omitempty"`
 	Rate          int       `json:"rate,omitempty"`
 }
 
-// reportNode is a node as it was found at the start.
+// reportNode describes a node at the start of the session.
 type reportNode struct {
 	Name   string `json:"name"` // n1 is the first
-	URL    string `json:"url"`  // without password
+	URL    string `json:"url"`  // password redacted
 	Server string `json:"server,omitempty"`
 	Error  string `json:"error,omitempty"`
 }
 
-// reportPhase is what one load did.
+// reportPhase holds the results of one workload.
 type reportPhase struct {
 	Name     string                   `json:"name"` // distinct, contended or kept
 	Seconds  float64                  `json:"seconds"`
 	OK       int64                    `json:"ok"` // cycles that succeeded
 	Rate     float64                  `json:"cycles_per_s"`
-	Due      int64                    `json:"due,omitempty"` // cycles that were, at a fixed rate
-	Failed   map[string]int64         `json:"failed"`        // by load.FailureNames, all of them
+	Due      int64                    `json:"due,omitempty"` // cycles scheduled by -rate
+	Failed   map[string]int64         `json:"failed"`        // has an entry for each of load.FailureNames
 	CutShort int64                    `json:"cut_short"`
-	Took     map[string]*load.Latency `json:"latency"` // by steps, of cycles that succeeded
+	Took     map[string]*load.Latency `json:"latency"` // successful cycles only, keyed by step
 	Errors   map[string]string        `json:"first_errors,omitempty"`
 }
 
-// steps are what a cycle consists of, in the text and in JSON.
+// steps names the timed parts of a cycle in text and JSON reports.
 var steps = []string{"acquire", "hold", "release", "cycle"}
 
-// Latencies are a table, unless there are none.
+// Latencies returns the latency percentiles as a text table, or "" if no cycle
+// succeeded.
 func (p reportPhase) Latencies() string {
 	t := output.Table{Head: []string{"", "p50", "p99", "p99.9", "max"}, TextColumns: 1}
 	for _, name := range steps {
@@ -89,24 +90,24 @@ func (p reportPhase) Latencies() string {
 	return t.String()
 }
 
-// reportCheck is the verdict.
+// reportCheck holds the result of the correctness check.
 type reportCheck struct {
 	Clean       bool     `json:"clean"`
 	Holds       int      `json:"holds"`
 	Keys        int      `json:"keys"`
-	Fenced      int      `json:"fenced"`             // holds with a fence, whose order was judged
-	Appended    int      `json:"appended,omitempty"` // writes that the guarded store of a drill took
+	Fenced      int      `json:"fenced"`             // holds whose fencing token was checked
+	Appended    int      `json:"appended,omitempty"` // writes accepted by a drill's fenced store
 	Overlaps    int      `json:"overlaps"`
-	FenceFaults int      `json:"fence_faults"`           // fences that repeat or go back, and leases without
-	StoreFaults int      `json:"store_faults,omitempty"` // writes that are missing there, twice, or out of order
+	FenceFaults int      `json:"fence_faults"`           // duplicate, decreasing or missing fencing tokens
+	StoreFaults int      `json:"store_faults,omitempty"` // lost, duplicated or reordered writes
 	Left        int      `json:"left"`
-	Asked       int      `json:"nodes_asked"`         // for what was left
-	NotAsked    []string `json:"not_asked,omitempty"` // and why
-	Faults      []string `json:"faults,omitempty"`    // in words; only the first of many
-	Close       string   `json:"close,omitempty"`     // what closing the locker complained of
+	Asked       int      `json:"nodes_asked"`         // nodes scanned for leftover keys
+	NotAsked    []string `json:"not_asked,omitempty"` // nodes that could not be scanned, with the error
+	Faults      []string `json:"faults,omitempty"`    // descriptions of violations; a long list is truncated
+	Close       string   `json:"close,omitempty"`     // error from closing the lockers
 }
 
-// report begins the report of a session on the nodes that were found.
+// report returns a new report with the heading, settings and nodes filled in.
 func (s settings) report(found []cluster.NodeState, durable bool) report {
 	r := report{Heading: output.NewHeading(), Settings: reportSettings{
 		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: cli.Millis(s.ttl),
@@ -144,17 +145,18 @@ func summarizePhase(c *load.Pool, took time.Duration) reportPhase {
 	}
 	for i, took := range []load.Durations{t.Acquire, t.Hold, t.Release, t.Cycle} {
 		if steps[i] == "hold" && c.Hold == 0 {
-			continue // nothing was held any longer than it takes to let go
+			continue // leases were released immediately
 		}
 		r.Took[steps[i]] = took.Latency()
 	}
 	return r
 }
 
-// judge decides on what was recorded and what was found on the nodes afterwards. If fences
-// were asked for, every lease must have one. A node that cannot be asked is named and does
-// not make a run unclean, as long as a majority can: losing some is what the lock is for.
-// What was found wrong before counts as well.
+// judge checks the recorded history and the final state of the nodes, and
+// stores the verdict in r.Check. Violations already in r.Check also fail the
+// check. With -fenced, every lease must have a fencing token. An unreachable
+// minority is listed but does not fail the check, because the lock is designed
+// to tolerate it.
 func (r *report) judge(run history.Run, found []cluster.NodeState, closing error) {
 	keys, notAsked := cluster.Leftovers(found)
 	run.Left = keys
@@ -172,25 +174,25 @@ func (r *report) judge(run history.Run, found []cluster.NodeState, closing error
 	}
 	if without := v.Holds - v.Fenced - len(v.Broken); r.Settings.Fenced && without > 0 {
 		c.FenceFaults += without
-		c.fault("%d leases came without a fence", without)
+		c.fault("leases without a fencing token: %d", without)
 	}
 	if c.Asked < quorum.Majority(len(found)) {
-		c.fault("too few nodes could be asked what was left on them")
+		c.fault("could not scan a majority of the nodes for leftover locks")
 	}
 	c.Clean = v.Clean() && len(c.Faults) == 0
 	r.Check = c
 }
 
-// fault adds something that is wrong.
+// fault records a violation.
 func (c *reportCheck) fault(format string, args ...any) {
 	c.Faults = append(c.Faults, fmt.Sprintf(format, args...))
 }
 
-// status is the exit status.
+// status returns the exit status for a session that produced r and err.
 func (r report) status(err error, interrupted bool) int {
 	switch {
 	case errors.Is(err, redlock.ErrInvalid):
-		return cli.ExitUsage // a flag's value that only the library knows to be wrong
+		return cli.ExitUsage // the library rejected a flag value
 	case interrupted && (r.Check.Clean || errors.Is(err, context.Canceled)):
 		return cli.ExitInterrupted
 	case err != nil || !r.Check.Clean:

@@ -20,7 +20,8 @@ import (
 
 const millisecond = time.Millisecond
 
-// sample is a report with a bit of everything, made as a run or a drill makes it.
+// sample builds a report from fixed data with the same code as a real run or
+// drill, and writes its text form to text.
 func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 	t.Helper()
 	r := s.report([]cluster.NodeState{
@@ -61,7 +62,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 			{Began: 1000 * millisecond, Done: 1010 * millisecond, Seen: 1020 * millisecond, Proof: "PING is not answered"},
 			{Began: 2000 * millisecond, Done: 2010 * millisecond, Seen: 2320 * millisecond, Proof: "PING is not answered"},
 			{Began: 3000 * millisecond, Done: 3100 * millisecond, Seen: 3100 * millisecond, Proof: "PING is answered", Back: []time.Duration{3100 * millisecond, 3005 * millisecond}},
-			{Began: 5000 * millisecond, Done: 5001 * millisecond, Seen: 5006 * millisecond, Err: errors.New("it is not late: PING took 5ms\nat all")},
+			{Began: 5000 * millisecond, Done: 5001 * millisecond, Seen: 5006 * millisecond, Err: errors.New("replies are not delayed: PING took 5ms\nsecond line")},
 		} {
 			p.Act = s.plan[i]
 			acts = append(acts, p)
@@ -109,7 +110,7 @@ func TestReportsAsTextAndJSON(t *testing.T) {
 	clitest.Golden(t, "clean.txt", text.Bytes())
 }
 
-func TestWriteThatIsLostIsNotClean(t *testing.T) {
+func TestLostWriteFailsTheCheck(t *testing.T) {
 	a := history.Append{Entry: history.Entry{Key: "k", Fence: 1001, Element: "0/1"}, Lease: 1, Called: 1, Returned: 2, Outcome: history.OK}
 	if c := judged(history.Run{Appends: []history.Append{a}, Log: []history.Entry{a.Entry}}, true, make([]cluster.NodeState, 3), nil); !c.Clean || c.Appended != 1 || c.StoreFaults != 0 {
 		t.Errorf("%+v", c)
@@ -132,10 +133,10 @@ func TestExitStatus(t *testing.T) {
 		{"not clean", dirty, nil, false, 1},
 		{"clean, interrupted", clean, nil, true, 130},
 		{"not clean, interrupted", dirty, nil, true, 1},
-		{"no run", dirty, errors.New("no server"), false, 1},
+		{"setup failed", dirty, errors.New("no server"), false, 1},
 		{"clean, but not written", clean, errors.New("disk full"), false, 1},
-		{"refused by the library", dirty, fmt.Errorf("%w: twice the same node", redlock.ErrInvalid), false, 2},
-		{"interrupted before it began", dirty, fmt.Errorf("interrupted: %w", context.Canceled), true, 130},
+		{"rejected by the library", dirty, fmt.Errorf("%w: duplicate node", redlock.ErrInvalid), false, 2},
+		{"interrupted during setup", dirty, fmt.Errorf("interrupted: %w", context.Canceled), true, 130},
 	} {
 		if got := test.r.status(test.err, test.interrupted); got != test.want {
 			t.Errorf("%s: %d, want %d", test.name, got, test.want)

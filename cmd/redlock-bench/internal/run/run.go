@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// parseRun reads the arguments of the run command.
+// parseRun parses and validates the arguments of the run command.
 func parseRun(args []string) (settings, error) {
 	s := settings{workers: 64, length: 5 * time.Second, ttl: 10 * time.Second, keys: 4, hold: time.Millisecond, seed: 1, lockers: 1}
 	fs := flag.NewFlagSet("run", flag.ContinueOnError)
@@ -30,7 +30,7 @@ func parseRun(args []string) (settings, error) {
 		return s, err
 	}
 	if given["d"] && given["n"] {
-		return s, errors.New("flags -d and -n: give one of them, a time or a number of cycles")
+		return s, errors.New("flags -d and -n are mutually exclusive")
 	}
 	if !given["nodes"] {
 		*nodes = []string{"embedded:5"}
@@ -39,7 +39,7 @@ func parseRun(args []string) (settings, error) {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
 	if s.nodes.Kind == cli.KindRemote && len(s.rtt) > 0 {
-		return s, errors.New("flag -rtt: servers at URLs are as far as they are: want -nodes embedded:N or spawn:N with it")
+		return s, errors.New("flag -rtt: cannot add delay to remote servers: use -nodes embedded:N or spawn:N")
 	}
 	return s, cli.CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2)
 }
@@ -53,16 +53,17 @@ func Command(args []string, c cli.Console) (int, error) {
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (report, error) { return newRun(s, text).run(ctx) }, report.status), nil
 }
 
-// newRun is a run of the quorum lock.
+// newRun returns a session for the run command that prints its report to text.
 func newRun(s settings, text io.Writer) session {
 	return session{settings: s, text: text, start: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
 		return s.runPhases(ctx, on, r, text)
 	}}
 }
 
-// inTurn does the phases of a run one after the other, and beside them what -busy says.
+// runPhases runs the phases in order, with the -busy workload in the
+// background. It adds the results to r and returns the recorded history.
 func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.Writer) (all history.Run, err error) {
-	load.WarmUp(ctx, on.lockers, cluster.ConnectTimeout) // if it fails, so will the first that counts
+	load.WarmUp(ctx, on.lockers, cluster.ConnectTimeout) // a persistent failure shows up in the first phase
 	t := timeline{out: text, epoch: time.Now()}
 	if s.busy > 0 {
 		last := len(on.lockers) - 1
@@ -92,16 +93,17 @@ func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.
 	}
 	r.Timeline = t.intervals
 	if len(all.Holds) == 0 && ctx.Err() == nil {
-		r.Check.fault("no lock was to be had, so there was nothing to check")
+		r.Check.fault("no lock was acquired, so there was nothing to check")
 	}
 	return all, nil
 }
 
-// phases are the two kinds of load: each worker on keys of its own, and all on a few.
+// phases returns the two workloads of a run: one with distinct keys for each
+// worker and one with a few shared keys.
 func (s settings) phases() []load.Config {
 	own := load.Config{Name: "distinct", Workers: s.workers, Cycles: s.cycles, Seed: s.seed, Keys: load.DistinctKeys, Try: s.rate == 0, Rate: s.rate}
 	if s.rate > 0 {
-		own.Wait = s.ttl // what is due is due until it is done
+		own.Wait = s.ttl // retry, so that an outage shows up as latency
 	}
 	shared := load.NumberedKeys("shared:", s.keys)
 	return []load.Config{own, {
@@ -110,11 +112,11 @@ func (s settings) phases() []load.Config {
 	}}
 }
 
-// reportBusy is what became of the goroutines that -busy has want one key.
+// reportBusy holds the results of the -busy workload.
 type reportBusy struct {
 	Goroutines int               `json:"goroutines"`
 	Tries      int64             `json:"tries"`
-	Failed     map[string]int64  `json:"failed"` // by load.FailureNames; held is as it should be
+	Failed     map[string]int64  `json:"failed"` // keyed by load.FailureNames; "held" is expected
 	Errors     map[string]string `json:"first_errors,omitempty"`
 }
 

@@ -18,9 +18,9 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// At a fixed rate a second in which the lock stands still is in the latencies of all that
-// was due in it.
-func TestAStallIsSeenAtAFixedRate(t *testing.T) {
+// With -rate, a one-second stall adds latency to every cycle scheduled during
+// it.
+func TestFixedRateLatencyIncludesStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		l := settings{workers: 2, ttl: 10 * time.Second, rate: 100}.phases()[0]
@@ -29,8 +29,8 @@ func TestAStallIsSeenAtAFixedRate(t *testing.T) {
 		c.Sleep(4 * time.Second)
 		c.Stop(time.Second)
 		r := summarizePhase(c, 4*time.Second)
-		if r.Due != 400 || r.OK < 400 || r.OK > 401 { // one may be due at the very end
-			t.Errorf("%d done of %d due, want 400", r.OK, r.Due)
+		if r.Due != 400 || r.OK < 400 || r.OK > 401 { // one more cycle may start at exactly 4s
+			t.Errorf("completed %d of %d scheduled cycles, want 400", r.OK, r.Due)
 		}
 		if a := r.Took["acquire"]; a.Max < 0.97e6 || a.P99 < 0.9e6 || a.P50 > 10 {
 			t.Errorf("acquire: %+v", a)
@@ -38,7 +38,7 @@ func TestAStallIsSeenAtAFixedRate(t *testing.T) {
 	})
 }
 
-// stalled is a locker that stands still from one moment to another.
+// stalled is a locker whose Acquire blocks during the given interval.
 type stalled struct{ from, until time.Time }
 
 func (s stalled) Acquire(context.Context, string) (rival.Lease, error) {
@@ -59,7 +59,7 @@ func TestWorkersDoNotShareTheirOwnKeys(t *testing.T) {
 	for w := range s.workers {
 		for _, k := range p[0].Keys(w) {
 			if seen[k] {
-				t.Errorf("%s is in two hands", k)
+				t.Errorf("%s is assigned to two workers", k)
 			}
 			seen[k] = true
 		}
@@ -69,8 +69,7 @@ func TestWorkersDoNotShareTheirOwnKeys(t *testing.T) {
 	}
 }
 
-// The same seed draws the same keys.
-func TestSeedRepeats(t *testing.T) {
+func TestSeedDeterminesKeySequence(t *testing.T) {
 	keys := func(seed uint64) (drawn []string) {
 		l := settings{workers: 1, cycles: 50, keys: 9, seed: seed, ttl: time.Second}.phases()[1]
 		l.Lockers = []rival.Locker{&rivaltest.FakeLocker{}}

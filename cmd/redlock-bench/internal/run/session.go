@@ -19,27 +19,31 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// session is a run or a drill: load on nodes, and a verdict on what came of it.
+// A session is one run or drill. It applies load to the nodes and checks the
+// result.
 type session struct {
 	settings
 	text  io.Writer
-	start func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) // what it is on
-	open  func(urls []string, cfg redlock.Config) (rival.Locker, error)                     // what is measured
+	start func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) // starts the nodes
+	open  func(urls []string, cfg redlock.Config) (rival.Locker, error)                     // creates a locker under test
 
-	// load puts the load on, adds what it did to the report, and returns what was held.
+	// load runs the workloads, adds their results to r and returns the recorded
+	// history.
 	load func(ctx context.Context, on testbed, r *report) (history.Run, error)
 }
 
-// stage is where the load of a session runs.
+// A testbed holds the nodes and lockers of a session.
 type testbed struct {
 	*cluster.Cluster
-	lockers []rival.Locker // with -busy the last is to hold the key
+	lockers []rival.Locker // with -busy, the last one holds the busy key
 }
 
-// run starts the nodes, puts the load on them, and judges what happened. When ctx ends it
-// stops early and judges what there is. Errors come from setup, cleanup or the history file.
+// run starts the nodes, applies the load and checks the history. If ctx is
+// canceled, it stops the load and checks the history so far. Violations are
+// recorded in the report; an error means that setup, cleanup or writing the
+// history file failed.
 func (s session) run(ctx context.Context) (r report, err error) {
-	// Made now, so that a long run does not end with a name that is wrong.
+	// Create the file first, so that a bad path fails before a long run.
 	written, err := createHistory(s.history)
 	if err != nil {
 		return r, err
@@ -59,7 +63,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	prefix := load.NewKeyPrefix()
 	found := c.Inspect(ctx, prefix)
 	if ctx.Err() != nil {
-		return r, fmt.Errorf("interrupted before it began: %w", ctx.Err())
+		return r, fmt.Errorf("interrupted during setup: %w", ctx.Err())
 	}
 	if err := cluster.CheckUsable(found); err != nil {
 		return r, err
@@ -84,7 +88,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	}
 	r.Interrupted = ctx.Err() != nil
 
-	// An interrupt ends the load, not the cleaning up after it.
+	// Clean up even after an interrupt.
 	closing := load.CloseAll(ctx, on.lockers)
 	found = c.Inspect(context.WithoutCancel(ctx), prefix)
 	r.judge(run, found, closing)
@@ -95,10 +99,10 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	return r, writeHistory(written, run.Holds)
 }
 
-// maxTTL is the largest TTL of any client.
+// maxTTL returns the value for Config.MaxTTL.
 func (s settings) maxTTL() time.Duration {
 	if s.isDrill() {
-		return s.ttl // so that nodes that restart vote soon
+		return s.ttl // keeps the quarantine of restarted nodes short
 	}
 	return max(s.ttl, 30*time.Second)
 }
@@ -106,23 +110,24 @@ func (s settings) maxTTL() time.Duration {
 func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
 	return redlock.Config{
 		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced,
-		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the least there may be: nobody needs these fences afterwards
+		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the minimum allowed; counters are not needed after the run
 		DurableNodes: c.Durable,
 		Drift:        rival.Drift(c.ClockLead),
 		KeyPrefix:    prefix,
 	}
 }
 
-// harms says whether faults are made.
+// isDrill reports whether the session injects faults.
 func (s settings) isDrill() bool { return len(s.plan) > 0 }
 
-// relayed says whether nodes are reached through proxies: where they are to be far, or
-// something is to happen on the way.
+// proxied reports whether the nodes need proxies, either for -rtt or for
+// network faults.
 func (s settings) proxied() bool {
 	return len(s.rtt) > 0 || slices.ContainsFunc(s.plan, func(a nodes.Act) bool { return a.Fault.OnTheWay() })
 }
 
-// createHistory makes the file for writeHistory; without a name there is none.
+// createHistory creates the -history file. It returns nil, nil if name is
+// empty.
 func createHistory(name string) (*os.File, error) {
 	if name == "" {
 		return nil, nil
@@ -130,8 +135,8 @@ func createHistory(name string) (*os.File, error) {
 	return cli.CreateFile("history", name)
 }
 
-// writeHistory writes the events of all leases to a file, if there is one, and
-// closes it. An acquire that came to nothing is not among them.
+// writeHistory writes the events of all leases to file and closes it. Failed
+// acquires are not included. It does nothing if file is nil.
 func writeHistory(file *os.File, holds []history.Hold) (err error) {
 	if file == nil {
 		return nil

@@ -25,7 +25,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// testSession is a session of few cycles whose text can be read.
+// testSession returns a short run and the buffer that receives its text report.
 func testSession(t *testing.T, nodes string, args ...string) (session, *bytes.Buffer) {
 	t.Helper()
 	s, err := parseRun(append([]string{"-nodes", nodes, "-c", "8", "-n", "80", "-keys", "2", "-hold", "0.2ms", "-ttl", "1m"}, args...))
@@ -38,7 +38,8 @@ func testSession(t *testing.T, nodes string, args ...string) (session, *bytes.Bu
 	return run, &text
 }
 
-// patientLocker is the quorum lock with all the time that a busy machine may take.
+// patientLocker dials a locker with a node timeout long enough for a busy
+// machine.
 func patientLocker(urls []string, cfg redlock.Config) (rival.Locker, error) {
 	cfg.NodeTimeout = cfg.TTL / 4
 	return rival.Dial(urls, cfg)
@@ -58,10 +59,10 @@ func wantClean(t *testing.T, r report, err error, text string, cycles int64) {
 		}
 	}
 	if int64(r.Check.Holds) != 2*cycles {
-		t.Errorf("%d holds were judged, want %d", r.Check.Holds, 2*cycles)
+		t.Errorf("%d holds were checked, want %d", r.Check.Holds, 2*cycles)
 	}
 	if !strings.HasSuffix(text, "verdict: clean\n") {
-		t.Errorf("the text ends otherwise:\n%s", text)
+		t.Errorf("unexpected verdict line:\n%s", text)
 	}
 }
 
@@ -71,7 +72,7 @@ func TestRunOnEmbeddedServersIsClean(t *testing.T) {
 		r, err := s.run(t.Context())
 		wantClean(t, r, err, text.String(), 80)
 		if got := strings.Count(text.String(), output.EmbeddedNote); got != 1 {
-			t.Errorf("figures of embedded servers are labelled %d times:\n%s", got, text)
+			t.Errorf("embedded note appears %d times, want 1:\n%s", got, text)
 		}
 	}
 }
@@ -82,7 +83,7 @@ func TestRunOnSpawnedServersIsClean(t *testing.T) {
 	r, err := s.run(t.Context())
 	wantClean(t, r, err, text.String(), 80)
 	if strings.Contains(text.String(), "embedded") {
-		t.Errorf("real servers are called embedded:\n%s", text)
+		t.Errorf("real servers are reported as embedded:\n%s", text)
 	}
 	for _, n := range r.Nodes {
 		if !strings.HasPrefix(n.Server, "redis ") && !strings.HasPrefix(n.Server, "valkey ") {
@@ -91,8 +92,8 @@ func TestRunOnSpawnedServersIsClean(t *testing.T) {
 	}
 }
 
-// A run on servers of somebody else's takes a password, repeats it nowhere, and
-// leaves what is theirs.
+// A run on remote servers authenticates, never prints the password, and
+// preserves existing keys.
 func TestRunOnRemoteServersIsClean(t *testing.T) {
 	redisproc.Require(t)
 	const password = "hunter2 and: more/@"
@@ -124,7 +125,7 @@ func TestRunOnRemoteServersIsClean(t *testing.T) {
 	}
 	for _, out := range []string{text.String(), object.String()} {
 		if strings.Contains(out, "hunter2") || !strings.Contains(out, "redis://default:xxxxx@127.0.0.1:") {
-			t.Errorf("nodes are not shown as they should be:\n%s", out)
+			t.Errorf("node URLs are missing or not redacted:\n%s", out)
 		}
 	}
 	for i, n := range (&cluster.Cluster{URLs: urls}).Inspect(t.Context(), "") {
@@ -177,8 +178,8 @@ func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
 	}
 }
 
-// An interrupted run releases what it holds, and is judged.
-func TestInterruptedRunIsJudged(t *testing.T) {
+// An interrupted run still releases its locks and checks the history.
+func TestInterruptedRunIsChecked(t *testing.T) {
 	s, text := testSession(t, "embedded:3")
 	s = newRun(func() settings { s := s.settings; s.cycles, s.length = 0, time.Hour; return s }(), text)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -198,11 +199,11 @@ func TestInterruptedRunIsJudged(t *testing.T) {
 		t.Errorf("exit status %d", got)
 	}
 	if !strings.HasSuffix(text.String(), "verdict: clean, interrupted\n") {
-		t.Errorf("the text ends otherwise:\n%s", text)
+		t.Errorf("unexpected verdict line:\n%s", text)
 	}
 }
 
-// interrupting is a locker in whose run somebody presses Ctrl-C.
+// interrupting is a locker that simulates Ctrl-C on its 100th TryAcquire.
 type interrupting struct {
 	rival.Locker
 	cancel func()
@@ -222,9 +223,9 @@ func judged(run history.Run, fenced bool, found []cluster.NodeState, closing err
 	return r.Check
 }
 
-// A node that is down at the end is named. The run stays clean as long as a
-// majority could be searched.
-func TestVerdictOnNodesThatCannotBeAsked(t *testing.T) {
+// Nodes that are down at the end are listed. The check passes if a majority was
+// scanned.
+func TestCheckToleratesUnreachableMinority(t *testing.T) {
 	down := cluster.NodeState{URL: "redis://c", Err: errors.New("connection refused")}
 	if c := judged(history.Run{}, false, []cluster.NodeState{{}, {}, down}, nil); !c.Clean || c.Asked != 2 || len(c.NotAsked) != 1 {
 		t.Errorf("one of three down: %+v", c)
@@ -236,7 +237,7 @@ func TestVerdictOnNodesThatCannotBeAsked(t *testing.T) {
 		t.Errorf("a key left on a node that was then cut off: %+v", c)
 	}
 	if c := judged(history.Run{}, false, []cluster.NodeState{{}}, errors.New("slow")); !c.Clean || c.Close != "slow" {
-		t.Errorf("closing complained: %+v", c)
+		t.Errorf("error from Close: %+v", c)
 	}
 }
 
@@ -261,7 +262,8 @@ func TestJSONParses(t *testing.T) {
 	}
 }
 
-// fencesOf runs a session on a lock inside this process with such fences.
+// runWithTokens runs a session against a fake locker whose nth lease has the
+// fencing token of(n).
 func runWithTokens(t *testing.T, of func(n int64) fence.Token, args ...string) (report, string) {
 	t.Helper()
 	s, text := testSession(t, "embedded:1", args...)
@@ -273,18 +275,18 @@ func runWithTokens(t *testing.T, of func(n int64) fence.Token, args ...string) (
 	return r, text.String()
 }
 
-func TestFencesThatDoNotRiseFailTheRun(t *testing.T) {
+func TestBadFencingTokensFailTheRun(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		of    func(n int64) fence.Token
 		fault string
 	}{
-		{"one repeats", func(n int64) fence.Token { return fence.Token(n - n/100) }, "one fence for two leases: 99 for "},
-		{"all are the same", func(int64) fence.Token { return 7 }, "one fence for two leases: 7 for "},
-		{"they fall", func(n int64) fence.Token { return fence.Token(1000 - n) }, "a fence went back: holder "},
-		{"one lease has none", func(n int64) fence.Token { return fence.Token(n * (n % 100)) }, "1 leases came without a fence"},
-		{"no lease has one", func(int64) fence.Token { return 0 }, "160 leases came without a fence"},
-		{"they are none", func(n int64) fence.Token { return fence.Token(1<<53 + n) }, " is none"},
+		{"one duplicate", func(n int64) fence.Token { return fence.Token(n - n/100) }, "duplicate fencing token: 99 for "},
+		{"constant", func(int64) fence.Token { return 7 }, "duplicate fencing token: 7 for "},
+		{"decreasing", func(n int64) fence.Token { return fence.Token(1000 - n) }, "fencing token decreased: holder "},
+		{"one missing", func(n int64) fence.Token { return fence.Token(n * (n % 100)) }, "leases without a fencing token: 1\n"},
+		{"all missing", func(int64) fence.Token { return 0 }, "leases without a fencing token: 160\n"},
+		{"out of range", func(n int64) fence.Token { return fence.Token(1<<53 + n) }, "invalid fencing token "},
 	} {
 		// One key, so that any two leases can be compared.
 		r, text := runWithTokens(t, test.of, "-fenced", "-keys", "1", "-c", "1")
@@ -299,15 +301,15 @@ func TestFencesThatDoNotRiseFailTheRun(t *testing.T) {
 	}
 }
 
-func TestRunSaysHowManyFencesWereJudged(t *testing.T) {
+func TestRunReportsNumberOfFencingTokensChecked(t *testing.T) {
 	rising := func(n int64) fence.Token { return fence.Token(n) }
 	r, text := runWithTokens(t, rising, "-fenced")
-	if !r.Check.Clean || r.Check.Fenced != 160 || r.Check.FenceFaults != 0 || !strings.Contains(text, "\n  fences rise: 160 checked\n") {
+	if !r.Check.Clean || r.Check.Fenced != 160 || r.Check.FenceFaults != 0 || !strings.Contains(text, "\n  fencing tokens increased: 160 checked\n") {
 		t.Errorf("check %+v\n%s", r.Check, text)
 	}
 	r, text = runWithTokens(t, nil)
-	if !r.Check.Clean || r.Check.Fenced != 0 || strings.Contains(text, "fence") {
-		t.Errorf("without fences: check %+v\n%s", r.Check, text)
+	if !r.Check.Clean || r.Check.Fenced != 0 || strings.Contains(text, "fenc") { // "fence" or "fencing"
+		t.Errorf("without -fenced: check %+v\n%s", r.Check, text)
 	}
 }
 
@@ -327,8 +329,8 @@ func TestFencedRunIsClean(t *testing.T) {
 	}
 }
 
-// What others read is what the run's own check judged.
-func TestHistoryIsReadBackAsItWasHeld(t *testing.T) {
+// External checkers must see the same holds as the built-in check.
+func TestHistoryFileRoundTrips(t *testing.T) {
 	holds := []history.Hold{
 		{Key: "a", Holder: 0, Fence: 7, Called: 1, Acquired: 2, Until: 9, Released: 3},
 		{Key: "a", Holder: 1, Called: 2, Acquired: 4, Until: 12, Lost: 5, Released: 6},
@@ -359,7 +361,7 @@ func TestHistoryIsReadBackAsItWasHeld(t *testing.T) {
 	}
 }
 
-func TestHistoryThatCannotBeWrittenIsAnError(t *testing.T) {
+func TestHistoryFileErrorsAreReported(t *testing.T) {
 	if _, err := createHistory(filepath.Join(t.TempDir(), "no", "such")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("error %v", err)
 	}
@@ -367,8 +369,8 @@ func TestHistoryThatCannotBeWrittenIsAnError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	impossible := []history.Hold{{Key: "a", Called: 1, Acquired: 2}} // it never ends
+	impossible := []history.Hold{{Key: "a", Called: 1, Acquired: 2}} // has no end time
 	if err := writeHistory(file, impossible); err == nil {
-		t.Error("no error")
+		t.Error("writeHistory accepted an invalid hold")
 	}
 }

@@ -24,11 +24,11 @@ var textFuncs = map[string]any{
 
 var texts = template.Must(template.New("").Funcs(textFuncs).Parse(textSource))
 
-// say prints one of the texts.
+// render executes the template named text and writes the result to w.
 func render(w io.Writer, text string, about any) {
 	var b strings.Builder
 	if err := texts.ExecuteTemplate(&b, text, about); err != nil {
-		panic(err) // a name that is wrong, which every test of it finds
+		panic(err) // a bug in the template, which the golden tests catch
 	}
 	io.WriteString(w, b.String())
 }
@@ -46,10 +46,11 @@ func failuresText(failed map[string]int64) string {
 	return strings.Join(kinds, ", ")
 }
 
-// words are a name from JSON as text.
+// words formats a JSON field name for display by replacing underscores with
+// spaces.
 func words(name string) string { return strings.ReplaceAll(name, "_", " ") }
 
-// seconds is a number of seconds to three digits after the point.
+// seconds formats s seconds as a duration, rounded to milliseconds.
 func seconds(s float64) string {
 	return time.Duration(s * float64(time.Second)).Round(time.Millisecond).String()
 }

@@ -13,33 +13,34 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// timeline tells people what happens while it happens, a line for each second and one for
-// each act, and keeps it for the report.
+// A timeline prints live progress, with lines for each second and each fault,
+// and records the same data for the report.
 type timeline struct {
 	out       io.Writer
 	epoch     time.Time
 	pools     []*load.Pool
 	intervals []interval
 	acts      []nodes.Played
-	fault     []nodes.Fault // of each node
+	fault     []nodes.Fault // current fault of each node, or ""
 	last      time.Duration
 }
 
-// beat is a stretch of the timeline, about a second long. As JSON its field names stay
-// what they are; fields may be added.
+// An interval summarizes about one second of load. Its JSON field names are
+// stable, but fields may be added.
 type interval struct {
-	UntilS    float64          `json:"until_s"` // since the load began; from where the last ended
+	UntilS    float64          `json:"until_s"` // end of the interval, since the load started
 	Grants    int64            `json:"grants"`
 	Rate      float64          `json:"grants_per_s"`
-	P99Own    float64          `json:"p99_own_us,omitempty"`    // of acquires on keys that nobody else wants
-	P99Shared float64          `json:"p99_shared_us,omitempty"` // on keys that are waited for
-	Failed    map[string]int64 `json:"failed,omitempty"`        // by load.FailureNames, those there were
-	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that had a fault at its end
+	P99Own    float64          `json:"p99_own_us,omitempty"`    // acquire latency on uncontended keys
+	P99Shared float64          `json:"p99_shared_us,omitempty"` // acquire latency on shared keys
+	Failed    map[string]int64 `json:"failed,omitempty"`        // nonzero counts, keyed by load.FailureNames
+	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that were faulted at the end of the interval
 }
 
-// follow tells of seconds until the load has lasted for its length, or has done its cycles,
-// and of acts until there are no more. It ends the load, calls over, and returns when the
-// load was over.
+// follow prints progress until length has elapsed, the first pool finishes, or
+// ctx is canceled. It ignores length if that pool has a fixed number of cycles.
+// It then stops the pools, calls onStop, and drains acts unless acts is nil. It
+// returns the time at which the pools stopped, relative to t.epoch.
 func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan nodes.Played, onStop func()) (end time.Duration) {
 	fmt.Fprintf(t.out, "\n%8s %9s %10s %10s  %s\n", "time", "leases/s", "own p99", "shared p99", "failures")
 	ticker := time.NewTicker(time.Second)
@@ -85,7 +86,7 @@ func (t *timeline) recordInterval() {
 			to = shared
 		}
 		for _, x := range c.Between(t.last, now) {
-			if x.Acquired != 0 && !c.Renew { // those that are renewed are few, and held for long
+			if x.Acquired != 0 && !c.Renew { // exclude the few long-lived leases
 				b.Grants++
 				to.Add(x.Acquired - x.Due)
 			}
@@ -124,7 +125,7 @@ func (t *timeline) act(a nodes.Played) {
 	fmt.Fprintln(t.out, formatAct(a))
 }
 
-// line is a second in one line.
+// line formats b as a row of the timeline.
 func (b interval) line() string {
 	own, shared := cli.NoValue, cli.NoValue
 	if b.P99Own > 0 {
@@ -138,19 +139,20 @@ func (b interval) line() string {
 		notes = append(notes, failuresText(b.Failed))
 	}
 	if len(b.AtFault) > 0 {
-		notes = append(notes, strings.Join(b.AtFault, ", ")+" at fault")
+		notes = append(notes, strings.Join(b.AtFault, ", ")+" faulted")
 	}
 	line := fmt.Sprintf("%7.1fs %9.0f %10s %10s  %s", b.UntilS, b.Rate, own, shared, strings.Join(notes, "; "))
 	return strings.TrimRight(line, " ")
 }
 
-// line is an act in one line, when it has begun or when it was seen to have happened.
+// formatAct returns the timeline row for a fault that has just started or has
+// finished verification.
 func formatAct(p nodes.Played) string {
 	switch {
 	case p.Seen == 0:
 		return fmt.Sprintf("%7.1fs * %v", p.Began.Seconds(), p.Act)
 	case p.Err != nil:
-		return fmt.Sprintf("%7.1fs   %v DID NOT HAPPEN: %s", p.Seen.Seconds(), p.Act, output.OneLine(p.Err.Error()))
+		return fmt.Sprintf("%7.1fs   %v DID NOT TAKE EFFECT: %s", p.Seen.Seconds(), p.Act, output.OneLine(p.Err.Error()))
 	case p.Fault.Lasts():
 		return fmt.Sprintf("%7.1fs   %v: %s", p.Seen.Seconds(), p.Act, p.Proof)
 	}
