@@ -20,7 +20,8 @@ import (
 
 const millisecond = time.Millisecond
 
-// sample is a report with a bit of everything, made as a run or a drill makes it.
+// sample builds a report from fixed data with the same code as a real run or
+// drill, and writes its text form to text.
 func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 	t.Helper()
 	r := s.report([]cluster.NodeState{
@@ -31,7 +32,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 	r.Started = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	r.Machine = output.Machine{CPUs: 2, CPU: "Some CPU", GOMAXPROCS: 2, OS: "linux", Arch: "amd64", Kernel: "6.1", Go: "go1.26"}
 	r.Software = output.Software{Bench: "v0.1.0", Library: "v0.1.0", GoRedis: "v9.23.0"}
-	say(text, "head", struct {
+	render(text, "head", struct {
 		report
 		Plan []nodes.Act
 	}{r, s.plan})
@@ -53,31 +54,31 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		c := load.Replay(cfg, w)
 		run.Holds = append(run.Holds, c.History().Holds...)
 		r.Phases = append(r.Phases, summarizePhase(c, 10*time.Second))
-		say(text, "phase", r.Phases[i])
+		render(text, "phase", r.Phases[i])
 	}
-	if s.harms() {
+	if s.isDrill() {
 		var acts []nodes.Played
 		for i, p := range []nodes.Played{
 			{Began: 1000 * millisecond, Done: 1010 * millisecond, Seen: 1020 * millisecond, Proof: "PING is not answered"},
 			{Began: 2000 * millisecond, Done: 2010 * millisecond, Seen: 2320 * millisecond, Proof: "PING is not answered"},
 			{Began: 3000 * millisecond, Done: 3100 * millisecond, Seen: 3100 * millisecond, Proof: "PING is answered", Back: []time.Duration{3100 * millisecond, 3005 * millisecond}},
-			{Began: 5000 * millisecond, Done: 5001 * millisecond, Seen: 5006 * millisecond, Err: errors.New("it is not late: PING took 5ms\nat all")},
+			{Began: 5000 * millisecond, Done: 5001 * millisecond, Seen: 5006 * millisecond, Err: errors.New("replies are not delayed: PING took 5ms\nsecond line")},
 		} {
 			p.Act = s.plan[i]
 			acts = append(acts, p)
-			text.WriteString(lineOf(p) + "\n")
+			text.WriteString(formatAct(p) + "\n")
 		}
 		run.Holds = append(run.Holds, history.Hold{
 			Key: "shared:2", Holder: 2, Fence: 1000, Called: 2400 * millisecond, Acquired: 2500 * millisecond, Until: 4 * time.Second, Released: 2505 * millisecond,
 		})
-		r.take(acts, run.Holds, s, 10*time.Second)
-		say(text, "outcome", r.Outcome)
+		r.addFaults(acts, run.Holds, s, 10*time.Second)
+		render(text, "outcome", r.Outcome)
 	} else {
 		run.Holds = append(run.Holds, history.Hold{Key: "shared:1", Holder: 2, Called: 8 * time.Second, Acquired: 8102 * millisecond, Until: 9 * time.Second})
 	}
 	r.judge(run, []cluster.NodeState{{URL: "redis://127.0.0.1:7001", Keys: []string{"redlock-bench:{1}:shared:2"}}, {}, {URL: "redis://127.0.0.1:7003", Err: errors.New("connection refused")}},
 		errors.New("context deadline exceeded\n127.0.0.1:7003: 1 keys may be left"))
-	say(text, "foot", r)
+	render(text, "foot", r)
 	return r
 }
 
@@ -105,11 +106,11 @@ func TestReportsAsTextAndJSON(t *testing.T) {
 	good := report{Nodes: make([]reportNode, 2)}
 	good.Interrupted = true
 	good.judge(history.Run{Holds: []history.Hold{{Key: "own:0:1", Fence: 1000, Acquired: 1, Until: 9}}}, make([]cluster.NodeState, 2), nil)
-	say(&text, "foot", good)
+	render(&text, "foot", good)
 	clitest.Golden(t, "clean.txt", text.Bytes())
 }
 
-func TestWriteThatIsLostIsNotClean(t *testing.T) {
+func TestLostWriteFailsTheCheck(t *testing.T) {
 	a := history.Append{Entry: history.Entry{Key: "k", Fence: 1001, Element: "0/1"}, Lease: 1, Called: 1, Returned: 2, Outcome: history.OK}
 	if c := judged(history.Run{Appends: []history.Append{a}, Log: []history.Entry{a.Entry}}, true, make([]cluster.NodeState, 3), nil); !c.Clean || c.Appended != 1 || c.StoreFaults != 0 {
 		t.Errorf("%+v", c)
@@ -132,10 +133,10 @@ func TestExitStatus(t *testing.T) {
 		{"not clean", dirty, nil, false, 1},
 		{"clean, interrupted", clean, nil, true, 130},
 		{"not clean, interrupted", dirty, nil, true, 1},
-		{"no run", dirty, errors.New("no server"), false, 1},
+		{"setup failed", dirty, errors.New("no server"), false, 1},
 		{"clean, but not written", clean, errors.New("disk full"), false, 1},
-		{"refused by the library", dirty, fmt.Errorf("%w: twice the same node", redlock.ErrInvalid), false, 2},
-		{"interrupted before it began", dirty, fmt.Errorf("interrupted: %w", context.Canceled), true, 130},
+		{"rejected by the library", dirty, fmt.Errorf("%w: duplicate node", redlock.ErrInvalid), false, 2},
+		{"interrupted during setup", dirty, fmt.Errorf("interrupted: %w", context.Canceled), true, 130},
 	} {
 		if got := test.r.status(test.err, test.interrupted); got != test.want {
 			t.Errorf("%s: %d, want %d", test.name, got, test.want)

@@ -13,34 +13,35 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// timeline tells people what happens while it happens, a line for each second and one for
-// each act, and keeps it for the report.
+// A timeline prints live progress, with lines for each second and each fault,
+// and records the same data for the report.
 type timeline struct {
-	out   io.Writer
-	epoch time.Time
-	pools []*load.Pool
-	beats []beat
-	acts  []nodes.Played
-	fault []nodes.Fault // of each node
-	last  time.Duration
+	out       io.Writer
+	epoch     time.Time
+	pools     []*load.Pool
+	intervals []interval
+	acts      []nodes.Played
+	fault     []nodes.Fault // current fault of each node, or ""
+	last      time.Duration
 }
 
-// beat is a stretch of the timeline, about a second long. As JSON its field names stay
-// what they are; fields may be added.
-type beat struct {
-	UntilS    float64          `json:"until_s"` // since the load began; from where the last ended
+// An interval summarizes about one second of load. Its JSON field names are
+// stable, but fields may be added.
+type interval struct {
+	UntilS    float64          `json:"until_s"` // end of the interval, since the load started
 	Grants    int64            `json:"grants"`
 	Rate      float64          `json:"grants_per_s"`
-	P99Own    float64          `json:"p99_own_us,omitempty"`    // of acquires on keys that nobody else wants
-	P99Shared float64          `json:"p99_shared_us,omitempty"` // on keys that are waited for
-	Failed    map[string]int64 `json:"failed,omitempty"`        // by load.FailureNames, those there were
-	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that had a fault at its end
+	P99Own    float64          `json:"p99_own_us,omitempty"`    // acquire latency on uncontended keys
+	P99Shared float64          `json:"p99_shared_us,omitempty"` // acquire latency on shared keys
+	Failed    map[string]int64 `json:"failed,omitempty"`        // nonzero counts, keyed by load.FailureNames
+	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that were faulted at the end of the interval
 }
 
-// follow tells of seconds until the load has lasted for its length, or has done its cycles,
-// and of acts until there are no more. It ends the load, calls over, and returns when the
-// load was over.
-func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan nodes.Played, over func()) (end time.Duration) {
+// follow prints progress until length has elapsed, the first pool finishes, or
+// ctx is canceled. It ignores length if that pool has a fixed number of cycles.
+// It then stops the pools, calls onStop, and drains acts unless acts is nil. It
+// returns the time at which the pools stopped, relative to t.epoch.
+func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan nodes.Played, onStop func()) (end time.Duration) {
 	fmt.Fprintf(t.out, "\n%8s %9s %10s %10s  %s\n", "time", "leases/s", "own p99", "shared p99", "failures")
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -51,7 +52,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 	for {
 		select {
 		case <-tick:
-			t.beat()
+			t.recordInterval()
 			continue
 		case a, more := <-acts:
 			if !more {
@@ -65,19 +66,19 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		}
 		tick, interrupted, done, last = nil, nil, nil, nil
 		load.Parallel(len(t.pools), func(i int) error { t.pools[i].Stop(load.StopTimeout); return nil })
-		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.beats) == 0 {
-			t.beat()
+		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.intervals) == 0 {
+			t.recordInterval()
 		}
-		over()
+		onStop()
 		if acts == nil {
 			return end
 		}
 	}
 }
 
-func (t *timeline) beat() {
+func (t *timeline) recordInterval() {
 	now := time.Since(t.epoch)
-	b := beat{UntilS: now.Seconds(), Failed: make(map[string]int64)}
+	b := interval{UntilS: now.Seconds(), Failed: make(map[string]int64)}
 	own, shared := load.NewDurations(), load.NewDurations()
 	for _, c := range t.pools {
 		to := own
@@ -85,7 +86,7 @@ func (t *timeline) beat() {
 			to = shared
 		}
 		for _, x := range c.Between(t.last, now) {
-			if x.Acquired != 0 && !c.Renew { // those that are renewed are few, and held for long
+			if x.Acquired != 0 && !c.Renew { // exclude the few long-lived leases
 				b.Grants++
 				to.Add(x.Acquired - x.Due)
 			}
@@ -107,7 +108,7 @@ func (t *timeline) beat() {
 		}
 	}
 	t.last = now
-	t.beats = append(t.beats, b)
+	t.intervals = append(t.intervals, b)
 	fmt.Fprintln(t.out, b.line())
 }
 
@@ -121,11 +122,11 @@ func (t *timeline) act(a nodes.Played) {
 	if a.Seen > 0 {
 		t.acts = append(t.acts, a)
 	}
-	fmt.Fprintln(t.out, lineOf(a))
+	fmt.Fprintln(t.out, formatAct(a))
 }
 
-// line is a second in one line.
-func (b beat) line() string {
+// line formats b as a row of the timeline.
+func (b interval) line() string {
 	own, shared := cli.NoValue, cli.NoValue
 	if b.P99Own > 0 {
 		own = cli.FormatMicros(b.P99Own)
@@ -138,19 +139,20 @@ func (b beat) line() string {
 		notes = append(notes, failuresText(b.Failed))
 	}
 	if len(b.AtFault) > 0 {
-		notes = append(notes, strings.Join(b.AtFault, ", ")+" at fault")
+		notes = append(notes, strings.Join(b.AtFault, ", ")+" faulted")
 	}
 	line := fmt.Sprintf("%7.1fs %9.0f %10s %10s  %s", b.UntilS, b.Rate, own, shared, strings.Join(notes, "; "))
 	return strings.TrimRight(line, " ")
 }
 
-// line is an act in one line, when it has begun or when it was seen to have happened.
-func lineOf(p nodes.Played) string {
+// formatAct returns the timeline row for a fault that has just started or has
+// finished verification.
+func formatAct(p nodes.Played) string {
 	switch {
 	case p.Seen == 0:
 		return fmt.Sprintf("%7.1fs * %v", p.Began.Seconds(), p.Act)
 	case p.Err != nil:
-		return fmt.Sprintf("%7.1fs   %v DID NOT HAPPEN: %s", p.Seen.Seconds(), p.Act, output.OneLine(p.Err.Error()))
+		return fmt.Sprintf("%7.1fs   %v DID NOT TAKE EFFECT: %s", p.Seen.Seconds(), p.Act, output.OneLine(p.Err.Error()))
 	case p.Fault.Lasts():
 		return fmt.Sprintf("%7.1fs   %v: %s", p.Seen.Seconds(), p.Act, p.Proof)
 	}
