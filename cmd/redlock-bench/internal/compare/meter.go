@@ -34,8 +34,8 @@ type reading struct {
 // unknown is a reading that could not be taken.
 const unknown = -1
 
-// read asks the servers last where the reading begins a measurement, so that nothing which
-// the meter does is in it, and first where it ends one.
+// read returns the current counters. To keep its queries out of the measurement, it
+// queries the servers first if the reading begins the measurement, and last otherwise.
 func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) {
 	if begins {
 		r.commands, r.wire = m.traffic(ctx, true)

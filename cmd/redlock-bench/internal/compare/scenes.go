@@ -132,7 +132,7 @@ func (s compareSettings) busy() []scene {
 func (s compareSettings) contended() (all []scene) {
 	for _, lockers := range []int{1, 8} {
 		sc := scene{
-			Name: fmt.Sprintf("contended lockers=%d", lockers), Title: fmt.Sprintf("one key, %s", cli.Plural(lockers, "process")), Workers: crowd, Lockers: lockers, Hold: time.Millisecond,
+			Name: fmt.Sprintf("contended lockers=%d", lockers), Title: fmt.Sprintf("one key, %s", cli.Plural(lockers, "client")), Workers: crowd, Lockers: lockers, Hold: time.Millisecond,
 			Length: 2 * s.length, // how fairly a lock is shared shows in many handovers only
 		}
 		if s.quick {

@@ -10,7 +10,7 @@ import (
 
 var quorumLock = Lock{
 	Name: "quorumlock", Title: "quorumlock", Module: "github.com/quorumlock/quorumlock", Renews: true,
-	Setup: "defaults: TTL 10 s, answers waited for 50 ms. DurableNodes on servers that this program starts, which are all too young to vote otherwise.",
+	Setup: "defaults: TTL 10 s, NodeTimeout 500 ms. DurableNodes on servers that this program starts, which are all too young to vote otherwise.",
 	Does: []string{
 		"a majority of all nodes",
 		"a minority that is dead or hung delays nobody",

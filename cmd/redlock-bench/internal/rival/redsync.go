@@ -83,7 +83,7 @@ type redsyncMutex redsync.Mutex
 func (m *redsyncMutex) Release(ctx context.Context) error {
 	ok, err := (*redsync.Mutex)(m).UnlockContext(ctx)
 	if ok {
-		return nil // a majority has let go, and that is all it waits for
+		return nil // released on a majority; ignore errors from the other nodes
 	}
 	return errors.Join(errors.New("redsync: not unlocked"), err)
 }
