@@ -72,7 +72,7 @@ func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers 
 	to := m.read(ctx, c, false)
 	runtime.GC()
 	intervals, full := r.count(load.Durations{}), heap()
-	f.Cut = c.Stop(patience)
+	f.Cut = c.Stop(stopTimeout)
 
 	took, renewed := (to.at - from.at).Seconds(), intervals.TotalCount()
 	f.Seconds, f.Cycles, f.Rate, f.Failed = took, renewed, float64(renewed)/took, r.failed.Load()

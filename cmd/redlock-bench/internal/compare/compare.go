@@ -42,14 +42,14 @@ func parseCompare(args []string) (compareSettings, error) {
 	fs := flag.NewFlagSet("compare", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	fs.BoolVar(&s.quick, "quick", false, "")
-	some(fs, &s.modes, "modes", modes)
+	listFlag(fs, &s.modes, "modes", modes)
 	var all, names []string
 	for _, l := range rival.All {
 		all = append(all, l.Name)
 	}
-	some(fs, &names, "with", all)
-	numbers(fs, &s.workers, "c", 4096)
-	numbers(fs, &s.leases, "leases", 1_000_000)
+	listFlag(fs, &names, "with", all)
+	intListFlag(fs, &s.workers, "c", 4096)
+	intListFlag(fs, &s.leases, "leases", 1_000_000)
 	cli.IntFlag(fs, &s.reps, "reps", 100)
 	cli.DurationFlag(fs, &s.length, "d", 100*time.Millisecond, 10*time.Minute)
 	fs.BoolVar(&s.durable, "durable", false, "")
@@ -63,7 +63,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	if s.quick { // unless a flag says otherwise
 		for name, hurry := range map[string]func(){
 			"reps": func() { s.reps = 1 }, "d": func() { s.length = 500 * time.Millisecond },
-			"c": func() { s.workers = []int{1, crowd} }, "leases": func() { s.leases = []int{1000} },
+			"c": func() { s.workers = []int{1, standardWorkers} }, "leases": func() { s.leases = []int{1000} },
 		} {
 			if !given[name] {
 				hurry()
@@ -81,7 +81,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
 	}
-	return s, errors.Join(s.distinctFiles(), s.possible(given["modes"]))
+	return s, errors.Join(s.distinctFiles(), s.checkNodeKind(given["modes"]))
 }
 
 // distinctFiles says which file would be written twice, or be called -.
@@ -101,7 +101,7 @@ func (s *compareSettings) distinctFiles() error {
 
 // possible says what cannot be done with these nodes, and takes it out unless it was asked
 // for by name.
-func (s *compareSettings) possible(named bool) error {
+func (s *compareSettings) checkNodeKind(named bool) error {
 	if s.write != "" && s.nodes.Kind == cli.KindEmbedded {
 		return errors.New("flag -write: figures of embedded servers have no place in documentation: give -nodes spawn:5")
 	}
@@ -126,7 +126,7 @@ func Command(args []string, c cli.Console) (int, error) {
 		return 0, err
 	}
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (r comparison, err error) {
-		if err := hasPlace(s.write); err != nil {
+		if err := checkDocument(s.write); err != nil {
 			return r, err
 		}
 		var page *os.File
@@ -136,7 +136,7 @@ func Command(args []string, c cli.Console) (int, error) {
 			}
 			defer page.Close()
 		}
-		if r, err = (contest{compareSettings: s, say: c.Stderr, measure: inChild}).report(ctx); err != nil {
+		if r, err = (contest{compareSettings: s, say: c.Stderr, measure: measureInChild}).report(ctx); err != nil {
 			return r, err
 		}
 		r.writeText(text)
@@ -154,7 +154,7 @@ func (r comparison) status(err error, interrupted bool) int {
 		return cli.ExitFailure
 	case interrupted:
 		return cli.ExitInterrupted
-	case !slices.ContainsFunc(r.Taken, func(t taken) bool { return t.Figures != nil }):
+	case !slices.ContainsFunc(r.Taken, func(t measurement) bool { return t.Figures != nil }):
 		return cli.ExitFailure
 	}
 	return cli.ExitOK
@@ -162,7 +162,7 @@ func (r comparison) status(err error, interrupted bool) int {
 
 // some defines a flag that is a choice of words with a comma between them, all of
 // them unless it is given. They keep their order.
-func some(fs *flag.FlagSet, p *[]string, name string, all []string) {
+func listFlag(fs *flag.FlagSet, p *[]string, name string, all []string) {
 	*p = all
 	fs.Func(name, "", func(text string) error {
 		asked := strings.Split(text, ",")
@@ -177,7 +177,7 @@ func some(fs *flag.FlagSet, p *[]string, name string, all []string) {
 }
 
 // numbers defines a flag that is some whole numbers from 1 to most, rising.
-func numbers(fs *flag.FlagSet, p *[]int, name string, most int) {
+func intListFlag(fs *flag.FlagSet, p *[]int, name string, most int) {
 	fs.Func(name, "", func(text string) error {
 		*p = nil
 		for part := range strings.SplitSeq(text, ",") {

@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 }
 
 // compared makes a small comparison, its children being this program.
-func compared(t *testing.T, args ...string) (c comparison, stdout, stderr string) {
+func runComparison(t *testing.T, args ...string) (c comparison, stdout, stderr string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "c.json")
 	var out, errs bytes.Buffer
@@ -63,7 +63,7 @@ func TestComparisonOnEmbeddedServers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	c, stdout, stderr := compared(t, "-nodes", "embedded:3", "-modes", "uncontended,busy,contended,alive", "-with", "quorumlock,redsync", "-c", "4", "-leases", "20", "-quick")
+	c, stdout, stderr := runComparison(t, "-nodes", "embedded:3", "-modes", "uncontended,busy,contended,alive", "-with", "quorumlock,redsync", "-c", "4", "-leases", "20", "-quick")
 	want := map[string]int{modeUncontended: 2, modeBusy: 2, modeContended: 2, modeAlive: 1}
 	for _, m := range c.Taken {
 		// What becomes of others is no test of ours.
@@ -104,7 +104,7 @@ func TestComparisonHarmsItsServers(t *testing.T) {
 	if err := os.WriteFile(document, []byte(markerFrom+"\n"+markerTo+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c, stdout, _ := compared(t, "-nodes", "spawn:3", "-modes", "fault,rtt", "-with", "quorumlock,redsync", "-c", "64", "-html", page, "-write", document)
+	c, stdout, _ := runComparison(t, "-nodes", "spawn:3", "-modes", "fault,rtt", "-with", "quorumlock,redsync", "-c", "64", "-html", page, "-write", document)
 	faults := 0
 	for _, m := range c.Taken {
 		if m.Who != "quorumlock" {
@@ -137,7 +137,7 @@ func TestComparisonHarmsItsServers(t *testing.T) {
 	}
 }
 
-var elsewhere = regexp.MustCompile(`(?i)<script|<link|<img|<iframe|\bsrc=|\bhref=|url\(|@import|https?://`)
+var externalRef = regexp.MustCompile(`(?i)<script|<link|<img|<iframe|\bsrc=|\bhref=|url\(|@import|https?://`)
 
 // checkPage sees that a page needs nothing from elsewhere and that its tags match.
 func checkPage(t *testing.T, name string) {
@@ -147,7 +147,7 @@ func checkPage(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	without := string(text)
-	if found := elsewhere.FindString(without); found != "" {
+	if found := externalRef.FindString(without); found != "" {
 		t.Errorf("the page has %q", found)
 	}
 	if strings.Count(without, "<svg") < 2 || !strings.Contains(without, "<title>Locks compared: quorumlock, redsync</title>") {
@@ -165,7 +165,7 @@ func checkPage(t *testing.T, name string) {
 }
 
 func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
-	broken := taken{Scene: "contended lockers=8", Figures: &figures{Overlaps: 2}}
+	broken := measurement{Scene: "contended lockers=8", Figures: &figures{Overlaps: 2}}
 	for _, test := range []struct {
 		taken       measurements
 		interrupted bool

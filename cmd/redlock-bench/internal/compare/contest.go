@@ -56,31 +56,31 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 // run takes all measurements, in each repetition all scenes and in each scene all who are in
 // it, in another order each time. When ctx ends it stops with what there is.
 func (c contest) run(ctx context.Context) (all measurements) {
-	scenes := c.scenes()
-	reps := func(sc scene) int {
+	scenarios := c.scenarios()
+	reps := func(sc scenario) int {
 		if sc.Mode == modeAlive { // which takes long, and is about whether leases are renewed in time
 			return 1
 		}
 		return c.reps
 	}
 	total := 0
-	for _, sc := range scenes {
-		total += len(sc.cast) * reps(sc)
+	for _, sc := range scenarios {
+		total += len(sc.subjects) * reps(sc)
 	}
 	began := time.Now()
 	for rep := 1; rep <= c.reps; rep++ {
-		for _, sc := range scenes {
-			for i := range sc.cast {
+		for _, sc := range scenarios {
+			for i := range sc.subjects {
 				if rep > reps(sc) {
 					break
 				}
-				who := sc.cast[(i+rep-1)%len(sc.cast)]
-				t := taken{Scene: sc.Name, Who: who, Repetition: rep}
-				f, err := c.stage(ctx, sc, who)
+				who := sc.subjects[(i+rep-1)%len(sc.subjects)]
+				t := measurement{Scene: sc.Name, Who: who, Repetition: rep}
+				f, err := c.runScenario(ctx, sc, who)
 				if ctx.Err() != nil {
 					return all // the last was cut short by the interrupt
 				}
-				said := gist(&f)
+				said := headline(&f)
 				if t.Figures = &f; err != nil {
 					t.Figures, t.Error, said = nil, err.Error(), output.Truncate(err.Error(), 60)
 				}
@@ -95,7 +95,7 @@ func (c contest) run(ctx context.Context) (all measurements) {
 }
 
 // gist is the one figure of a measurement that people look for first.
-func gist(f *figures) string {
+func headline(f *figures) string {
 	if f.hung() {
 		return "hung"
 	}
@@ -111,7 +111,7 @@ func gist(f *figures) string {
 
 // stage sets a scene up, with servers that have just been started if they are ours, and
 // measures one in it.
-func (c contest) stage(ctx context.Context, sc scene, who string) (f figures, err error) {
+func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f figures, err error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {
 		return f, err
@@ -127,7 +127,7 @@ func (c contest) stage(ctx context.Context, sc scene, who string) (f figures, er
 	if sc.Mode == modeLimit {
 		return sc.limit(ctx, on, prefix)
 	}
-	t := task{scene: sc, Who: who}
+	t := task{scenario: sc, Who: who}
 	for _, n := range on.Nodes {
 		t.PIDs = append(t.PIDs, n.Server.(interface{ PID() int }).PID())
 	}
@@ -151,7 +151,7 @@ const (
 var errHung = errors.New("hung")
 
 // inChild takes a measurement in a process of its own.
-func inChild(ctx context.Context, t task) (f figures, err error) {
+func measureInChild(ctx context.Context, t task) (f figures, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return f, err
@@ -163,8 +163,8 @@ func inChild(ctx context.Context, t task) (f figures, err error) {
 	proc.SetProcessGroup(cmd) // an interrupt at the terminal is passed on, once
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = childEnd
-	var out, complaints bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaints
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	in, err := cmd.StdinPipe() // open until the child has ended, so that it sees if we do first
 	if err != nil {
 		return f, err
@@ -174,12 +174,12 @@ func inChild(ctx context.Context, t task) (f figures, err error) {
 	}
 	told := json.NewEncoder(in).Encode(t)
 	ended := cmd.Wait()
-	var a answer
+	var a taskResult
 	switch err := json.Unmarshal(out.Bytes(), &a); {
 	case context.Cause(ctx) == errHung:
 		return f, fmt.Errorf("%w: it has not ended after %v", errHung, limit)
 	case err != nil:
-		return f, errors.Join(told, ended, errors.New(output.Truncate(complaints.String(), 1000)))
+		return f, errors.Join(told, ended, errors.New(output.Truncate(stderr.String(), 1000)))
 	case a.Error != "":
 		return f, errors.New(a.Error)
 	}

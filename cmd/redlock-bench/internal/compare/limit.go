@@ -24,7 +24,7 @@ const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redi
 
 // limit is how many cycles a second the nodes can do: a SET and a script to release on each
 // of them, sent by redis-benchmark to all at once.
-func (sc scene) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
+func (sc scenario) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
 	program, err := exec.LookPath(benchmark)
 	if err != nil {
 		program, err = exec.LookPath("valkey-benchmark")
@@ -37,7 +37,7 @@ func (sc scene) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f
 	slowest := make([]float64, sc.Nodes)
 	err = load.Parallel(sc.Nodes, func(i int) error {
 		for _, command := range [][]string{{"SET", key, "token", "NX", "PX", "1000"}, {"EVAL", releaseScript, "1", key, "token"}} {
-			rate, err := sc.pump(ctx, program, c.URLs[i], command)
+			rate, err := sc.commandRate(ctx, program, c.URLs[i], command)
 			if err != nil {
 				return err
 			}
@@ -60,7 +60,7 @@ func (sc scene) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f
 
 // pump sends one command over and over, more often each time until that takes long enough,
 // and returns how many were answered a second.
-func (sc scene) pump(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
+func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
 	u, err := url.Parse(nodeURL)
 	if err != nil || u.Scheme != "redis" || u.User != nil || u.Port() == "" {
 		return 0, fmt.Errorf("%s is given no passwords, and cannot reach %s", benchmark, cli.RedactURL(nodeURL))

@@ -24,24 +24,24 @@ const MeasureName = "measure"
 
 // task is one measurement, taken in a process that does nothing else.
 type task struct {
-	scene
+	scenario
 	Who  string
 	Site rival.Site
 	PIDs []int // of the servers, where they are ours
 }
 
 // answer is what came of it.
-type answer struct {
+type taskResult struct {
 	Figures *figures
 	Error   string
 }
 
 const (
 	// patience is how long calls are waited for at the end before they are given up.
-	patience = 3 * time.Second
+	stopTimeout = 3 * time.Second
 	// settling is how long after the last release nodes may still be at it before a
 	// key that is there counts as left behind.
-	settling = 300 * time.Millisecond
+	settleTime = 300 * time.Millisecond
 )
 
 // MeasureCommand reads one task from standard input, measures it and writes the result
@@ -59,9 +59,9 @@ func MeasureCommand(args []string, c cli.Console) (int, error) {
 		cancel()
 	}()
 	f, err := t.measure(ctx)
-	a := answer{Figures: &f}
+	a := taskResult{Figures: &f}
 	if err != nil {
-		a = answer{Error: err.Error()}
+		a = taskResult{Error: err.Error()}
 	}
 	if json.NewEncoder(c.Stdout).Encode(a) != nil || err != nil {
 		return cli.ExitFailure, nil
@@ -101,7 +101,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 		f, err = t.underLoad(ctx, lockers, m)
 	}
 	if err == nil {
-		time.Sleep(settling)
+		time.Sleep(settleTime)
 		f.Left = t.left(ctx, m)
 	}
 	// What closing complains of is no reason to throw the figures away. Who hangs in it is
@@ -113,7 +113,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 		if complaint != nil {
 			f.Closing = complaint.Error()
 		}
-	case <-time.After(patience):
+	case <-time.After(stopTimeout):
 		f.Closing = "closing has not ended"
 	}
 	return f, err
@@ -162,7 +162,7 @@ func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f
 	if t.Act != "" {
 		f.Fault, err = t.throughFault(c, from.at, to.at)
 	}
-	f.Cut = c.Stop(patience)
+	f.Cut = c.Stop(stopTimeout)
 
 	took := to.at - from.at
 	x := load.Summarize(c.Between(from.at, to.at))

@@ -44,15 +44,15 @@ func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) 
 	runtime.ReadMemStats(&mem)
 	r.allocs, r.bytes = mem.Mallocs, mem.TotalAlloc
 	r.at = c.Now()
-	r.own, r.served = used(os.Getpid()), unknown
+	r.own, r.served = cpuTime(os.Getpid()), unknown
 	if len(m.pids) > 0 {
-		r.served = used(m.pids...)
+		r.served = cpuTime(m.pids...)
 	}
 	r.others = unknown
 	if all, err := cpu.Times(false); err == nil && len(all) > 0 && r.own >= 0 {
 		t := all[0]
 		busy := t.User + t.System + t.Nice + t.Irq + t.Softirq + t.Steal // a guest's time is in the user's
-		r.others = busy - r.own - max(r.served, 0) - max(used(os.Getppid()), 0)
+		r.others = busy - r.own - max(r.served, 0) - max(cpuTime(os.Getppid()), 0)
 	}
 	if !begins {
 		r.commands, r.wire = m.traffic(ctx, false)
@@ -61,7 +61,7 @@ func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) 
 }
 
 // used is the processor time of processes together.
-func used(pids ...int) (sum float64) {
+func cpuTime(pids ...int) (sum float64) {
 	for _, pid := range pids {
 		p, err := process.NewProcess(int32(pid))
 		if err != nil {

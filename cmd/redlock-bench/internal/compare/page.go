@@ -123,7 +123,7 @@ const (
 )
 
 // hasPlace says why a comparison cannot be written into a document, if that is wanted.
-func hasPlace(name string) error {
+func checkDocument(name string) error {
 	if name == "" {
 		return nil
 	}
@@ -132,7 +132,7 @@ func hasPlace(name string) error {
 		defer f.Close()
 		var text []byte
 		if text, err = io.ReadAll(f); err == nil {
-			_, err = between(text, nil)
+			_, err = replaceMarked(text, nil)
 		}
 	}
 	if err != nil {
@@ -159,14 +159,14 @@ func (r comparison) document(name string) error {
 		t.WriteMarkdown(&b)
 	}
 	b.WriteString("\n")
-	if text, err = between(text, b.Bytes()); err != nil {
+	if text, err = replaceMarked(text, b.Bytes()); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return os.WriteFile(name, text, 0o644)
 }
 
 // between is a text with something else between its markers.
-func between(text, figures []byte) ([]byte, error) {
+func replaceMarked(text, figures []byte) ([]byte, error) {
 	from, to := []byte(markerFrom+"\n"), []byte(markerTo+"\n")
 	before, rest, begins := bytes.Cut(text, from)
 	_, after, ends := bytes.Cut(rest, to)

@@ -13,11 +13,11 @@ import (
 func TestOnlyWhatIsBetweenTheMarkersChanges(t *testing.T) {
 	const before, after = "# Title\nfrom here\n", "to here, and on\n"
 	text := before + markerFrom + "\nold\n" + markerTo + "\n" + after
-	got, err := between([]byte(text), []byte("new\n"))
+	got, err := replaceMarked([]byte(text), []byte("new\n"))
 	if want := before + markerFrom + "\nnew\n" + markerTo + "\n" + after; err != nil || string(got) != want {
 		t.Errorf("%v\n%s", err, got)
 	}
-	again, err := between(got, []byte("new\n"))
+	again, err := replaceMarked(got, []byte("new\n"))
 	if err != nil || string(again) != string(got) {
 		t.Errorf("a second time: %v\n%s", err, again)
 	}
@@ -28,7 +28,7 @@ func TestDocumentWithoutItsMarkersIsRefused(t *testing.T) {
 		"", "text\n", markerFrom + "\n", markerTo + "\n", markerTo + "\n" + markerFrom + "\n",
 		markerFrom + "\n" + markerFrom + "\n" + markerTo + "\n", markerFrom + "\n" + markerTo + "\n" + markerTo + "\n",
 	} {
-		if got, err := between([]byte(text), []byte("new\n")); err == nil || !strings.Contains(err.Error(), "want a line "+markerFrom) {
+		if got, err := replaceMarked([]byte(text), []byte("new\n")); err == nil || !strings.Contains(err.Error(), "want a line "+markerFrom) {
 			t.Errorf("%q: %v, %q", text, err, got)
 		}
 	}

@@ -41,7 +41,7 @@ type contestant struct {
 }
 
 // taken is a measurement.
-type taken struct {
+type measurement struct {
 	Scene      string   `json:"scene"`
 	Who        string   `json:"who"`
 	Repetition int      `json:"repetition"` // from 1
@@ -50,7 +50,7 @@ type taken struct {
 }
 
 // measurements are all that were taken.
-type measurements []taken
+type measurements []measurement
 
 // scored is a scene and how everybody did in it.
 type scored struct {
@@ -92,10 +92,10 @@ type spread struct {
 const baseline = "redsync"
 
 // of are the metrics of one in a scene, by repetition.
-func (all measurements) of(scene, who string) map[int]map[string]float64 {
+func (all measurements) of(scenario, who string) map[int]map[string]float64 {
 	found := make(map[int]map[string]float64)
 	for _, t := range all {
-		if t.Scene == scene && t.Who == who && t.Figures != nil && !t.Figures.hung() {
+		if t.Scene == scenario && t.Who == who && t.Figures != nil && !t.Figures.hung() {
 			found[t.Repetition] = t.Figures.metrics()
 		}
 	}
@@ -135,9 +135,9 @@ func ratio(mine, theirs map[int]map[string]float64, metric string) *float64 {
 
 // score makes rows of what was measured.
 func (s compareSettings) score(all measurements) (results []scored) {
-	for _, sc := range s.scenes() {
+	for _, sc := range s.scenarios() {
 		r := scored{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: cli.Millis(sc.rtt)}
-		for _, who := range sc.cast {
+		for _, who := range sc.subjects {
 			row := all.row(sc.Name, who)
 			if sc.Mode == modeUncontended {
 				row.OfLimit = ratio(all.of(sc.Name, who), all.limitOf(who, s.nodes.Count, sc.Workers), "cycles_per_s")
@@ -161,14 +161,14 @@ func (all measurements) limitOf(who string, nodes, workers int) map[int]map[stri
 	return all.of(limitName(nodes, workers), benchmark)
 }
 
-func (all measurements) row(scene, who string) row {
+func (all measurements) row(scenario, who string) row {
 	r := row{Who: who, Title: titleOf(who), Figures: make(map[string]spread), VsRedsync: make(map[string]float64)}
 	for _, t := range all {
-		if t.Scene == scene && t.Who == who {
+		if t.Scene == scenario && t.Who == who {
 			r.take(t)
 		}
 	}
-	mine, theirs := all.of(scene, who), all.of(scene, baseline)
+	mine, theirs := all.of(scenario, who), all.of(scenario, baseline)
 	values := make(map[string][]float64)
 	for _, run := range mine {
 		for metric, v := range run {
@@ -185,7 +185,7 @@ func (all measurements) row(scene, who string) row {
 }
 
 // take adds up what a run has besides metrics.
-func (r *row) take(t taken) {
+func (r *row) take(t measurement) {
 	failures := []string{t.Error}
 	if strings.HasPrefix(t.Error, errHung.Error()) {
 		r.Hung++

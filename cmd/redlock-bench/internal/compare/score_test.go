@@ -12,8 +12,8 @@ import (
 )
 
 // rated is a measurement with a rate.
-func rated(scene, who string, rep int, rate float64) taken {
-	return taken{Scene: scene, Who: who, Repetition: rep, Figures: &figures{Seconds: 1, Rate: rate}}
+func rated(scenario, who string, rep int, rate float64) measurement {
+	return measurement{Scene: scenario, Who: who, Repetition: rep, Figures: &figures{Seconds: 1, Rate: rate}}
 }
 
 // twoReps are settings for one scene in each of two modes.
@@ -29,18 +29,18 @@ func twoReps(t *testing.T) compareSettings {
 func TestScoresAreMediansAndSameRepetitionRatios(t *testing.T) {
 	s := twoReps(t)
 	left := 3
-	worse := rated(at(64), "redsync", 2, 20) // the machine was busy
+	worse := rated(uncontendedName(64), "redsync", 2, 20) // the machine was busy
 	worse.Figures.Left, worse.Figures.Failed, worse.Figures.Cut, worse.Figures.FirstError = &left, 2, 1, "slow"
 	worse.Figures.Others = part{"cores": 0.5}
 	all := measurements{
 		rated(limitName(5, 64), benchmark, 1, 1000), rated(limitName(5, 64), benchmark, 2, 500), rated(limitName(1, 64), benchmark, 1, 2000),
-		rated(at(64), "quorumlock", 1, 400), rated(at(64), "redsync", 1, 40), rated(at(64), "redislock", 1, 200),
-		rated(at(64), "quorumlock", 2, 400), worse, {Scene: at(64), Who: "redislock", Repetition: 2, Error: "gone"},
+		rated(uncontendedName(64), "quorumlock", 1, 400), rated(uncontendedName(64), "redsync", 1, 40), rated(uncontendedName(64), "redislock", 1, 200),
+		rated(uncontendedName(64), "quorumlock", 2, 400), worse, {Scene: uncontendedName(64), Who: "redislock", Repetition: 2, Error: "gone"},
 	}
-	scenes := s.score(all)
-	sc := scenes[len(scenes)-1]
-	if sc.Name != at(64) || len(sc.Rows) != 3 {
-		t.Fatalf("%+v", scenes)
+	scenarios := s.score(all)
+	sc := scenarios[len(scenarios)-1]
+	if sc.Name != uncontendedName(64) || len(sc.Rows) != 3 {
+		t.Fatalf("%+v", scenarios)
 	}
 	mine, theirs, single := sc.Rows[0], sc.Rows[1], sc.Rows[2]
 	if got := mine.Figures["cycles_per_s"]; got != (spread{400, 400, 400}) || mine.Runs != 2 {
@@ -74,10 +74,10 @@ func TestScoresAreMediansAndSameRepetitionRatios(t *testing.T) {
 // Who hung has no speed, and is not said to be slow.
 func TestWhoHungIsSaidToHaveHung(t *testing.T) {
 	for _, all := range []measurements{
-		{{Scene: at(1), Who: "redsync", Repetition: 1, Figures: &figures{Cut: 3}}},
-		{{Scene: at(1), Who: "redsync", Repetition: 1, Error: errHung.Error() + ": it has not ended"}},
+		{{Scene: uncontendedName(1), Who: "redsync", Repetition: 1, Figures: &figures{Cut: 3}}},
+		{{Scene: uncontendedName(1), Who: "redsync", Repetition: 1, Error: errHung.Error() + ": it has not ended"}},
 	} {
-		r := all.row(at(1), "redsync")
+		r := all.row(uncontendedName(1), "redsync")
 		if got := r.cell("cycles_per_s", scored{}, comparison{}); got != "hung" || r.Hung != 1 {
 			t.Errorf("%q, %+v", got, r)
 		}
@@ -125,12 +125,12 @@ func TestScenesAreNamedOnceAndHaveACast(t *testing.T) {
 			t.Fatal(err)
 		}
 		seen, modes := make(map[string]bool), make(map[string]bool)
-		for _, sc := range s.scenes() {
-			if seen[sc.Name] || sc.Title == "" || len(sc.cast) == 0 || sc.Length <= 0 {
+		for _, sc := range s.scenarios() {
+			if seen[sc.Name] || sc.Title == "" || len(sc.subjects) == 0 || sc.Length <= 0 {
 				t.Errorf("%v: %+v", args, sc)
 			}
 			seen[sc.Name], modes[sc.Mode] = true, true
-			for _, who := range sc.cast {
+			for _, who := range sc.subjects {
 				if lock, _ := rival.Named(who); sc.Mode == modeFault && lock.Single {
 					t.Errorf("%s is in %s, and has only one node", who, sc.Name)
 				}

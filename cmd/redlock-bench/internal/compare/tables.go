@@ -63,7 +63,7 @@ func (ch chapter) tables(r comparison) (all []output.Table) {
 	last.Notes = slices.Clone(ch.Notes)
 	for _, sc := range r.of(ch.Mode) {
 		for _, row := range sc.Rows {
-			if wrong := row.wentWrong(); wrong != "" {
+			if wrong := row.problems(); wrong != "" {
 				last.Notes = append(last.Notes, fmt.Sprintf("%s, %s: %s.", row.Title, sc.Title, wrong))
 			}
 		}
@@ -87,9 +87,9 @@ func (r row) cell(column string, sc scored, c comparison) string {
 	case "away":
 		return cli.FormatMillis(sc.RTTMS)
 	case "limit":
-		return shown("_rate", r.OfLimit)
+		return formatMetric("_rate", r.OfLimit)
 	case "alone": // without the busy key
-		return shown("", median(c.Taken.of(at(crowd), r.Who), "cycles_per_s"))
+		return formatMetric("", median(c.Taken.of(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
 	case "range":
 		if s, ok := r.Figures["cycles_per_s"]; ok && r.Runs > 1 {
 			return cli.FormatNumber(s.Min) + "–" + cli.FormatNumber(s.Max)
@@ -103,7 +103,7 @@ func (r row) cell(column string, sc scored, c comparison) string {
 		return cli.NoValue
 	}
 	if s, ok := r.Figures[column]; ok {
-		return shown(column, &s.Median)
+		return formatMetric(column, &s.Median)
 	}
 	if r.Hung > 0 {
 		return "hung"
@@ -112,7 +112,7 @@ func (r row) cell(column string, sc scored, c comparison) string {
 }
 
 // shown is a value in the unit that its metric's name ends with.
-func shown(metric string, v *float64) string {
+func formatMetric(metric string, v *float64) string {
 	ends := func(with string) bool { return strings.HasSuffix(metric, with) }
 	switch {
 	case v == nil:
@@ -132,7 +132,7 @@ func shown(metric string, v *float64) string {
 }
 
 // wentWrong says what did, "" for nothing.
-func (r row) wentWrong() string {
+func (r row) problems() string {
 	var what []string
 	say := func(n int, format string) {
 		if n > 0 {

@@ -8,10 +8,10 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 )
 
-// rueidisPatience is how long rueidislock waits for an answer of the node. Its 20 ms are
+// rueidisTimeout is how long rueidislock waits for an answer of the node. Its 20 ms are
 // too short for a busy machine: a late grant is given back, and a waiter that nobody
 // wakes any more hangs. TryNextAfter is what its documentation and its author name.
-const rueidisPatience = time.Second
+const rueidisTimeout = time.Second
 
 var rueidisLock = Lock{
 	Name: "rueidislock", Title: "rueidislock, one node", Module: "github.com/redis/rueidis", Single: true,
@@ -31,7 +31,7 @@ func openRueidis(s Site) (Locker, error) {
 		return nil, err
 	}
 	l, err := rueidislock.NewLocker(rueidislock.LockerOption{
-		ClientOption: opts, KeyPrefix: s.Prefix, KeyValidity: s.TTL, KeyMajority: 1, NoLoopTracking: true, TryNextAfter: rueidisPatience,
+		ClientOption: opts, KeyPrefix: s.Prefix, KeyValidity: s.TTL, KeyMajority: 1, NoLoopTracking: true, TryNextAfter: rueidisTimeout,
 	})
 	if err != nil {
 		return nil, err
