@@ -10,22 +10,22 @@ import (
 
 var quorumLock = Lock{
 	Name: "quorumlock", Title: "quorumlock", Module: "github.com/quorumlock/quorumlock", Renews: true,
-	Setup: "defaults: TTL 10 s, NodeTimeout 500 ms. DurableNodes on servers that this program starts, which are all too young to vote otherwise.",
+	Setup: "defaults: TTL 10 s, NodeTimeout 500 ms. DurableNodes skips the quarantine of servers that this program starts.",
 	Does: []string{
-		"a majority of all nodes",
-		"a minority that is dead or hung delays nobody",
-		"waiters of one process served in order",
-		"its context ends before its validity does",
-		"restarted nodes do not vote",
+		"a quorum of nodes",
+		"no delay from a dead or hung minority",
+		"FIFO order within a client",
+		"context canceled before the lease expires",
+		"quarantine of restarted nodes",
 	},
-	DoesNot: []string{"order between processes"},
+	DoesNot: []string{"FIFO order across clients"},
 	open:    func(s Site) (Locker, error) { return openQuorum(s, false) },
 }
 
 var fencedLock = Lock{
 	Name: "quorumlock-fenced", Title: "quorumlock, fenced", Module: quorumLock.Module, Renews: true,
-	Setup:   "the same with Fenced",
-	Does:    append([]string{"a fence with every lease that rises across the quorum"}, quorumLock.Does...),
+	Setup:   "quorumlock's settings, plus Fenced",
+	Does:    append([]string{"fencing tokens that increase with each lease"}, quorumLock.Does...),
 	DoesNot: quorumLock.DoesNot,
 	open:    func(s Site) (Locker, error) { return openQuorum(s, true) },
 }
@@ -41,13 +41,15 @@ func openQuorum(s Site, fenced bool) (Locker, error) {
 	})
 }
 
-// Drift is what a Config without one allows for, and that nodes' timers run ahead.
+// Drift returns the default clock drift allowance, increased by lead for nodes
+// whose timers run that far ahead.
 func Drift(lead time.Duration) clock.Drift { return clock.Drift{Slack: 2*time.Millisecond + lead} }
 
-// quorum is a redlock.Locker as a Locker and a Trier.
+// quorum adapts a [redlock.Locker] to [Locker] and [Trier].
 type quorum struct{ *redlock.Locker }
 
-// Dial connects this project's lock.
+// Dial calls [redlock.Dial] and returns the result as a [Locker] that also
+// implements [Trier].
 func Dial(urls []string, c redlock.Config) (Locker, error) {
 	l, err := redlock.Dial(urls, c)
 	if err != nil {
@@ -64,7 +66,8 @@ func (q quorum) TryAcquire(ctx context.Context, key string) (Lease, error) {
 	return orNil(q.Locker.TryAcquire(ctx, key))
 }
 
-// orNil keeps a lease that is not there from becoming an interface that is.
+// orNil converts l to a Lease. On error, it returns a nil interface rather than
+// one that holds a nil pointer.
 func orNil(l *redlock.Lease, err error) (Lease, error) {
 	if err != nil {
 		return nil, err

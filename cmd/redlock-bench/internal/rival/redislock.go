@@ -9,16 +9,16 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// redislockRetry is how long redislock is told to wait between tries. By itself
-// it does not wait at all.
+// redislockRetry is the delay between redislock's attempts. By default,
+// redislock does not retry.
 const redislockRetry = 5 * time.Millisecond
 
 var redislockLock = Lock{
 	Name: "redislock", Title: "redislock, one node", Module: "github.com/bsm/redislock", Single: true,
-	Setup: "TTL 10 s, tries every 5 ms (it has no defaults for these); a go-redis client with its defaults",
-	Does:  []string{"one node's word"},
+	Setup: "TTL 10 s, retries every 5 ms (neither has a default); a default go-redis client",
+	Does:  []string{"a lock on a single node"},
 	DoesNot: []string{
-		"surviving the loss of its node", "fences", "renewal", "telling of a loss", "an order of waiters",
+		"tolerance of node failure", "fencing tokens", "renewal", "loss notification", "fairness",
 	},
 	open: openRedislock,
 }
@@ -43,8 +43,8 @@ func openRedislock(s Site) (Locker, error) {
 	}, nil
 }
 
-// Acquire tries again when redislock has given up, which it does after one TTL
-// where ctx has no end.
+// Acquire waits for key until ctx is done. It calls Obtain in a loop, because
+// Obtain times out after one TTL if ctx has no deadline.
 func (l *redislockLocker) Acquire(ctx context.Context, key string) (Lease, error) {
 	for {
 		lock, err := l.Obtain(ctx, l.prefix+key, l.ttl, l.options)

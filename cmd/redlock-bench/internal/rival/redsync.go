@@ -12,11 +12,11 @@ import (
 
 var redsyncLock = Lock{
 	Name: "redsync", Title: "redsync", Module: "github.com/go-redsync/redsync/v4",
-	Setup: "defaults: expiry 8 s, 32 tries 50-250 ms apart, then once more from the beginning; a go-redis client with its defaults for each node",
-	Does:  []string{"a majority of all nodes"},
+	Setup: "defaults: expiry 8 s, 32 attempts 50-250 ms apart, repeated until acquired; a default go-redis client per node",
+	Does:  []string{"a quorum of nodes"},
 	DoesNot: []string{
-		"fences", "renewal", "telling of a loss", "an order of waiters", "a bound on Unlock",
-		"going on when a node hangs: it waits for all", "keeping restarted nodes from voting",
+		"fencing tokens", "renewal", "loss notification", "fairness", "a timeout for Unlock",
+		"progress while a node hangs (it waits for all nodes)", "quarantine of restarted nodes",
 	},
 	open: func(s Site) (Locker, error) { return openRedsync(s) },
 }
@@ -24,7 +24,7 @@ var redsyncLock = Lock{
 var redsyncFailFastLock = Lock{
 	Name: "redsync-failfast", Title: "redsync, fail-fast", Module: redsyncLock.Module,
 	Setup: "redsync's defaults, plus WithFailFast(true)",
-	Does:  []string{"a majority of all nodes", "calls return as soon as a majority agrees"},
+	Does:  []string{"a quorum of nodes", "calls return as soon as a majority agrees"},
 	DoesNot: []string{
 		"fencing tokens", "renewal", "loss notification", "fairness", "a bound on goroutines while a node hangs", "quarantine of restarted nodes",
 	},
@@ -56,7 +56,8 @@ func openRedsync(s Site, options ...redsync.Option) (Locker, error) {
 	return l, nil
 }
 
-// Acquire takes no end of tries for an answer.
+// Acquire waits for key until ctx is done, starting over whenever redsync
+// exhausts its attempts.
 func (l *redsyncLocker) Acquire(ctx context.Context, key string) (Lease, error) {
 	m := l.NewMutex(l.prefix+key, l.options...)
 	for {
@@ -85,5 +86,5 @@ func (m *redsyncMutex) Release(ctx context.Context) error {
 	if ok {
 		return nil // released on a majority; ignore errors from the other nodes
 	}
-	return errors.Join(errors.New("redsync: not unlocked"), err)
+	return errors.Join(errors.New("redsync: release not confirmed by a quorum"), err)
 }

@@ -12,7 +12,7 @@ func TestRedsyncFailFastIgnoresHungNode(t *testing.T) {
 	redisproc.Require(t)
 	lock, ok := Named("redsync-failfast")
 	if !ok {
-		t.Fatal("redsync-failfast is not a contender")
+		t.Fatal("redsync-failfast is missing from All")
 	}
 	site := Site{TTL: time.Hour}
 	var servers []*redisproc.Server

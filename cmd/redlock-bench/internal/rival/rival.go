@@ -1,5 +1,7 @@
-// Package rival is the locks that are measured, ours among them, each as its own
-// users would have it: its defaults, connections of its own, and nothing around it.
+// Package rival adapts the benchmarked lock libraries, including quorumlock, to
+// a common interface. Each library runs as it would in an application: with its
+// own connections, no extra layers, and its defaults except as noted in
+// [Lock.Setup].
 package rival
 
 import (
@@ -10,66 +12,77 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// A Lock is an implementation. As JSON its field names stay what they are.
+// A Lock describes a lock library and its configuration. Its JSON field names
+// are stable.
 type Lock struct {
-	Name   string `json:"name"`
-	Title  string `json:"title"`  // for people
-	Module string `json:"module"` // whose version counts
-	Single bool   `json:"-"`      // it uses one node, the first
-	Renews bool   `json:"-"`      // its leases are Known, and its Trace says when they are renewed
-	Setup  string `json:"setup"`  // what differs from its defaults, and which matter
+	Name   string `json:"name"`   // identifier used in flags and JSON
+	Title  string `json:"title"`  // display name
+	Module string `json:"module"` // Go module whose version is reported
+	Single bool   `json:"-"`      // whether the library uses only the first node
+	Renews bool   `json:"-"`      // whether leases implement Known and report renewals to Site.Trace
+	Setup  string `json:"setup"`  // relevant defaults and all non-default settings
 
-	Does    []string `json:"promises"`
-	DoesNot []string `json:"does_not_promise"` // though another here does
+	Does    []string `json:"promises"`         // guarantees that the library provides
+	DoesNot []string `json:"does_not_promise"` // notable guarantees that it lacks
 
 	open func(Site) (Locker, error)
 }
 
-// A Site is where locks are to be.
+// A Site specifies the nodes and settings with which to open a [Lock].
 type Site struct {
-	URLs   []string      // of the nodes
-	Prefix string        // of all keys
+	URLs   []string      // one URL per node
+	Prefix string        // prepended to every key
 	Lead   time.Duration // how far a node's timers may run ahead
-	TTL    time.Duration // 0: the implementation's own
-	Fresh  bool          // the nodes may have just been started, and do not restart: the operator's word
-	Trace  Trace         `json:"-"`
+	TTL    time.Duration // lock TTL; if zero, the default listed in Lock.Setup
+	Fresh  bool          // skip the quarantine; an unchecked assertion that no node loses keys
+	Trace  Trace         `json:"-"` // used only if Lock.Renews is true
 }
 
-// A Trace is told what an implementation would otherwise keep to itself. Its
-// funcs may be nil, and are called from many goroutines.
+// A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be
+// called concurrently.
 type Trace struct {
-	Renewed func(key string, err error) // a renewal has ended; the key is without the site's prefix
-	Lost    func()                      // a lease has ended other than by a release
+	Renewed func(key string, err error) // called after each renewal attempt; key excludes Site.Prefix
+	Lost    func()                      // called when a lease ends without being released
 }
 
-// A Locker is an implementation at work. Acquire waits until it has the lock or
-// ctx ends, though some look at ctx seldom.
+// A Locker is a client of a lock library. It is safe for concurrent use.
 type Locker interface {
+	// Acquire blocks until it acquires key, fails, or ctx is done. Some
+	// libraries are slow to notice cancellation.
 	Acquire(ctx context.Context, key string) (Lease, error)
+	// Close closes the client's connections.
 	Close(ctx context.Context) error
 }
 
-// A Lease is a lock that is held.
+// A Lease is a held lock.
 type Lease interface {
+	// Release releases the lock.
 	Release(ctx context.Context) error
 }
 
-// A Trier is a Locker that can try once, without waiting for whoever has the lock.
+// A Trier is a [Locker] that supports acquiring without waiting.
 type Trier interface {
+	// TryAcquire acquires key, or returns an error if it is held.
 	TryAcquire(ctx context.Context, key string) (Lease, error)
 }
 
-// Known is a lease that knows how it is, as a redlock.Lease does, and can be renewed
-// until it is released.
+// Known is a [Lease] that, like redlock.Lease, reports its state and supports
+// automatic renewal.
 type Known interface {
 	Lease
+	// Context returns a context that is canceled when the lease ends.
 	Context() context.Context
+	// Remaining returns the lease's remaining validity.
 	Remaining() time.Duration
+	// Fence returns the fencing token, or zero if fencing is disabled.
 	Fence() fence.Token
+	// KeepAlive renews the lease in the background until it is released or
+	// lost.
 	KeepAlive()
 }
 
-// Open connects an implementation to the nodes of a site.
+// Open returns a client for the nodes of s, or for only the first node if
+// l.Single is true. The caller must close the client.
 func (l Lock) Open(s Site) (Locker, error) {
 	if l.Single {
 		s.URLs = s.URLs[:1]
@@ -77,8 +90,9 @@ func (l Lock) Open(s Site) (Locker, error) {
 	return l.open(s)
 }
 
-// Version is that of a module that this program was built with; (devel) is a working copy,
-// as the repository's workspace uses it.
+// Version returns the version of a module that this program depends on. It
+// returns "(devel)" for a workspace module and "unknown" if the build
+// information does not list the module.
 func Version(module string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, m := range info.Deps {
@@ -90,10 +104,11 @@ func Version(module string) string {
 	return "unknown"
 }
 
-// All are the implementations there are, ours first.
+// All lists the supported libraries, starting with quorumlock.
 var All = []Lock{quorumLock, fencedLock, redsyncLock, redislockLock, rueidisLock, redsyncFailFastLock}
 
-// Named is the implementation with a name.
+// Named returns the entry of [All] with the given name and reports whether it
+// exists.
 func Named(name string) (Lock, bool) {
 	for _, l := range All {
 		if l.Name == name {

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// Each is what it is labelled as: it holds the key on as many nodes as it says,
-// keeps others away, and leaves nothing behind.
+// Each library must store the key on the expected nodes, exclude a second
+// client, and let that client acquire the key after a release.
 func TestEveryLockLocks(t *testing.T) {
 	redisproc.Require(t)
 	for _, l := range All {
@@ -39,12 +39,12 @@ func TestEveryLockLocks(t *testing.T) {
 				t.Fatal(err)
 			}
 			if on := holders(t, site.URLs); l.Single && !slices.Equal(on, []int{0}) || !l.Single && len(on) < 2 {
-				t.Errorf("the key is on nodes %v", on)
+				t.Errorf("key is on nodes %v, want only node 0 if Single, otherwise a majority", on)
 			}
 			short, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 			defer stop()
 			if _, err := theirs.Acquire(short, "k"); err == nil {
-				t.Error("two hold it at once")
+				t.Error("a second client acquired a held lock")
 			}
 			if err := lease.Release(ctx); err != nil && !hung(t, ctx, l) {
 				t.Error(err)
@@ -60,14 +60,14 @@ func TestEveryLockLocks(t *testing.T) {
 				t.Error(err)
 			}
 			if _, renews := lease.(Known); renews != l.Renews {
-				t.Errorf("it renews: %v, and says %v", renews, l.Renews)
+				t.Errorf("lease implements Known = %v, but Renews = %v", renews, l.Renews)
 			}
 		})
 	}
 }
 
-// hung reports whether the time was up, of somebody else's lock: that is no fault of ours,
-// and none that is found here.
+// hung reports whether l is a third-party library and ctx has expired. A hang
+// in such a library is logged and does not fail the test.
 func hung(t *testing.T, ctx context.Context, l Lock) bool {
 	t.Helper()
 	if ctx.Err() == nil || strings.HasPrefix(l.Name, "quorumlock") {
@@ -77,7 +77,7 @@ func hung(t *testing.T, ctx context.Context, l Lock) bool {
 	return true
 }
 
-// holders are the nodes that have any key.
+// holders returns the indexes of the nodes that store at least one key.
 func holders(t *testing.T, urls []string) (on []int) {
 	t.Helper()
 	for i, u := range urls {
@@ -108,21 +108,21 @@ func open(t *testing.T, l Lock, s Site) Locker {
 	return locker
 }
 
-func TestEveryLockSaysWhatItIs(t *testing.T) {
+func TestEveryLockHasMetadata(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, l := range All {
 		if l.Name == "" || l.Title == "" || l.Setup == "" || len(l.Does) == 0 || len(l.DoesNot) == 0 || seen[l.Name] {
-			t.Errorf("%+v", l)
+			t.Errorf("incomplete or duplicate entry: %+v", l)
 		}
 		seen[l.Name] = true
 		if l.Single != strings.Contains(l.Title, "one node") {
-			t.Errorf("%s: its title does not say that it uses one node, or does and it does not", l.Title)
+			t.Errorf("%s: title must mention one node if and only if Single is true", l.Title)
 		}
 		if got, known := Named(l.Name); !known || got.Title != l.Title {
-			t.Errorf("%s is not found by its name", l.Name)
+			t.Errorf("Named(%q) did not return the library", l.Name)
 		}
 	}
 	if _, known := Named("none"); known {
-		t.Error("there is one called none")
+		t.Error("Named accepted an unknown name")
 	}
 }

@@ -8,17 +8,18 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 )
 
-// rueidisTimeout is how long rueidislock waits for an answer of the node. Its 20 ms are
-// too short for a busy machine: a late grant is given back, and a waiter that nobody
-// wakes any more hangs. TryNextAfter is what its documentation and its author name.
+// rueidisTimeout is how long rueidislock waits for a reply. The default of 20
+// ms is too short on a busy machine: a late grant is released, and the waiter
+// can then hang without being notified. The library's documentation and author
+// recommend raising TryNextAfter.
 const rueidisTimeout = time.Second
 
 var rueidisLock = Lock{
 	Name: "rueidislock", Title: "rueidislock, one node", Module: "github.com/redis/rueidis", Single: true,
-	Setup: "defaults: validity 5 s. KeyMajority 1 and NoLoopTracking, as its README says for one Redis; TryNextAfter 1 s instead of 20 ms, for a busy machine. Its own client, rueidis.",
-	Does:  []string{"one node's word", "renewal", "told of a loss by the node", "waiters told of a release"},
+	Setup: "defaults: validity 5 s. KeyMajority 1 and NoLoopTracking, as its README recommends for one server; TryNextAfter 1 s instead of 20 ms, for busy machines. Uses the rueidis client.",
+	Does:  []string{"a lock on a single node", "renewal", "loss notification from the node", "release notification for waiters"},
 	DoesNot: []string{
-		"surviving the loss of its node", "fences", "an order of waiters", "saying whether a release succeeded",
+		"tolerance of node failure", "fencing tokens", "fairness", "reporting of release errors",
 	},
 	open: openRueidis,
 }
@@ -52,7 +53,8 @@ func (l rueidisLocker) Close(context.Context) error {
 	return nil
 }
 
-// rueidisRelease waits until the node has answered, and does not say what.
+// rueidisRelease adapts rueidislock's cancel function to [Lease]. The function
+// waits for the node's reply but does not report errors.
 type rueidisRelease context.CancelFunc
 
 func (r rueidisRelease) Release(context.Context) error {

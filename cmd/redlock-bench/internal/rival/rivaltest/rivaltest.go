@@ -17,9 +17,9 @@ import (
 // FakeLocker is an in-process lock with injectable faults. The zero value is a correct
 // lock.
 type FakeLocker struct {
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards held and leases
 	held   map[string]bool
-	leases int64 // how many there were
+	leases int64 // number of leases granted
 
 	Broken     bool                                  // grant keys that are already held
 	AcquireErr func(n int64) error                   // returns the error of the nth attempt, if any
@@ -30,7 +30,7 @@ type FakeLocker struct {
 	NextFence  func(n int64) fence.Token             // returns the fencing token of the nth lease
 
 	n, waiting atomic.Int64
-	relied     atomic.Bool // a holder has looked at its lease
+	relied     atomic.Bool // set once a holder has called Remaining
 }
 
 type fakeLease struct {
@@ -42,6 +42,8 @@ type fakeLease struct {
 	ends  time.Time
 }
 
+// TryAcquire acquires key without waiting. It returns the error from
+// AcquireErr, if any, or [redlock.ErrHeld] if key is held and Broken is false.
 func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
 	n := f.n.Add(1)
 	if f.AcquireErr != nil {
@@ -70,6 +72,7 @@ func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, e
 	return l, nil
 }
 
+// Acquire retries [FakeLocker.TryAcquire] while key is held, until ctx is done.
 func (f *FakeLocker) Acquire(ctx context.Context, key string) (rival.Lease, error) {
 	defer f.waiting.Add(-1)
 	for f.waiting.Add(1); ; {
@@ -88,6 +91,7 @@ func (f *FakeLocker) Acquire(ctx context.Context, key string) (rival.Lease, erro
 	}
 }
 
+// Close does nothing and returns nil.
 func (f *FakeLocker) Close(context.Context) error { return nil }
 
 func (l *fakeLease) Context() context.Context { return l.ctx }
