@@ -12,13 +12,13 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
 )
 
-// renewals are when leases were renewed.
+// renewals records renewal intervals, failed renewals and lost leases.
 type renewals struct {
 	lost, failed atomic.Int64
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards last and intervals
 	last      map[string]time.Time
-	intervals load.Durations // nil histogram: nobody counts yet
+	intervals load.Durations // not recorded while the histogram is nil
 }
 
 func (r *renewals) renewed(key string, err error) {
@@ -35,7 +35,8 @@ func (r *renewals) renewed(key string, err error) {
 	r.last[key] = now
 }
 
-// count begins to count renewals, or ends that and returns them.
+// count replaces the histogram of renewal intervals and returns the previous
+// one. A zero argument stops recording.
 func (r *renewals) count(to load.Durations) load.Durations {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -44,8 +45,8 @@ func (r *renewals) count(to load.Durations) load.Durations {
 	return from
 }
 
-// keepAlive has as many workers as there are leases acquire one each, and watches the locker
-// renew them.
+// keepAlive acquires t.Leases leases, one per worker, and measures their
+// renewal. The caller must close the returned lockers, even on error.
 func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers []rival.Locker, f figures, err error) {
 	r := &renewals{last: make(map[string]time.Time, t.Leases)}
 	t.Site.TTL, t.Site.Trace = t.TTL, rival.Trace{Renewed: r.renewed, Lost: func() { r.lost.Add(1) }}
@@ -57,13 +58,14 @@ func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers 
 	if err := load.WarmUp(ctx, lockers, cluster.ConnectTimeout); err != nil {
 		return lockers, f, err
 	}
-	due := t.TTL / 3 // between two renewals
+	due := t.TTL / 3 // renewal interval
 	c := load.Config{
 		Name: t.Mode, Lockers: lockers, Workers: t.Leases, Renew: true, Hold: time.Hour, Keys: load.SingleKey,
-		// Evenly over that time: those that are acquired in a burst are renewed in one for ever after.
+		// Spread the acquires over one interval; a burst would repeat at every
+		// renewal.
 		Rate: max(1, int(float64(t.Leases)/due.Seconds())),
 	}.Start(ctx, time.Now())
-	runtime.GC() // garbage is left aside
+	runtime.GC() // count only live objects
 	bare := heap()
 	c.Sleep(due + t.WarmUp)
 	r.count(load.NewDurations())
@@ -97,7 +99,7 @@ func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers 
 	return lockers, f, ctx.Err()
 }
 
-// heap is how much is in use.
+// heap returns the number of bytes in allocated heap objects.
 func heap() float64 {
 	var mem runtime.MemStats
 	runtime.ReadMemStats(&mem)

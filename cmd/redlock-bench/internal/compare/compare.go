@@ -20,7 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
-// compareSettings are what a comparison was asked for.
+// compareSettings holds the parsed flags of the compare command.
 type compareSettings struct {
 	nodes   cli.NodeSet
 	length  time.Duration
@@ -28,15 +28,15 @@ type compareSettings struct {
 	json    string // a file name, "-" for stdout, "" for none
 	modes   []string
 	rivals  []rival.Lock
-	workers []int // where they do not fight, a scene each
+	workers []int // worker counts for the uncontended and rtt scenarios
 	reps    int
-	leases  []int // that are kept alive, a scene each
+	leases  []int // lease counts, one alive scenario each
 	quick   bool
 	html    string // a file name, "" for none
 	write   string // a file name, "" for none
 }
 
-// parseCompare reads the arguments of the compare command.
+// parseCompare parses and validates the arguments of the compare command.
 func parseCompare(args []string) (compareSettings, error) {
 	s := compareSettings{workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000}, reps: 3, length: 3 * time.Second}
 	fs := flag.NewFlagSet("compare", flag.ContinueOnError)
@@ -60,7 +60,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	if err != nil {
 		return s, err
 	}
-	if s.quick { // unless a flag says otherwise
+	if s.quick { // explicit flags take precedence
 		for name, hurry := range map[string]func(){
 			"reps": func() { s.reps = 1 }, "d": func() { s.length = 500 * time.Millisecond },
 			"c": func() { s.workers = []int{1, standardWorkers} }, "leases": func() { s.leases = []int{1000} },
@@ -84,26 +84,28 @@ func parseCompare(args []string) (compareSettings, error) {
 	return s, errors.Join(s.distinctFiles(), s.checkNodeKind(given["modes"]))
 }
 
-// distinctFiles says which file would be written twice, or be called -.
+// distinctFiles returns an error if two output flags name the same file, or if
+// -html or -write is "-".
 func (s *compareSettings) distinctFiles() error {
 	written := map[string]bool{s.json: true}
 	for _, f := range [][2]string{{"html", s.html}, {"write", s.write}} {
 		switch name := f[1]; {
 		case name == "-":
-			return fmt.Errorf("flag -%s: want the name of a file: only -json writes to standard output", f[0])
+			return fmt.Errorf("flag -%s: want a file name: only -json writes to standard output", f[0])
 		case name != "" && written[name]:
-			return fmt.Errorf("flag -%s: another flag writes %s too: want a file for each", f[0], name)
+			return fmt.Errorf("flag -%s: file %s is already used by another flag: choose a different file", f[0], name)
 		}
 		written[f[1]] = true
 	}
 	return nil
 }
 
-// possible says what cannot be done with these nodes, and takes it out unless it was asked
-// for by name.
+// checkNodeKind rejects flags that the selected kind of nodes does not support.
+// An unsupported mode is an error if named is true, meaning that -modes was
+// given; otherwise it is removed from s.modes.
 func (s *compareSettings) checkNodeKind(named bool) error {
 	if s.write != "" && s.nodes.Kind == cli.KindEmbedded {
-		return errors.New("flag -write: figures of embedded servers have no place in documentation: give -nodes spawn:5")
+		return errors.New("flag -write: results from embedded servers are not representative: use -nodes spawn:5")
 	}
 	if s.nodes.Kind == cli.KindSpawn {
 		return nil
@@ -111,7 +113,7 @@ func (s *compareSettings) checkNodeKind(named bool) error {
 	needed := []string{modeFault, modeRTT}
 	for _, mode := range needed {
 		if named && slices.Contains(s.modes, mode) {
-			return fmt.Errorf("flag -modes: %s needs servers that this program starts: give -nodes spawn:5", mode)
+			return fmt.Errorf("flag -modes: %s requires servers started by this program: use -nodes spawn:5", mode)
 		}
 	}
 	s.modes = slices.DeleteFunc(slices.Clone(s.modes), func(m string) bool { return slices.Contains(needed, m) })
@@ -147,7 +149,8 @@ func Command(args []string, c cli.Console) (int, error) {
 	}, comparison.status), nil
 }
 
-// status is the exit status of a comparison. How fast anything was has no part in it.
+// status returns the command's exit status, which does not depend on the
+// measured speed.
 func (r comparison) status(err error, interrupted bool) int {
 	switch {
 	case err != nil && !errors.Is(err, context.Canceled) || r.overlaps() > 0:
@@ -160,15 +163,15 @@ func (r comparison) status(err error, interrupted bool) int {
 	return cli.ExitOK
 }
 
-// some defines a flag that is a choice of words with a comma between them, all of
-// them unless it is given. They keep their order.
+// listFlag defines a flag that selects a comma-separated subset of all. By
+// default, every value is selected. Values are stored in their order in all.
 func listFlag(fs *flag.FlagSet, p *[]string, name string, all []string) {
 	*p = all
 	fs.Func(name, "", func(text string) error {
 		asked := strings.Split(text, ",")
 		for _, word := range asked {
 			if !slices.Contains(all, word) {
-				return fmt.Errorf("%q is none of them: want some of %s, with a comma between them", word, strings.Join(all, ", "))
+				return fmt.Errorf("unknown name %q: want a comma-separated list of %s", word, strings.Join(all, ", "))
 			}
 		}
 		*p = slices.DeleteFunc(slices.Clone(all), func(word string) bool { return !slices.Contains(asked, word) })
@@ -176,14 +179,15 @@ func listFlag(fs *flag.FlagSet, p *[]string, name string, all []string) {
 	})
 }
 
-// numbers defines a flag that is some whole numbers from 1 to most, rising.
+// intListFlag defines a flag that takes comma-separated integers in [1, most].
+// They are stored in ascending order without duplicates.
 func intListFlag(fs *flag.FlagSet, p *[]int, name string, most int) {
 	fs.Func(name, "", func(text string) error {
 		*p = nil
 		for part := range strings.SplitSeq(text, ",") {
 			n, err := strconv.Atoi(part)
 			if err != nil || n < 1 || n > most {
-				return fmt.Errorf("want whole numbers from 1 to %d with a comma between them", most)
+				return fmt.Errorf("want whole numbers from 1 to %d, separated by commas", most)
 			}
 			*p = append(*p, n)
 		}

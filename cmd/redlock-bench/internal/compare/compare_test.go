@@ -37,7 +37,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// compared makes a small comparison, its children being this program.
+// runComparison runs a short comparison and checks its exit status and line
+// widths. The child processes re-execute the test binary.
 func runComparison(t *testing.T, args ...string) (c comparison, stdout, stderr string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "c.json")
@@ -53,7 +54,7 @@ func runComparison(t *testing.T, args ...string) (c comparison, stdout, stderr s
 	}
 	for line := range strings.Lines(stdout + stderr) {
 		if n := utf8.RuneCountInString(strings.TrimSpace(line)); n > cli.LineWidth {
-			t.Errorf("%d columns: %s", n, line)
+			t.Errorf("line too long (%d columns): %s", n, line)
 		}
 	}
 	return c, stdout, stderr
@@ -66,7 +67,7 @@ func TestComparisonOnEmbeddedServers(t *testing.T) {
 	c, stdout, stderr := runComparison(t, "-nodes", "embedded:3", "-modes", "uncontended,busy,contended,alive", "-with", "quorumlock,redsync", "-c", "4", "-leases", "20", "-quick")
 	want := map[string]int{modeUncontended: 2, modeBusy: 2, modeContended: 2, modeAlive: 1}
 	for _, m := range c.Taken {
-		// What becomes of others is no test of ours.
+		// Failures of third-party libraries do not fail this test.
 		if m.Who == "quorumlock" && (m.Error != "" || m.Figures.Cycles == 0 || m.Figures.Left == nil || *m.Figures.Left != 0 || m.Figures.Overlaps != 0) {
 			t.Errorf("%s, %s: %s %+v", m.Scene, m.Who, m.Error, m.Figures)
 		}
@@ -78,23 +79,23 @@ func TestComparisonOnEmbeddedServers(t *testing.T) {
 	}
 	for mode, missing := range want {
 		if missing != 0 {
-			t.Errorf("%s: %d are missing", mode, missing)
+			t.Errorf("%s: %d measurements are missing", mode, missing)
 		}
 	}
 	if len(c.Aims) != 0 {
-		t.Errorf("embedded servers are compared with aims: %+v", c.Aims)
+		t.Errorf("got targets %+v, want none for embedded servers", c.Aims)
 	}
-	for _, part := range []string{output.EmbeddedNote[1:], "miniredis", "A busy key beside others", "Other programs used "} {
+	for _, part := range []string{output.EmbeddedNote[1:], "miniredis", "Effect of a busy key on other keys", "Other programs used "} {
 		if !strings.Contains(stdout, part) {
-			t.Errorf("the text has no %q:\n%s", part, stdout)
+			t.Errorf("output does not contain %q:\n%s", part, stdout)
 		}
 	}
 	if !strings.Contains(stderr, "  1 of 7, ") || !strings.Contains(stderr, "  7 of 7, ") {
-		t.Errorf("the progress does not count:\n%s", stderr)
+		t.Errorf("progress does not count from 1 to 7:\n%s", stderr)
 	}
 }
 
-func TestComparisonHarmsItsServers(t *testing.T) {
+func TestComparisonInjectsFaultsAndLatency(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -122,24 +123,26 @@ func TestComparisonHarmsItsServers(t *testing.T) {
 			}
 			continue
 		}
-		// A round trip there and one back take as long as the way that was added.
+		// An acquire takes at least one round trip, including the added
+		// latency.
 		if strings.Contains(m.Scene, "2ms") && all["acquire_p50_us"] < 1900 {
-			t.Errorf("%s: no way was added: %+v", m.Scene, m.Figures.Acquire)
+			t.Errorf("%s: acquire latency is %+v, want a median of at least 1.9 ms", m.Scene, m.Figures.Acquire)
 		}
 	}
 	if faults != 2 {
-		t.Errorf("%d faults, want one killed and one stopped:\n%s", faults, stdout)
+		t.Errorf("got %d faults, want one killed and one stopped:\n%s", faults, stdout)
 	}
 	checkPage(t, page)
 	text, err := os.ReadFile(document)
-	if err != nil || !bytes.Contains(text, []byte("### Nodes fail under load")) || !bytes.Contains(text, []byte("Measured on ")) {
+	if err != nil || !bytes.Contains(text, []byte("### Node failures under load")) || !bytes.Contains(text, []byte("Measured on ")) {
 		t.Errorf("%v\n%s", err, text)
 	}
 }
 
 var externalRef = regexp.MustCompile(`(?i)<script|<link|<img|<iframe|\bsrc=|\bhref=|url\(|@import|https?://`)
 
-// checkPage sees that a page needs nothing from elsewhere and that its tags match.
+// checkPage checks that the HTML report is self-contained, has a title and
+// charts, and can be parsed.
 func checkPage(t *testing.T, name string) {
 	t.Helper()
 	text, err := os.ReadFile(name)
@@ -148,10 +151,10 @@ func checkPage(t *testing.T, name string) {
 	}
 	without := string(text)
 	if found := externalRef.FindString(without); found != "" {
-		t.Errorf("the page has %q", found)
+		t.Errorf("page contains external reference %q", found)
 	}
 	if strings.Count(without, "<svg") < 2 || !strings.Contains(without, "<title>Locks compared: quorumlock, redsync</title>") {
-		t.Errorf("no curves, or no title that says what is compared")
+		t.Errorf("want at least two charts and a title that names the libraries")
 	}
 	d := xml.NewDecoder(strings.NewReader(without))
 	d.Strict, d.AutoClose, d.Entity = false, xml.HTMLAutoClose, xml.HTMLEntity
@@ -164,7 +167,7 @@ func checkPage(t *testing.T, name string) {
 	}
 }
 
-func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
+func TestComparisonFailsOnOverlappingHolders(t *testing.T) {
 	broken := measurement{Scene: "contended lockers=8", Figures: &figures{Overlaps: 2}}
 	for _, test := range []struct {
 		taken       measurements
@@ -179,17 +182,17 @@ func TestTwoHoldersAtOnceFailTheComparison(t *testing.T) {
 	} {
 		r := comparison{Taken: test.taken}
 		if got := r.status(nil, test.interrupted); got != test.want {
-			t.Errorf("%+v: %d, want %d", r, got, test.want)
+			t.Errorf("%+v: got status %d, want %d", r, got, test.want)
 		}
 		var b bytes.Buffer
 		r.writeText(&b)
-		if said := strings.Contains(b.String(), "TWO HELD A KEY AT ONCE"); said != (r.overlaps() > 0) {
-			t.Errorf("it says so: %v\n%s", said, b.String())
+		if said := strings.Contains(b.String(), "MUTUAL EXCLUSION VIOLATED"); said != (r.overlaps() > 0) {
+			t.Errorf("warning printed = %v, want it if and only if holders overlapped\n%s", said, b.String())
 		}
 	}
 }
 
-func TestFlagsOfAComparisonAreRead(t *testing.T) {
+func TestParseCompareAcceptsValidFlags(t *testing.T) {
 	defaults := compareSettings{
 		nodes: cli.NodeSet{Kind: cli.KindSpawn, Count: 5}, length: 3 * time.Second, modes: modes, workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000},
 		reps: 3,
@@ -227,11 +230,11 @@ func TestFlagsOfAComparisonAreRead(t *testing.T) {
 			continue
 		}
 		if len(got.rivals) != len(rival.All) {
-			t.Errorf("%q: %d implementations", test.args, len(got.rivals))
+			t.Errorf("%q: got %d libraries, want all", test.args, len(got.rivals))
 		}
-		got.rivals = nil // they hold funcs
+		got.rivals = nil // DeepEqual cannot compare their func fields
 		if !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: %+v, want %+v", test.args, got, want)
+			t.Errorf("%q: got %+v, want %+v", test.args, got, want)
 		}
 	}
 	if s, err := parseCompare([]string{"-with", "redislock,quorumlock"}); err != nil || len(s.rivals) != 2 || s.rivals[0].Name != "quorumlock" || s.rivals[1].Name != "redislock" {
@@ -239,28 +242,28 @@ func TestFlagsOfAComparisonAreRead(t *testing.T) {
 	}
 }
 
-func TestBadFlagsOfAComparisonNameTheRightValue(t *testing.T) {
+func TestParseCompareExplainsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
-		"-modes speed":                          `"speed" for flag -modes: "speed" is none of them: want some of limit, uncontended, rtt, busy, contended, fault, alive`,
-		"-modes limit,":                         `"limit," for flag -modes: "" is none of them`,
-		"-with redlock":                         `"redlock" for flag -with: "redlock" is none of them: want some of quorumlock, quorumlock-fenced, redsync, redislock, rueidislock`,
-		"-c 0":                                  `"0" for flag -c: want whole numbers from 1 to 4096 with a comma between them`,
+		"-modes speed":                          `"speed" for flag -modes: unknown name "speed": want a comma-separated list of limit, uncontended, rtt, busy, contended, fault, alive`,
+		"-modes limit,":                         `"limit," for flag -modes: unknown name ""`,
+		"-with redlock":                         `"redlock" for flag -with: unknown name "redlock": want a comma-separated list of quorumlock, quorumlock-fenced, redsync, redislock, rueidislock`,
+		"-c 0":                                  `"0" for flag -c: want whole numbers from 1 to 4096, separated by commas`,
 		"-c 1,x":                                `"1,x" for flag -c: want whole numbers`,
 		"-leases 2000000":                       `"2000000" for flag -leases: want whole numbers from 1 to 1000000`,
 		"-reps 0":                               `"0" for flag -reps: want a whole number from 1 to 100`,
-		"-d 5":                                  `"5" for flag -d: want a time with its unit from 100ms to 10m0s, such as 3s`,
+		"-d 5":                                  `"5" for flag -d: want a duration from 100ms to 10m0s, such as 3s`,
 		"-nodes spawn:0":                        `flag -nodes: "spawn:0": want spawn:N with N from 1 to 15`,
-		"-nodes redis://:hunter2@h/x":           `flag -nodes: URL 1 of 1 cannot be read`,
-		"-nodes embedded:3 -modes fault":        `flag -modes: fault needs servers that this program starts: give -nodes spawn:5`,
-		"-nodes redis://h -modes rtt":           `flag -modes: rtt needs servers`,
-		"-nodes embedded:3 -write perf.md":      `flag -write: figures of embedded servers have no place in documentation`,
-		"-html -":                               `flag -html: want the name of a file: only -json writes to standard output`,
-		"-write -":                              `flag -write: want the name of a file`,
-		"-html a -json a":                       `flag -html: another flag writes a too: want a file for each`,
-		"-write a -json a":                      `flag -write: another flag writes a too: want a file for each`,
-		"-write a -html a":                      `flag -write: another flag writes a too: want a file for each`,
+		"-nodes redis://:hunter2@h/x":           `flag -nodes: URL 1 of 1 is invalid`,
+		"-nodes embedded:3 -modes fault":        `flag -modes: fault requires servers started by this program: use -nodes spawn:5`,
+		"-nodes redis://h -modes rtt":           `flag -modes: rtt requires servers`,
+		"-nodes embedded:3 -write perf.md":      `flag -write: results from embedded servers are not representative`,
+		"-html -":                               `flag -html: want a file name: only -json writes to standard output`,
+		"-write -":                              `flag -write: want a file name`,
+		"-html a -json a":                       `flag -html: file a is already used by another flag: choose a different file`,
+		"-write a -json a":                      `flag -write: file a is already used by another flag: choose a different file`,
+		"-write a -html a":                      `flag -write: file a is already used by another flag: choose a different file`,
 		"-quick=perhaps":                        `"perhaps" for -quick`,
-		"-quick redis://:hunter2@127.0.0.1:700": `an argument that is no flag: every flag starts with -`,
+		"-quick redis://:hunter2@127.0.0.1:700": `unexpected argument: flags must start with -`,
 	} {
 		_, err := parseCompare(strings.Fields(args))
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {

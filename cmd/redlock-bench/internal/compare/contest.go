@@ -19,15 +19,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
-// contest is a comparison under way.
+// A contest runs the measurements of a comparison.
 type contest struct {
 	compareSettings
-	say io.Writer // how far it is
+	say io.Writer // receives progress messages
 
 	measure func(ctx context.Context, t task) (figures, error)
 }
 
-// report makes the comparison.
+// report checks the nodes, runs all measurements and summarizes them. If ctx is
+// canceled while measuring, it returns partial results marked as interrupted.
 func (c contest) report(ctx context.Context) (comparison, error) {
 	r := comparison{Heading: output.NewHeading(), Settings: comparisonSettings{
 		Nodes: c.nodes.Kind, Count: c.nodes.Count, Repetitions: c.reps, LengthS: c.length.Seconds(), Quick: c.quick,
@@ -47,18 +48,19 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	r.Taken = c.run(ctx)
 	r.Interrupted, r.Took = ctx.Err() != nil, time.Since(r.Started).Seconds()
 	r.Scenes = c.score(r.Taken)
-	if c.nodes.Kind != cli.KindEmbedded { // which show nothing of how fast it is
+	if c.nodes.Kind != cli.KindEmbedded { // performance targets do not apply to embedded servers
 		r.Aims = r.Taken.aims()
 	}
 	return r, nil
 }
 
-// run takes all measurements, in each repetition all scenes and in each scene all who are in
-// it, in another order each time. When ctx ends it stops with what there is.
+// run measures each scenario's subjects once per repetition, rotating their
+// order between repetitions. If ctx is canceled, it returns the completed
+// measurements.
 func (c contest) run(ctx context.Context) (all measurements) {
 	scenarios := c.scenarios()
 	reps := func(sc scenario) int {
-		if sc.Mode == modeAlive { // which takes long, and is about whether leases are renewed in time
+		if sc.Mode == modeAlive { // slow, and one run shows whether renewals keep up
 			return 1
 		}
 		return c.reps
@@ -78,7 +80,7 @@ func (c contest) run(ctx context.Context) (all measurements) {
 				t := measurement{Scene: sc.Name, Who: who, Repetition: rep}
 				f, err := c.runScenario(ctx, sc, who)
 				if ctx.Err() != nil {
-					return all // the last was cut short by the interrupt
+					return all // discard the interrupted measurement
 				}
 				said := headline(&f)
 				if t.Figures = &f; err != nil {
@@ -94,14 +96,14 @@ func (c contest) run(ctx context.Context) (all measurements) {
 	return all
 }
 
-// gist is the one figure of a measurement that people look for first.
+// headline formats the main result of a measurement for a progress message.
 func headline(f *figures) string {
 	if f.hung() {
 		return "hung"
 	}
 	all := f.metrics()
 	if during, is := all["faulty_cycles_per_s"]; is {
-		return fmt.Sprintf("%.0f cycles/s, %.0f in the fault", f.Rate, during)
+		return fmt.Sprintf("%.0f cycles/s, %.0f during the fault", f.Rate, during)
 	}
 	if handovers, is := all["handovers_per_s"]; is {
 		return fmt.Sprintf("%.0f handovers/s", handovers)
@@ -109,8 +111,8 @@ func headline(f *figures) string {
 	return fmt.Sprintf("%.0f cycles/s", f.Rate)
 }
 
-// stage sets a scene up, with servers that have just been started if they are ours, and
-// measures one in it.
+// runScenario measures the subject named who in sc. It starts new servers
+// unless the user supplied their URLs.
 func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f figures, err error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {
@@ -141,16 +143,19 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 }
 
 const (
-	// childGrace is how long a measurement may take besides what it measures.
+	// childGrace is how long a child process may run beyond its scenario's
+	// planned duration.
 	childGrace = time.Minute
-	// childEnd is how long a child that was told to end may take to release what it holds.
+	// childEnd is how long an interrupted child process has to release its
+	// locks before it is killed.
 	childEnd = 10 * time.Second
 )
 
-// errHung is for a measurement that did not end.
+// errHung indicates that a measurement timed out.
 var errHung = errors.New("hung")
 
-// inChild takes a measurement in a process of its own.
+// measureInChild runs t in a child process. If the child times out, the error
+// wraps errHung.
 func measureInChild(ctx context.Context, t task) (f figures, err error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -160,12 +165,12 @@ func measureInChild(ctx context.Context, t task) (f figures, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errHung)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self, MeasureName)
-	proc.SetProcessGroup(cmd) // an interrupt at the terminal is passed on, once
+	proc.SetProcessGroup(cmd) // so that Ctrl-C reaches the child only once, through Cancel
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = childEnd
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
-	in, err := cmd.StdinPipe() // open until the child has ended, so that it sees if we do first
+	in, err := cmd.StdinPipe() // kept open, so that EOF means the parent has exited
 	if err != nil {
 		return f, err
 	}
@@ -177,7 +182,7 @@ func measureInChild(ctx context.Context, t task) (f figures, err error) {
 	var a taskResult
 	switch err := json.Unmarshal(out.Bytes(), &a); {
 	case context.Cause(ctx) == errHung:
-		return f, fmt.Errorf("%w: it has not ended after %v", errHung, limit)
+		return f, fmt.Errorf("%w: measurement timed out after %v", errHung, limit)
 	case err != nil:
 		return f, errors.Join(told, ended, errors.New(output.Truncate(stderr.String(), 1000)))
 	case a.Error != "":

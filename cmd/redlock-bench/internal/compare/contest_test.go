@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-func TestMeasurementsAreInterleavedAndInAnotherOrderEachTime(t *testing.T) {
+func TestRunRotatesLibrariesBetweenRepetitions(t *testing.T) {
 	s := twoReps(t)
 	s.modes, s.nodes = []string{modeUncontended}, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}
 	var order []string
@@ -20,20 +20,20 @@ func TestMeasurementsAreInterleavedAndInAnotherOrderEachTime(t *testing.T) {
 			t.Errorf("%+v", task)
 		}
 		if task.Who == "redsync" {
-			return figures{}, errors.New("it fell over")
+			return figures{}, errors.New("injected failure")
 		}
 		return figures{Seconds: 1, Rate: 5}, nil
 	}}
 	all := c.run(t.Context())
 	if got := strings.Join(order, " "); got != "quorumlock redsync redislock redsync redislock quorumlock" {
-		t.Errorf("%s", got)
+		t.Errorf("got order %s, want it rotated by one in the second repetition", got)
 	}
-	if len(all) != 6 || all[1].Error != "it fell over" || all[1].Figures != nil || all[0].Figures.Rate != 5 {
+	if len(all) != 6 || all[1].Error != "injected failure" || all[1].Figures != nil || all[0].Figures.Rate != 5 {
 		t.Errorf("%+v", all)
 	}
 }
 
-func TestInterruptEndsAComparisonWithWhatThereIs(t *testing.T) {
+func TestInterruptedComparisonReturnsPartialResults(t *testing.T) {
 	s := twoReps(t)
 	s.modes, s.nodes = []string{modeUncontended}, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -7,48 +7,49 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 )
 
-// figures are what one measurement of a comparison gave. What does not belong to its mode,
-// or could not be had, is missing. Every number is in the unit that its name ends with, and
-// "redlock-bench help json" says what those in parts are.
+// figures holds the results of one measurement. Results that are unavailable or
+// do not apply to the mode are omitted. The suffix of a JSON name gives its
+// unit. "redlock-bench help json" documents the nested objects.
 type figures struct {
 	Seconds    float64 `json:"seconds"`
 	Cycles     int64   `json:"cycles"`
 	Rate       float64 `json:"cycles_per_s"`
-	Failed     int64   `json:"failed"` // calls that ended with an error
+	Failed     int64   `json:"failed"` // calls that returned an error
 	FirstError string  `json:"first_error,omitempty"`
-	Cut        int     `json:"cut"`               // calls that had not returned 3 s after the end
-	Closing    string  `json:"closing,omitempty"` // what closing complained of
-	Overlaps   int     `json:"overlaps"`          // two holders at once
-	Left       *int    `json:"left"`              // keys on the nodes after all releases had returned; null if nobody could look
+	Cut        int     `json:"cut"`               // calls still in flight 3 s after the workload stopped
+	Closing    string  `json:"closing,omitempty"` // error from closing the lockers
+	Overlaps   int     `json:"overlaps"`          // times that two workers held the same key
+	Left       *int    `json:"left"`              // keys left on the nodes after all releases; nil if a scan failed
 
 	Acquire *load.Latency `json:"acquire,omitempty"`
 	Release *load.Latency `json:"release,omitempty"`
 	Cycle   *load.Latency `json:"cycle,omitempty"`
 
 	Cost      part `json:"cost_per_cycle,omitempty"`
-	Others    part `json:"others,omitempty"` // who else used the processors
+	Others    part `json:"others,omitempty"` // CPU use of other programs
 	Contended part `json:"contended,omitempty"`
 	Fault     part `json:"fault,omitempty"`
 	Alive     part `json:"alive,omitempty"`
 }
 
-// part are figures that belong together, by their names in JSON.
+// A part is a group of related results, keyed by JSON name.
 type part map[string]any
 
-// renamed are metrics that are called otherwise than their figure.
+// renamed maps JSON names to metric names where the two differ.
 var renamed = map[string]string{
 	"unfinished": "unfinished_calls", "acquire_s": "acquire_all_s", "lost": "lost_leases",
 	"interval_p50_s": "renewal_interval_p50_s", "interval_longest_s": "renewal_interval_longest_s",
 }
 
-// metrics are all numbers among the figures, by names such as acquire_p99_us. Those of a
-// part are not named after it.
+// metrics flattens the numeric results into a map with keys such as
+// acquire_p99_us. Keys are prefixed with the names of enclosing objects, except
+// for fields of type part.
 func (f *figures) metrics() map[string]float64 {
 	found := make(map[string]float64)
 	text, err := json.Marshal(f)
 	var all map[string]any
 	if err != nil || json.Unmarshal(text, &all) != nil {
-		return found // a figure is no number, such as a ratio to nothing
+		return found // a result is NaN or infinite, as after a division by zero
 	}
 	var collect func(under string, figures map[string]any)
 	collect = func(under string, figures map[string]any) {
@@ -72,8 +73,9 @@ func (f *figures) metrics() map[string]float64 {
 	return found
 }
 
-// hung reports whether no call has come back: what stands still has no speed, and what is
-// wrong may be the machine, or this program.
+// hung reports whether no call returned during the measurement. Such a run is
+// not counted as zero throughput, because the machine or this program may be
+// the cause. It is always false in the fault and alive modes.
 func (f *figures) hung() bool {
 	return f != nil && f.Fault == nil && f.Alive == nil && f.Rate == 0 && f.Failed == 0 && f.metrics()["handovers"] == 0
 }

@@ -16,14 +16,16 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// benchmark is who measures what the machine can do: the tool that comes with the server.
+// benchmark is the name of the tool that measures the servers' throughput
+// limit.
 const benchmark = "redis-benchmark"
 
-// releaseScript is what a lock on one node releases with.
+// releaseScript is the standard compare-and-delete script of a single-node
+// lock.
 const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 
-// limit is how many cycles a second the nodes can do: a SET and a script to release on each
-// of them, sent by redis-benchmark to all at once.
+// limit runs redis-benchmark on sc.Nodes nodes in parallel and returns the
+// cycle rate of the slowest. A cycle is one SET and one release script.
 func (sc scenario) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
 	program, err := exec.LookPath(benchmark)
 	if err != nil {
@@ -58,12 +60,13 @@ func (sc scenario) limit(ctx context.Context, c *cluster.Cluster, prefix string)
 	return f, nil
 }
 
-// pump sends one command over and over, more often each time until that takes long enough,
-// and returns how many were answered a second.
+// commandRate returns a node's throughput for command in requests per second.
+// It increases the number of requests until a run lasts at least a quarter of
+// sc.Length.
 func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
 	u, err := url.Parse(nodeURL)
 	if err != nil || u.Scheme != "redis" || u.User != nil || u.Port() == "" {
-		return 0, fmt.Errorf("%s is given no passwords, and cannot reach %s", benchmark, cli.RedactURL(nodeURL))
+		return 0, fmt.Errorf("cannot run %s on %s: want redis://HOST:PORT without credentials", benchmark, cli.RedactURL(nodeURL))
 	}
 	for n := 1000; ; n *= 8 {
 		args := []string{
@@ -80,7 +83,7 @@ func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, com
 			rate, err = strconv.ParseFloat(lines[len(lines)-1][1], 64)
 		}
 		if err != nil || rate <= 0 {
-			return 0, fmt.Errorf("%s said something else than expected: %.100q", benchmark, out)
+			return 0, fmt.Errorf("%s: unexpected output %.100q", benchmark, out)
 		}
 		if time.Since(began) >= sc.Length/4 {
 			return rate, nil

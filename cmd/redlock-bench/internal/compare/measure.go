@@ -22,25 +22,27 @@ import (
 // users.
 const MeasureName = "measure"
 
-// task is one measurement, taken in a process that does nothing else.
+// A task describes one measurement for a child process to run.
 type task struct {
 	scenario
 	Who  string
 	Site rival.Site
-	PIDs []int // of the servers, where they are ours
+	PIDs []int // server process IDs, if this program spawned the servers
 }
 
-// answer is what came of it.
+// A taskResult is the output of a child process: either results or an error
+// message.
 type taskResult struct {
 	Figures *figures
 	Error   string
 }
 
 const (
-	// patience is how long calls are waited for at the end before they are given up.
+	// stopTimeout limits the wait for in-flight calls, and then for Close, at
+	// the end of a measurement.
 	stopTimeout = 3 * time.Second
-	// settling is how long after the last release nodes may still be at it before a
-	// key that is there counts as left behind.
+	// settleTime is how long nodes have to apply the last releases before
+	// leftover keys are counted.
 	settleTime = 300 * time.Millisecond
 )
 
@@ -52,9 +54,9 @@ func MeasureCommand(args []string, c cli.Console) (int, error) {
 	go cli.HandleSignals(c.Signals, cancel, os.Exit, c.Stderr)
 	var t task
 	if err := json.NewDecoder(os.Stdin).Decode(&t); err != nil {
-		return 0, errors.New("measure is how compare calls itself, and no command for people")
+		return 0, errors.New("measure is an internal command: use compare instead")
 	}
-	go func() { // nobody waits for the figures any more when the other end has gone
+	go func() { // stop when the parent exits, which closes standard input
 		json.NewDecoder(os.Stdin).Decode(new(any))
 		cancel()
 	}()
@@ -69,13 +71,14 @@ func MeasureCommand(args []string, c cli.Console) (int, error) {
 	return cli.ExitOK, nil
 }
 
-// measure does the task. When ctx ends it stops early, with an error.
+// measure runs the task. If ctx is canceled, it stops early and returns an
+// error.
 func (t task) measure(ctx context.Context) (f figures, err error) {
 	lock, known := rival.Named(t.Who)
 	if !known {
-		return f, fmt.Errorf("no lock is called %q", t.Who)
+		return f, fmt.Errorf("unknown lock library %q", t.Who)
 	}
-	if lock.Single { // the other servers have nothing to do, and no share in the cost
+	if lock.Single { // exclude the unused servers from the cost
 		t.Site.URLs, t.PIDs = t.Site.URLs[:1], t.PIDs[:min(1, len(t.PIDs))]
 	}
 	m := meter{pids: t.PIDs}
@@ -91,7 +94,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	if t.Leases > 0 {
 		lockers, f, err = t.keepAlive(ctx, lock, m)
 	} else {
-		for range max(1, t.Lockers) + min(1, t.Beside) { // one more to hold the busy key
+		for range max(1, t.Lockers) + min(1, t.Beside) { // an extra locker holds the busy key
 			l, err := lock.Open(t.Site)
 			if err != nil {
 				return f, err
@@ -104,8 +107,8 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 		time.Sleep(settleTime)
 		f.Left = t.left(ctx, m)
 	}
-	// What closing complains of is no reason to throw the figures away. Who hangs in it is
-	// left to the end of the process.
+	// A Close error does not invalidate the results. A Close that hangs is
+	// abandoned, since the process is about to exit.
 	closed := make(chan error, 1)
 	go func() { closed <- load.CloseAll(ctx, lockers) }()
 	select {
@@ -114,13 +117,13 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 			f.Closing = complaint.Error()
 		}
 	case <-time.After(stopTimeout):
-		f.Closing = "closing has not ended"
+		f.Closing = "close timed out"
 	}
 	return f, err
 }
 
-// left counts the keys on the servers that have not been killed; nil if one could not be
-// asked.
+// left returns the number of lock keys on the servers that were not killed, or
+// nil if a scan fails.
 func (t task) left(ctx context.Context, m meter) *int {
 	count := 0
 	for i, d := range m.servers {
@@ -136,7 +139,8 @@ func (t task) left(ctx context.Context, m meter) *int {
 	return &count
 }
 
-// underLoad has workers do cycles, and counts what ends within the time.
+// underLoad runs the acquire-release workload and summarizes the cycles that
+// end within the measured period. It also injects the task's fault, if any.
 func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f figures, err error) {
 	l := load.Config{Name: t.Mode, Lockers: lockers, Workers: t.Workers, Seed: 1, Hold: t.Hold, Keys: load.DistinctKeys}
 	shared := func(int) []string { return []string{"shared"} }
@@ -186,9 +190,9 @@ func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f
 	return f, errors.Join(err, ctx.Err())
 }
 
-// fairness measures how the workers shared their one key in [from, to). A handover is a
-// grant to a different worker than the previous one. Unfinished waits count with their
-// age.
+// fairness measures how evenly the workers shared one key in [from, to). A
+// handover is a grant to a worker other than the previous holder. Unfinished
+// waits count with their duration so far.
 func fairness(c *load.Pool, waiting []load.Call, from, to time.Duration) (f part, handovers int64) {
 	type turn struct {
 		worker int
@@ -223,9 +227,9 @@ func fairness(c *load.Pool, waiting []load.Call, from, to time.Duration) (f part
 	return f, handovers
 }
 
-// jain is how evenly something was shared: 1 if all have the same, 1/n if one of n has it
-// all. It is 0 if there was nothing to share. (R. Jain, D. Chiu, W. Hawe, "A quantitative
-// measure of fairness and discrimination", 1984.)
+// jain returns Jain's fairness index: 1 if all n shares are equal, 1/n if only
+// one is nonzero, and 0 if all are zero. (R. Jain, D. Chiu, W. Hawe, "A
+// quantitative measure of fairness and discrimination", 1984.)
 func jain(shares []int64) float64 {
 	var sum, squares float64
 	for _, s := range shares {

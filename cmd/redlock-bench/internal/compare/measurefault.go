@@ -11,8 +11,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// throughFault does something to nodes while the pool works, and follows what becomes of
-// the load, which was healthy from one moment to another.
+// throughFault kills or suspends nodes while c is running and measures the
+// effect, using [from, healthy) as the baseline. Suspended nodes are resumed
+// after t.Faulty.
 func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, error) {
 	before := summarizeInterval(c, from, healthy, nil)
 	x := part{"healthy": before}
@@ -60,7 +61,7 @@ func (t task) throughFault(c *load.Pool, from, healthy time.Duration) (part, err
 	return x, undone
 }
 
-// each does something to the processes of the nodes that a fault is for.
+// each calls do in parallel on the server process of each node to be faulted.
 func (t task) each(do func(*process.Process) error) error {
 	return load.Parallel(min(t.Nodes, len(t.PIDs)), func(i int) error {
 		p, err := process.NewProcess(int32(t.PIDs[i]))
@@ -74,14 +75,15 @@ func (t task) each(do func(*process.Process) error) error {
 // interval summarizes a part of a measurement.
 type interval struct {
 	Seconds float64       `json:"seconds"`
-	Cycles  int64         `json:"cycles"` // that ended in it
+	Cycles  int64         `json:"cycles"` // successful cycles that ended in the interval
 	Rate    float64       `json:"cycles_per_s"`
 	Failed  int64         `json:"failed"`
 	Acquire *load.Latency `json:"acquire,omitempty"`
 }
 
-// summarizeInterval summarizes the cycles that ended in [from, to). Acquires that were
-// still in flight count with their age.
+// summarizeInterval summarizes the cycles that ended in [from, to). Acquires
+// that began in the interval and are still in flight count with their duration
+// so far.
 func summarizeInterval(c *load.Pool, from, to time.Duration, hanging []load.Call) interval {
 	x := load.Summarize(c.Between(from, to))
 	for _, h := range hanging {

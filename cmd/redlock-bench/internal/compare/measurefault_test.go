@@ -7,13 +7,13 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 )
 
-// What hangs through the whole fault must not vanish from its figures.
-func TestCallsThatHangInAFaultCountWithTheirAge(t *testing.T) {
+// Calls that block for the entire fault must appear in its results.
+func TestFaultResultsIncludeInFlightCalls(t *testing.T) {
 	const ms = time.Millisecond
 	c := load.Replay(load.Config{}, load.WorkerLog{Cycles: []load.Cycle{
-		{Called: 900 * ms, Acquired: 1010 * ms, Released: 1010 * ms, Ended: 1030 * ms}, // its acquire began before
+		{Called: 900 * ms, Acquired: 1010 * ms, Released: 1010 * ms, Ended: 1030 * ms}, // began before the fault
 		{Result: load.Other, Called: 1100 * ms, Ended: 1150 * ms},
-		{Called: 2990 * ms, Acquired: 4000 * ms, Released: 4000 * ms, Ended: 4001 * ms}, // ended after it
+		{Called: 2990 * ms, Acquired: 4000 * ms, Released: 4000 * ms, Ended: 4001 * ms}, // ended after the fault
 	}})
 	hanging := []load.Call{{Releasing: true, Began: 2300 * ms}, {Began: 0}, {Began: 1500 * ms}}
 	x := part{}

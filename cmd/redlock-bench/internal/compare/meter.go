@@ -15,23 +15,24 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// meter reads what this process, the servers and the machine have used.
+// A meter reads the resource usage of this process, the servers and the
+// machine.
 type meter struct {
 	servers []nodes.Direct
-	pids    []int // of the servers, where they are ours
+	pids    []int // server process IDs, if this program spawned the servers
 }
 
-// reading is what had been used at one moment. Times are in seconds of a processor; what
-// cannot be read is below 0.
+// A reading is a snapshot of cumulative resource usage. CPU times are in
+// seconds. Unavailable values are negative.
 type reading struct {
 	at             time.Duration // since the load began
-	own, others    float64       // others: with neither this program nor its servers
-	served         float64       // by the servers
+	own, others    float64       // CPU time of this process and of unrelated programs
+	served         float64       // CPU time of the servers
 	allocs, bytes  uint64
-	commands, wire int64 // of the servers
+	commands, wire int64 // commands processed and bytes transferred by the servers
 }
 
-// unknown is a reading that could not be taken.
+// unknown marks a value that could not be read.
 const unknown = -1
 
 // read returns the current counters. To keep its queries out of the measurement, it
@@ -51,7 +52,7 @@ func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) 
 	r.others = unknown
 	if all, err := cpu.Times(false); err == nil && len(all) > 0 && r.own >= 0 {
 		t := all[0]
-		busy := t.User + t.System + t.Nice + t.Irq + t.Softirq + t.Steal // a guest's time is in the user's
+		busy := t.User + t.System + t.Nice + t.Irq + t.Softirq + t.Steal // User already includes guest time
 		r.others = busy - r.own - max(r.served, 0) - max(cpuTime(os.Getppid()), 0)
 	}
 	if !begins {
@@ -60,7 +61,8 @@ func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) 
 	return r
 }
 
-// used is the processor time of processes together.
+// cpuTime returns the total CPU time of the processes in seconds, or unknown on
+// error.
 func cpuTime(pids ...int) (sum float64) {
 	for _, pid := range pids {
 		p, err := process.NewProcess(int32(pid))
@@ -76,8 +78,9 @@ func cpuTime(pids ...int) (sum float64) {
 	return sum
 }
 
-// traffic is how many commands the servers have run and how many bytes went over the wire,
-// with what it takes to ask, which counts later, or without.
+// traffic returns the servers' total commands and network bytes, or unknown on
+// error. If asking is true, it adds the cost of its own INFO query, which the
+// servers count only after replying.
 func (m meter) traffic(ctx context.Context, asking bool) (commands, wire int64) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.ConnectTimeout)
 	defer cancel()
@@ -105,7 +108,8 @@ func (m meter) traffic(ctx context.Context, asking bool) (commands, wire int64) 
 	return commands, wire
 }
 
-// costOf is what each of so many cycles took between two readings.
+// costOf returns the resource usage per cycle between two readings, or nil if
+// cycles is zero.
 func costOf(from, to reading, cycles int64) part {
 	if cycles == 0 {
 		return nil
@@ -124,8 +128,9 @@ func costOf(from, to reading, cycles int64) part {
 	return c
 }
 
-// othersOf is who else was busy between two readings; nil if that is not known. Where the
-// servers are not ours they may be among them.
+// othersOf returns the average number of cores that other programs used between
+// two readings, or nil if it is unknown. Local servers that this program did
+// not start count as other programs.
 func othersOf(from, to reading) part {
 	if from.others < 0 || to.others < 0 {
 		return nil

@@ -20,7 +20,7 @@ var pages embed.FS
 
 var htmlPage = template.Must(template.ParseFS(pages, "pages/compare.html"))
 
-// chapterPage is a chapter of the page.
+// A chapterPage is one section of the HTML report.
 type chapterPage struct {
 	Title  string
 	Tables []output.Table
@@ -28,7 +28,7 @@ type chapterPage struct {
 	Curves []curve
 }
 
-// bars are how everybody did in a scene.
+// bars is a bar chart that compares the libraries in one scenario.
 type bars struct {
 	Title string
 	Each  []bar
@@ -36,16 +36,16 @@ type bars struct {
 
 type bar struct {
 	Lock, Value string
-	Percent     float64 // of the longest
+	Percent     float64 // length relative to the longest bar
 }
 
-// curve is a rate as time passes, in a field of 300 by 60.
+// A curve plots throughput over time in a 300×60 SVG view box.
 type curve struct {
 	Title, Points string
-	From, Width   float64 // of the fault
+	From, Width   float64 // horizontal extent of the shaded fault period
 }
 
-// html writes a comparison as one page that needs no other file.
+// html writes the report as a self-contained HTML page.
 func (r comparison) html(w io.Writer) error {
 	var names []string
 	for _, c := range r.Rivals {
@@ -82,7 +82,8 @@ func (sc scored) bars(metric string) bars {
 	return b
 }
 
-// curves are those of the first repetition.
+// curves returns each library's throughput curve for the first repetition of
+// sc.
 func (r comparison) curves(sc scored) (all []curve) {
 	for _, t := range r.Taken {
 		if t.Scene != sc.Name || t.Repetition > 1 || t.Figures == nil {
@@ -94,7 +95,7 @@ func (r comparison) curves(sc scored) (all []curve) {
 		}
 		fault := map[string]any(t.Figures.Fault)
 		timeline, _ := fault["timeline"].([]any)
-		top, across := 1.0, 300/max(1, float64(len(timeline))) // in a field of 300 by 60
+		top, across := 1.0, 300/max(1, float64(len(timeline))) // the view box is 300 units wide
 		for _, moment := range timeline {
 			top = max(top, number(moment, "cycles_per_s"))
 		}
@@ -108,21 +109,23 @@ func (r comparison) curves(sc scored) (all []curve) {
 	return all
 }
 
-// where says when it was measured, on what and with what.
+// where returns a sentence that gives the date, hardware and software of the
+// comparison.
 func (r comparison) where() string {
 	m := r.Machine
 	return fmt.Sprintf("Measured on %s on %d CPUs (%s), %s/%s %s, with %s and go-redis %s.",
 		r.Started.UTC().Format("2 January 2006"), m.CPUs, m.CPU, m.OS, m.Arch, m.Kernel, m.Go, r.Software.GoRedis)
 }
 
-// Markers are the lines of a document between which figures stand. What is outside of them
-// is people's.
+// The -write flag replaces the text between these marker lines and preserves
+// the rest of the file.
 const (
 	markerFrom = "<!-- redlock-bench compare: from here -->"
 	markerTo   = "<!-- redlock-bench compare: to here -->"
 )
 
-// hasPlace says why a comparison cannot be written into a document, if that is wanted.
+// checkDocument returns an error unless the named file is writable and contains
+// the markers. It returns nil if name is empty.
 func checkDocument(name string) error {
 	if name == "" {
 		return nil
@@ -141,13 +144,15 @@ func checkDocument(name string) error {
 	return nil
 }
 
-// document writes the figures of a comparison into a document, if that is wanted.
+// document writes the report between the markers of the named Markdown file. It
+// does nothing if name is empty. If the comparison was interrupted, it returns
+// an error and leaves the file unchanged.
 func (r comparison) document(name string) error {
 	if name == "" {
 		return nil
 	}
 	if r.Interrupted {
-		return fmt.Errorf("%s is left as it is: the comparison was interrupted", name)
+		return fmt.Errorf("%s was not updated: the comparison was interrupted", name)
 	}
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -165,13 +170,14 @@ func (r comparison) document(name string) error {
 	return os.WriteFile(name, text, 0o644)
 }
 
-// between is a text with something else between its markers.
+// replaceMarked returns a copy of text with the content between its markers
+// replaced by figures. The markers must appear in order, exactly once each.
 func replaceMarked(text, figures []byte) ([]byte, error) {
 	from, to := []byte(markerFrom+"\n"), []byte(markerTo+"\n")
 	before, rest, begins := bytes.Cut(text, from)
 	_, after, ends := bytes.Cut(rest, to)
 	if !begins || !ends || bytes.Count(text, from) != 1 || bytes.Count(text, to) != 1 {
-		return nil, errors.New("want a line " + markerFrom + " and after it a line " + markerTo + ", each once")
+		return nil, errors.New("want a line " + markerFrom + " followed by a line " + markerTo + ", each exactly once")
 	}
 	return bytes.Join([][]byte{before, from, figures, to, after}, nil), nil
 }

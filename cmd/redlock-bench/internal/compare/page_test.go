@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 )
 
-func TestOnlyWhatIsBetweenTheMarkersChanges(t *testing.T) {
+func TestReplaceMarkedKeepsSurroundingText(t *testing.T) {
 	const before, after = "# Title\nfrom here\n", "to here, and on\n"
 	text := before + markerFrom + "\nold\n" + markerTo + "\n" + after
 	got, err := replaceMarked([]byte(text), []byte("new\n"))
@@ -19,11 +19,11 @@ func TestOnlyWhatIsBetweenTheMarkersChanges(t *testing.T) {
 	}
 	again, err := replaceMarked(got, []byte("new\n"))
 	if err != nil || string(again) != string(got) {
-		t.Errorf("a second time: %v\n%s", err, again)
+		t.Errorf("second replacement: %v\n%s", err, again)
 	}
 }
 
-func TestDocumentWithoutItsMarkersIsRefused(t *testing.T) {
+func TestReplaceMarkedRejectsInvalidMarkers(t *testing.T) {
 	for _, text := range []string{
 		"", "text\n", markerFrom + "\n", markerTo + "\n", markerTo + "\n" + markerFrom + "\n",
 		markerFrom + "\n" + markerFrom + "\n" + markerTo + "\n", markerFrom + "\n" + markerTo + "\n" + markerTo + "\n",
@@ -34,7 +34,7 @@ func TestDocumentWithoutItsMarkersIsRefused(t *testing.T) {
 	}
 }
 
-func TestDocumentIsLeftAloneWhenThereIsNothingToSay(t *testing.T) {
+func TestDocumentIsUnchangedAfterInterrupt(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "performance.md")
 	text := markerFrom + "\nold\n" + markerTo + "\n"
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {

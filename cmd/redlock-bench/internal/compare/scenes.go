@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// Modes are what is compared, in the order in which it runs.
+// Values of the -modes flag, in execution order.
 const (
 	modeLimit       = "limit"
 	modeUncontended = "uncontended"
@@ -23,29 +23,30 @@ const (
 
 var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContended, modeFault, modeAlive}
 
-// scene is what all locks go through alike.
+// A scenario is a workload that is run identically for each library.
 type scenario struct {
 	Name, Title, Mode string
 	Workers, Lockers  int
-	Beside            int // workers more that want one key, which another locker holds
+	Beside            int // additional workers that wait for one key held by another locker
 	Hold              time.Duration
-	WarmUp, Length    time.Duration // Length is what is measured
+	WarmUp, Length    time.Duration // Length is the measured period, which follows WarmUp
 
-	Act           nodes.Fault   // what happens to nodes once the load has run for Length
-	Nodes         int           // to how many; or of how many the limit is
-	Faulty, After time.Duration // how long it lasts, and how long the load goes on
+	Act           nodes.Fault   // fault to inject after Length
+	Nodes         int           // number of nodes to fault or, in limit mode, to benchmark
+	Faulty, After time.Duration // duration of the fault, and of the load after the nodes resume
 
-	Leases int           // that one locker keeps alive
-	TTL    time.Duration // of these
+	Leases int           // number of leases that one locker renews
+	TTL    time.Duration // TTL of the renewed leases
 
-	subjects []string      // who is in it
-	rtt      time.Duration // that is added
+	subjects []string      // names of the libraries or tool to measure
+	rtt      time.Duration // latency added to each round trip
 }
 
-// crowd is how many workers there are where their number is not the question.
+// standardWorkers is the worker count of scenarios that do not vary
+// concurrency.
 const standardWorkers = 64
 
-// scenes are what a comparison consists of, in order.
+// scenarios returns the scenarios of the selected modes, in execution order.
 func (s compareSettings) scenarios() (all []scenario) {
 	for _, mode := range s.modes {
 		some := map[string]func() []scenario{
@@ -69,7 +70,7 @@ func (s compareSettings) scenarios() (all []scenario) {
 	return all
 }
 
-// who are the locks that can be in a scene.
+// who returns the names of the selected libraries that satisfy the predicate.
 func (s compareSettings) who(can func(rival.Lock) bool) []string {
 	names := []string{}
 	for _, l := range s.rivals {
@@ -80,8 +81,9 @@ func (s compareSettings) who(can func(rival.Lock) bool) []string {
 	return names
 }
 
-// limits are of all nodes and of one, since some locks use only that, for one worker and
-// for many.
+// limits returns the scenarios that measure the servers' throughput limit with
+// one worker and with standardWorkers. They cover all nodes and, for
+// single-node libraries, one node.
 func (s compareSettings) limits() (all []scenario) {
 	for _, nodes := range slices.Compact([]int{s.nodes.Count, 1}) {
 		for _, c := range []int{1, standardWorkers} {
@@ -93,7 +95,8 @@ func (s compareSettings) limits() (all []scenario) {
 	return all
 }
 
-// limitName is that of the limit for so many workers: one alone, or many.
+// limitName returns the name of the limit scenario for the given node and
+// worker counts. All worker counts above 1 map to standardWorkers.
 func limitName(nodes, workers int) string {
 	if workers > 1 {
 		workers = standardWorkers
@@ -103,13 +106,14 @@ func limitName(nodes, workers int) string {
 
 func (s compareSettings) uncontended() (all []scenario) {
 	for _, c := range s.workers {
-		all = append(all, scenario{Name: uncontendedName(c), Title: fmt.Sprintf("keys of their own, c = %d", c), Workers: c})
+		all = append(all, scenario{Name: uncontendedName(c), Title: fmt.Sprintf("uncontended, c = %d", c), Workers: c})
 	}
 	return all
 }
 
-// distant are scenes on nodes that are further away than this machine: 2 ms for every
-// number of workers that matters there, 1 and 5 ms for one of them.
+// distant returns the scenarios with added latency: 2 ms for each selected
+// worker count that is 1 or at least standardWorkers, and 1 and 5 ms for
+// standardWorkers only. A quick run uses only 2 ms with standardWorkers.
 func (s compareSettings) distant() (all []scenario) {
 	for _, rtt := range []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond} {
 		for _, c := range s.workers {
@@ -117,7 +121,7 @@ func (s compareSettings) distant() (all []scenario) {
 			if c > 1 && c < standardWorkers || c != standardWorkers && (s.quick || !usual) || s.quick && !usual {
 				continue
 			}
-			all = append(all, scenario{Name: fmt.Sprintf("rtt %v c=%d", rtt, c), Title: fmt.Sprintf("nodes %v away, c = %d", rtt, c), Workers: c, rtt: rtt})
+			all = append(all, scenario{Name: fmt.Sprintf("rtt %v c=%d", rtt, c), Title: fmt.Sprintf("%v added RTT, c = %d", rtt, c), Workers: c, rtt: rtt})
 		}
 	}
 	return all
@@ -125,7 +129,7 @@ func (s compareSettings) distant() (all []scenario) {
 
 func (s compareSettings) busy() []scenario {
 	return []scenario{{
-		Name: "busy", Title: fmt.Sprintf("%d more want one busy key, c = %d", 4*standardWorkers, standardWorkers), Workers: standardWorkers, Beside: 4 * standardWorkers,
+		Name: "busy", Title: fmt.Sprintf("%d waiters on a held key, c = %d", 4*standardWorkers, standardWorkers), Workers: standardWorkers, Beside: 4 * standardWorkers,
 	}}
 }
 
@@ -133,7 +137,7 @@ func (s compareSettings) contended() (all []scenario) {
 	for _, lockers := range []int{1, 8} {
 		sc := scenario{
 			Name: fmt.Sprintf("contended lockers=%d", lockers), Title: fmt.Sprintf("one key, %s", cli.Plural(lockers, "client")), Workers: standardWorkers, Lockers: lockers, Hold: time.Millisecond,
-			Length: 2 * s.length, // how fairly a lock is shared shows in many handovers only
+			Length: 2 * s.length, // measuring fairness requires many handovers
 		}
 		if s.quick {
 			sc.Length = s.length
@@ -145,7 +149,8 @@ func (s compareSettings) contended() (all []scenario) {
 	return all
 }
 
-// faults are scenes for those who can outlive one.
+// faults returns the node failure scenarios that leave a quorum available. They
+// exclude single-node libraries.
 func (s compareSettings) faults() (all []scenario) {
 	for _, f := range []struct {
 		act   nodes.Fault
@@ -163,7 +168,8 @@ func (s compareSettings) faults() (all []scenario) {
 	return all
 }
 
-// alive are scenes with more and more leases, for those who say when they renew.
+// alive returns one renewal scenario per lease count, for the libraries that
+// report renewals.
 func (s compareSettings) alive() (all []scenario) {
 	ttl := 30 * time.Second
 	if s.quick {
@@ -172,7 +178,8 @@ func (s compareSettings) alive() (all []scenario) {
 	for _, n := range s.leases {
 		all = append(all, scenario{
 			Name: fmt.Sprintf("alive %d", n), Title: cli.Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
-			// Two renewals of each, after the first of those that were acquired last.
+			// Wait for the first renewal of the last lease, then measure two
+			// renewals of each.
 			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(func(l rival.Lock) bool { return l.Renews }),
 		})
 	}
@@ -181,7 +188,8 @@ func (s compareSettings) alive() (all []scenario) {
 
 func uncontendedName(c int) string { return fmt.Sprintf("uncontended c=%d", c) }
 
-// titleOf is what people call who is in a scene.
+// titleOf returns the display name of the named library, or the name itself if
+// there is no such library.
 func titleOf(who string) string {
 	if lock, known := rival.Named(who); known {
 		return lock.Title

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// comparison is the outcome of a comparison. As JSON its field names stay what
-// they are; fields may be added.
+// A comparison is the report of the compare command. Its JSON field names are
+// stable; fields may be added.
 type comparison struct {
 	output.Heading
 	Took     float64            `json:"took_s"`
@@ -22,37 +22,37 @@ type comparison struct {
 	Rivals   []contestant       `json:"implementations"`
 	Scenes   []scored           `json:"scenes"`
 	Aims     []aim              `json:"aims"`
-	Taken    measurements       `json:"measurements"` // everything that the rest is made of
+	Taken    measurements       `json:"measurements"` // raw data for Scenes and Aims
 }
 
-// comparisonSettings are the flags of the comparison.
+// comparisonSettings holds the flag values recorded in the report.
 type comparisonSettings struct {
 	Nodes       string  `json:"nodes"` // embedded, spawn or remote
 	Count       int     `json:"nodes_count"`
 	Repetitions int     `json:"repetitions"`
-	LengthS     float64 `json:"length_s"` // of each measurement
+	LengthS     float64 `json:"length_s"` // duration of each measurement, in seconds
 	Quick       bool    `json:"quick"`
 }
 
-// contestant is a lock that was compared.
+// A contestant is a benchmarked library and its version.
 type contestant struct {
 	rival.Lock
 	Version string `json:"version"`
 }
 
-// taken is a measurement.
+// A measurement is the result of one run of one library in one scenario.
 type measurement struct {
 	Scene      string   `json:"scene"`
 	Who        string   `json:"who"`
-	Repetition int      `json:"repetition"` // from 1
+	Repetition int      `json:"repetition"` // starts at 1
 	Figures    *figures `json:"figures,omitempty"`
-	Error      string   `json:"error,omitempty"` // why there are none
+	Error      string   `json:"error,omitempty"` // set if Figures is nil
 }
 
-// measurements are all that were taken.
+// measurements lists the runs of a comparison in execution order.
 type measurements []measurement
 
-// scored is a scene and how everybody did in it.
+// scored holds a scenario's results, with one row per library.
 type scored struct {
 	Name    string  `json:"name"`
 	Mode    string  `json:"mode"`
@@ -60,38 +60,39 @@ type scored struct {
 	Workers int     `json:"workers"`
 	Lockers int     `json:"lockers"`
 	Leases  int     `json:"leases,omitempty"`
-	RTTMS   float64 `json:"rtt_ms,omitempty"` // that was added to round trips
+	RTTMS   float64 `json:"rtt_ms,omitempty"` // latency added to each round trip
 	Rows    []row   `json:"rows"`
 }
 
-// row is how one did in a scene, in all repetitions.
+// A row summarizes all repetitions of one library in one scenario.
 type row struct {
 	Who       string             `json:"who"`
 	Title     string             `json:"title"`
 	Runs      int                `json:"runs"`
-	Figures   map[string]spread  `json:"figures"`    // by the names of metrics
+	Figures   map[string]spread  `json:"figures"`    // keyed by metric name
 	VsRedsync map[string]float64 `json:"vs_redsync"` // medians of same-repetition ratios
-	Failed    int64              `json:"failed"`     // calls, all runs together
+	Failed    int64              `json:"failed"`     // total failed calls in all runs
 	Cut       int                `json:"cut"`
-	Hung      int                `json:"hung,omitempty"` // runs in which no call came back; they have no figures
+	Hung      int                `json:"hung,omitempty"` // runs that timed out or in which no call returned; excluded from Figures
 	Overlaps  int                `json:"overlaps"`
-	Left      *int               `json:"left"`                   // the most of any run
-	Foreign   *float64           `json:"foreign_cores"`          // the most of any run
-	Errors    []string           `json:"first_errors,omitempty"` // of each run, each once
-	OfLimit   *float64           `json:"share_of_limit"`         // of what the machine can do; null where that is not known
+	Left      *int               `json:"left"`                   // leftover keys, maximum over all runs
+	Foreign   *float64           `json:"foreign_cores"`          // cores used by other programs, maximum over all runs
+	Errors    []string           `json:"first_errors,omitempty"` // first errors of each run, without duplicates
+	OfLimit   *float64           `json:"share_of_limit"`         // fraction of redis-benchmark's throughput; nil if unknown
 }
 
-// spread is what several repetitions gave for one metric.
+// A spread summarizes one metric across repetitions.
 type spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
 }
 
-// baseline is whom the others are compared to.
+// baseline is the library against which ratios are computed.
 const baseline = "redsync"
 
-// of are the metrics of one in a scene, by repetition.
+// of returns a library's metrics in a scenario, keyed by repetition. It omits
+// failed and hung runs.
 func (all measurements) of(scenario, who string) map[int]map[string]float64 {
 	found := make(map[int]map[string]float64)
 	for _, t := range all {
@@ -102,7 +103,8 @@ func (all measurements) of(scenario, who string) map[int]map[string]float64 {
 	return found
 }
 
-// median is that of a metric; nil if there is none.
+// median returns the median of metric across repetitions, or nil if no
+// repetition has it.
 func median(mine map[int]map[string]float64, metric string) *float64 {
 	var values []float64
 	for _, run := range mine {
@@ -120,9 +122,9 @@ func medianOf(values []float64) *float64 {
 	return nil
 }
 
-// ratio is the median of the ratios of what two gave in the same repetition: a machine that
-// is busier in one repetition than in another slows both of them. It is nil if they have none
-// in common.
+// ratio returns the median of the per-repetition ratios mine/theirs for metric,
+// or nil if no ratio can be computed. Pairing runs by repetition reduces the
+// effect of varying machine load.
 func ratio(mine, theirs map[int]map[string]float64, metric string) *float64 {
 	var values []float64
 	for rep, run := range mine {
@@ -133,7 +135,8 @@ func ratio(mine, theirs map[int]map[string]float64, metric string) *float64 {
 	return medianOf(values)
 }
 
-// score makes rows of what was measured.
+// score summarizes the measurements by scenario and library. It omits scenarios
+// that did not run.
 func (s compareSettings) score(all measurements) (results []scored) {
 	for _, sc := range s.scenarios() {
 		r := scored{Name: sc.Name, Mode: sc.Mode, Title: sc.Title, Workers: sc.Workers, Lockers: max(1, sc.Lockers), Leases: sc.Leases, RTTMS: cli.Millis(sc.rtt)}
@@ -153,7 +156,8 @@ func (s compareSettings) score(all measurements) (results []scored) {
 	return results
 }
 
-// limitOf is what the machine can do on the nodes that one uses.
+// limitOf returns redis-benchmark's metrics for the number of nodes that the
+// named library uses.
 func (all measurements) limitOf(who string, nodes, workers int) map[int]map[string]float64 {
 	if lock, _ := rival.Named(who); lock.Single {
 		nodes = 1
@@ -184,7 +188,7 @@ func (all measurements) row(scenario, who string) row {
 	return r
 }
 
-// take adds up what a run has besides metrics.
+// take adds a run's counters and errors, but not its metrics, to r.
 func (r *row) take(t measurement) {
 	failures := []string{t.Error}
 	if strings.HasPrefix(t.Error, errHung.Error()) {
@@ -213,7 +217,8 @@ func (r *row) take(t measurement) {
 	}
 }
 
-// overlaps is how often two held a key at once, in all measurements.
+// overlaps returns the number of mutual exclusion violations in all
+// measurements.
 func (r comparison) overlaps() (n int) {
 	for _, t := range r.Taken {
 		if t.Figures != nil {
@@ -223,23 +228,23 @@ func (r comparison) overlaps() (n int) {
 	return n
 }
 
-// aim is what the project wants to reach, next to what was measured. It is reported and
-// never enforced: a machine that is busy, or has other processors, gives other figures. As
-// JSON its field names stay what they are; fields may be added.
+// An aim is a performance target and its measured value. Targets are reported
+// but not enforced, because results depend on the hardware and its load. The
+// JSON field names are stable; fields may be added.
 type aim struct {
 	What    string   `json:"what"`
 	Scene   string   `json:"scene"`
-	Who     string   `json:"who,omitempty"`     // this lock if it is not said
-	Against string   `json:"against,omitempty"` // then the value is a ratio
+	Who     string   `json:"who,omitempty"`     // library name; if empty, quorumlock
+	Against string   `json:"against,omitempty"` // if set, Value is a ratio to this library's result
 	Metric  string   `json:"metric"`
 	Value   *float64 `json:"value"`
 	Unit    string   `json:"unit"`
-	AtLeast bool     `json:"at_least"` // else at most
+	AtLeast bool     `json:"at_least"` // whether Goal is a minimum rather than a maximum
 	Goal    float64  `json:"goal"`
 	Stretch *float64 `json:"stretch,omitempty"`
 }
 
-// aims are those of the scenes that were played.
+// aims returns the targets in pages/aims.json for which a value was measured.
 func (all measurements) aims() (found []aim) {
 	for _, a := range fromPages[[]aim]("aims.json") {
 		mine := all.of(a.Scene, cmp.Or(a.Who, "quorumlock"))

@@ -11,12 +11,13 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// rated is a measurement with a rate.
+// rated returns a one-second measurement with the given cycle rate.
 func rated(scenario, who string, rep int, rate float64) measurement {
 	return measurement{Scene: scenario, Who: who, Repetition: rep, Figures: &figures{Seconds: 1, Rate: rate}}
 }
 
-// twoReps are settings for one scene in each of two modes.
+// twoReps returns settings for two repetitions of the limit and uncontended
+// modes.
 func twoReps(t *testing.T) compareSettings {
 	t.Helper()
 	s, err := parseCompare([]string{"-modes", "limit,uncontended", "-with", "quorumlock,redsync,redislock", "-c", "64", "-reps", "2"})
@@ -44,16 +45,16 @@ func TestScoresAreMediansAndSameRepetitionRatios(t *testing.T) {
 	}
 	mine, theirs, single := sc.Rows[0], sc.Rows[1], sc.Rows[2]
 	if got := mine.Figures["cycles_per_s"]; got != (spread{400, 400, 400}) || mine.Runs != 2 {
-		t.Errorf("%+v of %d runs", got, mine.Runs)
+		t.Errorf("got %+v in %d runs, want 400 in each of 2", got, mine.Runs)
 	}
-	if got := mine.VsRedsync["cycles_per_s"]; got != 15 { // of 10 and 20, where the ratio of medians is 13.3
-		t.Errorf("%v times redsync", got)
+	if got := mine.VsRedsync["cycles_per_s"]; got != 15 { // median of 10 and 20; the ratio of the medians would be 13.3
+		t.Errorf("ratio to redsync = %v, want 15", got)
 	}
-	if got := *mine.OfLimit; math.Abs(got-0.6) > 1e-9 { // of 0.4 and 0.8
-		t.Errorf("%v of the limit", got)
+	if got := *mine.OfLimit; math.Abs(got-0.6) > 1e-9 { // median of 0.4 and 0.8
+		t.Errorf("share of the limit = %v, want 0.6", got)
 	}
 	if got := *single.OfLimit; got != 0.1 {
-		t.Errorf("who uses one node has %v of the limit of one", got)
+		t.Errorf("share of the single-node limit = %v, want 0.1", got)
 	}
 	if theirs.Failed != 2 || theirs.Cut != 1 || *theirs.Left != 3 || *theirs.Foreign != 0.5 || !reflect.DeepEqual(theirs.Errors, []string{"slow"}) {
 		t.Errorf("%+v", theirs)
@@ -61,7 +62,8 @@ func TestScoresAreMediansAndSameRepetitionRatios(t *testing.T) {
 	if single.Runs != 1 || !reflect.DeepEqual(single.Errors, []string{"gone"}) {
 		t.Errorf("%+v", single)
 	}
-	// Without redis-benchmark there is no limit, and nobody has a share of it.
+	// Without redis-benchmark results, the table must not show a share of the
+	// limit.
 	c := comparison{Scenes: s.score(all[3:])}
 	if text := c.Tables()[0].String(); !strings.Contains(text, "–") || strings.Contains(text, "%") {
 		t.Errorf("%s", text)
@@ -71,11 +73,11 @@ func TestScoresAreMediansAndSameRepetitionRatios(t *testing.T) {
 	}
 }
 
-// Who hung has no speed, and is not said to be slow.
-func TestWhoHungIsSaidToHaveHung(t *testing.T) {
+// A hung run must be shown as "hung", not as zero throughput.
+func TestRowReportsHungRuns(t *testing.T) {
 	for _, all := range []measurements{
 		{{Scene: uncontendedName(1), Who: "redsync", Repetition: 1, Figures: &figures{Cut: 3}}},
-		{{Scene: uncontendedName(1), Who: "redsync", Repetition: 1, Error: errHung.Error() + ": it has not ended"}},
+		{{Scene: uncontendedName(1), Who: "redsync", Repetition: 1, Error: errHung.Error() + ": measurement timed out"}},
 	} {
 		r := all.row(uncontendedName(1), "redsync")
 		if got := r.cell("cycles_per_s", scored{}, comparison{}); got != "hung" || r.Hung != 1 {
@@ -84,8 +86,7 @@ func TestWhoHungIsSaidToHaveHung(t *testing.T) {
 	}
 }
 
-// Every column and every aim is of a metric that some measurement has.
-func TestMetricsAreInTheFigures(t *testing.T) {
+func TestColumnsAndTargetsUseKnownMetrics(t *testing.T) {
 	l := &load.Latency{P50: 1, P99: 1, P999: 1, Max: 1}
 	one := 1
 	f := figures{
@@ -101,7 +102,7 @@ func TestMetricsAreInTheFigures(t *testing.T) {
 	known := f.metrics()
 	for _, a := range fromPages[[]aim]("aims.json") {
 		if _, is := known[a.Metric]; !is {
-			t.Errorf("the aim %q is of %s, which is nowhere", a.What, a.Metric)
+			t.Errorf("target %q uses unknown metric %s", a.What, a.Metric)
 		}
 	}
 	all := measurements{{Scene: "x", Who: "redsync", Repetition: 1, Figures: &f}}
@@ -111,14 +112,14 @@ func TestMetricsAreInTheFigures(t *testing.T) {
 		for _, columns := range ch.Tables {
 			for _, c := range columns {
 				if got := row.cell(c[1], scored{Title: "x"}, comparison{}); got == cli.NoValue && c[1] != "limit" && c[1] != "alone" {
-					t.Errorf("%s: nothing is in the column %q of %s", ch.Title, c[0], c[1])
+					t.Errorf("%s: column %q (metric %s) has no value", ch.Title, c[0], c[1])
 				}
 			}
 		}
 	}
 }
 
-func TestScenesAreNamedOnceAndHaveACast(t *testing.T) {
+func TestScenariosHaveUniqueNamesAndSubjects(t *testing.T) {
 	for _, args := range [][]string{{}, {"-quick"}, {"-nodes", "spawn:1"}, {"-nodes", "embedded:3"}} {
 		s, err := parseCompare(args)
 		if err != nil {
@@ -132,17 +133,17 @@ func TestScenesAreNamedOnceAndHaveACast(t *testing.T) {
 			seen[sc.Name], modes[sc.Mode] = true, true
 			for _, who := range sc.subjects {
 				if lock, _ := rival.Named(who); sc.Mode == modeFault && lock.Single {
-					t.Errorf("%s is in %s, and has only one node", who, sc.Name)
+					t.Errorf("single-node library %s is in scenario %s", who, sc.Name)
 				}
 			}
 		}
 		for _, m := range s.modes {
 			if !modes[m] && !(m == modeFault && s.nodes.Count == 1) {
-				t.Errorf("%v: nothing for mode %s", args, m)
+				t.Errorf("%v: no scenario for mode %s", args, m)
 			}
 		}
 		if want := len(args) == 0 || args[len(args)-1] == "spawn:1"; seen["rtt 1ms c=64"] != want || seen["rtt 5ms c=64"] != want {
-			t.Errorf("%v: scenes %v", args, seen)
+			t.Errorf("%v: unexpected set of rtt scenarios in %v", args, seen)
 		}
 	}
 }

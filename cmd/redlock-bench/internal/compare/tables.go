@@ -12,33 +12,35 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// chapter is what a report says of a mode; pages/tables.json has all.
+// A chapter defines the report section for one mode. Chapters are loaded from
+// pages/tables.json.
 type chapter struct {
 	Mode, Title string
-	Tables      [][][2]string // of each column the head, and the metric or what else row.cell knows
+	Tables      [][][2]string // for each table, its columns as {heading, name passed to row.cell}
 	Notes       []string
-	Bars        string // the metric that bars are drawn of, "" for none
+	Bars        string // metric to show as a bar chart; "" for none
 }
 
-// fromPages are data that the reports rest on.
+// fromPages decodes an embedded JSON file in the pages directory. It panics on
+// error.
 func fromPages[T any](name string) (data T) {
 	text, err := pages.ReadFile("pages/" + name)
 	if err == nil {
 		err = json.Unmarshal(text, &data)
 	}
 	if err != nil {
-		panic(err) // which every test of it finds
+		panic(err) // the file is embedded, so tests catch this
 	}
 	return data
 }
 
-// of are the scenes of a mode.
+// of returns the results of a mode's scenarios.
 func (r comparison) of(mode string) []scored {
 	return slices.DeleteFunc(slices.Clone(r.Scenes), func(sc scored) bool { return sc.Mode != mode })
 }
 
-// tables are the chapter's, with a row for everybody in every scene. What went wrong stands
-// under the last.
+// tables returns the chapter's tables, with one row per scenario and library.
+// Notes and problems follow the last table.
 func (ch chapter) tables(r comparison) (all []output.Table) {
 	for _, columns := range ch.Tables {
 		t := output.Table{Title: ch.Title, TextColumns: 1}
@@ -71,7 +73,9 @@ func (ch chapter) tables(r comparison) (all []output.Table) {
 	return all
 }
 
-// cell is what a row has in a column: the median of a metric, or something else.
+// cell returns the row's text for column, which names a metric (shown as its
+// median), a ratio to redsync ("× " and a metric), or a special column such as
+// "lock".
 func (r row) cell(column string, sc scored, c comparison) string {
 	switch column {
 	case "lock":
@@ -88,7 +92,7 @@ func (r row) cell(column string, sc scored, c comparison) string {
 		return cli.FormatMillis(sc.RTTMS)
 	case "limit":
 		return formatMetric("_rate", r.OfLimit)
-	case "alone": // without the busy key
+	case "alone": // throughput without the waiters on the busy key
 		return formatMetric("", median(c.Taken.of(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
 	case "range":
 		if s, ok := r.Figures["cycles_per_s"]; ok && r.Runs > 1 {
@@ -111,14 +115,15 @@ func (r row) cell(column string, sc scored, c comparison) string {
 	return cli.NoValue
 }
 
-// shown is a value in the unit that its metric's name ends with.
+// formatMetric formats v in the unit implied by the metric's name. It returns
+// cli.NoValue if v is nil.
 func formatMetric(metric string, v *float64) string {
 	ends := func(with string) bool { return strings.HasSuffix(metric, with) }
 	switch {
 	case v == nil:
 		return cli.NoValue
 	case ends("_rate"):
-		return fmt.Sprintf("%.0f %%", 100**v)
+		return fmt.Sprintf("%.0f%%", 100**v)
 	case ends("_us"):
 		return cli.FormatMicros(*v)
 	case ends("_ms"):
@@ -131,7 +136,8 @@ func formatMetric(metric string, v *float64) string {
 	return cli.FormatNumber(*v)
 }
 
-// wentWrong says what did, "" for nothing.
+// problems describes the failures in the row's runs, or returns "" if there
+// were none.
 func (r row) problems() string {
 	var what []string
 	say := func(n int, format string) {
@@ -139,12 +145,12 @@ func (r row) problems() string {
 			what = append(what, fmt.Sprintf(format, n))
 		}
 	}
-	say(r.Overlaps, "two held a key at once, %d times")
-	say(r.Hung, "hung in %d of its runs, which are left out")
-	say(int(r.Failed), "%d calls failed")
-	say(r.Cut, "%d calls did not return within 3 s of the end")
+	say(r.Overlaps, "mutual exclusion violations: %d")
+	say(r.Hung, "hung runs (excluded from the results): %d")
+	say(int(r.Failed), "failed calls: %d")
+	say(r.Cut, "calls still blocked 3 s after the run: %d")
 	if r.Left != nil {
-		say(*r.Left, "%d keys left on the nodes")
+		say(*r.Left, "keys left on the nodes: %d")
 	}
 	if len(r.Errors) > 0 {
 		what = append(what, "first error: "+output.Truncate(r.Errors[0], 160))
@@ -152,7 +158,7 @@ func (r row) problems() string {
 	return strings.Join(what, "; ")
 }
 
-// Tables are what a comparison says in figures.
+// Tables returns the result tables, followed by the table of libraries.
 func (r comparison) Tables() (all []output.Table) {
 	for _, ch := range r.chapters() {
 		all = append(all, ch.tables(r)...)
@@ -160,24 +166,26 @@ func (r comparison) Tables() (all []output.Table) {
 	return append(all, r.contestants())
 }
 
-// chapters are those of which something was measured.
+// chapters returns the report sections that have results.
 func (r comparison) chapters() []chapter {
 	return slices.DeleteFunc(fromPages[[]chapter]("tables.json"), func(ch chapter) bool { return len(r.of(ch.Mode)) == 0 })
 }
 
-// contestants are who was compared, and what can be expected of each.
+// contestants returns a table of each library's version, settings and
+// guarantees.
 func (r comparison) contestants() output.Table {
-	t := output.Table{Title: "What was compared", TextColumns: 4, Width: 23, Head: []string{"lock", "set up with", "promises", "does not promise"}}
+	t := output.Table{Title: "Libraries and settings", TextColumns: 4, Width: 23, Head: []string{"lock", "settings", "provides", "does not provide"}}
 	for _, c := range r.Rivals {
 		t.Rows = append(t.Rows, []string{c.Title + ", " + c.Version, c.Setup, strings.Join(c.Does, "; "), strings.Join(c.DoesNot, "; ")})
 	}
 	return t
 }
 
-// About says how the figures came to be.
+// About returns lines that describe the servers, the method and the machine's
+// background load.
 func (r comparison) About() []string {
 	s := r.Settings
-	lines := []string{fmt.Sprintf("%d × %s (%s). %s of %v each, in a process of its own. Figures are medians; × is the median of the ratios within a repetition.",
+	lines := []string{fmt.Sprintf("%d × %s (%s). %s of %v per measurement, each in a separate process. Values are medians; × is the median of the per-repetition ratios.",
 		s.Count, r.Server, s.Nodes, cli.Plural(s.Repetitions, "repetition"), time.Duration(s.LengthS*float64(time.Second)))}
 	var cores []float64
 	for _, t := range r.Taken {
@@ -188,26 +196,26 @@ func (r comparison) About() []string {
 	if m := medianOf(cores); m != nil {
 		who := "Other programs"
 		if s.Nodes == cli.KindRemote {
-			who += ", and the servers if they are on this machine,"
+			who += ", including any local Redis servers,"
 		}
-		lines = append(lines, fmt.Sprintf("%s used %.2f of %d processors meanwhile (median; at most %.2f).", who, *m, r.Machine.CPUs, slices.Max(cores)))
+		lines = append(lines, fmt.Sprintf("%s used %.2f of %d CPUs during the measurements (median; maximum %.2f).", who, *m, r.Machine.CPUs, slices.Max(cores)))
 	}
 	return lines
 }
 
-// Warnings are what nobody may overlook.
+// Warnings returns the caveats and safety violations to show before the tables.
 func (r comparison) Warnings() (all []string) {
 	if r.Settings.Nodes == cli.KindEmbedded {
 		all = append(all, "E"+output.EmbeddedNote[1:]+".")
 	}
 	if r.Settings.Quick {
-		all = append(all, "A quick run with short measurements: the figures are rough.")
+		all = append(all, "Quick run: measurements are short, so the results are approximate.")
 	}
 	if n := r.overlaps(); n > 0 {
-		all = append(all, fmt.Sprintf("TWO HELD A KEY AT ONCE, %d times.", n))
+		all = append(all, fmt.Sprintf("MUTUAL EXCLUSION VIOLATED: two workers held a key at the same time (occurrences: %d).", n))
 	}
 	if r.Interrupted {
-		all = append(all, fmt.Sprintf("Interrupted after %s: not everything was measured.", cli.Plural(len(r.Taken), "measurement")))
+		all = append(all, fmt.Sprintf("Interrupted after %s: the results are incomplete.", cli.Plural(len(r.Taken), "measurement")))
 	}
 	return all
 }
