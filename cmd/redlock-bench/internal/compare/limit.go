@@ -16,15 +16,17 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// benchmark is who measures what the machine can do: the tool that comes with the server.
+// benchmark is the name of the tool that measures the servers' throughput
+// limit.
 const benchmark = "redis-benchmark"
 
-// releaseScript is what a lock on one node releases with.
+// releaseScript is the standard compare-and-delete script of a single-node
+// lock.
 const releaseScript = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 
-// limit is how many cycles a second the nodes can do: a SET and a script to release on each
-// of them, sent by redis-benchmark to all at once.
-func (sc scene) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
+// limit runs redis-benchmark on sc.Nodes nodes in parallel and returns the
+// cycle rate of the slowest. A cycle is one SET and one release script.
+func (sc scenario) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f figures, err error) {
 	program, err := exec.LookPath(benchmark)
 	if err != nil {
 		program, err = exec.LookPath("valkey-benchmark")
@@ -37,7 +39,7 @@ func (sc scene) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f
 	slowest := make([]float64, sc.Nodes)
 	err = load.Parallel(sc.Nodes, func(i int) error {
 		for _, command := range [][]string{{"SET", key, "token", "NX", "PX", "1000"}, {"EVAL", releaseScript, "1", key, "token"}} {
-			rate, err := sc.pump(ctx, program, c.URLs[i], command)
+			rate, err := sc.commandRate(ctx, program, c.URLs[i], command)
 			if err != nil {
 				return err
 			}
@@ -58,12 +60,13 @@ func (sc scene) limit(ctx context.Context, c *cluster.Cluster, prefix string) (f
 	return f, nil
 }
 
-// pump sends one command over and over, more often each time until that takes long enough,
-// and returns how many were answered a second.
-func (sc scene) pump(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
+// commandRate returns a node's throughput for command in requests per second.
+// It increases the number of requests until a run lasts at least a quarter of
+// sc.Length.
+func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
 	u, err := url.Parse(nodeURL)
 	if err != nil || u.Scheme != "redis" || u.User != nil || u.Port() == "" {
-		return 0, fmt.Errorf("%s is given no passwords, and cannot reach %s", benchmark, cli.RedactURL(nodeURL))
+		return 0, fmt.Errorf("cannot run %s on %s: want redis://HOST:PORT without credentials", benchmark, cli.RedactURL(nodeURL))
 	}
 	for n := 1000; ; n *= 8 {
 		args := []string{
@@ -80,7 +83,7 @@ func (sc scene) pump(ctx context.Context, program, nodeURL string, command []str
 			rate, err = strconv.ParseFloat(lines[len(lines)-1][1], 64)
 		}
 		if err != nil || rate <= 0 {
-			return 0, fmt.Errorf("%s said something else than expected: %.100q", benchmark, out)
+			return 0, fmt.Errorf("%s: unexpected output %.100q", benchmark, out)
 		}
 		if time.Since(began) >= sc.Length/4 {
 			return rate, nil

@@ -10,31 +10,31 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 )
 
-func TestOnlyWhatIsBetweenTheMarkersChanges(t *testing.T) {
+func TestReplaceMarkedKeepsSurroundingText(t *testing.T) {
 	const before, after = "# Title\nfrom here\n", "to here, and on\n"
 	text := before + markerFrom + "\nold\n" + markerTo + "\n" + after
-	got, err := between([]byte(text), []byte("new\n"))
+	got, err := replaceMarked([]byte(text), []byte("new\n"))
 	if want := before + markerFrom + "\nnew\n" + markerTo + "\n" + after; err != nil || string(got) != want {
 		t.Errorf("%v\n%s", err, got)
 	}
-	again, err := between(got, []byte("new\n"))
+	again, err := replaceMarked(got, []byte("new\n"))
 	if err != nil || string(again) != string(got) {
-		t.Errorf("a second time: %v\n%s", err, again)
+		t.Errorf("second replacement: %v\n%s", err, again)
 	}
 }
 
-func TestDocumentWithoutItsMarkersIsRefused(t *testing.T) {
+func TestReplaceMarkedRejectsInvalidMarkers(t *testing.T) {
 	for _, text := range []string{
 		"", "text\n", markerFrom + "\n", markerTo + "\n", markerTo + "\n" + markerFrom + "\n",
 		markerFrom + "\n" + markerFrom + "\n" + markerTo + "\n", markerFrom + "\n" + markerTo + "\n" + markerTo + "\n",
 	} {
-		if got, err := between([]byte(text), []byte("new\n")); err == nil || !strings.Contains(err.Error(), "want a line "+markerFrom) {
+		if got, err := replaceMarked([]byte(text), []byte("new\n")); err == nil || !strings.Contains(err.Error(), "want a line "+markerFrom) {
 			t.Errorf("%q: %v, %q", text, err, got)
 		}
 	}
 }
 
-func TestDocumentIsLeftAloneWhenThereIsNothingToSay(t *testing.T) {
+func TestDocumentIsUnchangedAfterInterrupt(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "performance.md")
 	text := markerFrom + "\nold\n" + markerTo + "\n"
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {

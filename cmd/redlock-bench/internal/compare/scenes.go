@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// Modes are what is compared, in the order in which it runs.
+// Values of the -modes flag, in execution order.
 const (
 	modeLimit       = "limit"
 	modeUncontended = "uncontended"
@@ -23,32 +23,33 @@ const (
 
 var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContended, modeFault, modeAlive}
 
-// scene is what all locks go through alike.
-type scene struct {
+// A scenario is a workload that is run identically for each library.
+type scenario struct {
 	Name, Title, Mode string
 	Workers, Lockers  int
-	Beside            int // workers more that want one key, which another locker holds
+	Beside            int // additional workers that wait for one key held by another locker
 	Hold              time.Duration
-	WarmUp, Length    time.Duration // Length is what is measured
+	WarmUp, Length    time.Duration // Length is the measured period, which follows WarmUp
 
-	Act           nodes.Fault   // what happens to nodes once the load has run for Length
-	Nodes         int           // to how many; or of how many the limit is
-	Faulty, After time.Duration // how long it lasts, and how long the load goes on
+	Act           nodes.Fault   // fault to inject after Length
+	Nodes         int           // number of nodes to fault or, in limit mode, to benchmark
+	Faulty, After time.Duration // duration of the fault, and of the load after the nodes resume
 
-	Leases int           // that one locker keeps alive
-	TTL    time.Duration // of these
+	Leases int           // number of leases that one locker renews
+	TTL    time.Duration // TTL of the renewed leases
 
-	cast []string      // who is in it
-	rtt  time.Duration // that is added
+	subjects []string      // names of the libraries or tool to measure
+	rtt      time.Duration // latency added to each round trip
 }
 
-// crowd is how many workers there are where their number is not the question.
-const crowd = 64
+// standardWorkers is the worker count of scenarios that do not vary
+// concurrency.
+const standardWorkers = 64
 
-// scenes are what a comparison consists of, in order.
-func (s compareSettings) scenes() (all []scene) {
+// scenarios returns the scenarios of the selected modes, in execution order.
+func (s compareSettings) scenarios() (all []scenario) {
 	for _, mode := range s.modes {
-		some := map[string]func() []scene{
+		some := map[string]func() []scenario{
 			modeLimit: s.limits, modeUncontended: s.uncontended, modeRTT: s.distant, modeBusy: s.busy,
 			modeContended: s.contended, modeFault: s.faults, modeAlive: s.alive,
 		}[mode]()
@@ -60,8 +61,8 @@ func (s compareSettings) scenes() (all []scene) {
 			if sc.Length == 0 {
 				sc.Length = s.length
 			}
-			if sc.cast == nil {
-				sc.cast = s.who(func(rival.Lock) bool { return true })
+			if sc.subjects == nil {
+				sc.subjects = s.who(func(rival.Lock) bool { return true })
 			}
 			all = append(all, sc)
 		}
@@ -69,7 +70,7 @@ func (s compareSettings) scenes() (all []scene) {
 	return all
 }
 
-// who are the locks that can be in a scene.
+// who returns the names of the selected libraries that satisfy the predicate.
 func (s compareSettings) who(can func(rival.Lock) bool) []string {
 	names := []string{}
 	for _, l := range s.rivals {
@@ -80,60 +81,63 @@ func (s compareSettings) who(can func(rival.Lock) bool) []string {
 	return names
 }
 
-// limits are of all nodes and of one, since some locks use only that, for one worker and
-// for many.
-func (s compareSettings) limits() (all []scene) {
+// limits returns the scenarios that measure the servers' throughput limit with
+// one worker and with standardWorkers. They cover all nodes and, for
+// single-node libraries, one node.
+func (s compareSettings) limits() (all []scenario) {
 	for _, nodes := range slices.Compact([]int{s.nodes.Count, 1}) {
-		for _, c := range []int{1, crowd} {
-			all = append(all, scene{
-				Name: limitName(nodes, c), Title: fmt.Sprintf("%s, c = %d", cli.Plural(nodes, "node"), c), Workers: c, Nodes: nodes, cast: []string{benchmark},
+		for _, c := range []int{1, standardWorkers} {
+			all = append(all, scenario{
+				Name: limitName(nodes, c), Title: fmt.Sprintf("%s, c = %d", cli.Plural(nodes, "node"), c), Workers: c, Nodes: nodes, subjects: []string{benchmark},
 			})
 		}
 	}
 	return all
 }
 
-// limitName is that of the limit for so many workers: one alone, or many.
+// limitName returns the name of the limit scenario for the given node and
+// worker counts. All worker counts above 1 map to standardWorkers.
 func limitName(nodes, workers int) string {
 	if workers > 1 {
-		workers = crowd
+		workers = standardWorkers
 	}
 	return fmt.Sprintf("limit nodes=%d c=%d", nodes, workers)
 }
 
-func (s compareSettings) uncontended() (all []scene) {
+func (s compareSettings) uncontended() (all []scenario) {
 	for _, c := range s.workers {
-		all = append(all, scene{Name: at(c), Title: fmt.Sprintf("keys of their own, c = %d", c), Workers: c})
+		all = append(all, scenario{Name: uncontendedName(c), Title: fmt.Sprintf("uncontended, c = %d", c), Workers: c})
 	}
 	return all
 }
 
-// distant are scenes on nodes that are further away than this machine: 2 ms for every
-// number of workers that matters there, 1 and 5 ms for one of them.
-func (s compareSettings) distant() (all []scene) {
+// distant returns the scenarios with added latency: 2 ms for each selected
+// worker count that is 1 or at least standardWorkers, and 1 and 5 ms for
+// standardWorkers only. A quick run uses only 2 ms with standardWorkers.
+func (s compareSettings) distant() (all []scenario) {
 	for _, rtt := range []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond} {
 		for _, c := range s.workers {
 			usual := rtt == 2*time.Millisecond
-			if c > 1 && c < crowd || c != crowd && (s.quick || !usual) || s.quick && !usual {
+			if c > 1 && c < standardWorkers || c != standardWorkers && (s.quick || !usual) || s.quick && !usual {
 				continue
 			}
-			all = append(all, scene{Name: fmt.Sprintf("rtt %v c=%d", rtt, c), Title: fmt.Sprintf("nodes %v away, c = %d", rtt, c), Workers: c, rtt: rtt})
+			all = append(all, scenario{Name: fmt.Sprintf("rtt %v c=%d", rtt, c), Title: fmt.Sprintf("%v added RTT, c = %d", rtt, c), Workers: c, rtt: rtt})
 		}
 	}
 	return all
 }
 
-func (s compareSettings) busy() []scene {
-	return []scene{{
-		Name: "busy", Title: fmt.Sprintf("%d more want one busy key, c = %d", 4*crowd, crowd), Workers: crowd, Beside: 4 * crowd,
+func (s compareSettings) busy() []scenario {
+	return []scenario{{
+		Name: "busy", Title: fmt.Sprintf("%d waiters on a held key, c = %d", 4*standardWorkers, standardWorkers), Workers: standardWorkers, Beside: 4 * standardWorkers,
 	}}
 }
 
-func (s compareSettings) contended() (all []scene) {
+func (s compareSettings) contended() (all []scenario) {
 	for _, lockers := range []int{1, 8} {
-		sc := scene{
-			Name: fmt.Sprintf("contended lockers=%d", lockers), Title: fmt.Sprintf("one key, %s", cli.Plural(lockers, "process")), Workers: crowd, Lockers: lockers, Hold: time.Millisecond,
-			Length: 2 * s.length, // how fairly a lock is shared shows in many handovers only
+		sc := scenario{
+			Name: fmt.Sprintf("contended lockers=%d", lockers), Title: fmt.Sprintf("one key, %s", cli.Plural(lockers, "client")), Workers: standardWorkers, Lockers: lockers, Hold: time.Millisecond,
+			Length: 2 * s.length, // measuring fairness requires many handovers
 		}
 		if s.quick {
 			sc.Length = s.length
@@ -145,8 +149,9 @@ func (s compareSettings) contended() (all []scene) {
 	return all
 }
 
-// faults are scenes for those who can outlive one.
-func (s compareSettings) faults() (all []scene) {
+// faults returns the node failure scenarios that leave a quorum available. They
+// exclude single-node libraries.
+func (s compareSettings) faults() (all []scenario) {
 	for _, f := range []struct {
 		act   nodes.Fault
 		down  int
@@ -155,33 +160,36 @@ func (s compareSettings) faults() (all []scene) {
 		if s.quick && (f.act == nodes.Kill || f.down > 1) || s.nodes.Count <= 2*f.down {
 			continue
 		}
-		all = append(all, scene{
-			Name: fmt.Sprintf("fault %s %d", f.act, f.down), Title: f.title, Workers: crowd,
-			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, cast: s.who(func(l rival.Lock) bool { return !l.Single }),
+		all = append(all, scenario{
+			Name: fmt.Sprintf("fault %s %d", f.act, f.down), Title: f.title, Workers: standardWorkers,
+			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.who(func(l rival.Lock) bool { return !l.Single }),
 		})
 	}
 	return all
 }
 
-// alive are scenes with more and more leases, for those who say when they renew.
-func (s compareSettings) alive() (all []scene) {
+// alive returns one renewal scenario per lease count, for the libraries that
+// report renewals.
+func (s compareSettings) alive() (all []scenario) {
 	ttl := 30 * time.Second
 	if s.quick {
 		ttl = 6 * time.Second
 	}
 	for _, n := range s.leases {
-		all = append(all, scene{
+		all = append(all, scenario{
 			Name: fmt.Sprintf("alive %d", n), Title: cli.Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
-			// Two renewals of each, after the first of those that were acquired last.
-			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, cast: s.who(func(l rival.Lock) bool { return l.Renews }),
+			// Wait for the first renewal of the last lease, then measure two
+			// renewals of each.
+			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(func(l rival.Lock) bool { return l.Renews }),
 		})
 	}
 	return all
 }
 
-func at(c int) string { return fmt.Sprintf("uncontended c=%d", c) }
+func uncontendedName(c int) string { return fmt.Sprintf("uncontended c=%d", c) }
 
-// titleOf is what people call who is in a scene.
+// titleOf returns the display name of the named library, or the name itself if
+// there is no such library.
 func titleOf(who string) string {
 	if lock, known := rival.Named(who); known {
 		return lock.Title
