@@ -9,7 +9,7 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 )
@@ -20,10 +20,10 @@ const (
 )
 
 // acquireWith acquires key with the named implementation.
-func acquireWith(t *testing.T, name string, urls []string, key string) rival.Lease {
+func acquireWith(t *testing.T, name string, urls []string, key string) peer.Lease {
 	t.Helper()
-	lock, _ := rival.Named(name)
-	l, err := lock.Open(rival.Site{URLs: urls, TTL: 30 * time.Second, Fresh: true})
+	lock, _ := peer.Named(name)
+	l, err := lock.Open(peer.Site{URLs: urls, TTL: 30 * time.Second, Fresh: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 )
 
 // renewals records renewal intervals, failed renewals and lost leases.
@@ -47,14 +47,14 @@ func (r *renewals) count(to load.Durations) load.Durations {
 
 // keepAlive acquires t.Leases leases, one per worker, and measures their
 // renewal. The caller must close the returned lockers, even on error.
-func (t task) keepAlive(ctx context.Context, lock rival.Lock, m meter) (lockers []rival.Locker, f figures, err error) {
+func (t task) keepAlive(ctx context.Context, lock peer.Lock, m meter) (lockers []peer.Locker, f figures, err error) {
 	r := &renewals{last: make(map[string]time.Time, t.Leases)}
-	t.Site.TTL, t.Site.Trace = t.TTL, rival.Trace{Renewed: r.renewed, Lost: func() { r.lost.Add(1) }}
+	t.Site.TTL, t.Site.Trace = t.TTL, peer.Trace{Renewed: r.renewed, Lost: func() { r.lost.Add(1) }}
 	l, err := lock.Open(t.Site)
 	if err != nil {
 		return nil, f, err
 	}
-	lockers = []rival.Locker{l}
+	lockers = []peer.Locker{l}
 	if err := load.WarmUp(ctx, lockers, cluster.ConnectTimeout); err != nil {
 		return lockers, f, err
 	}

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
@@ -27,7 +27,7 @@ type compareSettings struct {
 	durable bool   // nodes lose no data in a restart
 	json    string // a file name, "-" for stdout, "" for none
 	modes   []string
-	rivals  []rival.Lock
+	peers   []peer.Lock
 	workers []int // worker counts for the uncontended and rtt scenarios
 	reps    int
 	leases  []int // lease counts, one alive scenario each
@@ -44,7 +44,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	fs.BoolVar(&s.quick, "quick", false, "")
 	listFlag(fs, &s.modes, "modes", modes)
 	var all, names []string
-	for _, l := range rival.All {
+	for _, l := range peer.All {
 		all = append(all, l.Name)
 	}
 	listFlag(fs, &names, "with", all)
@@ -70,9 +70,9 @@ func parseCompare(args []string) (compareSettings, error) {
 			}
 		}
 	}
-	for _, l := range rival.All {
+	for _, l := range peer.All {
 		if slices.Contains(names, l.Name) {
-			s.rivals = append(s.rivals, l)
+			s.peers = append(s.peers, l)
 		}
 	}
 	if !given["nodes"] {

@@ -19,7 +19,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
@@ -229,16 +229,16 @@ func TestParseCompareAcceptsValidFlags(t *testing.T) {
 			t.Errorf("%q: %v", test.args, err)
 			continue
 		}
-		if len(got.rivals) != len(rival.All) {
-			t.Errorf("%q: got %d libraries, want all", test.args, len(got.rivals))
+		if len(got.peers) != len(peer.All) {
+			t.Errorf("%q: got %d libraries, want all", test.args, len(got.peers))
 		}
-		got.rivals = nil // DeepEqual cannot compare their func fields
+		got.peers = nil // DeepEqual cannot compare their func fields
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, want %+v", test.args, got, want)
 		}
 	}
-	if s, err := parseCompare([]string{"-with", "redislock,quorumlock"}); err != nil || len(s.rivals) != 2 || s.rivals[0].Name != "quorumlock" || s.rivals[1].Name != "redislock" {
-		t.Errorf("%v, %v", s.rivals, err)
+	if s, err := parseCompare([]string{"-with", "redislock,quorumlock"}); err != nil || len(s.peers) != 2 || s.peers[0].Name != "quorumlock" || s.peers[1].Name != "redislock" {
+		t.Errorf("%v, %v", s.peers, err)
 	}
 }
 

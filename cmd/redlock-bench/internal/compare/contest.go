@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/proc"
 )
@@ -33,8 +33,8 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	r := comparison{Heading: output.NewHeading(), Settings: comparisonSettings{
 		Nodes: c.nodes.Kind, Count: c.nodes.Count, Repetitions: c.reps, LengthS: c.length.Seconds(), Quick: c.quick,
 	}}
-	for _, l := range c.rivals {
-		r.Rivals = append(r.Rivals, contestant{Lock: l, Version: rival.Version(l.Module)})
+	for _, l := range c.peers {
+		r.Rivals = append(r.Rivals, contestant{Lock: l, Version: peer.Version(l.Module)})
 	}
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {
@@ -138,7 +138,7 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 			return f, err
 		}
 	}
-	t.Site = rival.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead}
+	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead}
 	return c.measure(ctx, t)
 }
 

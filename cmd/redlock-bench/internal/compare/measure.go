@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
@@ -26,7 +26,7 @@ const MeasureName = "measure"
 type task struct {
 	scenario
 	Who  string
-	Site rival.Site
+	Site peer.Site
 	PIDs []int // server process IDs, if this program spawned the servers
 }
 
@@ -74,7 +74,7 @@ func MeasureCommand(args []string, c cli.Console) (int, error) {
 // measure runs the task. If ctx is canceled, it stops early and returns an
 // error.
 func (t task) measure(ctx context.Context) (f figures, err error) {
-	lock, known := rival.Named(t.Who)
+	lock, known := peer.Named(t.Who)
 	if !known {
 		return f, fmt.Errorf("unknown lock library %q", t.Who)
 	}
@@ -90,7 +90,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 		defer d.Close()
 		m.servers = append(m.servers, d)
 	}
-	var lockers []rival.Locker
+	var lockers []peer.Locker
 	if t.Leases > 0 {
 		lockers, f, err = t.keepAlive(ctx, lock, m)
 	} else {
@@ -141,7 +141,7 @@ func (t task) left(ctx context.Context, m meter) *int {
 
 // underLoad runs the acquire-release workload and summarizes the cycles that
 // end within the measured period. It also injects the task's fault, if any.
-func (t task) underLoad(ctx context.Context, lockers []rival.Locker, m meter) (f figures, err error) {
+func (t task) underLoad(ctx context.Context, lockers []peer.Locker, m meter) (f figures, err error) {
 	l := load.Config{Name: t.Mode, Lockers: lockers, Workers: t.Workers, Seed: 1, Hold: t.Hold, Keys: load.DistinctKeys}
 	shared := func(int) []string { return []string{"shared"} }
 	if t.Mode == modeContended {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
@@ -62,7 +62,7 @@ func (s compareSettings) scenarios() (all []scenario) {
 				sc.Length = s.length
 			}
 			if sc.subjects == nil {
-				sc.subjects = s.who(func(rival.Lock) bool { return true })
+				sc.subjects = s.who(func(peer.Lock) bool { return true })
 			}
 			all = append(all, sc)
 		}
@@ -71,9 +71,9 @@ func (s compareSettings) scenarios() (all []scenario) {
 }
 
 // who returns the names of the selected libraries that satisfy the predicate.
-func (s compareSettings) who(can func(rival.Lock) bool) []string {
+func (s compareSettings) who(can func(peer.Lock) bool) []string {
 	names := []string{}
-	for _, l := range s.rivals {
+	for _, l := range s.peers {
 		if can(l) {
 			names = append(names, l.Name)
 		}
@@ -162,7 +162,7 @@ func (s compareSettings) faults() (all []scenario) {
 		}
 		all = append(all, scenario{
 			Name: fmt.Sprintf("fault %s %d", f.act, f.down), Title: f.title, Workers: standardWorkers,
-			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.who(func(l rival.Lock) bool { return !l.Single }),
+			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.who(func(l peer.Lock) bool { return !l.Single }),
 		})
 	}
 	return all
@@ -180,7 +180,7 @@ func (s compareSettings) alive() (all []scenario) {
 			Name: fmt.Sprintf("alive %d", n), Title: cli.Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
 			// Wait for the first renewal of the last lease, then measure two
 			// renewals of each.
-			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(func(l rival.Lock) bool { return l.Renews }),
+			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(func(l peer.Lock) bool { return l.Renews }),
 		})
 	}
 	return all
@@ -191,7 +191,7 @@ func uncontendedName(c int) string { return fmt.Sprintf("uncontended c=%d", c) }
 // titleOf returns the display name of the named library, or the name itself if
 // there is no such library.
 func titleOf(who string) string {
-	if lock, known := rival.Named(who); known {
+	if lock, known := peer.Named(who); known {
 		return lock.Title
 	}
 	return who

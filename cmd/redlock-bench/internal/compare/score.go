@@ -8,7 +8,7 @@ import (
 	"github.com/montanaflynn/stats"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
@@ -36,7 +36,7 @@ type comparisonSettings struct {
 
 // A contestant is a benchmarked library and its version.
 type contestant struct {
-	rival.Lock
+	peer.Lock
 	Version string `json:"version"`
 }
 
@@ -159,7 +159,7 @@ func (s compareSettings) score(all measurements) (results []scored) {
 // limitOf returns redis-benchmark's metrics for the number of nodes that the
 // named library uses.
 func (all measurements) limitOf(who string, nodes, workers int) map[int]map[string]float64 {
-	if lock, _ := rival.Named(who); lock.Single {
+	if lock, _ := peer.Named(who); lock.Single {
 		nodes = 1
 	}
 	return all.of(limitName(nodes, workers), benchmark)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
@@ -132,7 +132,7 @@ func TestScenariosHaveUniqueNamesAndSubjects(t *testing.T) {
 			}
 			seen[sc.Name], modes[sc.Mode] = true, true
 			for _, who := range sc.subjects {
-				if lock, _ := rival.Named(who); sc.Mode == modeFault && lock.Single {
+				if lock, _ := peer.Named(who); sc.Mode == modeFault && lock.Single {
 					t.Errorf("single-node library %s is in scenario %s", who, sc.Name)
 				}
 			}

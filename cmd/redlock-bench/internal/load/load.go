@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
 )
@@ -20,11 +20,11 @@ import (
 // Config describes a workload in which each worker repeatedly acquires, holds and
 // releases a lock.
 type Config struct {
-	Name    string         // identifies the workload in reports
-	Lockers []rival.Locker // shared by the workers
-	Workers int            // number of concurrent workers
-	Cycles  int            // total for all workers; 0 means until stopped
-	Seed    uint64         // random seed for choosing keys
+	Name    string        // identifies the workload in reports
+	Lockers []peer.Locker // shared by the workers
+	Workers int           // number of concurrent workers
+	Cycles  int           // total for all workers; 0 means until stopped
+	Seed    uint64        // random seed for choosing keys
 
 	Keys    func(worker int) []string // returns the keys that a worker picks from
 	Try     bool                      // make one attempt instead of waiting for the holder
@@ -79,7 +79,7 @@ type Pool struct {
 type worker struct {
 	*Pool
 	id, index int // id is unique across pools; index is the position in this pool
-	locker    rival.Locker
+	locker    peer.Locker
 	names     []string
 	rand      *rand.Rand
 	timer     *time.Timer
@@ -234,7 +234,7 @@ func (w *worker) runCycle(due time.Duration) {
 		w.record(c, err)
 		return
 	}
-	known, _ := lease.(rival.Known)
+	known, _ := lease.(peer.Known)
 	if known != nil {
 		c.Fence, c.Until = known.Fence(), c.Acquired+known.Remaining()
 		if w.Renew {
@@ -298,9 +298,9 @@ func (w *worker) write(c Cycle) {
 
 // acquire makes one attempt if Try is set and the locker supports it. Otherwise
 // it waits for the lock, for at most Wait if that is set.
-func (w *worker) acquire(key string) (lease rival.Lease, err error) {
+func (w *worker) acquire(key string) (lease peer.Lease, err error) {
 	ctx := w.ctx
-	if trier, can := w.locker.(rival.Trier); can && w.Try {
+	if trier, can := w.locker.(peer.Trier); can && w.Try {
 		lease, err = trier.TryAcquire(ctx, key)
 	} else {
 		if w.Wait > 0 {
@@ -323,7 +323,7 @@ func (w *worker) acquire(key string) (lease rival.Lease, err error) {
 
 // holdLease blocks for the configured hold time. It returns an error early if
 // the lease is lost or the pool stops. lease may be nil.
-func (w *worker) holdLease(lease rival.Known) error {
+func (w *worker) holdLease(lease peer.Known) error {
 	if w.Hold == 0 {
 		return nil
 	}

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival/rivaltest"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -22,7 +22,7 @@ func short(cycles int) Config {
 
 func TestPoolRunsConfiguredNumberOfCycles(t *testing.T) {
 	for _, n := range []int{1, 3, 4, 101} {
-		c := runLoad(t, t.Context(), short(n), &rivaltest.FakeLocker{})
+		c := runLoad(t, t.Context(), short(n), &peertest.FakeLocker{})
 		all, holds := Summarize(c.Between(0, Forever)), c.History().Holds
 		if all.OK != int64(n) || len(holds) != n || all.Cycle.TotalCount() != int64(n) {
 			t.Errorf("%d cycles, %d holds and %d latency samples, want %d", all.OK, len(holds), all.Cycle.TotalCount(), n)
@@ -42,7 +42,7 @@ func TestFailuresAreClassified(t *testing.T) {
 		Held: redlock.ErrHeld, NoQuorum: errors.Join(redlock.ErrNoQuorum, node), TooSlow: redlock.ErrTooSlow, Lost: redlock.ErrLost,
 		Closed: redlock.ErrClosed, TimedOut: context.DeadlineExceeded, Other: errors.New("unexpected error"),
 	} {
-		c := runLoad(t, t.Context(), short(20), &rivaltest.FakeLocker{AcquireErr: func(n int64) error {
+		c := runLoad(t, t.Context(), short(20), &peertest.FakeLocker{AcquireErr: func(n int64) error {
 			if n%4 == 0 {
 				return fmt.Errorf("acquire: %w", err)
 			}
@@ -59,7 +59,7 @@ func TestFailuresAreClassified(t *testing.T) {
 }
 
 func TestFailedReleaseIsAFailedCycle(t *testing.T) {
-	c := runLoad(t, t.Context(), short(10), &rivaltest.FakeLocker{ReleaseErr: redlock.ErrLost})
+	c := runLoad(t, t.Context(), short(10), &peertest.FakeLocker{ReleaseErr: redlock.ErrLost})
 	if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 10 || len(c.History().Holds) != 10 {
 		t.Errorf("%+v", all)
 	}
@@ -71,7 +71,7 @@ func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 	for _, renew := range []bool{false, true} {
 		l := short(4)
 		l.Hold, l.Renew = time.Hour, renew
-		c := runLoad(t, t.Context(), l, &rivaltest.FakeLocker{Lifetime: time.Millisecond})
+		c := runLoad(t, t.Context(), l, &peertest.FakeLocker{Lifetime: time.Millisecond})
 		if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 4 {
 			t.Errorf("%+v", all)
 		}
@@ -83,7 +83,7 @@ func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 	}
 	l := short(4)
 	l.Hold, l.Renew = time.Millisecond, true
-	for _, h := range runLoad(t, t.Context(), l, &rivaltest.FakeLocker{}).History().Holds {
+	for _, h := range runLoad(t, t.Context(), l, &peertest.FakeLocker{}).History().Holds {
 		if h.Lost != 0 || h.Until < h.Released {
 			t.Errorf("hold %+v", h)
 		}
@@ -93,7 +93,7 @@ func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
 func TestWaitIsBounded(t *testing.T) {
 	l := short(4)
 	l.Try, l.Wait = false, time.Millisecond
-	c := runLoad(t, t.Context(), l, &rivaltest.FakeLocker{AcquireErr: func(int64) error { return redlock.ErrHeld }})
+	c := runLoad(t, t.Context(), l, &peertest.FakeLocker{AcquireErr: func(int64) error { return redlock.ErrHeld }})
 	if all := Summarize(c.Between(0, Forever)); all.Failures["timeout"] != 4 || all.Failed != 4 {
 		t.Errorf("%+v", all)
 	}
@@ -104,7 +104,7 @@ func TestWaitIsBounded(t *testing.T) {
 func TestCancelInterruptsCycles(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	l := &rivaltest.FakeLocker{OnBlocked: func(waiting int64) {
+	l := &peertest.FakeLocker{OnBlocked: func(waiting int64) {
 		if waiting == 3 { // the fourth worker holds the lock
 			cancel()
 		}
@@ -124,7 +124,7 @@ type slowLocker struct {
 	unblock chan struct{} // if not nil, Acquire blocks until it is closed
 }
 
-func (l slowLocker) Acquire(context.Context, string) (rival.Lease, error) {
+func (l slowLocker) Acquire(context.Context, string) (peer.Lease, error) {
 	if l.unblock != nil {
 		<-l.unblock
 		return nil, errors.New("too late")
@@ -140,7 +140,7 @@ func (slowLocker) Close(context.Context) error   { return nil }
 func TestStopAbandonsAndCountsHungCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unblock := make(chan struct{})
-		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []rival.Locker{slowLocker{delay: 9 * time.Millisecond}, slowLocker{unblock: unblock}}}
+		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []peer.Locker{slowLocker{delay: 9 * time.Millisecond}, slowLocker{unblock: unblock}}}
 		c := l.Start(t.Context(), time.Now())
 		c.Sleep(905 * time.Millisecond)
 		if calls := c.InFlight(); len(calls) != 4 {
@@ -159,7 +159,7 @@ func TestStopAbandonsAndCountsHungCalls(t *testing.T) {
 
 func TestWorkerWritesWithFencingToken(t *testing.T) {
 	store := new(history.Store)
-	l := &rivaltest.FakeLocker{NextFence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
+	l := &peertest.FakeLocker{NextFence: func(n int64) fence.Token { return fence.Token(1000 + n) }}
 	one := Config{Workers: 1, Cycles: 3, Store: store, FirstID: 7, Keys: func(int) []string { return []string{"k"} }}
 	run := runLoad(t, t.Context(), one, l).History()
 	run.Log = store.Log()
@@ -181,9 +181,9 @@ func TestWorkerWritesWithFencingToken(t *testing.T) {
 
 // runLoad runs l until it completes or ctx is canceled, and returns the stopped
 // pool.
-func runLoad(t *testing.T, ctx context.Context, l Config, locker rival.Locker) *Pool {
+func runLoad(t *testing.T, ctx context.Context, l Config, locker peer.Locker) *Pool {
 	t.Helper()
-	l.Lockers = []rival.Locker{locker}
+	l.Lockers = []peer.Locker{locker}
 	c := l.Start(ctx, time.Now().Add(-time.Second))
 	select {
 	case <-c.Done():

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
@@ -23,7 +23,7 @@ func NewKeyPrefix() string {
 
 // WarmUp acquires and releases a lock with each locker, to establish connections before
 // a measurement.
-func WarmUp(ctx context.Context, lockers []rival.Locker, timeout time.Duration) error {
+func WarmUp(ctx context.Context, lockers []peer.Locker, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return Parallel(len(lockers), func(i int) error {
@@ -37,7 +37,7 @@ func WarmUp(ctx context.Context, lockers []rival.Locker, timeout time.Duration) 
 
 // CloseAll closes lockers concurrently, which releases their leases. It does so even if
 // ctx is canceled.
-func CloseAll(ctx context.Context, lockers []rival.Locker) error {
+func CloseAll(ctx context.Context, lockers []peer.Locker) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
 	defer cancel()
 	return Parallel(len(lockers), func(i int) error { return lockers[i].Close(ctx) })
@@ -55,14 +55,14 @@ const StopTimeout = 200 * time.Millisecond
 // StartBlocked acquires one key with holder, which must not be used for anything else,
 // and starts workers that all compete for that key. Calling end stops the workers and
 // releases the key.
-func (l Config) StartBlocked(ctx context.Context, holder rival.Locker, epoch time.Time) (c *Pool, end func(), err error) {
+func (l Config) StartBlocked(ctx context.Context, holder peer.Locker, epoch time.Time) (c *Pool, end func(), err error) {
 	in, cancel := context.WithTimeout(ctx, cluster.ConnectTimeout)
 	defer cancel()
 	lease, err := holder.Acquire(in, "busy")
 	if err != nil {
 		return nil, nil, fmt.Errorf("hold the busy key: %w", err)
 	}
-	if known, is := lease.(rival.Known); is {
+	if known, is := lease.(peer.Known); is {
 		known.KeepAlive()
 	}
 	l.Name, l.Keys = "busy", func(int) []string { return []string{"busy"} }

@@ -15,7 +15,7 @@ import (
 	"github.com/shirou/gopsutil/v4/cpu"
 	"github.com/shirou/gopsutil/v4/host"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 )
 
 // Heading holds the fields that every report starts with.
@@ -76,7 +76,7 @@ type Software struct {
 // because finding the commit may require running git.
 var CurrentSoftware = sync.OnceValue(func() Software {
 	s := Software{
-		Bench: "unknown", Library: rival.Version("github.com/quorumlock/quorumlock"), GoRedis: rival.Version("github.com/redis/go-redis/v9"),
+		Bench: "unknown", Library: peer.Version("github.com/quorumlock/quorumlock"), GoRedis: peer.Version("github.com/redis/go-redis/v9"),
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		s.Bench, s.Commit = info.Main.Version, commitOf(info)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/internal/nodes"
@@ -99,7 +99,7 @@ func (s settings) quarantine() time.Duration {
 	if s.durable {
 		return 0
 	}
-	need := s.ttl + rival.Drift(0).Over(s.ttl)
+	need := s.ttl + peer.Drift(0).Over(s.ttl)
 	need = (need + time.Second - 1).Truncate(time.Second) + time.Second
 	if s.fenced {
 		need = max(need, 5*time.Second)
@@ -120,7 +120,7 @@ func DrillCommand(args []string, c cli.Console) (int, error) {
 // newDrill returns a session for the drill command that prints its report to
 // text.
 func newDrill(s settings, text io.Writer) session {
-	return session{settings: s, text: text, start: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
+	return session{settings: s, text: text, start: cluster.Start, open: peer.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
 		return s.runDrill(ctx, on, r, text)
 	}}
 }
@@ -136,7 +136,7 @@ const (
 // drillWorkloads returns the workloads that a drill runs concurrently: the two
 // phases of a run, and one worker per locker that holds and renews a long-lived
 // lease.
-func (s settings) drillWorkloads(lockers []rival.Locker) []load.Config {
+func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 	all := s.phases()
 	all[0].Workers, all[0].Hold = s.workers/2, s.hold
 	all[1].Workers = s.workers - all[0].Workers

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival/rivaltest"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/nodes"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
@@ -55,7 +55,7 @@ func stopAfter(t *testing.T, d *session, text io.Writer, words string) context.C
 		}
 		return text.Write(b)
 	}))
-	d.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
+	d.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		l, err := dial(urls, cfg)
 		return &endingLocker{Locker: l, printed: &printed, end: cancel}, err
 	}
@@ -67,14 +67,14 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 type endingLocker struct {
-	rival.Locker
+	peer.Locker
 	printed *atomic.Bool
 	end     func()
 }
 
-func (e *endingLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
+func (e *endingLocker) TryAcquire(ctx context.Context, key string) (peer.Lease, error) {
 	printed := e.printed.Load()
-	l, err := e.Locker.(rival.Trier).TryAcquire(ctx, key)
+	l, err := e.Locker.(peer.Trier).TryAcquire(ctx, key)
 	if printed && err == nil {
 		e.end()
 	}
@@ -166,7 +166,7 @@ func TestDrillVerifiesNetworkFaults(t *testing.T) {
 func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-keys", "1", "-hold", "5ms", "-d", "1h", "-fault", "restart:1@50ms")
-	d.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{Broken: true}, nil }
+	d.open = func([]string, redlock.Config) (peer.Locker, error) { return &peertest.FakeLocker{Broken: true}, nil }
 	r, err := d.run(stopAfter(t, &d, text, "new run_id"))
 	if err != nil {
 		t.Fatal(err)
@@ -184,8 +184,8 @@ func TestTwoHoldersAtOnceFailTheDrill(t *testing.T) {
 func TestGrantWithoutAQuorumFailsTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", "kill:1@50ms")
-	all := &rivaltest.FakeLocker{}
-	d.open = func([]string, redlock.Config) (rival.Locker, error) { return all, nil }
+	all := &peertest.FakeLocker{}
+	d.open = func([]string, redlock.Config) (peer.Locker, error) { return all, nil }
 	r, err := d.run(stopAfter(t, &d, text, "PING is not answered"))
 	if err != nil {
 		t.Fatal(err)
@@ -203,9 +203,9 @@ func TestGrantWithoutAQuorumFailsTheDrill(t *testing.T) {
 func TestIncorrectDurableNodesFailsTheDrill(t *testing.T) {
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "25s", "-d", "1h", "-fault", "wipe:majority@50ms")
-	d.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
+	d.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		cfg.DurableNodes = true
-		return rival.Dial(urls, cfg)
+		return peer.Dial(urls, cfg)
 	}
 	ctx := stopAfter(t, &d, text, "the marker key is gone")
 	d.start = func(ctx context.Context, set cli.NodeSet, _ bool) (*cluster.Cluster, error) {
@@ -276,8 +276,8 @@ func TestIneffectiveFaultFailsTheDrill(t *testing.T) {
 		{"stop:n1@1ms", errors.New("no such process"), "no such process"},
 	} {
 		d, text := testDrill(t, "-nodes", "spawn:1", "-durable", "-d", "1h", "-fault", test.fault)
-		sound := &rivaltest.FakeLocker{} // shared, so that holds never overlap
-		d.open = func([]string, redlock.Config) (rival.Locker, error) { return sound, nil }
+		sound := &peertest.FakeLocker{} // shared, so that holds never overlap
+		d.open = func([]string, redlock.Config) (peer.Locker, error) { return sound, nil }
 		ctx := stopAfter(t, &d, text, "DID NOT TAKE EFFECT")
 		d.start = func(ctx context.Context, _ cli.NodeSet, _ bool) (*cluster.Cluster, error) {
 			c, err := cluster.Start(ctx, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}, false)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
 )
@@ -55,7 +55,7 @@ func Command(args []string, c cli.Console) (int, error) {
 
 // newRun returns a session for the run command that prints its report to text.
 func newRun(s settings, text io.Writer) session {
-	return session{settings: s, text: text, start: cluster.Start, open: rival.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
+	return session{settings: s, text: text, start: cluster.Start, open: peer.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
 		return s.runPhases(ctx, on, r, text)
 	}}
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival/rivaltest"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 )
 
 func TestMain(m *testing.M) {
@@ -24,7 +24,7 @@ func TestFixedRateLatencyIncludesStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		l := settings{workers: 2, ttl: 10 * time.Second, rate: 100}.phases()[0]
-		l.Lockers = []rival.Locker{stalled{began.Add(time.Second), began.Add(2 * time.Second)}}
+		l.Lockers = []peer.Locker{stalled{began.Add(time.Second), began.Add(2 * time.Second)}}
 		c := l.Start(t.Context(), began)
 		c.Sleep(4 * time.Second)
 		c.Stop(time.Second)
@@ -41,7 +41,7 @@ func TestFixedRateLatencyIncludesStall(t *testing.T) {
 // stalled is a locker whose Acquire blocks during the given interval.
 type stalled struct{ from, until time.Time }
 
-func (s stalled) Acquire(context.Context, string) (rival.Lease, error) {
+func (s stalled) Acquire(context.Context, string) (peer.Lease, error) {
 	if now := time.Now(); now.After(s.from) && now.Before(s.until) {
 		time.Sleep(s.until.Sub(now))
 	}
@@ -72,7 +72,7 @@ func TestWorkersDoNotShareTheirOwnKeys(t *testing.T) {
 func TestSeedDeterminesKeySequence(t *testing.T) {
 	keys := func(seed uint64) (drawn []string) {
 		l := settings{workers: 1, cycles: 50, keys: 9, seed: seed, ttl: time.Second}.phases()[1]
-		l.Lockers = []rival.Locker{&rivaltest.FakeLocker{}}
+		l.Lockers = []peer.Locker{&peertest.FakeLocker{}}
 		c := l.Start(t.Context(), time.Now().Add(-time.Second))
 		<-c.Done()
 		for _, h := range c.History().Holds {

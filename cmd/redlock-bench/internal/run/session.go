@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/internal/nodes"
@@ -25,7 +25,7 @@ type session struct {
 	settings
 	text  io.Writer
 	start func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) // starts the nodes
-	open  func(urls []string, cfg redlock.Config) (rival.Locker, error)                     // creates a locker under test
+	open  func(urls []string, cfg redlock.Config) (peer.Locker, error)                      // creates a locker under test
 
 	// load runs the workloads, adds their results to r and returns the recorded
 	// history.
@@ -35,7 +35,7 @@ type session struct {
 // A testbed holds the nodes and lockers of a session.
 type testbed struct {
 	*cluster.Cluster
-	lockers []rival.Locker // with -busy, the last one holds the busy key
+	lockers []peer.Locker // with -busy, the last one holds the busy key
 }
 
 // run starts the nodes, applies the load and checks the history. If ctx is
@@ -112,7 +112,7 @@ func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
 		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced,
 		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the minimum allowed; counters are not needed after the run
 		DurableNodes: c.Durable,
-		Drift:        rival.Drift(c.ClockLead),
+		Drift:        peer.Drift(c.ClockLead),
 		KeyPrefix:    prefix,
 	}
 }

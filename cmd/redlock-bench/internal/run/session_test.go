@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival/rivaltest"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
@@ -40,9 +40,9 @@ func testSession(t *testing.T, nodes string, args ...string) (session, *bytes.Bu
 
 // patientLocker dials a locker with a node timeout long enough for a busy
 // machine.
-func patientLocker(urls []string, cfg redlock.Config) (rival.Locker, error) {
+func patientLocker(urls []string, cfg redlock.Config) (peer.Locker, error) {
 	cfg.NodeTimeout = cfg.TTL / 4
-	return rival.Dial(urls, cfg)
+	return peer.Dial(urls, cfg)
 }
 
 func wantClean(t *testing.T, r report, err error, text string, cycles int64) {
@@ -137,7 +137,7 @@ func TestRunOnRemoteServersIsClean(t *testing.T) {
 
 func TestTwoHoldersAtOnceFailTheRun(t *testing.T) {
 	s, text := testSession(t, "embedded:1", "-keys", "1", "-hold", "5ms")
-	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{Broken: true}, nil }
+	s.open = func([]string, redlock.Config) (peer.Locker, error) { return &peertest.FakeLocker{Broken: true}, nil }
 	r, err := s.run(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -154,8 +154,8 @@ func TestTwoHoldersAtOnceFailTheRun(t *testing.T) {
 
 func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
 	s, text := testSession(t, "embedded:3")
-	s.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
-		return &rivaltest.FakeLocker{OnRelease: func(ctx context.Context, key string) {
+	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
+		return &peertest.FakeLocker{OnRelease: func(ctx context.Context, key string) {
 			client, err := cluster.NewClient(urls[1])
 			if err == nil {
 				err = client.Set(ctx, cfg.KeyPrefix+key, "token", time.Minute).Err()
@@ -184,7 +184,7 @@ func TestInterruptedRunIsChecked(t *testing.T) {
 	s = newRun(func() settings { s := s.settings; s.cycles, s.length = 0, time.Hour; return s }(), text)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	s.open = func(urls []string, cfg redlock.Config) (rival.Locker, error) {
+	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		l, err := patientLocker(urls, cfg)
 		return &interrupting{Locker: l, cancel: cancel}, err
 	}
@@ -205,16 +205,16 @@ func TestInterruptedRunIsChecked(t *testing.T) {
 
 // interrupting is a locker that simulates Ctrl-C on its 100th TryAcquire.
 type interrupting struct {
-	rival.Locker
+	peer.Locker
 	cancel func()
 	n      atomic.Int64
 }
 
-func (i *interrupting) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
+func (i *interrupting) TryAcquire(ctx context.Context, key string) (peer.Lease, error) {
 	if i.n.Add(1) == 100 {
 		i.cancel()
 	}
-	return i.Locker.(rival.Trier).TryAcquire(ctx, key)
+	return i.Locker.(peer.Trier).TryAcquire(ctx, key)
 }
 
 func judged(run history.Run, fenced bool, found []cluster.NodeState, closing error) reportCheck {
@@ -267,7 +267,7 @@ func TestJSONParses(t *testing.T) {
 func runWithTokens(t *testing.T, of func(n int64) fence.Token, args ...string) (report, string) {
 	t.Helper()
 	s, text := testSession(t, "embedded:1", args...)
-	s.open = func([]string, redlock.Config) (rival.Locker, error) { return &rivaltest.FakeLocker{NextFence: of}, nil }
+	s.open = func([]string, redlock.Config) (peer.Locker, error) { return &peertest.FakeLocker{NextFence: of}, nil }
 	r, err := s.run(t.Context())
 	if err != nil {
 		t.Fatal(err)

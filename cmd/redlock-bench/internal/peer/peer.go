@@ -1,8 +1,8 @@
-// Package rival adapts the benchmarked lock libraries, including quorumlock, to
+// Package peer adapts the benchmarked lock libraries, including quorumlock, to
 // a common interface. Each library runs as it would in an application: with its
 // own connections, no extra layers, and its defaults except as noted in
 // [Lock.Setup].
-package rival
+package peer
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package rival
+package peer
 
 import (
 	"context"

@@ -1,5 +1,5 @@
-// Package rivaltest provides a fake rival.Locker for tests.
-package rivaltest
+// Package peertest provides a fake peer.Locker for tests.
+package peertest
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/rival"
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -44,7 +44,7 @@ type fakeLease struct {
 
 // TryAcquire acquires key without waiting. It returns the error from
 // AcquireErr, if any, or [redlock.ErrHeld] if key is held and Broken is false.
-func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, error) {
+func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (peer.Lease, error) {
 	n := f.n.Add(1)
 	if f.AcquireErr != nil {
 		if err := f.AcquireErr(n); err != nil {
@@ -73,7 +73,7 @@ func (f *FakeLocker) TryAcquire(ctx context.Context, key string) (rival.Lease, e
 }
 
 // Acquire retries [FakeLocker.TryAcquire] while key is held, until ctx is done.
-func (f *FakeLocker) Acquire(ctx context.Context, key string) (rival.Lease, error) {
+func (f *FakeLocker) Acquire(ctx context.Context, key string) (peer.Lease, error) {
 	defer f.waiting.Add(-1)
 	for f.waiting.Add(1); ; {
 		l, err := f.TryAcquire(ctx, key)
