@@ -25,7 +25,7 @@ func careless(s *scenario) {
 	v := s.judge()
 	lost := 0
 	for _, m := range v.Misplaced {
-		if strings.HasSuffix(m.What, "and it is not") {
+		if strings.HasSuffix(m.What, "but missing from the store") {
 			lost++
 		}
 	}
