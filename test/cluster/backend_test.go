@@ -9,14 +9,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// backend is what a scenario runs on.
+// A backend provides the lock nodes and the resource server for a scenario.
 type backend struct {
 	name     string
 	nodes    nodes.Backend
 	resource nodes.Backend
 }
 
-// backends are all there are. Each ends a test where it cannot be had.
+// backends maps each backend name to its constructor. A constructor skips or
+// fails the test if the backend is unavailable.
 var backends = map[string]func(*testing.T) []backend{onProcesses: processes, onContainers: containers, onCompose: compose}
 
 func processes(t *testing.T) []backend {
@@ -25,15 +26,16 @@ func processes(t *testing.T) []backend {
 	return []backend{{onProcesses, nodes.Processes{}, nodes.Processes{}}}
 }
 
-// cluster is five nodes and the resource.
+// cluster starts five lock nodes and the server that stores the protected
+// resource.
 func (b backend) cluster(t *testing.T, ctx context.Context, durable bool) (five []*nodes.Node, resource *nodes.Node) {
 	t.Helper()
 	five = startAll(t, ctx, b.nodes, []bool{durable, durable, durable, durable, durable})
 	return five, startAll(t, ctx, b.resource, []bool{false})[0]
 }
 
-// required ends a test that needs what is not there: it is skipped, but fails in
-// CI, where all of it was promised.
+// required skips a test that lacks a prerequisite. In CI, where all
+// prerequisites must be present, it fails the test instead.
 func required(t *testing.T, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {

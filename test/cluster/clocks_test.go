@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// clientClocks has clients whose clocks run slower and faster than that of the
-// machine, as much as the lock allows for, and whose wall clocks are stepped.
+// clientClocks runs clients whose clocks drift within the lock's tolerance, and
+// clients whose wall clocks jump by an hour.
 func clientClocks(s *scenario) {
 	for _, change := range []func(*client.Settings){
 		func(c *client.Settings) { c.Rate = 0.995 },
@@ -26,7 +26,7 @@ func clientClocks(s *scenario) {
 	if s.report.Steps == 0 {
 		s.Error("no clock was stepped")
 	}
-	s.happened("%d steps of wall clocks, rates of 0.995 and 1.005", s.report.Steps)
+	s.happened("%d wall clock steps, clock rates 0.995 and 1.005", s.report.Steps)
 	s.clean(v)
 }
 
@@ -46,13 +46,13 @@ func nodeClocks(s *scenario) {
 				after, err := n.Admin.Time(s.ctx).Result()
 				s.must(err)
 				if moved := after.Sub(before); by < 0 && moved > by/2 || by > 0 && moved < by/2 {
-					s.Errorf("the clock of %s was to be stepped by %v and has moved by %v", n.Addr(), by, moved)
+					s.Errorf("%s: stepped the clock by %v, but it moved by %v", n.Addr(), by, moved)
 				}
 			}
 			s.progress(10)
 		}
 	}
-	s.happened("27 steps of the clocks of three nodes")
+	s.happened("27 clock steps on three nodes")
 	s.progress(20)
 	s.end()
 }

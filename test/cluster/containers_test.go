@@ -13,14 +13,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// imagesVariable is the environment variable that names other images than these,
-// which `make images` builds. None is pulled.
+// The container tests use madeImages, which "make images" builds, unless the
+// environment variable imagesVariable lists others. They never pull an image.
 const (
 	imagesVariable = "QUORUMLOCK_IMAGES"
 	madeImages     = "quorumlock-test/redis:7.0 quorumlock-test/redis:8.0 quorumlock-test/valkey:9"
 )
 
-// engine is for one test; it is skipped where there is none.
+// engine connects to Docker for the duration of the test. It skips or fails the
+// test if Docker is unavailable.
 func engine(t *testing.T) *nodes.Engine {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
@@ -39,19 +40,20 @@ func engine(t *testing.T) *nodes.Engine {
 	return e
 }
 
-// images are those to test with, which are there.
+// images returns the images to test. It skips or fails the test if one is
+// missing.
 func images(t *testing.T, e *nodes.Engine) []string {
 	t.Helper()
 	names := strings.Fields(cmp.Or(os.Getenv(imagesVariable), madeImages))
 	for _, name := range names {
 		if err := e.Has(t.Context(), name); err != nil {
-			required(t, "no image %s: `make images` builds it, or %s names others: %v", name, imagesVariable, err)
+			required(t, "image %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
 		}
 	}
 	return names
 }
 
-// containers are those of each image.
+// containers returns one backend for each image.
 func containers(t *testing.T) (several []backend) {
 	t.Helper()
 	e := engine(t)
@@ -62,7 +64,8 @@ func containers(t *testing.T) (several []backend) {
 	return several
 }
 
-// compose is the cluster that is described in the file, of the last of the images.
+// compose starts the cluster in docker-compose.cluster.yml with the last of the
+// test images.
 func compose(t *testing.T) []backend {
 	t.Helper()
 	e := engine(t)
@@ -85,8 +88,8 @@ func compose(t *testing.T) []backend {
 	return []backend{{onCompose, c, nodes.Containers{Engine: e, Image: image, Run: startContainer}}}
 }
 
-// requireCompose ends the test unless Compose is installed and the ports of
-// docker-compose.cluster.yml are free.
+// requireCompose skips or fails the test unless Compose is installed and the
+// ports of docker-compose.cluster.yml are free.
 func requireCompose(t *testing.T) {
 	t.Helper()
 	if _, err := exec.LookPath("docker-compose"); err != nil && exec.Command("docker", "compose", "version").Run() != nil {

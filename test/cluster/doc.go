@@ -1,20 +1,24 @@
-// Package cluster tests the lock on real servers under real faults. Five masters run as
-// processes or containers, clients are processes of their own, and a proxy between each
-// two can cut, delay or swallow what they say.
+// Package cluster tests the lock against real servers with injected faults. Five
+// masters run as processes or containers, and clients run in child processes. A
+// proxy between each client process and each master can cut, delay or drop traffic.
 //
-//	go test ./test/cluster                                   # a table of faults, and some at random
-//	go test ./test/cluster -run 'TestProcesses/two_masters'  # some rows of the table
+//	go test ./test/cluster                                   # all scenarios, plus random faults
+//	go test ./test/cluster -run 'TestProcesses/two_masters'  # selected scenarios
 //	go test ./test/cluster -run TestNemesis -timeout 50m -nemesis.for 30m -nemesis.backend processes -nemesis.seed 7
 //
-// With -short, the scenarios that kill masters run. The container tests use the images in
-// QUORUMLOCK_IMAGES, which "make test" sets, or else those that "make images" builds.
+// With -short, the scenarios that kill masters run.
 //
-// Clients lock one of twelve keys, append to a list that checks fences, and release. At the end
-// all servers are well again, and the test fails if two held a key at once, a fence repeated or
-// went back, the list lost an append, or a key, goroutine or connection was left. It also fails
-// if a fault did not happen.
+// The container tests use the images in QUORUMLOCK_IMAGES, which "make test" sets,
+// or else those that "make images" builds.
 //
-// Each run prints a report with its seed; -artifacts -outputdir DIR keeps it as a file. The same
-// -nemesis.seed draws the same faults, but servers and clients are real, so that a failure may
-// take several runs to come back. Package sim repeats exactly: try there first.
+// Each client repeatedly locks one of twelve keys, appends to a list that checks
+// fencing tokens, and releases the lock. After all faults are healed, the test
+// checks the recorded history. It fails if two clients held a key at once, a
+// fencing token repeated or decreased, an append was lost, or a key, goroutine or
+// connection leaked. It also fails if an injected fault did not take effect.
+//
+// Each run logs a report, which -artifacts -outputdir DIR saves as a file.
+// The same -nemesis.seed selects the same faults, but timing varies,
+// so a failure may take several runs to reproduce. Try package sim first, which is
+// deterministic.
 package cluster

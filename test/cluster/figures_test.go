@@ -7,7 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-func TestRecordTakesWholeLines(t *testing.T) {
+func TestRecordReadsOnlyCompleteLines(t *testing.T) {
 	r := newRecord(t)
 	other, err := os.OpenFile(r.file.Name(), os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
@@ -34,10 +34,10 @@ func TestRecordTakesWholeLines(t *testing.T) {
 	}
 }
 
-func TestRunThatShowsNothingIsNoProof(t *testing.T) {
+func TestReportRequiresAcquisitionsAndFaults(t *testing.T) {
 	for _, r := range []report{{}, {Acquisitions: 1}, {Faults: []string{"one"}}} {
 		if r.verdict(history.Verdict{}); len(r.Wrong) != 1 {
-			t.Errorf("%d acquisitions, %d faults: %q", r.Acquisitions, len(r.Faults), r.Wrong)
+			t.Errorf("%d acquisitions, %d faults: got violations %q, want exactly one", r.Acquisitions, len(r.Faults), r.Wrong)
 		}
 	}
 }

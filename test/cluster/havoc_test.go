@@ -10,7 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// actOnNode has something happen to a node.
+// actOnNode injects a random fault into a node, if one is eligible.
 func (n *nemesis) actOnNode() {
 	i, longest, ok := n.victim()
 	if !ok {
@@ -55,14 +55,15 @@ func (n *nemesis) actOnNode() {
 				n.seen[r.code]++
 			}
 			if r.code == readOnly.code {
-				n.recovers(i) // it has been a replica
+				n.recovers(i) // the node was a replica during the fault
 			}
 		}
 	}
 	n.begin(f, longest)
 }
 
-// sawSilence counts a fault if the node does not answer.
+// sawSilence counts a fault as observed if the node does not reply within 50
+// ms.
 func (n *nemesis) sawSilence(kind string, node *nodes.Node) {
 	inTime, cancel := context.WithTimeout(n.ctx, 50*time.Millisecond)
 	defer cancel()
@@ -71,14 +72,16 @@ func (n *nemesis) sawSilence(kind string, node *nodes.Node) {
 	}
 }
 
-// recovers is when a node has come back that may have forgotten something.
+// recovers marks node i, which may have lost data, as unhealthy until its
+// quarantine is over. It does nothing if nodes are durable.
 func (n *nemesis) recovers(i int) {
 	if !n.durable {
 		n.unwell[i] = client.Now() + need + time.Second
 	}
 }
 
-// actOnClient stops or kills one of the processes.
+// actOnClient pauses a random client process, or kills and replaces it. It does
+// nothing if fewer than four are running.
 func (n *nemesis) actOnClient() {
 	var alive []int
 	for i, p := range n.clients {
@@ -103,7 +106,7 @@ func (n *nemesis) actOnClient() {
 	n.begin(fault{kind: "client stopped", node: -1, p: p, end: p.cont}, 2*ttl)
 }
 
-// stopped says whether a process is.
+// stopped reports whether an active fault has paused p.
 func (n *nemesis) stopped(p *process) bool {
 	for _, f := range n.active {
 		if f.p == p && f.kind == "client stopped" {
@@ -113,8 +116,8 @@ func (n *nemesis) stopped(p *process) bool {
 	return false
 }
 
-// actOnLinks has something happen between some clients and one or two nodes: to one
-// process, or to all.
+// actOnLinks injects a network fault, either between one node and all client
+// processes or between one process and up to two nodes.
 func (n *nemesis) actOnLinks() {
 	kind, do := n.linkFault()
 	if n.draw.IntN(3) == 0 {
@@ -148,7 +151,8 @@ func (n *nemesis) onLinks(f fault, links []*redisproc.Proxy, do func(*redisproc.
 	n.begin(f, longest)
 }
 
-// linkFault is something that can happen to a link.
+// linkFault returns the name of a random network fault and a function that
+// injects it.
 func (n *nemesis) linkFault() (kind string, do func(*redisproc.Proxy)) {
 	way := []redisproc.Way{redisproc.Requests, redisproc.Replies, redisproc.Both}[n.draw.IntN(3)]
 	d := n.upTo(ttl / 2)

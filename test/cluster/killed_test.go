@@ -9,8 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// killed has so many masters killed while 32 clients work, and they come back with
-// their data.
+// killed returns a scenario that kills the given number of masters under load
+// from 32 clients, then restarts them with their data.
 func killed(masters int) func(*scenario) {
 	return func(s *scenario) {
 		s.start(8, 4, nil)
@@ -24,9 +24,9 @@ func killed(masters int) func(*scenario) {
 	}
 }
 
-// majority has three masters killed and brought back: with their data where they are
-// durable, and else without. Some hold for as long as their leases last: were these
-// forgotten, others would get in before they had ended.
+// majority kills and restarts three of the five masters, which keep their data
+// only if they are durable. Some clients hold their leases until expiry, so
+// granting a lost key too early would produce overlapping holders.
 func majority(s *scenario) {
 	s.start(6, 4, nil)
 	s.start(2, 4, func(c *client.Settings) { c.TTL, c.Hold = maxTTL, 4*maxTTL })
@@ -36,7 +36,7 @@ func majority(s *scenario) {
 	gone := client.Now()
 	s.pass(ttl / 10)
 	down := client.Now()
-	back := s.back(victims) // with the first there is a majority
+	back := s.back(victims) // the first restarted node restores the majority
 	s.progressSince(back, 50)
 	v := s.judge()
 	out := history.Outages{Nodes: len(s.nodes)}
@@ -44,7 +44,7 @@ func majority(s *scenario) {
 		out.Absences = append(out.Absences, history.Absence{Node: i, Gone: gone, Returning: down})
 	}
 	for _, h := range out.Unfounded(s.holds()) {
-		s.Errorf("two of five have granted a lease: %v", h)
+		s.Errorf("lease granted while only 2 of 5 nodes were up: %v", h)
 	}
 	for _, h := range s.holds() {
 		if h.Acquired >= back && (s.report.Back == 0 || h.Acquired-back < s.report.Back) {
@@ -54,7 +54,7 @@ func majority(s *scenario) {
 	s.clean(v)
 }
 
-// holds are the leases of the run.
+// holds returns the leases in the recorded history.
 func (s *scenario) holds() []history.Hold {
 	s.Helper()
 	run, err := history.Recorded(s.record.events)
@@ -62,7 +62,7 @@ func (s *scenario) holds() []history.Hold {
 	return run.Holds
 }
 
-// rolling has each master restarted while clients work.
+// rolling restarts the masters one at a time under load.
 func rolling(s *scenario) {
 	s.start(4, 4, nil)
 	for i := range s.nodes {
@@ -75,7 +75,7 @@ func rolling(s *scenario) {
 	s.end()
 }
 
-// paused has two masters halted for longer than a lease lasts.
+// paused suspends two masters for longer than the TTL.
 func paused(s *scenario) {
 	s.start(4, 4, nil)
 	s.progress(30)
@@ -89,31 +89,31 @@ func paused(s *scenario) {
 	s.end()
 }
 
-// kill kills nodes, and sees that they are gone.
+// kill kills the nodes and verifies that they are down.
 func (s *scenario) kill(which []*nodes.Node) {
 	s.Helper()
 	s.suffer(which, nodes.Kill)
 	s.happened("%d killed", len(which))
 }
 
-// suffer has a fault happen to nodes, and sees that it has.
+// suffer applies f to the nodes and verifies that it took effect.
 func (s *scenario) suffer(which []*nodes.Node, f nodes.Fault) {
 	s.Helper()
 	_, err := nodes.Happen(s.ctx, which, f, 0, func(time.Time) {})
 	s.must(err)
 }
 
-// back starts nodes again, and sees that they are others than before. It returns when
-// the first of them answered.
+// back restarts the nodes and verifies that each is a new process. It returns
+// the time at which the first one replied.
 func (s *scenario) back(which []*nodes.Node) (first time.Duration) {
 	s.Helper()
 	h, err := nodes.Happen(s.ctx, which, nodes.Restart, 0, func(time.Time) {})
 	s.must(err)
-	s.happened("%d back", len(which))
+	s.happened("%d restarted", len(which))
 	return client.Now() - time.Since(slices.MinFunc(h.Back, time.Time.Compare))
 }
 
-// pause halts nodes, and sees that they do not answer.
+// pause suspends the nodes and verifies that they no longer reply.
 func (s *scenario) pause(which []*nodes.Node) {
 	s.Helper()
 	s.suffer(which, nodes.Stop)

@@ -10,16 +10,17 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// late has a client stopped between its look at the lease and its write, until
-// others have written. Its write is refused, and nothing is lost.
+// late pauses a client between its lease check and its write until other
+// clients have written. The resource must reject the stale write and lose no
+// update.
 func late(s *scenario) {
 	s.writeLate(client.Update)
 	v := s.judge()
 	s.clean(v)
 }
 
-// careless is the same where nobody checks fences: what others have written is
-// lost, or fences would be of no use.
+// careless repeats the stale-write scenario without checking fencing tokens. It
+// must lose updates, which shows that the tokens are necessary.
 func careless(s *scenario) {
 	s.writeLate(client.Careless)
 	v := s.judge()
@@ -30,14 +31,15 @@ func careless(s *scenario) {
 		}
 	}
 	if lost == 0 {
-		s.Error("no update was lost")
+		s.Error("got no lost updates, want at least one without fencing tokens")
 	}
 	s.happened("%d updates lost", lost)
-	v.Misplaced = nil // that was shown; all else is to be in order
+	v.Misplaced = nil // expected here; all other checks must still pass
 	s.clean(v)
 }
 
-// writeLate has the client that does so.
+// writeLate pauses a client just before a write, resumes it after other clients
+// have acquired the lock, and checks the outcome of the write.
 func (s *scenario) writeLate(work client.Work) {
 	s.Helper()
 	s.keys = s.keys[:1]
@@ -45,11 +47,11 @@ func (s *scenario) writeLate(work client.Work) {
 	s.start(2, 2, func(c *client.Settings) { c.Work = work })
 	victim := s.clients[0]
 
-	// It is stopped where it is known to have begun to write, and not to have
-	// written.
+	// Retry until the pause falls after the client has recorded the start of a
+	// write but before the write has reached the server.
 	var writing history.Event
 	for s.record.read(); ; {
-		eventually(s.T, "the client writes", func() bool {
+		eventually(s.T, "the client starts a write", func() bool {
 			fresh := s.record.read()
 			i := slices.IndexFunc(fresh, func(e history.Event) bool { return e.Client == 0 && e.Op == history.OpAppend && e.Outcome == "" })
 			if i >= 0 {
@@ -66,12 +68,12 @@ func (s *scenario) writeLate(work client.Work) {
 	stopped := client.Now()
 	s.progressSince(stopped, 5)
 	if !victim.halted() {
-		s.Fatal("the client was to stand still")
+		s.Fatal("client is running, want it paused")
 	}
-	s.happened("a client stood still for %v, with a lease of %v", ms(client.Now()-stopped), ttl)
+	s.happened("client paused for %v with a TTL of %v", ms(client.Now()-stopped), ttl)
 	victim.cont()
 	var outcome []history.Outcome
-	eventually(s.T, "the client has written", func() bool {
+	eventually(s.T, "the client finishes its write", func() bool {
 		outcome = s.outcome(writing)
 		return len(outcome) > 0
 	})
@@ -80,15 +82,15 @@ func (s *scenario) writeLate(work client.Work) {
 		want = history.OK
 	}
 	if outcome[0] != want {
-		s.Errorf("the late write was answered %q, want %q", outcome[0], want)
+		s.Errorf("stale write: got outcome %q, want %q", outcome[0], want)
 	}
-	s.happened("its write: %s", outcome[0])
+	s.happened("stale write: %s", outcome[0])
 	s.progress(5)
 }
 
-// written reports whether what a client that stands still had sent is in its list.
+// written reports whether the resource has applied a paused client's write.
 func (s *scenario) written(what history.Event) (written bool) {
-	for range 2 { // one round of the server's loop, whatever the order of connections in it
+	for range 2 { // two reads span a full event loop iteration, so the server has handled any pending write
 		log, err := client.Log(s.ctx, s.resource.Admin.Client, what.Key)
 		s.must(err)
 		written = slices.ContainsFunc(log, func(e history.Entry) bool { return e.Element == what.Element })
@@ -96,7 +98,7 @@ func (s *scenario) written(what history.Event) (written bool) {
 	return written
 }
 
-// outcome is what became of a write so far.
+// outcome returns the outcomes recorded so far for a write.
 func (s *scenario) outcome(of history.Event) (outcome []history.Outcome) {
 	s.record.read()
 	for _, e := range s.record.events {
@@ -107,7 +109,7 @@ func (s *scenario) outcome(of history.Event) (outcome []history.Outcome) {
 	return outcome
 }
 
-// holderKilled has clients killed between acquire and release.
+// holderKilled kills clients between acquire and release.
 func holderKilled(s *scenario) {
 	s.start(2, 4, nil)
 	for range 3 {
@@ -117,25 +119,25 @@ func holderKilled(s *scenario) {
 	s.end()
 }
 
-// killHolder starts a client, and kills it while it holds.
+// killHolder starts a client and kills it while it holds a lock.
 func (s *scenario) killHolder() {
 	s.Helper()
 	for {
 		victim := s.start(1, 1, func(c *client.Settings) { c.Hold = ttl })[0]
-		eventually(s.T, fmt.Sprintf("client %d holds", victim.First), func() bool {
+		eventually(s.T, fmt.Sprintf("client %d holds a lock", victim.First), func() bool {
 			s.record.read()
 			return s.last(victim.First).Outcome == history.OK && s.last(victim.First).Op == history.OpAcquire
 		})
 		victim.kill()
 		s.record.read()
 		if e := s.last(victim.First); e.Op == history.OpAcquire || e.Op == history.OpAppend {
-			s.happened("the holder of %s killed", e.Key)
+			s.happened("holder of %s killed", e.Key)
 			return
 		}
 	}
 }
 
-// last is the last that a client has written down.
+// last returns the most recent event of the given client.
 func (s *scenario) last(number int) (last history.Event) {
 	for _, e := range s.record.events {
 		if e.Client == number {

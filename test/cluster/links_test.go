@@ -6,8 +6,9 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// links does something to the links of all clients to the first two nodes, while
-// they work, and sees in the tally that it happened.
+// links returns a scenario that injects a network fault between all clients and
+// the first two nodes under load. The proxies' counters must show that the
+// fault took effect.
 func links(what string, fault func(*redisproc.Proxy), happened func(redisproc.Tally) int) func(*scenario) {
 	return func(s *scenario) {
 		s.start(4, 2, nil)
@@ -19,7 +20,7 @@ func links(what string, fault func(*redisproc.Proxy), happened func(redisproc.Ta
 		var count int
 		s.eachLink(func(p *redisproc.Proxy) { count += happened(p.Tally()) })
 		if count == 0 {
-			s.Fatal("it did not happen: " + what)
+			s.Fatal("fault was not observed: " + what)
 		}
 		s.happened("%s: %d", what, count)
 		s.eachLink((*redisproc.Proxy).Heal)
@@ -28,7 +29,8 @@ func links(what string, fault func(*redisproc.Proxy), happened func(redisproc.Ta
 	}
 }
 
-// eachLink does something to the links of all clients to the first two nodes.
+// eachLink calls do for every proxy between a client process and one of the
+// first two nodes.
 func (s *scenario) eachLink(do func(*redisproc.Proxy)) {
 	for _, p := range s.clients {
 		for _, l := range p.links[:2] {
@@ -41,10 +43,10 @@ func hole(way redisproc.Way) func(*redisproc.Proxy) {
 	return func(p *redisproc.Proxy) { p.Hole(way) }
 }
 
-// slow is later than a client waits for a node.
+// slow delays replies by more than the clients' NodeTimeout.
 func slow(p *redisproc.Proxy) { p.Lag(ttl / 3) }
 
-// disconnected has two masters taken off their network.
+// disconnected detaches two masters from their container network.
 func disconnected(s *scenario) {
 	s.start(4, 2, nil)
 	s.progress(20)

@@ -14,9 +14,9 @@ import (
 )
 
 var (
-	nemesisFor     = flag.Duration("nemesis.for", 12*time.Second, "how long the nemesis is at work; longer runs want -timeout too")
-	nemesisSeed    = flag.Uint64("nemesis.seed", 0, "what it does; 0 draws one")
-	nemesisBackend = flag.String("nemesis.backend", "", "where: processes, containers or compose; all by default")
+	nemesisFor     = flag.Duration("nemesis.for", 12*time.Second, "duration of fault injection; raise -timeout for long runs")
+	nemesisSeed    = flag.Uint64("nemesis.seed", 0, "seed for choosing faults; 0 picks a random seed")
+	nemesisBackend = flag.String("nemesis.backend", "", "backend to test: processes, containers or compose (default all)")
 )
 
 // TestNemesis has everything happen at random, half of the time to nodes that are
@@ -47,22 +47,23 @@ func TestNemesis(t *testing.T) {
 	}
 }
 
-// nemesis is what happens to a scenario.
+// A nemesis injects random faults into a scenario.
 type nemesis struct {
 	*scenario
 	draw   *rand.Rand
 	active []*fault
-	begun  map[string]int
-	seen   map[string]int // those of begun that have been seen to happen
-	// unwell is until when a node is not what it was before, though nothing is done
-	// to it any more.
+	begun  map[string]int // injected faults, by kind
+	seen   map[string]int // observed effects of faults, by kind
+	// unwell holds, for each node, the time until which it may still be
+	// quarantined after a fault.
 	unwell []time.Duration
 }
 
-// fault is something that lasts.
+// A fault is an injected failure that stays active until its end function is
+// called.
 type fault struct {
 	kind  string
-	node  int // that it happens to as a whole, or -1
+	node  int // index of the node, or -1 if the fault affects only process p
 	p     *process
 	until time.Duration
 	end   func()
@@ -96,10 +97,11 @@ func strike(t *testing.T, b backend, durable bool, seed uint64) {
 
 const never = 1 << 62
 
-// settings are those of the ith process: some have clocks of their own. Wall clocks may
-// be as wrong as they like where nodes keep their data. Where these forget, fences are
-// ordered by clocks that are right within 0.75 s (redlock/internal/fencemodel/PROOFS.md): with a
-// minute, one soon went back.
+// settings returns a function that configures the ith client process. Some
+// processes get skewed clocks. Durable nodes tolerate any wall clock error. If
+// nodes can lose data, fencing tokens are ordered only while clocks are
+// accurate to 0.75 s (see redlock/internal/fencemodel/PROOFS.md), so the step
+// must be smaller than that.
 func (n *nemesis) settings(i int) func(*client.Settings) {
 	step := -time.Minute
 	if !n.durable {
@@ -122,14 +124,15 @@ func (n *nemesis) settings(i int) func(*client.Settings) {
 
 func (n *nemesis) upTo(d time.Duration) time.Duration { return time.Duration(n.draw.Int64N(int64(d))) }
 
-// begin has a fault last for up to so long.
+// begin registers f as active for 50 ms plus a random duration of up to
+// longest.
 func (n *nemesis) begin(f fault, longest time.Duration) {
 	f.until = client.Now() + 50*time.Millisecond + n.upTo(longest)
 	n.begun[f.kind]++
 	n.active = append(n.active, &f)
 }
 
-// expire ends faults whose time is over.
+// expire heals the faults whose duration has elapsed.
 func (n *nemesis) expire(now time.Duration) {
 	n.active = slices.DeleteFunc(n.active, func(f *fault) bool {
 		if f.until > now {
@@ -140,7 +143,7 @@ func (n *nemesis) expire(now time.Duration) {
 	})
 }
 
-// act lets something happen.
+// act injects a random node, client or network fault.
 func (n *nemesis) act() {
 	switch n.draw.IntN(10) {
 	case 0, 1, 2:
@@ -152,7 +155,8 @@ func (n *nemesis) act() {
 	}
 }
 
-// well are nodes to which nothing happens.
+// well returns the indexes of the nodes that are neither faulted nor
+// recovering.
 func (n *nemesis) well() (well []int) {
 	now := client.Now()
 	for i := range n.nodes {
@@ -163,8 +167,9 @@ func (n *nemesis) well() (well []int) {
 	return well
 }
 
-// victim is a node to which something may happen, and how long. Mostly a majority
-// stays well; now and then it does not, for a short time.
+// victim picks a healthy node to fault and the fault's maximum duration. If the
+// fault would leave no healthy majority, it usually returns false, but allows a
+// short fault one time in eight.
 func (n *nemesis) victim() (node int, longest time.Duration, ok bool) {
 	well := n.well()
 	reckless := n.draw.IntN(8) == 0
@@ -181,8 +186,8 @@ func (n *nemesis) victim() (node int, longest time.Duration, ok bool) {
 	return well[n.draw.IntN(len(well))], longest, true
 }
 
-// count puts the faults into the report. What has often been begun and never been
-// seen has not happened.
+// count adds the fault counts to the report. It fails the test if a kind of
+// fault was injected at least ten times but never observed.
 func (n *nemesis) count() {
 	for _, p := range n.clients {
 		for _, l := range p.links {
@@ -198,7 +203,7 @@ func (n *nemesis) count() {
 		n.happened("%s %d", kind, n.begun[kind])
 		const often = 10
 		if n.begun[kind] >= often && n.seen[kind] == 0 {
-			n.Errorf("%q was begun %d times and has never been seen to happen", kind, n.begun[kind])
+			n.Errorf("fault %q was injected %d times but never observed", kind, n.begun[kind])
 		}
 	}
 }

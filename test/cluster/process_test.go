@@ -17,17 +17,19 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// process is some clients that share a process, and their links to the nodes.
+// A process is a child process that runs clients, together with its proxies to
+// the nodes.
 type process struct {
 	client.Settings
 	t        *testing.T
 	child    *proc.Process
 	out, err bytes.Buffer
-	links    []*redisproc.Proxy // in the order of the nodes
+	links    []*redisproc.Proxy // indexed by node
 	killed   bool
 }
 
-// begin starts a process that has its own link to each address.
+// begin starts a client process that reaches each server through a dedicated
+// proxy.
 func begin(t *testing.T, s client.Settings, servers []string) *process {
 	t.Helper()
 	p := &process{t: t}
@@ -55,7 +57,8 @@ func begin(t *testing.T, s client.Settings, servers []string) *process {
 	return p
 }
 
-// kill ends it as kill -9 does. A dead one stays dead.
+// kill sends SIGKILL to the process and closes its proxies. It is safe to call
+// more than once.
 func (p *process) kill() {
 	p.killed = true
 	p.child.Kill()
@@ -64,16 +67,16 @@ func (p *process) kill() {
 	}
 }
 
-// stop halts it, and returns when it has come to a halt.
+// stop sends SIGSTOP to the process and waits until it has stopped.
 func (p *process) stop() {
 	p.t.Helper()
 	proc.Stop(p.child.OS())
-	eventually(p.t, "the client has halted", func() bool { return p.halted() })
+	eventually(p.t, "the client process has stopped", func() bool { return p.halted() })
 }
 
 func (p *process) cont() { proc.Continue(p.child.OS()) }
 
-// halted says whether all of its threads have.
+// halted reports whether all threads of the process are stopped.
 func (p *process) halted() bool {
 	if runtime.GOOS != "linux" {
 		state, err := exec.Command("ps", "-o", "state=", "-p", fmt.Sprint(p.child.OS().Pid)).Output()
@@ -91,17 +94,18 @@ func (p *process) halted() bool {
 	return err == nil
 }
 
-// end has it come to its end, and returns what it says then.
+// end sends SIGTERM to the process, waits for it to exit and returns its
+// summary.
 func (p *process) end() (sum client.Summary) {
 	p.t.Helper()
 	p.child.OS().Signal(syscall.SIGTERM)
 	select {
 	case <-p.child.Done():
 	case <-time.After(hang):
-		p.t.Fatalf("clients from %d on do not end", p.First)
+		p.t.Fatalf("process of client %d did not exit after SIGTERM", p.First)
 	}
 	if err := json.Unmarshal(p.out.Bytes(), &sum); err != nil {
-		p.t.Fatalf("clients from %d on ended with %v and said %q: %s", p.First, p.child.Wait(), p.out.String(), p.err.String())
+		p.t.Fatalf("process of client %d exited without a valid summary: %v; stdout: %q; stderr: %s", p.First, p.child.Wait(), p.out.String(), p.err.String())
 	}
 	return sum
 }

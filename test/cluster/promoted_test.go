@@ -16,13 +16,13 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// promoted has a replica take its master's place behind one address, without the
-// lock that the master had granted since the two were parted. Who knew the master
-// puts the other in quarantine. Who comes later sees a server that has been up for
-// long, and there are two holders: that is why docs/operations.md forbids it. The
-// fence of the second is the larger one all the same.
+// promoted replaces a master with a lagging replica at the same address, which
+// loses a lock. A client that was connected to the old master quarantines the
+// node. A new client sees only a server with a long uptime and becomes a second
+// holder, which is why docs/operations.md forbids this setup. The second holder
+// must still get the higher fencing token.
 func promoted(s *scenario) {
-	const ttl = 10 * time.Second // long enough for all of it; need is 12 s
+	const ttl = 10 * time.Second // outlasts the failover; the quarantine is then 12 s
 	cfg := redlock.Config{TTL: ttl, MaxTTL: ttl, NodeTimeout: ttl / 4, Fenced: true}
 	s.began = client.Now()
 
@@ -30,11 +30,12 @@ func promoted(s *scenario) {
 	host, port, err := net.SplitHostPort(s.nodes[2].Peer())
 	s.must(err)
 	s.must(replica.Admin.Do(s.ctx, "REPLICAOF", host, port).Err())
-	eventually(s.T, "the replica is in step", func() bool {
+	eventually(s.T, "the replica is in sync", func() bool {
 		link, err := replica.Info(s.ctx, "replication", "master_link_status")
 		return err == nil && link == "up"
 	})
-	// One address: what it leads to is decided as a name's is, when it is dialled.
+	// Resolve the node's address at dial time, like a DNS name that changes on
+	// failover.
 	var led atomic.Bool
 	links := map[string][]*redisproc.Proxy{}
 	locker := func(name string) *redlock.Locker {
@@ -74,13 +75,14 @@ func promoted(s *scenario) {
 	}
 	warm(holder, "stock:1")
 	warm(knows, "stock:1")
-	// The replica has to have been there for as long as a node must that votes.
-	eventually(s.T, "the replica has been up for long", func() bool {
+	// A new client counts the replica's vote only if its uptime exceeds the
+	// quarantine.
+	eventually(s.T, "the replica's uptime exceeds the quarantine", func() bool {
 		up, err := replica.Info(s.ctx, "server", "uptime_in_seconds")
 		return err == nil && len(up) >= 2 && up >= "14"
 	})
 
-	// Parted from its master, and still a replica.
+	// Break replication without promoting the replica yet.
 	s.must(replica.Admin.Do(s.ctx, "REPLICAOF", "127.0.0.1", "1").Err())
 	for _, l := range links["holder"][3:5] {
 		l.Cut()
@@ -91,18 +93,18 @@ func promoted(s *scenario) {
 	a := history.Hold{Key: "stock:0", Holder: 1, Fence: first.Fence(), Called: called, Acquired: client.Now(), Until: client.Now() + first.Remaining()}
 	s.must(replica.Admin.Do(s.ctx, "REPLICAOF", "NO", "ONE").Err())
 	if n, err := replica.Admin.Exists(s.ctx, "stock:0").Result(); err != nil || n != 0 {
-		s.Fatalf("the replica was not to have the lock: %d, %v", n, err)
+		s.Fatalf("EXISTS on the promoted replica = %d, %v; want 0, nil", n, err)
 	}
 	led.Store(true)
 	for _, all := range links {
 		all[2].Cut()
 	}
-	s.happened("a replica that was behind was promoted")
+	s.happened("lagging replica promoted")
 
-	eventually(s.T, "who knew the master has the other in quarantine", func() bool {
+	eventually(s.T, "the old master's client quarantines the promoted replica", func() bool {
 		lease, err := knows.TryAcquire(s.ctx, "stock:0")
 		if err == nil {
-			s.Fatalf("who knew the master has got the lock, with %v left to its holder: %v", first.Remaining(), lease)
+			s.Fatalf("the old master's client acquired the lock while the first lease was valid for another %v: %v", first.Remaining(), lease)
 		}
 		var failure *redlock.AttemptError
 		return errors.As(err, &failure) && failure.Votes[2].Quarantined > 0
@@ -112,11 +114,11 @@ func promoted(s *scenario) {
 	s.must(err)
 	b := history.Hold{Key: "stock:0", Holder: 2, Fence: second.Fence(), Called: called, Acquired: client.Now(), Until: client.Now() + second.Remaining()}
 	if first.Remaining() == 0 {
-		s.Fatal("the test was too slow to show anything")
+		s.Fatal("inconclusive: the first lease expired before the second was acquired")
 	}
 	v := history.Run{Holds: []history.Hold{a, b}, TimingBroken: true}.Judge()
 	if len(v.Overlaps) != 1 {
-		s.Errorf("%d overlaps: docs/operations.md says that there is one", len(v.Overlaps))
+		s.Errorf("got %d overlapping leases, want 1 (see docs/operations.md)", len(v.Overlaps))
 	}
 	s.report.Clients, s.report.Acquisitions, s.report.Took = 3, 2, client.Now()-s.began
 	s.clean(v)

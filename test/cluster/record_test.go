@@ -11,13 +11,14 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// record is what clients have written down so far. One goroutine uses it.
+// A record incrementally reads the history file that clients append to. It is
+// not safe for concurrent use.
 type record struct {
 	t      *testing.T
 	file   *os.File
-	rest   []byte // the beginning of a line
+	rest   []byte // incomplete last line
 	events []history.Event
-	grants []time.Duration // when leases were got, about in order
+	grants []time.Duration // acquisition times, approximately sorted
 }
 
 func newRecord(t *testing.T) *record {
@@ -30,7 +31,7 @@ func newRecord(t *testing.T) *record {
 	return &record{t: t, file: f}
 }
 
-// read takes what has been written since, and returns it.
+// read loads and returns the events written since the previous call.
 func (r *record) read() []history.Event {
 	r.t.Helper()
 	text, err := io.ReadAll(r.file)
@@ -53,11 +54,11 @@ func (r *record) read() []history.Event {
 	return fresh
 }
 
-// since is how many leases were got after a moment.
+// since returns the number of leases acquired after the given time.
 func (r *record) since(at time.Duration) (n int) {
 	r.read()
-	// Those who write do so one after the other, but for the time between a look at
-	// the clock and the writing.
+	// Events can be slightly out of order because a client reads the clock
+	// before it writes to the file.
 	const unordered = time.Second
 	for i := len(r.grants) - 1; i >= 0 && r.grants[i] > at-unordered; i-- {
 		if r.grants[i] > at {

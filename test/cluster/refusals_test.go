@@ -8,10 +8,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// refusal is something that has a node answer clients with an error.
+// A refusal is a fault that makes a node reply with errors.
 type refusal struct {
-	code string // of the error
-	// begin has it do so, and returns what ends it.
+	code string // Redis error code
+	// begin injects the fault and returns a function that heals it.
 	begin func(s *scenario, n *nodes.Node) (end func())
 }
 
@@ -24,7 +24,8 @@ var (
 	busy     = refusal{code: "BUSY", begin: endlessScript}
 )
 
-// commands has an administrator say one thing at the beginning and one at the end.
+// commands returns a fault injector that sends the command first to start the
+// fault and the command last to heal it.
 func commands(first, last []any) func(*scenario, *nodes.Node) func() {
 	return func(s *scenario, n *nodes.Node) func() {
 		s.Helper()
@@ -33,8 +34,8 @@ func commands(first, last []any) func(*scenario, *nodes.Node) func() {
 	}
 }
 
-// anotherPassword has all clients connect anew, since those who have are not asked
-// again.
+// anotherPassword sets a password that the clients do not have. It also
+// disconnects them, because existing connections stay authenticated.
 func anotherPassword(s *scenario, n *nodes.Node) func() {
 	s.Helper()
 	end := commands([]any{"CONFIG", "SET", "requirepass", "another"}, []any{"CONFIG", "SET", "requirepass", ""})(s, n)
@@ -42,7 +43,7 @@ func anotherPassword(s *scenario, n *nodes.Node) func() {
 	return end
 }
 
-// endlessScript keeps a node busy.
+// endlessScript runs an infinite Lua loop so that the node replies with BUSY.
 func endlessScript(s *scenario, n *nodes.Node) func() {
 	s.Helper()
 	s.must(n.Admin.ConfigSet(s.ctx, "busy-reply-threshold", "50").Err())
@@ -50,15 +51,15 @@ func endlessScript(s *scenario, n *nodes.Node) func() {
 	done := make(chan error)
 	go func() { done <- c.Eval(s.ctx, "while true do end", nil).Err() }()
 	return func() {
-		eventually(s.T, "the script is ended", func() bool { return n.Admin.ScriptKill(s.ctx).Err() == nil })
+		eventually(s.T, "the script is killed", func() bool { return n.Admin.ScriptKill(s.ctx).Err() == nil })
 		if err := <-done; err == nil || !strings.Contains(err.Error(), "killed") {
-			s.Errorf("the script ended with %v", err)
+			s.Errorf("EVAL returned %v, want an error from SCRIPT KILL", err)
 		}
 		s.must(c.Close())
 	}
 }
 
-// refused has two nodes refuse what clients ask of them.
+// refused returns a scenario in which two nodes reject commands with r's error.
 func refused(r refusal) func(*scenario) {
 	return func(s *scenario) {
 		s.start(4, 2, nil)
@@ -72,7 +73,8 @@ func refused(r refusal) func(*scenario) {
 	}
 }
 
-// refuse has nodes do so while something is done, and sees that they did.
+// refuse injects r into the nodes, calls during and heals the nodes. It
+// verifies that each node rejected at least one command.
 func (s *scenario) refuse(r refusal, which []*nodes.Node, during func()) {
 	s.Helper()
 	var ends []func()
@@ -83,11 +85,11 @@ func (s *scenario) refuse(r refusal, which []*nodes.Node, during func()) {
 	for i, n := range which {
 		ends[i]()
 		var count int
-		eventually(s.T, n.Addr()+" has refused something with "+r.code, func() bool {
+		eventually(s.T, n.Addr()+" has rejected a command with "+r.code, func() bool {
 			var err error
 			count, err = n.Refused(s.ctx, r.code)
 			return err == nil && count > 0
 		})
-		s.happened("%d times %s", count, r.code)
+		s.happened("%d %s errors", count, r.code)
 	}
 }

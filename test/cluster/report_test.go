@@ -14,30 +14,31 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// report is what a run leaves.
+// A report summarizes one run of a scenario.
 type report struct {
 	Scenario, Backend, Server string
 	Seed                      uint64 `json:",omitempty"`
 	Clients                   int
 	Took                      time.Duration
-	Faults                    []string // that have been seen to happen
+	Faults                    []string // descriptions of the faults that occurred
 
 	Acquisitions int
-	Lost         int // leases that ended while they were held
-	Steps        int // of the clocks of clients
-	Down         int // connections to nodes that ended, or were not made
+	Lost         int // leases that expired or were lost before release
+	Steps        int // steps of client wall clocks
+	Down         int // node connections that were lost or could not be established
 	Appended     int
-	Refused      int // appends whose fence was stale
+	Refused      int // appends rejected for a stale fencing token
 
-	// The longest time in which nobody got anything, and the longest that somebody
-	// waited for a key that nobody had.
+	// LongestWithout is the longest interval with no acquisition. LongestWait
+	// is the longest time that a client waited for a free key.
 	LongestWithout, LongestWait time.Duration
 
-	// How long it took, after a majority was back, until somebody got something.
+	// Back is the time from the recovery of a majority to the first
+	// acquisition.
 	Back time.Duration `json:",omitempty"`
 
-	Overlaps int      // with clocks that are worse than the lock allows for there may be some
-	Wrong    []string // nothing, if all is well
+	Overlaps int      // overlapping leases; allowed only if the scenario breaks the lock's assumptions
+	Wrong    []string // violations; empty if the run passed
 }
 
 func (r *report) figures(run history.Run, began, took time.Duration, sums []client.Summary) {
@@ -68,28 +69,29 @@ func (r *report) verdict(v history.Verdict) {
 	r.Overlaps = len(v.Overlaps)
 	r.Wrong = v.Faults()
 	if r.Acquisitions == 0 || len(r.Faults) == 0 {
-		r.Wrong = append(r.Wrong, "the run shows nothing")
+		r.Wrong = append(r.Wrong, "inconclusive run: no acquisitions or no faults")
 	}
 }
 
 func (r *report) String() string {
 	verdict := "clean"
 	if len(r.Wrong) > 0 {
-		verdict = fmt.Sprintf("%d things are wrong", len(r.Wrong))
+		verdict = fmt.Sprintf("%d violations", len(r.Wrong))
 	}
 	back := ""
 	if r.Back != 0 {
-		back = fmt.Sprintf("; first grant %v after a majority was back", ms(r.Back))
+		back = fmt.Sprintf("; first grant %v after a majority recovered", ms(r.Back))
 	}
-	return fmt.Sprintf("%s on %s (%s): %d clients, %d acquisitions in %v, %d lost; %d appended, %d refused as stale; "+
-		"faults: %s; longest without a grant %v, longest wait for a free key %v%s; %s",
+	return fmt.Sprintf("%s on %s (%s): %d clients, %d acquisitions in %v, %d lost; %d appended, %d rejected as stale; "+
+		"faults: %s; longest interval without a grant %v, longest wait for a free key %v%s; %s",
 		r.Scenario, r.Backend, r.Server, r.Clients, r.Acquisitions, ms(r.Took), r.Lost, r.Appended, r.Refused,
 		strings.Join(r.Faults, ", "), ms(r.LongestWithout), ms(r.LongestWait), back, verdict)
 }
 
 func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
-// leave writes the report down.
+// leave logs the report and writes it to report.json in the test's artifact
+// directory.
 func (r *report) leave(t *testing.T) {
 	t.Helper()
 	t.Log(r)

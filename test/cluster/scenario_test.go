@@ -14,15 +14,14 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// hang is when anything that still has not happened is given up.
+// hang is how long a test waits for an operation or condition before it fails.
 const hang = 3 * time.Minute
 
-// TTLs of the scenarios: short, so that what waits for their end does not wait
-// for long. need is how long a node that has restarted does not count.
+// The TTLs are short so that scenarios that wait for expiry finish quickly.
 const (
 	ttl    = time.Second
 	maxTTL = 2 * time.Second
-	need   = 5 * time.Second // the least there is with fences
+	need   = 5 * time.Second // quarantine after a restart; the minimum with Config.Fenced
 )
 
 func TestMain(m *testing.M) {
@@ -30,7 +29,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// scenario is a run: nodes, clients, and what happens to them.
+// A scenario holds the nodes, clients and results of one test run.
 type scenario struct {
 	*testing.T
 	ctx      context.Context
@@ -47,8 +46,8 @@ type scenario struct {
 	timingBroken bool
 }
 
-// newScenario starts five nodes and the resource, for a scenario that is to last for
-// about so long.
+// newScenario starts five nodes and the resource server. The expected duration
+// of the run, length, is added to the scenario's timeout.
 func newScenario(t *testing.T, name string, b backend, durable bool, length time.Duration) *scenario {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), length+2*hang)
@@ -64,7 +63,8 @@ func newScenario(t *testing.T, name string, b backend, durable bool, length time
 	return s
 }
 
-// startAll starts so many nodes at once; they end with the test.
+// startAll concurrently starts one node for each element of durable. The nodes
+// are closed when the test ends.
 func startAll(t *testing.T, ctx context.Context, b nodes.Backend, durable []bool) []*nodes.Node {
 	t.Helper()
 	started := make([]*nodes.Node, len(durable))
@@ -79,7 +79,7 @@ func startAll(t *testing.T, ctx context.Context, b nodes.Backend, durable []bool
 		for _, n := range started {
 			if n != nil {
 				work.Go(func() {
-					// Not the test's: that may be why it ends.
+					// The test's context may already have expired.
 					ctx, cancel := context.WithTimeout(context.Background(), hang)
 					defer cancel()
 					if err := n.Close(ctx); err != nil {
@@ -98,13 +98,14 @@ func startAll(t *testing.T, ctx context.Context, b nodes.Backend, durable []bool
 	return started
 }
 
-// another starts a server beside the nodes.
+// another starts an additional server that is not a lock node.
 func (s *scenario) another() *nodes.Node {
 	s.Helper()
 	return startAll(s.T, s.ctx, s.backend.resource, []bool{false})[0]
 }
 
-// start starts so many processes of so many clients each.
+// start starts the given number of processes with the given number of clients
+// in each. If change is not nil, it adjusts the settings of every process.
 func (s *scenario) start(processes, each int, change func(*client.Settings)) []*process {
 	s.Helper()
 	if s.began == 0 {
@@ -114,8 +115,8 @@ func (s *scenario) start(processes, each int, change func(*client.Settings)) []*
 	for _, n := range s.nodes {
 		addrs = append(addrs, n.Addr())
 	}
-	// The more there are, the less each does: it is their number that counts, and the
-	// machine may be small.
+	// Scale the pause with the number of clients to bound the total load on
+	// small machines.
 	rest := time.Duration(processes*each) * 25 * time.Millisecond
 	var started []*process
 	for range processes {
@@ -134,12 +135,12 @@ func (s *scenario) start(processes, each int, change func(*client.Settings)) []*
 	return started
 }
 
-// happened notes a fault that has been seen to happen.
+// happened adds an observed fault to the report.
 func (s *scenario) happened(format string, args ...any) {
 	s.report.Faults = append(s.report.Faults, fmt.Sprintf(format, args...))
 }
 
-// progress waits until so many more leases have been got.
+// progress waits until the clients have acquired n more leases.
 func (s *scenario) progress(n int) {
 	s.Helper()
 	s.progressSince(client.Now(), n)
@@ -147,10 +148,11 @@ func (s *scenario) progress(n int) {
 
 func (s *scenario) progressSince(at time.Duration, n int) {
 	s.Helper()
-	eventually(s.T, fmt.Sprintf("%d leases since %v", n, (at-s.began).Round(time.Millisecond)), func() bool { return s.record.since(at) >= n })
+	eventually(s.T, fmt.Sprintf("clients have acquired %d leases since %v", n, (at-s.began).Round(time.Millisecond)), func() bool { return s.record.since(at) >= n })
 }
 
-// pass lets time go by, in which there is nothing to be waited for but time.
+// pass lets the clients run for d. Use it only if there is no condition to wait
+// for.
 func (s *scenario) pass(d time.Duration) {
 	time.Sleep(d)
 }
@@ -162,13 +164,14 @@ func (s *scenario) must(err error) {
 	}
 }
 
-// end ends a run in which nothing may have gone wrong.
+// end stops the clients and fails the test if the history has any violation.
 func (s *scenario) end() {
 	s.Helper()
 	s.clean(s.judge())
 }
 
-// judge ends the clients, when all nodes are well again, and judges the run.
+// judge stops the clients, checks for leaks and returns the verdict on the
+// history. All nodes must be healthy.
 func (s *scenario) judge() history.Verdict {
 	s.Helper()
 	took := client.Now() - s.began
@@ -180,12 +183,12 @@ func (s *scenario) judge() history.Verdict {
 			continue
 		}
 		sum := p.end()
-		if strings.Contains(sum.Unclosed, "may be left") { // a node did not answer for a TTL: the disk, or the machine, is busy
-			s.Logf("clients from %d on: %s", p.First, sum.Unclosed)
+		if strings.Contains(sum.Unclosed, "may be left") { // a node did not reply for a full TTL because the disk or host is overloaded
+			s.Logf("process of client %d: %s", p.First, sum.Unclosed)
 			complete, sum.Unclosed = false, ""
 		}
 		if sum.GoroutinesLeft > 0 || sum.SocketsLeft > 0 || sum.Unclosed != "" {
-			s.Errorf("clients from %d on: %d goroutines and %d sockets are left, %s", p.First, sum.GoroutinesLeft, sum.SocketsLeft, sum.Unclosed)
+			s.Errorf("process of client %d leaked %d goroutines and %d sockets; close error: %s", p.First, sum.GoroutinesLeft, sum.SocketsLeft, sum.Unclosed)
 		}
 		sums = append(sums, sum)
 	}
@@ -193,7 +196,7 @@ func (s *scenario) judge() history.Verdict {
 	run.Left = s.left(complete)
 	run.TimingBroken = s.timingBroken
 	for _, n := range s.nodes {
-		eventually(s.T, "no connection is left at "+n.Addr(), func() bool {
+		eventually(s.T, "all connections are closed on "+n.Addr(), func() bool {
 			count, err := n.Connections(s.ctx)
 			return err == nil && count == 0
 		})
@@ -202,7 +205,7 @@ func (s *scenario) judge() history.Verdict {
 	return run.Judge()
 }
 
-// clean takes what is wrong with the run for a failure, and leaves the report.
+// clean saves the report and fails the test for each violation in v.
 func (s *scenario) clean(v history.Verdict) {
 	s.Helper()
 	s.report.verdict(v)
@@ -212,7 +215,8 @@ func (s *scenario) clean(v history.Verdict) {
 	}
 }
 
-// recorded is what there is to judge.
+// recorded returns the clients' history together with the contents of the
+// resource.
 func (s *scenario) recorded() history.Run {
 	s.Helper()
 	s.record.read()
@@ -226,8 +230,9 @@ func (s *scenario) recorded() history.Run {
 	return run
 }
 
-// left is what is left of locks on the nodes. Those of clients that were killed are
-// there until their time is over.
+// left returns the lock keys that remain on the nodes. If complete is false,
+// some clients could not release their keys, so it allows time for those to
+// expire.
 func (s *scenario) left(complete bool) (left []history.Left) {
 	s.Helper()
 	deadline := client.Now()
@@ -250,13 +255,13 @@ func (s *scenario) left(complete bool) (left []history.Left) {
 	}
 }
 
-// eventually waits until something is so.
+// eventually polls a condition until it is true, and fails the test on timeout.
 func eventually(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(hang)
 	for !is() {
 		if time.Now().After(deadline) {
-			t.Fatalf("after %v it is still not so that %s", hang, what)
+			t.Fatalf("timed out after %v waiting until %s", hang, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

@@ -13,20 +13,21 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// trips are how far nodes are, one after the other: as on a real network, and some nearer
-// than others.
+// trips holds the added round-trip time for each node. The values differ, as on
+// a real network.
 var trips = []time.Duration{200 * time.Microsecond, time.Millisecond, 5 * time.Millisecond, 500 * time.Microsecond, 2 * time.Millisecond}
 
-// severed is a node whose connections are ended, and the way to it.
+// A severed is a node and the proxy through which clients reach it.
 type severed struct {
 	*nodes.Node
 	link *redisproc.Proxy
 }
 
-// idOf finds a connection's number in CLIENT LIST.
+// idOf matches a client ID in the output of CLIENT LIST.
 var idOf = regexp.MustCompile(`(?m)^id=(\d+) `)
 
-// connections are the server's numbers for the connections that come to it, but the test's own.
+// connections returns the IDs of the node's clients, excluding the admin
+// connection.
 func (s severed) connections(t *testing.T, ctx context.Context) (ids []int64) {
 	t.Helper()
 	own, err := s.Admin.ClientID(ctx).Result()
@@ -45,10 +46,10 @@ func (s severed) connections(t *testing.T, ctx context.Context) (ids []int64) {
 	return ids
 }
 
-// Nodes that are well are a quorum, whoever has ended the connections to them: the next
-// TryAcquire, Release and Do succeed. NodeTimeout is long, so that only this counts and not
-// how busy the machine is.
-func TestEndedConnectionsCostNoLock(t *testing.T) {
+// TryAcquire, Release and Do must succeed on healthy nodes right after all
+// connections were dropped, whatever the cause. NodeTimeout is long so that
+// host load does not affect the result.
+func TestLockerSurvivesDroppedConnections(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -59,9 +60,9 @@ func TestEndedConnectionsCostNoLock(t *testing.T) {
 		"CLIENT KILL": func(s severed) error {
 			return s.Admin.Do(ctx, "client", "kill", "type", "normal", "skipme", "yes").Err()
 		},
-		"the server's timeout": func(s severed) error { return s.Admin.ConfigSet(ctx, "timeout", "1").Err() },
-		"a reset on the way":   func(s severed) error { s.link.Reset(); return nil },
-		"silence on the way":   func(s severed) error { s.link.Forget(); return nil },
+		"server idle timeout": func(s severed) error { return s.Admin.ConfigSet(ctx, "timeout", "1").Err() },
+		"connection reset":    func(s severed) error { s.link.Reset(); return nil },
+		"silent drop":         func(s severed) error { s.link.Forget(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -89,14 +90,14 @@ func TestEndedConnectionsCostNoLock(t *testing.T) {
 				t.Helper()
 				for _, s := range all {
 					var before []int64
-					eventually(t, "there is a connection to end", func() bool {
+					eventually(t, "the Locker has connected", func() bool {
 						before = s.connections(t, ctx)
 						return len(before) > 0
 					})
 					if err := end(s); err != nil {
 						t.Fatal(err)
 					}
-					eventually(t, "the connections have ended", func() bool {
+					eventually(t, "the connections are dropped", func() bool {
 						return s.link.Tally().Forgotten > 0 || !slices.ContainsFunc(s.connections(t, ctx), func(id int64) bool { return slices.Contains(before, id) })
 					})
 				}
@@ -109,7 +110,7 @@ func TestEndedConnectionsCostNoLock(t *testing.T) {
 			if other, err := locker.TryAcquire(ctx, "second"); err != nil {
 				t.Errorf("TryAcquire: %v", err)
 			} else if err := other.Release(ctx); err != nil {
-				t.Errorf("its release: %v", err)
+				t.Errorf("Release of the second lease: %v", err)
 			}
 			sever()
 			if err := lease.Release(ctx); err != nil {

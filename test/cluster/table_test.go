@@ -8,17 +8,18 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// row is a scenario.
+// A row defines a scenario and the backends that it runs on.
 type row struct {
 	name    string
-	durable bool // the nodes, and the clients know
-	clocks  bool // the nodes have clocks of their own
+	durable bool // nodes persist their data, and clients set DurableNodes
+	clocks  bool // nodes have adjustable clocks
 	run     func(*scenario)
 
-	// short lists the backends on which it also runs with go test -short.
+	// short lists the backends on which the scenario also runs with go test
+	// -short.
 	short []string
 
-	// Where it does not run, and why.
+	// not maps backend names to the reason for skipping the scenario there.
 	not map[string]string
 }
 
@@ -29,16 +30,17 @@ const (
 	onCompose    = "compose"
 )
 
-// Why a row does not run on a backend.
+// Reasons for skipping a scenario on a backend.
 const (
-	noNetwork = "a process has no network of its own to be taken off; what that does to clients is done by their links in the rows beside it"
-	oneClock  = "a container has the clock of its machine, and what gives a process another is built for the libraries of this machine, not of an image"
+	noNetwork = "a process cannot be detached from the network; the proxy scenarios cover partitions"
+	oneClock  = "containers share the host's clock, and the clock shim is built for the host's libraries"
 	keepsData = "the masters of docker-compose.cluster.yml are durable"
-	sameThere = "what happens to links, clients and settings does not go by who has made the container: see TestContainers"
+	sameThere = "does not depend on Compose; covered by TestContainers"
 )
 
-// Both kinds of containers are one backend, made in two ways. What those of the file
-// are for is shown by rows in which masters go and come back.
+// elsewhere skips a scenario on Compose, which differs from the containers
+// backend only in how the containers are created. The scenarios in which
+// masters fail and recover are enough to test the Compose file.
 var elsewhere = map[string]string{onCompose: sameThere}
 
 // With -short, every scenario that kills a master runs on processes, and one of
@@ -48,7 +50,7 @@ var (
 	allBackends   = []string{onProcesses, onContainers, onCompose}
 )
 
-// table is what runs on every backend.
+// table lists the scenarios.
 var table = []row{
 	{name: "one master is killed", durable: true, short: processesOnly, run: killed(1), not: elsewhere},
 	{name: "two masters are killed", durable: true, short: allBackends, run: killed(2)},
@@ -59,11 +61,11 @@ var table = []row{
 	{name: "two masters are taken off the network", durable: true, run: disconnected, not: map[string]string{onProcesses: noNetwork}},
 	{name: "two masters are cut off", durable: true, run: links("connections cut and refused", (*redisproc.Proxy).Cut,
 		func(t redisproc.Tally) int { return t.Cut + t.Refused }), not: elsewhere},
-	{name: "nothing comes to two masters", durable: true, run: links("bytes swallowed", hole(redisproc.Requests),
+	{name: "nothing comes to two masters", durable: true, run: links("bytes dropped", hole(redisproc.Requests),
 		func(t redisproc.Tally) int { return t.Swallowed }), not: elsewhere},
-	{name: "nothing comes from two masters", durable: true, run: links("bytes swallowed", hole(redisproc.Replies),
+	{name: "nothing comes from two masters", durable: true, run: links("bytes dropped", hole(redisproc.Replies),
 		func(t redisproc.Tally) int { return t.Swallowed }), not: elsewhere},
-	{name: "two masters are slow", durable: true, run: links("answers late", slow,
+	{name: "two masters are slow", durable: true, run: links("replies delayed", slow,
 		func(t redisproc.Tally) int { return t.Lagged }), not: elsewhere},
 	{name: "two masters are read-only", durable: true, run: refused(readOnly), not: elsewhere},
 	{name: "two masters are out of memory", durable: true, run: refused(outOfMemory), not: elsewhere},
@@ -83,7 +85,7 @@ func TestProcesses(t *testing.T) { run(t, processes(t)) }
 func TestContainers(t *testing.T) { run(t, containers(t)) }
 func TestCompose(t *testing.T)    { run(t, compose(t)) }
 
-// run runs the table. Where there are several of a backend they take turns.
+// run runs each scenario once, assigning the given backends round-robin.
 func run(t *testing.T, several []backend) {
 	for i, r := range table {
 		t.Run(r.name, func(t *testing.T) {
@@ -98,7 +100,7 @@ func run(t *testing.T, several []backend) {
 				redisproc.RequireClock(t)
 				b.nodes = nodes.Processes{Clocks: true}
 			}
-			if b.name != onCompose { // there is one
+			if b.name != onCompose { // Compose scenarios share one cluster
 				t.Parallel()
 			}
 			r.run(newScenario(t, r.name, b, r.durable, 0))

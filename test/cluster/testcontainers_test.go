@@ -15,19 +15,20 @@ import (
 )
 
 func init() {
-	// There may be no registry to have the helper from that removes what is left over, and
-	// a guess where ports are published goes wrong in a container.
+	// Ryuk, the cleanup container, needs a registry, which may be unreachable.
+	// Automatic host detection fails when the tests themselves run in a
+	// container.
 	os.Setenv("TESTCONTAINERS_RYUK_DISABLED", "true")
 	os.Setenv("TESTCONTAINERS_HOST_OVERRIDE", "127.0.0.1")
 	log.SetDefault(silent{})
 }
 
-// silent is for testcontainers, which otherwise tells every step.
+// silent is a logger that discards the verbose output of testcontainers.
 type silent struct{}
 
 func (silent) Printf(string, ...any) {}
 
-// startContainer makes and starts one, and returns its id.
+// startContainer creates and starts a container and returns its ID.
 func startContainer(ctx context.Context, w nodes.Wanted) (id string, err error) {
 	inside := w.Port + "/tcp"
 	c, err := testcontainers.GenericContainer(ctx, testcontainers.GenericContainerRequest{

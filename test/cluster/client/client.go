@@ -1,6 +1,7 @@
-// Package client is what works under the lock in these tests: a process of its
-// own, so that it can be stopped and killed. It writes down what it does and what
-// it is told, and says when it ends whether anything of it is left.
+// Package client implements the lock clients of the cluster tests. Clients run
+// in child processes so that tests can pause and kill them. Each process
+// records its calls and their results in a history file, and reports leaked
+// goroutines and sockets when it exits.
 package client
 
 import (
@@ -20,44 +21,47 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Variable is the environment variable with the settings, in JSON. A program that
-// has it is a client; see [Main].
+// Variable is the name of the environment variable that holds the JSON-encoded
+// [Settings]. If it is set, [Main] runs the program as a client process.
 const Variable = "QUORUMLOCK_CLUSTER_CLIENT"
 
-// Settings say what a process does.
+// Settings configures a client process.
 type Settings struct {
-	First   int // the number of its first client
-	Clients int // how many there are, each with a Locker of its own
+	First   int // ID of the first client; the others are numbered consecutively
+	Clients int // number of clients, each with its own Locker
 
-	Nodes    []string // addresses
-	Resource string   // the address of the server that is written to under the lock
-	Work     Work     // how
-	History  string   // the file to which events are appended
+	Nodes    []string // addresses of the lock nodes
+	Resource string   // address of the Redis server that clients write to under the lock
+	Work     Work     // how clients write to the resource
+	History  string   // path of an existing file to which events are appended
 
-	TTL, MaxTTL time.Duration
-	Durable     bool
-	Keys        []string
-	Hold, Pause time.Duration // the longest of each
-	Seed        uint64
+	TTL, MaxTTL time.Duration // passed to redlock.Config
+	Durable     bool          // sets redlock.Config.DurableNodes
+	Keys        []string      // lock keys; each cycle picks one at random
+	Hold, Pause time.Duration // upper bounds of the random hold time and of the pause between cycles
+	Seed        uint64        // seed for the clients' random choices
 
-	Rate float64       // of the clock of its Lockers; 0 is that of the machine
-	Step time.Duration // how far their wall clock is stepped once a second, back and forth
+	Rate float64       // speed of the Lockers' clocks relative to the host's; zero means 1
+	Step time.Duration // offset of the Lockers' wall clocks, toggled on and off every second
 }
 
-// Summary is what a process says when it ends.
+// A Summary holds the statistics that a client process prints when it exits.
 type Summary struct {
-	Goroutines, Sockets         int    // when nothing had begun
-	GoroutinesLeft, SocketsLeft int    // at the end, above that
-	Unclosed                    string // what closing complained of
-	Steps                       int    // of clocks
-	Down                        int    // connections to nodes that ended, or could not be made
+	Goroutines, Sockets         int    // counts before the clients started
+	GoroutinesLeft, SocketsLeft int    // increase in those counts at exit
+	Unclosed                    string // errors from closing the Lockers and the resource client
+	Steps                       int    // number of wall clock steps
+	Down                        int    // number of node connections that were lost or could not be established
 }
 
-// settled is how long what ends may take to have ended.
+// settled limits the time for closing the Lockers and waiting for their
+// goroutines and sockets to be released.
 const settled = 10 * time.Second
 
-// Main is a client from beginning to end, which comes with SIGTERM. It does not
-// return. Where the variable is not set it does nothing.
+// Main runs the configured clients until the process receives SIGTERM, then
+// prints a [Summary] as JSON to standard output and exits. On error, it exits
+// with status 1. If [Variable] is not set in the environment, Main returns
+// immediately.
 func Main() {
 	text, is := os.LookupEnv(Variable)
 	if !is {
@@ -104,7 +108,7 @@ func (s Settings) run() (sum Summary, err error) {
 	}
 	work.Wait()
 
-	// Of its own time: ctx has ended.
+	// ctx is already canceled, so shutdown needs its own context.
 	inTime, cancelClose := context.WithTimeout(context.Background(), settled)
 	defer cancelClose()
 	var closing error
@@ -125,8 +129,8 @@ func (s Settings) run() (sum Summary, err error) {
 	}
 }
 
-// locker makes a Locker, and has its clock do what the settings say until ctx
-// ends, as part of work.
+// locker returns a new Locker. If s specifies clock skew, it also adds a
+// goroutine to work that adjusts the Locker's clock until ctx is canceled.
 func (s Settings) locker(ctx context.Context, work *sync.WaitGroup, down, steps *counter) (*redlock.Locker, error) {
 	cfg := redlock.Config{
 		TTL: s.TTL, MaxTTL: s.MaxTTL, NodeTimeout: s.TTL / 4, Fenced: true, DurableNodes: s.Durable,
@@ -152,8 +156,9 @@ func (s Settings) locker(ctx context.Context, work *sync.WaitGroup, down, steps 
 	return redlock.New(nodes, cfg)
 }
 
-// swing steps a wall clock back and forth. In between it is right, whatever the rate
-// of the other clocks: those who set it go by it.
+// swing sets c's wall clock every second, alternating between the host's time
+// plus step and the host's time. Like NTP, this keeps c's rate error from
+// accumulating in the wall clock.
 func swing(ctx context.Context, c *clock.Skewed, step time.Duration, steps *counter) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -170,7 +175,7 @@ func swing(ctx context.Context, c *clock.Skewed, step time.Duration, steps *coun
 	}
 }
 
-// setWall sets a wall clock to what it is, and so much more.
+// setWall sets c's wall clock to the host's time plus the given offset.
 func setWall(c *clock.Skewed, more time.Duration) {
 	c.Step(time.Since(c.Now().Wall()) + more)
 }

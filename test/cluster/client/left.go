@@ -9,7 +9,8 @@ import (
 
 func goroutines() int { return runtime.NumGoroutine() }
 
-// sockets is how many this process has open.
+// sockets returns the number of sockets that this process has open, or zero if
+// /proc is unavailable.
 func sockets() (open int) {
 	const dir = "/proc/self/fd/"
 	entries, _ := os.ReadDir(dir)

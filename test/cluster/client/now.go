@@ -6,13 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now is the machine's monotonic clock, which all processes share: moments that
-// several of them write down can be compared. (Those of package time count from a
-// moment of each process's own.)
+// Now returns a reading of the host's monotonic clock. Readings are comparable
+// across processes, unlike those of package time, which are relative to the
+// start of each process.
 func Now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
-		panic(err) // there is no machine without it
+		panic(err) // every supported platform has CLOCK_MONOTONIC
 	}
 	return time.Duration(t.Nano())
 }

@@ -12,22 +12,26 @@ import (
 	"github.com/quorumlock/quorumlock/internal/history"
 )
 
-// Work is what is done under the lock.
+// Work selects how a client modifies the resource while it holds the lock.
 type Work string
 
 const (
-	// Append appends to a list, if the fence is not stale.
+	// Append atomically appends an element to a list unless the fencing token
+	// is stale.
 	Append Work = "append"
 
-	// Update reads a list, waits, and writes it back with one element more, if the
-	// fence is not stale. It is claimed before it is read.
+	// Update claims a list with the fencing token, reads it, waits, and writes
+	// it back with one more element. The write is rejected if the token is
+	// stale.
 	Update Work = "update"
 
-	// Careless is Update without fences: the lock alone is to keep others away.
+	// Careless is like [Update] but does not check fencing tokens. It relies on
+	// the lock alone to exclude other writers.
 	Careless Work = "careless"
 )
 
-// store is the resource: a list for each key, behind a fence.
+// A store is the protected resource. For each lock key, it holds a list and the
+// highest fencing token seen.
 type store struct{ client *redis.Client }
 
 func (s store) guard() fence.Redis {
@@ -36,18 +40,21 @@ func (s store) guard() fence.Redis {
 	}
 }
 
-// ListOf and fenceOf are where a key's list and its fence are.
-func ListOf(key string) string  { return "{" + key + "}" }
+// ListOf returns the Redis key of the list that the given lock key protects.
+func ListOf(key string) string { return "{" + key + "}" }
+
+// fenceOf returns the Redis key of the highest fencing token seen for a lock key.
 func fenceOf(key string) string { return "{" + key + "}:fence" }
 
-// append is Append. It is the server that writes down which fence it was shown.
+// append implements [Append]. The script stores the fencing token that the
+// server checked along with the element.
 func (s store) append(ctx context.Context, key string, f fence.Token, element string) error {
 	_, err := s.guard().Run(ctx, fenceOf(key), f,
 		"return redis.call('APPEND', KEYS[2], ARGV[1] .. ':' .. ARGV[2] .. ' ')", []string{ListOf(key)}, element)
 	return err
 }
 
-// read is the first half of Update and Careless.
+// read returns the list for key. For [Update], it first claims the list with f.
 func (s store) read(ctx context.Context, w Work, key string, f fence.Token) (string, error) {
 	if w == Update {
 		if err := s.guard().Claim(ctx, fenceOf(key), f); err != nil {
@@ -61,7 +68,8 @@ func (s store) read(ctx context.Context, w Work, key string, f fence.Token) (str
 	return list, err
 }
 
-// write is the second half.
+// write stores list with element appended. Unless w is [Careless], it fails if
+// f is stale.
 func (s store) write(ctx context.Context, w Work, key string, f fence.Token, list, element string) error {
 	list += fmt.Sprintf("%s:%s ", f, element)
 	if w == Careless {
@@ -71,7 +79,8 @@ func (s store) write(ctx context.Context, w Work, key string, f fence.Token, lis
 	return err
 }
 
-// Log is what the list of a key holds.
+// Log returns the entries of the list protected by key, in stored order. It
+// returns nil if the list does not exist.
 func Log(ctx context.Context, c *redis.Client, key string) (log []history.Entry, err error) {
 	text, err := c.Get(ctx, ListOf(key)).Result()
 	if err != nil && !errors.Is(err, redis.Nil) {
@@ -80,7 +89,7 @@ func Log(ctx context.Context, c *redis.Client, key string) (log []history.Entry,
 	for _, item := range strings.Fields(text) {
 		e := history.Entry{Key: key}
 		if _, err := fmt.Sscanf(item, "%d:%s", &e.Fence, &e.Element); err != nil {
-			return nil, fmt.Errorf("%q in the list of %q: %w", item, key, err)
+			return nil, fmt.Errorf("parse entry %q of list %q: %w", item, key, err)
 		}
 		log = append(log, e)
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// worker is one client.
+// A worker is a client that repeatedly acquires a lock, writes to the resource
+// and releases the lock.
 type worker struct {
 	Settings
 	number int
@@ -24,7 +25,7 @@ type worker struct {
 	file   io.Writer
 	draw   *rand.Rand
 
-	lease int // the number of the last
+	lease int // sequence number of the current cycle
 }
 
 func newWorker(s Settings, number int, l *redlock.Locker, resource *redis.Client, file io.Writer) *worker {
@@ -37,7 +38,7 @@ func newWorker(s Settings, number int, l *redlock.Locker, resource *redis.Client
 // patience is how long a release, or a word with the resource, may take.
 const patience = 10 * time.Second
 
-// work does one cycle after the other until ctx ends.
+// work runs lock cycles until ctx is canceled.
 func (w *worker) work(ctx context.Context) {
 	for pause(ctx, w.upTo(w.Pause)) {
 		w.cycle(ctx)
@@ -51,7 +52,8 @@ func (w *worker) upTo(d time.Duration) time.Duration {
 	return time.Duration(w.draw.Int64N(int64(d)))
 }
 
-// pause waits, and says whether there is anything left to do.
+// pause waits for d or until ctx is canceled, and reports whether ctx is still
+// active.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -81,8 +83,7 @@ func (w *worker) cycle(ctx context.Context) {
 		Token: lease.Token().Digest(), Fence: lease.Fence(), Until: w.until(lease),
 	})
 
-	// What was begun under a lease is brought to its end, also when no more is to
-	// be begun.
+	// Finish the write and the release even during shutdown.
 	after := context.WithoutCancel(ctx)
 	hold := w.upTo(w.Hold)
 	if w.Work == Append && w.draw.IntN(32) == 0 {
@@ -113,8 +114,9 @@ func (w *worker) cycle(ctx context.Context) {
 	w.note(history.Event{Op: history.OpRelease, Outcome: outcome, Key: key})
 }
 
-// update looks whether it still holds the lock, and then writes, as people do.
-// What happens in between it cannot know.
+// update performs a read-modify-write. Like a typical application, it checks
+// the lease before writing, so it cannot detect an expiry between the check and
+// the write.
 func (w *worker) update(ctx context.Context, lease *redlock.Lease, hold time.Duration, element string) {
 	after := context.WithoutCancel(ctx)
 	key, f := lease.Key(), lease.Fence()
@@ -128,7 +130,8 @@ func (w *worker) update(ctx context.Context, lease *redlock.Lease, hold time.Dur
 	})
 }
 
-// change does something to the resource, and notes it.
+// change calls do to modify the resource, and records the call and its outcome
+// in the history.
 func (w *worker) change(key, element string, do func() error) {
 	w.note(history.Event{Op: history.OpAppend, Key: key, Element: element})
 	outcome := history.OK
@@ -140,8 +143,9 @@ func (w *worker) change(key, element string, do func() error) {
 	w.note(history.Event{Op: history.OpAppend, Outcome: outcome, Key: key, Element: element})
 }
 
-// hold keeps the lease for as long, and looks now and then how long it is still
-// valid: that is what a holder goes by. It ends with the lease.
+// hold waits until d has elapsed or ctx or the lease's context is canceled. It
+// polls the lease and records each extension, so that the history has the
+// validity that the holder observed.
 func (w *worker) hold(ctx context.Context, lease *redlock.Lease, d time.Duration) {
 	const look = 50 * time.Millisecond
 	known := w.until(lease)
@@ -162,16 +166,16 @@ func (w *worker) hold(ctx context.Context, lease *redlock.Lease, d time.Duration
 	}
 }
 
-// until is when the validity ends. It is read between two looks at the clock that
-// are close together: a process that was paused in between would be judged by
-// another moment than that for which the answer was.
+// until returns the time at which l expires, on the clock of [Now]. It retries
+// until the clock readings before and after Remaining are less than 1 ms apart,
+// because a process pause between them would overstate the validity.
 func (w *worker) until(l *redlock.Lease) time.Duration {
 	for {
 		before := Now()
 		left := l.Remaining()
 		if after := Now(); after-before < time.Millisecond {
 			if w.Rate != 0 {
-				left = time.Duration(float64(left) / w.Rate) // of the machine's time
+				left = time.Duration(float64(left) / w.Rate) // convert to host time
 			}
 			return after + left
 		}
@@ -181,6 +185,6 @@ func (w *worker) until(l *redlock.Lease) time.Duration {
 func (w *worker) note(e history.Event) {
 	e.At, e.Client, e.Lease = Now(), w.number, w.lease
 	if err := history.Write(w.file, e); err != nil {
-		fatal(err) // a run with gaps cannot be judged
+		fatal(err) // an incomplete history cannot be checked
 	}
 }
