@@ -45,7 +45,7 @@ func serve(t *testing.T, h http.Handler, http2 bool) *httptest.Server {
 	return s
 }
 
-// post sends a request, and reads the answer as it was sent and as it was meant.
+// post sends a request and returns the response and its decompressed body.
 func post(t *testing.T, s *httptest.Server, accept, key string, body io.Reader, header ...string) (res *http.Response, text string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), "POST", s.URL+"/orders", body)
@@ -90,18 +90,19 @@ func post(t *testing.T, s *httptest.Server, accept, key string, body io.Reader, 
 	return res, string(sent)
 }
 
-// A client gets through compression and Idempotent what it gets through compression alone.
-func TestAnswersAreCompressedAsWithoutAKey(t *testing.T) {
+// Adding Idempotent behind compression middleware must not change the response,
+// whether original or replayed.
+func TestIdempotentPreservesResponseCompression(t *testing.T) {
 	tea := strings.Repeat("<p>tea ", 5000)
 	for name, handler := range map[string]http.HandlerFunc{
 		"short": func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "<p>tea") },
 		"long":  func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, tea) },
-		"typed": func(w http.ResponseWriter, r *http.Request) {
+		"with Content-Type": func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusCreated)
 			fmt.Fprintf(w, "%q", tea)
 		},
-		"with its length": func(w http.ResponseWriter, r *http.Request) {
+		"with Content-Length": func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", fmt.Sprint(len(tea)))
 			io.WriteString(w, tea)
 		},
@@ -110,11 +111,11 @@ func TestAnswersAreCompressedAsWithoutAKey(t *testing.T) {
 			http.NewResponseController(w).Flush()
 			io.WriteString(w, tea)
 		},
-		"an image": func(w http.ResponseWriter, r *http.Request) {
+		"image": func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "image/png")
 			io.WriteString(w, tea)
 		},
-		"nothing": func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNoContent) },
+		"no content": func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(http.StatusNoContent) },
 	} {
 		for _, http2 := range []bool{false, true} {
 			for _, accept := range []string{"gzip", "zstd", "identity"} {
@@ -132,7 +133,7 @@ func TestAnswersAreCompressedAsWithoutAKey(t *testing.T) {
 						delete(h, "Date")
 					}
 					if text != wantText || got.StatusCode != want.StatusCode || !maps.EqualFunc(a, b, slices.Equal) {
-						t.Errorf("%s, %s, HTTP/2 %t, replayed %q: %d %v, %d bytes\nwithout: %d %v, %d bytes", name, accept, http2, replayed,
+						t.Errorf("%s, %s, HTTP/2 %t, replayed %q: got %d %v, %d bytes\nwant %d %v, %d bytes", name, accept, http2, replayed,
 							got.StatusCode, a, len(text), want.StatusCode, b, len(wantText))
 					}
 				}
@@ -141,8 +142,9 @@ func TestAnswersAreCompressedAsWithoutAKey(t *testing.T) {
 	}
 }
 
-// A body that the library cannot unpack is compared by its bytes, and nobody is told that
-// other bytes are another request.
+// httpguard cannot decompress zstd, so it compares such bodies byte for byte.
+// Different bytes must produce the not-comparable problem rather than a
+// mismatch.
 func TestZstdBodies(t *testing.T) {
 	z, err := zstd.NewWriter(nil)
 	if err != nil {
@@ -158,7 +160,7 @@ func TestZstdBodies(t *testing.T) {
 	}{{body, ""}, {body, ""}, {other, "#not-comparable"}} {
 		_, text := post(t, s, "identity", "k1", bytes.NewReader(c.body), "Content-Type", "application/json", "Content-Encoding", "zstd")
 		if !strings.Contains(text, c.want) || c.want == "" && text != "" {
-			t.Errorf("%d: %s", n, text)
+			t.Errorf("request %d: unexpected response body: %s", n, text)
 		}
 	}
 }

@@ -12,7 +12,8 @@ import (
 
 func restock(context.Context) error { return nil }
 
-// What redsync does in pieces is one call here.
+// Locker.Do replaces redsync's separate lock and unlock calls, and also renews
+// the lease.
 func Example_redsync() {
 	ctx := context.Background()
 
@@ -22,17 +23,17 @@ func Example_redsync() {
 			return err
 		}
 		defer m.UnlockContext(ctx)
-		return restock(ctx) // which has to end within 10 s
+		return restock(ctx) // must finish within 10 s
 	}
 	after := func(locks *redlock.Locker) error {
 		return locks.Do(ctx, "stock:42", func(ctx context.Context, _ *redlock.Lease) error {
-			return restock(ctx) // as long as it takes
+			return restock(ctx) // no time limit
 		})
 	}
 	_, _ = before, after
 }
 
-// Where a lock is tried once, the error says whether it is taken.
+// TryAcquire replaces redsync's TryLockContext, and ErrHeld replaces ErrTaken.
 func Example_redsyncTry() {
 	ctx := context.Background()
 

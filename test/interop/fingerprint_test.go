@@ -17,8 +17,8 @@ import (
 	"github.com/quorumlock/quorumlock/fingerprint"
 )
 
-// exact reports whether doubles hold every number of a valid text: whether the
-// shortest digits that make the double are the number.
+// exact reports whether every number in the valid JSON text keeps its value
+// when parsed as a float64 and formatted with the fewest digits.
 func exact(text []byte) bool {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
@@ -35,7 +35,7 @@ func exact(text []byte) bool {
 		if err != nil {
 			return false
 		}
-		if f == 0 { // of 1e-999999999 there must be no big.Rat
+		if f == 0 { // avoid building a huge big.Rat for inputs such as 1e-999999999
 			mantissa, _, _ := strings.Cut(strings.ToLower(string(number)), "e")
 			if strings.ContainsAny(mantissa, "123456789") {
 				return false
@@ -50,8 +50,10 @@ func exact(text []byte) bool {
 	}
 }
 
-// compare checks that both accept a text and make the same of it, or that both
-// refuse it, and reports whether they accepted.
+// compare checks that fingerprint and jcs either produce the same canonical
+// form or both reject text, and reports whether they accepted it. It returns
+// false without comparing if text has inexact numbers or exceeds fingerprint's
+// limits.
 func compare(t *testing.T, text []byte) bool {
 	t.Helper()
 	if json.Valid(text) && !exact(text) {
@@ -63,15 +65,15 @@ func compare(t *testing.T, text []byte) bool {
 	}
 	theirs, theirErr := jcs.Transform(text)
 	if (err == nil) != (theirErr == nil) {
-		t.Fatalf("%q: here %q, %v; there %q, %v", text, ours, err, theirs, theirErr)
+		t.Fatalf("Canonical(%q) = %q, %v; jcs returned %q, %v", text, ours, err, theirs, theirErr)
 	}
 	if err == nil && !bytes.Equal(ours, theirs) {
-		t.Fatalf("%q: here %q, there %q", text, ours, theirs)
+		t.Fatalf("Canonical(%q) = %q, want %q", text, ours, theirs)
 	}
 	return err == nil
 }
 
-// grow makes up a text. Numbers have at most 15 digits.
+// grow generates a random JSON document whose numbers have at most 15 digits.
 func grow(random *rand.Rand, levels int) string {
 	space := func() string { return []string{"", "", " ", "\n\t", "\r"}[random.IntN(5)] }
 	text := func() string {
@@ -113,7 +115,7 @@ func grow(random *rand.Rand, levels int) string {
 	return space() + s + space()
 }
 
-func TestBytesAreThoseOfRFC8785(t *testing.T) {
+func TestCanonicalMatchesRFC8785(t *testing.T) {
 	accepted := 0
 	for seed := range uint64(5000) {
 		if compare(t, []byte(grow(rand.New(rand.NewPCG(seed, 1)), 4))) {
@@ -121,12 +123,13 @@ func TestBytesAreThoseOfRFC8785(t *testing.T) {
 		}
 	}
 	if accepted < 2500 {
-		t.Errorf("only %d texts were accepted", accepted)
+		t.Errorf("accepted %d documents, want at least 2500", accepted)
 	}
 }
 
-// Most of these are no longer JSON, and both say so.
-func TestBrokenTextsAreRefusedByBoth(t *testing.T) {
+// Most of the mutations produce invalid JSON, which both implementations must
+// reject.
+func TestCanonicalMatchesRFC8785OnCorruptInput(t *testing.T) {
 	accepted, tried := 0, 5000
 	for seed := range uint64(tried) {
 		random := rand.New(rand.NewPCG(seed, 2))
@@ -145,23 +148,24 @@ func TestBrokenTextsAreRefusedByBoth(t *testing.T) {
 		}
 	}
 	if accepted == 0 || accepted > tried*3/4 {
-		t.Errorf("%d of %d were accepted", accepted, tried)
+		t.Errorf("accepted %d of %d documents, want at least one and at most 75%%", accepted, tried)
 	}
 }
 
-// Why there is a form of our own. Should this fail one day because the library
-// tells the two apart, ask whether there still has to be.
-func TestIdsOfNineteenDigitsAreOneNumberInRFC8785(t *testing.T) {
+// RFC 8785 rounds distinct 19-digit IDs to the same number, which is why
+// fingerprint has its own canonical form. If jcs ever distinguishes them,
+// reconsider whether that form is needed.
+func TestLargeIntegersCollideOnlyInRFC8785(t *testing.T) {
 	a, b := []byte("1234567890123456789"), []byte("1234567890123456788")
 	theirA, errA := jcs.Transform(a)
 	theirB, errB := jcs.Transform(b)
 	if err := errors.Join(errA, errB); err != nil || !bytes.Equal(theirA, theirB) {
-		t.Errorf("there: %s and %s, %v", theirA, theirB, err)
+		t.Errorf("jcs: got %s and %s, %v; want equal output", theirA, theirB, err)
 	}
 	ourA, errA := fingerprint.Canonical(nil, a, fingerprint.Limits{})
 	ourB, errB := fingerprint.Canonical(nil, b, fingerprint.Limits{})
 	if err := errors.Join(errA, errB); err != nil || bytes.Equal(ourA, ourB) {
-		t.Errorf("here: %s and %s, %v", ourA, ourB, err)
+		t.Errorf("Canonical: got %s and %s, %v; want different output", ourA, ourB, err)
 	}
 }
 
@@ -173,8 +177,9 @@ func FuzzBytesAreThoseOfRFC8785(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) { compare(t, text) })
 }
 
-// Files and forms of a Mac spell é with two code points, those of others with one.
-func TestNormalFormsOfUnicodeAreOneWhereTheSchemeSaysSo(t *testing.T) {
+// File names and forms from macOS can encode é as two code points (NFD), while
+// other systems use one (NFC).
+func TestNormalizeEquatesUnicodeForms(t *testing.T) {
 	scheme, err := fingerprint.New(fingerprint.Config{Version: "v2", Normalize: norm.NFC.Bytes})
 	if err != nil {
 		t.Fatal(err)
@@ -189,9 +194,9 @@ func TestNormalFormsOfUnicodeAreOneWhereTheSchemeSaysSo(t *testing.T) {
 	}
 	const text = `{"Ångström": "한국어, Việt Nam, \u00e9", "ガ": 1}`
 	if sum(text) != sum(norm.NFD.String(text)) || sum(text) != sum(norm.NFC.String(text)) {
-		t.Error("its normal forms differ")
+		t.Error("Unicode normalization changed the fingerprint")
 	}
 	if sum(text) == sum(`{"Angstrom": "한국어, Việt Nam, \u00e9", "ガ": 1}`) {
-		t.Error("a text without its accents is the same")
+		t.Error("removing accents did not change the fingerprint")
 	}
 }

@@ -13,9 +13,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// cronLocks is a gocron.Locker: of the schedulers that start a job at about the same time
-// one runs it. Each lock is held for atLeast, also when the job is done before, so that the clocks
-// of schedulers may differ by less than that.
+// cronLocks implements gocron.Locker, so that only one of several schedulers
+// runs each occurrence of a job. It holds the lock for atLeast even if the job
+// finishes sooner, which tolerates clock skew of less than atLeast between
+// schedulers.
 type cronLocks struct {
 	locker  *redlock.Locker
 	atLeast time.Duration
@@ -53,7 +54,7 @@ func Example_gocron() {
 	scheduler.Start()
 }
 
-func TestOfSeveralGocronsOneRunsAJob(t *testing.T) {
+func TestGocronJobRunsOnceAcrossSchedulers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var runs atomic.Int32
@@ -68,11 +69,11 @@ func TestOfSeveralGocronsOneRunsAJob(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.Start()
-			time.Sleep(5 * time.Second) // the next one's clock is late
+			time.Sleep(5 * time.Second) // simulate clock skew between schedulers
 		}
 		time.Sleep(5 * time.Minute)
 		if runs.Load() != 5 {
-			t.Errorf("it ran %d times in 5 minutes", runs.Load())
+			t.Errorf("job ran %d times in 5 minutes, want 5", runs.Load())
 		}
 	})
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// Services that test on miniredis anyway may keep their locks there. It does not say what it
-// is, and its keys end when the test says so.
+// Services that already test with miniredis can use it as a lock node. It does
+// not identify itself, so it requires AllowUnidentified, and its keys expire
+// only on FastForward.
 func TestLocksWorkOnMiniredis(t *testing.T) {
 	server := miniredis.RunT(t)
 	locker, err := redlock.Dial([]string{"redis://" + server.Addr()}, redlock.Config{AllowUnidentified: true, Fenced: true})
@@ -27,13 +28,13 @@ func TestLocksWorkOnMiniredis(t *testing.T) {
 		t.Error(err)
 	}
 
-	server.Set("crashed", "the token of a process that is gone")
+	server.Set("crashed", "token of a crashed process")
 	server.SetTTL("crashed", time.Second)
 	if _, err := locker.TryAcquire(t.Context(), "crashed"); !errors.Is(err, redlock.ErrHeld) {
-		t.Errorf("before it has ended, TryAcquire says %v", err)
+		t.Errorf("TryAcquire before expiry: got %v, want ErrHeld", err)
 	}
 	server.FastForward(time.Second)
 	if _, err := locker.TryAcquire(t.Context(), "crashed"); err != nil {
-		t.Errorf("after it has ended, TryAcquire says %v", err)
+		t.Errorf("TryAcquire after expiry: %v", err)
 	}
 }

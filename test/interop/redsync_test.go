@@ -19,7 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// startNodes starts n servers that end with the test, and returns their URLs.
+// startNodes starts n servers for the duration of the test and returns their
+// URLs.
 func startNodes(t *testing.T, n int) (urls []string) {
 	t.Helper()
 	redisproc.Require(t)
@@ -36,7 +37,7 @@ func startNodes(t *testing.T, n int) (urls []string) {
 
 func dial(t *testing.T, urls []string, cfg redlock.Config) *redlock.Locker {
 	t.Helper()
-	cfg.DurableNodes = true // nothing was locked before they started
+	cfg.DurableNodes = true // skip the quarantine: new servers cannot have lost locks
 	locker, err := redlock.Dial(urls, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +65,7 @@ func newRedsync(t *testing.T, urls []string) *redsync.Redsync {
 	return redsync.New(pools...)
 }
 
-// A fleet that moves from redsync has processes of both for a while.
+// During a migration from redsync, both libraries lock the same keys.
 func TestRedsyncAndRedlockExcludeEachOther(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
 		t.Run(fmt.Sprintf("fenced=%v", fenced), func(t *testing.T) {
@@ -73,20 +74,20 @@ func TestRedsyncAndRedlockExcludeEachOther(t *testing.T) {
 			defer cancel()
 			urls := startNodes(t, 3)
 			var inside, turns atomic.Int32
-			var before string    // guarded by the lock itself
-			var last fence.Token // too
+			var before string    // guarded by the distributed lock
+			var last fence.Token // guarded by the distributed lock
 			visit := func(who string, f fence.Token) {
 				if inside.Add(1) != 1 {
-					t.Error("two hold the lock")
+					t.Error("two clients hold the lock")
 				}
 				if before != who {
 					turns.Add(1)
 				}
 				if f != 0 && f <= last {
-					t.Errorf("fence %d came after %d", f, last)
+					t.Errorf("got fencing token %d, want greater than %d", f, last)
 				}
 				before, last = who, max(last, f)
-				time.Sleep(100 * time.Microsecond) // so that others try meanwhile
+				time.Sleep(100 * time.Microsecond) // give other clients time to contend
 				inside.Add(-1)
 			}
 			var all sync.WaitGroup
@@ -123,24 +124,23 @@ func TestRedsyncAndRedlockExcludeEachOther(t *testing.T) {
 			}
 			all.Wait()
 			if turns.Load() < 3 {
-				t.Errorf("the two took the lock one after the other, and never from each other")
+				t.Errorf("inconclusive: the lock did not alternate between redsync and redlock")
 			}
 			if fenced != (last != 0) {
-				t.Errorf("the last fence is %d", last)
+				t.Errorf("last fencing token = %d, want nonzero if and only if Fenced is set", last)
 			}
 		})
 	}
 }
 
-// What each says while the other holds the lock.
-func TestRedsyncAndRedlockSeeEachOther(t *testing.T) {
+func TestRedsyncAndRedlockReportForeignLockAsHeld(t *testing.T) {
 	urls := startNodes(t, 3)
 	theirs, ours := newRedsync(t, urls).NewMutex("stock:42"), dial(t, urls, redlock.Config{})
 	if err := theirs.LockContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := ours.TryAcquire(t.Context(), "stock:42"); !errors.Is(err, redlock.ErrHeld) {
-		t.Errorf("redlock says %v", err)
+		t.Errorf("TryAcquire: got %v, want ErrHeld", err)
 	}
 	if ok, err := theirs.UnlockContext(t.Context()); !ok {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func TestRedsyncAndRedlockSeeEachOther(t *testing.T) {
 	}
 	var taken *redsync.ErrTaken
 	if err := theirs.TryLockContext(t.Context()); !errors.As(err, &taken) {
-		t.Errorf("redsync says %v", err)
+		t.Errorf("TryLockContext: got %v, want ErrTaken", err)
 	}
 	if err := lease.Release(t.Context()); err != nil {
 		t.Error(err)
