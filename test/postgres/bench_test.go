@@ -10,7 +10,8 @@ import (
 
 const sides = 8 // goroutines for each processor; the pool has fewer connections
 
-// What the guard costs: claim, run nothing, complete.
+// BenchmarkDoOnPostgreSQL measures the cost of claiming and completing a record
+// for an operation that does no work.
 func BenchmarkDoOnPostgreSQL(b *testing.B) {
 	_, s := records(b, "")
 	g := guard(b, s, idempotency.Config{})
@@ -28,7 +29,7 @@ func BenchmarkDoOnPostgreSQL(b *testing.B) {
 	})
 }
 
-// What a duplicate costs.
+// BenchmarkReplayOnPostgreSQL measures the cost of a duplicate request.
 func BenchmarkReplayOnPostgreSQL(b *testing.B) {
 	_, s := records(b, "")
 	g := guard(b, s, idempotency.Config{})
@@ -46,8 +47,8 @@ func BenchmarkReplayOnPostgreSQL(b *testing.B) {
 	})
 }
 
-// The least that could be done instead: INSERT and, in the end, UPDATE, into a
-// table with nothing but a key and a value.
+// BenchmarkBareInsertAndUpdate measures the baseline: one INSERT and one UPDATE
+// on a key-value table.
 func BenchmarkBareInsertAndUpdate(b *testing.B) {
 	db, _ := records(b, "CREATE TABLE bare (key text PRIMARY KEY, response bytea)")
 	var n atomic.Int64

@@ -24,8 +24,8 @@ const (
 		)`
 )
 
-// stocked puts ten of product 42 into the database and nothing else; where seen is
-// not zero, that is the largest fence that the stock has seen.
+// stocked resets the tables to ten units of product 42. If seen is nonzero, it
+// becomes the product's highest fencing token.
 func stocked(t *testing.T, db *sql.DB, seen fence.Token) {
 	t.Helper()
 	_, err := db.ExecContext(t.Context(), "TRUNCATE fence, product_stock")
@@ -56,7 +56,7 @@ func (s *session) write(t *testing.T, n int64) {
 	must(t, err)
 }
 
-func TestClaimRefusesALateHolder(t *testing.T) {
+func TestClaimRejectsStaleToken(t *testing.T) {
 	db := database(t, schema)
 	for _, level := range every {
 		t.Run(level.String(), func(t *testing.T) {
@@ -78,25 +78,25 @@ func TestClaimRefusesALateHolder(t *testing.T) {
 				is(t, step.token.String(), tx.claim(t, step.token), step.want)
 				must(t, tx.Commit())
 				if got := number(t, db, last); got != step.last {
-					t.Errorf("after %s the largest fence is %d, want %d", step.token, got, step.last)
+					t.Errorf("after claiming %s, stored fencing token = %d, want %d", step.token, got, step.last)
 				}
 			}
 			tx := begin(t, db, level)
-			is(t, "1 at another resource", fences.Claim(t.Context(), tx.Tx, "stock:43", 1), nil)
+			is(t, "token 1 on another resource", fences.Claim(t.Context(), tx.Tx, "stock:43", 1), nil)
 		})
 	}
 }
 
-// Two transactions are open at once, and the second finds the resource claimed by
-// the first: it waits, and what it gets depends on how the first ends.
-func TestClaimsTakeTurns(t *testing.T) {
+// When two open transactions claim a resource, the second blocks. Its result
+// depends on whether the first commits or rolls back.
+func TestConcurrentClaimsAreSerialized(t *testing.T) {
 	db := database(t, schema)
 	for _, resource := range []struct {
 		name string
 		seen fence.Token
 	}{
-		{"a resource never claimed", 0},
-		{"a resource that has seen 40", 40},
+		{"unclaimed resource", 0},
+		{"resource at token 40", 40},
 	} {
 		for _, c := range []struct {
 			name          string
@@ -104,10 +104,10 @@ func TestClaimsTakeTurns(t *testing.T) {
 			commit        bool
 			want          error
 		}{
-			{"the late holder was first", 41, 42, true, nil},
-			{"the new holder was first", 42, 41, true, fence.ErrStale},
-			{"the new holder was first and rolled back", 42, 41, false, nil},
-			{"one lease twice", 42, 42, true, nil},
+			{"older token first", 41, 42, true, nil},
+			{"newer token first", 42, 41, true, fence.ErrStale},
+			{"newer token first and rolled back", 42, 41, false, nil},
+			{"same token twice", 42, 42, true, nil},
 		} {
 			for _, level := range every {
 				t.Run(resource.name+"/"+c.name+"/"+level.String(), func(t *testing.T) {
@@ -141,7 +141,7 @@ func TestClaimsTakeTurns(t *testing.T) {
 						want = 9
 					}
 					if got := number(t, db, available); got != want {
-						t.Errorf("%d left, want %d: the second did not read what the first wrote", got, want)
+						t.Errorf("available = %d, want %d: the second transaction read a stale value", got, want)
 					}
 				})
 			}
@@ -149,8 +149,9 @@ func TestClaimsTakeTurns(t *testing.T) {
 	}
 }
 
-// The late holder 41 runs in the middle of the transaction of 42.
-func TestOnlyAClaimBeforeTheFirstReadSavesTheUpdate(t *testing.T) {
+// A stale holder (token 41) runs during the transaction of the current holder
+// (token 42).
+func TestClaimBeforeFirstReadPreventsLostUpdate(t *testing.T) {
 	db := database(t, schema)
 	t.Run("claim at the first write", func(t *testing.T) {
 		for _, level := range every {
@@ -160,7 +161,7 @@ func TestOnlyAClaimBeforeTheFirstReadSavesTheUpdate(t *testing.T) {
 
 				seen := rightful.read(t)
 				seenLate := late.read(t)
-				must(t, late.claim(t, 41)) // nothing newer has been here yet
+				must(t, late.claim(t, 41)) // accepted because token 42 has not been claimed yet
 				late.write(t, seenLate-1)
 				must(t, late.Commit())
 				err := rightful.claim(t, 42)
@@ -175,13 +176,13 @@ func TestOnlyAClaimBeforeTheFirstReadSavesTheUpdate(t *testing.T) {
 				rightful.write(t, seen-1)
 				must(t, rightful.Commit())
 				if got := number(t, db, available); got != 9 {
-					t.Errorf("%d left: want 9, two sold and one missing, or there is nothing to be saved", got)
+					t.Errorf("available = %d, want 9: claiming after the read should lose one of the two updates", got)
 				}
 			})
 		}
 	})
 
-	t.Run("claim on entry", func(t *testing.T) {
+	t.Run("claim before the first read", func(t *testing.T) {
 		for _, level := range every {
 			t.Run(level.String(), func(t *testing.T) {
 				stocked(t, db, 40)
@@ -201,14 +202,14 @@ func TestOnlyAClaimBeforeTheFirstReadSavesTheUpdate(t *testing.T) {
 				}
 				is(t, "41", err, fence.ErrStale)
 				if got := number(t, db, available); got != 9 {
-					t.Errorf("%d left, want 9: one sold and one missing", got)
+					t.Errorf("available = %d, want 9 after one sale", got)
 				}
 			})
 		}
 	})
 }
 
-func TestAClaimThatIsCancelledLeavesNothing(t *testing.T) {
+func TestCanceledClaimHasNoEffect(t *testing.T) {
 	db := database(t, schema)
 	stocked(t, db, 40)
 	one, two := begin(t, db, every[0]), begin(t, db, every[0])
@@ -220,13 +221,13 @@ func TestAClaimThatIsCancelledLeavesNothing(t *testing.T) {
 	two.Rollback()
 	must(t, one.Commit())
 	if got := number(t, db, last); got != 41 {
-		t.Errorf("the largest fence is %d, want 41", got)
+		t.Errorf("stored fencing token = %d, want 41", got)
 	}
 }
 
-// A holder that sits in its transaction keeps the others out until the database
-// ends its session.
-func TestAHolderPausedInItsTransactionIsEndedByTheDatabase(t *testing.T) {
+// A holder that stalls in its transaction blocks other claims until the
+// database terminates its session.
+func TestIdleTransactionTimeoutUnblocksClaim(t *testing.T) {
 	db := database(t, schema)
 	stocked(t, db, 40)
 	paused, next := begin(t, db, every[0]), begin(t, db, every[0])
@@ -238,36 +239,36 @@ func TestAHolderPausedInItsTransactionIsEndedByTheDatabase(t *testing.T) {
 	})
 	is(t, "42", err, nil)
 	if got := next.read(t); got != 10 {
-		t.Errorf("42 reads %d, want 10", got)
+		t.Errorf("the new holder read %d, want 10", got)
 	}
 	must(t, next.Commit())
 	if err := paused.Commit(); err == nil {
 		t.Error("the paused holder committed")
 	}
 	if got := number(t, db, available); got != 10 {
-		t.Errorf("%d left, want 10", got)
+		t.Errorf("available = %d, want 10", got)
 	}
 }
 
-func TestClaimPassesOnWhatTheDatabaseSays(t *testing.T) {
+func TestClaimReturnsDatabaseAndValidationErrors(t *testing.T) {
 	db := database(t, schema)
 	err := fence.Table("elsewhere.fence").Claim(t.Context(), begin(t, db, every[0]).Tx, stock, 42)
 	if state(err) != "42P01" || errors.Is(err, fence.ErrStale) {
-		t.Errorf("a table that is not there: %v", err)
+		t.Errorf("missing table: got %v, want SQLSTATE 42P01", err)
 	}
 	for _, name := range []fence.Table{`fence"`, "a.b.c", "fence; DROP TABLE fence"} {
 		if err := name.Claim(t.Context(), begin(t, db, every[0]).Tx, stock, 42); err == nil || state(err) != "" {
-			t.Errorf("table %q: %v, want it refused before the database is asked", name, err)
+			t.Errorf("table %q: got %v, want a client-side validation error", name, err)
 		}
 	}
 	for _, token := range []fence.Token{-1, 0, 1 << 53} {
 		if err := fences.Claim(t.Context(), begin(t, db, every[0]).Tx, stock, token); err == nil || errors.Is(err, fence.ErrStale) {
-			t.Errorf("fence %s: %v", token, err)
+			t.Errorf("fencing token %s: got %v, want a validation error", token, err)
 		}
 	}
 }
 
-func TestTheTableMayHaveAnotherName(t *testing.T) {
+func TestClaimSupportsCustomTableName(t *testing.T) {
 	db := database(t, `
 		DROP SCHEMA IF EXISTS "Shop" CASCADE;
 		CREATE SCHEMA "Shop";
@@ -279,6 +280,6 @@ func TestTheTableMayHaveAnotherName(t *testing.T) {
 	is(t, "41", fences.Claim(t.Context(), tx.Tx, stock, 41), fence.ErrStale)
 	must(t, tx.Commit())
 	if got := number(t, db, `SELECT last FROM "Shop"."order"`); got != 42 {
-		t.Errorf("the largest fence is %d, want 42", got)
+		t.Errorf("stored fencing token = %d, want 42", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	orders   = "CREATE TABLE orders (id text)" // no constraint: the record alone keeps them apart
+	orders   = "CREATE TABLE orders (id text)" // no unique constraint: only the idempotency record prevents duplicates
 	howMany  = "SELECT count(*) FROM orders"
 	complete = idempotency.StateSuccess
 	running  = idempotency.StateInProgress
@@ -21,11 +21,12 @@ const (
 
 var o1001 = idempotency.Result{Response: []byte("o1001")}
 
-// ordering is a run that orders, and completes its record in the same transaction;
-// before is what it does last of all before that.
+// ordering returns an operation that inserts an order and completes its record
+// in the same transaction. If before is not nil, it is called just before
+// CompleteTx.
 func ordering(t *testing.T, db *sql.DB, s *pgstore.Store, level sql.IsolationLevel, before func(tx *sql.Tx)) idempotency.Func {
 	return func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		ctx = context.WithoutCancel(ctx) // as who does not notice
+		ctx = context.WithoutCancel(ctx) // simulate an operation that ignores cancellation
 		tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
 		must(t, err)
 		defer tx.Rollback()
@@ -45,11 +46,11 @@ func inState(t *testing.T, s *pgstore.Store, want idempotency.State) {
 	t.Helper()
 	r, err := s.Get(t.Context(), order)
 	if err != nil || r.State != want {
-		t.Errorf("the record is %v, %v, want %v", r.State, err, want)
+		t.Errorf("record state = %v, %v; want %v", r.State, err, want)
 	}
 }
 
-func TestTheEffectAndItsRecordAreCommittedTogether(t *testing.T) {
+func TestCompleteTxIsAtomicWithEffect(t *testing.T) {
 	db, s := records(t, orders)
 	g := guard(t, s, idempotency.Config{})
 	_, info, err := g.Do(t.Context(), asked, ordering(t, db, s, sql.LevelReadCommitted, func(*sql.Tx) {
@@ -61,10 +62,10 @@ func TestTheEffectAndItsRecordAreCommittedTogether(t *testing.T) {
 	inState(t, s, complete)
 	var runs atomic.Int32
 	if r, info, err := g.Do(t.Context(), asked, answering(&runs, "")); err != nil || !info.Replayed || string(r.Response) != "o1001" || runs.Load() != 0 {
-		t.Errorf("retry: %q, %+v, %v, %d runs", r.Response, info, err, runs.Load())
+		t.Errorf("retry: %q, %+v, %v, %d executions", r.Response, info, err, runs.Load())
 	}
 
-	// Neither is there if the transaction is rolled back.
+	// A rollback discards both the order and the completion.
 	again := asked
 	again.Key.Value = "req-002"
 	_, info, err = g.Do(t.Context(), again, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
@@ -74,7 +75,7 @@ func TestTheEffectAndItsRecordAreCommittedTogether(t *testing.T) {
 		must(t, err)
 		must(t, s.CompleteTx(ctx, tx, ex, o1001))
 		must(t, tx.Rollback())
-		return idempotency.Result{}, idempotency.NoEffect(errors.New("changed its mind"))
+		return idempotency.Result{}, idempotency.NoEffect(errors.New("rolled back"))
 	})
 	if !info.Stored {
 		t.Errorf("%+v, %v", info, err)
@@ -86,10 +87,10 @@ func TestTheEffectAndItsRecordAreCommittedTogether(t *testing.T) {
 	}
 }
 
-// The first owner is stopped before its commit for longer than its lease. Who
-// takes over finds no order and runs; the late one is then rolled back, order and
-// all, though nothing else keeps it from being there twice.
-func TestALateOwnersEffectIsRolledBack(t *testing.T) {
+// The first owner stalls before its commit until its lease expires. The new
+// owner finds no order and executes the operation. CompleteTx must then fail
+// for the first owner, because only its rollback prevents a duplicate order.
+func TestStaleOwnerEffectIsRolledBack(t *testing.T) {
 	for _, level := range every {
 		t.Run(level.String(), func(t *testing.T) {
 			db, s := records(t, orders)
@@ -103,16 +104,16 @@ func TestALateOwnersEffectIsRolledBack(t *testing.T) {
 				must(t, elapse(db)(t.Context(), order, time.Minute))
 				_, info, err := next.Do(t.Context(), asked, ordering(t, db, s, level, nil))
 				if err != nil || info.Outcome != idempotency.Takeover || !info.Ran || !info.Stored {
-					t.Errorf("the next: %+v, %v", info, err)
+					t.Errorf("new owner: %+v, %v", info, err)
 				}
 			}))
 			if level == every[0] {
-				is(t, "the late owner", err, idempotency.ErrLeaseLost)
+				is(t, "stale owner", err, idempotency.ErrLeaseLost)
 			} else if state(err) != serialization {
-				t.Errorf("the late owner: %v, want SQLSTATE %s", err, serialization)
+				t.Errorf("stale owner: %v, want SQLSTATE %s", err, serialization)
 			}
 			if info.Stored {
-				t.Errorf("the late owner: %+v", info)
+				t.Errorf("stale owner: %+v", info)
 			}
 			if n := number(t, db, howMany); n != 1 {
 				t.Errorf("%d orders, want 1", n)
@@ -122,9 +123,9 @@ func TestALateOwnersEffectIsRolledBack(t *testing.T) {
 	}
 }
 
-// A retry that comes while the transaction is about to commit waits for it, and
-// gets what is true then, even if the lease has ended meanwhile.
-func TestAClaimWaitsForACompletionThatIsNotCommitted(t *testing.T) {
+// A retry that arrives between CompleteTx and the end of its transaction
+// blocks, then sees the transaction's outcome, even if the lease has expired.
+func TestClaimWaitsForUncommittedCompletion(t *testing.T) {
 	for name, c := range map[string]struct {
 		commit bool
 		want   idempotency.Outcome
@@ -152,7 +153,7 @@ func TestAClaimWaitsForACompletionThatIsNotCommitted(t *testing.T) {
 					must(t, tx.Rollback())
 				}
 				if got := <-answer; got.Outcome != c.want {
-					t.Errorf("%v, want %v", got.Outcome, c.want)
+					t.Errorf("got outcome %v, want %v", got.Outcome, c.want)
 				}
 				return o1001, nil
 			})
@@ -161,7 +162,7 @@ func TestAClaimWaitsForACompletionThatIsNotCommitted(t *testing.T) {
 	}
 }
 
-// waits returns when some session waits for that of pid.
+// waits polls until some session is blocked by the backend with the given PID.
 func waits(t *testing.T, db *sql.DB, pid int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), hang)
@@ -174,9 +175,9 @@ func waits(t *testing.T, db *sql.DB, pid int) {
 	}
 }
 
-// The commit went through and nobody was told. The run says that it does not
-// know; the retry finds the answer that was committed.
-func TestALostCommitIsFoundByTheRetry(t *testing.T) {
+// The commit succeeds but its reply is lost, so the execution has an unknown
+// outcome. A retry must replay the committed result.
+func TestRetryReplaysAfterLostCommitReply(t *testing.T) {
 	var lose atomic.Bool
 	db, s := records(t, orders, losing(&lose))
 	g := guard(t, s, idempotency.Config{})
@@ -190,24 +191,24 @@ func TestALostCommitIsFoundByTheRetry(t *testing.T) {
 		return o1001, tx.Commit()
 	})
 	if err == nil || lose.Load() {
-		t.Fatalf("the commit's answer was not lost: %+v, %v", info, err)
+		t.Fatalf("the reply to COMMIT was not dropped: %+v, %v", info, err)
 	}
 	inState(t, s, complete)
 	var runs atomic.Int32
 	r, info, err := g.Do(t.Context(), asked, answering(&runs, ""))
 	if err != nil || string(r.Response) != "o1001" || !info.Replayed || runs.Load() != 0 {
-		t.Errorf("retry: %q, %+v, %v, %d runs", r.Response, info, err, runs.Load())
+		t.Errorf("retry: %q, %+v, %v, %d executions", r.Response, info, err, runs.Load())
 	}
 	if n := number(t, db, howMany); n != 1 {
 		t.Errorf("%d orders, want 1", n)
 	}
 }
 
-// CompleteTx refuses an owner who has been replaced, one who has let go, and one
-// who has done it already, as after a commit whose answer was lost.
-func TestCompleteTxIsOnlyForARecordInProgressUnderItsOwner(t *testing.T) {
+// CompleteTx fails if the record was taken over, was marked unknown, has
+// expired or is already complete, as it is after a commit whose reply was lost.
+func TestCompleteTxRequiresOwnedRecordInProgress(t *testing.T) {
 	for name, meanwhile := range map[string]func(t *testing.T, db *sql.DB, s *pgstore.Store, ex *idempotency.Execution){
-		"another is at it": func(t *testing.T, db *sql.DB, s *pgstore.Store, _ *idempotency.Execution) {
+		"taken over": func(t *testing.T, db *sql.DB, s *pgstore.Store, _ *idempotency.Execution) {
 			must(t, elapse(db)(t.Context(), order, time.Minute))
 			got, err := s.Claim(t.Context(), idempotency.ClaimRequest{
 				Key: order, Fingerprint: printOfX, Owner: "next", Lease: time.Minute, Retention: time.Hour,
@@ -216,17 +217,17 @@ func TestCompleteTxIsOnlyForARecordInProgressUnderItsOwner(t *testing.T) {
 				t.Fatalf("%v, %v", got.Outcome, err)
 			}
 		},
-		"it has let go": func(t *testing.T, _ *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
+		"marked unknown": func(t *testing.T, _ *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
 			must(t, s.MarkUnknown(t.Context(), idempotency.UnknownRequest{
 				Key: order, Owner: ex.Completion(o1001).Owner, Pause: time.Minute, Retention: time.Hour,
 			}))
 		},
-		"it is done": func(t *testing.T, db *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
+		"already completed": func(t *testing.T, db *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
 			tx := begin(t, db, sql.LevelReadCommitted)
 			must(t, s.CompleteTx(t.Context(), tx.Tx, ex, o1001))
 			must(t, tx.Commit())
 		},
-		"it has expired": func(t *testing.T, db *sql.DB, _ *pgstore.Store, _ *idempotency.Execution) {
+		"expired": func(t *testing.T, db *sql.DB, _ *pgstore.Store, _ *idempotency.Execution) {
 			must(t, elapse(db)(t.Context(), order, 25*time.Hour))
 		},
 	} {
@@ -236,7 +237,7 @@ func TestCompleteTxIsOnlyForARecordInProgressUnderItsOwner(t *testing.T) {
 				meanwhile(t, db, s, ex)
 				tx := begin(t, db, sql.LevelReadCommitted)
 				is(t, name, s.CompleteTx(ctx, tx.Tx, ex, idempotency.Result{Response: []byte("late")}), idempotency.ErrLeaseLost)
-				return idempotency.Result{}, errors.New("refused")
+				return idempotency.Result{}, errors.New("rejected")
 			})
 		})
 	}

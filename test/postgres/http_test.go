@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// A handler makes an order and completes its record in one transaction. What
-// becomes of it afterwards does not matter: a retry gets the answer.
-func TestAHandlerCompletesItsRecordInItsTransaction(t *testing.T) {
+// Once a handler has committed an order and its record in one transaction,
+// retries receive the stored response, even if the handler then panics.
+func TestHandlerCompletesRecordInTransaction(t *testing.T) {
 	db, store := records(t, "CREATE TABLE orders (id serial PRIMARY KEY)")
 	idempotent, err := httpguard.Idempotent(guard(t, store, idempotency.Config{StoreTimeout: 14 * time.Second}), httpguard.IdempotentConfig{
 		Principal: func(*http.Request) string { return "u1001" },
@@ -50,8 +50,8 @@ func TestAHandlerCompletesItsRecordInItsTransaction(t *testing.T) {
 		}
 	})))
 	defer server.Close()
-	// On a connection that it uses again, net/http's client itself repeats a request
-	// that has a key.
+	// On a reused connection, net/http automatically retries requests that have
+	// an Idempotency-Key header.
 	server.Client().Transport.(*http.Transport).DisableKeepAlives = true
 
 	post := func(path, key string) (res *http.Response, body string, err error) {
@@ -77,18 +77,18 @@ func TestAHandlerCompletesItsRecordInItsTransaction(t *testing.T) {
 		}
 		if res.StatusCode != http.StatusCreated || body != "o1001" || res.Header.Get("Location") != "/orders/o1001" ||
 			(res.Header.Get("Idempotent-Replayed") == "true") != replayed {
-			t.Errorf("%s: %d %v %s, want the answer, replayed %t", path, res.StatusCode, res.Header, body, replayed)
+			t.Errorf("%s: got %d %v %s, want 201 for order o1001 with replayed=%t", path, res.StatusCode, res.Header, body, replayed)
 		}
 	}
 
 	isAnswer("/orders", "k1", false)
 	isAnswer("/orders", "k1", true)
 	if _, _, err := post("/panics", "k2"); err == nil {
-		t.Error("a handler that panics has answered")
+		t.Error("got a response from the panicking handler, want a connection error")
 	}
 	isAnswer("/panics", "k2", true)
 	if n := number(t, db, "SELECT count(*) FROM orders"); n != 2 {
-		t.Errorf("%d orders for two intents", n)
+		t.Errorf("got %d orders, want 2", n)
 	}
 
 	var all sync.WaitGroup
@@ -103,6 +103,6 @@ func TestAHandlerCompletesItsRecordInItsTransaction(t *testing.T) {
 	all.Wait()
 	isAnswer("/orders", "k3", true)
 	if n := number(t, db, "SELECT count(*) FROM orders"); n != 3 {
-		t.Errorf("%d orders for three intents", n)
+		t.Errorf("got %d orders, want 3", n)
 	}
 }

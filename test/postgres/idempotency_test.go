@@ -25,21 +25,21 @@ var (
 	asked    = idempotency.Request{Key: order, Fingerprint: printOfX}
 )
 
-// records is a store in a database of its own, whose other tables the statements
-// make.
+// records returns a pool and a Store in a new schema. It runs statements after
+// creating the Store's table.
 func records(t testing.TB, statements string, changes ...func(*pgx.ConnConfig)) (*sql.DB, *pgstore.Store) {
 	t.Helper()
 	s, err := pgstore.New(nil, pgstore.Config{})
 	must(t, err)
 	db := database(t, s.Schema()+";"+statements, changes...)
-	db.SetMaxOpenConns(20) // the server takes a hundred, from all tests
+	db.SetMaxOpenConns(20) // all tests share the server's limit of 100 connections
 	s, err = pgstore.New(db, pgstore.Config{})
 	must(t, err)
 	return db, s
 }
 
-// elapse moves a record's times back, which is all of the server's clock that
-// there is to it.
+// elapse returns a function that simulates the passage of time by moving a
+// record's timestamps back.
 func elapse(db *sql.DB) func(context.Context, idempotency.Key, time.Duration) error {
 	return func(ctx context.Context, k idempotency.Key, d time.Duration) error {
 		_, err := db.ExecContext(ctx, `UPDATE idempotency_record SET
@@ -51,7 +51,8 @@ func elapse(db *sql.DB) func(context.Context, idempotency.Key, time.Duration) er
 	}
 }
 
-// answering is a run that counts itself and answers text.
+// answering returns an operation that increments runs and returns text as its
+// response.
 func answering(runs *atomic.Int32, text string) idempotency.Func {
 	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 		runs.Add(1)
@@ -68,7 +69,7 @@ func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency
 	return g
 }
 
-func TestStoreKeepsTheContract(t *testing.T) {
+func TestStoreConformance(t *testing.T) {
 	db, s := records(t, "")
 	storetest.Run(t, storetest.Subject{
 		Store:  s,
@@ -80,9 +81,9 @@ func TestStoreKeepsTheContract(t *testing.T) {
 	})
 }
 
-// The answer to each statement of a request is lost in turn: the request finds
-// its own work, and runs once.
-func TestALostAnswerOfTheDatabaseIsAskedForAgain(t *testing.T) {
+// Each subtest drops the reply to one statement. The retried call must
+// recognize its own earlier write, and the operation must execute once.
+func TestStatementIsRetriedAfterLostReply(t *testing.T) {
 	var lose atomic.Bool
 	_, s := records(t, "", losing(&lose))
 	for i, when := range []string{"claim", "complete", "unknown", "abandon"} {
@@ -99,24 +100,24 @@ func TestALostAnswerOfTheDatabaseIsAskedForAgain(t *testing.T) {
 			_, info, err := g.Do(t.Context(), r, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 				runs.Add(1)
 				if lose.Load() {
-					t.Error("no answer was lost so far")
+					t.Error("the reply to the claim was not dropped")
 				}
 				lose.Store(when != "claim")
 				return idempotency.Result{Response: []byte("o1001")}, failure
 			})
 			is(t, when, err, failure)
 			if lose.Load() || !info.Stored || info.Outcome != idempotency.Created || runs.Load() != 1 {
-				t.Errorf("%s: %+v, %d runs; still to be lost: %v", when, info, runs.Load(), lose.Load())
+				t.Errorf("%s: %+v, %d executions; reply drop still pending: %v", when, info, runs.Load(), lose.Load())
 			}
 			want := []idempotency.State{idempotency.StateSuccess, idempotency.StateSuccess, idempotency.StateUnknown, 0}[i]
 			if got, _ := s.Get(t.Context(), r.Key); got.State != want {
-				t.Errorf("%s: it is %v, want %v", when, got.State, want)
+				t.Errorf("%s: got state %v, want %v", when, got.State, want)
 			}
 		})
 	}
 }
 
-func TestExpiredRecordsAreDeletedInSmallSteps(t *testing.T) {
+func TestDeleteExpiredDeletesInBatches(t *testing.T) {
 	db, s := records(t, "")
 	_, err := db.ExecContext(t.Context(), `
 		INSERT INTO idempotency_record
@@ -128,11 +129,11 @@ func TestExpiredRecordsAreDeletedInSmallSteps(t *testing.T) {
 		t.Helper()
 		n, err := s.DeleteExpired(t.Context(), limit)
 		if n != want || err != nil {
-			t.Errorf("%d deleted, %v, want %d", n, err, want)
+			t.Errorf("DeleteExpired = %d, %v; want %d", n, err, want)
 		}
 	}
 	step(100, 100)
-	// One is in another transaction's hands, and nobody waits for that.
+	// DeleteExpired must skip a locked row instead of waiting for it.
 	other := begin(t, db, sql.LevelReadCommitted)
 	_, err = other.ExecContext(t.Context(), "SELECT FROM idempotency_record WHERE key = 'orders:u:200' FOR UPDATE")
 	must(t, err)
@@ -141,11 +142,11 @@ func TestExpiredRecordsAreDeletedInSmallSteps(t *testing.T) {
 	step(1000, 1)
 	step(1000, 0)
 	if left := number(t, db, "SELECT count(*) FROM idempotency_record"); left != 50 {
-		t.Errorf("%d are left, want 50", left)
+		t.Errorf("%d records remain, want 50", left)
 	}
 }
 
-func TestAListHasMoreThanAPage(t *testing.T) {
+func TestListPaginates(t *testing.T) {
 	_, s := records(t, "")
 	want := map[string]bool{}
 	for i := range 437 {
@@ -160,7 +161,7 @@ func TestAListHasMoreThanAPage(t *testing.T) {
 		for r, err := range s.List(t.Context(), f) {
 			must(t, err)
 			if got[r.Key.Value] {
-				t.Errorf("%s is there twice", r.Key.Value)
+				t.Errorf("%s was listed twice", r.Key.Value)
 			}
 			got[r.Key.Value] = true
 		}
@@ -170,7 +171,7 @@ func TestAListHasMoreThanAPage(t *testing.T) {
 	}
 }
 
-func TestTheTableHasTheNameItIsGiven(t *testing.T) {
+func TestStoreSupportsCustomTableName(t *testing.T) {
 	for name, ok := range map[string]bool{
 		"idempotency_record": true, "Records": true, "side.Intents": true,
 		"a-b": false, `a"b`: false, "": true, "1a": false, "a.b.c": false, ".a": false, "a.": false, "é": false,
@@ -183,7 +184,7 @@ func TestTheTableHasTheNameItIsGiven(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		db := database(t, "DROP SCHEMA IF EXISTS side CASCADE; CREATE SCHEMA side;"+s.Schema()+";"+s.Schema(), durable) // making it again changes nothing
+		db := database(t, "DROP SCHEMA IF EXISTS side CASCADE; CREATE SCHEMA side;"+s.Schema()+";"+s.Schema(), durable) // applying the schema twice must be safe
 		s, err = pgstore.New(db, pgstore.Config{Table: name})
 		must(t, err)
 		must(t, s.Check(t.Context()))
@@ -193,7 +194,7 @@ func TestTheTableHasTheNameItIsGiven(t *testing.T) {
 			must(t, err)
 		}
 		if runs.Load() != 1 {
-			t.Errorf("%q: %d runs", name, runs.Load())
+			t.Errorf("%q: got %d executions, want 1", name, runs.Load())
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// The connection of 42 is lost between its claim and its commit: then 42 has not
-// been there, and 41, who has not been refused, may still finish.
-func TestAClaimGoesWithItsConnection(t *testing.T) {
+// If the holder of token 42 loses its connection before committing, its claim
+// is rolled back, so the holder of token 41 can still write.
+func TestConnectionLossRollsBackClaim(t *testing.T) {
 	db := database(t, schema)
 	stocked(t, db, 40)
 	holder, late := begin(t, db, every[0]), begin(t, db, every[0])
@@ -24,30 +24,32 @@ func TestAClaimGoesWithItsConnection(t *testing.T) {
 		var ended bool
 		must(t, db.QueryRowContext(t.Context(), "SELECT pg_terminate_backend($1)", holder.pid).Scan(&ended))
 		if !ended {
-			t.Fatal("the session was not there to be ended")
+			t.Fatal("pg_terminate_backend did not find the session")
 		}
 	})
 	is(t, "41", err, nil)
 	if err := holder.Commit(); err == nil {
-		t.Error("42 has committed")
+		t.Error("Commit succeeded on a terminated session")
 	}
 	late.write(t, late.read(t)-1)
 	must(t, late.Commit())
 	if got := number(t, db, available); got != 9 {
-		t.Errorf("%d left, want 9", got)
+		t.Errorf("available = %d, want 9", got)
 	}
 	if got := number(t, db, last); got != 41 {
-		t.Errorf("the largest fence is %d, want 41", got)
+		t.Errorf("stored fencing token = %d, want 41", got)
 	}
 }
 
-// lossy is a connection that can be told to lose what it is sent next.
+// A lossy is a connection that drops the next reply and closes when lose is
+// set.
 type lossy struct {
 	net.Conn
 	lose *atomic.Bool
 }
 
-// Read loses an answer only after it has come: what it answers has happened.
+// Read drops a reply only after receiving it, so the server has already
+// processed the request.
 func (c *lossy) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err == nil && c.lose.CompareAndSwap(true, false) {
@@ -57,7 +59,8 @@ func (c *lossy) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// losing makes connections lose the next answer when lose is set.
+// losing returns a connection option that drops the next reply whenever lose is
+// set.
 func losing(lose *atomic.Bool) func(*pgx.ConnConfig) {
 	return func(c *pgx.ConnConfig) {
 		dial := c.DialFunc
@@ -68,9 +71,10 @@ func losing(lose *atomic.Bool) func(*pgx.ConnConfig) {
 	}
 }
 
-// The answer to a commit is lost, and the same lease comes again to see: its claim
-// is accepted and shows it what it has done, its row says that it was written.
-func TestALeaseMayComeAgainAfterALostCommit(t *testing.T) {
+// After the reply to a commit is lost, the holder retries with the same fencing
+// token. Claim succeeds, so the holder can read its earlier write, but
+// Row.Update rejects a second write.
+func TestSameTokenCanClaimAfterLostCommitReply(t *testing.T) {
 	var lose atomic.Bool
 	db := database(t, schema, losing(&lose))
 	stocked(t, db, 40)
@@ -79,14 +83,14 @@ func TestALeaseMayComeAgainAfterALostCommit(t *testing.T) {
 	must(t, tx.take(t, 42, 1))
 	lose.Store(true)
 	if err := tx.Commit(); err == nil || lose.Load() {
-		t.Fatalf("the commit's answer was not lost: %v", err)
+		t.Fatalf("the reply to COMMIT was not dropped: %v", err)
 	}
 	row(t, db, 9, 42) // committed
 
 	tx = begin(t, db, every[0])
 	is(t, "claim again", tx.claim(t, 42), nil)
 	if got := tx.read(t); got != 9 {
-		t.Errorf("42 reads %d, want the 9 that it has left", got)
+		t.Errorf("available = %d, want the committed value 9", got)
 	}
 	is(t, "write again", tx.take(t, 42, 1), fence.ErrStale)
 	must(t, tx.Commit())

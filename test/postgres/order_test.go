@@ -12,7 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// goesBack is where in history a fence comes after a larger one, or -1.
+// goesBack returns the index of the first fencing token that is lower than its
+// predecessor, or -1 if there is none.
 func goesBack(history []fence.Token) int {
 	for i := 1; i < len(history); i++ {
 		if history[i] < history[i-1] {
@@ -22,7 +23,7 @@ func goesBack(history []fence.Token) int {
 	return -1
 }
 
-func TestGoesBackFindsABadHistory(t *testing.T) {
+func TestFirstDecrease(t *testing.T) {
 	for _, c := range []struct {
 		history []fence.Token
 		want    int
@@ -34,13 +35,13 @@ func TestGoesBackFindsABadHistory(t *testing.T) {
 		{[]fence.Token{1 << 52, 1<<52 - 1}, 1},
 	} {
 		if got := goesBack(c.history); got != c.want {
-			t.Errorf("%v: %d, want %d", c.history, got, c.want)
+			t.Errorf("%v: got index %d, want %d", c.history, got, c.want)
 		}
 	}
 }
 
-// The database keeps the history: a trigger writes down each fence that enters,
-// while the resource is locked.
+// recorded adds a trigger that logs each accepted fencing token. The trigger
+// runs under the resource's row lock, so the log is in claim order.
 const recorded = schema + `;
 	CREATE TABLE entered (n bigserial PRIMARY KEY, resource text NOT NULL, last bigint NOT NULL);
 	CREATE FUNCTION enter() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -51,8 +52,9 @@ const recorded = schema + `;
 	$$;
 	CREATE TRIGGER enter AFTER INSERT OR UPDATE ON fence FOR EACH ROW EXECUTE FUNCTION enter()`
 
-// Leases on four resources claim and sell, all at once and each twice.
-func TestWhatEntersNeverGoesBackAndNoSaleIsLost(t *testing.T) {
+// Each of 25 leases on each of four resources attempts two sales, all
+// concurrently.
+func TestConcurrentClaimsStayOrderedAndLoseNoUpdates(t *testing.T) {
 	const resources, leases = 4, 25
 	for _, level := range every {
 		t.Run(level.String(), func(t *testing.T) {
@@ -83,7 +85,7 @@ func TestWhatEntersNeverGoesBackAndNoSaleIsLost(t *testing.T) {
 						sold[resource]++
 						mu.Unlock()
 					case !errors.Is(err, fence.ErrStale) || token == leases:
-						t.Errorf("%s at %d: %v", token, resource, err)
+						t.Errorf("token %s on resource %d: %v", token, resource, err)
 					}
 				})
 			}
@@ -93,22 +95,21 @@ func TestWhatEntersNeverGoesBackAndNoSaleIsLost(t *testing.T) {
 			for resource := range resources {
 				history := entered(t, db, resource)
 				if at := goesBack(history); at >= 0 {
-					t.Errorf("resource %d: number %d goes back: %v", resource, at, history)
+					t.Errorf("resource %d: fencing token decreased at index %d: %v", resource, at, history)
 				}
 				if len(history) != sold[resource] {
 					t.Errorf("resource %d: %d claims and %d sales", resource, len(history), sold[resource])
 				}
 				left := number(t, db, fmt.Sprintf("SELECT available FROM product_stock WHERE product_id = %d", resource))
 				if missing := 2*leases - int(left); missing != sold[resource] {
-					t.Errorf("resource %d: %d sold and %d missing", resource, sold[resource], missing)
+					t.Errorf("resource %d: sold %d, but stock decreased by %d", resource, sold[resource], missing)
 				}
 			}
 		})
 	}
 }
 
-// sell takes one away as a program would that reads first and writes what it
-// computed.
+// sell claims a product and decrements its stock with a read-modify-write.
 func sell(ctx context.Context, db *sql.DB, level sql.IsolationLevel, product int, token fence.Token) error {
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
 	if err != nil {
@@ -128,7 +129,7 @@ func sell(ctx context.Context, db *sql.DB, level sql.IsolationLevel, product int
 	return tx.Commit()
 }
 
-// entered are the fences that have entered a resource, in their order there.
+// entered returns the fencing tokens that a resource accepted, in order.
 func entered(t *testing.T, db *sql.DB, resource int) []fence.Token {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), "SELECT last FROM entered WHERE resource = $1 ORDER BY n", fmt.Sprint(resource))

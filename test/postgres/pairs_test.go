@@ -9,14 +9,15 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// Behind a pooler lib/pq may bind the arguments of one statement to another that
-// takes as many, and nobody is told. Whichever two of the store's meet, the record
-// that they are about stays as it was.
-func TestArgumentsOfAnotherStatementChangeNothing(t *testing.T) {
+// Behind a connection pooler, lib/pq can silently bind one statement's
+// arguments to another statement with the same number of parameters. No such
+// mix-up among the store's statements may change the record.
+func TestMisboundArgumentsLeaveRecordUnchanged(t *testing.T) {
 	direct, s := records(t, "")
 	var schema string
 	must(t, direct.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&schema))
-	// lib/pq leaves it to the server what type an argument has, as it does there.
+	// Use lib/pq so that the server infers the argument types, as in the real
+	// mix-up.
 	db, _ := behind(t, "", "postgres", server.DSN("postgres")+" search_path="+schema)
 	owner := idempotency.NewToken()
 	_, err := s.Claim(t.Context(), idempotency.ClaimRequest{Key: order, Fingerprint: printOfX, Owner: owner, Lease: time.Hour, Retention: time.Hour})
@@ -54,6 +55,6 @@ func TestArgumentsOfAnotherStatementChangeNothing(t *testing.T) {
 		}
 	}
 	if met < 8 {
-		t.Errorf("only %d pairs have met", met)
+		t.Errorf("tested %d statement pairs, want at least 8", met)
 	}
 }

@@ -25,8 +25,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
 
-// many is how many rows a table has here: enough that to read it all is by far
-// the worst that the planner can choose.
+// many is the number of rows in each table. It is large enough that a full scan
+// is by far the most expensive plan.
 const many = 100_000
 
 const manyRows = schema + `;
@@ -40,8 +40,8 @@ const manyRows = schema + `;
 	FROM generate_series(1, %[1]d) AS i;
 	ANALYZE`
 
-// plans are the statements that a pool has run, as the server tells of them, with
-// how many pages each has read.
+// plans collects the statements that auto_explain reports for a pool, with the
+// number of pages that each one read.
 type plans struct {
 	mu   sync.Mutex // guards runs
 	runs []planned
@@ -60,8 +60,8 @@ func (p *plans) note(_ *pgconn.PgConn, n *pgconn.Notice) {
 		return
 	}
 	run := planned{text: text}
-	if found := pagesRead.FindStringSubmatch(text); found != nil { // that of the whole plan comes first
-		hit, _ := strconv.Atoi(found[1]) // none where there is no number
+	if found := pagesRead.FindStringSubmatch(text); found != nil { // the first match is the total for the plan
+		hit, _ := strconv.Atoi(found[1]) // zero if absent
 		read, _ := strconv.Atoi(found[2])
 		run.pages = hit + read
 	}
@@ -70,7 +70,7 @@ func (p *plans) note(_ *pgconn.PgConn, n *pgconn.Notice) {
 	p.runs = append(p.runs, run)
 }
 
-// take returns what has been run since the last time.
+// take returns the statements collected since the previous call.
 func (p *plans) take() []planned {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,8 +79,8 @@ func (p *plans) take() []planned {
 	return runs
 }
 
-// explained makes the server tell a pool about each of its statements. The planner
-// plans each for its arguments, or once for any.
+// explained returns a connection option that sends auto_explain output to p and
+// sets plan_cache_mode to mode.
 func (p *plans) explained(mode string) func(*pgx.ConnConfig) {
 	return func(c *pgx.ConnConfig) {
 		for name, value := range map[string]string{
@@ -94,9 +94,9 @@ func (p *plans) explained(mode string) func(*pgx.ConnConfig) {
 	}
 }
 
-// A table of many rows costs a statement no more than one of few, whether it is
-// planned for its arguments or once for any.
-func TestNoStatementReadsItsWholeTable(t *testing.T) {
+// No statement may read more than 10% of a large table's pages, with either a
+// custom or a generic plan.
+func TestStatementsAvoidFullTableScans(t *testing.T) {
 	for _, mode := range []string{"force_custom_plan", "force_generic_plan"} {
 		t.Run(mode, func(t *testing.T) {
 			var p plans
@@ -110,7 +110,7 @@ func TestNoStatementReadsItsWholeTable(t *testing.T) {
 				}
 				for _, run := range p.take() {
 					if run.pages > pages/10 {
-						t.Errorf("%s has read %d pages, and the table has %d:\n%s", c.name, run.pages, pages, run.text)
+						t.Errorf("%s read %d of %d pages, want at most 10%%:\n%s", c.name, run.pages, pages, run.text)
 					}
 					first, _, _ := strings.Cut(run.text, "\n")
 					seen[first], seen[c.name] = true, true
@@ -118,15 +118,16 @@ func TestNoStatementReadsItsWholeTable(t *testing.T) {
 			}
 			for _, name := range statements(t) {
 				if !seen[name] {
-					t.Errorf("nothing here runs the statement %q", name)
+					t.Errorf("statement %q is not covered by this test", name)
 				}
 			}
 		})
 	}
 }
 
-// statements are all that the packages send: those in files by their first lines,
-// those of package fence by the functions that send them.
+// statements lists the SQL statements that the test must cover. It identifies
+// pgstore's by the first line of their file, and fence's by the function that
+// sends them.
 func statements(t *testing.T) []string {
 	t.Helper()
 	var names []string
@@ -158,18 +159,18 @@ func statements(t *testing.T) []string {
 		}
 	}
 	if len(names) < 13 {
-		t.Errorf("of the statements only %d were found: %q", len(names), names)
+		t.Errorf("found %d statements, want at least 13: %q", len(names), names)
 	}
 	return names
 }
 
-// sends are the methods of package database/sql that send a statement.
+// sends is the set of database/sql methods that send a statement.
 var sends = map[string]bool{
 	"Exec": true, "ExecContext": true, "Query": true, "QueryContext": true, "QueryRow": true, "QueryRowContext": true,
 	"Prepare": true, "PrepareContext": true,
 }
 
-// call is something that sends statements, and the table that they are about.
+// A call is an API call under test and the table that it accesses.
 type call struct {
 	name, table string
 	run         func(context.Context) error
@@ -203,16 +204,16 @@ func storeCalls(t *testing.T, db *sql.DB, s *pgstore.Store) []call {
 			return err
 		}},
 		{"DeleteExpired", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 10); return err }},
-		{"DeleteExpired of all", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
-		{"DeleteExpired of none", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
+		{"DeleteExpired (all remaining)", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
+		{"DeleteExpired (none remaining)", "", func(ctx context.Context) error { _, err := s.DeleteExpired(ctx, 1000); return err }},
 		{"Check", "", s.Check},
 	}
 	for _, f := range []idempotency.Filter{{}, {Due: true}, {State: idempotency.StateUnknown}, {State: idempotency.StateSuccess}} {
 		calls = append(calls, call{fmt.Sprintf("List %+v", f), "", func(ctx context.Context) error {
 			for _, err := range s.List(ctx, f) {
-				return err // a page has been read
+				return err // the first page is enough
 			}
-			return errors.New("it is empty")
+			return errors.New("no records listed")
 		}})
 	}
 	for i := range calls {

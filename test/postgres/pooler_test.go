@@ -11,14 +11,15 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/lib/pq" // the driver postgres, beside pgx
+	_ "github.com/lib/pq" // registers the "postgres" driver
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// pooler is a PgBouncer in front of the server, for the length of the test.
+// pooler starts PgBouncer in front of the shared server for the duration of the
+// test.
 func pooler(t *testing.T, mode string) *pgproc.Bouncer {
 	t.Helper()
 	pgproc.RequireBouncer(t)
@@ -30,7 +31,8 @@ func pooler(t *testing.T, mode string) *pgproc.Bouncer {
 	return b
 }
 
-// behind is a store whose table is there already, over a pool that connects so.
+// behind opens a pool with the given driver and DSN and returns it with a
+// Store. It does not create the table.
 func behind(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store) {
 	t.Helper()
 	db, err := sql.Open(driver, dsn)
@@ -42,9 +44,9 @@ func behind(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store) {
 	return db, s
 }
 
-// Behind a pooler the store either works every time, or Check says what to set; and
-// what it says to set is what makes it work.
-func TestBehindAPoolerTheStoreWorksOrCheckSaysWhatToSet(t *testing.T) {
+// Behind a connection pooler, either the store works reliably or Check names a
+// setting that makes it work.
+func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 	for _, c := range []struct{ mode, driver, setting, want string }{
 		{"session", "pgx", "", ""},
 		{"transaction", "pgx", "", "default_query_exec_mode=exec"},
@@ -62,22 +64,23 @@ func TestBehindAPoolerTheStoreWorksOrCheckSaysWhatToSet(t *testing.T) {
 			err := s.Check(t.Context())
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) {
-					t.Errorf("%v, want %q", err, c.want)
+					t.Errorf("Check returned %v, want %q", err, c.want)
 				}
 				return
 			}
 			is(t, "Check", err, nil)
 			if left := number(t, direct, "SELECT count(*) FROM idempotency_record"); left != 0 {
-				t.Errorf("Check has left %d records", left)
+				t.Errorf("Check left %d records, want 0", left)
 			}
 			is(t, "100 orders", hundred(t, db, s), nil)
 		})
 	}
 }
 
-// hundred places as many orders at once, each twice, and returns what went wrong.
+// hundred places 100 orders concurrently, submits each one twice, and returns
+// the joined errors.
 func hundred(t *testing.T, db *sql.DB, s *pgstore.Store) error {
-	g := guard(t, s, idempotency.Config{Lease: 2 * time.Minute, StoreTimeout: 30 * time.Second}) // whatever else the machine does
+	g := guard(t, s, idempotency.Config{Lease: 2 * time.Minute, StoreTimeout: 30 * time.Second}) // long enough for a loaded machine
 	errs := make([]error, 100)
 	var all sync.WaitGroup
 	for i := range errs {
@@ -92,7 +95,7 @@ func hundred(t *testing.T, db *sql.DB, s *pgstore.Store) error {
 					return placed, within(ctx, db, func(tx *sql.Tx) error { return s.CompleteTx(ctx, tx, ex, placed) })
 				})
 				if err != nil || !info.Stored || string(result.Response) != r.Key.Value || runs.Load() != 1 {
-					errs[i] = fmt.Errorf("order %d: %q, %+v, %d runs, %w", i, result.Response, info, runs.Load(), errors.Join(err, info.StoreErr))
+					errs[i] = fmt.Errorf("order %d: %q, %+v, %d executions, %w", i, result.Response, info, runs.Load(), errors.Join(err, info.StoreErr))
 				}
 			}
 		})

@@ -11,24 +11,26 @@ import (
 
 var stockRow = fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{42}}
 
-// take takes n away, if there are so many.
+// take uses Row.Update to subtract n from the stock if at least n units are
+// available.
 func (s *session) take(t *testing.T, token fence.Token, n int) error {
 	t.Helper()
 	return stockRow.Update(context.WithoutCancel(t.Context()), s.Tx, token,
 		"available = available - $2", "available >= $2", n)
 }
 
-// row expects what is in the row, outside all transactions.
+// row checks the committed stock and fencing token of product 42.
 func row(t *testing.T, db *sql.DB, available, lastFence int64) {
 	t.Helper()
 	var a, f int64
 	must(t, db.QueryRowContext(t.Context(), "SELECT available, last_fence FROM product_stock WHERE product_id = 42").Scan(&a, &f))
 	if a != available || f != lastFence {
-		t.Errorf("%d left by fence %d, want %d by %d", a, f, available, lastFence)
+		t.Errorf("available, last_fence = %d, %d; want %d, %d", a, f, available, lastFence)
 	}
 }
 
-// takeByHand is a statement of a program's own, and Refusal where it wrote nothing.
+// takeByHand subtracts n from the stock with a custom UPDATE, and calls
+// Row.Refusal if no row matched.
 func takeByHand(t *testing.T, s *session, token fence.Token, n int) error {
 	t.Helper()
 	var left int64
@@ -41,19 +43,19 @@ func takeByHand(t *testing.T, s *session, token fence.Token, n int) error {
 		return stockRow.Refusal(t.Context(), s.Tx, token)
 	}
 	if err == nil && by != token {
-		t.Errorf("%s wrote as %s", token, by)
+		t.Errorf("update with token %s stored token %s", token, by)
 	}
 	return err
 }
 
-func TestRowTellsWhyNothingWasWritten(t *testing.T) {
+func TestRowReportsRejectionReason(t *testing.T) {
 	db := database(t, schema)
 	for _, form := range []struct {
 		name string
 		take func(*testing.T, *session, fence.Token, int) error
 	}{
 		{"Update", func(t *testing.T, s *session, token fence.Token, n int) error { return s.take(t, token, n) }},
-		{"by hand", takeByHand},
+		{"custom SQL", takeByHand},
 	} {
 		t.Run(form.name, func(t *testing.T) {
 			stocked(t, db, 40)
@@ -64,11 +66,11 @@ func TestRowTellsWhyNothingWasWritten(t *testing.T) {
 				available int64
 				lastFence int64
 			}{
-				{42, 1, nil, 9, 42}, // while 41 is paused
+				{42, 1, nil, 9, 42}, // the holder of token 41 is paused
 				{41, 1, fence.ErrStale, 9, 42},
-				{42, 1, fence.ErrStale, 9, 42}, // one write each
+				{42, 1, fence.ErrStale, 9, 42}, // only one write per token
 				{43, 10, fence.ErrCondition, 9, 42},
-				{41, 10, fence.ErrStale, 9, 42}, // both; a stale holder stops whatever else
+				{41, 10, fence.ErrStale, 9, 42}, // ErrStale takes precedence over ErrCondition
 				{43, 9, nil, 0, 43},
 				{44, 1, fence.ErrCondition, 0, 43},
 				{1<<53 - 1, 0, nil, 0, 1<<53 - 1},
@@ -79,7 +81,7 @@ func TestRowTellsWhyNothingWasWritten(t *testing.T) {
 				is(t, step.token.String(), err, step.want)
 				for _, other := range []error{fence.ErrStale, fence.ErrCondition, fence.ErrNoRow} {
 					if other != step.want && errors.Is(err, other) {
-						t.Errorf("%s: %v is two things", step.token, err)
+						t.Errorf("token %s: error %v matches an unexpected sentinel", step.token, err)
 					}
 				}
 				must(t, tx.Commit())
@@ -92,9 +94,9 @@ func TestRowTellsWhyNothingWasWritten(t *testing.T) {
 	}
 }
 
-// Two transactions write to the row at once: the second waits, and decides by
-// what the first leaves.
-func TestWritesToARowTakeTurns(t *testing.T) {
+// When two transactions update a row, the second blocks and is then evaluated
+// against the outcome of the first.
+func TestConcurrentRowUpdatesAreSerialized(t *testing.T) {
 	db := database(t, schema)
 	for _, c := range []struct {
 		name                 string
@@ -104,12 +106,12 @@ func TestWritesToARowTakeTurns(t *testing.T) {
 		want                 error
 		available, lastFence int64
 	}{
-		{"the late holder was first", 41, 42, 1, true, nil, 8, 42},
-		{"the new holder was first", 42, 41, 1, true, fence.ErrStale, 9, 42},
-		{"the new holder was first and rolled back", 42, 41, 1, false, nil, 9, 41},
-		{"the first took all", 41, 42, 10, true, fence.ErrCondition, 0, 41},
-		{"the first took all, and is newer", 42, 41, 10, true, fence.ErrStale, 0, 42},
-		{"one lease twice", 42, 42, 1, true, fence.ErrStale, 9, 42},
+		{"older token first", 41, 42, 1, true, nil, 8, 42},
+		{"newer token first", 42, 41, 1, true, fence.ErrStale, 9, 42},
+		{"newer token first and rolled back", 42, 41, 1, false, nil, 9, 41},
+		{"older token exhausts stock", 41, 42, 10, true, fence.ErrCondition, 0, 41},
+		{"newer token exhausts stock", 42, 41, 10, true, fence.ErrStale, 0, 42},
+		{"same token twice", 42, 42, 1, true, fence.ErrStale, 9, 42},
 	} {
 		for _, level := range every {
 			t.Run(c.name+"/"+level.String(), func(t *testing.T) {
@@ -139,8 +141,9 @@ func TestWritesToARowTakeTurns(t *testing.T) {
 	}
 }
 
-// What a later snapshot would show is not what an earlier one is judged by.
-func TestTheReasonGoesByTheSnapshot(t *testing.T) {
+// Above READ COMMITTED, commits after the transaction's snapshot do not affect
+// the reason for a rejection.
+func TestRejectionReasonUsesTransactionSnapshot(t *testing.T) {
 	db := database(t, schema)
 	for _, level := range every {
 		t.Run(level.String(), func(t *testing.T) {
@@ -151,9 +154,9 @@ func TestTheReasonGoesByTheSnapshot(t *testing.T) {
 			must(t, next.take(t, 42, 1))
 			must(t, next.Commit())
 
-			want := fence.ErrStale // of two reasons
+			want := fence.ErrStale // takes precedence over ErrCondition
 			if level != every[0] {
-				want = fence.ErrCondition // as 42 is in the future, and eleven are too many already
+				want = fence.ErrCondition // token 42 is not visible in the snapshot, and 11 exceeds the stock
 			}
 			is(t, "41", old.take(t, 41, 11), want)
 			must(t, old.Rollback())
@@ -162,7 +165,7 @@ func TestTheReasonGoesByTheSnapshot(t *testing.T) {
 	}
 }
 
-func TestARowAddedMeanwhileCountsAsTheCondition(t *testing.T) {
+func TestRefusalReturnsErrConditionAfterConcurrentInsert(t *testing.T) {
 	db := database(t, schema)
 	tx := begin(t, db, every[0])
 	result, err := tx.ExecContext(t.Context(), "UPDATE product_stock SET last_fence = 42 WHERE product_id = 42 AND last_fence < 42")
@@ -175,7 +178,7 @@ func TestARowAddedMeanwhileCountsAsTheCondition(t *testing.T) {
 	is(t, "42", stockRow.Refusal(t.Context(), tx.Tx, 42), fence.ErrCondition)
 }
 
-func TestRowPassesOnWhatTheDatabaseSays(t *testing.T) {
+func TestRowReturnsDatabaseAndValidationErrors(t *testing.T) {
 	db := database(t, schema+`;
 		CREATE TABLE "Odd" (id bigint, fence bigint, small integer NOT NULL DEFAULT 0);
 		INSERT INTO "Odd" VALUES (1, NULL, 0), (2, 0, 0), (2, 0, 0)`)
@@ -190,19 +193,19 @@ func TestRowPassesOnWhatTheDatabaseSays(t *testing.T) {
 		token     fence.Token
 		set       string
 		condition string
-		state     string // of the database's error, where it is one
+		state     string // expected SQLSTATE, or empty for a client-side error
 	}{
-		{"a check of the table's", stockRow, token, "available = -1", "", "23514"},
+		{"CHECK violation", stockRow, token, "available = -1", "", "23514"},
 		{"no such table", fence.Row{Table: "nothing", Where: "TRUE"}, token, "x = 1", "", "42P01"},
 		{"no such column", fence.Row{Table: "product_stock", Where: "TRUE", Fence: "nothing"}, token, "available = 1", "", "42703"},
-		{"wrong SQL", stockRow, token, "available", "", "42601"},
-		{"a row that has NULL", odd(1, "fence"), token, "id = id", "", ""},
+		{"syntax error", stockRow, token, "available", "", "42601"},
+		{"NULL fencing token", odd(1, "fence"), token, "id = id", "", ""},
 		{"two rows", odd(2, "fence"), token, "id = id", "", ""},
-		{"a column too small", odd(2, "small"), token, "id = id", "", ""},
-		{"a name to be quoted", odd(2, `fence" = 1; --`), token, "id = id", "", ""},
-		{"a table to be quoted", fence.Row{Table: `a"b`, Where: "TRUE"}, token, "id = id", "", ""},
-		{"no fence", stockRow, 0, "available = 1", "", ""},
-		{"a fence too large", stockRow, 1 << 53, "available = 1", "", ""},
+		{"column too narrow", odd(2, "small"), token, "id = id", "", ""},
+		{"quote in column name", odd(2, `fence" = 1; --`), token, "id = id", "", ""},
+		{"quote in table name", fence.Row{Table: `a"b`, Where: "TRUE"}, token, "id = id", "", ""},
+		{"zero token", stockRow, 0, "available = 1", "", ""},
+		{"token too large", stockRow, 1 << 53, "available = 1", "", ""},
 	} {
 		tx := begin(t, db, every[0])
 		err := c.row.Update(t.Context(), tx.Tx, c.token, c.set, c.condition)
@@ -214,7 +217,7 @@ func TestRowPassesOnWhatTheDatabaseSays(t *testing.T) {
 	row(t, db, 10, 40)
 }
 
-func TestAnAlternativeInTheConditionDoesNotGetAroundTheFence(t *testing.T) {
+func TestOrConditionDoesNotBypassTokenCheck(t *testing.T) {
 	db := database(t, schema)
 	stocked(t, db, 40)
 	tx := begin(t, db, every[0])

@@ -16,11 +16,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// hang is when a test that still waits is given up.
+// hang is how long a test waits for an operation before it fails.
 const hang = time.Minute
 
-// server is where every test has a schema of its own: a database for each would
-// take most of the time. It is nil where there is no PostgreSQL.
+// server is the shared PostgreSQL server, or nil if PostgreSQL is not
+// installed. Each test uses its own schema, because creating databases would
+// dominate the run time.
 var server *pgproc.Server
 
 func TestMain(m *testing.M) {
@@ -42,8 +43,8 @@ func onServer(m *testing.M) int {
 
 var schemas atomic.Int32
 
-// database is a pool whose sessions work in a new schema, in which the statements
-// have been run. Changes, if any, are made to how it connects.
+// database creates a schema, runs statements in it and returns a pool that uses
+// it. The functions in changes modify the pool's connection settings.
 func database(t testing.TB, statements string, changes ...func(*pgx.ConnConfig)) *sql.DB {
 	t.Helper()
 	pgproc.Require(t)
@@ -57,7 +58,7 @@ func database(t testing.TB, statements string, changes ...func(*pgx.ConnConfig))
 	t.Cleanup(func() { run(t, config, "DROP SCHEMA "+schema+" CASCADE") })
 
 	pooled := config.Copy()
-	pooled.RuntimeParams["synchronous_commit"] = "off" // nothing here outlives the machine
+	pooled.RuntimeParams["synchronous_commit"] = "off" // test data need not survive a crash
 	for _, change := range changes {
 		change(pooled)
 	}
@@ -66,10 +67,10 @@ func database(t testing.TB, statements string, changes ...func(*pgx.ConnConfig))
 	return db
 }
 
-// durable makes commits wait for the disk, as Check wants it.
+// durable enables synchronous_commit, which Check requires.
 func durable(c *pgx.ConnConfig) { c.RuntimeParams["synchronous_commit"] = "on" }
 
-// run runs statements, separated by semicolons, in a session of their own.
+// run executes semicolon-separated statements on a new connection.
 func run(t testing.TB, config *pgx.ConnConfig, statements string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), hang)

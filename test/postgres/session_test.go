@@ -10,21 +10,22 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// serialization is the SQLSTATE of a transaction that has to be begun again.
+// serialization is the SQLSTATE of a serialization failure, after which the
+// transaction must be retried.
 const serialization = "40001"
 
-// every is every isolation level that PostgreSQL knows.
+// every lists the isolation levels that PostgreSQL implements, weakest first.
 var every = []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 
-// session is an open transaction, and the process of the server's that it has.
+// A session is an open transaction and the PID of its server backend.
 type session struct {
 	*sql.Tx
 	db  *sql.DB
 	pid int
 }
 
-// begin begins a transaction that is rolled back at the end of the test, unless
-// it has ended by then. It takes no snapshot yet.
+// begin starts a transaction without taking a snapshot. If it is still open
+// when the test ends, it is rolled back.
 func begin(t *testing.T, db *sql.DB, level sql.IsolationLevel) *session {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), hang)
@@ -45,9 +46,9 @@ func begin(t *testing.T, db *sql.DB, level sql.IsolationLevel) *session {
 	return s
 }
 
-// whileWaiting starts act, which must come to wait for another transaction; then
-// it runs meanwhile, and returns what act returns. Only whoever is waited for can
-// let act go on, so meanwhile happens while it waits.
+// whileWaiting runs act in a goroutine, waits until another transaction blocks
+// it, calls meanwhile and returns act's result. It fails the test if act
+// returns without blocking.
 func (s *session) whileWaiting(t *testing.T, act func() error, meanwhile func()) error {
 	t.Helper()
 	done := make(chan error, 1)
@@ -59,7 +60,7 @@ func (s *session) whileWaiting(t *testing.T, act func() error, meanwhile func())
 	for waits := false; !waits; {
 		select {
 		case err := <-done:
-			t.Fatalf("did not have to wait: %v", err)
+			t.Fatalf("call returned %v, want it to block on another transaction", err)
 		case <-tick.C:
 		}
 		err := s.db.QueryRowContext(ctx, "SELECT cardinality(pg_blocking_pids($1)) > 0", s.pid).Scan(&waits)
@@ -71,15 +72,15 @@ func (s *session) whileWaiting(t *testing.T, act func() error, meanwhile func())
 	return <-done
 }
 
-// is fails the test if err is not what was wanted.
+// is fails the test unless errors.Is(err, want) is true.
 func is(t *testing.T, what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
-		t.Errorf("%s: %v, want %v", what, err, want)
+		t.Errorf("%s: got %v, want %v", what, err, want)
 	}
 }
 
-// must ends the test with an error.
+// must stops the test if err is not nil.
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -87,7 +88,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// state is the SQLSTATE of the database's error in err.
+// state returns the SQLSTATE of err, or "" if err is not a PostgreSQL error.
 func state(err error) string {
 	var e *pgconn.PgError
 	if errors.As(err, &e) {
@@ -96,7 +97,8 @@ func state(err error) string {
 	return ""
 }
 
-// number is what a query for one number finds, outside all transactions.
+// number runs a query outside any open transaction and returns its single
+// integer result.
 func number(t *testing.T, db *sql.DB, query string) int64 {
 	t.Helper()
 	var n int64

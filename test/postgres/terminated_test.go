@@ -15,12 +15,11 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
 
-// Sessions are ended by the server again and again while many retries of some
-// intents run: at claims, renewals, in transactions, at commits. No constraint
-// keeps two orders apart: only that each is committed with its record, and that
-// who takes over asks first. Either would do here; without both of them there are
-// two orders.
-func TestEndedSessionsLeaveOneOrderForEachIntent(t *testing.T) {
+// The server keeps terminating sessions during claims, renewals, transactions
+// and commits while clients retry operations. The table has no unique
+// constraint, so only CompleteTx and the Reconciler prevent duplicate orders.
+// Either is sufficient here; removing both produces duplicates.
+func TestTerminatedSessionsLeaveOneOrderPerKey(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -78,9 +77,9 @@ func TestEndedSessionsLeaveOneOrderForEachIntent(t *testing.T) {
 	all.Wait()
 	done()
 	reaper.Wait()
-	t.Logf("%d sessions ended; of the calls %d were answered, %d failed", ended, answered.Load(), failed.Load())
+	t.Logf("%d sessions terminated; %d calls succeeded, %d failed", ended, answered.Load(), failed.Load())
 	if ended == 0 || failed.Load() == 0 {
-		t.Error("nothing went wrong")
+		t.Error("inconclusive: no session was terminated or no call failed")
 	}
 
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -89,19 +88,20 @@ func TestEndedSessionsLeaveOneOrderForEachIntent(t *testing.T) {
 		intent := fmt.Sprint("intent ", i)
 		for err := place(ctx, db, s, g, intent); err != nil; err = place(ctx, db, s, g, intent) {
 			if ctx.Err() != nil {
-				t.Fatalf("%s: it never came to an end: %v", intent, err)
+				t.Fatalf("%s: retries timed out: %v", intent, err)
 			}
 			<-tick.C
 		}
 		var n int
 		must(t, db.QueryRowContext(ctx, "SELECT count(*) FROM orders WHERE intent = $1", intent).Scan(&n))
 		if n != 1 {
-			t.Errorf("%s: %d orders", intent, n)
+			t.Errorf("%s: got %d orders, want 1", intent, n)
 		}
 	}
 }
 
-// place asks for the intent and returns an error unless it is answered.
+// place submits an order with the given idempotency key. It returns an error
+// unless it receives that order's result.
 func place(ctx context.Context, db *sql.DB, s *pgstore.Store, g *idempotency.Guard, intent string) error {
 	r := idempotency.Request{Key: idempotency.Key{Operation: "orders", Principal: "u1001", Value: intent}, Fingerprint: printOfX}
 	result, _, err := g.Do(ctx, r, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
@@ -120,12 +120,13 @@ func place(ctx context.Context, db *sql.DB, s *pgstore.Store, g *idempotency.Gua
 		return placed, tx.Commit()
 	})
 	if err == nil && string(result.Response) != intent {
-		return fmt.Errorf("answered %q", result.Response)
+		return fmt.Errorf("unexpected response %q", result.Response)
 	}
 	return err
 }
 
-// adminConfig connects to the server beside the pools of tests.
+// adminConfig returns the settings for a connection that is independent of the
+// tests' pools and schemas.
 func adminConfig(t *testing.T) *pgx.ConnConfig {
 	t.Helper()
 	config, err := pgx.ParseConfig(server.DSN("postgres"))
