@@ -30,9 +30,9 @@ func clientClocks(s *scenario) {
 	s.clean(v)
 }
 
-// nodeClocks has the clocks of two nodes stepped while clients work, forward by more
-// than a lease lasts and back. Keys then end too early and two may hold one; the
-// resource must not notice.
+// nodeClocks steps the clocks of three nodes forward and back by more than the
+// TTL, under load. Keys expire early, so leases may overlap, but the resource
+// must stay consistent.
 func nodeClocks(s *scenario) {
 	s.timingBroken = true
 	s.start(4, 2, func(c *client.Settings) { c.Hold = ttl / 4 })

@@ -6,7 +6,8 @@
 //	go test ./test/cluster -run 'TestProcesses/two_masters'  # selected scenarios
 //	go test ./test/cluster -run TestNemesis -timeout 50m -nemesis.for 30m -nemesis.backend processes -nemesis.seed 7
 //
-// With -short, the scenarios that kill masters run.
+// With -short, only the scenarios that kill masters, promote a replica or
+// reject a stale write run.
 //
 // The container tests use the images in QUORUMLOCK_IMAGES, which "make test" sets,
 // or else those that "make images" builds.
@@ -18,7 +19,7 @@
 // connection leaked. It also fails if an injected fault did not take effect.
 //
 // Each run logs a report, which -artifacts -outputdir DIR saves as a file.
-// The same -nemesis.seed selects the same faults, but timing varies,
-// so a failure may take several runs to reproduce. Try package sim first, which is
-// deterministic.
+// TestNemesis also logs its seed. The faults depend on timing as well as on
+// -nemesis.seed, so a failure may take several runs to reproduce. Try package
+// sim first, which is deterministic.
 package cluster

@@ -19,9 +19,10 @@ var (
 	nemesisBackend = flag.String("nemesis.backend", "", "backend to test: processes, containers or compose (default all)")
 )
 
-// TestNemesis has everything happen at random, half of the time to nodes that are
-// durable and half to nodes that are not. What it does, and in which order, is
-// decided by the seed; when, also by the machine.
+// TestNemesis injects random faults, for half of -nemesis.for with durable
+// nodes and for half with non-durable nodes. Compose runs only the durable
+// half. The seed fixes the random numbers, but the resulting faults also depend
+// on timing.
 func TestNemesis(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

@@ -8,7 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-const sides = 8 // goroutines for each processor; the pool has fewer connections
+const sides = 8 // goroutines per CPU, all sharing a pool of 20 connections
 
 // BenchmarkDoOnPostgreSQL measures the cost of claiming and completing a record
 // for an operation that does no work.

@@ -35,7 +35,7 @@ func newWorker(s Settings, number int, l *redlock.Locker, resource *redis.Client
 	}
 }
 
-// patience is how long a release, or a word with the resource, may take.
+// patience limits the duration of a Release call.
 const patience = 10 * time.Second
 
 // work runs lock cycles until ctx is canceled.
