@@ -34,9 +34,9 @@ func (b backend) cluster(t *testing.T, ctx context.Context, durable bool) (five 
 	return five, startAll(t, ctx, b.resource, []bool{false})[0]
 }
 
-// required skips a test that lacks a prerequisite. In CI, where all
+// skipOrFail skips a test that lacks a prerequisite. In CI, where all
 // prerequisites must be present, it fails the test instead.
-func required(t *testing.T, format string, args ...any) {
+func skipOrFail(t *testing.T, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
 		t.Fatalf(format, args...)

@@ -20,14 +20,14 @@ func clientClocks(s *scenario) {
 		s.start(1, 2, change)
 	}
 	s.progress(50)
-	s.pass(2 * ttl)
+	s.runFor(2 * ttl)
 	s.progress(50)
 	v := s.judge()
 	if s.report.Steps == 0 {
 		s.Error("no clock was stepped")
 	}
-	s.happened("%d wall clock steps, clock rates 0.995 and 1.005", s.report.Steps)
-	s.clean(v)
+	s.noteFault("%d wall clock steps, clock rates 0.995 and 1.005", s.report.Steps)
+	s.checkVerdict(v)
 }
 
 // nodeClocks steps the clocks of three nodes forward and back by more than the
@@ -52,7 +52,7 @@ func nodeClocks(s *scenario) {
 			s.progress(10)
 		}
 	}
-	s.happened("27 clock steps on three nodes")
+	s.noteFault("27 clock steps on three nodes")
 	s.progress(20)
 	s.end()
 }

@@ -13,25 +13,25 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// The container tests use madeImages, which "make images" builds, unless the
+// The container tests use defaultImages, which "make images" builds, unless the
 // environment variable imagesVariable lists others. They never pull an image.
 const (
 	imagesVariable = "QUORUMLOCK_IMAGES"
-	madeImages     = "quorumlock-test/redis:7.0 quorumlock-test/redis:8.0 quorumlock-test/valkey:9"
+	defaultImages  = "quorumlock-test/redis:7.0 quorumlock-test/redis:8.0 quorumlock-test/valkey:9"
 )
 
 // engine connects to Docker for the duration of the test. It skips or fails the
 // test if Docker is unavailable.
 func engine(t *testing.T) *nodes.Engine {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	e, err := nodes.NewEngine(ctx)
 	if err != nil {
-		required(t, "no Docker engine: %v", err)
+		skipOrFail(t, "no Docker engine: %v", err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), hang)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := e.Close(ctx); err != nil {
 			t.Error(err)
@@ -44,10 +44,10 @@ func engine(t *testing.T) *nodes.Engine {
 // missing.
 func images(t *testing.T, e *nodes.Engine) []string {
 	t.Helper()
-	names := strings.Fields(cmp.Or(os.Getenv(imagesVariable), madeImages))
+	names := strings.Fields(cmp.Or(os.Getenv(imagesVariable), defaultImages))
 	for _, name := range names {
 		if err := e.Has(t.Context(), name); err != nil {
-			required(t, "image %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
+			skipOrFail(t, "image %s not found (run `make images` or set %s): %v", name, imagesVariable, err)
 		}
 	}
 	return names
@@ -72,11 +72,11 @@ func compose(t *testing.T) []backend {
 	all := images(t, e)
 	image := all[len(all)-1]
 	requireCompose(t)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*hang)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	c, err := nodes.NewCompose(ctx, e, "../../docker-compose.cluster.yml", image)
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), hang)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := c.Close(ctx); err != nil {
 			t.Error(err)
@@ -93,12 +93,12 @@ func compose(t *testing.T) []backend {
 func requireCompose(t *testing.T) {
 	t.Helper()
 	if _, err := exec.LookPath("docker-compose"); err != nil && exec.Command("docker", "compose", "version").Run() != nil {
-		required(t, "Docker Compose is not installed")
+		skipOrFail(t, "Docker Compose is not installed")
 	}
 	for i := range nodes.ComposeNodes {
 		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7101+i))
 		if err != nil {
-			required(t, "the ports of %s are not free: %v", nodes.ComposeFile, err)
+			skipOrFail(t, "the ports of %s are not free: %v", nodes.ComposeFile, err)
 		}
 		l.Close()
 	}

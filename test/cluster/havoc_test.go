@@ -18,19 +18,19 @@ func (n *nemesis) actOnNode() {
 	}
 	node := n.nodes[i]
 	f := fault{node: i}
-	switch n.draw.IntN(6) {
+	switch n.rng.IntN(6) {
 	case 0, 1:
 		f.kind = "kill"
 		n.must(node.Kill(n.ctx))
-		n.sawSilence(f.kind, node)
+		n.countIfSilent(f.kind, node)
 		f.end = func() {
 			n.must(node.Restart(n.ctx, redisproc.Keep))
-			n.recovers(i)
+			n.markRecovering(i)
 		}
 	case 2:
 		f.kind = "pause"
 		n.must(node.Pause(n.ctx))
-		n.sawSilence(f.kind, node)
+		n.countIfSilent(f.kind, node)
 		f.end = func() { n.must(node.Resume(n.ctx)) }
 	case 3:
 		f.kind = "disconnect"
@@ -39,10 +39,10 @@ func (n *nemesis) actOnNode() {
 			return
 		}
 		n.must(err)
-		n.sawSilence(f.kind, node)
+		n.countIfSilent(f.kind, node)
 		f.end = func() { n.must(node.Connect(n.ctx)) }
 	default:
-		r := []refusal{readOnly, outOfMemory, password, busy}[n.draw.IntN(4)]
+		r := []refusal{readOnly, outOfMemory, password, busy}[n.rng.IntN(4)]
 		f.kind = r.code
 		before, err := node.Refused(n.ctx, r.code)
 		n.must(err)
@@ -55,16 +55,16 @@ func (n *nemesis) actOnNode() {
 				n.seen[r.code]++
 			}
 			if r.code == readOnly.code {
-				n.recovers(i) // the node was a replica during the fault
+				n.markRecovering(i) // the node was a replica during the fault
 			}
 		}
 	}
 	n.begin(f, longest)
 }
 
-// sawSilence counts a fault as observed if the node does not reply within 50
+// countIfSilent counts a fault as observed if the node does not reply within 50
 // ms.
-func (n *nemesis) sawSilence(kind string, node *nodes.Node) {
+func (n *nemesis) countIfSilent(kind string, node *nodes.Node) {
 	inTime, cancel := context.WithTimeout(n.ctx, 50*time.Millisecond)
 	defer cancel()
 	if !node.Answers(inTime) {
@@ -72,11 +72,11 @@ func (n *nemesis) sawSilence(kind string, node *nodes.Node) {
 	}
 }
 
-// recovers marks node i, which may have lost data, as unhealthy until its
+// markRecovering marks node i, which may have lost data, as unhealthy until its
 // quarantine is over. It does nothing if nodes are durable.
-func (n *nemesis) recovers(i int) {
+func (n *nemesis) markRecovering(i int) {
 	if !n.durable {
-		n.unwell[i] = client.Now() + need + time.Second
+		n.recoveringUntil[i] = client.Now() + quarantine + time.Second
 	}
 }
 
@@ -92,9 +92,9 @@ func (n *nemesis) actOnClient() {
 	if len(alive) < 4 {
 		return
 	}
-	i := alive[n.draw.IntN(len(alive))]
+	i := alive[n.rng.IntN(len(alive))]
 	p := n.clients[i]
-	if n.draw.IntN(3) == 0 {
+	if n.rng.IntN(3) == 0 {
 		n.begun["client killed"]++
 		p.kill()
 		n.seen["client killed"]++
@@ -120,7 +120,7 @@ func (n *nemesis) stopped(p *process) bool {
 // processes or between one process and up to two nodes.
 func (n *nemesis) actOnLinks() {
 	kind, do := n.linkFault()
-	if n.draw.IntN(3) == 0 {
+	if n.rng.IntN(3) == 0 {
 		i, longest, ok := n.victim()
 		if !ok {
 			return
@@ -132,9 +132,9 @@ func (n *nemesis) actOnLinks() {
 		n.onLinks(fault{kind: kind, node: i}, links, do, longest)
 		return
 	}
-	p := n.clients[n.draw.IntN(len(n.clients))]
-	for range 1 + n.draw.IntN(2) {
-		i := n.draw.IntN(len(p.links))
+	p := n.clients[n.rng.IntN(len(n.clients))]
+	for range 1 + n.rng.IntN(2) {
+		i := n.rng.IntN(len(p.links))
 		n.onLinks(fault{kind: kind, node: -1, p: p}, p.links[i:i+1], do, 3*time.Second)
 	}
 }
@@ -154,10 +154,10 @@ func (n *nemesis) onLinks(f fault, links []*redisproc.Proxy, do func(*redisproc.
 // linkFault returns the name of a random network fault and a function that
 // injects it.
 func (n *nemesis) linkFault() (kind string, do func(*redisproc.Proxy)) {
-	way := []redisproc.Way{redisproc.Requests, redisproc.Replies, redisproc.Both}[n.draw.IntN(3)]
+	way := []redisproc.Way{redisproc.Requests, redisproc.Replies, redisproc.Both}[n.rng.IntN(3)]
 	d := n.upTo(ttl / 2)
-	few := 1 + n.draw.IntN(5)
-	switch n.draw.IntN(7) {
+	few := 1 + n.rng.IntN(5)
+	switch n.rng.IntN(7) {
 	case 0:
 		return "cut", (*redisproc.Proxy).Cut
 	case 1:

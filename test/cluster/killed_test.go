@@ -18,7 +18,7 @@ func killed(masters int) func(*scenario) {
 		victims := s.nodes[:masters]
 		s.kill(victims)
 		s.progress(30)
-		s.back(victims)
+		s.restart(victims)
 		s.progress(30)
 		s.end()
 	}
@@ -34,9 +34,9 @@ func majority(s *scenario) {
 	victims := s.nodes[1:4]
 	s.kill(victims)
 	gone := client.Now()
-	s.pass(ttl / 10)
+	s.runFor(ttl / 10)
 	down := client.Now()
-	back := s.back(victims) // the first restarted node restores the majority
+	back := s.restart(victims) // the first restarted node restores the majority
 	s.progressSince(back, 50)
 	v := s.judge()
 	out := history.Outages{Nodes: len(s.nodes)}
@@ -51,7 +51,7 @@ func majority(s *scenario) {
 			s.report.Back = h.Acquired - back
 		}
 	}
-	s.clean(v)
+	s.checkVerdict(v)
 }
 
 // holds returns the leases in the recorded history.
@@ -69,7 +69,7 @@ func rolling(s *scenario) {
 		s.progress(30)
 		s.kill(s.nodes[i : i+1])
 		s.progress(30)
-		s.back(s.nodes[i : i+1])
+		s.restart(s.nodes[i : i+1])
 	}
 	s.progress(30)
 	s.end()
@@ -82,7 +82,7 @@ func paused(s *scenario) {
 	victims := s.nodes[3:]
 	s.pause(victims)
 	from := client.Now()
-	s.pass(2 * ttl)
+	s.runFor(2 * ttl)
 	s.progressSince(from, 100)
 	s.resume(victims)
 	s.progress(30)
@@ -92,35 +92,35 @@ func paused(s *scenario) {
 // kill kills the nodes and verifies that they are down.
 func (s *scenario) kill(which []*nodes.Node) {
 	s.Helper()
-	s.suffer(which, nodes.Kill)
-	s.happened("%d killed", len(which))
+	s.inject(which, nodes.Kill)
+	s.noteFault("%d killed", len(which))
 }
 
-// suffer applies f to the nodes and verifies that it took effect.
-func (s *scenario) suffer(which []*nodes.Node, f nodes.Fault) {
+// inject applies f to the nodes and verifies that it took effect.
+func (s *scenario) inject(which []*nodes.Node, f nodes.Fault) {
 	s.Helper()
 	_, err := nodes.Happen(s.ctx, which, f, 0, func(time.Time) {})
 	s.must(err)
 }
 
-// back restarts the nodes and verifies that each is a new process. It returns
+// restart restarts the nodes and verifies that each is a new process. It returns
 // the time at which the first one replied.
-func (s *scenario) back(which []*nodes.Node) (first time.Duration) {
+func (s *scenario) restart(which []*nodes.Node) (first time.Duration) {
 	s.Helper()
 	h, err := nodes.Happen(s.ctx, which, nodes.Restart, 0, func(time.Time) {})
 	s.must(err)
-	s.happened("%d restarted", len(which))
+	s.noteFault("%d restarted", len(which))
 	return client.Now() - time.Since(slices.MinFunc(h.Back, time.Time.Compare))
 }
 
 // pause suspends the nodes and verifies that they no longer reply.
 func (s *scenario) pause(which []*nodes.Node) {
 	s.Helper()
-	s.suffer(which, nodes.Stop)
-	s.happened("%d paused", len(which))
+	s.inject(which, nodes.Stop)
+	s.noteFault("%d paused", len(which))
 }
 
 func (s *scenario) resume(which []*nodes.Node) {
 	s.Helper()
-	s.suffer(which, nodes.Heal)
+	s.inject(which, nodes.Heal)
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// late pauses a client between its lease check and its write until other
+// staleWrite pauses a client between its lease check and its write until other
 // clients have written. The resource must reject the stale write and lose no
 // update.
-func late(s *scenario) {
-	s.writeLate(client.Update)
+func staleWrite(s *scenario) {
+	s.forceStaleWrite(client.Update)
 	v := s.judge()
-	s.clean(v)
+	s.checkVerdict(v)
 }
 
-// careless repeats the stale-write scenario without checking fencing tokens. It
+// unfencedWrite repeats the stale-write scenario without checking fencing tokens. It
 // must lose updates, which shows that the tokens are necessary.
-func careless(s *scenario) {
-	s.writeLate(client.Careless)
+func unfencedWrite(s *scenario) {
+	s.forceStaleWrite(client.Careless)
 	v := s.judge()
 	lost := 0
 	for _, m := range v.Misplaced {
@@ -33,14 +33,14 @@ func careless(s *scenario) {
 	if lost == 0 {
 		s.Error("got no lost updates, want at least one without fencing tokens")
 	}
-	s.happened("%d updates lost", lost)
+	s.noteFault("%d updates lost", lost)
 	v.Misplaced = nil // expected here; all other checks must still pass
-	s.clean(v)
+	s.checkVerdict(v)
 }
 
-// writeLate pauses a client just before a write, resumes it after other clients
+// forceStaleWrite pauses a client just before a write, resumes it after other clients
 // have acquired the lock, and checks the outcome of the write.
-func (s *scenario) writeLate(work client.Work) {
+func (s *scenario) forceStaleWrite(work client.Work) {
 	s.Helper()
 	s.keys = s.keys[:1]
 	s.start(1, 1, func(c *client.Settings) { c.Work, c.Hold = work, 400*time.Millisecond })
@@ -70,7 +70,7 @@ func (s *scenario) writeLate(work client.Work) {
 	if !victim.halted() {
 		s.Fatal("client is running, want it paused")
 	}
-	s.happened("client paused for %v with a TTL of %v", ms(client.Now()-stopped), ttl)
+	s.noteFault("client paused for %v with a TTL of %v", ms(client.Now()-stopped), ttl)
 	victim.cont()
 	var outcome []history.Outcome
 	eventually(s.T, "the client finishes its write", func() bool {
@@ -84,7 +84,7 @@ func (s *scenario) writeLate(work client.Work) {
 	if outcome[0] != want {
 		s.Errorf("stale write: got outcome %q, want %q", outcome[0], want)
 	}
-	s.happened("stale write: %s", outcome[0])
+	s.noteFault("stale write: %s", outcome[0])
 	s.progress(5)
 }
 
@@ -131,7 +131,7 @@ func (s *scenario) killHolder() {
 		victim.kill()
 		s.record.read()
 		if e := s.last(victim.First); e.Op == history.OpAcquire || e.Op == history.OpAppend {
-			s.happened("holder of %s killed", e.Key)
+			s.noteFault("holder of %s killed", e.Key)
 			return
 		}
 	}

@@ -15,14 +15,14 @@ func links(what string, fault func(*redisproc.Proxy), happened func(redisproc.Ta
 		s.progress(20)
 		s.eachLink(fault)
 		from := client.Now()
-		s.pass(ttl)
+		s.runFor(ttl)
 		s.progressSince(from, 50)
 		var count int
 		s.eachLink(func(p *redisproc.Proxy) { count += happened(p.Tally()) })
 		if count == 0 {
 			s.Fatal("fault was not observed: " + what)
 		}
-		s.happened("%s: %d", what, count)
+		s.noteFault("%s: %d", what, count)
 		s.eachLink((*redisproc.Proxy).Heal)
 		s.progress(20)
 		s.end()
@@ -53,7 +53,7 @@ func disconnected(s *scenario) {
 	victims := s.nodes[:2]
 	s.disconnect(victims)
 	from := client.Now()
-	s.pass(ttl)
+	s.runFor(ttl)
 	s.progressSince(from, 50)
 	s.connect(victims)
 	s.progress(20)
@@ -62,11 +62,11 @@ func disconnected(s *scenario) {
 
 func (s *scenario) disconnect(which []*nodes.Node) {
 	s.Helper()
-	s.suffer(which, nodes.Unplug)
-	s.happened("%d disconnected", len(which))
+	s.inject(which, nodes.Unplug)
+	s.noteFault("%d disconnected", len(which))
 }
 
 func (s *scenario) connect(which []*nodes.Node) {
 	s.Helper()
-	s.suffer(which, nodes.Heal)
+	s.inject(which, nodes.Heal)
 }

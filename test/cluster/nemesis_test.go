@@ -42,7 +42,7 @@ func TestNemesis(t *testing.T) {
 				if name == onCompose && !durable {
 					continue
 				}
-				t.Run(fmt.Sprintf("durable=%v", durable), func(t *testing.T) { strike(t, b, durable, seed) })
+				t.Run(fmt.Sprintf("durable=%v", durable), func(t *testing.T) { runNemesis(t, b, durable, seed) })
 			}
 		})
 	}
@@ -51,13 +51,13 @@ func TestNemesis(t *testing.T) {
 // A nemesis injects random faults into a scenario.
 type nemesis struct {
 	*scenario
-	draw   *rand.Rand
+	rng    *rand.Rand
 	active []*fault
 	begun  map[string]int // injected faults, by kind
 	seen   map[string]int // observed effects of faults, by kind
-	// unwell holds, for each node, the time until which it may still be
+	// recoveringUntil holds, for each node, the time until which it may still be
 	// quarantined after a fault.
-	unwell []time.Duration
+	recoveringUntil []time.Duration
 }
 
 // A fault is an injected failure that stays active until its end function is
@@ -70,30 +70,30 @@ type fault struct {
 	end   func()
 }
 
-func strike(t *testing.T, b backend, durable bool, seed uint64) {
+func runNemesis(t *testing.T, b backend, durable bool, seed uint64) {
 	length := *nemesisFor / 2
 	t.Logf("go test -run TestNemesis -nemesis.backend %s -nemesis.seed %d -nemesis.for %v", b.name, seed, *nemesisFor)
 	s := newScenario(t, "nemesis", b, durable, length)
 	s.report.Seed = seed
 	n := &nemesis{
-		scenario: s, draw: rand.New(rand.NewPCG(seed, 1)), begun: map[string]int{}, seen: map[string]int{},
-		unwell: make([]time.Duration, len(s.nodes)),
+		scenario: s, rng: rand.New(rand.NewPCG(seed, 1)), begun: map[string]int{}, seen: map[string]int{},
+		recoveringUntil: make([]time.Duration, len(s.nodes)),
 	}
 	for i := range 6 {
 		n.start(1, 2, n.settings(i))
 	}
 	n.progress(20)
 	for end := client.Now() + length; client.Now() < end; {
-		n.pass(n.upTo(250 * time.Millisecond))
+		n.runFor(n.upTo(250 * time.Millisecond))
 		n.expire(client.Now())
 		n.act()
 	}
 	n.expire(never)
-	n.suffer(n.nodes, nodes.Heal)
+	n.inject(n.nodes, nodes.Heal)
 	n.progress(50)
 	v := n.judge()
 	n.count()
-	n.clean(v)
+	n.checkVerdict(v)
 }
 
 const never = 1 << 62
@@ -123,7 +123,7 @@ func (n *nemesis) settings(i int) func(*client.Settings) {
 	}
 }
 
-func (n *nemesis) upTo(d time.Duration) time.Duration { return time.Duration(n.draw.Int64N(int64(d))) }
+func (n *nemesis) upTo(d time.Duration) time.Duration { return time.Duration(n.rng.Int64N(int64(d))) }
 
 // begin registers f as active for 50 ms plus a random duration of up to
 // longest.
@@ -146,7 +146,7 @@ func (n *nemesis) expire(now time.Duration) {
 
 // act injects a random node, client or network fault.
 func (n *nemesis) act() {
-	switch n.draw.IntN(10) {
+	switch n.rng.IntN(10) {
 	case 0, 1, 2:
 		n.actOnNode()
 	case 3:
@@ -156,12 +156,12 @@ func (n *nemesis) act() {
 	}
 }
 
-// well returns the indexes of the nodes that are neither faulted nor
+// healthyNodes returns the indexes of the nodes that are neither faulted nor
 // recovering.
-func (n *nemesis) well() (well []int) {
+func (n *nemesis) healthyNodes() (well []int) {
 	now := client.Now()
 	for i := range n.nodes {
-		if n.unwell[i] <= now && !slices.ContainsFunc(n.active, func(f *fault) bool { return f.node == i }) {
+		if n.recoveringUntil[i] <= now && !slices.ContainsFunc(n.active, func(f *fault) bool { return f.node == i }) {
 			well = append(well, i)
 		}
 	}
@@ -172,8 +172,8 @@ func (n *nemesis) well() (well []int) {
 // fault would leave no healthy majority, it usually returns false, but allows a
 // short fault one time in eight.
 func (n *nemesis) victim() (node int, longest time.Duration, ok bool) {
-	well := n.well()
-	reckless := n.draw.IntN(8) == 0
+	well := n.healthyNodes()
+	reckless := n.rng.IntN(8) == 0
 	switch {
 	case len(well) == 0:
 		return 0, 0, false
@@ -184,7 +184,7 @@ func (n *nemesis) victim() (node int, longest time.Duration, ok bool) {
 	default:
 		return 0, 0, false
 	}
-	return well[n.draw.IntN(len(well))], longest, true
+	return well[n.rng.IntN(len(well))], longest, true
 }
 
 // count adds the fault counts to the report. It fails the test if a kind of
@@ -201,7 +201,7 @@ func (n *nemesis) count() {
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(n.begun)) {
-		n.happened("%s %d", kind, n.begun[kind])
+		n.noteFault("%s %d", kind, n.begun[kind])
 		const often = 10
 		if n.begun[kind] >= often && n.seen[kind] == 0 {
 			n.Errorf("fault %q was injected %d times but never observed", kind, n.begun[kind])

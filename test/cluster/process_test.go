@@ -28,9 +28,9 @@ type process struct {
 	killed   bool
 }
 
-// begin starts a client process that reaches each server through a dedicated
+// startProcess starts a client process that reaches each server through a dedicated
 // proxy.
-func begin(t *testing.T, s client.Settings, servers []string) *process {
+func startProcess(t *testing.T, s client.Settings, servers []string) *process {
 	t.Helper()
 	p := &process{t: t}
 	for i, addr := range servers {
@@ -38,7 +38,7 @@ func begin(t *testing.T, s client.Settings, servers []string) *process {
 		if err != nil {
 			t.Fatal(err)
 		}
-		link.Away(trips[i%len(trips)])
+		link.Away(roundTrips[i%len(roundTrips)])
 		p.links = append(p.links, link)
 		s.Nodes = append(s.Nodes, link.Addr())
 	}
@@ -101,7 +101,7 @@ func (p *process) end() (sum client.Summary) {
 	p.child.OS().Signal(syscall.SIGTERM)
 	select {
 	case <-p.child.Done():
-	case <-time.After(hang):
+	case <-time.After(waitTimeout):
 		p.t.Fatalf("process of client %d did not exit after SIGTERM", p.First)
 	}
 	if err := json.Unmarshal(p.out.Bytes(), &sum); err != nil {

@@ -26,7 +26,7 @@ func promoted(s *scenario) {
 	cfg := redlock.Config{TTL: ttl, MaxTTL: ttl, NodeTimeout: ttl / 4, Fenced: true}
 	s.began = client.Now()
 
-	replica := s.another()
+	replica := s.startServer()
 	host, port, err := net.SplitHostPort(s.nodes[2].Peer())
 	s.must(err)
 	s.must(replica.Admin.Do(s.ctx, "REPLICAOF", host, port).Err())
@@ -99,7 +99,7 @@ func promoted(s *scenario) {
 	for _, all := range links {
 		all[2].Cut()
 	}
-	s.happened("lagging replica promoted")
+	s.noteFault("lagging replica promoted")
 
 	eventually(s.T, "the old master's client quarantines the promoted replica", func() bool {
 		lease, err := knows.TryAcquire(s.ctx, "stock:0")
@@ -121,5 +121,5 @@ func promoted(s *scenario) {
 		s.Errorf("got %d overlapping leases, want 1 (see docs/operations.md)", len(v.Overlaps))
 	}
 	s.report.Clients, s.report.Acquisitions, s.report.Took = 3, 2, client.Now()-s.began
-	s.clean(v)
+	s.checkVerdict(v)
 }

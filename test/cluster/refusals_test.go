@@ -20,7 +20,7 @@ var (
 		[]any{"REPLICAOF", "127.0.0.1", "1"}, []any{"REPLICAOF", "NO", "ONE"})}
 	outOfMemory = refusal{code: "OOM", begin: commands(
 		[]any{"CONFIG", "SET", "maxmemory", "1"}, []any{"CONFIG", "SET", "maxmemory", "0"})}
-	password = refusal{code: "NOAUTH", begin: anotherPassword}
+	password = refusal{code: "NOAUTH", begin: changePassword}
 	busy     = refusal{code: "BUSY", begin: endlessScript}
 )
 
@@ -34,9 +34,9 @@ func commands(first, last []any) func(*scenario, *nodes.Node) func() {
 	}
 }
 
-// anotherPassword sets a password that the clients do not have. It also
+// changePassword sets a password that the clients do not have. It also
 // disconnects them, because existing connections stay authenticated.
-func anotherPassword(s *scenario, n *nodes.Node) func() {
+func changePassword(s *scenario, n *nodes.Node) func() {
 	s.Helper()
 	end := commands([]any{"CONFIG", "SET", "requirepass", "another"}, []any{"CONFIG", "SET", "requirepass", ""})(s, n)
 	s.must(n.Admin.Do(s.ctx, "CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes").Err())
@@ -65,7 +65,7 @@ func refused(r refusal) func(*scenario) {
 		s.start(4, 2, nil)
 		s.progress(20)
 		s.refuse(r, s.nodes[:2], func() {
-			s.pass(ttl / 2)
+			s.runFor(ttl / 2)
 			s.progress(50)
 		})
 		s.progress(20)
@@ -90,6 +90,6 @@ func (s *scenario) refuse(r refusal, which []*nodes.Node, during func()) {
 			count, err = n.Refused(s.ctx, r.code)
 			return err == nil && count > 0
 		})
-		s.happened("%d %s errors", count, r.code)
+		s.noteFault("%d %s errors", count, r.code)
 	}
 }

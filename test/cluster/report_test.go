@@ -41,7 +41,7 @@ type report struct {
 	Wrong    []string // violations; empty if the run passed
 }
 
-func (r *report) figures(run history.Run, began, took time.Duration, sums []client.Summary) {
+func (r *report) setStats(run history.Run, began, took time.Duration, sums []client.Summary) {
 	r.Took = took
 	r.Acquisitions, r.Appended = len(run.Holds), len(run.Log)
 	for _, h := range run.Holds {
@@ -90,9 +90,9 @@ func (r *report) String() string {
 
 func ms(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
-// leave logs the report and writes it to report.json in the test's artifact
+// save logs the report and writes it to report.json in the test's artifact
 // directory.
-func (r *report) leave(t *testing.T) {
+func (r *report) save(t *testing.T) {
 	t.Helper()
 	t.Log(r)
 	text, err := json.MarshalIndent(r, "", "\t")

@@ -14,14 +14,14 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// hang is how long a test waits for an operation or condition before it fails.
-const hang = 3 * time.Minute
+// waitTimeout is how long a test waits for an operation or condition before it fails.
+const waitTimeout = 3 * time.Minute
 
 // The TTLs are short so that scenarios that wait for expiry finish quickly.
 const (
-	ttl    = time.Second
-	maxTTL = 2 * time.Second
-	need   = 5 * time.Second // quarantine after a restart; the minimum with Config.Fenced
+	ttl        = time.Second
+	maxTTL     = 2 * time.Second
+	quarantine = 5 * time.Second // quarantine after a restart; the minimum with Config.Fenced
 )
 
 func TestMain(m *testing.M) {
@@ -50,7 +50,7 @@ type scenario struct {
 // of the run, length, is added to the scenario's timeout.
 func newScenario(t *testing.T, name string, b backend, durable bool, length time.Duration) *scenario {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), length+2*hang)
+	ctx, cancel := context.WithTimeout(context.Background(), length+2*waitTimeout)
 	t.Cleanup(cancel)
 	s := &scenario{T: t, ctx: ctx, backend: b, durable: durable, record: newRecord(t)}
 	for i := range 12 {
@@ -80,7 +80,7 @@ func startAll(t *testing.T, ctx context.Context, b nodes.Backend, durable []bool
 			if n != nil {
 				work.Go(func() {
 					// The test's context may already have expired.
-					ctx, cancel := context.WithTimeout(context.Background(), hang)
+					ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 					defer cancel()
 					if err := n.Close(ctx); err != nil {
 						t.Error(err)
@@ -98,8 +98,8 @@ func startAll(t *testing.T, ctx context.Context, b nodes.Backend, durable []bool
 	return started
 }
 
-// another starts an additional server that is not a lock node.
-func (s *scenario) another() *nodes.Node {
+// startServer starts an additional server that is not a lock node.
+func (s *scenario) startServer() *nodes.Node {
 	s.Helper()
 	return startAll(s.T, s.ctx, s.backend.resource, []bool{false})[0]
 }
@@ -129,14 +129,14 @@ func (s *scenario) start(processes, each int, change func(*client.Settings)) []*
 			change(&settings)
 		}
 		s.report.Clients += settings.Clients
-		started = append(started, begin(s.T, settings, addrs))
+		started = append(started, startProcess(s.T, settings, addrs))
 	}
 	s.clients = append(s.clients, started...)
 	return started
 }
 
-// happened adds an observed fault to the report.
-func (s *scenario) happened(format string, args ...any) {
+// noteFault adds an observed fault to the report.
+func (s *scenario) noteFault(format string, args ...any) {
 	s.report.Faults = append(s.report.Faults, fmt.Sprintf(format, args...))
 }
 
@@ -151,9 +151,9 @@ func (s *scenario) progressSince(at time.Duration, n int) {
 	eventually(s.T, fmt.Sprintf("clients have acquired %d leases since %v", n, (at-s.began).Round(time.Millisecond)), func() bool { return s.record.since(at) >= n })
 }
 
-// pass lets the clients run for d. Use it only if there is no condition to wait
+// runFor lets the clients run for d. Use it only if there is no condition to wait
 // for.
-func (s *scenario) pass(d time.Duration) {
+func (s *scenario) runFor(d time.Duration) {
 	time.Sleep(d)
 }
 
@@ -167,7 +167,7 @@ func (s *scenario) must(err error) {
 // end stops the clients and fails the test if the history has any violation.
 func (s *scenario) end() {
 	s.Helper()
-	s.clean(s.judge())
+	s.checkVerdict(s.judge())
 }
 
 // judge stops the clients, checks for leaks and returns the verdict on the
@@ -193,7 +193,7 @@ func (s *scenario) judge() history.Verdict {
 		sums = append(sums, sum)
 	}
 	run := s.recorded()
-	run.Left = s.left(complete)
+	run.Left = s.leftoverKeys(complete)
 	run.TimingBroken = s.timingBroken
 	for _, n := range s.nodes {
 		eventually(s.T, "all connections are closed on "+n.Addr(), func() bool {
@@ -201,15 +201,15 @@ func (s *scenario) judge() history.Verdict {
 			return err == nil && count == 0
 		})
 	}
-	s.report.figures(run, s.began, took, sums)
+	s.report.setStats(run, s.began, took, sums)
 	return run.Judge()
 }
 
-// clean saves the report and fails the test for each violation in v.
-func (s *scenario) clean(v history.Verdict) {
+// checkVerdict saves the report and fails the test for each violation in v.
+func (s *scenario) checkVerdict(v history.Verdict) {
 	s.Helper()
 	s.report.verdict(v)
-	s.report.leave(s.T)
+	s.report.save(s.T)
 	for _, fault := range s.report.Wrong {
 		s.Error(fault)
 	}
@@ -230,10 +230,10 @@ func (s *scenario) recorded() history.Run {
 	return run
 }
 
-// left returns the lock keys that remain on the nodes. If complete is false,
+// leftoverKeys returns the lock keys that remain on the nodes. If complete is false,
 // some clients could not release their keys, so it allows time for those to
 // expire.
-func (s *scenario) left(complete bool) (left []history.Left) {
+func (s *scenario) leftoverKeys(complete bool) (left []history.Left) {
 	s.Helper()
 	deadline := client.Now()
 	if !complete {
@@ -258,10 +258,10 @@ func (s *scenario) left(complete bool) (left []history.Left) {
 // eventually polls a condition until it is true, and fails the test on timeout.
 func eventually(t *testing.T, what string, is func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(hang)
+	deadline := time.Now().Add(waitTimeout)
 	for !is() {
 		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %v waiting until %s", hang, what)
+			t.Fatalf("timed out after %v waiting until %s", waitTimeout, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

@@ -13,12 +13,12 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// trips holds the added round-trip time for each node. The values differ, as on
+// roundTrips holds the added round-trip time for each node. The values differ, as on
 // a real network.
-var trips = []time.Duration{200 * time.Microsecond, time.Millisecond, 5 * time.Millisecond, 500 * time.Microsecond, 2 * time.Millisecond}
+var roundTrips = []time.Duration{200 * time.Microsecond, time.Millisecond, 5 * time.Millisecond, 500 * time.Microsecond, 2 * time.Millisecond}
 
-// A severed is a node and the proxy through which clients reach it.
-type severed struct {
+// A proxiedNode is a node and the proxy through which clients reach it.
+type proxiedNode struct {
 	*nodes.Node
 	link *redisproc.Proxy
 }
@@ -28,7 +28,7 @@ var idOf = regexp.MustCompile(`(?m)^id=(\d+) `)
 
 // connections returns the IDs of the node's clients, excluding the admin
 // connection.
-func (s severed) connections(t *testing.T, ctx context.Context) (ids []int64) {
+func (s proxiedNode) connections(t *testing.T, ctx context.Context) (ids []int64) {
 	t.Helper()
 	own, err := s.Admin.ClientID(ctx).Result()
 	if err != nil {
@@ -54,19 +54,19 @@ func TestLockerSurvivesDroppedConnections(t *testing.T) {
 		t.Skip("slow")
 	}
 	b := processes(t)[0]
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
-	for name, end := range map[string]func(s severed) error{
-		"CLIENT KILL": func(s severed) error {
+	for name, end := range map[string]func(s proxiedNode) error{
+		"CLIENT KILL": func(s proxiedNode) error {
 			return s.Admin.Do(ctx, "client", "kill", "type", "normal", "skipme", "yes").Err()
 		},
-		"server idle timeout": func(s severed) error { return s.Admin.ConfigSet(ctx, "timeout", "1").Err() },
-		"connection reset":    func(s severed) error { s.link.Reset(); return nil },
-		"silent drop":         func(s severed) error { s.link.Forget(); return nil },
+		"server idle timeout": func(s proxiedNode) error { return s.Admin.ConfigSet(ctx, "timeout", "1").Err() },
+		"connection reset":    func(s proxiedNode) error { s.link.Reset(); return nil },
+		"silent drop":         func(s proxiedNode) error { s.link.Forget(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var all []severed
+			var all []proxiedNode
 			var voters []string
 			for i, n := range startAll(t, ctx, b.nodes, []bool{false, false, false}) {
 				link, err := redisproc.NewProxy(n.Addr())
@@ -74,8 +74,8 @@ func TestLockerSurvivesDroppedConnections(t *testing.T) {
 					t.Fatal(err)
 				}
 				t.Cleanup(link.Close)
-				link.Away(trips[i])
-				all, voters = append(all, severed{n, link}), append(voters, "redis://"+link.Addr())
+				link.Away(roundTrips[i])
+				all, voters = append(all, proxiedNode{n, link}), append(voters, "redis://"+link.Addr())
 			}
 			locker, err := redlock.Dial(voters, redlock.Config{TTL: time.Minute, MaxTTL: time.Minute, NodeTimeout: 6 * time.Second, DurableNodes: true})
 			if err != nil {

@@ -19,8 +19,8 @@ type row struct {
 	// -short.
 	short []string
 
-	// not maps backend names to the reason for skipping the scenario there.
-	not map[string]string
+	// skip maps backend names to the reason for skipping the scenario there.
+	skip map[string]string
 }
 
 // The names of the backends.
@@ -32,16 +32,16 @@ const (
 
 // Reasons for skipping a scenario on a backend.
 const (
-	noNetwork = "a process cannot be detached from the network; the proxy scenarios cover partitions"
-	oneClock  = "containers share the host's clock, and the clock shim is built for the host's libraries"
-	keepsData = "the masters of docker-compose.cluster.yml are durable"
-	sameThere = "does not depend on Compose; covered by TestContainers"
+	noNetwork      = "a process cannot be detached from the network; the proxy scenarios cover partitions"
+	oneClock       = "containers share the host's clock, and the clock shim is built for the host's libraries"
+	keepsData      = "the masters of docker-compose.cluster.yml are durable"
+	alreadyCovered = "does not depend on Compose; covered by TestContainers"
 )
 
-// elsewhere skips a scenario on Compose, which differs from the containers
+// skipCompose skips a scenario on Compose, which differs from the containers
 // backend only in how the containers are created. The scenarios in which
 // masters fail and recover are enough to test the Compose file.
-var elsewhere = map[string]string{onCompose: sameThere}
+var skipCompose = map[string]string{onCompose: alreadyCovered}
 
 // With -short, every scenario that kills a master runs on processes, and one of
 // them on containers too.
@@ -52,32 +52,32 @@ var (
 
 // table lists the scenarios.
 var table = []row{
-	{name: "one master is killed", durable: true, short: processesOnly, run: killed(1), not: elsewhere},
+	{name: "one master is killed", durable: true, short: processesOnly, run: killed(1), skip: skipCompose},
 	{name: "two masters are killed", durable: true, short: allBackends, run: killed(2)},
 	{name: "a majority is killed and comes back with its data", durable: true, short: processesOnly, run: majority},
-	{name: "a majority is killed and comes back empty", short: processesOnly, run: majority, not: map[string]string{onCompose: keepsData}},
+	{name: "a majority is killed and comes back empty", short: processesOnly, run: majority, skip: map[string]string{onCompose: keepsData}},
 	{name: "all masters are restarted, one after the other", durable: true, short: processesOnly, run: rolling},
 	{name: "two masters pause", durable: true, run: paused},
-	{name: "two masters are taken off the network", durable: true, run: disconnected, not: map[string]string{onProcesses: noNetwork}},
+	{name: "two masters are taken off the network", durable: true, run: disconnected, skip: map[string]string{onProcesses: noNetwork}},
 	{name: "two masters are cut off", durable: true, run: links("connections cut and refused", (*redisproc.Proxy).Cut,
-		func(t redisproc.Tally) int { return t.Cut + t.Refused }), not: elsewhere},
+		func(t redisproc.Tally) int { return t.Cut + t.Refused }), skip: skipCompose},
 	{name: "nothing comes to two masters", durable: true, run: links("bytes dropped", hole(redisproc.Requests),
-		func(t redisproc.Tally) int { return t.Swallowed }), not: elsewhere},
+		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipCompose},
 	{name: "nothing comes from two masters", durable: true, run: links("bytes dropped", hole(redisproc.Replies),
-		func(t redisproc.Tally) int { return t.Swallowed }), not: elsewhere},
+		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipCompose},
 	{name: "two masters are slow", durable: true, run: links("replies delayed", slow,
-		func(t redisproc.Tally) int { return t.Lagged }), not: elsewhere},
-	{name: "two masters are read-only", durable: true, run: refused(readOnly), not: elsewhere},
-	{name: "two masters are out of memory", durable: true, run: refused(outOfMemory), not: elsewhere},
-	{name: "two masters have another password", durable: true, run: refused(password), not: elsewhere},
-	{name: "two masters are busy", durable: true, run: refused(busy), not: elsewhere},
-	{name: "clocks of clients are wrong", durable: true, run: clientClocks, not: elsewhere},
+		func(t redisproc.Tally) int { return t.Lagged }), skip: skipCompose},
+	{name: "two masters are read-only", durable: true, run: refused(readOnly), skip: skipCompose},
+	{name: "two masters are out of memory", durable: true, run: refused(outOfMemory), skip: skipCompose},
+	{name: "two masters have another password", durable: true, run: refused(password), skip: skipCompose},
+	{name: "two masters are busy", durable: true, run: refused(busy), skip: skipCompose},
+	{name: "clocks of clients are wrong", durable: true, run: clientClocks, skip: skipCompose},
 	{name: "clocks of masters are stepped", durable: true, clocks: true, run: nodeClocks,
-		not: map[string]string{onContainers: oneClock, onCompose: oneClock}},
-	{name: "a replica is promoted behind one address", short: processesOnly, run: promoted, not: map[string]string{onCompose: keepsData}},
-	{name: "a client is stopped past its lease, and the resource checks fences", durable: true, short: processesOnly, run: late},
-	{name: "a client is stopped past its lease, and nobody checks fences", durable: true, run: careless, not: elsewhere},
-	{name: "clients are killed while they hold", durable: true, run: holderKilled, not: elsewhere},
+		skip: map[string]string{onContainers: oneClock, onCompose: oneClock}},
+	{name: "a replica is promoted behind one address", short: processesOnly, run: promoted, skip: map[string]string{onCompose: keepsData}},
+	{name: "a client is stopped past its lease, and the resource checks fences", durable: true, short: processesOnly, run: staleWrite},
+	{name: "a client is stopped past its lease, and nobody checks fences", durable: true, run: unfencedWrite, skip: skipCompose},
+	{name: "clients are killed while they hold", durable: true, run: holderKilled, skip: skipCompose},
 }
 
 func TestProcesses(t *testing.T) { run(t, processes(t)) }
@@ -93,7 +93,7 @@ func run(t *testing.T, several []backend) {
 			if testing.Short() && !slices.Contains(r.short, b.name) {
 				t.Skip("slow")
 			}
-			if why := r.not[b.name]; why != "" {
+			if why := r.skip[b.name]; why != "" {
 				t.Skip(why)
 			}
 			if r.clocks {

@@ -73,8 +73,8 @@ func compare(t *testing.T, text []byte) bool {
 	return err == nil
 }
 
-// grow generates a random JSON document whose numbers have at most 15 digits.
-func grow(random *rand.Rand, levels int) string {
+// randomJSON generates a random JSON document whose numbers have at most 15 digits.
+func randomJSON(random *rand.Rand, levels int) string {
 	space := func() string { return []string{"", "", " ", "\n\t", "\r"}[random.IntN(5)] }
 	text := func() string {
 		s := `"`
@@ -102,13 +102,13 @@ func grow(random *rand.Rand, levels int) string {
 	case 6, 7, 8:
 		var elements []string
 		for range random.IntN(4) {
-			elements = append(elements, grow(random, levels-1))
+			elements = append(elements, randomJSON(random, levels-1))
 		}
 		s = "[" + space() + strings.Join(elements, ",") + "]"
 	default:
 		var members []string
 		for range random.IntN(6) {
-			members = append(members, space()+text()+space()+":"+grow(random, levels-1))
+			members = append(members, space()+text()+space()+":"+randomJSON(random, levels-1))
 		}
 		s = "{" + space() + strings.Join(members, ",") + "}"
 	}
@@ -118,7 +118,7 @@ func grow(random *rand.Rand, levels int) string {
 func TestCanonicalMatchesRFC8785(t *testing.T) {
 	accepted := 0
 	for seed := range uint64(5000) {
-		if compare(t, []byte(grow(rand.New(rand.NewPCG(seed, 1)), 4))) {
+		if compare(t, []byte(randomJSON(rand.New(rand.NewPCG(seed, 1)), 4))) {
 			accepted++
 		}
 	}
@@ -133,7 +133,7 @@ func TestCanonicalMatchesRFC8785OnCorruptInput(t *testing.T) {
 	accepted, tried := 0, 5000
 	for seed := range uint64(tried) {
 		random := rand.New(rand.NewPCG(seed, 2))
-		text := []byte(grow(random, 3))
+		text := []byte(randomJSON(random, 3))
 		i := random.IntN(len(text))
 		switch random.IntN(3) {
 		case 0:
@@ -171,7 +171,7 @@ func TestLargeIntegersCollideOnlyInRFC8785(t *testing.T) {
 
 func FuzzBytesAreThoseOfRFC8785(f *testing.F) {
 	for seed := range uint64(20) {
-		f.Add([]byte(grow(rand.New(rand.NewPCG(seed, 3)), 3)))
+		f.Add([]byte(randomJSON(rand.New(rand.NewPCG(seed, 3)), 3)))
 	}
 	f.Add([]byte(`[1e400,1e-400,-0,1e21,01,"\ud83d",{"a":1,"\u0061":1}]`))
 	f.Fuzz(func(t *testing.T, text []byte) { compare(t, text) })

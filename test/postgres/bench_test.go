@@ -8,21 +8,21 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-const sides = 8 // goroutines per CPU, all sharing a pool of 20 connections
+const parallelism = 8 // goroutines per CPU, all sharing a pool of 20 connections
 
 // BenchmarkDoOnPostgreSQL measures the cost of claiming and completing a record
 // for an operation that does no work.
 func BenchmarkDoOnPostgreSQL(b *testing.B) {
-	_, s := records(b, "")
+	_, s := newStore(b, "")
 	g := guard(b, s, idempotency.Config{})
 	var n atomic.Int64
 	var runs atomic.Int32
-	b.SetParallelism(sides)
+	b.SetParallelism(parallelism)
 	b.RunParallel(func(p *testing.PB) {
 		for p.Next() {
-			r := asked
+			r := orderRequest
 			r.Key.Value = fmt.Sprint(n.Add(1))
-			if _, _, err := g.Do(b.Context(), r, answering(&runs, "o1001")); err != nil {
+			if _, _, err := g.Do(b.Context(), r, respondWith(&runs, "o1001")); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -31,16 +31,16 @@ func BenchmarkDoOnPostgreSQL(b *testing.B) {
 
 // BenchmarkReplayOnPostgreSQL measures the cost of a duplicate request.
 func BenchmarkReplayOnPostgreSQL(b *testing.B) {
-	_, s := records(b, "")
+	_, s := newStore(b, "")
 	g := guard(b, s, idempotency.Config{})
 	var runs atomic.Int32
-	if _, _, err := g.Do(b.Context(), asked, answering(&runs, "o1001")); err != nil {
+	if _, _, err := g.Do(b.Context(), orderRequest, respondWith(&runs, "o1001")); err != nil {
 		b.Fatal(err)
 	}
-	b.SetParallelism(sides)
+	b.SetParallelism(parallelism)
 	b.RunParallel(func(p *testing.PB) {
 		for p.Next() {
-			if _, _, err := g.Do(b.Context(), asked, answering(&runs, "o1001")); err != nil {
+			if _, _, err := g.Do(b.Context(), orderRequest, respondWith(&runs, "o1001")); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -50,9 +50,9 @@ func BenchmarkReplayOnPostgreSQL(b *testing.B) {
 // BenchmarkBareInsertAndUpdate measures the baseline: one INSERT and one UPDATE
 // on a key-value table.
 func BenchmarkBareInsertAndUpdate(b *testing.B) {
-	db, _ := records(b, "CREATE TABLE bare (key text PRIMARY KEY, response bytea)")
+	db, _ := newStore(b, "CREATE TABLE bare (key text PRIMARY KEY, response bytea)")
 	var n atomic.Int64
-	b.SetParallelism(sides)
+	b.SetParallelism(parallelism)
 	b.RunParallel(func(p *testing.PB) {
 		for p.Next() {
 			key := fmt.Sprint(n.Add(1))

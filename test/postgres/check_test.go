@@ -13,9 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// says fails the test unless Check returns an error that contains want. If want
+// wantCheck fails the test unless Check returns an error that contains want. If want
 // is empty, Check must return nil.
-func says(t *testing.T, name string, s *pgstore.Store, want string) {
+func wantCheck(t *testing.T, name string, s *pgstore.Store, want string) {
 	t.Helper()
 	err := s.Check(t.Context())
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -40,46 +40,46 @@ func TestCheckReportsMisconfiguration(t *testing.T) {
 		db := database(t, c.schema, durable, func(p *pgx.ConnConfig) { p.RuntimeParams[c.setting] = c.value })
 		s, err := pgstore.New(db, pgstore.Config{})
 		must(t, err)
-		says(t, name, s, c.want)
+		wantCheck(t, name, s, c.want)
 	}
 }
 
 // Check must fail until all required privileges are granted, and the GRANT that
 // it suggests must be sufficient.
 func TestCheckReportsMissingPrivileges(t *testing.T) {
-	direct, _ := records(t, "CREATE ROLE clerk")
+	direct, _ := newStore(t, "CREATE ROLE clerk")
 	var schema string
 	must(t, direct.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&schema))
 	t.Cleanup(func() { run(t, adminConfig(t), "DROP OWNED BY clerk; DROP ROLE clerk") })
-	_, s := behind(t, schema+".idempotency_record", "pgx", server.DSN("postgres")+" role=clerk")
-	says(t, "no privileges", s, "permission denied")
+	_, s := openStore(t, schema+".idempotency_record", "pgx", server.DSN("postgres")+" role=clerk")
+	wantCheck(t, "no privileges", s, "permission denied")
 	for _, grant := range []string{"USAGE ON SCHEMA " + schema, "SELECT ON idempotency_record", "INSERT ON idempotency_record", "UPDATE ON idempotency_record"} {
 		_, err := direct.ExecContext(t.Context(), "GRANT "+grant+" TO clerk")
 		must(t, err)
-		says(t, grant, s, "GRANT SELECT, INSERT, UPDATE, DELETE")
+		wantCheck(t, grant, s, "GRANT SELECT, INSERT, UPDATE, DELETE")
 	}
 	_, err := direct.ExecContext(t.Context(), "GRANT DELETE ON idempotency_record TO clerk")
 	must(t, err)
-	says(t, "all privileges", s, "")
+	wantCheck(t, "all privileges", s, "")
 }
 
 // This test needs a dedicated server because it changes global settings and
 // adds a standby.
 func TestCheckReportsDurabilityRisks(t *testing.T) {
 	pgproc.Require(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*hang)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	primary, err := pgproc.Start(ctx)
 	must(t, err)
 	defer primary.Close()
-	db, s := behind(t, "", "pgx", primary.DSN("postgres"))
+	db, s := openStore(t, "", "pgx", primary.DSN("postgres"))
 	_, err = db.ExecContext(ctx, s.Schema())
 	must(t, err)
-	says(t, "default settings", s, "")
+	wantCheck(t, "default settings", s, "")
 
 	for _, setting := range []string{"fsync", "full_page_writes"} {
 		set(t, ctx, db, setting, "off")
-		says(t, setting, s, setting+" is off")
+		wantCheck(t, setting, s, setting+" is off")
 		set(t, ctx, db, setting, "on")
 	}
 
@@ -87,11 +87,11 @@ func TestCheckReportsDurabilityRisks(t *testing.T) {
 	must(t, err)
 	defer standby.Close()
 	until(t, ctx, db, "SELECT count(*) > 0 FROM pg_stat_replication WHERE state = 'streaming'")
-	says(t, "asynchronous standby", s, "synchronous_standby_names is empty")
+	wantCheck(t, "asynchronous standby", s, "synchronous_standby_names is empty")
 	set(t, ctx, db, "synchronous_standby_names", "*")
-	says(t, "synchronous standby", s, "")
-	_, copied := behind(t, "", "pgx", standby.DSN("postgres"))
-	says(t, "connected to the standby", copied, "it is a standby")
+	wantCheck(t, "synchronous standby", s, "")
+	_, copied := openStore(t, "", "pgx", standby.DSN("postgres"))
+	wantCheck(t, "connected to the standby", copied, "it is a standby")
 	set(t, ctx, db, "synchronous_standby_names", "") // keep commits from blocking during shutdown
 }
 

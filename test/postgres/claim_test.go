@@ -24,9 +24,9 @@ const (
 		)`
 )
 
-// stocked resets the tables to ten units of product 42. If seen is nonzero, it
+// resetStock resets the tables to ten units of product 42. If seen is nonzero, it
 // becomes the product's highest fencing token.
-func stocked(t *testing.T, db *sql.DB, seen fence.Token) {
+func resetStock(t *testing.T, db *sql.DB, seen fence.Token) {
 	t.Helper()
 	_, err := db.ExecContext(t.Context(), "TRUNCATE fence, product_stock")
 	must(t, err)
@@ -58,9 +58,9 @@ func (s *session) write(t *testing.T, n int64) {
 
 func TestClaimRejectsStaleToken(t *testing.T) {
 	db := database(t, schema)
-	for _, level := range every {
+	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
-			stocked(t, db, 0)
+			resetStock(t, db, 0)
 			for _, step := range []struct {
 				token fence.Token
 				want  error
@@ -75,14 +75,14 @@ func TestClaimRejectsStaleToken(t *testing.T) {
 				{1<<53 - 2, fence.ErrStale, 1<<53 - 1},
 			} {
 				tx := begin(t, db, level)
-				is(t, step.token.String(), tx.claim(t, step.token), step.want)
+				wantErr(t, step.token.String(), tx.claim(t, step.token), step.want)
 				must(t, tx.Commit())
-				if got := number(t, db, last); got != step.last {
+				if got := queryInt(t, db, last); got != step.last {
 					t.Errorf("after claiming %s, stored fencing token = %d, want %d", step.token, got, step.last)
 				}
 			}
 			tx := begin(t, db, level)
-			is(t, "token 1 on another resource", fences.Claim(t.Context(), tx.Tx, "stock:43", 1), nil)
+			wantErr(t, "token 1 on another resource", fences.Claim(t.Context(), tx.Tx, "stock:43", 1), nil)
 		})
 	}
 }
@@ -109,9 +109,9 @@ func TestConcurrentClaimsAreSerialized(t *testing.T) {
 			{"newer token first and rolled back", 42, 41, false, nil},
 			{"same token twice", 42, 42, true, nil},
 		} {
-			for _, level := range every {
+			for _, level := range levels {
 				t.Run(resource.name+"/"+c.name+"/"+level.String(), func(t *testing.T) {
-					stocked(t, db, resource.seen)
+					resetStock(t, db, resource.seen)
 					one, two := begin(t, db, level), begin(t, db, level)
 					must(t, one.claim(t, c.first))
 					one.write(t, one.read(t)-1)
@@ -122,15 +122,15 @@ func TestConcurrentClaimsAreSerialized(t *testing.T) {
 							must(t, one.Rollback())
 						}
 					})
-					if c.commit && level != every[0] {
-						if state(err) != serialization {
+					if c.commit && level != levels[0] {
+						if sqlState(err) != serialization {
 							t.Errorf("second: %v, want SQLSTATE %s", err, serialization)
 						}
 						must(t, two.Rollback())
 						two = begin(t, db, level)
 						err = two.claim(t, c.second)
 					}
-					is(t, "second", err, c.want)
+					wantErr(t, "second", err, c.want)
 					if err != nil {
 						return
 					}
@@ -140,7 +140,7 @@ func TestConcurrentClaimsAreSerialized(t *testing.T) {
 					if !c.commit {
 						want = 9
 					}
-					if got := number(t, db, available); got != want {
+					if got := queryInt(t, db, available); got != want {
 						t.Errorf("available = %d, want %d: the second transaction read a stale value", got, want)
 					}
 				})
@@ -154,9 +154,9 @@ func TestConcurrentClaimsAreSerialized(t *testing.T) {
 func TestClaimBeforeFirstReadPreventsLostUpdate(t *testing.T) {
 	db := database(t, schema)
 	t.Run("claim at the first write", func(t *testing.T) {
-		for _, level := range every {
+		for _, level := range levels {
 			t.Run(level.String(), func(t *testing.T) {
-				stocked(t, db, 40)
+				resetStock(t, db, 40)
 				late, rightful := begin(t, db, level), begin(t, db, level)
 
 				seen := rightful.read(t)
@@ -166,8 +166,8 @@ func TestClaimBeforeFirstReadPreventsLostUpdate(t *testing.T) {
 				must(t, late.Commit())
 				err := rightful.claim(t, 42)
 
-				if level != every[0] {
-					if state(err) != serialization {
+				if level != levels[0] {
+					if sqlState(err) != serialization {
 						t.Errorf("42: %v, want SQLSTATE %s", err, serialization)
 					}
 					return
@@ -175,7 +175,7 @@ func TestClaimBeforeFirstReadPreventsLostUpdate(t *testing.T) {
 				must(t, err)
 				rightful.write(t, seen-1)
 				must(t, rightful.Commit())
-				if got := number(t, db, available); got != 9 {
+				if got := queryInt(t, db, available); got != 9 {
 					t.Errorf("available = %d, want 9: claiming after the read should lose one of the two updates", got)
 				}
 			})
@@ -183,9 +183,9 @@ func TestClaimBeforeFirstReadPreventsLostUpdate(t *testing.T) {
 	})
 
 	t.Run("claim before the first read", func(t *testing.T) {
-		for _, level := range every {
+		for _, level := range levels {
 			t.Run(level.String(), func(t *testing.T) {
-				stocked(t, db, 40)
+				resetStock(t, db, 40)
 				late, rightful := begin(t, db, level), begin(t, db, level)
 
 				must(t, rightful.claim(t, 42))
@@ -193,15 +193,15 @@ func TestClaimBeforeFirstReadPreventsLostUpdate(t *testing.T) {
 					rightful.write(t, rightful.read(t)-1)
 					must(t, rightful.Commit())
 				})
-				if level != every[0] {
-					if state(err) != serialization {
+				if level != levels[0] {
+					if sqlState(err) != serialization {
 						t.Errorf("41: %v, want SQLSTATE %s", err, serialization)
 					}
 					must(t, late.Rollback())
 					err = begin(t, db, level).claim(t, 41)
 				}
-				is(t, "41", err, fence.ErrStale)
-				if got := number(t, db, available); got != 9 {
+				wantErr(t, "41", err, fence.ErrStale)
+				if got := queryInt(t, db, available); got != 9 {
 					t.Errorf("available = %d, want 9 after one sale", got)
 				}
 			})
@@ -211,16 +211,16 @@ func TestClaimBeforeFirstReadPreventsLostUpdate(t *testing.T) {
 
 func TestCanceledClaimHasNoEffect(t *testing.T) {
 	db := database(t, schema)
-	stocked(t, db, 40)
-	one, two := begin(t, db, every[0]), begin(t, db, every[0])
+	resetStock(t, db, 40)
+	one, two := begin(t, db, levels[0]), begin(t, db, levels[0])
 	must(t, one.claim(t, 41))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	err := two.whileWaiting(t, func() error { return fences.Claim(ctx, two.Tx, stock, 42) }, cancel)
-	is(t, "42", err, context.Canceled)
+	wantErr(t, "42", err, context.Canceled)
 	two.Rollback()
 	must(t, one.Commit())
-	if got := number(t, db, last); got != 41 {
+	if got := queryInt(t, db, last); got != 41 {
 		t.Errorf("stored fencing token = %d, want 41", got)
 	}
 }
@@ -229,15 +229,15 @@ func TestCanceledClaimHasNoEffect(t *testing.T) {
 // database terminates its session.
 func TestIdleTransactionTimeoutUnblocksClaim(t *testing.T) {
 	db := database(t, schema)
-	stocked(t, db, 40)
-	paused, next := begin(t, db, every[0]), begin(t, db, every[0])
+	resetStock(t, db, 40)
+	paused, next := begin(t, db, levels[0]), begin(t, db, levels[0])
 	must(t, paused.claim(t, 41))
 	paused.write(t, paused.read(t)-1)
 	err := next.whileWaiting(t, func() error { return next.claim(t, 42) }, func() {
 		_, err := paused.ExecContext(t.Context(), "SET idle_in_transaction_session_timeout = '1ms'")
 		must(t, err)
 	})
-	is(t, "42", err, nil)
+	wantErr(t, "42", err, nil)
 	if got := next.read(t); got != 10 {
 		t.Errorf("the new holder read %d, want 10", got)
 	}
@@ -245,24 +245,24 @@ func TestIdleTransactionTimeoutUnblocksClaim(t *testing.T) {
 	if err := paused.Commit(); err == nil {
 		t.Error("the paused holder committed")
 	}
-	if got := number(t, db, available); got != 10 {
+	if got := queryInt(t, db, available); got != 10 {
 		t.Errorf("available = %d, want 10", got)
 	}
 }
 
 func TestClaimReturnsDatabaseAndValidationErrors(t *testing.T) {
 	db := database(t, schema)
-	err := fence.Table("elsewhere.fence").Claim(t.Context(), begin(t, db, every[0]).Tx, stock, 42)
-	if state(err) != "42P01" || errors.Is(err, fence.ErrStale) {
+	err := fence.Table("elsewhere.fence").Claim(t.Context(), begin(t, db, levels[0]).Tx, stock, 42)
+	if sqlState(err) != "42P01" || errors.Is(err, fence.ErrStale) {
 		t.Errorf("missing table: got %v, want SQLSTATE 42P01", err)
 	}
 	for _, name := range []fence.Table{`fence"`, "a.b.c", "fence; DROP TABLE fence"} {
-		if err := name.Claim(t.Context(), begin(t, db, every[0]).Tx, stock, 42); err == nil || state(err) != "" {
+		if err := name.Claim(t.Context(), begin(t, db, levels[0]).Tx, stock, 42); err == nil || sqlState(err) != "" {
 			t.Errorf("table %q: got %v, want a client-side validation error", name, err)
 		}
 	}
 	for _, token := range []fence.Token{-1, 0, 1 << 53} {
-		if err := fences.Claim(t.Context(), begin(t, db, every[0]).Tx, stock, token); err == nil || errors.Is(err, fence.ErrStale) {
+		if err := fences.Claim(t.Context(), begin(t, db, levels[0]).Tx, stock, token); err == nil || errors.Is(err, fence.ErrStale) {
 			t.Errorf("fencing token %s: got %v, want a validation error", token, err)
 		}
 	}
@@ -275,11 +275,11 @@ func TestClaimSupportsCustomTableName(t *testing.T) {
 		CREATE TABLE "Shop"."order" (resource text PRIMARY KEY, last bigint NOT NULL)
 	`)
 	const fences fence.Table = "Shop.order"
-	tx := begin(t, db, every[0])
-	is(t, "42", fences.Claim(t.Context(), tx.Tx, stock, 42), nil)
-	is(t, "41", fences.Claim(t.Context(), tx.Tx, stock, 41), fence.ErrStale)
+	tx := begin(t, db, levels[0])
+	wantErr(t, "42", fences.Claim(t.Context(), tx.Tx, stock, 42), nil)
+	wantErr(t, "41", fences.Claim(t.Context(), tx.Tx, stock, 41), fence.ErrStale)
 	must(t, tx.Commit())
-	if got := number(t, db, `SELECT last FROM "Shop"."order"`); got != 42 {
+	if got := queryInt(t, db, `SELECT last FROM "Shop"."order"`); got != 42 {
 		t.Errorf("stored fencing token = %d, want 42", got)
 	}
 }

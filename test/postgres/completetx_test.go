@@ -21,10 +21,10 @@ const (
 
 var o1001 = idempotency.Result{Response: []byte("o1001")}
 
-// ordering returns an operation that inserts an order and completes its record
+// insertOrder returns an operation that inserts an order and completes its record
 // in the same transaction. If before is not nil, it is called just before
 // CompleteTx.
-func ordering(t *testing.T, db *sql.DB, s *pgstore.Store, level sql.IsolationLevel, before func(tx *sql.Tx)) idempotency.Func {
+func insertOrder(t *testing.T, db *sql.DB, s *pgstore.Store, level sql.IsolationLevel, before func(tx *sql.Tx)) idempotency.Func {
 	return func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		ctx = context.WithoutCancel(ctx) // simulate an operation that ignores cancellation
 		tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
@@ -51,9 +51,9 @@ func inState(t *testing.T, s *pgstore.Store, want idempotency.State) {
 }
 
 func TestCompleteTxIsAtomicWithEffect(t *testing.T) {
-	db, s := records(t, orders)
+	db, s := newStore(t, orders)
 	g := guard(t, s, idempotency.Config{})
-	_, info, err := g.Do(t.Context(), asked, ordering(t, db, s, sql.LevelReadCommitted, func(*sql.Tx) {
+	_, info, err := g.Do(t.Context(), orderRequest, insertOrder(t, db, s, sql.LevelReadCommitted, func(*sql.Tx) {
 		inState(t, s, running)
 	}))
 	if err != nil || !info.Stored {
@@ -61,12 +61,12 @@ func TestCompleteTxIsAtomicWithEffect(t *testing.T) {
 	}
 	inState(t, s, complete)
 	var runs atomic.Int32
-	if r, info, err := g.Do(t.Context(), asked, answering(&runs, "")); err != nil || !info.Replayed || string(r.Response) != "o1001" || runs.Load() != 0 {
+	if r, info, err := g.Do(t.Context(), orderRequest, respondWith(&runs, "")); err != nil || !info.Replayed || string(r.Response) != "o1001" || runs.Load() != 0 {
 		t.Errorf("retry: %q, %+v, %v, %d executions", r.Response, info, err, runs.Load())
 	}
 
 	// A rollback discards both the order and the completion.
-	again := asked
+	again := orderRequest
 	again.Key.Value = "req-002"
 	_, info, err = g.Do(t.Context(), again, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		tx, err := db.BeginTx(ctx, nil)
@@ -81,8 +81,8 @@ func TestCompleteTxIsAtomicWithEffect(t *testing.T) {
 		t.Errorf("%+v, %v", info, err)
 	}
 	_, err = s.Get(t.Context(), again.Key)
-	is(t, "after the rollback", err, idempotency.ErrNotFound)
-	if n := number(t, db, howMany); n != 1 {
+	wantErr(t, "after the rollback", err, idempotency.ErrNotFound)
+	if n := queryInt(t, db, howMany); n != 1 {
 		t.Errorf("%d orders, want 1", n)
 	}
 }
@@ -91,31 +91,31 @@ func TestCompleteTxIsAtomicWithEffect(t *testing.T) {
 // owner finds no order and executes the operation. CompleteTx must then fail
 // for the first owner, because only its rollback prevents a duplicate order.
 func TestStaleOwnerEffectIsRolledBack(t *testing.T) {
-	for _, level := range every {
+	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
-			db, s := records(t, orders)
+			db, s := newStore(t, orders)
 			next := guard(t, s, idempotency.Config{Reconciler: func(ctx context.Context, _ idempotency.Record) (idempotency.Verdict, error) {
-				if number(t, db, howMany) > 0 {
+				if queryInt(t, db, howMany) > 0 {
 					return idempotency.Happened(o1001), nil
 				}
 				return idempotency.DidNotHappen(), nil
 			}})
-			_, info, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, ordering(t, db, s, level, func(*sql.Tx) {
+			_, info, err := guard(t, s, idempotency.Config{}).Do(t.Context(), orderRequest, insertOrder(t, db, s, level, func(*sql.Tx) {
 				must(t, elapse(db)(t.Context(), order, time.Minute))
-				_, info, err := next.Do(t.Context(), asked, ordering(t, db, s, level, nil))
+				_, info, err := next.Do(t.Context(), orderRequest, insertOrder(t, db, s, level, nil))
 				if err != nil || info.Outcome != idempotency.Takeover || !info.Ran || !info.Stored {
 					t.Errorf("new owner: %+v, %v", info, err)
 				}
 			}))
-			if level == every[0] {
-				is(t, "stale owner", err, idempotency.ErrLeaseLost)
-			} else if state(err) != serialization {
+			if level == levels[0] {
+				wantErr(t, "stale owner", err, idempotency.ErrLeaseLost)
+			} else if sqlState(err) != serialization {
 				t.Errorf("stale owner: %v, want SQLSTATE %s", err, serialization)
 			}
 			if info.Stored {
 				t.Errorf("stale owner: %+v", info)
 			}
-			if n := number(t, db, howMany); n != 1 {
+			if n := queryInt(t, db, howMany); n != 1 {
 				t.Errorf("%d orders, want 1", n)
 			}
 			inState(t, s, complete)
@@ -131,8 +131,8 @@ func TestClaimWaitsForUncommittedCompletion(t *testing.T) {
 		want   idempotency.Outcome
 	}{"commit": {true, idempotency.Replay}, "rollback": {false, idempotency.Takeover}} {
 		t.Run(name, func(t *testing.T) {
-			db, s := records(t, orders)
-			_, _, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			db, s := newStore(t, orders)
+			_, _, err := guard(t, s, idempotency.Config{}).Do(t.Context(), orderRequest, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 				must(t, elapse(db)(ctx, order, time.Minute))
 				tx := begin(t, db, sql.LevelReadCommitted)
 				must(t, s.CompleteTx(ctx, tx.Tx, ex, o1001))
@@ -146,7 +146,7 @@ func TestClaimWaitsForUncommittedCompletion(t *testing.T) {
 					}
 					answer <- got
 				}()
-				waits(t, db, tx.pid)
+				waitForBlocked(t, db, tx.pid)
 				if c.commit {
 					must(t, tx.Commit())
 				} else {
@@ -162,10 +162,10 @@ func TestClaimWaitsForUncommittedCompletion(t *testing.T) {
 	}
 }
 
-// waits polls until some session is blocked by the backend with the given PID.
-func waits(t *testing.T, db *sql.DB, pid int) {
+// waitForBlocked polls until some session is blocked by the backend with the given PID.
+func waitForBlocked(t *testing.T, db *sql.DB, pid int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -179,9 +179,9 @@ func waits(t *testing.T, db *sql.DB, pid int) {
 // outcome. A retry must replay the committed result.
 func TestRetryReplaysAfterLostCommitReply(t *testing.T) {
 	var lose atomic.Bool
-	db, s := records(t, orders, losing(&lose))
+	db, s := newStore(t, orders, dropReply(&lose))
 	g := guard(t, s, idempotency.Config{})
-	_, info, err := g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+	_, info, err := g.Do(t.Context(), orderRequest, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		tx, err := db.BeginTx(ctx, nil)
 		must(t, err)
 		_, err = tx.ExecContext(ctx, "INSERT INTO orders VALUES ('o1001')")
@@ -195,11 +195,11 @@ func TestRetryReplaysAfterLostCommitReply(t *testing.T) {
 	}
 	inState(t, s, complete)
 	var runs atomic.Int32
-	r, info, err := g.Do(t.Context(), asked, answering(&runs, ""))
+	r, info, err := g.Do(t.Context(), orderRequest, respondWith(&runs, ""))
 	if err != nil || string(r.Response) != "o1001" || !info.Replayed || runs.Load() != 0 {
 		t.Errorf("retry: %q, %+v, %v, %d executions", r.Response, info, err, runs.Load())
 	}
-	if n := number(t, db, howMany); n != 1 {
+	if n := queryInt(t, db, howMany); n != 1 {
 		t.Errorf("%d orders, want 1", n)
 	}
 }
@@ -232,11 +232,11 @@ func TestCompleteTxRequiresOwnedRecordInProgress(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db, s := records(t, "")
-			guard(t, s, idempotency.Config{}).Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			db, s := newStore(t, "")
+			guard(t, s, idempotency.Config{}).Do(t.Context(), orderRequest, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 				meanwhile(t, db, s, ex)
 				tx := begin(t, db, sql.LevelReadCommitted)
-				is(t, name, s.CompleteTx(ctx, tx.Tx, ex, idempotency.Result{Response: []byte("late")}), idempotency.ErrLeaseLost)
+				wantErr(t, name, s.CompleteTx(ctx, tx.Tx, ex, idempotency.Result{Response: []byte("late")}), idempotency.ErrLeaseLost)
 				return idempotency.Result{}, errors.New("rejected")
 			})
 		})

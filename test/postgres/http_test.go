@@ -16,7 +16,7 @@ import (
 // Once a handler has committed an order and its record in one transaction,
 // retries receive the stored response, even if the handler then panics.
 func TestHandlerCompletesRecordInTransaction(t *testing.T) {
-	db, store := records(t, "CREATE TABLE orders (id serial PRIMARY KEY)")
+	db, store := newStore(t, "CREATE TABLE orders (id serial PRIMARY KEY)")
 	idempotent, err := httpguard.Idempotent(guard(t, store, idempotency.Config{StoreTimeout: 14 * time.Second}), httpguard.IdempotentConfig{
 		Principal: func(*http.Request) string { return "u1001" },
 	})
@@ -87,7 +87,7 @@ func TestHandlerCompletesRecordInTransaction(t *testing.T) {
 		t.Error("got a response from the panicking handler, want a connection error")
 	}
 	isAnswer("/panics", "k2", true)
-	if n := number(t, db, "SELECT count(*) FROM orders"); n != 2 {
+	if n := queryInt(t, db, "SELECT count(*) FROM orders"); n != 2 {
 		t.Errorf("got %d orders, want 2", n)
 	}
 
@@ -102,7 +102,7 @@ func TestHandlerCompletesRecordInTransaction(t *testing.T) {
 	}
 	all.Wait()
 	isAnswer("/orders", "k3", true)
-	if n := number(t, db, "SELECT count(*) FROM orders"); n != 3 {
+	if n := queryInt(t, db, "SELECT count(*) FROM orders"); n != 3 {
 		t.Errorf("got %d orders, want 3", n)
 	}
 }

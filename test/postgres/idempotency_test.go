@@ -20,14 +20,14 @@ import (
 )
 
 var (
-	order    = idempotency.Key{Operation: "orders", Principal: "u1001", Value: "req-001"}
-	printOfX = fingerprint.Print("v1:x")
-	asked    = idempotency.Request{Key: order, Fingerprint: printOfX}
+	order        = idempotency.Key{Operation: "orders", Principal: "u1001", Value: "req-001"}
+	printOfX     = fingerprint.Print("v1:x")
+	orderRequest = idempotency.Request{Key: order, Fingerprint: printOfX}
 )
 
-// records returns a pool and a Store in a new schema. It runs statements after
+// newStore returns a pool and a Store in a new schema. It runs statements after
 // creating the Store's table.
-func records(t testing.TB, statements string, changes ...func(*pgx.ConnConfig)) (*sql.DB, *pgstore.Store) {
+func newStore(t testing.TB, statements string, changes ...func(*pgx.ConnConfig)) (*sql.DB, *pgstore.Store) {
 	t.Helper()
 	s, err := pgstore.New(nil, pgstore.Config{})
 	must(t, err)
@@ -51,9 +51,9 @@ func elapse(db *sql.DB) func(context.Context, idempotency.Key, time.Duration) er
 	}
 }
 
-// answering returns an operation that increments runs and returns text as its
+// respondWith returns an operation that increments runs and returns text as its
 // response.
-func answering(runs *atomic.Int32, text string) idempotency.Func {
+func respondWith(runs *atomic.Int32, text string) idempotency.Func {
 	return func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 		runs.Add(1)
 		return idempotency.Result{Response: []byte(text)}, nil
@@ -70,7 +70,7 @@ func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency
 }
 
 func TestStoreConformance(t *testing.T) {
-	db, s := records(t, "")
+	db, s := newStore(t, "")
 	storetest.Run(t, storetest.Subject{
 		Store:  s,
 		Elapse: elapse(db),
@@ -85,14 +85,14 @@ func TestStoreConformance(t *testing.T) {
 // recognize its own earlier write, and the operation must execute once.
 func TestStatementIsRetriedAfterLostReply(t *testing.T) {
 	var lose atomic.Bool
-	_, s := records(t, "", losing(&lose))
+	_, s := newStore(t, "", dropReply(&lose))
 	for i, when := range []string{"claim", "complete", "unknown", "abandon"} {
 		t.Run(when, func(t *testing.T) {
-			r := asked
+			r := orderRequest
 			r.Key.Value = when
 			g := guard(t, s, idempotency.Config{})
 			var warm, runs atomic.Int32
-			_, _, err := g.Do(t.Context(), idempotency.Request{Key: idempotency.Key{Operation: "warm", Principal: "up", Value: when}, Fingerprint: printOfX}, answering(&warm, ""))
+			_, _, err := g.Do(t.Context(), idempotency.Request{Key: idempotency.Key{Operation: "warm", Principal: "up", Value: when}, Fingerprint: printOfX}, respondWith(&warm, ""))
 			must(t, err)
 
 			lose.Store(when == "claim")
@@ -105,7 +105,7 @@ func TestStatementIsRetriedAfterLostReply(t *testing.T) {
 				lose.Store(when != "claim")
 				return idempotency.Result{Response: []byte("o1001")}, failure
 			})
-			is(t, when, err, failure)
+			wantErr(t, when, err, failure)
 			if lose.Load() || !info.Stored || info.Outcome != idempotency.Created || runs.Load() != 1 {
 				t.Errorf("%s: %+v, %d executions; reply drop still pending: %v", when, info, runs.Load(), lose.Load())
 			}
@@ -118,7 +118,7 @@ func TestStatementIsRetriedAfterLostReply(t *testing.T) {
 }
 
 func TestDeleteExpiredDeletesInBatches(t *testing.T) {
-	db, s := records(t, "")
+	db, s := newStore(t, "")
 	_, err := db.ExecContext(t.Context(), `
 		INSERT INTO idempotency_record
 			(key, fingerprint, state, owner, lease_until, attempt, started_at, holder, reason, expires_at)
@@ -141,13 +141,13 @@ func TestDeleteExpiredDeletesInBatches(t *testing.T) {
 	must(t, other.Rollback())
 	step(1000, 1)
 	step(1000, 0)
-	if left := number(t, db, "SELECT count(*) FROM idempotency_record"); left != 50 {
+	if left := queryInt(t, db, "SELECT count(*) FROM idempotency_record"); left != 50 {
 		t.Errorf("%d records remain, want 50", left)
 	}
 }
 
 func TestListPaginates(t *testing.T) {
-	_, s := records(t, "")
+	_, s := newStore(t, "")
 	want := map[string]bool{}
 	for i := range 437 {
 		r := idempotency.ClaimRequest{Key: order, Fingerprint: printOfX, Owner: "a", Lease: time.Minute, Retention: time.Hour}
@@ -190,7 +190,7 @@ func TestStoreSupportsCustomTableName(t *testing.T) {
 		must(t, s.Check(t.Context()))
 		var runs atomic.Int32
 		for range 2 {
-			_, _, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, answering(&runs, "o1001"))
+			_, _, err := guard(t, s, idempotency.Config{}).Do(t.Context(), orderRequest, respondWith(&runs, "o1001"))
 			must(t, err)
 		}
 		if runs.Load() != 1 {

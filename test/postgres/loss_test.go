@@ -16,8 +16,8 @@ import (
 // is rolled back, so the holder of token 41 can still write.
 func TestConnectionLossRollsBackClaim(t *testing.T) {
 	db := database(t, schema)
-	stocked(t, db, 40)
-	holder, late := begin(t, db, every[0]), begin(t, db, every[0])
+	resetStock(t, db, 40)
+	holder, late := begin(t, db, levels[0]), begin(t, db, levels[0])
 	must(t, holder.claim(t, 42))
 	holder.write(t, holder.read(t)-1)
 	err := late.whileWaiting(t, func() error { return late.claim(t, 41) }, func() {
@@ -27,30 +27,30 @@ func TestConnectionLossRollsBackClaim(t *testing.T) {
 			t.Fatal("pg_terminate_backend did not find the session")
 		}
 	})
-	is(t, "41", err, nil)
+	wantErr(t, "41", err, nil)
 	if err := holder.Commit(); err == nil {
 		t.Error("Commit succeeded on a terminated session")
 	}
 	late.write(t, late.read(t)-1)
 	must(t, late.Commit())
-	if got := number(t, db, available); got != 9 {
+	if got := queryInt(t, db, available); got != 9 {
 		t.Errorf("available = %d, want 9", got)
 	}
-	if got := number(t, db, last); got != 41 {
+	if got := queryInt(t, db, last); got != 41 {
 		t.Errorf("stored fencing token = %d, want 41", got)
 	}
 }
 
-// A lossy is a connection that drops the next reply and closes when lose is
+// A lossyConn is a connection that drops the next reply and closes when lose is
 // set.
-type lossy struct {
+type lossyConn struct {
 	net.Conn
 	lose *atomic.Bool
 }
 
 // Read drops a reply only after receiving it, so the server has already
 // processed the request.
-func (c *lossy) Read(b []byte) (int, error) {
+func (c *lossyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err == nil && c.lose.CompareAndSwap(true, false) {
 		c.Conn.Close()
@@ -59,14 +59,14 @@ func (c *lossy) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// losing returns a connection option that drops the next reply whenever lose is
+// dropReply returns a connection option that drops the next reply whenever lose is
 // set.
-func losing(lose *atomic.Bool) func(*pgx.ConnConfig) {
+func dropReply(lose *atomic.Bool) func(*pgx.ConnConfig) {
 	return func(c *pgx.ConnConfig) {
 		dial := c.DialFunc
 		c.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)
-			return &lossy{conn, lose}, err
+			return &lossyConn{conn, lose}, err
 		}
 	}
 }
@@ -76,23 +76,23 @@ func losing(lose *atomic.Bool) func(*pgx.ConnConfig) {
 // Row.Update rejects a second write.
 func TestSameTokenCanClaimAfterLostCommitReply(t *testing.T) {
 	var lose atomic.Bool
-	db := database(t, schema, losing(&lose))
-	stocked(t, db, 40)
-	tx := begin(t, db, every[0])
+	db := database(t, schema, dropReply(&lose))
+	resetStock(t, db, 40)
+	tx := begin(t, db, levels[0])
 	must(t, tx.claim(t, 42))
 	must(t, tx.take(t, 42, 1))
 	lose.Store(true)
 	if err := tx.Commit(); err == nil || lose.Load() {
 		t.Fatalf("the reply to COMMIT was not dropped: %v", err)
 	}
-	row(t, db, 9, 42) // committed
+	wantRow(t, db, 9, 42) // committed
 
-	tx = begin(t, db, every[0])
-	is(t, "claim again", tx.claim(t, 42), nil)
+	tx = begin(t, db, levels[0])
+	wantErr(t, "claim again", tx.claim(t, 42), nil)
 	if got := tx.read(t); got != 9 {
 		t.Errorf("available = %d, want the committed value 9", got)
 	}
-	is(t, "write again", tx.take(t, 42, 1), fence.ErrStale)
+	wantErr(t, "write again", tx.take(t, 42, 1), fence.ErrStale)
 	must(t, tx.Commit())
-	row(t, db, 9, 42)
+	wantRow(t, db, 9, 42)
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// goesBack returns the index of the first fencing token that is lower than its
+// firstDecrease returns the index of the first fencing token that is lower than its
 // predecessor, or -1 if there is none.
-func goesBack(history []fence.Token) int {
+func firstDecrease(history []fence.Token) int {
 	for i := 1; i < len(history); i++ {
 		if history[i] < history[i-1] {
 			return i
@@ -34,15 +34,15 @@ func TestFirstDecrease(t *testing.T) {
 		{[]fence.Token{41, 42, 41}, 2},
 		{[]fence.Token{1 << 52, 1<<52 - 1}, 1},
 	} {
-		if got := goesBack(c.history); got != c.want {
+		if got := firstDecrease(c.history); got != c.want {
 			t.Errorf("%v: got index %d, want %d", c.history, got, c.want)
 		}
 	}
 }
 
-// recorded adds a trigger that logs each accepted fencing token. The trigger
+// loggingSchema adds a trigger that logs each accepted fencing token. The trigger
 // runs under the resource's row lock, so the log is in claim order.
-const recorded = schema + `;
+const loggingSchema = schema + `;
 	CREATE TABLE entered (n bigserial PRIMARY KEY, resource text NOT NULL, last bigint NOT NULL);
 	CREATE FUNCTION enter() RETURNS trigger LANGUAGE plpgsql AS $$
 		BEGIN
@@ -56,11 +56,11 @@ const recorded = schema + `;
 // concurrently.
 func TestConcurrentClaimsStayOrderedAndLoseNoUpdates(t *testing.T) {
 	const resources, leases = 4, 25
-	for _, level := range every {
+	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
-			db := database(t, recorded)
+			db := database(t, loggingSchema)
 			db.SetMaxOpenConns(20)
-			ctx, cancel := context.WithTimeout(t.Context(), hang)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			_, err := db.ExecContext(ctx, "INSERT INTO product_stock SELECT r, $2 FROM generate_series(0, $1 - 1) r", resources, 2*leases)
 			must(t, err)
@@ -76,7 +76,7 @@ func TestConcurrentClaimsStayOrderedAndLoseNoUpdates(t *testing.T) {
 				group.Go(func() {
 					<-start
 					err := sell(ctx, db, level, resource, token)
-					for state(err) == serialization {
+					for sqlState(err) == serialization {
 						err = sell(ctx, db, level, resource, token)
 					}
 					switch {
@@ -93,14 +93,14 @@ func TestConcurrentClaimsStayOrderedAndLoseNoUpdates(t *testing.T) {
 			group.Wait()
 
 			for resource := range resources {
-				history := entered(t, db, resource)
-				if at := goesBack(history); at >= 0 {
+				history := acceptedTokens(t, db, resource)
+				if at := firstDecrease(history); at >= 0 {
 					t.Errorf("resource %d: fencing token decreased at index %d: %v", resource, at, history)
 				}
 				if len(history) != sold[resource] {
 					t.Errorf("resource %d: %d claims and %d sales", resource, len(history), sold[resource])
 				}
-				left := number(t, db, fmt.Sprintf("SELECT available FROM product_stock WHERE product_id = %d", resource))
+				left := queryInt(t, db, fmt.Sprintf("SELECT available FROM product_stock WHERE product_id = %d", resource))
 				if missing := 2*leases - int(left); missing != sold[resource] {
 					t.Errorf("resource %d: sold %d, but stock decreased by %d", resource, sold[resource], missing)
 				}
@@ -129,8 +129,8 @@ func sell(ctx context.Context, db *sql.DB, level sql.IsolationLevel, product int
 	return tx.Commit()
 }
 
-// entered returns the fencing tokens that a resource accepted, in order.
-func entered(t *testing.T, db *sql.DB, resource int) []fence.Token {
+// acceptedTokens returns the fencing tokens that a resource accepted, in order.
+func acceptedTokens(t *testing.T, db *sql.DB, resource int) []fence.Token {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), "SELECT last FROM entered WHERE resource = $1 ORDER BY n", fmt.Sprint(resource))
 	must(t, err)

@@ -13,12 +13,12 @@ import (
 // arguments to another statement with the same number of parameters. No such
 // mix-up among the store's statements may change the record.
 func TestMisboundArgumentsLeaveRecordUnchanged(t *testing.T) {
-	direct, s := records(t, "")
+	direct, s := newStore(t, "")
 	var schema string
 	must(t, direct.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&schema))
 	// Use lib/pq so that the server infers the argument types, as in the real
 	// mix-up.
-	db, _ := behind(t, "", "postgres", server.DSN("postgres")+" search_path="+schema)
+	db, _ := openStore(t, "", "postgres", server.DSN("postgres")+" search_path="+schema)
 	owner := idempotency.NewToken()
 	_, err := s.Claim(t.Context(), idempotency.ClaimRequest{Key: order, Fingerprint: printOfX, Owner: owner, Lease: time.Hour, Retention: time.Hour})
 	must(t, err)

@@ -25,9 +25,9 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 )
 
-// many is the number of rows in each table. It is large enough that a full scan
+// tableRows is the number of rows in each table. It is large enough that a full scan
 // is by far the most expensive plan.
-const many = 100_000
+const tableRows = 100_000
 
 const manyRows = schema + `;
 	INSERT INTO fence SELECT 'r' || i, 1 FROM generate_series(1, %[1]d) AS i;
@@ -100,10 +100,10 @@ func TestStatementsAvoidFullTableScans(t *testing.T) {
 	for _, mode := range []string{"force_custom_plan", "force_generic_plan"} {
 		t.Run(mode, func(t *testing.T) {
 			var p plans
-			db, s := records(t, fmt.Sprintf(manyRows, many), durable, p.explained(mode))
+			db, s := newStore(t, fmt.Sprintf(manyRows, tableRows), durable, p.explained(mode))
 			seen := map[string]bool{}
 			for _, c := range append(storeCalls(t, db, s), fenceCalls(t, db)...) {
-				pages := int(number(t, db, "SELECT pg_relation_size('"+c.table+"') / current_setting('block_size')::int"))
+				pages := int(queryInt(t, db, "SELECT pg_relation_size('"+c.table+"') / current_setting('block_size')::int"))
 				p.take()
 				if err := c.run(t.Context()); err != nil {
 					t.Fatalf("%s: %v", c.name, err)
@@ -235,7 +235,7 @@ func fenceCalls(t *testing.T, db *sql.DB) []call {
 		}},
 		{"fence.Refusal", "product_stock", func(ctx context.Context) error {
 			return within(ctx, db, func(tx *sql.Tx) error {
-				is(t, "refusal", row.Refusal(ctx, tx, 42), fence.ErrStale)
+				wantErr(t, "refusal", row.Refusal(ctx, tx, 42), fence.ErrStale)
 				return nil
 			})
 		}},

@@ -23,7 +23,7 @@ import (
 func pooler(t *testing.T, mode string) *pgproc.Bouncer {
 	t.Helper()
 	pgproc.RequireBouncer(t)
-	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	b, err := server.Pool(ctx, mode)
 	must(t, err)
@@ -31,9 +31,9 @@ func pooler(t *testing.T, mode string) *pgproc.Bouncer {
 	return b
 }
 
-// behind opens a pool with the given driver and DSN and returns it with a
+// openStore opens a pool with the given driver and DSN and returns it with a
 // Store. It does not create the table.
-func behind(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store) {
+func openStore(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store) {
 	t.Helper()
 	db, err := sql.Open(driver, dsn)
 	must(t, err)
@@ -57,10 +57,10 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 		{"statement", "pgx", "default_query_exec_mode=exec", "pool_mode=transaction"},
 	} {
 		t.Run(strings.Join([]string{c.mode, c.driver, c.setting}, " "), func(t *testing.T) {
-			direct, _ := records(t, "")
+			direct, _ := newStore(t, "")
 			var schema string
 			must(t, direct.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&schema))
-			db, s := behind(t, schema+".idempotency_record", c.driver, pooler(t, c.mode).DSN("postgres")+" "+c.setting)
+			db, s := openStore(t, schema+".idempotency_record", c.driver, pooler(t, c.mode).DSN("postgres")+" "+c.setting)
 			err := s.Check(t.Context())
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -68,24 +68,24 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 				}
 				return
 			}
-			is(t, "Check", err, nil)
-			if left := number(t, direct, "SELECT count(*) FROM idempotency_record"); left != 0 {
+			wantErr(t, "Check", err, nil)
+			if left := queryInt(t, direct, "SELECT count(*) FROM idempotency_record"); left != 0 {
 				t.Errorf("Check left %d records, want 0", left)
 			}
-			is(t, "100 orders", hundred(t, db, s), nil)
+			wantErr(t, "100 orders", placeOrders(t, db, s), nil)
 		})
 	}
 }
 
-// hundred places 100 orders concurrently, submits each one twice, and returns
+// placeOrders places 100 orders concurrently, submits each one twice, and returns
 // the joined errors.
-func hundred(t *testing.T, db *sql.DB, s *pgstore.Store) error {
+func placeOrders(t *testing.T, db *sql.DB, s *pgstore.Store) error {
 	g := guard(t, s, idempotency.Config{Lease: 2 * time.Minute, StoreTimeout: 30 * time.Second}) // long enough for a loaded machine
 	errs := make([]error, 100)
 	var all sync.WaitGroup
 	for i := range errs {
 		all.Go(func() {
-			r := asked
+			r := orderRequest
 			r.Key.Value = fmt.Sprint(i)
 			var runs atomic.Int32
 			for range 2 {

@@ -19,8 +19,8 @@ func (s *session) take(t *testing.T, token fence.Token, n int) error {
 		"available = available - $2", "available >= $2", n)
 }
 
-// row checks the committed stock and fencing token of product 42.
-func row(t *testing.T, db *sql.DB, available, lastFence int64) {
+// wantRow checks the committed stock and fencing token of product 42.
+func wantRow(t *testing.T, db *sql.DB, available, lastFence int64) {
 	t.Helper()
 	var a, f int64
 	must(t, db.QueryRowContext(t.Context(), "SELECT available, last_fence FROM product_stock WHERE product_id = 42").Scan(&a, &f))
@@ -58,7 +58,7 @@ func TestRowReportsRejectionReason(t *testing.T) {
 		{"custom SQL", takeByHand},
 	} {
 		t.Run(form.name, func(t *testing.T) {
-			stocked(t, db, 40)
+			resetStock(t, db, 40)
 			for _, step := range []struct {
 				token     fence.Token
 				n         int
@@ -76,20 +76,20 @@ func TestRowReportsRejectionReason(t *testing.T) {
 				{1<<53 - 1, 0, nil, 0, 1<<53 - 1},
 				{1<<53 - 2, 0, fence.ErrStale, 0, 1<<53 - 1},
 			} {
-				tx := begin(t, db, every[0])
+				tx := begin(t, db, levels[0])
 				err := form.take(t, tx, step.token, step.n)
-				is(t, step.token.String(), err, step.want)
+				wantErr(t, step.token.String(), err, step.want)
 				for _, other := range []error{fence.ErrStale, fence.ErrCondition, fence.ErrNoRow} {
 					if other != step.want && errors.Is(err, other) {
 						t.Errorf("token %s: error %v matches an unexpected sentinel", step.token, err)
 					}
 				}
 				must(t, tx.Commit())
-				row(t, db, step.available, step.lastFence)
+				wantRow(t, db, step.available, step.lastFence)
 			}
 			_, err := db.ExecContext(t.Context(), "DELETE FROM product_stock")
 			must(t, err)
-			is(t, "no row", form.take(t, begin(t, db, every[0]), 1<<53-1, 1), fence.ErrNoRow)
+			wantErr(t, "no row", form.take(t, begin(t, db, levels[0]), 1<<53-1, 1), fence.ErrNoRow)
 		})
 	}
 }
@@ -113,9 +113,9 @@ func TestConcurrentRowUpdatesAreSerialized(t *testing.T) {
 		{"newer token exhausts stock", 42, 41, 10, true, fence.ErrStale, 0, 42},
 		{"same token twice", 42, 42, 1, true, fence.ErrStale, 9, 42},
 	} {
-		for _, level := range every {
+		for _, level := range levels {
 			t.Run(c.name+"/"+level.String(), func(t *testing.T) {
-				stocked(t, db, 40)
+				resetStock(t, db, 40)
 				one, two := begin(t, db, level), begin(t, db, level)
 				must(t, one.take(t, c.first, c.firstTakes))
 				err := two.whileWaiting(t, func() error { return two.take(t, c.second, 1) }, func() {
@@ -125,17 +125,17 @@ func TestConcurrentRowUpdatesAreSerialized(t *testing.T) {
 						must(t, one.Rollback())
 					}
 				})
-				if c.commit && level != every[0] {
-					if state(err) != serialization {
+				if c.commit && level != levels[0] {
+					if sqlState(err) != serialization {
 						t.Errorf("second: %v, want SQLSTATE %s", err, serialization)
 					}
 					must(t, two.Rollback())
 					two = begin(t, db, level)
 					err = two.take(t, c.second, 1)
 				}
-				is(t, "second", err, c.want)
+				wantErr(t, "second", err, c.want)
 				must(t, two.Commit())
-				row(t, db, c.available, c.lastFence)
+				wantRow(t, db, c.available, c.lastFence)
 			})
 		}
 	}
@@ -145,29 +145,29 @@ func TestConcurrentRowUpdatesAreSerialized(t *testing.T) {
 // the reason for a rejection.
 func TestRejectionReasonUsesTransactionSnapshot(t *testing.T) {
 	db := database(t, schema)
-	for _, level := range every {
+	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
-			stocked(t, db, 40)
+			resetStock(t, db, 40)
 			old := begin(t, db, level)
 			old.read(t)
-			next := begin(t, db, every[0])
+			next := begin(t, db, levels[0])
 			must(t, next.take(t, 42, 1))
 			must(t, next.Commit())
 
 			want := fence.ErrStale // takes precedence over ErrCondition
-			if level != every[0] {
+			if level != levels[0] {
 				want = fence.ErrCondition // token 42 is not visible in the snapshot, and 11 exceeds the stock
 			}
-			is(t, "41", old.take(t, 41, 11), want)
+			wantErr(t, "41", old.take(t, 41, 11), want)
 			must(t, old.Rollback())
-			row(t, db, 9, 42)
+			wantRow(t, db, 9, 42)
 		})
 	}
 }
 
 func TestRefusalReturnsErrConditionAfterConcurrentInsert(t *testing.T) {
 	db := database(t, schema)
-	tx := begin(t, db, every[0])
+	tx := begin(t, db, levels[0])
 	result, err := tx.ExecContext(t.Context(), "UPDATE product_stock SET last_fence = 42 WHERE product_id = 42 AND last_fence < 42")
 	must(t, err)
 	if n, err := result.RowsAffected(); n != 0 || err != nil {
@@ -175,14 +175,14 @@ func TestRefusalReturnsErrConditionAfterConcurrentInsert(t *testing.T) {
 	}
 	_, err = db.ExecContext(t.Context(), "INSERT INTO product_stock VALUES (42, 10)") // another session
 	must(t, err)
-	is(t, "42", stockRow.Refusal(t.Context(), tx.Tx, 42), fence.ErrCondition)
+	wantErr(t, "42", stockRow.Refusal(t.Context(), tx.Tx, 42), fence.ErrCondition)
 }
 
 func TestRowReturnsDatabaseAndValidationErrors(t *testing.T) {
 	db := database(t, schema+`;
 		CREATE TABLE "Odd" (id bigint, fence bigint, small integer NOT NULL DEFAULT 0);
 		INSERT INTO "Odd" VALUES (1, NULL, 0), (2, 0, 0), (2, 0, 0)`)
-	stocked(t, db, 40)
+	resetStock(t, db, 40)
 	odd := func(id int, column string) fence.Row {
 		return fence.Row{Table: "Odd", Where: "id = $1", Args: []any{id}, Fence: column}
 	}
@@ -207,21 +207,21 @@ func TestRowReturnsDatabaseAndValidationErrors(t *testing.T) {
 		{"zero token", stockRow, 0, "available = 1", "", ""},
 		{"token too large", stockRow, 1 << 53, "available = 1", "", ""},
 	} {
-		tx := begin(t, db, every[0])
+		tx := begin(t, db, levels[0])
 		err := c.row.Update(t.Context(), tx.Tx, c.token, c.set, c.condition)
-		if err == nil || state(err) != c.state || errors.Is(err, fence.ErrStale) || errors.Is(err, fence.ErrCondition) || errors.Is(err, fence.ErrNoRow) {
-			t.Errorf("%s: %v (SQLSTATE %q, want %q)", c.name, err, state(err), c.state)
+		if err == nil || sqlState(err) != c.state || errors.Is(err, fence.ErrStale) || errors.Is(err, fence.ErrCondition) || errors.Is(err, fence.ErrNoRow) {
+			t.Errorf("%s: %v (SQLSTATE %q, want %q)", c.name, err, sqlState(err), c.state)
 		}
 		must(t, tx.Rollback())
 	}
-	row(t, db, 10, 40)
+	wantRow(t, db, 10, 40)
 }
 
 func TestOrConditionDoesNotBypassTokenCheck(t *testing.T) {
 	db := database(t, schema)
-	stocked(t, db, 40)
-	tx := begin(t, db, every[0])
+	resetStock(t, db, 40)
+	tx := begin(t, db, levels[0])
 	either := fence.Row{Table: "product_stock", Where: "product_id = $1 OR product_id = $1", Args: []any{42}}
-	is(t, "39", either.Update(t.Context(), tx.Tx, 39, "available = 0", "TRUE OR FALSE"), fence.ErrStale)
-	is(t, "41", either.Update(t.Context(), tx.Tx, 41, "available = 0", ""), nil)
+	wantErr(t, "39", either.Update(t.Context(), tx.Tx, 39, "available = 0", "TRUE OR FALSE"), fence.ErrStale)
+	wantErr(t, "41", either.Update(t.Context(), tx.Tx, 41, "available = 0", ""), nil)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// hang is how long a test waits for an operation before it fails.
-const hang = time.Minute
+// waitTimeout is how long a test waits for an operation before it fails.
+const waitTimeout = time.Minute
 
 // server is the shared PostgreSQL server, or nil if PostgreSQL is not
 // installed. Each test uses its own schema, because creating databases would
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 
 func onServer(m *testing.M) int {
 	if _, err := pgproc.Find(); err == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), hang)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if server, err = pgproc.Start(ctx); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -73,7 +73,7 @@ func durable(c *pgx.ConnConfig) { c.RuntimeParams["synchronous_commit"] = "on" }
 // run executes semicolon-separated statements on a new connection.
 func run(t testing.TB, config *pgx.ConnConfig, statements string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), hang)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitTimeout)
 	defer cancel()
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {

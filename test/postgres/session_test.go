@@ -14,8 +14,8 @@ import (
 // transaction must be retried.
 const serialization = "40001"
 
-// every lists the isolation levels that PostgreSQL implements, weakest first.
-var every = []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
+// levels lists the isolation levels that PostgreSQL implements, weakest first.
+var levels = []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 
 // A session is an open transaction and the PID of its server backend.
 type session struct {
@@ -28,7 +28,7 @@ type session struct {
 // when the test ends, it is rolled back.
 func begin(t *testing.T, db *sql.DB, level sql.IsolationLevel) *session {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), hang)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitTimeout)
 	t.Cleanup(cancel)
 	conn, err := db.Conn(ctx)
 	if err != nil {
@@ -53,7 +53,7 @@ func (s *session) whileWaiting(t *testing.T, act func() error, meanwhile func())
 	t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- act() }()
-	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -72,8 +72,8 @@ func (s *session) whileWaiting(t *testing.T, act func() error, meanwhile func())
 	return <-done
 }
 
-// is fails the test unless errors.Is(err, want) is true.
-func is(t *testing.T, what string, err, want error) {
+// wantErr fails the test unless errors.Is(err, want) is true.
+func wantErr(t *testing.T, what string, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Errorf("%s: got %v, want %v", what, err, want)
@@ -88,8 +88,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// state returns the SQLSTATE of err, or "" if err is not a PostgreSQL error.
-func state(err error) string {
+// sqlState returns the SQLSTATE of err, or "" if err is not a PostgreSQL error.
+func sqlState(err error) string {
 	var e *pgconn.PgError
 	if errors.As(err, &e) {
 		return e.Code
@@ -97,9 +97,9 @@ func state(err error) string {
 	return ""
 }
 
-// number runs a query outside any open transaction and returns its single
+// queryInt runs a query outside any open transaction and returns its single
 // integer result.
-func number(t *testing.T, db *sql.DB, query string) int64 {
+func queryInt(t *testing.T, db *sql.DB, query string) int64 {
 	t.Helper()
 	var n int64
 	must(t, db.QueryRowContext(t.Context(), query).Scan(&n))

@@ -24,10 +24,10 @@ func TestTerminatedSessionsLeaveOneOrderPerKey(t *testing.T) {
 		t.Skip("slow")
 	}
 	const intents, workers, calls = 60, 8, 80
-	db, s := records(t, "CREATE TABLE orders (intent text)", func(c *pgx.ConnConfig) {
+	db, s := newStore(t, "CREATE TABLE orders (intent text)", func(c *pgx.ConnConfig) {
 		c.RuntimeParams["application_name"] = "ended"
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 3*hang)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	g := guard(t, s, idempotency.Config{
 		Lease: time.Second, UnknownRetry: 20 * time.Millisecond, Reconciler: func(ctx context.Context, r idempotency.Record) (idempotency.Verdict, error) {

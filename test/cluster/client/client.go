@@ -54,9 +54,9 @@ type Summary struct {
 	Down                        int    // number of node connections that were lost or could not be established
 }
 
-// settled limits the time for closing the Lockers and waiting for their
+// shutdownTimeout limits the time for closing the Lockers and waiting for their
 // goroutines and sockets to be released.
-const settled = 10 * time.Second
+const shutdownTimeout = 10 * time.Second
 
 // Main runs the configured clients until the process receives SIGTERM, then
 // prints a [Summary] as JSON to standard output and exits. On error, it exits
@@ -109,7 +109,7 @@ func (s Settings) run() (sum Summary, err error) {
 	work.Wait()
 
 	// ctx is already canceled, so shutdown needs its own context.
-	inTime, cancelClose := context.WithTimeout(context.Background(), settled)
+	inTime, cancelClose := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancelClose()
 	var closing error
 	for _, l := range lockers {
@@ -147,7 +147,7 @@ func (s Settings) locker(ctx context.Context, work *sync.WaitGroup, down, steps 
 		skewed := clock.NewSkewed(s.Rate)
 		setWall(skewed, 0)
 		cfg.Clock = skewed
-		work.Go(func() { swing(ctx, skewed, s.Step, steps) })
+		work.Go(func() { stepClock(ctx, skewed, s.Step, steps) })
 	}
 	nodes := make([]redlock.Node, len(s.Nodes))
 	for i, addr := range s.Nodes {
@@ -156,10 +156,10 @@ func (s Settings) locker(ctx context.Context, work *sync.WaitGroup, down, steps 
 	return redlock.New(nodes, cfg)
 }
 
-// swing sets c's wall clock every second, alternating between the host's time
+// stepClock sets c's wall clock every second, alternating between the host's time
 // plus step and the host's time. Like NTP, this keeps c's rate error from
 // accumulating in the wall clock.
-func swing(ctx context.Context, c *clock.Skewed, step time.Duration, steps *counter) {
+func stepClock(ctx context.Context, c *clock.Skewed, step time.Duration, steps *counter) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for off := step; ; off = step - off {

@@ -23,7 +23,7 @@ type worker struct {
 	locker *redlock.Locker
 	store  store
 	file   io.Writer
-	draw   *rand.Rand
+	rng    *rand.Rand
 
 	lease int // sequence number of the current cycle
 }
@@ -31,12 +31,12 @@ type worker struct {
 func newWorker(s Settings, number int, l *redlock.Locker, resource *redis.Client, file io.Writer) *worker {
 	return &worker{
 		Settings: s, number: number, locker: l, store: store{resource}, file: file,
-		draw: rand.New(rand.NewPCG(s.Seed, uint64(number))),
+		rng: rand.New(rand.NewPCG(s.Seed, uint64(number))),
 	}
 }
 
-// patience limits the duration of a Release call.
-const patience = 10 * time.Second
+// releaseTimeout limits the duration of a Release call.
+const releaseTimeout = 10 * time.Second
 
 // work runs lock cycles until ctx is canceled.
 func (w *worker) work(ctx context.Context) {
@@ -49,7 +49,7 @@ func (w *worker) upTo(d time.Duration) time.Duration {
 	if d <= 0 {
 		return 0
 	}
-	return time.Duration(w.draw.Int64N(int64(d)))
+	return time.Duration(w.rng.Int64N(int64(d)))
 }
 
 // pause waits for d or until ctx is canceled, and reports whether ctx is still
@@ -67,18 +67,18 @@ func pause(ctx context.Context, d time.Duration) bool {
 
 func (w *worker) cycle(ctx context.Context) {
 	w.lease++
-	key := w.Keys[w.draw.IntN(len(w.Keys))]
-	w.note(history.Event{Op: history.OpAcquire, Key: key})
+	key := w.Keys[w.rng.IntN(len(w.Keys))]
+	w.record(history.Event{Op: history.OpAcquire, Key: key})
 	acquire := w.locker.Acquire
-	if w.draw.IntN(8) == 0 {
+	if w.rng.IntN(8) == 0 {
 		acquire = w.locker.TryAcquire
 	}
 	lease, err := acquire(ctx, key)
 	if err != nil {
-		w.note(history.Event{Op: history.OpAcquire, Outcome: history.Fail, Key: key})
+		w.record(history.Event{Op: history.OpAcquire, Outcome: history.Fail, Key: key})
 		return
 	}
-	w.note(history.Event{
+	w.record(history.Event{
 		Op: history.OpAcquire, Outcome: history.OK, Key: key,
 		Token: lease.Token().Digest(), Fence: lease.Fence(), Until: w.until(lease),
 	})
@@ -86,7 +86,7 @@ func (w *worker) cycle(ctx context.Context) {
 	// Finish the write and the release even during shutdown.
 	after := context.WithoutCancel(ctx)
 	hold := w.upTo(w.Hold)
-	if w.Work == Append && w.draw.IntN(32) == 0 {
+	if w.Work == Append && w.rng.IntN(32) == 0 {
 		hold = w.TTL + w.TTL/2
 		lease.KeepAlive()
 	}
@@ -99,11 +99,11 @@ func (w *worker) cycle(ctx context.Context) {
 		w.update(ctx, lease, hold, element)
 	}
 	if lease.Context().Err() != nil {
-		w.note(history.Event{Op: history.OpLost, Key: key})
+		w.record(history.Event{Op: history.OpLost, Key: key})
 	}
 
-	w.note(history.Event{Op: history.OpRelease, Key: key})
-	inTime, cancel := context.WithTimeout(after, patience)
+	w.record(history.Event{Op: history.OpRelease, Key: key})
+	inTime, cancel := context.WithTimeout(after, releaseTimeout)
 	defer cancel()
 	outcome := history.OK
 	if err := lease.Release(inTime); errors.Is(err, redlock.ErrLost) {
@@ -111,7 +111,7 @@ func (w *worker) cycle(ctx context.Context) {
 	} else if err != nil {
 		outcome = history.Unknown
 	}
-	w.note(history.Event{Op: history.OpRelease, Outcome: outcome, Key: key})
+	w.record(history.Event{Op: history.OpRelease, Outcome: outcome, Key: key})
 }
 
 // update performs a read-modify-write. Like a typical application, it checks
@@ -133,14 +133,14 @@ func (w *worker) update(ctx context.Context, lease *redlock.Lease, hold time.Dur
 // change calls do to modify the resource, and records the call and its outcome
 // in the history.
 func (w *worker) change(key, element string, do func() error) {
-	w.note(history.Event{Op: history.OpAppend, Key: key, Element: element})
+	w.record(history.Event{Op: history.OpAppend, Key: key, Element: element})
 	outcome := history.OK
 	if err := do(); errors.Is(err, fence.ErrStale) {
 		outcome = history.Fail
 	} else if err != nil {
 		outcome = history.Unknown
 	}
-	w.note(history.Event{Op: history.OpAppend, Outcome: outcome, Key: key, Element: element})
+	w.record(history.Event{Op: history.OpAppend, Outcome: outcome, Key: key, Element: element})
 }
 
 // hold waits until d has elapsed or ctx or the lease's context is canceled. It
@@ -161,7 +161,7 @@ func (w *worker) hold(ctx context.Context, lease *redlock.Lease, d time.Duration
 		}
 		if now := w.until(lease); lease.Remaining() > 0 && now > known+time.Millisecond {
 			known = now
-			w.note(history.Event{Op: history.OpExtend, Outcome: history.OK, Key: lease.Key(), Until: now})
+			w.record(history.Event{Op: history.OpExtend, Outcome: history.OK, Key: lease.Key(), Until: now})
 		}
 	}
 }
@@ -182,7 +182,7 @@ func (w *worker) until(l *redlock.Lease) time.Duration {
 	}
 }
 
-func (w *worker) note(e history.Event) {
+func (w *worker) record(e history.Event) {
 	e.At, e.Client, e.Lease = Now(), w.number, w.lease
 	if err := history.Write(w.file, e); err != nil {
 		fatal(err) // an incomplete history cannot be checked
