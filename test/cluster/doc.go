@@ -6,8 +6,8 @@
 //	go test ./test/cluster -run 'TestProcesses/two_masters'  # selected scenarios
 //	go test ./test/cluster -run TestNemesis -timeout 50m -nemesis.for 30m -nemesis.backend processes -nemesis.seed 7
 //
-// With -short, only the scenarios that kill masters, promote a replica or
-// reject a stale write run.
+// The -short flag selects the scenarios that kill masters, promote a replica or
+// reject a stale write.
 //
 // The container tests use the images in QUORUMLOCK_IMAGES, which "make test" sets,
 // or else those that "make images" builds.

@@ -19,7 +19,7 @@ import (
 // promoted replaces a master with a lagging replica at the same address, which
 // loses a lock. A client that was connected to the old master quarantines the
 // node. A new client sees only a server with a long uptime and becomes a second
-// holder, which is why docs/operations.md forbids this setup. The second holder
+// holder, which is why docs/safety.md forbids this setup. The second holder
 // must still get the higher fencing token.
 func promoted(s *scenario) {
 	const ttl = 10 * time.Second // outlasts the failover; the quarantine is then 12 s
@@ -118,7 +118,7 @@ func promoted(s *scenario) {
 	}
 	v := history.Run{Holds: []history.Hold{a, b}, TimingBroken: true}.Judge()
 	if len(v.Overlaps) != 1 {
-		s.Errorf("got %d overlapping leases, want 1 (see docs/operations.md)", len(v.Overlaps))
+		s.Errorf("got %d overlapping leases, want 1 (see docs/safety.md)", len(v.Overlaps))
 	}
 	s.report.Clients, s.report.Acquisitions, s.report.Took = 3, 2, client.Now()-s.began
 	s.checkVerdict(v)
