@@ -7,8 +7,8 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-// clientClocks has clients whose clocks run slower and faster than that of the
-// machine, as much as the lock allows for, and whose wall clocks are stepped.
+// clientClocks runs clients whose clocks drift within the lock's tolerance, and
+// clients whose wall clocks jump by an hour.
 func clientClocks(s *scenario) {
 	for _, change := range []func(*client.Settings){
 		func(c *client.Settings) { c.Rate = 0.995 },
@@ -20,19 +20,19 @@ func clientClocks(s *scenario) {
 		s.start(1, 2, change)
 	}
 	s.progress(50)
-	s.pass(2 * ttl)
+	s.runFor(2 * ttl)
 	s.progress(50)
 	v := s.judge()
 	if s.report.Steps == 0 {
 		s.Error("no clock was stepped")
 	}
-	s.happened("%d steps of wall clocks, rates of 0.995 and 1.005", s.report.Steps)
-	s.clean(v)
+	s.noteFault("%d wall clock steps, clock rates 0.995 and 1.005", s.report.Steps)
+	s.checkVerdict(v)
 }
 
-// nodeClocks has the clocks of two nodes stepped while clients work, forward by more
-// than a lease lasts and back. Keys then end too early and two may hold one; the
-// resource must not notice.
+// nodeClocks steps the clocks of three nodes forward and back by more than the
+// TTL, under load. Keys expire early, so leases may overlap, but the resource
+// must stay consistent.
 func nodeClocks(s *scenario) {
 	s.timingBroken = true
 	s.start(4, 2, func(c *client.Settings) { c.Hold = ttl / 4 })
@@ -46,13 +46,13 @@ func nodeClocks(s *scenario) {
 				after, err := n.Admin.Time(s.ctx).Result()
 				s.must(err)
 				if moved := after.Sub(before); by < 0 && moved > by/2 || by > 0 && moved < by/2 {
-					s.Errorf("the clock of %s was to be stepped by %v and has moved by %v", n.Addr(), by, moved)
+					s.Errorf("%s: stepped the clock by %v, but it moved by %v", n.Addr(), by, moved)
 				}
 			}
 			s.progress(10)
 		}
 	}
-	s.happened("27 steps of the clocks of three nodes")
+	s.noteFault("27 clock steps on three nodes")
 	s.progress(20)
 	s.end()
 }

@@ -8,18 +8,19 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// row is a scenario.
+// A row defines a scenario and the backends that it runs on.
 type row struct {
 	name    string
-	durable bool // the nodes, and the clients know
-	clocks  bool // the nodes have clocks of their own
+	durable bool // nodes persist their data, and clients set DurableNodes
+	clocks  bool // nodes have adjustable clocks
 	run     func(*scenario)
 
-	// short lists the backends on which it also runs with go test -short.
+	// short lists the backends on which the scenario also runs with go test
+	// -short.
 	short []string
 
-	// Where it does not run, and why.
-	not map[string]string
+	// skip maps backend names to the reason for skipping the scenario there.
+	skip map[string]string
 }
 
 // The names of the backends.
@@ -29,17 +30,18 @@ const (
 	onCompose    = "compose"
 )
 
-// Why a row does not run on a backend.
+// Reasons for skipping a scenario on a backend.
 const (
-	noNetwork = "a process has no network of its own to be taken off; what that does to clients is done by their links in the rows beside it"
-	oneClock  = "a container has the clock of its machine, and what gives a process another is built for the libraries of this machine, not of an image"
-	keepsData = "the masters of docker-compose.cluster.yml are durable"
-	sameThere = "what happens to links, clients and settings does not go by who has made the container: see TestContainers"
+	noNetwork      = "a process cannot be detached from the network; the proxy scenarios cover partitions"
+	oneClock       = "containers share the host's clock, and the clock shim is built for the host's libraries"
+	keepsData      = "the masters of docker-compose.cluster.yml are durable"
+	alreadyCovered = "does not depend on Compose; covered by TestContainers"
 )
 
-// Both kinds of containers are one backend, made in two ways. What those of the file
-// are for is shown by rows in which masters go and come back.
-var elsewhere = map[string]string{onCompose: sameThere}
+// skipCompose skips a scenario on Compose, which differs from the containers
+// backend only in how the containers are created. The scenarios in which
+// masters fail and recover are enough to test the Compose file.
+var skipCompose = map[string]string{onCompose: alreadyCovered}
 
 // With -short, every scenario that kills a master runs on processes, and one of
 // them on containers too.
@@ -48,34 +50,34 @@ var (
 	allBackends   = []string{onProcesses, onContainers, onCompose}
 )
 
-// table is what runs on every backend.
+// table lists the scenarios.
 var table = []row{
-	{name: "one master is killed", durable: true, short: processesOnly, run: killed(1), not: elsewhere},
+	{name: "one master is killed", durable: true, short: processesOnly, run: killed(1), skip: skipCompose},
 	{name: "two masters are killed", durable: true, short: allBackends, run: killed(2)},
 	{name: "a majority is killed and comes back with its data", durable: true, short: processesOnly, run: majority},
-	{name: "a majority is killed and comes back empty", short: processesOnly, run: majority, not: map[string]string{onCompose: keepsData}},
+	{name: "a majority is killed and comes back empty", short: processesOnly, run: majority, skip: map[string]string{onCompose: keepsData}},
 	{name: "all masters are restarted, one after the other", durable: true, short: processesOnly, run: rolling},
 	{name: "two masters pause", durable: true, run: paused},
-	{name: "two masters are taken off the network", durable: true, run: disconnected, not: map[string]string{onProcesses: noNetwork}},
+	{name: "two masters are taken off the network", durable: true, run: disconnected, skip: map[string]string{onProcesses: noNetwork}},
 	{name: "two masters are cut off", durable: true, run: links("connections cut and refused", (*redisproc.Proxy).Cut,
-		func(t redisproc.Tally) int { return t.Cut + t.Refused }), not: elsewhere},
-	{name: "nothing comes to two masters", durable: true, run: links("bytes swallowed", hole(redisproc.Requests),
-		func(t redisproc.Tally) int { return t.Swallowed }), not: elsewhere},
-	{name: "nothing comes from two masters", durable: true, run: links("bytes swallowed", hole(redisproc.Replies),
-		func(t redisproc.Tally) int { return t.Swallowed }), not: elsewhere},
-	{name: "two masters are slow", durable: true, run: links("answers late", slow,
-		func(t redisproc.Tally) int { return t.Lagged }), not: elsewhere},
-	{name: "two masters are read-only", durable: true, run: refused(readOnly), not: elsewhere},
-	{name: "two masters are out of memory", durable: true, run: refused(outOfMemory), not: elsewhere},
-	{name: "two masters have another password", durable: true, run: refused(password), not: elsewhere},
-	{name: "two masters are busy", durable: true, run: refused(busy), not: elsewhere},
-	{name: "clocks of clients are wrong", durable: true, run: clientClocks, not: elsewhere},
+		func(t redisproc.Tally) int { return t.Cut + t.Refused }), skip: skipCompose},
+	{name: "nothing comes to two masters", durable: true, run: links("bytes dropped", hole(redisproc.Requests),
+		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipCompose},
+	{name: "nothing comes from two masters", durable: true, run: links("bytes dropped", hole(redisproc.Replies),
+		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipCompose},
+	{name: "two masters are slow", durable: true, run: links("replies delayed", slow,
+		func(t redisproc.Tally) int { return t.Lagged }), skip: skipCompose},
+	{name: "two masters are read-only", durable: true, run: refused(readOnly), skip: skipCompose},
+	{name: "two masters are out of memory", durable: true, run: refused(outOfMemory), skip: skipCompose},
+	{name: "two masters have another password", durable: true, run: refused(password), skip: skipCompose},
+	{name: "two masters are busy", durable: true, run: refused(busy), skip: skipCompose},
+	{name: "clocks of clients are wrong", durable: true, run: clientClocks, skip: skipCompose},
 	{name: "clocks of masters are stepped", durable: true, clocks: true, run: nodeClocks,
-		not: map[string]string{onContainers: oneClock, onCompose: oneClock}},
-	{name: "a replica is promoted behind one address", short: processesOnly, run: promoted, not: map[string]string{onCompose: keepsData}},
-	{name: "a client is stopped past its lease, and the resource checks fences", durable: true, short: processesOnly, run: late},
-	{name: "a client is stopped past its lease, and nobody checks fences", durable: true, run: careless, not: elsewhere},
-	{name: "clients are killed while they hold", durable: true, run: holderKilled, not: elsewhere},
+		skip: map[string]string{onContainers: oneClock, onCompose: oneClock}},
+	{name: "a replica is promoted behind one address", short: processesOnly, run: promoted, skip: map[string]string{onCompose: keepsData}},
+	{name: "a client is stopped past its lease, and the resource checks fences", durable: true, short: processesOnly, run: staleWrite},
+	{name: "a client is stopped past its lease, and nobody checks fences", durable: true, run: unfencedWrite, skip: skipCompose},
+	{name: "clients are killed while they hold", durable: true, run: holderKilled, skip: skipCompose},
 }
 
 func TestProcesses(t *testing.T) { run(t, processes(t)) }
@@ -83,7 +85,7 @@ func TestProcesses(t *testing.T) { run(t, processes(t)) }
 func TestContainers(t *testing.T) { run(t, containers(t)) }
 func TestCompose(t *testing.T)    { run(t, compose(t)) }
 
-// run runs the table. Where there are several of a backend they take turns.
+// run runs each scenario once, assigning the given backends round-robin.
 func run(t *testing.T, several []backend) {
 	for i, r := range table {
 		t.Run(r.name, func(t *testing.T) {
@@ -91,14 +93,14 @@ func run(t *testing.T, several []backend) {
 			if testing.Short() && !slices.Contains(r.short, b.name) {
 				t.Skip("slow")
 			}
-			if why := r.not[b.name]; why != "" {
+			if why := r.skip[b.name]; why != "" {
 				t.Skip(why)
 			}
 			if r.clocks {
 				redisproc.RequireClock(t)
 				b.nodes = nodes.Processes{Clocks: true}
 			}
-			if b.name != onCompose { // there is one
+			if b.name != onCompose { // Compose scenarios share one cluster
 				t.Parallel()
 			}
 			r.run(newScenario(t, r.name, b, r.durable, 0))

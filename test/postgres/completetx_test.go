@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	orders   = "CREATE TABLE orders (id text)" // no constraint: the record alone keeps them apart
+	orders   = "CREATE TABLE orders (id text)" // no unique constraint: only the idempotency record prevents duplicates
 	howMany  = "SELECT count(*) FROM orders"
 	complete = idempotency.StateSuccess
 	running  = idempotency.StateInProgress
@@ -21,11 +21,12 @@ const (
 
 var o1001 = idempotency.Result{Response: []byte("o1001")}
 
-// ordering is a run that orders, and completes its record in the same transaction;
-// before is what it does last of all before that.
-func ordering(t *testing.T, db *sql.DB, s *pgstore.Store, level sql.IsolationLevel, before func(tx *sql.Tx)) idempotency.Func {
+// insertOrder returns an operation that inserts an order and completes its record
+// in the same transaction. If before is not nil, it is called just before
+// CompleteTx.
+func insertOrder(t *testing.T, db *sql.DB, s *pgstore.Store, level sql.IsolationLevel, before func(tx *sql.Tx)) idempotency.Func {
 	return func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
-		ctx = context.WithoutCancel(ctx) // as who does not notice
+		ctx = context.WithoutCancel(ctx) // simulate an operation that ignores cancellation
 		tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
 		must(t, err)
 		defer tx.Rollback()
@@ -45,14 +46,14 @@ func inState(t *testing.T, s *pgstore.Store, want idempotency.State) {
 	t.Helper()
 	r, err := s.Get(t.Context(), order)
 	if err != nil || r.State != want {
-		t.Errorf("the record is %v, %v, want %v", r.State, err, want)
+		t.Errorf("record state = %v, %v; want %v", r.State, err, want)
 	}
 }
 
-func TestTheEffectAndItsRecordAreCommittedTogether(t *testing.T) {
-	db, s := records(t, orders)
+func TestCompleteTxIsAtomicWithEffect(t *testing.T) {
+	db, s := newStore(t, orders)
 	g := guard(t, s, idempotency.Config{})
-	_, info, err := g.Do(t.Context(), asked, ordering(t, db, s, sql.LevelReadCommitted, func(*sql.Tx) {
+	_, info, err := g.Do(t.Context(), orderRequest, insertOrder(t, db, s, sql.LevelReadCommitted, func(*sql.Tx) {
 		inState(t, s, running)
 	}))
 	if err != nil || !info.Stored {
@@ -60,12 +61,12 @@ func TestTheEffectAndItsRecordAreCommittedTogether(t *testing.T) {
 	}
 	inState(t, s, complete)
 	var runs atomic.Int32
-	if r, info, err := g.Do(t.Context(), asked, answering(&runs, "")); err != nil || !info.Replayed || string(r.Response) != "o1001" || runs.Load() != 0 {
-		t.Errorf("retry: %q, %+v, %v, %d runs", r.Response, info, err, runs.Load())
+	if r, info, err := g.Do(t.Context(), orderRequest, respondWith(&runs, "")); err != nil || !info.Replayed || string(r.Response) != "o1001" || runs.Load() != 0 {
+		t.Errorf("retry: %q, %+v, %v, %d executions", r.Response, info, err, runs.Load())
 	}
 
-	// Neither is there if the transaction is rolled back.
-	again := asked
+	// A rollback discards both the order and the completion.
+	again := orderRequest
 	again.Key.Value = "req-002"
 	_, info, err = g.Do(t.Context(), again, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		tx, err := db.BeginTx(ctx, nil)
@@ -74,47 +75,47 @@ func TestTheEffectAndItsRecordAreCommittedTogether(t *testing.T) {
 		must(t, err)
 		must(t, s.CompleteTx(ctx, tx, ex, o1001))
 		must(t, tx.Rollback())
-		return idempotency.Result{}, idempotency.NoEffect(errors.New("changed its mind"))
+		return idempotency.Result{}, idempotency.NoEffect(errors.New("rolled back"))
 	})
 	if !info.Stored {
 		t.Errorf("%+v, %v", info, err)
 	}
 	_, err = s.Get(t.Context(), again.Key)
-	is(t, "after the rollback", err, idempotency.ErrNotFound)
-	if n := number(t, db, howMany); n != 1 {
+	wantErr(t, "after the rollback", err, idempotency.ErrNotFound)
+	if n := queryInt(t, db, howMany); n != 1 {
 		t.Errorf("%d orders, want 1", n)
 	}
 }
 
-// The first owner is stopped before its commit for longer than its lease. Who
-// takes over finds no order and runs; the late one is then rolled back, order and
-// all, though nothing else keeps it from being there twice.
-func TestALateOwnersEffectIsRolledBack(t *testing.T) {
-	for _, level := range every {
+// The first owner stalls before its commit until its lease expires. The new
+// owner finds no order and executes the operation. CompleteTx must then fail
+// for the first owner, because only its rollback prevents a duplicate order.
+func TestStaleOwnerEffectIsRolledBack(t *testing.T) {
+	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
-			db, s := records(t, orders)
+			db, s := newStore(t, orders)
 			next := guard(t, s, idempotency.Config{Reconciler: func(ctx context.Context, _ idempotency.Record) (idempotency.Verdict, error) {
-				if number(t, db, howMany) > 0 {
+				if queryInt(t, db, howMany) > 0 {
 					return idempotency.Happened(o1001), nil
 				}
 				return idempotency.DidNotHappen(), nil
 			}})
-			_, info, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, ordering(t, db, s, level, func(*sql.Tx) {
+			_, info, err := guard(t, s, idempotency.Config{}).Do(t.Context(), orderRequest, insertOrder(t, db, s, level, func(*sql.Tx) {
 				must(t, elapse(db)(t.Context(), order, time.Minute))
-				_, info, err := next.Do(t.Context(), asked, ordering(t, db, s, level, nil))
+				_, info, err := next.Do(t.Context(), orderRequest, insertOrder(t, db, s, level, nil))
 				if err != nil || info.Outcome != idempotency.Takeover || !info.Ran || !info.Stored {
-					t.Errorf("the next: %+v, %v", info, err)
+					t.Errorf("new owner: %+v, %v", info, err)
 				}
 			}))
-			if level == every[0] {
-				is(t, "the late owner", err, idempotency.ErrLeaseLost)
-			} else if state(err) != serialization {
-				t.Errorf("the late owner: %v, want SQLSTATE %s", err, serialization)
+			if level == levels[0] {
+				wantErr(t, "stale owner", err, idempotency.ErrLeaseLost)
+			} else if sqlState(err) != serialization {
+				t.Errorf("stale owner: %v, want SQLSTATE %s", err, serialization)
 			}
 			if info.Stored {
-				t.Errorf("the late owner: %+v", info)
+				t.Errorf("stale owner: %+v", info)
 			}
-			if n := number(t, db, howMany); n != 1 {
+			if n := queryInt(t, db, howMany); n != 1 {
 				t.Errorf("%d orders, want 1", n)
 			}
 			inState(t, s, complete)
@@ -122,16 +123,16 @@ func TestALateOwnersEffectIsRolledBack(t *testing.T) {
 	}
 }
 
-// A retry that comes while the transaction is about to commit waits for it, and
-// gets what is true then, even if the lease has ended meanwhile.
-func TestAClaimWaitsForACompletionThatIsNotCommitted(t *testing.T) {
+// A retry that arrives between CompleteTx and the end of its transaction
+// blocks, then sees the transaction's outcome, even if the lease has expired.
+func TestClaimWaitsForUncommittedCompletion(t *testing.T) {
 	for name, c := range map[string]struct {
 		commit bool
 		want   idempotency.Outcome
 	}{"commit": {true, idempotency.Replay}, "rollback": {false, idempotency.Takeover}} {
 		t.Run(name, func(t *testing.T) {
-			db, s := records(t, orders)
-			_, _, err := guard(t, s, idempotency.Config{}).Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			db, s := newStore(t, orders)
+			_, _, err := guard(t, s, idempotency.Config{}).Do(t.Context(), orderRequest, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 				must(t, elapse(db)(ctx, order, time.Minute))
 				tx := begin(t, db, sql.LevelReadCommitted)
 				must(t, s.CompleteTx(ctx, tx.Tx, ex, o1001))
@@ -145,14 +146,14 @@ func TestAClaimWaitsForACompletionThatIsNotCommitted(t *testing.T) {
 					}
 					answer <- got
 				}()
-				waits(t, db, tx.pid)
+				waitForBlocked(t, db, tx.pid)
 				if c.commit {
 					must(t, tx.Commit())
 				} else {
 					must(t, tx.Rollback())
 				}
 				if got := <-answer; got.Outcome != c.want {
-					t.Errorf("%v, want %v", got.Outcome, c.want)
+					t.Errorf("got outcome %v, want %v", got.Outcome, c.want)
 				}
 				return o1001, nil
 			})
@@ -161,10 +162,10 @@ func TestAClaimWaitsForACompletionThatIsNotCommitted(t *testing.T) {
 	}
 }
 
-// waits returns when some session waits for that of pid.
-func waits(t *testing.T, db *sql.DB, pid int) {
+// waitForBlocked polls until some session is blocked by the backend with the given PID.
+func waitForBlocked(t *testing.T, db *sql.DB, pid int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -174,13 +175,13 @@ func waits(t *testing.T, db *sql.DB, pid int) {
 	}
 }
 
-// The commit went through and nobody was told. The run says that it does not
-// know; the retry finds the answer that was committed.
-func TestALostCommitIsFoundByTheRetry(t *testing.T) {
+// The commit succeeds but its reply is lost, so the execution has an unknown
+// outcome. A retry must replay the committed result.
+func TestRetryReplaysAfterLostCommitReply(t *testing.T) {
 	var lose atomic.Bool
-	db, s := records(t, orders, losing(&lose))
+	db, s := newStore(t, orders, dropReply(&lose))
 	g := guard(t, s, idempotency.Config{})
-	_, info, err := g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+	_, info, err := g.Do(t.Context(), orderRequest, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 		tx, err := db.BeginTx(ctx, nil)
 		must(t, err)
 		_, err = tx.ExecContext(ctx, "INSERT INTO orders VALUES ('o1001')")
@@ -190,24 +191,24 @@ func TestALostCommitIsFoundByTheRetry(t *testing.T) {
 		return o1001, tx.Commit()
 	})
 	if err == nil || lose.Load() {
-		t.Fatalf("the commit's answer was not lost: %+v, %v", info, err)
+		t.Fatalf("the reply to COMMIT was not dropped: %+v, %v", info, err)
 	}
 	inState(t, s, complete)
 	var runs atomic.Int32
-	r, info, err := g.Do(t.Context(), asked, answering(&runs, ""))
+	r, info, err := g.Do(t.Context(), orderRequest, respondWith(&runs, ""))
 	if err != nil || string(r.Response) != "o1001" || !info.Replayed || runs.Load() != 0 {
-		t.Errorf("retry: %q, %+v, %v, %d runs", r.Response, info, err, runs.Load())
+		t.Errorf("retry: %q, %+v, %v, %d executions", r.Response, info, err, runs.Load())
 	}
-	if n := number(t, db, howMany); n != 1 {
+	if n := queryInt(t, db, howMany); n != 1 {
 		t.Errorf("%d orders, want 1", n)
 	}
 }
 
-// CompleteTx refuses an owner who has been replaced, one who has let go, and one
-// who has done it already, as after a commit whose answer was lost.
-func TestCompleteTxIsOnlyForARecordInProgressUnderItsOwner(t *testing.T) {
+// CompleteTx fails if the record was taken over, was marked unknown, has
+// expired or is already complete, as it is after a commit whose reply was lost.
+func TestCompleteTxRequiresOwnedRecordInProgress(t *testing.T) {
 	for name, meanwhile := range map[string]func(t *testing.T, db *sql.DB, s *pgstore.Store, ex *idempotency.Execution){
-		"another is at it": func(t *testing.T, db *sql.DB, s *pgstore.Store, _ *idempotency.Execution) {
+		"taken over": func(t *testing.T, db *sql.DB, s *pgstore.Store, _ *idempotency.Execution) {
 			must(t, elapse(db)(t.Context(), order, time.Minute))
 			got, err := s.Claim(t.Context(), idempotency.ClaimRequest{
 				Key: order, Fingerprint: printOfX, Owner: "next", Lease: time.Minute, Retention: time.Hour,
@@ -216,27 +217,27 @@ func TestCompleteTxIsOnlyForARecordInProgressUnderItsOwner(t *testing.T) {
 				t.Fatalf("%v, %v", got.Outcome, err)
 			}
 		},
-		"it has let go": func(t *testing.T, _ *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
+		"marked unknown": func(t *testing.T, _ *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
 			must(t, s.MarkUnknown(t.Context(), idempotency.UnknownRequest{
 				Key: order, Owner: ex.Completion(o1001).Owner, Pause: time.Minute, Retention: time.Hour,
 			}))
 		},
-		"it is done": func(t *testing.T, db *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
+		"already completed": func(t *testing.T, db *sql.DB, s *pgstore.Store, ex *idempotency.Execution) {
 			tx := begin(t, db, sql.LevelReadCommitted)
 			must(t, s.CompleteTx(t.Context(), tx.Tx, ex, o1001))
 			must(t, tx.Commit())
 		},
-		"it has expired": func(t *testing.T, db *sql.DB, _ *pgstore.Store, _ *idempotency.Execution) {
+		"expired": func(t *testing.T, db *sql.DB, _ *pgstore.Store, _ *idempotency.Execution) {
 			must(t, elapse(db)(t.Context(), order, 25*time.Hour))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db, s := records(t, "")
-			guard(t, s, idempotency.Config{}).Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
+			db, s := newStore(t, "")
+			guard(t, s, idempotency.Config{}).Do(t.Context(), orderRequest, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {
 				meanwhile(t, db, s, ex)
 				tx := begin(t, db, sql.LevelReadCommitted)
-				is(t, name, s.CompleteTx(ctx, tx.Tx, ex, idempotency.Result{Response: []byte("late")}), idempotency.ErrLeaseLost)
-				return idempotency.Result{}, errors.New("refused")
+				wantErr(t, name, s.CompleteTx(ctx, tx.Tx, ex, idempotency.Result{Response: []byte("late")}), idempotency.ErrLeaseLost)
+				return idempotency.Result{}, errors.New("rejected")
 			})
 		})
 	}

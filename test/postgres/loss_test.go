@@ -12,43 +12,45 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// The connection of 42 is lost between its claim and its commit: then 42 has not
-// been there, and 41, who has not been refused, may still finish.
-func TestAClaimGoesWithItsConnection(t *testing.T) {
+// If the holder of token 42 loses its connection before committing, its claim
+// is rolled back, so the holder of token 41 can still write.
+func TestConnectionLossRollsBackClaim(t *testing.T) {
 	db := database(t, schema)
-	stocked(t, db, 40)
-	holder, late := begin(t, db, every[0]), begin(t, db, every[0])
+	resetStock(t, db, 40)
+	holder, late := begin(t, db, levels[0]), begin(t, db, levels[0])
 	must(t, holder.claim(t, 42))
 	holder.write(t, holder.read(t)-1)
 	err := late.whileWaiting(t, func() error { return late.claim(t, 41) }, func() {
 		var ended bool
 		must(t, db.QueryRowContext(t.Context(), "SELECT pg_terminate_backend($1)", holder.pid).Scan(&ended))
 		if !ended {
-			t.Fatal("the session was not there to be ended")
+			t.Fatal("pg_terminate_backend did not find the session")
 		}
 	})
-	is(t, "41", err, nil)
+	wantErr(t, "41", err, nil)
 	if err := holder.Commit(); err == nil {
-		t.Error("42 has committed")
+		t.Error("Commit succeeded on a terminated session")
 	}
 	late.write(t, late.read(t)-1)
 	must(t, late.Commit())
-	if got := number(t, db, available); got != 9 {
-		t.Errorf("%d left, want 9", got)
+	if got := queryInt(t, db, available); got != 9 {
+		t.Errorf("available = %d, want 9", got)
 	}
-	if got := number(t, db, last); got != 41 {
-		t.Errorf("the largest fence is %d, want 41", got)
+	if got := queryInt(t, db, last); got != 41 {
+		t.Errorf("stored fencing token = %d, want 41", got)
 	}
 }
 
-// lossy is a connection that can be told to lose what it is sent next.
-type lossy struct {
+// A lossyConn is a connection that drops the next reply and closes when lose is
+// set.
+type lossyConn struct {
 	net.Conn
 	lose *atomic.Bool
 }
 
-// Read loses an answer only after it has come: what it answers has happened.
-func (c *lossy) Read(b []byte) (int, error) {
+// Read drops a reply only after receiving it, so the server has already
+// processed the request.
+func (c *lossyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err == nil && c.lose.CompareAndSwap(true, false) {
 		c.Conn.Close()
@@ -57,38 +59,40 @@ func (c *lossy) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// losing makes connections lose the next answer when lose is set.
-func losing(lose *atomic.Bool) func(*pgx.ConnConfig) {
+// dropReply returns a connection option that drops the next reply whenever lose is
+// set.
+func dropReply(lose *atomic.Bool) func(*pgx.ConnConfig) {
 	return func(c *pgx.ConnConfig) {
 		dial := c.DialFunc
 		c.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dial(ctx, network, address)
-			return &lossy{conn, lose}, err
+			return &lossyConn{conn, lose}, err
 		}
 	}
 }
 
-// The answer to a commit is lost, and the same lease comes again to see: its claim
-// is accepted and shows it what it has done, its row says that it was written.
-func TestALeaseMayComeAgainAfterALostCommit(t *testing.T) {
+// After the reply to a commit is lost, the holder retries with the same fencing
+// token. Claim succeeds, so the holder can read its earlier write, but
+// Row.Update rejects a second write.
+func TestSameTokenCanClaimAfterLostCommitReply(t *testing.T) {
 	var lose atomic.Bool
-	db := database(t, schema, losing(&lose))
-	stocked(t, db, 40)
-	tx := begin(t, db, every[0])
+	db := database(t, schema, dropReply(&lose))
+	resetStock(t, db, 40)
+	tx := begin(t, db, levels[0])
 	must(t, tx.claim(t, 42))
 	must(t, tx.take(t, 42, 1))
 	lose.Store(true)
 	if err := tx.Commit(); err == nil || lose.Load() {
-		t.Fatalf("the commit's answer was not lost: %v", err)
+		t.Fatalf("the reply to COMMIT was not dropped: %v", err)
 	}
-	row(t, db, 9, 42) // committed
+	wantRow(t, db, 9, 42) // committed
 
-	tx = begin(t, db, every[0])
-	is(t, "claim again", tx.claim(t, 42), nil)
+	tx = begin(t, db, levels[0])
+	wantErr(t, "claim again", tx.claim(t, 42), nil)
 	if got := tx.read(t); got != 9 {
-		t.Errorf("42 reads %d, want the 9 that it has left", got)
+		t.Errorf("available = %d, want the committed value 9", got)
 	}
-	is(t, "write again", tx.take(t, 42, 1), fence.ErrStale)
+	wantErr(t, "write again", tx.take(t, 42, 1), fence.ErrStale)
 	must(t, tx.Commit())
-	row(t, db, 9, 42)
+	wantRow(t, db, 9, 42)
 }

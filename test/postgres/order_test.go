@@ -12,8 +12,9 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 )
 
-// goesBack is where in history a fence comes after a larger one, or -1.
-func goesBack(history []fence.Token) int {
+// firstDecrease returns the index of the first fencing token that is lower than its
+// predecessor, or -1 if there is none.
+func firstDecrease(history []fence.Token) int {
 	for i := 1; i < len(history); i++ {
 		if history[i] < history[i-1] {
 			return i
@@ -22,7 +23,7 @@ func goesBack(history []fence.Token) int {
 	return -1
 }
 
-func TestGoesBackFindsABadHistory(t *testing.T) {
+func TestFirstDecrease(t *testing.T) {
 	for _, c := range []struct {
 		history []fence.Token
 		want    int
@@ -33,15 +34,15 @@ func TestGoesBackFindsABadHistory(t *testing.T) {
 		{[]fence.Token{41, 42, 41}, 2},
 		{[]fence.Token{1 << 52, 1<<52 - 1}, 1},
 	} {
-		if got := goesBack(c.history); got != c.want {
-			t.Errorf("%v: %d, want %d", c.history, got, c.want)
+		if got := firstDecrease(c.history); got != c.want {
+			t.Errorf("%v: got index %d, want %d", c.history, got, c.want)
 		}
 	}
 }
 
-// The database keeps the history: a trigger writes down each fence that enters,
-// while the resource is locked.
-const recorded = schema + `;
+// loggingSchema adds a trigger that logs each accepted fencing token. The trigger
+// runs under the resource's row lock, so the log is in claim order.
+const loggingSchema = schema + `;
 	CREATE TABLE entered (n bigserial PRIMARY KEY, resource text NOT NULL, last bigint NOT NULL);
 	CREATE FUNCTION enter() RETURNS trigger LANGUAGE plpgsql AS $$
 		BEGIN
@@ -51,14 +52,15 @@ const recorded = schema + `;
 	$$;
 	CREATE TRIGGER enter AFTER INSERT OR UPDATE ON fence FOR EACH ROW EXECUTE FUNCTION enter()`
 
-// Leases on four resources claim and sell, all at once and each twice.
-func TestWhatEntersNeverGoesBackAndNoSaleIsLost(t *testing.T) {
+// Each of 25 leases on each of four resources attempts two sales, all
+// concurrently.
+func TestConcurrentClaimsStayOrderedAndLoseNoUpdates(t *testing.T) {
 	const resources, leases = 4, 25
-	for _, level := range every {
+	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {
-			db := database(t, recorded)
+			db := database(t, loggingSchema)
 			db.SetMaxOpenConns(20)
-			ctx, cancel := context.WithTimeout(t.Context(), hang)
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
 			_, err := db.ExecContext(ctx, "INSERT INTO product_stock SELECT r, $2 FROM generate_series(0, $1 - 1) r", resources, 2*leases)
 			must(t, err)
@@ -74,7 +76,7 @@ func TestWhatEntersNeverGoesBackAndNoSaleIsLost(t *testing.T) {
 				group.Go(func() {
 					<-start
 					err := sell(ctx, db, level, resource, token)
-					for state(err) == serialization {
+					for sqlState(err) == serialization {
 						err = sell(ctx, db, level, resource, token)
 					}
 					switch {
@@ -83,7 +85,7 @@ func TestWhatEntersNeverGoesBackAndNoSaleIsLost(t *testing.T) {
 						sold[resource]++
 						mu.Unlock()
 					case !errors.Is(err, fence.ErrStale) || token == leases:
-						t.Errorf("%s at %d: %v", token, resource, err)
+						t.Errorf("token %s on resource %d: %v", token, resource, err)
 					}
 				})
 			}
@@ -91,24 +93,23 @@ func TestWhatEntersNeverGoesBackAndNoSaleIsLost(t *testing.T) {
 			group.Wait()
 
 			for resource := range resources {
-				history := entered(t, db, resource)
-				if at := goesBack(history); at >= 0 {
-					t.Errorf("resource %d: number %d goes back: %v", resource, at, history)
+				history := acceptedTokens(t, db, resource)
+				if at := firstDecrease(history); at >= 0 {
+					t.Errorf("resource %d: fencing token decreased at index %d: %v", resource, at, history)
 				}
 				if len(history) != sold[resource] {
 					t.Errorf("resource %d: %d claims and %d sales", resource, len(history), sold[resource])
 				}
-				left := number(t, db, fmt.Sprintf("SELECT available FROM product_stock WHERE product_id = %d", resource))
+				left := queryInt(t, db, fmt.Sprintf("SELECT available FROM product_stock WHERE product_id = %d", resource))
 				if missing := 2*leases - int(left); missing != sold[resource] {
-					t.Errorf("resource %d: %d sold and %d missing", resource, sold[resource], missing)
+					t.Errorf("resource %d: sold %d, but stock decreased by %d", resource, sold[resource], missing)
 				}
 			}
 		})
 	}
 }
 
-// sell takes one away as a program would that reads first and writes what it
-// computed.
+// sell claims a product and decrements its stock with a read-modify-write.
 func sell(ctx context.Context, db *sql.DB, level sql.IsolationLevel, product int, token fence.Token) error {
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
 	if err != nil {
@@ -128,8 +129,8 @@ func sell(ctx context.Context, db *sql.DB, level sql.IsolationLevel, product int
 	return tx.Commit()
 }
 
-// entered are the fences that have entered a resource, in their order there.
-func entered(t *testing.T, db *sql.DB, resource int) []fence.Token {
+// acceptedTokens returns the fencing tokens that a resource accepted, in order.
+func acceptedTokens(t *testing.T, db *sql.DB, resource int) []fence.Token {
 	t.Helper()
 	rows, err := db.QueryContext(t.Context(), "SELECT last FROM entered WHERE resource = $1 ORDER BY n", fmt.Sprint(resource))
 	must(t, err)

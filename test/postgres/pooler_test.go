@@ -11,18 +11,19 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/lib/pq" // the driver postgres, beside pgx
+	_ "github.com/lib/pq" // registers the "postgres" driver
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
-// pooler is a PgBouncer in front of the server, for the length of the test.
+// pooler starts PgBouncer in front of the shared server for the duration of the
+// test.
 func pooler(t *testing.T, mode string) *pgproc.Bouncer {
 	t.Helper()
 	pgproc.RequireBouncer(t)
-	ctx, cancel := context.WithTimeout(t.Context(), hang)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	b, err := server.Pool(ctx, mode)
 	must(t, err)
@@ -30,8 +31,9 @@ func pooler(t *testing.T, mode string) *pgproc.Bouncer {
 	return b
 }
 
-// behind is a store whose table is there already, over a pool that connects so.
-func behind(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store) {
+// openStore opens a pool with the given driver and DSN and returns it with a
+// Store. It does not create the table.
+func openStore(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store) {
 	t.Helper()
 	db, err := sql.Open(driver, dsn)
 	must(t, err)
@@ -42,9 +44,9 @@ func behind(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store) {
 	return db, s
 }
 
-// Behind a pooler the store either works every time, or Check says what to set; and
-// what it says to set is what makes it work.
-func TestBehindAPoolerTheStoreWorksOrCheckSaysWhatToSet(t *testing.T) {
+// Behind a connection pooler, either the store works reliably or Check names a
+// setting that makes it work.
+func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 	for _, c := range []struct{ mode, driver, setting, want string }{
 		{"session", "pgx", "", ""},
 		{"transaction", "pgx", "", "default_query_exec_mode=exec"},
@@ -55,34 +57,35 @@ func TestBehindAPoolerTheStoreWorksOrCheckSaysWhatToSet(t *testing.T) {
 		{"statement", "pgx", "default_query_exec_mode=exec", "pool_mode=transaction"},
 	} {
 		t.Run(strings.Join([]string{c.mode, c.driver, c.setting}, " "), func(t *testing.T) {
-			direct, _ := records(t, "")
+			direct, _ := newStore(t, "")
 			var schema string
 			must(t, direct.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&schema))
-			db, s := behind(t, schema+".idempotency_record", c.driver, pooler(t, c.mode).DSN("postgres")+" "+c.setting)
+			db, s := openStore(t, schema+".idempotency_record", c.driver, pooler(t, c.mode).DSN("postgres")+" "+c.setting)
 			err := s.Check(t.Context())
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) {
-					t.Errorf("%v, want %q", err, c.want)
+					t.Errorf("Check returned %v, want %q", err, c.want)
 				}
 				return
 			}
-			is(t, "Check", err, nil)
-			if left := number(t, direct, "SELECT count(*) FROM idempotency_record"); left != 0 {
-				t.Errorf("Check has left %d records", left)
+			wantErr(t, "Check", err, nil)
+			if left := queryInt(t, direct, "SELECT count(*) FROM idempotency_record"); left != 0 {
+				t.Errorf("Check left %d records, want 0", left)
 			}
-			is(t, "100 orders", hundred(t, db, s), nil)
+			wantErr(t, "100 orders", placeOrders(t, db, s), nil)
 		})
 	}
 }
 
-// hundred places as many orders at once, each twice, and returns what went wrong.
-func hundred(t *testing.T, db *sql.DB, s *pgstore.Store) error {
-	g := guard(t, s, idempotency.Config{Lease: 2 * time.Minute, StoreTimeout: 30 * time.Second}) // whatever else the machine does
+// placeOrders places 100 orders concurrently, submits each one twice, and returns
+// the joined errors.
+func placeOrders(t *testing.T, db *sql.DB, s *pgstore.Store) error {
+	g := guard(t, s, idempotency.Config{Lease: 2 * time.Minute, StoreTimeout: 30 * time.Second}) // long enough for a loaded machine
 	errs := make([]error, 100)
 	var all sync.WaitGroup
 	for i := range errs {
 		all.Go(func() {
-			r := asked
+			r := orderRequest
 			r.Key.Value = fmt.Sprint(i)
 			var runs atomic.Int32
 			for range 2 {
@@ -92,7 +95,7 @@ func hundred(t *testing.T, db *sql.DB, s *pgstore.Store) error {
 					return placed, within(ctx, db, func(tx *sql.Tx) error { return s.CompleteTx(ctx, tx, ex, placed) })
 				})
 				if err != nil || !info.Stored || string(result.Response) != r.Key.Value || runs.Load() != 1 {
-					errs[i] = fmt.Errorf("order %d: %q, %+v, %d runs, %w", i, result.Response, info, runs.Load(), errors.Join(err, info.StoreErr))
+					errs[i] = fmt.Errorf("order %d: %q, %+v, %d executions, %w", i, result.Response, info, runs.Load(), errors.Join(err, info.StoreErr))
 				}
 			}
 		})
