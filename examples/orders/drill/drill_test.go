@@ -71,7 +71,7 @@ func TestLayersDetectsDuplicateOrders(t *testing.T) {
 		if c.Error != "" {
 			t.Errorf("%s without %v: %s", c.Experiment, c.Without, c.Error)
 		}
-		if c.Experiment == "100 duplicates" && c.Harm != slices.Contains(c.Without, "constraint") {
+		if c.Experiment == "100 times the same" && c.Harm != slices.Contains(c.Without, "constraint") {
 			t.Errorf("without %v: %d orders", c.Without, c.Counted)
 		}
 	}

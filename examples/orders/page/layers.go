@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -19,15 +20,15 @@ type Cell struct {
 }
 
 // Rows parses the output of "orders drill layers -json" and returns the table
-// rows and the experiment names.
+// rows and the column headings.
 func Rows(result []byte) (rows []Row, experiments []string, err error) {
 	var r struct {
 		Layers []struct {
-			Without         []string
-			Experiment      string
-			Counted, Right  int
-			Caught, Refused int
-			Error           string
+			Without           []string
+			Experiment, Title string
+			Counted, Right    int
+			Caught, Refused   int
+			Error             string
 		}
 	}
 	if err := json.Unmarshal(result, &r); err != nil {
@@ -40,7 +41,7 @@ func Rows(result []byte) (rows []Row, experiments []string, err error) {
 		}
 		row := &rows[len(rows)-1]
 		if len(rows) == 1 {
-			experiments = append(experiments, c.Experiment)
+			experiments = append(experiments, cmp.Or(c.Title, c.Experiment))
 		}
 		cell := Cell{Text: fmt.Sprint(c.Counted), Harm: c.Counted > c.Right}
 		switch {
