@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -257,7 +256,7 @@ func (d *demo) snapshot(ctx context.Context) State {
 	state.Instances = d.supervisor.names()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	state.Runs = slices.Clone(d.runs)
+	state.Runs = append([]*Run{}, d.runs...) // never nil, because the page requires an array
 	return state
 }
 

@@ -58,6 +58,7 @@ func TestLiveDemo(t *testing.T) {
 		tab.do(chromedp.Click(chromedp.CSS(selector)))
 	}
 	const done = `!document.querySelector('#live button:disabled')`
+	tab.until(`document.querySelector('#counts').textContent.startsWith('0 orders, 100 items left')`)
 	press("[data-order=new]")
 	tab.until(done)
 	press("[data-order=hundred]")
