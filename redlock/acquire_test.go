@@ -46,8 +46,7 @@ func TestLeaseIsHeldOnAllNodesAndGoneAfterRelease(t *testing.T) {
 	}
 }
 
-// The drift must be taken off, and the time of the attempt.
-func TestValidityIsTTLLessElapsedLessDrift(t *testing.T) {
+func TestValiditySubtractsElapsedTimeAndDrift(t *testing.T) {
 	drift := clock.Drift{Rate: 0.01, Slack: 2 * time.Millisecond}
 	for _, c := range []struct{ elapsed, want time.Duration }{
 		{0, 988 * time.Millisecond},
@@ -83,8 +82,9 @@ func TestRemainingCountsFromBeforeTheFirstRequest(t *testing.T) {
 	})
 }
 
-// A quorum that comes when nothing is left of the validity is no lease. Only a
-// clock that jumps can make an attempt that slow: NodeTimeout ends it before.
+// A quorum that arrives after the validity has expired must not produce a
+// lease. The test needs a clock jump, because NodeTimeout would otherwise end
+// the attempt first.
 func TestAttemptThatUsesUpItsValidityIsTooSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -107,7 +107,7 @@ func TestAttemptThatUsesUpItsValidityIsTooSlow(t *testing.T) {
 }
 
 // Held, no quorum and lost are different things.
-func TestFailuresAreToldApart(t *testing.T) {
+func TestTryAcquireDistinguishesHeldFromNoQuorum(t *testing.T) {
 	refused := errors.New("connection refused")
 	for _, c := range []struct {
 		name  string
@@ -115,8 +115,8 @@ func TestFailuresAreToldApart(t *testing.T) {
 		want  error
 		not   error
 	}{
-		{"majority held by another", func(m []*nodetest.Node) { steal(m[:3]) }, ErrHeld, ErrNoQuorum},
-		{"all held by another", func(m []*nodetest.Node) { steal(m) }, ErrHeld, ErrNoQuorum},
+		{"majority held by another client", func(m []*nodetest.Node) { steal(m[:3]) }, ErrHeld, ErrNoQuorum},
+		{"all held by another client", func(m []*nodetest.Node) { steal(m) }, ErrHeld, ErrNoQuorum},
 		{"majority down", func(m []*nodetest.Node) { takeDown(m[:3], refused) }, ErrNoQuorum, ErrHeld},
 		{"two held, one down", func(m []*nodetest.Node) { steal(m[:2]); takeDown(m[4:], refused) }, ErrNoQuorum, ErrHeld},
 		{"three held, two down", func(m []*nodetest.Node) { steal(m[:3]); takeDown(m[3:], refused) }, ErrHeld, ErrNoQuorum},
@@ -125,7 +125,7 @@ func TestFailuresAreToldApart(t *testing.T) {
 				n.Stop()
 			}
 		}, ErrNoQuorum, ErrHeld},
-		{"majority answers with errors", func(m []*nodetest.Node) {
+		{"majority replies with errors", func(m []*nodetest.Node) {
 			for _, n := range m[:3] {
 				n.Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("OOM command not allowed") })
 			}
@@ -137,14 +137,14 @@ func TestFailuresAreToldApart(t *testing.T) {
 				l := newLocker(t, nodes, Config{})
 				synctest.Wait()
 				c.setUp(mem)
-				time.Sleep(time.Second) // connections notice
+				time.Sleep(time.Second) // let the lanes detect the faults
 				_, err := l.TryAcquire(t.Context(), "k")
 				if !errors.Is(err, c.want) || errors.Is(err, c.not) {
 					t.Errorf("got %v, want %v", err, c.want)
 				}
 				var failure *AttemptError
 				if !errors.As(err, &failure) {
-					t.Fatalf("%T is no *AttemptError", err)
+					t.Fatalf("got %T, want *AttemptError", err)
 				}
 				split := c.name == "two held, one down" // the only case that is retried
 				if failure.Op != "acquire" || failure.Key != "k" || failure.Attempts < 1 || (failure.Attempts > 1) != split || len(failure.Votes) != 5 {
@@ -155,12 +155,14 @@ func TestFailuresAreToldApart(t *testing.T) {
 	}
 }
 
+// steal makes another client hold "k" on the nodes for an hour.
 func steal(mem []*nodetest.Node) {
 	for _, n := range mem {
 		n.Put("k", "somebody-else", time.Hour)
 	}
 }
 
+// takeDown drops the nodes' connections and makes new ones fail with err.
 func takeDown(mem []*nodetest.Node, err error) {
 	for _, n := range mem {
 		n.Set(func(b *nodetest.Behaviour) { b.Refuse = err })
@@ -168,7 +170,7 @@ func takeDown(mem []*nodetest.Node, err error) {
 	}
 }
 
-// Who failed, how, and no secrets.
+// The error reports why each node failed, without revealing lock tokens.
 func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
@@ -185,20 +187,20 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 		_, err := l.TryAcquire(t.Context(), "k")
 		for _, want := range []string{"n2: NOAUTH", "n4: held by " + Token("somebody-else").Digest(), "n5: not connected: connection refused", "no quorum (1 of 5 nodes)"} {
 			if !strings.Contains(err.Error(), want) {
-				t.Errorf("%q is missing in: %v", want, err)
+				t.Errorf("%q is missing from error: %v", want, err)
 			}
 		}
 		if strings.Contains(err.Error(), "n3") || err.(*AttemptError).Votes[2].Err != errNotAwaited {
 			t.Errorf("got %v, want the unneeded node n3 only in Votes", err)
 		}
 		if strings.Contains(err.Error(), "somebody-else") {
-			t.Errorf("a token in the error: %v", err)
+			t.Errorf("error contains a lock token: %v", err)
 		}
 	})
 }
 
-// Whatever a failed attempt has set, or may have set, goes, and nobody else's key
-// does.
+// A failed attempt releases every key that it may have set, and preserves the
+// keys of other clients.
 func TestFailedAttemptLeavesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
@@ -210,11 +212,11 @@ func TestFailedAttemptLeavesNothing(t *testing.T) {
 			n.Set(func(b *nodetest.Behaviour) { b.Mute = 2 })
 		}
 		if _, err := l.TryAcquire(t.Context(), "k"); err == nil {
-			t.Fatal("acquired")
+			t.Fatal("TryAcquire succeeded, want an error")
 		}
 		for _, n := range mem[:3] {
 			if n.Carried(OpAcquire) != 2 {
-				t.Errorf("%s did not carry the acquire out: the test shows nothing", n)
+				t.Errorf("test setup: %s did not execute exactly 2 acquires", n)
 			}
 		}
 		time.Sleep(300 * time.Millisecond)
@@ -238,7 +240,7 @@ func TestLateGrantOfAFailedAttemptIsReleased(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if mem[0].Carried(OpAcquire) != 1 {
-			t.Fatal("the acquire was not carried out: the test shows nothing")
+			t.Fatal("test setup: the node did not execute exactly 1 acquire")
 		}
 		if got := holders(mem, "k"); got != "- - -" {
 			t.Errorf("nodes hold %s", got)
@@ -262,7 +264,7 @@ func TestEveryAttemptHasItsOwnToken(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if _, err := l.Acquire(ctx, "k"); err == nil {
-			t.Fatal("acquired")
+			t.Fatal("Acquire succeeded, want an error")
 		}
 		seen := map[Token]bool{}
 		for _, op := range mem[0].Log() {
@@ -271,18 +273,17 @@ func TestEveryAttemptHasItsOwnToken(t *testing.T) {
 					t.Fatalf("token %s was used twice", op.Token)
 				}
 				if len(op.Token) != 36 {
-					t.Fatalf("token of %d characters", len(op.Token))
+					t.Fatalf("got a token of length %d, want 36", len(op.Token))
 				}
 				seen[op.Token] = true
 			}
 		}
 		if len(seen) < 5 {
-			t.Errorf("%d attempts in 5 s", len(seen))
+			t.Errorf("got %d attempts in 5s, want at least 5", len(seen))
 		}
 	})
 }
 
-// The validity belongs to the attempt that won.
 func TestValidityCountsFromTheWinningAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -305,7 +306,7 @@ func TestValidityCountsFromTheWinningAttempt(t *testing.T) {
 
 // Whatever a minority of nodes does, rounds succeed, and whatever all of them do,
 // calls end in time.
-func TestMinorityOfBadNodesIsNotNoticed(t *testing.T) {
+func TestFaultyMinorityDoesNotAffectCallers(t *testing.T) {
 	for name, spoil := range badNodes() {
 		for _, bad := range [][]int{
 			{0}, {1}, {2}, {3}, {4}, {0, 1}, {0, 2}, {0, 3}, {0, 4}, {1, 2}, {1, 3}, {1, 4}, {2, 3}, {2, 4}, {3, 4},
@@ -338,7 +339,7 @@ func TestMinorityOfBadNodesIsNotNoticed(t *testing.T) {
 	}
 }
 
-// badNodes are the ways a node may be of no use.
+// badNodes returns functions that each inject one kind of node fault, by name.
 func badNodes() map[string]func(n *nodetest.Node) {
 	return map[string]func(n *nodetest.Node){
 		"hung":    func(n *nodetest.Node) { n.Stop() },
@@ -352,8 +353,8 @@ func badNodes() map[string]func(n *nodetest.Node) {
 	}
 }
 
-func TestCallsEndWithTheirContextWhateverNodesDo(t *testing.T) {
-	const slack = 100 * time.Millisecond // NodeTimeout and 50 ms
+func TestCallsHonorDeadlineDespiteFaultyNodes(t *testing.T) {
+	const slack = 100 * time.Millisecond // NodeTimeout plus 50 ms
 	for name, spoil := range badNodes() {
 		for bad := 0; bad <= 5; bad++ {
 			t.Run(name, func(t *testing.T) {
@@ -385,7 +386,7 @@ func TestCallsEndWithTheirContextWhateverNodesDo(t *testing.T) {
 							began := time.Now()
 							calls[name](ctx)
 							if took := time.Since(began); took > timeout+slack {
-								t.Errorf("%d bad nodes: %s with %v to go took %v", bad, name, timeout, took)
+								t.Errorf("%d bad nodes: %s with a timeout of %v took %v", bad, name, timeout, took)
 							}
 							cancel()
 						}
@@ -396,7 +397,7 @@ func TestCallsEndWithTheirContextWhateverNodesDo(t *testing.T) {
 	}
 }
 
-func TestCancelledAcquireReturnsItsCauseAndLeavesNothing(t *testing.T) {
+func TestCanceledAcquireReturnsCauseAndKeepsForeignKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { return 5 * time.Second }})
@@ -407,10 +408,10 @@ func TestCancelledAcquireReturnsItsCauseAndLeavesNothing(t *testing.T) {
 		began := time.Now()
 		_, err := l.Acquire(ctx, "k")
 		if took := time.Since(began); took != 100*time.Millisecond {
-			t.Errorf("took %v: the back-off was slept through", took)
+			t.Errorf("took %v, want cancellation to interrupt the backoff after 100ms", took)
 		}
 		if !errors.Is(err, boom) || !errors.Is(err, context.Canceled) || !errors.Is(err, ErrHeld) {
-			t.Errorf("got %v, want boom, Canceled, and held as the reason of the wait", err)
+			t.Errorf("got %v, want it to wrap boom, context.Canceled and ErrHeld", err)
 		}
 		for _, n := range mem {
 			if n.Holder("k") != "somebody-else" {
@@ -441,8 +442,8 @@ func TestNothingIsSentForADoneContext(t *testing.T) {
 	})
 }
 
-// The majority is of the configured nodes, not of those a client happens to reach.
-func TestMajorityIsOfAllNodesNotOfThoseConnected(t *testing.T) {
+// A quorum is a majority of the configured nodes, not of the reachable ones.
+func TestQuorumSizeIncludesUnreachableNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		toNodes, all := ways(mem)
@@ -457,7 +458,7 @@ func TestMajorityIsOfAllNodesNotOfThoseConnected(t *testing.T) {
 		if got := holders(mem, "k"); got != "- - - - -" {
 			t.Errorf("left behind: %s", got)
 		}
-		for range 50 { // however often the one tries who reaches two, the other has it
+		for range 50 { // l reaches only two nodes, so its attempts must never block other
 			lease := acquire(t, other, "k")
 			if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
 				t.Errorf("got %v, want ErrNoQuorum", err)
@@ -470,8 +471,7 @@ func TestMajorityIsOfAllNodesNotOfThoseConnected(t *testing.T) {
 	})
 }
 
-// A Locker that is made during an outage works after it.
-func TestLockerMadeDuringAnOutageWorksAfterIt(t *testing.T) {
+func TestLockerCreatedDuringOutageRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		takeDown(mem, errors.New("connection refused"))
@@ -516,7 +516,7 @@ func TestFirstAttemptWaitsForTheFirstConnections(t *testing.T) {
 	})
 }
 
-func TestInspectSaysWhoHolds(t *testing.T) {
+func TestInspectReportsMajorityHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
@@ -540,16 +540,16 @@ func TestInspectSaysWhoHolds(t *testing.T) {
 		takeDown(mem[:2], errors.New("connection refused"))
 		time.Sleep(time.Second)
 		if seen, err = l.Inspect(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) || seen.Held {
-			t.Errorf("two on it, one not, two silent: %+v, %v", seen, err)
+			t.Errorf("two nodes with the token, one with another, two down: got %+v, %v; want ErrNoQuorum", seen, err)
 		}
 	})
 }
 
-// A cycle on five nodes allocates a round for the acquire and one for the release, the lease,
-// and little else. One reply that is copied too early would cost ten allocations more.
-func TestACycleAllocatesLittle(t *testing.T) {
+// An acquire-release cycle on five nodes allocates two rounds, the lease and
+// little else. Copying a reply too early would add ten allocations.
+func TestAcquireReleaseAllocations(t *testing.T) {
 	if underRace() {
-		t.Skip("the race detector has pools lose what is in them")
+		t.Skip("sync.Pool drops items under the race detector")
 	}
 	for fenced, most := range map[bool]float64{false: 7, true: 15} {
 		var nodes []Node
@@ -559,14 +559,14 @@ func TestACycleAllocatesLittle(t *testing.T) {
 		l := newLocker(t, nodes, Config{Fenced: fenced, DurableNodes: true})
 		cycle(t, l, "k")
 		if got := testing.AllocsPerRun(500, func() { cycle(t, l, "k") }); got > most {
-			t.Errorf("fenced %v: %v allocations in a cycle, want %v at most", fenced, got, most)
+			t.Errorf("fenced %v: got %v allocations per cycle, want at most %v", fenced, got, most)
 		}
 	}
 }
 
-// An acquire that is cancelled at any moment, or a lease that is released just after
-// it came, leaves no key on any node and nobody who renews it.
-func TestAnAcquireCancelledAtAnyMomentLeavesNothing(t *testing.T) {
+// Canceling an acquire at any point, or releasing a lease right after acquiring
+// it, must leave no keys, renewals or goroutines.
+func TestAcquireCanceledAtRandomTimesLeaksNothing(t *testing.T) {
 	for _, ttl := range []time.Duration{600 * time.Millisecond, 30 * time.Second} {
 		for name, fenced := range map[string]bool{"plain": false, "fenced": true} {
 			t.Run(fmt.Sprint(name, " ", ttl), func(t *testing.T) {
@@ -610,21 +610,21 @@ func TestAnAcquireCancelledAtAnyMomentLeavesNothing(t *testing.T) {
 						cancel()
 					}
 					if won < 100 || lost < 100 {
-						t.Errorf("%d had the lock and %d were cancelled: the test shows little", won, lost)
+						t.Errorf("test setup: %d calls acquired the lock and %d were canceled, want at least 100 each", won, lost)
 					}
 					time.Sleep(time.Second)
 					renewals := mem[0].Carried(OpExtend)
 					for _, n := range mem {
 						if len(locks(n)) > 0 {
-							t.Errorf("%s keeps the key", n)
+							t.Errorf("%s still holds the key", n)
 						}
 					}
 					time.Sleep(2 * ttl)
 					if n := mem[0].Carried(OpExtend) - renewals; n > 0 {
-						t.Errorf("%d renewals after all was over", n)
+						t.Errorf("got %d renewals after all leases ended, want 0", n)
 					}
 					if n := goroutines(); n > before {
-						t.Errorf("%d goroutines, %d before", n, before)
+						t.Errorf("got %d goroutines, want at most %d", n, before)
 					}
 				})
 			})
@@ -632,9 +632,9 @@ func TestAnAcquireCancelledAtAnyMomentLeavesNothing(t *testing.T) {
 	}
 }
 
-// A Backoff that panics, or ends its goroutine, costs its own caller the lock,
-// and nobody else's turn.
-func TestABackoffThatPanicsDoesNotKeepTheTurn(t *testing.T) {
+// A Backoff that panics or calls runtime.Goexit aborts its own call, but must
+// not block later callers in the key's queue.
+func TestBackoffPanicDoesNotBlockQueue(t *testing.T) {
 	for name, fall := range map[string]func(){
 		"panic":  func() { panic("backoff") },
 		"goexit": runtime.Goexit,
@@ -655,16 +655,16 @@ func TestABackoffThatPanicsDoesNotKeepTheTurn(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				if _, err := l.Acquire(ctx, "k"); err != nil {
-					t.Errorf("the key is free, and nobody of this process tries: %v", err)
+					t.Errorf("Acquire of a free, uncontended key: %v", err)
 				}
 			})
 		})
 	}
 }
 
-// A hook that panics is its owner's bug, but a lock that is left behind is
-// everybody's.
-func TestAnAcquiredHookThatPanicsDoesNotKeepTheLock(t *testing.T) {
+// If the Acquired hook panics, the lock must be released so that it does not
+// block other clients.
+func TestAcquiredHookPanicReleasesLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Trace: &Trace{Acquired: func(AcquireEvent) { panic("hook") }}})
@@ -674,13 +674,13 @@ func TestAnAcquiredHookThatPanicsDoesNotKeepTheLock(t *testing.T) {
 		}()
 		synctest.Wait()
 		if len(mem[0].Keys()) != 0 {
-			t.Error("the lock stays until its TTL, and nobody has the lease")
+			t.Error("lock was not released after the hook panicked")
 		}
 	})
 }
 
 // For Close, see TestCloseInsideFunctionLeavesKeyToExpire.
-func TestFnMayCallBackIntoItsLocker(t *testing.T) {
+func TestDoFunctionCanCallItsLocker(t *testing.T) {
 	for name, call := range map[string]func(ctx context.Context, l *Locker, lease *Lease) error{
 		"try": func(ctx context.Context, l *Locker, _ *Lease) error {
 			if _, err := l.TryAcquire(ctx, "k"); !errors.Is(err, ErrHeld) {
@@ -692,7 +692,7 @@ func TestFnMayCallBackIntoItsLocker(t *testing.T) {
 			return l.Do(ctx, "other", func(context.Context, *Lease) error { return nil })
 		},
 		"inspect": func(ctx context.Context, l *Locker, _ *Lease) error { _, err := l.Inspect(ctx, "k"); return err },
-		"release and again": func(ctx context.Context, l *Locker, lease *Lease) error {
+		"release and reacquire": func(ctx context.Context, l *Locker, lease *Lease) error {
 			if err := lease.Release(ctx); err != nil {
 				return err
 			}
@@ -713,21 +713,21 @@ func TestFnMayCallBackIntoItsLocker(t *testing.T) {
 				}
 				synctest.Wait()
 				if len(mem[0].Keys()) != 0 {
-					t.Error("a key is left")
+					t.Error("a key was not released")
 				}
 			})
 		})
 	}
 }
 
-// What an attempt has used of its time is missing from its validity, and one that
-// has used it up is no lease and leaves nothing.
-func TestAnAttemptIsWorthWhatItsTimeHasLeft(t *testing.T) {
-	for took, want := range map[time.Duration]time.Duration{ // by a TTL of 1 s, 1 % and 2 ms off
+// The duration of an attempt is subtracted from the lease's validity. If too
+// little remains, the attempt fails and releases its keys.
+func TestAttemptDurationReducesValidity(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{ // in ms, for a TTL of 1 s and a drift of 1% plus 2 ms
 		0:    988,
 		100:  888,
 		500:  488,
-		987:  0, // a millisecond: its holder would have to be told of the end at once
+		987:  0, // with only 1 ms left, the lease's context would be canceled immediately
 		988:  0,
 		1000: 0,
 		1500: 0,
@@ -743,12 +743,12 @@ func TestAnAttemptIsWorthWhatItsTimeHasLeft(t *testing.T) {
 				for _, n := range mem {
 					n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
 				}
-				if took > lag { // the machine sleeps for the rest
+				if took > lag { // simulate a system suspend for the remainder
 					time.AfterFunc(lag/2, func() { c.Suspend(took - lag) })
 				}
 				lease, err := l.TryAcquire(t.Context(), "k")
 				if got := lease.Remaining(); got != want || (err == nil) != (want > 0) || err != nil && !errors.Is(err, ErrTooSlow) {
-					t.Errorf("%v left, %v, want %v", got, err, want)
+					t.Errorf("got %v remaining and error %v, want %v remaining", got, err, want)
 				}
 				time.Sleep(500 * time.Millisecond)
 				if got := heldOn(mem, "k", lease.Token()); want > 0 && got != 5 || want == 0 && holders(mem, "k") != "- - - - -" {
@@ -759,10 +759,11 @@ func TestAnAttemptIsWorthWhatItsTimeHasLeft(t *testing.T) {
 	}
 }
 
-// No way of asking says that a lease is held when its time is up, however late
-// nodes answer and whatever they say; nor when a majority has lost it.
-func TestNothingSaysHeldAtTheEndOfTheValidity(t *testing.T) {
-	for name, late := range map[string]int{"all nodes answer at once": 0, "one answers late": 1, "all answer late": 5} {
+// No Lease method reports the lock as held after its validity has expired, even
+// if an extension succeeds late, or after Extend finds that a majority of nodes
+// has lost the key.
+func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
+	for name, late := range map[string]int{"no slow nodes": 0, "one slow node": 1, "all nodes slow": 5} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
@@ -778,29 +779,29 @@ func TestNothingSaysHeldAtTheEndOfTheValidity(t *testing.T) {
 					time.Sleep(10 * time.Millisecond)
 				}
 				extended := make(chan error, 1)
-				if late == 5 { // its answer would come after the end
+				if late == 5 { // the replies arrive after the lease expires
 					go func() { extended <- lease.Extend(context.Background(), time.Second) }()
 				} else {
 					extended <- ErrLost
 				}
 				if lease.Remaining() == 0 || ctx.Err() != nil {
-					t.Error("it is over already")
+					t.Error("lease expired early")
 				}
 				for ; time.Until(end) > -300*time.Millisecond; time.Sleep(time.Millisecond) {
 					if time.Until(end) <= 0 && (lease.Remaining() > 0 || ctx.Err() == nil || !lease.Until().IsZero()) {
-						t.Fatalf("held %v after the end", -time.Until(end))
+						t.Fatalf("lease reported as held %v after it expired", -time.Until(end))
 					}
 				}
 				if err := <-extended; !errors.Is(err, ErrLost) {
-					t.Errorf("an extension across the end: %v", err)
+					t.Errorf("Extend in flight at expiry: got %v, want ErrLost", err)
 				}
 				if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) {
-					t.Errorf("an extension after the end: %v", err)
+					t.Errorf("Extend after expiry: got %v, want ErrLost", err)
 				}
 			})
 		})
 	}
-	t.Run("gone from a majority", func(t *testing.T) {
+	t.Run("key lost on a majority", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(5)
 			l := newLocker(t, nodes, Config{TTL: time.Second})
@@ -808,16 +809,16 @@ func TestNothingSaysHeldAtTheEndOfTheValidity(t *testing.T) {
 			synctest.Wait()
 			vanish(mem[:3])
 			if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) || lease.Remaining() > 0 || lease.Context().Err() == nil {
-				t.Errorf("%v, %v left", err, lease.Remaining())
+				t.Errorf("got %v with %v remaining, want ErrLost and an ended lease", err, lease.Remaining())
 			}
 		})
 	})
 }
 
-// One who waits, holds, renews and releases takes as long for it whatever the wall
-// clock is set to. A step forward may have been a suspend, which ends a lease that
-// is held; it changes no wait, and nothing of a lease that comes later.
-func TestAStepOfTheWallClockChangesNoTiming(t *testing.T) {
+// Stepping the wall clock does not change the timing of waits, renewals or
+// releases. The exception is a forward step while a lease is held: it could be
+// a system suspend, so it ends that lease. It does not affect later leases.
+func TestWallClockStepDoesNotChangeTiming(t *testing.T) {
 	live := func(waiting, holding time.Duration) (times []time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(5)
@@ -858,7 +859,7 @@ func TestAStepOfTheWallClockChangesNoTiming(t *testing.T) {
 	}
 	undisturbed := live(0, 0)
 	if len(undisturbed) < 10 {
-		t.Errorf("%v: the test shows little", undisturbed)
+		t.Errorf("test setup: got timings %v, want at least 10", undisturbed)
 	}
 	for _, steps := range [][2]time.Duration{{-time.Hour, 0}, {0, -time.Hour}, {time.Hour, -time.Hour}, {time.Hour, 0}} {
 		if got := live(steps[0], steps[1]); !slices.Equal(got, undisturbed) {
@@ -867,43 +868,43 @@ func TestAStepOfTheWallClockChangesNoTiming(t *testing.T) {
 	}
 }
 
-// A TTL is chosen between two evils. One shorter than the work lets another in before
-// the work is over, as its holder is told; one that is long keeps everybody out for so
-// long when its holder dies, and no longer.
+// The choice of TTL is a trade-off. If it is shorter than the work, another
+// client can acquire the lock meanwhile, and the holder gets ErrLost. If the
+// holder crashes, other clients are blocked for the TTL, but no longer.
 func TestShortTTLsOverlapAndLongOnesBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		a, b := newLocker(t, nodes, Config{TTL: 100 * time.Millisecond}), newLocker(t, nodes, Config{})
 		lease := acquire(t, a, "k")
-		time.Sleep(500 * time.Millisecond) // the work
+		time.Sleep(500 * time.Millisecond) // work that outlasts the TTL
 		if next, err := b.TryAcquire(t.Context(), "k"); err != nil || next.Remaining() == 0 {
-			t.Errorf("another does not get in: %v", err)
+			t.Errorf("another client did not get a valid lease after the TTL: %v", err)
 		}
 		if cause := context.Cause(lease.Context()); !errors.Is(cause, ErrLost) {
-			t.Errorf("its holder is told %v", cause)
+			t.Errorf("got cause %v, want ErrLost", cause)
 		}
 	})
 	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, 10 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			b := newLocker(t, nodes, Config{})
-			for _, n := range mem { // what one who has died leaves
+			for _, n := range mem { // keys left by a crashed holder
 				n.Put("k", "somebody-else", ttl)
 			}
 			began := time.Now()
 			if _, err := b.Acquire(t.Context(), "k"); err != nil {
 				t.Fatal(err)
 			}
-			if took := time.Since(began); took < ttl || took > ttl+250*time.Millisecond { // and a back-off
+			if took := time.Since(began); took < ttl || took > ttl+250*time.Millisecond { // allow for one backoff
 				t.Errorf("a TTL of %v blocks for %v", ttl, took)
 			}
 		})
 	}
 }
 
-// Customers who order again whenever they are told of an error get what they ordered
-// once, though the nodes are slow by the time that the work is done.
-func TestWhoTriesAgainAfterAnErrorIsServedOnce(t *testing.T) {
+// A caller that retries Do on every error must not repeat its work just because
+// the nodes are slow during the release.
+func TestDoRetryDoesNotRepeatWorkAfterSlowRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
@@ -923,28 +924,28 @@ func TestWhoTriesAgainAfterAnErrorIsServedOnce(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		if shipped != orders {
-			t.Errorf("%d orders, and %d shipped", orders, shipped)
+			t.Errorf("placed %d orders, but shipped %d", orders, shipped)
 		}
 		if left := leftOn(servers); left != nil {
-			t.Errorf("left: %v", left)
+			t.Errorf("leftover keys: %v", left)
 		}
 	})
 }
 
-// Nodes are asked at once and the fastest quorum decides: acquire, extend and
-// release take the round trip to its slowest member, and a node that never answers
-// costs nothing. It is told of the release when it does.
-func TestACallTakesTheRoundTripOfTheFastestQuorum(t *testing.T) {
+// Requests go to all nodes concurrently, so acquire, extend and release each
+// take one round trip to the slowest member of the fastest quorum. A hung node
+// adds no latency, and holds no keys after it recovers.
+func TestCallLatencyEqualsFastestQuorumRoundTrip(t *testing.T) {
 	for name, c := range map[string]struct {
-		lags []int // ms; a node with a negative one is hung
+		lags []int // in ms; negative means that the node hangs
 		want time.Duration
 	}{
-		"all alike":          {[]int{50, 50, 50, 50, 50}, 50},
-		"each another":       {[]int{80, 10, 40, 70, 20}, 40},
-		"one hung":           {[]int{10, 10, 10, 10, -1}, 10},
-		"two hung":           {[]int{-1, 10, 10, 30, -1}, 30},
-		"of three":           {[]int{5, 90, 60}, 60},
-		"of three, one gone": {[]int{-1, 90, 60}, 90},
+		"equal latencies":       {[]int{50, 50, 50, 50, 50}, 50},
+		"mixed latencies":       {[]int{80, 10, 40, 70, 20}, 40},
+		"one hung":              {[]int{10, 10, 10, 10, -1}, 10},
+		"two hung":              {[]int{-1, 10, 10, 30, -1}, 30},
+		"three nodes":           {[]int{5, 90, 60}, 60},
+		"three nodes, one hung": {[]int{-1, 90, 60}, 90},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -967,7 +968,7 @@ func TestACallTakesTheRoundTripOfTheFastestQuorum(t *testing.T) {
 					if took := time.Since(began); took != c.want*time.Millisecond {
 						t.Errorf("%s took %v, want %v", what, took, c.want*time.Millisecond)
 					}
-					time.Sleep(200 * time.Millisecond) // the slow ones have answered too
+					time.Sleep(200 * time.Millisecond) // let the slow nodes reply
 				}
 				for range 50 {
 					var lease *Lease
@@ -981,7 +982,7 @@ func TestACallTakesTheRoundTripOfTheFastestQuorum(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				for _, n := range mem {
 					if len(n.Keys()) > 0 {
-						t.Errorf("%s keeps the key", n)
+						t.Errorf("%s still holds the key", n)
 					}
 				}
 			})
@@ -989,23 +990,23 @@ func TestACallTakesTheRoundTripOfTheFastestQuorum(t *testing.T) {
 	}
 }
 
-// Wherever a TTL can be given, one that nodes cannot keep is refused before anything
-// is sent, and what is no whole number of milliseconds is rounded up. So no key is
-// without an end, and none ends before its lease. Zero in a Config is the default.
-func TestEveryTTLIsRefusedOrRoundedUp(t *testing.T) {
+// Every API that takes a TTL rejects invalid values before sending anything,
+// and rounds valid ones up to whole milliseconds. As a result, every key
+// expires, but never before its lease. In a Config, zero selects the default.
+func TestTTLIsRejectedOrRoundedUp(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	for _, ttl := range []time.Duration{0, -time.Second, -1, 1, 999 * time.Microsecond, 1500 * time.Microsecond, 60*time.Second + 1, 100 * year, 1<<63 - 1, -1 << 63} {
 		for what, ask := range map[string]func(l *Locker, lease *Lease, nodes []Node) error{
 			"Config.TTL": func(_ *Locker, _ *Lease, nodes []Node) error {
 				if ttl == 0 {
-					return ErrInvalid // is the default
+					return ErrInvalid // skip: zero selects the default
 				}
 				_, err := New(nodes, Config{TTL: ttl})
 				return err
 			},
 			"Config.MaxTTL": func(_ *Locker, _ *Lease, nodes []Node) error {
 				if ttl == 0 || ttl > time.Minute && ttl < year {
-					return ErrInvalid // the default, and one that is fine
+					return ErrInvalid // skip: these values are valid
 				}
 				_, err := New(nodes, Config{MaxTTL: ttl})
 				return err
@@ -1020,17 +1021,18 @@ func TestEveryTTLIsRefusedOrRoundedUp(t *testing.T) {
 					lease := acquire(t, l, "k")
 					synctest.Wait()
 					asked := mem[0].Asked()
-					// 1.5 ms would be used up by the drift, and a minute is the most here.
+					// 1.5 ms is less than the drift allowance, and MaxTTL is
+					// one minute.
 					if err := ask(l, lease, nodes); !errors.Is(err, ErrInvalid) {
 						t.Errorf("got %v, want ErrInvalid", err)
 					}
 					synctest.Wait()
 					if mem[0].Asked() != asked {
-						t.Error("something was sent")
+						t.Error("an operation was sent despite the invalid TTL")
 					}
 					for _, n := range mem {
 						if held, left := n.Get("k"); held != string(lease.Token()) || left != 60*time.Second {
-							t.Errorf("%s keeps it for %v", n, left)
+							t.Errorf("%s: got TTL %v, want the lease's token with a TTL of 1m", n, left)
 						}
 					}
 				})
@@ -1048,11 +1050,11 @@ func TestEveryTTLIsRefusedOrRoundedUp(t *testing.T) {
 				return left
 			}
 			if got, want := left(), ttl.Truncate(time.Millisecond)+time.Millisecond; got != want {
-				t.Errorf("%v: set for %v, want %v", ttl, got, want)
+				t.Errorf("TTL %v: key expires in %v, want %v", ttl, got, want)
 			}
 			time.Sleep(5 * time.Millisecond)
 			err := lease.Extend(t.Context(), ttl)
-			synctest.Wait() // a majority is enough for Extend
+			synctest.Wait() // Extend may return before mem[0] has replied
 			if err != nil || left() != ttl.Truncate(time.Millisecond)+time.Millisecond {
 				t.Errorf("%v: %v, extended to %v", ttl, err, left())
 			}

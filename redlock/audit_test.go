@@ -19,7 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/respfake"
 )
 
-// audited is an Audit that must succeed.
+// audited returns the result of l.Audit and fails the test on error.
 func audited(t testing.TB, l *Locker) *Report {
 	t.Helper()
 	r, err := l.Audit(t.Context())
@@ -29,7 +29,8 @@ func audited(t testing.TB, l *Locker) *Report {
 	return r
 }
 
-// found are the findings about a node, or about all for "", as one text.
+// found returns the findings for node, one per line. If node is "", it returns
+// the findings that concern the whole set of nodes.
 func found(r *Report, node string) string {
 	var all []string
 	for _, f := range r.Findings {
@@ -40,7 +41,7 @@ func found(r *Report, node string) string {
 	return strings.Join(all, "\n")
 }
 
-func TestAuditOfGoodNodes(t *testing.T) {
+func TestAuditOfHealthyNodesHasNoFindings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -66,23 +67,23 @@ func TestAuditOfGoodNodes(t *testing.T) {
 	})
 }
 
-// A node that says nothing costs its dial timeout, whatever it is that it does
-// not answer, and nobody else's answer.
-func TestAuditWaitsForADeadNodeNoLongerThanForItsConnection(t *testing.T) {
+// An unresponsive node delays Audit by at most the dial timeout, whichever
+// command it hangs on, and does not affect the results for other nodes.
+func TestAuditOfDeadNodeIsBoundedByDialTimeout(t *testing.T) {
 	for name, test := range map[string]struct {
 		break_ func(s *respfake.Server)
 		why    string
 		within time.Duration
 	}{
-		"refused":          {func(s *respfake.Server) { s.Refuse(true) }, "refused", 0},
-		"black hole":       {func(s *respfake.Server) { s.Blackhole(true) }, "no connection within 1s", time.Second},
-		"hung":             {func(s *respfake.Server) { s.Hang() }, "does not answer: ", time.Second},
-		"hung on CONFIG":   {func(s *respfake.Server) { s.Mute(1, "config") }, "no reply within 1s", time.Second},
-		"hung on TIME":     {func(s *respfake.Server) { s.Mute(1, "time") }, "no reply within 1s", time.Second},
-		"hung on EXISTS":   {func(s *respfake.Server) { s.Mute(1, "exists") }, "no reply within 1s", time.Second},
-		"cut on CONFIG":    {func(s *respfake.Server) { s.Lose(1, "config") }, "EOF", 0},
-		"cut on EXISTS":    {func(s *respfake.Server) { s.Lose(1, "exists") }, "EOF", 0},
-		"wants a password": {func(s *respfake.Server) { s.Reply("*", "NOAUTH Authentication required.") }, "NOAUTH", 0},
+		"refused":           {func(s *respfake.Server) { s.Refuse(true) }, "refused", 0},
+		"black hole":        {func(s *respfake.Server) { s.Blackhole(true) }, "no connection within 1s", time.Second},
+		"hung":              {func(s *respfake.Server) { s.Hang() }, "does not answer: ", time.Second},
+		"hung on CONFIG":    {func(s *respfake.Server) { s.Mute(1, "config") }, "no reply within 1s", time.Second},
+		"hung on TIME":      {func(s *respfake.Server) { s.Mute(1, "time") }, "no reply within 1s", time.Second},
+		"hung on EXISTS":    {func(s *respfake.Server) { s.Mute(1, "exists") }, "no reply within 1s", time.Second},
+		"cut on CONFIG":     {func(s *respfake.Server) { s.Lose(1, "config") }, "EOF", 0},
+		"cut on EXISTS":     {func(s *respfake.Server) { s.Lose(1, "exists") }, "EOF", 0},
+		"password required": {func(s *respfake.Server) { s.Reply("*", "NOAUTH Authentication required.") }, "NOAUTH", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -98,7 +99,7 @@ func TestAuditWaitsForADeadNodeNoLongerThanForItsConnection(t *testing.T) {
 				}
 				n := r.Nodes[1]
 				if n.Facts != nil || n.Votes || !strings.Contains(n.WhyNot, test.why) {
-					t.Errorf("%+v, want it to say %q", n, test.why)
+					t.Errorf("got %+v, want WhyNot to contain %q", n, test.why)
 				}
 				if r.Voters != 2 || !r.QuorumMayVote || !strings.Contains(found(r, n.Node), "problem: "+n.WhyNot) {
 					t.Errorf("%+v", r)
@@ -108,15 +109,15 @@ func TestAuditWaitsForADeadNodeNoLongerThanForItsConnection(t *testing.T) {
 	}
 }
 
-// A report is whole or it is none: whoever is in a hurry gets an error.
-func TestAuditEndsWithItsContext(t *testing.T) {
-	own := errors.New("the caller's own reason")
+// If the context is done, Audit returns an error instead of a partial report.
+func TestAuditHonorsContext(t *testing.T) {
+	own := errors.New("custom cause")
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "k")
 		servers[1].Hang()
-		for name, end := range map[string]time.Duration{"before": 0, "meanwhile": 300 * time.Millisecond} {
+		for name, end := range map[string]time.Duration{"before": 0, "during": 300 * time.Millisecond} {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			if end == 0 {
 				cancel(own)
@@ -129,7 +130,7 @@ func TestAuditEndsWithItsContext(t *testing.T) {
 				t.Errorf("%s: %+v, %v after %v", name, r, err, time.Since(began))
 			}
 		}
-		// No node is found to be silent because its caller could not wait.
+		// The caller's deadline must not be reported as a node's timeout.
 		for range 20 {
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 			if r, err := l.Audit(ctx); r != nil || !errors.Is(err, context.DeadlineExceeded) {
@@ -147,7 +148,7 @@ func TestAuditEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestCloseEndsAnAudit(t *testing.T) {
+func TestCloseInterruptsAudit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := goroutines()
 		servers, nodes := respNodes(t, 3, respfake.Options{})
@@ -172,7 +173,7 @@ func TestCloseEndsAnAudit(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := goroutines(); n != before {
-			t.Errorf("%d goroutines are left", n-before)
+			t.Errorf("%d goroutines leaked", n-before)
 		}
 		if r, err := l.Audit(t.Context()); r != nil || !errors.Is(err, ErrClosed) {
 			t.Errorf("after Close: %v, %v", r, err)
@@ -180,15 +181,15 @@ func TestCloseEndsAnAudit(t *testing.T) {
 	})
 }
 
-// A dialer of the user's that heeds no context does not keep an Audit, whose
-// own context has ended.
-func TestAuditDoesNotWaitForADialerThatHeedsNoContext(t *testing.T) {
+// Audit returns when its context is done, even if a custom Dialer ignores the
+// context.
+func TestAuditDoesNotWaitForBlockedDialer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		o := respOptions(servers[2], 2)
 		dials, dial, stuck := 0, o.Dialer, make(chan struct{})
 		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if dials++; dials > 1 { // not for the lane
+			if dials++; dials > 1 { // the first dial is the lane's
 				<-stuck
 			}
 			return dial(ctx, network, addr)
@@ -200,15 +201,15 @@ func TestAuditDoesNotWaitForADialerThatHeedsNoContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := l.Audit(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v, want the deadline", err)
+			t.Errorf("got %v, want context.DeadlineExceeded", err)
 		}
 		close(stuck)
 	})
 }
 
-// Nor does it keep Close, or the other nodes from being of use. So it is with a provider of
-// credentials.
-func TestCloseDoesNotWaitForWhatHeedsNoContext(t *testing.T) {
+// A Dialer or CredentialsProvider that never returns must not block Close or
+// prevent locking on the other nodes.
+func TestCloseDoesNotWaitForBlockedDialerOrProvider(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		o, other, stuck := respOptions(servers[3], 3), respOptions(servers[4], 4), make(chan struct{})
@@ -231,14 +232,13 @@ func TestCloseDoesNotWaitForWhatHeedsNoContext(t *testing.T) {
 		defer cancel()
 		l.Close(ctx)
 		if took := time.Since(began); took > 1500*time.Millisecond {
-			t.Errorf("it took %v", took)
+			t.Errorf("Close took %v, want at most 1.5s", took)
 		}
 		close(stuck)
 	})
 }
 
-// Any number of audits run beside the lock's own work, which does not notice.
-func TestAuditsRunBesideTheLock(t *testing.T) {
+func TestConcurrentAuditsDoNotAffectLocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
@@ -269,15 +269,15 @@ func TestAuditsRunBesideTheLock(t *testing.T) {
 	})
 }
 
-// The Locker notices a restart at once, and knows better than a node whose wall clock was
-// stepped since.
-func TestAuditKnowsWhatItsLockerHasSeen(t *testing.T) {
+// Audit reports a restart that the Locker observed, even if the node claims a
+// long uptime, as it would after a step of its wall clock.
+func TestAuditReportsRestartObservedByLocker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		time.Sleep(time.Hour)
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "k")
-		time.Sleep(time.Second) // all lanes are connected, and idle
+		time.Sleep(time.Second) // let all lanes connect and become idle
 		servers[1].SetInfo("uptime_in_seconds", "3600")
 		servers[1].Restart(false)
 		synctest.Wait()
@@ -289,17 +289,16 @@ func TestAuditKnowsWhatItsLockerHasSeen(t *testing.T) {
 			time.Sleep(7500 * time.Millisecond)
 		}
 		if r := audited(t, newLocker(t, nodes, Config{})); r.Voters != 3 {
-			t.Errorf("one who has not seen it: %+v", r)
+			t.Errorf("Locker created after the restart: got %+v, want 3 voters", r)
 		}
 		time.Sleep(23 * time.Second)
 		if r := audited(t, l); r.Voters != 3 {
-			t.Errorf("afterwards: %+v", r)
+			t.Errorf("after the quarantine: got %+v, want 3 voters", r)
 		}
 	})
 }
 
-// What the Locker was told is what the nodes are judged by.
-func TestAuditGoesByTheConfig(t *testing.T) {
+func TestAuditFindingsDependOnConfig(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{"default": {Deny: []string{"info", "exists"}}}})
 		for _, test := range []struct {
@@ -307,10 +306,10 @@ func TestAuditGoesByTheConfig(t *testing.T) {
 			voters int
 			want   string
 		}{
-			{Config{}, 0, "problem: does not say what it is"},
-			{Config{AllowUnidentified: true}, 3, "warning: does not say what it is, and votes all the same"},
-			{Config{AllowUnidentified: true, Fenced: true}, 0, "problem: does not let its user run exists"},
-			{Config{AllowUnidentified: true, DurableNodes: true}, 3, "warning: may forget locks in a restart"},
+			{Config{}, 0, "problem: does not report its identity"},
+			{Config{AllowUnidentified: true}, 3, "warning: does not report its identity, but votes because Config.AllowUnidentified is set"},
+			{Config{AllowUnidentified: true, Fenced: true}, 0, "problem: does not allow this user to run exists"},
+			{Config{AllowUnidentified: true, DurableNodes: true}, 3, "warning: may lose locks on restart"},
 		} {
 			r := audited(t, newLocker(t, nodes, test.cfg))
 			if got := found(r, r.Nodes[0].Node); r.Voters != test.voters || !strings.Contains(got, test.want) {
@@ -320,8 +319,8 @@ func TestAuditGoesByTheConfig(t *testing.T) {
 	})
 }
 
-// Nodes that may be asked nothing are in the report all the same.
-func TestAuditOfNodesThatTellNothing(t *testing.T) {
+// Nodes whose ACL denies all diagnostic commands still appear in the report.
+func TestAuditReportsNodesThatDenyDiagnostics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{
 			"default": {Deny: []string{"info", "client", "config", "cluster", "time", "exists"}},
@@ -334,11 +333,11 @@ func TestAuditOfNodesThatTellNothing(t *testing.T) {
 		for _, n := range r.Nodes {
 			all := found(r, n.Node)
 			for _, want := range []string{
-				"problem: does not say what it is (INFO: NOPERM this user has no permissions to run the 'info' command): ACL SETUSER … +info",
-				"note: does not let its user run client|id", "note: does not let its user run client|kill", "note: does not let its user run time",
+				"problem: does not report its identity (INFO: NOPERM this user has no permissions to run the 'info' command): ACL SETUSER … +info",
+				"note: does not allow this user to run client|id", "note: does not allow this user to run client|kill", "note: does not allow this user to run time",
 			} {
 				if !strings.Contains(all, want) {
-					t.Errorf("%s: not found: %s in\n%s", n.Node, want, all)
+					t.Errorf("%s: %q is missing from findings:\n%s", n.Node, want, all)
 				}
 			}
 			if n.Facts == nil || n.Facts.Server != "" || n.Durable != "unknown" || n.ClockOffset != nil || n.Run != "" {
@@ -360,7 +359,7 @@ func TestAuditFindsAReplicaAndAnEvictingNode(t *testing.T) {
 		if n := r.Nodes[1]; n.Votes || n.WhyNot != "is a replica" || n.Facts.RefusedWrites == "" {
 			t.Errorf("%+v: %+v", n, n.Facts)
 		}
-		if got := found(r, r.Nodes[2].Node); !r.Nodes[2].Votes || !strings.Contains(got, "warning: forgets keys when its memory is full (maxmemory 1 MiB, maxmemory-policy volatile-lru)") {
+		if got := found(r, r.Nodes[2].Node); !r.Nodes[2].Votes || !strings.Contains(got, "warning: evicts keys when its memory is full (maxmemory 1 MiB, maxmemory-policy volatile-lru)") {
 			t.Errorf("%s", got)
 		}
 	})
@@ -378,7 +377,7 @@ func TestAuditComparesClocks(t *testing.T) {
 		}
 		clk.Step(-3 * time.Second)
 		r := audited(t, l)
-		if got := found(r, ""); !strings.HasPrefix(got, "warning: this machine's clock is 3s behind those of the nodes") {
+		if got := found(r, ""); !strings.HasPrefix(got, "warning: this machine's clock is 3s behind the nodes' clocks") {
 			t.Errorf("%s", got)
 		}
 		if c := r.Nodes[0].ClockOffset; c == nil || c.AheadMS != 0 {
@@ -387,8 +386,8 @@ func TestAuditComparesClocks(t *testing.T) {
 	})
 }
 
-// What went wrong is told without the password that it may have been.
-func TestAuditTellsNoSecrets(t *testing.T) {
+// The report includes authentication errors, but never a password.
+func TestAuditReportOmitsPasswords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, guarded)
 		for i, password := range []string{secret, "wrong-" + secret, ""} {
@@ -403,7 +402,7 @@ func TestAuditTellsNoSecrets(t *testing.T) {
 			text += fmt.Sprintf("%+v", n.Facts)
 		}
 		if strings.Contains(text, secret) {
-			t.Errorf("the password is in %s", text)
+			t.Errorf("report contains the password: %s", text)
 		}
 		if !strings.Contains(found(r, r.Nodes[1].Node), "WRONGPASS") || !strings.Contains(found(r, r.Nodes[2].Node), "NOAUTH") || r.Nodes[0].Facts == nil {
 			t.Errorf("%+v", r.Findings)
@@ -411,29 +410,29 @@ func TestAuditTellsNoSecrets(t *testing.T) {
 	})
 }
 
-// durably are the arguments of a server that keeps every key through a restart.
+// durably holds the server arguments that make every write survive a restart.
 var durably = []string{"--appendonly", "yes", "--appendfsync", "always", "--no-appendfsync-on-rewrite", "no"}
 
-// forgetful is a Config for servers that forget everything in a restart, as nobody
-// has said that they do not.
+// forgetful returns a Config for real servers with DurableNodes unset, so that
+// newly started servers are quarantined.
 func forgetful() Config {
 	cfg := patient()
 	cfg.DurableNodes = false
 	return cfg
 }
 
-// wantFound checks that all of this was found about a node.
+// wantFound checks that the findings for node contain every string in want.
 func wantFound(t *testing.T, r *Report, node string, want ...string) {
 	t.Helper()
 	all := found(r, node)
 	for _, w := range want {
 		if !strings.Contains(all, w) {
-			t.Errorf("not found: %s in\n%s", w, all)
+			t.Errorf("%q is missing from findings:\n%s", w, all)
 		}
 	}
 }
 
-// One server has one vote, whatever number of names and sockets it has.
+// A server has one vote, even if it is listed under several addresses.
 func TestAuditFindsOneServerUnderTwoAddresses(t *testing.T) {
 	t.Parallel()
 	twice, once := startServer(t, redisproc.Options{UnixSocket: true}), startServer(t, redisproc.Options{})
@@ -444,10 +443,10 @@ func TestAuditFindsOneServerUnderTwoAddresses(t *testing.T) {
 		other := r.Nodes[1-i].Node
 		if n.WhyNot == "is the same server as "+other {
 			twins = append(twins, n.Node)
-			wantFound(t, r, n.Node, "problem: is the same server as "+other+": take one of the two off the list of every client")
+			wantFound(t, r, n.Node, "problem: is the same server as "+other+": replace one of the two addresses with an independent server on every client")
 		}
 		if n.Run == "" || n.Run != r.Nodes[0].Run {
-			t.Errorf("%s is run %q", n.Node, n.Run)
+			t.Errorf("%s has run ID %q, want the same nonempty ID for both addresses", n.Node, n.Run)
 		}
 	}
 	if len(twins) != 1 || r.Nodes[2].Run == r.Nodes[0].Run {
@@ -455,8 +454,8 @@ func TestAuditFindsOneServerUnderTwoAddresses(t *testing.T) {
 	}
 }
 
-// Of the permissions that the lock needs each is missed, by its name, and of a
-// user who has them all none is.
+// Each missing permission is reported by name. None is reported for a user that
+// has them all.
 func TestAuditFindsMissingPermissions(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
@@ -472,20 +471,20 @@ func TestAuditFindsMissingPermissions(t *testing.T) {
 	}
 	for _, command := range all {
 		if command == "+cluster|info" {
-			continue // the server is in none
+			continue // the server is not in cluster mode
 		}
 		without := slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command })
 		if f := facts(without); !slices.Equal(f.Refused, []string{command[1:]}) {
-			t.Errorf("without %s: %q are refused", command, f.Refused)
+			t.Errorf("without %s: got Refused %q, want only that command", command, f.Refused)
 		}
 	}
 	if keys := s.keys(t); len(keys) != 0 {
-		t.Errorf("keys are left: %q", keys)
+		t.Errorf("leftover keys: %q", keys)
 	}
 }
 
-// What is missed is said in the report, with what to do about it.
-func TestAuditSaysWhatToPermit(t *testing.T) {
+// The report lists missing permissions and the ACL command that grants them.
+func TestAuditSuggestsACLFix(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 3)
 	servers[0].permit(t, "+set", "+get", "+info", "+client|id", "+client|kill", "+time")
@@ -498,7 +497,7 @@ func TestAuditSaysWhatToPermit(t *testing.T) {
 	cfg.KeyPrefix = "lock:"
 	r := audited(t, onServers(t, nodes, cfg))
 	wantFound(t, r, r.Nodes[0].Node,
-		"problem: does not let its user run mget, del, pttl, pexpire, eval, evalsha, which the lock needs: ACL SETUSER … +mget +del +pttl +pexpire +eval +evalsha")
+		"problem: does not allow this user to run mget, del, pttl, pexpire, eval, evalsha, which the lock needs: ACL SETUSER … +mget +del +pttl +pexpire +eval +evalsha")
 	if f := r.Nodes[1].Facts; f == nil || f.RefusedKey == "" || slices.Contains(f.Refused, "set") {
 		t.Errorf("%+v", f)
 	}
@@ -507,7 +506,7 @@ func TestAuditSaysWhatToPermit(t *testing.T) {
 	}
 }
 
-func TestAuditSaysWhatServersKeep(t *testing.T) {
+func TestAuditReportsPersistenceAndEviction(t *testing.T) {
 	t.Parallel()
 	durable := startServer(t, redisproc.Options{Args: durably})
 	memory := startServer(t, redisproc.Options{})
@@ -526,17 +525,16 @@ func TestAuditSaysWhatServersKeep(t *testing.T) {
 	if got := r.Nodes[2].Facts; got.Persistence.Save != "3600 1" || got.MaxMemory != 100<<20 {
 		t.Errorf("%+v", got)
 	}
-	wantFound(t, r, r.Nodes[1].Node, "note: may forget locks in a restart (appendonly is no)")
+	wantFound(t, r, r.Nodes[1].Node, "note: may lose locks on restart (appendonly is no)")
 	said := audited(t, onServers(t, []Node{durable.node(), memory.node(), evicting.node()}, patient()))
-	wantFound(t, said, r.Nodes[1].Node, "problem: forgets locks in a restart (appendonly is no), and Config.DurableNodes says that it does not")
+	wantFound(t, said, r.Nodes[1].Node, "problem: can lose locks on restart (appendonly is no), but Config.DurableNodes is set")
 	if got := found(said, r.Nodes[0].Node); got != "" && serverVersion(t) >= 7 || said.Voters != 3 || r.Voters != 0 {
 		t.Errorf("%s\n%+v\n%+v", got, said, r)
 	}
-	wantFound(t, r, r.Nodes[2].Node, "warning: forgets keys when its memory is full (maxmemory 100 MiB, maxmemory-policy allkeys-lru)")
+	wantFound(t, r, r.Nodes[2].Node, "warning: evicts keys when its memory is full (maxmemory 100 MiB, maxmemory-policy allkeys-lru)")
 }
 
-// A dead node, a replica and a server that has just started are told apart.
-func TestAuditTellsNodesApart(t *testing.T) {
+func TestAuditDistinguishesDeadReplicaAndQuarantinedNodes(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 4)
 	_, port, _ := strings.Cut(servers[0].Addr(), ":")
@@ -557,13 +555,12 @@ func TestAuditTellsNodesApart(t *testing.T) {
 	}
 }
 
-// A member of a cluster is asked how many there are.
-func TestAuditOfAClusterMember(t *testing.T) {
+func TestFactsReportClusterSize(t *testing.T) {
 	t.Parallel()
 	alone, two := startClusterMember(t), startClusterMember(t)
 	f := factsOf(t, alone)
 	if !f.Cluster || f.ClusterNodes != 1 || f.Refused != nil {
-		t.Errorf("alone: %+v", f)
+		t.Errorf("single-node cluster: got %+v", f)
 	}
 	two.do(t, "cluster", "reset")
 	_, port, _ := strings.Cut(alone.Addr(), ":")
@@ -575,7 +572,7 @@ func TestAuditOfAClusterMember(t *testing.T) {
 	eventually(t, "cluster nodes", 2, func() int { return factsOf(t, alone).ClusterNodes })
 }
 
-// factsOf are the facts about a server.
+// factsOf returns the Facts of s, using a new connection.
 func factsOf(t *testing.T, s *realServer) *Facts {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
@@ -592,8 +589,7 @@ func factsOf(t *testing.T, s *realServer) *Facts {
 	return f
 }
 
-// A server that is stopped while it is asked does not keep the caller.
-func TestAuditOfAStoppedServerEnds(t *testing.T) {
+func TestAuditDoesNotHangOnPausedServer(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 3)
 	if err := servers[1].Stop(); err != nil {
@@ -615,8 +611,8 @@ func TestAuditOfAStoppedServerEnds(t *testing.T) {
 	}
 }
 
-// What the round trip leaves open about a node's clock is told with it.
-func TestClocksAreCompared(t *testing.T) {
+// The round-trip time limits the accuracy of a node's measured clock offset.
+func TestFactsReportClockOffsetWithUncertainty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
@@ -627,16 +623,17 @@ func TestClocksAreCompared(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// The node looked at its clock at the beginning of the round trip, and as
-		// far as the client can tell in the middle.
+		// The node reads its clock at the start of the round trip, but the
+		// client assumes the midpoint.
 		if want := (ClockFacts{AheadMS: 1985, WithinMS: 15}); f.RoundTripMS != 30 || f.Clock == nil || *f.Clock != want {
 			t.Errorf("round trip %v ms, clock %+v, want %+v", f.RoundTripMS, f.Clock, want)
 		}
 	})
 }
 
-// Asking changes nothing on a node, stays on its one connection, and ends none of others.
-func TestAskingForFactsLeavesNothing(t *testing.T) {
+// Facts changes no data, opens no extra connection and does not kill the
+// connections of other clients.
+func TestFactsHasNoSideEffects(t *testing.T) {
 	for name, o := range map[string]respfake.Options{
 		"7.0": {}, "6.0": {Version: "6.0.16"}, "6.2": {Version: "6.2.14"}, "Valkey": {Valkey: "9.1.2"}, "8.0": {Version: "8.0.0"}, "cluster": {Cluster: true}, "RESP2": {NoHello: true},
 	} {
@@ -644,7 +641,7 @@ func TestAskingForFactsLeavesNothing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newRespServer(t, o)
 				s.Do(0, func(tx *respfake.Tx) { tx.Push("theirs", "v") })
-				dialConn(t, Redis(respOptions(s, 0)), connLimit) // somebody else's
+				dialConn(t, Redis(respOptions(s, 0)), connLimit) // another client's connection
 				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 				f, err := c.Facts(t.Context(), "nobody's", clock.NewSkewed(1))
 				if err != nil {
@@ -657,7 +654,7 @@ func TestAskingForFactsLeavesNothing(t *testing.T) {
 					t.Errorf("the node holds %q", got)
 				}
 				if s.Accepted() != 2 || s.Conns() != 2 {
-					t.Errorf("%d connections, %d are left", s.Accepted(), s.Conns())
+					t.Errorf("got %d connections accepted and %d open, want 2 and 2", s.Accepted(), s.Conns())
 				}
 			})
 		})

@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// willing is a node that grants everything at once: what is left is the library's
-// own work.
+// A willing is a Node that grants every operation immediately, so that
+// benchmarks measure only the library's overhead.
 type willing string
 
 func (w willing) String() string                                       { return string(w) }
@@ -39,8 +39,8 @@ func (w willingConn) Facts(context.Context, string, clock.Clock) (*Facts, error)
 	return &Facts{}, nil
 }
 
-// BenchmarkAttempt is an acquire and its release on five nodes that take no time, by
-// one goroutine and by 64 for each processor.
+// BenchmarkAttempt measures an acquire and a release on five zero-latency
+// nodes, with one goroutine and with 64 per CPU.
 func BenchmarkAttempt(b *testing.B) {
 	var nodes []Node
 	for i := range 5 {
@@ -81,7 +81,7 @@ func BenchmarkAttempt(b *testing.B) {
 	}
 }
 
-// BenchmarkLane is one operation's way through a lane: queued, carried, answered.
+// BenchmarkLane measures one operation in a lane, from enqueuing to the reply.
 func BenchmarkLane(b *testing.B) {
 	l := runLane(b, willing("node"), clock.System{}, time.Second)
 	b.ReportAllocs()
@@ -97,8 +97,8 @@ func BenchmarkLane(b *testing.B) {
 	})
 }
 
-// BenchmarkWire is a flight through go-redis and a server in this process, whose work
-// is counted too: so many acquires, and then their releases.
+// BenchmarkWire measures a batch of acquires followed by a batch of releases on
+// a connection to an in-process server. The result includes the server's work.
 func BenchmarkWire(b *testing.B) {
 	for _, depth := range []int{1, 16, 64} {
 		b.Run(fmt.Sprint(depth), func(b *testing.B) {

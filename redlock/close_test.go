@@ -59,7 +59,7 @@ func TestCloseReleasesEverythingAndLeavesNothingRunning(t *testing.T) {
 			t.Errorf("Do got %v, want ErrClosed", err)
 		}
 		if err := context.Cause(held); !errors.Is(err, ErrClosed) {
-			t.Errorf("a lease's context ended with %v, want ErrClosed", err)
+			t.Errorf("lease context: got cause %v, want ErrClosed", err)
 		}
 		for _, lease := range leases {
 			if lease.Remaining() != 0 {
@@ -76,7 +76,7 @@ func TestCloseReleasesEverythingAndLeavesNothingRunning(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := goroutines(); n > before {
-			t.Errorf("%d goroutines, %d before", n, before)
+			t.Errorf("got %d goroutines, want at most %d", n, before)
 		}
 		for name, call := range map[string]func() error{
 			"TryAcquire": func() error { _, err := l.TryAcquire(t.Context(), "k"); return err },
@@ -89,12 +89,12 @@ func TestCloseReleasesEverythingAndLeavesNothingRunning(t *testing.T) {
 			}
 		}
 		if err := l.Close(t.Context()); err != nil {
-			t.Errorf("closed again: %v", err)
+			t.Errorf("second Close: %v", err)
 		}
 	})
 }
 
-func TestCloseWaitsForNodesThatAreAwayAndSaysWhatIsLeft(t *testing.T) {
+func TestCloseWaitsForUnreachableNodeAndReportsLeftoverKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l, err := New(nodes, Config{Clock: clock.NewSkewed(1), TTL: 10 * time.Second})
@@ -105,26 +105,26 @@ func TestCloseWaitsForNodesThatAreAwayAndSaysWhatIsLeft(t *testing.T) {
 		acquire(t, l, "b")
 		synctest.Wait()
 		takeDown(mem[:1], errors.New("connection refused"))
-		time.Sleep(6 * time.Second) // it is noticed
+		time.Sleep(6 * time.Second) // let the lane detect the outage
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		began := time.Now()
 		err = l.Close(ctx)
 		if took := time.Since(began); took != time.Second {
-			t.Errorf("took %v, want until ctx was done", took)
+			t.Errorf("Close took %v, want the context's timeout of 1s", took)
 		}
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "n1: 2 keys may be left, for at most 10s") {
 			t.Errorf("got %v", err)
 		}
 		again := l.Close(t.Context())
 		if again == nil || again.Error() != err.Error() {
-			t.Errorf("closed again: %v, want the same", again)
+			t.Errorf("second Close: got %v, want the same error as the first", again)
 		}
 	})
 }
 
-func TestCloseSettlesWithANodeThatComesBack(t *testing.T) {
+func TestCloseReleasesKeyOnRecoveredNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l, err := New(nodes, Config{Clock: clock.NewSkewed(1), TTL: 20 * time.Second})
@@ -139,14 +139,13 @@ func TestCloseSettlesWithANodeThatComesBack(t *testing.T) {
 			t.Errorf("close: %v", err)
 		}
 		if len(mem[0].Keys()) != 0 {
-			t.Error("the key is left")
+			t.Error("key was not released on the recovered node")
 		}
 	})
 }
 
-// A node that is away is waited for until what it may hold has expired, not
-// for ever.
-func TestCloseWithoutDeadlineEnds(t *testing.T) {
+// Close waits for an unreachable node only until its keys must have expired.
+func TestCloseWithoutDeadlineReturns(t *testing.T) {
 	for name, spoil := range badNodes() {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -170,7 +169,7 @@ func TestCloseWithoutDeadlineEnds(t *testing.T) {
 	}
 }
 
-func TestCloseOfALockerThatNeverConnectedIsQuick(t *testing.T) {
+func TestCloseReturnsQuicklyIfNeverConnected(t *testing.T) {
 	for name, spoil := range badNodes() {
 		if name == "errors" || name == "slow" {
 			continue
@@ -198,7 +197,7 @@ func TestCloseOfALockerThatNeverConnectedIsQuick(t *testing.T) {
 	}
 }
 
-func TestViewsShareOneLocker(t *testing.T) {
+func TestWithTTLSharesLockerState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -230,9 +229,9 @@ func TestViewsShareOneLocker(t *testing.T) {
 	})
 }
 
-// Whoever has no time for Close learns what it leaves, also of leases that it could not even
-// try to release.
-func TestCloseWithoutTimeSaysWhatIsLeft(t *testing.T) {
+// Close reports leftover keys even if its context is canceled before it can try
+// to release them.
+func TestCloseWithCanceledContextReportsLeftoverKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -241,13 +240,13 @@ func TestCloseWithoutTimeSaysWhatIsLeft(t *testing.T) {
 		}
 		synctest.Wait()
 		for _, n := range mem {
-			n.Stop() // or some release may be in time
+			n.Stop() // otherwise some releases might complete
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		err := l.Close(ctx)
 		if !errors.Is(err, context.Canceled) || strings.Count(err.Error(), "3 keys may be left") != 3 {
-			t.Errorf("it says %v", err)
+			t.Errorf("got %v, want context.Canceled and 3 leftover keys on each node", err)
 		}
 	})
 }
@@ -338,7 +337,7 @@ func TestCloseInsideFunctionLeavesKeyToExpire(t *testing.T) {
 	}
 }
 
-// timerClock knows which of its timers have yet to fire.
+// A timerClock is a Clock that tracks its pending timers.
 type timerClock struct {
 	clock.Clock
 	mu  sync.Mutex // guards due
@@ -374,7 +373,8 @@ func (t *knownTimer) Stop() {
 	t.Timer.Stop()
 }
 
-// running is how many timers have yet to fire. The others are forgotten.
+// running returns the number of pending timers and discards those that have
+// fired.
 func (c *timerClock) running() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -386,25 +386,25 @@ func (c *timerClock) running() int {
 	return len(c.due)
 }
 
-// reachable is how much memory is in use.
+// reachable returns the size of the live heap in bytes.
 func reachable() int64 {
 	runtime.GC()
-	runtime.GC() // what a pool held goes with the second
+	runtime.GC() // emptying a sync.Pool takes two collections
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
 
-// forgetLogs empties what nodes in memory remember of their work.
+// forgetLogs clears the operation logs of in-memory nodes.
 func forgetLogs(mem []*nodetest.Node) {
 	for _, n := range mem {
 		n.ForgetLog()
 	}
 }
 
-// Waits that end, in time or early, leave no timer, no memory and no place in any
-// line.
-func TestWaitsLeaveNothingBehind(t *testing.T) {
+// An Acquire that times out or is canceled leaks no timers, memory or queue
+// entries.
+func TestInterruptedWaitsLeakNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		c := &timerClock{Clock: clock.NewSkewed(1), due: map[*knownTimer]time.Time{}}
@@ -425,7 +425,7 @@ func TestWaitsLeaveNothingBehind(t *testing.T) {
 				}
 				wait(time.Hour, time.Millisecond, context.Canceled)
 			}
-			time.Sleep(time.Second) // until nobody watches over the last flight
+			time.Sleep(time.Second) // let the lane's stall timer expire
 			synctest.Wait()
 			forgetLogs(mem)
 		}
@@ -433,18 +433,18 @@ func TestWaitsLeaveNothingBehind(t *testing.T) {
 		timers, before := c.running(), reachable()
 		run(400)
 		if n := c.running(); n > timers {
-			t.Errorf("%d timers are running, %d before", n, timers)
+			t.Errorf("got %d pending timers, want at most %d", n, timers)
 		}
 		if grown := reachable() - before; grown > 1<<20 {
-			t.Errorf("%d bytes more than before", grown)
+			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
 		}
 		if n := inQueue(l); n > 0 {
-			t.Errorf("%d lines", n)
+			t.Errorf("got %d queue entries, want 0", n)
 		}
 	})
 }
 
-// Whatever a Locker keeps by key goes with the last lease on the key.
+// A Locker frees all state for a key when the last lease on it ends.
 func TestNoStateIsKeptPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
@@ -454,7 +454,7 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 			for range names {
 				name++
 				lease := acquire(t, l, fmt.Sprint(name))
-				if name%10 > 0 { // the others run out
+				if name%10 > 0 { // let every tenth lease expire
 					lease.Release(t.Context())
 				}
 			}
@@ -466,7 +466,7 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 		before := reachable()
 		run(10_000)
 		if grown := reachable() - before; grown > 1<<20 {
-			t.Errorf("%d bytes more than before", grown)
+			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
 		}
 		l.watchdog.mu.Lock()
 		defer l.watchdog.mu.Unlock()
@@ -477,8 +477,8 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 	})
 }
 
-// Two thousand leases are renewed in time though nodes take 200 ms to answer, over
-// one connection per node.
+// One connection per node is enough to renew 2,000 leases on time, even with a
+// latency of 200 ms.
 func TestManyLeasesOnSlowNodesAreKeptAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -508,11 +508,11 @@ func TestManyLeasesOnSlowNodesAreKeptAlive(t *testing.T) {
 	})
 }
 
-// inQueue is how many keys the queue knows of.
+// inQueue returns the number of keys that have an entry in l's queue.
 func inQueue(l *Locker) int { return reflect.ValueOf(l.queue).Elem().FieldByName("entries").Len() }
 
-// peek is what a lane has to do: calls that are queued, releases of its own, and calls that
-// are under way or without an answer.
+// peek returns a lane's backlog: the number of queued calls, of pending cleanup
+// releases, and of calls that are in flight or received no reply.
 func peek(l *lane.Lane) (queued, due, open int) {
 	mutex(l).Lock()
 	defer mutex(l).Unlock()
@@ -520,7 +520,7 @@ func peek(l *lane.Lane) (queued, due, open int) {
 	return v.FieldByName("queue").Len(), v.FieldByName("cleanup").Len(), int(v.FieldByName("underway").Int()) + v.FieldByName("unanswered").Len()
 }
 
-// mutex is that of a lane. Who holds it stops the lane.
+// mutex returns the lane's unexported mutex. Holding it blocks the lane.
 func mutex(l *lane.Lane) *sync.Mutex {
 	return (*sync.Mutex)(reflect.ValueOf(l).Elem().FieldByName("mu").Addr().UnsafePointer())
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-func TestBadSettingsAreRefusedByName(t *testing.T) {
+func TestNewRejectsInvalidSettingsByName(t *testing.T) {
 	_, three := memNodes(3)
 	_, sixteen := memNodes(16)
 	twice := []Node{Redis(&redis.Options{Addr: "LOCALHOST:6379"}), Redis(&redis.Options{Addr: "a:1"}), Redis(&redis.Options{})}
@@ -54,7 +54,7 @@ func TestBadSettingsAreRefusedByName(t *testing.T) {
 	}
 }
 
-func TestBadKeysAreRefusedBeforeAnythingIsSent(t *testing.T) {
+func TestInvalidKeysAreRejectedBeforeSending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{KeyPrefix: "lock:"})
@@ -89,7 +89,7 @@ func TestBadKeysAreRefusedBeforeAnythingIsSent(t *testing.T) {
 	})
 }
 
-func TestDialRefusesBrokenURLsWithoutRepeatingThem(t *testing.T) {
+func TestDialRejectsMalformedURLsWithoutLeakingPassword(t *testing.T) {
 	for _, url := range []string{
 		"", "host", "http://host", "redis://:s3cret@host:port", "redis://u:s3cret/x@host:1", "redis://u:s3cret#@host",
 		"redis://u:s3cret@host:1/db", "redis://u:s3cret%zz@host", "unix://u:s3cret@", "redis://u:s3cret@host?db=s3cret",
@@ -98,7 +98,7 @@ func TestDialRefusesBrokenURLsWithoutRepeatingThem(t *testing.T) {
 		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "URL 2 of 2") {
 			t.Errorf("%q: %v", url, err)
 		} else if strings.Contains(err.Error(), "s3cret") {
-			t.Errorf("the password shows: %v", err)
+			t.Errorf("error contains the password: %v", err)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func TestFullJitterIsSpreadAndBounded(t *testing.T) {
 			low, high = min(low, d), max(high, d)
 		}
 		if low > limit/10 || high < limit*9/10 {
-			t.Errorf("attempt %d: from %v to %v, want all of %v", n, low, high, limit)
+			t.Errorf("attempt %d: got delays from %v to %v, want them to span 0 to %v", n, low, high, limit)
 		}
 	}
 }

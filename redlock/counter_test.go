@@ -15,7 +15,7 @@ import (
 )
 
 func TestCounterIsNamedAfterItsLock(t *testing.T) {
-	for _, test := range []struct{ key, want string }{ // "" for a key that is refused
+	for _, test := range []struct{ key, want string }{ // want is "" if the key is rejected
 		{"k", "k:fence:{k}"},
 		{"lock:stock:42", "lock:stock:42:fence:{lock:stock:42}"},
 		{":fence", ":fence:fence:{:fence}"},
@@ -31,7 +31,7 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 		{"}{a}", "}{a}:fence"},
 		{"{a}}", "{a}}:fence"},
 		{"{:fence}", "{:fence}:fence"},
-		{"a{b:fence:{a{b}", "a{b:fence:{a{b}:fence"}, // its first half could not be locked
+		{"a{b:fence:{a{b}", "a{b:fence:{a{b}:fence"}, // not a counter, because "a{b" is not a valid key
 		{"k:fence:{j}", "k:fence:{j}:fence"},
 
 		{"{", ""},
@@ -41,7 +41,7 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 		{"a}b{", ""},
 		{"}{x", ""},
 		{"a{b", ""},
-		{"{}{a}", ""}, // the first braces decide
+		{"{}{a}", ""}, // Redis considers only the first pair of braces
 		{"x{}y{a}", ""},
 		{"k:fence:{k}", ""}, // the counter of k
 		{":fence:fence:{:fence}", ""},
@@ -60,9 +60,9 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 	}
 }
 
-// A key without a counter is refused before anything is sent, and only where
-// there are fences.
-func TestKeyThatCanHaveNoCounterIsRefused(t *testing.T) {
+// With Config.Fenced, a key that cannot have a fence counter is rejected before
+// anything is sent. Without it, the same key is valid.
+func TestFencedLockerRejectsKeyWithoutValidCounter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		plain, fenced := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{Fenced: true})
@@ -79,11 +79,11 @@ func TestKeyThatCanHaveNoCounterIsRefused(t *testing.T) {
 			}
 			err := tagged.Do(t.Context(), key, do)
 			if counter := strings.HasSuffix(key, fenceMark); err != nil && !counter || err == nil && counter {
-				t.Errorf("%q with a tag before it: %v", key, err)
+				t.Errorf("%q with a hash tag in KeyPrefix: %v", key, err)
 			}
 		}
 		if err := colliding.Do(t.Context(), "{k}", do); !errors.Is(err, ErrInvalid) {
-			t.Errorf("a counter's name, half of which is the prefix: %v, want ErrInvalid", err)
+			t.Errorf("KeyPrefix and key form a counter's name: got %v, want ErrInvalid", err)
 		}
 		for _, n := range mem {
 			for _, op := range n.Log() {
@@ -94,13 +94,14 @@ func TestKeyThatCanHaveNoCounterIsRefused(t *testing.T) {
 		}
 		for _, key := range []string{"{}", "k:fence:{k}"} {
 			if err := plain.Do(t.Context(), key, do); err != nil {
-				t.Errorf("%q without fences: %v", key, err)
+				t.Errorf("%q without Config.Fenced: %v", key, err)
 			}
 		}
 	})
 }
 
-// slotted is the part of a key that a server hashes, by the loop in its source.
+// slotted returns the part of key that Redis Cluster hashes to select a slot.
+// It follows the loop in the Redis source.
 func slotted(key string) string {
 	for s := 0; s < len(key); s++ {
 		if key[s] != '{' {
@@ -119,7 +120,8 @@ func slotted(key string) string {
 	return key
 }
 
-// randomKey is made of what matters in a counter's name.
+// randomKey returns a key built from fragments that are significant in counter
+// names.
 func randomKey(draw *rand.Rand) string {
 	var b strings.Builder
 	for range 1 + draw.IntN(7) {
@@ -143,23 +145,23 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 		}
 		counter := counterKey(key)
 		if other, taken := of[counter]; taken && other != key {
-			t.Errorf("%q counts for %q and for %q", counter, other, key)
+			t.Errorf("counter %q is shared by %q and %q", counter, other, key)
 		}
 		of[counter] = key
 		allowed = append(allowed, key)
 	}
 	for _, key := range allowed {
 		if other, taken := of[key]; taken {
-			t.Errorf("%q is allowed, and is the counter of %q", key, other)
+			t.Errorf("%q is accepted as a key, but is the counter of %q", key, other)
 		}
 	}
 	if len(of) < 1000 {
-		t.Errorf("only %d keys: the test shows little", len(of))
+		t.Errorf("test setup: got %d valid keys, want at least 1,000", len(of))
 	}
 }
 
 // In cluster mode a script's keys must be in one slot.
-func TestCounterIsInItsLocksSlot(t *testing.T) {
+func TestCounterSharesSlotWithLock(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) {
 		oneSlotEach(t, bystander(t, newRespServer(t, respfake.Options{Cluster: true})))
 	})
@@ -197,7 +199,7 @@ func oneSlotEach(t *testing.T, rdb *redis.Client) {
 		}
 	}
 	if len(slots) < 20 {
-		t.Errorf("only %d slots: the test shows little", len(slots))
+		t.Errorf("test setup: got %d distinct slots, want at least 20", len(slots))
 	}
 }
 
@@ -207,7 +209,7 @@ func FuzzCounter(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, key, other string) {
 		if key == "" || other == "" {
-			t.Skip() // refused elsewhere
+			t.Skip() // empty keys are rejected before checkFenced
 		}
 		refused := strings.ContainsAny(key, "{}") && slotted(key) == key
 		for i := range key {
@@ -225,16 +227,16 @@ func FuzzCounter(f *testing.F) {
 		}
 		counter := counterKey(key)
 		if !strings.HasPrefix(counter, key) {
-			t.Errorf("the counter of %q is %q: whoever may use keys by their beginning may not use it", key, counter)
+			t.Errorf("key %q is not a prefix of its counter %q, so a prefix ACL may deny the counter", key, counter)
 		}
 		if slotted(counter) != slotted(key) {
 			t.Errorf("%q hashes %q, its counter %q", key, slotted(key), slotted(counter))
 		}
 		if checkFenced(counter) == nil {
-			t.Errorf("%q may be locked, and is the counter of %q", counter, key)
+			t.Errorf("%q is accepted as a key, but is the counter of %q", counter, key)
 		}
 		if checkFenced(other) == nil && other != key && counterKey(other) == counter {
-			t.Errorf("%q and %q have one counter, %q", key, other, counter)
+			t.Errorf("%q and %q share the counter %q", key, other, counter)
 		}
 	})
 }

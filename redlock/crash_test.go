@@ -19,14 +19,15 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// victimNodes is the environment variable that has this test be the process that is
-// killed: it names the servers, and the process.
+// victimNodes is the environment variable that makes the test binary run as the
+// child process to be killed. Its value is the server addresses and the child's
+// name, separated by commas.
 const victimNodes = "REDLOCK_VICTIM"
 
-// Processes that are killed at any moment while they acquire, hold and renew leave no
-// key without an end: the locks go with their TTL and nothing else was kept, but for
-// the counters of fences, which have an end of their own.
-func TestAKilledProcessLeavesNoKeyWithoutAnEnd(t *testing.T) {
+// A process that is killed at any point while acquiring, holding or renewing
+// locks leaves only keys with a TTL. After the locks expire, only fence
+// counters remain, and those have their own TTL.
+func TestKilledProcessLeavesNoKeyWithoutTTL(t *testing.T) {
 	if settings := os.Getenv(victimNodes); settings != "" {
 		victim(strings.Split(settings, ","))
 	}
@@ -38,13 +39,13 @@ func TestAKilledProcessLeavesNoKeyWithoutAnEnd(t *testing.T) {
 	}
 	const children, atOnce = 40, 4
 	var wg sync.WaitGroup
-	var mu sync.Mutex // guards what follows
+	var mu sync.Mutex // guards names and left
 	names, left := map[string]bool{}, 0
 	look := func() (locks int) {
 		for i, s := range servers {
 			for _, key := range s.keys(t) {
 				if ttl := s.do(t, "pttl", key).(int64); ttl == -1 {
-					t.Errorf("node %d keeps %q for ever", i+1, key)
+					t.Errorf("node %d: key %q has no TTL", i+1, key)
 				}
 				if !strings.Contains(key, fenceMark) {
 					names[key] = true
@@ -70,11 +71,11 @@ func TestAKilledProcessLeavesNoKeyWithoutAnEnd(t *testing.T) {
 					return
 				}
 				if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
-					t.Errorf("the child says %q, %v", line, err)
+					t.Errorf("child output: got %q, %v; want ready", line, err)
 				}
-				time.Sleep(time.Duration(draw.IntN(5000)) * time.Microsecond) // any moment
+				time.Sleep(time.Duration(draw.IntN(5000)) * time.Microsecond) // kill at a random point
 				child.Process.Kill()
-				child.Wait() // that it was killed is what it says
+				child.Wait() // the error only reports the kill
 				mu.Lock()
 				left += look()
 				mu.Unlock()
@@ -83,9 +84,9 @@ func TestAKilledProcessLeavesNoKeyWithoutAnEnd(t *testing.T) {
 	}
 	wg.Wait()
 	if left == 0 || len(names) < children/4 {
-		t.Errorf("%d keys were seen, with %d names: the test shows little", left, len(names))
+		t.Errorf("test setup: too few keys observed: %d, with %d distinct names", left, len(names))
 	}
-	eventually(t, "locks that are left", 0, look)
+	eventually(t, "remaining locks", 0, look)
 	l := onServers(t, nodes, patient())
 	for name := range names {
 		lease, err := l.TryAcquire(t.Context(), name)
@@ -98,8 +99,8 @@ func TestAKilledProcessLeavesNoKeyWithoutAnEnd(t *testing.T) {
 	}
 }
 
-// victim acquires one key after another until it is killed. Every other one has
-// fences.
+// victim acquires keys until the process is killed, alternating between fenced
+// and unfenced Lockers.
 func victim(settings []string) {
 	var nodes []string
 	for _, addr := range settings[:3] {
@@ -110,7 +111,7 @@ func victim(settings []string) {
 		if err != nil {
 			panic(err)
 		}
-		if fenced { // the connections of the other begin while it is said
+		if fenced { // signal now, so that the kill can also occur while the next Locker connects
 			if _, err := l.Acquire(context.Background(), settings[3]); err == nil {
 				fmt.Println("ready")
 			}
@@ -123,13 +124,13 @@ func victim(settings []string) {
 	}
 }
 
-// hasty is a node whose flights are given up early, so that a test sees many
-// connections end.
+// A hasty is a Node that closes its connection if a flight takes longer than
+// limit, which forces frequent reconnects.
 type hasty struct {
 	Node
 	limit time.Duration
 	conns *atomic.Int64
-	kills *atomic.Int64 // of connections before
+	kills *atomic.Int64 // successful kills of earlier connections
 }
 
 func (n hasty) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
@@ -159,11 +160,12 @@ func (c hastyConn) Send(ctx context.Context, flight []*Op) error {
 	return c.Conn.Send(ctx, flight)
 }
 
-// A server that is stopped and goes on at random, on a network that delays at
-// random, carries out requests whose connection was given up long ago. None of
-// them leaves a phantom, because the connection's successor has it killed before
-// it releases anything; without that, which is the control, some do.
-func TestNoPhantomOnAStoppedServer(t *testing.T) {
+// With random server pauses and network delays, an acquire can execute long
+// after the client abandoned its connection. It could then leave a phantom: a
+// key that no client will release. The lane prevents this by killing the old
+// connection before sending releases on the new one. The control run disables
+// the kill and must produce phantoms.
+func TestPausedServerKeepsNoPhantomKeys(t *testing.T) {
 	redisproc.Require(t)
 	t.Parallel()
 	const cycles = 300
@@ -173,7 +175,7 @@ func TestNoPhantomOnAStoppedServer(t *testing.T) {
 		t.Errorf("%d phantoms in %d cycles", total.phantoms, total.cycles)
 	}
 	if total.cycles < cycles || total.stops < cycles/4 || total.conns < cycles/4 || total.kills < cycles/4 {
-		t.Errorf("%v: the test shows nothing", total)
+		t.Errorf("test setup: too few faults: %v", total)
 	}
 	for range 5 {
 		control := stopAndGo(t, cycles/5, true)
@@ -182,20 +184,21 @@ func TestNoPhantomOnAStoppedServer(t *testing.T) {
 			return
 		}
 	}
-	t.Error("no phantoms even without the kill: the test shows nothing")
+	t.Error("test setup: the control run without CLIENT KILL produced no phantoms")
 }
 
-// tally is what has happened in stopAndGo.
+// A tally holds the results of stopAndGo.
 type tally struct{ cycles, stops, conns, kills, phantoms int }
 
 func (n tally) String() string {
 	return fmt.Sprintf("%d phantoms in %d cycles with %d stops, on %d connections, %d of which were killed", n.phantoms, n.cycles, n.stops, n.conns, n.kills)
 }
 
-// stopAndGo runs so many cycles against servers that are stopped and go on.
+// stopAndGo runs the given number of lock cycles on servers that are paused and
+// resumed at random. If control is true, old connections are not killed.
 func stopAndGo(t *testing.T, cycles int, control bool) (total tally) {
 	t.Helper()
-	const teams = 4 // they mostly wait
+	const teams = 4 // run in parallel, because cycles mostly sleep
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for team := range teams {
@@ -216,7 +219,8 @@ func stopAndGo(t *testing.T, cycles int, control bool) (total tally) {
 	return total
 }
 
-// stopped is a real server that is not there all the time.
+// A stopped is a real server that is paused at random, behind a proxy that
+// delays requests.
 type stopped struct {
 	*realServer
 	proxy *redisproc.Proxy
@@ -224,7 +228,8 @@ type stopped struct {
 	lane  *lane.Lane
 }
 
-// run has a Locker lock on three nodes of which the server is one.
+// run performs lock cycles on s and two in-memory nodes, and counts the phantom
+// keys left on s.
 func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 	s.options.Addr = s.proxy.Addr()
 	node := s.node()
@@ -235,7 +240,7 @@ func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 	var conns, kills atomic.Int64
 	nodes[0] = hasty{node, 20 * time.Millisecond, &conns, &kills}
 	cfg := patient()
-	cfg.NodeTimeout = 50 * time.Millisecond // the breaker's measure; the other two answer at once
+	cfg.NodeTimeout = 50 * time.Millisecond // determines the lane's stall threshold; the in-memory nodes reply immediately
 	l, err := New(nodes, cfg)
 	if err != nil {
 		t.Error(err)
@@ -253,7 +258,7 @@ func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 			n.stops++
 		}
 		if !s.settle(ctx) {
-			t.Error("the lane does not settle")
+			t.Error("timed out waiting for the lane to become idle")
 			return n
 		}
 		found, err := s.admin.Exists(ctx, keys...).Result()
@@ -269,9 +274,9 @@ func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 	return n
 }
 
-// disturb acquires and releases a few keys while the server stands still and
-// the network is slow, or one of them, or neither. When it returns both are
-// well again.
+// disturb acquires and releases a few keys while randomly pausing the server,
+// delaying the network, both or neither. It removes the faults, then returns
+// the keys and whether it paused the server.
 func (s *stopped) disturb(t *testing.T, l *Locker, name string) (keys []string, stop bool) {
 	random := func(limit time.Duration) time.Duration { return time.Duration(s.draw.Int64N(int64(limit))) }
 	halt := func() {
@@ -287,8 +292,8 @@ func (s *stopped) disturb(t *testing.T, l *Locker, name string) (keys []string, 
 	s.proxy.Late(random(150*time.Millisecond) * time.Duration(s.draw.IntN(2)))
 	for j := range 1 + s.draw.IntN(3) {
 		keys = append(keys, fmt.Sprint(name, "/", j))
-		// On a busy machine the others may be late too. What is undone then must leave
-		// no phantom either.
+		// On a loaded machine, even the in-memory nodes may time out. A failed
+		// attempt must not leave a phantom either.
 		lease, err := l.TryAcquire(context.Background(), keys[j])
 		if err != nil {
 			if !errors.Is(err, ErrNoQuorum) {
@@ -314,8 +319,9 @@ func (s *stopped) disturb(t *testing.T, l *Locker, name string) (keys []string, 
 	return keys, stop
 }
 
-// settle waits until the lane has nothing left to do, nothing is under way to
-// the server, and the server has carried out all that has arrived.
+// settle waits until the lane is idle, the proxy has delivered all requests and
+// the server has executed them. It reports false if ctx is done or a PING
+// fails.
 func (s *stopped) settle(ctx context.Context) bool {
 	idle := func() bool {
 		queued, due, open := peek(s.lane)
@@ -327,7 +333,7 @@ func (s *stopped) settle(ctx context.Context) bool {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	for range 2 { // one round of its loop, whatever the order of connections in it
+	for range 2 { // two PINGs span a full event loop iteration, in any order of connections
 		if s.admin.Ping(ctx).Err() != nil {
 			return false
 		}

@@ -24,9 +24,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// A URL whose password was not encoded falls apart in the wrong places. No part
-// of it is repeated.
-func TestDialErrorsShowNothingOfTheURL(t *testing.T) {
+// An unescaped password can end up in any component of a parsed URL, so errors
+// must not quote those components.
+func TestDialErrorsDoNotLeakURL(t *testing.T) {
 	const half, other = "hunter2", "swordfish"
 	for _, url := range []string{
 		"redis://u:" + half + "/" + other + "@h:6379",
@@ -89,20 +89,20 @@ func TestDialErrorsShowNothingOfTheURL(t *testing.T) {
 			l, err := Dial(urls, Config{})
 			if err == nil {
 				l.Close(t.Context())
-				t.Errorf("%q: it was dialled", url)
+				t.Errorf("Dial(%q) succeeded, want an error", url)
 				continue
 			}
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), fmt.Sprintf("URL %d of %d", i+1, len(urls))) {
-				t.Errorf("%q: got %v, want ErrInvalid and which URL", url, err)
+				t.Errorf("%q: got %v, want ErrInvalid with the URL's position", url, err)
 			}
 			if text := printed(err); strings.Contains(text, half) || strings.Contains(text, other) {
-				t.Errorf("%q is repeated in %s", url, text)
+				t.Errorf("part of %q appears in the error: %s", url, text)
 			}
 		}
 	}
 }
 
-// What a URL may leave out has the same meaning on every machine.
+// The defaults for omitted URL components are the same on every machine.
 func TestDialFillsInPortAndDatabase(t *testing.T) {
 	for url, want := range map[string]string{
 		"redis://127.0.0.1":                  "127.0.0.1:6379",
@@ -123,7 +123,7 @@ func TestDialFillsInPortAndDatabase(t *testing.T) {
 			continue
 		}
 		if got := l.lanes[0].Node.String(); got != want {
-			t.Errorf("%s is %s, want %s", url, got, want)
+			t.Errorf("%s: got node %s, want %s", url, got, want)
 		}
 		if err := l.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -176,9 +176,9 @@ func TestDialAcceptsCommonAddressForms(t *testing.T) {
 	}
 }
 
-// Once it has ended, a connection stays so, or its successor would not know
-// whom to kill.
-func TestConnNeverConnectsAnew(t *testing.T) {
+// A failed Conn must not reconnect by itself. Its client ID would change, and
+// the Conn that replaces it would not know which connection to kill.
+func TestConnNeverReconnects(t *testing.T) {
 	for name, end := range map[string]func(s *respfake.Server){
 		"cut":      func(s *respfake.Server) { s.Cut() },
 		"restart":  func(s *respfake.Server) { s.Restart(true) },
@@ -198,20 +198,20 @@ func TestConnNeverConnectsAnew(t *testing.T) {
 				for i := range 3 {
 					flight := flightOf(acquireOp("after", "t", time.Hour))
 					if err := c.Send(t.Context(), flight); err == nil {
-						t.Errorf("flight %d after the end went through", i)
+						t.Errorf("flight %d succeeded on a failed connection", i)
 					}
 					if flight[0].Reply.Vote != quorum.Unknown {
-						t.Errorf("flight %d after the end: %s", i, answers(flight))
+						t.Errorf("flight %d on a failed connection: got %s, want unknown", i, answers(flight))
 					}
-					// It ends with the first; nothing is the matter with the node any more.
+					// Remove the fault. Later flights must still fail.
 					s.Continue()
 					s.Reply("*", "")
 				}
 				if err := c.Kill(t.Context(), 77); err == nil {
-					t.Error("it still kills")
+					t.Error("Kill succeeded on a failed connection")
 				}
 				if err := c.Send(t.Context(), nil); err == nil {
-					t.Error("it still answers")
+					t.Error("PING succeeded on a failed connection")
 				}
 				c.Close()
 				c.Close()
@@ -225,7 +225,7 @@ func TestConnNeverConnectsAnew(t *testing.T) {
 	}
 }
 
-func TestKillEndsTheOtherConnectionAndWhatItHasSent(t *testing.T) {
+func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		n := Redis(respOptions(s, 0))
@@ -238,14 +238,14 @@ func TestKillEndsTheOtherConnectionAndWhatItHasSent(t *testing.T) {
 		if c.Peer().RunID == "" || c.Peer().RunID != old.Peer().RunID || c.Peer().ID == old.Peer().ID {
 			t.Errorf("peers %+v and %+v", old.Peer(), c.Peer())
 		}
-		for range 2 { // that it is already gone is no error
+		for range 2 { // killing a closed connection is not an error
 			if err := c.Kill(t.Context(), old.Peer().ID); err != nil {
 				t.Error(err)
 			}
 		}
 		time.Sleep(2 * time.Minute)
 		if left := keysOn(s); left != nil {
-			t.Errorf("left: %q", left)
+			t.Errorf("leftover keys: %q", left)
 		}
 		if s.Conns() != 1 {
 			t.Errorf("%d connections", s.Conns())
@@ -256,13 +256,14 @@ func TestKillEndsTheOtherConnectionAndWhatItHasSent(t *testing.T) {
 		}
 		s.Cut()
 		if err := c.Kill(t.Context(), 77); err == nil || errors.Is(err, errors.ErrUnsupported) {
-			t.Errorf("got %v, want the end of the connection", err)
+			t.Errorf("got %v, want a connection error", err)
 		}
 	})
 }
 
-// What an application needs of its own client is not the lock's business.
-func TestNodeTakesFromItsOptionsOnlyHowToConnect(t *testing.T) {
+// Pool, retry and command timeout options are meant for the application's own
+// client, and must not affect the node.
+func TestRedisNodeUsesOnlyConnectionOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		for i, s := range servers {
@@ -273,7 +274,7 @@ func TestNodeTakesFromItsOptionsOnlyHowToConnect(t *testing.T) {
 			o.ConnMaxLifetime, o.ConnMaxIdleTime = time.Second, time.Second
 			o.Limiter = refuser{}
 			nodes[i] = Redis(o)
-			*o = redis.Options{} // it is the caller's again
+			*o = redis.Options{} // Redis must have copied the options
 		}
 		l := newLocker(t, nodes, Config{})
 		for i := range 20 {
@@ -307,7 +308,7 @@ func TestOneConnectionPerNodeWhileOpenNoneAfterClose(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		time.Sleep(time.Hour) // kept by PINGs
+		time.Sleep(time.Hour) // PINGs keep the connections open
 		for i, s := range servers {
 			if s.Accepted() != 1 || s.Conns() != 1 {
 				t.Errorf("node %d: %d connections were made, %d are open", i+1, s.Accepted(), s.Conns())
@@ -325,7 +326,7 @@ func TestOneConnectionPerNodeWhileOpenNoneAfterClose(t *testing.T) {
 	})
 }
 
-func TestNodesNameIsItsAddress(t *testing.T) {
+func TestRedisNodeStringReturnsAddress(t *testing.T) {
 	for _, test := range []struct {
 		options redis.Options
 		want    string
@@ -341,12 +342,13 @@ func TestNodesNameIsItsAddress(t *testing.T) {
 		}
 	}
 	if Redis(nil) != nil {
-		t.Error("Redis(nil) is a node")
+		t.Error("Redis(nil) returned a node, want nil")
 	}
 }
 
-// The limit is that of each flight, counted from when it was sent.
-func TestLimitIsOfEachFlight(t *testing.T) {
+// The timeout applies to each flight separately, and starts when the flight is
+// sent.
+func TestConnTimeoutAppliesPerFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 300 * time.Millisecond
 		s := newRespServer(t, respfake.Options{})
@@ -364,8 +366,8 @@ func TestLimitIsOfEachFlight(t *testing.T) {
 	})
 }
 
-// A connection that was idle is still the same node's in either version of the protocol.
-func TestPingIsAnsweredInBothVersions(t *testing.T) {
+// A connection remains usable after an idle PING in both protocol versions.
+func TestPingWorksInRESP2AndRESP3(t *testing.T) {
 	for _, proto := range []int{2, 3} {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
@@ -385,29 +387,29 @@ var guarded = respfake.Options{Users: map[string]respfake.User{
 	"locker":  {Password: secret},
 }}
 
-// A node that refuses the credentials is said to, on the first call; and no
-// password is.
-func TestRefusedCredentialsAreNamed(t *testing.T) {
+// An authentication failure is reported on the first call, without revealing
+// the password.
+func TestRejectedCredentialsAreReported(t *testing.T) {
 	for name, test := range map[string]struct {
 		server   respfake.Options
 		user     string
 		password string
-		want     string // "" if it is let in
+		want     string // "" if authentication succeeds
 	}{
-		"right":                         {guarded, "", secret, ""},
-		"right user":                    {guarded, "locker", secret, ""},
-		"none needed":                   {respfake.Options{}, "", "", ""},
-		"right, no HELLO":               {respfake.Options{NoHello: true, Users: guarded.Users}, "", secret, ""},
-		"right user, no HELLO":          {respfake.Options{NoHello: true, Users: guarded.Users}, "locker", secret, ""},
-		"wrong password":                {guarded, "", secret + "x", "WRONGPASS"},
-		"wrong password for user":       {guarded, "locker", "x" + secret, "WRONGPASS"},
-		"wrong user":                    {guarded, "stranger", secret, "WRONGPASS"},
-		"no password":                   {guarded, "", "", "NOAUTH"},
-		"no password for user":          {guarded, "locker", "", "NOAUTH"},
-		"no password, Redis 6.2":        {respfake.Options{Version: "6.2.14", Users: guarded.Users}, "", "", "NOAUTH"},
-		"wrong password, Redis 6.2":     {respfake.Options{Version: "6.2.14", Users: guarded.Users}, "", "x" + secret, "WRONGPASS"},
-		"wrong password, no HELLO":      {respfake.Options{NoHello: true, Users: guarded.Users}, "", "x" + secret, "WRONGPASS"},
-		"password where none is needed": {respfake.Options{NoHello: true}, "", secret, "without any password"},
+		"correct password":           {guarded, "", secret, ""},
+		"correct user":               {guarded, "locker", secret, ""},
+		"no password required":       {respfake.Options{}, "", "", ""},
+		"correct password, no HELLO": {respfake.Options{NoHello: true, Users: guarded.Users}, "", secret, ""},
+		"correct user, no HELLO":     {respfake.Options{NoHello: true, Users: guarded.Users}, "locker", secret, ""},
+		"wrong password":             {guarded, "", secret + "x", "WRONGPASS"},
+		"wrong password for user":    {guarded, "locker", "x" + secret, "WRONGPASS"},
+		"wrong user":                 {guarded, "stranger", secret, "WRONGPASS"},
+		"no password":                {guarded, "", "", "NOAUTH"},
+		"no password for user":       {guarded, "locker", "", "NOAUTH"},
+		"no password, Redis 6.2":     {respfake.Options{Version: "6.2.14", Users: guarded.Users}, "", "", "NOAUTH"},
+		"wrong password, Redis 6.2":  {respfake.Options{Version: "6.2.14", Users: guarded.Users}, "", "x" + secret, "WRONGPASS"},
+		"wrong password, no HELLO":   {respfake.Options{NoHello: true, Users: guarded.Users}, "", "x" + secret, "WRONGPASS"},
+		"unexpected password":        {respfake.Options{NoHello: true}, "", secret, "without any password"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -431,23 +433,24 @@ func TestRefusedCredentialsAreNamed(t *testing.T) {
 					time.Sleep(time.Second)
 					_, again := l.TryAcquire(t.Context(), "k")
 					if again == nil || !strings.Contains(again.Error(), test.want) {
-						t.Errorf("later: %v", again)
+						t.Errorf("second attempt: got %v, want the same authentication error", again)
 					}
 					if n := asked(s, "set", "get", "eval", "evalsha"); n > 0 {
-						t.Errorf("%d commands went to a node that had not let us in", n)
+						t.Errorf("%d lock commands were sent without authentication", n)
 					}
-					// Once a pause, each on a connection of its own that is gone.
+					// The lane reconnects once per backoff interval, and closes
+					// each failed connection.
 					if n := s.Accepted(); n > 12 || s.Conns() > 1 {
 						t.Errorf("%d connections in a second, %d at once", n, s.Conns())
 					}
 					if text := printed(err) + printed(again); test.password != "" && strings.Contains(text, test.password) {
-						t.Errorf("the password is in:\n%s", text)
+						t.Errorf("error contains the password:\n%s", text)
 					}
 				}
 				l.Close(t.Context())
 				synctest.Wait()
 				if text := d.text(); test.password != "" && strings.Contains(text, test.password) {
-					t.Errorf("the password is in what was traced:\n%s", text)
+					t.Errorf("trace events contain the password:\n%s", text)
 				}
 				if s.Conns() != 0 {
 					t.Errorf("%d connections after Close", s.Conns())
@@ -457,8 +460,8 @@ func TestRefusedCredentialsAreNamed(t *testing.T) {
 	}
 }
 
-// Three of five nodes refuse the password.
-func TestMajorityThatRefusesThePasswordIsNamedAtOnce(t *testing.T) {
+// Three of five nodes reject the password.
+func TestWrongPasswordOnMajorityIsReportedImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var servers []*respfake.Server
 		var nodes []Node
@@ -476,26 +479,26 @@ func TestMajorityThatRefusesThePasswordIsNamedAtOnce(t *testing.T) {
 		defer cancel()
 		_, err := l.TryAcquire(ctx, "k")
 		if !errors.Is(err, ErrNoQuorum) || strings.Count(err.Error(), "WRONGPASS") != 3 {
-			t.Errorf("the first attempt: %v", err)
+			t.Errorf("first attempt: got %v, want ErrNoQuorum with 3 WRONGPASS errors", err)
 		}
 		_, err = l.Acquire(ctx, "k")
 		var failure *AttemptError
 		if !errors.As(err, &failure) || strings.Count(err.Error(), "WRONGPASS") != 3 || strings.Contains(printed(err), secret) {
 			t.Fatalf("got %v", err)
 		}
-		// It backs off, by 125 ms on average.
+		// The average backoff is 125 ms.
 		if failure.Attempts > 100 {
-			t.Errorf("%d attempts in 5 s", failure.Attempts)
+			t.Errorf("got %d attempts in 5s, want at most 100", failure.Attempts)
 		}
 		synctest.Wait()
 		if left := leftOn(servers); left != nil {
-			t.Errorf("left: %v", left)
+			t.Errorf("leftover keys: %v", left)
 		}
 	})
 }
 
-// Each node's own trouble is told, and the clean-up does not hide it.
-func TestErrorNamesEveryNodesTrouble(t *testing.T) {
+// The cleanup after a failed attempt must not overwrite the nodes' errors.
+func TestVotesReportEachRedisNodeFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		servers[1] = newRespServer(t, guarded)
@@ -505,7 +508,7 @@ func TestErrorNamesEveryNodesTrouble(t *testing.T) {
 		servers[3].Do(0, func(tx *respfake.Tx) { tx.Set("k", "somebody-else", respfake.SetOptions{}) })
 		servers[4].Refuse(true)
 		servers[4].Cut()
-		time.Sleep(2 * lane.IdlePing) // it has noticed
+		time.Sleep(2 * lane.IdlePing) // let the lane detect the outage
 		servers[2].Hang()
 
 		_, err := l.TryAcquire(t.Context(), "k")
@@ -528,12 +531,13 @@ func TestErrorNamesEveryNodesTrouble(t *testing.T) {
 			}
 		}
 		if strings.Contains(printed(err), "somebody-else") {
-			t.Errorf("a token is in %v", err)
+			t.Errorf("error contains a lock token: %v", err)
 		}
 	})
 }
 
-// Tokens prove ownership: they are in no error and no trace.
+// Lock tokens prove ownership, so they must not appear in errors or trace
+// events.
 func TestTokensAreNotPrinted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
@@ -554,16 +558,17 @@ func TestTokensAreNotPrinted(t *testing.T) {
 		text += d.text() + rivals.text()
 		for _, token := range []string{string(lease.Token()), "the-token-of-somebody-else"} {
 			if strings.Contains(text, token) {
-				t.Errorf("%s is in:\n%s", token, text)
+				t.Errorf("token %s appears in:\n%s", token, text)
 			}
 			if digest := Token(token).Digest(); !strings.Contains(text, digest) {
-				t.Errorf("the digest %s is not told: the test shows nothing", digest)
+				t.Errorf("test setup: digest %s does not appear in the output", digest)
 			}
 		}
 	})
 }
 
-// issuer hands out tokens, and tells everybody about new ones.
+// An issuer is an auth.StreamingCredentialsProvider whose credentials a test
+// can rotate.
 type issuer struct {
 	mu        sync.Mutex
 	now       auth.Credentials
@@ -604,9 +609,9 @@ func (i *issuer) count() int {
 	return len(i.listeners)
 }
 
-// A token that is replaced goes to the node ahead of the next request, and at the latest
-// with the next PING; the connection stays. With a wrong one it ends.
-func TestNewTokenIsToldOnTheConnection(t *testing.T) {
+// Rotated credentials are sent on the existing connection, before the next
+// request or idle PING. If the node rejects them, the connection is closed.
+func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, guarded)
 		tokens := &issuer{now: auth.NewBasicCredentials("locker", secret)}
@@ -625,7 +630,7 @@ func TestNewTokenIsToldOnTheConnection(t *testing.T) {
 			told = append(told, strings.Join(e.Args, " ")+e.Err)
 		}
 		if want := []string{"default " + secret, secret}; strings.Join(told, ",") != strings.Join(want, ",") {
-			t.Errorf("the node was told %q, want %q", told, want)
+			t.Errorf("got AUTH arguments %q, want %q", told, want)
 		}
 		if s.Accepted() != 1 || tokens.count() != 1 {
 			t.Errorf("%d connections, %d listeners", s.Accepted(), tokens.count())
@@ -637,7 +642,7 @@ func TestNewTokenIsToldOnTheConnection(t *testing.T) {
 			_, err = l.TryAcquire(t.Context(), "k2")
 		}
 		if err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
-			t.Errorf("with an expired token: %v", err)
+			t.Errorf("with expired credentials: got %v, want WRONGPASS", err)
 		}
 		tokens.issue("locker", secret)
 		time.Sleep(time.Second)
@@ -645,19 +650,20 @@ func TestNewTokenIsToldOnTheConnection(t *testing.T) {
 		l.Close(t.Context())
 		synctest.Wait()
 		if tokens.count() != 0 {
-			t.Errorf("%d listeners are left", tokens.count())
+			t.Errorf("got %d listeners after Close, want 0", tokens.count())
 		}
 		if strings.Contains(printed(err)+d.text(), secret) {
-			t.Error("a token is printed")
+			t.Error("an error or trace event contains the password")
 		}
 	})
 }
 
-// A provider that has no credentials is named, and nothing is locked without them.
-func TestProviderWithoutCredentialsIsNamed(t *testing.T) {
+// If the provider returns no credentials, acquiring fails with an error that
+// names the provider.
+func TestProviderWithoutCredentialsIsReported(t *testing.T) {
 	for name, tokens := range map[string]*issuer{
-		"an error": {err: errors.New("no identity is assigned")},
-		"nothing":  {},
+		"error":           {err: errors.New("no identity is assigned")},
+		"nil credentials": {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -674,9 +680,9 @@ func TestProviderWithoutCredentialsIsNamed(t *testing.T) {
 	}
 }
 
-// A server that has forgotten the old password takes the new one on the connection that
-// there is.
-func TestServerIsToldNewTokens(t *testing.T) {
+// After a password change, a real server accepts the new password on the
+// existing connection.
+func TestRealServerAcceptsRotatedCredentials(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
 	s.do(t, "acl", "setuser", "locker", "on", ">first", "~*", "+@all")
@@ -695,10 +701,11 @@ func TestServerIsToldNewTokens(t *testing.T) {
 	}
 }
 
-// Whatever the handshake runs into, there is no connection then, and the reason
-// is told: above all, no key is set in another database than the right one.
-func TestFailedHandshakeIsNoConnection(t *testing.T) {
-	own := errors.New("the user's own")
+// Any handshake failure closes the connection and reports the cause. In
+// particular, a failed SELECT must not cause keys to be set in the wrong
+// database.
+func TestFailedHandshakeClosesConnection(t *testing.T) {
+	own := errors.New("callback error")
 	for name, test := range map[string]struct {
 		server respfake.Options
 		client func(o *redis.Options)
@@ -707,7 +714,7 @@ func TestFailedHandshakeIsNoConnection(t *testing.T) {
 		"password":            {guarded, func(o *redis.Options) { o.Password = "wrong" }, "WRONGPASS"},
 		"no password":         {guarded, func(o *redis.Options) {}, "NOAUTH"},
 		"database":            {respfake.Options{}, func(o *redis.Options) { o.DB = 99 }, "DB index is out of range"},
-		"database of cluster": {respfake.Options{Cluster: true}, func(o *redis.Options) { o.DB = 3 }, "SELECT is not allowed"},
+		"database in cluster": {respfake.Options{Cluster: true}, func(o *redis.Options) { o.DB = 3 }, "SELECT is not allowed"},
 		"name":                {respfake.Options{}, func(o *redis.Options) { o.ClientName = "a b" }, "Client names cannot contain spaces"},
 		"OnConnect": {respfake.Options{}, func(o *redis.Options) {
 			o.OnConnect = func(context.Context, *redis.Conn) error { return own }
@@ -716,13 +723,13 @@ func TestFailedHandshakeIsNoConnection(t *testing.T) {
 			o.OnConnect = func(ctx context.Context, c *redis.Conn) error { return c.Incr(ctx, "list").Err() }
 		}, "WRONGTYPE"},
 		"wrapped in OnConnect": {respfake.Options{}, func(o *redis.Options) {
-			o.OnConnect = func(context.Context, *redis.Conn) error { return fmt.Errorf("the user's words: %w", own) }
-		}, "the user's words: " + own.Error()},
+			o.OnConnect = func(context.Context, *redis.Conn) error { return fmt.Errorf("callback context: %w", own) }
+		}, "callback context: " + own.Error()},
 		"deadline in OnConnect": {respfake.Options{}, func(o *redis.Options) {
 			o.OnConnect = func(context.Context, *redis.Conn) error { return context.DeadlineExceeded }
 		}, context.DeadlineExceeded.Error()},
 		"password, no HELLO": {respfake.Options{NoHello: true, Users: guarded.Users}, func(o *redis.Options) { o.Password = "wrong" }, "WRONGPASS"},
-		"nothing in OnConnect": {respfake.Options{}, func(o *redis.Options) {
+		"nil reply in OnConnect": {respfake.Options{}, func(o *redis.Options) {
 			o.OnConnect = func(ctx context.Context, c *redis.Conn) error { return c.Get(ctx, "nothing").Err() }
 		}, redis.Nil.Error()},
 		"dialer": {respfake.Options{}, func(o *redis.Options) {
@@ -741,15 +748,15 @@ func TestFailedHandshakeIsNoConnection(t *testing.T) {
 						c.Close()
 					}
 					if err == nil || !strings.Contains(err.Error(), test.want) {
-						t.Errorf("got %v, want an error that says %q", err, test.want)
+						t.Errorf("got %v, want an error containing %q", err, test.want)
 					}
 					if errors.Is(err, context.DeadlineExceeded) {
-						t.Errorf("%v passes for the end of the caller's context", err)
+						t.Errorf("%v matches context.DeadlineExceeded, but the caller's context is not done", err)
 					}
 				}
 				synctest.Wait()
 				if s.Conns() != 0 {
-					t.Errorf("%d connections are left", s.Conns())
+					t.Errorf("%d connections leaked", s.Conns())
 				}
 				for _, unidentified := range []bool{false, true} {
 					l := newLocker(t, []Node{Redis(o)}, Config{AllowUnidentified: unidentified})
@@ -759,15 +766,15 @@ func TestFailedHandshakeIsNoConnection(t *testing.T) {
 					}
 				}
 				if n := asked(s, "set", "eval", "evalsha"); n != 0 {
-					t.Errorf("%d locks were tried", n)
+					t.Errorf("got %d lock commands, want 0", n)
 				}
 			})
 		})
 	}
 }
 
-// OnConnect may set up what everything else on the connection rests on.
-func TestUsersOnConnectRunsFirst(t *testing.T) {
+// OnConnect runs before the library's own commands, which may depend on it.
+func TestOnConnectRunsBeforeLockCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
@@ -793,18 +800,18 @@ func TestUsersOnConnectRunsFirst(t *testing.T) {
 	})
 }
 
-// Whom a connection has reached is told where it may be asked, and where it may
-// not it works all the same.
-func TestPeerIsWhoAnswers(t *testing.T) {
+// Peer reports the client ID and run ID if the ACL allows reading them. The
+// connection works either way.
+func TestConnPeerReportsPermittedIDs(t *testing.T) {
 	for name, test := range map[string]struct {
 		deny      []string
 		id, runID bool
 	}{
-		"all may be asked": {nil, true, true},
-		"no INFO":          {[]string{"info"}, true, false},
-		"no CLIENT ID":     {[]string{"client|id"}, false, true},
-		"no CLIENT":        {[]string{"client"}, false, true},
-		"nothing":          {[]string{"info", "client"}, false, false},
+		"all allowed":       {nil, true, true},
+		"no INFO":           {[]string{"info"}, true, false},
+		"no CLIENT ID":      {[]string{"client|id"}, false, true},
+		"no CLIENT":         {[]string{"client"}, false, true},
+		"no INFO or CLIENT": {[]string{"info", "client"}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -830,7 +837,7 @@ func TestPeerIsWhoAnswers(t *testing.T) {
 	}
 }
 
-// A node that is not there yet, or never answers, does not hold up Close.
+// A handshake with an unreachable or unresponsive node does not delay Close.
 func TestCloseDoesNotWaitForAHandshake(t *testing.T) {
 	for name, fault := range map[string]func(s *respfake.Server){
 		"blackhole": func(s *respfake.Server) { s.Blackhole(true) },
@@ -864,14 +871,15 @@ func TestCloseDoesNotWaitForAHandshake(t *testing.T) {
 	}
 }
 
-// Connecting takes no longer than DialTimeout, a second if nothing else is said.
-func TestConnectingEndsInTime(t *testing.T) {
+// DialTimeout, which defaults to one second, limits dialing and the handshake
+// together.
+func TestConnectHonorsDialTimeout(t *testing.T) {
 	for name, fault := range map[string]func(s *respfake.Server){
-		"blackhole":   func(s *respfake.Server) { s.Blackhole(true) },
-		"hung":        func(s *respfake.Server) { s.Hang() },
-		"each slow":   func(s *respfake.Server) { s.Lag(400 * time.Millisecond) },
-		"no HELLO":    func(s *respfake.Server) { s.Mute(1, "hello") },
-		"no identity": func(s *respfake.Server) { s.Mute(1, "info") },
+		"blackhole":    func(s *respfake.Server) { s.Blackhole(true) },
+		"hung":         func(s *respfake.Server) { s.Hang() },
+		"slow replies": func(s *respfake.Server) { s.Lag(400 * time.Millisecond) },
+		"no HELLO":     func(s *respfake.Server) { s.Mute(1, "hello") },
+		"no identity":  func(s *respfake.Server) { s.Mute(1, "info") },
 	} {
 		for timeout, want := range map[time.Duration]time.Duration{0: redisnode.DialTimeout, 300 * time.Millisecond: 300 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, " ", timeout), func(t *testing.T) {
@@ -882,18 +890,19 @@ func TestConnectingEndsInTime(t *testing.T) {
 					o.DialTimeout = timeout
 					start := time.Now()
 					_, err := Redis(o).Connect(t.Context(), connLimit)
-					// The socket has the same deadline; either may be the first to say so.
+					// The socket has the same deadline as the dial context, so
+					// either may fire first.
 					if took := time.Since(start); err == nil || took != want ||
 						!strings.Contains(err.Error(), fmt.Sprint("within ", want)) && !errors.Is(err, os.ErrDeadlineExceeded) {
 						t.Errorf("after %v: %v", took, err)
 					}
 					if errors.Is(err, context.DeadlineExceeded) {
-						t.Errorf("%v passes for the end of the caller's context", err)
+						t.Errorf("%v matches context.DeadlineExceeded, but the caller's context is not done", err)
 					}
 					s.Continue()
 					time.Sleep(2 * time.Second)
 					if s.Conns() != 0 {
-						t.Errorf("%d connections are left", s.Conns())
+						t.Errorf("%d connections leaked", s.Conns())
 					}
 				})
 			})
@@ -901,15 +910,15 @@ func TestConnectingEndsInTime(t *testing.T) {
 	}
 }
 
-// restricted lets only bob and carol lock anything, the one without a password.
+// restricted allows only bob, who has no password, and carol to acquire locks.
 var restricted = respfake.Options{Users: map[string]respfake.User{
 	"default": {Deny: []string{"set"}},
 	"bob":     {},
 	"carol":   {Password: secret},
 }}
 
-// trials of the options that a node takes over: with the option the connection is as
-// the trial wants it, and without it is not.
+// trials holds test cases for the redis.Options fields that a node uses. In
+// each, wanted must report true if and only if the option is set.
 var trials = map[string]struct {
 	server respfake.Options
 	set    func(o *redis.Options)
@@ -949,14 +958,15 @@ var trials = map[string]struct {
 	"DisableIndentity": {set: switchOn("DisableIndentity"), wanted: notSent("client|setinfo")},
 }
 
-// triedElsewhere are options with tests of their own.
+// triedElsewhere maps options that have their own tests to those tests.
 var triedElsewhere = map[string]func(t *testing.T){
-	"Dialer":      TestUsersOnConnectRunsFirst, // like every other test on a server in memory
-	"DialTimeout": TestConnectingEndsInTime,
+	"Dialer":      TestOnConnectRunsBeforeLockCommands, // every test with an in-memory server uses Dialer
+	"DialTimeout": TestConnectHonorsDialTimeout,
 	"TLSConfig":   TestUnknownCertificateIsRefusedAndNamed,
 }
 
-// switchOn sets an option that not every version of go-redis has, or wants to be used.
+// switchOn returns a function that enables a boolean option. It uses reflection
+// because the option may be missing or deprecated in some go-redis versions.
 func switchOn(name string) func(o *redis.Options) {
 	return func(o *redis.Options) {
 		if f := reflect.ValueOf(o).Elem().FieldByName(name); f.IsValid() {
@@ -981,23 +991,23 @@ func notSent(command string) func(*respfake.Server, Conn, string, string) bool {
 	return func(s *respfake.Server, _ Conn, _, _ string) bool { return len(s.Log(command)) == 0 }
 }
 
-// A field that go-redis gets has to be tried, and listed, before a node has it or does
-// without it.
-func TestEveryOptionOfGoRedisIsKnown(t *testing.T) {
+// Each new field of redis.Options must be listed in redisnode.Taken, and tested
+// if nodes use it.
+func TestEveryGoRedisOptionIsClassified(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[redis.Options]()) {
 		takes, known := redisnode.Taken[f.Name]
 		_, tried := trials[f.Name]
 		switch {
 		case !f.IsExported():
 		case !known:
-			t.Errorf("redis.Options.%s is not known: try it, and say in options.go whether a node takes it over", f.Name)
+			t.Errorf("redis.Options.%s is unknown: decide whether nodes use it and add it to redisnode.Taken", f.Name)
 		case takes && !tried && triedElsewhere[f.Name] == nil:
-			t.Errorf("redis.Options.%s is taken over, and not tried", f.Name)
+			t.Errorf("redis.Options.%s is used by nodes but has no test", f.Name)
 		}
 	}
 }
 
-func TestOptionsDoWhatTheySay(t *testing.T) {
+func TestConnectionOptionsTakeEffect(t *testing.T) {
 	for name, trial := range trials {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -1012,7 +1022,7 @@ func TestOptionsDoWhatTheySay(t *testing.T) {
 					}
 					field := reflect.ValueOf(o).Elem().FieldByName(name)
 					if !field.IsValid() {
-						t.Skip("this version of go-redis does not have it")
+						t.Skip("this version of go-redis does not have the option")
 					}
 					if !with {
 						field.SetZero()
@@ -1022,7 +1032,7 @@ func TestOptionsDoWhatTheySay(t *testing.T) {
 						t.Fatal(err)
 					}
 					if got := err == nil && trial.wanted(s, c, network, addr); got != with {
-						t.Errorf("set: %v, and its effect is there: %v", with, got)
+						t.Errorf("option set: %v, but in effect: %v", with, got)
 					}
 					if err == nil {
 						c.Close()
@@ -1033,8 +1043,9 @@ func TestOptionsDoWhatTheySay(t *testing.T) {
 	}
 }
 
-// What an application sets for its own commands changes nothing here, whatever it is.
-func TestOtherOptionsAreTheApplications(t *testing.T) {
+// Options that only concern the application's own commands have no effect on a
+// node.
+func TestNonConnectionOptionsAreIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)

@@ -13,34 +13,35 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-func TestTryDoRunsNowOrNotAtAll(t *testing.T) {
+func TestTryDoRunsImmediatelyOrFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		broken := errors.New("broken")
 		runs := 0
 		err := locker.TryDo(t.Context(), "report", func(ctx context.Context, lease *redlock.Lease) error {
 			runs++
-			time.Sleep(time.Minute) // it is renewed
+			time.Sleep(time.Minute) // outlast the TTL to require renewal
 			if err := locker.TryDo(t.Context(), "report", func(context.Context, *redlock.Lease) error { runs++; return nil }); !errors.Is(err, redlock.ErrHeld) {
-				t.Errorf("meanwhile it says %v", err)
+				t.Errorf("TryDo while held: got %v, want ErrHeld", err)
 			}
 			return errors.Join(ctx.Err(), broken)
 		})
 		if !errors.Is(err, broken) || errors.Is(err, context.Canceled) || runs != 1 {
-			t.Errorf("after %d runs it says %v", runs, err)
+			t.Errorf("got %d runs and %v, want 1 run and only the function's error", runs, err)
 		}
 		if err := locker.TryDo(t.Context(), "report", nil); !errors.Is(err, redlock.ErrInvalid) {
-			t.Errorf("without a function it says %v", err)
+			t.Errorf("TryDo with a nil function: got %v, want ErrInvalid", err)
 		}
 		if lease, err := locker.TryAcquire(t.Context(), "report"); err != nil {
-			t.Errorf("afterwards: %v", err)
+			t.Errorf("TryAcquire after TryDo: %v", err)
 		} else if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// Whoever comes first makes the report; the others need not wait for it.
+// The first client to acquire the lock generates the report. Other clients skip
+// the work instead of waiting.
 func ExampleLocker_TryDo() {
 	locker, err := redlock.Dial(urls, redlock.Config{})
 	if err != nil {
@@ -51,6 +52,6 @@ func ExampleLocker_TryDo() {
 		return placeOrder(ctx)
 	})
 	if errors.Is(err, redlock.ErrHeld) {
-		fmt.Println("it is being made")
+		fmt.Println("another client is generating the report")
 	}
 }

@@ -25,7 +25,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// memNodes are n nodes in memory, twice: as a test changes them, and as New takes them.
+// memNodes returns n in-memory nodes, both as their concrete type, for
+// injecting faults, and as arguments for New.
 func memNodes(n int) ([]*nodetest.Node, []Node) {
 	var mem []*nodetest.Node
 	var nodes []Node
@@ -36,7 +37,8 @@ func memNodes(n int) ([]*nodetest.Node, []Node) {
 	return mem, nodes
 }
 
-// ways are one client's ways to the nodes, also twice.
+// ways returns one client's network paths to the nodes, in the same two forms
+// as memNodes.
 func ways(mem []*nodetest.Node) (ways []*nodetest.Way, nodes []Node) {
 	for _, n := range mem {
 		w := n.Way()
@@ -45,7 +47,8 @@ func ways(mem []*nodetest.Node) (ways []*nodetest.Way, nodes []Node) {
 	return ways, nodes
 }
 
-// newLocker is a Locker in a bubble, closed with the test.
+// newLocker returns a Locker for use in a synctest bubble. It is closed when
+// the test ends.
 func newLocker(t testing.TB, nodes []Node, cfg Config) *Locker {
 	t.Helper()
 	if cfg.Clock == nil {
@@ -63,7 +66,8 @@ func newLocker(t testing.TB, nodes []Node, cfg Config) *Locker {
 	return l
 }
 
-// holders lists what each node holds for key, as digests.
+// holders returns the digest of key's token on each node, or "-" if the node
+// has none, separated by spaces.
 func holders(mem []*nodetest.Node, key string) string {
 	var all []string
 	for _, n := range mem {
@@ -87,7 +91,7 @@ func heldOn(mem []*nodetest.Node, key string, token Token) int {
 	return count
 }
 
-// locks are the keys of the locks that a node holds: its keys without the counters.
+// locks returns the keys on n, excluding fence counters.
 func locks(n *nodetest.Node) []string {
 	return slices.DeleteFunc(n.Keys(), func(key string) bool { return strings.Contains(key, fenceMark) })
 }
@@ -99,7 +103,7 @@ func goroutines() int {
 	return strings.Count(stacks, "created by golang.org/x/sync/errgroup.") + strings.Count(stacks, "created by context.")
 }
 
-// underRace reports whether the race detector watches.
+// underRace reports whether the race detector is enabled.
 func underRace() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
@@ -120,14 +124,14 @@ var doForms = map[string]func(ctx context.Context, l *Locker, fn func(context.Co
 
 func noWork(context.Context) error { return nil }
 
-// diary notes what a Trace is told.
+// A diary records Trace events.
 type diary struct {
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	events []any
 	errs   []error
 }
 
-// trace is a Trace that tells d everything.
+// trace returns a Trace that records its events in d.
 func (d *diary) trace() *Trace {
 	return &Trace{
 		Acquired: func(e AcquireEvent) { d.note(e, e.Err) },
@@ -147,14 +151,15 @@ func (d *diary) note(event any, err error) {
 	}
 }
 
-// read returns how many events there were, and the errors among them.
+// read returns the number of recorded events and the errors that they carried.
 func (d *diary) read() (events int, errs []error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.events), d.errs
 }
 
-// text is everything that was told, in every form it could be printed in.
+// text formats all recorded events and errors with several fmt verbs, so that
+// tests can search for leaked secrets.
 func (d *diary) text() (all string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -167,7 +172,8 @@ func (d *diary) text() (all string) {
 	return all
 }
 
-// printed is an error in every form it could be printed in, and all it wraps.
+// printed formats err and every error that it wraps with several fmt verbs, so
+// that tests can search for leaked secrets.
 func printed(err error) string {
 	all := fmt.Sprintf("%v\n%+v\n%#v\n%q\n", err, err, err, err)
 	switch err := err.(type) {
@@ -183,7 +189,8 @@ func printed(err error) string {
 	return all
 }
 
-// What tests of single flights have in common with those of package redisnode.
+// Helpers for sending a single flight (a batch of operations), shared with the
+// tests of package redisnode.
 var (
 	dialConn  = flighttest.Connect
 	mustSend  = flighttest.Send
@@ -197,25 +204,25 @@ var (
 
 const connLimit = flighttest.Limit
 
-// hang is how long anything on a real server may take before a test gives it
-// up for hung. How long it does take is not tested.
+// hang is the timeout for operations on real servers. It is only meant to
+// detect hangs, not to test latency.
 const hang = 2 * time.Minute
 
-// patient is a Config for real servers on a machine that is busy with something
-// else: nothing is late there.
+// patient returns a Config for real servers, with timeouts long enough for a
+// heavily loaded machine.
 func patient() Config {
 	return Config{DurableNodes: true, AllowUnidentified: true, TTL: 20 * time.Second, NodeTimeout: 5 * time.Second, Clock: clock.System{}}
 }
 
-// realServer is a server process, and someone who may do everything there.
+// A realServer is a Redis process together with an unrestricted admin client.
 type realServer struct {
 	*redisproc.Server
-	options redis.Options // for the lock
+	options redis.Options // used by the Locker
 	admin   *redis.Client
 }
 
-// startServer starts a server that ends with the test, or skips the test where
-// there is none to start.
+// startServer starts a server that runs until the test ends. It skips the test
+// if no server can be started on this machine.
 func startServer(t testing.TB, o redisproc.Options) *realServer {
 	t.Helper()
 	redisproc.Require(t)
@@ -239,7 +246,7 @@ func startServer(t testing.TB, o redisproc.Options) *realServer {
 	return r
 }
 
-// startServers starts n servers without any peculiarities.
+// startServers starts n servers with default options.
 func startServers(t testing.TB, n int) (servers []*realServer, nodes []Node) {
 	t.Helper()
 	for range n {
@@ -249,10 +256,10 @@ func startServers(t testing.TB, n int) (servers []*realServer, nodes []Node) {
 	return servers, nodes
 }
 
-// node is the server as the lock sees it.
+// node returns a Node that connects with s.options.
 func (s *realServer) node() Node { return Redis(&s.options) }
 
-// proxyTo starts a proxy to a server that ends with the test.
+// proxyTo starts a proxy to s that runs until the test ends.
 func proxyTo(t testing.TB, s *realServer) *redisproc.Proxy {
 	t.Helper()
 	p, err := redisproc.NewProxy(s.Addr())
@@ -263,7 +270,7 @@ func proxyTo(t testing.TB, s *realServer) *redisproc.Proxy {
 	return p
 }
 
-// do has the admin run a command that must not fail.
+// do runs a command on the admin client and fails the test on error.
 func (s *realServer) do(t testing.TB, args ...any) any {
 	t.Helper()
 	got, err := s.admin.Do(context.Background(), args...).Result()
@@ -273,7 +280,7 @@ func (s *realServer) do(t testing.TB, args ...any) any {
 	return got
 }
 
-// keys are what the server holds in the database of the lock.
+// keys returns all keys in the database that the Locker uses.
 func (s *realServer) keys(t testing.TB) (keys []string) {
 	t.Helper()
 	_, err := s.admin.Pipelined(context.Background(), func(p redis.Pipeliner) error {
@@ -290,7 +297,7 @@ func (s *realServer) keys(t testing.TB) (keys []string) {
 	return keys
 }
 
-// conns counts the connections to the server, but for the admin's own.
+// conns counts the server's connections, excluding the admin client's.
 func (s *realServer) conns(t testing.TB) int {
 	t.Helper()
 	list, err := s.admin.ClientList(context.Background()).Result()
@@ -300,7 +307,7 @@ func (s *realServer) conns(t testing.TB) int {
 	return strings.Count(list, "\n") - 1
 }
 
-// onServers is a Locker on real nodes, closed with the test.
+// onServers returns a Locker for real servers. It is closed when the test ends.
 func onServers(t testing.TB, nodes []Node, cfg Config) *Locker {
 	t.Helper()
 	l, err := New(nodes, cfg)
@@ -311,7 +318,7 @@ func onServers(t testing.TB, nodes []Node, cfg Config) *Locker {
 	return l
 }
 
-// shut closes a Locker whose nodes are all up.
+// shut closes l and fails the test on error. All of l's nodes must be up.
 func shut(t testing.TB, l *Locker) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
@@ -321,7 +328,7 @@ func shut(t testing.TB, l *Locker) {
 	}
 }
 
-// eventually waits until what is reported is what is wanted.
+// eventually polls report until it returns want, and fails the test on timeout.
 func eventually[T comparable](t testing.TB, what string, want T, report func() T) {
 	t.Helper()
 	deadline := time.Now().Add(hang)
@@ -331,14 +338,15 @@ func eventually[T comparable](t testing.TB, what string, want T, report func() T
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Errorf("%s: %v, want %v", what, got, want)
+			t.Errorf("%s: got %v, want %v", what, got, want)
 			return
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// freePort is a port of the address that nobody listened on a moment ago.
+// freePort returns a currently unused TCP port on host. It does not reserve the
+// port.
 func freePort(t testing.TB, host string) (port string, ok bool) {
 	t.Helper()
 	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
@@ -350,8 +358,8 @@ func freePort(t testing.TB, host string) (port string, ok bool) {
 	return port, err == nil
 }
 
-// serverVersion is the major version of the servers that tests start: 7 for Valkey too, which
-// is like Redis 7.2.
+// serverVersion returns the major version of the server binary that tests use.
+// It returns 7 for Valkey, which is compatible with Redis 7.2.
 func serverVersion(t testing.TB) int {
 	t.Helper()
 	redisproc.Require(t)
@@ -370,14 +378,14 @@ func serverVersion(t testing.TB) int {
 	major, _, _ := strings.Cut(version, ".")
 	n, err := strconv.Atoi(major)
 	if err != nil {
-		t.Fatalf("%s says %s", binary, out)
+		t.Fatalf("cannot parse the version of %s: %s", binary, out)
 	}
 	return n
 }
 
-// inCluster are the options of a server in cluster mode. The port on which members talk is
-// 10000 above the other by default, which may be past the last there is; before version 7
-// there is no other choice.
+// inCluster returns options for a server in cluster mode. The cluster bus port
+// defaults to the client port plus 10,000, which may be out of range. It is not
+// configurable before Redis 7, so older servers get a low enough client port.
 func inCluster(t testing.TB) redisproc.Options {
 	t.Helper()
 	o := redisproc.Options{Args: []string{"--cluster-enabled", "yes"}}
@@ -395,12 +403,12 @@ func inCluster(t testing.TB) redisproc.Options {
 			return o
 		}
 	}
-	t.Fatal("no free port that leaves room for another")
+	t.Fatal("no free port is low enough to allow a cluster bus port")
 	return o
 }
 
-// newRespServer is a Redis in memory that knows the scripts, for bubbles. It is
-// closed with the test.
+// newRespServer returns an in-memory Redis server with Go versions of the lock
+// scripts, for use in a synctest bubble. It is closed when the test ends.
 func newRespServer(t testing.TB, o respfake.Options) *respfake.Server {
 	t.Helper()
 	s := respfake.New(o)
@@ -413,12 +421,13 @@ func newRespServer(t testing.TB, o respfake.Options) *respfake.Server {
 	return s
 }
 
-// respOptions are the options of a client of s, the ith of its test.
+// respOptions returns client options for s. The index i gives each server in a
+// test a distinct address.
 func respOptions(s *respfake.Server, i int) *redis.Options {
 	return &redis.Options{Addr: fmt.Sprint("127.0.0.1:", 7001+i), Dialer: s.Dialer()}
 }
 
-// respNodes are n nodes with a Redis in memory each.
+// respNodes returns n in-memory Redis servers and a Node for each.
 func respNodes(t testing.TB, n int, o respfake.Options) ([]*respfake.Server, []Node) {
 	t.Helper()
 	var servers []*respfake.Server
@@ -431,7 +440,7 @@ func respNodes(t testing.TB, n int, o respfake.Options) ([]*respfake.Server, []N
 	return servers, nodes
 }
 
-// releaseInGo is release.lua.
+// releaseInGo implements release.lua.
 func releaseInGo(tx *respfake.Tx, keys, argv []string) any {
 	ours, answer := compare(tx, keys, argv)
 	tx.Del(ours...)
@@ -441,7 +450,7 @@ func releaseInGo(tx *respfake.Tx, keys, argv []string) any {
 	return answer
 }
 
-// acquireInGo is acquire.lua.
+// acquireInGo implements acquire.lua.
 func acquireInGo(tx *respfake.Tx, keys, argv []string) any {
 	outlives, _ := strconv.Atoi(argv[len(argv)-1])
 	var answer []any
@@ -476,7 +485,7 @@ func acquireInGo(tx *respfake.Tx, keys, argv []string) any {
 	return answer
 }
 
-// stampInGo is stamp.lua.
+// stampInGo implements stamp.lua.
 func stampInGo(tx *respfake.Tx, keys, argv []string) any {
 	outlives, _ := strconv.Atoi(argv[len(argv)-1])
 	var answer []any
@@ -504,7 +513,8 @@ func stampInGo(tx *respfake.Tx, keys, argv []string) any {
 	return answer
 }
 
-// counted is what a counter says: 0 if there is none, false if it is no number.
+// counted returns the value of a fence counter, or 0 if it does not exist. It
+// reports false if the value is not a number or is too large.
 func counted(tx *respfake.Tx, counter string) (int64, bool) {
 	text, isText := tx.MGet(counter)[0].(string)
 	if !isText {
@@ -514,7 +524,7 @@ func counted(tx *respfake.Tx, counter string) (int64, bool) {
 	return int64(n), err == nil && n < 1<<53-1
 }
 
-// extendInGo is extend.lua.
+// extendInGo implements extend.lua.
 func extendInGo(tx *respfake.Tx, keys, argv []string) any {
 	n := len(argv) / 2
 	locks, counters := keys[:n], keys[n:]
@@ -541,7 +551,8 @@ func extendInGo(tx *respfake.Tx, keys, argv []string) any {
 	return answer
 }
 
-// compare is what both scripts begin with.
+// compare implements the token check of release.lua and extend.lua. It returns
+// the keys whose tokens match, and the script's reply for each key.
 func compare(tx *respfake.Tx, keys, tokens []string) (ours []string, answer []any) {
 	for i, held := range tx.MGet(keys...) {
 		switch held {
@@ -557,7 +568,7 @@ func compare(tx *respfake.Tx, keys, tokens []string) (ours []string, answer []an
 	return ours, answer
 }
 
-// bystander is a client of s that is none of ours.
+// bystander returns a go-redis client for s that is independent of any Locker.
 func bystander(t testing.TB, s *respfake.Server) *redis.Client {
 	t.Helper()
 	rdb := redis.NewClient(&redis.Options{
@@ -568,7 +579,7 @@ func bystander(t testing.TB, s *respfake.Server) *redis.Client {
 	return rdb
 }
 
-// forgetScripts empties the server's script cache.
+// forgetScripts flushes the script cache of each server.
 func forgetScripts(t testing.TB, servers ...*respfake.Server) {
 	t.Helper()
 	for _, s := range servers {
@@ -580,13 +591,13 @@ func forgetScripts(t testing.TB, servers ...*respfake.Server) {
 	}
 }
 
-// keysOn are the keys of a server's database 0.
+// keysOn returns the keys in database 0 of s.
 func keysOn(s *respfake.Server) (keys []string) {
 	s.Do(0, func(tx *respfake.Tx) { keys = tx.Keys() })
 	return keys
 }
 
-// tokenOn is what the server holds for key, "" for nothing.
+// tokenOn returns the value of key on s, or "" if there is none.
 func tokenOn(s *respfake.Server, key string) (token Token) {
 	s.Do(0, func(tx *respfake.Tx) {
 		text, _, _ := tx.Get(key)
@@ -595,7 +606,7 @@ func tokenOn(s *respfake.Server, key string) (token Token) {
 	return token
 }
 
-// leftOn are the keys that any of the servers holds.
+// leftOn returns all keys on the servers, each labeled with its node number.
 func leftOn(servers []*respfake.Server) (left []string) {
 	for i, s := range servers {
 		for _, key := range keysOn(s) {
@@ -605,10 +616,10 @@ func leftOn(servers []*respfake.Server) (left []string) {
 	return left
 }
 
-// asked counts the requests of these names that the server has taken up.
+// asked returns how many times s has processed any of the named commands.
 func asked(s *respfake.Server, commands ...string) int { return len(s.Log(commands...)) }
 
-// commandsIn are the commands that were sent, each once, sorted.
+// commandsIn returns the distinct command names in entries, sorted.
 func commandsIn(entries []respfake.Entry) []string {
 	var all []string
 	for _, e := range entries {
@@ -618,11 +629,11 @@ func commandsIn(entries []respfake.Entry) []string {
 	return slices.Compact(all)
 }
 
-// shortConn is a connection that ends after so many more bytes have been read
-// from it, wherever in a reply that is. Until it is told, it does not.
+// A shortConn closes after a set number of bytes has been read from it, even in
+// the middle of a reply.
 type shortConn struct {
 	net.Conn
-	left int // negative: no end
+	left int // bytes until it closes; negative means no limit
 }
 
 func (c *shortConn) Read(b []byte) (int, error) {
