@@ -106,7 +106,6 @@ func TestAttemptThatUsesUpItsValidityIsTooSlow(t *testing.T) {
 	})
 }
 
-// Held, no quorum and lost are different things.
 func TestTryAcquireDistinguishesHeldFromNoQuorum(t *testing.T) {
 	refused := errors.New("connection refused")
 	for _, c := range []struct {
@@ -304,8 +303,8 @@ func TestValidityCountsFromTheWinningAttempt(t *testing.T) {
 	})
 }
 
-// Whatever a minority of nodes does, rounds succeed, and whatever all of them do,
-// calls end in time.
+// Acquire and release succeed without delay under every kind of fault on a
+// minority of nodes.
 func TestFaultyMinorityDoesNotAffectCallers(t *testing.T) {
 	for name, spoil := range badNodes() {
 		for _, bad := range [][]int{

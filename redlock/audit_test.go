@@ -365,7 +365,8 @@ func TestAuditFindsAReplicaAndAnEvictingNode(t *testing.T) {
 	})
 }
 
-// The wall clock of one node is wrong, and that of this machine is.
+// Audit blames the local wall clock if the nodes agree with each other but not
+// with it.
 func TestAuditComparesClocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := respNodes(t, 3, respfake.Options{})
