@@ -390,7 +390,7 @@ func TestAuditComparesClocks(t *testing.T) {
 // The report includes authentication errors, but never a password.
 func TestAuditReportOmitsPasswords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers, nodes := respNodes(t, 3, guarded)
+		servers, nodes := respNodes(t, 3, passwordProtected)
 		for i, password := range []string{secret, "wrong-" + secret, ""} {
 			o := respOptions(servers[i], i)
 			o.Password = password
@@ -411,12 +411,13 @@ func TestAuditReportOmitsPasswords(t *testing.T) {
 	})
 }
 
-// durably holds the server arguments that make every write survive a restart.
-var durably = []string{"--appendonly", "yes", "--appendfsync", "always", "--no-appendfsync-on-rewrite", "no"}
+// durableServerArgs holds the server arguments that make every write survive a
+// restart.
+var durableServerArgs = []string{"--appendonly", "yes", "--appendfsync", "always", "--no-appendfsync-on-rewrite", "no"}
 
-// forgetful returns a Config for real servers with DurableNodes unset, so that
-// newly started servers are quarantined.
-func forgetful() Config {
+// nonDurableServerConfig returns a Config for real servers with DurableNodes
+// unset, so that newly started servers are quarantined.
+func nonDurableServerConfig() Config {
 	cfg := patient()
 	cfg.DurableNodes = false
 	return cfg
@@ -509,10 +510,10 @@ func TestAuditSuggestsACLFix(t *testing.T) {
 
 func TestAuditReportsPersistenceAndEviction(t *testing.T) {
 	t.Parallel()
-	durable := startServer(t, redisproc.Options{Args: durably})
+	durable := startServer(t, redisproc.Options{Args: durableServerArgs})
 	memory := startServer(t, redisproc.Options{})
 	evicting := startServer(t, redisproc.Options{Args: []string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru", "--save", "3600", "1"}})
-	r := audited(t, onServers(t, []Node{durable.node(), memory.node(), evicting.node()}, forgetful()))
+	r := audited(t, onServers(t, []Node{durable.node(), memory.node(), evicting.node()}, nonDurableServerConfig()))
 	for i, want := range []string{"yes", "no", "no"} {
 		n := r.Nodes[i]
 		if n.Durable != want || n.Facts.Version == "" || n.Facts.UptimeS < 0 || n.Facts.Role != "master" || n.Facts.RoundTripMS <= 0 || n.ClockOffset == nil {
@@ -543,7 +544,7 @@ func TestAuditDistinguishesDeadReplicaAndQuarantinedNodes(t *testing.T) {
 	if err := servers[2].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	r := audited(t, onServers(t, nodes, forgetful()))
+	r := audited(t, onServers(t, nodes, nonDurableServerConfig()))
 	wantFound(t, r, r.Nodes[1].Node, "problem: is a replica")
 	wantFound(t, r, r.Nodes[2].Node, "problem: does not answer", "refused")
 	wantFound(t, r, r.Nodes[3].Node, "problem: is quarantined for ", "restarted ", ", MaxTTL 30s: wait")

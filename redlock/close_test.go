@@ -341,32 +341,32 @@ func TestCloseInsideFunctionLeavesKeyToExpire(t *testing.T) {
 type timerClock struct {
 	clock.Clock
 	mu  sync.Mutex // guards due
-	due map[*knownTimer]time.Time
+	due map[*trackedTimer]time.Time
 }
 
-type knownTimer struct {
+type trackedTimer struct {
 	clock.Timer
 	of *timerClock
 }
 
 func (c *timerClock) NewTimer(d time.Duration) clock.Timer {
-	t := &knownTimer{c.Clock.NewTimer(d), c}
+	t := &trackedTimer{c.Clock.NewTimer(d), c}
 	t.note(d)
 	return t
 }
 
-func (t *knownTimer) note(d time.Duration) {
+func (t *trackedTimer) note(d time.Duration) {
 	t.of.mu.Lock()
 	defer t.of.mu.Unlock()
 	t.of.due[t] = time.Now().Add(d)
 }
 
-func (t *knownTimer) Reset(d time.Duration) {
+func (t *trackedTimer) Reset(d time.Duration) {
 	t.note(d)
 	t.Timer.Reset(d)
 }
 
-func (t *knownTimer) Stop() {
+func (t *trackedTimer) Stop() {
 	t.of.mu.Lock()
 	delete(t.of.due, t)
 	t.of.mu.Unlock()
@@ -386,8 +386,8 @@ func (c *timerClock) running() int {
 	return len(c.due)
 }
 
-// reachable returns the size of the live heap in bytes.
-func reachable() int64 {
+// liveHeapBytes returns the size of the live heap in bytes.
+func liveHeapBytes() int64 {
 	runtime.GC()
 	runtime.GC() // emptying a sync.Pool takes two collections
 	var m runtime.MemStats
@@ -407,7 +407,7 @@ func forgetLogs(mem []*nodetest.Node) {
 func TestInterruptedWaitsLeakNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
-		c := &timerClock{Clock: clock.NewSkewed(1), due: map[*knownTimer]time.Time{}}
+		c := &timerClock{Clock: clock.NewSkewed(1), due: map[*trackedTimer]time.Time{}}
 		l := newLocker(t, nodes, Config{Clock: c, Backoff: func(int) time.Duration { return time.Millisecond }})
 		steal(mem)
 		wait := func(budget, cancelAfter time.Duration, want error) {
@@ -430,12 +430,12 @@ func TestInterruptedWaitsLeakNothing(t *testing.T) {
 			forgetLogs(mem)
 		}
 		run(20)
-		timers, before := c.running(), reachable()
+		timers, before := c.running(), liveHeapBytes()
 		run(400)
 		if n := c.running(); n > timers {
 			t.Errorf("got %d pending timers, want at most %d", n, timers)
 		}
-		if grown := reachable() - before; grown > 1<<20 {
+		if grown := liveHeapBytes() - before; grown > 1<<20 {
 			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
 		}
 		if n := inQueue(l); n > 0 {
@@ -463,9 +463,9 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 			forgetLogs(mem)
 		}
 		run(1000)
-		before := reachable()
+		before := liveHeapBytes()
 		run(10_000)
-		if grown := reachable() - before; grown > 1<<20 {
+		if grown := liveHeapBytes() - before; grown > 1<<20 {
 			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
 		}
 		l.watchdog.mu.Lock()

@@ -100,9 +100,9 @@ func TestFencedLockerRejectsKeyWithoutValidCounter(t *testing.T) {
 	})
 }
 
-// slotted returns the part of key that Redis Cluster hashes to select a slot.
+// slotHashInput returns the part of key that Redis Cluster hashes to select a slot.
 // It follows the loop in the Redis source.
-func slotted(key string) string {
+func slotHashInput(key string) string {
 	for s := 0; s < len(key); s++ {
 		if key[s] != '{' {
 			continue
@@ -163,15 +163,15 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 // In cluster mode a script's keys must be in one slot.
 func TestCounterSharesSlotWithLock(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) {
-		oneSlotEach(t, bystander(t, newRespServer(t, respfake.Options{Cluster: true})))
+		checkCounterSlots(t, bystander(t, newRespServer(t, respfake.Options{Cluster: true})))
 	})
 	t.Run("real server", func(t *testing.T) {
 		t.Parallel()
-		oneSlotEach(t, startClusterMember(t).admin)
+		checkCounterSlots(t, startClusterMember(t).admin)
 	})
 }
 
-func oneSlotEach(t *testing.T, rdb *redis.Client) {
+func checkCounterSlots(t *testing.T, rdb *redis.Client) {
 	ctx := context.Background()
 	draw := rand.New(rand.NewPCG(3, 4))
 	slots := map[int64]bool{}
@@ -211,7 +211,7 @@ func FuzzCounter(f *testing.F) {
 		if key == "" || other == "" {
 			t.Skip() // empty keys are rejected before checkFenced
 		}
-		refused := strings.ContainsAny(key, "{}") && slotted(key) == key
+		refused := strings.ContainsAny(key, "{}") && slotHashInput(key) == key
 		for i := range key {
 			refused = refused || i > 0 && counterKey(key[:i]) == key
 		}
@@ -229,8 +229,8 @@ func FuzzCounter(f *testing.F) {
 		if !strings.HasPrefix(counter, key) {
 			t.Errorf("key %q is not a prefix of its counter %q, so a prefix ACL may deny the counter", key, counter)
 		}
-		if slotted(counter) != slotted(key) {
-			t.Errorf("%q hashes %q, its counter %q", key, slotted(key), slotted(counter))
+		if slotHashInput(counter) != slotHashInput(key) {
+			t.Errorf("%q hashes %q, its counter %q", key, slotHashInput(key), slotHashInput(counter))
 		}
 		if checkFenced(counter) == nil {
 			t.Errorf("%q is accepted as a key, but is the counter of %q", counter, key)

@@ -19,16 +19,16 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// victimNodes is the environment variable that makes the test binary run as the
+// victimEnv is the environment variable that makes the test binary run as the
 // child process to be killed. Its value is the server addresses and the child's
 // name, separated by commas.
-const victimNodes = "REDLOCK_VICTIM"
+const victimEnv = "REDLOCK_VICTIM"
 
 // A process that is killed at any point while acquiring, holding or renewing
 // locks leaves only keys with a TTL. After the locks expire, only fence
 // counters remain, and those have their own TTL.
 func TestKilledProcessLeavesNoKeyWithoutTTL(t *testing.T) {
-	if settings := os.Getenv(victimNodes); settings != "" {
+	if settings := os.Getenv(victimEnv); settings != "" {
 		victim(strings.Split(settings, ","))
 	}
 	t.Parallel()
@@ -60,7 +60,7 @@ func TestKilledProcessLeavesNoKeyWithoutTTL(t *testing.T) {
 		wg.Go(func() {
 			for i := range children / atOnce {
 				child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-				child.Env = append(os.Environ(), fmt.Sprintf("%s=%s,victim %d.%d", victimNodes, strings.Join(addrs, ","), c, i))
+				child.Env = append(os.Environ(), fmt.Sprintf("%s=%s,victim %d.%d", victimEnv, strings.Join(addrs, ","), c, i))
 				child.Stderr = os.Stderr
 				out, err := child.StdoutPipe()
 				if err == nil {
@@ -124,30 +124,30 @@ func victim(settings []string) {
 	}
 }
 
-// A hasty is a Node that closes its connection if a flight takes longer than
-// limit, which forces frequent reconnects.
-type hasty struct {
+// A flightTimeoutNode is a Node that closes its connection if a flight takes
+// longer than limit, which forces frequent reconnects.
+type flightTimeoutNode struct {
 	Node
 	limit time.Duration
 	conns *atomic.Int64
 	kills *atomic.Int64 // successful kills of earlier connections
 }
 
-func (n hasty) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+func (n flightTimeoutNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
 	c, err := n.Node.Connect(ctx, limit)
 	if err != nil {
 		return nil, err
 	}
 	n.conns.Add(1)
-	return hastyConn{c, n}, nil
+	return flightTimeoutConn{c, n}, nil
 }
 
-type hastyConn struct {
+type flightTimeoutConn struct {
 	Conn
-	of hasty
+	of flightTimeoutNode
 }
 
-func (c hastyConn) Kill(ctx context.Context, id int64) error {
+func (c flightTimeoutConn) Kill(ctx context.Context, id int64) error {
 	err := c.Conn.Kill(ctx, id)
 	if err == nil {
 		c.of.kills.Add(1)
@@ -155,7 +155,7 @@ func (c hastyConn) Kill(ctx context.Context, id int64) error {
 	return err
 }
 
-func (c hastyConn) Send(ctx context.Context, flight []*Op) error {
+func (c flightTimeoutConn) Send(ctx context.Context, flight []*Op) error {
 	defer time.AfterFunc(c.of.limit, func() { c.Conn.Close() }).Stop()
 	return c.Conn.Send(ctx, flight)
 }
@@ -169,7 +169,7 @@ func TestPausedServerKeepsNoPhantomKeys(t *testing.T) {
 	redisproc.Require(t)
 	t.Parallel()
 	const cycles = 300
-	total := stopAndGo(t, cycles, false)
+	total := runPausedServerCycles(t, cycles, false)
 	t.Logf("%v", total)
 	if total.phantoms > 0 {
 		t.Errorf("%d phantoms in %d cycles", total.phantoms, total.cycles)
@@ -178,7 +178,7 @@ func TestPausedServerKeepsNoPhantomKeys(t *testing.T) {
 		t.Errorf("test setup: too few faults: %v", total)
 	}
 	for range 5 {
-		control := stopAndGo(t, cycles/5, true)
+		control := runPausedServerCycles(t, cycles/5, true)
 		t.Logf("control: %v", control)
 		if control.phantoms > 0 {
 			return
@@ -187,16 +187,17 @@ func TestPausedServerKeepsNoPhantomKeys(t *testing.T) {
 	t.Error("test setup: the control run without CLIENT KILL produced no phantoms")
 }
 
-// A tally holds the results of stopAndGo.
-type tally struct{ cycles, stops, conns, kills, phantoms int }
+// A phantomStats holds the results of runPausedServerCycles.
+type phantomStats struct{ cycles, stops, conns, kills, phantoms int }
 
-func (n tally) String() string {
+func (n phantomStats) String() string {
 	return fmt.Sprintf("%d phantoms in %d cycles with %d stops, on %d connections, %d of which were killed", n.phantoms, n.cycles, n.stops, n.conns, n.kills)
 }
 
-// stopAndGo runs the given number of lock cycles on servers that are paused and
-// resumed at random. If control is true, old connections are not killed.
-func stopAndGo(t *testing.T, cycles int, control bool) (total tally) {
+// runPausedServerCycles runs the given number of lock cycles on servers that
+// are paused and resumed at random. If control is true, old connections are not
+// killed.
+func runPausedServerCycles(t *testing.T, cycles int, control bool) (total phantomStats) {
 	t.Helper()
 	const teams = 4 // run in parallel, because cycles mostly sleep
 	var mu sync.Mutex
@@ -205,7 +206,7 @@ func stopAndGo(t *testing.T, cycles int, control bool) (total tally) {
 		s := startServer(t, redisproc.Options{})
 		proxy := proxyTo(t, s)
 		wg.Go(func() {
-			n := (&stopped{realServer: s, proxy: proxy, draw: rand.New(rand.NewPCG(1, uint64(team)))}).run(t, cycles/teams, control)
+			n := (&pausingServer{realServer: s, proxy: proxy, draw: rand.New(rand.NewPCG(1, uint64(team)))}).run(t, cycles/teams, control)
 			mu.Lock()
 			defer mu.Unlock()
 			total.cycles += n.cycles
@@ -219,9 +220,9 @@ func stopAndGo(t *testing.T, cycles int, control bool) (total tally) {
 	return total
 }
 
-// A stopped is a real server that is paused at random, behind a proxy that
+// A pausingServer is a real server that is paused at random, behind a proxy that
 // delays requests.
-type stopped struct {
+type pausingServer struct {
 	*realServer
 	proxy *redisproc.Proxy
 	draw  *rand.Rand
@@ -230,7 +231,7 @@ type stopped struct {
 
 // run performs lock cycles on s and two in-memory nodes, and counts the phantom
 // keys left on s.
-func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
+func (s *pausingServer) run(t *testing.T, cycles int, control bool) (n phantomStats) {
 	s.options.Addr = s.proxy.Addr()
 	node := s.node()
 	if control {
@@ -238,7 +239,7 @@ func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 	}
 	_, nodes := memNodes(3)
 	var conns, kills atomic.Int64
-	nodes[0] = hasty{node, 20 * time.Millisecond, &conns, &kills}
+	nodes[0] = flightTimeoutNode{node, 20 * time.Millisecond, &conns, &kills}
 	cfg := patient()
 	cfg.NodeTimeout = 50 * time.Millisecond // determines the lane's stall threshold; the in-memory nodes reply immediately
 	l, err := New(nodes, cfg)
@@ -257,7 +258,7 @@ func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 		if stop {
 			n.stops++
 		}
-		if !s.settle(ctx) {
+		if !s.waitIdle(ctx) {
 			t.Error("timed out waiting for the lane to become idle")
 			return n
 		}
@@ -277,7 +278,7 @@ func (s *stopped) run(t *testing.T, cycles int, control bool) (n tally) {
 // disturb acquires and releases a few keys while randomly pausing the server,
 // delaying the network, both or neither. It removes the faults, then returns
 // the keys and whether it paused the server.
-func (s *stopped) disturb(t *testing.T, l *Locker, name string) (keys []string, stop bool) {
+func (s *pausingServer) disturb(t *testing.T, l *Locker, name string) (keys []string, stop bool) {
 	random := func(limit time.Duration) time.Duration { return time.Duration(s.draw.Int64N(int64(limit))) }
 	halt := func() {
 		if err := s.Stop(); err != nil {
@@ -319,10 +320,10 @@ func (s *stopped) disturb(t *testing.T, l *Locker, name string) (keys []string, 
 	return keys, stop
 }
 
-// settle waits until the lane is idle, the proxy has delivered all requests and
+// waitIdle waits until the lane is idle, the proxy has delivered all requests and
 // the server has executed them. It reports false if ctx is done or a PING
 // fails.
-func (s *stopped) settle(ctx context.Context) bool {
+func (s *pausingServer) waitIdle(ctx context.Context) bool {
 	idle := func() bool {
 		queued, due, open := peek(s.lane)
 		return s.lane.Standing(clock.System{}.Now()) == nil && queued+due+open == 0

@@ -133,7 +133,7 @@ func TestDialFillsInPortAndDatabase(t *testing.T) {
 
 func TestDialReadsEncodedPasswords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newRespServer(t, guarded)
+		s := newRespServer(t, passwordProtected)
 		encoded := "s3cret%2Fp%3Fss%23w%40rd%3A%2541"
 		for _, url := range []string{"redis://:" + encoded + "@127.0.0.1:7001", "redis://locker:" + encoded + "@127.0.0.1:7001/3"} {
 			o, err := redis.ParseURL(url)
@@ -272,7 +272,7 @@ func TestRedisNodeUsesOnlyConnectionOptions(t *testing.T) {
 			o.MaxRetries, o.DialerRetries = 10, 10
 			o.ReadTimeout, o.WriteTimeout, o.PoolTimeout = time.Nanosecond, time.Nanosecond, time.Nanosecond
 			o.ConnMaxLifetime, o.ConnMaxIdleTime = time.Second, time.Second
-			o.Limiter = refuser{}
+			o.Limiter = rejectingLimiter{}
 			nodes[i] = Redis(o)
 			*o = redis.Options{} // Redis must have copied the options
 		}
@@ -289,11 +289,11 @@ func TestRedisNodeUsesOnlyConnectionOptions(t *testing.T) {
 	})
 }
 
-type refuser struct{}
+type rejectingLimiter struct{}
 
-func (refuser) Allow() error { return errors.New("refused by the application's limiter") }
+func (rejectingLimiter) Allow() error { return errors.New("refused by the application's limiter") }
 
-func (refuser) ReportResult(error) {}
+func (rejectingLimiter) ReportResult(error) {}
 
 func TestOneConnectionPerNodeWhileOpenNoneAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -382,7 +382,7 @@ func TestPingWorksInRESP2AndRESP3(t *testing.T) {
 
 const secret = "s3cret/p?ss#w@rd:%41"
 
-var guarded = respfake.Options{Users: map[string]respfake.User{
+var passwordProtected = respfake.Options{Users: map[string]respfake.User{
 	"default": {Password: secret},
 	"locker":  {Password: secret},
 }}
@@ -396,19 +396,19 @@ func TestRejectedCredentialsAreReported(t *testing.T) {
 		password string
 		want     string // "" if authentication succeeds
 	}{
-		"correct password":           {guarded, "", secret, ""},
-		"correct user":               {guarded, "locker", secret, ""},
+		"correct password":           {passwordProtected, "", secret, ""},
+		"correct user":               {passwordProtected, "locker", secret, ""},
 		"no password required":       {respfake.Options{}, "", "", ""},
-		"correct password, no HELLO": {respfake.Options{NoHello: true, Users: guarded.Users}, "", secret, ""},
-		"correct user, no HELLO":     {respfake.Options{NoHello: true, Users: guarded.Users}, "locker", secret, ""},
-		"wrong password":             {guarded, "", secret + "x", "WRONGPASS"},
-		"wrong password for user":    {guarded, "locker", "x" + secret, "WRONGPASS"},
-		"wrong user":                 {guarded, "stranger", secret, "WRONGPASS"},
-		"no password":                {guarded, "", "", "NOAUTH"},
-		"no password for user":       {guarded, "locker", "", "NOAUTH"},
-		"no password, Redis 6.2":     {respfake.Options{Version: "6.2.14", Users: guarded.Users}, "", "", "NOAUTH"},
-		"wrong password, Redis 6.2":  {respfake.Options{Version: "6.2.14", Users: guarded.Users}, "", "x" + secret, "WRONGPASS"},
-		"wrong password, no HELLO":   {respfake.Options{NoHello: true, Users: guarded.Users}, "", "x" + secret, "WRONGPASS"},
+		"correct password, no HELLO": {respfake.Options{NoHello: true, Users: passwordProtected.Users}, "", secret, ""},
+		"correct user, no HELLO":     {respfake.Options{NoHello: true, Users: passwordProtected.Users}, "locker", secret, ""},
+		"wrong password":             {passwordProtected, "", secret + "x", "WRONGPASS"},
+		"wrong password for user":    {passwordProtected, "locker", "x" + secret, "WRONGPASS"},
+		"wrong user":                 {passwordProtected, "stranger", secret, "WRONGPASS"},
+		"no password":                {passwordProtected, "", "", "NOAUTH"},
+		"no password for user":       {passwordProtected, "locker", "", "NOAUTH"},
+		"no password, Redis 6.2":     {respfake.Options{Version: "6.2.14", Users: passwordProtected.Users}, "", "", "NOAUTH"},
+		"wrong password, Redis 6.2":  {respfake.Options{Version: "6.2.14", Users: passwordProtected.Users}, "", "x" + secret, "WRONGPASS"},
+		"wrong password, no HELLO":   {respfake.Options{NoHello: true, Users: passwordProtected.Users}, "", "x" + secret, "WRONGPASS"},
 		"unexpected password":        {respfake.Options{NoHello: true}, "", secret, "without any password"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -466,7 +466,7 @@ func TestWrongPasswordOnMajorityIsReportedImmediately(t *testing.T) {
 		var servers []*respfake.Server
 		var nodes []Node
 		for i := range 5 {
-			s := newRespServer(t, guarded)
+			s := newRespServer(t, passwordProtected)
 			o := respOptions(s, i)
 			o.Password = secret
 			if i >= 2 {
@@ -501,7 +501,7 @@ func TestWrongPasswordOnMajorityIsReportedImmediately(t *testing.T) {
 func TestVotesReportEachRedisNodeFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
-		servers[1] = newRespServer(t, guarded)
+		servers[1] = newRespServer(t, passwordProtected)
 		nodes[1] = Redis(respOptions(servers[1], 1))
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()
@@ -613,7 +613,7 @@ func (i *issuer) count() int {
 // request or idle PING. If the node rejects them, the connection is closed.
 func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newRespServer(t, guarded)
+		s := newRespServer(t, passwordProtected)
 		tokens := &issuer{now: auth.NewBasicCredentials("locker", secret)}
 		o := respOptions(s, 0)
 		o.StreamingCredentialsProvider = tokens
@@ -711,8 +711,8 @@ func TestFailedHandshakeClosesConnection(t *testing.T) {
 		client func(o *redis.Options)
 		want   string
 	}{
-		"password":            {guarded, func(o *redis.Options) { o.Password = "wrong" }, "WRONGPASS"},
-		"no password":         {guarded, func(o *redis.Options) {}, "NOAUTH"},
+		"password":            {passwordProtected, func(o *redis.Options) { o.Password = "wrong" }, "WRONGPASS"},
+		"no password":         {passwordProtected, func(o *redis.Options) {}, "NOAUTH"},
 		"database":            {respfake.Options{}, func(o *redis.Options) { o.DB = 99 }, "DB index is out of range"},
 		"database in cluster": {respfake.Options{Cluster: true}, func(o *redis.Options) { o.DB = 3 }, "SELECT is not allowed"},
 		"name":                {respfake.Options{}, func(o *redis.Options) { o.ClientName = "a b" }, "Client names cannot contain spaces"},
@@ -728,7 +728,7 @@ func TestFailedHandshakeClosesConnection(t *testing.T) {
 		"deadline in OnConnect": {respfake.Options{}, func(o *redis.Options) {
 			o.OnConnect = func(context.Context, *redis.Conn) error { return context.DeadlineExceeded }
 		}, context.DeadlineExceeded.Error()},
-		"password, no HELLO": {respfake.Options{NoHello: true, Users: guarded.Users}, func(o *redis.Options) { o.Password = "wrong" }, "WRONGPASS"},
+		"password, no HELLO": {respfake.Options{NoHello: true, Users: passwordProtected.Users}, func(o *redis.Options) { o.Password = "wrong" }, "WRONGPASS"},
 		"nil reply in OnConnect": {respfake.Options{}, func(o *redis.Options) {
 			o.OnConnect = func(ctx context.Context, c *redis.Conn) error { return c.Get(ctx, "nothing").Err() }
 		}, redis.Nil.Error()},
@@ -917,9 +917,9 @@ var restricted = respfake.Options{Users: map[string]respfake.User{
 	"carol":   {Password: secret},
 }}
 
-// trials holds test cases for the redis.Options fields that a node uses. In
-// each, wanted must report true if and only if the option is set.
-var trials = map[string]struct {
+// redisOptionCases holds test cases for the redis.Options fields that a node
+// uses. In each, wanted must report true if and only if the option is set.
+var redisOptionCases = map[string]struct {
 	server respfake.Options
 	set    func(o *redis.Options)
 	wanted func(s *respfake.Server, c Conn, network, addr string) bool
@@ -930,7 +930,7 @@ var trials = map[string]struct {
 	"Username": {restricted, func(o *redis.Options) { o.Username, o.Password = "carol", secret }, maySet},
 	"AuthEmptyPassword": {restricted, func(o *redis.Options) {
 		o.Username = "bob"
-		switchOn("AuthEmptyPassword")(o)
+		enableRedisOption("AuthEmptyPassword")(o)
 	}, maySet},
 	"Password": {restricted, func(o *redis.Options) { o.Username, o.Password = "carol", secret }, maySet},
 	"CredentialsProvider": {restricted, func(o *redis.Options) {
@@ -954,20 +954,21 @@ var trials = map[string]struct {
 		o.OnConnect = func(ctx context.Context, c *redis.Conn) error { return c.Ping(ctx).Err() }
 	}, wanted: sent("ping", "")},
 	"IdentitySuffix":   {set: func(o *redis.Options) { o.IdentitySuffix = "mine" }, wanted: sent("client|setinfo", "(mine,")},
-	"DisableIdentity":  {set: switchOn("DisableIdentity"), wanted: notSent("client|setinfo")},
-	"DisableIndentity": {set: switchOn("DisableIndentity"), wanted: notSent("client|setinfo")},
+	"DisableIdentity":  {set: enableRedisOption("DisableIdentity"), wanted: notSent("client|setinfo")},
+	"DisableIndentity": {set: enableRedisOption("DisableIndentity"), wanted: notSent("client|setinfo")},
 }
 
-// triedElsewhere maps options that have their own tests to those tests.
-var triedElsewhere = map[string]func(t *testing.T){
+// optionsTestedElsewhere maps options that have their own tests to those tests.
+var optionsTestedElsewhere = map[string]func(t *testing.T){
 	"Dialer":      TestOnConnectRunsBeforeLockCommands, // every test with an in-memory server uses Dialer
 	"DialTimeout": TestConnectHonorsDialTimeout,
 	"TLSConfig":   TestUnknownCertificateIsRefusedAndNamed,
 }
 
-// switchOn returns a function that enables a boolean option. It uses reflection
-// because the option may be missing or deprecated in some go-redis versions.
-func switchOn(name string) func(o *redis.Options) {
+// enableRedisOption returns a function that enables a boolean option. It uses
+// reflection because the option may be missing or deprecated in some go-redis
+// versions.
+func enableRedisOption(name string) func(o *redis.Options) {
 	return func(o *redis.Options) {
 		if f := reflect.ValueOf(o).Elem().FieldByName(name); f.IsValid() {
 			f.SetBool(true)
@@ -996,19 +997,19 @@ func notSent(command string) func(*respfake.Server, Conn, string, string) bool {
 func TestEveryGoRedisOptionIsClassified(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[redis.Options]()) {
 		takes, known := redisnode.Taken[f.Name]
-		_, tried := trials[f.Name]
+		_, tried := redisOptionCases[f.Name]
 		switch {
 		case !f.IsExported():
 		case !known:
 			t.Errorf("redis.Options.%s is unknown: decide whether nodes use it and add it to redisnode.Taken", f.Name)
-		case takes && !tried && triedElsewhere[f.Name] == nil:
+		case takes && !tried && optionsTestedElsewhere[f.Name] == nil:
 			t.Errorf("redis.Options.%s is used by nodes but has no test", f.Name)
 		}
 	}
 }
 
 func TestConnectionOptionsTakeEffect(t *testing.T) {
-	for name, trial := range trials {
+	for name, trial := range redisOptionCases {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				for _, with := range []bool{true, false} {
@@ -1064,7 +1065,7 @@ func TestNonConnectionOptionsAreIgnored(t *testing.T) {
 				}
 			}
 		}
-		o.Limiter = refuser{}
+		o.Limiter = rejectingLimiter{}
 		l := newLocker(t, []Node{Redis(o)}, Config{})
 		cycle(t, l, "k")
 		if s.Accepted() != 1 || s.Conns() != 1 {

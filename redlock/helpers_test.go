@@ -442,80 +442,80 @@ func respNodes(t testing.TB, n int, o respfake.Options) ([]*respfake.Server, []N
 
 // releaseInGo implements release.lua.
 func releaseInGo(tx *respfake.Tx, keys, argv []string) any {
-	ours, answer := compare(tx, keys, argv)
+	ours, reply := compareFakeTokens(tx, keys, argv)
 	tx.Del(ours...)
 	if len(ours) == len(keys) {
 		return len(ours)
 	}
-	return answer
+	return reply
 }
 
 // acquireInGo implements acquire.lua.
 func acquireInGo(tx *respfake.Tx, keys, argv []string) any {
-	outlives, _ := strconv.Atoi(argv[len(argv)-1])
-	var answer []any
+	counterTTL, _ := strconv.Atoi(argv[len(argv)-1])
+	var reply []any
 	n, asProposed := len(keys)/2, 0
 	for i := range n {
 		lock, counter, argv := keys[i], keys[n+i], argv[3*i:]
 		held := tx.MGet(lock)[0]
-		count, ok := counted(tx, counter)
+		count, ok := readFakeCounter(tx, counter)
 		ttl, _ := strconv.Atoi(argv[1])
 		proposed, _ := strconv.ParseInt(argv[2], 10, 64)
 		switch {
 		case held != nil && held != argv[0]:
-			answer = append(answer, held)
+			reply = append(reply, held)
 		case !ok, held != nil && count == 0:
-			answer = append(answer, -1)
+			reply = append(reply, -1)
 		case held != nil:
-			answer = append(answer, count)
+			reply = append(reply, count)
 		case tx.Set(lock, argv[0], respfake.SetOptions{NX: true, TTL: time.Duration(ttl) * time.Millisecond}):
 			count = max(count+1, min(proposed, time.Now().Add(time.Second).UnixMicro()))
-			tx.Set(counter, strconv.FormatInt(count, 10), respfake.SetOptions{TTL: time.Duration(outlives) * time.Millisecond})
-			answer = append(answer, count)
+			tx.Set(counter, strconv.FormatInt(count, 10), respfake.SetOptions{TTL: time.Duration(counterTTL) * time.Millisecond})
+			reply = append(reply, count)
 			if count == proposed {
 				asProposed++
 			}
 		default:
-			answer = append(answer, 0)
+			reply = append(reply, 0)
 		}
 	}
 	if asProposed == n {
 		return n
 	}
-	return answer
+	return reply
 }
 
 // stampInGo implements stamp.lua.
 func stampInGo(tx *respfake.Tx, keys, argv []string) any {
-	outlives, _ := strconv.Atoi(argv[len(argv)-1])
-	var answer []any
+	counterTTL, _ := strconv.Atoi(argv[len(argv)-1])
+	var reply []any
 	n := len(keys) / 2
 	for i := range n {
 		lock, counter, argv := keys[i], keys[n+i], argv[2*i:]
 		held := tx.MGet(lock)[0]
-		count, small := counted(tx, counter)
+		count, small := readFakeCounter(tx, counter)
 		text, _ := tx.MGet(counter)[0].(string)
 		fence, _ := strconv.ParseInt(argv[1], 10, 64)
 		switch {
 		case held == nil:
-			answer = append(answer, 0)
+			reply = append(reply, 0)
 		case held != argv[0]:
-			answer = append(answer, held)
+			reply = append(reply, held)
 		case text == "", strings.Trim(text, "0123456789") != "":
-			answer = append(answer, -1)
+			reply = append(reply, -1)
 		case !small, count > fence:
-			answer = append(answer, 0)
+			reply = append(reply, 0)
 		default:
-			tx.Set(counter, argv[1], respfake.SetOptions{TTL: time.Duration(outlives) * time.Millisecond})
-			answer = append(answer, 1)
+			tx.Set(counter, argv[1], respfake.SetOptions{TTL: time.Duration(counterTTL) * time.Millisecond})
+			reply = append(reply, 1)
 		}
 	}
-	return answer
+	return reply
 }
 
-// counted returns the value of a fence counter, or 0 if it does not exist. It
-// reports false if the value is not a number or is too large.
-func counted(tx *respfake.Tx, counter string) (int64, bool) {
+// readFakeCounter returns the value of a fence counter, or 0 if it does not
+// exist. It reports false if the value is not a number or is too large.
+func readFakeCounter(tx *respfake.Tx, counter string) (int64, bool) {
 	text, isText := tx.MGet(counter)[0].(string)
 	if !isText {
 		return 0, tx.Type(counter) == "none"
@@ -528,16 +528,16 @@ func counted(tx *respfake.Tx, counter string) (int64, bool) {
 func extendInGo(tx *respfake.Tx, keys, argv []string) any {
 	n := len(argv) / 2
 	locks, counters := keys[:n], keys[n:]
-	ours, answer := compare(tx, locks, argv)
+	ours, reply := compareFakeTokens(tx, locks, argv)
 	for i, key := range locks {
 		ttl, err := strconv.ParseInt(argv[n+i], 10, 64)
 		if err != nil {
 			return err
 		}
-		if answer[i] == 1 && tx.PTTL(key) < ttl {
+		if reply[i] == 1 && tx.PTTL(key) < ttl {
 			tx.PExpire(key, ttl)
 		}
-		if answer[i] == 1 && len(counters) > 0 {
+		if reply[i] == 1 && len(counters) > 0 {
 			text, _ := tx.MGet(counters[i])[0].(string)
 			if _, err := strconv.ParseUint(text, 10, 53); err == nil {
 				ms, _ := strconv.ParseInt(argv[2*n], 10, 64)
@@ -548,24 +548,24 @@ func extendInGo(tx *respfake.Tx, keys, argv []string) any {
 	if len(ours) == n {
 		return n
 	}
-	return answer
+	return reply
 }
 
-// compare implements the token check of release.lua and extend.lua. It returns
-// the keys whose tokens match, and the script's reply for each key.
-func compare(tx *respfake.Tx, keys, tokens []string) (ours []string, answer []any) {
+// compareFakeTokens implements the token check of release.lua and extend.lua.
+// It returns the keys whose tokens match, and the script's reply for each key.
+func compareFakeTokens(tx *respfake.Tx, keys, tokens []string) (ours []string, reply []any) {
 	for i, held := range tx.MGet(keys...) {
 		switch held {
 		case tokens[i]:
 			ours = append(ours, keys[i])
-			answer = append(answer, 1)
+			reply = append(reply, 1)
 		case nil:
-			answer = append(answer, 0)
+			reply = append(reply, 0)
 		default:
-			answer = append(answer, held)
+			reply = append(reply, held)
 		}
 	}
-	return ours, answer
+	return ours, reply
 }
 
 // bystander returns a go-redis client for s that is independent of any Locker.
