@@ -385,10 +385,10 @@ type detached struct{ context.Context }
 
 func (detached) Done() <-chan struct{} { return nil }
 
-// unnamed has a name only if it is there.
-type unnamed struct{ name string }
+// nilPanicStringer has a name only if it is there.
+type nilPanicStringer struct{ name string }
 
-func (u *unnamed) String() string { return u.name }
+func (u *nilPanicStringer) String() string { return u.name }
 
 // Signals cannot be waited for in a bubble.
 func TestAContextOfSignalsEndsWithItsLease(t *testing.T) {
@@ -409,9 +409,9 @@ func TestALockIsNotReentrantAndSaysSo(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		type theirs struct{}
+		type userKey struct{}
 		nothing := func(context.Context, *Lease) error { return nil }
-		took := func(ctx context.Context, l *Locker, key string) {
+		checkReentrant := func(ctx context.Context, l *Locker, key string) {
 			t.Helper()
 			for name, call := range map[string]func() error{
 				"Do":         func() error { return l.Do(ctx, key, nothing) },
@@ -426,22 +426,22 @@ func TestALockIsNotReentrantAndSaysSo(t *testing.T) {
 		}
 		later := make(chan error, 1)
 		err = l.Do(context.Background(), "a", func(ctx context.Context, lease *Lease) error {
-			took(ctx, l, "a")
-			took(ctx, view, "a")
-			took(lease.Context(), l, "a")
-			took(struct{ context.Context }{ctx}, l, "a")
-			deadline, cancel := context.WithTimeout(context.WithValue(ctx, theirs{}, "y"), time.Hour)
+			checkReentrant(ctx, l, "a")
+			checkReentrant(ctx, view, "a")
+			checkReentrant(lease.Context(), l, "a")
+			checkReentrant(struct{ context.Context }{ctx}, l, "a")
+			deadline, cancel := context.WithTimeout(context.WithValue(ctx, userKey{}, "y"), time.Hour)
 			defer cancel()
-			took(deadline, l, "a")
+			checkReentrant(deadline, l, "a")
 			if err := view.Do(deadline, "b", func(ctx context.Context, _ *Lease) error {
-				took(ctx, l, "a")
-				took(ctx, l, "b")
+				checkReentrant(ctx, l, "a")
+				checkReentrant(ctx, l, "b")
 				return nil
 			}); err != nil {
 				t.Error(err)
 			}
 			// What a context's values make of its name is their own matter.
-			if lease, err := l.TryAcquire(context.WithValue(ctx, theirs{}, (*unnamed)(nil)), "c"); err != nil {
+			if lease, err := l.TryAcquire(context.WithValue(ctx, userKey{}, (*nilPanicStringer)(nil)), "c"); err != nil {
 				t.Error(err)
 			} else {
 				lease.Release(ctx)

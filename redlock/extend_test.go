@@ -287,10 +287,10 @@ func TestAHealedNodeHasTheLeasesFence(t *testing.T) {
 	}
 }
 
-// healing is a lease of which n1 has lost the key and is about to be given it
+// restoreFixture is a lease of which n1 has lost the key and is about to be given it
 // back: n1 has said so in a round of extensions, which the others, who take 20 ms,
 // have yet to grant.
-type healing struct {
+type restoreFixture struct {
 	clock *clock.Skewed
 	mem   []*nodetest.Node
 	l     *Locker
@@ -298,8 +298,8 @@ type healing struct {
 	round chan error
 }
 
-func newHealing(t *testing.T) *healing {
-	h := &healing{clock: clock.NewSkewed(1), round: make(chan error, 1)}
+func newRestoreFixture(t *testing.T) *restoreFixture {
+	h := &restoreFixture{clock: clock.NewSkewed(1), round: make(chan error, 1)}
 	var nodes []Node
 	h.mem, nodes = memNodes(3)
 	h.l = newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond, DurableNodes: true, Clock: h.clock})
@@ -318,14 +318,14 @@ func newHealing(t *testing.T) *healing {
 }
 
 // endings are the ways in which a lease ends.
-var endings = map[string]func(h *healing){
-	"released": func(h *healing) { h.lease.Release(context.Background()) },
-	"lost":     func(h *healing) { h.clock.Step(time.Hour); h.lease.Remaining() },
-	"closed":   func(h *healing) { go h.l.Close(context.Background()) },
+var endings = map[string]func(h *restoreFixture){
+	"released": func(h *restoreFixture) { h.lease.Release(context.Background()) },
+	"lost":     func(h *restoreFixture) { h.clock.Step(time.Hour); h.lease.Remaining() },
+	"closed":   func(h *restoreFixture) { go h.l.Close(context.Background()) },
 }
 
 // eachEnding runs a test for each.
-func eachEnding(t *testing.T, test func(t *testing.T, end func(h *healing))) {
+func eachEnding(t *testing.T, test func(t *testing.T, end func(h *restoreFixture))) {
 	for name, end := range endings {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, end) })
@@ -333,9 +333,9 @@ func eachEnding(t *testing.T, test func(t *testing.T, end func(h *healing))) {
 	}
 }
 
-// leavesNothing checks that n1 has no key, and after a release none has. What a lost
+// checkCleanedUp checks that n1 has no key, and after a release none has. What a lost
 // lease has on the others stays as long as its holder was promised.
-func (h *healing) leavesNothing(t *testing.T) {
+func (h *restoreFixture) checkCleanedUp(t *testing.T) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
 	for i, n := range h.mem {
@@ -346,8 +346,8 @@ func (h *healing) leavesNothing(t *testing.T) {
 }
 
 func TestNothingIsHealedOnceTheLeaseHasEnded(t *testing.T) {
-	eachEnding(t, func(t *testing.T, end func(h *healing)) {
-		h := newHealing(t)
+	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
+		h := newRestoreFixture(t)
 		time.Sleep(10 * time.Millisecond)
 		end(h)
 		<-h.round
@@ -355,14 +355,14 @@ func TestNothingIsHealedOnceTheLeaseHasEnded(t *testing.T) {
 		if n := acquires(h.mem[0], "k"); n != 1 {
 			t.Errorf("n1 was sent %d acquires", n-1)
 		}
-		h.leavesNothing(t)
+		h.checkCleanedUp(t)
 	})
 }
 
 // What n1 says after the lease has ended heals nothing either.
 func TestALateAnswerHealsNothingOnceTheLeaseHasEnded(t *testing.T) {
-	eachEnding(t, func(t *testing.T, end func(h *healing)) {
-		h := newHealing(t)
+	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
+		h := newRestoreFixture(t)
 		if err := <-h.round; err != nil {
 			t.Fatal(err)
 		}
@@ -378,14 +378,14 @@ func TestALateAnswerHealsNothingOnceTheLeaseHasEnded(t *testing.T) {
 		if n := acquires(h.mem[0], "k") - before; n != 0 {
 			t.Errorf("n1 was sent %d acquires", n)
 		}
-		h.leavesNothing(t)
+		h.checkCleanedUp(t)
 	})
 }
 
 // … and does while it is held.
 func TestALateAnswerHeals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHealing(t)
+		h := newRestoreFixture(t)
 		<-h.round
 		synctest.Wait()
 		vanish(h.mem[:1])
@@ -403,8 +403,8 @@ func TestALateAnswerHeals(t *testing.T) {
 // An acquire that waits behind a flight is not sent any more when the lease has
 // ended before that is back.
 func TestHealingThatWaitsIsDroppedWhenTheLeaseEnds(t *testing.T) {
-	eachEnding(t, func(t *testing.T, end func(h *healing)) {
-		h := newHealing(t)
+	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
+		h := newRestoreFixture(t)
 		resume := h.mem[0].Stop()
 		go h.l.Inspect(context.Background(), "other") // a flight that hangs
 		if err := <-h.round; err != nil {
@@ -421,14 +421,14 @@ func TestHealingThatWaitsIsDroppedWhenTheLeaseEnds(t *testing.T) {
 		if n := acquires(h.mem[0], "k"); n != 1 {
 			t.Errorf("n1 was sent %d acquires", n-1)
 		}
-		h.leavesNothing(t)
+		h.checkCleanedUp(t)
 	})
 }
 
 // One that is under way is undone behind it.
 func TestHealingUnderWayIsUndoneWhenTheLeaseEnds(t *testing.T) {
-	eachEnding(t, func(t *testing.T, end func(h *healing)) {
-		h := newHealing(t)
+	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
+		h := newRestoreFixture(t)
 		h.mem[0].Set(func(b *nodetest.Behaviour) { b.Late = 30 * time.Millisecond })
 		if err := <-h.round; err != nil {
 			t.Fatal(err)
@@ -439,7 +439,7 @@ func TestHealingUnderWayIsUndoneWhenTheLeaseEnds(t *testing.T) {
 		if n := acquires(h.mem[0], "k"); n != 2 {
 			t.Errorf("n1 was sent %d acquires, want one: the test shows nothing", n-1)
 		}
-		h.leavesNothing(t)
+		h.checkCleanedUp(t)
 	})
 }
 
@@ -457,8 +457,8 @@ func TestHealingThatAStoppedNodeMayCarryOutIsReleased(t *testing.T) {
 		"control":           {change: func(n *nodetest.Node) { n.Set(func(b *nodetest.Behaviour) { b.KillsNothing = true }) }, control: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachEnding(t, func(t *testing.T, end func(h *healing)) {
-				h := newHealing(t)
+			eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
+				h := newRestoreFixture(t)
 				c.change(h.mem[0])
 				resume := h.mem[0].Stop()
 				if err := <-h.round; err != nil {
@@ -475,7 +475,7 @@ func TestHealingThatAStoppedNodeMayCarryOutIsReleased(t *testing.T) {
 					}
 					return
 				}
-				h.leavesNothing(t)
+				h.checkCleanedUp(t)
 			})
 		})
 	}

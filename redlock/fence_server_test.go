@@ -95,7 +95,7 @@ func TestFencesRiseWhateverNodesAreOutOfReach(t *testing.T) {
 	t.Parallel()
 	cfg := patient()
 	cfg.Fenced = true
-	total := fenceRun(t, fenceWorld{cfg: cfg, late: time.Hour, teams: 1})
+	total := fenceRun(t, fenceScenario{cfg: cfg, late: time.Hour, teams: 1})
 	if total.refused > 0 {
 		t.Errorf("%d grants were refused", total.refused)
 	}
@@ -106,14 +106,14 @@ func TestFencesRiseWhateverNodesAreOutOfReach(t *testing.T) {
 func TestFencesRiseWhateverNodesForgetThem(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Fenced: true, TTL: 900 * time.Millisecond, MaxTTL: 900 * time.Millisecond, NodeTimeout: 225 * time.Millisecond}
-	total := fenceRun(t, fenceWorld{cfg: cfg, late: 400 * time.Millisecond, wipes: true, teams: wipeTeams(t)})
+	total := fenceRun(t, fenceScenario{cfg: cfg, late: 400 * time.Millisecond, wipes: true, teams: wipeTeams(t)})
 	if total.wiped == 0 {
 		t.Error("no node was wiped: the test shows nothing")
 	}
 }
 
-// fenceWorld is what a run is made of.
-type fenceWorld struct {
+// fenceScenario is what a run is made of.
+type fenceScenario struct {
 	cfg   Config
 	late  time.Duration // how late the second client's clock is
 	wipes bool          // every tenth round a node loses all it has
@@ -129,7 +129,7 @@ func (n fenceTally) String() string {
 }
 
 // fenceRun has teams of clients and servers go through the rounds together.
-func fenceRun(t *testing.T, w fenceWorld) (total fenceTally) {
+func fenceRun(t *testing.T, w fenceScenario) (total fenceTally) {
 	t.Helper()
 	began := time.Now()
 	rounds := (fenceRounds(t) + w.teams - 1) / w.teams
@@ -160,7 +160,7 @@ func fenceRun(t *testing.T, w fenceWorld) (total fenceTally) {
 // fenceTeam is two clients of five servers.
 type fenceTeam struct {
 	t       *testing.T
-	w       fenceWorld
+	w       fenceScenario
 	draw    *rand.Rand
 	servers []*realServer
 	clients [2]fenceClient
@@ -173,7 +173,7 @@ type fenceClient struct {
 	links []*redisproc.Proxy
 }
 
-func newFenceTeam(t *testing.T, w fenceWorld, number uint64) *fenceTeam {
+func newFenceTeam(t *testing.T, w fenceScenario, number uint64) *fenceTeam {
 	t.Helper()
 	team := &fenceTeam{t: t, w: w, draw: rand.New(rand.NewPCG(number, 8))}
 	for range 5 {
@@ -215,7 +215,7 @@ func (f *fenceTeam) run(rounds int) (n fenceTally) {
 			n.wiped++
 		}
 		// Five rounds with a node in quarantine, and five when it counts again.
-		if !f.settle(f.w.wipes && round%10 == 0) {
+		if !f.awaitNodes(f.w.wipes && round%10 == 0) {
 			return n
 		}
 		before = nodes
@@ -295,13 +295,13 @@ func quarantinedIn(err error) (count int) {
 	return count
 }
 
-// settle waits until all nodes answer both clients, and if they are to vote, are
+// awaitNodes waits until all nodes answer both clients, and if they are to vote, are
 // out of quarantine.
-func (f *fenceTeam) settle(voting bool) bool {
+func (f *fenceTeam) awaitNodes(voting bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	defer cancel()
 	for _, c := range f.clients {
-		for !c.well(ctx, voting) {
+		for !c.nodesReady(ctx, voting) {
 			if ctx.Err() != nil {
 				f.t.Error("the nodes do not become well")
 				return false
@@ -312,9 +312,9 @@ func (f *fenceTeam) settle(voting bool) bool {
 	return true
 }
 
-// well asks all nodes for an answer: a lane that has sent nothing since it was cut
+// nodesReady asks all nodes for an answer: a lane that has sent nothing since it was cut
 // off has not noticed.
-func (c fenceClient) well(ctx context.Context, voting bool) bool {
+func (c fenceClient) nodesReady(ctx context.Context, voting bool) bool {
 	seen, err := c.Inspect(ctx, "k")
 	if err != nil {
 		return false
@@ -372,17 +372,17 @@ func (c stampCounterConn) Send(ctx context.Context, flight []*Op) error {
 func TestFenceScripts(t *testing.T) {
 	t.Run("real server", func(t *testing.T) {
 		t.Parallel()
-		fenceScriptsWork(t, startServer(t, redisproc.Options{}).admin)
+		checkFenceScripts(t, startServer(t, redisproc.Options{}).admin)
 	})
 	t.Run("in memory", func(t *testing.T) {
-		fenceScriptsWork(t, bystander(t, newRespServer(t, respfake.Options{})))
+		checkFenceScripts(t, bystander(t, newRespServer(t, respfake.Options{})))
 	})
 }
 
 // What keys may hold besides text.
 const (
-	nothing = "(nothing)"
-	aList   = "(list)"
+	absentValue = "(nothing)"
+	listValue   = "(list)"
 )
 
 // Times are in seconds and far apart, so that it does not matter how long
@@ -394,13 +394,13 @@ const (
 // pair is a lock and its counter.
 type pair struct{ lock, counter string }
 
-// keep has the server hold a pair for the name, and nothing else of it.
-func (p pair) keep(ctx context.Context, pipe redis.Pipeliner, name string) {
+// store has the server hold a pair for the name, and nothing else of it.
+func (p pair) store(ctx context.Context, pipe redis.Pipeliner, name string) {
 	for key, held := range map[string]string{name: p.lock, counterKey(name): p.counter} {
 		pipe.Del(ctx, key)
 		switch held {
-		case nothing:
-		case aList:
+		case absentValue:
+		case listValue:
 			pipe.LPush(ctx, key, "item")
 		default:
 			pipe.Do(ctx, "set", key, held, "px", shortTime)
@@ -408,17 +408,17 @@ func (p pair) keep(ctx context.Context, pipe redis.Pipeliner, name string) {
 	}
 }
 
-// pairOf is what the server holds for the name, and about for how long, in 100 s.
-func pairOf(t *testing.T, rdb *redis.Client, name string) (p pair, ttls string) {
+// readPair is what the server holds for the name, and about for how long, in 100 s.
+func readPair(t *testing.T, rdb *redis.Client, name string) (p pair, ttls string) {
 	t.Helper()
 	ctx := context.Background()
 	get := func(key string) (string, int) {
 		held, err := rdb.Get(ctx, key).Result()
 		switch {
 		case err == redis.Nil:
-			held = nothing
+			held = absentValue
 		case err != nil:
-			held = aList
+			held = listValue
 		}
 		left, err := rdb.PTTL(ctx, key).Result()
 		if err != nil {
@@ -452,62 +452,62 @@ func digits(n int64) string { return strconv.FormatInt(n, 10) }
 func fenceCases(now int64) map[OpKind][]fenceCase {
 	cases := map[OpKind][]fenceCase{
 		OpAcquire: {
-			{"free", pair{nothing, nothing}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted less", pair{nothing, "7"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted less by one", pair{nothing, digits(now - 1)}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted as much", pair{nothing, digits(now)}, acquireArgs(now), now + 1, pair{"t", digits(now + 1)}, "5 9", nil},
-			{"free, counted more", pair{nothing, digits(now + 1e15)}, acquireArgs(now), now + 1e15 + 1, pair{"t", digits(now + 1e15 + 1)}, "5 9", nil},
-			{"free, counted almost as far as it goes", pair{nothing, "9007199254740990"}, acquireArgs(now),
+			{"free", pair{absentValue, absentValue}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
+			{"free, counted less", pair{absentValue, "7"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
+			{"free, counted less by one", pair{absentValue, digits(now - 1)}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
+			{"free, counted as much", pair{absentValue, digits(now)}, acquireArgs(now), now + 1, pair{"t", digits(now + 1)}, "5 9", nil},
+			{"free, counted more", pair{absentValue, digits(now + 1e15)}, acquireArgs(now), now + 1e15 + 1, pair{"t", digits(now + 1e15 + 1)}, "5 9", nil},
+			{"free, counted almost as far as it goes", pair{absentValue, "9007199254740990"}, acquireArgs(now),
 				int64(9007199254740991), pair{"t", "9007199254740991"}, "5 9", int64(-1)},
-			{"free, proposed nothing", pair{nothing, nothing}, acquireArgs(0), int64(1), pair{"t", "1"}, "5 9", nil},
-			{"free, proposed less than nothing", pair{nothing, "5"}, acquireArgs(-now), int64(6), pair{"t", "6"}, "5 9", nil},
-			{"free, counted from zero", pair{nothing, "0"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted with zeros in front", pair{nothing, "0000000000000000000000007"}, acquireArgs(3), int64(8), pair{"t", "8"}, "5 9", nil},
+			{"free, proposed nothing", pair{absentValue, absentValue}, acquireArgs(0), int64(1), pair{"t", "1"}, "5 9", nil},
+			{"free, proposed less than nothing", pair{absentValue, "5"}, acquireArgs(-now), int64(6), pair{"t", "6"}, "5 9", nil},
+			{"free, counted from zero", pair{absentValue, "0"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
+			{"free, counted with zeros in front", pair{absentValue, "0000000000000000000000007"}, acquireArgs(3), int64(8), pair{"t", "8"}, "5 9", nil},
 			{"own", pair{"t", digits(now - 5)}, acquireArgs(now), now - 5, pair{"t", digits(now - 5)}, "1 1", nil},
 			{"own, counted more", pair{"t", digits(now + 5)}, acquireArgs(now), now + 5, pair{"t", digits(now + 5)}, "1 1", nil},
-			{"own, counted nothing", pair{"t", nothing}, acquireArgs(now), int64(-1), pair{"t", nothing}, "1 0", nil},
+			{"own, counted nothing", pair{"t", absentValue}, acquireArgs(now), int64(-1), pair{"t", absentValue}, "1 0", nil},
 			{"another's", pair{"other", digits(now - 5)}, acquireArgs(now), "other", pair{"other", digits(now - 5)}, "1 1", nil},
-			{"another's, counted nothing", pair{"other", nothing}, acquireArgs(now), "other", pair{"other", nothing}, "1 0", nil},
-			{"another's, counted what is no number", pair{"other", aList}, acquireArgs(now), "other", pair{"other", aList}, "1 0", nil},
-			{"no string", pair{aList, "5"}, acquireArgs(now), int64(0), pair{aList, "5"}, "0 1", nil},
-			{"no string, counted nothing", pair{aList, nothing}, acquireArgs(now), int64(0), pair{aList, nothing}, "0 0", nil},
+			{"another's, counted nothing", pair{"other", absentValue}, acquireArgs(now), "other", pair{"other", absentValue}, "1 0", nil},
+			{"another's, counted what is no number", pair{"other", listValue}, acquireArgs(now), "other", pair{"other", listValue}, "1 0", nil},
+			{"no string", pair{listValue, "5"}, acquireArgs(now), int64(0), pair{listValue, "5"}, "0 1", nil},
+			{"no string, counted nothing", pair{listValue, absentValue}, acquireArgs(now), int64(0), pair{listValue, absentValue}, "0 0", nil},
 		},
 		OpStamp: {
 			{"own, counted less", pair{"t", digits(now - 5)}, stampArgs(now), int64(1), pair{"t", digits(now)}, "1 9", nil},
 			{"own, counted as much", pair{"t", digits(now)}, stampArgs(now), int64(1), pair{"t", digits(now)}, "1 9", nil},
 			{"own, counted more", pair{"t", digits(now + 1)}, stampArgs(now), int64(0), pair{"t", digits(now + 1)}, "1 1", nil},
-			{"own, counted nothing", pair{"t", nothing}, stampArgs(now), int64(-1), pair{"t", nothing}, "1 0", nil},
+			{"own, counted nothing", pair{"t", absentValue}, stampArgs(now), int64(-1), pair{"t", absentValue}, "1 0", nil},
 			{"another's, counted less", pair{"other", digits(now - 5)}, stampArgs(now), "other", pair{"other", digits(now - 5)}, "1 1", nil},
 			{"another's, counted as much", pair{"other", digits(now)}, stampArgs(now), "other", pair{"other", digits(now)}, "1 1", nil},
 			{"almost the token", pair{"t ", digits(now - 5)}, stampArgs(now), "t ", pair{"t ", digits(now - 5)}, "1 1", nil},
-			{"free", pair{nothing, digits(now - 5)}, stampArgs(now), int64(0), pair{nothing, digits(now - 5)}, "0 1", nil},
-			{"free, counted as much", pair{nothing, digits(now)}, stampArgs(now), int64(0), pair{nothing, digits(now)}, "0 1", nil},
-			{"no string", pair{aList, digits(now - 5)}, stampArgs(now), int64(0), pair{aList, digits(now - 5)}, "0 1", nil},
+			{"free", pair{absentValue, digits(now - 5)}, stampArgs(now), int64(0), pair{absentValue, digits(now - 5)}, "0 1", nil},
+			{"free, counted as much", pair{absentValue, digits(now)}, stampArgs(now), int64(0), pair{absentValue, digits(now)}, "0 1", nil},
+			{"no string", pair{listValue, digits(now - 5)}, stampArgs(now), int64(0), pair{listValue, digits(now - 5)}, "0 1", nil},
 		},
 		OpExtend: {
 			{"own", pair{"t", "5"}, []any{"t", longTime, longerTime}, int64(1), pair{"t", "5"}, "5 9", nil},
 			{"own, by less", pair{"t", "5"}, []any{"t", 1, longTime}, int64(1), pair{"t", "5"}, "1 5", nil},
-			{"own, counted nothing", pair{"t", nothing}, []any{"t", longTime, longerTime}, int64(1), pair{"t", nothing}, "5 0", nil},
+			{"own, counted nothing", pair{"t", absentValue}, []any{"t", longTime, longerTime}, int64(1), pair{"t", absentValue}, "5 0", nil},
 			{"another's", pair{"other", "5"}, []any{"t", longTime, longerTime}, []any{"other"}, pair{"other", "5"}, "1 1", nil},
-			{"free", pair{nothing, "5"}, []any{"t", longTime, longerTime}, []any{int64(0)}, pair{nothing, "5"}, "0 1", nil},
-			{"no string", pair{aList, "5"}, []any{"t", longTime, longerTime}, []any{int64(0)}, pair{aList, "5"}, "0 1", nil},
+			{"free", pair{absentValue, "5"}, []any{"t", longTime, longerTime}, []any{int64(0)}, pair{absentValue, "5"}, "0 1", nil},
+			{"no string", pair{listValue, "5"}, []any{"t", longTime, longerTime}, []any{int64(0)}, pair{listValue, "5"}, "0 1", nil},
 		},
 	}
 	for _, broken := range []string{
-		aList, "", " ", " 5", "5 ", "5\n", "5\x00", "\x005", "-3", "+3", "-0", "1.5", "1e5", "0x10", "nan", "inf", "Infinity", "٣", "five", "5,6",
+		listValue, "", " ", " 5", "5 ", "5\n", "5\x00", "\x005", "-3", "+3", "-0", "1.5", "1e5", "0x10", "nan", "inf", "Infinity", "٣", "five", "5,6",
 		"1.8e+15", "9007199254740991", "9007199254740992", "9999999999999999", strings.Repeat("9", 400),
 	} {
 		name := fmt.Sprintf(", counted %.20q", broken)
-		ttls := map[bool]string{true: " 0", false: " 1"}[broken == aList]
+		ttls := map[bool]string{true: " 0", false: " 1"}[broken == listValue]
 		cases[OpAcquire] = append(cases[OpAcquire],
-			fenceCase{"free" + name, pair{nothing, broken}, acquireArgs(now), int64(-1), pair{nothing, broken}, "0" + ttls, nil},
+			fenceCase{"free" + name, pair{absentValue, broken}, acquireArgs(now), int64(-1), pair{absentValue, broken}, "0" + ttls, nil},
 			fenceCase{"own" + name, pair{"t", broken}, acquireArgs(now), int64(-1), pair{"t", broken}, "1" + ttls, nil})
-		answer := int64(-1)
+		reply := int64(-1)
 		if len(broken) > 15 { // a number, and a larger one
-			answer = 0
+			reply = 0
 		}
 		cases[OpStamp] = append(cases[OpStamp],
-			fenceCase{"own" + name, pair{"t", broken}, stampArgs(now), answer, pair{"t", broken}, "1" + ttls, nil})
+			fenceCase{"own" + name, pair{"t", broken}, stampArgs(now), reply, pair{"t", broken}, "1" + ttls, nil})
 		if broken == "9007199254740991" { // the largest that a lease can have
 			ttls = " 9"
 		}
@@ -517,7 +517,7 @@ func fenceCases(now int64) map[OpKind][]fenceCase {
 	return cases
 }
 
-func fenceScriptsWork(t *testing.T, rdb *redis.Client) {
+func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 	ctx := context.Background()
 	at, err := rdb.Time(ctx).Result()
 	if err != nil {
@@ -532,19 +532,19 @@ func fenceScriptsWork(t *testing.T, rdb *redis.Client) {
 				t.Fatal(err)
 			}
 			if kind == OpAcquire {
-				return inFull(got, args)
+				return expandAcquireReply(got, args)
 			}
 			return got
 		}
 		check := func(t *testing.T, name string, test fenceCase) {
 			t.Helper()
-			if p, ttls := pairOf(t, rdb, name); p != test.after || ttls != test.ttls {
+			if p, ttls := readPair(t, rdb, name); p != test.after || ttls != test.ttls {
 				t.Errorf("it leaves %.50q for %s, want %.50q for %s", p, ttls, test.after, test.ttls)
 			}
 		}
 		for _, test := range cases {
 			t.Run(kind.String()+" "+test.name, func(t *testing.T) {
-				_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error { test.before.keep(ctx, p, "k"); return nil })
+				_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error { test.before.store(ctx, p, "k"); return nil })
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -575,7 +575,7 @@ func fenceScriptsWork(t *testing.T, rdb *redis.Client) {
 				_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
 					for i, test := range cases {
 						name := fmt.Sprint("k", i)
-						test.before.keep(ctx, p, name)
+						test.before.store(ctx, p, name)
 						keys, counters = append(keys, name), append(counters, counterKey(name))
 						// They share the last argument, the counters' time to live.
 						args, want = append(args, test.args[:len(test.args)-1]...), append(want, test.want)
@@ -600,16 +600,16 @@ func fenceScriptsWork(t *testing.T, rdb *redis.Client) {
 			})
 		}
 	}
-	t.Run("a client that is ahead", func(t *testing.T) { clampHolds(t, rdb) })
-	t.Run("all as proposed", func(t *testing.T) { usualAnswerIsShort(t, rdb, now) })
+	t.Run("a client that is ahead", func(t *testing.T) { checkProposalClamp(t, rdb) })
+	t.Run("all as proposed", func(t *testing.T) { checkCompactAcquireReply(t, rdb, now) })
 }
 
-// inFull is what an acquire has answered, one value for each lock. One number for all
+// expandAcquireReply is what an acquire has answered, one value for each lock. One number for all
 // says that each counter is what args propose.
-func inFull(answer any, args []any) any {
+func expandAcquireReply(reply any, args []any) any {
 	n := len(args) / 3
-	if answer != int64(n) {
-		return answer
+	if reply != int64(n) {
+		return reply
 	}
 	var all []any
 	for i := range n {
@@ -620,7 +620,7 @@ func inFull(answer any, args []any) any {
 
 // The answer is one number only if all locks are set and all counters are what was
 // proposed.
-func usualAnswerIsShort(t *testing.T, rdb *redis.Client, now int64) {
+func checkCompactAcquireReply(t *testing.T, rdb *redis.Client, now int64) {
 	ctx := context.Background()
 	keys := []string{"a", "b", "c", counterKey("a"), counterKey("b"), counterKey("c")}
 	args := []any{"t", longTime, now, "u", longTime, now - 1, "v", longTime, now - 2, longerTime}
@@ -645,7 +645,7 @@ func usualAnswerIsShort(t *testing.T, rdb *redis.Client, now int64) {
 }
 
 // A proposal counts for a second ahead of the server's clock, and no more.
-func clampHolds(t *testing.T, rdb *redis.Client) {
+func checkProposalClamp(t *testing.T, rdb *redis.Client) {
 	ctx := context.Background()
 	server := func() int64 {
 		at, err := rdb.Time(ctx).Result()
@@ -663,7 +663,7 @@ func clampHolds(t *testing.T, rdb *redis.Client) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		fence = inFull(got, args).([]any)[0].(int64)
+		fence = expandAcquireReply(got, args).([]any)[0].(int64)
 		if stored := rdb.Get(ctx, counterKey("k")).Val(); stored != digits(fence) {
 			t.Errorf("it answers %d and stores %s", fence, stored)
 		}

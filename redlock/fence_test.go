@@ -758,17 +758,17 @@ func TestAnAttemptThatNodesHaveForgottenIsNotHeldByAnother(t *testing.T) {
 	}
 }
 
-// bareNode is a node of somebody else's making, which knows nothing of fences.
-type bareNode struct{ Node }
+// unfencedNode is a node of somebody else's making, which knows nothing of fences.
+type unfencedNode struct{ Node }
 
-func (n bareNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+func (n unfencedNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
 	c, err := n.Node.Connect(ctx, limit)
-	return bareConn{c}, err
+	return unfencedConn{c}, err
 }
 
-type bareConn struct{ Conn }
+type unfencedConn struct{ Conn }
 
-func (c bareConn) Send(ctx context.Context, flight []*Op) error {
+func (c unfencedConn) Send(ctx context.Context, flight []*Op) error {
 	err := c.Conn.Send(ctx, flight)
 	for _, op := range flight {
 		op.Reply.Fence = 0
@@ -783,7 +783,7 @@ func TestAGrantWithoutAFenceDoesNotCount(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			for i := range bare {
-				nodes[i] = bareNode{nodes[i]}
+				nodes[i] = unfencedNode{nodes[i]}
 			}
 			l := newLocker(t, nodes, Config{Fenced: true})
 			lease, err := l.TryAcquire(t.Context(), "k")

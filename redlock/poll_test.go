@@ -16,9 +16,9 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// passing has a lock go from hand to hand among others, every 10 ms, until the
+// rotateHolders has a lock go from hand to hand among others, every 10 ms, until the
 // returned function is called. It is then free.
-func passing(mem []*nodetest.Node, key string) (end func()) {
+func rotateHolders(mem []*nodetest.Node, key string) (end func()) {
 	stop, ended := make(chan struct{}), make(chan struct{})
 	hands := 0
 	hand := func() {
@@ -50,8 +50,8 @@ func passing(mem []*nodetest.Node, key string) (end func()) {
 	}
 }
 
-// steady is a back-off in which each attempt meets another holder.
-func steady(int) time.Duration { return 13 * time.Millisecond }
+// fixedPollBackoff is a back-off in which each attempt meets another holder.
+func fixedPollBackoff(int) time.Duration { return 13 * time.Millisecond }
 
 // wait is for "k".
 func wait(t *testing.T, l *Locker) *Lease {
@@ -68,10 +68,10 @@ func wait(t *testing.T, l *Locker) *Lease {
 func TestWhoIsPassedOverAsksOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
-		end := passing(mem, "k")
+		end := rotateHolders(mem, "k")
 		var waiting sync.WaitGroup
 		for range 2 {
-			l := newLocker(t, nodes, Config{Backoff: steady})
+			l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
 			waiting.Go(func() {
 				lease := wait(t, l)
 				synctest.Wait()
@@ -105,7 +105,7 @@ func TestWhoWaitsForOneHolderAsksAllNodes(t *testing.T) {
 		steal(mem)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := newLocker(t, nodes, Config{Backoff: steady}).Acquire(ctx, "k")
+		_, err := newLocker(t, nodes, Config{Backoff: fixedPollBackoff}).Acquire(ctx, "k")
 		var failure *AttemptError
 		if !errors.As(err, &failure) || !errors.Is(err, ErrHeld) {
 			t.Fatal(err)
@@ -129,10 +129,10 @@ func TestValidityCountsFromTheGate(t *testing.T) {
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond })
 		}
-		l := newLocker(t, nodes, Config{Backoff: steady})
-		gated := 0
+		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
+		polledFirst := 0
 		for range 20 {
-			end := passing(mem, "k")
+			end := rotateHolders(mem, "k")
 			won := make(chan *Lease, 1)
 			go func() { won <- wait(t, l) }()
 			time.Sleep(time.Second)
@@ -145,7 +145,7 @@ func TestValidityCountsFromTheGate(t *testing.T) {
 			}
 			slices.SortFunc(ends, time.Time.Compare)
 			if ends[4].Sub(ends[0]) >= 20*time.Millisecond {
-				gated++
+				polledFirst++
 			}
 			if over := time.Now().Add(lease.Remaining()); over.After(ends[0].Add(-l.cfg.Drift.Over(l.ttl))) {
 				t.Errorf("relied on until %v, and gone from the gate at %v", over, ends[0])
@@ -155,7 +155,7 @@ func TestValidityCountsFromTheGate(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if gated == 0 {
+		if polledFirst == 0 {
 			t.Error("none was won through a gate: the test shows nothing")
 		}
 	})
@@ -165,13 +165,13 @@ func TestValidityCountsFromTheGate(t *testing.T) {
 func TestASilentGateIsPassedBy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
-		end := passing(mem, "k")
-		l := newLocker(t, nodes, Config{Backoff: steady})
+		end := rotateHolders(mem, "k")
+		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
 		won := make(chan *Lease, 1)
 		go func() { won <- wait(t, l) }()
 		time.Sleep(time.Second)
-		gate := slices.MaxFunc(mem, func(a, b *nodetest.Node) int { return a.Carried(OpAcquire) - b.Carried(OpAcquire) })
-		resume := gate.Stop()
+		firstNode := slices.MaxFunc(mem, func(a, b *nodetest.Node) int { return a.Carried(OpAcquire) - b.Carried(OpAcquire) })
+		resume := firstNode.Stop()
 		end()
 		begun := time.Now()
 		lease := <-won
@@ -190,8 +190,8 @@ func TestASilentGateIsPassedBy(t *testing.T) {
 func TestAGateHidesNoOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
-		end := passing(mem, "k")
-		l := newLocker(t, nodes, Config{Backoff: steady})
+		end := rotateHolders(mem, "k")
+		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
 		for i := range 20 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second+time.Duration(i)*13*time.Millisecond)
 			time.AfterFunc(500*time.Millisecond, func() {
@@ -217,10 +217,10 @@ func TestAGateHidesNoOutage(t *testing.T) {
 func TestAWaitThatEndsAtTheGateSaysWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
-		defer passing(mem, "k")()
-		l := newLocker(t, nodes, Config{Backoff: steady})
+		defer rotateHolders(mem, "k")()
+		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
 		for i := range 20 {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second+time.Duration(i)*steady(0))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second+time.Duration(i)*fixedPollBackoff(0))
 			_, err := l.Acquire(ctx, "k")
 			cancel()
 			var failure *AttemptError
@@ -305,10 +305,10 @@ func TestWaitersOfOneProcessGoInTurn(t *testing.T) {
 	})
 }
 
-// gathering is a node whose flights wait for all who are about to queue something.
-type gathering struct{ Node }
+// gatheringNode is a node whose flights wait for all who are about to queue something.
+type gatheringNode struct{ Node }
 
-func (g gathering) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+func (g gatheringNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
 	c, err := g.Node.Connect(ctx, limit)
 	return gatheringConn{c}, err
 }
@@ -327,7 +327,7 @@ func TestTheNextInLineIsSentForWithTheReleaseBefore(t *testing.T) {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = roundTrip })
 		}
 		for i := range nodes {
-			nodes[i] = gathering{nodes[i]}
+			nodes[i] = gatheringNode{nodes[i]}
 		}
 		l := newLocker(t, nodes, Config{})
 		first := acquire(t, l, "k")
@@ -499,7 +499,7 @@ func TestARivalIsMetInAGap(t *testing.T) {
 			mem, nodes := memNodes(5)
 			for i, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
-				nodes[i] = gathering{nodes[i]}
+				nodes[i] = gatheringNode{nodes[i]}
 			}
 			busy, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
 			ctx, cancel := context.WithCancel(t.Context())
