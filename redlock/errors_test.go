@@ -22,28 +22,26 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// That a node could not be dialled in time is not the end of the caller's
-// context, which is what errors.Is asks about.
-func TestANodesTimeoutIsNotTheCallersDeadline(t *testing.T) {
+// A node's dial timeout must not match the context errors, which callers take
+// to refer to their own context.
+func TestNodeTimeoutDoesNotMatchContextErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem[:2] {
-			n.Set(func(b *nodetest.Behaviour) { b.Silent = true }) // every dial ends with its own deadline
+			n.Set(func(b *nodetest.Behaviour) { b.Silent = true }) // every dial times out
 		}
 		l := newLocker(t, nodes, Config{})
 		_, err := l.TryAcquire(context.Background(), "k")
 		if !errors.Is(err, ErrNoQuorum) {
-			t.Fatalf("got %v", err)
+			t.Fatalf("got %v, want ErrNoQuorum", err)
 		}
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-			t.Errorf("the caller has no deadline, and errors.Is finds one: %v", err)
+			t.Errorf("got %v, want no match with a context error", err)
 		}
 	})
 }
 
-// A caller that asks for the context's error finds it, whatever cause the
-// context was given.
-func TestTheContextsErrorIsFoundBesidesItsCause(t *testing.T) {
+func TestErrorWrapsContextErrorAndCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -62,8 +60,7 @@ func TestTheContextsErrorIsFoundBesidesItsCause(t *testing.T) {
 	})
 }
 
-// A nested lock whose outer lease was lost did not lose anything itself.
-func TestAcquireUnderALostLeaseIsNotLost(t *testing.T) {
+func TestTryAcquireUnderLostLeaseReturnsCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
@@ -72,14 +69,14 @@ func TestAcquireUnderALostLeaseIsNotLost(t *testing.T) {
 		<-ctx.Done()
 		_, err := l.TryAcquire(ctx, "inner")
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("the context it was given is done: got %v", err)
+			t.Errorf("got %v, want context.Canceled", err)
 		}
 	})
 }
 
-// Where goroutines share a context that ends with the first failure, as errgroup's does,
-// the others are told of that end, and not of a failure that was none of theirs.
-func TestAnothersFailureIsNotTheCallersOwn(t *testing.T) {
+// In an errgroup, the first failure becomes the shared context's cause. The
+// other callers' errors must match context.Canceled, but not that failure.
+func TestErrorDoesNotWrapOtherCallersFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -91,15 +88,14 @@ func TestAnothersFailureIsNotTheCallersOwn(t *testing.T) {
 			_, late := l.TryAcquire(ctx, "free")
 			for _, err := range []error{waiting, late} {
 				if own := errors.Is(err, ErrHeld) && err == waiting; !errors.Is(err, context.Canceled) || errors.Is(err, cause) != (own && cause == ErrHeld) {
-					t.Errorf("another has failed with %v, and the caller is told %v", cause, err)
+					t.Errorf("context canceled with cause %v: got %v, want context.Canceled without that cause", cause, err)
 				}
 			}
 		}
 	})
 }
 
-// Printing a lease, as everybody does once, shows no token.
-func TestPrintingALeaseShowsNoToken(t *testing.T) {
+func TestFormattedLeaseOmitsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -108,15 +104,15 @@ func TestPrintingALeaseShowsNoToken(t *testing.T) {
 		slog.New(slog.NewTextHandler(&b, nil)).Info("got it", "lease", lease)
 		for _, printed := range []string{fmt.Sprint(lease), fmt.Sprintf("%+v", lease), fmt.Sprintf("%#v", lease), b.String()} {
 			if strings.Contains(printed, string(lease.Token())) {
-				t.Errorf("the token is in %.120s", printed)
+				t.Errorf("output contains the token: %.120s", printed)
 			}
 		}
 	})
 }
 
-// Redis repeats the arguments of a command that it does not know, such as one
-// that was renamed. A token among them does not reach an error.
-func TestAnErrorOfANodeShowsNoToken(t *testing.T) {
+// Redis echoes the arguments of an unknown or renamed command in its error
+// reply, and they may include the token.
+func TestUnknownCommandErrorOmitsToken(t *testing.T) {
 	redisproc.Require(t)
 	server, err := redisproc.Start(t.Context(), redisproc.Options{Args: []string{"--rename-command", "EVALSHA", ""}})
 	if err != nil {
@@ -138,15 +134,14 @@ func TestAnErrorOfANodeShowsNoToken(t *testing.T) {
 	}
 	err = lease.Release(t.Context())
 	if err == nil {
-		t.Fatal("released without EVALSHA: the test shows nothing")
+		t.Fatal("setup: Release succeeded although EVALSHA is disabled")
 	}
 	if strings.Contains(err.Error(), string(lease.Token())) {
-		t.Errorf("the token is in the error: %v", err)
+		t.Errorf("error contains the token: %v", err)
 	}
 }
 
-// A cluster that has just restarted is one fact, not one per node.
-func TestNodesInQuarantineAreNamedTogether(t *testing.T) {
+func TestErrorGroupsQuarantinedNodes(t *testing.T) {
 	quarantined := func(node string, left, ago time.Duration) Vote {
 		why := &QuarantineError{For: left, Why: fmt.Sprintf("restarted %v ago", ago), MaxTTL: 10 * time.Second}
 		return Vote{Node: node, Vote: quorum.Unknown, Quarantined: left, Err: why}
@@ -274,17 +269,17 @@ func TestCallersBehindLocalHoldersGetErrHeld(t *testing.T) {
 	})
 }
 
-// Whoever is told that work has failed does it again. So what was done under the lock is
-// not reported as failed, whatever becomes of the release.
-func TestWorkThatWasDoneIsNotReportedAsFailed(t *testing.T) {
+// Callers retry failed work, so a failed release must not make Do return an
+// error for a function that completed under the lock.
+func TestDoSucceedsDespiteFailedRelease(t *testing.T) {
 	for name, trouble := range map[string]func(mem []*nodetest.Node, clk *clock.Skewed){
-		"no node answers":    func(mem []*nodetest.Node, _ *clock.Skewed) { slow(mem, time.Hour) },
-		"all nodes are gone": func(mem []*nodetest.Node, _ *clock.Skewed) { takeDown(mem, errors.New("refused")) },
-		"it ends on its way": func(mem []*nodetest.Node, _ *clock.Skewed) {
+		"no node replies":    func(mem []*nodetest.Node, _ *clock.Skewed) { slow(mem, time.Hour) },
+		"all nodes are down": func(mem []*nodetest.Node, _ *clock.Skewed) { takeDown(mem, errors.New("refused")) },
+		"release arrives near expiry": func(mem []*nodetest.Node, _ *clock.Skewed) {
 			time.Sleep(480 * time.Millisecond)
 			late(mem, 90*time.Millisecond)
 		},
-		"nodes refuse commands": func(mem []*nodetest.Node, _ *clock.Skewed) { fail(mem, errors.New("OOM")) },
+		"nodes reject commands": func(mem []*nodetest.Node, _ *clock.Skewed) { fail(mem, errors.New("OOM")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -302,27 +297,27 @@ func TestWorkThatWasDoneIsNotReportedAsFailed(t *testing.T) {
 					return nil
 				})
 				if !done || err != nil {
-					t.Errorf("held until the end: %v, and then told %v", done, err)
+					t.Errorf("got held %v and error %v, want true and nil", done, err)
 				}
-				if released == nil && name != "it ends on its way" {
-					t.Error("nobody was told of the release that failed")
+				if released == nil && name != "release arrives near expiry" {
+					t.Error("Trace.Released did not report the failed release")
 				}
 			})
 		})
 	}
 }
 
-// What was lost while the work ran is told, also if only the release finds out, and
-// whatever the work did with its lease.
-func TestALostLeaseStaysAnError(t *testing.T) {
+// Do reports a lost lease even if only the release detects the loss, or if the
+// function calls Release itself.
+func TestDoReturnsErrLostForLostLease(t *testing.T) {
 	for name, fn := range map[string]func(mem []*nodetest.Node, lease *Lease){
 		"evicted": func(mem []*nodetest.Node, _ *Lease) { vanish(mem) },
 		"taken":   func(mem []*nodetest.Node, _ *Lease) { steal(mem) },
-		"ran out": func(mem []*nodetest.Node, lease *Lease) {
+		"expired": func(mem []*nodetest.Node, lease *Lease) {
 			takeDown(mem, errors.New("refused"))
 			<-lease.Context().Done()
 		},
-		"ran out, released": func(mem []*nodetest.Node, lease *Lease) {
+		"expired, then released": func(mem []*nodetest.Node, lease *Lease) {
 			takeDown(mem, errors.New("refused"))
 			<-lease.Context().Done()
 			lease.Release(context.Background())
@@ -334,15 +329,14 @@ func TestALostLeaseStaysAnError(t *testing.T) {
 				l := newLocker(t, nodes, Config{TTL: time.Second})
 				err := l.Do(t.Context(), "k", func(_ context.Context, lease *Lease) error { fn(mem, lease); return nil })
 				if !errors.Is(err, ErrLost) || errors.Is(err, ErrNoQuorum) {
-					t.Errorf("got %v, want ErrLost alone", err)
+					t.Errorf("got %v, want ErrLost without ErrNoQuorum", err)
 				}
 			})
 		})
 	}
 }
 
-// The reason for which a lease ended is the same everywhere that it is told.
-func TestTheReasonOfALossGoesAllTheWay(t *testing.T) {
+func TestLossReasonReachesErrorTraceAndContext(t *testing.T) {
 	for name, test := range map[string]struct {
 		cfg  Config
 		then func(mem []*nodetest.Node, clk *clock.Skewed)
@@ -365,7 +359,7 @@ func TestTheReasonOfALossGoesAllTheWay(t *testing.T) {
 					test.then(mem, clk)
 					<-ctx.Done()
 					if cause = context.Cause(ctx); context.Cause(lease.Context()).Error() != cause.Error() {
-						t.Errorf("two causes: %v; %v", cause, context.Cause(lease.Context()))
+						t.Errorf("function's context has cause %v, but Lease.Context has %v", cause, context.Cause(lease.Context()))
 					}
 					return nil
 				})
@@ -380,28 +374,28 @@ func TestTheReasonOfALossGoesAllTheWay(t *testing.T) {
 	}
 }
 
-// detached is a context as it was written before there was context.WithoutCancel.
+// detached is a hand-written context that ignores its parent's Done channel, in
+// the manner of context.WithoutCancel.
 type detached struct{ context.Context }
 
 func (detached) Done() <-chan struct{} { return nil }
 
-// nilPanicStringer has a name only if it is there.
+// nilPanicStringer has a String method that panics on a nil receiver.
 type nilPanicStringer struct{ name string }
 
 func (u *nilPanicStringer) String() string { return u.name }
 
-// Signals cannot be waited for in a bubble.
-func TestAContextOfSignalsEndsWithItsLease(t *testing.T) {
+// This test avoids synctest, because a bubble cannot wait for signals.
+func TestSignalContextDoesNotOutliveLease(t *testing.T) {
 	lease := &leaseContext{Context: t.Context()}
 	ctx, stop := signal.NotifyContext(lease, os.Interrupt)
 	defer stop()
 	if mayOutlive(ctx, lease) {
-		t.Errorf("%v is taken for one that outlives it", ctx)
+		t.Errorf("mayOutlive(%v) = true, want false", ctx)
 	}
 }
 
-// A lock that its caller waits for itself says so at once.
-func TestALockIsNotReentrantAndSaysSo(t *testing.T) {
+func TestReentrantAcquireFailsImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{KeyPrefix: "p:"})
@@ -440,7 +434,8 @@ func TestALockIsNotReentrantAndSaysSo(t *testing.T) {
 			}); err != nil {
 				t.Error(err)
 			}
-			// What a context's values make of its name is their own matter.
+			// A context value whose String method panics must not affect the
+			// call.
 			if lease, err := l.TryAcquire(context.WithValue(ctx, userKey{}, (*nilPanicStringer)(nil)), "c"); err != nil {
 				t.Error(err)
 			} else {
@@ -449,16 +444,17 @@ func TestALockIsNotReentrantAndSaysSo(t *testing.T) {
 			own, end := context.WithTimeout(detached{ctx}, time.Hour)
 			defer end()
 			if _, err := l.TryAcquire(own, "a"); !errors.Is(err, ErrHeld) || errors.Is(err, errReentrant) {
-				t.Errorf("a context with an end of its own: %v", err)
+				t.Errorf("detached context: got %v, want ErrHeld without errReentrant", err)
 			}
-			// A job that outlives the work waits for the lock like everybody.
+			// A job whose context outlives the lease waits like any other
+			// caller.
 			outliving, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Hour)
 			go func() { defer stop(); later <- l.Do(outliving, "a", nothing) }()
 			time.Sleep(time.Second)
 			short, stopShort := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 			defer stopShort()
 			if err := l.Do(short, "a", nothing); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "re-entrant") {
-				t.Errorf("where it is not known: %v", err)
+				t.Errorf("WithoutCancel context: got %v, want DeadlineExceeded with a re-entrancy hint", err)
 			}
 			return nil
 		})
@@ -466,12 +462,12 @@ func TestALockIsNotReentrantAndSaysSo(t *testing.T) {
 			t.Error(err)
 		}
 		if err := <-later; err != nil {
-			t.Errorf("a job that waits for the end of the work: %v", err)
+			t.Errorf("job that outlives the lease: %v", err)
 		}
 	})
 }
 
-// A healthy node whose answer nobody waited for is not made to look slow.
+// Listing a healthy node whose reply was not needed would make it look slow.
 func TestErrorOmitsNodeWhoseReplyWasNotNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -508,9 +504,9 @@ func fail(mem []*nodetest.Node, err error) {
 	}
 }
 
-// A lock that is named like a key of the application is never had, and who waits for it
-// is told why.
-func TestAKeyOfTheApplicationIsNotTakenForALock(t *testing.T) {
+// Application data under a lock's key blocks the lock, so TryAcquire and
+// Inspect must point out that the value is not a lock.
+func TestApplicationKeyIsReportedAsNotALock(t *testing.T) {
 	urls, clients := realNodes(t)
 	l, err := Dial(urls, Config{DurableNodes: true, NodeTimeout: time.Second})
 	if err != nil {
@@ -553,7 +549,7 @@ func TestAKeyOfTheApplicationIsNotTakenForALock(t *testing.T) {
 	}
 }
 
-// realNodes starts three servers.
+// realNodes starts three Redis servers and returns a URL and a client for each.
 func realNodes(t *testing.T) (urls []string, clients []*redis.Client) {
 	t.Helper()
 	redisproc.Require(t)
@@ -570,9 +566,9 @@ func realNodes(t *testing.T) (urls []string, clients []*redis.Client) {
 	return urls, clients
 }
 
-// The error of an operation that asked nodes has each node's vote, also if a
-// quorum granted.
-func TestEveryErrorHasEachNodesVote(t *testing.T) {
+// An operation that queried the nodes reports their votes, even if it failed
+// after a quorum had granted it.
+func TestAttemptErrorIncludesAllVotes(t *testing.T) {
 	check := func(t *testing.T, err, want error) {
 		t.Helper()
 		var failure *AttemptError
@@ -580,7 +576,7 @@ func TestEveryErrorHasEachNodesVote(t *testing.T) {
 			t.Fatalf("got %v, want %v", err, want)
 		}
 		if len(failure.Votes) != 3 || failure.Attempts == 0 {
-			t.Errorf("%d votes of 3 nodes, %d attempts: %v", len(failure.Votes), failure.Attempts, err)
+			t.Errorf("got %d votes and %d attempts, want 3 and at least 1: %v", len(failure.Votes), failure.Attempts, err)
 		}
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -605,8 +601,7 @@ func TestEveryErrorHasEachNodesVote(t *testing.T) {
 	})
 }
 
-// Whatever Close finds under way, nothing of it stays.
-func TestCloseLeavesNothingOfAcquiresUnderWay(t *testing.T) {
+func TestCloseCleansUpConcurrentAcquires(t *testing.T) {
 	for i := range 100 {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -647,15 +642,14 @@ func TestCloseLeavesNothingOfAcquiresUnderWay(t *testing.T) {
 			wg.Wait()
 			for _, n := range mem {
 				if len(n.Keys()) != 0 {
-					t.Errorf("%s keeps %d keys", n, len(n.Keys()))
+					t.Errorf("%s has %d keys after Close, want 0", n, len(n.Keys()))
 				}
 			}
 		})
 	}
 }
 
-// One lease in the hands of many.
-func TestALeaseMayBeUsedFromEverywhereAtOnce(t *testing.T) {
+func TestLeaseMethodsAreSafeForConcurrentUse(t *testing.T) {
 	_, nodes := memNodes(3)
 	l, err := New(nodes, Config{TTL: 200 * time.Millisecond})
 	if err != nil {
@@ -676,7 +670,7 @@ func TestALeaseMayBeUsedFromEverywhereAtOnce(t *testing.T) {
 		}
 		wg.Wait()
 		if lease.Remaining() != 0 || lease.Context().Err() == nil {
-			t.Fatal("held after its release")
+			t.Fatal("lease is still held after Release")
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 )
 
-// kept is a lease on "k" that is kept alive, once all nodes have answered.
+// kept acquires "k", starts renewing it, and waits for all nodes to reply.
 func kept(t testing.TB, l *Locker) *Lease {
 	t.Helper()
 	lease := acquire(t, l, "k")
@@ -21,10 +21,9 @@ func kept(t testing.TB, l *Locker) *Lease {
 	return lease
 }
 
-// A node that has lost the key has it again after the next renewal, and counts:
-// at once if restarts are taken to lose nothing, and otherwise when it is out of
-// quarantine.
-func TestAWipedNodeIsHealedByTheNextRenewal(t *testing.T) {
+// The restored node counts toward the quorum immediately with DurableNodes, and
+// otherwise after its quarantine.
+func TestRenewalRestoresKeyOnWipedNode(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "not durable": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -35,7 +34,7 @@ func TestAWipedNodeIsHealedByTheNextRenewal(t *testing.T) {
 				findOut(l)
 				time.Sleep(400 * time.Millisecond)
 				if mem[0].Holder("k") != lease.Token() {
-					t.Fatal("it has no key")
+					t.Fatal("key was not restored on n1")
 				}
 				if !durable {
 					time.Sleep(12 * time.Second)
@@ -43,22 +42,21 @@ func TestAWipedNodeIsHealedByTheNextRenewal(t *testing.T) {
 				away(mem[1])
 				time.Sleep(5 * time.Second)
 				if lease.Remaining() == 0 {
-					t.Errorf("it does not count: %v", lease.endCause())
+					t.Errorf("restored node did not count toward the quorum: %v", lease.endCause())
 				}
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
 				}
 				synctest.Wait()
 				if len(mem[0].Keys()) > 0 {
-					t.Error("the release did not reach it")
+					t.Error("n1 still has the key after Release")
 				}
 			})
 		})
 	}
 }
 
-// Restarts one after the other add up to nothing, however many there are.
-func TestALeaseOutlivesAllNodesOneByOne(t *testing.T) {
+func TestRenewedLeaseSurvivesRollingRestarts(t *testing.T) {
 	for name, c := range map[string]struct {
 		durable bool
 		every   time.Duration
@@ -76,7 +74,7 @@ func TestALeaseOutlivesAllNodesOneByOne(t *testing.T) {
 					mem[i%5].Restart(false)
 					for until := time.Now().Add(c.every); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
 						if _, err := rival.TryAcquire(t.Context(), "k"); err == nil {
-							t.Fatalf("another has it after %d restarts", i+1)
+							t.Fatalf("another client acquired the lock after %d restarts", i+1)
 						}
 					}
 					if lease.Remaining() == 0 {
@@ -92,7 +90,7 @@ func TestALeaseOutlivesAllNodesOneByOne(t *testing.T) {
 				synctest.Wait()
 				for _, n := range mem {
 					if len(n.Keys()) > 0 {
-						t.Errorf("%s keeps the key", n)
+						t.Errorf("%s still has the key after Release", n)
 					}
 				}
 			})
@@ -100,19 +98,19 @@ func TestALeaseOutlivesAllNodesOneByOne(t *testing.T) {
 	}
 }
 
-// A call of Extend heals as a renewal does, also a node that was away when the
-// lock was acquired, and the key lasts there as long as elsewhere.
-func TestExtendHeals(t *testing.T) {
+// Like a renewal, Extend restores the key with the new TTL, even on a node that
+// missed the acquire.
+func TestExtendRestoresMissingKey(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(n *nodetest.Node)
 		after  func(n *nodetest.Node)
 	}{
 		"wiped": {func(*nodetest.Node) {}, func(n *nodetest.Node) { n.Restart(false) }},
-		"away when it was acquired": {
+		"unreachable during acquire": {
 			func(n *nodetest.Node) { n.Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("refused") }) },
 			func(n *nodetest.Node) { n.Set(func(b *nodetest.Behaviour) { b.Refuse = nil }) },
 		},
-		"the key expired there": {func(*nodetest.Node) {}, func(n *nodetest.Node) { vanish([]*nodetest.Node{n}) }},
+		"key expired on the node": {func(*nodetest.Node) {}, func(n *nodetest.Node) { vanish([]*nodetest.Node{n}) }},
 	} {
 		for _, durable := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, durable %v", name, durable), func(t *testing.T) {
@@ -132,21 +130,21 @@ func TestExtendHeals(t *testing.T) {
 						}
 						synctest.Wait()
 						if mem[0].Holder("k") != lease.Token() {
-							t.Fatal("it has no key")
+							t.Fatal("key was not restored on n1")
 						}
 						if _, left := mem[0].Get("k"); left != 20*time.Second {
-							t.Errorf("it has it for %v", left)
+							t.Errorf("restored key has TTL %v, want 20s", left)
 						}
 					}
 					if n := acquires(mem[0], "k") - before; n != 1 {
-						t.Errorf("healed %d times", n)
+						t.Errorf("key was restored %d times, want 1", n)
 					}
 					if err := lease.Release(t.Context()); err != nil {
 						t.Error(err)
 					}
 					synctest.Wait()
 					if len(mem[0].Keys()) > 0 {
-						t.Error("the release did not reach it")
+						t.Error("n1 still has the key after Release")
 					}
 				})
 			})
@@ -154,8 +152,8 @@ func TestExtendHeals(t *testing.T) {
 	}
 }
 
-// What is given back in a round does not count in it.
-func TestHealingDoesNotSaveALeaseThatAMajorityHasLost(t *testing.T) {
+// A node that lacks the key cannot count in the round that finds it missing.
+func TestRenewalDoesNotRestoreKeyLostByMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: time.Second, DurableNodes: true})
@@ -166,18 +164,18 @@ func TestHealingDoesNotSaveALeaseThatAMajorityHasLost(t *testing.T) {
 		findOut(l)
 		time.Sleep(500 * time.Millisecond)
 		if !errors.Is(lease.endCause(), ErrLost) {
-			t.Fatalf("three of five have lost it, and it is held: %v left", lease.Remaining())
+			t.Fatalf("lease has %v left after 3 of 5 nodes lost the key, want ErrLost", lease.Remaining())
 		}
 		time.Sleep(2 * time.Second)
 		for _, n := range mem[:3] {
 			if acquires(n, "k") != 1 {
-				t.Errorf("%s was given the key of a lost lease", n)
+				t.Errorf("key of a lost lease was restored on %s", n)
 			}
 		}
 	})
 }
 
-// acquires is how many acquires of key a node has carried out.
+// acquires returns the number of acquires of key that n has executed.
 func acquires(n *nodetest.Node, key string) (count int) {
 	for _, op := range n.Log() {
 		if op.Kind == OpAcquire && op.Key == key {
@@ -187,9 +185,8 @@ func acquires(n *nodetest.Node, key string) (count int) {
 	return count
 }
 
-// A round without a quorum gives nothing back: whether the lease is still held by
-// one is not known.
-func TestNothingIsHealedWithoutAQuorum(t *testing.T) {
+// Without a quorum, it is unknown whether a majority still holds the key.
+func TestExtendDoesNotRestoreKeyWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 10 * time.Second, DurableNodes: true})
@@ -203,7 +200,7 @@ func TestNothingIsHealedWithoutAQuorum(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if len(mem[0].Keys()) > 0 {
-			t.Error("it was given the key")
+			t.Error("key was restored without a quorum")
 		}
 		mem[1].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
 		time.Sleep(200 * time.Millisecond)
@@ -212,16 +209,15 @@ func TestNothingIsHealedWithoutAQuorum(t *testing.T) {
 		}
 		synctest.Wait()
 		if mem[0].Holder("k") != lease.Token() {
-			t.Error("it has no key")
+			t.Error("key was not restored on n1")
 		}
 	})
 }
 
-// A node that somebody else has taken meanwhile stays theirs.
-func TestHealingLeavesAnothersKey(t *testing.T) {
+func TestRestoreKeepsForeignKey(t *testing.T) {
 	for name, when := range map[string]time.Duration{
-		"before the extension":        0,
-		"between it and what follows": 30 * time.Millisecond,
+		"before the extension":          0,
+		"between extension and restore": 30 * time.Millisecond,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -235,7 +231,7 @@ func TestHealingLeavesAnothersKey(t *testing.T) {
 				if when == 0 {
 					steal()
 				} else {
-					time.AfterFunc(when, steal) // the acquire comes at 40 ms
+					time.AfterFunc(when, steal) // the restore arrives at 40 ms
 				}
 				for range 2 {
 					if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
@@ -244,23 +240,23 @@ func TestHealingLeavesAnothersKey(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 				}
 				if sent := acquires(mem[0], "k") > 1; sent != (when > 0) {
-					t.Fatalf("healing was tried: %v", sent)
+					t.Fatalf("restore attempted = %v, want the opposite", sent)
 				}
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
 				}
 				time.Sleep(100 * time.Millisecond)
 				if got := mem[0].Holder("k"); got != "somebody-else" {
-					t.Errorf("it holds %q now", got)
+					t.Errorf("n1 holds %q, want the other client's token", got)
 				}
 			})
 		})
 	}
 }
 
-// A healed node knows the lease's fence, whatever its own clock allows: who
-// acquires next gets a larger one from every quorum.
-func TestAHealedNodeHasTheLeasesFence(t *testing.T) {
+// A restore sets the node's counter to the lease's fencing token regardless of
+// the node's clock, so every quorum gives the next holder a greater token.
+func TestRestoreSetsFenceCounterDespiteClockSkew(t *testing.T) {
 	for _, step := range []time.Duration{-time.Minute, 0, time.Minute} {
 		t.Run(step.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -269,27 +265,27 @@ func TestAHealedNodeHasTheLeasesFence(t *testing.T) {
 				lease := kept(t, l)
 				mem[0].Restart(false)
 				mem[0].Set(func(b *nodetest.Behaviour) { b.Step = step })
-				time.Sleep(6 * time.Second) // out of quarantine again
+				time.Sleep(6 * time.Second) // wait out the quarantine
 				if mem[0].Holder("k") != lease.Token() {
-					t.Fatal("it was not healed")
+					t.Fatal("key was not restored on n1")
 				}
 				if got := counter(mem[0], "k"); got != lease.Fence() {
-					t.Errorf("it is at %d, the lease's fence is %d", got, lease.Fence())
+					t.Errorf("got counter %d, want the lease's fencing token %d", got, lease.Fence())
 				}
 				lease.Release(t.Context())
 				away(mem[2])
 				findOut(l)
 				if next := acquire(t, l, "k").Fence(); next <= lease.Fence() {
-					t.Errorf("the next fence is %d, after %d", next, lease.Fence())
+					t.Errorf("got next fencing token %d, want more than %d", next, lease.Fence())
 				}
 			})
 		})
 	}
 }
 
-// restoreFixture is a lease of which n1 has lost the key and is about to be given it
-// back: n1 has said so in a round of extensions, which the others, who take 20 ms,
-// have yet to grant.
+// A restoreFixture is a lease whose key is about to be restored on n1. An
+// extension is in progress: n1 has reported the key missing, and the other
+// nodes' grants arrive after 20 ms.
 type restoreFixture struct {
 	clock *clock.Skewed
 	mem   []*nodetest.Node
@@ -312,19 +308,19 @@ func newRestoreFixture(t *testing.T) *restoreFixture {
 	go func() { h.round <- h.lease.Extend(context.Background(), 30*time.Second) }()
 	synctest.Wait()
 	if n := h.mem[0].Carried(OpExtend); n != 1 || acquires(h.mem[0], "k") != 1 {
-		t.Fatalf("%d extends, %d acquires", n, acquires(h.mem[0], "k"))
+		t.Fatalf("setup: got %d extends and %d acquires, want 1 each", n, acquires(h.mem[0], "k"))
 	}
 	return h
 }
 
-// endings are the ways in which a lease ends.
+// endings has a function for each way that a lease can end.
 var endings = map[string]func(h *restoreFixture){
 	"released": func(h *restoreFixture) { h.lease.Release(context.Background()) },
 	"lost":     func(h *restoreFixture) { h.clock.Step(time.Hour); h.lease.Remaining() },
 	"closed":   func(h *restoreFixture) { go h.l.Close(context.Background()) },
 }
 
-// eachEnding runs a test for each.
+// eachEnding runs test in a synctest bubble for each entry in endings.
 func eachEnding(t *testing.T, test func(t *testing.T, end func(h *restoreFixture))) {
 	for name, end := range endings {
 		t.Run(name, func(t *testing.T) {
@@ -333,19 +329,20 @@ func eachEnding(t *testing.T, test func(t *testing.T, end func(h *restoreFixture
 	}
 }
 
-// checkCleanedUp checks that n1 has no key, and after a release none has. What a lost
-// lease has on the others stays as long as its holder was promised.
+// checkCleanedUp checks that no node has the key. For a lost lease it checks
+// only n1, because the other nodes keep the key for the validity that the
+// holder was given.
 func (h *restoreFixture) checkCleanedUp(t *testing.T) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
 	for i, n := range h.mem {
 		if n.Holder("k") != "" && (i == 0 || !errors.Is(h.lease.endCause(), ErrLost)) {
-			t.Errorf("%s has the key", n)
+			t.Errorf("%s still has the key", n)
 		}
 	}
 }
 
-func TestNothingIsHealedOnceTheLeaseHasEnded(t *testing.T) {
+func TestRestoreIsSkippedAfterLeaseEnds(t *testing.T) {
 	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
 		h := newRestoreFixture(t)
 		time.Sleep(10 * time.Millisecond)
@@ -353,14 +350,13 @@ func TestNothingIsHealedOnceTheLeaseHasEnded(t *testing.T) {
 		<-h.round
 		time.Sleep(time.Second)
 		if n := acquires(h.mem[0], "k"); n != 1 {
-			t.Errorf("n1 was sent %d acquires", n-1)
+			t.Errorf("n1 executed %d restores, want 0", n-1)
 		}
 		h.checkCleanedUp(t)
 	})
 }
 
-// What n1 says after the lease has ended heals nothing either.
-func TestALateAnswerHealsNothingOnceTheLeaseHasEnded(t *testing.T) {
+func TestLateReplyDoesNotRestoreKeyAfterLeaseEnds(t *testing.T) {
 	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
 		h := newRestoreFixture(t)
 		if err := <-h.round; err != nil {
@@ -376,14 +372,13 @@ func TestALateAnswerHealsNothingOnceTheLeaseHasEnded(t *testing.T) {
 		end(h)
 		time.Sleep(time.Second)
 		if n := acquires(h.mem[0], "k") - before; n != 0 {
-			t.Errorf("n1 was sent %d acquires", n)
+			t.Errorf("n1 executed %d restores, want 0", n)
 		}
 		h.checkCleanedUp(t)
 	})
 }
 
-// … and does while it is held.
-func TestALateAnswerHeals(t *testing.T) {
+func TestLateReplyRestoresKeyOfHeldLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newRestoreFixture(t)
 		<-h.round
@@ -395,23 +390,21 @@ func TestALateAnswerHeals(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if h.mem[0].Holder("k") != h.lease.Token() {
-			t.Error("n1 has no key")
+			t.Error("key was not restored on n1")
 		}
 	})
 }
 
-// An acquire that waits behind a flight is not sent any more when the lease has
-// ended before that is back.
-func TestHealingThatWaitsIsDroppedWhenTheLeaseEnds(t *testing.T) {
+func TestQueuedRestoreIsDroppedWhenLeaseEnds(t *testing.T) {
 	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
 		h := newRestoreFixture(t)
 		resume := h.mem[0].Stop()
-		go h.l.Inspect(context.Background(), "other") // a flight that hangs
+		go h.l.Inspect(context.Background(), "other") // blocks n1's lane
 		if err := <-h.round; err != nil {
 			t.Fatal(err)
 		}
 		if waits, _, _ := peek(h.l.lanes[0]); waits != 1 {
-			t.Fatal("there is nothing to drop: the test shows nothing")
+			t.Fatal("setup: want exactly one operation, the restore, queued for n1")
 		}
 		time.Sleep(50 * time.Millisecond)
 		end(h)
@@ -419,14 +412,13 @@ func TestHealingThatWaitsIsDroppedWhenTheLeaseEnds(t *testing.T) {
 		resume()
 		time.Sleep(time.Second)
 		if n := acquires(h.mem[0], "k"); n != 1 {
-			t.Errorf("n1 was sent %d acquires", n-1)
+			t.Errorf("n1 executed %d restores, want 0", n-1)
 		}
 		h.checkCleanedUp(t)
 	})
 }
 
-// One that is under way is undone behind it.
-func TestHealingUnderWayIsUndoneWhenTheLeaseEnds(t *testing.T) {
+func TestInFlightRestoreIsUndoneWhenLeaseEnds(t *testing.T) {
 	eachEnding(t, func(t *testing.T, end func(h *restoreFixture)) {
 		h := newRestoreFixture(t)
 		h.mem[0].Set(func(b *nodetest.Behaviour) { b.Late = 30 * time.Millisecond })
@@ -437,16 +429,16 @@ func TestHealingUnderWayIsUndoneWhenTheLeaseEnds(t *testing.T) {
 		end(h)
 		time.Sleep(time.Second)
 		if n := acquires(h.mem[0], "k"); n != 2 {
-			t.Errorf("n1 was sent %d acquires, want one: the test shows nothing", n-1)
+			t.Errorf("setup: n1 executed %d restores, want 1", n-1)
 		}
 		h.checkCleanedUp(t)
 	})
 }
 
-// One that lies in a stopped node when its connection is given up is released by
-// the next connection, which has had the one before killed, or goes on releasing
-// where that is not permitted.
-func TestHealingThatAStoppedNodeMayCarryOutIsReleased(t *testing.T) {
+// A paused node may execute a restore after its connection was abandoned. The
+// next connection kills the old one and then releases the key, or repeats the
+// release if CLIENT KILL is not permitted.
+func TestRestorePendingOnPausedNodeIsReleased(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(n *nodetest.Node)
 		control bool
@@ -466,12 +458,12 @@ func TestHealingThatAStoppedNodeMayCarryOutIsReleased(t *testing.T) {
 				}
 				time.Sleep(10 * time.Millisecond)
 				end(h)
-				time.Sleep(5800 * time.Millisecond) // the connection is given up after 5 s, and the next one waits
+				time.Sleep(5800 * time.Millisecond) // the connection is abandoned after 5 s, and the next one blocks
 				resume()
 				time.Sleep(time.Second)
 				if c.control {
 					if h.mem[0].Holder("k") == "" {
-						t.Error("nothing is left even without the kill: the test shows nothing")
+						t.Error("control case left no key, so the other cases do not prove that the kill works")
 					}
 					return
 				}
@@ -481,16 +473,16 @@ func TestHealingThatAStoppedNodeMayCarryOutIsReleased(t *testing.T) {
 	}
 }
 
-// A lost lease that nobody releases is undone where it was healed too, also where
-// its acquire was never sent.
-func TestALostLeaseIsUndoneWhereItWasHealed(t *testing.T) {
+// Cleanup of a lost lease that is never released must include a node that
+// received only the restore, and not the original acquire.
+func TestLostLeaseIsReleasedOnRestoredNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		away(mem[0])
 		c := clock.NewSkewed(1)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, DurableNodes: true, Clock: c})
 		lease := acquire(t, l, "k")
-		synctest.Wait() // it could still be sent
+		synctest.Wait() // let the acquire fail before n1 becomes reachable
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
 		time.Sleep(time.Second)
 		if err := lease.Extend(t.Context(), 30*time.Second); err != nil {
@@ -498,16 +490,16 @@ func TestALostLeaseIsUndoneWhereItWasHealed(t *testing.T) {
 		}
 		synctest.Wait()
 		if mem[0].Holder("k") != lease.Token() {
-			t.Fatal("n1 was not healed")
+			t.Fatal("key was not restored on n1")
 		}
 		c.Step(time.Hour)
 		if lease.Remaining() > 0 {
-			t.Fatal("it is not lost")
+			t.Fatal("lease is still held after the clock step")
 		}
 		time.Sleep(time.Minute)
 		for _, n := range mem {
 			if n.Carried(OpRelease) == 0 {
-				t.Errorf("%s was sent no release", n)
+				t.Errorf("%s received no release", n)
 			}
 		}
 	})

@@ -24,7 +24,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-func TestFencesWorkOnEveryKindOfServer(t *testing.T) {
+func TestFencingWorksOnAllServerKinds(t *testing.T) {
 	for name, start := range kindsOfServer {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -47,20 +47,21 @@ func TestFencesWorkOnEveryKindOfServer(t *testing.T) {
 			for _, key := range s.keys(t) {
 				f, err := strconv.ParseInt(s.do(t, "get", key).(string), 10, 64)
 				if !strings.Contains(key, fenceMark) || err != nil || !fence.Token(f).Valid() {
-					t.Errorf("left: %q: %d, %v", key, f, err)
+					t.Errorf("remaining key %q is not a valid fence counter: %d, %v", key, f, err)
 				}
 			}
 			if n := len(s.keys(t)); n != 4+32 {
-				t.Errorf("%d counters", n)
+				t.Errorf("got %d counters, want 36", n)
 			}
 			manyFences(t, dialConn(t, s.node(), hang), func(key string) string { return s.do(t, "get", key).(string) })
 		})
 	}
 }
 
-// wipeTeams is how many teams share the rounds in which nodes lose what they have.
-// They mostly wait for quarantines to end: FENCE_TEAMS=1 has one team go through all
-// of them, 400 in six minutes.
+// wipeTeams returns the number of teams that share the rounds of the data loss
+// test: FENCE_TEAMS, or 4 by default. Teams run concurrently because they
+// mostly wait for quarantines to end. A single team takes six minutes for 400
+// rounds.
 func wipeTeams(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("FENCE_TEAMS")
@@ -74,7 +75,8 @@ func wipeTeams(t *testing.T) int {
 	return n
 }
 
-// fenceRounds is how many grants the tests below see, in all.
+// fenceRounds returns the total number of acquisitions in a fenceRun:
+// FENCE_ROUNDS, or 40 by default.
 func fenceRounds(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("FENCE_ROUNDS")
@@ -88,47 +90,48 @@ func fenceRounds(t *testing.T) int {
 	return n
 }
 
-// Grants of one key, one after another, by two clients of which each sees five
-// nodes through a network of its own, and one has a clock that is late. Before each
-// grant another pair of nodes is out of reach.
-func TestFencesRiseWhateverNodesAreOutOfReach(t *testing.T) {
+// Two clients take turns acquiring one key on five nodes. Each has its own
+// proxies, and one has a clock that is behind. A random pair of nodes is
+// unreachable during each acquisition.
+func TestFencingTokensIncreaseAcrossPartitions(t *testing.T) {
 	t.Parallel()
 	cfg := patient()
 	cfg.Fenced = true
 	total := fenceRun(t, fenceScenario{cfg: cfg, late: time.Hour, teams: 1})
 	if total.refused > 0 {
-		t.Errorf("%d grants were refused", total.refused)
+		t.Errorf("%d acquisitions failed, want 0", total.refused)
 	}
 }
 
-// The same, and one node after another loses all it has. That may cost grants
-// while it is in quarantine.
-func TestFencesRiseWhateverNodesForgetThem(t *testing.T) {
+// In addition to the partitions, one node at a time loses its data.
+// Acquisitions may fail while it is quarantined.
+func TestFencingTokensIncreaseAcrossNodeWipes(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Fenced: true, TTL: 900 * time.Millisecond, MaxTTL: 900 * time.Millisecond, NodeTimeout: 225 * time.Millisecond}
 	total := fenceRun(t, fenceScenario{cfg: cfg, late: 400 * time.Millisecond, wipes: true, teams: wipeTeams(t)})
 	if total.wiped == 0 {
-		t.Error("no node was wiped: the test shows nothing")
+		t.Error("setup: no node was wiped")
 	}
 }
 
-// fenceScenario is what a run is made of.
+// A fenceScenario configures a fenceRun.
 type fenceScenario struct {
 	cfg   Config
-	late  time.Duration // how late the second client's clock is
-	wipes bool          // every tenth round a node loses all it has
-	teams int           // that share the rounds
+	late  time.Duration // how far the second client's clock is behind
+	wipes bool          // whether a node loses its data in every tenth round
+	teams int           // number of teams that share the rounds
 }
 
-// fenceTally is what has happened in a run.
+// A fenceTally counts the events of a fenceRun.
 type fenceTally struct{ granted, again, refused, wiped, stamped, faults int }
 
 func (n fenceTally) String() string {
-	return fmt.Sprintf("%d granted, %d of them not at once, %d refused, %d nodes wiped, %d stamps, %d connections cut or flights held",
+	return fmt.Sprintf("%d granted (%d after retries), %d refused, %d nodes wiped, %d stamps, %d connections cut or batches delayed",
 		n.granted, n.again, n.refused, n.wiped, n.stamped, n.faults)
 }
 
-// fenceRun has teams of clients and servers go through the rounds together.
+// fenceRun divides the rounds among concurrent teams and returns their combined
+// tally.
 func fenceRun(t *testing.T, w fenceScenario) (total fenceTally) {
 	t.Helper()
 	began := time.Now()
@@ -152,12 +155,12 @@ func fenceRun(t *testing.T, w fenceScenario) (total fenceTally) {
 	wg.Wait()
 	t.Logf("%v, in %v", total, time.Since(began).Round(time.Millisecond))
 	if total.granted+total.refused != w.teams*rounds || total.faults < w.teams*rounds/2 || total.stamped == 0 {
-		t.Error("the test shows too little")
+		t.Error("run had too few completed rounds, faults or stamps")
 	}
 	return total
 }
 
-// fenceTeam is two clients of five servers.
+// A fenceTeam is an independent group of two clients and five servers.
 type fenceTeam struct {
 	t       *testing.T
 	w       fenceScenario
@@ -167,7 +170,7 @@ type fenceTeam struct {
 	stamped atomic.Int64
 }
 
-// fenceClient is a client with its own way to each server.
+// A fenceClient is a Locker with its own proxy to each server.
 type fenceClient struct {
 	*Locker
 	links []*redisproc.Proxy
@@ -201,27 +204,30 @@ func newFenceTeam(t *testing.T, w fenceScenario, number uint64) *fenceTeam {
 	return team
 }
 
-// run goes through so many rounds.
+// run acquires the key once per round, with two nodes unreachable, and checks
+// that the fencing tokens increase.
 func (f *fenceTeam) run(rounds int) (n fenceTally) {
 	var last fence.Token
 	before := f.draw.Perm(5)
 	for round := range rounds {
-		nodes := f.draw.Perm(5) // the first two are out of reach
+		nodes := f.draw.Perm(5) // the first two become unreachable
 		if f.w.wipes && round%10 == 5 {
-			// The worst there is: of the nodes that know the last fence only this one
-			// stays in reach, of the client whose clock is late.
+			// Worst case: of the nodes that recorded the last fencing token,
+			// only the wiped one is reachable, and the acquiring client's clock
+			// is behind.
 			nodes = []int{before[2], before[3], before[4], before[0], before[1]}
 			f.wipe(f.servers[before[4]])
 			n.wiped++
 		}
-		// Five rounds with a node in quarantine, and five when it counts again.
+		// Alternate between five rounds with a quarantined node and five
+		// without.
 		if !f.awaitNodes(f.w.wipes && round%10 == 0) {
 			return n
 		}
 		before = nodes
 		pair := nodes[:2]
 		for _, i := range pair {
-			hold := f.draw.IntN(2) == 0 && round%10 != 4 // what is held arrives in the end
+			hold := f.draw.IntN(2) == 0 && round%10 != 4 // held requests arrive eventually, so cut instead before a wipe
 			for _, c := range f.clients {
 				if hold {
 					c.links[i].Hold(redisproc.Both)
@@ -236,12 +242,12 @@ func (f *fenceTeam) run(rounds int) (n fenceTally) {
 		}
 		switch {
 		case err == nil && lease.Fence() <= last:
-			f.t.Errorf("round %d: fence %d after %d", round, lease.Fence(), last)
+			f.t.Errorf("round %d: got fencing token %d, want more than %d", round, lease.Fence(), last)
 			fallthrough
 		case err == nil:
 			n.granted++
 			last = lease.Fence()
-			// With a short TTL it may come too late on a busy machine.
+			// With the short TTL, the lease may expire first on a busy machine.
 			if err := lease.Release(context.Background()); err != nil && !f.w.wipes {
 				f.t.Errorf("round %d: release: %v", round, err)
 			}
@@ -266,8 +272,8 @@ func (f *fenceTeam) run(rounds int) (n fenceTally) {
 	return n
 }
 
-// grant acquires the key. What the client before has left where it was cut off is
-// waited for; a quarantine is not.
+// grant acquires "k". It retries while the previous holder's keys remain on
+// nodes that were unreachable, but does not wait for a quarantine to end.
 func (f *fenceTeam) grant(l *Locker) (lease *Lease, attempts int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	defer cancel()
@@ -281,8 +287,7 @@ func (f *fenceTeam) grant(l *Locker) (lease *Lease, attempts int, err error) {
 	}
 }
 
-// quarantinedIn is how many nodes did not count in a failed attempt because they
-// had just restarted.
+// quarantinedIn returns the number of quarantined nodes in err's votes.
 func quarantinedIn(err error) (count int) {
 	var failure *AttemptError
 	if errors.As(err, &failure) {
@@ -295,15 +300,15 @@ func quarantinedIn(err error) (count int) {
 	return count
 }
 
-// awaitNodes waits until all nodes answer both clients, and if they are to vote, are
-// out of quarantine.
+// awaitNodes waits until all nodes reply to both clients and, if voting is set,
+// are out of quarantine. It reports whether that happened in time.
 func (f *fenceTeam) awaitNodes(voting bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	defer cancel()
 	for _, c := range f.clients {
 		for !c.nodesReady(ctx, voting) {
 			if ctx.Err() != nil {
-				f.t.Error("the nodes do not become well")
+				f.t.Error("timed out waiting for the nodes to recover")
 				return false
 			}
 			time.Sleep(time.Millisecond)
@@ -312,8 +317,9 @@ func (f *fenceTeam) awaitNodes(voting bool) bool {
 	return true
 }
 
-// nodesReady asks all nodes for an answer: a lane that has sent nothing since it was cut
-// off has not noticed.
+// nodesReady reports whether all nodes reply and, if voting is set, may vote.
+// It sends a request, because an idle lane may not have noticed a cut
+// connection.
 func (c fenceClient) nodesReady(ctx context.Context, voting bool) bool {
 	seen, err := c.Inspect(ctx, "k")
 	if err != nil {
@@ -327,7 +333,7 @@ func (c fenceClient) nodesReady(ctx context.Context, voting bool) bool {
 	return true
 }
 
-// wipe has a server lose all it has.
+// wipe kills s and restarts it without its data.
 func (f *fenceTeam) wipe(s *realServer) {
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	defer cancel()
@@ -339,7 +345,7 @@ func (f *fenceTeam) wipe(s *realServer) {
 	}
 }
 
-// stampCounter counts the stamps that go to a node.
+// A stampCounter is a Node that counts the OpStamp operations sent to it.
 type stampCounter struct {
 	Node
 	count *atomic.Int64
@@ -367,8 +373,8 @@ func (c stampCounterConn) Send(ctx context.Context, flight []*Op) error {
 	return c.Conn.Send(ctx, flight)
 }
 
-// What the scripts do with counters is tested on a real server too, and what
-// stands for them on a Redis in memory must pass the same tests.
+// The Lua scripts on a real server and their Go equivalents on the fake server
+// must pass the same cases.
 func TestFenceScripts(t *testing.T) {
 	t.Run("real server", func(t *testing.T) {
 		t.Parallel()
@@ -379,7 +385,7 @@ func TestFenceScripts(t *testing.T) {
 	})
 }
 
-// What keys may hold besides text.
+// Placeholders for a key that does not hold a string.
 const (
 	absentValue = "(nothing)"
 	listValue   = "(list)"
@@ -391,10 +397,10 @@ const (
 	shortTime, longTime, longerTime = 100000, 500000, 900000 // ms
 )
 
-// pair is a lock and its counter.
+// A pair holds the values of a lock key and its fence counter.
 type pair struct{ lock, counter string }
 
-// store has the server hold a pair for the name, and nothing else of it.
+// store queues commands that replace the lock key name and its counter with p.
 func (p pair) store(ctx context.Context, pipe redis.Pipeliner, name string) {
 	for key, held := range map[string]string{name: p.lock, counterKey(name): p.counter} {
 		pipe.Del(ctx, key)
@@ -408,7 +414,8 @@ func (p pair) store(ctx context.Context, pipe redis.Pipeliner, name string) {
 	}
 }
 
-// readPair is what the server holds for the name, and about for how long, in 100 s.
+// readPair returns the values of the lock key name and its counter, and their
+// TTLs rounded to units of 100 s.
 func readPair(t *testing.T, rdb *redis.Client, name string) (p pair, ttls string) {
 	t.Helper()
 	ctx := context.Background()
@@ -432,18 +439,19 @@ func readPair(t *testing.T, rdb *redis.Client, name string) (p pair, ttls string
 	return p, fmt.Sprint(lock, " ", counter)
 }
 
-// fenceCase is a script's work on one lock.
+// A fenceCase describes a script's expected reply and effect for one lock.
 type fenceCase struct {
 	name   string
 	before pair
 	args   []any
 	want   any
 	after  pair
-	ttls   string // of lock and counter
-	again  any    // what it answers when it is run again; nil: the same
+	ttls   string // TTLs of the lock and counter, as returned by readPair
+	again  any    // reply to a second run; nil means the same as want
 }
 
-// An acquire or a stamp is to give the lock and its counter these times.
+// acquireArgs and stampArgs return script arguments for the lock token "t". The
+// lock's TTL is longTime, and the counter's is longerTime.
 func acquireArgs(proposed int64) []any { return []any{"t", longTime, proposed, longerTime} }
 func stampArgs(fence int64) []any      { return []any{"t", fence, longerTime} }
 
@@ -453,62 +461,62 @@ func fenceCases(now int64) map[OpKind][]fenceCase {
 	cases := map[OpKind][]fenceCase{
 		OpAcquire: {
 			{"free", pair{absentValue, absentValue}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted less", pair{absentValue, "7"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted less by one", pair{absentValue, digits(now - 1)}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted as much", pair{absentValue, digits(now)}, acquireArgs(now), now + 1, pair{"t", digits(now + 1)}, "5 9", nil},
-			{"free, counted more", pair{absentValue, digits(now + 1e15)}, acquireArgs(now), now + 1e15 + 1, pair{"t", digits(now + 1e15 + 1)}, "5 9", nil},
-			{"free, counted almost as far as it goes", pair{absentValue, "9007199254740990"}, acquireArgs(now),
+			{"free, lower counter", pair{absentValue, "7"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
+			{"free, counter lower by one", pair{absentValue, digits(now - 1)}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
+			{"free, equal counter", pair{absentValue, digits(now)}, acquireArgs(now), now + 1, pair{"t", digits(now + 1)}, "5 9", nil},
+			{"free, higher counter", pair{absentValue, digits(now + 1e15)}, acquireArgs(now), now + 1e15 + 1, pair{"t", digits(now + 1e15 + 1)}, "5 9", nil},
+			{"free, counter just below the maximum", pair{absentValue, "9007199254740990"}, acquireArgs(now),
 				int64(9007199254740991), pair{"t", "9007199254740991"}, "5 9", int64(-1)},
-			{"free, proposed nothing", pair{absentValue, absentValue}, acquireArgs(0), int64(1), pair{"t", "1"}, "5 9", nil},
-			{"free, proposed less than nothing", pair{absentValue, "5"}, acquireArgs(-now), int64(6), pair{"t", "6"}, "5 9", nil},
-			{"free, counted from zero", pair{absentValue, "0"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
-			{"free, counted with zeros in front", pair{absentValue, "0000000000000000000000007"}, acquireArgs(3), int64(8), pair{"t", "8"}, "5 9", nil},
+			{"free, zero proposal", pair{absentValue, absentValue}, acquireArgs(0), int64(1), pair{"t", "1"}, "5 9", nil},
+			{"free, negative proposal", pair{absentValue, "5"}, acquireArgs(-now), int64(6), pair{"t", "6"}, "5 9", nil},
+			{"free, zero counter", pair{absentValue, "0"}, acquireArgs(now), now, pair{"t", digits(now)}, "5 9", nil},
+			{"free, counter with leading zeros", pair{absentValue, "0000000000000000000000007"}, acquireArgs(3), int64(8), pair{"t", "8"}, "5 9", nil},
 			{"own", pair{"t", digits(now - 5)}, acquireArgs(now), now - 5, pair{"t", digits(now - 5)}, "1 1", nil},
-			{"own, counted more", pair{"t", digits(now + 5)}, acquireArgs(now), now + 5, pair{"t", digits(now + 5)}, "1 1", nil},
-			{"own, counted nothing", pair{"t", absentValue}, acquireArgs(now), int64(-1), pair{"t", absentValue}, "1 0", nil},
-			{"another's", pair{"other", digits(now - 5)}, acquireArgs(now), "other", pair{"other", digits(now - 5)}, "1 1", nil},
-			{"another's, counted nothing", pair{"other", absentValue}, acquireArgs(now), "other", pair{"other", absentValue}, "1 0", nil},
-			{"another's, counted what is no number", pair{"other", listValue}, acquireArgs(now), "other", pair{"other", listValue}, "1 0", nil},
-			{"no string", pair{listValue, "5"}, acquireArgs(now), int64(0), pair{listValue, "5"}, "0 1", nil},
-			{"no string, counted nothing", pair{listValue, absentValue}, acquireArgs(now), int64(0), pair{listValue, absentValue}, "0 0", nil},
+			{"own, higher counter", pair{"t", digits(now + 5)}, acquireArgs(now), now + 5, pair{"t", digits(now + 5)}, "1 1", nil},
+			{"own, no counter", pair{"t", absentValue}, acquireArgs(now), int64(-1), pair{"t", absentValue}, "1 0", nil},
+			{"foreign", pair{"other", digits(now - 5)}, acquireArgs(now), "other", pair{"other", digits(now - 5)}, "1 1", nil},
+			{"foreign, no counter", pair{"other", absentValue}, acquireArgs(now), "other", pair{"other", absentValue}, "1 0", nil},
+			{"foreign, non-numeric counter", pair{"other", listValue}, acquireArgs(now), "other", pair{"other", listValue}, "1 0", nil},
+			{"wrong type", pair{listValue, "5"}, acquireArgs(now), int64(0), pair{listValue, "5"}, "0 1", nil},
+			{"wrong type, no counter", pair{listValue, absentValue}, acquireArgs(now), int64(0), pair{listValue, absentValue}, "0 0", nil},
 		},
 		OpStamp: {
-			{"own, counted less", pair{"t", digits(now - 5)}, stampArgs(now), int64(1), pair{"t", digits(now)}, "1 9", nil},
-			{"own, counted as much", pair{"t", digits(now)}, stampArgs(now), int64(1), pair{"t", digits(now)}, "1 9", nil},
-			{"own, counted more", pair{"t", digits(now + 1)}, stampArgs(now), int64(0), pair{"t", digits(now + 1)}, "1 1", nil},
-			{"own, counted nothing", pair{"t", absentValue}, stampArgs(now), int64(-1), pair{"t", absentValue}, "1 0", nil},
-			{"another's, counted less", pair{"other", digits(now - 5)}, stampArgs(now), "other", pair{"other", digits(now - 5)}, "1 1", nil},
-			{"another's, counted as much", pair{"other", digits(now)}, stampArgs(now), "other", pair{"other", digits(now)}, "1 1", nil},
-			{"almost the token", pair{"t ", digits(now - 5)}, stampArgs(now), "t ", pair{"t ", digits(now - 5)}, "1 1", nil},
+			{"own, lower counter", pair{"t", digits(now - 5)}, stampArgs(now), int64(1), pair{"t", digits(now)}, "1 9", nil},
+			{"own, equal counter", pair{"t", digits(now)}, stampArgs(now), int64(1), pair{"t", digits(now)}, "1 9", nil},
+			{"own, higher counter", pair{"t", digits(now + 1)}, stampArgs(now), int64(0), pair{"t", digits(now + 1)}, "1 1", nil},
+			{"own, no counter", pair{"t", absentValue}, stampArgs(now), int64(-1), pair{"t", absentValue}, "1 0", nil},
+			{"foreign, lower counter", pair{"other", digits(now - 5)}, stampArgs(now), "other", pair{"other", digits(now - 5)}, "1 1", nil},
+			{"foreign, equal counter", pair{"other", digits(now)}, stampArgs(now), "other", pair{"other", digits(now)}, "1 1", nil},
+			{"token with trailing space", pair{"t ", digits(now - 5)}, stampArgs(now), "t ", pair{"t ", digits(now - 5)}, "1 1", nil},
 			{"free", pair{absentValue, digits(now - 5)}, stampArgs(now), int64(0), pair{absentValue, digits(now - 5)}, "0 1", nil},
-			{"free, counted as much", pair{absentValue, digits(now)}, stampArgs(now), int64(0), pair{absentValue, digits(now)}, "0 1", nil},
-			{"no string", pair{listValue, digits(now - 5)}, stampArgs(now), int64(0), pair{listValue, digits(now - 5)}, "0 1", nil},
+			{"free, equal counter", pair{absentValue, digits(now)}, stampArgs(now), int64(0), pair{absentValue, digits(now)}, "0 1", nil},
+			{"wrong type", pair{listValue, digits(now - 5)}, stampArgs(now), int64(0), pair{listValue, digits(now - 5)}, "0 1", nil},
 		},
 		OpExtend: {
 			{"own", pair{"t", "5"}, []any{"t", longTime, longerTime}, int64(1), pair{"t", "5"}, "5 9", nil},
-			{"own, by less", pair{"t", "5"}, []any{"t", 1, longTime}, int64(1), pair{"t", "5"}, "1 5", nil},
-			{"own, counted nothing", pair{"t", absentValue}, []any{"t", longTime, longerTime}, int64(1), pair{"t", absentValue}, "5 0", nil},
-			{"another's", pair{"other", "5"}, []any{"t", longTime, longerTime}, []any{"other"}, pair{"other", "5"}, "1 1", nil},
+			{"own, shorter TTL", pair{"t", "5"}, []any{"t", 1, longTime}, int64(1), pair{"t", "5"}, "1 5", nil},
+			{"own, no counter", pair{"t", absentValue}, []any{"t", longTime, longerTime}, int64(1), pair{"t", absentValue}, "5 0", nil},
+			{"foreign", pair{"other", "5"}, []any{"t", longTime, longerTime}, []any{"other"}, pair{"other", "5"}, "1 1", nil},
 			{"free", pair{absentValue, "5"}, []any{"t", longTime, longerTime}, []any{int64(0)}, pair{absentValue, "5"}, "0 1", nil},
-			{"no string", pair{listValue, "5"}, []any{"t", longTime, longerTime}, []any{int64(0)}, pair{listValue, "5"}, "0 1", nil},
+			{"wrong type", pair{listValue, "5"}, []any{"t", longTime, longerTime}, []any{int64(0)}, pair{listValue, "5"}, "0 1", nil},
 		},
 	}
 	for _, broken := range []string{
 		listValue, "", " ", " 5", "5 ", "5\n", "5\x00", "\x005", "-3", "+3", "-0", "1.5", "1e5", "0x10", "nan", "inf", "Infinity", "٣", "five", "5,6",
 		"1.8e+15", "9007199254740991", "9007199254740992", "9999999999999999", strings.Repeat("9", 400),
 	} {
-		name := fmt.Sprintf(", counted %.20q", broken)
+		name := fmt.Sprintf(", counter %.20q", broken)
 		ttls := map[bool]string{true: " 0", false: " 1"}[broken == listValue]
 		cases[OpAcquire] = append(cases[OpAcquire],
 			fenceCase{"free" + name, pair{absentValue, broken}, acquireArgs(now), int64(-1), pair{absentValue, broken}, "0" + ttls, nil},
 			fenceCase{"own" + name, pair{"t", broken}, acquireArgs(now), int64(-1), pair{"t", broken}, "1" + ttls, nil})
 		reply := int64(-1)
-		if len(broken) > 15 { // a number, and a larger one
+		if len(broken) > 15 { // numeric, and above the fencing token
 			reply = 0
 		}
 		cases[OpStamp] = append(cases[OpStamp],
 			fenceCase{"own" + name, pair{"t", broken}, stampArgs(now), reply, pair{"t", broken}, "1" + ttls, nil})
-		if broken == "9007199254740991" { // the largest that a lease can have
+		if broken == "9007199254740991" { // the largest valid fencing token
 			ttls = " 9"
 		}
 		cases[OpExtend] = append(cases[OpExtend],
@@ -539,7 +547,7 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 		check := func(t *testing.T, name string, test fenceCase) {
 			t.Helper()
 			if p, ttls := readPair(t, rdb, name); p != test.after || ttls != test.ttls {
-				t.Errorf("it leaves %.50q for %s, want %.50q for %s", p, ttls, test.after, test.ttls)
+				t.Errorf("got values %.50q with TTLs %s, want %.50q with %s", p, ttls, test.after, test.ttls)
 			}
 		}
 		for _, test := range cases {
@@ -554,7 +562,7 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 				}
 				for range 2 {
 					if got := run(t, []string{"k", counterKey("k")}, test.args); !reflect.DeepEqual(got, want) {
-						t.Errorf("it answers %#v, want %#v", got, want)
+						t.Errorf("got reply %#v, want %#v", got, want)
 					}
 					check(t, "k", test)
 					if test.again != nil {
@@ -566,7 +574,8 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 		if kind == OpExtend {
 			continue
 		}
-		// All in one call, in two orders: none is another's business.
+		// Run all cases in one call, in both orders, to check that locks in a
+		// batch do not affect each other.
 		for range 2 {
 			slices.Reverse(cases)
 			t.Run(kind.String()+" all", func(t *testing.T) {
@@ -577,7 +586,8 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 						name := fmt.Sprint("k", i)
 						test.before.store(ctx, p, name)
 						keys, counters = append(keys, name), append(counters, counterKey(name))
-						// They share the last argument, the counters' time to live.
+						// The last argument, the counter TTL, is shared by all
+						// locks.
 						args, want = append(args, test.args[:len(test.args)-1]...), append(want, test.want)
 					}
 					args = append(args, longerTime)
@@ -588,7 +598,7 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 				}
 				for range 2 {
 					if got := run(t, slices.Concat(keys, counters), args); !reflect.DeepEqual(got, want) {
-						t.Errorf("it answers %#v\nwant %#v", got, want)
+						t.Errorf("got reply %#v\nwant %#v", got, want)
 					}
 					for i, test := range cases {
 						check(t, fmt.Sprint("k", i), test)
@@ -600,12 +610,13 @@ func checkFenceScripts(t *testing.T, rdb *redis.Client) {
 			})
 		}
 	}
-	t.Run("a client that is ahead", func(t *testing.T) { checkProposalClamp(t, rdb) })
-	t.Run("all as proposed", func(t *testing.T) { checkCompactAcquireReply(t, rdb, now) })
+	t.Run("client clock ahead", func(t *testing.T) { checkProposalClamp(t, rdb) })
+	t.Run("compact reply", func(t *testing.T) { checkCompactAcquireReply(t, rdb, now) })
 }
 
-// expandAcquireReply is what an acquire has answered, one value for each lock. One number for all
-// says that each counter is what args propose.
+// expandAcquireReply returns the acquire script's reply as one value per lock.
+// A compact reply, the number of locks, means that each counter equals its
+// proposal in args.
 func expandAcquireReply(reply any, args []any) any {
 	n := len(args) / 3
 	if reply != int64(n) {
@@ -618,8 +629,8 @@ func expandAcquireReply(reply any, args []any) any {
 	return all
 }
 
-// The answer is one number only if all locks are set and all counters are what was
-// proposed.
+// checkCompactAcquireReply checks that the reply is a single number only if all
+// locks were set and all counters equal their proposals.
 func checkCompactAcquireReply(t *testing.T, rdb *redis.Client, now int64) {
 	ctx := context.Background()
 	keys := []string{"a", "b", "c", counterKey("a"), counterKey("b"), counterKey("c")}
@@ -639,12 +650,13 @@ func checkCompactAcquireReply(t *testing.T, rdb *redis.Client, now int64) {
 		rdb.Set(ctx, test.key, test.held, 0)
 		got, err := rdb.Eval(ctx, redisnode.Scripts[OpAcquire].Source, keys, args...).Result()
 		if err != nil || !reflect.DeepEqual(got, test.want) {
-			t.Errorf("%q holds %q: it answers %#v, %v, want %#v", test.key, test.held, got, err, test.want)
+			t.Errorf("%q holds %q: got reply %#v, %v, want %#v", test.key, test.held, got, err, test.want)
 		}
 	}
 }
 
-// A proposal counts for a second ahead of the server's clock, and no more.
+// checkProposalClamp checks that a proposed fencing token is capped at one
+// second ahead of the server's clock.
 func checkProposalClamp(t *testing.T, rdb *redis.Client) {
 	ctx := context.Background()
 	server := func() int64 {
@@ -665,18 +677,18 @@ func checkProposalClamp(t *testing.T, rdb *redis.Client) {
 		}
 		fence = expandAcquireReply(got, args).([]any)[0].(int64)
 		if stored := rdb.Get(ctx, counterKey("k")).Val(); stored != digits(fence) {
-			t.Errorf("it answers %d and stores %s", fence, stored)
+			t.Errorf("script returned %d but stored %s", fence, stored)
 		}
 		return fence, before, server()
 	}
-	for _, ahead := range []int64{0, 999_999, 1_000_000} { // the server's clock goes on
+	for _, ahead := range []int64{0, 999_999, 1_000_000} { // within the cap, since the server's clock only advances
 		if f, before, _ := grant(ahead); f != before+ahead {
-			t.Errorf("proposed %d µs ahead: %d", ahead, f-before)
+			t.Errorf("proposed %d µs ahead: got %d µs ahead, want the proposal", ahead, f-before)
 		}
 	}
 	for _, ahead := range []int64{3600e6, 1e15, 8e18} {
 		if f, before, after := grant(ahead); f < before+1e6 || f > after+1e6 {
-			t.Errorf("proposed %d µs ahead: %d after the time before, %d after that afterwards, want a second", ahead, f-before, f-after)
+			t.Errorf("proposed %d µs ahead: got %d µs after the call's start and %d µs after its end, want a cap of 1s", ahead, f-before, f-after)
 		}
 	}
 }

@@ -21,36 +21,36 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-func TestLeaseHasAFenceIfItsLockerIsFenced(t *testing.T) {
+func TestFencingTokenRequiresFencedConfig(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		plain, fenced := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{Fenced: true})
 		lease := acquire(t, plain, "plain")
 		if lease.Fence() != 0 || counter(mem[0], "plain") != 0 {
-			t.Errorf("fence %d, counter %d without Fenced", lease.Fence(), counter(mem[0], "plain"))
+			t.Errorf("got fencing token %d and counter %d without Fenced, want 0 and 0", lease.Fence(), counter(mem[0], "plain"))
 		}
 		if f := (*Lease)(nil).Fence(); f != 0 {
-			t.Errorf("a nil lease has fence %d", f)
+			t.Errorf("nil lease has fencing token %d, want 0", f)
 		}
 		first := acquire(t, fenced, "k")
 		if !first.Fence().Valid() {
-			t.Errorf("fence %d is none", first.Fence())
+			t.Errorf("fencing token %d is invalid", first.Fence())
 		}
 		if err := first.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
-		// Without any time between them.
+		// The token must increase even though the clock has not advanced.
 		second := acquire(t, fenced, "k")
 		if second.Fence() <= first.Fence() {
-			t.Errorf("fence %d after %d", second.Fence(), first.Fence())
+			t.Errorf("got fencing token %d, want more than %d", second.Fence(), first.Fence())
 		}
 		if first.Fence() == 0 {
-			t.Error("a released lease has forgotten its fence")
+			t.Error("Fence returned 0 after Release")
 		}
 	})
 }
 
-func TestCountersOutliveTheirLocksByFar(t *testing.T) {
+func TestFenceCounterTTLFollowsConfig(t *testing.T) {
 	for _, test := range []struct{ maxTTL, fenceTTL, want time.Duration }{
 		{0, 0, 24 * time.Hour},
 		{12 * time.Hour, 0, 120 * time.Hour},
@@ -63,14 +63,14 @@ func TestCountersOutliveTheirLocksByFar(t *testing.T) {
 			acquire(t, l, "k")
 			synctest.Wait()
 			if got := mem[0].Log()[0].CounterTTL; got != test.want {
-				t.Errorf("MaxTTL %v, FenceTTL %v: counters last %v, want %v", test.maxTTL, test.fenceTTL, got, test.want)
+				t.Errorf("MaxTTL %v, FenceTTL %v: got counter TTL %v, want %v", test.maxTTL, test.fenceTTL, got, test.want)
 			}
 		})
 	}
 }
 
-// An extension is the same lease: it has the same fence, and keeps the counters.
-func TestFenceStaysThroughExtensions(t *testing.T) {
+// An extension refreshes the counters' TTL, but does not change their values.
+func TestExtendKeepsFencingToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		var d diary
@@ -83,8 +83,8 @@ func TestFenceStaysThroughExtensions(t *testing.T) {
 			if err := lease.Extend(t.Context(), 3*time.Second); err != nil {
 				t.Error(err)
 			}
-			if _, err := rival.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) { // this raises nothing either
-				t.Errorf("a rival's acquire: %v", err)
+			if _, err := rival.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) { // must not raise the counters either
+				t.Errorf("other client got %v, want ErrHeld", err)
 			}
 		}
 		lease.KeepAlive()
@@ -93,34 +93,34 @@ func TestFenceStaysThroughExtensions(t *testing.T) {
 			t.Errorf("after %d events: %v", n, errs)
 		}
 		if lease.Fence() != f || lease.Remaining() == 0 {
-			t.Errorf("fence %d, was %d, %v left", lease.Fence(), f, lease.Remaining())
+			t.Errorf("got fencing token %d, want %d on a held lease (%v left)", lease.Fence(), f, lease.Remaining())
 		}
 		if got := counters(mem, "k", f); got != "+0 +0 +0" {
-			t.Errorf("counters %s", got)
+			t.Errorf("got counter offsets %s, want all +0", got)
 		}
 		for i, n := range mem {
 			for _, op := range n.Log() {
 				if op.Kind == OpExtend && (op.Counter != counterKey("k") || op.CounterTTL != 1234*time.Hour) {
-					t.Errorf("node %d was to keep the counter %q for %v", i+1, op.Counter, op.CounterTTL)
+					t.Errorf("node %d: extend has counter %q with TTL %v, want the key's counter with FenceTTL", i+1, op.Counter, op.CounterTTL)
 				}
 			}
 			if n.Carried(OpExtend) < 13 {
-				t.Errorf("node %d was sent %d extends", i+1, n.Carried(OpExtend))
+				t.Errorf("node %d executed %d extends, want at least 13", i+1, n.Carried(OpExtend))
 			}
 		}
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
 		if next := acquire(t, rival, "k"); next.Fence() <= f {
-			t.Errorf("the next has fence %d, after %d", next.Fence(), f)
+			t.Errorf("got next fencing token %d, want more than %d", next.Fence(), f)
 		}
 	})
 }
 
-// Nodes count on from where they are, and not much further than their own clocks,
-// so whatever a client takes for the time, fences rise.
-func TestFencesRiseWhateverTheClientsClockSays(t *testing.T) {
-	since := func(d string) time.Duration { // from 2000-01-01, where bubbles begin
+// A node always increases its counter, and caps the client's proposal at one
+// second ahead of its own clock.
+func TestFencingTokensIncreaseDespiteClientClockSkew(t *testing.T) {
+	since := func(d string) time.Duration { // synctest's clock starts at 2000-01-01
 		at, err := time.Parse(time.DateOnly, d)
 		if err != nil {
 			t.Fatal(err)
@@ -148,10 +148,10 @@ func TestFencesRiseWhateverTheClientsClockSays(t *testing.T) {
 						grants++
 						f := lease.Fence()
 						if f <= last || !f.Valid() {
-							t.Errorf("clock stepped by %v: fence %d after %d", step, f, last)
+							t.Errorf("clock stepped by %v: got fencing token %d, want a valid one above %d", step, f, last)
 						}
 						if ahead := f - micros(); ahead > 1e6+grants {
-							t.Errorf("clock stepped by %v: a fence %d µs ahead of the nodes' clocks", step, ahead)
+							t.Errorf("clock stepped by %v: fencing token is %d µs ahead of the nodes' clocks", step, ahead)
 						}
 						last = f
 						if err := lease.Release(t.Context()); err != nil {
@@ -160,7 +160,7 @@ func TestFencesRiseWhateverTheClientsClockSays(t *testing.T) {
 						time.Sleep(10 * time.Millisecond)
 					}
 					if got := counters(mem, "k", last); got != strings.TrimSpace(strings.Repeat(" +0", n)) {
-						t.Errorf("clock stepped by %v: the nodes do not agree: %s", step, got)
+						t.Errorf("clock stepped by %v: got counter offsets %s, want all +0", step, got)
 					}
 				}
 			})
@@ -168,7 +168,7 @@ func TestFencesRiseWhateverTheClientsClockSays(t *testing.T) {
 	}
 }
 
-func TestFencesRiseWhateverTheNodesClocksSay(t *testing.T) {
+func TestFencingTokensIncreaseDespiteNodeClockSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{Fenced: true})
@@ -186,7 +186,7 @@ func TestFencesRiseWhateverTheNodesClocksSay(t *testing.T) {
 			for _, l := range []*Locker{l, other} {
 				lease := acquire(t, l, "k")
 				if lease.Fence() <= last {
-					t.Errorf("round %d: fence %d after %d", round, lease.Fence(), last)
+					t.Errorf("round %d: got fencing token %d, want more than %d", round, lease.Fence(), last)
 				}
 				last = lease.Fence()
 				if err := lease.Release(t.Context()); err != nil {
@@ -196,29 +196,28 @@ func TestFencesRiseWhateverTheNodesClocksSay(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if stamps(mem) == 0 {
-			t.Error("no stamp: the test shows nothing")
+			t.Error("setup: no node executed an OpStamp")
 		}
 	})
 }
 
-// A grant whose answer is lost has raised the counter, once, whatever comes after.
-func TestLostAnswerRaisesNothingTwice(t *testing.T) {
+func TestGrantWithLostReplyRaisesCounterOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true})
 		synctest.Wait()
 		var last fence.Token
 		for i := range 10 {
-			synctest.Wait() // all that was released
+			synctest.Wait() // let the previous release finish
 			mem[i%3].Set(func(b *nodetest.Behaviour) { b.Mute = 1 })
 			lease := acquire(t, l, "k")
 			if lease.Fence() <= last {
-				t.Errorf("fence %d after %d", lease.Fence(), last)
+				t.Errorf("got fencing token %d, want more than %d", lease.Fence(), last)
 			}
 			last = lease.Fence()
-			time.Sleep(time.Second) // the node is connected again
+			time.Sleep(time.Second) // wait for the reconnect
 			if mem[i%3].Behaviour().Mute != 0 || mem[i%3].Holder("k") != lease.Token() {
-				t.Fatal("no answer was lost: the test shows nothing")
+				t.Fatal("setup: no grant's reply was lost")
 			}
 			for range 2 {
 				if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
@@ -227,7 +226,7 @@ func TestLostAnswerRaisesNothingTwice(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0" {
-				t.Errorf("counters %s", got)
+				t.Errorf("got counter offsets %s, want all +0", got)
 			}
 			if err := lease.Release(t.Context()); err != nil {
 				t.Error(err)
@@ -236,8 +235,7 @@ func TestLostAnswerRaisesNothingTwice(t *testing.T) {
 	})
 }
 
-// What a node says again to the token that holds the key is what it said first.
-func TestGrantOnceMoreIsTheSameFence(t *testing.T) {
+func TestRepeatedAcquireReturnsSameFencingToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true})
@@ -248,24 +246,25 @@ func TestGrantOnceMoreIsTheSameFence(t *testing.T) {
 			c := dialConn(t, n, connLimit)
 			again := lease.acquire.deriveOp(OpAcquire, time.Hour, micros())
 			if got := mustSend(t, c, again)[0].Reply; got != (Reply{Vote: quorum.Granted, Fence: lease.Fence()}) {
-				t.Errorf("%+v, want fence %d", got, lease.Fence())
+				t.Errorf("got %+v, want a grant with fencing token %d", got, lease.Fence())
 			}
 		}
 		if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0" {
-			t.Errorf("counters %s", got)
+			t.Errorf("got counter offsets %s, want all +0", got)
 		}
 	})
 }
 
-// A view has its own times, and the same fences.
-func TestViewsShareTheirFences(t *testing.T) {
+// A Locker from WithTTL has its own TTL and NodeTimeout, but the same fence
+// counters and FenceTTL.
+func TestWithTTLSharesFenceCounters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, l, _ := fencedNodes(t, Config{FenceTTL: 77 * time.Hour}, []int{1, 2, 3}, []int{40, 40, 40})
 		view, err := l.WithTTL(time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := view.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) { // 50 ms
+		if _, err := view.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) { // two round trips exceed its 50 ms NodeTimeout
 			t.Errorf("got %v, want ErrNoQuorum", err)
 		}
 		for _, n := range mem {
@@ -278,7 +277,7 @@ func TestViewsShareTheirFences(t *testing.T) {
 				t.Fatal(err)
 			}
 			if lease.Fence() <= last {
-				t.Errorf("fence %d after %d", lease.Fence(), last)
+				t.Errorf("got fencing token %d, want more than %d", lease.Fence(), last)
 			}
 			last = lease.Fence()
 			if err := lease.Release(t.Context()); err != nil {
@@ -287,14 +286,13 @@ func TestViewsShareTheirFences(t *testing.T) {
 		}
 		for _, op := range mem[0].Log() {
 			if op.Kind != OpRelease && op.CounterTTL != 77*time.Hour {
-				t.Errorf("%v keeps the counter for %v", op.Kind, op.CounterTTL)
+				t.Errorf("%v has counter TTL %v, want 77h", op.Kind, op.CounterTTL)
 			}
 		}
 	})
 }
 
-// Do hands its function a lease with a fence.
-func TestDoHasAFence(t *testing.T) {
+func TestDoProvidesIncreasingFencingTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true})
@@ -302,7 +300,7 @@ func TestDoHasAFence(t *testing.T) {
 		for range 3 {
 			err := l.Do(t.Context(), "k", func(_ context.Context, lease *Lease) error {
 				if lease.Fence() <= last {
-					t.Errorf("fence %d after %d", lease.Fence(), last)
+					t.Errorf("got fencing token %d, want more than %d", lease.Fence(), last)
 				}
 				last = lease.Fence()
 				return nil
@@ -314,9 +312,10 @@ func TestDoHasAFence(t *testing.T) {
 	})
 }
 
-// Fifty clients, whose clocks are late by minutes, take one lock two thousand times.
-// It is one's at a time, and the fences rise from each holder to the next.
-func TestFencesRiseFromHolderToHolderInACrowd(t *testing.T) {
+// Fifty clients, whose clocks are up to ten minutes behind, acquire one lock
+// 2,000 times in total. Holders must not overlap, and each must get a greater
+// fencing token than the previous one.
+func TestFencingTokensIncreaseUnderContention(t *testing.T) {
 	const clients, each = 50, 40
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -324,7 +323,7 @@ func TestFencesRiseFromHolderToHolderInACrowd(t *testing.T) {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Duration(200+100*i) * time.Microsecond })
 			n.Set(func(b *nodetest.Behaviour) { b.Late = time.Duration(300-100*i) * time.Microsecond })
 		}
-		var mu sync.Mutex // guards what follows
+		var mu sync.Mutex // guards last, holder and grants
 		var last fence.Token
 		var holder, grants int
 		var wg sync.WaitGroup
@@ -342,10 +341,10 @@ func TestFencesRiseFromHolderToHolderInACrowd(t *testing.T) {
 					}
 					mu.Lock()
 					if holder != 0 {
-						t.Errorf("client %d has it, and client %d too", c+1, holder)
+						t.Errorf("clients %d and %d both hold the lock", c+1, holder)
 					}
 					if lease.Fence() <= last {
-						t.Errorf("fence %d after %d", lease.Fence(), last)
+						t.Errorf("got fencing token %d, want more than %d", lease.Fence(), last)
 					}
 					holder, last = c+1, lease.Fence()
 					grants++
@@ -366,24 +365,24 @@ func TestFencesRiseFromHolderToHolderInACrowd(t *testing.T) {
 		}
 		synctest.Wait()
 		if got := holders(mem, "k"); got != "- - -" {
-			t.Errorf("left: %s", got)
+			t.Errorf("keys left on the nodes: %s", got)
 		}
 	})
 }
 
-// counter is what the node has counted for key, 0 if nothing.
+// counter returns n's fence counter for key, or 0 if there is none.
 func counter(n *nodetest.Node, key string) fence.Token {
 	text, _ := n.Get(counterKey(key))
 	count, _ := strconv.ParseInt(text, 10, 64)
 	return fence.Token(count)
 }
 
-// count makes the node have counted up to f.
+// count sets n's fence counter for key to f.
 func count(n *nodetest.Node, key string, f fence.Token) {
 	n.Put(counterKey(key), fmt.Sprint(int64(f)), time.Hour)
 }
 
-// counters are what all nodes have counted, as distances from f.
+// counters formats each node's fence counter for key as an offset from f.
 func counters(mem []*nodetest.Node, key string, f fence.Token) string {
 	var all []string
 	for _, n := range mem {
@@ -392,7 +391,8 @@ func counters(mem []*nodetest.Node, key string, f fence.Token) string {
 	return strings.Join(all, " ")
 }
 
-// stamps is how many stamps the nodes have carried out, together.
+// stamps returns the total number of OpStamp operations that the nodes
+// executed.
 func stamps(mem []*nodetest.Node) (count int) {
 	for _, n := range mem {
 		count += n.Carried(OpStamp)
@@ -400,15 +400,16 @@ func stamps(mem []*nodetest.Node) (count int) {
 	return count
 }
 
-// micros is the wall clock of a bubble as a fence.
+// micros returns the current Unix time in microseconds as a fencing token.
 func micros() fence.Token { return fence.Token(time.Now().UnixMicro()) }
 
-// minute is one in the unit of fences.
+// minute is one minute in microseconds, the unit of fencing tokens.
 const minute = fence.Token(time.Minute / time.Microsecond)
 
-// fencedNodes are nodes of a Locker with fences that have counted different
-// numbers for the key k: the ith node so many minutes into the future, so that no
-// proposal is as high. Their answers come after as many milliseconds as said.
+// fencedNodes returns in-memory nodes, a fenced Locker on them, and the current
+// time as a fencing token. If ahead[i] is positive, node i's counter for "k"
+// starts that many minutes in the future, above any proposal. The node replies
+// after lags[i] milliseconds.
 func fencedNodes(t *testing.T, cfg Config, ahead, lags []int) ([]*nodetest.Node, *Locker, fence.Token) {
 	t.Helper()
 	mem, nodes := memNodes(len(ahead))
@@ -438,21 +439,21 @@ func TestFenceTakesOneRoundTripWhenAQuorumAgrees(t *testing.T) {
 				began := time.Now()
 				lease := acquire(t, l, "k")
 				if took := time.Since(began); took != 10*time.Millisecond {
-					t.Errorf("N=%d: it took %v, want one round trip, 10ms", n, took)
+					t.Errorf("N=%d: acquire took %v, want 10ms (one round trip)", n, took)
 				}
 				if want := fence.Token(began.UnixMicro()); lease.Fence() != want {
-					t.Errorf("N=%d: fence %d, want the time of the attempt, %d", n, lease.Fence(), want)
+					t.Errorf("N=%d: got fencing token %d, want %d (the attempt's start time)", n, lease.Fence(), want)
 				}
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
 				}
 				time.Sleep(time.Second)
 				if want := strings.TrimSpace(strings.Repeat(" +0", n)); counters(mem, "k", lease.Fence()) != want {
-					t.Errorf("N=%d: counters %s", n, counters(mem, "k", lease.Fence()))
+					t.Errorf("N=%d: got counter offsets %s, want all +0", n, counters(mem, "k", lease.Fence()))
 				}
 			}
 			if n := stamps(mem); n != 0 {
-				t.Errorf("%d stamps", n)
+				t.Errorf("got %d stamps, want 0", n)
 			}
 		})
 	}
@@ -461,18 +462,18 @@ func TestFenceTakesOneRoundTripWhenAQuorumAgrees(t *testing.T) {
 func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 	for _, test := range []struct {
 		ahead, lags []int
-		fence       int // how many minutes ahead the counter it comes from was
-		stamps      int // that are waited for
+		fence       int // the entry of ahead that determines the fencing token
+		stamps      int // minimum number executed when the acquire returns
 		took        int // ms
 	}{
 		{[]int{1, 2}, []int{10, 10}, 2, 1, 20},
 		{[]int{3, 2, 1}, []int{10, 10, 30}, 3, 1, 20},
-		{[]int{3, 0, 0, 0, 0}, []int{10, 10, 10, 30, 30}, 3, 2, 20}, // two agree, on less
+		{[]int{3, 0, 0, 0, 0}, []int{10, 10, 10, 30, 30}, 3, 2, 20}, // two nodes agree on a lower value
 		{[]int{3, 2, 1, 0, 0}, []int{10, 10, 10, 40, 40}, 3, 2, 20},
 		{[]int{1, 2, 2, 0, 0}, []int{10, 10, 10, 40, 40}, 2, 1, 20},
-		{[]int{1, 2, 1, 2, 0}, []int{10, 10, 10, 15, 40}, 2, 2, 20}, // the fourth comes as high by itself
-		{[]int{1, 2, 3, 4, 5}, []int{10, 10, 10, 40, 40}, 3, 2, 20}, // late ones, above it
-		{[]int{3, 2, 0, 0, 0}, []int{5, 14, 14, 14, 14}, 3, 2, 28},  // one of which is early
+		{[]int{1, 2, 1, 2, 0}, []int{10, 10, 10, 15, 40}, 2, 2, 20}, // the fourth node reaches the token without a stamp
+		{[]int{1, 2, 3, 4, 5}, []int{10, 10, 10, 40, 40}, 3, 2, 20}, // the late nodes are above the token
+		{[]int{3, 2, 0, 0, 0}, []int{5, 14, 14, 14, 14}, 3, 2, 28},  // the highest node replies early
 	} {
 		t.Run(fmt.Sprint(test.ahead), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -480,11 +481,11 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 				began := time.Now()
 				lease := acquire(t, l, "k")
 				if took := time.Since(began); took != time.Duration(test.took)*time.Millisecond {
-					t.Errorf("it took %v, want two round trips, %d ms", took, test.took)
+					t.Errorf("acquire took %v, want %d ms (two round trips)", took, test.took)
 				}
 				want := base + fence.Token(test.fence)*minute + 1
 				if lease.Fence() != want {
-					t.Errorf("fence %d, want %d, the largest that a node came to", lease.Fence(), want)
+					t.Errorf("got fencing token %d, want %d (the quorum's highest counter)", lease.Fence(), want)
 				}
 				if n := stamps(mem); n < test.stamps {
 					t.Errorf("returned after %d stamps, want %d", n, test.stamps)
@@ -493,10 +494,10 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 				for i, n := range mem {
 					want := lease.Fence()
 					if test.ahead[i] > test.fence {
-						want = base + fence.Token(test.ahead[i])*minute + 1 // it stays above
+						want = base + fence.Token(test.ahead[i])*minute + 1 // a higher counter is never lowered
 					}
 					if counter(n, "k") != want {
-						t.Errorf("in the end node %d is %+d from the fence", i+1, counter(n, "k")-lease.Fence())
+						t.Errorf("node %d: unexpected final counter offset %+d", i+1, counter(n, "k")-lease.Fence())
 					}
 				}
 				if err := lease.Release(t.Context()); err != nil {
@@ -507,9 +508,9 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 	}
 }
 
-// Once a quorum is at the fence nobody waits for the others, which are told all
-// the same: the next attempt is to find all nodes agreed.
-func TestNodesBelowTheFenceAreStampedWithoutAnybodyWaiting(t *testing.T) {
+// Once a quorum has recorded the fencing token, the other nodes are updated in
+// the background, so that the next attempt finds all counters equal.
+func TestLowFenceCountersAreRaisedInBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{Fenced: true})
@@ -517,21 +518,21 @@ func TestNodesBelowTheFenceAreStampedWithoutAnybodyWaiting(t *testing.T) {
 		for i, lag := range []time.Duration{time.Millisecond, 200 * time.Millisecond} {
 			mem[3+i].Set(func(b *nodetest.Behaviour) {
 				b.Lag = lag
-				b.Step = -time.Hour // it does not follow the proposal so far
+				b.Step = -time.Hour // makes the node cap the proposal
 			})
 		}
 		lease := acquire(t, l, "k")
 		if lease.Fence() != micros() {
-			t.Errorf("fence %d, want %d", lease.Fence(), micros())
+			t.Errorf("got fencing token %d, want %d", lease.Fence(), micros())
 		}
 		time.Sleep(100 * time.Millisecond)
 		const behind = int64(time.Hour/time.Microsecond) - 1e6
 		if got, want := counters(mem, "k", lease.Fence()), fmt.Sprintf("+0 +0 +0 +0 -%d", behind); got != want {
-			t.Errorf("before the late answer: %s, want %s", got, want)
+			t.Errorf("before the late reply: got counter offsets %s, want %s", got, want)
 		}
 		time.Sleep(time.Second)
 		if got, want := counters(mem, "k", lease.Fence()), "+0 +0 +0 +0 +0"; got != want {
-			t.Errorf("after the late answer: %s, want %s", got, want)
+			t.Errorf("after the late reply: got counter offsets %s, want %s", got, want)
 		}
 		if n := stamps(mem); n != 2 {
 			t.Errorf("%d stamps, want 2", n)
@@ -539,13 +540,13 @@ func TestNodesBelowTheFenceAreStampedWithoutAnybodyWaiting(t *testing.T) {
 	})
 }
 
-// A stamp on a key that is not the attempt's any more counts for nothing: somebody
-// else may have made that counter what it is.
-func TestStampOfALostKeyDoesNotCount(t *testing.T) {
+// If the attempt no longer holds the key on a node, another client may have set
+// that node's counter, so the node must not count.
+func TestStampOfLostKeyDoesNotCount(t *testing.T) {
 	for name, lose := range map[string]func(n *nodetest.Node){
-		"gone":      func(n *nodetest.Node) { n.Delete("k") },
-		"another's": func(n *nodetest.Node) { n.Put("k", "somebody-else", time.Minute) },
-		"another's, who came to the same": func(n *nodetest.Node) {
+		"deleted key": func(n *nodetest.Node) { n.Delete("k") },
+		"foreign key": func(n *nodetest.Node) { n.Put("k", "somebody-else", time.Minute) },
+		"foreign key with equal counter": func(n *nodetest.Node) {
 			n.Put("k", "somebody-else", time.Minute)
 			count(n, "k", counter(n, "k")+minute)
 		},
@@ -563,71 +564,70 @@ func TestStampOfALostKeyDoesNotCount(t *testing.T) {
 				began := time.Now()
 				lease, err := l.TryAcquire(t.Context(), "k")
 				if !errors.Is(err, ErrNoQuorum) {
-					t.Fatalf("%v with fence %+d, want ErrNoQuorum", err, lease.Fence()-base)
+					t.Fatalf("got %v with fencing token offset %+d, want ErrNoQuorum", err, lease.Fence()-base)
 				}
 				if took := time.Since(began); took != 20*time.Millisecond {
-					t.Errorf("it took %v, want two round trips", took)
+					t.Errorf("TryAcquire took %v, want 20ms (two round trips)", took)
 				}
 				var failure *AttemptError
 				want := quorum.Denied
-				if name == "gone" { // nobody holds it
+				if name == "deleted key" { // no other holder, so not a denial
 					want = quorum.Unknown
 				}
 				if !errors.As(err, &failure) || failure.Votes[0].Vote != want || failure.Votes[1].Vote != quorum.Granted {
-					t.Errorf("votes %v", err)
+					t.Errorf("unexpected votes: %v", err)
 				}
 				time.Sleep(time.Second)
 				was := <-lost
 				if mem[0].Carried(OpStamp) != 1 || counter(mem[0], "k") != was {
-					t.Errorf("%d stamps took the counter of a lost key %+d further", mem[0].Carried(OpStamp), counter(mem[0], "k")-was)
+					t.Errorf("got %d stamps and a counter change of %+d, want 1 and +0", mem[0].Carried(OpStamp), counter(mem[0], "k")-was)
 				}
 				if len(locks(mem[1])) != 0 {
-					t.Errorf("left: %s", holders(mem, "k"))
+					t.Errorf("keys left on the nodes: %s", holders(mem, "k"))
 				}
 			})
 		})
 	}
 }
 
-// A grant that comes after the fence was chosen, from a node whose counter was
-// higher, is the lock and no vote for the fence.
-func TestGrantAboveTheFenceIsNoVoteForIt(t *testing.T) {
+// A late grant from a node whose counter exceeds the chosen fencing token sets
+// the key, but does not count toward the token's quorum.
+func TestGrantAboveFencingTokenDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, l, base := fencedNodes(t, Config{}, []int{1, 2, 3}, []int{10, 10, 30})
 		time.AfterFunc(5*time.Millisecond, func() { mem[0].Delete("k") })
 		lease, err := l.TryAcquire(t.Context(), "k")
 		if !errors.Is(err, ErrNoQuorum) {
-			t.Fatalf("%v with fence %+d, want ErrNoQuorum", err, lease.Fence()-base)
+			t.Fatalf("got %v with fencing token offset %+d, want ErrNoQuorum", err, lease.Fence()-base)
 		}
 		if !strings.Contains(err.Error(), errAbove.Error()) {
-			t.Errorf("the error does not say why: %v", err)
+			t.Errorf("got %v, want a message that includes errAbove", err)
 		}
 		time.Sleep(time.Second)
 		if got := holders(mem, "k"); got != "- - -" {
-			t.Errorf("left: %s", got)
+			t.Errorf("keys left on the nodes: %s", got)
 		}
 	})
 }
 
-// Both round trips have one NodeTimeout together.
-func TestFenceIsAgreedOnWithinNodeTimeout(t *testing.T) {
+func TestFencingRoundsShareOneNodeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, l, base := fencedNodes(t, Config{NodeTimeout: 50 * time.Millisecond}, []int{1, 2, 3}, []int{30, 30, 30})
 		began := time.Now()
 		lease, err := l.TryAcquire(t.Context(), "k")
 		if took := time.Since(began); !errors.Is(err, ErrNoQuorum) || took != 50*time.Millisecond {
-			t.Errorf("%v after %v with fence %+d, want ErrNoQuorum after 50ms", err, took, lease.Fence()-base)
+			t.Errorf("got %v after %v with fencing token offset %+d, want ErrNoQuorum after 50ms", err, took, lease.Fence()-base)
 		}
 		time.Sleep(time.Second)
 		if got := holders(mem, "k"); got != "- - -" {
-			t.Errorf("left: %s", got)
+			t.Errorf("keys left on the nodes: %s", got)
 		}
 	})
 }
 
-// Where two round trips take longer than that, attempts fail, and what they stamp
-// lets nodes agree for the next one.
-func TestSlowNodesComeToAgree(t *testing.T) {
+// An attempt fails if two round trips exceed NodeTimeout, but its stamps still
+// align the counters, so a later attempt needs only one.
+func TestFenceCountersConvergeOnSlowNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{NodeTimeout: 50 * time.Millisecond, Backoff: func(int) time.Duration { return 200 * time.Millisecond }}
 		_, l, _ := fencedNodes(t, cfg, []int{1, 2, 3}, []int{30, 30, 30})
@@ -635,13 +635,13 @@ func TestSlowNodesComeToAgree(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if lease.attempts > 3 { // one more for a node that was above the first two
-			t.Errorf("%d attempts", lease.attempts)
+		if lease.attempts > 3 { // a third is needed if the last node to reply had the highest counter
+			t.Errorf("got %d attempts, want at most 3", lease.attempts)
 		}
 	})
 }
 
-func TestValidityIsWhatIsLeftAfterTheFence(t *testing.T) {
+func TestValidityAccountsForStampRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, l, _ := fencedNodes(t, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond}, []int{1, 2, 3}, []int{100, 100, 100})
 		lease := acquire(t, l, "k")
@@ -658,14 +658,12 @@ func TestValidityIsWhatIsLeftAfterTheFence(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if got := holders(mem, "k"); got != "- - -" {
-			t.Errorf("left: %s", got)
+			t.Errorf("keys left on the nodes: %s", got)
 		}
 	})
 }
 
-// An attempt that comes to no fence is one that failed: it leaves nothing, and
-// Acquire goes on.
-func TestAcquireTriesAgainAfterAnAttemptWithoutAFence(t *testing.T) {
+func TestAcquireRetriesAfterFailedStampRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, l, base := fencedNodes(t, Config{Backoff: func(int) time.Duration { return time.Millisecond }}, []int{1, 2, 3}, []int{10, 10, 10})
 		time.AfterFunc(5*time.Millisecond, func() {
@@ -681,18 +679,17 @@ func TestAcquireTriesAgainAfterAnAttemptWithoutAFence(t *testing.T) {
 			t.Errorf("%d attempts, want 2", lease.attempts)
 		}
 		if got := lease.Fence() - base; got < 2*minute+2 {
-			t.Errorf("fence %+d, want one above the first attempt's", got)
+			t.Errorf("got fencing token offset %+d, want more than the first attempt's", got)
 		}
 		time.Sleep(time.Second)
 		if n := heldOn(mem, "k", lease.Token()); n != 3 {
-			t.Errorf("%d nodes hold it", n)
+			t.Errorf("%d nodes hold the key, want 3", n)
 		}
 	})
 }
 
-// Whoever stops waiting in the middle leaves nothing either.
-func TestAttemptThatIsCutShortBetweenItsRoundTripsLeavesNothing(t *testing.T) {
-	for name, want := range map[string]error{"cancelled": context.Canceled, "closed": ErrClosed} {
+func TestInterruptedStampRoundLeavesNoKeys(t *testing.T) {
+	for name, want := range map[string]error{"canceled": context.Canceled, "closed": ErrClosed} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, l, _ := fencedNodes(t, Config{}, []int{1, 2, 3}, []int{10, 10, 10})
@@ -712,14 +709,14 @@ func TestAttemptThatIsCutShortBetweenItsRoundTripsLeavesNothing(t *testing.T) {
 					t.Errorf("%v after %v, want %v after 15ms", err, took, want)
 				}
 				if stamps(mem) == 0 {
-					t.Error("no node was stamped: the test shows nothing")
+					t.Error("setup: no node executed an OpStamp")
 				}
 				if err := <-closed; err != nil {
 					t.Error(err)
 				}
 				time.Sleep(time.Second)
 				if got := holders(mem, "k"); got != "- - -" {
-					t.Errorf("left: %s", got)
+					t.Errorf("keys left on the nodes: %s", got)
 				}
 				cancel()
 			})
@@ -727,16 +724,16 @@ func TestAttemptThatIsCutShortBetweenItsRoundTripsLeavesNothing(t *testing.T) {
 	}
 }
 
-// An attempt that was granted, and whose key a majority has lost before the fence
-// was agreed on, is not said to be held by another unless it is.
-func TestAnAttemptThatNodesHaveForgottenIsNotHeldByAnother(t *testing.T) {
+// If a majority loses the key between the grant and the stamp, the error is
+// ErrHeld only if another client has the key.
+func TestKeyLostBeforeStampIsErrHeldOnlyIfTaken(t *testing.T) {
 	for name, c := range map[string]struct {
 		lose func(n *nodetest.Node)
 		want error
 		not  error
 	}{
-		"gone":      {func(n *nodetest.Node) { n.Delete("k") }, ErrNoQuorum, ErrHeld},
-		"another's": {func(n *nodetest.Node) { n.Put("k", "somebody-else", time.Minute) }, ErrHeld, ErrNoQuorum},
+		"deleted key": {func(n *nodetest.Node) { n.Delete("k") }, ErrNoQuorum, ErrHeld},
+		"foreign key": {func(n *nodetest.Node) { n.Put("k", "somebody-else", time.Minute) }, ErrHeld, ErrNoQuorum},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -751,14 +748,14 @@ func TestAnAttemptThatNodesHaveForgottenIsNotHeldByAnother(t *testing.T) {
 					t.Errorf("got %v, want %v", err, c.want)
 				}
 				if says := strings.Contains(err.Error(), protocol.ErrGone.Error()); says != (c.want == ErrNoQuorum) {
-					t.Errorf("that it has gone is said: %v, in %v", says, err)
+					t.Errorf("message includes ErrGone = %v, want the opposite: %v", says, err)
 				}
 			})
 		})
 	}
 }
 
-// unfencedNode is a node of somebody else's making, which knows nothing of fences.
+// An unfencedNode imitates a third-party Node that returns no fencing tokens.
 type unfencedNode struct{ Node }
 
 func (n unfencedNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
@@ -776,9 +773,9 @@ func (c unfencedConn) Send(ctx context.Context, flight []*Op) error {
 	return err
 }
 
-// A grant without a fence does not count where there are to be fences: no lease is
-// without one. What it has set is released.
-func TestAGrantWithoutAFenceDoesNotCount(t *testing.T) {
+// Every lease of a fenced Locker must have a fencing token. A key that was
+// granted without one must still be released.
+func TestGrantWithoutFencingTokenDoesNotCount(t *testing.T) {
 	for bare := range 4 {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -789,87 +786,87 @@ func TestAGrantWithoutAFenceDoesNotCount(t *testing.T) {
 			lease, err := l.TryAcquire(t.Context(), "k")
 			switch {
 			case bare < 2 && (err != nil || !lease.Fence().Valid()):
-				t.Errorf("%d of three: %v, fence %d", bare, err, lease.Fence())
+				t.Errorf("%d of 3 nodes unfenced: got %v and fencing token %d, want a valid token", bare, err, lease.Fence())
 			case bare >= 2 && (!errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), protocol.ErrNoFence.Error())):
-				t.Errorf("%d of three: %v, fence %d", bare, err, lease.Fence())
+				t.Errorf("%d of 3 nodes unfenced: got %v and fencing token %d, want ErrNoQuorum that mentions ErrNoFence", bare, err, lease.Fence())
 			}
 			lease.Release(t.Context())
 			synctest.Wait()
 			if got := holders(mem, "k"); got != "- - -" {
-				t.Errorf("%d of three: left: %s", bare, got)
+				t.Errorf("%d of 3 nodes unfenced: keys left on the nodes: %s", bare, got)
 			}
 		})
 	}
 }
 
-// forget makes a node lose everything, and come back counting from f, 0 for
-// nothing. It is in quarantine then.
+// forget restarts n without its data, sets its fence counter for key to f if f
+// is positive, and waits until Lockers have reconnected and quarantined it.
 func forget(n *nodetest.Node, key string, f fence.Token) {
 	n.Restart(false)
 	if f > 0 {
 		count(n, key, f)
 	}
-	time.Sleep(2*lane.IdlePing - time.Second) // connected again, and no PING is due
+	time.Sleep(2*lane.IdlePing - time.Second) // ends after the reconnect, while no PING is due
 }
 
-// What a node in quarantine has counted is not part of the fence; what others
-// have, it is told.
-func TestFenceIsNotTakenFromANodeInQuarantine(t *testing.T) {
+// A node's counter affects the fencing token only after its quarantine ends.
+func TestFencingTokenIgnoresQuarantinedCounter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true, MaxTTL: 20 * time.Second})
 		synctest.Wait()
 		hour := fence.Token(time.Hour / time.Microsecond)
 		forget(mem[2], "k", micros()+hour)
-		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond }) // it is not the last to answer
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond }) // n3 replies before the quorum is complete
 		lease := acquire(t, l, "k")
 		if lease.Fence() != micros()-1000 {
-			t.Errorf("fence %+d from the time of the attempt", lease.Fence()-micros()+1000)
+			t.Errorf("fencing token is %+d from the attempt's start time, want +0", lease.Fence()-micros()+1000)
 		}
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(30 * time.Second)
 		last := counter(mem[2], "k")
-		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond }) // it is one of the first two now
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond }) // n3 is now part of the quorum
 		if lease = acquire(t, l, "k"); lease.Fence() != last+1 {
-			t.Errorf("after the quarantine: fence %+d from what it has counted", lease.Fence()-last)
+			t.Errorf("after the quarantine: fencing token is %+d from n3's counter, want +1", lease.Fence()-last)
 		}
 		time.Sleep(time.Second)
 		if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0" {
-			t.Errorf("counters %s", got)
+			t.Errorf("got counter offsets %s, want all +0", got)
 		}
 	})
 }
 
-func TestNodeInQuarantineIsStamped(t *testing.T) {
+func TestQuarantinedNodeIsStamped(t *testing.T) {
 	for name, ahead := range map[string][]int{
-		"when a quorum agrees at once": {0, 0, 0, 0, 0},
-		"when none does":               {1, 2, 3, 0, 0},
+		"quorum agrees in one round": {0, 0, 0, 0, 0},
+		"counters disagree":          {1, 2, 3, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, l, _ := fencedNodes(t, Config{}, ahead, []int{10, 10, 10, 10, 30})
 				for _, n := range mem[3:] {
-					n.Set(func(b *nodetest.Behaviour) { b.Step = -time.Hour }) // so that it does not follow the proposal
+					n.Set(func(b *nodetest.Behaviour) { b.Step = -time.Hour }) // makes the node cap the proposal
 					forget(n, "k", 0)
 				}
 				lease := acquire(t, l, "k")
 				time.Sleep(time.Second)
 				if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0 +0 +0" {
-					t.Errorf("counters %s", got)
+					t.Errorf("got counter offsets %s, want all +0", got)
 				}
 				if mem[3].Carried(OpStamp) != 1 || mem[4].Carried(OpStamp) != 1 {
-					t.Errorf("%d and %d stamps", mem[3].Carried(OpStamp), mem[4].Carried(OpStamp))
+					t.Errorf("got %d and %d stamps, want 1 each", mem[3].Carried(OpStamp), mem[4].Carried(OpStamp))
 				}
 			})
 		})
 	}
 }
 
-// A node in quarantine may have granted the very same fence, and forgotten it.
-func TestNodeInQuarantineDoesNotCountForTheFence(t *testing.T) {
-	for name, fourth := range map[string]fence.Token{"with the same": 3 * minute, "with less, stamped": minute, "with nothing, stamped": 0} {
+// A quarantined node may have granted the same fencing token before it lost its
+// data.
+func TestQuarantinedNodeDoesNotCountForFencingToken(t *testing.T) {
+	for name, fourth := range map[string]fence.Token{"equal counter": 3 * minute, "lower counter": minute, "no counter": 0} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, l, base := fencedNodes(t, Config{}, []int{3, 2, 1, 0, 0}, []int{10, 10, 12, 10, 0})
@@ -882,36 +879,36 @@ func TestNodeInQuarantineDoesNotCountForTheFence(t *testing.T) {
 				began := time.Now()
 				lease, err := l.TryAcquire(t.Context(), "k")
 				if took := time.Since(began); took != 24*time.Millisecond {
-					t.Errorf("it took %v, and was decided after two round trips", took)
+					t.Errorf("TryAcquire took %v, want 24ms (two round trips)", took)
 				}
 				var quarantined *QuarantineError
 				var failure *AttemptError
 				if !errors.Is(err, ErrNoQuorum) || !errors.As(err, &failure) || !errors.As(failure.Votes[3].Err, &quarantined) {
-					t.Fatalf("%v with fence %+d, want ErrNoQuorum and the quarantine", err, lease.Fence()-base)
+					t.Fatalf("got %v with fencing token offset %+d, want ErrNoQuorum with n4 quarantined", err, lease.Fence()-base)
 				}
 				if got, want := fmt.Sprint(failure.Votes[0].Vote, failure.Votes[1].Vote, failure.Votes[2].Vote), "granted granted unknown"; got != want {
 					t.Errorf("votes %s, want %s", got, want)
 				}
 				time.Sleep(time.Second)
 				if got := counter(mem[3], "k") - base; got != 3*minute+1 {
-					t.Errorf("the node in quarantine has counted up to %+d: the test shows nothing", got)
+					t.Errorf("setup: quarantined node has counter offset %+d, want that of the chosen token", got)
 				}
 			})
 		})
 	}
 }
 
-// All nodes forget everything, at once: the clock goes on where they have stopped.
-func TestFencesRiseThoughAllNodesHaveForgottenThem(t *testing.T) {
+// When all counters are lost at once, the clock keeps the tokens increasing.
+func TestFencingTokensIncreaseAfterTotalDataLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{Fenced: true, TTL: time.Second, MaxTTL: 2 * time.Second})
 		var last fence.Token
 		for range 5 {
-			for range 100 { // no time goes by, so they get ahead of it
+			for range 100 { // no time passes, so the tokens get ahead of the clock
 				lease := acquire(t, l, "k")
 				if lease.Fence() <= last {
-					t.Fatalf("fence %d after %d", lease.Fence(), last)
+					t.Fatalf("got fencing token %d, want more than %d", lease.Fence(), last)
 				}
 				last = lease.Fence()
 				if err := lease.Release(t.Context()); err != nil {
@@ -921,27 +918,27 @@ func TestFencesRiseThoughAllNodesHaveForgottenThem(t *testing.T) {
 			for _, n := range mem {
 				n.Restart(false)
 			}
-			l.Inspect(t.Context(), "k") // so that it notices
+			l.Inspect(t.Context(), "k") // makes the Locker detect the restarts
 			time.Sleep(time.Second)
 			if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) || quarantinedIn(err) < 3 {
-				t.Errorf("right after: %v, want ErrNoQuorum and the quarantines", err)
+				t.Errorf("after the restarts: got %v, want ErrNoQuorum with a quarantined majority", err)
 			}
 			time.Sleep(6 * time.Second)
 		}
 	})
 }
 
-// The lease's key is given back to a node that has lost it together with the
-// fence, and nothing of that lets the fences of others fall behind.
-func TestHealedNodeKnowsTheFence(t *testing.T) {
+// Restoring a key raises the node's counter to at least the lease's fencing
+// token. That token is unchanged, and the next lease gets a greater one.
+func TestRestorePreservesFencingTokenOrder(t *testing.T) {
 	for name, test := range map[string]struct {
 		lose func(n *nodetest.Node)
 		want string
 	}{
-		"all is lost":        {func(n *nodetest.Node) { n.Restart(false) }, "+0 +0 +0"},
-		"the key is":         {func(n *nodetest.Node) { n.Delete("k") }, "+0 +0 +1"},
-		"all, in the past":   {func(n *nodetest.Node) { n.Restart(false); n.Set(func(b *nodetest.Behaviour) { b.Step = -time.Hour }) }, "+0 +0 +0"},
-		"all, in the future": {func(n *nodetest.Node) { n.Restart(false); n.Set(func(b *nodetest.Behaviour) { b.Step = time.Hour }) }, "+0 +0 +0"},
+		"wiped":               {func(n *nodetest.Node) { n.Restart(false) }, "+0 +0 +0"},
+		"only the key lost":   {func(n *nodetest.Node) { n.Delete("k") }, "+0 +0 +1"},
+		"wiped, clock behind": {func(n *nodetest.Node) { n.Restart(false); n.Set(func(b *nodetest.Behaviour) { b.Step = -time.Hour }) }, "+0 +0 +0"},
+		"wiped, clock ahead":  {func(n *nodetest.Node) { n.Restart(false); n.Set(func(b *nodetest.Behaviour) { b.Step = time.Hour }) }, "+0 +0 +0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -957,16 +954,16 @@ func TestHealedNodeKnowsTheFence(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				if got := counters(mem, "k", f); got != test.want || heldOn(mem, "k", lease.Token()) != 3 {
-					t.Errorf("counters %s, want %s; held %s", got, test.want, holders(mem, "k"))
+					t.Errorf("got counter offsets %s, want %s; holders: %s", got, test.want, holders(mem, "k"))
 				}
 				if lease.Fence() != f {
-					t.Errorf("fence %d, was %d", lease.Fence(), f)
+					t.Errorf("got fencing token %d, want %d", lease.Fence(), f)
 				}
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
 				}
 				if next := acquire(t, l, "k"); next.Fence() <= f {
-					t.Errorf("the next has fence %d after %d", next.Fence(), f)
+					t.Errorf("got next fencing token %d, want more than %d", next.Fence(), f)
 				}
 			})
 		})

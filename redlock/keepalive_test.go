@@ -31,7 +31,7 @@ func TestKeptAliveLeaseOutlivesItsTTL(t *testing.T) {
 		for range 60 {
 			time.Sleep(time.Second)
 			if _, err := b.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
-				t.Fatalf("another got %v", err)
+				t.Fatalf("other client got %v, want ErrHeld", err)
 			}
 			if left := lease.Remaining(); left < 1900*time.Millisecond {
 				t.Fatalf("remaining %v, renewals are late", left)
@@ -64,7 +64,7 @@ func TestRenewalRetriesThroughAnOutage(t *testing.T) {
 		}
 		time.Sleep(1500 * time.Millisecond)
 		if n := mem[4].Carried(OpExtend); n < 5 {
-			t.Errorf("%d tries in 1.4 s", n)
+			t.Errorf("got %d renewal attempts in 1.4 s, want at least 5", n)
 		}
 		for _, r := range resume {
 			r()
@@ -76,8 +76,7 @@ func TestRenewalRetriesThroughAnOutage(t *testing.T) {
 	})
 }
 
-// The work is told, soon, when the lock has vanished.
-func TestHolderIsToldWithinARenewalThatTheLockHasGone(t *testing.T) {
+func TestDoCancelsContextWithinOneRenewalOfLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: 900 * time.Millisecond})
@@ -94,7 +93,7 @@ func TestHolderIsToldWithinARenewalThatTheLockHasGone(t *testing.T) {
 			return nil
 		})
 		if took > 400*time.Millisecond {
-			t.Errorf("told after %v", took)
+			t.Errorf("context canceled after %v, want at most 400ms", took)
 		}
 		if !errors.Is(err, ErrLost) {
 			t.Errorf("Do returned %v, want ErrLost", err)
@@ -118,9 +117,9 @@ func TestMaxHoldEndsRenewals(t *testing.T) {
 	})
 }
 
-// Whatever the timing of release, cancel and renewal, nothing goes on renewing, and
-// a new lease on the key is renewed.
-func TestRenewalEndsWithItsLeaseAndOnlyWithIt(t *testing.T) {
+// However a release and a renewal interleave, renewal of that lease stops, and
+// a new lease on the same key is still renewed.
+func TestReleaseStopsOnlyItsOwnRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(3, 4))
 		mem, nodes := memNodes(3)
@@ -149,7 +148,7 @@ func TestRenewalEndsWithItsLeaseAndOnlyWithIt(t *testing.T) {
 		renewals := mem[0].Carried(OpExtend)
 		time.Sleep(2 * time.Second)
 		if mem[0].Carried(OpExtend) != renewals || len(mem[0].Keys()) != 0 {
-			t.Errorf("%d renewals and %d keys after all was released", mem[0].Carried(OpExtend)-renewals, len(mem[0].Keys()))
+			t.Errorf("got %d renewals and %d keys after the last release, want none", mem[0].Carried(OpExtend)-renewals, len(mem[0].Keys()))
 		}
 		if n := goroutines(); n > before {
 			t.Errorf("%d goroutines, %d before", n, before)
@@ -157,8 +156,9 @@ func TestRenewalEndsWithItsLeaseAndOnlyWithIt(t *testing.T) {
 	})
 }
 
-// A suspended or stepped clock moves the renewal with the validity.
-func TestRenewalFollowsTheClockOfTheValidity(t *testing.T) {
+// Renewals are scheduled on the same clock as the validity, so a suspend or
+// clock step brings both forward.
+func TestRenewalScheduleAccountsForSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		skewed := clock.NewSkewed(1)
@@ -166,7 +166,7 @@ func TestRenewalFollowsTheClockOfTheValidity(t *testing.T) {
 		lease := acquire(t, l, "k")
 		lease.KeepAlive()
 		time.Sleep(time.Second)
-		skewed.Suspend(5 * time.Second) // 6 of 9 s are gone; the nodes have slept too, or not
+		skewed.Suspend(5 * time.Second) // 6 s of the 9 s TTL may have elapsed on the nodes
 		time.Sleep(2 * maxTick)
 		if mem[0].Carried(OpExtend) != 1 || lease.Remaining() < 8*time.Second {
 			t.Errorf("%d renewals, remaining %v", mem[0].Carried(OpExtend), lease.Remaining())
@@ -193,7 +193,7 @@ func TestManyLeasesAreKeptAlive(t *testing.T) {
 	})
 }
 
-func TestDoReturnsFnsError(t *testing.T) {
+func TestDoReturnsFunctionError(t *testing.T) {
 	errBiz := errors.New("business")
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -202,7 +202,7 @@ func TestDoReturnsFnsError(t *testing.T) {
 			t.Errorf("got %v, want nil", err)
 		}
 		if err := l.Do(t.Context(), "k", func(context.Context, *Lease) error { return errBiz }); err != errBiz {
-			t.Errorf("got %v, want the business error alone", err)
+			t.Errorf("got %v, want only the function's error", err)
 		}
 		if err := l.Do(t.Context(), "k", func(ctx context.Context, lease *Lease) error { return lease.Release(ctx) }); err != nil {
 			t.Errorf("released by fn: %v", err)
@@ -225,12 +225,12 @@ func TestDoReturnsFnsError(t *testing.T) {
 			return errBiz
 		})
 		if !errors.Is(err, errBiz) || errors.Is(err, ErrNoQuorum) {
-			t.Errorf("got %v, want the business error alone", err)
+			t.Errorf("got %v, want only the function's error", err)
 		}
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
 		}
-		time.Sleep(time.Minute) // out of quarantine
+		time.Sleep(time.Minute) // wait out the quarantine
 		ctx, cancel = context.WithCancel(t.Context())
 		err = l.Do(ctx, "k", func(ctx context.Context, _ *Lease) error {
 			for _, n := range mem {
@@ -240,7 +240,7 @@ func TestDoReturnsFnsError(t *testing.T) {
 			return ctx.Err()
 		})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, ErrNoQuorum) {
-			t.Errorf("got %v, want Canceled alone", err)
+			t.Errorf("got %v, want Canceled without ErrNoQuorum", err)
 		}
 	})
 }
@@ -268,7 +268,7 @@ func TestDoReleasesWhenFnPanics(t *testing.T) {
 			t.Errorf("left behind: %s", got)
 		}
 		var fell time.Time
-		func() { // it goes on in time although no node answers
+		func() { // the panic propagates within NodeTimeout even if no node replies
 			defer func() {
 				if r := recover(); r != "boom" || time.Since(fell) > l.nodeTimeout {
 					t.Errorf("recovered %v after %v", r, time.Since(fell))
@@ -306,8 +306,9 @@ func TestRenewalsAreBounded(t *testing.T) {
 	})
 }
 
-// countingClock counts its readings, and calls enough at the limit: a loop that
-// waits for nothing reads the clock for ever, and in a bubble stops time.
+// A countingClock counts calls to Now, and calls enough when the count reaches
+// limit. It detects busy loops, which would otherwise hang a synctest bubble by
+// keeping its time from advancing.
 type countingClock struct {
 	clock.Clock
 	reads  atomic.Int64
@@ -322,9 +323,9 @@ func (c *countingClock) Now() clock.Instant {
 	return c.Clock.Now()
 }
 
-// fn may take its time after its context has ended, and Do waits for it: that
-// must not keep a processor busy.
-func TestDoWaitsQuietlyForFnAfterItsCallerHasGone(t *testing.T) {
+// Do waits for its function even after cancellation, and must not use CPU while
+// it does.
+func TestDoDoesNotSpinAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		spinning := make(chan struct{})
@@ -334,17 +335,17 @@ func TestDoWaitsQuietlyForFnAfterItsCallerHasGone(t *testing.T) {
 		l.Do(ctx, "k", func(ctx context.Context, _ *Lease) error {
 			cancel()
 			select {
-			case <-time.After(900 * time.Millisecond): // rolling back, say
+			case <-time.After(900 * time.Millisecond): // simulates a rollback
 			case <-spinning:
-				t.Errorf("%d readings of the clock while fn ended its work", c.reads.Load())
+				t.Errorf("busy loop: clock was read %d times while the function finished", c.reads.Load())
 			}
 			return nil
 		})
 	})
 }
 
-// Do renews while fn runs, also while it runs to its end after a cancel: the
-// work may be in the middle of something.
+// Renewal continues after cancellation, because the function may still be using
+// the protected resource.
 func TestDoHoldsTheLockUntilFnReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -359,10 +360,10 @@ func TestDoHoldsTheLockUntilFnReturns(t *testing.T) {
 			case <-stop:
 			}
 			if lease.Remaining() == 0 || heldOn(mem, "k", lease.Token()) < 2 {
-				t.Error("the lock has gone while fn still runs")
+				t.Error("lock was lost while the function was running")
 			}
 			if n := mem[0].Carried(OpExtend); n == 0 {
-				t.Error("it was not renewed once")
+				t.Error("lease was never renewed")
 			}
 			return nil
 		})
@@ -372,8 +373,8 @@ func TestDoHoldsTheLockUntilFnReturns(t *testing.T) {
 	})
 }
 
-// A holder that is winding up after a cancel can ask for the time it needs.
-func TestExtendWorksAfterDosCallerHasGone(t *testing.T) {
+// A function may need more time to clean up after cancellation.
+func TestExtendSucceedsAfterDoIsCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem {
@@ -384,20 +385,18 @@ func TestExtendWorksAfterDosCallerHasGone(t *testing.T) {
 		l.Do(ctx, "k", func(ctx context.Context, lease *Lease) error {
 			cancel()
 			if err := lease.Extend(context.WithoutCancel(ctx), 20*time.Second); err != nil {
-				t.Errorf("all nodes are well and the lease has %v left: %v", lease.Remaining(), err)
+				t.Errorf("Extend failed with healthy nodes and %v left: %v", lease.Remaining(), err)
 			}
 			return nil
 		})
 	})
 }
 
-// A lease that is kept alive, and was extended by more than its TTL, has no
-// renewal due for a while.
-func TestRenewalsAfterALongExtendAreNotInAHurry(t *testing.T) {
+func TestLongExtendDoesNotCauseExtraRenewals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond }) // without any, the bubble's time would stand still
+			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond }) // lets time advance even if renewals loop
 		}
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		lease := acquire(t, l, "k")
@@ -407,14 +406,14 @@ func TestRenewalsAfterALongExtendAreNotInAHurry(t *testing.T) {
 		}
 		time.Sleep(9 * time.Second)
 		if n := mem[0].Carried(OpExtend); n > 30 {
-			t.Errorf("%d extends in 9 s, with a TTL of a second", n)
+			t.Errorf("got %d extends in 9 s with a 1 s TTL, want at most 30", n)
 		}
 	})
 }
 
-// The watchdog learns of a change in the order in which changes happened: a stale
-// picture of a lease that nobody kept alive must not replace a newer one.
-func TestKeepAliveIsNotUndoneByAnExtendAtTheSameMoment(t *testing.T) {
+// Extend and KeepAlive both update the watchdog. State that Extend read before
+// KeepAlive was called must not overwrite the newer state.
+func TestConcurrentExtendDoesNotUndoKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
@@ -428,7 +427,7 @@ func TestKeepAliveIsNotUndoneByAnExtendAtTheSameMoment(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			for range 20_000 { // until Extend is about to tell the watchdog
+			for range 20_000 { // until Extend is about to update the watchdog
 				runtime.Gosched()
 				lease.mu.Lock()
 				changed := lease.start != start || lease.span > protocol.Validity(time.Second, 0, l.cfg.Drift)
@@ -445,15 +444,13 @@ func TestKeepAliveIsNotUndoneByAnExtendAtTheSameMoment(t *testing.T) {
 			wg.Wait()
 			time.Sleep(3 * time.Second)
 			if lease.Remaining() == 0 {
-				t.Fatalf("kept alive, all nodes well, and lost: %v", lease.endCause())
+				t.Fatalf("lease was lost despite KeepAlive and healthy nodes: %v", lease.endCause())
 			}
 			lease.Release(t.Context())
 		}
 	})
 }
 
-// Whatever settings New accepts, a lease that is kept alive is renewed before
-// it ends.
 func TestEveryAcceptedTTLCanBeKeptAlive(t *testing.T) {
 	for name, cfg := range map[string]Config{
 		"3ms":       {TTL: 3 * time.Millisecond},
@@ -468,15 +465,14 @@ func TestEveryAcceptedTTLCanBeKeptAlive(t *testing.T) {
 				lease.KeepAlive()
 				time.Sleep(3 * cfg.TTL)
 				if lease.Remaining() == 0 {
-					t.Errorf("lost, with all nodes well and answering at once: %v", lease.endCause())
+					t.Errorf("lease was lost despite KeepAlive and healthy nodes: %v", lease.endCause())
 				}
 			})
 		})
 	}
 }
 
-// A TTL that can never give a lease is refused by New, not found out in
-// production.
+// New must reject a TTL with which no acquire could succeed.
 func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 	for name, cfg := range map[string]Config{
 		"2050µs":     {TTL: 2050 * time.Microsecond},
@@ -495,29 +491,29 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 				}
 				defer l.Close(context.Background())
 				if _, err := l.TryAcquire(t.Context(), "k"); err != nil {
-					t.Errorf("accepted, and on a free key with no delay at all: %v", err)
+					t.Errorf("New accepted the TTL, but acquiring a free key with no latency failed: %v", err)
 				}
 			})
 		})
 	}
 }
 
-// NodeTimeout is how long a node's answer is waited for, if New accepts it.
-func TestAnAnswerWithinNodeTimeoutCounts(t *testing.T) {
+// No internal limit may cut short a NodeTimeout that New accepts.
+func TestReplyWithinLongNodeTimeoutCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second})
 		synctest.Wait()
 		time.AfterFunc(6*time.Second, mem[0].Stop())
 		if _, err := l.TryAcquire(t.Context(), "k"); err != nil {
-			t.Errorf("the answer came after 6 of 7 s: %v", err)
+			t.Errorf("reply after 6 s with a NodeTimeout of 7 s: %v", err)
 		}
 	})
 }
 
-// A short TTL, used once, does not have the watchdog look at everything every
-// millisecond from then on.
-func TestAShortTTLOnceDoesNotKeepTheKeeperBusy(t *testing.T) {
+// The watchdog ticks every millisecond for a very short lease, and must slow
+// down again when that lease ends.
+func TestWatchdogSlowsDownAfterShortLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		c := &countingClock{Clock: clock.NewSkewed(1)}
@@ -537,9 +533,9 @@ func TestAShortTTLOnceDoesNotKeepTheKeeperBusy(t *testing.T) {
 	})
 }
 
-// A view has the NodeTimeout that goes with its own TTL, also when several
-// callers share the lane.
-func TestAViewWaitsItsOwnNodeTimeout(t *testing.T) {
+// A Locker from WithTTL derives its NodeTimeout from its own TTL, even when
+// several callers share a lane.
+func TestWithTTLUsesOwnNodeTimeoutOnSharedLane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 25 * time.Millisecond})
@@ -559,18 +555,18 @@ func TestAViewWaitsItsOwnNodeTimeout(t *testing.T) {
 	})
 }
 
-// What New was given is settled: a Locker has no fields to set from outside.
-func TestALockerHasNoFieldsToSet(t *testing.T) {
+// A Locker's settings must not be changeable after New.
+func TestLockerHasNoExportedFields(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[Locker]()) {
 		if f.IsExported() {
-			t.Errorf("locker.%s can be read and set from any package", f.Name)
+			t.Errorf("Locker.%s is exported", f.Name)
 		}
 	}
 }
 
-// A timer of a clock that runs fast takes time all the same: one that fired too
-// early would be set again for the rest, for ever.
-func TestATimerOfAFastClockTakesTime(t *testing.T) {
+// A fast clock must not round a timer's duration down to zero. The timer would
+// fire early and be reset for the remainder forever.
+func TestFastClockTimerRoundsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clock.NewSkewed(1.003)
 		began := time.Now()
@@ -584,9 +580,9 @@ func TestATimerOfAFastClockTakesTime(t *testing.T) {
 	})
 }
 
-// Nodes too busy to answer within NodeTimeout are not asked again and again: they
-// answer in the end, and the lease goes on.
-func TestRenewalsBearNodesThatAnswerLate(t *testing.T) {
+// A renewal waits beyond NodeTimeout for overloaded nodes instead of sending
+// them retries, and the lease stays valid.
+func TestRenewalToleratesSlowReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: 10 * time.Second, NodeTimeout: 50 * time.Millisecond})
@@ -602,24 +598,24 @@ func TestRenewalsBearNodesThatAnswerLate(t *testing.T) {
 		}
 		for _, n := range mem {
 			if sent := n.Carried(OpExtend); sent > 20 {
-				t.Errorf("%s was asked %d times for 18 renewals", n, sent)
+				t.Errorf("%s executed %d extends for 18 renewals, want at most 20", n, sent)
 			}
 		}
 	})
 }
 
-// Nodes that drop a lock and its counter, as those do that evict keys, have its
-// holder told with the next renewal, and whoever comes then has a larger fence
-// although nobody has counted any more. Until that renewal there can be two: the
-// lock is not for such nodes, and the audit says so.
-func TestAnEvictedLockIsLostWithTheNextRenewal(t *testing.T) {
+// If a majority evicts a lock and its counter, the next renewal reports the
+// loss, and the next holder still gets a greater fencing token. Until that
+// renewal there can be two holders, which is why Audit reports nodes that evict
+// keys.
+func TestRenewalDetectsEvictedLock(t *testing.T) {
 	for _, at := range []time.Duration{0, 300 * time.Millisecond, 999 * time.Millisecond} {
 		t.Run(at.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				cfg := Config{TTL: 3 * time.Second, Fenced: true}
 				a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
-				for range 20 { // no time goes by, so its fences are ahead of the clock
+				for range 20 { // no time passes, so the fencing tokens get ahead of the clock
 					cycle(t, a, "k")
 					synctest.Wait()
 				}
@@ -636,11 +632,11 @@ func TestAnEvictedLockIsLostWithTheNextRenewal(t *testing.T) {
 					}
 				}
 				if next.Fence() <= lease.Fence() {
-					t.Errorf("fence %d after %d", next.Fence(), lease.Fence())
+					t.Errorf("got fencing token %d, want more than %d", next.Fence(), lease.Fence())
 				}
 				<-lease.Context().Done()
 				if took := time.Since(evicted); took > time.Second+a.nodeTimeout {
-					t.Errorf("its holder was told after %v", took)
+					t.Errorf("loss was reported after %v, want within one renewal", took)
 				}
 				if !errors.Is(lease.endCause(), ErrLost) || lease.Remaining() > 0 {
 					t.Errorf("%v, %v left", lease.endCause(), lease.Remaining())
@@ -650,9 +646,8 @@ func TestAnEvictedLockIsLostWithTheNextRenewal(t *testing.T) {
 	}
 }
 
-// The same on servers that really evict: what fills them may drive out any key, the
-// counter too.
-func TestServersThatEvictLoseTheLockAndNotTheOrderOfFences(t *testing.T) {
+// Real servers under memory pressure evict both the lock and its counter.
+func TestServerEvictionLosesLockButKeepsFencingOrder(t *testing.T) {
 	servers, nodes := startServers(t, 3)
 	cfg := patient()
 	cfg.Fenced = true
@@ -662,7 +657,7 @@ func TestServersThatEvictLoseTheLockAndNotTheOrderOfFences(t *testing.T) {
 		s.fill(t)
 	}
 	if err := lease.Extend(context.Background(), cfg.TTL); !errors.Is(err, ErrLost) {
-		t.Errorf("extended: %v", err)
+		t.Errorf("Extend: got %v, want ErrLost", err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
 	defer cancel()
@@ -671,30 +666,30 @@ func TestServersThatEvictLoseTheLockAndNotTheOrderOfFences(t *testing.T) {
 		t.Fatal(err)
 	}
 	if next.Fence() <= lease.Fence() {
-		t.Errorf("fence %d after %d", next.Fence(), lease.Fence())
+		t.Errorf("got fencing token %d, want more than %d", next.Fence(), lease.Fence())
 	}
 }
 
-// fill lets the server evict, and writes to it until all keys that were there have
-// gone.
+// fill enables eviction and writes to s until all its existing keys are
+// evicted.
 func (s *realServer) fill(t *testing.T) {
 	t.Helper()
 	ctx := context.Background()
 	were := s.keys(t)
-	for until := time.Now().Add(hang); len(were) == 0; were = s.keys(t) { // a majority was waited for, not this one
+	for until := time.Now().Add(hang); len(were) == 0; were = s.keys(t) { // the acquire may not have reached this node yet
 		if time.Now().After(until) {
-			t.Fatal("there is nothing to evict")
+			t.Fatal("setup: server has no keys to evict")
 		}
 		time.Sleep(time.Millisecond)
 	}
-	s.do(t, "config", "set", "maxmemory-policy", "allkeys-random") // before version 7, one at a time
+	s.do(t, "config", "set", "maxmemory-policy", "allkeys-random") // Redis 6 accepts only one setting per command
 	s.do(t, "config", "set", "maxmemory", 3<<20)
 	filler := strings.Repeat("x", 4<<10)
 	for deadline := time.Now().Add(hang); s.admin.Exists(ctx, were...).Val() > 0; {
 		if time.Now().After(deadline) {
-			t.Fatalf("%v are still there", s.keys(t))
+			t.Fatalf("timed out waiting for eviction; keys: %v", s.keys(t))
 		}
-		s.admin.Pipelined(ctx, func(p redis.Pipeliner) error { // some of it may find no room
+		s.admin.Pipelined(ctx, func(p redis.Pipeliner) error { // out-of-memory errors are expected
 			for i := range 500 {
 				p.Set(ctx, fmt.Sprint("filler-", i, "-", time.Now().UnixNano()), filler, 0)
 			}
@@ -702,7 +697,7 @@ func (s *realServer) fill(t *testing.T) {
 		})
 	}
 	if stats := s.do(t, "info", "stats").(string); strings.Contains(stats, "evicted_keys:0\r") {
-		t.Fatal("it has evicted nothing")
+		t.Fatal("setup: server evicted no keys")
 	}
 	s.do(t, "config", "set", "maxmemory", 0)
 }

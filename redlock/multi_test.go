@@ -17,15 +17,16 @@ import (
 
 var items = []string{"pen", "book", "lamp"}
 
-// within is a context that ends after d, or a bubble in which leases are renewed would
-// never come to its end.
+// within returns a context that times out after d. Without a timeout, a blocked
+// call would hang the test, because renewals keep synctest from detecting a
+// deadlock.
 func within(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func TestSeveralFreeKeysTakeOneRoundTrip(t *testing.T) {
+func TestAcquireAllTakesOneRoundTripForFreeKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		const trip = 50 * time.Millisecond
@@ -49,7 +50,7 @@ func TestSeveralFreeKeysTakeOneRoundTrip(t *testing.T) {
 			}
 			for _, item := range items {
 				if leases[item].Fence() == 0 || leases[item].Key() != item {
-					t.Errorf("%s: %s has %v with the fence %d", name, item, leases[item], leases[item].Fence())
+					t.Errorf("%s: key %s has lease %v with fencing token %d, want a fenced lease on that key", name, item, leases[item], leases[item].Fence())
 				}
 			}
 			began = time.Now()
@@ -60,7 +61,7 @@ func TestSeveralFreeKeysTakeOneRoundTrip(t *testing.T) {
 	})
 }
 
-func TestSeveralAreHadAllOrNone(t *testing.T) {
+func TestAcquireAllIsAllOrNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
@@ -72,10 +73,10 @@ func TestSeveralAreHadAllOrNone(t *testing.T) {
 		leases, err := mine.TryAcquireAll(t.Context(), items)
 		var why *redlock.AttemptError
 		if !errors.Is(err, redlock.ErrHeld) || !errors.As(err, &why) || why.Key != "lamp" || leases != nil {
-			t.Errorf("TryAcquireAll returns %v, %v", leases, err)
+			t.Errorf("TryAcquireAll = %v, %v, want nil and ErrHeld for lamp", leases, err)
 		}
 		if leases, err = mine.AcquireAll(within(t, time.Minute), items); !errors.Is(err, redlock.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) || leases != nil {
-			t.Errorf("AcquireAll returns %v, %v", leases, err)
+			t.Errorf("AcquireAll = %v, %v, want nil and ErrHeld with DeadlineExceeded", leases, err)
 		}
 		for _, free := range []string{"pen", "book"} {
 			if lease, err := theirs.TryAcquire(t.Context(), free); err != nil {
@@ -90,15 +91,15 @@ func TestSeveralAreHadAllOrNone(t *testing.T) {
 		}
 		for item, lease := range leases {
 			if lease.Remaining() < time.Second {
-				t.Errorf("%s is held for %v", item, lease.Remaining())
+				t.Errorf("%s has %v left, want at least 1s", item, lease.Remaining())
 			}
 		}
 	})
 }
 
-// Those who want several of five keys, in any order, in three processes, and those who
-// want one: all come through, and no two have a key.
-func TestOverlappingSetsComeThrough(t *testing.T) {
+// Callers on three Lockers lock random subsets of five keys in random order.
+// All must finish, and no key may have two holders.
+func TestDoAllWithOverlappingKeysDoesNotDeadlock(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
 			dice := rand.New(rand.NewPCG(seed, 0))
@@ -124,7 +125,7 @@ func TestOverlappingSetsComeThrough(t *testing.T) {
 									defer mu.Unlock()
 									for _, key := range set {
 										if holders[key] += by; holders[key] > 1 {
-											t.Errorf("seed %d: two hold %s", seed, key)
+											t.Errorf("seed %d: key %s has two holders", seed, key)
 										}
 									}
 								}
@@ -146,43 +147,43 @@ func TestOverlappingSetsComeThrough(t *testing.T) {
 	}
 }
 
-func TestOneLossEndsTheContextOfAll(t *testing.T) {
+func TestDoAllCancelsContextWhenOneLeaseIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		locker := nodes.Locker(t, redlock.Config{})
 		err := locker.DoAll(t.Context(), items, func(ctx context.Context, leases redlock.Leases) error {
-			time.Sleep(time.Minute) // they are renewed
+			time.Sleep(time.Minute) // long enough to require renewals
 			own := leases.Context()
 			if ctx.Err() != nil || own.Err() != nil {
-				t.Errorf("after a minute the contexts say %v and %v", context.Cause(ctx), context.Cause(own))
+				t.Errorf("after a minute: got context causes %v and %v, want nil", context.Cause(ctx), context.Cause(own))
 			}
 			nodes.Lose("lamp")
 			<-ctx.Done()
 			<-own.Done()
 			if !errors.Is(context.Cause(own), redlock.ErrLost) {
-				t.Errorf("the leases' own context says %v", context.Cause(own))
+				t.Errorf("Leases.Context has cause %v, want ErrLost", context.Cause(own))
 			}
 			if leases["pen"].Remaining() == 0 {
-				t.Error("the pen is lost as well")
+				t.Error("losing lamp also ended the lease on pen")
 			}
 			return context.Cause(ctx)
 		})
 		if !errors.Is(err, redlock.ErrLost) {
-			t.Errorf("DoAll says %v", err)
+			t.Errorf("DoAll: got %v, want ErrLost", err)
 		}
 		if leases, err := locker.TryAcquireAll(t.Context(), items); err != nil {
-			t.Errorf("afterwards: %v", err)
+			t.Errorf("TryAcquireAll after DoAll: %v", err)
 		} else if err := leases.Release(t.Context()); err != nil {
 			t.Error(err)
 		} else if ctx := leases.Context(); !errors.Is(context.Cause(ctx), redlock.ErrReleased) || ctx.Err() == nil {
-			t.Errorf("after their release the context says %v", context.Cause(ctx))
+			t.Errorf("after Release: got context cause %v, want ErrReleased", context.Cause(ctx))
 		}
 	})
 }
 
-// Who looks at the Err of a context learns at once, after the machine was suspended, that any
-// of the leases around him has ended, also if the innermost has not.
-func TestTheEndOfAnOuterLeaseShowsAtOnce(t *testing.T) {
+// After a system suspend, the context's Err method immediately reports the
+// expiry of any enclosing lease, even if the innermost one is still valid.
+func TestContextErrDetectsExpiredOuterLease(t *testing.T) {
 	type work = func(context.Context, *redlock.Lease) error
 	for name, do := range map[string]func(ctx context.Context, l *redlock.Locker, then work) error{
 		"DoAll": func(ctx context.Context, l *redlock.Locker, then work) error {
@@ -201,19 +202,18 @@ func TestTheEndOfAnOuterLeaseShowsAtOnce(t *testing.T) {
 				}
 				clk.Suspend(time.Minute)
 				if ctx.Err() == nil || inner.Remaining() == 0 {
-					t.Errorf("%s: the context says %v, and %v of the inner lease are left", name, ctx.Err(), inner.Remaining())
+					t.Errorf("%s: got context error %v and %v left on the inner lease, want an error and a valid inner lease", name, ctx.Err(), inner.Remaining())
 				}
 				return nil
 			})
 			if !errors.Is(err, redlock.ErrLost) {
-				t.Errorf("%s says %v", name, err)
+				t.Errorf("%s: got %v, want ErrLost", name, err)
 			}
 		})
 	}
 }
 
-// What was held while another was waited for may be lost meanwhile.
-func TestWhatIsLostWhileAnotherIsAwaitedIsHadAgain(t *testing.T) {
+func TestAcquireAllReacquiresKeyLostWhileWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
@@ -234,13 +234,13 @@ func TestWhatIsLostWhileAnotherIsAwaitedIsHadAgain(t *testing.T) {
 	})
 }
 
-func TestSeveralKeysThatCannotBeLocked(t *testing.T) {
+func TestMultiKeyCallsRejectInvalidUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		for _, keys := range [][]string{nil, {}, {"pen", ""}, {"pen", strings.Repeat("x", 2000)}} {
 			_, tried := locker.TryAcquireAll(t.Context(), keys)
 			_, waited := locker.AcquireAll(t.Context(), keys)
-			did := locker.DoAll(t.Context(), keys, func(context.Context, redlock.Leases) error { t.Error("it runs"); return nil })
+			did := locker.DoAll(t.Context(), keys, func(context.Context, redlock.Leases) error { t.Error("function ran despite invalid keys"); return nil })
 			for _, err := range []error{tried, waited, did} {
 				if !errors.Is(err, redlock.ErrInvalid) {
 					t.Errorf("%.20q: %v", keys, err)
@@ -248,31 +248,31 @@ func TestSeveralKeysThatCannotBeLocked(t *testing.T) {
 			}
 		}
 		if err := locker.DoAll(t.Context(), items, nil); !errors.Is(err, redlock.ErrInvalid) {
-			t.Errorf("without a function it says %v", err)
+			t.Errorf("DoAll with a nil function: got %v, want ErrInvalid", err)
 		}
 		var none redlock.Leases
 		if err := none.Release(t.Context()); !errors.Is(err, redlock.ErrInvalid) {
-			t.Errorf("Release of none says %v", err)
+			t.Errorf("Release of nil Leases: got %v, want ErrInvalid", err)
 		}
 		if none.Context().Err() == nil {
-			t.Error("the context of none has not ended")
+			t.Error("context of nil Leases is not done")
 		}
 		err := locker.DoAll(t.Context(), items, func(ctx context.Context, _ redlock.Leases) error {
 			_, err := locker.AcquireAll(ctx, []string{"chair", "lamp"})
 			return err
 		})
 		if !errors.Is(err, redlock.ErrHeld) {
-			t.Errorf("who holds one of them already is told %v", err)
+			t.Errorf("re-entrant AcquireAll: got %v, want ErrHeld", err)
 		}
 	})
 }
 
-// A hook that panics is the caller's affair, who may recover: no lock stays held.
-func TestAHookThatPanicsLeavesNoneOfSeveralLocks(t *testing.T) {
+// The caller may recover from a hook's panic, so no key may remain locked.
+func TestAcquireAllReleasesKeysWhenHookPanics(t *testing.T) {
 	for name, acquire := range map[string]func(*redlock.Locker, context.Context, []string) (redlock.Leases, error){
 		"TryAcquireAll": (*redlock.Locker).TryAcquireAll, "AcquireAll": (*redlock.Locker).AcquireAll,
 	} {
-		for _, held := range []bool{false, true} { // the last key, by another
+		for _, held := range []bool{false, true} { // whether another client holds the last key in sorted order
 			synctest.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				other := nodes.Locker(t, redlock.Config{})
@@ -290,7 +290,7 @@ func TestAHookThatPanicsLeavesNoneOfSeveralLocks(t *testing.T) {
 				func() {
 					defer func() {
 						if recover() == nil {
-							t.Errorf("%s: nobody has heard of the panic", name)
+							t.Errorf("%s: panic did not reach the caller", name)
 						}
 					}()
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -300,7 +300,7 @@ func TestAHookThatPanicsLeavesNoneOfSeveralLocks(t *testing.T) {
 				synctest.Wait()
 				for _, key := range []string{"book", "lamp"} {
 					if _, err := other.TryAcquire(t.Context(), key); err != nil {
-						t.Errorf("%s, held=%t: afterwards %v", name, held, err)
+						t.Errorf("%s, held=%t: TryAcquire after the panic: %v", name, held, err)
 					}
 				}
 			})
@@ -308,8 +308,8 @@ func TestAHookThatPanicsLeavesNoneOfSeveralLocks(t *testing.T) {
 	}
 }
 
-// The time that passes until all keys are there is not the work's.
-func TestMaxHoldCountsFromWhenAllAreHeld(t *testing.T) {
+// Time spent waiting for keys does not count toward MaxHold.
+func TestMaxHoldStartsWhenAllKeysAreHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		l, other := nodes.Locker(t, redlock.Config{MaxHold: 10 * time.Second, TTL: 3 * time.Second}), nodes.Locker(t, redlock.Config{})
@@ -333,8 +333,7 @@ func TestMaxHoldCountsFromWhenAllAreHeld(t *testing.T) {
 	})
 }
 
-// Whoever waits for several keys in an outage is told of it like one who waits for one.
-func TestWhyNoneOfSeveralWereHadIsSaid(t *testing.T) {
+func TestAcquireAllTimeoutReportsOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		l := nodes.Locker(t, redlock.Config{})
@@ -343,15 +342,15 @@ func TestWhyNoneOfSeveralWereHadIsSaid(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 800*time.Millisecond)
 		defer cancel()
 		if _, err := l.AcquireAll(ctx, items); !errors.Is(err, redlock.ErrNoQuorum) || !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("it says %v", err)
+			t.Errorf("got %v, want ErrNoQuorum and DeadlineExceeded", err)
 		}
 		nodes[0].Slow(0)
 		nodes[1].Slow(0)
 	})
 }
 
-// A hook that panics in a release does so in its caller, who may recover.
-func TestAHookThatPanicsInAReleaseIsTheCallers(t *testing.T) {
+// The panic must occur on the caller's goroutine, where it can be recovered.
+func TestLeasesReleasePropagatesHookPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := redlocktest.NewNodes(3).Locker(t, redlock.Config{Trace: &redlock.Trace{Released: func(redlock.ReleaseEvent) { panic("broken") }}})
 		leases, err := l.TryAcquireAll(t.Context(), items)
@@ -360,7 +359,7 @@ func TestAHookThatPanicsInAReleaseIsTheCallers(t *testing.T) {
 		}
 		defer func() {
 			if recover() == nil {
-				t.Error("nobody has heard of the panic")
+				t.Error("panic did not reach the caller")
 			}
 		}()
 		leases.Release(t.Context())

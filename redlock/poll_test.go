@@ -16,8 +16,8 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// rotateHolders has a lock go from hand to hand among others, every 10 ms, until the
-// returned function is called. It is then free.
+// rotateHolders simulates contention by giving key a new holder every 10 ms.
+// The returned function stops the rotation and frees the key.
 func rotateHolders(mem []*nodetest.Node, key string) (end func()) {
 	stop, ended := make(chan struct{}), make(chan struct{})
 	hands := 0
@@ -50,10 +50,11 @@ func rotateHolders(mem []*nodetest.Node, key string) (end func()) {
 	}
 }
 
-// fixedPollBackoff is a back-off in which each attempt meets another holder.
+// fixedPollBackoff is long enough for each attempt to see a different holder
+// under rotateHolders.
 func fixedPollBackoff(int) time.Duration { return 13 * time.Millisecond }
 
-// wait is for "k".
+// wait acquires "k", waiting if necessary. It panics on failure.
 func wait(t *testing.T, l *Locker) *Lease {
 	lease, err := l.Acquire(t.Context(), "k")
 	if err != nil {
@@ -63,9 +64,9 @@ func wait(t *testing.T, l *Locker) *Lease {
 	return lease
 }
 
-// Who waits for a lock that passes from hand to hand asks one node, and the same one
-// as others do, mostly; it asks all as soon as that one grants.
-func TestWhoIsPassedOverAsksOneNode(t *testing.T) {
+// While a lock keeps changing holders, all waiters mostly poll the same single
+// node. They query the other nodes as soon as that one grants.
+func TestContendedWaitersPollOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		end := rotateHolders(mem, "k")
@@ -76,7 +77,7 @@ func TestWhoIsPassedOverAsksOneNode(t *testing.T) {
 				lease := wait(t, l)
 				synctest.Wait()
 				if n := heldOn(mem, "k", lease.Token()); n < 3 {
-					t.Errorf("held on %d of 5 nodes: a rival may have the gate, and no more", n)
+					t.Errorf("held on %d of 5 nodes, want at least 3", n)
 				}
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
@@ -90,16 +91,16 @@ func TestWhoIsPassedOverAsksOneNode(t *testing.T) {
 		}
 		slices.Sort(counts)
 		if most, others := counts[4], counts[3]; most < 300 || others > most/2 || counts[2]+counts[3] < 50 {
-			t.Errorf("the nodes were asked %v times: want one of them mostly, and the others now and then", counts)
+			t.Errorf("got acquires per node %v, want most on one node and some on the others", counts)
 		}
 		end()
 		waiting.Wait()
 	})
 }
 
-// A lock that one holder keeps may have lost its quorum meanwhile, and one node knows
-// nothing of that: all are asked.
-func TestWhoWaitsForOneHolderAsksAllNodes(t *testing.T) {
+// A long-term holder may have lost its quorum, which polling a single node
+// would not reveal.
+func TestWaiterPollsAllNodesIfHolderIsUnchanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		steal(mem)
@@ -114,16 +115,16 @@ func TestWhoWaitsForOneHolderAsksAllNodes(t *testing.T) {
 		for _, n := range mem {
 			asked += n.Carried(OpAcquire)
 		}
-		// The others are taken back once a majority has said no.
+		// Unsent requests are withdrawn once a majority has denied the lock.
 		if asked < 3*failure.Attempts {
-			t.Errorf("nodes were asked %d times in %d attempts, want 3 each time at least", asked, failure.Attempts)
+			t.Errorf("got %d acquires in %d attempts, want at least 3 per attempt", asked, failure.Attempts)
 		}
 	})
 }
 
-// The validity of a lease counts from before its first request, which went to the
-// gate: there the key is oldest.
-func TestValidityCountsFromTheGate(t *testing.T) {
+// The key expires earliest on the node that was polled first, so validity must
+// count from before that request.
+func TestValidityStartsBeforeFirstNodeIsPolled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		for _, n := range mem {
@@ -148,7 +149,7 @@ func TestValidityCountsFromTheGate(t *testing.T) {
 				polledFirst++
 			}
 			if over := time.Now().Add(lease.Remaining()); over.After(ends[0].Add(-l.cfg.Drift.Over(l.ttl))) {
-				t.Errorf("relied on until %v, and gone from the gate at %v", over, ends[0])
+				t.Errorf("lease is valid until %v, too late for a key that expires on the first node at %v", over, ends[0])
 			}
 			if err := lease.Release(t.Context()); err != nil {
 				t.Error(err)
@@ -156,13 +157,12 @@ func TestValidityCountsFromTheGate(t *testing.T) {
 			synctest.Wait()
 		}
 		if polledFirst == 0 {
-			t.Error("none was won through a gate: the test shows nothing")
+			t.Error("setup: no lease was acquired by polling one node first")
 		}
 	})
 }
 
-// A gate that falls silent does not keep those who wait from asking the others.
-func TestASilentGateIsPassedBy(t *testing.T) {
+func TestWaiterBypassesHungFirstNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		end := rotateHolders(mem, "k")
@@ -176,7 +176,7 @@ func TestASilentGateIsPassedBy(t *testing.T) {
 		begun := time.Now()
 		lease := <-won
 		if waited := time.Since(begun); waited > 200*time.Millisecond {
-			t.Errorf("won %v after the lock was free", waited)
+			t.Errorf("acquired %v after the lock became free, want at most 200ms", waited)
 		}
 		resume()
 		if err := lease.Release(t.Context()); err != nil {
@@ -185,9 +185,9 @@ func TestASilentGateIsPassedBy(t *testing.T) {
 	})
 }
 
-// Where too few nodes vote, a gate that denies does not pass that off as another's
-// lock.
-func TestAGateHidesNoOutage(t *testing.T) {
+// If too few nodes can vote, a denial from the first node must not turn
+// ErrNoQuorum into ErrHeld.
+func TestPollingOneNodeDoesNotHideOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		end := rotateHolders(mem, "k")
@@ -212,9 +212,10 @@ func TestAGateHidesNoOutage(t *testing.T) {
 	})
 }
 
-// What ends in front of the gate says so. One attempt in eight asks all nodes; the last
-// one is not always such.
-func TestAWaitThatEndsAtTheGateSaysWhy(t *testing.T) {
+// If the last attempt polled only one node, the votes mark the others as not
+// queried. One attempt in eight polls all nodes, so the test tries several
+// deadlines.
+func TestWaitErrorMarksUnpolledNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		defer rotateHolders(mem, "k")()
@@ -240,18 +241,17 @@ func TestAWaitThatEndsAtTheGateSaysWhy(t *testing.T) {
 				return
 			}
 		}
-		t.Error("no wait has ended at the gate, or none says so")
+		t.Error("no error had 1 denial and 4 nodes marked as not queried")
 	})
 }
 
-// That one node was asked first takes nothing from the time that the others have.
-func TestTheOthersHaveTheirTimeAfterTheFirst(t *testing.T) {
+func TestPollingFirstNodeDoesNotConsumeNodeTimeout(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond, Fenced: fenced})
 			lag := 30 * time.Millisecond
-			if fenced { // the others are asked twice, as the first has counted further
+			if fenced { // the first node's higher counter forces a second round on the others
 				lag = 20 * time.Millisecond
 				mem[1].Put(counterKey("k"), fmt.Sprint(time.Now().Add(500*time.Millisecond).UnixMicro()), time.Hour)
 			}
@@ -266,7 +266,7 @@ func TestTheOthersHaveTheirTimeAfterTheFirst(t *testing.T) {
 	}
 }
 
-func TestWaitersOfOneProcessGoInTurn(t *testing.T) {
+func TestLocalWaitersAcquireInFIFOOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
@@ -305,7 +305,8 @@ func TestWaitersOfOneProcessGoInTurn(t *testing.T) {
 	})
 }
 
-// gatheringNode is a node whose flights wait for all who are about to queue something.
+// A gatheringNode delays each batch until all runnable goroutines have queued
+// their operations.
 type gatheringNode struct{ Node }
 
 func (g gatheringNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
@@ -317,9 +318,10 @@ type gatheringConn struct{ Conn }
 
 func (gatheringConn) Gather() { time.Sleep(time.Nanosecond) }
 
-// The next in line is sent for together with the release before, so that a handover
-// takes one round trip; but now and then others may find the key free.
-func TestTheNextInLineIsSentForWithTheReleaseBefore(t *testing.T) {
+// The next local waiter's acquire is batched with the previous release, so
+// passing the lock takes one round trip. Every fourth time there is a gap, in
+// which other processes can find the key free.
+func TestNextWaitersAcquireIsBatchedWithRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		const roundTrip = 10 * time.Millisecond
@@ -332,7 +334,7 @@ func TestTheNextInLineIsSentForWithTheReleaseBefore(t *testing.T) {
 		l := newLocker(t, nodes, Config{})
 		first := acquire(t, l, "k")
 		var last time.Time
-		var took []time.Duration // appended to by one holder after another
+		var took []time.Duration // guarded by the lock under test
 		var wg sync.WaitGroup
 		for range 16 {
 			wg.Go(func() {
@@ -366,7 +368,7 @@ func TestTheNextInLineIsSentForWithTheReleaseBefore(t *testing.T) {
 	})
 }
 
-func TestTryAcquireAsksNoNodeWhileThisProcessHolds(t *testing.T) {
+func TestTryAcquireSkipsNodesForLocallyHeldKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
@@ -376,19 +378,19 @@ func TestTryAcquireAsksNoNodeWhileThisProcessHolds(t *testing.T) {
 		_, err := l.TryAcquire(t.Context(), "k")
 		var failure *AttemptError
 		if !errors.Is(err, ErrHeld) || !errors.As(err, &failure) || !failure.Local || len(failure.Votes) != 0 {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want a local ErrHeld without votes", err)
 		}
 		if mem[0].Asked() != asked {
-			t.Error("nodes were asked")
+			t.Error("TryAcquire queried the nodes")
 		}
-		time.Sleep(1100 * time.Millisecond) // it runs out, and nobody releases it
+		time.Sleep(1100 * time.Millisecond) // let the lease expire without a release
 		if _, err := l.TryAcquire(t.Context(), "k"); err != nil {
-			t.Errorf("after it ran out: %v", err)
+			t.Errorf("after expiry: %v", err)
 		}
 	})
 }
 
-func TestTheNextInLineGoesWhenTheLeaseRunsOut(t *testing.T) {
+func TestLocalWaiterProceedsWhenLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
@@ -398,13 +400,13 @@ func TestTheNextInLineGoesWhenTheLeaseRunsOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took < 980*time.Millisecond || took > 1300*time.Millisecond {
-			t.Errorf("got it after %v", took)
+			t.Errorf("acquired after %v, want about 1s", took)
 		}
 	})
 }
 
-// Waiters that give up at any moment leave the line usable, and empty.
-func TestWaitersThatGiveUpLeaveTheLineMoving(t *testing.T) {
+// Whenever waiters time out, the queue must stay usable and end up empty.
+func TestTimedOutWaitersDoNotBlockQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -435,12 +437,12 @@ func TestWaitersThatGiveUpLeaveTheLineMoving(t *testing.T) {
 			lease.Release(t.Context())
 		}
 		if n := inQueue(l); n != 0 {
-			t.Errorf("%d entries for keys that nobody wants", n)
+			t.Errorf("queue has %d entries, want 0", n)
 		}
 	})
 }
 
-func TestAWaitThatEndsInLineSaysWhy(t *testing.T) {
+func TestTimeoutInLocalQueueWrapsErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -449,14 +451,14 @@ func TestAWaitThatEndsInLineSaysWhy(t *testing.T) {
 		defer cancel()
 		_, err := l.Acquire(ctx, "k")
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrHeld) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want DeadlineExceeded and ErrHeld", err)
 		}
 	})
 }
 
-// A process whose goroutines never stop wanting a key leaves it to others in
-// between, though no answer ever tells it of them.
-func TestABusyProcessLetsOthersGoFirst(t *testing.T) {
+// A process with constant demand for a key must yield it periodically, even if
+// no reply has revealed a competitor.
+func TestBusyProcessYieldsToOtherProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(5)
 		busy, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
@@ -490,9 +492,10 @@ func TestABusyProcessLetsOthersGoFirst(t *testing.T) {
 	})
 }
 
-// A process that knows of no rival leaves the key free now and then, and one who comes
-// finds it before the row would end by itself. That is chance, but not three times.
-func TestARivalIsMetInAGap(t *testing.T) {
+// A process that knows of no competitor leaves occasional gaps between leases,
+// so a newcomer usually gets the key before the streak reaches its time limit.
+// That depends on chance, so the test fails only if all three runs miss.
+func TestCompetitorAcquiresDuringStreakGap(t *testing.T) {
 	late := 0
 	for range 3 {
 		synctest.Test(t, func(t *testing.T) {
@@ -528,7 +531,7 @@ func TestARivalIsMetInAGap(t *testing.T) {
 		})
 	}
 	if late == 3 {
-		t.Error("others had to wait until the row ended")
+		t.Error("competitor waited until the end of the streak in all 3 runs")
 	}
 }
 
