@@ -391,10 +391,10 @@ const (
 	listValue   = "(list)"
 )
 
-// Times are in seconds and far apart, so that it does not matter how long
-// anything takes.
+// These TTLs are in milliseconds. They are far enough apart that the speed of
+// the test does not matter.
 const (
-	shortTime, longTime, longerTime = 100000, 500000, 900000 // ms
+	shortTime, longTime, longerTime = 100000, 500000, 900000
 )
 
 // A pair holds the values of a lock key and its fence counter.

@@ -539,7 +539,7 @@ func TestWithTTLUsesOwnNodeTimeoutOnSharedLane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 25 * time.Millisecond})
-		long, err := l.WithTTL(10 * time.Second) // NodeTimeout 50 ms
+		long, err := l.WithTTL(10 * time.Second) // NodeTimeout is 500 ms
 		if err != nil {
 			t.Fatal(err)
 		}
