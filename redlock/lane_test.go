@@ -250,16 +250,16 @@ func TestDebtsExpireWithTheirKeys(t *testing.T) {
 		for _, lease := range leases {
 			lease.Release(t.Context())
 		}
-		debts := func() int {
+		pending := func() int {
 			_, due, _ := peek(l.lanes[0])
 			return due
 		}
 		time.Sleep(time.Second)
-		if got := debts(); got != 100 {
+		if got := pending(); got != 100 {
 			t.Errorf("%d debts, want 100", got)
 		}
 		time.Sleep(5 * time.Second)
-		if got := debts(); got != 0 {
+		if got := pending(); got != 0 {
 			t.Errorf("%d debts after the TTL", got)
 		}
 	})
@@ -347,9 +347,9 @@ func TestCancelledCallersDoNotTakeNodesOutOfService(t *testing.T) {
 
 // deaf is a node whose connections do not notice their end before something is asked of
 // them: they have no method Idle.
-type deaf struct{ Node }
+type noIdleNode struct{ Node }
 
-func (n deaf) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+func (n noIdleNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
 	c, err := n.Node.Connect(ctx, limit)
 	return struct{ Conn }{c}, err
 }
@@ -360,7 +360,7 @@ func TestLaneKeepsItsIdleConnectionAndNoticesItsEnd(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(1)
 				if name == "by a PING" {
-					nodes[0] = deaf{nodes[0]}
+					nodes[0] = noIdleNode{nodes[0]}
 				}
 				var events []NodeEvent
 				l := newLocker(t, nodes, Config{DurableNodes: true, Trace: &Trace{Node: func(e NodeEvent) { events = append(events, e) }}})
@@ -423,55 +423,57 @@ func TestFarNodeHasSeveralFlights(t *testing.T) {
 
 // sky is a node whose flights take as long as it is told, and which sees which are in
 // the air.
-type sky struct {
+type overlapNode struct {
 	willing
 	t *testing.T
 
-	mu    sync.Mutex // guards what follows
-	takes func() time.Duration
-	aloft [][]string // the keys of each flight
-	most  int        // flights at once
+	mu       sync.Mutex // guards what follows
+	takes    func() time.Duration
+	inFlight [][]string // the keys of each flight
+	most     int        // flights at once
 }
 
-type skyConn struct {
+type overlapConn struct {
 	willingConn
-	*sky
+	*overlapNode
 }
 
-func (s *sky) Connect(context.Context, time.Duration) (Conn, error) { return skyConn{"sky", s}, nil }
+func (s *overlapNode) Connect(context.Context, time.Duration) (Conn, error) {
+	return overlapConn{"sky", s}, nil
+}
 
-func (c skyConn) Peer() Peer {
+func (c overlapConn) Peer() Peer {
 	p := c.willingConn.Peer()
 	p.RoundTrip = time.Millisecond
 	return p
 }
 
-func (c skyConn) Send(ctx context.Context, flight []*Op) error {
+func (c overlapConn) Send(ctx context.Context, flight []*Op) error {
 	var keys []string
 	for _, op := range flight {
 		keys = append(keys, op.Key)
 	}
 	c.mu.Lock()
-	for _, other := range c.aloft {
+	for _, other := range c.inFlight {
 		for _, key := range other {
 			if slices.Contains(keys, key) {
 				c.t.Errorf("%s is in two flights at once", key)
 			}
 		}
 	}
-	c.aloft = append(c.aloft, keys)
-	c.most = max(c.most, len(c.aloft))
+	c.inFlight = append(c.inFlight, keys)
+	c.most = max(c.most, len(c.inFlight))
 	took := c.takes()
 	c.mu.Unlock()
 	time.Sleep(took)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.aloft = slices.DeleteFunc(c.aloft, func(other []string) bool { return &other[0] == &keys[0] })
+	c.inFlight = slices.DeleteFunc(c.inFlight, func(other []string) bool { return &other[0] == &keys[0] })
 	return c.willingConn.Send(ctx, flight)
 }
 
 // shuttles counts the goroutines that carry flights.
-func shuttles() int {
+func flightGoroutines() int {
 	buf := make([]byte, 1<<22)
 	return strings.Count(string(buf[:runtime.Stack(buf, true)]), "lane.(*Lane).serve.func1(")
 }
@@ -480,8 +482,8 @@ func shuttles() int {
 // flight there is one at a time, and one goroutine for them.
 func TestNoKeyIsInTwoFlights(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		draw, drawSky := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
-		s := &sky{t: t, takes: func() time.Duration { return time.Millisecond + time.Duration(drawSky.IntN(5000))*time.Microsecond }}
+		draw, drawLatency := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
+		s := &overlapNode{t: t, takes: func() time.Duration { return time.Millisecond + time.Duration(drawLatency.IntN(5000))*time.Microsecond }}
 		l := runLane(t, s, clock.NewSkewed(1), time.Second)
 		ask := func() {
 			for range 1000 {
@@ -492,17 +494,17 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		most := func() (most, aloft int) {
+		most := func() (most, inFlight int) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			most, s.most = s.most, 0
-			return most, len(s.aloft)
+			return most, len(s.inFlight)
 		}
 		ask()
-		if most, aloft := most(); most != lane.MaxFlights || aloft > 0 {
-			t.Errorf("%d flights at once, want %d; %d are in the air in the end", most, lane.MaxFlights, aloft)
+		if most, inFlight := most(); most != lane.MaxFlights || inFlight > 0 {
+			t.Errorf("%d flights at once, want %d; %d are in the air in the end", most, lane.MaxFlights, inFlight)
 		}
-		if n := shuttles(); n != lane.MaxFlights {
+		if n := flightGoroutines(); n != lane.MaxFlights {
 			t.Errorf("%d goroutines, want %d", n, lane.MaxFlights)
 		}
 		s.mu.Lock()
@@ -524,7 +526,7 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 		if most, _ := most(); most != 1 {
 			t.Errorf("%d flights at once after a fast one, want 1", most)
 		}
-		if n := shuttles(); n != 1 {
+		if n := flightGoroutines(); n != 1 {
 			t.Errorf("%d goroutines after a fast one, want 1", n)
 		}
 	})

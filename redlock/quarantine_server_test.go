@@ -17,7 +17,7 @@ import (
 )
 
 // brief is a Config whose quarantine takes 3 s.
-func brief() Config {
+func shortQuarantineConfig() Config {
 	return Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, MaxTTL: time.Second, Clock: clock.System{}}
 }
 
@@ -41,7 +41,7 @@ func untilGranted(t testing.TB, l *Locker, key string, i int) (lease *Lease, bef
 
 // afterQuarantine checks that a lease which needs node i was acquired in a round
 // that began when the node was out of quarantine.
-func afterQuarantine(t testing.TB, lease *Lease, i int) {
+func checkAcquiredAfterQuarantine(t testing.TB, lease *Lease, i int) {
 	t.Helper()
 	if why := lease.locker.voters.Quarantined(i, lease.start, lease.start); why != nil {
 		t.Errorf("the round began when the node was still %v", why)
@@ -52,10 +52,10 @@ func afterQuarantine(t testing.TB, lease *Lease, i int) {
 }
 
 // saidSo counts the votes that say that they are in quarantine, and why.
-func saidSo(votes []Vote, what string) (count int) {
+func countQuarantinedVotes(votes []Vote, prefix string) (count int) {
 	for _, v := range votes {
 		var why *QuarantineError
-		if errors.As(v.Err, &why) && strings.HasPrefix(why.Why, what) && v.Quarantined > 0 {
+		if errors.As(v.Err, &why) && strings.HasPrefix(why.Why, prefix) && v.Quarantined > 0 {
 			count++
 		}
 	}
@@ -63,7 +63,7 @@ func saidSo(votes []Vote, what string) (count int) {
 }
 
 // refuses tries for key until node i is refused a vote for this reason.
-func refuses(t testing.TB, l *Locker, key string, i int, why string) {
+func awaitVoteError(t testing.TB, l *Locker, key string, i int, why string) {
 	t.Helper()
 	eventually(t, why, true, func() bool {
 		lease, err := l.TryAcquire(context.Background(), key)
@@ -81,9 +81,9 @@ func refuses(t testing.TB, l *Locker, key string, i int, why string) {
 func TestRestartedServerIsInQuarantine(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 2) // both are needed
-	l := onServers(t, nodes, brief())
+	l := onServers(t, nodes, shortQuarantineConfig())
 	lease, before := untilGranted(t, l, "k", 0)
-	if saidSo(before, "restarted") == 0 {
+	if countQuarantinedVotes(before, "restarted") == 0 {
 		t.Errorf("it has just started, and did not say so: %v", before)
 	}
 	lease.Release(context.Background())
@@ -97,17 +97,17 @@ func TestRestartedServerIsInQuarantine(t *testing.T) {
 	if err := servers[0].Restart(ctx, redisproc.Wipe); err != nil {
 		t.Fatal(err)
 	}
-	fresh := onServers(t, nodes, brief())
+	fresh := onServers(t, nodes, shortQuarantineConfig())
 	lease, before = untilGranted(t, l, "k", 0)
-	afterQuarantine(t, lease, 0)
-	if saidSo(before, "restarted") == 0 {
+	checkAcquiredAfterQuarantine(t, lease, 0)
+	if countQuarantinedVotes(before, "restarted") == 0 {
 		t.Errorf("it did not say so: %v", before)
 	}
 	if why := l.voters.Quarantined(0, killed, killed); why == nil || why.For < 3*time.Second {
 		t.Errorf("the quarantine, 3s, counts from before the end of the process: %v", why)
 	}
 	lease, _ = untilGranted(t, fresh, "k", 0)
-	afterQuarantine(t, lease, 0)
+	checkAcquiredAfterQuarantine(t, lease, 0)
 }
 
 // A server that is made a replica loses its vote, and when it is made a master
@@ -117,14 +117,14 @@ func TestReplicaIsNoVoterAndAFormerOneIsInQuarantine(t *testing.T) {
 	l, master, s := lockerAndMaster(t)
 	host, port, _ := net.SplitHostPort(master.Addr())
 	s.do(t, "replicaof", host, port)
-	refuses(t, l, "k", 0, "it is a replica, and only masters vote")
+	awaitVoteError(t, l, "k", 0, "it is a replica, and only masters vote")
 	fresh := onServers(t, []Node{s.node()}, l.cfg) // it has not seen it as a master
-	refuses(t, fresh, "k", 0, "it is a replica, and only masters vote")
+	awaitVoteError(t, fresh, "k", 0, "it is a replica, and only masters vote")
 	s.do(t, "replicaof", "no", "one")
-	refuses(t, l, "k", 0, "became a voter")
+	awaitVoteError(t, l, "k", 0, "became a voter")
 	for _, l := range []*Locker{l, fresh} {
 		lease, _ := untilGranted(t, l, "k", 0)
-		afterQuarantine(t, lease, 0)
+		checkAcquiredAfterQuarantine(t, lease, 0)
 	}
 }
 
@@ -147,15 +147,15 @@ func TestServerWhoseDataWereReplacedIsInQuarantine(t *testing.T) {
 	}
 	copies(master, s)
 	lease, before := untilGranted(t, l, "k", 0)
-	if saidSo(before, "") > 0 {
+	if countQuarantinedVotes(before, "") > 0 {
 		t.Errorf("it was copied, and is in quarantine: %v", before)
 	}
 	lease.Release(context.Background())
 
 	copies(s, master)
 	lease, before = untilGranted(t, l, "k", 0)
-	afterQuarantine(t, lease, 0)
-	if saidSo(before, "had its data replaced") == 0 {
+	checkAcquiredAfterQuarantine(t, lease, 0)
+	if countQuarantinedVotes(before, "had its data replaced") == 0 {
 		t.Errorf("it did not say so: %v", before)
 	}
 }
@@ -167,7 +167,7 @@ func lockerAndMaster(t *testing.T) (l *Locker, master, s *realServer) {
 	for _, s := range servers {
 		s.do(t, "config", "set", "repl-diskless-sync-delay", 0)
 	}
-	cfg := brief()
+	cfg := shortQuarantineConfig()
 	cfg.DurableNodes = true
 	l = onServers(t, nodes[1:], cfg)
 	lease, _ := untilGranted(t, l, "k", 0)
@@ -276,7 +276,7 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 		set()
 		awaitStep(t, wiped)
 	}
-	if off := clockOf(t, wiped) - step; off.Abs() > 30*time.Second || len(wiped.keys(t)) > 0 {
+	if off := serverClockOffset(t, wiped) - step; off.Abs() > 30*time.Second || len(wiped.keys(t)) > 0 {
 		t.Fatalf("its clock is off by %v, and it has %q", off+step, wiped.keys(t))
 	}
 
@@ -312,7 +312,7 @@ func TestStepAfterTheStartDeceivesWhoComesThen(t *testing.T) {
 	t.Parallel()
 	for step, deceived := range map[time.Duration]bool{time.Minute: true, -time.Minute: false} {
 		redisproc.RequireClock(t)
-		cfg := brief()
+		cfg := shortQuarantineConfig()
 		cfg.MaxTTL = 40 * time.Second // longer than it may take to get here
 		s := startServer(t, redisproc.Options{SkewedClock: true})
 		if err := s.StepClock(step); err != nil {
@@ -344,7 +344,7 @@ func awaitStep(t testing.TB, s *realServer) {
 }
 
 // clockOf is how far the server's wall clock is ahead of ours.
-func clockOf(t testing.TB, s *realServer) time.Duration {
+func serverClockOffset(t testing.TB, s *realServer) time.Duration {
 	t.Helper()
 	at, err := s.admin.Time(context.Background()).Result()
 	if err != nil {

@@ -147,7 +147,7 @@ func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second})
 		synctest.Wait()
-		failure := noQuorum(t, l, "k")
+		failure := mustLackQuorum(t, l, "k")
 		synctest.Wait() // all have answered
 		const want = "redlock: acquire \"k\": no quorum (0 of 5 nodes): all nodes quarantined for 9s more: restarted 4s ago, MaxTTL 10s"
 		if got := failure.Error(); got != want {
@@ -316,7 +316,7 @@ func TestALeaseDoesNotMoveToANodeInQuarantine(t *testing.T) {
 
 // A wipe is a case of TestAForgottenLockGoesToNobodyBeforeItsTime: one of the two
 // nodes that hold a lock restarts empty.
-type wipe struct {
+type wipeScenario struct {
 	fresh    bool          // who wants the lock starts after the restart
 	nodeStep time.Duration // of the node's wall clock, right after it
 	disturb  string        // what happens to the clock of who wants the lock
@@ -325,12 +325,12 @@ type wipe struct {
 	durable  bool          // the control: restarts are taken to lose nothing
 }
 
-func (w wipe) String() string {
+func (w wipeScenario) String() string {
 	return fmt.Sprintf("fresh=%v node=%v client=%s extended=%v after=%v durable=%v", w.fresh, w.nodeStep, w.disturb, w.extended, w.after, w.durable)
 }
 
 // disturbances are what may happen to a client's clock.
-var disturbances = map[string]func(c *clock.Skewed){
+var clientClockFaults = map[string]func(c *clock.Skewed){
 	"right":    func(*clock.Skewed) {},
 	"+60s":     func(c *clock.Skewed) { c.Step(time.Minute) },
 	"-60s":     func(c *clock.Skewed) { c.Step(-time.Minute) },
@@ -346,10 +346,10 @@ func TestAForgottenLockGoesToNobodyBeforeItsTime(t *testing.T) {
 			if fresh && nodeStep > 0 {
 				continue // it cannot know: Redis is to start after its clock is right
 			}
-			for disturb := range disturbances {
+			for disturb := range clientClockFaults {
 				for _, extended := range []bool{false, true} {
 					for _, after := range []time.Duration{0, 3 * time.Second, 9800 * time.Millisecond} {
-						w := wipe{fresh, nodeStep, disturb, extended, after, false}
+						w := wipeScenario{fresh, nodeStep, disturb, extended, after, false}
 						t.Run(w.String(), func(t *testing.T) {
 							synctest.Test(t, func(t *testing.T) {
 								if early := w.run(t); early > 0 {
@@ -364,7 +364,7 @@ func TestAForgottenLockGoesToNobodyBeforeItsTime(t *testing.T) {
 	}
 	t.Run("control", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			if early := (wipe{disturb: "right", durable: true}).run(t); early <= 0 {
+			if early := (wipeScenario{disturb: "right", durable: true}).run(t); early <= 0 {
 				t.Error("without quarantine the lock goes to nobody too: the test shows nothing")
 			}
 		})
@@ -373,7 +373,7 @@ func TestAForgottenLockGoesToNobodyBeforeItsTime(t *testing.T) {
 
 // run returns how long before the end that its holder was promised the lock went to
 // another.
-func (w wipe) run(t *testing.T) (early time.Duration) {
+func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 	const ttl = 10 * time.Second
 	mem, nodes := memNodes(3)
 	for _, n := range mem {
@@ -428,7 +428,7 @@ func (w wipe) run(t *testing.T) (early time.Duration) {
 			t.Fatalf("%v after the restart: %v", time.Since(wiped), err)
 		}
 		if i == 5 {
-			disturbances[w.disturb](c)
+			clientClockFaults[w.disturb](c)
 			mem[0].Cut() // it is met again, with another uptime
 		}
 		time.Sleep(200 * time.Millisecond)
@@ -452,7 +452,7 @@ func (w wipe) run(t *testing.T) (early time.Duration) {
 }
 
 // noQuorum is a TryAcquire that too few nodes must vote on.
-func noQuorum(t testing.TB, l *Locker, key string) *AttemptError {
+func mustLackQuorum(t testing.TB, l *Locker, key string) *AttemptError {
 	t.Helper()
 	lease, err := l.TryAcquire(t.Context(), key)
 	var failure *AttemptError
@@ -463,7 +463,7 @@ func noQuorum(t testing.TB, l *Locker, key string) *AttemptError {
 }
 
 // mayNot are what a node can be that keeps it from voting, and the words for it.
-var mayNot = map[string]struct {
+var ineligiblePeers = map[string]struct {
 	is    Peer
 	words string
 }{
@@ -476,7 +476,7 @@ var mayNot = map[string]struct {
 // connection on or from a later one. When it has become one, its grants do not
 // count at first, whatever the operator says of restarts.
 func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
-	for name, c := range mayNot {
+	for name, c := range ineligiblePeers {
 		for _, durable := range []bool{false, true} {
 			for _, atFirst := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s, durable %v, at first %v", name, durable, atFirst), func(t *testing.T) {
@@ -496,7 +496,7 @@ func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
 						cycle(t, l, "k") // two are enough
 						away(mem[1])
 						for range 3 {
-							vote := noQuorum(t, l, "k").Votes[0]
+							vote := mustLackQuorum(t, l, "k").Votes[0]
 							if !errors.Is(vote.Err, protocol.ErrNoVoter) || !strings.Contains(vote.String(), c.words) || vote.Quarantined != 0 {
 								t.Errorf("vote %v", vote)
 							}
@@ -516,7 +516,7 @@ func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
 							acquire(t, l, "k").Release(t.Context())
 							return
 						}
-						if vote := noQuorum(t, l, "k").Votes[0]; vote.Quarantined <= 0 || !strings.Contains(vote.String(), "became a voter") {
+						if vote := mustLackQuorum(t, l, "k").Votes[0]; vote.Quarantined <= 0 || !strings.Contains(vote.String(), "became a voter") {
 							t.Errorf("vote %v", vote)
 						}
 						lease, err := l.Acquire(t.Context(), "k")
@@ -546,7 +546,7 @@ func TestTooFewVotersAreToldAtOnce(t *testing.T) {
 		mem[2].Set(func(b *nodetest.Behaviour) { b.Silent = true }) // its dial takes a second
 		l := newLocker(t, nodes, Config{})
 		began := time.Now()
-		failure := noQuorum(t, l, "k")
+		failure := mustLackQuorum(t, l, "k")
 		if took := time.Since(began); took > l.nodeTimeout {
 			t.Errorf("took %v", took)
 		}
@@ -614,23 +614,23 @@ func TestCloseDoesNotWaitForANodeThatIsNoVoter(t *testing.T) {
 }
 
 // place is an address: what server is reached there can change.
-type place struct {
+type redirectableNode struct {
 	name string
 
 	mu sync.Mutex // guards at
 	at *nodetest.Node
 }
 
-func (p *place) String() string { return p.name }
+func (p *redirectableNode) String() string { return p.name }
 
-func (p *place) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+func (p *redirectableNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
 	p.mu.Lock()
 	at := p.at
 	p.mu.Unlock()
 	return at.Connect(ctx, limit)
 }
 
-func (p *place) set(at *nodetest.Node) {
+func (p *redirectableNode) set(at *nodetest.Node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.at = at
@@ -642,7 +642,7 @@ func TestTwoAddressesOfOneServerAreOneVote(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
-				nodes[1] = &place{name: "n1's other name", at: mem[0]}
+				nodes[1] = &redirectableNode{name: "n1's other name", at: mem[0]}
 				l := newLocker(t, nodes, Config{TTL: time.Second, DurableNodes: durable})
 				for range 5 {
 					cycle(t, l, "k")
@@ -656,12 +656,12 @@ func TestTwoAddressesOfOneServerAreOneVote(t *testing.T) {
 				lease.Release(t.Context())
 				for _, other := range []int{2, 0} { // each of the two alone
 					away(mem[other])
-					failure := noQuorum(t, l, "k")
+					failure := mustLackQuorum(t, l, "k")
 					if text := failure.Error(); other == 2 && !strings.Contains(text, "it is the same server as") {
 						t.Error(text)
 					}
 					time.Sleep(3 * time.Second)
-					noQuorum(t, l, "k")
+					mustLackQuorum(t, l, "k")
 					mem[other].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
 					time.Sleep(3 * time.Second)
 					cycle(t, l, "k")
@@ -678,11 +678,11 @@ func TestOneServerIsNoQuorumOfThree(t *testing.T) {
 		mem := nodetest.New("n1")
 		var nodes []Node
 		for i := range 3 {
-			nodes = append(nodes, &place{name: fmt.Sprint("name ", i), at: mem})
+			nodes = append(nodes, &redirectableNode{name: fmt.Sprint("name ", i), at: mem})
 		}
 		l := newLocker(t, nodes, Config{DurableNodes: true})
 		for range 5 {
-			if text := noQuorum(t, l, "k").Error(); strings.Count(text, "it is the same server as") != 2 {
+			if text := mustLackQuorum(t, l, "k").Error(); strings.Count(text, "it is the same server as") != 2 {
 				t.Error(text)
 			}
 			time.Sleep(time.Second)
@@ -697,7 +697,7 @@ func TestServersMayChangePlaces(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, _ := memNodes(3)
-				places := []*place{{name: "x", at: mem[0]}, {name: "y", at: mem[1]}, {name: "z", at: mem[2]}}
+				places := []*redirectableNode{{name: "x", at: mem[0]}, {name: "y", at: mem[1]}, {name: "z", at: mem[2]}}
 				l := newLocker(t, []Node{places[0], places[1], places[2]}, Config{TTL: time.Second, MaxTTL: time.Second, DurableNodes: durable})
 				cycle(t, l, "k")
 				synctest.Wait()
@@ -756,7 +756,7 @@ func TestUnidentifiedNodesVoteOnlyIfAllowed(t *testing.T) {
 				}
 				l := newLocker(t, nodes, Config{AllowUnidentified: allowed})
 				if !allowed {
-					if text := noQuorum(t, l, "k").Error(); strings.Count(text, "Config.AllowUnidentified") != 2 {
+					if text := mustLackQuorum(t, l, "k").Error(); strings.Count(text, "Config.AllowUnidentified") != 2 {
 						t.Error(text)
 					}
 					return
@@ -783,11 +783,11 @@ func TestWhatINFOSaysDecidesOnTheVote(t *testing.T) {
 	}
 	type info map[string]string
 	const (
-		votes     = ""
-		no        = "not a voter: "
-		unsaid    = no + "it does not say what it is"
-		forbidden = unsaid + ", so a restart would go unnoticed: permit INFO, and in cluster mode CLUSTER INFO, or set Config.AllowUnidentified"
-		fresh     = "quarantined for 12s more: restarted 0s ago, MaxTTL 10s"
+		votes        = ""
+		no           = "not a voter: "
+		unidentified = no + "it does not say what it is"
+		forbidden    = unidentified + ", so a restart would go unnoticed: permit INFO, and in cluster mode CLUSTER INFO, or set Config.AllowUnidentified"
+		fresh        = "quarantined for 12s more: restarted 0s ago, MaxTTL 10s"
 	)
 	for name, c := range map[string]struct {
 		server  respfake.Options
@@ -804,13 +804,13 @@ func TestWhatINFOSaysDecidesOnTheVote(t *testing.T) {
 		"Valkey, of a cluster of three":     {member(), info{"redis_mode": "", "cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
 		"says only its mode, of a cluster":  {member(), info{"cluster_enabled": "", "cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
 		"Valkey, CLUSTER INFO refused":      {member("cluster|info"), info{"redis_mode": ""}, forbidden, votes},
-		"of a cluster of many":              {member(), info{"cluster_known_nodes": "lots"}, unsaid, votes},
-		"of a cluster of nobody":            {member(), info{"cluster_known_nodes": ""}, unsaid, votes},
+		"of a cluster of many":              {member(), info{"cluster_known_nodes": "lots"}, unidentified, votes},
+		"of a cluster of nobody":            {member(), info{"cluster_known_nodes": ""}, unidentified, votes},
 		"a replica":                         {respfake.Options{}, info{"role": "slave"}, no + "it is a replica", no + "it is a replica"},
 		"a replica, by its new name":        {respfake.Options{}, info{"role": "replica"}, no + "it is a replica", no + "it is a replica"},
 		"no role":                           {respfake.Options{}, info{"role": ""}, votes, votes},
-		"no run_id":                         {respfake.Options{}, info{"run_id": ""}, unsaid, votes},
-		"a replica without run_id":          {respfake.Options{}, info{"run_id": "", "role": "slave"}, unsaid, no + "it is a replica"},
+		"no run_id":                         {respfake.Options{}, info{"run_id": ""}, unidentified, votes},
+		"a replica without run_id":          {respfake.Options{}, info{"run_id": "", "role": "slave"}, unidentified, no + "it is a replica"},
 		"no master_replid":                  {respfake.Options{}, info{"master_replid": ""}, votes, votes},
 		"no uptime":                         {respfake.Options{}, info{"uptime_in_seconds": ""}, fresh, fresh},
 		"uptime of no number":               {respfake.Options{}, info{"uptime_in_seconds": "a month"}, fresh, fresh},
@@ -835,7 +835,7 @@ func TestWhatINFOSaysDecidesOnTheVote(t *testing.T) {
 						cycle(t, l, "k")
 						return
 					}
-					vote := noQuorum(t, l, "k").Votes[0]
+					vote := mustLackQuorum(t, l, "k").Votes[0]
 					if vote.Err == nil || !strings.HasPrefix(vote.Err.Error(), want) {
 						t.Errorf("got %v, want %q", vote, want)
 					}
@@ -860,7 +860,7 @@ func TestTheRunIDOfAnotherIsNoSecondVote(t *testing.T) {
 		servers[2].Refuse(true)
 		servers[2].Cut()
 		findOut(l)
-		failure := noQuorum(t, l, "k")
+		failure := mustLackQuorum(t, l, "k")
 		if text := failure.Error(); !strings.Contains(text, "not a voter: it is the same server as 127.0.0.1:700") {
 			t.Error(text)
 		}
@@ -899,7 +899,7 @@ func TestRestartsAndNewDataAreNoticed(t *testing.T) {
 						cycle(t, l, "k")
 						return
 					}
-					if vote := noQuorum(t, l, "k").Votes[0]; !strings.Contains(vote.String(), want) {
+					if vote := mustLackQuorum(t, l, "k").Votes[0]; !strings.Contains(vote.String(), want) {
 						t.Errorf("got %v, want %q", vote, want)
 					}
 				})
@@ -924,7 +924,7 @@ func TestReplicaForAMomentIsQuarantined(t *testing.T) {
 					l := newLocker(t, nodes, Config{Fenced: fenced})
 					cycle(t, l, "k")
 					servers[0].SetInfo("role", "slave")
-					if err := noQuorum(t, l, "k"); !strings.Contains(err.Error(), "READONLY You can't write") || strings.Contains(err.Error(), "script") {
+					if err := mustLackQuorum(t, l, "k"); !strings.Contains(err.Error(), "READONLY You can't write") || strings.Contains(err.Error(), "script") {
 						t.Errorf("as a replica: %v", err)
 					}
 					// Redis changes both at once. Set the ID first, so that a reconnect in
@@ -932,7 +932,7 @@ func TestReplicaForAMomentIsQuarantined(t *testing.T) {
 					servers[0].SetInfo("master_replid", "another's")
 					servers[0].SetInfo("role", "master")
 					time.Sleep(lane.BarredPause + lane.LaterPause) // the lane may have looked while it was a replica
-					if err := noQuorum(t, l, "k"); !strings.Contains(err.Error(), "quarantined") {
+					if err := mustLackQuorum(t, l, "k"); !strings.Contains(err.Error(), "quarantined") {
 						t.Errorf("afterwards: %v", err)
 					}
 				})

@@ -16,7 +16,7 @@ import (
 )
 
 // distant puts each server a few milliseconds away.
-func distant(servers []*respfake.Server, roundTrip ...time.Duration) {
+func setRoundTrips(servers []*respfake.Server, roundTrip ...time.Duration) {
 	for i, s := range servers {
 		s.Late(roundTrip[i%len(roundTrip)] / 2)
 		s.Lag(roundTrip[i%len(roundTrip)] / 2)
@@ -97,7 +97,7 @@ func TestEndedConnectionsAreNoOutage(t *testing.T) {
 				t.Run(fmt.Sprint(name, " ", version, " fenced=", fenced), func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						servers, _ := respNodes(t, 3, respfake.Options{Version: version})
-						distant(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
+						setRoundTrips(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
 						var f firewall
 						l := newLocker(t, f.nodes(servers), Config{TTL: 3 * time.Second, NodeTimeout: 150 * time.Millisecond, Fenced: fenced})
 						for round := range 10 {
@@ -138,7 +138,7 @@ func TestEndedConnectionsAreNoOutageForAnyView(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 5 * time.Second, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			servers, _ := respNodes(t, 3, respfake.Options{})
-			distant(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
+			setRoundTrips(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
 			var f firewall
 			l := newLocker(t, f.nodes(servers), Config{MaxTTL: time.Minute})
 			view, err := l.WithTTL(ttl)
@@ -165,7 +165,7 @@ func TestABusyKeyHoldsUpNoOther(t *testing.T) {
 	cycles := func(t *testing.T, roundTrip time.Duration, busy bool) (done int, longest time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{})
-			distant(servers, roundTrip)
+			setRoundTrips(servers, roundTrip)
 			l, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
 			acquire(t, other, "busy")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)

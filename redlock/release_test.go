@@ -34,12 +34,12 @@ func (n *farNode) set(f func()) {
 }
 
 type farConn struct {
-	skyConn
+	overlapConn
 	*farNode
 }
 
 func (n *farNode) Connect(context.Context, time.Duration) (Conn, error) {
-	return farConn{skyConn{"far", &sky{}}, n}, nil
+	return farConn{overlapConn{"far", &overlapNode{}}, n}, nil
 }
 
 func (c farConn) Gather() {
@@ -72,13 +72,13 @@ func (c farConn) Send(ctx context.Context, flight []*Op) error {
 // A release that the lane sends again goes out while another key is under way, and one for
 // the key that is waits until that has been answered.
 func TestCleanupGoesOutWhileOthersAreUnderWay(t *testing.T) {
-	t.Run("another", func(t *testing.T) { cleanupMeanwhile(t, "left", 100*time.Millisecond) })
-	t.Run("the same", func(t *testing.T) { cleanupMeanwhile(t, "slow", time.Second) })
+	t.Run("another", func(t *testing.T) { checkCleanupDuringAcquire(t, "left", 100*time.Millisecond) })
+	t.Run("the same", func(t *testing.T) { checkCleanupDuringAcquire(t, "slow", time.Second) })
 }
 
 // cleanupMeanwhile has a release of key be due again while an acquire of "slow" is under
 // way, which is to be carried out by then.
-func cleanupMeanwhile(t *testing.T, key string, by time.Duration) {
+func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &farNode{}
 		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
@@ -240,9 +240,9 @@ func TestDebtsOfAnOverdueFlightExpireToo(t *testing.T) {
 		lease.Release(t.Context())
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOPERM evalsha") })
 		time.Sleep(time.Minute)
-		_, debts, _ := peek(l.lanes[0])
-		if debts != 0 {
-			t.Errorf("%d debts for a key that expired a minute ago; %d releases sent", debts, mem[0].Carried(OpRelease))
+		_, pending, _ := peek(l.lanes[0])
+		if pending != 0 {
+			t.Errorf("%d debts for a key that expired a minute ago; %d releases sent", pending, mem[0].Carried(OpRelease))
 		}
 	})
 }
@@ -268,9 +268,9 @@ func TestANodeThatRefusesEveryCommandCostsNothing(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		_, debts, _ := peek(l.lanes[0])
-		if debts > 10*lane.MaxFlight {
-			t.Errorf("%d debts after 5 s", debts)
+		_, pending, _ := peek(l.lanes[0])
+		if pending > 10*lane.MaxFlight {
+			t.Errorf("%d debts after 5 s", pending)
 		}
 		bad, good := mem[0].Asked(), mem[1].Asked()
 		t.Logf("%d operations sent to the bad node, %d to a good one", bad, good)
@@ -328,10 +328,10 @@ func TestNoPhantomOfALateRequest(t *testing.T) {
 	for name, test := range map[string]struct {
 		deny     []string
 		control  bool
-		toldWhom bool // to kill
+		wantKill bool // to kill
 	}{
-		"all permitted":  {toldWhom: true},
-		"no CLIENT KILL": {deny: []string{"client|kill"}, toldWhom: true},
+		"all permitted":  {wantKill: true},
+		"no CLIENT KILL": {deny: []string{"client|kill"}, wantKill: true},
 		"no CLIENT ID":   {deny: []string{"client|id"}},
 		"no INFO":        {deny: []string{"info"}},
 		"none of them":   {deny: []string{"client", "info"}},
@@ -377,7 +377,7 @@ func TestNoPhantomOfALateRequest(t *testing.T) {
 				if !test.control && phantoms > 0 {
 					t.Errorf("%d phantoms", phantoms)
 				}
-				if kills := asked(victim, "client|kill"); kills > 0 != test.toldWhom {
+				if kills := asked(victim, "client|kill"); kills > 0 != test.wantKill {
 					t.Errorf("the node was asked %d times to kill", kills)
 				}
 			})
