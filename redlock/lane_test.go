@@ -21,7 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// cycle is one acquire and release of key.
+// cycle acquires and releases key, and fails the test on any error.
 func cycle(t testing.TB, l *Locker, key string) {
 	t.Helper()
 	lease, err := l.TryAcquire(context.Background(), key)
@@ -34,8 +34,8 @@ func cycle(t testing.TB, l *Locker, key string) {
 	}
 }
 
-// runLane is a lane by itself, that bears with its node for so long. It ends with the
-// test.
+// runLane runs a standalone lane for n until the test ends. patience is used
+// for all of the lane's timeouts.
 func runLane(t testing.TB, n Node, c clock.Clock, patience time.Duration) *lane.Lane {
 	l := lane.New(n, lane.Config{
 		Clock: c, Late: patience, Stall: patience, Limit: patience,
@@ -51,7 +51,7 @@ func runLane(t testing.TB, n Node, c clock.Clock, patience time.Duration) *lane.
 	return l
 }
 
-func TestHungNodeCostsNothing(t *testing.T) {
+func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
@@ -59,8 +59,8 @@ func TestHungNodeCostsNothing(t *testing.T) {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = 10 * time.Millisecond })
 		}
 		const callers = 256
-		// run lets all callers cycle for d, and returns how many goroutines the
-		// Locker had while they did.
+		// run makes all callers acquire and release for d, and returns the
+		// number of goroutines halfway through.
 		run := func(d time.Duration) int {
 			until := time.Now().Add(d)
 			var wg sync.WaitGroup
@@ -87,16 +87,16 @@ func TestHungNodeCostsNothing(t *testing.T) {
 			t.Errorf("%d goroutines with a hung node, %d without", hung, healthy)
 		}
 		if queued, due, _ := peek(l.lanes[0]); queued > 0 || due > lane.MaxFlight {
-			t.Errorf("%d calls queued and %d releases due after 3 s of a hung node", queued, due)
+			t.Errorf("%d calls queued and %d releases pending after 3 s of a hung node", queued, due)
 		}
 	})
 }
 
-// TestNoPhantomAfterAStop is the rule that a release is never overtaken by its
-// own acquire: a node that was stopped carries out, when it goes on, what lies
-// in the sockets of connections that have long been given up. Without the kill,
-// which is the control, those keys stay for their whole TTL.
-func TestNoPhantomAfterAStop(t *testing.T) {
+// When a paused node resumes, it executes requests still buffered on abandoned
+// connections. An acquire among them must not leave a phantom key by running
+// after its own release. In the control case, killing the old connection has no
+// effect, and such keys remain for their full TTL.
+func TestPausedNodeLeavesNoPhantomKey(t *testing.T) {
 	phantoms := func(t *testing.T, prepare func(b *nodetest.Behaviour)) (left int) {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -107,8 +107,8 @@ func TestNoPhantomAfterAStop(t *testing.T) {
 				resume := mem[0].Stop()
 				key := fmt.Sprint("k", i)
 				cycle(t, l, key)
-				// Long enough for the lane to give its connection up, and for a
-				// successor to be waiting.
+				// Wait until the lane has abandoned its connection and is
+				// opening a new one.
 				time.Sleep(6 * time.Second)
 				resume()
 				time.Sleep(200 * time.Millisecond)
@@ -123,26 +123,26 @@ func TestNoPhantomAfterAStop(t *testing.T) {
 		t.Errorf("%d phantoms", left)
 	}
 	if left := phantoms(t, func(b *nodetest.Behaviour) { b.KillsNothing = true }); left == 0 {
-		t.Error("no phantoms even without the kill: the test shows nothing")
+		t.Error("control: no phantom keys although the old connection was not killed")
 	}
-	// Where killing is not permitted, or the node does not tell whom to kill,
-	// the release is repeated until the phantom is caught.
+	// If killing is not permitted or the client ID is unknown, the lane retries
+	// the release until it deletes the phantom key.
 	if left := phantoms(t, func(b *nodetest.Behaviour) { b.NoKill = true }); left > 0 {
 		t.Errorf("%d phantoms without permission to kill", left)
 	}
 	if left := phantoms(t, func(b *nodetest.Behaviour) { b.Shy = true }); left > 0 {
-		t.Errorf("%d phantoms on a node that tells no id", left)
+		t.Errorf("%d phantoms on a node that reports no client ID", left)
 	}
 }
 
-// Connection ids start anew when a node restarts: the old one may be a
-// stranger's by now.
-func TestRestartedNodeIsNotAskedToKill(t *testing.T) {
+// Client IDs are reused after a restart, so killing the old ID could close an
+// unrelated connection.
+func TestLaneDoesNotKillClientAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
-		// visit has every node asked, so that each notices what has become of its
-		// connection, and gives it time to make another.
+		// visit queries every node so that lanes detect broken connections,
+		// then waits for them to reconnect.
 		visit := func() {
 			l.Inspect(t.Context(), "k")
 			time.Sleep(time.Second)
@@ -154,7 +154,7 @@ func TestRestartedNodeIsNotAskedToKill(t *testing.T) {
 		if mem[0].Conns() != 1 || len(mem[0].Kills()) > 0 {
 			t.Errorf("%d connections, killed %v in the new process", mem[0].Conns(), mem[0].Kills())
 		}
-		mem[1].Set(func(b *nodetest.Behaviour) { b.Mute = 1 }) // a lost connection, the same process
+		mem[1].Set(func(b *nodetest.Behaviour) { b.Mute = 1 }) // drop the connection without a restart
 		visit()
 		if len(mem[1].Kills()) != 1 || mem[1].Kills()[0] != 1 {
 			t.Errorf("killed %v, want the first connection", mem[1].Kills())
@@ -162,18 +162,17 @@ func TestRestartedNodeIsNotAskedToKill(t *testing.T) {
 	})
 }
 
-// That a release's caller no longer waits does not make the release less due.
-func TestReleaseOutlivesItsCallersWait(t *testing.T) {
+func TestReleaseIsSentAfterCallerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 		lease := acquire(t, l, "k")
 		synctest.Wait()
 		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = 150 * time.Millisecond }) // a slow disk, no stall
+			n.Set(func(b *nodetest.Behaviour) { b.Lag = 150 * time.Millisecond }) // slow, but below the stall threshold
 		}
 		for i := range 3 {
-			go l.Inspect(context.Background(), fmt.Sprint(i)) // fills the connections
+			go l.Inspect(context.Background(), fmt.Sprint(i)) // keep the connections busy
 		}
 		synctest.Wait()
 		if err := lease.Release(t.Context()); !errors.Is(err, ErrNoQuorum) {
@@ -186,7 +185,7 @@ func TestReleaseOutlivesItsCallersWait(t *testing.T) {
 	})
 }
 
-func TestReleaseThatCouldNotBeSentIsOwedUntilItCan(t *testing.T) {
+func TestUnsentReleaseIsRetriedAfterOutage(t *testing.T) {
 	for name, outage := range map[string]func(n *nodetest.Node) (end func()){
 		"hung": func(n *nodetest.Node) func() { return n.Stop() },
 		"refused": func(n *nodetest.Node) func() {
@@ -231,9 +230,9 @@ func TestReleaseThatCouldNotBeSentIsOwedUntilItCan(t *testing.T) {
 	}
 }
 
-// A debt is dropped when its key has expired anyway, so that a node that stays
-// away does not cost memory for ever.
-func TestDebtsExpireWithTheirKeys(t *testing.T) {
+// A pending release is dropped once its key has expired, so that an unreachable
+// node does not tie up memory indefinitely.
+func TestPendingReleasesExpireWithKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 5 * time.Second})
@@ -256,17 +255,17 @@ func TestDebtsExpireWithTheirKeys(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if got := pending(); got != 100 {
-			t.Errorf("%d debts, want 100", got)
+			t.Errorf("got %d pending releases, want 100", got)
 		}
 		time.Sleep(5 * time.Second)
 		if got := pending(); got != 0 {
-			t.Errorf("%d debts after the TTL", got)
+			t.Errorf("got %d pending releases after the TTL, want 0", got)
 		}
 	})
 }
 
-// A lane that has not yet made its first connection keeps a queue, which must
-// not grow with what has come and gone.
+// A lane queues calls until its first connection is ready. Withdrawn calls must
+// not accumulate in that queue.
 func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -276,7 +275,7 @@ func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 			cycle(t, l, fmt.Sprint(i))
 		}
 		if l.lanes[0].WasMet() {
-			t.Fatal("the lane has given up: the test shows nothing")
+			t.Fatal("setup: the lane is no longer connecting")
 		}
 		if queued, _, _ := peek(l.lanes[0]); queued > 4*lane.MaxFlight {
 			t.Errorf("%d calls queued, all of them withdrawn", queued)
@@ -284,8 +283,8 @@ func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 	})
 }
 
-// Nothing that was queued for a hung node is sent after its attempt has ended.
-func TestNothingIsSentLate(t *testing.T) {
+// An acquire queued for a hung node is not sent once its lease is released.
+func TestQueuedAcquireIsDroppedAfterRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
@@ -303,19 +302,18 @@ func TestNothingIsSentLate(t *testing.T) {
 		resume()
 		time.Sleep(time.Second)
 		if got := mem[0].Carried(OpAcquire); got != 1 {
-			t.Errorf("%d acquires were carried out, want that of the lease that is still held", got)
+			t.Errorf("node executed %d acquires, want 1 for the lease that is still held", got)
 		}
 		if mem[0].Holder("held") != lease.Token() {
-			t.Error("the lease that is held is not on the node")
+			t.Error("node does not have the held lease's key")
 		}
 		if got := mem[0].Carried(OpRelease); got != 0 {
-			t.Errorf("%d releases of what was never set", got)
+			t.Errorf("node executed %d releases for keys that it never set", got)
 		}
 	})
 }
 
-// A caller who gives up says nothing about the node.
-func TestCancelledCallersDoNotTakeNodesOutOfService(t *testing.T) {
+func TestCanceledCallsDoNotMarkNodesDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
@@ -345,8 +343,8 @@ func TestCancelledCallersDoNotTakeNodesOutOfService(t *testing.T) {
 	})
 }
 
-// deaf is a node whose connections do not notice their end before something is asked of
-// them: they have no method Idle.
+// A noIdleNode hides its connections' Idle method, so a closed connection is
+// detected only by the next request.
 type noIdleNode struct{ Node }
 
 func (n noIdleNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
@@ -354,12 +352,12 @@ func (n noIdleNode) Connect(ctx context.Context, limit time.Duration) (Conn, err
 	return struct{ Conn }{c}, err
 }
 
-func TestLaneKeepsItsIdleConnectionAndNoticesItsEnd(t *testing.T) {
-	for name, within := range map[string]time.Duration{"by itself": lane.LaterPause, "by a PING": lane.IdlePing + time.Second} {
+func TestLaneKeepsIdleConnectionAndDetectsClose(t *testing.T) {
+	for name, within := range map[string]time.Duration{"via Idle": lane.LaterPause, "via PING": lane.IdlePing + time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(1)
-				if name == "by a PING" {
+				if name == "via PING" {
 					nodes[0] = noIdleNode{nodes[0]}
 				}
 				var events []NodeEvent
@@ -381,14 +379,14 @@ func TestLaneKeepsItsIdleConnectionAndNoticesItsEnd(t *testing.T) {
 	}
 }
 
-// An operation on a node that is far is sent while others are under way, and one on a
-// node nearby waits for them.
-func TestFarNodeHasSeveralFlights(t *testing.T) {
+// Flights to a high-latency node overlap. On a nearby node, each flight waits
+// for the previous one.
+func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
 	const way = 10 * time.Millisecond
 	for _, c := range []struct {
 		name string
 		far  bool
-		want []time.Duration // of calls that begin a millisecond after each other
+		want []time.Duration // durations of calls started 1 ms apart
 	}{
 		{"far", true, []time.Duration{way, way, way, way, 2*way - 4*time.Millisecond}},
 		{"near", false, []time.Duration{way, 2*way - time.Millisecond, 2*way - 2*time.Millisecond, 2*way - 3*time.Millisecond, 2*way - 4*time.Millisecond}},
@@ -421,16 +419,16 @@ func TestFarNodeHasSeveralFlights(t *testing.T) {
 	}
 }
 
-// sky is a node whose flights take as long as it is told, and which sees which are in
-// the air.
+// An overlapNode has configurable latency and tracks outstanding flights. It
+// fails the test if a key is in two flights at once.
 type overlapNode struct {
 	willing
 	t *testing.T
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	takes    func() time.Duration
-	inFlight [][]string // the keys of each flight
-	most     int        // flights at once
+	inFlight [][]string // keys of each outstanding flight
+	most     int        // peak number of concurrent flights
 }
 
 type overlapConn struct {
@@ -472,14 +470,15 @@ func (c overlapConn) Send(ctx context.Context, flight []*Op) error {
 	return c.willingConn.Send(ctx, flight)
 }
 
-// shuttles counts the goroutines that carry flights.
+// flightGoroutines returns the number of goroutines that send flights.
 func flightGoroutines() int {
 	buf := make([]byte, 1<<22)
 	return strings.Count(string(buf[:runtime.Stack(buf, true)]), "lane.(*Lane).serve.func1(")
 }
 
-// No key is in two flights at once, whatever is asked in what order; and after a fast
-// flight there is one at a time, and one goroutine for them.
+// No sequence of operations puts a key in two concurrent flights. After one
+// fast reply, the lane returns to one flight at a time and one sending
+// goroutine.
 func TestNoKeyIsInTwoFlights(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		draw, drawLatency := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
@@ -502,7 +501,7 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 		}
 		ask()
 		if most, inFlight := most(); most != lane.MaxFlights || inFlight > 0 {
-			t.Errorf("%d flights at once, want %d; %d are in the air in the end", most, lane.MaxFlights, inFlight)
+			t.Errorf("got a peak of %d concurrent flights, want %d; %d still outstanding", most, lane.MaxFlights, inFlight)
 		}
 		if n := flightGoroutines(); n != lane.MaxFlights {
 			t.Errorf("%d goroutines, want %d", n, lane.MaxFlights)
@@ -524,17 +523,17 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 		most()
 		ask()
 		if most, _ := most(); most != 1 {
-			t.Errorf("%d flights at once after a fast one, want 1", most)
+			t.Errorf("got %d concurrent flights after a fast reply, want 1", most)
 		}
 		if n := flightGoroutines(); n != 1 {
-			t.Errorf("%d goroutines after a fast one, want 1", n)
+			t.Errorf("got %d goroutines after a fast reply, want 1", n)
 		}
 	})
 }
 
-// All flights that are in the air when the connection ends are unanswered, and what
-// they may have set is released.
-func TestFlightsEndWithTheirConnection(t *testing.T) {
+// When a connection is abandoned, all its outstanding flights fail, and any
+// keys that they set are released.
+func TestAbandonedFlightsAreCleanedUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		for _, s := range servers {
@@ -550,13 +549,13 @@ func TestFlightsEndWithTheirConnection(t *testing.T) {
 			wg.Go(func() {
 				lease, err := l.TryAcquire(t.Context(), fmt.Sprint(i))
 				if err == nil {
-					t.Errorf("%v, and nobody has answered", lease)
+					t.Errorf("acquired %v although no node replied", lease)
 				}
 			})
 			time.Sleep(time.Millisecond)
 		}
 		if left := leftOn(servers); len(left) != 9 {
-			t.Errorf("the test shows nothing: there are %q", left)
+			t.Errorf("setup: got keys %q, want 9", left)
 		}
 		wg.Wait()
 		for _, s := range servers {
@@ -569,9 +568,9 @@ func TestFlightsEndWithTheirConnection(t *testing.T) {
 	})
 }
 
-// Flights that are under way on one connection at once each get their own answers, also
-// where one has to be sent again.
-func TestFlightsAreAnsweredInTheirOrder(t *testing.T) {
+// Concurrent flights on one connection each receive their own replies, even if
+// one of them must be resent.
+func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
@@ -584,7 +583,7 @@ func TestFlightsAreAnsweredInTheirOrder(t *testing.T) {
 			want string
 			took time.Duration
 		}{
-			{[]Op{releaseOp("mine", "t")}, "granted", 20 * time.Millisecond}, // the script is sent along the second time
+			{[]Op{releaseOp("mine", "t")}, "granted", 20 * time.Millisecond}, // resent with the script's source
 			{[]Op{acquireOp("his", "t", time.Hour)}, "denied(h)", 10 * time.Millisecond},
 			{[]Op{acquireOp("a", "t", time.Hour), acquireOp("b", "t", time.Hour)}, "granted granted", 10 * time.Millisecond},
 			{nil, "", 10 * time.Millisecond},
@@ -605,9 +604,9 @@ func TestFlightsAreAnsweredInTheirOrder(t *testing.T) {
 	})
 }
 
-// A request that was refused for its form and sent again, whose answer is lost then, may
-// have been carried out.
-func TestRefusedThenLostIsUnknown(t *testing.T) {
+// If a request is resent after NOSCRIPT and the second reply is lost, its
+// outcome is unknown: the node may have executed it.
+func TestLostReplyAfterNOSCRIPTIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
@@ -616,51 +615,51 @@ func TestRefusedThenLostIsUnknown(t *testing.T) {
 			op.Counter, op.CounterTTL = counterKey(key), time.Hour
 			return op
 		}
-		mustSend(t, c, fenced("before")) // brings the script along
+		mustSend(t, c, fenced("before")) // loads the script
 		forgetScripts(t, s)
 		s.Lose(1, "eval")
 		flight := flightOf(fenced("k"))
 		if err := c.Send(t.Context(), flight); err == nil {
-			t.Fatal("an answer has come: the test shows nothing")
+			t.Fatal("setup: the reply was not lost")
 		}
 		if r := flight[0].Reply; r.Vote != quorum.Unknown || r.Nothing || strings.Contains(fmt.Sprint(r.Err), "NOSCRIPT") {
-			t.Errorf("got %+v, want unknown, since the connection has ended", r)
+			t.Errorf("got %+v, want an unknown outcome caused by the closed connection", r)
 		}
 		if tokenOn(s, "k") != "t" {
-			t.Error("it was not carried out: the test shows nothing")
+			t.Error("setup: the node did not execute the acquire")
 		}
 	})
 }
 
-// Whichever of a far node's flights meets the end of the connection, the lane connects
-// anew at once.
-func TestAnyFlightNoticesTheEnd(t *testing.T) {
+// A lane with overlapping flights reconnects immediately, whichever flight
+// detects the closed connection.
+func TestAnyFailedFlightTriggersReconnect(t *testing.T) {
 	for before := range lane.MaxFlights {
 		synctest.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 1, respfake.Options{})
 			servers[0].Lag(10 * time.Millisecond)
 			l := newLocker(t, nodes, Config{DurableNodes: true})
 			time.Sleep(time.Second)
-			for i := range before { // each has another take the next
+			for i := range before { // each call rotates to the next sending goroutine
 				if _, err := l.Inspect(t.Context(), fmt.Sprint(i)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			servers[0].Lose(1) // and nothing is owed for it, which would be sent at once
+			servers[0].Lose(1) // an Inspect needs no cleanup, which would also detect the failure
 			if _, err := l.Inspect(t.Context(), "lost"); err != nil {
 				t.Error(err)
 			}
 			time.Sleep(time.Second)
 			if n := servers[0].Accepted(); n != 2 {
-				t.Errorf("%d connections a second after the end of the first, want 2", n)
+				t.Errorf("got %d connections 1s after the first one closed, want 2", n)
 			}
 		})
 	}
 }
 
-// While all nodes come and go nothing panics, hangs or piles up, and all is well as
-// soon as they stay.
-func TestNodesThatComeAndGoDoNoLastingHarm(t *testing.T) {
+// Repeated outages of all nodes cause no panic, hang or leak, and locking works
+// again once the nodes stay up.
+func TestLockerRecoversFromFlappingNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := goroutines()
 		mem, nodes := memNodes(5)
@@ -671,7 +670,7 @@ func TestNodesThatComeAndGoDoNoLastingHarm(t *testing.T) {
 		synctest.Wait()
 		over := make(chan struct{})
 		var wg sync.WaitGroup
-		var mu sync.Mutex // guards what follows
+		var mu sync.Mutex // guards ok and failed
 		ok, failed := 0, 0
 		for w := range 50 {
 			draw := rand.New(rand.NewPCG(124, uint64(w)))
@@ -722,7 +721,7 @@ func TestNodesThatComeAndGoDoNoLastingHarm(t *testing.T) {
 			t.Error(err)
 		}
 		if ok < 500 || failed < 500 {
-			t.Errorf("%d succeeded and %d failed: the test shows little", ok, failed)
+			t.Errorf("setup: %d calls succeeded and %d failed, want at least 500 of each", ok, failed)
 		}
 		for _, n := range mem {
 			if n.Conns() != 1 {
@@ -730,7 +729,7 @@ func TestNodesThatComeAndGoDoNoLastingHarm(t *testing.T) {
 			}
 		}
 		if inQueue(l) > 0 {
-			t.Errorf("%d lines are left", inQueue(l))
+			t.Errorf("got %d per-key queues, want 0", inQueue(l))
 		}
 		if err := l.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -747,7 +746,7 @@ func TestNodesThatComeAndGoDoNoLastingHarm(t *testing.T) {
 	})
 }
 
-// outages are what may be wrong with a node, and how it ends.
+// outages lists node faults, with functions that start and end each.
 var outages = map[string]struct{ begin, end func(s *respfake.Server) }{
 	"hung": {
 		func(s *respfake.Server) { s.Hang() },
@@ -757,42 +756,42 @@ var outages = map[string]struct{ begin, end func(s *respfake.Server) }{
 		func(s *respfake.Server) { s.Refuse(true); s.Cut() },
 		func(s *respfake.Server) { s.Refuse(false) },
 	},
-	"out of reach": {
+	"unreachable": {
 		func(s *respfake.Server) { s.Blackhole(true); s.Cut() },
 		func(s *respfake.Server) { s.Blackhole(false) },
 	},
-	"far away": {
+	"slow replies": {
 		func(s *respfake.Server) { s.Lag(3 * time.Second) },
 		func(s *respfake.Server) { s.Lag(0) },
 	},
-	"hard to reach": {
+	"slow requests": {
 		func(s *respfake.Server) { s.Late(3 * time.Second) },
 		func(s *respfake.Server) { s.Late(0) },
 	},
-	"losing answers": {
+	"lost replies": {
 		func(s *respfake.Server) { s.Lose(1<<20, "set", "eval", "evalsha", "get") },
 		func(s *respfake.Server) { s.Lose(0) },
 	},
 	"mute": {
 		func(s *respfake.Server) { s.Mute(1 << 20) },
-		func(s *respfake.Server) { s.Mute(0); s.Cut() }, // or the next answer is taken for a former one's
+		func(s *respfake.Server) { s.Mute(0); s.Cut() }, // disconnect, or later replies would be matched to earlier requests
 	},
 	"restarting": {
 		func(s *respfake.Server) { s.Refuse(true); s.Restart(false) },
 		func(s *respfake.Server) { s.Refuse(false) },
 	},
-	"shutting the door": {
+	"NOAUTH": {
 		func(s *respfake.Server) { s.Reply("*", "NOAUTH Authentication required.") },
 		func(s *respfake.Server) { s.Reply("*", "") },
 	},
 }
 
-// Two of five nodes may be in any trouble: everything succeeds, and nothing
-// waits for them. When they are back nothing is left on them.
-func TestMinorityInTroubleCostsNothing(t *testing.T) {
+// With any fault on two of five nodes, every call succeeds without waiting for
+// them. After recovery, the two nodes have no leftover keys.
+func TestFaultyMinorityDoesNotDelayCalls(t *testing.T) {
 	for name, outage := range outages {
-		for _, known := range []bool{true, false} { // before it begins
-			t.Run(fmt.Sprintf("%s, known %v", name, known), func(t *testing.T) {
+		for _, known := range []bool{true, false} { // whether the Locker connects before the outage
+			t.Run(fmt.Sprintf("%s, connected first %v", name, known), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					servers, nodes := respNodes(t, 5, respfake.Options{})
 					for _, s := range servers {
@@ -823,7 +822,7 @@ func TestMinorityInTroubleCostsNothing(t *testing.T) {
 					for _, s := range servers[:2] {
 						outage.end(s)
 					}
-					time.Sleep(20 * time.Second) // shorter than the keys would last
+					time.Sleep(20 * time.Second) // too short for the keys to expire
 					if left := leftOn(servers); left != nil {
 						t.Errorf("left: %v", left)
 					}
@@ -831,7 +830,7 @@ func TestMinorityInTroubleCostsNothing(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 					for i, s := range servers {
 						if tokenOn(s, "after") != lease.Token() {
-							t.Errorf("node %d does not take part again", i+1)
+							t.Errorf("node %d did not receive the acquire after recovering", i+1)
 						}
 					}
 				})
@@ -840,8 +839,8 @@ func TestMinorityInTroubleCostsNothing(t *testing.T) {
 	}
 }
 
-// With all nodes in trouble calls end in time, with an error that says so.
-func TestEveryCallEndsInTime(t *testing.T) {
+// With a fault on every node, calls return ErrNoQuorum within their timeouts.
+func TestCallsReturnPromptlyWhenAllNodesFail(t *testing.T) {
 	for name, outage := range outages {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -861,10 +860,10 @@ func TestEveryCallEndsInTime(t *testing.T) {
 						t.Errorf("%s took %v: %v", what, took, err)
 					}
 					if errors.Is(err, context.DeadlineExceeded) {
-						t.Errorf("%s: nobody's deadline has passed, but %v", what, err)
+						t.Errorf("%s: got %v, which wraps DeadlineExceeded although ctx has no deadline", what, err)
 					}
 				}
-				for range 100 { // long enough for connections to end and be made anew
+				for range 100 { // long enough for the lanes to disconnect and reconnect
 					inTime("acquire", cfg.NodeTimeout, func(ctx context.Context) error {
 						_, err := l.TryAcquire(ctx, "k")
 						return err
@@ -884,7 +883,8 @@ func TestEveryCallEndsInTime(t *testing.T) {
 				if _, err := l.Acquire(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) > 71*time.Millisecond {
 					t.Errorf("after %v: %v", time.Since(start), err)
 				}
-				// A Locker that is made meanwhile waits for its first connections.
+				// A Locker created during the outage also waits for its first
+				// connections.
 				young := newLocker(t, nodes, cfg)
 				inTime("the first acquire", redisnode.DialTimeout+cfg.NodeTimeout, func(ctx context.Context) error {
 					_, err := young.TryAcquire(ctx, "k")
@@ -901,9 +901,9 @@ func TestEveryCallEndsInTime(t *testing.T) {
 	}
 }
 
-// Of an acquire whose answer is lost twice nobody knows what has become. Its key is
-// released as soon as the node can be spoken to again.
-func TestAcquireWhoseAnswerIsLostIsReleased(t *testing.T) {
+// An acquire whose reply is lost twice has an unknown outcome. Its key is
+// released as soon as the node is reachable again.
+func TestAcquireWithLostReplyIsReleased(t *testing.T) {
 	for name, fault := range map[string]func(s *respfake.Server){
 		"lost":  func(s *respfake.Server) { s.Lose(2, "set") },
 		"muted": func(s *respfake.Server) { s.Mute(2, "set") },
@@ -922,14 +922,14 @@ func TestAcquireWhoseAnswerIsLostIsReleased(t *testing.T) {
 				if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
 					t.Errorf("got %v, want ErrNoQuorum", err)
 				}
-				synctest.Wait() // two nodes decide, and the third may still be at it
+				synctest.Wait() // TryAcquire can return before the third node has run the SET
 				for i, s := range servers[:3] {
-					ran := func(e respfake.Entry) bool { return e.Err == "" && e.Args[0] == "k" } // where the key was free
+					ran := func(e respfake.Entry) bool { return e.Err == "" && e.Args[0] == "k" } // the key was free on these nodes, so this SET wrote it
 					if !slices.ContainsFunc(s.Log("set"), ran) {
-						t.Errorf("node %d was not set: the test shows nothing", i+1)
+						t.Errorf("setup: node %d did not set the key", i+1)
 					}
 				}
-				time.Sleep(6 * time.Second) // as long as a connection may take to be given up
+				time.Sleep(6 * time.Second) // long enough for the lanes to abandon their connections
 				for i, s := range servers {
 					want, sets := Token(""), asked(s, "set")
 					if i >= 3 {
@@ -948,9 +948,9 @@ func TestAcquireWhoseAnswerIsLostIsReleased(t *testing.T) {
 	}
 }
 
-// Nodes that answer with an error are like nodes that do not answer: a minority
-// is harmless, a majority is no quorum, in the nodes' own words.
-func TestErrorRepliesCountAsNoAnswer(t *testing.T) {
+// An error reply counts as a missing reply. Errors from a minority are
+// harmless. Errors from a majority cause an ErrNoQuorum that quotes them.
+func TestErrorRepliesCountAsMissingReplies(t *testing.T) {
 	for _, text := range errorReplies {
 		word, _, _ := strings.Cut(text, " ")
 		for _, command := range []string{"set", "evalsha", "*"} {
@@ -983,7 +983,7 @@ func TestErrorRepliesCountAsNoAnswer(t *testing.T) {
 					failing := func(what string, err error) {
 						t.Helper()
 						if !errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrHeld) || errors.Is(err, ErrLost) || !strings.Contains(err.Error(), text) {
-							t.Errorf("%s: got %v, want ErrNoQuorum that says %s", what, err, word)
+							t.Errorf("%s: got %v, want ErrNoQuorum containing %s", what, err, word)
 						}
 					}
 					if command != "evalsha" {
@@ -993,7 +993,7 @@ func TestErrorRepliesCountAsNoAnswer(t *testing.T) {
 					if command != "set" {
 						failing("extend", lease.Extend(t.Context(), 20*time.Second))
 						failing("release", lease.Release(t.Context()))
-					} else if err := lease.Release(t.Context()); err != nil && word != "READONLY" && word != "MOVED" { // they end the connection
+					} else if err := lease.Release(t.Context()); err != nil && word != "READONLY" && word != "MOVED" { // these errors close the connection
 						t.Error(err)
 					}
 					time.Sleep(time.Second)

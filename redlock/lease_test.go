@@ -29,8 +29,7 @@ func acquire(t testing.TB, l *Locker, key string) *Lease {
 	return lease
 }
 
-// A holder whose lease has run out leaves the next one alone.
-func TestReleaseLeavesAnothersKey(t *testing.T) {
+func TestExpiredLeaseReleaseKeepsNextHoldersKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		a := newLocker(t, nodes, Config{TTL: 300 * time.Millisecond})
@@ -47,17 +46,18 @@ func TestReleaseLeavesAnothersKey(t *testing.T) {
 			t.Errorf("the next holder's key is on %d of 5 nodes", got)
 		}
 		if seen, err := b.Inspect(t.Context(), "k"); err != nil || seen.Remaining != 4*time.Second {
-			t.Errorf("it has %v left, %v, want 4s", seen.Remaining, err)
+			t.Errorf("Inspect: got remaining %v, error %v; want 4s", seen.Remaining, err)
 		}
 		if _, err := a.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
-			t.Errorf("a third got %v, want ErrHeld", err)
+			t.Errorf("third acquire: got %v, want ErrHeld", err)
 		}
 	})
 }
 
-// Release says what became of the key, with each node's vote, after one question to
-// each and NodeTimeout at most. That there is no key is an answer like any other.
-func TestReleaseSaysWhatBecameOfTheKey(t *testing.T) {
+// Release sends at most one request per node and returns within NodeTimeout.
+// Its error includes each node's vote. A missing key is a denial, not a node
+// failure.
+func TestReleaseReportsOutcomeAndVotes(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		after func(t *testing.T, mem []*nodetest.Node)
@@ -66,9 +66,9 @@ func TestReleaseSaysWhatBecameOfTheKey(t *testing.T) {
 		{"held", func(*testing.T, []*nodetest.Node) {}, nil},
 		{"gone from a minority", func(_ *testing.T, m []*nodetest.Node) { m[0].Restart(false); m[1].Restart(false) }, nil},
 		{"gone from a majority", func(_ *testing.T, m []*nodetest.Node) { vanish(m[:3]) }, ErrLost},
-		{"another's on a majority", func(_ *testing.T, m []*nodetest.Node) { steal(m[:3]) }, ErrLost},
+		{"foreign token on a majority", func(_ *testing.T, m []*nodetest.Node) { steal(m[:3]) }, ErrLost},
 		{"minority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop() }, nil},
-		{"run out", func(*testing.T, []*nodetest.Node) { time.Sleep(11 * time.Second) }, ErrLost},
+		{"expired", func(*testing.T, []*nodetest.Node) { time.Sleep(11 * time.Second) }, ErrLost},
 		{"majority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop(); m[2].Stop() }, ErrNoQuorum},
 		{"majority down", func(_ *testing.T, m []*nodetest.Node) { takeDown(m[:3], errors.New("refused")) }, ErrNoQuorum},
 	} {
@@ -91,7 +91,7 @@ func TestReleaseSaysWhatBecameOfTheKey(t *testing.T) {
 				if err != nil && (!errors.As(err, &failure) || len(failure.Votes) != 5 || failure.Op != "release") {
 					t.Errorf("%#v", err)
 				}
-				var deleted, missing, silent int // some may not have answered yet
+				var deleted, missing, silent int // some nodes may not have replied yet
 				for _, v := range votesOf(err) {
 					switch v.Vote {
 					case quorum.Granted:
@@ -103,7 +103,7 @@ func TestReleaseSaysWhatBecameOfTheKey(t *testing.T) {
 					}
 				}
 				if c.name == "gone from a majority" && (missing != 3 || deleted > 2) ||
-					c.name == "run out" && (deleted > 0 || missing == 0) ||
+					c.name == "expired" && (deleted > 0 || missing == 0) ||
 					c.name == "majority down" && (missing > 0 || silent < 3) {
 					t.Errorf("%d deleted, %d missing, %d silent: %v", deleted, missing, silent, err)
 				}
@@ -113,7 +113,7 @@ func TestReleaseSaysWhatBecameOfTheKey(t *testing.T) {
 					t.Errorf("%d releases were sent to one node", sent)
 				}
 				if err := lease.Release(t.Context()); !errors.Is(err, ErrReleased) {
-					t.Errorf("the second time: got %v, want ErrReleased", err)
+					t.Errorf("second Release: got %v, want ErrReleased", err)
 				}
 				synctest.Wait()
 				if got := mem[4].Carried(OpRelease); got != sent {
@@ -124,7 +124,8 @@ func TestReleaseSaysWhatBecameOfTheKey(t *testing.T) {
 	}
 }
 
-// votesOf are the votes in the error of an operation.
+// votesOf returns the votes of the AttemptError in err, or nil if there is
+// none.
 func votesOf(err error) []Vote {
 	var failure *AttemptError
 	if errors.As(err, &failure) {
@@ -133,6 +134,7 @@ func votesOf(err error) []Vote {
 	return nil
 }
 
+// vanish deletes all keys on the given nodes.
 func vanish(mem []*nodetest.Node) {
 	for _, n := range mem {
 		for _, key := range n.Keys() {
@@ -141,15 +143,15 @@ func vanish(mem []*nodetest.Node) {
 	}
 }
 
-// A cancelled caller still gives the lock back, as quickly as any, and whatever a
-// minority of nodes does.
-func TestReleaseIsSentAlthoughTheContextIsDone(t *testing.T) {
+// Release frees the lock within NodeTimeout even if its context is done and a
+// minority of the nodes hangs.
+func TestReleaseIsSentWithDoneContext(t *testing.T) {
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for name, context := range map[string]func(t *testing.T) context.Context{
-		"live":      func(t *testing.T) context.Context { return t.Context() },
-		"cancelled": func(*testing.T) context.Context { return cancelled },
-		"too late": func(t *testing.T) context.Context {
+		"live":     func(t *testing.T) context.Context { return t.Context() },
+		"canceled": func(*testing.T) context.Context { return cancelled },
+		"deadline exceeded": func(t *testing.T) context.Context {
 			ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 			t.Cleanup(cancel)
 			return ctx
@@ -181,13 +183,13 @@ func TestReleaseIsSentAlthoughTheContextIsDone(t *testing.T) {
 	}
 }
 
-// What a failed acquire returns, or a variable that was never set, is a lease that
-// is not held: whoever has not looked at the error may call everything.
-func TestLeaseOfNobodyIsNotHeld(t *testing.T) {
+// A nil or zero Lease behaves like one that is not held, so its methods are
+// safe to call even if the caller ignored the error from acquiring it.
+func TestNilAndZeroLeasesAreNotHeld(t *testing.T) {
 	for name, l := range map[string]*Lease{"nil": nil, "zero": new(Lease)} {
 		t.Run(name, func(t *testing.T) {
 			if l.Key() != "" || l.Token() != "" || l.Fence() != 0 || l.Remaining() != 0 || !l.Until().IsZero() {
-				t.Error("it has something")
+				t.Error("an accessor returned a nonzero value")
 			}
 			l.KeepAlive()
 			for _, err := range []error{l.Release(t.Context()), l.Extend(t.Context(), time.Second), context.Cause(l.Context())} {
@@ -196,7 +198,7 @@ func TestLeaseOfNobodyIsNotHeld(t *testing.T) {
 				}
 			}
 			if l.Context().Err() == nil {
-				t.Error("its context lives")
+				t.Error("lease context is not canceled")
 			}
 			if text := fmt.Sprintf("%v %#v %v", l, l, l.LogValue()); !strings.Contains(text, "lease") {
 				t.Error(text)
@@ -235,15 +237,15 @@ func TestExtendLengthensAndNeverShortens(t *testing.T) {
 		synctest.Wait()
 		seen, err := l.Inspect(t.Context(), "k")
 		if err != nil || seen.Remaining != 10*time.Second {
-			t.Errorf("nodes keep it for %v, %v", seen.Remaining, err)
+			t.Errorf("Inspect: got remaining %v, error %v; want 10s", seen.Remaining, err)
 		}
 		_ = mem
 	})
 }
 
-// An extension that cannot be, or comes too late, changes nothing, and its error says
-// which of the two it is.
-func TestExtendNeedsAMajorityThatStillHolds(t *testing.T) {
+// A failed Extend creates no keys. Its error distinguishes a lost lease from
+// unavailable nodes and from an invalid TTL.
+func TestExtendRequiresKeyOnMajority(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		before func(l *Locker, mem []*nodetest.Node)
@@ -252,11 +254,11 @@ func TestExtendNeedsAMajorityThatStillHolds(t *testing.T) {
 		held   bool
 	}{
 		{"gone from a majority", func(_ *Locker, m []*nodetest.Node) { vanish(m[:3]) }, time.Second, ErrLost, false},
-		{"another's on a majority", func(_ *Locker, m []*nodetest.Node) { steal(m[:3]) }, time.Second, ErrLost, false},
+		{"foreign token on a majority", func(_ *Locker, m []*nodetest.Node) { steal(m[:3]) }, time.Second, ErrLost, false},
 		{"gone from a minority", func(_ *Locker, m []*nodetest.Node) { vanish(m[:2]) }, time.Second, nil, true},
 		{"majority hangs", func(_ *Locker, m []*nodetest.Node) { m[0].Stop(); m[1].Stop(); m[2].Stop() }, time.Second, ErrNoQuorum, true},
 		{"two gone, one hangs", func(_ *Locker, m []*nodetest.Node) { vanish(m[:2]); m[2].Stop() }, time.Second, ErrNoQuorum, true},
-		{"run out", func(*Locker, []*nodetest.Node) { time.Sleep(11 * time.Second) }, time.Second, ErrLost, false},
+		{"expired", func(*Locker, []*nodetest.Node) { time.Sleep(11 * time.Second) }, time.Second, ErrLost, false},
 		{"zero", func(*Locker, []*nodetest.Node) {}, 0, ErrInvalid, true},
 		{"negative", func(*Locker, []*nodetest.Node) {}, -time.Second, ErrInvalid, true},
 		{"less than a millisecond", func(*Locker, []*nodetest.Node) {}, 300 * time.Microsecond, ErrInvalid, true},
@@ -290,15 +292,15 @@ func TestExtendNeedsAMajorityThatStillHolds(t *testing.T) {
 					t.Error("an invalid extension was sent")
 				}
 				if seen, err := l.Inspect(t.Context(), "k"); c.want == ErrInvalid && (err != nil || seen.Remaining != 10*time.Second || heldOn(mem, "k", lease.Token()) != 5) {
-					t.Errorf("after it the nodes have %+v, %v", seen, err)
+					t.Errorf("invalid Extend changed the key: %+v, %v", seen, err)
 				}
 			})
 		})
 	}
 }
 
-// Once the holder has been told that the lease is lost, nothing revives it: an
-// extension that was under way comes too late.
+// An extension that completes after the lease was reported lost does not revive
+// it.
 func TestLostLeaseIsNotRevived(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -314,12 +316,12 @@ func TestLostLeaseIsNotRevived(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if lease.Remaining() != 0 || lease.Context().Err() == nil {
-			t.Error("the lease is back")
+			t.Error("lost lease is valid again")
 		}
 	})
 }
 
-func TestContextEndsBeforeTheValidityDoes(t *testing.T) {
+func TestLeaseContextIsCanceledBeforeExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		var lost []LostEvent
@@ -331,13 +333,13 @@ func TestContextEndsBeforeTheValidityDoes(t *testing.T) {
 		defer cancel()
 		<-child.Done()
 		if took := time.Since(began); took > 988*time.Millisecond || took < 950*time.Millisecond {
-			t.Errorf("the context ended after %v, the validity after 988ms", took)
+			t.Errorf("context was canceled after %v, want 950ms to 988ms (the validity)", took)
 		}
 		if err := context.Cause(ctx); !errors.Is(err, ErrLost) {
 			t.Errorf("cause %v, want ErrLost", err)
 		}
 		if lease.Remaining() != 0 {
-			t.Errorf("remaining %v after the context ended", lease.Remaining())
+			t.Errorf("got remaining %v after the context was canceled, want 0", lease.Remaining())
 		}
 		synctest.Wait()
 		if len(lost) != 1 || lost[0].Key != "k" || !errors.Is(lost[0].Err, ErrLost) {
@@ -346,8 +348,7 @@ func TestContextEndsBeforeTheValidityDoes(t *testing.T) {
 	})
 }
 
-// What the wall clock, a suspend and a step do to a lease.
-func TestLeaseAndTheClock(t *testing.T) {
+func TestLeaseValidityAfterSuspendOrClockStep(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		do   func(c *clock.Skewed)
@@ -368,18 +369,18 @@ func TestLeaseAndTheClock(t *testing.T) {
 				before := lease.Remaining()
 				c.do(skewed)
 				if held := ctx.Err() == nil; held != c.held {
-					t.Errorf("at once, by Err: held is %v", held)
+					t.Errorf("Context().Err() reports held = %v", held)
 				}
 				if held := lease.Remaining() > 0; held != c.held {
-					t.Errorf("at once, by Remaining: held is %v", held)
+					t.Errorf("Remaining reports held = %v", held)
 				}
 				if c.name == "short suspend" && before-lease.Remaining() != time.Second {
-					t.Errorf("a suspend of 1s took %v", before-lease.Remaining())
+					t.Errorf("a 1s suspend reduced Remaining by %v", before-lease.Remaining())
 				}
 				if c.name == "wall clock an hour back" && lease.Remaining() != before {
 					t.Errorf("a step back changed %v to %v", before, lease.Remaining())
 				}
-				err := lease.Release(t.Context()) // is sent in any case
+				err := lease.Release(t.Context()) // sent even if the lease is lost
 				if (err == nil) != c.held {
 					t.Errorf("release: %v", err)
 				}
@@ -392,8 +393,9 @@ func TestLeaseAndTheClock(t *testing.T) {
 	}
 }
 
-// Nobody reads the clock for Done: the watcher must notice a suspend by itself.
-func TestWatcherNoticesASuspendWithinATick(t *testing.T) {
+// Receiving from Done does not read the clock, so the watchdog must detect the
+// suspend.
+func TestWatchdogDetectsSuspendWithinOneTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		skewed := clock.NewSkewed(1)
@@ -409,7 +411,7 @@ func TestWatcherNoticesASuspendWithinATick(t *testing.T) {
 	})
 }
 
-func TestLeaseContextCarriesValuesAndNotTheEndOfItsAcquire(t *testing.T) {
+func TestLeaseContextInheritsValuesButNotCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
@@ -421,7 +423,7 @@ func TestLeaseContextCarriesValuesAndNotTheEndOfItsAcquire(t *testing.T) {
 		}
 		cancel()
 		if lease.Context().Value(key{}) != "v" || lease.Context().Err() != nil {
-			t.Error("values are lost, or the acquire's end ended the lease")
+			t.Error("lease context lost its values, or was canceled with Acquire's context")
 		}
 		lease.Release(t.Context())
 		if err := context.Cause(lease.Context()); !errors.Is(err, ErrReleased) {
@@ -438,21 +440,21 @@ func TestTokensDoNotLeak(t *testing.T) {
 	slog.New(slog.NewTextHandler(&logged, nil)).Info("x", "token", token)
 	for _, s := range []string{fmt.Sprint(token), fmt.Sprintf("%v %+v %#v %s %q", token, token, token, token, token), string(inJSON), logged.String()} {
 		if strings.Contains(s, raw) {
-			t.Errorf("the token shows in %q", s)
+			t.Errorf("raw token appears in %q", s)
 		}
 		if !strings.Contains(s, token.Digest()) {
 			t.Errorf("no digest in %q", s)
 		}
 	}
 	if Token("").Digest() != "" {
-		t.Error("no token has a digest")
+		t.Error("empty token has a nonempty digest")
 	}
 }
 
-// A lease that has run out is not extended into being again, whether somebody else
-// has had the lock meanwhile or not. Its holder acquires anew, and has a larger fence.
-func TestALeaseThatRanOutIsNotExtended(t *testing.T) {
-	for name, between := range map[string]bool{"nobody came": false, "another came and went": true} {
+// An expired lease cannot be extended, even if no other client has held the
+// lock since. Acquiring the lock again yields a greater fencing token.
+func TestExtendFailsOnExpiredLease(t *testing.T) {
+	for name, between := range map[string]bool{"no other holder": false, "other holder in between": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
@@ -479,16 +481,16 @@ func TestALeaseThatRanOutIsNotExtended(t *testing.T) {
 					t.Errorf("%v, %v left", cause, old.Remaining())
 				}
 				if next := acquire(t, a, "k"); next.Fence() <= last {
-					t.Errorf("fence %d after %d", next.Fence(), last)
+					t.Errorf("got fencing token %d, want more than %d", next.Fence(), last)
 				}
 			})
 		})
 	}
 }
 
-// A lease on a key that the same client has just lost, or released, is renewed like
-// its first: nothing of the one before gets in its way.
-func TestTheNextLeaseOnAKeyIsRenewedLikeTheFirst(t *testing.T) {
+// A lease that was just lost or released does not interfere with the renewal of
+// the same Locker's next lease on that key.
+func TestPreviousLeaseDoesNotAffectRenewal(t *testing.T) {
 	for name, first := range map[string]func(t *testing.T, a *Locker, toNodes []*nodetest.Way){
 		"lost in an outage": func(t *testing.T, a *Locker, toNodes []*nodetest.Way) {
 			lease := acquire(t, a, "k")
@@ -530,9 +532,9 @@ func TestTheNextLeaseOnAKeyIsRenewedLikeTheFirst(t *testing.T) {
 				before := mem[0].Carried(OpExtend)
 				for until := time.Now().Add(3 * time.Second); time.Now().Before(until); time.Sleep(10 * time.Millisecond) {
 					if _, err := b.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
-						t.Fatalf("another got %v, want ErrHeld", err)
+						t.Fatalf("other client: got %v, want ErrHeld", err)
 					}
-					if left := lease.Remaining(); left < 350*time.Millisecond { // renewed at 200 of 600 ms
+					if left := lease.Remaining(); left < 350*time.Millisecond { // the 600 ms TTL is renewed every 200 ms
 						t.Fatalf("%v left", left)
 					}
 				}
@@ -544,9 +546,9 @@ func TestTheNextLeaseOnAKeyIsRenewedLikeTheFirst(t *testing.T) {
 	}
 }
 
-// An acquire whose answers are lost has set the key, and yet nobody works under the
-// lock until that is undone and somebody has it for certain.
-func TestFnRunsOnlyUnderALockThatIsCertain(t *testing.T) {
+// An acquire whose replies are lost still sets the key. No function may run
+// until that acquire is undone and a quorum confirms a new one.
+func TestDoRequiresConfirmedGrants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		cfg := Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond}
@@ -558,7 +560,7 @@ func TestFnRunsOnlyUnderALockThatIsCertain(t *testing.T) {
 		var inside atomic.Int32
 		fn := func(context.Context, *Lease) error {
 			if inside.Add(1) > 1 {
-				t.Error("two at once")
+				t.Error("two functions ran concurrently")
 			}
 			time.Sleep(time.Second)
 			inside.Add(-1)
@@ -573,7 +575,7 @@ func TestFnRunsOnlyUnderALockThatIsCertain(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		err := a.Do(ctx, "k", func(context.Context, *Lease) error {
-			t.Error("it runs without a quorum")
+			t.Error("function ran without a quorum")
 			return nil
 		})
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNoQuorum) && !errors.Is(err, ErrHeld) {
@@ -581,14 +583,14 @@ func TestFnRunsOnlyUnderALockThatIsCertain(t *testing.T) {
 		}
 		for i, s := range servers[:3] {
 			if tokenOn(s, "k") == "" {
-				t.Errorf("node %d was not set: the test shows nothing", i+1)
+				t.Errorf("setup: node %d did not set the key", i+1)
 			}
 		}
 		for _, s := range servers[:3] {
 			s.Mute(0)
 		}
-		if err := <-second; err != nil { // once the first's connections are given up
-			t.Errorf("the second: %v", err)
+		if err := <-second; err != nil { // succeeds after the first Locker reconnects and cleans up
+			t.Errorf("second Do: %v", err)
 		}
 		synctest.Wait()
 		if left := leftOn(servers); left != nil {
@@ -597,9 +599,9 @@ func TestFnRunsOnlyUnderALockThatIsCertain(t *testing.T) {
 	})
 }
 
-// When Release has returned nil the next one gets the lock in one attempt, whoever
-// it is, and what the release still has to do on slow nodes leaves them alone.
-func TestTheLockIsFreeWhenReleaseReturns(t *testing.T) {
+// After Release returns nil, another client acquires the lock in one attempt.
+// Releases still pending on slow nodes do not affect the new holder.
+func TestLockIsFreeWhenReleaseReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		a, b := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
@@ -623,7 +625,7 @@ func TestTheLockIsFreeWhenReleaseReturns(t *testing.T) {
 			}
 			for _, n := range mem[3:] {
 				if h := n.Holder("k"); h != "" && h != next.Token() {
-					t.Fatalf("round %d: %s holds what was released", i, n)
+					t.Fatalf("round %d: %s still has the released token", i, n)
 				}
 			}
 			if err := next.Release(t.Context()); err != nil {
@@ -634,9 +636,9 @@ func TestTheLockIsFreeWhenReleaseReturns(t *testing.T) {
 	})
 }
 
-// A holder that looks at its lease at the moment at which the watcher is about to
-// finds the loss first. What was promised is over no sooner for that.
-func TestALossThatTheHolderFindsFirstShortensNoPromise(t *testing.T) {
+// A holder that calls Remaining can detect a loss just before the watchdog
+// does. The key must still stay on the nodes for the validity reported earlier.
+func TestLossDetectedByHolderKeepsKeyForReportedValidity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		c := clock.NewSkewed(1)
@@ -649,7 +651,8 @@ func TestALossThatTheHolderFindsFirstShortensNoPromise(t *testing.T) {
 			if told.Swap(true) {
 				return
 			}
-			// Both are due at once, and the other's holder comes before the watcher.
+			// Both leases expire together. Check the other one before the
+			// watchdog reaches it.
 			first = map[string]string{"j": "k", "k": "j"}[e.Key]
 			go func() {
 				defer found.Done()
@@ -666,43 +669,42 @@ func TestALossThatTheHolderFindsFirstShortensNoPromise(t *testing.T) {
 		time.Sleep(promised - time.Second - time.Millisecond)
 		synctest.Wait()
 		if first == "" {
-			t.Fatal("nothing was lost")
+			t.Fatal("no lease was lost")
 		}
 		for key, lease := range leases {
 			if lease.Remaining() != 0 {
 				t.Errorf("%s is not lost", key)
 			}
 			if on := heldOn(mem, key, lease.Token()); on != 3 {
-				t.Errorf("%s is on %d nodes before what was promised is over (found first by its holder: %v)", key, on, key == first)
+				t.Errorf("%s is on %d nodes within its reported validity, want 3 (loss detected by holder: %v)", key, on, key == first)
 			}
 		}
 		time.Sleep(10 * time.Millisecond)
 		synctest.Wait()
 		for key, lease := range leases {
 			if on := heldOn(mem, key, lease.Token()); on != 0 {
-				t.Errorf("%s is on %d nodes afterwards", key, on)
+				t.Errorf("%s is on %d nodes after its reported validity, want 0", key, on)
 			}
 		}
 	})
 }
 
-// A lease that is just being lost when Close looks for those to release is on no
-// node after it either.
-func TestCloseMissesNoLeaseThatIsBeingLost(t *testing.T) {
+// Close deletes the key of a lease that another goroutine is marking as lost.
+func TestCloseDeletesKeyOfConcurrentlyLostLease(t *testing.T) {
 	mem, nodes := memNodes(3)
 	c := clock.NewSkewed(1)
-	l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second, Clock: c}) // on a busy machine too
+	l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second, Clock: c}) // long timeouts for loaded machines
 	if err != nil {
 		t.Fatal(err)
 	}
 	lease := acquire(t, l, "k")
 	for deadline := time.Now().Add(time.Minute); heldOn(mem, "k", lease.Token()) < 3; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("it is not on all nodes")
+			t.Fatal("key did not reach all nodes")
 		}
 	}
 	last := l.lanes[2]
-	mutex(last).Lock() // whoever loses the lease stops half-way
+	mutex(last).Lock() // block the goroutine that handles the loss partway through
 	told := make(chan struct{})
 	c.Step(time.Hour)
 	go func() {
@@ -711,28 +713,27 @@ func TestCloseMissesNoLeaseThatIsBeingLost(t *testing.T) {
 	}()
 	for deadline := time.Now().Add(time.Minute); lease.endCause() == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatal("it is not lost")
+			t.Fatal("lease was not lost")
 		}
 	}
 	closed := make(chan error)
 	go func() { closed <- l.Close(context.Background()) }()
 	<-l.closing
-	time.Sleep(50 * time.Millisecond) // Close comes as far as it can
+	time.Sleep(50 * time.Millisecond) // let Close run until it blocks
 	mutex(last).Unlock()
 	<-told
 	if err := <-closed; err != nil {
 		t.Errorf("Close: %v", err)
 	}
 	if on := heldOn(mem, "k", lease.Token()); on > 0 {
-		t.Errorf("after Close it is on %d nodes", on)
+		t.Errorf("key is on %d nodes after Close, want 0", on)
 	}
 }
 
-// Nor is one whose holder releases it at that moment.
-func TestCloseMissesNoLeaseThatIsBeingReleased(t *testing.T) {
+func TestCloseDeletesKeyOfConcurrentlyReleasedLease(t *testing.T) {
 	for range 3000 {
 		mem, nodes := memNodes(1)
-		l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second}) // on a busy machine too
+		l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second}) // long timeouts for loaded machines
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -744,16 +745,16 @@ func TestCloseMissesNoLeaseThatIsBeingReleased(t *testing.T) {
 		}
 		<-done
 		if on := heldOn(mem, "k", lease.Token()); on > 0 {
-			t.Fatalf("after Close it is on %d nodes", on)
+			t.Fatalf("key is on %d nodes after Close, want 0", on)
 		}
 	}
 }
 
-// Who was told that a lease may be relied on for so long relies on it for so
-// long: nobody else has the lock before, unless it was released. That the holder
-// is told of the end somewhat earlier does not shorten what was promised.
-func TestNobodyElseHoldsBeforeThePromisedEnd(t *testing.T) {
-	t.Run("runs out", func(t *testing.T) {
+// A holder may rely on any validity that Remaining has reported. Unless the
+// holder releases the lock, no other client acquires it in that period, even if
+// the lease is reported lost earlier.
+func TestLockIsExclusiveForReportedValidity(t *testing.T) {
+	t.Run("expires", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			_, nodes := memNodes(3)
 			a := newLocker(t, nodes, Config{TTL: time.Second})
@@ -769,17 +770,18 @@ func TestNobodyElseHoldsBeforeThePromisedEnd(t *testing.T) {
 				time.Sleep(500 * time.Microsecond)
 			}
 			if after := time.Since(began); after < promised {
-				t.Errorf("another holds it after %v, and the holder was promised %v", after, promised)
+				t.Errorf("other client acquired the lock after %v, within the reported validity of %v", after, promised)
 			}
 		})
 	})
-	// A step makes one reading of elapsed time run ahead of the other: an extension
-	// may end later than the lease by the one, and earlier by the other.
+	// After a clock step, wall and monotonic time disagree. An extension can
+	// then end after the original lease on one clock, and before it on the
+	// other.
 	for name, extended := range map[string]struct{ before, after time.Duration }{
-		"wall clock stepped":                               {},
-		"wall clock stepped after an extension":            {before: 10 * time.Second},
-		"wall clock stepped before an extension":           {after: 10 * time.Second},
-		"wall clock stepped before an extension that ends": {after: 3 * time.Second},
+		"wall clock stepped":                          {},
+		"wall clock stepped after an extension":       {before: 10 * time.Second},
+		"wall clock stepped before an extension":      {after: 10 * time.Second},
+		"wall clock stepped before a short extension": {after: 3 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -809,16 +811,16 @@ func TestNobodyElseHoldsBeforeThePromisedEnd(t *testing.T) {
 					t.Fatal(err)
 				}
 				if after := time.Since(began); after < promised {
-					t.Errorf("another holds it after %v, and the holder was promised %v", after, promised)
+					t.Errorf("other client acquired the lock after %v, within the reported validity of %v", after, promised)
 				}
 			})
 		})
 	}
 }
 
-// The end of a caller's context is in the error also when it comes together with
-// the end of a round.
-func TestAcquireThatEndsWithItsRoundHasTheContextsError(t *testing.T) {
+// Acquire's error wraps the context's error even if the deadline coincides with
+// the round's timeout.
+func TestAcquireReportsDeadlineAtRoundTimeout(t *testing.T) {
 	if underRace() {
 		t.Skip("crashes the race detector of Go 1.26; make test runs it")
 	}
@@ -839,8 +841,8 @@ func TestAcquireThatEndsWithItsRoundHasTheContextsError(t *testing.T) {
 	}
 }
 
-// A loss and an Extend may come at the same moment.
-func TestALossAndAnExtendMayMeet(t *testing.T) {
+// Expiry concurrent with Extend must not cause a panic, deadlock or data race.
+func TestExtendConcurrentWithExpiry(t *testing.T) {
 	_, nodes := memNodes(3)
 	l, err := New(nodes, Config{TTL: 20 * time.Millisecond})
 	if err != nil {

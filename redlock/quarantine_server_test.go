@@ -16,13 +16,13 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// brief is a Config whose quarantine takes 3 s.
+// shortQuarantineConfig returns a Config with a quarantine of 3 s.
 func shortQuarantineConfig() Config {
 	return Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, MaxTTL: time.Second, Clock: clock.System{}}
 }
 
-// untilGranted tries for key until it is granted, and returns what node i said
-// before, as far as it said why.
+// untilGranted retries TryAcquire until it succeeds. It returns the lease and
+// those earlier votes of node i that carried an error.
 func untilGranted(t testing.TB, l *Locker, key string, i int) (lease *Lease, before []Vote) {
 	t.Helper()
 	for deadline := time.Now().Add(hang); ; time.Sleep(10 * time.Millisecond) {
@@ -39,8 +39,8 @@ func untilGranted(t testing.TB, l *Locker, key string, i int) (lease *Lease, bef
 	}
 }
 
-// afterQuarantine checks that a lease which needs node i was acquired in a round
-// that began when the node was out of quarantine.
+// checkAcquiredAfterQuarantine checks that the round that acquired lease began
+// after node i's quarantine, and then releases the lease.
 func checkAcquiredAfterQuarantine(t testing.TB, lease *Lease, i int) {
 	t.Helper()
 	if why := lease.locker.voters.Quarantined(i, lease.start, lease.start); why != nil {
@@ -51,7 +51,8 @@ func checkAcquiredAfterQuarantine(t testing.TB, lease *Lease, i int) {
 	}
 }
 
-// saidSo counts the votes that say that they are in quarantine, and why.
+// countQuarantinedVotes returns the number of quarantined votes whose reason
+// has the given prefix.
 func countQuarantinedVotes(votes []Vote, prefix string) (count int) {
 	for _, v := range votes {
 		var why *QuarantineError
@@ -62,7 +63,8 @@ func countQuarantinedVotes(votes []Vote, prefix string) (count int) {
 	return count
 }
 
-// refuses tries for key until node i is refused a vote for this reason.
+// awaitVoteError retries TryAcquire until it fails with an error from node i
+// that contains why.
 func awaitVoteError(t testing.TB, l *Locker, key string, i int, why string) {
 	t.Helper()
 	eventually(t, why, true, func() bool {
@@ -76,15 +78,15 @@ func awaitVoteError(t testing.TB, l *Locker, key string, i int, why string) {
 	})
 }
 
-// A server that is killed and comes back empty does not vote before the longest
-// lock that it may have forgotten is over, nor does one that has just started.
+// A server that has just started, or restarted without its data, does not vote
+// until any lock that it may have lost has expired.
 func TestRestartedServerIsInQuarantine(t *testing.T) {
 	t.Parallel()
-	servers, nodes := startServers(t, 2) // both are needed
+	servers, nodes := startServers(t, 2) // a quorum requires both
 	l := onServers(t, nodes, shortQuarantineConfig())
 	lease, before := untilGranted(t, l, "k", 0)
 	if countQuarantinedVotes(before, "restarted") == 0 {
-		t.Errorf("it has just started, and did not say so: %v", before)
+		t.Errorf("no vote reported a quarantine after the first start: %v", before)
 	}
 	lease.Release(context.Background())
 
@@ -101,24 +103,25 @@ func TestRestartedServerIsInQuarantine(t *testing.T) {
 	lease, before = untilGranted(t, l, "k", 0)
 	checkAcquiredAfterQuarantine(t, lease, 0)
 	if countQuarantinedVotes(before, "restarted") == 0 {
-		t.Errorf("it did not say so: %v", before)
+		t.Errorf("no vote reported a quarantine after the restart: %v", before)
 	}
 	if why := l.voters.Quarantined(0, killed, killed); why == nil || why.For < 3*time.Second {
-		t.Errorf("the quarantine, 3s, counts from before the end of the process: %v", why)
+		t.Errorf("got %v, want a quarantine lasting at least 3s after the kill", why)
 	}
 	lease, _ = untilGranted(t, fresh, "k", 0)
 	checkAcquiredAfterQuarantine(t, lease, 0)
 }
 
-// A server that is made a replica loses its vote, and when it is made a master
-// again its data are others', whatever it keeps through a restart.
-func TestReplicaIsNoVoterAndAFormerOneIsInQuarantine(t *testing.T) {
+// A server loses its vote when it becomes a replica. After promotion it is
+// quarantined even with DurableNodes, because replication may have replaced its
+// data.
+func TestReplicaCannotVoteAndIsQuarantinedAfterPromotion(t *testing.T) {
 	t.Parallel()
 	l, master, s := lockerAndMaster(t)
 	host, port, _ := net.SplitHostPort(master.Addr())
 	s.do(t, "replicaof", host, port)
 	awaitVoteError(t, l, "k", 0, "it is a replica, and only masters vote")
-	fresh := onServers(t, []Node{s.node()}, l.cfg) // it has not seen it as a master
+	fresh := onServers(t, []Node{s.node()}, l.cfg) // has never seen the server as a master
 	awaitVoteError(t, fresh, "k", 0, "it is a replica, and only masters vote")
 	s.do(t, "replicaof", "no", "one")
 	awaitVoteError(t, l, "k", 0, "became a voter")
@@ -128,17 +131,17 @@ func TestReplicaIsNoVoterAndAFormerOneIsInQuarantine(t *testing.T) {
 	}
 }
 
-// A server may have been another's replica while nobody looked: its data are not
-// those that it had. That another has copied it, for a backup say, takes nothing
-// from it.
-func TestServerWhoseDataWereReplacedIsInQuarantine(t *testing.T) {
+// A server that was a replica between two checks is quarantined, because its
+// data was replaced. Serving as the source of replication, as for a backup,
+// causes no quarantine.
+func TestServerWithReplacedDataIsQuarantined(t *testing.T) {
 	t.Parallel()
 	l, master, s := lockerAndMaster(t)
 	copies := func(replica, master *realServer) {
 		t.Helper()
 		host, port, _ := net.SplitHostPort(master.Addr())
 		replica.do(t, "replicaof", host, port)
-		eventually(t, "it has the other's data", true, func() bool {
+		eventually(t, "replica is synchronized", true, func() bool {
 			info, _ := replica.do(t, "info", "replication").(string)
 			return strings.Contains(info, "master_link_status:up")
 		})
@@ -148,7 +151,7 @@ func TestServerWhoseDataWereReplacedIsInQuarantine(t *testing.T) {
 	copies(master, s)
 	lease, before := untilGranted(t, l, "k", 0)
 	if countQuarantinedVotes(before, "") > 0 {
-		t.Errorf("it was copied, and is in quarantine: %v", before)
+		t.Errorf("replication source was quarantined: %v", before)
 	}
 	lease.Release(context.Background())
 
@@ -156,12 +159,13 @@ func TestServerWhoseDataWereReplacedIsInQuarantine(t *testing.T) {
 	lease, before = untilGranted(t, l, "k", 0)
 	checkAcquiredAfterQuarantine(t, lease, 0)
 	if countQuarantinedVotes(before, "had its data replaced") == 0 {
-		t.Errorf("it did not say so: %v", before)
+		t.Errorf("no vote reported the replaced data: %v", before)
 	}
 }
 
-// lockerAndMaster are a Locker on one durable server, which it has locked on, and
-// another server that this one may copy.
+// lockerAndMaster starts two servers, so that s can replicate from master. It
+// returns a Locker with DurableNodes set that has already locked on s, its only
+// node.
 func lockerAndMaster(t *testing.T) (l *Locker, master, s *realServer) {
 	servers, nodes := startServers(t, 2)
 	for _, s := range servers {
@@ -175,8 +179,7 @@ func lockerAndMaster(t *testing.T) (l *Locker, master, s *realServer) {
 	return l, servers[0], servers[1]
 }
 
-// One server has one vote, whatever leads to it.
-func TestTwoAddressesOfOneRealServerAreOneVote(t *testing.T) {
+func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{UnixSocket: true})
 	other := startServer(t, redisproc.Options{})
@@ -186,7 +189,7 @@ func TestTwoAddressesOfOneRealServerAreOneVote(t *testing.T) {
 		l := onServers(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, patient())
 		lease, _ := untilGranted(t, l, name, 0)
 		if s.do(t, "get", name) != string(lease.Token()) || other.do(t, "get", name) != string(lease.Token()) {
-			t.Errorf("%s: the lease does not rest on both servers", name)
+			t.Errorf("%s: the lease's key is not on both servers", name)
 		}
 		if err := lease.Release(context.Background()); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -201,7 +204,7 @@ func TestTwoAddressesOfOneRealServerAreOneVote(t *testing.T) {
 		for range 20 {
 			lease, err := l.TryAcquire(context.Background(), name)
 			if !errors.Is(err, ErrNoQuorum) || !errors.As(err, &failure) {
-				t.Fatalf("%s: one server of two: %v, %v", name, lease, err)
+				t.Fatalf("%s: with one of two servers up: got %v, %v; want ErrNoQuorum", name, lease, err)
 			}
 		}
 		if text := failure.Error(); !strings.Contains(text, "not a voter: it is the same server as") {
@@ -210,34 +213,36 @@ func TestTwoAddressesOfOneRealServerAreOneVote(t *testing.T) {
 	}
 }
 
-// A node is wiped while A holds it and one of the two others, and its wall clock,
-// which its uptime is counted by, is set. It helps nobody to a quorum before A's
-// lease has ended: neither a client that knew the process before, nor one that
-// comes now, except that such a one has only the uptime to go by.
-func TestWipedServerWhoseClockIsSetHelpsNobody(t *testing.T) {
+// Client A holds the lock on two of three nodes. One of the two is wiped, and
+// its wall clock, from which Redis computes the uptime, is stepped. No other
+// client may acquire the lock before A's lease expires. That includes new
+// clients, which have only the uptime to go by, unless the clock steps forward
+// after the restart.
+func TestWipedServerStaysQuarantinedDespiteClockStep(t *testing.T) {
 	for name, c := range map[string]struct {
 		step    time.Duration
-		running bool // set when the server runs again
+		running bool // step the clock after the restart instead of before
 	}{
-		"forward, then it starts": {time.Minute, false},
-		"back, then it starts":    {-time.Minute, false},
-		"it starts, then forward": {time.Minute, true},
-		"it starts, then back":    {-time.Minute, true},
+		"forward before restart": {time.Minute, false},
+		"back before restart":    {-time.Minute, false},
+		"forward after restart":  {time.Minute, true},
+		"back after restart":     {-time.Minute, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			redisproc.RequireClock(t)
-			for range 3 { // on a busy machine A's lease may end before others try
+			for range 3 { // on a loaded machine, A's lease may expire before other clients try
 				if wipedAndStepped(t, c.step, c.running) {
 					return
 				}
 			}
-			t.Error("nobody tried while A held: the test shows nothing")
+			t.Error("setup: no attempt depended on the wiped node while A held the lock")
 		})
 	}
 }
 
-// wipedAndStepped reports whether the wiped node was asked in vain while A held.
+// wipedAndStepped runs the scenario once. It reports whether the wiped node's
+// quarantine blocked an attempt while A held the lock.
 func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool) {
 	servers, nodes := startServers(t, 2)
 	wiped := startServer(t, redisproc.Options{SkewedClock: true})
@@ -254,7 +259,7 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 
 	holder, _ = untilGranted(t, a, "k", 2)
 	if held := wiped.do(t, "get", "k"); holder.Remaining() > 0 && held != string(holder.Token()) || link.Tally().Refused == 0 {
-		t.Fatal("A does not hold two of three")
+		t.Fatal("setup: A does not hold exactly two of three nodes")
 	}
 	if err := wiped.Kill(); err != nil {
 		t.Fatal(err)
@@ -277,11 +282,11 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 		awaitStep(t, wiped)
 	}
 	if off := serverClockOffset(t, wiped) - step; off.Abs() > 30*time.Second || len(wiped.keys(t)) > 0 {
-		t.Fatalf("its clock is off by %v, and it has %q", off+step, wiped.keys(t))
+		t.Fatalf("setup: wiped server has clock offset %v and keys %q", off+step, wiped.keys(t))
 	}
 
 	rivals := []*Locker{known}
-	if step < 0 || !running { // else see TestStepAfterTheStartDeceivesWhoComesThen
+	if step < 0 || !running { // otherwise, see TestForwardClockStepHidesRestartFromNewClient
 		rivals = append(rivals, onServers(t, nodes, cfg))
 	}
 	for holder.Remaining() > 0 {
@@ -292,28 +297,30 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 				break
 			}
 			if err == nil {
-				t.Fatalf("granted, and A holds for %v more", left)
+				t.Fatalf("other client acquired the lock while A had %v remaining", left)
 			}
-			// Where the one that A could not reach grants, it is up to the wiped one.
+			// If the node that A cannot reach grants the key, the wiped node's
+			// vote is decisive.
 			var failure *AttemptError
 			if errors.As(err, &failure) && len(failure.Votes) > 0 && failure.Votes[0].Vote == quorum.Granted && failure.Votes[2].Quarantined > 0 {
 				shown = true
 			}
-			time.Sleep(5 * time.Millisecond) // what the attempt has left is released
+			time.Sleep(5 * time.Millisecond) // let the failed attempt release its keys
 		}
 	}
 	return shown
 }
 
-// What a client that comes after a start cannot know: that the clock was set
-// since. The uptime says what the clock does. That is why Redis is to be started
-// when the time is set (docs/operations.md).
-func TestStepAfterTheStartDeceivesWhoComesThen(t *testing.T) {
+// This test documents a limitation. Redis derives its uptime from the wall
+// clock, so a forward step after startup hides the restart from a new client.
+// Redis must therefore start after time synchronization; see
+// docs/operations.md.
+func TestForwardClockStepHidesRestartFromNewClient(t *testing.T) {
 	t.Parallel()
 	for step, deceived := range map[time.Duration]bool{time.Minute: true, -time.Minute: false} {
 		redisproc.RequireClock(t)
 		cfg := shortQuarantineConfig()
-		cfg.MaxTTL = 40 * time.Second // longer than it may take to get here
+		cfg.MaxTTL = 40 * time.Second // the quarantine must outlast the setup
 		s := startServer(t, redisproc.Options{SkewedClock: true})
 		if err := s.StepClock(step); err != nil {
 			t.Fatal(err)
@@ -324,26 +331,27 @@ func TestStepAfterTheStartDeceivesWhoComesThen(t *testing.T) {
 		var failure *AttemptError
 		switch {
 		case deceived && err != nil:
-			t.Errorf("set forward: %v", err)
+			t.Errorf("forward step: got %v, want success", err)
 		case deceived:
 			lease.Release(context.Background())
 		case !errors.As(err, &failure) || failure.Votes[0].Quarantined < 30*time.Second:
-			t.Errorf("set back: %v", err)
+			t.Errorf("backward step: got %v, want a quarantine of at least 30s", err)
 		}
 	}
 }
 
-// awaitStep waits until a server whose clock has been set by a minute says so of its
-// uptime: it looks at the clock now and then.
+// awaitStep waits until the server's uptime reflects a one-minute clock step.
+// Redis refreshes its cached time only periodically.
 func awaitStep(t testing.TB, s *realServer) {
 	t.Helper()
-	eventually(t, "its uptime is wrong", true, func() bool {
+	eventually(t, "uptime reflects the clock step", true, func() bool {
 		up := uptimeOf(t, s)
 		return up >= time.Minute || up < 0
 	})
 }
 
-// clockOf is how far the server's wall clock is ahead of ours.
+// serverClockOffset returns how far the server's wall clock is ahead of the
+// local clock.
 func serverClockOffset(t testing.TB, s *realServer) time.Duration {
 	t.Helper()
 	at, err := s.admin.Time(context.Background()).Result()
@@ -353,7 +361,7 @@ func serverClockOffset(t testing.TB, s *realServer) time.Duration {
 	return time.Until(at)
 }
 
-// uptimeOf is the uptime that INFO says.
+// uptimeOf returns the uptime that the server reports in INFO.
 func uptimeOf(t testing.TB, s *realServer) time.Duration {
 	t.Helper()
 	_, text, _ := strings.Cut(s.do(t, "info", "server").(string), "uptime_in_seconds:")

@@ -17,9 +17,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// What a node denies it knows, also in quarantine; what it grants counts, for a
-// lease that it was given then, when the quarantine is over.
-func TestANodeInQuarantineKnowsWhatItHolds(t *testing.T) {
+// A quarantined node stores keys, and its denials count. Its extensions of
+// those keys count only after the quarantine ends.
+func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		a := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second})
@@ -34,17 +34,17 @@ func TestANodeInQuarantineKnowsWhatItHolds(t *testing.T) {
 		lease.KeepAlive()
 		synctest.Wait()
 		if heldOn(mem, "k", lease.Token()) != 3 {
-			t.Fatalf("held on %s: a node in quarantine is to fill up too", holders(mem, "k"))
+			t.Fatalf("nodes hold %s, want the key on all, including the quarantined node", holders(mem, "k"))
 		}
 
 		away(mem[1])
 		findOut(b)
 		if _, err := b.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
-			t.Errorf("two of three deny: %v", err)
+			t.Errorf("two of three nodes deny: got %v, want ErrHeld", err)
 		}
 		var failure *AttemptError
 		if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrNoQuorum) || !errors.As(err, &failure) || failure.Votes[0].Quarantined <= 0 {
-			t.Errorf("extended by n3, and by what n1 was given in quarantine: %v", err)
+			t.Errorf("Extend with n1 quarantined and n2 down: got %v, want ErrNoQuorum", err)
 		}
 		mem[1].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
 		time.Sleep(12*time.Second - time.Since(began))
@@ -54,7 +54,7 @@ func TestANodeInQuarantineKnowsWhatItHolds(t *testing.T) {
 		away(mem[1])
 		findOut(b)
 		if err := lease.Extend(t.Context(), time.Second); err != nil {
-			t.Errorf("n1 is out of quarantine: %v", err)
+			t.Errorf("Extend after n1's quarantine: %v", err)
 		}
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
@@ -62,9 +62,9 @@ func TestANodeInQuarantineKnowsWhatItHolds(t *testing.T) {
 	})
 }
 
-// An extension by restarted nodes does not count, even if they have kept the key.
-// The lease is as it was then, and its release counts.
-func TestRestartedNodesExtendNothing(t *testing.T) {
+// Extensions by restarted nodes do not count, even if the nodes kept the key.
+// The lease keeps its original validity, and can be released within it.
+func TestExtendIgnoresRestartedNodes(t *testing.T) {
 	for name, until := range map[string]time.Duration{"released in time": 700 * time.Millisecond, "never released": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestRestartedNodesExtendNothing(t *testing.T) {
 						t.Fatal(err)
 					}
 					if left := lease.Remaining(); left != time.Until(end) {
-						t.Errorf("%v are left, want %v", left, time.Until(end))
+						t.Errorf("got remaining %v, want %v", left, time.Until(end))
 					}
 					time.Sleep(50 * time.Millisecond)
 				}
@@ -100,9 +100,10 @@ func TestRestartedNodesExtendNothing(t *testing.T) {
 	}
 }
 
-// A vote counts only if the quarantine had ended before its round began: an answer
-// that comes later is no better, as the fence that the round proposed is older.
-func TestARoundThatBeginsInQuarantineDoesNotCount(t *testing.T) {
+// A vote counts only if the quarantine ended before the round began. The time
+// of the reply is irrelevant, because the round chose its proposed fencing
+// token at the start.
+func TestRoundStartedDuringQuarantineDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		mem[0].Restart(false)
@@ -118,7 +119,7 @@ func TestARoundThatBeginsInQuarantineDoesNotCount(t *testing.T) {
 			lease, err := l.TryAcquire(t.Context(), "k")
 			if err == nil {
 				if began.Before(until) {
-					t.Errorf("the round began %v before the end", until.Sub(began))
+					t.Errorf("successful round began %v before the quarantine ended", until.Sub(began))
 				}
 				lease.Release(t.Context())
 				break
@@ -129,13 +130,13 @@ func TestARoundThatBeginsInQuarantineDoesNotCount(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if between == 0 {
-			t.Error("no round lay across the end of the quarantine: the test shows nothing")
+			t.Error("setup: no round spanned the end of the quarantine")
 		}
 	})
 }
 
-// A cluster that has just started grants nothing for MaxTTL and a little more.
-// TryAcquire says so, Acquire waits.
+// Newly started nodes are quarantined for slightly longer than MaxTTL.
+// TryAcquire reports the quarantine, and Acquire waits for it to end.
 func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
@@ -148,7 +149,7 @@ func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
 		l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second})
 		synctest.Wait()
 		failure := mustLackQuorum(t, l, "k")
-		synctest.Wait() // all have answered
+		synctest.Wait() // wait for all replies
 		const want = "redlock: acquire \"k\": no quorum (0 of 5 nodes): all nodes quarantined for 9s more: restarted 4s ago, MaxTTL 10s"
 		if got := failure.Error(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
@@ -162,7 +163,7 @@ func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
 		synctest.Wait()
 		for _, n := range mem {
 			if len(n.Keys()) > 0 {
-				t.Errorf("the attempt has left something on %s", n)
+				t.Errorf("failed attempt left keys on %s", n)
 			}
 		}
 		lease, err := l.Acquire(t.Context(), "k")
@@ -173,15 +174,15 @@ func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
 			t.Errorf("granted %v after the start", up)
 		}
 		if lease.attempts < 2 {
-			t.Error("it did not try before")
+			t.Error("Acquire succeeded without retrying")
 		}
 		lease.Release(t.Context())
 	})
 }
 
-// While a majority has just restarted nobody gets any lock, and then everybody
-// does. A minority is not noticed.
-func TestRestartedMajorityGrantsNothingForAWhile(t *testing.T) {
+// After a majority restarts, no client can acquire a lock until the quarantine
+// ends. Restarting a minority has no effect on callers.
+func TestRestartedMajorityBlocksLocksDuringQuarantine(t *testing.T) {
 	for _, restarted := range []int{2, 3, 5} {
 		t.Run(fmt.Sprint(restarted, " of 5"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -226,7 +227,7 @@ func TestRestartedMajorityGrantsNothingForAWhile(t *testing.T) {
 				if restarted < 3 {
 					return
 				}
-				for _, l := range lockers { // with those alone that had restarted
+				for _, l := range lockers { // only the restarted nodes are up
 					findOut(l)
 					cycle(t, l, "k")
 				}
@@ -235,8 +236,7 @@ func TestRestartedMajorityGrantsNothingForAWhile(t *testing.T) {
 	}
 }
 
-// Nodes that are said to keep every key vote at once after a restart.
-func TestDurableNodesVoteAtOnceAfterARestart(t *testing.T) {
+func TestDurableNodesSkipRestartQuarantine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem {
@@ -256,11 +256,12 @@ func TestDurableNodesVoteAtOnceAfterARestart(t *testing.T) {
 	})
 }
 
-// A node has granted an attempt that is still under way, and forgets that in a
-// restart. It is in quarantine then, but not only for new leases: one that is held
-// must not move there from the nodes that the attempt has yet to ask.
-func TestALeaseDoesNotMoveToANodeInQuarantine(t *testing.T) {
-	for name, healed := range map[string]bool{"acquired there": false, "healed there": true} {
+// A node grants B's attempt, then restarts and loses the key while the attempt
+// is still in progress. If A could renew its lease with that node's vote, A's
+// key could expire on a node that B's request has yet to reach, and both would
+// hold the lock. Quarantine must therefore apply to renewals too.
+func TestRenewalCannotRelyOnQuarantinedNode(t *testing.T) {
+	for name, healed := range map[string]bool{"key set by acquire": false, "key restored by renewal": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, _ := memNodes(3)
@@ -272,12 +273,12 @@ func TestALeaseDoesNotMoveToANodeInQuarantine(t *testing.T) {
 				findOut(b)
 
 				var holder *Lease
-				if healed { // A gets n3 later
+				if healed { // a renewal sets A's key on n3 later
 					fromA[2].Set(0, true)
 					holder = acquire(t, a, "k")
 				}
-				// n3 grants B at once. What B asks of the others is on its way until
-				// A's key on n1 is gone.
+				// n3 grants B's request immediately. B's requests to the other
+				// nodes are delayed until A's key on n1 has expired.
 				fromB[0].Set(1500*time.Millisecond, false)
 				fromB[1].Set(1900*time.Millisecond, false)
 				var rival *Lease
@@ -298,7 +299,7 @@ func TestALeaseDoesNotMoveToANodeInQuarantine(t *testing.T) {
 					holder = acquire(t, a, "k")
 				}
 				holder.KeepAlive()
-				time.Sleep(400 * time.Millisecond) // a renewal
+				time.Sleep(400 * time.Millisecond) // wait for a renewal
 				if heldOn(mem, "k", holder.Token()) != 3 {
 					t.Fatalf("A holds %s", holders(mem, "k"))
 				}
@@ -306,7 +307,7 @@ func TestALeaseDoesNotMoveToANodeInQuarantine(t *testing.T) {
 				until := time.Now().Add(holder.Remaining())
 				err := <-tried
 				if err == nil && (holder.Remaining() > 0 || time.Now().Before(until)) {
-					t.Errorf("A holds the lock and B too: %v and %v are left", holder.Remaining(), rival.Remaining())
+					t.Errorf("A and B both hold the lock, with %v and %v remaining", holder.Remaining(), rival.Remaining())
 				}
 				t.Logf("A has %v left, B %v: %v", holder.Remaining(), rival.Remaining(), err)
 			})
@@ -314,37 +315,38 @@ func TestALeaseDoesNotMoveToANodeInQuarantine(t *testing.T) {
 	}
 }
 
-// A wipe is a case of TestAForgottenLockGoesToNobodyBeforeItsTime: one of the two
-// nodes that hold a lock restarts empty.
+// A wipeScenario is a test case in which one of the two nodes that hold a lock
+// restarts without its data.
 type wipeScenario struct {
-	fresh    bool          // who wants the lock starts after the restart
-	nodeStep time.Duration // of the node's wall clock, right after it
-	disturb  string        // what happens to the clock of who wants the lock
-	extended bool          // the holder extends every second; otherwise it is cut off
-	after    time.Duration // the acquire
-	durable  bool          // the control: restarts are taken to lose nothing
+	fresh    bool          // the competing client starts after the restart
+	nodeStep time.Duration // step of the node's wall clock just after the restart
+	disturb  string        // fault of the competing client's clock; a key of clientClockFaults
+	extended bool          // the holder extends every second, instead of being disconnected
+	after    time.Duration // time from the acquire to the restart
+	durable  bool          // control case: set DurableNodes to skip the quarantine
 }
 
 func (w wipeScenario) String() string {
 	return fmt.Sprintf("fresh=%v node=%v client=%s extended=%v after=%v durable=%v", w.fresh, w.nodeStep, w.disturb, w.extended, w.after, w.durable)
 }
 
-// disturbances are what may happen to a client's clock.
+// clientClockFaults lists faults to inject into a client's clock.
 var clientClockFaults = map[string]func(c *clock.Skewed){
-	"right":    func(*clock.Skewed) {},
+	"accurate": func(*clock.Skewed) {},
 	"+60s":     func(c *clock.Skewed) { c.Step(time.Minute) },
 	"-60s":     func(c *clock.Skewed) { c.Step(-time.Minute) },
 	"suspend":  func(c *clock.Skewed) { c.Suspend(time.Hour) },
 	"too fast": func(c *clock.Skewed) { c.SetRate(1.008) },
 }
 
-// A lock that a node has forgotten goes to nobody else before its validity has
-// ended, whatever clocks are set to, and the node votes again after MaxTTL.
-func TestAForgottenLockGoesToNobodyBeforeItsTime(t *testing.T) {
+// When a node loses a lock's key, no other client acquires the lock during the
+// lease's validity, even with clock faults. The node votes again shortly after
+// MaxTTL.
+func TestLockStaysExclusiveAfterNodeWipe(t *testing.T) {
 	for _, fresh := range []bool{false, true} {
 		for _, nodeStep := range []time.Duration{0, -time.Minute, time.Minute} {
 			if fresh && nodeStep > 0 {
-				continue // it cannot know: Redis is to start after its clock is right
+				continue // undetectable: Redis must start after its clock is synchronized
 			}
 			for disturb := range clientClockFaults {
 				for _, extended := range []bool{false, true} {
@@ -353,7 +355,7 @@ func TestAForgottenLockGoesToNobodyBeforeItsTime(t *testing.T) {
 						t.Run(w.String(), func(t *testing.T) {
 							synctest.Test(t, func(t *testing.T) {
 								if early := w.run(t); early > 0 {
-									t.Errorf("another had it %v before the end that was promised", early)
+									t.Errorf("other client acquired the lock %v before the lease expired", early)
 								}
 							})
 						})
@@ -364,15 +366,16 @@ func TestAForgottenLockGoesToNobodyBeforeItsTime(t *testing.T) {
 	}
 	t.Run("control", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			if early := (wipeScenario{disturb: "right", durable: true}).run(t); early <= 0 {
-				t.Error("without quarantine the lock goes to nobody too: the test shows nothing")
+			if early := (wipeScenario{disturb: "accurate", durable: true}).run(t); early <= 0 {
+				t.Error("control: the lock stayed exclusive even without quarantine")
 			}
 		})
 	})
 }
 
-// run returns how long before the end that its holder was promised the lock went to
-// another.
+// run executes the scenario. It returns the validity that the holder had left
+// when the competing client acquired the lock. A positive result is a
+// violation.
 func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 	const ttl = 10 * time.Second
 	mem, nodes := memNodes(3)
@@ -389,7 +392,7 @@ func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 		cycle(t, b, "other")
 	}
 	fromA, toA := ways(mem)
-	fromA[2].Set(0, true) // so that nobody holds the lock there
+	fromA[2].Set(0, true) // keep the key off n3
 	a := newLocker(t, toA, Config{TTL: ttl, MaxTTL: ttl})
 	holder := acquire(t, a, "k")
 	end := time.Now().Add(holder.Remaining())
@@ -404,7 +407,7 @@ func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 	}
 	time.Sleep(w.after % time.Second)
 	if holder.Remaining() == 0 || heldOn(mem[:2], "k", holder.Token()) != 2 || len(mem[2].Keys()) != 0 {
-		t.Fatal("A does not hold two of three")
+		t.Fatal("setup: A does not hold exactly two of three nodes")
 	}
 
 	mem[0].Restart(false)
@@ -429,7 +432,7 @@ func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 		}
 		if i == 5 {
 			clientClockFaults[w.disturb](c)
-			mem[0].Cut() // it is met again, with another uptime
+			mem[0].Cut() // force a reconnect, which reads the uptime again
 		}
 		time.Sleep(200 * time.Millisecond)
 		if i%5 == 0 {
@@ -437,7 +440,7 @@ func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 		}
 	}
 	away(mem[2])
-	for i := 0; ; i++ { // now it takes the node that has restarted
+	for i := 0; ; i++ { // a quorum now requires the restarted node
 		lease, err := b.TryAcquire(t.Context(), fmt.Sprint(i))
 		if err == nil {
 			lease.Release(t.Context())
@@ -446,12 +449,13 @@ func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 		time.Sleep(200 * time.Millisecond)
 	}
 	if took := time.Since(wiped); took > 14*time.Second || !w.durable && took < 11900*time.Millisecond {
-		t.Errorf("the node votes %v after its restart, want 12 s and what it takes to notice", took)
+		t.Errorf("node voted %v after its restart, want 12s plus detection time", took)
 	}
 	return early
 }
 
-// noQuorum is a TryAcquire that too few nodes must vote on.
+// mustLackQuorum calls TryAcquire and returns its error, which must wrap
+// ErrNoQuorum.
 func mustLackQuorum(t testing.TB, l *Locker, key string) *AttemptError {
 	t.Helper()
 	lease, err := l.TryAcquire(t.Context(), key)
@@ -462,20 +466,21 @@ func mustLackQuorum(t testing.TB, l *Locker, key string) *AttemptError {
 	return failure
 }
 
-// mayNot are what a node can be that keeps it from voting, and the words for it.
+// ineligiblePeers lists servers that may not vote, with the expected error
+// text.
 var ineligiblePeers = map[string]struct {
 	is    Peer
 	words string
 }{
-	"replica":           {Peer{Replica: true}, "it is a replica"},
-	"cluster of three":  {Peer{ClusterNodes: 3}, "it is one of 3 nodes of a cluster"},
-	"cluster of secret": {Peer{ClusterNodes: -1}, "it does not say what it is"},
+	"replica":              {Peer{Replica: true}, "it is a replica"},
+	"cluster of three":     {Peer{ClusterNodes: 3}, "it is one of 3 nodes of a cluster"},
+	"unknown cluster size": {Peer{ClusterNodes: -1}, "it does not report its identity"},
 }
 
-// A node that is no voter is sent nothing and is not counted, from the first
-// connection on or from a later one. When it has become one, its grants do not
-// count at first, whatever the operator says of restarts.
-func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
+// An ineligible node receives no operations and does not count toward the
+// quorum, whether it is detected on the first connection or a later one. A
+// former replica or cluster member is quarantined, even with DurableNodes.
+func TestIneligibleNodeGetsNoOperationsOrVote(t *testing.T) {
 	for name, c := range ineligiblePeers {
 		for _, durable := range []bool{false, true} {
 			for _, atFirst := range []bool{false, true} {
@@ -493,7 +498,7 @@ func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
 							findOut(l)
 						}
 						before := mem[0].Asked()
-						cycle(t, l, "k") // two are enough
+						cycle(t, l, "k") // the other two nodes form a quorum
 						away(mem[1])
 						for range 3 {
 							vote := mustLackQuorum(t, l, "k").Votes[0]
@@ -501,18 +506,18 @@ func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
 								t.Errorf("vote %v", vote)
 							}
 							if err := l.nodeError(0, l.clock.Now()); !errors.Is(err, protocol.ErrNoVoter) {
-								t.Errorf("standing %v", err)
+								t.Errorf("nodeError = %v, want ErrNoVoter", err)
 							}
 							time.Sleep(3 * time.Second)
 						}
 						if sent := mem[0].Asked() - before; sent > 0 {
-							t.Errorf("it was sent %d operations", sent)
+							t.Errorf("ineligible node received %d operations", sent)
 						}
 
 						mem[0].Set(func(b *nodetest.Behaviour) { b.Is = Peer{} })
 						became := time.Now()
 						time.Sleep(lane.BarredPause + lane.LaterPause)
-						if c.is.ClusterNodes < 0 { // it was not known to be none, and is what it was
+						if c.is.ClusterNodes < 0 { // the server was only unidentified, so it needs no quarantine
 							acquire(t, l, "k").Release(t.Context())
 							return
 						}
@@ -524,10 +529,10 @@ func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
 							t.Fatal(err)
 						}
 						if took := time.Since(became); took < 12*time.Second || took > 14*time.Second {
-							t.Errorf("it votes after %v, want 12 s and what it takes to notice", took)
+							t.Errorf("node voted after %v, want 12s plus detection time", took)
 						}
 						if mem[0].Holder("k") != lease.Token() {
-							t.Error("the lease does not rest on it: the test shows nothing")
+							t.Error("setup: the lease's key is not on n1")
 						}
 					})
 				})
@@ -536,8 +541,8 @@ func TestNoVoterIsSentNothingAndIsNotCounted(t *testing.T) {
 	}
 }
 
-// Too few voters are no reason to wait for anything.
-func TestTooFewVotersAreToldAtOnce(t *testing.T) {
+// If a majority is ineligible, TryAcquire does not wait for the remaining node.
+func TestTryAcquireFailsFastWithIneligibleMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem[:2] {
@@ -556,10 +561,10 @@ func TestTooFewVotersAreToldAtOnce(t *testing.T) {
 	})
 }
 
-// A node that is no voter is looked at again every second. The trace says why it
-// does not vote, once, also if it was away before.
-func TestNoVoterIsAskedAgainEverySecond(t *testing.T) {
-	for name, away := range map[string]bool{"there at first": false, "away at first": true} {
+// An ineligible node is rechecked every second. The trace reports the reason
+// once, even if the node was previously unreachable.
+func TestIneligibleNodeIsRecheckedEverySecond(t *testing.T) {
+	for name, away := range map[string]bool{"initially reachable": false, "initially unreachable": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
@@ -588,15 +593,14 @@ func TestNoVoterIsAskedAgainEverySecond(t *testing.T) {
 					}
 				}
 				if told != 1 {
-					t.Errorf("told %d times: %v", told, errs)
+					t.Errorf("ErrNoVoter was traced %d times, want 1: %v", told, errs)
 				}
 			})
 		})
 	}
 }
 
-// Close does not wait for the next look at a node that is no voter.
-func TestCloseDoesNotWaitForANodeThatIsNoVoter(t *testing.T) {
+func TestCloseDoesNotWaitForIneligibleNodeRecheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Is.Replica = true })
@@ -613,7 +617,7 @@ func TestCloseDoesNotWaitForANodeThatIsNoVoter(t *testing.T) {
 	})
 }
 
-// place is an address: what server is reached there can change.
+// A redirectableNode is an address that can be pointed at a different server.
 type redirectableNode struct {
 	name string
 
@@ -636,8 +640,9 @@ func (p *redirectableNode) set(at *nodetest.Node) {
 	p.at = at
 }
 
-// Two addresses of one server are one vote: of three, both others are needed.
-func TestTwoAddressesOfOneServerAreOneVote(t *testing.T) {
+// Two of the three addresses reach the same server and share one vote, so a
+// quorum requires both servers.
+func TestDuplicateAddressesShareOneVote(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "not durable": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -654,7 +659,7 @@ func TestTwoAddressesOfOneServerAreOneVote(t *testing.T) {
 					t.Fatalf("held on %s", got)
 				}
 				lease.Release(t.Context())
-				for _, other := range []int{2, 0} { // each of the two alone
+				for _, other := range []int{2, 0} { // take down each server in turn
 					away(mem[other])
 					failure := mustLackQuorum(t, l, "k")
 					if text := failure.Error(); other == 2 && !strings.Contains(text, "it is the same server as") {
@@ -671,9 +676,9 @@ func TestTwoAddressesOfOneServerAreOneVote(t *testing.T) {
 	}
 }
 
-// All names may lead to one server, as in a test environment: it does not make a
-// quorum by itself.
-func TestOneServerIsNoQuorumOfThree(t *testing.T) {
+// A single server behind all three addresses, as in some test environments,
+// cannot form a quorum.
+func TestOneServerBehindThreeAddressesLacksQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := nodetest.New("n1")
 		var nodes []Node
@@ -690,9 +695,9 @@ func TestOneServerIsNoQuorumOfThree(t *testing.T) {
 	})
 }
 
-// Servers may change places: each has its vote under its new name, after the
-// quarantine of one that an address has not had before.
-func TestServersMayChangePlaces(t *testing.T) {
+// When two servers swap addresses, each votes under its new address after any
+// required quarantine.
+func TestServersCanSwapAddresses(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "not durable": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -706,7 +711,7 @@ func TestServersMayChangePlaces(t *testing.T) {
 				mem[0].Cut()
 				mem[1].Cut()
 				findOut(l)
-				time.Sleep(lane.BarredPause) // a second look at one of them
+				time.Sleep(lane.BarredPause) // wait for a recheck of the node rejected as a duplicate
 				quarantined := 0
 				for i := range 2 {
 					var why *QuarantineError
@@ -714,10 +719,11 @@ func TestServersMayChangePlaces(t *testing.T) {
 						quarantined++
 					}
 				}
-				// The one that was refused at first may have voted under its other name
-				// in a round that is still going on, so it is never believed at once.
+				// The server first rejected as a duplicate may have voted under
+				// its old address in an unfinished round. It is quarantined
+				// even with DurableNodes.
 				if want := map[bool]int{true: 1, false: 2}[durable]; quarantined != want {
-					t.Errorf("%d are in quarantine, want %d", quarantined, want)
+					t.Errorf("got %d quarantined nodes, want %d", quarantined, want)
 				}
 				time.Sleep(4 * time.Second)
 				away(mem[2])
@@ -731,21 +737,21 @@ func TestServersMayChangePlaces(t *testing.T) {
 	}
 }
 
-// away takes a node away.
+// away closes n's connections and makes it refuse new ones.
 func away(n *nodetest.Node) {
 	n.Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("refused") })
 	n.Cut()
 }
 
-// findOut has all lanes notice which connections have ended, and connect anew. An
-// acquire would not do: what a quorum was quicker than is not sent.
+// findOut makes every lane detect a closed connection and reconnect. It uses
+// Inspect because an acquire may skip nodes once a quorum has replied.
 func findOut(l *Locker) {
 	l.Inspect(context.Background(), "to find out")
 	time.Sleep(lane.LaterPause)
 }
 
-// Nodes that do not say what they are vote only if that is allowed, and then at
-// once.
+// Unidentified nodes vote only with AllowUnidentified, and are then not
+// quarantined after a restart.
 func TestUnidentifiedNodesVoteOnlyIfAllowed(t *testing.T) {
 	for name, allowed := range map[string]bool{"allowed": true, "not allowed": false} {
 		t.Run(name, func(t *testing.T) {
@@ -771,8 +777,7 @@ func TestUnidentifiedNodesVoteOnlyIfAllowed(t *testing.T) {
 	}
 }
 
-// What a node says in INFO decides on its vote.
-func TestWhatINFOSaysDecidesOnTheVote(t *testing.T) {
+func TestINFODeterminesVotingEligibility(t *testing.T) {
 	denied := func(commands ...string) respfake.Options {
 		return respfake.Options{Users: map[string]respfake.User{"default": {Deny: commands}}}
 	}
@@ -785,43 +790,43 @@ func TestWhatINFOSaysDecidesOnTheVote(t *testing.T) {
 	const (
 		votes        = ""
 		no           = "not a voter: "
-		unidentified = no + "it does not say what it is"
-		forbidden    = unidentified + ", so a restart would go unnoticed: permit INFO, and in cluster mode CLUSTER INFO, or set Config.AllowUnidentified"
+		unidentified = no + "it does not report its identity"
+		forbidden    = unidentified + ", so restarts cannot be detected: permit INFO, and in cluster mode CLUSTER INFO, or set Config.AllowUnidentified"
 		fresh        = "quarantined for 12s more: restarted 0s ago, MaxTTL 10s"
 	)
 	for name, c := range map[string]struct {
 		server  respfake.Options
 		info    info
-		want    string // the vote's error
-		allowed string // the same with AllowUnidentified
+		want    string // prefix of the vote's error, or "" if the node votes
+		allowed string // like want, with AllowUnidentified
 	}{
-		"a master":                          {respfake.Options{}, nil, votes, votes},
-		"INFO refused":                      {denied("info"), nil, forbidden, votes},
-		"CLIENT ID refused":                 {denied("client|id"), nil, votes, votes},
-		"a cluster's only node":             {member(), nil, votes, votes},
-		"CLUSTER INFO refused":              {member("cluster|info"), nil, forbidden, votes},
-		"of a cluster of three":             {member(), info{"cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
-		"Valkey, of a cluster of three":     {member(), info{"redis_mode": "", "cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
-		"says only its mode, of a cluster":  {member(), info{"cluster_enabled": "", "cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
-		"Valkey, CLUSTER INFO refused":      {member("cluster|info"), info{"redis_mode": ""}, forbidden, votes},
-		"of a cluster of many":              {member(), info{"cluster_known_nodes": "lots"}, unidentified, votes},
-		"of a cluster of nobody":            {member(), info{"cluster_known_nodes": ""}, unidentified, votes},
-		"a replica":                         {respfake.Options{}, info{"role": "slave"}, no + "it is a replica", no + "it is a replica"},
-		"a replica, by its new name":        {respfake.Options{}, info{"role": "replica"}, no + "it is a replica", no + "it is a replica"},
-		"no role":                           {respfake.Options{}, info{"role": ""}, votes, votes},
-		"no run_id":                         {respfake.Options{}, info{"run_id": ""}, unidentified, votes},
-		"a replica without run_id":          {respfake.Options{}, info{"run_id": "", "role": "slave"}, unidentified, no + "it is a replica"},
-		"no master_replid":                  {respfake.Options{}, info{"master_replid": ""}, votes, votes},
-		"no uptime":                         {respfake.Options{}, info{"uptime_in_seconds": ""}, fresh, fresh},
-		"uptime of no number":               {respfake.Options{}, info{"uptime_in_seconds": "a month"}, fresh, fresh},
-		"uptime beyond all measure":         {respfake.Options{}, info{"uptime_in_seconds": "99999999999999999999"}, fresh, fresh},
-		"just started":                      {respfake.Options{}, info{"uptime_in_seconds": "0"}, fresh, fresh},
-		"started in the future":             {respfake.Options{}, info{"uptime_in_seconds": "-60"}, fresh, fresh},
-		"up for 11 s":                       {respfake.Options{}, info{"uptime_in_seconds": "11"}, "quarantined for 1s more: restarted 11s ago, MaxTTL 10s", "quarantined for 1s more"},
-		"up for 12 s":                       {respfake.Options{}, info{"uptime_in_seconds": "12"}, votes, votes},
-		"before Redis 7, just started":      {respfake.Options{Version: "6.2.14"}, info{"uptime_in_seconds": "0"}, fresh, fresh},
-		"before Redis 7, a replica":         {respfake.Options{Version: "6.2.14"}, info{"role": "slave"}, no + "it is a replica", no + "it is a replica"},
-		"of a cluster of two, just started": {member(), info{"cluster_known_nodes": "2", "uptime_in_seconds": "0"}, no + "it is one of 2", no + "it is one of 2"},
+		"a master":                        {respfake.Options{}, nil, votes, votes},
+		"INFO refused":                    {denied("info"), nil, forbidden, votes},
+		"CLIENT ID refused":               {denied("client|id"), nil, votes, votes},
+		"a cluster's only node":           {member(), nil, votes, votes},
+		"CLUSTER INFO refused":            {member("cluster|info"), nil, forbidden, votes},
+		"three-node cluster":              {member(), info{"cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
+		"Valkey, three-node cluster":      {member(), info{"redis_mode": "", "cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
+		"cluster without cluster_enabled": {member(), info{"cluster_enabled": "", "cluster_known_nodes": "3"}, no + "it is one of 3 nodes of a cluster", no + "it is one of 3"},
+		"Valkey, CLUSTER INFO refused":    {member("cluster|info"), info{"redis_mode": ""}, forbidden, votes},
+		"non-numeric cluster size":        {member(), info{"cluster_known_nodes": "lots"}, unidentified, votes},
+		"missing cluster size":            {member(), info{"cluster_known_nodes": ""}, unidentified, votes},
+		"a replica":                       {respfake.Options{}, info{"role": "slave"}, no + "it is a replica", no + "it is a replica"},
+		"a replica with role:replica":     {respfake.Options{}, info{"role": "replica"}, no + "it is a replica", no + "it is a replica"},
+		"no role":                         {respfake.Options{}, info{"role": ""}, votes, votes},
+		"no run_id":                       {respfake.Options{}, info{"run_id": ""}, unidentified, votes},
+		"a replica without run_id":        {respfake.Options{}, info{"run_id": "", "role": "slave"}, unidentified, no + "it is a replica"},
+		"no master_replid":                {respfake.Options{}, info{"master_replid": ""}, votes, votes},
+		"no uptime":                       {respfake.Options{}, info{"uptime_in_seconds": ""}, fresh, fresh},
+		"non-numeric uptime":              {respfake.Options{}, info{"uptime_in_seconds": "a month"}, fresh, fresh},
+		"overflowing uptime":              {respfake.Options{}, info{"uptime_in_seconds": "99999999999999999999"}, fresh, fresh},
+		"just started":                    {respfake.Options{}, info{"uptime_in_seconds": "0"}, fresh, fresh},
+		"started in the future":           {respfake.Options{}, info{"uptime_in_seconds": "-60"}, fresh, fresh},
+		"up for 11 s":                     {respfake.Options{}, info{"uptime_in_seconds": "11"}, "quarantined for 1s more: restarted 11s ago, MaxTTL 10s", "quarantined for 1s more"},
+		"up for 12 s":                     {respfake.Options{}, info{"uptime_in_seconds": "12"}, votes, votes},
+		"before Redis 7, just started":    {respfake.Options{Version: "6.2.14"}, info{"uptime_in_seconds": "0"}, fresh, fresh},
+		"before Redis 7, a replica":       {respfake.Options{Version: "6.2.14"}, info{"role": "slave"}, no + "it is a replica", no + "it is a replica"},
+		"two-node cluster, just started":  {member(), info{"cluster_known_nodes": "2", "uptime_in_seconds": "0"}, no + "it is one of 2", no + "it is one of 2"},
 	} {
 		for allowed, want := range map[bool]string{false: c.want, true: c.allowed} {
 			t.Run(name+map[bool]string{true: ", allowed"}[allowed], func(t *testing.T) {
@@ -849,8 +854,7 @@ func TestWhatINFOSaysDecidesOnTheVote(t *testing.T) {
 	}
 }
 
-// A second address is found out by the run_id.
-func TestTheRunIDOfAnotherIsNoSecondVote(t *testing.T) {
+func TestDuplicateRunIDGetsNoSecondVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		servers[0].SetInfo("run_id", "the same")
@@ -867,23 +871,24 @@ func TestTheRunIDOfAnotherIsNoSecondVote(t *testing.T) {
 	})
 }
 
-// A server that is restarted is noticed by the connection that breaks, and one that
-// is made a replica, or was one for a while, also when it is idle and none does.
-func TestRestartsAndNewDataAreNoticed(t *testing.T) {
+// A restart is detected because it breaks the connection. A server that becomes
+// a replica, even temporarily, is also detected on an idle connection that
+// stays open.
+func TestLockerDetectsRestartAndReplacedData(t *testing.T) {
 	for name, c := range map[string]struct {
 		happens func(s *respfake.Server)
-		want    string // "" if it votes
+		want    string // substring of the vote, or "" if the node votes
 		durable string
 	}{
-		"nothing":        {func(s *respfake.Server) { s.Cut() }, "", ""},
+		"reconnect only": {func(s *respfake.Server) { s.Cut() }, "", ""},
 		"restart":        {func(s *respfake.Server) { s.Restart(true) }, "restarted", ""},
-		"other data":     {func(s *respfake.Server) { s.SetInfo("master_replid", "new"); s.Cut() }, "had its data replaced", "had its data replaced"},
-		"clock set":      {func(s *respfake.Server) { s.SetInfo("uptime_in_seconds", "-60"); s.Cut() }, "", ""},
+		"data replaced":  {func(s *respfake.Server) { s.SetInfo("master_replid", "new"); s.Cut() }, "had its data replaced", "had its data replaced"},
+		"clock stepped":  {func(s *respfake.Server) { s.SetInfo("uptime_in_seconds", "-60"); s.Cut() }, "", ""},
 		"made a replica": {func(s *respfake.Server) { s.SetInfo("role", "slave"); s.Cut() }, "it is a replica", "it is a replica"},
 
-		"other data, and no connection breaks":     {func(s *respfake.Server) { s.SetInfo("master_replid", "new") }, "had its data replaced", "had its data replaced"},
-		"made a replica, and no connection breaks": {func(s *respfake.Server) { s.SetInfo("role", "slave") }, "it is a replica", "it is a replica"},
-		"clock set, and no connection breaks":      {func(s *respfake.Server) { s.SetInfo("uptime_in_seconds", "-60") }, "", ""},
+		"data replaced, connection stays open":  {func(s *respfake.Server) { s.SetInfo("master_replid", "new") }, "had its data replaced", "had its data replaced"},
+		"made a replica, connection stays open": {func(s *respfake.Server) { s.SetInfo("role", "slave") }, "it is a replica", "it is a replica"},
+		"clock stepped, connection stays open":  {func(s *respfake.Server) { s.SetInfo("uptime_in_seconds", "-60") }, "", ""},
 	} {
 		for durable, want := range map[bool]string{false: c.want, true: c.durable} {
 			t.Run(name+map[bool]string{true: ", durable"}[durable], func(t *testing.T) {
@@ -908,13 +913,13 @@ func TestRestartsAndNewDataAreNoticed(t *testing.T) {
 	}
 }
 
-// everyVersion has a server of each kind that words its errors in its own way.
+// everyVersion lists server versions whose error replies differ in wording.
 var everyVersion = map[string]respfake.Options{
 	"Redis 6.0": {Version: "6.0.16"}, "Redis 6.2": {Version: "6.2.14"}, "Redis 7.0": {}, "Redis 8.0": {Version: "8.0.2"}, "Valkey 9": {Valkey: "9.1.2"},
 }
 
-// A node that refuses one write as a replica, and is a master again before anybody asks,
-// has forgotten what it had granted.
+// A node that rejects a write as a replica may have lost its keys, even if it
+// is a master again by the next check.
 func TestReplicaForAMomentIsQuarantined(t *testing.T) {
 	for name, o := range everyVersion {
 		for _, fenced := range []bool{false, true} {
@@ -931,7 +936,7 @@ func TestReplicaForAMomentIsQuarantined(t *testing.T) {
 					// between cannot see a master with the old ID.
 					servers[0].SetInfo("master_replid", "another's")
 					servers[0].SetInfo("role", "master")
-					time.Sleep(lane.BarredPause + lane.LaterPause) // the lane may have looked while it was a replica
+					time.Sleep(lane.BarredPause + lane.LaterPause) // the lane may have reconnected while the node was a replica
 					if err := mustLackQuorum(t, l, "k"); !strings.Contains(err.Error(), "quarantined") {
 						t.Errorf("afterwards: %v", err)
 					}

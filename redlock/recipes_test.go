@@ -16,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-func TestAJobRunsOnceAlthoughClocksDiffer(t *testing.T) {
+func TestCronRecipeRunsJobOnceDespiteClockSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var hosts []*redlock.Locker
@@ -28,7 +28,7 @@ func TestAJobRunsOnceAlthoughClocksDiffer(t *testing.T) {
 			var all sync.WaitGroup
 			for i, locker := range hosts {
 				all.Go(func() {
-					time.Sleep(time.Duration(i) * 5 * time.Second) // its clock is late by that much
+					time.Sleep(time.Duration(i) * 5 * time.Second) // simulate a clock that is behind
 					_, err := onceFor(t.Context(), locker, "report", 30*time.Second, func(context.Context) error {
 						runs.Add(1)
 						return nil
@@ -40,14 +40,14 @@ func TestAJobRunsOnceAlthoughClocksDiffer(t *testing.T) {
 			}
 			all.Wait()
 			if runs.Load() != 1 {
-				t.Errorf("it ran %d times", runs.Load())
+				t.Errorf("job ran %d times, want 1", runs.Load())
 			}
 			time.Sleep(time.Minute)
 		}
 	})
 }
 
-func TestThereIsOneLeaderAndTheNextFollows(t *testing.T) {
+func TestLeaderRecipeElectsOneLeaderAtATime(t *testing.T) {
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("crashes the race detector of Go 1.26; make test runs it")
 	}
@@ -85,7 +85,7 @@ func TestThereIsOneLeaderAndTheNextFollows(t *testing.T) {
 		}
 		all.Wait()
 		if terms.Load() < 4 {
-			t.Errorf("there were %d terms", terms.Load())
+			t.Errorf("got %d terms, want at least 4", terms.Load())
 		}
 	})
 }
@@ -99,7 +99,7 @@ func (m *memory) Get(_ context.Context, key string) (string, bool) {
 }
 func (m *memory) Set(_ context.Context, key, value string) { m.Store(key, value) }
 
-func TestACacheIsBuiltOnce(t *testing.T) {
+func TestCacheRecipeBuildsValueOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var c memory
@@ -120,12 +120,12 @@ func TestACacheIsBuiltOnce(t *testing.T) {
 		}
 		all.Wait()
 		if builds.Load() != 1 {
-			t.Errorf("it was built %d times", builds.Load())
+			t.Errorf("value was built %d times, want 1", builds.Load())
 		}
 	})
 }
 
-func TestWhoWaitsBrieflyMayWorkForLong(t *testing.T) {
+func TestWaitLimitRecipeDoesNotLimitWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		work := func(ctx context.Context) error {
@@ -145,7 +145,7 @@ func TestWhoWaitsBrieflyMayWorkForLong(t *testing.T) {
 		ended, end := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, end)
 		if err := soon(ended, locker, "k", time.Second, work); !errors.Is(err, context.Canceled) {
-			t.Errorf("with a context that ends: %v", err)
+			t.Errorf("got %v, want context.Canceled", err)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
 						}
 						defer busy.Unlock()
 						if lease.Fence() <= last {
-							t.Errorf("fence %d follows %d", lease.Fence(), last)
+							t.Errorf("got fencing token %d, want more than %d", lease.Fence(), last)
 						}
 						last = lease.Fence()
 						time.Sleep(15 * time.Second)
@@ -181,28 +181,29 @@ func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
 			}
 			workers.Wait()
 			if deliveries == 1 && last != first.Fence() {
-				t.Errorf("a lone worker got fence %d, want %d", last, first.Fence())
+				t.Errorf("single worker got fencing token %d, want %d", last, first.Fence())
 			}
 		})
 	}
 }
 
-func TestNKeysHaveNHolders(t *testing.T) {
+func TestSemaphoreRecipeLimitsHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		for i := range 4 {
 			_, err := oneOf(t.Context(), locker, "printer", 3)
 			if held := errors.Is(err, redlock.ErrHeld); held != (i == 3) || !held && err != nil {
-				t.Errorf("the one after %d gets %v", i, err)
+				t.Errorf("with %d of 3 slots held: got %v", i, err)
 			}
 		}
 	})
 }
 
-// While a set is being added there are processes of two of three kinds: those that know
-// the old sets, those that use both, and those that know the new ones.
-func TestASetIsAddedWithoutTwoHolders(t *testing.T) {
-	for name, kinds := range map[string][2]bool{"old beside both": {true, false}, "both beside new": {false, true}} {
+// Adding a node set moves each process through three configurations: old sets,
+// both, and new sets. Locks must stay exclusive while two consecutive
+// configurations run side by side.
+func TestShardingRecipeStaysExclusiveWhileAddingSet(t *testing.T) {
+	for name, kinds := range map[string][2]bool{"old and transitional": {true, false}, "transitional and new": {false, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, c := redlocktest.NewNodes(3), redlocktest.NewNodes(3), redlocktest.NewNodes(3)
 			var all sync.WaitGroup
@@ -225,7 +226,7 @@ func TestASetIsAddedWithoutTwoHolders(t *testing.T) {
 						for range 5 {
 							err := doWhileMoving(t.Context(), before, after, key, func(context.Context) error {
 								if inside[i].Add(1) != 1 {
-									t.Errorf("%s: two hold %s", name, key)
+									t.Errorf("%s: %s has two holders", name, key)
 								}
 								time.Sleep(10 * time.Millisecond)
 								inside[i].Add(-1)
@@ -239,8 +240,8 @@ func TestASetIsAddedWithoutTwoHolders(t *testing.T) {
 				}
 			}
 			all.Wait()
-			if moved == 0 || moved > 30 { // of 20 keys, in the two processes that use both
-				t.Errorf("%d keys move", moved)
+			if moved == 0 || moved > 30 { // out of 40: 20 keys in each of the two transitional processes
+				t.Errorf("%d keys moved, want 1 to 30", moved)
 			}
 		})
 	}

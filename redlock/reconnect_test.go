@@ -15,7 +15,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// distant puts each server a few milliseconds away.
+// setRoundTrips assigns the round-trip times to the servers in order, repeating
+// them if necessary.
 func setRoundTrips(servers []*respfake.Server, roundTrip ...time.Duration) {
 	for i, s := range servers {
 		s.Late(roundTrip[i%len(roundTrip)] / 2)
@@ -23,8 +24,8 @@ func setRoundTrips(servers []*respfake.Server, roundTrip ...time.Duration) {
 	}
 }
 
-// firewall can forget the connections that pass through it:
-// nothing passes on them any more, and nobody is told. New ones work.
+// A firewall simulates the loss of connection state. After forget, it silently
+// drops writes on existing connections. New connections work.
 type firewall struct {
 	mu    sync.Mutex // guards links
 	links []*link
@@ -55,7 +56,7 @@ func (f *firewall) forget() {
 	}
 }
 
-// nodes are the servers, over that network.
+// nodes returns nodes that connect to servers through f.
 func (f *firewall) nodes(servers []*respfake.Server) (nodes []Node) {
 	for i, s := range servers {
 		o := respOptions(s, i)
@@ -76,21 +77,21 @@ func (f *firewall) nodes(servers []*respfake.Server) (nodes []Node) {
 	return nodes
 }
 
-// Healthy nodes whose connections end, all at once and whoever ends them, go on as if
-// nothing had been: what is asked next is answered, and so is what was in the air.
-func TestEndedConnectionsAreNoOutage(t *testing.T) {
+// Losing the connections to all healthy nodes at once fails no call, whether
+// the call is in flight or starts later.
+func TestDroppedConnectionsDoNotFailCalls(t *testing.T) {
 	for name, end := range map[string]func(servers []*respfake.Server, f *firewall){
 		"closed": func(servers []*respfake.Server, _ *firewall) {
 			for _, s := range servers {
 				s.Cut()
 			}
 		},
-		"lost with the answer": func(servers []*respfake.Server, _ *firewall) {
+		"closed before reply": func(servers []*respfake.Server, _ *firewall) {
 			for _, s := range servers {
 				s.Lose(1, "set", "evalsha")
 			}
 		},
-		"forgotten": func(_ []*respfake.Server, f *firewall) { f.forget() },
+		"dropped by firewall": func(_ []*respfake.Server, f *firewall) { f.forget() },
 	} {
 		for _, version := range []string{"6.2.14", "8.0.2"} {
 			for _, fenced := range []bool{false, true} {
@@ -119,7 +120,7 @@ func TestEndedConnectionsAreNoOutage(t *testing.T) {
 								t.Errorf("round %d: %v", round, err)
 							}
 							if err := kept.Release(t.Context()); err != nil {
-								t.Errorf("round %d: the lease that was kept: %v", round, err)
+								t.Errorf("round %d: releasing the renewed lease: %v", round, err)
 							}
 							time.Sleep(2 * time.Second)
 						}
@@ -133,8 +134,10 @@ func TestEndedConnectionsAreNoOutage(t *testing.T) {
 	}
 }
 
-// So it is for each view, whatever patience the others have.
-func TestEndedConnectionsAreNoOutageForAnyView(t *testing.T) {
+// Lockers derived with WithTTL share connections but have different node
+// timeouts. Each must recover from dropped connections within the shortest of
+// them.
+func TestDroppedConnectionsDoNotFailDerivedLockers(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 5 * time.Second, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			servers, _ := respNodes(t, 3, respfake.Options{})
@@ -151,7 +154,7 @@ func TestEndedConnectionsAreNoOutageForAnyView(t *testing.T) {
 				began := time.Now()
 				cycle(t, asking, "k")
 				if took := time.Since(began); took > min(l.nodeTimeout, view.nodeTimeout) {
-					t.Errorf("with a TTL of %v beside one of %v it takes %v", asking.ttl, ttl, took)
+					t.Errorf("TTL %v, derived Locker's TTL %v: cycle took %v", asking.ttl, ttl, took)
 				}
 				time.Sleep(2 * time.Second)
 			}
@@ -159,9 +162,9 @@ func TestEndedConnectionsAreNoOutageForAnyView(t *testing.T) {
 	}
 }
 
-// One key that another process holds, and a hundred goroutines that try for it all the
-// time: who works on other keys does not notice, however far the nodes are.
-func TestABusyKeyHoldsUpNoOther(t *testing.T) {
+// A hundred goroutines retrying a key held by another client do not slow down
+// calls on other keys, at any node latency.
+func TestContendedKeyDoesNotDelayOtherKeys(t *testing.T) {
 	cycles := func(t *testing.T, roundTrip time.Duration, busy bool) (done int, longest time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{})
@@ -203,17 +206,17 @@ func TestABusyKeyHoldsUpNoOther(t *testing.T) {
 		t.Run(roundTrip.String(), func(t *testing.T) {
 			alone, longest := cycles(t, roundTrip, false)
 			beside, held := cycles(t, roundTrip, true)
-			t.Logf("%d cycles alone, the longest %v; %d beside the busy key, the longest %v", alone, longest, beside, held)
+			t.Logf("without contention: %d cycles, slowest %v; with contention: %d cycles, slowest %v", alone, longest, beside, held)
 			if beside*10 < alone*9 || held > longest*11/10+roundTrip {
-				t.Errorf("%d cycles alone, the longest %v; %d beside the busy key, the longest %v", alone, longest, beside, held)
+				t.Errorf("without contention: %d cycles, slowest %v; with contention: %d cycles, slowest %v", alone, longest, beside, held)
 			}
 		})
 	}
 }
 
-// Whoever was told that a lock is lost does not get it back: what it left is about to be
-// undone, under the hands of whoever had resumed it.
-func TestALostLeaseIsNotResumedByItsOwnProcess(t *testing.T) {
+// A Locker must not resume a lease that it reported lost, because its pending
+// cleanup would delete the resumed lease's key.
+func TestResumeRejectsOwnLostLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
@@ -229,16 +232,16 @@ func TestALostLeaseIsNotResumedByItsOwnProcess(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		newer := acquire(t, l, "other")
 		if _, err := l.Resume(t.Context(), "other", token); !errors.Is(err, ErrLost) || errors.Is(err, ErrHeld) {
-			t.Errorf("while another lease is held: %v", err)
+			t.Errorf("expired token while a newer lease is held: got %v, want only ErrLost", err)
 		}
 		if _, err := l.Resume(t.Context(), "other", string(newer.Token())); !errors.Is(err, ErrHeld) {
-			t.Errorf("of the lease that is held: %v", err)
+			t.Errorf("token of the held lease: got %v, want ErrHeld", err)
 		}
 	})
 }
 
-// That Close has released a lost lease does not make it one that was released in time.
-func TestALossIsToldAfterClose(t *testing.T) {
+// Release still returns ErrLost after Close has cleaned up the lost lease.
+func TestReleaseReportsLossAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
@@ -248,16 +251,17 @@ func TestALossIsToldAfterClose(t *testing.T) {
 		<-lease.Context().Done()
 		l.Close(t.Context())
 		if err := lease.Release(t.Context()); !errors.Is(err, ErrLost) {
-			t.Errorf("it says %v", err)
+			t.Errorf("first Release: got %v, want ErrLost", err)
 		}
 		if err := lease.Release(t.Context()); !errors.Is(err, ErrReleased) {
-			t.Errorf("once more it says %v", err)
+			t.Errorf("second Release: got %v, want ErrReleased", err)
 		}
 	})
 }
 
-// Nodes that have lost the key count on when they get it back. The fence stays all the same.
-func TestTheFenceStaysThoughNodesWereHealed(t *testing.T) {
+// Restoring a lost key advances the node's fence counter. A resumed lease must
+// still have its original fencing token.
+func TestResumeKeepsFencingTokenAfterKeyRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l, other := newLocker(t, nodes, Config{Fenced: true}), newLocker(t, nodes, Config{Fenced: true})
@@ -275,14 +279,14 @@ func TestTheFenceStaysThoughNodesWereHealed(t *testing.T) {
 		}
 		resumed, err := other.Resume(t.Context(), "k", text)
 		if err != nil || resumed.Fence() != lease.Fence() || resumed.Token() != lease.Token() {
-			t.Errorf("%v with the fence %d, %v; want %d", resumed, resumed.Fence(), err, lease.Fence())
+			t.Errorf("got %v with fencing token %d, error %v; want %d", resumed, resumed.Fence(), err, lease.Fence())
 		}
 	})
 }
 
-// A node that has restarted and forgotten a lock says nothing of whether the work was done
-// under it: nobody else can have had it.
-func TestARestartIsNoLoss(t *testing.T) {
+// A key lost in a restart does not mean that the lease is lost: the quarantine
+// prevents other clients from acquiring the lock.
+func TestDoSucceedsDespiteNodeRestarts(t *testing.T) {
 	for _, forgotten := range []int{1, 2, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -291,7 +295,7 @@ func TestARestartIsNoLoss(t *testing.T) {
 				for _, n := range mem[:forgotten] {
 					n.Restart(false)
 				}
-				time.Sleep(4 * time.Second) // a renewal is due meanwhile
+				time.Sleep(4 * time.Second) // long enough for a renewal
 				return ctx.Err()
 			})
 			if err != nil {
@@ -301,18 +305,18 @@ func TestARestartIsNoLoss(t *testing.T) {
 	}
 }
 
-// A script whose answer is lost on all nodes is sent once more on the next connection:
-// that the node had carried it out does no harm, and no fence comes twice.
-func TestScriptsWhoseAnswersAreLostAreSentOnceMore(t *testing.T) {
+// A script whose reply is lost on all nodes is resent once on the next
+// connection. Running it twice is harmless, and fencing tokens still increase.
+func TestScriptIsResentOnceAfterLostReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		l := newLocker(t, nodes, Config{Fenced: true, TTL: 20 * time.Second})
 		synctest.Wait()
-		// losing has the next answer of every node lost while call runs, and counts
-		// how often each has run the script.
+		// losing runs call while each node drops its next script reply, then
+		// checks how often the script ran.
 		losing := func(sum, source string, call func()) {
 			t.Helper()
-			synctest.Wait() // what a majority has not waited for has run as well
+			synctest.Wait() // let nodes outside the last quorum finish
 			ran := func(s *respfake.Server) (count int) {
 				for _, e := range s.Log("eval", "evalsha") {
 					if e.Err == "" && (e.Args[0] == sum || e.Args[0] == source) {
@@ -327,18 +331,18 @@ func TestScriptsWhoseAnswersAreLostAreSentOnceMore(t *testing.T) {
 				s.Lose(1, "eval", "evalsha")
 			}
 			call()
-			time.Sleep(time.Second) // connected again, and released
+			time.Sleep(time.Second) // wait for reconnects and cleanup
 			lost := 0
 			for i, s := range servers {
 				s.Lose(0)
 				n := ran(s) - before[i]
 				if n > 2 {
-					t.Errorf("node %d ran it %d times", i+1, n)
+					t.Errorf("node %d ran the script %d times, want at most 2", i+1, n)
 				}
 				lost += n
 			}
 			if lost < 6 {
-				t.Errorf("%d nodes ran it: the test shows nothing", lost)
+				t.Errorf("setup: %d nodes ran the script, want at least 6", lost)
 			}
 		}
 		var last fence.Token
@@ -351,10 +355,10 @@ func TestScriptsWhoseAnswersAreLostAreSentOnceMore(t *testing.T) {
 				}
 			}
 			if lease.Fence() <= last {
-				t.Errorf("round %d: fence %d after %d", round, lease.Fence(), last)
+				t.Errorf("round %d: got fencing token %d, want more than %d", round, lease.Fence(), last)
 			}
 			last = lease.Fence()
-			if err := lease.Extend(t.Context(), 20*time.Second); err != nil { // the nodes know the script
+			if err := lease.Extend(t.Context(), 20*time.Second); err != nil { // loads the script
 				t.Error(err)
 			}
 			losing(redisnode.Scripts[OpExtend].Sum, redisnode.Scripts[OpExtend].Source, func() {
@@ -363,7 +367,7 @@ func TestScriptsWhoseAnswersAreLostAreSentOnceMore(t *testing.T) {
 				}
 			})
 			if err := lease.Extend(t.Context(), 20*time.Second); err != nil || lease.Fence() != last {
-				t.Errorf("round %d: afterwards %v, fence %d", round, err, lease.Fence())
+				t.Errorf("round %d: next Extend: error %v, fencing token %d", round, err, lease.Fence())
 			}
 			if err := lease.Release(t.Context()); err != nil {
 				t.Error(err)
@@ -373,10 +377,9 @@ func TestScriptsWhoseAnswersAreLostAreSentOnceMore(t *testing.T) {
 	})
 }
 
-// A release that ran and whose answer is lost, also when it was sent once more, is repeated
-// with the same token until it is answered, and takes nothing from whoever holds the lock
-// by then.
-func TestAReleaseWhoseAnswerIsLostIsRepeatedHarmlessly(t *testing.T) {
+// A release whose replies are lost is retried with the same token until the
+// node replies. The retries do not delete the next holder's key.
+func TestReleaseRetriesKeepNextHoldersKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		a, b := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
@@ -390,12 +393,12 @@ func TestAReleaseWhoseAnswerIsLostIsRepeatedHarmlessly(t *testing.T) {
 				s.Lose(1+round%2, "evalsha")
 			}
 			if err := lease.Release(t.Context()); (round%2 == 0) != (err == nil) || err != nil && !errors.Is(err, ErrNoQuorum) {
-				t.Errorf("round %d: got %v, want nil and ErrNoQuorum in turn", round, err)
+				t.Errorf("round %d: got %v, want nil in even rounds and ErrNoQuorum in odd rounds", round, err)
 			}
 			next := acquire(t, b, "k")
 			time.Sleep(3 * time.Second)
 			if n := asked(servers[0], "evalsha") - before; n < 2 {
-				t.Errorf("round %d: it was sent %d times: the test shows nothing", round, n)
+				t.Errorf("setup: round %d: release was sent %d times, want at least 2", round, n)
 			}
 			held := 0
 			for i, s := range servers {
@@ -404,10 +407,10 @@ func TestAReleaseWhoseAnswerIsLostIsRepeatedHarmlessly(t *testing.T) {
 				case next.Token():
 					held++
 				case lease.Token():
-					t.Errorf("round %d: node %d holds what was released", round, i+1)
+					t.Errorf("round %d: node %d still has the released token", round, i+1)
 				}
 			}
-			if held < 2 { // one may have denied it, and been released later
+			if held < 2 { // one node may have denied the acquire before the release arrived
 				t.Errorf("round %d: %d nodes hold the next lease", round, held)
 			}
 			if err := next.Release(t.Context()); err != nil {

@@ -17,14 +17,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// farNode is far, takes a second for a flight with an acquire and 10 ms for another, and
-// sees what flights there are.
+// A farNode is a high-latency node that records its flights. A flight takes 1 s
+// if it starts with an acquire, and 10 ms otherwise.
 type farNode struct {
 	willing
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	flights []string
 	loads   int
-	fails   bool // releases
+	fails   bool // releases fail
 }
 
 func (n *farNode) set(f func()) {
@@ -46,7 +46,7 @@ func (c farConn) Gather() {
 	c.farNode.mu.Lock()
 	defer c.farNode.mu.Unlock()
 	if c.loads++; c.loads > 1000 {
-		panic("the lane does not rest")
+		panic("lane is busy-looping")
 	}
 }
 
@@ -69,15 +69,16 @@ func (c farConn) Send(ctx context.Context, flight []*Op) error {
 	return c.willingConn.Send(ctx, flight)
 }
 
-// A release that the lane sends again goes out while another key is under way, and one for
-// the key that is waits until that has been answered.
-func TestCleanupGoesOutWhileOthersAreUnderWay(t *testing.T) {
-	t.Run("another", func(t *testing.T) { checkCleanupDuringAcquire(t, "left", 100*time.Millisecond) })
-	t.Run("the same", func(t *testing.T) { checkCleanupDuringAcquire(t, "slow", time.Second) })
+// A retried release is sent while an operation on another key is in flight, but
+// waits for the reply to an operation on the same key.
+func TestCleanupWaitsOnlyForFlightsOnSameKey(t *testing.T) {
+	t.Run("different key", func(t *testing.T) { checkCleanupDuringAcquire(t, "left", 100*time.Millisecond) })
+	t.Run("same key", func(t *testing.T) { checkCleanupDuringAcquire(t, "slow", time.Second) })
 }
 
-// cleanupMeanwhile has a release of key be due again while an acquire of "slow" is under
-// way, which is to be carried out by then.
+// checkCleanupDuringAcquire makes the lane retry a release of key while an
+// acquire of "slow" is in flight. The retry must be sent within roughly the
+// given duration.
 func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &farNode{}
@@ -99,7 +100,7 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 		if by == time.Second {
 			n.set(func() {
 				if len(n.flights) != 1 {
-					t.Errorf("%q before the first has been answered", n.flights)
+					t.Errorf("got flights %q before the acquire's reply, want only the acquire", n.flights)
 				}
 			})
 		}
@@ -112,24 +113,24 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 	})
 }
 
-// An operation leaves its queue when its lease has ended: nothing is sent late.
-// The lease is lost here, and its holder never releases it.
-func TestTheAcquireOfALostLeaseIsNotSentLate(t *testing.T) {
+// A queued acquire is withdrawn when its lease expires, even if the holder
+// never calls Release.
+func TestQueuedAcquireIsDroppedAfterExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		synctest.Wait()
 		resume := mem[0].Stop()
 		acquire(t, l, "a")
-		synctest.Wait() // it hangs in n1's flight; the next would travel with it otherwise
+		synctest.Wait() // send this acquire to n1 now, so that the next one is not batched with it
 		acquire(t, l, "b")
 		synctest.Wait()
 		if n := mem[0].Asked(); n != 1 {
-			t.Fatalf("%d operations went to n1, want one and the other behind it", n)
+			t.Fatalf("n1 received %d operations, want 1 with the other still queued", n)
 		}
 		time.Sleep(2 * time.Second)
 		if len(mem[1].Keys()) != 0 {
-			t.Fatal("they are not over")
+			t.Fatal("setup: the keys have not expired")
 		}
 		resume()
 		time.Sleep(100 * time.Millisecond)
@@ -139,17 +140,16 @@ func TestTheAcquireOfALostLeaseIsNotSentLate(t *testing.T) {
 			}
 		}
 		if h := mem[0].Holder("b"); h != "" {
-			t.Error("n1 is locked for another TTL by a lease that is over")
+			t.Error("queued acquire of an expired lease left a key on n1")
 		}
 		if h := mem[0].Holder("a"); h != "" {
-			t.Error("n1 is locked for another TTL by a late acquire of a lease that is over")
+			t.Error("in-flight acquire of an expired lease left a key on n1")
 		}
 	})
 }
 
-// After Close, no key of ours is on any node that answers; that a lease was
-// lost before does not excuse it.
-func TestCloseReleasesWhatALostLeaseHasLeft(t *testing.T) {
+// Close leaves no keys on reachable nodes, including the keys of lost leases.
+func TestCloseDeletesKeysOfLostLease(t *testing.T) {
 	t.Run("wall clock stepped", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -159,14 +159,14 @@ func TestCloseReleasesWhatALostLeaseHasLeft(t *testing.T) {
 			c.Step(time.Hour)
 			time.Sleep(time.Second)
 			if lease.Remaining() != 0 {
-				t.Fatal("the step did not end it")
+				t.Fatal("setup: the clock step did not expire the lease")
 			}
 			if err := l.Close(context.Background()); err != nil {
 				t.Error(err)
 			}
 			for _, n := range mem {
 				if len(n.Keys()) != 0 {
-					t.Errorf("%s still holds the key, and Close said nothing", n)
+					t.Errorf("%s still holds the key after Close", n)
 				}
 			}
 		})
@@ -185,14 +185,15 @@ func TestCloseReleasesWhatALostLeaseHasLeft(t *testing.T) {
 				t.Error(err)
 			}
 			if n := len(mem[3].Keys()) + len(mem[4].Keys()); n != 0 {
-				t.Errorf("%d nodes still hold the key, and Close said nothing", n)
+				t.Errorf("%d nodes still hold the key after Close", n)
 			}
 		})
 	})
 }
 
-// A lane that never connected owes nothing, whatever was once in its queue.
-func TestCloseDoesNotWaitForANodeThatIsOwedNothing(t *testing.T) {
+// A lane that never connected has no keys to clean up, even if it once queued
+// calls. Neither does a lane whose node hung while idle.
+func TestCloseSkipsNodeWithoutPendingReleases(t *testing.T) {
 	t.Run("never connected", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -227,29 +228,29 @@ func TestCloseDoesNotWaitForANodeThatIsOwedNothing(t *testing.T) {
 	})
 }
 
-// A debt is given up when its key has surely expired, also one that began while
-// the lane's flight was overdue.
-func TestDebtsOfAnOverdueFlightExpireToo(t *testing.T) {
+// A pending release is dropped once its key must have expired, even if it was
+// scheduled while the lane was stalled.
+func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		synctest.Wait()
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 300 * time.Millisecond })
 		lease := acquire(t, l, "k")
-		time.Sleep(150 * time.Millisecond) // past the stall
+		time.Sleep(150 * time.Millisecond) // exceed the stall threshold
 		lease.Release(t.Context())
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOPERM evalsha") })
 		time.Sleep(time.Minute)
 		_, pending, _ := peek(l.lanes[0])
 		if pending != 0 {
-			t.Errorf("%d debts for a key that expired a minute ago; %d releases sent", pending, mem[0].Carried(OpRelease))
+			t.Errorf("%d pending releases for a key that expired a minute ago; %d releases sent", pending, mem[0].Carried(OpRelease))
 		}
 	})
 }
 
-// A node that answers every command with an error (MISCONF, NOPERM, OOM) costs
-// no more than one that is down: its lane's memory and traffic stay flat.
-func TestANodeThatRefusesEveryCommandCostsNothing(t *testing.T) {
+// A node that rejects every command (MISCONF, NOPERM, OOM) must not cause its
+// lane's memory use or traffic to grow.
+func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		for _, n := range mem {
@@ -270,43 +271,42 @@ func TestANodeThatRefusesEveryCommandCostsNothing(t *testing.T) {
 		wg.Wait()
 		_, pending, _ := peek(l.lanes[0])
 		if pending > 10*lane.MaxFlight {
-			t.Errorf("%d debts after 5 s", pending)
+			t.Errorf("%d pending releases after 5s", pending)
 		}
 		bad, good := mem[0].Asked(), mem[1].Asked()
-		t.Logf("%d operations sent to the bad node, %d to a good one", bad, good)
+		t.Logf("sent %d operations to the failing node and %d to a healthy one", bad, good)
 		if bad > 2*good {
-			t.Errorf("%d operations sent to the node that refuses all, %d to a good one", bad, good)
+			t.Errorf("sent %d operations to the failing node and %d to a healthy one", bad, good)
 		}
 	})
 }
 
-// A release needs two of three nodes that are well. That the acquire of one of
-// them was still in its queue, and has been taken back, leaves the key as free
-// there as a deletion does.
-func TestReleaseSucceedsWithOneBadNodeAndOneThatWasNotReachedYet(t *testing.T) {
+// Withdrawing a queued acquire leaves the key free on that node, just as
+// deleting it does. The node therefore counts toward the release's quorum.
+func TestWithdrawnAcquireCountsTowardReleaseQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()
 		mem[2].Set(func(b *nodetest.Behaviour) { b.Lag = 70 * time.Millisecond })
-		other := acquire(t, l, "other") // n3's lane is late
+		other := acquire(t, l, "other") // keeps n3's lane busy
 		time.Sleep(60 * time.Millisecond)
 		lease := acquire(t, l, "k")
 		mem[0].Stop()
 		if err := lease.Release(t.Context()); err != nil {
-			t.Errorf("two of three nodes are well: %v", err)
+			t.Errorf("Release with two of three nodes healthy: %v", err)
 		}
 		other.Release(t.Context())
 	})
 }
 
-// A phantom is a key that an acquire sets after its own release has been
-// carried out: it stays for its whole TTL, and nobody holds it. It takes a
-// request that is still under way, or lies unread in a stopped process, when its
-// connection is given up and the release is sent on the next one.
+// A phantom key is set by an acquire that runs after its own release. It has no
+// holder and remains for its full TTL. This can happen when a lane abandons a
+// connection and sends the release on a new one, while the acquire is still in
+// transit or buffered in a paused server.
 
-// sparing is a node whose connections say that they kill, and do not: the
-// control of every test that there are no phantoms.
+// sparing wraps a node so that Kill succeeds without closing any connection.
+// Tests for phantom keys use it as a control.
 type sparing struct{ Node }
 
 func (n sparing) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
@@ -321,21 +321,21 @@ type sparingConn struct{ Conn }
 
 func (sparingConn) Kill(context.Context, int64) error { return nil }
 
-// Whatever the user of a node may do, no phantom stays: the connection before is
-// killed, or where that is not permitted, or the node does not tell whom to
-// kill, the release is repeated until the phantom is caught.
-func TestNoPhantomOfALateRequest(t *testing.T) {
+// No phantom key remains, even if the ACL denies CLIENT or INFO. The lane kills
+// the previous connection. If that is forbidden or the connection cannot be
+// identified, it retries the release until it deletes the phantom key.
+func TestDelayedAcquireLeavesNoPhantomKey(t *testing.T) {
 	for name, test := range map[string]struct {
 		deny     []string
 		control  bool
-		wantKill bool // to kill
+		wantKill bool // the node should receive CLIENT KILL
 	}{
-		"all permitted":  {wantKill: true},
-		"no CLIENT KILL": {deny: []string{"client|kill"}, wantKill: true},
-		"no CLIENT ID":   {deny: []string{"client|id"}},
-		"no INFO":        {deny: []string{"info"}},
-		"none of them":   {deny: []string{"client", "info"}},
-		"control":        {control: true},
+		"all permitted":     {wantKill: true},
+		"no CLIENT KILL":    {deny: []string{"client|kill"}, wantKill: true},
+		"no CLIENT ID":      {deny: []string{"client|id"}},
+		"no INFO":           {deny: []string{"info"}},
+		"no CLIENT or INFO": {deny: []string{"client", "info"}},
+		"control":           {control: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -372,13 +372,13 @@ func TestNoPhantomOfALateRequest(t *testing.T) {
 				}
 				t.Logf("%d phantoms; %d acquires and %d connections have reached the node", phantoms, asked(victim, "set"), victim.Accepted())
 				if test.control && phantoms == 0 {
-					t.Error("no phantoms even without the kill: the test shows nothing")
+					t.Error("control: no phantom keys although the old connection was not killed")
 				}
 				if !test.control && phantoms > 0 {
 					t.Errorf("%d phantoms", phantoms)
 				}
 				if kills := asked(victim, "client|kill"); kills > 0 != test.wantKill {
-					t.Errorf("the node was asked %d times to kill", kills)
+					t.Errorf("node received %d CLIENT KILL commands", kills)
 				}
 			})
 		})

@@ -28,34 +28,34 @@ func handOver(t *testing.T, lease *redlock.Lease, err error) string {
 	return token
 }
 
-func TestALeaseGoesOnInAnotherProcess(t *testing.T) {
+func TestResumeContinuesLeaseInAnotherLocker(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			cfg := redlock.Config{Fenced: fenced}
 			first, second, rival := nodes.Locker(t, cfg), nodes.Locker(t, cfg), nodes.Locker(t, cfg)
-			nodes[0].Down() // so it has no part in the lease's beginning
+			nodes[0].Down() // this node misses the acquire
 			lease, err := first.TryAcquire(t.Context(), "job")
 			lease.KeepAlive()
 			time.Sleep(time.Minute)
 			nodes[0].Up()
 			token := handOver(t, lease, err)
 			if !errors.Is(context.Cause(lease.Context()), redlock.ErrReleased) || lease.Remaining() != 0 {
-				t.Errorf("whoever has handed it over is told %v", context.Cause(lease.Context()))
+				t.Errorf("after HandOver: got cause %v, want ErrReleased and no remaining validity", context.Cause(lease.Context()))
 			}
 			if err := lease.Release(t.Context()); !errors.Is(err, redlock.ErrReleased) {
-				t.Errorf("and may release it: %v", err)
+				t.Errorf("Release after HandOver: got %v, want ErrReleased", err)
 			}
-			time.Sleep(5 * time.Second) // in the queue
+			time.Sleep(5 * time.Second) // time spent in a job queue
 			resumed, err := second.Resume(t.Context(), "job", token)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if left := resumed.Remaining(); left < 9*time.Second || left > 10*time.Second {
-				t.Errorf("it goes on for %v", left)
+				t.Errorf("got remaining %v, want 9s to 10s", left)
 			}
 			if resumed.Fence() != lease.Fence() || resumed.Key() != "job" || fenced != (resumed.Fence() != 0) {
-				t.Errorf("%v has the fence %d, and had %d", resumed, resumed.Fence(), lease.Fence())
+				t.Errorf("%v has fencing token %d, want %d", resumed, resumed.Fence(), lease.Fence())
 			}
 			resumed.KeepAlive()
 			if err := first.Close(t.Context()); err != nil {
@@ -63,7 +63,7 @@ func TestALeaseGoesOnInAnotherProcess(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			if _, err := rival.TryAcquire(t.Context(), "job"); !errors.Is(err, redlock.ErrHeld) {
-				t.Errorf("a minute later another gets %v", err)
+				t.Errorf("other client a minute later: got %v, want ErrHeld", err)
 			}
 			if err := resumed.Release(t.Context()); err != nil {
 				t.Error(err)
@@ -73,15 +73,15 @@ func TestALeaseGoesOnInAnotherProcess(t *testing.T) {
 				t.Fatal(err)
 			}
 			if fenced && next.Fence() <= resumed.Fence() {
-				t.Errorf("the next fence is %d, after %d", next.Fence(), resumed.Fence())
+				t.Errorf("got next fencing token %d, want more than %d", next.Fence(), resumed.Fence())
 			}
 		})
 	}
 }
 
-// A node that is away when a resumed lease is released has the key all the same, though this
-// process has never set it there.
-func TestAResumedLeaseLeavesNothing(t *testing.T) {
+// Releasing a resumed lease must also clean up a node that is unreachable at
+// the time, even though this Locker never set the key there.
+func TestResumedLeaseReleaseCleansUpUnreachableNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
 		var lockers []*redlock.Locker
@@ -94,7 +94,7 @@ func TestAResumedLeaseLeavesNothing(t *testing.T) {
 			lockers = append(lockers, l)
 		}
 		lease, err := lockers[0].TryAcquire(t.Context(), "job")
-		synctest.Wait() // the third node has it too
+		synctest.Wait() // let the acquire reach the third node
 		token := handOver(t, lease, err)
 		nodes[2].Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("away") })
 		nodes[2].Cut()
@@ -106,7 +106,7 @@ func TestAResumedLeaseLeavesNothing(t *testing.T) {
 			t.Error(err)
 		}
 		if held, _ := nodes[2].Get("job"); held != token {
-			t.Fatalf("the node that is away holds %q", held)
+			t.Fatalf("setup: unreachable node holds %q, want the lease's token", held)
 		}
 		nodes[2].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
 		time.Sleep(5 * time.Second)
@@ -118,9 +118,9 @@ func TestAResumedLeaseLeavesNothing(t *testing.T) {
 	})
 }
 
-// What a minority still has of a lease that is over is released, though Resume has just
-// extended it, and hooks are told what failed.
-func TestAResumeThatFailsLeavesNothing(t *testing.T) {
+// If only a minority has the key, Resume deletes the keys that it just
+// extended, and reports the failure to the Acquired hook.
+func TestFailedResumeLeavesNoKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
 		var told redlock.AcquireEvent
@@ -134,19 +134,19 @@ func TestAResumeThatFailsLeavesNothing(t *testing.T) {
 		const token = "0b5e3a52-6c1f-4a0e-9d3b-7f1c2d3e4f50"
 		nodes[0].Put("job", token, time.Second)
 		if _, err := l.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrLost) {
-			t.Errorf("it says %v", err)
+			t.Errorf("got %v, want ErrLost", err)
 		}
 		if told.Err == nil || !strings.HasPrefix(told.Err.Error(), `redlock: resume "job": `) {
-			t.Errorf("the hook is told %v", told.Err)
+			t.Errorf("Acquired hook got %v, want a resume error", told.Err)
 		}
 		synctest.Wait()
 		if held, left := nodes[0].Get("job"); held != "" {
-			t.Errorf("n1 has %q for %v more", held, left)
+			t.Errorf("n1 still has %q, expiring in %v", held, left)
 		}
 	})
 }
 
-func TestWhatIsOverIsNotResumed(t *testing.T) {
+func TestResumeAndHandOverRejectEndedLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
@@ -155,41 +155,41 @@ func TestWhatIsOverIsNotResumed(t *testing.T) {
 		nodes[0].Down()
 		nodes[1].Down()
 		if _, err := theirs.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `redlock: resume "job"`) {
-			t.Errorf("without a quorum it says %v", err)
+			t.Errorf("without a quorum: got %v, want ErrNoQuorum from resume", err)
 		}
 		nodes[0].Up()
 		nodes[1].Up()
 		time.Sleep(time.Second)
 		if lease, err = theirs.Resume(t.Context(), "job", token); err != nil {
-			t.Errorf("with one it says %v", err)
+			t.Errorf("with a quorum: %v", err)
 		}
 		if _, err := theirs.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrHeld) {
-			t.Errorf("where it is held already it says %v", err)
+			t.Errorf("already resumed: got %v, want ErrHeld", err)
 		}
 		handOver(t, lease, nil)
 		time.Sleep(11 * time.Second)
 		if _, err := mine.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrLost) {
-			t.Errorf("after its end it says %v", err)
+			t.Errorf("after expiry: got %v, want ErrLost", err)
 		}
 		next, err := theirs.TryAcquire(t.Context(), "job")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := mine.Resume(t.Context(), "job", token); !errors.Is(err, redlock.ErrLost) {
-			t.Errorf("while another has the lock it says %v", err)
+			t.Errorf("held by another client: got %v, want ErrLost", err)
 		}
 		if err := next.Release(t.Context()); err != nil {
-			t.Errorf("and the other has lost it: %v", err)
+			t.Errorf("releasing the other client's lease: %v", err)
 		}
 		for _, over := range []*redlock.Lease{lease, next, {}, nil} {
 			if token, err := over.HandOver(); err == nil || token != "" {
-				t.Errorf("%v is handed over, and was over", over)
+				t.Errorf("HandOver succeeded on %v, which is not held", over)
 			}
 		}
 	})
 }
 
-func TestWorkUnderALockMayHandItOver(t *testing.T) {
+func TestHandOverInsideDoCanBeResumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		var token string
@@ -206,7 +206,7 @@ func TestWorkUnderALockMayHandItOver(t *testing.T) {
 	})
 }
 
-func TestATextThatIsNoTokenIsRefusedWithAdvice(t *testing.T) {
+func TestResumeRejectsMalformedTokenWithHint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		lease, err := locker.TryAcquire(t.Context(), "job")
