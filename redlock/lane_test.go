@@ -87,7 +87,7 @@ func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
 			t.Errorf("%d goroutines with a hung node, %d without", hung, healthy)
 		}
 		if queued, due, _ := peek(l.lanes[0]); queued > 0 || due > lane.MaxFlight {
-			t.Errorf("%d calls queued and %d releases pending after 3 s of a hung node", queued, due)
+			t.Errorf("%d calls queued and %d releases pending on the hung node", queued, due)
 		}
 	})
 }

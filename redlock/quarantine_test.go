@@ -65,7 +65,7 @@ func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {
 // Extensions by restarted nodes do not count, even if the nodes kept the key.
 // The lease keeps its original validity, and can be released within it.
 func TestExtendIgnoresRestartedNodes(t *testing.T) {
-	for name, until := range map[string]time.Duration{"released in time": 700 * time.Millisecond, "never released": 2 * time.Second} {
+	for name, until := range map[string]time.Duration{"released in time": 700 * time.Millisecond, "released after expiry": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)

@@ -342,7 +342,7 @@ func TestScriptIsResentOnceAfterLostReply(t *testing.T) {
 				lost += n
 			}
 			if lost < 6 {
-				t.Errorf("setup: %d nodes ran the script, want at least 6", lost)
+				t.Errorf("setup: the script ran %d times in total, want at least 6", lost)
 			}
 		}
 		var last fence.Token
