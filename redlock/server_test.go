@@ -35,7 +35,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// kindsOfServer are the ways to a real server that the lock must know.
+// kindsOfServer maps each supported server configuration to a function that
+// starts a real server with it.
 var kindsOfServer = map[string]func(t testing.TB) *realServer{
 	"TCP": func(t testing.TB) *realServer { return startServer(t, redisproc.Options{}) },
 	"IPv6": func(t testing.TB) *realServer {
@@ -65,7 +66,7 @@ var kindsOfServer = map[string]func(t testing.TB) *realServer{
 	"password": func(t testing.TB) *realServer {
 		s := startServer(t, redisproc.Options{})
 		s.options.Password = secret
-		s.do(t, "config", "set", "requirepass", secret) // the admin is in already
+		s.do(t, "config", "set", "requirepass", secret) // the admin connection stays authenticated
 		return s
 	},
 	"ACL user": func(t testing.TB) *realServer {
@@ -73,7 +74,7 @@ var kindsOfServer = map[string]func(t testing.TB) *realServer{
 		s.permit(t, slices.Concat(needed, useful)...)
 		return s
 	},
-	"ACL user, only what is needed": func(t testing.TB) *realServer {
+	"ACL user, required commands only": func(t testing.TB) *realServer {
 		s := startServer(t, redisproc.Options{})
 		s.permit(t, needed...)
 		return s
@@ -99,7 +100,8 @@ func TestLockWorksOnEveryKindOfServer(t *testing.T) {
 	})
 }
 
-// lockWorks runs everything a lock does on the servers, one node each.
+// lockWorks runs every lock operation on servers, then checks that Close leaves
+// no keys or connections.
 func lockWorks(t *testing.T, servers ...*realServer) {
 	t.Helper()
 	var nodes []Node
@@ -119,7 +121,8 @@ func lockWorks(t *testing.T, servers ...*realServer) {
 	for _, key := range []string{"k", "{a}b", unusualKeys[3], "a\r\nb"} {
 		wholeCycle(t, l, rival, key)
 	}
-	// More than a flight of one key, of all kinds.
+	// Concurrent calls produce flights with several keys and kinds of
+	// operation.
 	var wg sync.WaitGroup
 	for w := range 32 {
 		wg.Go(func() { wholeCycle(t, l, rival, fmt.Sprint("k", w)) })
@@ -150,13 +153,13 @@ func lockWorks(t *testing.T, servers ...*realServer) {
 	}
 	for i, s := range servers {
 		if left := s.keys(t); len(left) > 0 {
-			t.Errorf("left on node %d: %q", i+1, left)
+			t.Errorf("keys left on node %d: %q", i+1, left)
 		}
 		eventually(t, fmt.Sprintf("connections to node %d after Close", i+1), 0, func() int { return s.conns(t) })
 	}
 }
 
-// startClusterMember starts the only member of a cluster.
+// startClusterMember starts a single-node cluster that owns all slots.
 func startClusterMember(t testing.TB) *realServer {
 	s := startServer(t, inCluster(t))
 	slots := []any{"cluster", "addslots"}
@@ -171,8 +174,7 @@ func startClusterMember(t testing.TB) *realServer {
 	return s
 }
 
-// With two of five nodes dead or stopped everything succeeds.
-func TestTwoOfFiveServersAreNotNeeded(t *testing.T) {
+func TestLockToleratesTwoOfFiveServersFailing(t *testing.T) {
 	for name, fault := range map[string]struct {
 		begin func(s *realServer) error
 		end   func(s *realServer, ctx context.Context) error
@@ -218,14 +220,14 @@ func TestTwoOfFiveServersAreNotNeeded(t *testing.T) {
 			shut(t, l)
 			for i, s := range servers {
 				if left := s.keys(t); len(left) > 0 {
-					t.Errorf("left on node %d: %q", i+1, left)
+					t.Errorf("keys left on node %d: %q", i+1, left)
 				}
 			}
 		})
 	}
 }
 
-// Close ends every goroutine that the Locker, or go-redis for it, has started.
+// The check includes goroutines that go-redis starts for the Locker.
 func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
 	servers, nodes := startServers(t, 5)
 	if err := servers[4].Kill(); err != nil {
@@ -237,26 +239,26 @@ func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
 		var wg sync.WaitGroup
 		for w := range 32 {
 			wg.Go(func() {
-				// Whether it succeeds is not what is tested here.
+				// The result does not matter to this test.
 				l.Do(context.Background(), fmt.Sprint(w), func(context.Context, *Lease) error { return nil })
 			})
 		}
 		if lease, err := l.TryAcquire(context.Background(), "held"); err == nil {
 			lease.KeepAlive()
 		}
-		servers[0].do(t, "client", "kill", "type", "normal") // connections end in many ways
+		servers[0].do(t, "client", "kill", "type", "normal") // also exercise reconnection
 		wg.Wait()
 		if ourGoroutines() <= before {
-			t.Error("no goroutine while it works: the test shows nothing")
+			t.Error("test is ineffective: found no new goroutines while the Locker is open")
 		}
 		shut(t, l)
-		// What a goroutine does after the last thing that Close waits for is to end.
+		// A goroutine may still be exiting when Close returns.
 		eventually(t, "no goroutine is left", true, func() bool { return ourGoroutines() <= before })
 	}
 }
 
-// ourGoroutines counts the goroutines of this module and of go-redis that are
-// no test's.
+// ourGoroutines returns the number of goroutines running code from this module
+// or go-redis, excluding test functions and redisproc.
 func ourGoroutines() (count int) {
 	stacks := make([]byte, 1<<20)
 	for len(stacks) == cap(stacks) {
@@ -274,8 +276,8 @@ func ourGoroutines() (count int) {
 	return count
 }
 
-// startTLSServer starts a server that speaks TLS, with a certificate of an
-// authority that only this test knows.
+// startTLSServer starts a TLS server whose certificate is signed by a temporary
+// CA. The server's client options trust that CA.
 func startTLSServer(t testing.TB) *realServer {
 	dir := t.TempDir()
 	authority, authorityKey := certificate(t, dir, "ca", nil, nil)
@@ -296,8 +298,8 @@ func startTLSServer(t testing.TB) *realServer {
 	return s
 }
 
-// certificate writes a key and a certificate for 127.0.0.1 into dir. Without a
-// signer it is an authority's.
+// certificate generates a key and a certificate for 127.0.0.1 and writes them
+// to dir. If signer is nil, it creates a self-signed CA certificate.
 func certificate(t testing.TB, dir, name string, signer *x509.Certificate, signerKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -348,9 +350,9 @@ func TestUnknownCertificateIsRefusedAndNamed(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("got %v, want an error that names the certificate", err)
 	}
-	s.options.TLSConfig = nil // speaks plainly to a port that wants TLS
+	s.options.TLSConfig = nil // connect to the TLS port in plaintext
 	if l, err := onServers(t, []Node{s.node()}, patient()).TryAcquire(context.Background(), "k"); err == nil {
-		t.Errorf("got the lease %v", l.Key())
+		t.Errorf("acquired %v without TLS, want an error", l.Key())
 	}
 	l, err := Dial([]string{"rediss://" + s.options.Addr + "?skip_verify=true"}, patient())
 	if err != nil {
@@ -378,20 +380,22 @@ func TestTLSMismatchSuggestsScheme(t *testing.T) {
 	}
 }
 
-// needed is every command that a node's user must be permitted, and forFences what
-// else with fences. useful makes connections that end take less traffic with it,
-// or lets the node vote without Config.AllowUnidentified. Where INFO is not
-// permitted, ping is needed in its place.
+// ACL rules for the user that a Locker connects as.
 var (
-	needed    = []string{"+set", "+get", "+mget", "+pttl", "+pexpire", "+del", "+eval", "+evalsha"}
+	// Always required.
+	needed = []string{"+set", "+get", "+mget", "+pttl", "+pexpire", "+del", "+eval", "+evalsha"}
+	// Also required with Config.Fenced.
 	forFences = []string{"+time", "+exists"}
-	useful    = []string{"+info", "+client|id", "+client|kill"}
-	ping      = "+ping"
+	// Optional. INFO lets the node vote without Config.AllowUnidentified. The
+	// CLIENT commands reduce cleanup traffic after a dropped connection.
+	useful = []string{"+info", "+client|id", "+client|kill"}
+	// Required if INFO is denied.
+	ping = "+ping"
 )
 
-// permit makes the user of the lock one who may run these commands on the keys
-// of the lock and nothing else. The rest is denied to everybody but the admin,
-// who is in already.
+// permit creates an ACL user that may run only the given commands, and makes
+// s.options log in as that user. It also sets a password for the default user,
+// so only the existing admin connection keeps full access.
 func (s *realServer) permit(t testing.TB, commands ...string) {
 	t.Helper()
 	s.options.Username, s.options.Password = "locker", "pw"
@@ -403,15 +407,15 @@ func (s *realServer) permit(t testing.TB, commands ...string) {
 	s.do(t, "config", "set", "requirepass", "nobody-knows")
 }
 
-// Of the commands that the documentation lists none can be left out.
-func TestEveryNeededCommandIsNeeded(t *testing.T) {
+// The documented list of required commands is sufficient and minimal.
+func TestRequiredACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
 	eachIsNeeded(t, needed, func(t *testing.T, commands []string) []error { return missing(t, s, commands) })
 }
 
-// With fences two more are needed, and no fewer of the others.
-func TestFencesNeedTheirCommands(t *testing.T) {
+// Fencing tokens require two commands in addition to all the usual ones.
+func TestFencedACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
 	eachIsNeeded(t, slices.Concat(needed, forFences), func(t *testing.T, commands []string) []error {
@@ -419,23 +423,23 @@ func TestFencesNeedTheirCommands(t *testing.T) {
 	})
 }
 
-// eachIsNeeded checks that nothing is missing with the commands, with what is
-// useful and without, and something without any one of them.
+// eachIsNeeded checks that commands are sufficient, with or without the
+// optional commands, and that omitting any of them causes a permission error.
 func eachIsNeeded(t *testing.T, commands []string, missing func(t *testing.T, commands []string) []error) {
 	t.Helper()
 	all := slices.Concat(commands, useful)
 	if missed := missing(t, all); missed != nil {
-		t.Errorf("more is needed: %v", missed)
+		t.Errorf("with required and optional commands: got %v, want no errors", missed)
 	}
 	if missed := missing(t, append(slices.Clone(commands), ping)); missed != nil {
-		t.Errorf("more is needed without what is useful: %v", missed)
+		t.Errorf("without optional commands: got %v, want no errors", missed)
 	}
 	for _, command := range commands {
 		without := slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command })
 		missed := missing(t, without)
 		name := strings.TrimPrefix(command, "+")
 		if !slices.ContainsFunc(missed, saysSo) {
-			t.Errorf("%s can be left out, or its lack is not told: %v", name, missed)
+			t.Errorf("without %s: got %v, want a permission error", name, missed)
 		}
 	}
 	for _, command := range useful {
@@ -445,13 +449,13 @@ func eachIsNeeded(t *testing.T, commands []string, missing func(t *testing.T, co
 		}
 	}
 	if missed := missing(t, commands); !slices.ContainsFunc(missed, saysSo) {
-		t.Errorf("without INFO and PING: %v", missed)
+		t.Errorf("without INFO and PING: got %v, want a permission error", missed)
 	}
 }
 
-// Two options of a node need a command more each. Where that is denied there is no
-// connection, and the reason is told.
-func TestOptionsNeedTheirCommands(t *testing.T) {
+// The DB and ClientName options each require one more command. If it is denied,
+// Connect returns a permission error.
+func TestNodeOptionsRequireExtraACLCommands(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
 	for command, set := range map[string]func(o *redis.Options){
@@ -462,25 +466,25 @@ func TestOptionsNeedTheirCommands(t *testing.T) {
 			s.options = redis.Options{Addr: s.Addr()}
 			set(&s.options)
 			if missed := missing(t, s, others); len(missed) != 1 || !saysSo(missed[0]) {
-				t.Errorf("%s can be left out, or its lack is not told at once: %v", command, missed)
+				t.Errorf("without %s: got %v, want one permission error from Connect", command, missed)
 			}
 			if missed := missing(t, s, append(slices.Clone(others), command)); missed != nil {
-				t.Errorf("more is needed than %s: %v", command, missed)
+				t.Errorf("with %s: got %v, want no errors", command, missed)
 			}
 		}
 	}
 }
 
-// saysSo reports whether err is about permissions, in the words of a version or
-// another for commands and for scripts.
+// saysSo reports whether err is a permission error. The message depends on the
+// Redis version and on whether a script ran the command.
 func saysSo(err error) bool {
 	return slices.ContainsFunc([]string{"NOPERM", "ACL failure in script", "can't run this command"}, func(words string) bool {
 		return strings.Contains(err.Error(), words)
 	})
 }
 
-// missing does everything a connection can do as a user who may run these
-// commands, and returns what did not work.
+// missing exercises a connection as a user restricted to commands, and returns
+// the errors. It does not use fencing tokens.
 func missing(t *testing.T, s *realServer, commands []string) (missed []error) {
 	t.Helper()
 	s.permit(t, commands...)
@@ -527,20 +531,19 @@ func missing(t *testing.T, s *realServer, commands []string) (missed []error) {
 	return missed
 }
 
-// A key that the node refuses to this user is the answer for that key, not for
-// those of other callers that travel with it. Redis checks all the keys of a
-// script against the user's patterns before it runs it.
-func TestAKeyThatIsNotPermittedDoesNotSpoilOthers(t *testing.T) {
+// Redis checks all of a script's keys against the ACL before running it. A
+// denied key must not fail the other operations in its flight.
+func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
 	s.permit(t, slices.Concat(needed, useful, []string{"resetkeys", "~ours:*"})...)
 	c := dialConn(t, s.node(), hang)
-	for _, scripted := range []string{"unknown", "known"} { // to the node
+	for _, scripted := range []string{"unknown", "known"} { // whether the node has cached the scripts
 		s.do(t, "set", "theirs", "t")
 		for _, step := range []struct {
 			what   string
 			flight []*Op
-			one    string // what one of ours is answered
+			one    string // expected reply for each permitted key
 		}{
 			{"acquire", mustSend(t, c, acquireOp("ours:1", "t", time.Minute), acquireOp("theirs", "t", time.Minute), acquireOp("ours:2", "t", time.Minute)), "granted"},
 			{"extend", mustSend(t, c, extendOp("ours:1", "t", time.Hour), extendOp("theirs", "t", time.Hour), extendOp("ours:2", "t", time.Hour)), "granted"},
@@ -560,8 +563,8 @@ func TestAKeyThatIsNotPermittedDoesNotSpoilOthers(t *testing.T) {
 	}
 }
 
-// missingFences does what there is to do with fences as a user who may run these
-// commands, and returns what did not work.
+// missingFences runs the fenced operations as a user restricted to commands,
+// and returns the errors.
 func missingFences(t *testing.T, s *realServer, commands []string) (missed []error) {
 	t.Helper()
 	s.permit(t, commands...)
@@ -578,14 +581,15 @@ func missingFences(t *testing.T, s *realServer, commands []string) (missed []err
 		fencedOp(acquireOp("f", "t", time.Minute), now),
 	} {
 		if got := mustSend(t, c, op)[0].Reply; got.Vote != quorum.Granted {
-			missed = append(missed, fmt.Errorf("%v with a fence: %v: %w", op.Kind, got.Vote, got.Err))
+			missed = append(missed, fmt.Errorf("fenced %v: %v: %w", op.Kind, got.Vote, got.Err))
 		}
 	}
 	return missed
 }
 
-// A member of a cluster says how many nodes that has only to a user who may ask.
-func TestClusterMemberIsAVoterIfItMaySaySo(t *testing.T) {
+// Without CLUSTER INFO the cluster's size is unknown, so the node can vote only
+// with Config.AllowUnidentified.
+func TestClusterMemberNeedsClusterInfoToVote(t *testing.T) {
 	t.Parallel()
 	s := startClusterMember(t)
 	all := slices.Concat(needed, useful)
@@ -594,25 +598,26 @@ func TestClusterMemberIsAVoterIfItMaySaySo(t *testing.T) {
 	if _, err := l.TryAcquire(context.Background(), "k"); !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "CLUSTER INFO") {
 		t.Errorf("without +cluster|info: %v", err)
 	}
-	cycle(t, onServers(t, []Node{s.node()}, patient()), "k") // allows it
+	cycle(t, onServers(t, []Node{s.node()}, patient()), "k") // this configuration sets AllowUnidentified
 	s.permit(t, append(all, "+cluster|info")...)
 	cfg := patient()
 	cfg.AllowUnidentified = false
 	cycle(t, onServers(t, []Node{s.node()}, cfg), "k")
 }
 
-// Of a script that was refused as a whole it is known that it has done nothing,
-// and nothing is released on its account. So it must be true: here of everything
-// that can be brought about on a real server.
-func TestRefusedScriptHasDoneNothing(t *testing.T) {
+// No release is sent for an acquire whose script was rejected outright, so such
+// a script must have no effect. This test covers each rejection that can be
+// provoked on a real server.
+func TestRejectedScriptHasNoEffect(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		cluster bool
 		begin   func(t *testing.T, s *realServer)
 		end     func(t *testing.T, s *realServer)
 		want    string
-		needs   int // the first version in which it is so
-		// extends: they are refused too, not only what needs memory.
+		needs   int // minimum major version of Redis
+		// extends is set if extensions are also rejected, although they need no
+		// memory.
 		extends bool
 	}{
 		"replica": {
@@ -642,10 +647,11 @@ func TestRefusedScriptHasDoneNothing(t *testing.T) {
 			end:   func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 0) },
 			want:  "OOM",
 		},
-		"no snapshots": {
+		"failed snapshot": {
 			begin: func(t *testing.T, s *realServer) {
 				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
-				// There is no renaming a file to the name of a directory with something in it.
+				// BGSAVE fails because it cannot rename a file over a nonempty
+				// directory.
 				if err := os.MkdirAll(filepath.Join(dir, "dump.rdb", "x"), 0o700); err != nil {
 					t.Fatal(err)
 				}
@@ -660,7 +666,7 @@ func TestRefusedScriptHasDoneNothing(t *testing.T) {
 			want:    "MISCONF",
 			extends: true,
 		},
-		"another's script": {
+		"busy with another script": {
 			begin: func(t *testing.T, s *realServer) {
 				s.do(t, "config", "set", "lua-time-limit", 1)
 				endless := redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1, ReadTimeout: hang})
@@ -673,35 +679,35 @@ func TestRefusedScriptHasDoneNothing(t *testing.T) {
 					<-ended
 					endless.Close()
 				})
-				eventually(t, "it is busy", true, func() bool {
+				eventually(t, "server is busy", true, func() bool {
 					return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY")
 				})
 			},
 			end: func(t *testing.T, s *realServer) {
 				s.do(t, "script", "kill")
-				eventually(t, "it is idle", nil, func() error { return s.admin.Ping(context.Background()).Err() })
+				eventually(t, "PING after SCRIPT KILL", nil, func() error { return s.admin.Ping(context.Background()).Err() })
 			},
 			want:    "BUSY",
 			extends: true,
 		},
-		"cluster without slots": { // it holds nothing before
+		"cluster without slots": { // the setup below stores no keys either
 			cluster: true,
 			begin:   func(t *testing.T, s *realServer) {},
 			end:     func(t *testing.T, s *realServer) {},
 			want:    "CLUSTERDOWN",
 			extends: true,
 		},
-		"no permission for keys of this name": {
+		"key denied by ACL": {
 			begin: func(t *testing.T, s *realServer) {
 				s.do(t, "acl", "setuser", "default", "resetkeys", "~free", "~held", "~own")
 			},
 			end:     func(t *testing.T, s *realServer) { s.do(t, "acl", "setuser", "default", "~*") },
-			want:    "NOPERM", // it may be about one of the keys: not for sure
+			want:    "NOPERM", // may apply to only one key, so Reply.Nothing is false
 			extends: true,
 		},
 	} {
 		if test.needs > serverVersion(t) {
-			continue // scripts go on there
+			continue // older versions run the script anyway
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -718,7 +724,7 @@ func TestRefusedScriptHasDoneNothing(t *testing.T) {
 			}
 			defer c.Close()
 			now := micros()
-			// A connection that has sent everything before, so that scripts are known.
+			// Load the scripts and create the initial keys.
 			mustSend(t, c, fencedOp(acquireOp("own", "t", time.Hour), now), stampOp("own", "t", now), fencedOp(extendOp("own", "t", time.Minute), 0))
 			mustSend(t, c, fencedOp(acquireOp("held", "other", time.Hour), now))
 			before := everything(t, s)
@@ -739,7 +745,7 @@ func TestRefusedScriptHasDoneNothing(t *testing.T) {
 					t.Errorf("%v of %q: %+v, want %s", op.Kind, op.Key, r, test.want)
 				}
 				if sure := op.Kind == OpAcquire && test.want != "NOPERM"; r.Nothing != sure {
-					t.Errorf("%v of %q has done nothing for sure: %v", op.Kind, op.Key, r.Nothing)
+					t.Errorf("%v of %q: got Reply.Nothing %v, want %v", op.Kind, op.Key, r.Nothing, sure)
 				}
 			}
 			after := everything(t, s)
@@ -750,19 +756,19 @@ func TestRefusedScriptHasDoneNothing(t *testing.T) {
 				}
 			}
 			if len(after) != len(before) {
-				t.Errorf("%d keys, were %d", len(after), len(before))
+				t.Errorf("got %d keys, want %d", len(after), len(before))
 			}
 		})
 	}
 }
 
-// stored is what a server stores under a key.
+// stored holds a key's value and remaining TTL.
 type stored struct {
 	value string
 	left  time.Duration
 }
 
-// everything is all that the server stores.
+// everything returns the value and TTL of every key on s.
 func everything(t *testing.T, s *realServer) map[string]*stored {
 	t.Helper()
 	all := map[string]*stored{}
@@ -774,19 +780,20 @@ func everything(t *testing.T, s *realServer) map[string]*stored {
 	return all
 }
 
-// A script that fails in the middle has done its work for some of its keys, and
-// does not count as one that has done nothing.
-func TestScriptThatFailsHalfWayMayHaveDoneSomething(t *testing.T) {
+// A script that fails partway may have written some keys, so Reply.Nothing must
+// be false.
+func TestPartialScriptFailureHasUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	// EXISTS is asked only of a counter that is not there, or is no string.
+	// Deny EXISTS. The script calls it only if a fence counter is missing or is
+	// not a string, so it fails at the second key.
 	s.permit(t, slices.Concat(needed, useful, []string{"+time"})...)
 	now := micros()
 	s.do(t, "set", counterKey("first"), now.String())
 	c := dialConn(t, s.node(), hang)
 	flight := mustSend(t, c, fencedOp(acquireOp("first", "t", time.Hour), now), fencedOp(acquireOp("second", "t", time.Hour), now))
 	if s.do(t, "get", "first") != "t" {
-		t.Error("the first is not set: the test shows nothing")
+		t.Error("test is ineffective: the script did not set the first key")
 	}
 	for _, op := range flight {
 		if r := op.Reply; r.Vote != quorum.Unknown || r.Nothing || !saysSo(r.Err) {
@@ -795,9 +802,10 @@ func TestScriptThatFailsHalfWayMayHaveDoneSomething(t *testing.T) {
 	}
 }
 
-// A server that takes no connection says why and hangs up. That is told, not what became of
-// the socket, whether the server was faster or this client.
-func TestReasonToHangUpIsTold(t *testing.T) {
+// A server that rejects a connection sends an error and closes the socket. The
+// client must report the server's error instead of the socket error, whichever
+// side writes first.
+func TestRejectedConnectionReportsServerError(t *testing.T) {
 	for text, remedy := range map[string]string{
 		"ERR max number of clients reached": "CONFIG SET maxclients",
 		"DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user.": "protected-mode no",
@@ -813,10 +821,10 @@ func TestReasonToHangUpIsTold(t *testing.T) {
 						o.Password = password
 						l := newLocker(t, []Node{Redis(o)}, Config{AllowUnidentified: true})
 						if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), text) {
-							t.Errorf("got %v", err)
+							t.Errorf("got %v, want an error containing %q", err, text)
 						}
 						r := audited(t, l)
-						wantFound(t, r, r.Nodes[0].Node, "problem: takes no work from this client: "+text, remedy)
+						wantFound(t, r, r.Nodes[0].Node, "problem: rejects this client: "+text, remedy)
 					})
 				})
 			}
@@ -824,9 +832,9 @@ func TestReasonToHangUpIsTold(t *testing.T) {
 	}
 }
 
-// While a script runs for long, a node says nothing of itself. That passes, and is no
-// reason to let it vote unidentified.
-func TestBusyNodeIsAskedAgain(t *testing.T) {
+// A node that is busy with a script rejects INFO. The condition is temporary,
+// so the node must be identified later instead of voting unidentified.
+func TestBusyNodeIsIdentifiedLater(t *testing.T) {
 	for _, unidentified := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newRespServer(t, respfake.Options{})
@@ -836,22 +844,22 @@ func TestBusyNodeIsAskedAgain(t *testing.T) {
 			}
 			l := newLocker(t, []Node{Redis(respOptions(s, 0))}, Config{AllowUnidentified: unidentified})
 			_, err := l.TryAcquire(t.Context(), "k")
-			if err == nil || !strings.Contains(err.Error(), "BUSY Redis is busy") || !strings.Contains(err.Error(), "it passes") || strings.Contains(err.Error(), "Unidentified") {
-				t.Errorf("got %v", err)
+			if err == nil || !strings.Contains(err.Error(), "BUSY Redis is busy") || !strings.Contains(err.Error(), "wait for the script to finish") || strings.Contains(err.Error(), "Unidentified") {
+				t.Errorf("got %v, want BUSY with advice to wait and no mention of AllowUnidentified", err)
 			}
 			for _, command := range []string{"info", "client", "set"} {
 				s.Reply(command, "")
 			}
 			time.Sleep(time.Second)
 			if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), "quarantined") {
-				t.Errorf("afterwards: %v, want its quarantine", err)
+				t.Errorf("after the script: got %v, want a quarantine error", err)
 			}
 		})
 	}
 }
 
-// Every remedy, carried out on a real server, ends what it is for.
-func TestRemediesHelp(t *testing.T) {
+// Applying the remedy that Audit suggests clears the finding on a real server.
+func TestAuditRemediesClearFindings(t *testing.T) {
 	t.Parallel()
 	admin := func(args ...any) func(t *testing.T, s *realServer) {
 		return func(t *testing.T, s *realServer) { s.do(t, args...) }
@@ -864,26 +872,26 @@ func TestRemediesHelp(t *testing.T) {
 		mend   func(t *testing.T, s *realServer)
 	}{
 		"no password": {
-			ill: admin("config", "set", "requirepass", "pw"), says: "NOAUTH", remedy: "give this client the node's password",
+			ill: admin("config", "set", "requirepass", "pw"), says: "NOAUTH", remedy: "configure the node's password",
 			mend: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
 		},
 		"wrong password": {
 			ill: func(t *testing.T, s *realServer) {
 				s.do(t, "config", "set", "requirepass", "pw")
 				s.options.Password = "wrong"
-			}, says: "WRONGPASS", remedy: "correct the user or the password",
+			}, says: "WRONGPASS", remedy: "correct the client's username or password",
 			mend: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
 		},
 		"wrong database": {
-			ill: func(_ *testing.T, s *realServer) { s.options.DB = 99 }, says: "DB index", remedy: "have this client use a database that the node has",
+			ill: func(_ *testing.T, s *realServer) { s.options.DB = 99 }, says: "DB index", remedy: "use an existing database",
 			mend: func(t *testing.T, s *realServer) { s.options.DB = 15 },
 		},
-		"wrong name": {
+		"invalid client name": {
 			ill: func(_ *testing.T, s *realServer) { s.options.ClientName = "a b" }, says: "Client names cannot", remedy: "a ClientName without spaces",
 			mend: func(t *testing.T, s *realServer) { s.options.ClientName = "ab" },
 		},
 		"too many clients": {
-			ill: admin("config", "set", "maxclients", 1), says: "ERR max number of clients", remedy: "CONFIG SET maxclients to more",
+			ill: admin("config", "set", "maxclients", 1), says: "ERR max number of clients", remedy: "raise the limit with CONFIG SET maxclients",
 			mend: admin("config", "set", "maxclients", 100),
 		},
 		"busy": {
@@ -892,15 +900,15 @@ func TestRemediesHelp(t *testing.T) {
 				other := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: hang, MaxRetries: -1})
 				t.Cleanup(func() { other.Close() })
 				go other.Eval(context.Background(), "while true do end", nil)
-				eventually(t, "it is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
+				eventually(t, "server is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
 			}, says: "BUSY", remedy: "SCRIPT KILL",
 			mend: admin("script", "kill"),
 		},
 		"EVAL renamed": {
-			args: []string{"--rename-command", "EVAL", "other"}, says: "run eval", remedy: "it does not know EVAL: take rename-command out of its configuration and restart it",
+			args: []string{"--rename-command", "EVAL", "other"}, says: "run eval", remedy: "to enable EVAL, remove rename-command from the node's configuration and restart it",
 		},
 		"INFO renamed": {
-			args: []string{"--rename-command", "INFO", "other"}, says: "does not say what it is", remedy: "it does not know INFO: take rename-command out of its configuration and restart it",
+			args: []string{"--rename-command", "INFO", "other"}, says: "does not report its identity", remedy: "to enable INFO, remove rename-command from the node's configuration and restart it",
 		},
 		"EVAL denied": {
 			ill: admin("acl", "setuser", "default", "-eval"), says: "run eval", remedy: "ACL SETUSER … +eval",
@@ -913,15 +921,15 @@ func TestRemediesHelp(t *testing.T) {
 			}, says: "NOPERM", remedy: "ACL SETUSER … +select",
 			mend: admin("acl", "setuser", "locker", "+select"),
 		},
-		"no memory": {
-			ill: admin("config", "set", "maxmemory", 1), says: "writes nothing (OOM", remedy: "CONFIG SET maxmemory",
+		"out of memory": {
+			ill: admin("config", "set", "maxmemory", 1), says: "rejects writes (OOM", remedy: "CONFIG SET maxmemory",
 			mend: admin("config", "set", "maxmemory", 0),
 		},
 		"no replicas": {
-			ill: admin("config", "set", "min-replicas-to-write", 1), says: "writes nothing (NOREPLICAS", remedy: "CONFIG SET min-replicas-to-write 0",
+			ill: admin("config", "set", "min-replicas-to-write", 1), says: "rejects writes (NOREPLICAS", remedy: "CONFIG SET min-replicas-to-write 0",
 			mend: admin("config", "set", "min-replicas-to-write", 0),
 		},
-		"no snapshots": {
+		"failed snapshot": {
 			ill: func(t *testing.T, s *realServer) {
 				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
 				if err := os.MkdirAll(filepath.Join(dir, "dump.rdb", "x"), 0o700); err != nil {
@@ -930,7 +938,7 @@ func TestRemediesHelp(t *testing.T) {
 				s.do(t, "config", "set", "save", "3600 1")
 				s.do(t, "bgsave")
 				s.saved(t, "err")
-			}, says: "writes nothing (MISCONF", remedy: "writes go on once a BGSAVE has gone well",
+			}, says: "rejects writes (MISCONF", remedy: "writes resume after a successful BGSAVE",
 			mend: func(t *testing.T, s *realServer) {
 				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
 				if err := os.RemoveAll(filepath.Join(dir, "dump.rdb")); err != nil {
@@ -945,7 +953,7 @@ func TestRemediesHelp(t *testing.T) {
 				if err := s.Kill(); err != nil {
 					t.Fatal(err)
 				}
-			}, says: "refused", remedy: "see whether it is up, and listens on this port",
+			}, says: "refused", remedy: "check that the node is running and listens on this port",
 			mend: func(t *testing.T, s *realServer) {
 				if err := s.Restart(context.Background(), redisproc.Keep); err != nil {
 					t.Fatal(err)
@@ -966,40 +974,40 @@ func TestRemediesHelp(t *testing.T) {
 				return r, found(r, r.Nodes[0].Node)
 			}
 			if _, text := look(s); !strings.Contains(text, test.says) || !strings.Contains(text, test.remedy) {
-				t.Errorf("found\n%s\nwant %q and %q", text, test.says, test.remedy)
+				t.Errorf("got findings\n%s\nwant %q and %q", text, test.says, test.remedy)
 			}
-			if test.mend == nil { // without what was in its configuration
+			if test.mend == nil { // the remedy is to start without test.args
 				s = startServer(t, redisproc.Options{})
 			} else {
 				test.mend(t, s)
 			}
 			if _, text := look(s); strings.Contains(text, test.says) || strings.Contains(text, test.remedy) {
-				t.Errorf("afterwards still\n%s", text)
+				t.Errorf("finding remains after the remedy:\n%s", text)
 			}
 		})
 	}
 }
 
-// saved waits until the last snapshot has ended so.
+// saved waits until no BGSAVE is running and the last one has the given status,
+// "ok" or "err".
 func (s *realServer) saved(t *testing.T, how string) {
 	t.Helper()
-	eventually(t, "the snapshot", true, func() bool {
+	eventually(t, "BGSAVE finished with the expected status", true, func() bool {
 		info, _ := s.do(t, "info", "persistence").(string)
 		return strings.Contains(info, "rdb_last_bgsave_status:"+how) && strings.Contains(info, "rdb_bgsave_in_progress:0")
 	})
 }
 
-// What is not known is quoted, and nobody is sent to look in the wrong place.
+// Guessing a remedy for an unrecognized error would mislead the operator.
 func TestUnknownCauseHasNoRemedy(t *testing.T) {
 	for _, err := range []error{errors.New("the tunnel is gone"), rediserr.Error("ERR the moon is full"), net.ErrClosed} {
 		if got := rediserr.Remedy(err); got != "" {
-			t.Errorf("%v: %s", err, got)
+			t.Errorf("Remedy(%v) = %q, want no remedy", err, got)
 		}
 	}
 }
 
-// Whoever looks at a server ends no connection of others.
-func TestAuditKillsNobody(t *testing.T) {
+func TestAuditKeepsOtherConnectionsOpen(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
 	bystander := dialConn(t, s.node(), hang)
@@ -1007,18 +1015,18 @@ func TestAuditKillsNobody(t *testing.T) {
 	mustSend(t, bystander, acquireOp("k", "t", time.Minute))
 }
 
-// What a library knows of TLS, or of the way to a server, has its remedy too.
-func TestRemediesOnTheWayHelp(t *testing.T) {
+// Audit also suggests remedies for TLS errors, which are not Redis replies.
+func TestAuditSuggestsTLSRemedies(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		ill    func(t *testing.T, s *realServer)
 		remedy string
 	}{
-		"unknown authority": {func(_ *testing.T, s *realServer) { s.options.TLSConfig.RootCAs = x509.NewCertPool() }, "TLSConfig.RootCAs"},
-		"another's name":    {func(_ *testing.T, s *realServer) { s.options.TLSConfig.ServerName = "other.example" }, "set TLSConfig.ServerName to one"},
-		"no TLS there":      {func(_ *testing.T, s *realServer) { s.options.Addr = s.Addr() }, "whether this port of it is for TLS"},
-		"TLS there":         {func(_ *testing.T, s *realServer) { s.options.TLSConfig = nil }, ""},
-		"no certificate": {func(t *testing.T, s *realServer) {
+		"unknown authority":       {func(_ *testing.T, s *realServer) { s.options.TLSConfig.RootCAs = x509.NewCertPool() }, "TLSConfig.RootCAs"},
+		"wrong server name":       {func(_ *testing.T, s *realServer) { s.options.TLSConfig.ServerName = "other.example" }, "set TLSConfig.ServerName to one"},
+		"TLS to a plaintext port": {func(_ *testing.T, s *realServer) { s.options.Addr = s.Addr() }, "whether this port uses TLS"},
+		"plaintext to a TLS port": {func(_ *testing.T, s *realServer) { s.options.TLSConfig = nil }, ""},
+		"no client certificate": {func(t *testing.T, s *realServer) {
 			s.do(t, "config", "set", "tls-auth-clients", "yes")
 			t.Cleanup(func() { s.do(t, "config", "set", "tls-auth-clients", "no") })
 		}, "TLSConfig.Certificates"},
@@ -1030,29 +1038,28 @@ func TestRemediesOnTheWayHelp(t *testing.T) {
 			test.ill(t, s)
 			r := audited(t, onServers(t, []Node{s.node()}, patient()))
 			if text := found(r, r.Nodes[0].Node); !strings.Contains(text, test.remedy) || !strings.Contains(text, "does not answer") {
-				t.Errorf("found\n%s\nwant %q", text, test.remedy)
+				t.Errorf("got findings\n%s\nwant %q", text, test.remedy)
 			} else {
 				t.Log(text)
 			}
 			if s.options = right; test.remedy == "TLSConfig.Certificates" {
-				return // a certificate that the server accepts is not at hand
+				return // the test has no client certificate to apply the remedy with
 			}
 			r = audited(t, onServers(t, []Node{s.node()}, patient()))
 			if !r.QuorumMayVote {
-				t.Errorf("afterwards still\n%s", found(r, r.Nodes[0].Node))
+				t.Errorf("no quorum after the remedy:\n%s", found(r, r.Nodes[0].Node))
 			}
 		})
 	}
 }
 
-// What real servers say when they are not well is what the tests of replies
-// suppose.
-func TestServersThatAreNotWellSaySo(t *testing.T) {
+// Real servers send the error replies that other tests inject into fake ones.
+func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 	t.Parallel()
 	writes := []OpKind{OpAcquire, OpExtend, OpRelease}
 	scripted := writes
 	if serverVersion(t) < 7 {
-		scripted = writes[:1] // scripts write without replicas there
+		scripted = writes[:1] // before Redis 7, scripts ignore min-replicas-to-write
 	}
 	for name, test := range map[string]struct {
 		cluster bool
@@ -1077,7 +1084,7 @@ func TestServersThatAreNotWellSaySo(t *testing.T) {
 			begin:   func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 1) },
 			end:     func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 0) },
 			want:    "OOM",
-			failing: []OpKind{OpAcquire}, // so that what is held can be let go
+			failing: []OpKind{OpAcquire}, // held locks can still be released
 		},
 		"no permission": {
 			begin: func(t *testing.T, s *realServer) {
@@ -1102,8 +1109,9 @@ func TestServersThatAreNotWellSaySo(t *testing.T) {
 			s := startServer(t, o)
 			ctx, cancel := context.WithTimeout(context.Background(), hang)
 			defer cancel()
-			// The extension is by more than the key has, or the script writes nothing
-			// if it runs within the millisecond, and a replica is content.
+			// Extend beyond the key's original TTL. Otherwise the script would
+			// skip the write if it ran in the same millisecond, and a replica
+			// would accept it.
 			send := func(c Conn) ([]*Op, error) {
 				flight := flightOf(acquireOp("a", "t", time.Hour), acquireOp("b", "t", time.Hour),
 					extendOp("held", "t", 2*time.Hour), inspectOp("held"), releaseOp("held", "t"), releaseOp("none", "t"))
@@ -1139,14 +1147,14 @@ func TestServersThatAreNotWellSaySo(t *testing.T) {
 			}
 			defer again.Close()
 			if flight, err := send(again); err != nil || strings.Contains(answers(flight), "unknown") {
-				t.Errorf("afterwards: %s, %v", answers(flight), err)
+				t.Errorf("after recovery: %s, %v", answers(flight), err)
 			}
 		})
 	}
 }
 
-// What the scripts do is tested on a real server. What stands for them on a
-// Redis in memory must pass the same test.
+// The Lua scripts and their Go equivalents on the fake server must pass the
+// same tests.
 func TestScripts(t *testing.T) {
 	t.Run("real server", func(t *testing.T) {
 		t.Parallel()
@@ -1157,13 +1165,13 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// Times are in seconds and far apart, so that it does not matter how long
-// anything takes.
+// scriptsWork checks the release and extend scripts on rdb. The TTLs are
+// hundreds of seconds apart, so the machine's speed does not matter.
 func scriptsWork(t *testing.T, rdb *redis.Client) {
 	ctx := context.Background()
 	const short, long, longer = "100000", "500000", "900000" // ms
-	// prepare leaves the server with these: a and b are t's and short, foreign is
-	// another's, list is no string, eternal is t's without expiry, and nothing else.
+	// prepare resets the server before each case. The caller's lock token is
+	// "t".
 	prepare := func(t *testing.T) {
 		t.Helper()
 		_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
@@ -1180,7 +1188,8 @@ func scriptsWork(t *testing.T, rdb *redis.Client) {
 			t.Fatal(err)
 		}
 	}
-	// state is what the keys are and about how long they have, in 100 s.
+	// state lists each existing key with its value or type, and its TTL in
+	// units of 100 s.
 	state := func(t *testing.T) string {
 		t.Helper()
 		var all []string
@@ -1216,18 +1225,18 @@ func scriptsWork(t *testing.T, rdb *redis.Client) {
 		args   []string
 		want   any
 		after  string
-		again  any // the same call once more; nil: the same
+		again  any // expected reply to a second, identical call; nil means want
 	}{
 		{OpRelease, "own", []string{"a"}, []string{"t"}, int64(1),
 			"b t 1, foreign other 1, list list-1, eternal t -1", []any{int64(0)}},
 		{OpRelease, "all own", []string{"a", "b"}, []string{"t", "t"}, int64(2),
 			"foreign other 1, list list-1, eternal t -1", []any{int64(0), int64(0)}},
-		{OpRelease, "another's", []string{"foreign"}, []string{"t"}, []any{"other"}, untouched, nil},
+		{OpRelease, "foreign token", []string{"foreign"}, []string{"t"}, []any{"other"}, untouched, nil},
 		{OpRelease, "missing", []string{"missing"}, []string{"t"}, []any{int64(0)}, untouched, nil},
 		{OpRelease, "list", []string{"list"}, []string{"t"}, []any{int64(0)}, untouched, nil},
-		{OpRelease, "no token", []string{"a", "missing"}, []string{"", ""}, []any{"t", int64(0)}, untouched, nil},
-		{OpRelease, "almost the token", []string{"a", "a", "a"}, []string{"t ", "T", "t\x00"}, []any{"t", "t", "t"}, untouched, nil},
-		{OpRelease, "eternal", []string{"eternal"}, []string{"t"}, int64(1),
+		{OpRelease, "empty token", []string{"a", "missing"}, []string{"", ""}, []any{"t", int64(0)}, untouched, nil},
+		{OpRelease, "similar tokens", []string{"a", "a", "a"}, []string{"t ", "T", "t\x00"}, []any{"t", "t", "t"}, untouched, nil},
+		{OpRelease, "no TTL", []string{"eternal"}, []string{"t"}, int64(1),
 			"a t 1, b t 1, foreign other 1, list list-1", []any{int64(0)}},
 		{OpRelease, "mixed", []string{"foreign", "a", "missing", "list", "b"}, []string{"t", "t", "t", "t", "x"},
 			[]any{"other", int64(1), int64(0), int64(0), "t"}, "b t 1, foreign other 1, list list-1, eternal t -1",
@@ -1241,14 +1250,14 @@ func scriptsWork(t *testing.T, rdb *redis.Client) {
 			"a t 5, b t 1, foreign other 1, list list-1, eternal t -1", nil},
 		{OpExtend, "all own", []string{"a", "b"}, []string{"t", "t", long, longer}, int64(2),
 			"a t 5, b t 9, foreign other 1, list list-1, eternal t -1", nil},
-		{OpExtend, "by less", []string{"a"}, []string{"t", "1"}, int64(1), untouched, nil},
-		{OpExtend, "by less and more", []string{"a", "b"}, []string{"t", "t", "1", long}, int64(2),
+		{OpExtend, "shorter TTL", []string{"a"}, []string{"t", "1"}, int64(1), untouched, nil},
+		{OpExtend, "shorter and longer TTLs", []string{"a", "b"}, []string{"t", "t", "1", long}, int64(2),
 			"a t 1, b t 5, foreign other 1, list list-1, eternal t -1", nil},
-		{OpExtend, "another's", []string{"foreign"}, []string{"t", long}, []any{"other"}, untouched, nil},
+		{OpExtend, "foreign token", []string{"foreign"}, []string{"t", long}, []any{"other"}, untouched, nil},
 		{OpExtend, "missing", []string{"missing"}, []string{"t", long}, []any{int64(0)}, untouched, nil},
 		{OpExtend, "list", []string{"list"}, []string{"t", long}, []any{int64(0)}, untouched, nil},
-		{OpExtend, "no token", []string{"missing"}, []string{"", long}, []any{int64(0)}, untouched, nil},
-		{OpExtend, "eternal", []string{"eternal"}, []string{"t", long}, int64(1),
+		{OpExtend, "empty token", []string{"missing"}, []string{"", long}, []any{int64(0)}, untouched, nil},
+		{OpExtend, "no TTL", []string{"eternal"}, []string{"t", long}, int64(1),
 			"a t 1, b t 1, foreign other 1, list list-1, eternal t 5", nil},
 		{OpExtend, "mixed", []string{"foreign", "a", "missing", "list", "b"}, []string{"t", "t", "t", "t", "x", long, long, long, long, long},
 			[]any{"other", int64(1), int64(0), int64(0), "t"}, "a t 5, b t 1, foreign other 1, list list-1, eternal t -1", nil},
@@ -1268,10 +1277,10 @@ func scriptsWork(t *testing.T, rdb *redis.Client) {
 					t.Fatal(err)
 				}
 				if !reflect.DeepEqual(got, want) {
-					t.Errorf("it answers %#v, want %#v", got, want)
+					t.Errorf("got reply %#v, want %#v", got, want)
 				}
 				if got := state(t); got != test.after {
-					t.Errorf("it leaves %s\nwant %s", got, test.after)
+					t.Errorf("got keys %s\nwant %s", got, test.after)
 				}
 				if test.again != nil {
 					want = test.again

@@ -19,8 +19,8 @@ import (
 
 var ticks = flag.Int("zones.ticks", 20, "number of ticks in each case of TestSimultaneousCallersHaveOneWinner")
 
-// zonedLockers returns a Locker for each host. Host i is next to server
-// i%len(servers), and a round trip of 2 ms from the others.
+// zonedLockers returns a Locker for each host. Host i connects directly to
+// server i%len(servers), and has a round-trip time of 2 ms to the others.
 func zonedLockers(t *testing.T, servers []*realServer, hosts int, cfg Config) []*Locker {
 	var remote []Node
 	for _, s := range servers {
@@ -41,8 +41,9 @@ func zonedLockers(t *testing.T, servers []*realServer, hosts int, cfg Config) []
 	return lockers
 }
 
-// countWinners calls try on all lockers at once. A winner keeps its lock, by
-// calling hold, until every other call has won or returned.
+// countWinners calls try on all lockers concurrently and returns how many
+// acquired the lock. A winner must call hold, which blocks until every other
+// call has won or returned.
 func countWinners(t *testing.T, lockers []*Locker, try func(l *Locker, hold func()) error) int {
 	var decided, returned sync.WaitGroup
 	var winners atomic.Int32
@@ -124,7 +125,7 @@ func TestSimultaneousCallersHaveOneWinner(t *testing.T) {
 			}
 			t.Logf("%d of %d ticks had one winner; %d calls retried", good, tick, retried.Load())
 			if good != tick || retried.Load() == 0 {
-				t.Error("a free key has no winner, or no vote was split")
+				t.Error("want exactly one winner per tick, and at least one split vote")
 			}
 		})
 	}
@@ -153,13 +154,13 @@ func TestTryAcquireWithPartlyHeldKey(t *testing.T) {
 	const timeout = 500 * time.Millisecond
 	for _, test := range []struct {
 		name    string
-		holders []string      // of the first nodes
-		ttl     time.Duration // of their keys
-		lag     time.Duration // of the third node
+		holders []string      // lock tokens stored on the first nodes
+		ttl     time.Duration // TTL of those keys
+		lag     time.Duration // reply delay of the third node
 		want    error
 	}{
-		{"split that ends", []string{"a", "b"}, timeout / 2, 0, nil},
-		{"split that lasts", []string{"a", "b"}, time.Minute, 0, ErrHeld},
+		{"temporary split", []string{"a", "b"}, timeout / 2, 0, nil},
+		{"persistent split", []string{"a", "b"}, time.Minute, 0, ErrHeld},
 		{"split with a hung node", []string{"a"}, timeout / 16, 2 * timeout, nil},
 		{"stale key with a slow node", []string{"a"}, time.Minute, timeout * 2 / 5, nil},
 		{"stale key with a hung node", []string{"a"}, time.Minute, 2 * timeout, ErrNoQuorum},
@@ -201,7 +202,7 @@ func TestStaleTokenDoesNotOutvoteDistantNode(t *testing.T) {
 	}
 }
 
-func TestOverlappingTriesDoNotPassOnOldResult(t *testing.T) {
+func TestOverlappingTriesDoNotShareStaleResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})

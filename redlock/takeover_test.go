@@ -56,7 +56,7 @@ func TestExpiredResumedLeaseKeepsKey(t *testing.T) {
 		end(expired, clk)
 		shut(t, first)
 		if _, err := third.TryAcquire(t.Context(), key); !errors.Is(err, ErrHeld) {
-			t.Errorf("%s: two hold the key: TryAcquire returned %v", key, err)
+			t.Errorf("%s: TryAcquire returned %v, want ErrHeld while the second resumed lease is valid", key, err)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestTakeOverWithDocumentedACL(t *testing.T) {
 				t.Fatal(err)
 			}
 			if lease.Fence() != first.Fence() || lease.Token() == first.Token() || holderName(lease.Token()) != "worker" {
-				t.Errorf("got %v with fence %d after %v with fence %d", lease, lease.Fence(), first, first.Fence())
+				t.Errorf("got %v with fencing token %d after %v with fencing token %d", lease, lease.Fence(), first, first.Fence())
 			}
 			for _, l := range []*Locker{worker, producer} {
 				if _, err := l.TakeOver(t.Context(), key, token); !errors.Is(err, ErrLost) {
@@ -108,7 +108,7 @@ func TestTakeOverWithDocumentedACL(t *testing.T) {
 				t.Errorf("after the release: got %v, want ErrLost", err)
 			}
 			if next := acquire(t, producer, key); fenced && next.Fence() <= first.Fence() {
-				t.Errorf("fence %d follows %d", next.Fence(), first.Fence())
+				t.Errorf("got fencing token %d, want greater than %d", next.Fence(), first.Fence())
 			}
 		}
 	}
@@ -138,7 +138,9 @@ func TestConcurrentTakeOversHaveAtMostOneWinner(t *testing.T) {
 	}
 }
 
-// withHandedOverKey runs test in a bubble in which three nodes hold "k" for 30 s.
+// withHandedOverKey runs test in a synctest bubble with three nodes. The lease
+// first has acquired "k" for 30 s and has been handed over; l is a second
+// Locker that uses cfg.
 func withHandedOverKey(t *testing.T, cfg Config, test func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease)) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
@@ -187,7 +189,8 @@ func TestTakeOverIgnoresQuarantinedNodes(t *testing.T) {
 	}
 }
 
-// The node is down for longer than the worker's TTL, but not the key's.
+// The third node's outage is longer than the new holder's TTL, but shorter than
+// the TTL that the key already had.
 func TestTakeOverLeavesNoToken(t *testing.T) {
 	for _, missesSwap := range []bool{false, true} {
 		withHandedOverKey(t, Config{TTL: time.Second}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
@@ -241,7 +244,7 @@ func TestTakeOverReadsFenceFromMajority(t *testing.T) {
 		mem[0].Put(counterKey("k"), fmt.Sprint(int64(first.Fence())+1), time.Hour)
 		slow(mem[2:], 20*time.Millisecond)
 		if lease, err := l.TakeOver(t.Context(), "k", string(first.Token())); err != nil || lease.Fence() != first.Fence() {
-			t.Errorf("got fence %d and error %v, want fence %d", lease.Fence(), err, first.Fence())
+			t.Errorf("got fencing token %d and error %v, want %d and nil", lease.Fence(), err, first.Fence())
 		}
 	})
 }

@@ -17,9 +17,10 @@ import (
 
 type request struct{}
 
-// Every event tells which request it belongs to, also one that nobody has called for,
-// and the end of that request is not that of the lease.
-func TestAnEventHasTheContextOfItsCall(t *testing.T) {
+// Each event carries the context of the call that caused it. Background events,
+// such as renewals, carry the values of the acquiring call's context, but not
+// its cancellation.
+func TestTraceEventCarriesCallContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards told
 		var told []string
@@ -28,10 +29,10 @@ func TestAnEventHasTheContextOfItsCall(t *testing.T) {
 			defer mu.Unlock()
 			told = append(told, fmt.Sprintf("%s %v", what, ctx.Value(request{})))
 			if (ctx.Err() != nil) != ended {
-				t.Errorf("%s: %v", what, ctx.Err())
+				t.Errorf("%s: got context error %v, want canceled = %t", what, ctx.Err(), ended)
 			}
 		}
-		over := false // whether the calls' contexts have ended
+		over := false // whether the Released hook should see a canceled context
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second, Trace: &Trace{
 			Acquired: func(e AcquireEvent) { note("acquired", e.Context, false) },
@@ -54,7 +55,7 @@ func TestAnEventHasTheContextOfItsCall(t *testing.T) {
 		l.TryAcquire(ctx, "k")
 		cancel()
 		lease.KeepAlive()
-		time.Sleep(400 * time.Millisecond) // a renewal
+		time.Sleep(400 * time.Millisecond) // wait for one renewal
 		other, cancel := as("B")
 		lease.Extend(other, time.Second)
 		cancel()
@@ -78,16 +79,15 @@ func TestAnEventHasTheContextOfItsCall(t *testing.T) {
 			"acquired A", "acquired A", "extended true A", "extended false B", "released B",
 			"acquired C", "lost C", "extended false <nil>", "acquired D", "released C", "released D",
 		}
-		slices.Sort(told[len(told)-2:]) // Close releases all at once
+		slices.Sort(told[len(told)-2:]) // Close releases leases concurrently
 		if !slices.Equal(told, want) {
-			t.Errorf("%q\nwant\n%q", told, want)
+			t.Errorf("got events\n%q\nwant\n%q", told, want)
 		}
 	})
 }
 
-// What a program has in its contexts does not get into the log of one that prints
-// its events.
-func TestAPrintedEventShowsNoContext(t *testing.T) {
+// Context values may be secret, so logging an event must not reveal them.
+func TestFormattedTraceEventOmitsContext(t *testing.T) {
 	ctx := context.WithValue(t.Context(), request{}, "bearer")
 	for _, e := range []any{
 		AcquireEvent{Key: "k", Err: ErrHeld, Context: ctx},
@@ -101,16 +101,16 @@ func TestAPrintedEventShowsNoContext(t *testing.T) {
 		}
 		text := fmt.Sprintf("%v %+v %s %#v", e, e, e, e)
 		if all := text + string(written); strings.Contains(all, "bearer") || strings.Contains(string(written), "Context") {
-			t.Errorf("%T: %s", e, all)
+			t.Errorf("%T reveals its context: %s", e, all)
 		}
 		if !strings.Contains(text, "Key:k") || !strings.Contains(text, ErrHeld.Error()) {
-			t.Errorf("%T: %s", e, text)
+			t.Errorf("%T omits its key or error: %s", e, text)
 		}
 	}
 }
 
-// Hooks that take long hold up their own lease, or what is said of a node, and nothing else.
-func TestASlowHookHoldsUpNobody(t *testing.T) {
+// A slow hook may delay its own lease or later node events, but nothing else.
+func TestSlowTraceHookDoesNotBlockOtherLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stuck := make(chan struct{})
 		wait := false
@@ -125,7 +125,7 @@ func TestASlowHookHoldsUpNobody(t *testing.T) {
 		}})
 		kept := acquire(t, l, "kept")
 		kept.KeepAlive()
-		acquire(t, l, "first") // nobody asks for either
+		acquire(t, l, "first") // this lease and the next expire without being polled
 		second := acquire(t, l, "second").Context().Done()
 		synctest.Wait()
 		wait = true
@@ -136,7 +136,7 @@ func TestASlowHookHoldsUpNobody(t *testing.T) {
 		select {
 		case <-second:
 		default:
-			t.Error("a lease goes on after its time")
+			t.Error("the expired lease's context was not canceled")
 		}
 		time.Sleep(time.Minute)
 		if kept.Remaining() == 0 {
@@ -170,15 +170,15 @@ func TestJoinCallsBoth(t *testing.T) {
 		told = nil
 		tellAll(c.joined)
 		if got := strings.Join(told, ", "); got != c.want {
-			t.Errorf("%s\nwant\n%s", got, c.want)
+			t.Errorf("got calls\n%s\nwant\n%s", got, c.want)
 		}
 	}
 	if joined := Join(nil, nil); joined != nil {
-		t.Error("neither tells anybody, and both do")
+		t.Error("Join(nil, nil) returned a Trace, want nil")
 	}
 }
 
-// tellAll calls every hook there is.
+// tellAll calls each non-nil hook of t.
 func tellAll(t *Trace) {
 	if t.Acquired != nil {
 		t.Acquired(AcquireEvent{})
@@ -197,7 +197,7 @@ func tellAll(t *Trace) {
 	}
 }
 
-func TestAnEventHasTheFenceOfItsLease(t *testing.T) {
+func TestTraceEventCarriesFencingToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var won, lost, released fence.Token
 		mem, nodes := memNodes(3)
@@ -211,7 +211,7 @@ func TestAnEventHasTheFenceOfItsLease(t *testing.T) {
 		lease.Extend(t.Context(), time.Second)
 		lease.Release(t.Context())
 		if f := lease.Fence(); f == 0 || won != f || lost != f || released != f {
-			t.Errorf("won %v, lost %v, released %v: want %v", won, lost, released, f)
+			t.Errorf("got fencing tokens %v (Acquired), %v (Lost), %v (Released), want nonzero %v", won, lost, released, f)
 		}
 	})
 }

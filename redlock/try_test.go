@@ -13,9 +13,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/respfake"
 )
 
-// A try that begins after another process has released the key finds it free, also while
-// an earlier try of its own process, which the nodes have denied, is still in the air.
-func TestATryAfterTheReleaseFindsTheKeyFree(t *testing.T) {
+// A TryAcquire that starts after another client has released the key must
+// succeed. It must not share the result of an earlier call on the same Locker
+// whose denials are still in flight.
+func TestTryAcquireAfterReleaseIgnoresEarlierDenial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
@@ -28,22 +29,22 @@ func TestATryAfterTheReleaseFindsTheKeyFree(t *testing.T) {
 			_, err := l.TryAcquire(t.Context(), "k")
 			early <- err
 		}()
-		synctest.Wait() // the answers are on their way
+		synctest.Wait() // the denials are now in flight
 		answersTake(servers, 0)
 		if err := held.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		select {
 		case err := <-early:
-			t.Fatalf("the early try is over already: %v", err)
+			t.Fatalf("test is ineffective: the first TryAcquire already returned %v", err)
 		default:
 		}
 		lease, err := l.TryAcquire(t.Context(), "k")
 		if err != nil {
-			t.Fatalf("after the release: %v", err)
+			t.Fatalf("TryAcquire after the release = %v, want nil", err)
 		}
 		if err := <-early; !errors.Is(err, ErrHeld) {
-			t.Errorf("before the release: %v", err)
+			t.Errorf("TryAcquire before the release = %v, want ErrHeld", err)
 		}
 		synctest.Wait()
 		holding := 0
@@ -53,14 +54,15 @@ func TestATryAfterTheReleaseFindsTheKeyFree(t *testing.T) {
 			}
 		}
 		if holding < 2 {
-			t.Errorf("%d of 3 nodes hold the lease", holding)
+			t.Errorf("%d of 3 nodes hold the lease, want at least 2", holding)
 		}
 	})
 }
 
-// Nodes that need most of NodeTimeout answer one try and not the next, which waits for the
-// first: that they have said that the key is held is better than that there is no quorum.
-func TestATryWithLittleTimeLeftHasTheAnswerBefore(t *testing.T) {
+// The nodes take most of NodeTimeout to reply, so calls that wait for the first
+// have too little time for their own round. They must return the first call's
+// ErrHeld instead of ErrNoQuorum.
+func TestTryAcquireOnSlowNodesSharesErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
@@ -73,10 +75,10 @@ func TestATryWithLittleTimeLeftHasTheAnswerBefore(t *testing.T) {
 				time.Sleep(time.Duration(i) * time.Millisecond)
 				begun := time.Now()
 				if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) {
-					t.Errorf("try %d says %v", i+1, err)
+					t.Errorf("call %d: got %v, want ErrHeld", i+1, err)
 				}
 				if took := time.Since(begun); took > l.nodeTimeout {
-					t.Errorf("try %d has taken %v", i+1, took)
+					t.Errorf("call %d took %v, want at most NodeTimeout", i+1, took)
 				}
 			})
 		}
@@ -84,9 +86,9 @@ func TestATryWithLittleTimeLeftHasTheAnswerBefore(t *testing.T) {
 	})
 }
 
-// A Resume asks the nodes more than once, and a try behind it waits no longer than for one
-// that is its own.
-func TestATryDoesNotWaitForAWholeResume(t *testing.T) {
+// Resume takes several rounds, but a TryAcquire that waits for it must still
+// return within NodeTimeout.
+func TestTryAcquireLimitsWaitForResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true, NodeTimeout: 50 * time.Millisecond})
@@ -105,16 +107,17 @@ func TestATryDoesNotWaitForAWholeResume(t *testing.T) {
 		synctest.Wait()
 		begun := time.Now()
 		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) || time.Since(begun) > l.nodeTimeout {
-			t.Errorf("after %v it says %v", time.Since(begun), err)
+			t.Errorf("TryAcquire took %v and returned %v, want ErrHeld within NodeTimeout", time.Since(begun), err)
 		}
 		if err := <-resumed; err != nil {
-			t.Errorf("and the resume %v", err)
+			t.Errorf("Resume: %v", err)
 		}
 	})
 }
 
-// Where no node answers, all who try at once are told so, and none that the key is held.
-func TestTriesOnSilentNodesFindNoQuorum(t *testing.T) {
+// If no node replies, every concurrent call must return ErrNoQuorum, not
+// ErrHeld.
+func TestConcurrentTriesOnHungNodesReturnErrNoQuorum(t *testing.T) {
 	for range 20 {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
@@ -127,7 +130,7 @@ func TestTriesOnSilentNodesFindNoQuorum(t *testing.T) {
 			for range 8 {
 				all.Go(func() {
 					if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
-						t.Errorf("it says %v", err)
+						t.Errorf("got %v, want ErrNoQuorum", err)
 					}
 				})
 			}
@@ -136,7 +139,8 @@ func TestTriesOnSilentNodesFindNoQuorum(t *testing.T) {
 	}
 }
 
-// patientAndHasty are two views of one Locker: the second has a tenth of the NodeTimeout.
+// patientAndHasty returns three nodes and two views of one Locker. The
+// NodeTimeout of short is a tenth that of long.
 func patientAndHasty(t *testing.T) (mem []*nodetest.Node, long, short *Locker) {
 	t.Helper()
 	mem, nodes := memNodes(3)
@@ -148,8 +152,9 @@ func patientAndHasty(t *testing.T) (mem []*nodetest.Node, long, short *Locker) {
 	return mem, long, short
 }
 
-// A view of the Locker with a short NodeTimeout does not wait for a try with a longer one.
-func TestATryKeepsItsOwnNodeTimeout(t *testing.T) {
+// A TryAcquire returns within its own NodeTimeout, even while it waits for a
+// call with a longer one.
+func TestTryAcquireKeepsItsOwnNodeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, long, short := patientAndHasty(t)
 		synctest.Wait()
@@ -162,20 +167,21 @@ func TestATryKeepsItsOwnNodeTimeout(t *testing.T) {
 		_, err := short.TryAcquire(t.Context(), "k")
 		var why *AttemptError
 		if !errors.Is(err, ErrNoQuorum) || !errors.As(err, &why) || len(why.Votes) != 3 || time.Since(begun) > short.nodeTimeout {
-			t.Errorf("after %v of %v it says %v", time.Since(begun), short.nodeTimeout, err)
+			t.Errorf("TryAcquire took %v (limit %v) and returned %v, want ErrNoQuorum with 3 votes", time.Since(begun), short.nodeTimeout, err)
 		}
 	})
 }
 
-// Nor is one with a longer NodeTimeout told what a hasty try has missed.
-func TestATryHasMorePatienceThanAHastyOne(t *testing.T) {
+// A TryAcquire must not share the failure of a call that timed out with a
+// shorter NodeTimeout.
+func TestTryAcquireIgnoresShorterTimeoutOfOtherCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, long, short := patientAndHasty(t)
 		cycle(t, long, "k")
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = 60 * time.Millisecond })
 		}
-		for round := range 20 { // chance decides who is next
+		for round := range 20 { // repeat, because waiting calls proceed in random order
 			key := fmt.Sprint("k", round)
 			var hasty sync.WaitGroup
 			for range 2 {

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// waitingLocker has what a wait needs, and nothing else.
+// waitingLocker returns a minimal Locker that can only wait for rounds.
 func waitingLocker(t *testing.T) *Locker {
 	l := &Locker{core: &core{clock: clock.System{}, waiters: newWaiters(clock.System{}), lifetime: newLifetime()}}
 	stop := make(chan struct{})
@@ -21,9 +21,9 @@ func waitingLocker(t *testing.T) *Locker {
 	return l
 }
 
-// A waiter that has served one call wakes the next one for nothing of the first's, whatever
-// has ended that: an answer, its time, its context, or all of them at once.
-func TestAWaiterWakesNobodyForAnother(t *testing.T) {
+// A pooled waiter must not carry a signal over to its next call, whether the
+// previous wait ended with a reply, a timeout, cancellation, or all three.
+func TestReusedWaiterHasNoStaleSignal(t *testing.T) {
 	l := waitingLocker(t)
 	var all sync.WaitGroup
 	for range 4 {
@@ -44,7 +44,7 @@ func TestAWaiterWakesNobodyForAnother(t *testing.T) {
 				})
 				l.awaitRound(t.Context(), r, time.Minute)
 				if r.vote(0) == quorum.Pending {
-					t.Error("a wait has ended before its round was decided")
+					t.Error("awaitRound returned before the round was decided")
 					return
 				}
 				ends.Wait()
@@ -53,13 +53,13 @@ func TestAWaiterWakesNobodyForAnother(t *testing.T) {
 	}
 	all.Wait()
 	if l.waiters.ring.next != &l.waiters.ring {
-		t.Error("somebody is to be told though nobody waits")
+		t.Error("a waiter is still registered after all calls have returned")
 	}
 }
 
-// Whoever waits does so for his own time, whatever others have; and not once the Locker
-// closes, unless it is for a release.
-func TestEveryWaitHasItsOwnEnd(t *testing.T) {
+// Each wait has its own deadline. Closing the Locker ends a wait early only if
+// wakeOnClose is set, which is not the case for releases.
+func TestWaitersHaveIndependentDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := waitingLocker(t)
 		begun := l.clock.Now()
@@ -76,45 +76,46 @@ func TestEveryWaitHasItsOwnEnd(t *testing.T) {
 		release, late := took(time.Hour, false), took(-time.Second, true)
 		for want, ended := range map[time.Duration]chan time.Duration{0: late, time.Second: short, 2 * time.Second: between} {
 			if got := <-ended; got != want {
-				t.Errorf("it has waited for %v, want %v", got, want)
+				t.Errorf("wait ended after %v, want %v", got, want)
 			}
 		}
 		l.waiters.close()
 		if got := <-long; got != 2*time.Second {
-			t.Errorf("it has ended %v after the beginning, want it to end with the Locker, after 2s", got)
+			t.Errorf("wait ended after %v, want 2s (when the Locker closed)", got)
 		}
 		if got := <-took(time.Hour, true); got != 2*time.Second {
-			t.Errorf("a wait that begins then ends after %v", got)
+			t.Errorf("wait started after close ended at %v, want 2s (immediately)", got)
 		}
 		if got := <-release; got != time.Hour {
-			t.Errorf("a release has been waited for for %v, want 1h", got)
+			t.Errorf("wait for a release ended after %v, want 1h", got)
 		}
 	})
 }
 
-// Who begins to wait when a round has been decided is not told of it any more, and
-// need not be.
-func TestARoundTellsOnceThatItHasDecided(t *testing.T) {
+// A round signals its waiter once, when it is decided. After that, setWaiter
+// returns false and sends no signal.
+func TestRoundSignalsWaiterOnce(t *testing.T) {
 	told := make(chan struct{}, 1)
 	r := newRound(3, acquireOp("k", "t", time.Minute), clock.System{}.Now())
 	if !r.setWaiter(told) {
-		t.Fatal("decided without a vote")
+		t.Fatal("setWaiter = false before any vote, want true")
 	}
 	for i := range 3 {
 		r.Answer(i, &Reply{Vote: quorum.Denied}, r.start)
 		if want := min(1, i); len(told) != want {
-			t.Errorf("after %d answers it has told %d times, want %d", i+1, len(told), want)
+			t.Errorf("after %d replies: got %d signals, want %d", i+1, len(told), want)
 		}
 	}
 	<-told
 	if r.setWaiter(told) || len(told) > 0 {
-		t.Error("it can be waited for, though it has been decided")
+		t.Error("setWaiter accepted or signaled a waiter after the round was decided")
 	}
 }
 
-// A release that no node needs to be told of is over before it is waited for, and what
-// finish counts afterwards wakes nobody, who would be another's by then.
-func TestARoundThatWasOverTellsNobody(t *testing.T) {
+// If no node has anything to release, the round is complete before the wait
+// starts. The votes that finish counts later must not signal the waiter, which
+// another call may be using by then.
+func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
 	l := newLocker(t, []Node{willing("1"), willing("2"), willing("3")}, Config{})
 	told := make(chan struct{}, 1)
 	r := newRound(3, releaseOp("k", "t"), l.clock.Now())
@@ -122,12 +123,12 @@ func TestARoundThatWasOverTellsNobody(t *testing.T) {
 		r.deferVote(i)
 	}
 	if r.setWaiter(told) {
-		t.Error("it is to be waited for, though nothing is missing")
+		t.Error("setWaiter = true with all votes deferred, want false")
 	}
 	if outcome, _ := r.finish(l.lanes); outcome != quorum.Won {
-		t.Errorf("it is %v", outcome)
+		t.Errorf("got outcome %v, want Won", outcome)
 	}
 	if len(told) > 0 {
-		t.Error("it has told that it has decided")
+		t.Error("finish signaled a waiter that was not registered")
 	}
 }

@@ -24,15 +24,15 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// Nothing but these forms goes to a node: no SETNX with an EXPIRE after it, between
-// which a crash leaves a lock for ever.
+// In particular, the lock never sends SETNX followed by EXPIRE. A crash between
+// the two would leave a key that never expires.
 func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		cfg := Config{TTL: 1500 * time.Millisecond, KeyPrefix: "lock:"}
 		l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
 		lease := acquire(t, l, "k")
-		synctest.Wait() // on all nodes
+		synctest.Wait() // let the acquire reach all nodes
 		if _, err := rival.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
 			t.Errorf("got %v, want ErrHeld", err)
 		}
@@ -61,7 +61,7 @@ func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
 				t.Errorf("node %d was sent %q, want %q", i+1, got, want)
 			}
 			for _, e := range s.Log("set") {
-				if e.Args[1] != token { // the rival's
+				if e.Args[1] != token { // sent by the other Locker
 					e.Args[1] = token
 				}
 				if want := []string{"lock:k", token, "nx", "px", "1500", "get"}; !slices.Equal(e.Args, want) {
@@ -74,10 +74,10 @@ func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
 					e.Args = append(e.Args, "")
 				case redisnode.Scripts[OpExtend].Sum:
 					if ttl := e.Args[4]; ttl != "2000" && ttl != "1500" {
-						t.Errorf("extended by %s", ttl)
+						t.Errorf("extended by %s ms, want 2000 or 1500", ttl)
 					}
 				default:
-					t.Errorf("script %s", e.Args[0])
+					t.Errorf("unexpected script %s", e.Args[0])
 				}
 				if want := []string{"1", "lock:k", token}; !slices.Equal(e.Args[1:4], want) {
 					t.Errorf("EVALSHA %q, want %q", e.Args[1:], want)
@@ -87,9 +87,9 @@ func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
 	})
 }
 
-// A node counts whole milliseconds. It is never told less than is believed, and
-// never 0, which deletes the key.
-func TestTimesGoOutInWholeMillisecondsRoundedUp(t *testing.T) {
+// Redis takes TTLs in whole milliseconds. Rounding down could expire a key
+// earlier than the client expects, and a TTL of 0 would delete it.
+func TestSendRoundsTTLUpToMilliseconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
@@ -119,10 +119,10 @@ func TestTimesGoOutInWholeMillisecondsRoundedUp(t *testing.T) {
 	})
 }
 
-// A lane's answers are those of the node it speaks to, whatever the flights
-// before have left in what is used again for each of them. The node in memory
-// that stands for a Redis in other tests obeys the same contract.
-func TestFlightsAreAnsweredLikeANodes(t *testing.T) {
+// A Redis connection must return the same replies as nodetest.Node, which
+// replaces Redis in other tests. Sending many flights also checks that reused
+// buffers carry no state from one flight to the next.
+func TestFlightRepliesMatchModelNode(t *testing.T) {
 	for name, test := range map[string]struct {
 		server respfake.Options
 		proto  int
@@ -140,7 +140,8 @@ func TestFlightsAreAnsweredLikeANodes(t *testing.T) {
 				o := respOptions(s, 0)
 				o.Protocol = test.proto
 				c := dialConn(t, Redis(o), connLimit)
-				// What is sent again as its script was not known is carried out late.
+				// Load the scripts first, because a resend after NOSCRIPT runs
+				// out of order.
 				mustSend(t, c, extendOp("scripts", "t", time.Hour), releaseOp("scripts", "t"))
 				mustSend(t, c, fencedOp(acquireOp("scripts", "t", time.Hour), 1), stampOp("scripts", "t", 2))
 				mustSend(t, c, releaseOp("scripts", "t"))
@@ -169,8 +170,8 @@ func TestFlightsAreAnsweredLikeANodes(t *testing.T) {
 	}
 }
 
-// randomFlight is a flight that a lane might send. There are few tokens, so that
-// some are right.
+// randomFlight returns a random flight that a lane could send. It uses only
+// three lock tokens, so that some operations match the key's holder.
 func randomFlight(draw *rand.Rand, size int) []*Op {
 	acquired, released := make(map[string]bool), make(map[string]bool)
 	flight := make([]*Op, 0, size)
@@ -200,10 +201,10 @@ func randomFlight(draw *rand.Rand, size int) []*Op {
 	return flight
 }
 
-// Of a flight whose answers stop coming in the middle, those that came stand,
-// and the others are unknown: above all, they are not what the same place in the
-// flight before was answered.
-func TestAnswersThatDidNotComeAreUnknown(t *testing.T) {
+// If the connection fails partway through a flight, the replies already
+// received remain valid. The rest must be Unknown, and must not be left over
+// from the previous flight.
+func TestMissingFlightRepliesAreUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
@@ -225,26 +226,27 @@ func TestAnswersThatDidNotComeAreUnknown(t *testing.T) {
 			flight := flightOf(after...)
 			err := c.Send(t.Context(), flight)
 			if !errors.Is(err, net.ErrClosed) {
-				t.Fatalf("got %v, want the end of the connection", err)
+				t.Fatalf("got %v, want net.ErrClosed", err)
 			}
 			for i, op := range flight {
 				switch r := op.Reply; {
 				case i < came && r != Reply{Vote: quorum.Granted}:
-					t.Errorf("%d answers came; the %dth: %+v", came, i, r)
+					t.Errorf("connection closed after %d replies: reply %d is %+v, want Granted", came, i, r)
 				case i >= came && (r.Vote != quorum.Unknown || !errors.Is(r.Err, net.ErrClosed)):
-					t.Errorf("%d answers came; the %dth: %+v, want unknown and why", came, i, r)
+					t.Errorf("connection closed after %d replies: reply %d is %+v, want Unknown with net.ErrClosed", came, i, r)
 				}
 				if tokenOn(s, op.Key) != "t" {
-					t.Errorf("%q was not carried out: the test shows nothing", op.Key)
+					t.Errorf("test is ineffective: the node did not set %q", op.Key)
 				}
 			}
 		}
 	})
 }
 
-// A request whose answer is lost has been carried out, and is never sent again
-// behind the lane's back: go-redis would, by default.
-func TestNothingIsSentTwice(t *testing.T) {
+// A request whose reply is lost may have been executed, so only the lane may
+// decide to resend it. The connection must not retry as go-redis does by
+// default.
+func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 	for name, fault := range map[string]func(s *respfake.Server, command string){
 		"lost":  func(s *respfake.Server, command string) { s.Lose(1, command) },
 		"muted": func(s *respfake.Server, command string) { s.Mute(1, command) },
@@ -268,17 +270,17 @@ func TestNothingIsSentTwice(t *testing.T) {
 					flight := flightOf(op)
 					start := time.Now()
 					if err := c.Send(t.Context(), flight); err == nil {
-						t.Error("the connection is said to live")
+						t.Error("Send returned nil, want a connection error")
 					}
 					if took := time.Since(start); took > 300*time.Millisecond {
-						t.Errorf("it took %v, the limit is 300 ms", took)
+						t.Errorf("Send took %v, want at most 300ms", took)
 					}
 					if r := flight[0].Reply; r.Vote != quorum.Unknown || r.Err == nil {
-						t.Errorf("the answer is %+v, want unknown and why", r)
+						t.Errorf("got reply %+v, want Unknown with an error", r)
 					}
 					time.Sleep(time.Minute)
 					if n := asked(s, command) - before; n != 1 {
-						t.Errorf("%s was sent %d times", command, n)
+						t.Errorf("%s was sent %d times, want 1", command, n)
 					}
 					if s.Accepted() != 2 {
 						t.Errorf("%d connections, want 2", s.Accepted())
@@ -289,8 +291,8 @@ func TestNothingIsSentTwice(t *testing.T) {
 	}
 }
 
-// A flight is one script call for all that it releases, and one for all that it
-// extends.
+// A flight uses one script call for all its releases and one for all its
+// extensions.
 func TestFlightHasOneCallPerScript(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
@@ -305,13 +307,12 @@ func TestFlightHasOneCallPerScript(t *testing.T) {
 		before := len(s.Log())
 		mustSend(t, c, ops...)
 		if got := len(s.Log()) - before; got != lane.MaxFlight/3+2 {
-			t.Errorf("%d requests", got)
+			t.Errorf("got %d requests, want one per acquire plus two script calls", got)
 		}
 	})
 }
 
-// The operations of a flight on one key are carried out in their order.
-func TestOneKeySeveralTimesInAFlight(t *testing.T) {
+func TestFlightRunsOperationsOnOneKeyInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
@@ -323,19 +324,19 @@ func TestOneKeySeveralTimesInAFlight(t *testing.T) {
 			releaseOp("k", "b"), releaseOp("k", "a"))
 		want := "granted denied(a) granted" + " granted denied(a) granted granted" + " granted(a)" + " denied(a) granted"
 		if got := answers(flight); got != want {
-			t.Errorf("answers %s, want %s", got, want)
+			t.Errorf("got replies %s, want %s", got, want)
 		}
 		if left := flight[7].Reply.Remaining; left != 5*time.Second {
-			t.Errorf("%v left after the extends", left)
+			t.Errorf("got TTL %v after the extensions, want 5s", left)
 		}
 		if left := keysOn(s); left != nil {
-			t.Errorf("left: %q", left)
+			t.Errorf("keys left: %q", left)
 		}
 	})
 }
 
-// Scripts are gone after a restart, a flush or a fail-over.
-func TestForgottenScriptsAreNoError(t *testing.T) {
+// A node loses its script cache on a restart, SCRIPT FLUSH or failover.
+func TestFlushedScriptsAreReloaded(t *testing.T) {
 	for name, o := range map[string]respfake.Options{"Redis 7": {}, "cluster": {Cluster: true}, "Redis 6.2": {Version: "6.2.14"}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -357,21 +358,22 @@ func TestForgottenScriptsAreNoError(t *testing.T) {
 				}
 				other := acquire(t, l, "other")
 				forget()
-				// Extends and releases in one flight.
+				// Release concurrently, so that script calls can share a
+				// flight.
 				go other.Release(context.WithoutCancel(t.Context()))
 				if err := lease.Release(t.Context()); err != nil {
 					t.Error(err)
 				}
 				synctest.Wait()
 				if n, errs := d.read(); len(errs) > 0 || n < 14 {
-					t.Errorf("after %d events: %v", n, errs)
+					t.Errorf("got %d events with errors %v, want at least 14 and no errors", n, errs)
 				}
 				if left := leftOn(servers); left != nil {
-					t.Errorf("left: %v", left)
+					t.Errorf("keys left: %v", left)
 				}
 				for i, s := range servers {
 					if refused := slices.DeleteFunc(s.Log("evalsha"), func(e respfake.Entry) bool { return !strings.HasPrefix(e.Err, "NOSCRIPT") }); len(refused) < 5 {
-						t.Errorf("node %d said NOSCRIPT %d times: the test shows nothing", i+1, len(refused))
+						t.Errorf("test is ineffective: node %d replied NOSCRIPT %d times, want at least 5", i+1, len(refused))
 					}
 				}
 			})
@@ -379,10 +381,10 @@ func TestForgottenScriptsAreNoError(t *testing.T) {
 	}
 }
 
-// Redis 6.2 refuses NX together with GET. Where INFO may not be asked only the
-// refusal tells.
+// Redis 6.2 rejects SET with both NX and GET. If INFO is denied, the client
+// must detect that from the error reply.
 func TestRedis62Works(t *testing.T) {
-	for name, user := range map[string]respfake.User{"told by INFO": {}, "told by its refusal": {Deny: []string{"info"}}} {
+	for name, user := range map[string]respfake.User{"detected by INFO": {}, "detected by error reply": {Deny: []string{"info"}}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, respfake.Options{Version: "6.2.14", Users: map[string]respfake.User{"default": user}})
@@ -392,7 +394,7 @@ func TestRedis62Works(t *testing.T) {
 				}
 				synctest.Wait()
 				if left := leftOn(servers); left != nil {
-					t.Errorf("left: %v", left)
+					t.Errorf("keys left: %v", left)
 				}
 				for i, s := range servers {
 					refused := 0
@@ -401,11 +403,11 @@ func TestRedis62Works(t *testing.T) {
 						case e.Err != "":
 							refused++
 						case slices.Contains(e.Args, "get"), !slices.Equal(e.Args[2:4], []string{"nx", "px"}):
-							t.Errorf("SET %q", e.Args)
+							t.Errorf("SET %q, want NX PX without GET", e.Args)
 						}
 					}
 					if shy := user.Deny != nil; refused > 2 || refused > 0 != shy { // once per connection
-						t.Errorf("node %d refused %d SETs", i+1, refused)
+						t.Errorf("node %d rejected %d SETs", i+1, refused)
 					}
 				}
 			})
@@ -413,7 +415,8 @@ func TestRedis62Works(t *testing.T) {
 	}
 }
 
-// wholeCycle is everything a lease can do, with a rival meanwhile.
+// wholeCycle acquires, extends and releases key with l. After each step, it
+// checks the state of the lock through a second Locker.
 func wholeCycle(t testing.TB, l, rival *Locker, key string) {
 	t.Helper()
 	ctx := context.Background()
@@ -423,7 +426,7 @@ func wholeCycle(t testing.TB, l, rival *Locker, key string) {
 		return
 	}
 	if _, err := rival.TryAcquire(ctx, key); !errors.Is(err, ErrHeld) {
-		t.Errorf("a rival's acquire: %v", err)
+		t.Errorf("acquire by the second Locker: got %v, want ErrHeld", err)
 	}
 	if seen, err := rival.Inspect(ctx, key); err != nil || !seen.Held || seen.Holder != lease.Token().Digest() ||
 		seen.Remaining <= 0 || seen.Remaining > l.ttl {
@@ -447,20 +450,21 @@ func wholeCycle(t testing.TB, l, rival *Locker, key string) {
 		return
 	}
 	if err := next.Release(ctx); err != nil {
-		t.Errorf("the rival's release: %v", err)
+		t.Errorf("release by the second Locker: %v", err)
 	}
 }
 
-// Refused for its form, an acquire is sent again, behind the rest of its flight;
-// behind its own release it would be there to stay.
-func TestRefusedAcquireIsNotSentAgainBehindItsRelease(t *testing.T) {
+// An acquire that is rejected for its syntax is normally resent after the rest
+// of its flight. If the flight also contains its release, resending it would
+// leave the key set.
+func TestRejectedAcquireIsNotResentAfterItsRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		shy := map[string]respfake.User{"default": {Deny: []string{"info"}}}
 		s := newRespServer(t, respfake.Options{Version: "6.2.14", Users: shy})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		flight := mustSend(t, c, acquireOp("gone", "t", time.Hour), acquireOp("stays", "t", time.Hour), releaseOp("gone", "t"))
 		if flight[0].Reply.Vote != quorum.Unknown || flight[1].Reply.Vote != quorum.Granted {
-			t.Errorf("answers %s", answers(flight))
+			t.Errorf("got replies %s, want the first unknown and the second granted", answers(flight))
 		}
 		if got := keysOn(s); !slices.Equal(got, []string{"stays"}) {
 			t.Errorf("the node holds %q", got)
@@ -468,9 +472,9 @@ func TestRefusedAcquireIsNotSentAgainBehindItsRelease(t *testing.T) {
 	})
 }
 
-// A release whose script was not known is sent again, and comes after the next acquire
-// of its key then. Nothing of either is left or taken by that.
-func TestForgottenReleaseBeforeAnAcquire(t *testing.T) {
+// A release that is resent after NOSCRIPT can run after the next acquire of its
+// key. That must neither leave the old token behind nor delete the new one.
+func TestReleaseResentAfterNoScriptDeletesOnlyOldToken(t *testing.T) {
 	plain := func(token Token) Op { return acquireOp("k", token, time.Hour) }
 	counted := func(token Token) Op { return fencedOp(plain(token), 0) }
 	for name, test := range map[string]struct {
@@ -479,10 +483,10 @@ func TestForgottenReleaseBeforeAnAcquire(t *testing.T) {
 		want    string
 		holder  Token
 	}{
-		"known":             {false, plain, "granted granted", "new"},
-		"known, fenced":     {false, counted, "granted granted", "new"},
-		"forgotten":         {true, plain, "granted denied(old)", ""},
-		"forgotten, fenced": {true, counted, "granted granted", "new"}, // both are sent again
+		"cached":          {false, plain, "granted granted", "new"},
+		"cached, fenced":  {false, counted, "granted granted", "new"},
+		"flushed":         {true, plain, "granted denied(old)", ""},
+		"flushed, fenced": {true, counted, "granted granted", "new"}, // both are sent again
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -495,7 +499,7 @@ func TestForgottenReleaseBeforeAnAcquire(t *testing.T) {
 					forgetScripts(t, s)
 				}
 				if got := answers(mustSend(t, c, releaseOp("k", "old"), test.acquire("new"))); got != test.want {
-					t.Errorf("answers %s, want %s", got, test.want)
+					t.Errorf("got replies %s, want %s", got, test.want)
 				}
 				if got := tokenOn(s, "k"); got != test.holder {
 					t.Errorf("the node holds %q, want %q", got, test.holder)
@@ -505,10 +509,10 @@ func TestForgottenReleaseBeforeAnAcquire(t *testing.T) {
 	}
 }
 
-// The scripts of a member of a cluster take one key each.
+// In cluster mode, each script call covers only one lock.
 func TestClusterMemberWorks(t *testing.T) {
 	keys := []string{"k", "{a}b", "a}b{", "{}", "}{x", "{a}c", "x{a}", "{a}{b}"}
-	for name, user := range map[string]respfake.User{"told by INFO": {}, "told by its refusal": {Deny: []string{"info"}}} {
+	for name, user := range map[string]respfake.User{"detected by INFO": {}, "detected by error reply": {Deny: []string{"info"}}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{Cluster: true, Users: map[string]respfake.User{"default": user}})
@@ -529,12 +533,14 @@ func TestClusterMemberWorks(t *testing.T) {
 					}
 				}
 				if left := keysOn(s); left != nil {
-					t.Errorf("left: %q", left)
+					t.Errorf("keys left: %q", left)
 				}
 				crossed := slices.DeleteFunc(s.Log(), func(e respfake.Entry) bool { return !strings.HasPrefix(e.Err, "CROSSSLOT") })
-				// Extends: it learns. A refusal of their form is all that may go wrong.
+				// Without INFO, the first batch of extensions fails with
+				// CROSSSLOT. The connection must then switch to one call per
+				// key.
 				if want := min(1, len(user.Deny)); len(crossed) != want {
-					t.Errorf("%d refusals, want %d: %v", len(crossed), want, crossed)
+					t.Errorf("got %d CROSSSLOT errors, want %d: %v", len(crossed), want, crossed)
 				}
 			})
 		})
@@ -548,13 +554,14 @@ func TestClusterMemberWorks(t *testing.T) {
 			}
 			synctest.Wait()
 			if left := leftOn(servers); left != nil {
-				t.Errorf("left: %v", left)
+				t.Errorf("keys left: %v", left)
 			}
 		})
 	})
 }
 
-// unusualKeys mean something to somebody on the way to the node.
+// unusualKeys are valid keys that a formatter, the protocol encoder or Redis
+// could misinterpret.
 var unusualKeys = []string{
 	" ", "two words", "tab\t", "ключ", "鍵", "\xff\xfe not UTF-8", "\x00", "a\x00b", "\r\n", "a\r\nSET x 1\r\n", "$-1\r\n",
 	"{", "}", "{}", "{a}{b}", "*", "k*", "[a-z]", "?", "\\", "%d%s", `"quoted"`, "'", "0", "-1", "nil", "OK", "GET", "PX",
@@ -579,7 +586,7 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 			wholeCycle(t, l, rival, key)
 		}
 		synctest.Wait()
-		// All of them in one flight.
+		// Send all the keys in one flight.
 		c := dialConn(t, nodes[0], connLimit)
 		for _, kind := range []OpKind{OpAcquire, OpExtend, OpRelease} {
 			var ops []Op
@@ -594,14 +601,13 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 		}
 		synctest.Wait()
 		if left := leftOn(servers); left != nil {
-			t.Errorf("left: %v", left)
+			t.Errorf("keys left: %v", left)
 		}
 	})
 }
 
-// What a key holds is a token and nothing else, also where it looks like an
-// answer that means something.
-func TestWhatAKeyHoldsIsNotInterpreted(t *testing.T) {
+// A key's value is an opaque lock token, even if it resembles a Redis reply.
+func TestKeyValuesAreNotInterpreted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
@@ -627,9 +633,9 @@ func TestWhatAKeyHoldsIsNotInterpreted(t *testing.T) {
 
 const wrongType = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
-// A key of ours that holds something else altogether is somebody's: it is never
-// overwritten or deleted, and the other keys of the flight do not suffer.
-func TestKeyOfAnotherTypeIsHeldByAnother(t *testing.T) {
+// A key that is not a string counts as held. It is never overwritten or
+// deleted, and does not affect the other keys in its flight.
+func TestWrongTypeKeyCountsAsHeld(t *testing.T) {
 	for _, version := range []string{"7.0.15", "6.2.14"} {
 		t.Run(version, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -648,11 +654,11 @@ func TestKeyOfAnotherTypeIsHeldByAnother(t *testing.T) {
 					extendOp("a", "t", time.Hour), extendOp("list", "t", time.Hour), extendOp("b", "t", time.Hour),
 					inspectOp("list"))
 				if got, want := answers(flight), "granted denied("+wrongType+") granted granted denied granted denied("+wrongType+")"; got != want {
-					t.Errorf("answers %s, want %s", got, want)
+					t.Errorf("got replies %s, want %s", got, want)
 				}
 				flight = mustSend(t, c, releaseOp("a", "t"), releaseOp("list", "t"), releaseOp("b", "t"))
 				if got, want := answers(flight), "granted denied granted"; got != want {
-					t.Errorf("answers %s, want %s", got, want)
+					t.Errorf("got replies %s, want %s", got, want)
 				}
 				synctest.Wait()
 				for i, s := range servers {
@@ -667,9 +673,8 @@ func TestKeyOfAnotherTypeIsHeldByAnother(t *testing.T) {
 	}
 }
 
-// Who looks why nobody gets a lock is told that something else stands in its
-// place.
-func TestInspectNamesAKeyThatIsNoLock(t *testing.T) {
+// Inspect must explain why a key that is not a string cannot be locked.
+func TestInspectReportsWrongTypeKey(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 3)
 	l := onServers(t, nodes, patient())
@@ -691,7 +696,7 @@ func TestInspectNamesAKeyThatIsNoLock(t *testing.T) {
 		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
 			t.Errorf("after %s: got %v, want ErrHeld", put[0], err)
 		}
-		// On one node alone it does not hide who holds the others.
+		// A wrong type on one node must not hide the holder on the other nodes.
 		for _, s := range servers[1:] {
 			s.do(t, "set", "k", "t", "px", 1_000_000)
 		}
@@ -705,8 +710,8 @@ func TestInspectNamesAKeyThatIsNoLock(t *testing.T) {
 	}
 }
 
-// Each key is a lock of its own: what is named more closely leaves others alone.
-func TestKeysDoNotHinderEachOther(t *testing.T) {
+// Keys are not hierarchical or normalized, so similar keys are separate locks.
+func TestSimilarKeysAreSeparateLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l, rival := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
@@ -716,7 +721,7 @@ func TestKeysDoNotHinderEachOther(t *testing.T) {
 			acquire(t, rival, other)
 		}
 		if took := time.Since(began); took > 0 {
-			t.Errorf("they waited for %v", took)
+			t.Errorf("acquiring the other keys took %v, want no wait", took)
 		}
 		if _, err := rival.TryAcquire(t.Context(), "stock:42"); !errors.Is(err, ErrHeld) {
 			t.Errorf("got %v, want ErrHeld", err)
@@ -724,7 +729,7 @@ func TestKeysDoNotHinderEachOther(t *testing.T) {
 	})
 }
 
-// errorReplies are what a node may say instead of doing what it is told.
+// errorReplies are errors that a node may return instead of running a command.
 var errorReplies = []string{
 	"READONLY You can't write against a read only replica.",
 	"OOM command not allowed when used memory > 'maxmemory'.",
@@ -741,12 +746,12 @@ var errorReplies = []string{
 	"CLUSTERDOWN Hash slot not served",
 	"EXECABORT Transaction discarded because of previous errors.",
 	"ERR max number of clients reached",
-	"ERR something that nobody has heard of",
+	"ERR unrecognized error",
 }
 
 // An error is no answer: the key may be there or not. It is not sent again, and
 // says nothing about the other operations of the flight.
-func TestErrorReplyIsUnknownInTheNodesWords(t *testing.T) {
+func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 	for _, text := range errorReplies {
 		word, _, _ := strings.Cut(text, " ")
 		for command, failing := range map[string][]OpKind{
@@ -768,7 +773,7 @@ func TestErrorReplyIsUnknownInTheNodesWords(t *testing.T) {
 					// go-redis gives a connection up after these.
 					ends := slices.Contains([]string{"READONLY", "MOVED"}, word)
 					if !ends && err != nil {
-						t.Errorf("the connection ended: %v", err)
+						t.Errorf("Send returned %v, want the connection to stay open", err)
 					}
 					for _, op := range flight {
 						r := op.Reply
@@ -779,17 +784,17 @@ func TestErrorReplyIsUnknownInTheNodesWords(t *testing.T) {
 					}
 					want := 6 // GET and PTTL for one inspect, one script for two releases
 					if word == "NOPERM" && slices.Contains(failing, OpRelease) {
-						want = 8 // and then one for each: the refusal may be about one of the keys
+						want = 8 // each release is retried alone, since the ACL may deny only one key
 					}
 					if n := len(s.Log()) - before; n != want {
-						t.Errorf("%d requests for %d", n, want)
+						t.Errorf("got %d requests, want %d", n, want)
 					}
 					s.Reply(command, "")
 					if err == nil {
 						mustSend(t, c, acquireOp("after", "t", time.Hour))
 					}
 					if s.Accepted() != 1 {
-						t.Errorf("%d connections", s.Accepted())
+						t.Errorf("got %d connections, want 1", s.Accepted())
 					}
 				})
 			})
@@ -797,19 +802,18 @@ func TestErrorReplyIsUnknownInTheNodesWords(t *testing.T) {
 	}
 }
 
-// Whatever a script may answer that it never should is no vote.
-func TestNonsenseIsNoVote(t *testing.T) {
+func TestMalformedScriptReplyIsUnknown(t *testing.T) {
 	for name, answer := range map[string]any{
-		"too many":   []any{1, 1, 1},
-		"too few":    []any{1},
-		"none":       []any{},
-		"wrong sum":  3,
-		"nothing":    nil,
-		"negative":   []any{-1, -1},
-		"null":       []any{nil, nil},
-		"list":       []any{[]any{1}, []any{1}},
-		"an error":   errors.New("ERR no"),
-		"error each": []any{errors.New("ERR no"), errors.New("ERR no")},
+		"too many":        []any{1, 1, 1},
+		"too few":         []any{1},
+		"empty array":     []any{},
+		"wrong count":     3,
+		"null":            nil,
+		"negative":        []any{-1, -1},
+		"array of nulls":  []any{nil, nil},
+		"nested arrays":   []any{[]any{1}, []any{1}},
+		"error":           errors.New("ERR no"),
+		"array of errors": []any{errors.New("ERR no"), errors.New("ERR no")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -821,7 +825,7 @@ func TestNonsenseIsNoVote(t *testing.T) {
 				flight := mustSend(t, c, extendOp("a", "t", time.Hour), extendOp("b", "t", time.Hour), releaseOp("a", "t"), releaseOp("b", "t"))
 				for _, op := range flight {
 					if r := op.Reply; r.Vote != quorum.Unknown || r.Err == nil {
-						t.Errorf("%v: %+v", op.Kind, r)
+						t.Errorf("%v: got %+v, want Unknown with an error", op.Kind, r)
 					}
 				}
 			})
@@ -829,20 +833,21 @@ func TestNonsenseIsNoVote(t *testing.T) {
 	}
 }
 
-// respKinds are the servers whose forms differ.
+// respKinds lists fake server configurations that differ in how commands or
+// replies are encoded.
 var respKinds = map[string]struct {
 	server respfake.Options
 	proto  int
 }{
-	"Redis 7":             {},
-	"Redis 7, RESP3":      {proto: 3},
-	"Redis 6.2":           {server: respfake.Options{Version: "6.2.14"}},
-	"cluster":             {server: respfake.Options{Cluster: true}},
-	"cluster, not told":   {server: respfake.Options{Cluster: true, Users: map[string]respfake.User{"default": {Deny: []string{"info"}}}}},
-	"Redis 6.2, not told": {server: respfake.Options{Version: "6.2.14", Users: map[string]respfake.User{"default": {Deny: []string{"info"}}}}},
+	"Redis 7":                {},
+	"Redis 7, RESP3":         {proto: 3},
+	"Redis 6.2":              {server: respfake.Options{Version: "6.2.14"}},
+	"cluster":                {server: respfake.Options{Cluster: true}},
+	"cluster, INFO denied":   {server: respfake.Options{Cluster: true, Users: map[string]respfake.User{"default": {Deny: []string{"info"}}}}},
+	"Redis 6.2, INFO denied": {server: respfake.Options{Version: "6.2.14", Users: map[string]respfake.User{"default": {Deny: []string{"info"}}}}},
 }
 
-// fencedOp is op with a counter, and f as its fence.
+// fencedOp returns op with a fence counter and the fencing token f.
 func fencedOp(op Op, f fence.Token) Op {
 	op.Counter, op.CounterTTL, op.Fence = counterKey(op.Key), time.Hour, f
 	return op
@@ -852,7 +857,7 @@ func stampOp(key string, token Token, f fence.Token) Op {
 	return fencedOp(Op{Kind: OpStamp, Key: key, Token: token}, f)
 }
 
-func TestFencesWorkOnEveryKindOfNode(t *testing.T) {
+func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 	for name, kind := range respKinds {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -872,7 +877,7 @@ func TestFencesWorkOnEveryKindOfNode(t *testing.T) {
 				})...)
 				for _, key := range keys {
 					wholeCycle(t, l, rival, key)
-					wholeCycle(t, plain, l, key) // those without fences are excluded like any other
+					wholeCycle(t, plain, l, key) // fenced and unfenced Lockers exclude each other
 				}
 				var wg sync.WaitGroup
 				for w := range 32 {
@@ -883,11 +888,11 @@ func TestFencesWorkOnEveryKindOfNode(t *testing.T) {
 				for i, s := range servers {
 					for _, key := range keysOn(s) {
 						if !strings.Contains(key, fenceMark) {
-							t.Errorf("left on node %d: %.40q", i+1, key)
+							t.Errorf("key left on node %d: %.40q", i+1, key)
 						}
 					}
 					if n := len(keysOn(s)); n != len(keys)+32 {
-						t.Errorf("node %d has %d counters", i+1, n)
+						t.Errorf("node %d has %d fence counters, want one per key", i+1, n)
 					}
 				}
 			})
@@ -895,8 +900,9 @@ func TestFencesWorkOnEveryKindOfNode(t *testing.T) {
 	}
 }
 
-// A flight is one call for each script, however many locks it is about.
-func TestFlightOfManyFences(t *testing.T) {
+// Except in cluster mode, a flight uses one call per script for any number of
+// locks.
+func TestFencedFlightBatchesScriptCalls(t *testing.T) {
 	for name, kind := range respKinds {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -906,17 +912,19 @@ func TestFlightOfManyFences(t *testing.T) {
 				manyFences(t, dialConn(t, Redis(o), connLimit), func(key string) string { return string(tokenOn(s, key)) })
 				n := asked(s, "eval", "evalsha")
 				switch {
-				case !kind.server.Cluster && n != 2*4+3: // three scripts are not known at first
-					t.Errorf("%d script calls", n)
+				case !kind.server.Cluster && n != 2*4+3: // three scripts are resent after NOSCRIPT
+					t.Errorf("got %d script calls, want one per flight plus three resends", n)
 				case kind.server.Cluster && n < 2*4*lane.MaxFlight:
-					t.Errorf("%d script calls for keys of many slots", n)
+					t.Errorf("got %d script calls, want at least one per operation", n)
 				}
 			})
 		})
 	}
 }
 
-// manyFences has c carry full flights of everything that has to do with fences.
+// manyFences sends full flights of fenced acquires, stamps, extensions and
+// releases on c, and checks the replies and fence counters. held returns a
+// key's value on the server.
 func manyFences(t *testing.T, c Conn, held func(key string) string) {
 	t.Helper()
 	now := micros()
@@ -930,7 +938,7 @@ func manyFences(t *testing.T, c Conn, held func(key string) string) {
 			extends = append(extends, fencedOp(extendOp(key, "t", time.Hour), 0))
 			releases = append(releases, releaseOp(key, "t"))
 		}
-		if round == 1 { // they have counted to more than is proposed
+		if round == 1 { // the counters now exceed the proposed fencing tokens
 			for i := range acquires {
 				stamps[i].Fence = now + fence.Token(i*10+6)
 			}
@@ -954,9 +962,9 @@ func manyFences(t *testing.T, c Conn, held func(key string) string) {
 	}
 }
 
-// What is wrong with one counter is the answer for its lock alone, and that lock is
-// not taken.
-func TestBrokenCounterDoesNotSpoilOthers(t *testing.T) {
+// An invalid fence counter fails only the acquire of its own lock, and leaves
+// that lock's key unset.
+func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
 	for name, kind := range respKinds {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -983,7 +991,7 @@ func TestBrokenCounterDoesNotSpoilOthers(t *testing.T) {
 							t.Errorf("acquire of %q: %+v", op.Key, r)
 						}
 						if broken := i%2 == 0; broken && tokenOn(s, op.Key) != "" {
-							t.Errorf("%q was taken", op.Key)
+							t.Errorf("%q was set despite its invalid fence counter", op.Key)
 						}
 					}
 				}
@@ -1004,9 +1012,9 @@ func TestBrokenCounterDoesNotSpoilOthers(t *testing.T) {
 				lease, err := l.TryAcquire(t.Context(), "k")
 				switch {
 				case i == 0 && err != nil:
-					t.Errorf("on one of three: %v", err)
-				case i > 0 && (!errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), `"k:fence:{k}" holds no number`)):
-					t.Errorf("on %d of three: %v", i+1, err)
+					t.Errorf("invalid counter on 1 of 3 nodes: got %v, want nil", err)
+				case i > 0 && (!errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), `invalid fence counter "k:fence:{k}": missing, not a number`)):
+					t.Errorf("invalid counter on %d of 3 nodes: got %v, want ErrNoQuorum naming the counter", i+1, err)
 				}
 				if err == nil {
 					lease.Release(t.Context())
@@ -1022,14 +1030,13 @@ func TestBrokenCounterDoesNotSpoilOthers(t *testing.T) {
 	})
 }
 
-// What goes to a node for a lock with fences.
 func TestFencedCommandsAreAsDocumented(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		var token, first string
 		for range 2 {
 			l := newLocker(t, nodes, Config{Fenced: true, TTL: 1500 * time.Millisecond, FenceTTL: 1000*time.Hour + 1, KeyPrefix: "lock:"})
-			synctest.Wait() // connected to all
+			synctest.Wait() // connect to all nodes
 			lease := acquire(t, l, "k")
 			synctest.Wait()
 			if err := lease.Extend(t.Context(), 2*time.Second); err != nil {
@@ -1058,7 +1065,7 @@ func TestFencedCommandsAreAsDocumented(t *testing.T) {
 				}
 			}
 			for j := range got {
-				if got[j][0] == "eval" && got[j][1] != redisnode.Scripts[OpAcquire].Source { // not known so far
+				if got[j][0] == "eval" && got[j][1] != redisnode.Scripts[OpAcquire].Source { // resent after NOSCRIPT
 					got[j][0], got[j][1] = "evalsha", redis.NewScript(got[j][1]).Hash()
 				}
 				if !slices.Equal(got[j], want[j]) {
@@ -1066,9 +1073,9 @@ func TestFencedCommandsAreAsDocumented(t *testing.T) {
 				}
 			}
 			if n := asked(s, "set"); n != 0 {
-				t.Errorf("node %d was sent %d SETs", i+1, n)
+				t.Errorf("node %d was sent %d SETs, want 0", i+1, n)
 			}
-			for _, e := range s.Log("evalsha") { // or it would be carried out behind what follows it
+			for _, e := range s.Log("evalsha") { // a resend after NOSCRIPT would run the acquire out of order
 				if e.Args[0] == redisnode.Scripts[OpAcquire].Sum && e.Err != "" {
 					t.Errorf("the first acquire was sent to node %d without its script: %s", i+1, e.Err)
 				}
@@ -1077,9 +1084,9 @@ func TestFencedCommandsAreAsDocumented(t *testing.T) {
 	})
 }
 
-// Scripts that a node has lost under load cost nobody a lease, and no fence its
-// place.
-func TestForgottenScriptsLeaveFencesInOrder(t *testing.T) {
+// Flushing the script cache under load must not fail any attempt, and fencing
+// tokens must keep increasing.
+func TestFencingTokensIncreaseAcrossScriptFlushes(t *testing.T) {
 	for name, o := range map[string]respfake.Options{"Redis 7": {}, "cluster": {Cluster: true}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -1101,14 +1108,14 @@ func TestForgottenScriptsLeaveFencesInOrder(t *testing.T) {
 								return
 							}
 							if lease.Fence() <= last {
-								t.Errorf("fence %d after %d", lease.Fence(), last)
+								t.Errorf("got fencing token %d, want greater than %d", lease.Fence(), last)
 							}
 							last = lease.Fence()
 							if err := lease.Release(t.Context()); err != nil {
 								t.Error(err)
 							}
 							if lease.attempts > 1 {
-								t.Errorf("%d attempts", lease.attempts)
+								t.Errorf("got %d attempts, want 1", lease.attempts)
 							}
 						}
 					})
@@ -1120,7 +1127,7 @@ func TestForgottenScriptsLeaveFencesInOrder(t *testing.T) {
 				wg.Wait()
 				for i, s := range servers {
 					if n := len(slices.DeleteFunc(s.Log("evalsha"), func(e respfake.Entry) bool { return !strings.HasPrefix(e.Err, "NOSCRIPT") })); n < 10 {
-						t.Errorf("node %d said NOSCRIPT %d times: the test shows little", i+1, n)
+						t.Errorf("test is ineffective: node %d replied NOSCRIPT %d times, want at least 10", i+1, n)
 					}
 				}
 			})
