@@ -736,7 +736,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 				fencedOp(acquireOp("free", "t", time.Hour), now+7), fencedOp(acquireOp("own", "t", time.Hour), now+7),
 				fencedOp(acquireOp("held", "t", time.Hour), now+7), fencedOp(acquireOp("free too", "t", time.Hour), now+7),
 				stampOp("own", "t", now+8), longer)
-			c.Send(ctx, flight) // go-redis ends the connection after some of these errors
+			c.Send(ctx, flight) // Send closes the connection after some of these errors
 			test.end(t, s)
 			for _, op := range flight {
 				r := op.Reply

@@ -749,8 +749,9 @@ var errorReplies = []string{
 	"ERR unrecognized error",
 }
 
-// An error is no answer: the key may be there or not. It is not sent again, and
-// says nothing about the other operations of the flight.
+// An error reply leaves the key's state unknown and does not affect the
+// flight's other operations. The command is not resent, except that a batch
+// rejected with NOPERM is retried one key at a time.
 func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 	for _, text := range errorReplies {
 		word, _, _ := strings.Cut(text, " ")
@@ -770,7 +771,7 @@ func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 					flight := flightOf(acquireOp("a", "t", time.Hour), acquireOp("b", "t", time.Hour),
 						extendOp("held", "t", time.Hour), inspectOp("held"), releaseOp("c", "t"), releaseOp("d", "t"))
 					err := c.Send(t.Context(), flight)
-					// go-redis gives a connection up after these.
+					// Send closes the connection after these errors.
 					ends := slices.Contains([]string{"READONLY", "MOVED"}, word)
 					if !ends && err != nil {
 						t.Errorf("Send returned %v, want the connection to stay open", err)
