@@ -1290,18 +1290,34 @@ func scriptsWork(t *testing.T, rdb *redis.Client) {
 	}
 }
 
-// TestREADMEProgram runs the README's first program on new servers, first as it
-// is printed and then with a statement inserted that causes each other outcome.
+// goSnippet returns the first Go code block that starts with prefix in the
+// Markdown file at path.
+func goSnippet(t *testing.T, path, prefix string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile("(?s)```go\n(" + regexp.QuoteMeta(prefix) + ".*?)```").FindSubmatch(text)
+	if match == nil {
+		t.Fatalf("%s has no Go code block that starts with %q", path, prefix)
+	}
+	return string(match[1])
+}
+
+// TestREADMEProgram combines the README's first program with checkNodes and
+// outcome from docs/recipes.md, and runs it on newly started servers. The first
+// case succeeds. The others insert a statement or change the servers to cause
+// each kind of failure.
 func TestREADMEProgram(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	readme, err := os.ReadFile("../README.md")
-	if err != nil {
-		t.Fatal(err)
+	program := goSnippet(t, "../README.md", "package main")
+	if lines := strings.Count(program, "\n"); lines > 30 {
+		t.Errorf("the README's program has %d lines, want at most 30", lines)
 	}
-	program := string(regexp.MustCompile("(?s)```go\n(package main.*?)```").FindSubmatch(readme)[1])
 	replace := func(old, new string) {
 		if strings.Count(program, old) != 1 {
 			t.Fatalf("the program does not contain %q exactly once", old)
@@ -1322,28 +1338,43 @@ func TestREADMEProgram(t *testing.T) {
 	const shortWait = "ctx, cancel = context.WithTimeout(ctx, 2*time.Second)"
 	tests := []struct {
 		setUp          func()
-		before, inside string // statements before Do and inside its function
-		want           string
+		before, inside string   // statements before Do and inside its function
+		want           string   // prefix of the result of outcome
+		wantLogs       []string // other text that the output must contain
 	}{
-		{want: " done\n"},
-		{inside: `return errors.New("sold out")`, want: "the work failed"},
-		{inside: `cancel()`, want: "the work failed"},
-		{inside: `_, err := locker.TryAcquire(ctx, "stock:42"); return err`, want: "the work failed"},
-		{inside: `go locker.Close(context.Background()); <-ctx.Done()`, want: "the lock ended"},
+		{want: "done\n"},
+		{inside: `return errors.New("sold out")`, want: "work failed"},
+		{inside: `cancel()`, want: "work failed"},
+		{inside: `_, err := locker.TryAcquire(ctx, "stock:42"); return err`, want: "work failed"},
+		{inside: `go locker.Close(context.Background()); <-ctx.Done()`, want: "lock ended early"},
 		{before: `locker.Close(ctx)`, want: "not started: canceled"},
 		{before: `cancel()`, want: "not started: canceled"},
-		{setUp: onAll("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "check what was done: redlock: release"},
-		{setUp: onAll("set", "stock:42", "other"), before: shortWait, want: "not started: another process"},
-		{setUp: func() { servers[0].Kill(); servers[1].Kill() }, before: shortWait, want: "not started: too few servers"},
+		{
+			setUp: onAll("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "lock ended early",
+			wantLogs: []string{"failed (work started: true): redlock: release", "; function returned: context canceled"},
+		},
+		{setUp: onAll("set", "stock:42", "other"), before: shortWait, want: "not started: lock is held"},
+		{
+			setUp: func() { servers[0].Kill(); servers[1].Kill() }, before: shortWait, want: "not started: too few nodes",
+			wantLogs: []string{
+				"problem: " + servers[0].Addr() + " does not answer", // from checkNodes
+				"problem: " + servers[1].Addr() + " does not answer",
+				"failed (work started: false)",
+			},
+		},
 	}
 	var before, inside string
 	for i, test := range tests {
 		before += fmt.Sprintf("if os.Args[1] == `%d` { %s }\n", i, test.before)
 		inside += fmt.Sprintf("if os.Args[1] == `%d` { %s }\n", i, test.inside)
 	}
-	replace(`"log"`, `"log"; "os"`)
-	replace("err = locker.Do(", before+"err = locker.Do(")
+	const check = "if err := checkNodes(ctx, locker); err != nil { log.Fatal(err) }\n"
+	replace(`"log"`, `"errors"; "log"; "os"`)
+	replace("err = locker.Do(", check+before+"err = locker.Do(")
 	replace("return ctx.Err()", inside+"return ctx.Err()")
+	replace("\n}\n", "\nlog.Print(`outcome: `, outcome(err))\n}\n") // at the end of main
+	program += goSnippet(t, "../docs/recipes.md", "func checkNodes(")
+	program += goSnippet(t, "../docs/recipes.md", "func outcome(")
 	binary := filepath.Join(t.TempDir(), "first")
 	if err := os.WriteFile(binary+".go", []byte(program), 0o600); err != nil {
 		t.Fatal(err)
@@ -1356,11 +1387,13 @@ func TestREADMEProgram(t *testing.T) {
 			test.setUp()
 		}
 		out, err := exec.CommandContext(t.Context(), binary, fmt.Sprint(i)).CombinedOutput()
-		if want := "; function returned: context canceled"; strings.HasSuffix(test.want, "redlock: release") && !strings.Contains(string(out), want) {
-			t.Errorf("got output without %q:\n%s", want, out)
+		for _, want := range test.wantLogs {
+			if !strings.Contains(string(out), want) {
+				t.Errorf("case %d: got output without %q:\n%s", i, want, out)
+			}
 		}
-		ran := strings.Contains(string(out), "only I work")
-		if err != nil || !strings.Contains(string(out), test.want) || ran == strings.HasPrefix(test.want, "not started") {
+		ran := strings.Contains(string(out), "holding stock:42")
+		if err != nil || !strings.Contains(string(out), "outcome: "+test.want) || ran == strings.HasPrefix(test.want, "not started") {
 			t.Errorf("case %d: want %q, got error %v and output\n%s", i, test.want, err, out)
 		}
 	}
