@@ -87,7 +87,7 @@ func TestLockWorksOnEveryKindOfServer(t *testing.T) {
 	for name, start := range kindsOfServer {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			lockWorks(t, start(t))
+			checkLockOnServers(t, start(t))
 		})
 	}
 	t.Run("mixed", func(t *testing.T) {
@@ -96,13 +96,13 @@ func TestLockWorksOnEveryKindOfServer(t *testing.T) {
 		for _, kind := range []string{"TCP", "Unix socket", "ACL user", "TLS", "cluster"} {
 			servers = append(servers, kindsOfServer[kind](t))
 		}
-		lockWorks(t, servers...)
+		checkLockOnServers(t, servers...)
 	})
 }
 
-// lockWorks runs every lock operation on servers, then checks that Close leaves
+// checkLockOnServers runs every lock operation on servers, then checks that Close leaves
 // no keys or connections.
-func lockWorks(t *testing.T, servers ...*realServer) {
+func checkLockOnServers(t *testing.T, servers ...*realServer) {
 	t.Helper()
 	var nodes []Node
 	for _, s := range servers {
@@ -233,7 +233,7 @@ func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
 	if err := servers[4].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	before := ourGoroutines()
+	before := countLibraryGoroutines()
 	for range 3 {
 		l := onServers(t, nodes, patient())
 		var wg sync.WaitGroup
@@ -248,18 +248,18 @@ func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
 		}
 		servers[0].do(t, "client", "kill", "type", "normal") // also exercise reconnection
 		wg.Wait()
-		if ourGoroutines() <= before {
+		if countLibraryGoroutines() <= before {
 			t.Error("test is ineffective: found no new goroutines while the Locker is open")
 		}
 		shut(t, l)
 		// A goroutine may still be exiting when Close returns.
-		eventually(t, "no goroutine is left", true, func() bool { return ourGoroutines() <= before })
+		eventually(t, "no goroutine is left", true, func() bool { return countLibraryGoroutines() <= before })
 	}
 }
 
-// ourGoroutines returns the number of goroutines running code from this module
+// countLibraryGoroutines returns the number of goroutines running code from this module
 // or go-redis, excluding test functions and redisproc.
-func ourGoroutines() (count int) {
+func countLibraryGoroutines() (count int) {
 	stacks := make([]byte, 1<<20)
 	for len(stacks) == cap(stacks) {
 		stacks = make([]byte, 2*cap(stacks))
@@ -280,8 +280,8 @@ func ourGoroutines() (count int) {
 // CA. The server's client options trust that CA.
 func startTLSServer(t testing.TB) *realServer {
 	dir := t.TempDir()
-	authority, authorityKey := certificate(t, dir, "ca", nil, nil)
-	certificate(t, dir, "server", authority, authorityKey)
+	authority, authorityKey := writeCertificate(t, dir, "ca", nil, nil)
+	writeCertificate(t, dir, "server", authority, authorityKey)
 	port, ok := freePort(t, "127.0.0.1")
 	if !ok {
 		t.Fatal("no free port")
@@ -298,9 +298,9 @@ func startTLSServer(t testing.TB) *realServer {
 	return s
 }
 
-// certificate generates a key and a certificate for 127.0.0.1 and writes them
+// writeCertificate generates a key and a certificate for 127.0.0.1 and writes them
 // to dir. If signer is nil, it creates a self-signed CA certificate.
-func certificate(t testing.TB, dir, name string, signer *x509.Certificate, signerKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
+func writeCertificate(t testing.TB, dir, name string, signer *x509.Certificate, signerKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -411,45 +411,45 @@ func (s *realServer) permit(t testing.TB, commands ...string) {
 func TestRequiredACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	eachIsNeeded(t, needed, func(t *testing.T, commands []string) []error { return missing(t, s, commands) })
+	checkMinimalACL(t, needed, func(t *testing.T, commands []string) []error { return errorsWithACL(t, s, commands) })
 }
 
 // Fencing tokens require two commands in addition to all the usual ones.
 func TestFencedACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	eachIsNeeded(t, slices.Concat(needed, forFences), func(t *testing.T, commands []string) []error {
-		return append(missing(t, s, commands), missingFences(t, s, commands)...)
+	checkMinimalACL(t, slices.Concat(needed, forFences), func(t *testing.T, commands []string) []error {
+		return append(errorsWithACL(t, s, commands), fencedErrorsWithACL(t, s, commands)...)
 	})
 }
 
-// eachIsNeeded checks that commands are sufficient, with or without the
+// checkMinimalACL checks that commands are sufficient, with or without the
 // optional commands, and that omitting any of them causes a permission error.
-func eachIsNeeded(t *testing.T, commands []string, missing func(t *testing.T, commands []string) []error) {
+func checkMinimalACL(t *testing.T, commands []string, run func(t *testing.T, commands []string) []error) {
 	t.Helper()
 	all := slices.Concat(commands, useful)
-	if missed := missing(t, all); missed != nil {
-		t.Errorf("with required and optional commands: got %v, want no errors", missed)
+	if errs := run(t, all); errs != nil {
+		t.Errorf("with required and optional commands: got %v, want no errors", errs)
 	}
-	if missed := missing(t, append(slices.Clone(commands), ping)); missed != nil {
-		t.Errorf("without optional commands: got %v, want no errors", missed)
+	if errs := run(t, append(slices.Clone(commands), ping)); errs != nil {
+		t.Errorf("without optional commands: got %v, want no errors", errs)
 	}
 	for _, command := range commands {
 		without := slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command })
-		missed := missing(t, without)
+		errs := run(t, without)
 		name := strings.TrimPrefix(command, "+")
-		if !slices.ContainsFunc(missed, saysSo) {
-			t.Errorf("without %s: got %v, want a permission error", name, missed)
+		if !slices.ContainsFunc(errs, isACLError) {
+			t.Errorf("without %s: got %v, want a permission error", name, errs)
 		}
 	}
 	for _, command := range useful {
 		without := append(slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command }), ping)
-		if missed := missing(t, without); missed != nil {
-			t.Errorf("without %s: %v", command, missed)
+		if errs := run(t, without); errs != nil {
+			t.Errorf("without %s: %v", command, errs)
 		}
 	}
-	if missed := missing(t, commands); !slices.ContainsFunc(missed, saysSo) {
-		t.Errorf("without INFO and PING: got %v, want a permission error", missed)
+	if errs := run(t, commands); !slices.ContainsFunc(errs, isACLError) {
+		t.Errorf("without INFO and PING: got %v, want a permission error", errs)
 	}
 }
 
@@ -465,27 +465,27 @@ func TestNodeOptionsRequireExtraACLCommands(t *testing.T) {
 		for _, others := range [][]string{append(slices.Clone(needed), ping), slices.Concat(needed, useful)} {
 			s.options = redis.Options{Addr: s.Addr()}
 			set(&s.options)
-			if missed := missing(t, s, others); len(missed) != 1 || !saysSo(missed[0]) {
-				t.Errorf("without %s: got %v, want one permission error from Connect", command, missed)
+			if errs := errorsWithACL(t, s, others); len(errs) != 1 || !isACLError(errs[0]) {
+				t.Errorf("without %s: got %v, want one permission error from Connect", command, errs)
 			}
-			if missed := missing(t, s, append(slices.Clone(others), command)); missed != nil {
-				t.Errorf("with %s: got %v, want no errors", command, missed)
+			if errs := errorsWithACL(t, s, append(slices.Clone(others), command)); errs != nil {
+				t.Errorf("with %s: got %v, want no errors", command, errs)
 			}
 		}
 	}
 }
 
-// saysSo reports whether err is a permission error. The message depends on the
+// isACLError reports whether err is a permission error. The message depends on the
 // Redis version and on whether a script ran the command.
-func saysSo(err error) bool {
+func isACLError(err error) bool {
 	return slices.ContainsFunc([]string{"NOPERM", "ACL failure in script", "can't run this command"}, func(words string) bool {
 		return strings.Contains(err.Error(), words)
 	})
 }
 
-// missing exercises a connection as a user restricted to commands, and returns
+// errorsWithACL exercises a connection as a user restricted to commands, and returns
 // the errors. It does not use fencing tokens.
-func missing(t *testing.T, s *realServer, commands []string) (missed []error) {
+func errorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error) {
 	t.Helper()
 	s.permit(t, commands...)
 	ctx, cancel := context.WithTimeout(context.Background(), hang)
@@ -519,16 +519,16 @@ func missing(t *testing.T, s *realServer, commands []string) (missed []error) {
 			flightOf(extendOp("a", "t", time.Hour), releaseOp("a", "t"), releaseOp("b", "t")),
 		} {
 			if err := c.Send(ctx, flight); err != nil {
-				missed = append(missed, fmt.Errorf("flight: %w", err))
+				errs = append(errs, fmt.Errorf("flight: %w", err))
 			}
 			for _, op := range flight {
 				if op.Reply.Vote != quorum.Granted {
-					missed = append(missed, fmt.Errorf("%v: %v: %w", op.Kind, op.Reply.Vote, op.Reply.Err))
+					errs = append(errs, fmt.Errorf("%v: %v: %w", op.Kind, op.Reply.Vote, op.Reply.Err))
 				}
 			}
 		}
 	}
-	return missed
+	return errs
 }
 
 // Redis checks all of a script's keys against the ACL before running it. A
@@ -543,7 +543,7 @@ func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
 		for _, step := range []struct {
 			what   string
 			flight []*Op
-			one    string // expected reply for each permitted key
+			want   string // expected reply for each permitted key
 		}{
 			{"acquire", mustSend(t, c, acquireOp("ours:1", "t", time.Minute), acquireOp("theirs", "t", time.Minute), acquireOp("ours:2", "t", time.Minute)), "granted"},
 			{"extend", mustSend(t, c, extendOp("ours:1", "t", time.Hour), extendOp("theirs", "t", time.Hour), extendOp("ours:2", "t", time.Hour)), "granted"},
@@ -552,7 +552,7 @@ func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
 		} {
 			for i, op := range step.flight {
 				got := answers(flightOf(*op))
-				if theirs := i == 1; !theirs && got != step.one || theirs && !strings.Contains(got, "NOPERM") {
+				if theirs := i == 1; !theirs && got != step.want || theirs && !strings.Contains(got, "NOPERM") {
 					t.Errorf("scripts %s: %s of %q: %s", scripted, step.what, op.Key, got)
 				}
 			}
@@ -563,9 +563,9 @@ func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
 	}
 }
 
-// missingFences runs the fenced operations as a user restricted to commands,
+// fencedErrorsWithACL runs the fenced operations as a user restricted to commands,
 // and returns the errors.
-func missingFences(t *testing.T, s *realServer, commands []string) (missed []error) {
+func fencedErrorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error) {
 	t.Helper()
 	s.permit(t, commands...)
 	s.do(t, "flushall")
@@ -581,10 +581,10 @@ func missingFences(t *testing.T, s *realServer, commands []string) (missed []err
 		fencedOp(acquireOp("f", "t", time.Minute), now),
 	} {
 		if got := mustSend(t, c, op)[0].Reply; got.Vote != quorum.Granted {
-			missed = append(missed, fmt.Errorf("fenced %v: %v: %w", op.Kind, got.Vote, got.Err))
+			errs = append(errs, fmt.Errorf("fenced %v: %v: %w", op.Kind, got.Vote, got.Err))
 		}
 	}
-	return missed
+	return errs
 }
 
 // Without CLUSTER INFO the cluster's size is unknown, so the node can vote only
@@ -611,11 +611,11 @@ func TestClusterMemberNeedsClusterInfoToVote(t *testing.T) {
 func TestRejectedScriptHasNoEffect(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		cluster bool
-		begin   func(t *testing.T, s *realServer)
-		end     func(t *testing.T, s *realServer)
-		want    string
-		needs   int // minimum major version of Redis
+		cluster    bool
+		begin      func(t *testing.T, s *realServer)
+		end        func(t *testing.T, s *realServer)
+		want       string
+		minVersion int // minimum major version of Redis
 		// extends is set if extensions are also rejected, although they need no
 		// memory.
 		extends bool
@@ -636,11 +636,11 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 			extends: true,
 		},
 		"too few replicas": {
-			begin:   func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 1) },
-			end:     func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 0) },
-			want:    "NOREPLICAS",
-			needs:   7,
-			extends: true,
+			begin:      func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 1) },
+			end:        func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 0) },
+			want:       "NOREPLICAS",
+			minVersion: 7,
+			extends:    true,
 		},
 		"out of memory": {
 			begin: func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 1) },
@@ -706,7 +706,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 			extends: true,
 		},
 	} {
-		if test.needs > serverVersion(t) {
+		if test.minVersion > serverVersion(t) {
 			continue // older versions run the script anyway
 		}
 		t.Run(name, func(t *testing.T) {
@@ -727,7 +727,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 			// Load the scripts and create the initial keys.
 			mustSend(t, c, fencedOp(acquireOp("own", "t", time.Hour), now), stampOp("own", "t", now), fencedOp(extendOp("own", "t", time.Minute), 0))
 			mustSend(t, c, fencedOp(acquireOp("held", "other", time.Hour), now))
-			before := everything(t, s)
+			before := dumpServerKeys(t, s)
 
 			test.begin(t, s)
 			longer := fencedOp(extendOp("own", "t", 100*time.Hour), 0)
@@ -748,7 +748,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 					t.Errorf("%v of %q: got Reply.Nothing %v, want %v", op.Kind, op.Key, r.Nothing, sure)
 				}
 			}
-			after := everything(t, s)
+			after := dumpServerKeys(t, s)
 			for key, was := range before {
 				extended := !test.extends && strings.HasPrefix(key, "own")
 				if is := after[key]; is == nil || is.value != was.value || is.left > was.left != extended {
@@ -768,8 +768,8 @@ type stored struct {
 	left  time.Duration
 }
 
-// everything returns the value and TTL of every key on s.
-func everything(t *testing.T, s *realServer) map[string]*stored {
+// dumpServerKeys returns the value and TTL of every key on s.
+func dumpServerKeys(t *testing.T, s *realServer) map[string]*stored {
 	t.Helper()
 	all := map[string]*stored{}
 	for _, key := range s.keys(t) {
@@ -796,7 +796,7 @@ func TestPartialScriptFailureHasUnknownOutcome(t *testing.T) {
 		t.Error("test is ineffective: the script did not set the first key")
 	}
 	for _, op := range flight {
-		if r := op.Reply; r.Vote != quorum.Unknown || r.Nothing || !saysSo(r.Err) {
+		if r := op.Reply; r.Vote != quorum.Unknown || r.Nothing || !isACLError(r.Err) {
 			t.Errorf("%q: %+v", op.Key, r)
 		}
 	}
@@ -865,96 +865,96 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 		return func(t *testing.T, s *realServer) { s.do(t, args...) }
 	}
 	for name, test := range map[string]struct {
-		args   []string
-		ill    func(t *testing.T, s *realServer)
-		says   string
-		remedy string
-		mend   func(t *testing.T, s *realServer)
+		args    []string
+		fault   func(t *testing.T, s *realServer)
+		finding string
+		remedy  string
+		fix     func(t *testing.T, s *realServer)
 	}{
 		"no password": {
-			ill: admin("config", "set", "requirepass", "pw"), says: "NOAUTH", remedy: "configure the node's password",
-			mend: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
+			fault: admin("config", "set", "requirepass", "pw"), finding: "NOAUTH", remedy: "configure the node's password",
+			fix: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
 		},
 		"wrong password": {
-			ill: func(t *testing.T, s *realServer) {
+			fault: func(t *testing.T, s *realServer) {
 				s.do(t, "config", "set", "requirepass", "pw")
 				s.options.Password = "wrong"
-			}, says: "WRONGPASS", remedy: "correct the client's username or password",
-			mend: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
+			}, finding: "WRONGPASS", remedy: "correct the client's username or password",
+			fix: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
 		},
 		"wrong database": {
-			ill: func(_ *testing.T, s *realServer) { s.options.DB = 99 }, says: "DB index", remedy: "use an existing database",
-			mend: func(t *testing.T, s *realServer) { s.options.DB = 15 },
+			fault: func(_ *testing.T, s *realServer) { s.options.DB = 99 }, finding: "DB index", remedy: "use an existing database",
+			fix: func(t *testing.T, s *realServer) { s.options.DB = 15 },
 		},
 		"invalid client name": {
-			ill: func(_ *testing.T, s *realServer) { s.options.ClientName = "a b" }, says: "Client names cannot", remedy: "a ClientName without spaces",
-			mend: func(t *testing.T, s *realServer) { s.options.ClientName = "ab" },
+			fault: func(_ *testing.T, s *realServer) { s.options.ClientName = "a b" }, finding: "Client names cannot", remedy: "a ClientName without spaces",
+			fix: func(t *testing.T, s *realServer) { s.options.ClientName = "ab" },
 		},
 		"too many clients": {
-			ill: admin("config", "set", "maxclients", 1), says: "ERR max number of clients", remedy: "raise the limit with CONFIG SET maxclients",
-			mend: admin("config", "set", "maxclients", 100),
+			fault: admin("config", "set", "maxclients", 1), finding: "ERR max number of clients", remedy: "raise the limit with CONFIG SET maxclients",
+			fix: admin("config", "set", "maxclients", 100),
 		},
 		"busy": {
-			ill: func(t *testing.T, s *realServer) {
+			fault: func(t *testing.T, s *realServer) {
 				s.do(t, "config", "set", "lua-time-limit", 1)
 				other := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: hang, MaxRetries: -1})
 				t.Cleanup(func() { other.Close() })
 				go other.Eval(context.Background(), "while true do end", nil)
 				eventually(t, "server is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
-			}, says: "BUSY", remedy: "SCRIPT KILL",
-			mend: admin("script", "kill"),
+			}, finding: "BUSY", remedy: "SCRIPT KILL",
+			fix: admin("script", "kill"),
 		},
 		"EVAL renamed": {
-			args: []string{"--rename-command", "EVAL", "other"}, says: "run eval", remedy: "to enable EVAL, remove rename-command from the node's configuration and restart it",
+			args: []string{"--rename-command", "EVAL", "other"}, finding: "run eval", remedy: "to enable EVAL, remove rename-command from the node's configuration and restart it",
 		},
 		"INFO renamed": {
-			args: []string{"--rename-command", "INFO", "other"}, says: "does not report its identity", remedy: "to enable INFO, remove rename-command from the node's configuration and restart it",
+			args: []string{"--rename-command", "INFO", "other"}, finding: "does not report its identity", remedy: "to enable INFO, remove rename-command from the node's configuration and restart it",
 		},
 		"EVAL denied": {
-			ill: admin("acl", "setuser", "default", "-eval"), says: "run eval", remedy: "ACL SETUSER … +eval",
-			mend: admin("acl", "setuser", "default", "+eval"),
+			fault: admin("acl", "setuser", "default", "-eval"), finding: "run eval", remedy: "ACL SETUSER … +eval",
+			fix: admin("acl", "setuser", "default", "+eval"),
 		},
 		"SELECT denied": {
-			ill: func(t *testing.T, s *realServer) {
+			fault: func(t *testing.T, s *realServer) {
 				s.permit(t, slices.Concat(needed, useful, forFences, []string{ping, "+config"})...)
 				s.options.DB = 3
-			}, says: "NOPERM", remedy: "ACL SETUSER … +select",
-			mend: admin("acl", "setuser", "locker", "+select"),
+			}, finding: "NOPERM", remedy: "ACL SETUSER … +select",
+			fix: admin("acl", "setuser", "locker", "+select"),
 		},
 		"out of memory": {
-			ill: admin("config", "set", "maxmemory", 1), says: "rejects writes (OOM", remedy: "CONFIG SET maxmemory",
-			mend: admin("config", "set", "maxmemory", 0),
+			fault: admin("config", "set", "maxmemory", 1), finding: "rejects writes (OOM", remedy: "CONFIG SET maxmemory",
+			fix: admin("config", "set", "maxmemory", 0),
 		},
 		"no replicas": {
-			ill: admin("config", "set", "min-replicas-to-write", 1), says: "rejects writes (NOREPLICAS", remedy: "CONFIG SET min-replicas-to-write 0",
-			mend: admin("config", "set", "min-replicas-to-write", 0),
+			fault: admin("config", "set", "min-replicas-to-write", 1), finding: "rejects writes (NOREPLICAS", remedy: "CONFIG SET min-replicas-to-write 0",
+			fix: admin("config", "set", "min-replicas-to-write", 0),
 		},
 		"failed snapshot": {
-			ill: func(t *testing.T, s *realServer) {
+			fault: func(t *testing.T, s *realServer) {
 				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
 				if err := os.MkdirAll(filepath.Join(dir, "dump.rdb", "x"), 0o700); err != nil {
 					t.Fatal(err)
 				}
 				s.do(t, "config", "set", "save", "3600 1")
 				s.do(t, "bgsave")
-				s.saved(t, "err")
-			}, says: "rejects writes (MISCONF", remedy: "writes resume after a successful BGSAVE",
-			mend: func(t *testing.T, s *realServer) {
+				s.awaitBGSave(t, "err")
+			}, finding: "rejects writes (MISCONF", remedy: "writes resume after a successful BGSAVE",
+			fix: func(t *testing.T, s *realServer) {
 				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
 				if err := os.RemoveAll(filepath.Join(dir, "dump.rdb")); err != nil {
 					t.Fatal(err)
 				}
 				s.do(t, "bgsave")
-				s.saved(t, "ok")
+				s.awaitBGSave(t, "ok")
 			},
 		},
 		"dead": {
-			ill: func(t *testing.T, s *realServer) {
+			fault: func(t *testing.T, s *realServer) {
 				if err := s.Kill(); err != nil {
 					t.Fatal(err)
 				}
-			}, says: "refused", remedy: "check that the node is running and listens on this port",
-			mend: func(t *testing.T, s *realServer) {
+			}, finding: "refused", remedy: "check that the node is running and listens on this port",
+			fix: func(t *testing.T, s *realServer) {
 				if err := s.Restart(context.Background(), redisproc.Keep); err != nil {
 					t.Fatal(err)
 				}
@@ -964,8 +964,8 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, redisproc.Options{Args: test.args})
-			if test.ill != nil {
-				test.ill(t, s)
+			if test.fault != nil {
+				test.fault(t, s)
 			}
 			cfg := patient()
 			cfg.AllowUnidentified = false
@@ -973,28 +973,28 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 				r := audited(t, onServers(t, []Node{s.node()}, cfg))
 				return r, found(r, r.Nodes[0].Node)
 			}
-			if _, text := look(s); !strings.Contains(text, test.says) || !strings.Contains(text, test.remedy) {
-				t.Errorf("got findings\n%s\nwant %q and %q", text, test.says, test.remedy)
+			if _, text := look(s); !strings.Contains(text, test.finding) || !strings.Contains(text, test.remedy) {
+				t.Errorf("got findings\n%s\nwant %q and %q", text, test.finding, test.remedy)
 			}
-			if test.mend == nil { // the remedy is to start without test.args
+			if test.fix == nil { // the remedy is to start without test.args
 				s = startServer(t, redisproc.Options{})
 			} else {
-				test.mend(t, s)
+				test.fix(t, s)
 			}
-			if _, text := look(s); strings.Contains(text, test.says) || strings.Contains(text, test.remedy) {
+			if _, text := look(s); strings.Contains(text, test.finding) || strings.Contains(text, test.remedy) {
 				t.Errorf("finding remains after the remedy:\n%s", text)
 			}
 		})
 	}
 }
 
-// saved waits until no BGSAVE is running and the last one has the given status,
+// awaitBGSave waits until no BGSAVE is running and the last one has the given status,
 // "ok" or "err".
-func (s *realServer) saved(t *testing.T, how string) {
+func (s *realServer) awaitBGSave(t *testing.T, status string) {
 	t.Helper()
 	eventually(t, "BGSAVE finished with the expected status", true, func() bool {
 		info, _ := s.do(t, "info", "persistence").(string)
-		return strings.Contains(info, "rdb_last_bgsave_status:"+how) && strings.Contains(info, "rdb_bgsave_in_progress:0")
+		return strings.Contains(info, "rdb_last_bgsave_status:"+status) && strings.Contains(info, "rdb_bgsave_in_progress:0")
 	})
 }
 
@@ -1019,7 +1019,7 @@ func TestAuditKeepsOtherConnectionsOpen(t *testing.T) {
 func TestAuditSuggestsTLSRemedies(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		ill    func(t *testing.T, s *realServer)
+		fault  func(t *testing.T, s *realServer)
 		remedy string
 	}{
 		"unknown authority":       {func(_ *testing.T, s *realServer) { s.options.TLSConfig.RootCAs = x509.NewCertPool() }, "TLSConfig.RootCAs"},
@@ -1035,7 +1035,7 @@ func TestAuditSuggestsTLSRemedies(t *testing.T) {
 			s := startTLSServer(t)
 			right := s.options
 			right.TLSConfig = right.TLSConfig.Clone()
-			test.ill(t, s)
+			test.fault(t, s)
 			r := audited(t, onServers(t, []Node{s.node()}, patient()))
 			if text := found(r, r.Nodes[0].Node); !strings.Contains(text, test.remedy) || !strings.Contains(text, "does not answer") {
 				t.Errorf("got findings\n%s\nwant %q", text, test.remedy)
@@ -1158,16 +1158,16 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 func TestScripts(t *testing.T) {
 	t.Run("real server", func(t *testing.T) {
 		t.Parallel()
-		scriptsWork(t, startServer(t, redisproc.Options{}).admin)
+		checkLockScripts(t, startServer(t, redisproc.Options{}).admin)
 	})
 	t.Run("in memory", func(t *testing.T) {
-		scriptsWork(t, bystander(t, newRespServer(t, respfake.Options{})))
+		checkLockScripts(t, bystander(t, newRespServer(t, respfake.Options{})))
 	})
 }
 
-// scriptsWork checks the release and extend scripts on rdb. The TTLs are
+// checkLockScripts checks the release and extend scripts on rdb. The TTLs are
 // hundreds of seconds apart, so the machine's speed does not matter.
-func scriptsWork(t *testing.T, rdb *redis.Client) {
+func checkLockScripts(t *testing.T, rdb *redis.Client) {
 	ctx := context.Background()
 	const short, long, longer = "100000", "500000", "900000" // ms
 	// prepare resets the server before each case. The caller's lock token is

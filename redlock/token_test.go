@@ -21,7 +21,7 @@ func TestHolderNameIsVisibleToOtherClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		orders := nodes.Locker(t, redlock.Config{Name: "orders 7f9c4, Köln", Fenced: true})
-		nobody := nodes.Locker(t, redlock.Config{})
+		unnamed := nodes.Locker(t, redlock.Config{})
 		lease, err := orders.TryAcquire(t.Context(), "stock:42")
 		if err != nil {
 			t.Fatal(err)
@@ -30,7 +30,7 @@ func TestHolderNameIsVisibleToOtherClients(t *testing.T) {
 		if own := string(lease.Token()); len(own) < 40 || !strings.HasSuffix(own[36:], " orders 7f9c4, Köln") {
 			t.Errorf("got token %q, want a UUID followed by Config.Name", own)
 		}
-		_, err = nobody.TryAcquire(t.Context(), "stock:42")
+		_, err = unnamed.TryAcquire(t.Context(), "stock:42")
 		var why *redlock.AttemptError
 		if !errors.Is(err, redlock.ErrHeld) || !errors.As(err, &why) || err.Error() != `redlock: acquire "stock:42": held by orders 7f9c4, Köln` {
 			t.Fatalf("got %v, want ErrHeld naming the holder", err)
@@ -44,7 +44,7 @@ func TestHolderNameIsVisibleToOtherClients(t *testing.T) {
 			}
 		}
 		time.Sleep(7900 * time.Millisecond)
-		seen, err := nobody.Inspect(t.Context(), "stock:42")
+		seen, err := unnamed.Inspect(t.Context(), "stock:42")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestHolderNameIsVisibleToOtherClients(t *testing.T) {
 			t.Error(err)
 		}
 
-		if lease, err = nobody.TryAcquire(t.Context(), "stock:42"); err != nil || len(lease.Token()) != 36 {
+		if lease, err = unnamed.TryAcquire(t.Context(), "stock:42"); err != nil || len(lease.Token()) != 36 {
 			t.Fatalf("without Config.Name: got token length %d and error %v, want 36 and nil", len(lease.Token()), err)
 		}
 		if _, err := orders.TryAcquire(t.Context(), "stock:42"); err.Error() != `redlock: acquire "stock:42": held by another client` {

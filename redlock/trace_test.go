@@ -22,23 +22,23 @@ type request struct{}
 // its cancellation.
 func TestTraceEventCarriesCallContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex // guards told
-		var told []string
+		var mu sync.Mutex // guards events
+		var events []string
 		note := func(what string, ctx context.Context, ended bool) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, fmt.Sprintf("%s %v", what, ctx.Value(request{})))
+			events = append(events, fmt.Sprintf("%s %v", what, ctx.Value(request{})))
 			if (ctx.Err() != nil) != ended {
 				t.Errorf("%s: got context error %v, want canceled = %t", what, ctx.Err(), ended)
 			}
 		}
-		over := false // whether the Released hook should see a canceled context
+		canceled := false // whether the Released hook should see a canceled context
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second, Trace: &Trace{
 			Acquired: func(e AcquireEvent) { note("acquired", e.Context, false) },
 			Extended: func(e ExtendEvent) { note(fmt.Sprint("extended ", e.Renewal), e.Context, false) },
 			Lost:     func(e LostEvent) { note("lost", e.Context, false) },
-			Released: func(e ReleaseEvent) { note("released", e.Context, over) },
+			Released: func(e ReleaseEvent) { note("released", e.Context, canceled) },
 		}})
 		as := func(name string) (context.Context, context.CancelFunc) {
 			return context.WithCancel(context.WithValue(t.Context(), request{}, name))
@@ -59,10 +59,10 @@ func TestTraceEventCarriesCallContext(t *testing.T) {
 		other, cancel := as("B")
 		lease.Extend(other, time.Second)
 		cancel()
-		over = true
+		canceled = true
 		lease.Release(other)
 
-		over = false
+		canceled = false
 		ctx, cancel = as("C")
 		lease = take(ctx, "k")
 		cancel()
@@ -79,9 +79,9 @@ func TestTraceEventCarriesCallContext(t *testing.T) {
 			"acquired A", "acquired A", "extended true A", "extended false B", "released B",
 			"acquired C", "lost C", "extended false <nil>", "acquired D", "released C", "released D",
 		}
-		slices.Sort(told[len(told)-2:]) // Close releases leases concurrently
-		if !slices.Equal(told, want) {
-			t.Errorf("got events\n%q\nwant\n%q", told, want)
+		slices.Sort(events[len(events)-2:]) // Close releases leases concurrently
+		if !slices.Equal(events, want) {
+			t.Errorf("got events\n%q\nwant\n%q", events, want)
 		}
 	})
 }
@@ -148,14 +148,14 @@ func TestSlowTraceHookDoesNotBlockOtherLeases(t *testing.T) {
 }
 
 func TestJoinCallsBoth(t *testing.T) {
-	var told []string
+	var events []string
 	as := func(name string) *Trace {
 		return &Trace{
-			Acquired: func(AcquireEvent) { told = append(told, name+" acquired") },
-			Extended: func(ExtendEvent) { told = append(told, name+" extended") },
-			Lost:     func(LostEvent) { told = append(told, name+" lost") },
-			Released: func(ReleaseEvent) { told = append(told, name+" released") },
-			Node:     func(NodeEvent) { told = append(told, name+" node") },
+			Acquired: func(AcquireEvent) { events = append(events, name+" acquired") },
+			Extended: func(ExtendEvent) { events = append(events, name+" extended") },
+			Lost:     func(LostEvent) { events = append(events, name+" lost") },
+			Released: func(ReleaseEvent) { events = append(events, name+" released") },
+			Node:     func(NodeEvent) { events = append(events, name+" node") },
 		}
 	}
 	for _, c := range []struct {
@@ -167,9 +167,9 @@ func TestJoinCallsBoth(t *testing.T) {
 		{Join(as("a"), &Trace{}), "a acquired, a extended, a lost, a released, a node"},
 		{Join(&Trace{Lost: as("a").Lost}, &Trace{Lost: as("b").Lost}), "a lost, b lost"},
 	} {
-		told = nil
-		tellAll(c.joined)
-		if got := strings.Join(told, ", "); got != c.want {
+		events = nil
+		callAllTraceHooks(c.joined)
+		if got := strings.Join(events, ", "); got != c.want {
 			t.Errorf("got calls\n%s\nwant\n%s", got, c.want)
 		}
 	}
@@ -178,8 +178,8 @@ func TestJoinCallsBoth(t *testing.T) {
 	}
 }
 
-// tellAll calls each non-nil hook of t.
-func tellAll(t *Trace) {
+// callAllTraceHooks calls each non-nil hook of t.
+func callAllTraceHooks(t *Trace) {
 	if t.Acquired != nil {
 		t.Acquired(AcquireEvent{})
 	}

@@ -139,9 +139,9 @@ func TestConcurrentTriesOnHungNodesReturnErrNoQuorum(t *testing.T) {
 	}
 }
 
-// patientAndHasty returns three nodes and two views of one Locker. The
+// longAndShortViews returns three nodes and two views of one Locker. The
 // NodeTimeout of short is a tenth that of long.
-func patientAndHasty(t *testing.T) (mem []*nodetest.Node, long, short *Locker) {
+func longAndShortViews(t *testing.T) (mem []*nodetest.Node, long, short *Locker) {
 	t.Helper()
 	mem, nodes := memNodes(3)
 	long = newLocker(t, nodes, Config{})
@@ -156,7 +156,7 @@ func patientAndHasty(t *testing.T) (mem []*nodetest.Node, long, short *Locker) {
 // call with a longer one.
 func TestTryAcquireKeepsItsOwnNodeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem, long, short := patientAndHasty(t)
+		mem, long, short := longAndShortViews(t)
 		synctest.Wait()
 		for _, n := range mem {
 			defer n.Stop()()
@@ -176,16 +176,16 @@ func TestTryAcquireKeepsItsOwnNodeTimeout(t *testing.T) {
 // shorter NodeTimeout.
 func TestTryAcquireIgnoresShorterTimeoutOfOtherCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mem, long, short := patientAndHasty(t)
+		mem, long, short := longAndShortViews(t)
 		cycle(t, long, "k")
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = 60 * time.Millisecond })
 		}
 		for round := range 20 { // repeat, because waiting calls proceed in random order
 			key := fmt.Sprint("k", round)
-			var hasty sync.WaitGroup
+			var shortCalls sync.WaitGroup
 			for range 2 {
-				hasty.Go(func() { short.TryAcquire(t.Context(), key) })
+				shortCalls.Go(func() { short.TryAcquire(t.Context(), key) })
 				time.Sleep(20 * time.Millisecond)
 			}
 			lease, err := long.TryAcquire(t.Context(), key)
@@ -193,7 +193,7 @@ func TestTryAcquireIgnoresShorterTimeoutOfOtherCall(t *testing.T) {
 				t.Fatalf("round %d: %v", round, err)
 			}
 			lease.Release(t.Context())
-			hasty.Wait()
+			shortCalls.Wait()
 		}
 	})
 }

@@ -63,10 +63,10 @@ func TestWaitersHaveIndependentDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := waitingLocker(t)
 		begun := l.clock.Now()
-		took := func(limit time.Duration, opens bool) chan time.Duration {
+		took := func(limit time.Duration, wakeOnClose bool) chan time.Duration {
 			ended := make(chan time.Duration, 1)
 			go func() {
-				l.awaitRoundOrStop(newRound(1, acquireOp("k", "t", time.Minute), begun), limit, opens, nil, nil)
+				l.awaitRoundOrStop(newRound(1, acquireOp("k", "t", time.Minute), begun), limit, wakeOnClose, nil, nil)
 				ended <- l.clock.Now().Lower(begun)
 			}()
 			synctest.Wait()
@@ -95,19 +95,19 @@ func TestWaitersHaveIndependentDeadlines(t *testing.T) {
 // A round signals its waiter once, when it is decided. After that, setWaiter
 // returns false and sends no signal.
 func TestRoundSignalsWaiterOnce(t *testing.T) {
-	told := make(chan struct{}, 1)
+	signal := make(chan struct{}, 1)
 	r := newRound(3, acquireOp("k", "t", time.Minute), clock.System{}.Now())
-	if !r.setWaiter(told) {
+	if !r.setWaiter(signal) {
 		t.Fatal("setWaiter = false before any vote, want true")
 	}
 	for i := range 3 {
 		r.Answer(i, &Reply{Vote: quorum.Denied}, r.start)
-		if want := min(1, i); len(told) != want {
-			t.Errorf("after %d replies: got %d signals, want %d", i+1, len(told), want)
+		if want := min(1, i); len(signal) != want {
+			t.Errorf("after %d replies: got %d signals, want %d", i+1, len(signal), want)
 		}
 	}
-	<-told
-	if r.setWaiter(told) || len(told) > 0 {
+	<-signal
+	if r.setWaiter(signal) || len(signal) > 0 {
 		t.Error("setWaiter accepted or signaled a waiter after the round was decided")
 	}
 }
@@ -117,18 +117,18 @@ func TestRoundSignalsWaiterOnce(t *testing.T) {
 // another call may be using by then.
 func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
 	l := newLocker(t, []Node{willing("1"), willing("2"), willing("3")}, Config{})
-	told := make(chan struct{}, 1)
+	signal := make(chan struct{}, 1)
 	r := newRound(3, releaseOp("k", "t"), l.clock.Now())
 	for i := range 3 {
 		r.deferVote(i)
 	}
-	if r.setWaiter(told) {
+	if r.setWaiter(signal) {
 		t.Error("setWaiter = true with all votes deferred, want false")
 	}
 	if outcome, _ := r.finish(l.lanes); outcome != quorum.Won {
 		t.Errorf("got outcome %v, want Won", outcome)
 	}
-	if len(told) > 0 {
+	if len(signal) > 0 {
 		t.Error("finish signaled a waiter that was not registered")
 	}
 }

@@ -146,10 +146,10 @@ func TestFlightRepliesMatchModelNode(t *testing.T) {
 				mustSend(t, c, fencedOp(acquireOp("scripts", "t", time.Hour), 1), stampOp("scripts", "t", 2))
 				mustSend(t, c, releaseOp("scripts", "t"))
 				model := dialConn(t, nodetest.New("model"), connLimit)
-				draw := rand.New(rand.NewPCG(1, 2))
+				rng := rand.New(rand.NewPCG(1, 2))
 				sizes := []int{1, 1, 2, 3, 40, lane.MaxFlight}
 				for n := range 150 {
-					flight := randomFlight(draw, sizes[draw.IntN(len(sizes))])
+					flight := randomFlight(rng, sizes[rng.IntN(len(sizes))])
 					same := make([]Op, len(flight))
 					for i, op := range flight {
 						same[i] = *op
@@ -163,7 +163,7 @@ func TestFlightRepliesMatchModelNode(t *testing.T) {
 							t.Fatalf("flight %d, %v of %q by %q: %+v, want %+v", n, op.Kind, op.Key, string(op.Token), op.Reply, want[i].Reply)
 						}
 					}
-					time.Sleep(time.Duration(draw.IntN(1500)) * time.Millisecond)
+					time.Sleep(time.Duration(rng.IntN(1500)) * time.Millisecond)
 				}
 			})
 		})
@@ -172,21 +172,21 @@ func TestFlightRepliesMatchModelNode(t *testing.T) {
 
 // randomFlight returns a random flight that a lane could send. It uses only
 // three lock tokens, so that some operations match the key's holder.
-func randomFlight(draw *rand.Rand, size int) []*Op {
+func randomFlight(rng *rand.Rand, size int) []*Op {
 	acquired, released := make(map[string]bool), make(map[string]bool)
 	flight := make([]*Op, 0, size)
-	fenced := draw.IntN(2) == 0
+	fenced := rng.IntN(2) == 0
 	for len(flight) < size {
 		op := Op{
-			Kind:  OpKind(draw.IntN(5)),
-			Key:   fmt.Sprint("k", draw.IntN(2*size)),
-			Token: Token(fmt.Sprint("t", draw.IntN(3))),
-			TTL:   time.Duration(1 + draw.Int64N(int64(4*time.Second))),
+			Kind:  OpKind(rng.IntN(5)),
+			Key:   fmt.Sprint("k", rng.IntN(2*size)),
+			Token: Token(fmt.Sprint("t", rng.IntN(3))),
+			TTL:   time.Duration(1 + rng.Int64N(int64(4*time.Second))),
 		}
 		if fenced {
 			op.Key = "f" + op.Key
 			op.Counter, op.CounterTTL = counterKey(op.Key), time.Hour
-			op.Fence = fence.Token(time.Now().UnixMicro() + draw.Int64N(4e6) - 2e6)
+			op.Fence = fence.Token(time.Now().UnixMicro() + rng.Int64N(4e6) - 2e6)
 		} else if op.Kind == OpStamp {
 			continue
 		}
@@ -214,15 +214,15 @@ func TestMissingFlightRepliesAreUnknown(t *testing.T) {
 			socket = &shortConn{c, -1}
 			return socket, err
 		}
-		for came := range 10 {
+		for received := range 10 {
 			c := dialConn(t, Redis(o), connLimit)
 			var before, after []Op
 			for i := range 10 {
-				before = append(before, acquireOp(fmt.Sprint("a", came, "/", i), "t", time.Hour))
-				after = append(after, acquireOp(fmt.Sprint("b", came, "/", i), "t", time.Hour))
+				before = append(before, acquireOp(fmt.Sprint("a", received, "/", i), "t", time.Hour))
+				after = append(after, acquireOp(fmt.Sprint("b", received, "/", i), "t", time.Hour))
 			}
 			mustSend(t, c, before...)
-			socket.left = came*len("$-1\r\n") + 2
+			socket.left = received*len("$-1\r\n") + 2
 			flight := flightOf(after...)
 			err := c.Send(t.Context(), flight)
 			if !errors.Is(err, net.ErrClosed) {
@@ -230,10 +230,10 @@ func TestMissingFlightRepliesAreUnknown(t *testing.T) {
 			}
 			for i, op := range flight {
 				switch r := op.Reply; {
-				case i < came && r != Reply{Vote: quorum.Granted}:
-					t.Errorf("connection closed after %d replies: reply %d is %+v, want Granted", came, i, r)
-				case i >= came && (r.Vote != quorum.Unknown || !errors.Is(r.Err, net.ErrClosed)):
-					t.Errorf("connection closed after %d replies: reply %d is %+v, want Unknown with net.ErrClosed", came, i, r)
+				case i < received && r != Reply{Vote: quorum.Granted}:
+					t.Errorf("connection closed after %d replies: reply %d is %+v, want Granted", received, i, r)
+				case i >= received && (r.Vote != quorum.Unknown || !errors.Is(r.Err, net.ErrClosed)):
+					t.Errorf("connection closed after %d replies: reply %d is %+v, want Unknown with net.ErrClosed", received, i, r)
 				}
 				if tokenOn(s, op.Key) != "t" {
 					t.Errorf("test is ineffective: the node did not set %q", op.Key)
@@ -406,7 +406,7 @@ func TestRedis62Works(t *testing.T) {
 							t.Errorf("SET %q, want NX PX without GET", e.Args)
 						}
 					}
-					if shy := user.Deny != nil; refused > 2 || refused > 0 != shy { // once per connection
+					if infoDenied := user.Deny != nil; refused > 2 || refused > 0 != infoDenied { // once per connection
 						t.Errorf("node %d rejected %d SETs", i+1, refused)
 					}
 				}
@@ -459,8 +459,8 @@ func wholeCycle(t testing.TB, l, rival *Locker, key string) {
 // leave the key set.
 func TestRejectedAcquireIsNotResentAfterItsRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		shy := map[string]respfake.User{"default": {Deny: []string{"info"}}}
-		s := newRespServer(t, respfake.Options{Version: "6.2.14", Users: shy})
+		infoDenied := map[string]respfake.User{"default": {Deny: []string{"info"}}}
+		s := newRespServer(t, respfake.Options{Version: "6.2.14", Users: infoDenied})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		flight := mustSend(t, c, acquireOp("gone", "t", time.Hour), acquireOp("stays", "t", time.Hour), releaseOp("gone", "t"))
 		if flight[0].Reply.Vote != quorum.Unknown || flight[1].Reply.Vote != quorum.Granted {
@@ -804,7 +804,7 @@ func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 }
 
 func TestMalformedScriptReplyIsUnknown(t *testing.T) {
-	for name, answer := range map[string]any{
+	for name, reply := range map[string]any{
 		"too many":        []any{1, 1, 1},
 		"too few":         []any{1},
 		"empty array":     []any{},
@@ -819,9 +819,9 @@ func TestMalformedScriptReplyIsUnknown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{})
-				nonsense := func(*respfake.Tx, []string, []string) any { return answer }
-				s.Script(redisnode.Scripts[OpRelease].Source, nonsense)
-				s.Script(redisnode.Scripts[OpExtend].Source, nonsense)
+				malformed := func(*respfake.Tx, []string, []string) any { return reply }
+				s.Script(redisnode.Scripts[OpRelease].Source, malformed)
+				s.Script(redisnode.Scripts[OpExtend].Source, malformed)
 				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 				flight := mustSend(t, c, extendOp("a", "t", time.Hour), extendOp("b", "t", time.Hour), releaseOp("a", "t"), releaseOp("b", "t"))
 				for _, op := range flight {
@@ -1052,10 +1052,10 @@ func TestFencedCommandsAreAsDocumented(t *testing.T) {
 				token, first = string(lease.Token()), lease.Fence().String()
 			}
 		}
-		const lock, counter, outlives = "lock:k", "lock:k:fence:{lock:k}", "3600000001"
+		const lock, counter, counterTTL = "lock:k", "lock:k:fence:{lock:k}", "3600000001"
 		want := [][]string{
-			{"eval", redisnode.Scripts[OpAcquire].Source, "2", lock, counter, token, "1500", first, outlives},
-			{"evalsha", redisnode.Scripts[OpExtend].Sum, "2", lock, counter, token, "2000", outlives},
+			{"eval", redisnode.Scripts[OpAcquire].Source, "2", lock, counter, token, "1500", first, counterTTL},
+			{"evalsha", redisnode.Scripts[OpExtend].Sum, "2", lock, counter, token, "2000", counterTTL},
 			{"evalsha", redisnode.Scripts[OpRelease].Sum, "1", lock, token},
 		}
 		for i, s := range servers {
