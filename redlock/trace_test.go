@@ -17,27 +17,28 @@ import (
 
 type request struct{}
 
-// Every event tells which request it belongs to, also one that nobody has called for,
-// and the end of that request is not that of the lease.
-func TestAnEventHasTheContextOfItsCall(t *testing.T) {
+// Each event carries the context of the call that caused it. Background events,
+// such as renewals, carry the values of the acquiring call's context, but not
+// its cancellation.
+func TestTraceEventCarriesCallContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex // guards told
-		var told []string
+		var mu sync.Mutex // guards events
+		var events []string
 		note := func(what string, ctx context.Context, ended bool) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, fmt.Sprintf("%s %v", what, ctx.Value(request{})))
+			events = append(events, fmt.Sprintf("%s %v", what, ctx.Value(request{})))
 			if (ctx.Err() != nil) != ended {
-				t.Errorf("%s: %v", what, ctx.Err())
+				t.Errorf("%s: got context error %v, want canceled = %t", what, ctx.Err(), ended)
 			}
 		}
-		over := false // whether the calls' contexts have ended
+		canceled := false // whether the Released hook should see a canceled context
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second, Trace: &Trace{
 			Acquired: func(e AcquireEvent) { note("acquired", e.Context, false) },
 			Extended: func(e ExtendEvent) { note(fmt.Sprint("extended ", e.Renewal), e.Context, false) },
 			Lost:     func(e LostEvent) { note("lost", e.Context, false) },
-			Released: func(e ReleaseEvent) { note("released", e.Context, over) },
+			Released: func(e ReleaseEvent) { note("released", e.Context, canceled) },
 		}})
 		as := func(name string) (context.Context, context.CancelFunc) {
 			return context.WithCancel(context.WithValue(t.Context(), request{}, name))
@@ -54,14 +55,14 @@ func TestAnEventHasTheContextOfItsCall(t *testing.T) {
 		l.TryAcquire(ctx, "k")
 		cancel()
 		lease.KeepAlive()
-		time.Sleep(400 * time.Millisecond) // a renewal
+		time.Sleep(400 * time.Millisecond) // wait for one renewal
 		other, cancel := as("B")
 		lease.Extend(other, time.Second)
 		cancel()
-		over = true
+		canceled = true
 		lease.Release(other)
 
-		over = false
+		canceled = false
 		ctx, cancel = as("C")
 		lease = take(ctx, "k")
 		cancel()
@@ -78,16 +79,15 @@ func TestAnEventHasTheContextOfItsCall(t *testing.T) {
 			"acquired A", "acquired A", "extended true A", "extended false B", "released B",
 			"acquired C", "lost C", "extended false <nil>", "acquired D", "released C", "released D",
 		}
-		slices.Sort(told[len(told)-2:]) // Close releases all at once
-		if !slices.Equal(told, want) {
-			t.Errorf("%q\nwant\n%q", told, want)
+		slices.Sort(events[len(events)-2:]) // Close releases leases concurrently
+		if !slices.Equal(events, want) {
+			t.Errorf("got events\n%q\nwant\n%q", events, want)
 		}
 	})
 }
 
-// What a program has in its contexts does not get into the log of one that prints
-// its events.
-func TestAPrintedEventShowsNoContext(t *testing.T) {
+// Context values may be secret, so logging an event must not reveal them.
+func TestFormattedTraceEventOmitsContext(t *testing.T) {
 	ctx := context.WithValue(t.Context(), request{}, "bearer")
 	for _, e := range []any{
 		AcquireEvent{Key: "k", Err: ErrHeld, Context: ctx},
@@ -101,16 +101,16 @@ func TestAPrintedEventShowsNoContext(t *testing.T) {
 		}
 		text := fmt.Sprintf("%v %+v %s %#v", e, e, e, e)
 		if all := text + string(written); strings.Contains(all, "bearer") || strings.Contains(string(written), "Context") {
-			t.Errorf("%T: %s", e, all)
+			t.Errorf("%T reveals its context: %s", e, all)
 		}
 		if !strings.Contains(text, "Key:k") || !strings.Contains(text, ErrHeld.Error()) {
-			t.Errorf("%T: %s", e, text)
+			t.Errorf("%T omits its key or error: %s", e, text)
 		}
 	}
 }
 
-// Hooks that take long hold up their own lease, or what is said of a node, and nothing else.
-func TestASlowHookHoldsUpNobody(t *testing.T) {
+// A slow hook may delay its own lease or later node events, but nothing else.
+func TestSlowTraceHookDoesNotBlockOtherLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stuck := make(chan struct{})
 		wait := false
@@ -125,7 +125,7 @@ func TestASlowHookHoldsUpNobody(t *testing.T) {
 		}})
 		kept := acquire(t, l, "kept")
 		kept.KeepAlive()
-		acquire(t, l, "first") // nobody asks for either
+		acquire(t, l, "first") // this lease and the next expire without being polled
 		second := acquire(t, l, "second").Context().Done()
 		synctest.Wait()
 		wait = true
@@ -136,7 +136,7 @@ func TestASlowHookHoldsUpNobody(t *testing.T) {
 		select {
 		case <-second:
 		default:
-			t.Error("a lease goes on after its time")
+			t.Error("the expired lease's context was not canceled")
 		}
 		time.Sleep(time.Minute)
 		if kept.Remaining() == 0 {
@@ -148,14 +148,14 @@ func TestASlowHookHoldsUpNobody(t *testing.T) {
 }
 
 func TestJoinCallsBoth(t *testing.T) {
-	var told []string
+	var events []string
 	as := func(name string) *Trace {
 		return &Trace{
-			Acquired: func(AcquireEvent) { told = append(told, name+" acquired") },
-			Extended: func(ExtendEvent) { told = append(told, name+" extended") },
-			Lost:     func(LostEvent) { told = append(told, name+" lost") },
-			Released: func(ReleaseEvent) { told = append(told, name+" released") },
-			Node:     func(NodeEvent) { told = append(told, name+" node") },
+			Acquired: func(AcquireEvent) { events = append(events, name+" acquired") },
+			Extended: func(ExtendEvent) { events = append(events, name+" extended") },
+			Lost:     func(LostEvent) { events = append(events, name+" lost") },
+			Released: func(ReleaseEvent) { events = append(events, name+" released") },
+			Node:     func(NodeEvent) { events = append(events, name+" node") },
 		}
 	}
 	for _, c := range []struct {
@@ -167,19 +167,19 @@ func TestJoinCallsBoth(t *testing.T) {
 		{Join(as("a"), &Trace{}), "a acquired, a extended, a lost, a released, a node"},
 		{Join(&Trace{Lost: as("a").Lost}, &Trace{Lost: as("b").Lost}), "a lost, b lost"},
 	} {
-		told = nil
-		tellAll(c.joined)
-		if got := strings.Join(told, ", "); got != c.want {
-			t.Errorf("%s\nwant\n%s", got, c.want)
+		events = nil
+		callAllTraceHooks(c.joined)
+		if got := strings.Join(events, ", "); got != c.want {
+			t.Errorf("got calls\n%s\nwant\n%s", got, c.want)
 		}
 	}
 	if joined := Join(nil, nil); joined != nil {
-		t.Error("neither tells anybody, and both do")
+		t.Error("Join(nil, nil) returned a Trace, want nil")
 	}
 }
 
-// tellAll calls every hook there is.
-func tellAll(t *Trace) {
+// callAllTraceHooks calls each non-nil hook of t.
+func callAllTraceHooks(t *Trace) {
 	if t.Acquired != nil {
 		t.Acquired(AcquireEvent{})
 	}
@@ -197,7 +197,7 @@ func tellAll(t *Trace) {
 	}
 }
 
-func TestAnEventHasTheFenceOfItsLease(t *testing.T) {
+func TestTraceEventCarriesFencingToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var won, lost, released fence.Token
 		mem, nodes := memNodes(3)
@@ -211,7 +211,7 @@ func TestAnEventHasTheFenceOfItsLease(t *testing.T) {
 		lease.Extend(t.Context(), time.Second)
 		lease.Release(t.Context())
 		if f := lease.Fence(); f == 0 || won != f || lost != f || released != f {
-			t.Errorf("won %v, lost %v, released %v: want %v", won, lost, released, f)
+			t.Errorf("got fencing tokens %v (Acquired), %v (Lost), %v (Released), want nonzero %v", won, lost, released, f)
 		}
 	})
 }
