@@ -114,11 +114,11 @@ func TestTryAcquireDistinguishesHeldFromNoQuorum(t *testing.T) {
 		want  error
 		not   error
 	}{
-		{"majority held by another client", func(m []*nodetest.Node) { steal(m[:3]) }, ErrHeld, ErrNoQuorum},
-		{"all held by another client", func(m []*nodetest.Node) { steal(m) }, ErrHeld, ErrNoQuorum},
+		{"majority held by another client", func(m []*nodetest.Node) { putForeignLock(m[:3]) }, ErrHeld, ErrNoQuorum},
+		{"all held by another client", func(m []*nodetest.Node) { putForeignLock(m) }, ErrHeld, ErrNoQuorum},
 		{"majority down", func(m []*nodetest.Node) { takeDown(m[:3], refused) }, ErrNoQuorum, ErrHeld},
-		{"two held, one down", func(m []*nodetest.Node) { steal(m[:2]); takeDown(m[4:], refused) }, ErrNoQuorum, ErrHeld},
-		{"three held, two down", func(m []*nodetest.Node) { steal(m[:3]); takeDown(m[3:], refused) }, ErrHeld, ErrNoQuorum},
+		{"two held, one down", func(m []*nodetest.Node) { putForeignLock(m[:2]); takeDown(m[4:], refused) }, ErrNoQuorum, ErrHeld},
+		{"three held, two down", func(m []*nodetest.Node) { putForeignLock(m[:3]); takeDown(m[3:], refused) }, ErrHeld, ErrNoQuorum},
 		{"majority hangs", func(m []*nodetest.Node) {
 			for _, n := range m[:3] {
 				n.Stop()
@@ -154,8 +154,8 @@ func TestTryAcquireDistinguishesHeldFromNoQuorum(t *testing.T) {
 	}
 }
 
-// steal makes another client hold "k" on the nodes for an hour.
-func steal(mem []*nodetest.Node) {
+// putForeignLock makes another client hold "k" on the nodes for an hour.
+func putForeignLock(mem []*nodetest.Node) {
 	for _, n := range mem {
 		n.Put("k", "somebody-else", time.Hour)
 	}
@@ -259,7 +259,7 @@ func TestEveryAttemptHasItsOwnToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
-		steal(mem)
+		putForeignLock(mem)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if _, err := l.Acquire(ctx, "k"); err == nil {
@@ -400,7 +400,7 @@ func TestCanceledAcquireReturnsCauseAndKeepsForeignKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { return 5 * time.Second }})
-		steal(mem)
+		putForeignLock(mem)
 		boom := errors.New("boom")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(100*time.Millisecond, func() { cancel(boom) })
@@ -445,7 +445,7 @@ func TestNothingIsSentForADoneContext(t *testing.T) {
 func TestQuorumSizeIncludesUnreachableNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
-		toNodes, all := ways(mem)
+		toNodes, all := clientPaths(mem)
 		for _, w := range toNodes[2:] {
 			w.Set(0, true)
 		}
@@ -547,13 +547,13 @@ func TestInspectReportsMajorityHolder(t *testing.T) {
 // An acquire-release cycle on five nodes allocates two rounds, the lease and
 // little else. Copying a reply too early would add ten allocations.
 func TestAcquireReleaseAllocations(t *testing.T) {
-	if underRace() {
+	if raceEnabled() {
 		t.Skip("sync.Pool drops items under the race detector")
 	}
 	for fenced, most := range map[bool]float64{false: 7, true: 15} {
 		var nodes []Node
 		for i := range 5 {
-			nodes = append(nodes, willing(fmt.Sprint("node ", i)))
+			nodes = append(nodes, grantingNode(fmt.Sprint("node ", i)))
 		}
 		l := newLocker(t, nodes, Config{Fenced: fenced, DurableNodes: true})
 		cycle(t, l, "k")
@@ -614,7 +614,7 @@ func TestAcquireCanceledAtRandomTimesLeaksNothing(t *testing.T) {
 					time.Sleep(time.Second)
 					renewals := mem[0].Carried(OpExtend)
 					for _, n := range mem {
-						if len(locks(n)) > 0 {
+						if len(lockKeysOn(n)) > 0 {
 							t.Errorf("%s still holds the key", n)
 						}
 					}
@@ -642,7 +642,7 @@ func TestBackoffPanicDoesNotBlockQueue(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { fall(); return 0 }})
-				steal(mem)
+				putForeignLock(mem)
 				done := make(chan struct{})
 				go func() {
 					defer close(done)
@@ -650,7 +650,7 @@ func TestBackoffPanicDoesNotBlockQueue(t *testing.T) {
 					l.Acquire(context.Background(), "k")
 				}()
 				<-done
-				vanish(mem)
+				deleteAllKeys(mem)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				if _, err := l.Acquire(ctx, "k"); err != nil {
@@ -806,7 +806,7 @@ func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
 			l := newLocker(t, nodes, Config{TTL: time.Second})
 			lease := acquire(t, l, "k")
 			synctest.Wait()
-			vanish(mem[:3])
+			deleteAllKeys(mem[:3])
 			if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) || lease.Remaining() > 0 || lease.Context().Err() == nil {
 				t.Errorf("got %v with %v remaining, want ErrLost and an ended lease", err, lease.Remaining())
 			}
@@ -911,21 +911,21 @@ func TestDoRetryDoesNotRepeatWorkAfterSlowRelease(t *testing.T) {
 		shipped := 0
 		ship := func(context.Context, *Lease) error {
 			shipped++
-			answersTake(servers, time.Second)
+			setReplyLag(servers, time.Second)
 			return nil
 		}
 		for range orders {
 			for tries := 0; tries < 5 && l.Do(t.Context(), "stock", ship) != nil; tries++ {
-				answersTake(servers, 0)
+				setReplyLag(servers, 0)
 				time.Sleep(5 * time.Second)
 			}
-			answersTake(servers, 0)
+			setReplyLag(servers, 0)
 			time.Sleep(5 * time.Second)
 		}
 		if shipped != orders {
 			t.Errorf("placed %d orders, but shipped %d", orders, shipped)
 		}
-		if left := leftOn(servers); left != nil {
+		if left := leftoverKeys(servers); left != nil {
 			t.Errorf("leftover keys: %v", left)
 		}
 	})

@@ -19,8 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/respfake"
 )
 
-// audited returns the result of l.Audit and fails the test on error.
-func audited(t testing.TB, l *Locker) *Report {
+// mustAudit returns the result of l.Audit and fails the test on error.
+func mustAudit(t testing.TB, l *Locker) *Report {
 	t.Helper()
 	r, err := l.Audit(t.Context())
 	if err != nil {
@@ -29,9 +29,9 @@ func audited(t testing.TB, l *Locker) *Report {
 	return r
 }
 
-// found returns the findings for node, one per line. If node is "", it returns
+// findingsFor returns the findings for node, one per line. If node is "", it returns
 // the findings that concern the whole set of nodes.
-func found(r *Report, node string) string {
+func findingsFor(r *Report, node string) string {
 	var all []string
 	for _, f := range r.Findings {
 		if f.Node == node {
@@ -46,7 +46,7 @@ func TestAuditOfHealthyNodesHasNoFindings(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		lease := acquire(t, l, "k")
-		r := audited(t, l)
+		r := mustAudit(t, l)
 		if r.Voters != 3 || r.Quorum != 2 || !r.QuorumMayVote || len(r.Findings) != 0 {
 			t.Errorf("%+v", r)
 		}
@@ -93,7 +93,7 @@ func TestAuditOfDeadNodeIsBoundedByDialTimeout(t *testing.T) {
 				time.Sleep(time.Hour) // out of quarantine
 				test.break_(servers[1])
 				began := time.Now()
-				r := audited(t, l)
+				r := mustAudit(t, l)
 				if took := time.Since(began); took != test.within {
 					t.Errorf("took %v, want %v", took, test.within)
 				}
@@ -101,7 +101,7 @@ func TestAuditOfDeadNodeIsBoundedByDialTimeout(t *testing.T) {
 				if n.Facts != nil || n.Votes || !strings.Contains(n.WhyNot, test.why) {
 					t.Errorf("got %+v, want WhyNot to contain %q", n, test.why)
 				}
-				if r.Voters != 2 || !r.QuorumMayVote || !strings.Contains(found(r, n.Node), "problem: "+n.WhyNot) {
+				if r.Voters != 2 || !r.QuorumMayVote || !strings.Contains(findingsFor(r, n.Node), "problem: "+n.WhyNot) {
 					t.Errorf("%+v", r)
 				}
 			})
@@ -282,17 +282,17 @@ func TestAuditReportsRestartObservedByLocker(t *testing.T) {
 		servers[1].Restart(false)
 		synctest.Wait()
 		for range 2 {
-			r := audited(t, l)
+			r := mustAudit(t, l)
 			if n := r.Nodes[1]; n.Votes || !strings.HasPrefix(n.WhyNot, "is quarantined for ") || !strings.HasSuffix(n.WhyNot, " ago, MaxTTL 30s") || r.Voters != 2 {
 				t.Errorf("%+v, want quarantine", n)
 			}
 			time.Sleep(7500 * time.Millisecond)
 		}
-		if r := audited(t, newLocker(t, nodes, Config{})); r.Voters != 3 {
+		if r := mustAudit(t, newLocker(t, nodes, Config{})); r.Voters != 3 {
 			t.Errorf("Locker created after the restart: got %+v, want 3 voters", r)
 		}
 		time.Sleep(23 * time.Second)
-		if r := audited(t, l); r.Voters != 3 {
+		if r := mustAudit(t, l); r.Voters != 3 {
 			t.Errorf("after the quarantine: got %+v, want 3 voters", r)
 		}
 	})
@@ -311,8 +311,8 @@ func TestAuditFindingsDependOnConfig(t *testing.T) {
 			{Config{AllowUnidentified: true, Fenced: true}, 0, "problem: does not allow this user to run exists"},
 			{Config{AllowUnidentified: true, DurableNodes: true}, 3, "warning: may lose locks on restart"},
 		} {
-			r := audited(t, newLocker(t, nodes, test.cfg))
-			if got := found(r, r.Nodes[0].Node); r.Voters != test.voters || !strings.Contains(got, test.want) {
+			r := mustAudit(t, newLocker(t, nodes, test.cfg))
+			if got := findingsFor(r, r.Nodes[0].Node); r.Voters != test.voters || !strings.Contains(got, test.want) {
 				t.Errorf("%+v: %d voters, %s", test.cfg, r.Voters, got)
 			}
 		}
@@ -326,12 +326,12 @@ func TestAuditReportsNodesThatDenyDiagnostics(t *testing.T) {
 			"default": {Deny: []string{"info", "client", "config", "cluster", "time", "exists"}},
 		}})
 		l := newLocker(t, nodes, Config{KeyPrefix: "lock:"})
-		r := audited(t, l)
-		if r.Voters != 0 || r.QuorumMayVote || !strings.Contains(found(r, ""), "problem: 0 of 3 nodes may vote and 2 are needed") {
+		r := mustAudit(t, l)
+		if r.Voters != 0 || r.QuorumMayVote || !strings.Contains(findingsFor(r, ""), "problem: 0 of 3 nodes may vote and 2 are needed") {
 			t.Errorf("%+v", r)
 		}
 		for _, n := range r.Nodes {
-			all := found(r, n.Node)
+			all := findingsFor(r, n.Node)
 			for _, want := range []string{
 				"problem: does not report its identity (INFO: NOPERM this user has no permissions to run the 'info' command): ACL SETUSER … +info",
 				"note: does not allow this user to run client|id", "note: does not allow this user to run client|kill", "note: does not allow this user to run time",
@@ -355,11 +355,11 @@ func TestAuditFindsAReplicaAndAnEvictingNode(t *testing.T) {
 		servers[2].SetInfo("maxmemory", "1048576")
 		servers[2].SetInfo("maxmemory_policy", "volatile-lru")
 		time.Sleep(time.Hour)
-		r := audited(t, newLocker(t, nodes, Config{}))
+		r := mustAudit(t, newLocker(t, nodes, Config{}))
 		if n := r.Nodes[1]; n.Votes || n.WhyNot != "is a replica" || n.Facts.RefusedWrites == "" {
 			t.Errorf("%+v: %+v", n, n.Facts)
 		}
-		if got := found(r, r.Nodes[2].Node); !r.Nodes[2].Votes || !strings.Contains(got, "warning: evicts keys when its memory is full (maxmemory 1 MiB, maxmemory-policy volatile-lru)") {
+		if got := findingsFor(r, r.Nodes[2].Node); !r.Nodes[2].Votes || !strings.Contains(got, "warning: evicts keys when its memory is full (maxmemory 1 MiB, maxmemory-policy volatile-lru)") {
 			t.Errorf("%s", got)
 		}
 	})
@@ -373,12 +373,12 @@ func TestAuditComparesClocks(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		time.Sleep(time.Hour)
 		l := newLocker(t, nodes, Config{Clock: clk})
-		if r := audited(t, l); found(r, "") != "" {
+		if r := mustAudit(t, l); findingsFor(r, "") != "" {
 			t.Errorf("%+v", r.Findings)
 		}
 		clk.Step(-3 * time.Second)
-		r := audited(t, l)
-		if got := found(r, ""); !strings.HasPrefix(got, "warning: this machine's clock is 3s behind the nodes' clocks") {
+		r := mustAudit(t, l)
+		if got := findingsFor(r, ""); !strings.HasPrefix(got, "warning: this machine's clock is 3s behind the nodes' clocks") {
 			t.Errorf("%s", got)
 		}
 		if c := r.Nodes[0].ClockOffset; c == nil || c.AheadMS != 0 {
@@ -397,7 +397,7 @@ func TestAuditReportOmitsPasswords(t *testing.T) {
 			o.OnConnect = func(ctx context.Context, c *redis.Conn) error { return nil }
 			nodes[i] = Redis(o)
 		}
-		r := audited(t, newLocker(t, nodes, Config{}))
+		r := mustAudit(t, newLocker(t, nodes, Config{}))
 		text := fmt.Sprintf("%+v", *r)
 		for _, n := range r.Nodes {
 			text += fmt.Sprintf("%+v", n.Facts)
@@ -405,7 +405,7 @@ func TestAuditReportOmitsPasswords(t *testing.T) {
 		if strings.Contains(text, secret) {
 			t.Errorf("report contains the password: %s", text)
 		}
-		if !strings.Contains(found(r, r.Nodes[1].Node), "WRONGPASS") || !strings.Contains(found(r, r.Nodes[2].Node), "NOAUTH") || r.Nodes[0].Facts == nil {
+		if !strings.Contains(findingsFor(r, r.Nodes[1].Node), "WRONGPASS") || !strings.Contains(findingsFor(r, r.Nodes[2].Node), "NOAUTH") || r.Nodes[0].Facts == nil {
 			t.Errorf("%+v", r.Findings)
 		}
 	})
@@ -418,15 +418,15 @@ var durableServerArgs = []string{"--appendonly", "yes", "--appendfsync", "always
 // nonDurableServerConfig returns a Config for real servers with DurableNodes
 // unset, so that newly started servers are quarantined.
 func nonDurableServerConfig() Config {
-	cfg := patient()
+	cfg := realServerConfig()
 	cfg.DurableNodes = false
 	return cfg
 }
 
-// wantFound checks that the findings for node contain every string in want.
-func wantFound(t *testing.T, r *Report, node string, want ...string) {
+// wantFindings checks that the findings for node contain every string in want.
+func wantFindings(t *testing.T, r *Report, node string, want ...string) {
 	t.Helper()
-	all := found(r, node)
+	all := findingsFor(r, node)
 	for _, w := range want {
 		if !strings.Contains(all, w) {
 			t.Errorf("%q is missing from findings:\n%s", w, all)
@@ -438,14 +438,14 @@ func wantFound(t *testing.T, r *Report, node string, want ...string) {
 func TestAuditFindsOneServerUnderTwoAddresses(t *testing.T) {
 	t.Parallel()
 	twice, once := startServer(t, redisproc.Options{UnixSocket: true}), startServer(t, redisproc.Options{})
-	l := onServers(t, []Node{twice.node(), Redis(&redis.Options{Addr: twice.Socket()}), once.node()}, patient())
-	r := audited(t, l)
+	l := newServerLocker(t, []Node{twice.node(), Redis(&redis.Options{Addr: twice.Socket()}), once.node()}, realServerConfig())
+	r := mustAudit(t, l)
 	var twins []string
 	for i, n := range r.Nodes[:2] {
 		other := r.Nodes[1-i].Node
 		if n.WhyNot == "is the same server as "+other {
 			twins = append(twins, n.Node)
-			wantFound(t, r, n.Node, "problem: is the same server as "+other+": replace one of the two addresses with an independent server on every client")
+			wantFindings(t, r, n.Node, "problem: is the same server as "+other+": replace one of the two addresses with an independent server on every client")
 		}
 		if n.Run == "" || n.Run != r.Nodes[0].Run {
 			t.Errorf("%s has run ID %q, want the same nonempty ID for both addresses", n.Node, n.Run)
@@ -461,11 +461,11 @@ func TestAuditFindsOneServerUnderTwoAddresses(t *testing.T) {
 func TestAuditFindsMissingPermissions(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	extra := []string{ping, "+exists", "+time", "+config|get", "+cluster|info"}
-	all := slices.Concat(needed, useful, extra)
+	extra := []string{aclPing, "+exists", "+time", "+config|get", "+cluster|info"}
+	all := slices.Concat(aclRequired, aclOptional, extra)
 	facts := func(commands []string) *Facts {
 		t.Helper()
-		s.permit(t, commands...)
+		s.useACLUser(t, commands...)
 		return factsOf(t, s)
 	}
 	if f := facts(all); f.Refused != nil || f.RefusedInfo+f.RefusedKey+f.RefusedWrites != "" {
@@ -489,16 +489,16 @@ func TestAuditFindsMissingPermissions(t *testing.T) {
 func TestAuditSuggestsACLFix(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 3)
-	servers[0].permit(t, "+set", "+get", "+info", "+client|id", "+client|kill", "+time")
-	servers[1].permit(t, slices.Concat(needed, useful)...)
+	servers[0].useACLUser(t, "+set", "+get", "+info", "+client|id", "+client|kill", "+time")
+	servers[1].useACLUser(t, slices.Concat(aclRequired, aclOptional)...)
 	servers[1].do(t, "acl", "setuser", "locker", "resetkeys", "~other:*")
 	for i, s := range servers {
 		nodes[i] = s.node()
 	}
-	cfg := patient()
+	cfg := realServerConfig()
 	cfg.KeyPrefix = "lock:"
-	r := audited(t, onServers(t, nodes, cfg))
-	wantFound(t, r, r.Nodes[0].Node,
+	r := mustAudit(t, newServerLocker(t, nodes, cfg))
+	wantFindings(t, r, r.Nodes[0].Node,
 		"problem: does not allow this user to run mget, del, pttl, pexpire, eval, evalsha, which the lock needs: ACL SETUSER … +mget +del +pttl +pexpire +eval +evalsha")
 	if f := r.Nodes[1].Facts; f == nil || f.RefusedKey == "" || slices.Contains(f.Refused, "set") {
 		t.Errorf("%+v", f)
@@ -513,7 +513,7 @@ func TestAuditReportsPersistenceAndEviction(t *testing.T) {
 	durable := startServer(t, redisproc.Options{Args: durableServerArgs})
 	memory := startServer(t, redisproc.Options{})
 	evicting := startServer(t, redisproc.Options{Args: []string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru", "--save", "3600", "1"}})
-	r := audited(t, onServers(t, []Node{durable.node(), memory.node(), evicting.node()}, nonDurableServerConfig()))
+	r := mustAudit(t, newServerLocker(t, []Node{durable.node(), memory.node(), evicting.node()}, nonDurableServerConfig()))
 	for i, want := range []string{"yes", "no", "no"} {
 		n := r.Nodes[i]
 		if n.Durable != want || n.Facts.Version == "" || n.Facts.UptimeS < 0 || n.Facts.Role != "master" || n.Facts.RoundTripMS <= 0 || n.ClockOffset == nil {
@@ -527,13 +527,13 @@ func TestAuditReportsPersistenceAndEviction(t *testing.T) {
 	if got := r.Nodes[2].Facts; got.Persistence.Save != "3600 1" || got.MaxMemory != 100<<20 {
 		t.Errorf("%+v", got)
 	}
-	wantFound(t, r, r.Nodes[1].Node, "note: may lose locks on restart (appendonly is no)")
-	said := audited(t, onServers(t, []Node{durable.node(), memory.node(), evicting.node()}, patient()))
-	wantFound(t, said, r.Nodes[1].Node, "problem: can lose locks on restart (appendonly is no), but Config.DurableNodes is set")
-	if got := found(said, r.Nodes[0].Node); got != "" && serverVersion(t) >= 7 || said.Voters != 3 || r.Voters != 0 {
+	wantFindings(t, r, r.Nodes[1].Node, "note: may lose locks on restart (appendonly is no)")
+	said := mustAudit(t, newServerLocker(t, []Node{durable.node(), memory.node(), evicting.node()}, realServerConfig()))
+	wantFindings(t, said, r.Nodes[1].Node, "problem: can lose locks on restart (appendonly is no), but Config.DurableNodes is set")
+	if got := findingsFor(said, r.Nodes[0].Node); got != "" && serverVersion(t) >= 7 || said.Voters != 3 || r.Voters != 0 {
 		t.Errorf("%s\n%+v\n%+v", got, said, r)
 	}
-	wantFound(t, r, r.Nodes[2].Node, "warning: evicts keys when its memory is full (maxmemory 100 MiB, maxmemory-policy allkeys-lru)")
+	wantFindings(t, r, r.Nodes[2].Node, "warning: evicts keys when its memory is full (maxmemory 100 MiB, maxmemory-policy allkeys-lru)")
 }
 
 func TestAuditDistinguishesDeadReplicaAndQuarantinedNodes(t *testing.T) {
@@ -544,11 +544,11 @@ func TestAuditDistinguishesDeadReplicaAndQuarantinedNodes(t *testing.T) {
 	if err := servers[2].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	r := audited(t, onServers(t, nodes, nonDurableServerConfig()))
-	wantFound(t, r, r.Nodes[1].Node, "problem: is a replica")
-	wantFound(t, r, r.Nodes[2].Node, "problem: does not answer", "refused")
-	wantFound(t, r, r.Nodes[3].Node, "problem: is quarantined for ", "restarted ", ", MaxTTL 30s: wait")
-	wantFound(t, r, "", "problem: 0 of 4 nodes may vote and 3 are needed")
+	r := mustAudit(t, newServerLocker(t, nodes, nonDurableServerConfig()))
+	wantFindings(t, r, r.Nodes[1].Node, "problem: is a replica")
+	wantFindings(t, r, r.Nodes[2].Node, "problem: does not answer", "refused")
+	wantFindings(t, r, r.Nodes[3].Node, "problem: is quarantined for ", "restarted ", ", MaxTTL 30s: wait")
+	wantFindings(t, r, "", "problem: 0 of 4 nodes may vote and 3 are needed")
 	if f := r.Nodes[1].Facts; f == nil || !strings.HasPrefix(f.RefusedWrites, "READONLY") {
 		t.Errorf("%+v", f)
 	}
@@ -577,14 +577,14 @@ func TestFactsReportClusterSize(t *testing.T) {
 // factsOf returns the Facts of s, using a new connection.
 func factsOf(t *testing.T, s *realServer) *Facts {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
-	c, err := s.node().Connect(ctx, hang)
+	c, err := s.node().Connect(ctx, hangTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	f, err := c.Facts(ctx, "nobody's", patient().Clock)
+	f, err := c.Facts(ctx, "nobody's", realServerConfig().Clock)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -597,14 +597,14 @@ func TestAuditDoesNotHangOnPausedServer(t *testing.T) {
 	if err := servers[1].Stop(); err != nil {
 		t.Fatal(err)
 	}
-	l := onServers(t, nodes, patient())
+	l := newServerLocker(t, nodes, realServerConfig())
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 	defer cancel()
 	if r, err := l.Audit(ctx); r != nil || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%+v, %v", r, err)
 	}
-	r := audited(t, l)
-	wantFound(t, r, r.Nodes[1].Node, "problem: does not answer")
+	r := mustAudit(t, l)
+	wantFindings(t, r, r.Nodes[1].Node, "problem: does not answer")
 	if r.Nodes[0].Facts == nil || r.Nodes[2].Facts == nil {
 		t.Errorf("%+v", r)
 	}

@@ -14,28 +14,30 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// A willing is a Node that grants every operation immediately, so that
+// A grantingNode is a Node that grants every operation immediately, so that
 // benchmarks measure only the library's overhead.
-type willing string
+type grantingNode string
 
-func (w willing) String() string                                       { return string(w) }
-func (w willing) Connect(context.Context, time.Duration) (Conn, error) { return willingConn(w), nil }
+func (w grantingNode) String() string { return string(w) }
+func (w grantingNode) Connect(context.Context, time.Duration) (Conn, error) {
+	return grantingConn(w), nil
+}
 
-type willingConn string
+type grantingConn string
 
-func (w willingConn) Peer() Peer                        { return Peer{ID: 1, RunID: string(w), Uptime: time.Hour} }
-func (w willingConn) Gather()                           { runtime.Gosched() }
-func (w willingConn) Kill(context.Context, int64) error { return nil }
-func (w willingConn) Close() error                      { return nil }
+func (w grantingConn) Peer() Peer                        { return Peer{ID: 1, RunID: string(w), Uptime: time.Hour} }
+func (w grantingConn) Gather()                           { runtime.Gosched() }
+func (w grantingConn) Kill(context.Context, int64) error { return nil }
+func (w grantingConn) Close() error                      { return nil }
 
-func (w willingConn) Send(_ context.Context, flight []*Op) error {
+func (w grantingConn) Send(_ context.Context, flight []*Op) error {
 	for _, op := range flight {
 		op.Reply = Reply{Vote: quorum.Granted, Fence: op.Fence}
 	}
 	return nil
 }
 
-func (w willingConn) Facts(context.Context, string, clock.Clock) (*Facts, error) {
+func (w grantingConn) Facts(context.Context, string, clock.Clock) (*Facts, error) {
 	return &Facts{}, nil
 }
 
@@ -44,7 +46,7 @@ func (w willingConn) Facts(context.Context, string, clock.Clock) (*Facts, error)
 func BenchmarkAttempt(b *testing.B) {
 	var nodes []Node
 	for i := range 5 {
-		nodes = append(nodes, willing(fmt.Sprint("node ", i)))
+		nodes = append(nodes, grantingNode(fmt.Sprint("node ", i)))
 	}
 	for _, fenced := range []bool{false, true} {
 		l, err := New(nodes, Config{Fenced: fenced, DurableNodes: true})
@@ -83,7 +85,7 @@ func BenchmarkAttempt(b *testing.B) {
 
 // BenchmarkLane measures one operation in a lane, from enqueuing to the reply.
 func BenchmarkLane(b *testing.B) {
-	l := runLane(b, willing("node"), clock.System{}, time.Second)
+	l := runLane(b, grantingNode("node"), clock.System{}, time.Second)
 	b.ReportAllocs()
 	b.SetParallelism(64)
 	b.RunParallel(func(pb *testing.PB) {

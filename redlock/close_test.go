@@ -253,9 +253,9 @@ func TestCloseWithCanceledContextReportsLeftoverKeys(t *testing.T) {
 
 func TestCloseWaitsForFunction(t *testing.T) {
 	_, nodes := startServers(t, 3)
-	other := onServers(t, nodes, patient())
+	other := newServerLocker(t, nodes, realServerConfig())
 	for name, do := range doForms {
-		l := onServers(t, nodes, patient())
+		l := newServerLocker(t, nodes, realServerConfig())
 		acquire(t, l, name)
 		closed := make(chan error, 1)
 		err := do(t.Context(), l, func(ctx context.Context) error {
@@ -395,8 +395,8 @@ func liveHeapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// forgetLogs clears the operation logs of in-memory nodes.
-func forgetLogs(mem []*nodetest.Node) {
+// clearNodeLogs clears the operation logs of in-memory nodes.
+func clearNodeLogs(mem []*nodetest.Node) {
 	for _, n := range mem {
 		n.ForgetLog()
 	}
@@ -409,7 +409,7 @@ func TestInterruptedWaitsLeakNothing(t *testing.T) {
 		mem, nodes := memNodes(1)
 		c := &timerClock{Clock: clock.NewSkewed(1), due: map[*trackedTimer]time.Time{}}
 		l := newLocker(t, nodes, Config{Clock: c, Backoff: func(int) time.Duration { return time.Millisecond }})
-		steal(mem)
+		putForeignLock(mem)
 		wait := func(budget, cancelAfter time.Duration, want error) {
 			ctx, cancel := context.WithTimeout(t.Context(), budget)
 			defer cancel()
@@ -427,7 +427,7 @@ func TestInterruptedWaitsLeakNothing(t *testing.T) {
 			}
 			time.Sleep(time.Second) // let the lane's stall timer expire
 			synctest.Wait()
-			forgetLogs(mem)
+			clearNodeLogs(mem)
 		}
 		run(20)
 		timers, before := c.running(), liveHeapBytes()
@@ -438,7 +438,7 @@ func TestInterruptedWaitsLeakNothing(t *testing.T) {
 		if grown := liveHeapBytes() - before; grown > 1<<20 {
 			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
 		}
-		if n := inQueue(l); n > 0 {
+		if n := queuedKeyCount(l); n > 0 {
 			t.Errorf("got %d queue entries, want 0", n)
 		}
 	})
@@ -459,8 +459,8 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 				}
 			}
 			time.Sleep(2 * time.Second)
-			vanish(mem)
-			forgetLogs(mem)
+			deleteAllKeys(mem)
+			clearNodeLogs(mem)
 		}
 		run(1000)
 		before := liveHeapBytes()
@@ -470,9 +470,9 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 		}
 		l.watchdog.mu.Lock()
 		defer l.watchdog.mu.Unlock()
-		queued, due, _ := peek(l.lanes[0])
-		if inQueue(l) != 0 || len(l.watchdog.due) != 0 || queued != 0 || due != 0 {
-			t.Errorf("%d in the queue, %d watched, %d calls queued, %d releases due", inQueue(l), len(l.watchdog.due), queued, due)
+		queued, due, _ := laneBacklog(l.lanes[0])
+		if queuedKeyCount(l) != 0 || len(l.watchdog.due) != 0 || queued != 0 || due != 0 {
+			t.Errorf("%d in the queue, %d watched, %d calls queued, %d releases due", queuedKeyCount(l), len(l.watchdog.due), queued, due)
 		}
 	})
 }
@@ -508,19 +508,21 @@ func TestManyLeasesOnSlowNodesAreKeptAlive(t *testing.T) {
 	})
 }
 
-// inQueue returns the number of keys that have an entry in l's queue.
-func inQueue(l *Locker) int { return reflect.ValueOf(l.queue).Elem().FieldByName("entries").Len() }
+// queuedKeyCount returns the number of keys that have an entry in l's queue.
+func queuedKeyCount(l *Locker) int {
+	return reflect.ValueOf(l.queue).Elem().FieldByName("entries").Len()
+}
 
-// peek returns a lane's backlog: the number of queued calls, of pending cleanup
+// laneBacklog returns a lane's backlog: the number of queued calls, of pending cleanup
 // releases, and of calls that are in flight or received no reply.
-func peek(l *lane.Lane) (queued, due, open int) {
-	mutex(l).Lock()
-	defer mutex(l).Unlock()
+func laneBacklog(l *lane.Lane) (queued, due, open int) {
+	laneMutex(l).Lock()
+	defer laneMutex(l).Unlock()
 	v := reflect.ValueOf(l).Elem()
 	return v.FieldByName("queue").Len(), v.FieldByName("cleanup").Len(), int(v.FieldByName("underway").Int()) + v.FieldByName("unanswered").Len()
 }
 
-// mutex returns the lane's unexported mutex. Holding it blocks the lane.
-func mutex(l *lane.Lane) *sync.Mutex {
+// laneMutex returns the lane's unexported mutex. Holding it blocks the lane.
+func laneMutex(l *lane.Lane) *sync.Mutex {
 	return (*sync.Mutex)(reflect.ValueOf(l).Elem().FieldByName("mu").Addr().UnsafePointer())
 }

@@ -123,8 +123,8 @@ func TestFullJitterIsSpreadAndBounded(t *testing.T) {
 
 func TestLongTTLDoesNotDelayErrNoQuorum(t *testing.T) {
 	servers, nodes := startServers(t, 1)
-	l := onServers(t, nodes, Config{DurableNodes: true, TTL: 24 * time.Hour, MaxTTL: 24 * time.Hour})
-	wait(t, l).Release(t.Context())
+	l := newServerLocker(t, nodes, Config{DurableNodes: true, TTL: 24 * time.Hour, MaxTTL: 24 * time.Hour})
+	mustWaitForLock(t, l).Release(t.Context())
 	if err := servers[0].Stop(); err != nil {
 		t.Fatal(err)
 	}

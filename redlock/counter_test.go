@@ -163,7 +163,7 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 // In cluster mode a script's keys must be in one slot.
 func TestCounterSharesSlotWithLock(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) {
-		checkCounterSlots(t, bystander(t, newRespServer(t, respfake.Options{Cluster: true})))
+		checkCounterSlots(t, newRespClient(t, newRespServer(t, respfake.Options{Cluster: true})))
 	})
 	t.Run("real server", func(t *testing.T) {
 		t.Parallel()

@@ -87,7 +87,7 @@ func TestKilledProcessLeavesNoKeyWithoutTTL(t *testing.T) {
 		t.Errorf("test setup: too few keys observed: %d, with %d distinct names", left, len(names))
 	}
 	eventually(t, "remaining locks", 0, look)
-	l := onServers(t, nodes, patient())
+	l := newServerLocker(t, nodes, realServerConfig())
 	for name := range names {
 		lease, err := l.TryAcquire(t.Context(), name)
 		if err != nil {
@@ -235,23 +235,23 @@ func (s *pausingServer) run(t *testing.T, cycles int, control bool) (n phantomSt
 	s.options.Addr = s.proxy.Addr()
 	node := s.node()
 	if control {
-		node = sparing{node}
+		node = noopKillNode{node}
 	}
 	_, nodes := memNodes(3)
 	var conns, kills atomic.Int64
 	nodes[0] = flightTimeoutNode{node, 20 * time.Millisecond, &conns, &kills}
-	cfg := patient()
+	cfg := realServerConfig()
 	cfg.NodeTimeout = 50 * time.Millisecond // determines the lane's stall threshold; the in-memory nodes reply immediately
 	l, err := New(nodes, cfg)
 	if err != nil {
 		t.Error(err)
 		return n
 	}
-	defer shut(t, l)
+	defer mustCloseLocker(t, l)
 	s.lane = l.lanes[0]
 	cycle(t, l, "warm")
 
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	for i := range cycles {
 		keys, stop := s.disturb(t, l, fmt.Sprint("k", i))
@@ -325,7 +325,7 @@ func (s *pausingServer) disturb(t *testing.T, l *Locker, name string) (keys []st
 // fails.
 func (s *pausingServer) waitIdle(ctx context.Context) bool {
 	idle := func() bool {
-		queued, due, open := peek(s.lane)
+		queued, due, open := laneBacklog(s.lane)
 		return s.lane.Standing(clock.System{}.Now()) == nil && queued+due+open == 0
 	}
 	for !idle() || s.proxy.Pending() > 0 {

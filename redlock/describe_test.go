@@ -99,7 +99,7 @@ func TestErrorsHavePrefixOnce(t *testing.T) {
 		check(errOf(l.Audit(lease.Context())), context.Canceled)
 
 		for _, own := range []error{errors.New("out of stock"), ErrHeld} {
-			check(l.Do(ctx, "k", func(context.Context, *Lease) error { synctest.Wait(); vanish(mem); return own }), ErrLost, own)
+			check(l.Do(ctx, "k", func(context.Context, *Lease) error { synctest.Wait(); deleteAllKeys(mem); return own }), ErrLost, own)
 		}
 		check(l.DoAll(ctx, []string{"a", "b"}, func(ctx context.Context, _ Leases) error {
 			takeDown(mem, errors.New("connection refused"))

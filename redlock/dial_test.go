@@ -95,7 +95,7 @@ func TestDialErrorsDoNotLeakURL(t *testing.T) {
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), fmt.Sprintf("URL %d of %d", i+1, len(urls))) {
 				t.Errorf("%q: got %v, want ErrInvalid with the URL's position", url, err)
 			}
-			if text := printed(err); strings.Contains(text, half) || strings.Contains(text, other) {
+			if text := formatErrorTree(err); strings.Contains(text, half) || strings.Contains(text, other) {
 				t.Errorf("part of %q appears in the error: %s", url, text)
 			}
 		}
@@ -163,7 +163,7 @@ func TestDialAcceptsCommonAddressForms(t *testing.T) {
 		{"redis://" + a + ", redis://" + b, c},
 		{a + " " + b + "\r\n" + c + "\r\n"},
 	} {
-		l, err := Dial(urls, patient())
+		l, err := Dial(urls, realServerConfig())
 		if err != nil {
 			t.Errorf("Dial(%q): %v", urls, err)
 			continue
@@ -172,7 +172,7 @@ func TestDialAcceptsCommonAddressForms(t *testing.T) {
 			t.Errorf("Dial(%q) has %d nodes, want 3", urls, len(l.lanes))
 		}
 		cycle(t, l, fmt.Sprint("k", i))
-		shut(t, l)
+		mustCloseLocker(t, l)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestConnNeverReconnects(t *testing.T) {
 						t.Errorf("flight %d succeeded on a failed connection", i)
 					}
 					if flight[0].Reply.Vote != quorum.Unknown {
-						t.Errorf("flight %d on a failed connection: got %s, want unknown", i, answers(flight))
+						t.Errorf("flight %d on a failed connection: got %s, want unknown", i, formatReplies(flight))
 					}
 					// Remove the fault. Later flights must still fail.
 					s.Continue()
@@ -416,7 +416,7 @@ func TestRejectedCredentialsAreReported(t *testing.T) {
 				s := newRespServer(t, test.server)
 				o := respOptions(s, 0)
 				o.Username, o.Password = test.user, test.password
-				var d diary
+				var d traceRecorder
 				l := newLocker(t, []Node{Redis(o)}, Config{Trace: d.trace()})
 				lease, err := l.TryAcquire(t.Context(), "k")
 				if test.want == "" {
@@ -435,7 +435,7 @@ func TestRejectedCredentialsAreReported(t *testing.T) {
 					if again == nil || !strings.Contains(again.Error(), test.want) {
 						t.Errorf("second attempt: got %v, want the same authentication error", again)
 					}
-					if n := asked(s, "set", "get", "eval", "evalsha"); n > 0 {
+					if n := commandCount(s, "set", "get", "eval", "evalsha"); n > 0 {
 						t.Errorf("%d lock commands were sent without authentication", n)
 					}
 					// The lane reconnects once per backoff interval, and closes
@@ -443,7 +443,7 @@ func TestRejectedCredentialsAreReported(t *testing.T) {
 					if n := s.Accepted(); n > 12 || s.Conns() > 1 {
 						t.Errorf("%d connections in a second, %d at once", n, s.Conns())
 					}
-					if text := printed(err) + printed(again); test.password != "" && strings.Contains(text, test.password) {
+					if text := formatErrorTree(err) + formatErrorTree(again); test.password != "" && strings.Contains(text, test.password) {
 						t.Errorf("error contains the password:\n%s", text)
 					}
 				}
@@ -483,7 +483,7 @@ func TestWrongPasswordOnMajorityIsReportedImmediately(t *testing.T) {
 		}
 		_, err = l.Acquire(ctx, "k")
 		var failure *AttemptError
-		if !errors.As(err, &failure) || strings.Count(err.Error(), "WRONGPASS") != 3 || strings.Contains(printed(err), secret) {
+		if !errors.As(err, &failure) || strings.Count(err.Error(), "WRONGPASS") != 3 || strings.Contains(formatErrorTree(err), secret) {
 			t.Fatalf("got %v", err)
 		}
 		// The average backoff is 125 ms.
@@ -491,7 +491,7 @@ func TestWrongPasswordOnMajorityIsReportedImmediately(t *testing.T) {
 			t.Errorf("got %d attempts in 5s, want at most 100", failure.Attempts)
 		}
 		synctest.Wait()
-		if left := leftOn(servers); left != nil {
+		if left := leftoverKeys(servers); left != nil {
 			t.Errorf("leftover keys: %v", left)
 		}
 	})
@@ -530,7 +530,7 @@ func TestVotesReportEachRedisNodeFailure(t *testing.T) {
 				t.Errorf("got %v, want node %d listed: %t", err, i+1, listed)
 			}
 		}
-		if strings.Contains(printed(err), "somebody-else") {
+		if strings.Contains(formatErrorTree(err), "somebody-else") {
 			t.Errorf("error contains a lock token: %v", err)
 		}
 	})
@@ -541,20 +541,20 @@ func TestVotesReportEachRedisNodeFailure(t *testing.T) {
 func TestTokensAreNotPrinted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
-		var d, rivals diary
+		var d, rivals traceRecorder
 		l := newLocker(t, nodes, Config{TTL: time.Second, Trace: d.trace()})
 		rival := newLocker(t, nodes, Config{TTL: time.Second, Trace: rivals.trace()})
 		lease := acquire(t, l, "k")
 		synctest.Wait()
 		text := fmt.Sprintf("%v %+v %#v", lease.Token(), lease.Token(), lease.Token())
 		_, err := rival.TryAcquire(t.Context(), "k")
-		text += printed(err)
+		text += formatErrorTree(err)
 		seen, err := rival.Inspect(t.Context(), "k")
 		text += fmt.Sprintf("%+v %#v %v", seen, seen, err)
 		for _, s := range servers {
 			s.Do(0, func(tx *respfake.Tx) { tx.Set("k", "the-token-of-somebody-else", respfake.SetOptions{}) })
 		}
-		text += printed(lease.Extend(t.Context(), time.Second)) + printed(lease.Release(t.Context()))
+		text += formatErrorTree(lease.Extend(t.Context(), time.Second)) + formatErrorTree(lease.Release(t.Context()))
 		text += d.text() + rivals.text()
 		for _, token := range []string{string(lease.Token()), "the-token-of-somebody-else"} {
 			if strings.Contains(text, token) {
@@ -617,7 +617,7 @@ func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 		tokens := &issuer{now: auth.NewBasicCredentials("locker", secret)}
 		o := respOptions(s, 0)
 		o.StreamingCredentialsProvider = tokens
-		var d diary
+		var d traceRecorder
 		l := newLocker(t, []Node{Redis(o)}, Config{Trace: d.trace()})
 		cycle(t, l, "k")
 
@@ -652,7 +652,7 @@ func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 		if tokens.count() != 0 {
 			t.Errorf("got %d listeners after Close, want 0", tokens.count())
 		}
-		if strings.Contains(printed(err)+d.text(), secret) {
+		if strings.Contains(formatErrorTree(err)+d.text(), secret) {
 			t.Error("an error or trace event contains the password")
 		}
 	})
@@ -688,10 +688,10 @@ func TestRealServerAcceptsRotatedCredentials(t *testing.T) {
 	s.do(t, "acl", "setuser", "locker", "on", ">first", "~*", "+@all")
 	tokens := &issuer{now: auth.NewBasicCredentials("locker", "first")}
 	s.options.StreamingCredentialsProvider = tokens
-	c := dialConn(t, s.node(), hang)
+	c := dialConn(t, s.node(), hangTimeout)
 	s.do(t, "acl", "setuser", "locker", "resetpass", ">second")
 	tokens.issue("locker", "second")
-	if got := answers(mustSend(t, c, acquireOp("k", "t", time.Minute))); got != "granted" {
+	if got := formatReplies(mustSend(t, c, acquireOp("k", "t", time.Minute))); got != "granted" {
 		t.Error(got)
 	}
 	s.do(t, "acl", "setuser", "locker", "resetpass", ">third")
@@ -765,7 +765,7 @@ func TestFailedHandshakeClosesConnection(t *testing.T) {
 						t.Errorf("AllowUnidentified %v: got %v, want ErrNoQuorum and %q", unidentified, err, test.want)
 					}
 				}
-				if n := asked(s, "set", "eval", "evalsha"); n != 0 {
+				if n := commandCount(s, "set", "eval", "evalsha"); n != 0 {
 					t.Errorf("got %d lock commands, want 0", n)
 				}
 			})
@@ -823,7 +823,7 @@ func TestConnPeerReportsPermittedIDs(t *testing.T) {
 					if (p.ID == int64(i+1)) != test.id || (p.ID == 0) == test.id || (p.RunID != "") != test.runID {
 						t.Errorf("connection %d: %+v", i+1, p)
 					}
-					if got := answers(mustSend(t, c, acquireOp(fmt.Sprint(i), "t", time.Minute))); got != "granted" {
+					if got := formatReplies(mustSend(t, c, acquireOp(fmt.Sprint(i), "t", time.Minute))); got != "granted" {
 						t.Errorf("connection %d: %s", i+1, got)
 					}
 				}
@@ -962,7 +962,7 @@ var redisOptionCases = map[string]struct {
 var optionsTestedElsewhere = map[string]func(t *testing.T){
 	"Dialer":      TestOnConnectRunsBeforeLockCommands, // every test with an in-memory server uses Dialer
 	"DialTimeout": TestConnectHonorsDialTimeout,
-	"TLSConfig":   TestUnknownCertificateIsRefusedAndNamed,
+	"TLSConfig":   TestUntrustedCertificateIsRejected,
 }
 
 // enableRedisOption returns a function that enables a boolean option. It uses
@@ -979,7 +979,7 @@ func enableRedisOption(name string) func(o *redis.Options) {
 func maySet(_ *respfake.Server, c Conn, _, _ string) bool {
 	flight := flightOf(acquireOp("k", "t", connLimit))
 	c.Send(context.Background(), flight)
-	return answers(flight) == "granted"
+	return formatReplies(flight) == "granted"
 }
 
 func sent(command, text string) func(*respfake.Server, Conn, string, string) bool {

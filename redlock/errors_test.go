@@ -171,7 +171,7 @@ func TestErrorGroupsQuarantinedNodes(t *testing.T) {
 
 func TestRan(t *testing.T) {
 	_, nodes := startServers(t, 3)
-	l, other := onServers(t, nodes, patient()), onServers(t, nodes, patient())
+	l, other := newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig())
 	acquire(t, other, "inner").KeepAlive()
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -198,7 +198,7 @@ func TestRan(t *testing.T) {
 		}
 	}
 	held := l.TryDo(t.Context(), "inner", func(context.Context, *Lease) error { return nil })
-	shut(t, l)
+	mustCloseLocker(t, l)
 	for _, err := range []error{held, l.Do(t.Context(), "k", nil), doForms["DoAll"](t.Context(), l, noWork)} {
 		if Ran(err) {
 			t.Errorf("Ran(%v) is true", err)
@@ -208,20 +208,20 @@ func TestRan(t *testing.T) {
 
 func TestQueuedCallersGetCauseOfWait(t *testing.T) {
 	servers, nodes := startServers(t, 3)
-	other := onServers(t, nodes, patient())
+	other := newServerLocker(t, nodes, realServerConfig())
 	acquire(t, other, "k").KeepAlive()
 	check := func(form string, want, unwanted error) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var failures atomic.Int32
-		cfg := patient()
+		cfg := realServerConfig()
 		cfg.Backoff = func(int) time.Duration {
 			if failures.Add(1) == 20 {
 				cancel()
 			}
 			return 10 * time.Millisecond
 		}
-		l := onServers(t, nodes, cfg)
+		l := newServerLocker(t, nodes, cfg)
 		var callers sync.WaitGroup
 		for range 20 {
 			callers.Go(func() {
@@ -231,11 +231,11 @@ func TestQueuedCallersGetCauseOfWait(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		shut(t, l)
+		mustCloseLocker(t, l)
 	}
 	check("Do", ErrHeld, ErrNoQuorum)
 	check("DoAll", ErrHeld, ErrNoQuorum)
-	shut(t, other)
+	mustCloseLocker(t, other)
 	if err := errors.Join(servers[0].Kill(), servers[1].Kill()); err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +247,7 @@ func TestQueuedCallersGetCauseOfWait(t *testing.T) {
 func TestCallersBehindLocalHoldersGetErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
-		slow(mem, 5*time.Millisecond)
+		delayReplies(mem, 5*time.Millisecond)
 		l := newLocker(t, nodes, Config{})
 		cycle(t, l, "connected")
 		var callers sync.WaitGroup
@@ -273,13 +273,13 @@ func TestCallersBehindLocalHoldersGetErrHeld(t *testing.T) {
 // error for a function that completed under the lock.
 func TestDoSucceedsDespiteFailedRelease(t *testing.T) {
 	for name, trouble := range map[string]func(mem []*nodetest.Node, clk *clock.Skewed){
-		"no node replies":    func(mem []*nodetest.Node, _ *clock.Skewed) { slow(mem, time.Hour) },
+		"no node replies":    func(mem []*nodetest.Node, _ *clock.Skewed) { delayReplies(mem, time.Hour) },
 		"all nodes are down": func(mem []*nodetest.Node, _ *clock.Skewed) { takeDown(mem, errors.New("refused")) },
 		"release arrives near expiry": func(mem []*nodetest.Node, _ *clock.Skewed) {
 			time.Sleep(480 * time.Millisecond)
-			late(mem, 90*time.Millisecond)
+			delayRequests(mem, 90*time.Millisecond)
 		},
-		"nodes reject commands": func(mem []*nodetest.Node, _ *clock.Skewed) { fail(mem, errors.New("OOM")) },
+		"nodes reject commands": func(mem []*nodetest.Node, _ *clock.Skewed) { failCommands(mem, errors.New("OOM")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -311,8 +311,8 @@ func TestDoSucceedsDespiteFailedRelease(t *testing.T) {
 // function calls Release itself.
 func TestDoReturnsErrLostForLostLease(t *testing.T) {
 	for name, fn := range map[string]func(mem []*nodetest.Node, lease *Lease){
-		"evicted": func(mem []*nodetest.Node, _ *Lease) { vanish(mem) },
-		"taken":   func(mem []*nodetest.Node, _ *Lease) { steal(mem) },
+		"evicted": func(mem []*nodetest.Node, _ *Lease) { deleteAllKeys(mem) },
+		"taken":   func(mem []*nodetest.Node, _ *Lease) { putForeignLock(mem) },
 		"expired": func(mem []*nodetest.Node, lease *Lease) {
 			takeDown(mem, errors.New("refused"))
 			<-lease.Context().Done()
@@ -345,7 +345,7 @@ func TestLossReasonReachesErrorTraceAndContext(t *testing.T) {
 		"max hold": {Config{MaxHold: 3 * time.Second}, func([]*nodetest.Node, *clock.Skewed) {}, "Config.MaxHold (3s)"},
 		"outage":   {Config{MaxHold: time.Minute}, func(mem []*nodetest.Node, _ *clock.Skewed) { takeDown(mem, errors.New("no route to host")) }, "no route to host"},
 		"suspend":  {Config{MaxHold: 3 * time.Second}, func(_ []*nodetest.Node, clk *clock.Skewed) { clk.Suspend(time.Minute) }, "the machine was suspended"},
-		"flush":    {Config{}, func(mem []*nodetest.Node, _ *clock.Skewed) { vanish(mem) }, "a majority of nodes no longer holds the lock"},
+		"flush":    {Config{}, func(mem []*nodetest.Node, _ *clock.Skewed) { deleteAllKeys(mem) }, "a majority of nodes no longer holds the lock"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -486,19 +486,19 @@ func TestErrorOmitsNodeWhoseReplyWasNotNeeded(t *testing.T) {
 	})
 }
 
-func late(mem []*nodetest.Node, d time.Duration) {
+func delayRequests(mem []*nodetest.Node, d time.Duration) {
 	for _, n := range mem {
 		n.Set(func(b *nodetest.Behaviour) { b.Late = d })
 	}
 }
 
-func slow(mem []*nodetest.Node, d time.Duration) {
+func delayReplies(mem []*nodetest.Node, d time.Duration) {
 	for _, n := range mem {
 		n.Set(func(b *nodetest.Behaviour) { b.Lag = d })
 	}
 }
 
-func fail(mem []*nodetest.Node, err error) {
+func failCommands(mem []*nodetest.Node, err error) {
 	for _, n := range mem {
 		n.Set(func(b *nodetest.Behaviour) { b.Fail = err })
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 )
 
-// kept acquires "k", starts renewing it, and waits for all nodes to reply.
-func kept(t testing.TB, l *Locker) *Lease {
+// acquireKeptAlive acquires "k", starts renewing it, and waits for all nodes to reply.
+func acquireKeptAlive(t testing.TB, l *Locker) *Lease {
 	t.Helper()
 	lease := acquire(t, l, "k")
 	lease.KeepAlive()
@@ -29,9 +29,9 @@ func TestRenewalRestoresKeyOnWipedNode(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second, DurableNodes: durable})
-				lease := kept(t, l)
+				lease := acquireKeptAlive(t, l)
 				mem[0].Restart(false)
-				findOut(l)
+				refreshConnections(l)
 				time.Sleep(400 * time.Millisecond)
 				if mem[0].Holder("k") != lease.Token() {
 					t.Fatal("key was not restored on n1")
@@ -39,7 +39,7 @@ func TestRenewalRestoresKeyOnWipedNode(t *testing.T) {
 				if !durable {
 					time.Sleep(12 * time.Second)
 				}
-				away(mem[1])
+				makeUnreachable(mem[1])
 				time.Sleep(5 * time.Second)
 				if lease.Remaining() == 0 {
 					t.Errorf("restored node did not count toward the quorum: %v", lease.endCause())
@@ -69,7 +69,7 @@ func TestRenewedLeaseSurvivesRollingRestarts(t *testing.T) {
 				mem, nodes := memNodes(5)
 				l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second, DurableNodes: c.durable})
 				rival := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second, DurableNodes: c.durable})
-				lease := kept(t, l)
+				lease := acquireKeptAlive(t, l)
 				for i := range 15 {
 					mem[i%5].Restart(false)
 					for until := time.Now().Add(c.every); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
@@ -110,7 +110,7 @@ func TestExtendRestoresMissingKey(t *testing.T) {
 			func(n *nodetest.Node) { n.Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("refused") }) },
 			func(n *nodetest.Node) { n.Set(func(b *nodetest.Behaviour) { b.Refuse = nil }) },
 		},
-		"key expired on the node": {func(*nodetest.Node) {}, func(n *nodetest.Node) { vanish([]*nodetest.Node{n}) }},
+		"key expired on the node": {func(*nodetest.Node) {}, func(n *nodetest.Node) { deleteAllKeys([]*nodetest.Node{n}) }},
 	} {
 		for _, durable := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, durable %v", name, durable), func(t *testing.T) {
@@ -121,9 +121,9 @@ func TestExtendRestoresMissingKey(t *testing.T) {
 					lease := acquire(t, l, "k")
 					synctest.Wait()
 					c.after(mem[0])
-					findOut(l)
+					refreshConnections(l)
 					time.Sleep(100 * time.Millisecond)
-					before := acquires(mem[0], "k")
+					before := countAcquires(mem[0], "k")
 					for range 3 {
 						if err := lease.Extend(t.Context(), 20*time.Second); err != nil {
 							t.Fatal(err)
@@ -136,7 +136,7 @@ func TestExtendRestoresMissingKey(t *testing.T) {
 							t.Errorf("restored key has TTL %v, want 20s", left)
 						}
 					}
-					if n := acquires(mem[0], "k") - before; n != 1 {
+					if n := countAcquires(mem[0], "k") - before; n != 1 {
 						t.Errorf("key was restored %d times, want 1", n)
 					}
 					if err := lease.Release(t.Context()); err != nil {
@@ -157,26 +157,26 @@ func TestRenewalDoesNotRestoreKeyLostByMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: time.Second, DurableNodes: true})
-		lease := kept(t, l)
+		lease := acquireKeptAlive(t, l)
 		for _, n := range mem[:3] {
 			n.Restart(false)
 		}
-		findOut(l)
+		refreshConnections(l)
 		time.Sleep(500 * time.Millisecond)
 		if !errors.Is(lease.endCause(), ErrLost) {
 			t.Fatalf("lease has %v left after 3 of 5 nodes lost the key, want ErrLost", lease.Remaining())
 		}
 		time.Sleep(2 * time.Second)
 		for _, n := range mem[:3] {
-			if acquires(n, "k") != 1 {
+			if countAcquires(n, "k") != 1 {
 				t.Errorf("key of a lost lease was restored on %s", n)
 			}
 		}
 	})
 }
 
-// acquires returns the number of acquires of key that n has executed.
-func acquires(n *nodetest.Node, key string) (count int) {
+// countAcquires returns the number of acquires of key that n has executed.
+func countAcquires(n *nodetest.Node, key string) (count int) {
 	for _, op := range n.Log() {
 		if op.Kind == OpAcquire && op.Key == key {
 			count++
@@ -193,8 +193,8 @@ func TestExtendDoesNotRestoreKeyWithoutQuorum(t *testing.T) {
 		lease := acquire(t, l, "k")
 		synctest.Wait()
 		mem[0].Restart(false)
-		away(mem[1])
-		findOut(l)
+		makeUnreachable(mem[1])
+		refreshConnections(l)
 		if err := lease.Extend(t.Context(), 10*time.Second); !errors.Is(err, ErrNoQuorum) {
 			t.Fatal(err)
 		}
@@ -239,7 +239,7 @@ func TestRestoreKeepsForeignKey(t *testing.T) {
 					}
 					time.Sleep(100 * time.Millisecond)
 				}
-				if sent := acquires(mem[0], "k") > 1; sent != (when > 0) {
+				if sent := countAcquires(mem[0], "k") > 1; sent != (when > 0) {
 					t.Fatalf("restore attempted = %v, want the opposite", sent)
 				}
 				if err := lease.Release(t.Context()); err != nil {
@@ -262,19 +262,19 @@ func TestRestoreSetsFenceCounterDespiteClockSkew(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: time.Second, Fenced: true})
-				lease := kept(t, l)
+				lease := acquireKeptAlive(t, l)
 				mem[0].Restart(false)
 				mem[0].Set(func(b *nodetest.Behaviour) { b.Step = step })
 				time.Sleep(6 * time.Second) // wait out the quarantine
 				if mem[0].Holder("k") != lease.Token() {
 					t.Fatal("key was not restored on n1")
 				}
-				if got := counter(mem[0], "k"); got != lease.Fence() {
+				if got := fenceCounterOn(mem[0], "k"); got != lease.Fence() {
 					t.Errorf("got counter %d, want the lease's fencing token %d", got, lease.Fence())
 				}
 				lease.Release(t.Context())
-				away(mem[2])
-				findOut(l)
+				makeUnreachable(mem[2])
+				refreshConnections(l)
 				if next := acquire(t, l, "k").Fence(); next <= lease.Fence() {
 					t.Errorf("got next fencing token %d, want more than %d", next, lease.Fence())
 				}
@@ -301,14 +301,14 @@ func newRestoreFixture(t *testing.T) *restoreFixture {
 	h.l = newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond, DurableNodes: true, Clock: h.clock})
 	h.lease = acquire(t, h.l, "k")
 	synctest.Wait()
-	vanish(h.mem[:1])
+	deleteAllKeys(h.mem[:1])
 	for _, n := range h.mem[1:] {
 		n.Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond })
 	}
 	go func() { h.round <- h.lease.Extend(context.Background(), 30*time.Second) }()
 	synctest.Wait()
-	if n := h.mem[0].Carried(OpExtend); n != 1 || acquires(h.mem[0], "k") != 1 {
-		t.Fatalf("setup: got %d extends and %d acquires, want 1 each", n, acquires(h.mem[0], "k"))
+	if n := h.mem[0].Carried(OpExtend); n != 1 || countAcquires(h.mem[0], "k") != 1 {
+		t.Fatalf("setup: got %d extends and %d acquires, want 1 each", n, countAcquires(h.mem[0], "k"))
 	}
 	return h
 }
@@ -349,7 +349,7 @@ func TestRestoreIsSkippedAfterLeaseEnds(t *testing.T) {
 		end(h)
 		<-h.round
 		time.Sleep(time.Second)
-		if n := acquires(h.mem[0], "k"); n != 1 {
+		if n := countAcquires(h.mem[0], "k"); n != 1 {
 			t.Errorf("n1 executed %d restores, want 0", n-1)
 		}
 		h.checkCleanedUp(t)
@@ -363,15 +363,15 @@ func TestLateReplyDoesNotRestoreKeyAfterLeaseEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		vanish(h.mem[:1])
-		before := acquires(h.mem[0], "k")
+		deleteAllKeys(h.mem[:1])
+		before := countAcquires(h.mem[0], "k")
 		h.mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 80 * time.Millisecond })
 		if err := h.lease.Extend(t.Context(), 30*time.Second); err != nil {
 			t.Fatal(err)
 		}
 		end(h)
 		time.Sleep(time.Second)
-		if n := acquires(h.mem[0], "k") - before; n != 0 {
+		if n := countAcquires(h.mem[0], "k") - before; n != 0 {
 			t.Errorf("n1 executed %d restores, want 0", n)
 		}
 		h.checkCleanedUp(t)
@@ -383,7 +383,7 @@ func TestLateReplyRestoresKeyOfHeldLease(t *testing.T) {
 		h := newRestoreFixture(t)
 		<-h.round
 		synctest.Wait()
-		vanish(h.mem[:1])
+		deleteAllKeys(h.mem[:1])
 		h.mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 80 * time.Millisecond })
 		if err := h.lease.Extend(t.Context(), 30*time.Second); err != nil {
 			t.Fatal(err)
@@ -403,7 +403,7 @@ func TestQueuedRestoreIsDroppedWhenLeaseEnds(t *testing.T) {
 		if err := <-h.round; err != nil {
 			t.Fatal(err)
 		}
-		if waits, _, _ := peek(h.l.lanes[0]); waits != 1 {
+		if waits, _, _ := laneBacklog(h.l.lanes[0]); waits != 1 {
 			t.Fatal("setup: want exactly one operation, the restore, queued for n1")
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -411,7 +411,7 @@ func TestQueuedRestoreIsDroppedWhenLeaseEnds(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 		resume()
 		time.Sleep(time.Second)
-		if n := acquires(h.mem[0], "k"); n != 1 {
+		if n := countAcquires(h.mem[0], "k"); n != 1 {
 			t.Errorf("n1 executed %d restores, want 0", n-1)
 		}
 		h.checkCleanedUp(t)
@@ -428,7 +428,7 @@ func TestInFlightRestoreIsUndoneWhenLeaseEnds(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		end(h)
 		time.Sleep(time.Second)
-		if n := acquires(h.mem[0], "k"); n != 2 {
+		if n := countAcquires(h.mem[0], "k"); n != 2 {
 			t.Errorf("setup: n1 executed %d restores, want 1", n-1)
 		}
 		h.checkCleanedUp(t)
@@ -478,7 +478,7 @@ func TestRestorePendingOnPausedNodeIsReleased(t *testing.T) {
 func TestLostLeaseIsReleasedOnRestoredNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
-		away(mem[0])
+		makeUnreachable(mem[0])
 		c := clock.NewSkewed(1)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, DurableNodes: true, Clock: c})
 		lease := acquire(t, l, "k")

@@ -25,23 +25,23 @@ import (
 )
 
 func TestFencingWorksOnAllServerKinds(t *testing.T) {
-	for name, start := range kindsOfServer {
+	for name, start := range serverVariants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := start(t)
 			if s.options.Username != "" {
-				s.do(t, "acl", "setuser", s.options.Username, forFences[0], forFences[1])
+				s.do(t, "acl", "setuser", s.options.Username, aclFenced[0], aclFenced[1])
 			}
-			cfg := patient()
+			cfg := realServerConfig()
 			cfg.Fenced = true
 			nodes := []Node{s.node()}
-			l, rival := onServers(t, nodes, cfg), onServers(t, nodes, cfg)
+			l, rival := newServerLocker(t, nodes, cfg), newServerLocker(t, nodes, cfg)
 			for _, key := range []string{"k", "{a}b", "x{a}", "a\r\nb"} {
-				wholeCycle(t, l, rival, key)
+				checkLeaseLifecycle(t, l, rival, key)
 			}
 			var wg sync.WaitGroup
 			for w := range 32 {
-				wg.Go(func() { wholeCycle(t, l, rival, fmt.Sprint("k", w)) })
+				wg.Go(func() { checkLeaseLifecycle(t, l, rival, fmt.Sprint("k", w)) })
 			}
 			wg.Wait()
 			for _, key := range s.keys(t) {
@@ -53,7 +53,7 @@ func TestFencingWorksOnAllServerKinds(t *testing.T) {
 			if n := len(s.keys(t)); n != 4+32 {
 				t.Errorf("got %d counters, want 36", n)
 			}
-			manyFences(t, dialConn(t, s.node(), hang), func(key string) string { return s.do(t, "get", key).(string) })
+			checkFencedFlights(t, dialConn(t, s.node(), hangTimeout), func(key string) string { return s.do(t, "get", key).(string) })
 		})
 	}
 }
@@ -95,7 +95,7 @@ func fenceRounds(t *testing.T) int {
 // unreachable during each acquisition.
 func TestFencingTokensIncreaseAcrossPartitions(t *testing.T) {
 	t.Parallel()
-	cfg := patient()
+	cfg := realServerConfig()
 	cfg.Fenced = true
 	total := fenceRun(t, fenceScenario{cfg: cfg, late: time.Hour, teams: 1})
 	if total.refused > 0 {
@@ -199,7 +199,7 @@ func newFenceTeam(t *testing.T, w fenceScenario, number uint64) *fenceTeam {
 		if cfg.Clock = clock.Clock(late); i == 0 {
 			cfg.Clock = clock.System{}
 		}
-		c.Locker = onServers(t, nodes, cfg)
+		c.Locker = newServerLocker(t, nodes, cfg)
 	}
 	return team
 }
@@ -251,7 +251,7 @@ func (f *fenceTeam) run(rounds int) (n fenceTally) {
 			if err := lease.Release(context.Background()); err != nil && !f.w.wipes {
 				f.t.Errorf("round %d: release: %v", round, err)
 			}
-		case f.w.wipes && errors.Is(err, ErrNoQuorum) && quarantinedIn(err) > 0:
+		case f.w.wipes && errors.Is(err, ErrNoQuorum) && countQuarantined(err) > 0:
 			n.refused++
 		default:
 			f.t.Errorf("round %d: %v", round, err)
@@ -275,20 +275,20 @@ func (f *fenceTeam) run(rounds int) (n fenceTally) {
 // grant acquires "k". It retries while the previous holder's keys remain on
 // nodes that were unreachable, but does not wait for a quarantine to end.
 func (f *fenceTeam) grant(l *Locker) (lease *Lease, attempts int, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	for {
 		attempts++
 		lease, err = l.TryAcquire(ctx, "k")
-		if err == nil || ctx.Err() != nil || quarantinedIn(err) > 0 && errors.Is(err, ErrNoQuorum) {
+		if err == nil || ctx.Err() != nil || countQuarantined(err) > 0 && errors.Is(err, ErrNoQuorum) {
 			return lease, attempts, err
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
-// quarantinedIn returns the number of quarantined nodes in err's votes.
-func quarantinedIn(err error) (count int) {
+// countQuarantined returns the number of quarantined nodes in err's votes.
+func countQuarantined(err error) (count int) {
 	var failure *AttemptError
 	if errors.As(err, &failure) {
 		for _, v := range failure.Votes {
@@ -303,7 +303,7 @@ func quarantinedIn(err error) (count int) {
 // awaitNodes waits until all nodes reply to both clients and, if voting is set,
 // are out of quarantine. It reports whether that happened in time.
 func (f *fenceTeam) awaitNodes(voting bool) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	for _, c := range f.clients {
 		for !c.nodesReady(ctx, voting) {
@@ -335,7 +335,7 @@ func (c fenceClient) nodesReady(ctx context.Context, voting bool) bool {
 
 // wipe kills s and restarts it without its data.
 func (f *fenceTeam) wipe(s *realServer) {
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	if err := s.Kill(); err != nil {
 		f.t.Error(err)
@@ -381,7 +381,7 @@ func TestFenceScripts(t *testing.T) {
 		checkFenceScripts(t, startServer(t, redisproc.Options{}).admin)
 	})
 	t.Run("in memory", func(t *testing.T) {
-		checkFenceScripts(t, bystander(t, newRespServer(t, respfake.Options{})))
+		checkFenceScripts(t, newRespClient(t, newRespServer(t, respfake.Options{})))
 	})
 }
 

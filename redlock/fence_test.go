@@ -26,8 +26,8 @@ func TestFencingTokenRequiresFencedConfig(t *testing.T) {
 		mem, nodes := memNodes(3)
 		plain, fenced := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{Fenced: true})
 		lease := acquire(t, plain, "plain")
-		if lease.Fence() != 0 || counter(mem[0], "plain") != 0 {
-			t.Errorf("got fencing token %d and counter %d without Fenced, want 0 and 0", lease.Fence(), counter(mem[0], "plain"))
+		if lease.Fence() != 0 || fenceCounterOn(mem[0], "plain") != 0 {
+			t.Errorf("got fencing token %d and counter %d without Fenced, want 0 and 0", lease.Fence(), fenceCounterOn(mem[0], "plain"))
 		}
 		if f := (*Lease)(nil).Fence(); f != 0 {
 			t.Errorf("nil lease has fencing token %d, want 0", f)
@@ -73,7 +73,7 @@ func TestFenceCounterTTLFollowsConfig(t *testing.T) {
 func TestExtendKeepsFencingToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
-		var d diary
+		var d traceRecorder
 		cfg := Config{Fenced: true, TTL: 3 * time.Second, FenceTTL: 1234 * time.Hour, Trace: d.trace()}
 		l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, Config{Fenced: true})
 		lease := acquire(t, l, "k")
@@ -95,7 +95,7 @@ func TestExtendKeepsFencingToken(t *testing.T) {
 		if lease.Fence() != f || lease.Remaining() == 0 {
 			t.Errorf("got fencing token %d, want %d on a held lease (%v left)", lease.Fence(), f, lease.Remaining())
 		}
-		if got := counters(mem, "k", f); got != "+0 +0 +0" {
+		if got := fenceCounterOffsets(mem, "k", f); got != "+0 +0 +0" {
 			t.Errorf("got counter offsets %s, want all +0", got)
 		}
 		for i, n := range mem {
@@ -150,7 +150,7 @@ func TestFencingTokensIncreaseDespiteClientClockSkew(t *testing.T) {
 						if f <= last || !f.Valid() {
 							t.Errorf("clock stepped by %v: got fencing token %d, want a valid one above %d", step, f, last)
 						}
-						if ahead := f - micros(); ahead > 1e6+grants {
+						if ahead := f - nowAsFencingToken(); ahead > 1e6+grants {
 							t.Errorf("clock stepped by %v: fencing token is %d µs ahead of the nodes' clocks", step, ahead)
 						}
 						last = f
@@ -159,7 +159,7 @@ func TestFencingTokensIncreaseDespiteClientClockSkew(t *testing.T) {
 						}
 						time.Sleep(10 * time.Millisecond)
 					}
-					if got := counters(mem, "k", last); got != strings.TrimSpace(strings.Repeat(" +0", n)) {
+					if got := fenceCounterOffsets(mem, "k", last); got != strings.TrimSpace(strings.Repeat(" +0", n)) {
 						t.Errorf("clock stepped by %v: got counter offsets %s, want all +0", step, got)
 					}
 				}
@@ -195,7 +195,7 @@ func TestFencingTokensIncreaseDespiteNodeClockSkew(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if stamps(mem) == 0 {
+		if countStamps(mem) == 0 {
 			t.Error("setup: no node executed an OpStamp")
 		}
 	})
@@ -225,7 +225,7 @@ func TestGrantWithLostReplyRaisesCounterOnce(t *testing.T) {
 				}
 			}
 			time.Sleep(time.Second)
-			if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0" {
+			if got := fenceCounterOffsets(mem, "k", lease.Fence()); got != "+0 +0 +0" {
 				t.Errorf("got counter offsets %s, want all +0", got)
 			}
 			if err := lease.Release(t.Context()); err != nil {
@@ -244,12 +244,12 @@ func TestRepeatedAcquireReturnsSameFencingToken(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, n := range mem {
 			c := dialConn(t, n, connLimit)
-			again := lease.acquire.deriveOp(OpAcquire, time.Hour, micros())
+			again := lease.acquire.deriveOp(OpAcquire, time.Hour, nowAsFencingToken())
 			if got := mustSend(t, c, again)[0].Reply; got != (Reply{Vote: quorum.Granted, Fence: lease.Fence()}) {
 				t.Errorf("got %+v, want a grant with fencing token %d", got, lease.Fence())
 			}
 		}
-		if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0" {
+		if got := fenceCounterOffsets(mem, "k", lease.Fence()); got != "+0 +0 +0" {
 			t.Errorf("got counter offsets %s, want all +0", got)
 		}
 	})
@@ -370,38 +370,38 @@ func TestFencingTokensIncreaseUnderContention(t *testing.T) {
 	})
 }
 
-// counter returns n's fence counter for key, or 0 if there is none.
-func counter(n *nodetest.Node, key string) fence.Token {
+// fenceCounterOn returns n's fence counter for key, or 0 if there is none.
+func fenceCounterOn(n *nodetest.Node, key string) fence.Token {
 	text, _ := n.Get(counterKey(key))
 	count, _ := strconv.ParseInt(text, 10, 64)
 	return fence.Token(count)
 }
 
-// count sets n's fence counter for key to f.
-func count(n *nodetest.Node, key string, f fence.Token) {
+// setFenceCounter sets n's fence counter for key to f.
+func setFenceCounter(n *nodetest.Node, key string, f fence.Token) {
 	n.Put(counterKey(key), fmt.Sprint(int64(f)), time.Hour)
 }
 
-// counters formats each node's fence counter for key as an offset from f.
-func counters(mem []*nodetest.Node, key string, f fence.Token) string {
+// fenceCounterOffsets formats each node's fence counter for key as an offset from f.
+func fenceCounterOffsets(mem []*nodetest.Node, key string, f fence.Token) string {
 	var all []string
 	for _, n := range mem {
-		all = append(all, fmt.Sprintf("%+d", counter(n, key)-f))
+		all = append(all, fmt.Sprintf("%+d", fenceCounterOn(n, key)-f))
 	}
 	return strings.Join(all, " ")
 }
 
-// stamps returns the total number of OpStamp operations that the nodes
+// countStamps returns the total number of OpStamp operations that the nodes
 // executed.
-func stamps(mem []*nodetest.Node) (count int) {
+func countStamps(mem []*nodetest.Node) (count int) {
 	for _, n := range mem {
 		count += n.Carried(OpStamp)
 	}
 	return count
 }
 
-// micros returns the current Unix time in microseconds as a fencing token.
-func micros() fence.Token { return fence.Token(time.Now().UnixMicro()) }
+// nowAsFencingToken returns the current Unix time in microseconds as a fencing token.
+func nowAsFencingToken() fence.Token { return fence.Token(time.Now().UnixMicro()) }
 
 // minute is one minute in microseconds, the unit of fencing tokens.
 const minute = fence.Token(time.Minute / time.Microsecond)
@@ -416,10 +416,10 @@ func fencedNodes(t *testing.T, cfg Config, ahead, lags []int) ([]*nodetest.Node,
 	cfg.Fenced = true
 	l := newLocker(t, nodes, cfg)
 	synctest.Wait()
-	base := micros()
+	base := nowAsFencingToken()
 	for i, n := range mem {
 		if ahead[i] > 0 {
-			count(n, "k", base+fence.Token(ahead[i])*minute)
+			setFenceCounter(n, "k", base+fence.Token(ahead[i])*minute)
 		}
 		n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Duration(lags[i]) * time.Millisecond })
 	}
@@ -448,11 +448,11 @@ func TestFenceTakesOneRoundTripWhenAQuorumAgrees(t *testing.T) {
 					t.Error(err)
 				}
 				time.Sleep(time.Second)
-				if want := strings.TrimSpace(strings.Repeat(" +0", n)); counters(mem, "k", lease.Fence()) != want {
-					t.Errorf("N=%d: got counter offsets %s, want all +0", n, counters(mem, "k", lease.Fence()))
+				if want := strings.TrimSpace(strings.Repeat(" +0", n)); fenceCounterOffsets(mem, "k", lease.Fence()) != want {
+					t.Errorf("N=%d: got counter offsets %s, want all +0", n, fenceCounterOffsets(mem, "k", lease.Fence()))
 				}
 			}
-			if n := stamps(mem); n != 0 {
+			if n := countStamps(mem); n != 0 {
 				t.Errorf("got %d stamps, want 0", n)
 			}
 		})
@@ -463,7 +463,7 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 	for _, test := range []struct {
 		ahead, lags []int
 		fence       int // the entry of ahead that determines the fencing token
-		stamps      int // minimum number executed when the acquire returns
+		countStamps int // minimum number executed when the acquire returns
 		took        int // ms
 	}{
 		{[]int{1, 2}, []int{10, 10}, 2, 1, 20},
@@ -487,8 +487,8 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 				if lease.Fence() != want {
 					t.Errorf("got fencing token %d, want %d (the quorum's highest counter)", lease.Fence(), want)
 				}
-				if n := stamps(mem); n < test.stamps {
-					t.Errorf("returned after %d stamps, want %d", n, test.stamps)
+				if n := countStamps(mem); n < test.countStamps {
+					t.Errorf("returned after %d stamps, want %d", n, test.countStamps)
 				}
 				time.Sleep(time.Second)
 				for i, n := range mem {
@@ -496,8 +496,8 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 					if test.ahead[i] > test.fence {
 						want = base + fence.Token(test.ahead[i])*minute + 1 // a higher counter is never lowered
 					}
-					if counter(n, "k") != want {
-						t.Errorf("node %d: unexpected final counter offset %+d", i+1, counter(n, "k")-lease.Fence())
+					if fenceCounterOn(n, "k") != want {
+						t.Errorf("node %d: unexpected final counter offset %+d", i+1, fenceCounterOn(n, "k")-lease.Fence())
 					}
 				}
 				if err := lease.Release(t.Context()); err != nil {
@@ -522,19 +522,19 @@ func TestLowFenceCountersAreRaisedInBackground(t *testing.T) {
 			})
 		}
 		lease := acquire(t, l, "k")
-		if lease.Fence() != micros() {
-			t.Errorf("got fencing token %d, want %d", lease.Fence(), micros())
+		if lease.Fence() != nowAsFencingToken() {
+			t.Errorf("got fencing token %d, want %d", lease.Fence(), nowAsFencingToken())
 		}
 		time.Sleep(100 * time.Millisecond)
 		const behind = int64(time.Hour/time.Microsecond) - 1e6
-		if got, want := counters(mem, "k", lease.Fence()), fmt.Sprintf("+0 +0 +0 +0 -%d", behind); got != want {
+		if got, want := fenceCounterOffsets(mem, "k", lease.Fence()), fmt.Sprintf("+0 +0 +0 +0 -%d", behind); got != want {
 			t.Errorf("before the late reply: got counter offsets %s, want %s", got, want)
 		}
 		time.Sleep(time.Second)
-		if got, want := counters(mem, "k", lease.Fence()), "+0 +0 +0 +0 +0"; got != want {
+		if got, want := fenceCounterOffsets(mem, "k", lease.Fence()), "+0 +0 +0 +0 +0"; got != want {
 			t.Errorf("after the late reply: got counter offsets %s, want %s", got, want)
 		}
-		if n := stamps(mem); n != 2 {
+		if n := countStamps(mem); n != 2 {
 			t.Errorf("%d stamps, want 2", n)
 		}
 	})
@@ -548,7 +548,7 @@ func TestStampOfLostKeyDoesNotCount(t *testing.T) {
 		"foreign key": func(n *nodetest.Node) { n.Put("k", "somebody-else", time.Minute) },
 		"foreign key with equal counter": func(n *nodetest.Node) {
 			n.Put("k", "somebody-else", time.Minute)
-			count(n, "k", counter(n, "k")+minute)
+			setFenceCounter(n, "k", fenceCounterOn(n, "k")+minute)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -559,7 +559,7 @@ func TestStampOfLostKeyDoesNotCount(t *testing.T) {
 				lost := make(chan fence.Token, 1)
 				time.AfterFunc(5*time.Millisecond, func() {
 					lose(mem[0])
-					lost <- counter(mem[0], "k")
+					lost <- fenceCounterOn(mem[0], "k")
 				})
 				began := time.Now()
 				lease, err := l.TryAcquire(t.Context(), "k")
@@ -579,10 +579,10 @@ func TestStampOfLostKeyDoesNotCount(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 				was := <-lost
-				if mem[0].Carried(OpStamp) != 1 || counter(mem[0], "k") != was {
-					t.Errorf("got %d stamps and a counter change of %+d, want 1 and +0", mem[0].Carried(OpStamp), counter(mem[0], "k")-was)
+				if mem[0].Carried(OpStamp) != 1 || fenceCounterOn(mem[0], "k") != was {
+					t.Errorf("got %d stamps and a counter change of %+d, want 1 and +0", mem[0].Carried(OpStamp), fenceCounterOn(mem[0], "k")-was)
 				}
-				if len(locks(mem[1])) != 0 {
+				if len(lockKeysOn(mem[1])) != 0 {
 					t.Errorf("keys left on the nodes: %s", holders(mem, "k"))
 				}
 			})
@@ -708,7 +708,7 @@ func TestInterruptedStampRoundLeavesNoKeys(t *testing.T) {
 				if took := time.Since(began); !errors.Is(err, want) || lease != nil || took != 15*time.Millisecond {
 					t.Errorf("%v after %v, want %v after 15ms", err, took, want)
 				}
-				if stamps(mem) == 0 {
+				if countStamps(mem) == 0 {
 					t.Error("setup: no node executed an OpStamp")
 				}
 				if err := <-closed; err != nil {
@@ -799,12 +799,12 @@ func TestGrantWithoutFencingTokenDoesNotCount(t *testing.T) {
 	}
 }
 
-// forget restarts n without its data, sets its fence counter for key to f if f
+// wipeAndSetCounter restarts n without its data, sets its fence counter for key to f if f
 // is positive, and waits until Lockers have reconnected and quarantined it.
-func forget(n *nodetest.Node, key string, f fence.Token) {
+func wipeAndSetCounter(n *nodetest.Node, key string, f fence.Token) {
 	n.Restart(false)
 	if f > 0 {
-		count(n, key, f)
+		setFenceCounter(n, key, f)
 	}
 	time.Sleep(2*lane.IdlePing - time.Second) // ends after the reconnect, while no PING is due
 }
@@ -816,23 +816,23 @@ func TestFencingTokenIgnoresQuarantinedCounter(t *testing.T) {
 		l := newLocker(t, nodes, Config{Fenced: true, MaxTTL: 20 * time.Second})
 		synctest.Wait()
 		hour := fence.Token(time.Hour / time.Microsecond)
-		forget(mem[2], "k", micros()+hour)
+		wipeAndSetCounter(mem[2], "k", nowAsFencingToken()+hour)
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond }) // n3 replies before the quorum is complete
 		lease := acquire(t, l, "k")
-		if lease.Fence() != micros()-1000 {
-			t.Errorf("fencing token is %+d from the attempt's start time, want +0", lease.Fence()-micros()+1000)
+		if lease.Fence() != nowAsFencingToken()-1000 {
+			t.Errorf("fencing token is %+d from the attempt's start time, want +0", lease.Fence()-nowAsFencingToken()+1000)
 		}
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(30 * time.Second)
-		last := counter(mem[2], "k")
+		last := fenceCounterOn(mem[2], "k")
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond }) // n3 is now part of the quorum
 		if lease = acquire(t, l, "k"); lease.Fence() != last+1 {
 			t.Errorf("after the quarantine: fencing token is %+d from n3's counter, want +1", lease.Fence()-last)
 		}
 		time.Sleep(time.Second)
-		if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0" {
+		if got := fenceCounterOffsets(mem, "k", lease.Fence()); got != "+0 +0 +0" {
 			t.Errorf("got counter offsets %s, want all +0", got)
 		}
 	})
@@ -848,11 +848,11 @@ func TestQuarantinedNodeIsStamped(t *testing.T) {
 				mem, l, _ := fencedNodes(t, Config{}, ahead, []int{10, 10, 10, 10, 30})
 				for _, n := range mem[3:] {
 					n.Set(func(b *nodetest.Behaviour) { b.Step = -time.Hour }) // makes the node cap the proposal
-					forget(n, "k", 0)
+					wipeAndSetCounter(n, "k", 0)
 				}
 				lease := acquire(t, l, "k")
 				time.Sleep(time.Second)
-				if got := counters(mem, "k", lease.Fence()); got != "+0 +0 +0 +0 +0" {
+				if got := fenceCounterOffsets(mem, "k", lease.Fence()); got != "+0 +0 +0 +0 +0" {
 					t.Errorf("got counter offsets %s, want all +0", got)
 				}
 				if mem[3].Carried(OpStamp) != 1 || mem[4].Carried(OpStamp) != 1 {
@@ -874,7 +874,7 @@ func TestQuarantinedNodeDoesNotCountForFencingToken(t *testing.T) {
 				if fourth > 0 {
 					fourth += base
 				}
-				forget(mem[3], "k", fourth)
+				wipeAndSetCounter(mem[3], "k", fourth)
 				time.AfterFunc(5*time.Millisecond, func() { mem[2].Delete("k") })
 				began := time.Now()
 				lease, err := l.TryAcquire(t.Context(), "k")
@@ -890,7 +890,7 @@ func TestQuarantinedNodeDoesNotCountForFencingToken(t *testing.T) {
 					t.Errorf("votes %s, want %s", got, want)
 				}
 				time.Sleep(time.Second)
-				if got := counter(mem[3], "k") - base; got != 3*minute+1 {
+				if got := fenceCounterOn(mem[3], "k") - base; got != 3*minute+1 {
 					t.Errorf("setup: quarantined node has counter offset %+d, want that of the chosen token", got)
 				}
 			})
@@ -920,7 +920,7 @@ func TestFencingTokensIncreaseAfterTotalDataLoss(t *testing.T) {
 			}
 			l.Inspect(t.Context(), "k") // makes the Locker detect the restarts
 			time.Sleep(time.Second)
-			if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) || quarantinedIn(err) < 3 {
+			if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) || countQuarantined(err) < 3 {
 				t.Errorf("after the restarts: got %v, want ErrNoQuorum with a quarantined majority", err)
 			}
 			time.Sleep(6 * time.Second)
@@ -953,7 +953,7 @@ func TestRestorePreservesFencingTokenOrder(t *testing.T) {
 					t.Error(err)
 				}
 				time.Sleep(time.Second)
-				if got := counters(mem, "k", f); got != test.want || heldOn(mem, "k", lease.Token()) != 3 {
+				if got := fenceCounterOffsets(mem, "k", f); got != test.want || heldOn(mem, "k", lease.Token()) != 3 {
 					t.Errorf("got counter offsets %s, want %s; holders: %s", got, test.want, holders(mem, "k"))
 				}
 				if lease.Fence() != f {

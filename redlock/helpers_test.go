@@ -37,9 +37,9 @@ func memNodes(n int) ([]*nodetest.Node, []Node) {
 	return mem, nodes
 }
 
-// ways returns one client's network paths to the nodes, in the same two forms
+// clientPaths returns one client's network paths to the nodes, in the same two forms
 // as memNodes.
-func ways(mem []*nodetest.Node) (ways []*nodetest.Way, nodes []Node) {
+func clientPaths(mem []*nodetest.Node) (ways []*nodetest.Way, nodes []Node) {
 	for _, n := range mem {
 		w := n.Way()
 		ways, nodes = append(ways, w), append(nodes, w)
@@ -91,8 +91,8 @@ func heldOn(mem []*nodetest.Node, key string, token Token) int {
 	return count
 }
 
-// locks returns the keys on n, excluding fence counters.
-func locks(n *nodetest.Node) []string {
+// lockKeysOn returns the keys on n, excluding fence counters.
+func lockKeysOn(n *nodetest.Node) []string {
 	return slices.DeleteFunc(n.Keys(), func(key string) bool { return strings.Contains(key, fenceMark) })
 }
 
@@ -103,8 +103,8 @@ func goroutines() int {
 	return strings.Count(stacks, "created by golang.org/x/sync/errgroup.") + strings.Count(stacks, "created by context.")
 }
 
-// underRace reports whether the race detector is enabled.
-func underRace() bool {
+// raceEnabled reports whether the race detector is enabled.
+func raceEnabled() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
@@ -124,25 +124,25 @@ var doForms = map[string]func(ctx context.Context, l *Locker, fn func(context.Co
 
 func noWork(context.Context) error { return nil }
 
-// A diary records Trace events.
-type diary struct {
+// A traceRecorder records Trace events.
+type traceRecorder struct {
 	mu     sync.Mutex // guards the fields below
 	events []any
 	errs   []error
 }
 
 // trace returns a Trace that records its events in d.
-func (d *diary) trace() *Trace {
+func (d *traceRecorder) trace() *Trace {
 	return &Trace{
-		Acquired: func(e AcquireEvent) { d.note(e, e.Err) },
-		Extended: func(e ExtendEvent) { d.note(e, e.Err) },
-		Lost:     func(e LostEvent) { d.note(e, e.Err) },
-		Released: func(e ReleaseEvent) { d.note(e, e.Err) },
-		Node:     func(e NodeEvent) { d.note(e, e.Err) },
+		Acquired: func(e AcquireEvent) { d.record(e, e.Err) },
+		Extended: func(e ExtendEvent) { d.record(e, e.Err) },
+		Lost:     func(e LostEvent) { d.record(e, e.Err) },
+		Released: func(e ReleaseEvent) { d.record(e, e.Err) },
+		Node:     func(e NodeEvent) { d.record(e, e.Err) },
 	}
 }
 
-func (d *diary) note(event any, err error) {
+func (d *traceRecorder) record(event any, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.events = append(d.events, event)
@@ -152,7 +152,7 @@ func (d *diary) note(event any, err error) {
 }
 
 // read returns the number of recorded events and the errors that they carried.
-func (d *diary) read() (events int, errs []error) {
+func (d *traceRecorder) read() (events int, errs []error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.events), d.errs
@@ -160,30 +160,30 @@ func (d *diary) read() (events int, errs []error) {
 
 // text formats all recorded events and errors with several fmt verbs, so that
 // tests can search for leaked secrets.
-func (d *diary) text() (all string) {
+func (d *traceRecorder) text() (all string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, e := range d.events {
 		all += fmt.Sprintf("%v\n%+v\n%#v\n", e, e, e)
 	}
 	for _, err := range d.errs {
-		all += printed(err)
+		all += formatErrorTree(err)
 	}
 	return all
 }
 
-// printed formats err and every error that it wraps with several fmt verbs, so
+// formatErrorTree formats err and every error that it wraps with several fmt verbs, so
 // that tests can search for leaked secrets.
-func printed(err error) string {
+func formatErrorTree(err error) string {
 	all := fmt.Sprintf("%v\n%+v\n%#v\n%q\n", err, err, err, err)
 	switch err := err.(type) {
 	case interface{ Unwrap() error }:
 		if cause := err.Unwrap(); cause != nil {
-			all += printed(cause)
+			all += formatErrorTree(cause)
 		}
 	case interface{ Unwrap() []error }:
 		for _, cause := range err.Unwrap() {
-			all += printed(cause)
+			all += formatErrorTree(cause)
 		}
 	}
 	return all
@@ -192,25 +192,25 @@ func printed(err error) string {
 // Helpers for sending a single flight (a batch of operations), shared with the
 // tests of package redisnode.
 var (
-	dialConn  = flighttest.Connect
-	mustSend  = flighttest.Send
-	flightOf  = flighttest.Of
-	answers   = flighttest.Answers
-	acquireOp = flighttest.Acquire
-	extendOp  = flighttest.Extend
-	inspectOp = flighttest.Inspect
-	releaseOp = flighttest.Release
+	dialConn      = flighttest.Connect
+	mustSend      = flighttest.Send
+	flightOf      = flighttest.Of
+	formatReplies = flighttest.Answers
+	acquireOp     = flighttest.Acquire
+	extendOp      = flighttest.Extend
+	inspectOp     = flighttest.Inspect
+	releaseOp     = flighttest.Release
 )
 
 const connLimit = flighttest.Limit
 
-// hang is the timeout for operations on real servers. It is only meant to
+// hangTimeout is the timeout for operations on real servers. It is only meant to
 // detect hangs, not to test latency.
-const hang = 2 * time.Minute
+const hangTimeout = 2 * time.Minute
 
-// patient returns a Config for real servers, with timeouts long enough for a
+// realServerConfig returns a Config for real servers, with timeouts long enough for a
 // heavily loaded machine.
-func patient() Config {
+func realServerConfig() Config {
 	return Config{DurableNodes: true, AllowUnidentified: true, TTL: 20 * time.Second, NodeTimeout: 5 * time.Second, Clock: clock.System{}}
 }
 
@@ -226,7 +226,7 @@ type realServer struct {
 func startServer(t testing.TB, o redisproc.Options) *realServer {
 	t.Helper()
 	redisproc.Require(t)
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	s, err := redisproc.Start(ctx, o)
 	if err != nil {
@@ -234,7 +234,7 @@ func startServer(t testing.TB, o redisproc.Options) *realServer {
 	}
 	r := &realServer{Server: s, options: redis.Options{Addr: s.Addr()}}
 	r.admin = redis.NewClient(&redis.Options{
-		Addr: s.Addr(), PoolSize: 1, PipelinePoolSize: -1, ReadTimeout: hang, DisableIdentity: true,
+		Addr: s.Addr(), PoolSize: 1, PipelinePoolSize: -1, ReadTimeout: hangTimeout, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	t.Cleanup(func() {
@@ -307,21 +307,21 @@ func (s *realServer) conns(t testing.TB) int {
 	return strings.Count(list, "\n") - 1
 }
 
-// onServers returns a Locker for real servers. It is closed when the test ends.
-func onServers(t testing.TB, nodes []Node, cfg Config) *Locker {
+// newServerLocker returns a Locker for real servers. It is closed when the test ends.
+func newServerLocker(t testing.TB, nodes []Node, cfg Config) *Locker {
 	t.Helper()
 	l, err := New(nodes, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { shut(t, l) })
+	t.Cleanup(func() { mustCloseLocker(t, l) })
 	return l
 }
 
-// shut closes l and fails the test on error. All of l's nodes must be up.
-func shut(t testing.TB, l *Locker) {
+// mustCloseLocker closes l and fails the test on error. All of l's nodes must be up.
+func mustCloseLocker(t testing.TB, l *Locker) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	if err := l.Close(ctx); err != nil {
 		t.Errorf("close: %v", err)
@@ -331,7 +331,7 @@ func shut(t testing.TB, l *Locker) {
 // eventually polls report until it returns want, and fails the test on timeout.
 func eventually[T comparable](t testing.TB, what string, want T, report func() T) {
 	t.Helper()
-	deadline := time.Now().Add(hang)
+	deadline := time.Now().Add(hangTimeout)
 	for {
 		got := report()
 		if got == want {
@@ -383,10 +383,10 @@ func serverVersion(t testing.TB) int {
 	return n
 }
 
-// inCluster returns options for a server in cluster mode. The cluster bus port
+// clusterModeOptions returns options for a server in cluster mode. The cluster bus port
 // defaults to the client port plus 10,000, which may be out of range. It is not
 // configurable before Redis 7, so older servers get a low enough client port.
-func inCluster(t testing.TB) redisproc.Options {
+func clusterModeOptions(t testing.TB) redisproc.Options {
 	t.Helper()
 	o := redisproc.Options{Args: []string{"--cluster-enabled", "yes"}}
 	for range 1000 {
@@ -568,8 +568,8 @@ func compareFakeTokens(tx *respfake.Tx, keys, tokens []string) (ours []string, r
 	return ours, reply
 }
 
-// bystander returns a go-redis client for s that is independent of any Locker.
-func bystander(t testing.TB, s *respfake.Server) *redis.Client {
+// newRespClient returns a go-redis client for s that is independent of any Locker.
+func newRespClient(t testing.TB, s *respfake.Server) *redis.Client {
 	t.Helper()
 	rdb := redis.NewClient(&redis.Options{
 		Addr: "127.0.0.1:6379", Dialer: s.Dialer(), PoolSize: 1, PipelinePoolSize: -1, DisableIdentity: true,
@@ -579,11 +579,11 @@ func bystander(t testing.TB, s *respfake.Server) *redis.Client {
 	return rdb
 }
 
-// forgetScripts flushes the script cache of each server.
-func forgetScripts(t testing.TB, servers ...*respfake.Server) {
+// flushScripts flushes the script cache of each server.
+func flushScripts(t testing.TB, servers ...*respfake.Server) {
 	t.Helper()
 	for _, s := range servers {
-		rdb := bystander(t, s)
+		rdb := newRespClient(t, s)
 		if err := rdb.ScriptFlush(context.Background()).Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -606,8 +606,8 @@ func tokenOn(s *respfake.Server, key string) (token Token) {
 	return token
 }
 
-// leftOn returns all keys on the servers, each labeled with its node number.
-func leftOn(servers []*respfake.Server) (left []string) {
+// leftoverKeys returns all keys on the servers, each labeled with its node number.
+func leftoverKeys(servers []*respfake.Server) (left []string) {
 	for i, s := range servers {
 		for _, key := range keysOn(s) {
 			left = append(left, fmt.Sprintf("node %d: %q", i+1, key))
@@ -616,8 +616,8 @@ func leftOn(servers []*respfake.Server) (left []string) {
 	return left
 }
 
-// asked returns how many times s has processed any of the named commands.
-func asked(s *respfake.Server, commands ...string) int { return len(s.Log(commands...)) }
+// commandCount returns how many times s has processed any of the named commands.
+func commandCount(s *respfake.Server, commands ...string) int { return len(s.Log(commands...)) }
 
 // commandsIn returns the distinct command names in entries, sorted.
 func commandsIn(entries []respfake.Entry) []string {

@@ -83,7 +83,7 @@ func TestDoCancelsContextWithinOneRenewalOfLoss(t *testing.T) {
 		var took time.Duration
 		err := l.Do(t.Context(), "k", func(ctx context.Context, lease *Lease) error {
 			time.Sleep(time.Second)
-			vanish(mem[:3])
+			deleteAllKeys(mem[:3])
 			began := time.Now()
 			<-ctx.Done()
 			took = time.Since(began)
@@ -234,7 +234,7 @@ func TestDoReturnsFunctionError(t *testing.T) {
 		ctx, cancel = context.WithCancel(t.Context())
 		err = l.Do(ctx, "k", func(ctx context.Context, _ *Lease) error {
 			for _, n := range mem {
-				away(n)
+				makeUnreachable(n)
 			}
 			cancel()
 			return ctx.Err()
@@ -291,12 +291,12 @@ func TestRenewalsAreBounded(t *testing.T) {
 		l := newLocker(t, nodes, Config{})
 		before := runtime.NumGoroutine()
 		err := l.DoAll(t.Context(), numberedKeys(6000), func(ctx context.Context, _ Leases) error {
-			slow(mem, 200*time.Millisecond)
+			delayReplies(mem, 200*time.Millisecond)
 			time.Sleep(3400 * time.Millisecond)
 			if n := runtime.NumGoroutine() - before; n < 1000 || n > 4500 {
 				t.Errorf("%d goroutines are renewing, want about 4096", n)
 			}
-			slow(mem, 0)
+			delayReplies(mem, 0)
 			time.Sleep(7 * time.Second)
 			return ctx.Err()
 		})
@@ -623,7 +623,7 @@ func TestRenewalDetectsEvictedLock(t *testing.T) {
 				synctest.Wait()
 				lease.KeepAlive()
 				time.Sleep(5*time.Second + at)
-				vanish(mem[:3])
+				deleteAllKeys(mem[:3])
 				evicted := time.Now()
 				var next *Lease
 				for next == nil {
@@ -649,9 +649,9 @@ func TestRenewalDetectsEvictedLock(t *testing.T) {
 // Real servers under memory pressure evict both the lock and its counter.
 func TestServerEvictionLosesLockButKeepsFencingOrder(t *testing.T) {
 	servers, nodes := startServers(t, 3)
-	cfg := patient()
+	cfg := realServerConfig()
 	cfg.Fenced = true
-	a, b := onServers(t, nodes, cfg), onServers(t, nodes, cfg)
+	a, b := newServerLocker(t, nodes, cfg), newServerLocker(t, nodes, cfg)
 	lease := acquire(t, a, "k")
 	for _, s := range servers[:2] {
 		s.fill(t)
@@ -659,7 +659,7 @@ func TestServerEvictionLosesLockButKeepsFencingOrder(t *testing.T) {
 	if err := lease.Extend(context.Background(), cfg.TTL); !errors.Is(err, ErrLost) {
 		t.Errorf("Extend: got %v, want ErrLost", err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	next, err := b.Acquire(ctx, "k")
 	if err != nil {
@@ -676,7 +676,7 @@ func (s *realServer) fill(t *testing.T) {
 	t.Helper()
 	ctx := context.Background()
 	were := s.keys(t)
-	for until := time.Now().Add(hang); len(were) == 0; were = s.keys(t) { // the acquire may not have reached this node yet
+	for until := time.Now().Add(hangTimeout); len(were) == 0; were = s.keys(t) { // the acquire may not have reached this node yet
 		if time.Now().After(until) {
 			t.Fatal("setup: server has no keys to evict")
 		}
@@ -685,7 +685,7 @@ func (s *realServer) fill(t *testing.T) {
 	s.do(t, "config", "set", "maxmemory-policy", "allkeys-random") // Redis 6 accepts only one setting per command
 	s.do(t, "config", "set", "maxmemory", 3<<20)
 	filler := strings.Repeat("x", 4<<10)
-	for deadline := time.Now().Add(hang); s.admin.Exists(ctx, were...).Val() > 0; {
+	for deadline := time.Now().Add(hangTimeout); s.admin.Exists(ctx, were...).Val() > 0; {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for eviction; keys: %v", s.keys(t))
 		}

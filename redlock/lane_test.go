@@ -86,7 +86,7 @@ func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
 		if hung > healthy {
 			t.Errorf("%d goroutines with a hung node, %d without", hung, healthy)
 		}
-		if queued, due, _ := peek(l.lanes[0]); queued > 0 || due > lane.MaxFlight {
+		if queued, due, _ := laneBacklog(l.lanes[0]); queued > 0 || due > lane.MaxFlight {
 			t.Errorf("%d calls queued and %d releases pending on the hung node", queued, due)
 		}
 	})
@@ -250,7 +250,7 @@ func TestPendingReleasesExpireWithKeys(t *testing.T) {
 			lease.Release(t.Context())
 		}
 		pending := func() int {
-			_, due, _ := peek(l.lanes[0])
+			_, due, _ := laneBacklog(l.lanes[0])
 			return due
 		}
 		time.Sleep(time.Second)
@@ -277,7 +277,7 @@ func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 		if l.lanes[0].WasMet() {
 			t.Fatal("setup: the lane is no longer connecting")
 		}
-		if queued, _, _ := peek(l.lanes[0]); queued > 4*lane.MaxFlight {
+		if queued, _, _ := laneBacklog(l.lanes[0]); queued > 4*lane.MaxFlight {
 			t.Errorf("%d calls queued, all of them withdrawn", queued)
 		}
 	})
@@ -422,7 +422,7 @@ func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
 // An overlapNode has configurable latency and tracks outstanding flights. It
 // fails the test if a key is in two flights at once.
 type overlapNode struct {
-	willing
+	grantingNode
 	t *testing.T
 
 	mu       sync.Mutex // guards the fields below
@@ -432,7 +432,7 @@ type overlapNode struct {
 }
 
 type overlapConn struct {
-	willingConn
+	grantingConn
 	*overlapNode
 }
 
@@ -441,7 +441,7 @@ func (s *overlapNode) Connect(context.Context, time.Duration) (Conn, error) {
 }
 
 func (c overlapConn) Peer() Peer {
-	p := c.willingConn.Peer()
+	p := c.grantingConn.Peer()
 	p.RoundTrip = time.Millisecond
 	return p
 }
@@ -467,7 +467,7 @@ func (c overlapConn) Send(ctx context.Context, flight []*Op) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.inFlight = slices.DeleteFunc(c.inFlight, func(other []string) bool { return &other[0] == &keys[0] })
-	return c.willingConn.Send(ctx, flight)
+	return c.grantingConn.Send(ctx, flight)
 }
 
 // flightGoroutines returns the number of goroutines that send flights.
@@ -554,7 +554,7 @@ func TestAbandonedFlightsAreCleanedUp(t *testing.T) {
 			})
 			time.Sleep(time.Millisecond)
 		}
-		if left := leftOn(servers); len(left) != 9 {
+		if left := leftoverKeys(servers); len(left) != 9 {
 			t.Errorf("setup: got keys %q, want 9", left)
 		}
 		wg.Wait()
@@ -562,7 +562,7 @@ func TestAbandonedFlightsAreCleanedUp(t *testing.T) {
 			s.Lag(0)
 		}
 		time.Sleep(10 * time.Second)
-		if left := leftOn(servers); len(left) > 0 {
+		if left := leftoverKeys(servers); len(left) > 0 {
 			t.Errorf("left: %q", left)
 		}
 	})
@@ -575,7 +575,7 @@ func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		mustSend(t, c, acquireOp("mine", "t", time.Hour), acquireOp("his", "h", time.Hour), releaseOp("w", "t"))
-		forgetScripts(t, s)
+		flushScripts(t, s)
 		s.Lag(10 * time.Millisecond)
 		var wg sync.WaitGroup
 		for _, f := range []struct {
@@ -591,7 +591,7 @@ func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
 		} {
 			wg.Go(func() {
 				began := time.Now()
-				if got := answers(mustSend(t, c, f.ops...)); got != f.want {
+				if got := formatReplies(mustSend(t, c, f.ops...)); got != f.want {
 					t.Errorf("got %q, want %q", got, f.want)
 				}
 				if took := time.Since(began); took != f.took {
@@ -616,7 +616,7 @@ func TestLostReplyAfterNOSCRIPTIsUnknown(t *testing.T) {
 			return op
 		}
 		mustSend(t, c, fenced("before")) // loads the script
-		forgetScripts(t, s)
+		flushScripts(t, s)
 		s.Lose(1, "eval")
 		flight := flightOf(fenced("k"))
 		if err := c.Send(t.Context(), flight); err == nil {
@@ -700,7 +700,7 @@ func TestLockerRecoversFromFlappingNodes(t *testing.T) {
 		}
 		for range 30 {
 			for _, n := range mem {
-				away(n)
+				makeUnreachable(n)
 			}
 			time.Sleep(100 * time.Millisecond)
 			for _, n := range mem {
@@ -728,8 +728,8 @@ func TestLockerRecoversFromFlappingNodes(t *testing.T) {
 				t.Errorf("%s has %d connections", n, n.Conns())
 			}
 		}
-		if inQueue(l) > 0 {
-			t.Errorf("got %d per-key queues, want 0", inQueue(l))
+		if queuedKeyCount(l) > 0 {
+			t.Errorf("got %d per-key queues, want 0", queuedKeyCount(l))
 		}
 		if err := l.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -823,7 +823,7 @@ func TestFaultyMinorityDoesNotDelayCalls(t *testing.T) {
 						outage.end(s)
 					}
 					time.Sleep(20 * time.Second) // too short for the keys to expire
-					if left := leftOn(servers); left != nil {
+					if left := leftoverKeys(servers); left != nil {
 						t.Errorf("left: %v", left)
 					}
 					lease := acquire(t, l, "after")
@@ -931,7 +931,7 @@ func TestAcquireWithLostReplyIsReleased(t *testing.T) {
 				}
 				time.Sleep(6 * time.Second) // long enough for the lanes to abandon their connections
 				for i, s := range servers {
-					want, sets := Token(""), asked(s, "set")
+					want, sets := Token(""), commandCount(s, "set")
 					if i >= 3 {
 						want = "somebody-else"
 					}
@@ -1001,7 +1001,7 @@ func TestErrorRepliesCountAsMissingReplies(t *testing.T) {
 						s.Reply(command, "")
 					}
 					time.Sleep(3 * time.Second)
-					if left := leftOn(servers); left != nil {
+					if left := leftoverKeys(servers); left != nil {
 						t.Errorf("left: %v", left)
 					}
 					cycle(t, l, "after")

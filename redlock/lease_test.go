@@ -65,8 +65,8 @@ func TestReleaseReportsOutcomeAndVotes(t *testing.T) {
 	}{
 		{"held", func(*testing.T, []*nodetest.Node) {}, nil},
 		{"gone from a minority", func(_ *testing.T, m []*nodetest.Node) { m[0].Restart(false); m[1].Restart(false) }, nil},
-		{"gone from a majority", func(_ *testing.T, m []*nodetest.Node) { vanish(m[:3]) }, ErrLost},
-		{"foreign token on a majority", func(_ *testing.T, m []*nodetest.Node) { steal(m[:3]) }, ErrLost},
+		{"gone from a majority", func(_ *testing.T, m []*nodetest.Node) { deleteAllKeys(m[:3]) }, ErrLost},
+		{"foreign token on a majority", func(_ *testing.T, m []*nodetest.Node) { putForeignLock(m[:3]) }, ErrLost},
 		{"minority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop() }, nil},
 		{"expired", func(*testing.T, []*nodetest.Node) { time.Sleep(11 * time.Second) }, ErrLost},
 		{"majority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop(); m[2].Stop() }, ErrNoQuorum},
@@ -134,8 +134,8 @@ func votesOf(err error) []Vote {
 	return nil
 }
 
-// vanish deletes all keys on the given nodes.
-func vanish(mem []*nodetest.Node) {
+// deleteAllKeys deletes all keys on the given nodes.
+func deleteAllKeys(mem []*nodetest.Node) {
 	for _, n := range mem {
 		for _, key := range n.Keys() {
 			n.Delete(key)
@@ -208,7 +208,7 @@ func TestNilAndZeroLeasesAreNotHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
-		steal(mem)
+		putForeignLock(mem)
 		lease, err := l.TryAcquire(t.Context(), "k")
 		if lease != nil || !errors.Is(err, ErrHeld) {
 			t.Errorf("%v, %v", lease, err)
@@ -253,11 +253,11 @@ func TestExtendRequiresKeyOnMajority(t *testing.T) {
 		want   error
 		held   bool
 	}{
-		{"gone from a majority", func(_ *Locker, m []*nodetest.Node) { vanish(m[:3]) }, time.Second, ErrLost, false},
-		{"foreign token on a majority", func(_ *Locker, m []*nodetest.Node) { steal(m[:3]) }, time.Second, ErrLost, false},
-		{"gone from a minority", func(_ *Locker, m []*nodetest.Node) { vanish(m[:2]) }, time.Second, nil, true},
+		{"gone from a majority", func(_ *Locker, m []*nodetest.Node) { deleteAllKeys(m[:3]) }, time.Second, ErrLost, false},
+		{"foreign token on a majority", func(_ *Locker, m []*nodetest.Node) { putForeignLock(m[:3]) }, time.Second, ErrLost, false},
+		{"gone from a minority", func(_ *Locker, m []*nodetest.Node) { deleteAllKeys(m[:2]) }, time.Second, nil, true},
 		{"majority hangs", func(_ *Locker, m []*nodetest.Node) { m[0].Stop(); m[1].Stop(); m[2].Stop() }, time.Second, ErrNoQuorum, true},
-		{"two gone, one hangs", func(_ *Locker, m []*nodetest.Node) { vanish(m[:2]); m[2].Stop() }, time.Second, ErrNoQuorum, true},
+		{"two gone, one hangs", func(_ *Locker, m []*nodetest.Node) { deleteAllKeys(m[:2]); m[2].Stop() }, time.Second, ErrNoQuorum, true},
 		{"expired", func(*Locker, []*nodetest.Node) { time.Sleep(11 * time.Second) }, time.Second, ErrLost, false},
 		{"zero", func(*Locker, []*nodetest.Node) {}, 0, ErrInvalid, true},
 		{"negative", func(*Locker, []*nodetest.Node) {}, -time.Second, ErrInvalid, true},
@@ -520,7 +520,7 @@ func TestPreviousLeaseDoesNotAffectRenewal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
-				toNodes, all := ways(mem)
+				toNodes, all := clientPaths(mem)
 				a, b := newLocker(t, all, Config{TTL: 600 * time.Millisecond}), newLocker(t, nodes, Config{})
 				synctest.Wait()
 				first(t, a, toNodes)
@@ -593,7 +593,7 @@ func TestDoRequiresConfirmedGrants(t *testing.T) {
 			t.Errorf("second Do: %v", err)
 		}
 		synctest.Wait()
-		if left := leftOn(servers); left != nil {
+		if left := leftoverKeys(servers); left != nil {
 			t.Errorf("left: %v", left)
 		}
 	})
@@ -631,7 +631,7 @@ func TestLockIsFreeWhenReleaseReturns(t *testing.T) {
 			if err := next.Release(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			forgetLogs(mem)
+			clearNodeLogs(mem)
 		}
 	})
 }
@@ -704,7 +704,7 @@ func TestCloseDeletesKeyOfConcurrentlyLostLease(t *testing.T) {
 		}
 	}
 	last := l.lanes[2]
-	mutex(last).Lock() // block the goroutine that handles the loss partway through
+	laneMutex(last).Lock() // block the goroutine that handles the loss partway through
 	told := make(chan struct{})
 	c.Step(time.Hour)
 	go func() {
@@ -720,7 +720,7 @@ func TestCloseDeletesKeyOfConcurrentlyLostLease(t *testing.T) {
 	go func() { closed <- l.Close(context.Background()) }()
 	<-l.closing
 	time.Sleep(50 * time.Millisecond) // let Close run until it blocks
-	mutex(last).Unlock()
+	laneMutex(last).Unlock()
 	<-told
 	if err := <-closed; err != nil {
 		t.Errorf("Close: %v", err)
@@ -821,7 +821,7 @@ func TestLockIsExclusiveForReportedValidity(t *testing.T) {
 // Acquire's error wraps the context's error even if the deadline coincides with
 // the round's timeout.
 func TestAcquireReportsDeadlineAtRoundTimeout(t *testing.T) {
-	if underRace() {
+	if raceEnabled() {
 		t.Skip("crashes the race detector of Go 1.26; make test runs it")
 	}
 	for range 300 {

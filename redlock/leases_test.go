@@ -24,19 +24,19 @@ func numberedKeys(n int) []string {
 func TestDoAllBoundsConcurrency(t *testing.T) {
 	servers, nodes := startServers(t, 3)
 	n := MaxKeys
-	if underRace() {
+	if raceEnabled() {
 		n = 10_000
 	}
 	before := runtime.NumGoroutine()
 	var unbounded atomic.Bool
-	cfg := patient()
+	cfg := realServerConfig()
 	cfg.TTL, cfg.MaxTTL = time.Hour, time.Hour // renewals have their own goroutines
 	cfg.Trace = &Trace{Released: func(ReleaseEvent) {
 		if runtime.NumGoroutine() > before+2000 {
 			unbounded.Store(true)
 		}
 	}}
-	l := onServers(t, nodes, cfg)
+	l := newServerLocker(t, nodes, cfg)
 	err := l.DoAll(t.Context(), numberedKeys(n), func(ctx context.Context, leases Leases) error {
 		if len(leases) != n {
 			t.Errorf("got %d leases, want %d", len(leases), n)
@@ -58,7 +58,7 @@ func TestManyKeysDoNotTimeOutOnOwnBacklog(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 		synctest.Wait()
-		slow(mem, 10*time.Millisecond)
+		delayReplies(mem, 10*time.Millisecond)
 		leases, err := l.TryAcquireAll(t.Context(), numberedKeys(5000))
 		if err == nil {
 			err = leases.Release(t.Context())
@@ -103,7 +103,7 @@ func TestAcquireAllNamesKeyItWaitedForLast(t *testing.T) {
 		mem[0].Put("a", "busy", 10*time.Millisecond)
 		l := newLocker(t, nodes, Config{Trace: &Trace{Acquired: func(e AcquireEvent) {
 			if e.Key == "a" {
-				slow(mem, time.Second)
+				delayReplies(mem, time.Second)
 			}
 		}}})
 		ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
@@ -125,7 +125,7 @@ func TestLeasesEndBeforeTheirReleasesAreSent(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = l.DoAll(t.Context(), keys[2*batchSize:], func(context.Context, Leases) error {
-			slow(mem, 100*time.Millisecond)
+			delayReplies(mem, 100*time.Millisecond)
 			time.AfterFunc(time.Millisecond, func() { l.Close(t.Context()) })
 			time.AfterFunc(2*time.Millisecond, func() {
 				if idle[keys[len(idle)-1]].Remaining() > 0 {

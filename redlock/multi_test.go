@@ -17,10 +17,10 @@ import (
 
 var items = []string{"pen", "book", "lamp"}
 
-// within returns a context that times out after d. Without a timeout, a blocked
+// timeoutContext returns a context that times out after d. Without a timeout, a blocked
 // call would hang the test, because renewals keep synctest from detecting a
 // deadlock.
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
@@ -75,7 +75,7 @@ func TestAcquireAllIsAllOrNothing(t *testing.T) {
 		if !errors.Is(err, redlock.ErrHeld) || !errors.As(err, &why) || why.Key != "lamp" || leases != nil {
 			t.Errorf("TryAcquireAll = %v, %v, want nil and ErrHeld for lamp", leases, err)
 		}
-		if leases, err = mine.AcquireAll(within(t, time.Minute), items); !errors.Is(err, redlock.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) || leases != nil {
+		if leases, err = mine.AcquireAll(timeoutContext(t, time.Minute), items); !errors.Is(err, redlock.ErrHeld) || !errors.Is(err, context.DeadlineExceeded) || leases != nil {
 			t.Errorf("AcquireAll = %v, %v, want nil and ErrHeld with DeadlineExceeded", leases, err)
 		}
 		for _, free := range []string{"pen", "book"} {
@@ -86,7 +86,7 @@ func TestAcquireAllIsAllOrNothing(t *testing.T) {
 			}
 		}
 		time.AfterFunc(time.Minute, func() { taken.Release(context.Background()) })
-		if leases, err = mine.AcquireAll(within(t, time.Hour), items); err != nil {
+		if leases, err = mine.AcquireAll(timeoutContext(t, time.Hour), items); err != nil {
 			t.Fatal(err)
 		}
 		for item, lease := range leases {
@@ -104,7 +104,7 @@ func TestDoAllWithOverlappingKeysDoesNotDeadlock(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			dice := rand.New(rand.NewPCG(seed, 0))
 			nodes := redlocktest.NewNodes(3)
-			ctx := within(t, 10*time.Minute)
+			ctx := timeoutContext(t, 10*time.Minute)
 			var mu sync.Mutex
 			holders := map[string]int{}
 			var all sync.WaitGroup
@@ -224,7 +224,7 @@ func TestAcquireAllReacquiresKeyLostWhileWaiting(t *testing.T) {
 		taken.KeepAlive()
 		time.AfterFunc(time.Minute, func() { nodes.Lose("book") })
 		time.AfterFunc(2*time.Minute, func() { taken.Release(context.Background()) })
-		leases, err := mine.AcquireAll(within(t, time.Hour), items)
+		leases, err := mine.AcquireAll(timeoutContext(t, time.Hour), items)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -54,8 +54,8 @@ func rotateHolders(mem []*nodetest.Node, key string) (end func()) {
 // under rotateHolders.
 func fixedPollBackoff(int) time.Duration { return 13 * time.Millisecond }
 
-// wait acquires "k", waiting if necessary. It panics on failure.
-func wait(t *testing.T, l *Locker) *Lease {
+// mustWaitForLock acquires "k", waiting if necessary. It panics on failure.
+func mustWaitForLock(t *testing.T, l *Locker) *Lease {
 	lease, err := l.Acquire(t.Context(), "k")
 	if err != nil {
 		t.Error(err)
@@ -74,7 +74,7 @@ func TestContendedWaitersPollOneNode(t *testing.T) {
 		for range 2 {
 			l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
 			waiting.Go(func() {
-				lease := wait(t, l)
+				lease := mustWaitForLock(t, l)
 				synctest.Wait()
 				if n := heldOn(mem, "k", lease.Token()); n < 3 {
 					t.Errorf("held on %d of 5 nodes, want at least 3", n)
@@ -103,7 +103,7 @@ func TestContendedWaitersPollOneNode(t *testing.T) {
 func TestWaiterPollsAllNodesIfHolderIsUnchanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
-		steal(mem)
+		putForeignLock(mem)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := newLocker(t, nodes, Config{Backoff: fixedPollBackoff}).Acquire(ctx, "k")
@@ -135,7 +135,7 @@ func TestValidityStartsBeforeFirstNodeIsPolled(t *testing.T) {
 		for range 20 {
 			end := rotateHolders(mem, "k")
 			won := make(chan *Lease, 1)
-			go func() { won <- wait(t, l) }()
+			go func() { won <- mustWaitForLock(t, l) }()
 			time.Sleep(time.Second)
 			end()
 			lease := <-won
@@ -168,7 +168,7 @@ func TestWaiterBypassesHungFirstNode(t *testing.T) {
 		end := rotateHolders(mem, "k")
 		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
 		won := make(chan *Lease, 1)
-		go func() { won <- wait(t, l) }()
+		go func() { won <- mustWaitForLock(t, l) }()
 		time.Sleep(time.Second)
 		firstNode := slices.MaxFunc(mem, func(a, b *nodetest.Node) int { return a.Carried(OpAcquire) - b.Carried(OpAcquire) })
 		resume := firstNode.Stop()
@@ -436,7 +436,7 @@ func TestTimedOutWaitersDoNotBlockQueue(t *testing.T) {
 			}
 			lease.Release(t.Context())
 		}
-		if n := inQueue(l); n != 0 {
+		if n := queuedKeyCount(l); n != 0 {
 			t.Errorf("queue has %d entries, want 0", n)
 		}
 	})
@@ -519,7 +519,7 @@ func TestCompetitorAcquiresDuringStreakGap(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 			start := time.Now()
-			lease := wait(t, other)
+			lease := mustWaitForLock(t, other)
 			if time.Since(start) > time.Second*3/4 {
 				late++
 			}
@@ -561,7 +561,7 @@ func itemsUntilYield(t *testing.T, looper, waiter *Locker, form string, item tim
 func TestLoopYieldsOnServers(t *testing.T) {
 	_, nodes := startServers(t, 3)
 	const limit = 60
-	n := itemsUntilYield(t, onServers(t, nodes, patient()), onServers(t, nodes, patient()), "Do", 100*time.Millisecond, limit)
+	n := itemsUntilYield(t, newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig()), "Do", 100*time.Millisecond, limit)
 	if t.Logf("the loop ran %d items", n); n == limit {
 		t.Error("the waiter starved")
 	}

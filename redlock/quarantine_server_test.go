@@ -25,7 +25,7 @@ func shortQuarantineConfig() Config {
 // those earlier votes of node i that carried an error.
 func untilGranted(t testing.TB, l *Locker, key string, i int) (lease *Lease, before []Vote) {
 	t.Helper()
-	for deadline := time.Now().Add(hang); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(hangTimeout); ; time.Sleep(10 * time.Millisecond) {
 		lease, err := l.TryAcquire(context.Background(), key)
 		var failure *AttemptError
 		switch {
@@ -83,7 +83,7 @@ func awaitVoteError(t testing.TB, l *Locker, key string, i int, why string) {
 func TestRestartedServerIsInQuarantine(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 2) // a quorum requires both
-	l := onServers(t, nodes, shortQuarantineConfig())
+	l := newServerLocker(t, nodes, shortQuarantineConfig())
 	lease, before := untilGranted(t, l, "k", 0)
 	if countQuarantinedVotes(before, "restarted") == 0 {
 		t.Errorf("no vote reported a quarantine after the first start: %v", before)
@@ -94,12 +94,12 @@ func TestRestartedServerIsInQuarantine(t *testing.T) {
 		t.Fatal(err)
 	}
 	killed := l.clock.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	if err := servers[0].Restart(ctx, redisproc.Wipe); err != nil {
 		t.Fatal(err)
 	}
-	fresh := onServers(t, nodes, shortQuarantineConfig())
+	fresh := newServerLocker(t, nodes, shortQuarantineConfig())
 	lease, before = untilGranted(t, l, "k", 0)
 	checkAcquiredAfterQuarantine(t, lease, 0)
 	if countQuarantinedVotes(before, "restarted") == 0 {
@@ -121,7 +121,7 @@ func TestReplicaCannotVoteAndIsQuarantinedAfterPromotion(t *testing.T) {
 	host, port, _ := net.SplitHostPort(master.Addr())
 	s.do(t, "replicaof", host, port)
 	awaitVoteError(t, l, "k", 0, "it is a replica, and only masters vote")
-	fresh := onServers(t, []Node{s.node()}, l.cfg) // has never seen the server as a master
+	fresh := newServerLocker(t, []Node{s.node()}, l.cfg) // has never seen the server as a master
 	awaitVoteError(t, fresh, "k", 0, "it is a replica, and only masters vote")
 	s.do(t, "replicaof", "no", "one")
 	awaitVoteError(t, l, "k", 0, "became a voter")
@@ -173,7 +173,7 @@ func lockerAndMaster(t *testing.T) (l *Locker, master, s *realServer) {
 	}
 	cfg := shortQuarantineConfig()
 	cfg.DurableNodes = true
-	l = onServers(t, nodes[1:], cfg)
+	l = newServerLocker(t, nodes[1:], cfg)
 	lease, _ := untilGranted(t, l, "k", 0)
 	lease.Release(context.Background())
 	return l, servers[0], servers[1]
@@ -186,7 +186,7 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 	_, port, _ := net.SplitHostPort(s.Addr())
 	second := map[string]string{"a Unix socket": s.Socket(), "another name": net.JoinHostPort("localhost", port)}
 	for name, addr := range second {
-		l := onServers(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, patient())
+		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, realServerConfig())
 		lease, _ := untilGranted(t, l, name, 0)
 		if s.do(t, "get", name) != string(lease.Token()) || other.do(t, "get", name) != string(lease.Token()) {
 			t.Errorf("%s: the lease's key is not on both servers", name)
@@ -199,7 +199,7 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, addr := range second {
-		l := onServers(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, patient())
+		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, realServerConfig())
 		var failure *AttemptError
 		for range 20 {
 			lease, err := l.TryAcquire(context.Background(), name)
@@ -251,11 +251,11 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 
 	link := proxyTo(t, servers[0])
 	link.Cut()
-	a := onServers(t, []Node{Redis(&redis.Options{Addr: link.Addr()}), nodes[1], nodes[2]}, cfg)
-	known := onServers(t, nodes, cfg)
+	a := newServerLocker(t, []Node{Redis(&redis.Options{Addr: link.Addr()}), nodes[1], nodes[2]}, cfg)
+	known := newServerLocker(t, nodes, cfg)
 	holder, _ := untilGranted(t, a, "other", 2)
 	holder.Release(context.Background())
-	findOut(known)
+	refreshConnections(known)
 
 	holder, _ = untilGranted(t, a, "k", 2)
 	if held := wiped.do(t, "get", "k"); holder.Remaining() > 0 && held != string(holder.Token()) || link.Tally().Refused == 0 {
@@ -272,7 +272,7 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 	if !running {
 		set()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	if err := wiped.Restart(ctx, redisproc.Wipe); err != nil {
 		t.Fatal(err)
@@ -287,7 +287,7 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 
 	rivals := []*Locker{known}
 	if step < 0 || !running { // otherwise, see TestForwardClockStepHidesRestartFromNewClient
-		rivals = append(rivals, onServers(t, nodes, cfg))
+		rivals = append(rivals, newServerLocker(t, nodes, cfg))
 	}
 	for holder.Remaining() > 0 {
 		for _, b := range rivals {
@@ -326,7 +326,7 @@ func TestForwardClockStepHidesRestartFromNewClient(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitStep(t, s)
-		l := onServers(t, []Node{s.node()}, cfg)
+		l := newServerLocker(t, []Node{s.node()}, cfg)
 		lease, err := l.TryAcquire(context.Background(), "k")
 		var failure *AttemptError
 		switch {

@@ -27,8 +27,8 @@ func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {
 		cycle(t, a, "k")
 		cycle(t, b, "k")
 		mem[0].Restart(false)
-		findOut(a)
-		findOut(b)
+		refreshConnections(a)
+		refreshConnections(b)
 		began := time.Now()
 		lease := acquire(t, a, "k")
 		lease.KeepAlive()
@@ -37,8 +37,8 @@ func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {
 			t.Fatalf("nodes hold %s, want the key on all, including the quarantined node", holders(mem, "k"))
 		}
 
-		away(mem[1])
-		findOut(b)
+		makeUnreachable(mem[1])
+		refreshConnections(b)
 		if _, err := b.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
 			t.Errorf("two of three nodes deny: got %v, want ErrHeld", err)
 		}
@@ -51,8 +51,8 @@ func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {
 		if lease.Remaining() == 0 {
 			t.Fatal(lease.endCause())
 		}
-		away(mem[1])
-		findOut(b)
+		makeUnreachable(mem[1])
+		refreshConnections(b)
 		if err := lease.Extend(t.Context(), time.Second); err != nil {
 			t.Errorf("Extend after n1's quarantine: %v", err)
 		}
@@ -76,7 +76,7 @@ func TestExtendIgnoresRestartedNodes(t *testing.T) {
 				for _, n := range mem[:3] {
 					n.Restart(true)
 				}
-				findOut(l)
+				refreshConnections(l)
 				for time.Until(end) > 400*time.Millisecond {
 					var failure *AttemptError
 					err := lease.Extend(t.Context(), time.Second)
@@ -200,7 +200,7 @@ func TestRestartedMajorityBlocksLocksDuringQuarantine(t *testing.T) {
 				}
 				began := time.Now()
 				for _, l := range lockers {
-					findOut(l)
+					refreshConnections(l)
 				}
 				lockers = append(lockers, newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second}))
 				for i := 0; time.Since(began) < 12*time.Second; i++ {
@@ -228,7 +228,7 @@ func TestRestartedMajorityBlocksLocksDuringQuarantine(t *testing.T) {
 					return
 				}
 				for _, l := range lockers { // only the restarted nodes are up
-					findOut(l)
+					refreshConnections(l)
 					cycle(t, l, "k")
 				}
 			})
@@ -248,7 +248,7 @@ func TestDurableNodesSkipRestartQuarantine(t *testing.T) {
 		for _, n := range mem {
 			n.Restart(true)
 		}
-		findOut(l)
+		refreshConnections(l)
 		cycle(t, l, "other")
 		if err := lease.Release(t.Context()); err != nil {
 			t.Error(err)
@@ -265,12 +265,12 @@ func TestRenewalCannotRelyOnQuarantinedNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, _ := memNodes(3)
-				fromA, toA := ways(mem)
-				fromB, toB := ways(mem)
+				fromA, toA := clientPaths(mem)
+				fromB, toB := clientPaths(mem)
 				a := newLocker(t, toA, Config{TTL: time.Second, MaxTTL: 10 * time.Second})
 				b := newLocker(t, toB, Config{TTL: 8 * time.Second, NodeTimeout: 2 * time.Second, MaxTTL: 10 * time.Second})
-				findOut(a)
-				findOut(b)
+				refreshConnections(a)
+				refreshConnections(b)
 
 				var holder *Lease
 				if healed { // a renewal sets A's key on n3 later
@@ -295,7 +295,7 @@ func TestRenewalCannotRelyOnQuarantinedNode(t *testing.T) {
 				mem[2].Restart(false)
 				fromA[2].Set(0, false)
 				if !healed {
-					findOut(a)
+					refreshConnections(a)
 					holder = acquire(t, a, "k")
 				}
 				holder.KeepAlive()
@@ -391,7 +391,7 @@ func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 		b = rival()
 		cycle(t, b, "other")
 	}
-	fromA, toA := ways(mem)
+	fromA, toA := clientPaths(mem)
 	fromA[2].Set(0, true) // keep the key off n3
 	a := newLocker(t, toA, Config{TTL: ttl, MaxTTL: ttl})
 	holder := acquire(t, a, "k")
@@ -439,7 +439,7 @@ func (w wipeScenario) run(t *testing.T) (early time.Duration) {
 			extend()
 		}
 	}
-	away(mem[2])
+	makeUnreachable(mem[2])
 	for i := 0; ; i++ { // a quorum now requires the restarted node
 		lease, err := b.TryAcquire(t.Context(), fmt.Sprint(i))
 		if err == nil {
@@ -495,11 +495,11 @@ func TestIneligibleNodeGetsNoOperationsOrVote(t *testing.T) {
 						if !atFirst {
 							mem[0].Set(func(b *nodetest.Behaviour) { b.Is = c.is })
 							mem[0].Cut()
-							findOut(l)
+							refreshConnections(l)
 						}
 						before := mem[0].Asked()
 						cycle(t, l, "k") // the other two nodes form a quorum
-						away(mem[1])
+						makeUnreachable(mem[1])
 						for range 3 {
 							vote := mustLackQuorum(t, l, "k").Votes[0]
 							if !errors.Is(vote.Err, protocol.ErrNoVoter) || !strings.Contains(vote.String(), c.words) || vote.Quarantined != 0 {
@@ -569,7 +569,7 @@ func TestIneligibleNodeIsRecheckedEverySecond(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				mem[0].Set(func(b *nodetest.Behaviour) { b.Is.Replica = true })
-				var d diary
+				var d traceRecorder
 				if away {
 					mem[0].Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("connection refused") })
 				}
@@ -660,7 +660,7 @@ func TestDuplicateAddressesShareOneVote(t *testing.T) {
 				}
 				lease.Release(t.Context())
 				for _, other := range []int{2, 0} { // take down each server in turn
-					away(mem[other])
+					makeUnreachable(mem[other])
 					failure := mustLackQuorum(t, l, "k")
 					if text := failure.Error(); other == 2 && !strings.Contains(text, "it is the same server as") {
 						t.Error(text)
@@ -710,7 +710,7 @@ func TestServersCanSwapAddresses(t *testing.T) {
 				places[1].set(mem[0])
 				mem[0].Cut()
 				mem[1].Cut()
-				findOut(l)
+				refreshConnections(l)
 				time.Sleep(lane.BarredPause) // wait for a recheck of the node rejected as a duplicate
 				quarantined := 0
 				for i := range 2 {
@@ -726,8 +726,8 @@ func TestServersCanSwapAddresses(t *testing.T) {
 					t.Errorf("got %d quarantined nodes, want %d", quarantined, want)
 				}
 				time.Sleep(4 * time.Second)
-				away(mem[2])
-				findOut(l)
+				makeUnreachable(mem[2])
+				refreshConnections(l)
 				lease := acquire(t, l, "k") // z is not needed
 				if heldOn(mem[:2], "k", lease.Token()) != 2 {
 					t.Errorf("held on %s", holders(mem, "k"))
@@ -737,15 +737,15 @@ func TestServersCanSwapAddresses(t *testing.T) {
 	}
 }
 
-// away closes n's connections and makes it refuse new ones.
-func away(n *nodetest.Node) {
+// makeUnreachable closes n's connections and makes it refuse new ones.
+func makeUnreachable(n *nodetest.Node) {
 	n.Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("refused") })
 	n.Cut()
 }
 
-// findOut makes every lane detect a closed connection and reconnect. It uses
+// refreshConnections makes every lane detect a closed connection and reconnect. It uses
 // Inspect because an acquire may skip nodes once a quorum has replied.
-func findOut(l *Locker) {
+func refreshConnections(l *Locker) {
 	l.Inspect(context.Background(), "to find out")
 	time.Sleep(lane.LaterPause)
 }
@@ -769,8 +769,8 @@ func TestUnidentifiedNodesVoteOnlyIfAllowed(t *testing.T) {
 				}
 				cycle(t, l, "k")
 				mem[0].Restart(false)
-				away(mem[2])
-				findOut(l)
+				makeUnreachable(mem[2])
+				refreshConnections(l)
 				cycle(t, l, "k")
 			})
 		})
@@ -863,7 +863,7 @@ func TestDuplicateRunIDGetsNoSecondVote(t *testing.T) {
 		cycle(t, l, "k")
 		servers[2].Refuse(true)
 		servers[2].Cut()
-		findOut(l)
+		refreshConnections(l)
 		failure := mustLackQuorum(t, l, "k")
 		if text := failure.Error(); !strings.Contains(text, "not a voter: it is the same server as 127.0.0.1:700") {
 			t.Error(text)
@@ -899,7 +899,7 @@ func TestLockerDetectsRestartAndReplacedData(t *testing.T) {
 					synctest.Wait()
 					c.happens(servers[0])
 					time.Sleep(lane.IdlePing + lane.LaterPause)
-					findOut(l)
+					refreshConnections(l)
 					if want == "" {
 						cycle(t, l, "k")
 						return

@@ -53,7 +53,7 @@ func TestLeaderRecipeElectsOneLeaderAtATime(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
-		ctx := within(t, 100*time.Second)
+		ctx := timeoutContext(t, 100*time.Second)
 		var leading, terms atomic.Int32
 		var all sync.WaitGroup
 		for range 3 {

@@ -124,7 +124,7 @@ func TestDroppedConnectionsDoNotFailCalls(t *testing.T) {
 							}
 							time.Sleep(2 * time.Second)
 						}
-						if left := leftOn(servers); left != nil && !fenced {
+						if left := leftoverKeys(servers); left != nil && !fenced {
 							t.Errorf("left: %v", left)
 						}
 					})
@@ -247,7 +247,7 @@ func TestReleaseReportsLossAfterClose(t *testing.T) {
 		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
 		lease := acquire(t, l, "k")
 		lease.KeepAlive()
-		vanish(mem)
+		deleteAllKeys(mem)
 		<-lease.Context().Done()
 		l.Close(t.Context())
 		if err := lease.Release(t.Context()); !errors.Is(err, ErrLost) {
@@ -388,7 +388,7 @@ func TestReleaseRetriesKeepNextHoldersKey(t *testing.T) {
 		for round := range 10 {
 			lease := acquire(t, a, "k")
 			synctest.Wait()
-			before := asked(servers[0], "evalsha")
+			before := commandCount(servers[0], "evalsha")
 			for _, s := range servers {
 				s.Lose(1+round%2, "evalsha")
 			}
@@ -397,7 +397,7 @@ func TestReleaseRetriesKeepNextHoldersKey(t *testing.T) {
 			}
 			next := acquire(t, b, "k")
 			time.Sleep(3 * time.Second)
-			if n := asked(servers[0], "evalsha") - before; n < 2 {
+			if n := commandCount(servers[0], "evalsha") - before; n < 2 {
 				t.Errorf("setup: round %d: release was sent %d times, want at least 2", round, n)
 			}
 			held := 0

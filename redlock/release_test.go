@@ -20,7 +20,7 @@ import (
 // A farNode is a high-latency node that records its flights. A flight takes 1 s
 // if it starts with an acquire, and 10 ms otherwise.
 type farNode struct {
-	willing
+	grantingNode
 	mu      sync.Mutex // guards the fields below
 	flights []string
 	loads   int
@@ -66,7 +66,7 @@ func (c farConn) Send(ctx context.Context, flight []*Op) error {
 		flight[0].Reply = Reply{Vote: quorum.Unknown, Err: errors.New("not now")}
 		return nil
 	}
-	return c.willingConn.Send(ctx, flight)
+	return c.grantingConn.Send(ctx, flight)
 }
 
 // A retried release is sent while an operation on another key is in flight, but
@@ -177,7 +177,7 @@ func TestCloseDeletesKeysOfLostLease(t *testing.T) {
 			l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
 			lease := acquire(t, l, "k")
 			synctest.Wait()
-			vanish(mem[:3])
+			deleteAllKeys(mem[:3])
 			if err := lease.Extend(t.Context(), 20*time.Second); !errors.Is(err, ErrLost) {
 				t.Fatal(err)
 			}
@@ -241,7 +241,7 @@ func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
 		lease.Release(t.Context())
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOPERM evalsha") })
 		time.Sleep(time.Minute)
-		_, pending, _ := peek(l.lanes[0])
+		_, pending, _ := laneBacklog(l.lanes[0])
 		if pending != 0 {
 			t.Errorf("%d pending releases for a key that expired a minute ago; %d releases sent", pending, mem[0].Carried(OpRelease))
 		}
@@ -269,7 +269,7 @@ func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		_, pending, _ := peek(l.lanes[0])
+		_, pending, _ := laneBacklog(l.lanes[0])
 		if pending > 10*lane.MaxFlight {
 			t.Errorf("%d pending releases after 5s", pending)
 		}
@@ -305,21 +305,21 @@ func TestWithdrawnAcquireCountsTowardReleaseQuorum(t *testing.T) {
 // connection and sends the release on a new one, while the acquire is still in
 // transit or buffered in a paused server.
 
-// sparing wraps a node so that Kill succeeds without closing any connection.
+// noopKillNode wraps a node so that Kill succeeds without closing any connection.
 // Tests for phantom keys use it as a control.
-type sparing struct{ Node }
+type noopKillNode struct{ Node }
 
-func (n sparing) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
+func (n noopKillNode) Connect(ctx context.Context, limit time.Duration) (Conn, error) {
 	c, err := n.Node.Connect(ctx, limit)
 	if err != nil {
 		return nil, err
 	}
-	return sparingConn{c}, nil
+	return noopKillConn{c}, nil
 }
 
-type sparingConn struct{ Conn }
+type noopKillConn struct{ Conn }
 
-func (sparingConn) Kill(context.Context, int64) error { return nil }
+func (noopKillConn) Kill(context.Context, int64) error { return nil }
 
 // No phantom key remains, even if the ACL denies CLIENT or INFO. The lane kills
 // the previous connection. If that is forbidden or the connection cannot be
@@ -341,7 +341,7 @@ func TestDelayedAcquireLeavesNoPhantomKey(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
 				if test.control {
-					nodes[0] = sparing{nodes[0]}
+					nodes[0] = noopKillNode{nodes[0]}
 				}
 				victim := servers[0]
 				l := newLocker(t, nodes, Config{AllowUnidentified: true, TTL: 20 * time.Second, MaxTTL: 20 * time.Second})
@@ -370,14 +370,14 @@ func TestDelayedAcquireLeavesNoPhantomKey(t *testing.T) {
 						}
 					}
 				}
-				t.Logf("%d phantoms; %d acquires and %d connections have reached the node", phantoms, asked(victim, "set"), victim.Accepted())
+				t.Logf("%d phantoms; %d acquires and %d connections have reached the node", phantoms, commandCount(victim, "set"), victim.Accepted())
 				if test.control && phantoms == 0 {
 					t.Error("control: no phantom keys although the old connection was not killed")
 				}
 				if !test.control && phantoms > 0 {
 					t.Errorf("%d phantoms", phantoms)
 				}
-				if kills := asked(victim, "client|kill"); kills > 0 != test.wantKill {
+				if kills := commandCount(victim, "client|kill"); kills > 0 != test.wantKill {
 					t.Errorf("node received %d CLIENT KILL commands", kills)
 				}
 			})

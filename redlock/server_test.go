@@ -35,9 +35,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
-// kindsOfServer maps each supported server configuration to a function that
+// serverVariants maps each supported server configuration to a function that
 // starts a real server with it.
-var kindsOfServer = map[string]func(t testing.TB) *realServer{
+var serverVariants = map[string]func(t testing.TB) *realServer{
 	"TCP": func(t testing.TB) *realServer { return startServer(t, redisproc.Options{}) },
 	"IPv6": func(t testing.TB) *realServer {
 		if _, ok := freePort(t, "::1"); !ok {
@@ -71,12 +71,12 @@ var kindsOfServer = map[string]func(t testing.TB) *realServer{
 	},
 	"ACL user": func(t testing.TB) *realServer {
 		s := startServer(t, redisproc.Options{})
-		s.permit(t, slices.Concat(needed, useful)...)
+		s.useACLUser(t, slices.Concat(aclRequired, aclOptional)...)
 		return s
 	},
 	"ACL user, required commands only": func(t testing.TB) *realServer {
 		s := startServer(t, redisproc.Options{})
-		s.permit(t, needed...)
+		s.useACLUser(t, aclRequired...)
 		return s
 	},
 	"TLS":     startTLSServer,
@@ -84,7 +84,7 @@ var kindsOfServer = map[string]func(t testing.TB) *realServer{
 }
 
 func TestLockWorksOnEveryKindOfServer(t *testing.T) {
-	for name, start := range kindsOfServer {
+	for name, start := range serverVariants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			checkLockOnServers(t, start(t))
@@ -94,7 +94,7 @@ func TestLockWorksOnEveryKindOfServer(t *testing.T) {
 		t.Parallel()
 		var servers []*realServer
 		for _, kind := range []string{"TCP", "Unix socket", "ACL user", "TLS", "cluster"} {
-			servers = append(servers, kindsOfServer[kind](t))
+			servers = append(servers, serverVariants[kind](t))
 		}
 		checkLockOnServers(t, servers...)
 	})
@@ -109,23 +109,23 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 		nodes = append(nodes, s.node())
 	}
 	renewed := make(chan error, 100)
-	cfg := patient()
+	cfg := realServerConfig()
 	cfg.Trace = &Trace{Extended: func(e ExtendEvent) {
 		if e.Renewal {
 			renewed <- e.Err
 		}
 	}}
-	l, rival := onServers(t, nodes, patient()), onServers(t, nodes, patient())
+	l, rival := newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig())
 	cfg.TTL, cfg.NodeTimeout = 4*time.Second, time.Second
-	renewing := onServers(t, nodes, cfg)
+	renewing := newServerLocker(t, nodes, cfg)
 	for _, key := range []string{"k", "{a}b", unusualKeys[3], "a\r\nb"} {
-		wholeCycle(t, l, rival, key)
+		checkLeaseLifecycle(t, l, rival, key)
 	}
 	// Concurrent calls produce flights with several keys and kinds of
 	// operation.
 	var wg sync.WaitGroup
 	for w := range 32 {
-		wg.Go(func() { wholeCycle(t, l, rival, fmt.Sprint("k", w)) })
+		wg.Go(func() { checkLeaseLifecycle(t, l, rival, fmt.Sprint("k", w)) })
 	}
 	wg.Wait()
 
@@ -139,7 +139,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 		if err != nil {
 			t.Errorf("renewal: %v", err)
 		}
-	case <-time.After(hang):
+	case <-time.After(hangTimeout):
 		t.Fatal("no renewal")
 	}
 	for i, s := range servers {
@@ -149,7 +149,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 		t.Errorf("release: %v", err)
 	}
 	for _, l := range []*Locker{l, rival, renewing} {
-		shut(t, l)
+		mustCloseLocker(t, l)
 	}
 	for i, s := range servers {
 		if left := s.keys(t); len(left) > 0 {
@@ -161,7 +161,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 
 // startClusterMember starts a single-node cluster that owns all slots.
 func startClusterMember(t testing.TB) *realServer {
-	s := startServer(t, inCluster(t))
+	s := startServer(t, clusterModeOptions(t))
 	slots := []any{"cluster", "addslots"}
 	for slot := range 16384 {
 		slots = append(slots, slot)
@@ -191,7 +191,7 @@ func TestLockToleratesTwoOfFiveServersFailing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			servers, nodes := startServers(t, 5)
-			l := onServers(t, nodes, patient())
+			l := newServerLocker(t, nodes, realServerConfig())
 			run := func(cycles int) {
 				var wg sync.WaitGroup
 				for w := range 32 {
@@ -210,14 +210,14 @@ func TestLockToleratesTwoOfFiveServersFailing(t *testing.T) {
 				}
 			}
 			run(40)
-			ctx, cancel := context.WithTimeout(context.Background(), hang)
+			ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 			defer cancel()
 			for _, s := range servers[:2] {
 				if err := fault.end(s, ctx); err != nil {
 					t.Fatal(err)
 				}
 			}
-			shut(t, l)
+			mustCloseLocker(t, l)
 			for i, s := range servers {
 				if left := s.keys(t); len(left) > 0 {
 					t.Errorf("keys left on node %d: %q", i+1, left)
@@ -235,7 +235,7 @@ func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
 	}
 	before := countLibraryGoroutines()
 	for range 3 {
-		l := onServers(t, nodes, patient())
+		l := newServerLocker(t, nodes, realServerConfig())
 		var wg sync.WaitGroup
 		for w := range 32 {
 			wg.Go(func() {
@@ -251,7 +251,7 @@ func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
 		if countLibraryGoroutines() <= before {
 			t.Error("test is ineffective: found no new goroutines while the Locker is open")
 		}
-		shut(t, l)
+		mustCloseLocker(t, l)
 		// A goroutine may still be exiting when Close returns.
 		eventually(t, "no goroutine is left", true, func() bool { return countLibraryGoroutines() <= before })
 	}
@@ -342,23 +342,23 @@ func writeCertificate(t testing.TB, dir, name string, signer *x509.Certificate, 
 	return cert, key
 }
 
-func TestUnknownCertificateIsRefusedAndNamed(t *testing.T) {
+func TestUntrustedCertificateIsRejected(t *testing.T) {
 	t.Parallel()
 	s := startTLSServer(t)
 	s.options.TLSConfig.RootCAs = x509.NewCertPool()
-	_, err := onServers(t, []Node{s.node()}, patient()).TryAcquire(context.Background(), "k")
+	_, err := newServerLocker(t, []Node{s.node()}, realServerConfig()).TryAcquire(context.Background(), "k")
 	if err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("got %v, want an error that names the certificate", err)
 	}
 	s.options.TLSConfig = nil // connect to the TLS port in plaintext
-	if l, err := onServers(t, []Node{s.node()}, patient()).TryAcquire(context.Background(), "k"); err == nil {
+	if l, err := newServerLocker(t, []Node{s.node()}, realServerConfig()).TryAcquire(context.Background(), "k"); err == nil {
 		t.Errorf("acquired %v without TLS, want an error", l.Key())
 	}
-	l, err := Dial([]string{"rediss://" + s.options.Addr + "?skip_verify=true"}, patient())
+	l, err := Dial([]string{"rediss://" + s.options.Addr + "?skip_verify=true"}, realServerConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer shut(t, l)
+	defer mustCloseLocker(t, l)
 	cycle(t, l, "k")
 }
 
@@ -369,11 +369,11 @@ func TestTLSMismatchSuggestsScheme(t *testing.T) {
 		"redis://" + s.options.Addr: "use rediss://",
 		"rediss://" + s.Addr():      "use redis://",
 	} {
-		l, err := Dial([]string{url}, patient())
+		l, err := Dial([]string{url}, realServerConfig())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer shut(t, l)
+		defer mustCloseLocker(t, l)
 		if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", url, err, want)
 		}
@@ -383,20 +383,20 @@ func TestTLSMismatchSuggestsScheme(t *testing.T) {
 // ACL rules for the user that a Locker connects as.
 var (
 	// Always required.
-	needed = []string{"+set", "+get", "+mget", "+pttl", "+pexpire", "+del", "+eval", "+evalsha"}
+	aclRequired = []string{"+set", "+get", "+mget", "+pttl", "+pexpire", "+del", "+eval", "+evalsha"}
 	// Also required with Config.Fenced.
-	forFences = []string{"+time", "+exists"}
+	aclFenced = []string{"+time", "+exists"}
 	// Optional. INFO lets the node vote without Config.AllowUnidentified. The
 	// CLIENT commands reduce cleanup traffic after a dropped connection.
-	useful = []string{"+info", "+client|id", "+client|kill"}
+	aclOptional = []string{"+info", "+client|id", "+client|kill"}
 	// Required if INFO is denied.
-	ping = "+ping"
+	aclPing = "+ping"
 )
 
-// permit creates an ACL user that may run only the given commands, and makes
+// useACLUser creates an ACL user that may run only the given commands, and makes
 // s.options log in as that user. It also sets a password for the default user,
 // so only the existing admin connection keeps full access.
-func (s *realServer) permit(t testing.TB, commands ...string) {
+func (s *realServer) useACLUser(t testing.TB, commands ...string) {
 	t.Helper()
 	s.options.Username, s.options.Password = "locker", "pw"
 	args := []any{"acl", "setuser", "locker", "reset", "on", ">pw", "~*"}
@@ -411,14 +411,14 @@ func (s *realServer) permit(t testing.TB, commands ...string) {
 func TestRequiredACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	checkMinimalACL(t, needed, func(t *testing.T, commands []string) []error { return errorsWithACL(t, s, commands) })
+	checkMinimalACL(t, aclRequired, func(t *testing.T, commands []string) []error { return errorsWithACL(t, s, commands) })
 }
 
 // Fencing tokens require two commands in addition to all the usual ones.
 func TestFencedACLIsMinimal(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	checkMinimalACL(t, slices.Concat(needed, forFences), func(t *testing.T, commands []string) []error {
+	checkMinimalACL(t, slices.Concat(aclRequired, aclFenced), func(t *testing.T, commands []string) []error {
 		return append(errorsWithACL(t, s, commands), fencedErrorsWithACL(t, s, commands)...)
 	})
 }
@@ -427,11 +427,11 @@ func TestFencedACLIsMinimal(t *testing.T) {
 // optional commands, and that omitting any of them causes a permission error.
 func checkMinimalACL(t *testing.T, commands []string, run func(t *testing.T, commands []string) []error) {
 	t.Helper()
-	all := slices.Concat(commands, useful)
+	all := slices.Concat(commands, aclOptional)
 	if errs := run(t, all); errs != nil {
 		t.Errorf("with required and optional commands: got %v, want no errors", errs)
 	}
-	if errs := run(t, append(slices.Clone(commands), ping)); errs != nil {
+	if errs := run(t, append(slices.Clone(commands), aclPing)); errs != nil {
 		t.Errorf("without optional commands: got %v, want no errors", errs)
 	}
 	for _, command := range commands {
@@ -442,8 +442,8 @@ func checkMinimalACL(t *testing.T, commands []string, run func(t *testing.T, com
 			t.Errorf("without %s: got %v, want a permission error", name, errs)
 		}
 	}
-	for _, command := range useful {
-		without := append(slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command }), ping)
+	for _, command := range aclOptional {
+		without := append(slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command }), aclPing)
 		if errs := run(t, without); errs != nil {
 			t.Errorf("without %s: %v", command, errs)
 		}
@@ -462,7 +462,7 @@ func TestNodeOptionsRequireExtraACLCommands(t *testing.T) {
 		"+select":         func(o *redis.Options) { o.DB = 3 },
 		"+client|setname": func(o *redis.Options) { o.ClientName = "me" },
 	} {
-		for _, others := range [][]string{append(slices.Clone(needed), ping), slices.Concat(needed, useful)} {
+		for _, others := range [][]string{append(slices.Clone(aclRequired), aclPing), slices.Concat(aclRequired, aclOptional)} {
 			s.options = redis.Options{Addr: s.Addr()}
 			set(&s.options)
 			if errs := errorsWithACL(t, s, others); len(errs) != 1 || !isACLError(errs[0]) {
@@ -487,15 +487,15 @@ func isACLError(err error) bool {
 // the errors. It does not use fencing tokens.
 func errorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error) {
 	t.Helper()
-	s.permit(t, commands...)
-	ctx, cancel := context.WithTimeout(context.Background(), hang)
+	s.useACLUser(t, commands...)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
-	old, err := s.node().Connect(ctx, hang)
+	old, err := s.node().Connect(ctx, hangTimeout)
 	if err != nil {
 		return []error{err}
 	}
 	defer old.Close()
-	c, err := s.node().Connect(ctx, hang)
+	c, err := s.node().Connect(ctx, hangTimeout)
 	if err != nil {
 		return []error{err}
 	}
@@ -536,8 +536,8 @@ func errorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error
 func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	s.permit(t, slices.Concat(needed, useful, []string{"resetkeys", "~ours:*"})...)
-	c := dialConn(t, s.node(), hang)
+	s.useACLUser(t, slices.Concat(aclRequired, aclOptional, []string{"resetkeys", "~ours:*"})...)
+	c := dialConn(t, s.node(), hangTimeout)
 	for _, scripted := range []string{"unknown", "known"} { // whether the node has cached the scripts
 		s.do(t, "set", "theirs", "t")
 		for _, step := range []struct {
@@ -551,7 +551,7 @@ func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
 			{"release", mustSend(t, c, releaseOp("ours:1", "t"), releaseOp("theirs", "t"), releaseOp("ours:2", "t")), "granted"},
 		} {
 			for i, op := range step.flight {
-				got := answers(flightOf(*op))
+				got := formatReplies(flightOf(*op))
 				if theirs := i == 1; !theirs && got != step.want || theirs && !strings.Contains(got, "NOPERM") {
 					t.Errorf("scripts %s: %s of %q: %s", scripted, step.what, op.Key, got)
 				}
@@ -567,15 +567,15 @@ func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
 // and returns the errors.
 func fencedErrorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error) {
 	t.Helper()
-	s.permit(t, commands...)
+	s.useACLUser(t, commands...)
 	s.do(t, "flushall")
 	s.do(t, "script", "flush")
-	c, err := s.node().Connect(context.Background(), hang)
+	c, err := s.node().Connect(context.Background(), hangTimeout)
 	if err != nil {
 		return []error{err}
 	}
 	defer c.Close()
-	now := micros()
+	now := nowAsFencingToken()
 	for _, op := range []Op{
 		fencedOp(acquireOp("f", "t", time.Minute), now), stampOp("f", "t", now+1), fencedOp(extendOp("f", "t", time.Hour), 0), releaseOp("f", "t"),
 		fencedOp(acquireOp("f", "t", time.Minute), now),
@@ -592,17 +592,17 @@ func fencedErrorsWithACL(t *testing.T, s *realServer, commands []string) (errs [
 func TestClusterMemberNeedsClusterInfoToVote(t *testing.T) {
 	t.Parallel()
 	s := startClusterMember(t)
-	all := slices.Concat(needed, useful)
-	s.permit(t, all...)
-	l := onServers(t, []Node{s.node()}, Config{})
+	all := slices.Concat(aclRequired, aclOptional)
+	s.useACLUser(t, all...)
+	l := newServerLocker(t, []Node{s.node()}, Config{})
 	if _, err := l.TryAcquire(context.Background(), "k"); !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "CLUSTER INFO") {
 		t.Errorf("without +cluster|info: %v", err)
 	}
-	cycle(t, onServers(t, []Node{s.node()}, patient()), "k") // this configuration sets AllowUnidentified
-	s.permit(t, append(all, "+cluster|info")...)
-	cfg := patient()
+	cycle(t, newServerLocker(t, []Node{s.node()}, realServerConfig()), "k") // this configuration sets AllowUnidentified
+	s.useACLUser(t, append(all, "+cluster|info")...)
+	cfg := realServerConfig()
 	cfg.AllowUnidentified = false
-	cycle(t, onServers(t, []Node{s.node()}, cfg), "k")
+	cycle(t, newServerLocker(t, []Node{s.node()}, cfg), "k")
 }
 
 // No release is sent for an acquire whose script was rejected outright, so such
@@ -669,7 +669,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 		"busy with another script": {
 			begin: func(t *testing.T, s *realServer) {
 				s.do(t, "config", "set", "lua-time-limit", 1)
-				endless := redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1, ReadTimeout: hang})
+				endless := redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1, ReadTimeout: hangTimeout})
 				ended := make(chan struct{})
 				go func() {
 					defer close(ended)
@@ -713,17 +713,17 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 			t.Parallel()
 			var o redisproc.Options
 			if test.cluster {
-				o = inCluster(t)
+				o = clusterModeOptions(t)
 			}
 			s := startServer(t, o)
-			ctx, cancel := context.WithTimeout(context.Background(), hang)
+			ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 			defer cancel()
-			c, err := s.node().Connect(ctx, hang)
+			c, err := s.node().Connect(ctx, hangTimeout)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			now := micros()
+			now := nowAsFencingToken()
 			// Load the scripts and create the initial keys.
 			mustSend(t, c, fencedOp(acquireOp("own", "t", time.Hour), now), stampOp("own", "t", now), fencedOp(extendOp("own", "t", time.Minute), 0))
 			mustSend(t, c, fencedOp(acquireOp("held", "other", time.Hour), now))
@@ -762,20 +762,20 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 	}
 }
 
-// stored holds a key's value and remaining TTL.
-type stored struct {
+// storedKey holds a key's value and remaining TTL.
+type storedKey struct {
 	value string
 	left  time.Duration
 }
 
 // dumpServerKeys returns the value and TTL of every key on s.
-func dumpServerKeys(t *testing.T, s *realServer) map[string]*stored {
+func dumpServerKeys(t *testing.T, s *realServer) map[string]*storedKey {
 	t.Helper()
-	all := map[string]*stored{}
+	all := map[string]*storedKey{}
 	for _, key := range s.keys(t) {
 		value, _ := s.do(t, "get", key).(string)
 		left, _ := s.do(t, "pttl", key).(int64)
-		all[key] = &stored{value, time.Duration(left) * time.Millisecond}
+		all[key] = &storedKey{value, time.Duration(left) * time.Millisecond}
 	}
 	return all
 }
@@ -787,10 +787,10 @@ func TestPartialScriptFailureHasUnknownOutcome(t *testing.T) {
 	s := startServer(t, redisproc.Options{})
 	// Deny EXISTS. The script calls it only if a fence counter is missing or is
 	// not a string, so it fails at the second key.
-	s.permit(t, slices.Concat(needed, useful, []string{"+time"})...)
-	now := micros()
+	s.useACLUser(t, slices.Concat(aclRequired, aclOptional, []string{"+time"})...)
+	now := nowAsFencingToken()
 	s.do(t, "set", counterKey("first"), now.String())
-	c := dialConn(t, s.node(), hang)
+	c := dialConn(t, s.node(), hangTimeout)
 	flight := mustSend(t, c, fencedOp(acquireOp("first", "t", time.Hour), now), fencedOp(acquireOp("second", "t", time.Hour), now))
 	if s.do(t, "get", "first") != "t" {
 		t.Error("test is ineffective: the script did not set the first key")
@@ -823,8 +823,8 @@ func TestRejectedConnectionReportsServerError(t *testing.T) {
 						if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), text) {
 							t.Errorf("got %v, want an error containing %q", err, text)
 						}
-						r := audited(t, l)
-						wantFound(t, r, r.Nodes[0].Node, "problem: rejects this client: "+text, remedy)
+						r := mustAudit(t, l)
+						wantFindings(t, r, r.Nodes[0].Node, "problem: rejects this client: "+text, remedy)
 					})
 				})
 			}
@@ -897,7 +897,7 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 		"busy": {
 			fault: func(t *testing.T, s *realServer) {
 				s.do(t, "config", "set", "lua-time-limit", 1)
-				other := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: hang, MaxRetries: -1})
+				other := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: hangTimeout, MaxRetries: -1})
 				t.Cleanup(func() { other.Close() })
 				go other.Eval(context.Background(), "while true do end", nil)
 				eventually(t, "server is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
@@ -916,7 +916,7 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 		},
 		"SELECT denied": {
 			fault: func(t *testing.T, s *realServer) {
-				s.permit(t, slices.Concat(needed, useful, forFences, []string{ping, "+config"})...)
+				s.useACLUser(t, slices.Concat(aclRequired, aclOptional, aclFenced, []string{aclPing, "+config"})...)
 				s.options.DB = 3
 			}, finding: "NOPERM", remedy: "ACL SETUSER … +select",
 			fix: admin("acl", "setuser", "locker", "+select"),
@@ -967,11 +967,11 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 			if test.fault != nil {
 				test.fault(t, s)
 			}
-			cfg := patient()
+			cfg := realServerConfig()
 			cfg.AllowUnidentified = false
 			look := func(s *realServer) (*Report, string) {
-				r := audited(t, onServers(t, []Node{s.node()}, cfg))
-				return r, found(r, r.Nodes[0].Node)
+				r := mustAudit(t, newServerLocker(t, []Node{s.node()}, cfg))
+				return r, findingsFor(r, r.Nodes[0].Node)
 			}
 			if _, text := look(s); !strings.Contains(text, test.finding) || !strings.Contains(text, test.remedy) {
 				t.Errorf("got findings\n%s\nwant %q and %q", text, test.finding, test.remedy)
@@ -1010,7 +1010,7 @@ func TestUnknownCauseHasNoRemedy(t *testing.T) {
 func TestAuditKeepsOtherConnectionsOpen(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	bystander := dialConn(t, s.node(), hang)
+	bystander := dialConn(t, s.node(), hangTimeout)
 	factsOf(t, s)
 	mustSend(t, bystander, acquireOp("k", "t", time.Minute))
 }
@@ -1036,8 +1036,8 @@ func TestAuditSuggestsTLSRemedies(t *testing.T) {
 			right := s.options
 			right.TLSConfig = right.TLSConfig.Clone()
 			test.fault(t, s)
-			r := audited(t, onServers(t, []Node{s.node()}, patient()))
-			if text := found(r, r.Nodes[0].Node); !strings.Contains(text, test.remedy) || !strings.Contains(text, "does not answer") {
+			r := mustAudit(t, newServerLocker(t, []Node{s.node()}, realServerConfig()))
+			if text := findingsFor(r, r.Nodes[0].Node); !strings.Contains(text, test.remedy) || !strings.Contains(text, "does not answer") {
 				t.Errorf("got findings\n%s\nwant %q", text, test.remedy)
 			} else {
 				t.Log(text)
@@ -1045,9 +1045,9 @@ func TestAuditSuggestsTLSRemedies(t *testing.T) {
 			if s.options = right; test.remedy == "TLSConfig.Certificates" {
 				return // the test has no client certificate to apply the remedy with
 			}
-			r = audited(t, onServers(t, []Node{s.node()}, patient()))
+			r = mustAudit(t, newServerLocker(t, []Node{s.node()}, realServerConfig()))
 			if !r.QuorumMayVote {
-				t.Errorf("no quorum after the remedy:\n%s", found(r, r.Nodes[0].Node))
+				t.Errorf("no quorum after the remedy:\n%s", findingsFor(r, r.Nodes[0].Node))
 			}
 		})
 	}
@@ -1104,10 +1104,10 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var o redisproc.Options
 			if test.cluster {
-				o = inCluster(t)
+				o = clusterModeOptions(t)
 			}
 			s := startServer(t, o)
-			ctx, cancel := context.WithTimeout(context.Background(), hang)
+			ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 			defer cancel()
 			// Extend beyond the key's original TTL. Otherwise the script would
 			// skip the write if it ran in the same millisecond, and a replica
@@ -1117,7 +1117,7 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 					extendOp("held", "t", 2*time.Hour), inspectOp("held"), releaseOp("held", "t"), releaseOp("none", "t"))
 				return flight, c.Send(ctx, flight)
 			}
-			c, err := s.node().Connect(ctx, hang)
+			c, err := s.node().Connect(ctx, hangTimeout)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -1134,20 +1134,20 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 				r := op.Reply
 				if fails := slices.Contains(test.failing, op.Kind); fails && (r.Vote != quorum.Unknown || r.Err == nil || !strings.Contains(r.Err.Error(), test.want)) ||
 					!fails && (r.Vote == quorum.Unknown || r.Err != nil) {
-					t.Errorf("%v: %s", op.Kind, answers(flightOf(*op)))
+					t.Errorf("%v: %s", op.Kind, formatReplies(flightOf(*op)))
 				}
 			}
 			if test.end == nil {
 				return
 			}
 			test.end(t, s)
-			again, err := s.node().Connect(ctx, hang)
+			again, err := s.node().Connect(ctx, hangTimeout)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer again.Close()
-			if flight, err := send(again); err != nil || strings.Contains(answers(flight), "unknown") {
-				t.Errorf("after recovery: %s, %v", answers(flight), err)
+			if flight, err := send(again); err != nil || strings.Contains(formatReplies(flight), "unknown") {
+				t.Errorf("after recovery: %s, %v", formatReplies(flight), err)
 			}
 		})
 	}
@@ -1161,7 +1161,7 @@ func TestScripts(t *testing.T) {
 		checkLockScripts(t, startServer(t, redisproc.Options{}).admin)
 	})
 	t.Run("in memory", func(t *testing.T) {
-		checkLockScripts(t, bystander(t, newRespServer(t, respfake.Options{})))
+		checkLockScripts(t, newRespClient(t, newRespServer(t, respfake.Options{})))
 	})
 }
 

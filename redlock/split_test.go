@@ -90,7 +90,7 @@ func TestSimultaneousCallersHaveOneWinner(t *testing.T) {
 				}
 			}
 			var retried atomic.Int32
-			cfg := patient()
+			cfg := realServerConfig()
 			if *ticks >= 1000 { // a long run needs an idle machine, and uses the default timeouts
 				cfg.TTL, cfg.NodeTimeout = 0, 0
 			}
@@ -187,7 +187,7 @@ func TestStaleTokenDoesNotOutvoteDistantNode(t *testing.T) {
 		for _, keys := range [][]string{{"a"}, {"a", "b", "c"}} {
 			synctest.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
-				slow(mem[2:], lag)
+				delayReplies(mem[2:], lag)
 				l := newLocker(t, nodes, Config{})
 				time.Sleep(2 * time.Second)
 				for _, key := range keys {
@@ -207,9 +207,9 @@ func TestOverlappingTriesDoNotShareStaleResult(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()
-		steal(mem)
-		slow(mem, 20*time.Millisecond)
-		time.AfterFunc(200*time.Millisecond, func() { slow(mem, 600*time.Millisecond) })
+		putForeignLock(mem)
+		delayReplies(mem, 20*time.Millisecond)
+		time.AfterFunc(200*time.Millisecond, func() { delayReplies(mem, 600*time.Millisecond) })
 		var calls sync.WaitGroup
 		for i := range 200 {
 			calls.Go(func() {

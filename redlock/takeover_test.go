@@ -27,7 +27,7 @@ func mustHandOver(t *testing.T, lease *Lease) string {
 
 func TestExpiredResumedLeaseKeepsKey(t *testing.T) {
 	_, nodes := startServers(t, 3)
-	second, third := onServers(t, nodes, patient()), onServers(t, nodes, patient())
+	second, third := newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig())
 	for key, end := range map[string]func(*Lease, *clock.Skewed){
 		"Close": func(*Lease, *clock.Skewed) {},
 		"Release": func(lease *Lease, _ *clock.Skewed) {
@@ -42,9 +42,9 @@ func TestExpiredResumedLeaseKeepsKey(t *testing.T) {
 		},
 	} {
 		token := mustHandOver(t, acquire(t, third, key))
-		cfg, clk := patient(), clock.NewSkewed(1)
+		cfg, clk := realServerConfig(), clock.NewSkewed(1)
 		cfg.Clock = clk
-		first := onServers(t, nodes, cfg)
+		first := newServerLocker(t, nodes, cfg)
 		expired, err := first.Resume(t.Context(), key, token)
 		if err != nil {
 			t.Fatal(err)
@@ -54,7 +54,7 @@ func TestExpiredResumedLeaseKeepsKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		end(expired, clk)
-		shut(t, first)
+		mustCloseLocker(t, first)
 		if _, err := third.TryAcquire(t.Context(), key); !errors.Is(err, ErrHeld) {
 			t.Errorf("%s: TryAcquire returned %v, want ErrHeld while the second resumed lease is valid", key, err)
 		}
@@ -77,11 +77,11 @@ func TestTakeOverWithDocumentedACL(t *testing.T) {
 		nodes[i] = s.node()
 	}
 	for _, fenced := range []bool{false, true} {
-		cfg := patient()
+		cfg := realServerConfig()
 		cfg.KeyPrefix, cfg.Fenced, cfg.Name = "lock:", fenced, "producer"
-		producer := onServers(t, nodes, cfg)
+		producer := newServerLocker(t, nodes, cfg)
 		cfg.Name = "worker"
-		worker := onServers(t, nodes, cfg)
+		worker := newServerLocker(t, nodes, cfg)
 		for _, bare := range []bool{false, true} {
 			key := fmt.Sprint(fenced, bare)
 			first := acquire(t, producer, key)
@@ -116,7 +116,7 @@ func TestTakeOverWithDocumentedACL(t *testing.T) {
 
 func TestConcurrentTakeOversHaveAtMostOneWinner(t *testing.T) {
 	servers, _ := startServers(t, 3)
-	lockers := zonedLockers(t, servers, 6, patient())
+	lockers := zonedLockers(t, servers, 6, realServerConfig())
 	for round := range 60 {
 		key, callers := fmt.Sprint(round), 1+round%len(lockers)
 		token := mustHandOver(t, acquire(t, lockers[0], key))
@@ -219,7 +219,7 @@ func TestTakeOverLeavesNoToken(t *testing.T) {
 // The third node is busy, so the swap and the release are queued together.
 func TestReleaseDoesNotOvertakeSwap(t *testing.T) {
 	withHandedOverKey(t, Config{}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
-		slow(mem[2:], 20*time.Millisecond)
+		delayReplies(mem[2:], 20*time.Millisecond)
 		acquire(t, l, "other")
 		synctest.Wait()
 		lease, err := l.TakeOver(t.Context(), "k", string(first.Token()))
@@ -242,7 +242,7 @@ func TestReleaseDoesNotOvertakeSwap(t *testing.T) {
 func TestTakeOverReadsFenceFromMajority(t *testing.T) {
 	withHandedOverKey(t, Config{Fenced: true}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
 		mem[0].Put(counterKey("k"), fmt.Sprint(int64(first.Fence())+1), time.Hour)
-		slow(mem[2:], 20*time.Millisecond)
+		delayReplies(mem[2:], 20*time.Millisecond)
 		if lease, err := l.TakeOver(t.Context(), "k", string(first.Token())); err != nil || lease.Fence() != first.Fence() {
 			t.Errorf("got fencing token %d and error %v, want %d and nil", lease.Fence(), err, first.Fence())
 		}
@@ -265,7 +265,7 @@ func TestResentAcquireDoesNotReviveToken(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
-			routes, routed := ways(mem)
+			routes, routed := clientPaths(mem)
 			producer, second := newLocker(t, routed, Config{}), newLocker(t, nodes, Config{})
 			unreachable := nodetest.New("n2")
 			takeDown([]*nodetest.Node{unreachable}, errors.New("down"))

@@ -66,9 +66,9 @@ func TestTraceEventCarriesCallContext(t *testing.T) {
 		ctx, cancel = as("C")
 		lease = take(ctx, "k")
 		cancel()
-		steal(mem)
+		putForeignLock(mem)
 		lease.Extend(t.Context(), time.Second)
-		vanish(mem)
+		deleteAllKeys(mem)
 
 		ctx, cancel = as("D")
 		take(ctx, "other")
@@ -207,7 +207,7 @@ func TestTraceEventCarriesFencingToken(t *testing.T) {
 			Released: func(e ReleaseEvent) { released = e.Fence },
 		}})
 		lease := acquire(t, l, "k")
-		steal(mem)
+		putForeignLock(mem)
 		lease.Extend(t.Context(), time.Second)
 		lease.Release(t.Context())
 		if f := lease.Fence(); f == 0 || won != f || lost != f || released != f {

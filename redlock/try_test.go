@@ -23,14 +23,14 @@ func TestTryAcquireAfterReleaseIgnoresEarlierDenial(t *testing.T) {
 		cycle(t, l, "connected")
 		held := acquire(t, other, "k")
 		synctest.Wait() // no lane is busy
-		answersTake(servers, 20*time.Millisecond)
+		setReplyLag(servers, 20*time.Millisecond)
 		early := make(chan error, 1)
 		go func() {
 			_, err := l.TryAcquire(t.Context(), "k")
 			early <- err
 		}()
 		synctest.Wait() // the denials are now in flight
-		answersTake(servers, 0)
+		setReplyLag(servers, 0)
 		if err := held.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -66,8 +66,8 @@ func TestTryAcquireOnSlowNodesSharesErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
-		steal(mem)
-		slow(mem, 40*time.Millisecond)
+		putForeignLock(mem)
+		delayReplies(mem, 40*time.Millisecond)
 		synctest.Wait()
 		var all sync.WaitGroup
 		for i := range 3 {
@@ -98,7 +98,7 @@ func TestTryAcquireLimitsWaitForResume(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		slow(mem, 45*time.Millisecond)
+		delayReplies(mem, 45*time.Millisecond)
 		resumed := make(chan error, 1)
 		go func() {
 			_, err := l.Resume(t.Context(), "k", token)
@@ -198,7 +198,7 @@ func TestTryAcquireIgnoresShorterTimeoutOfOtherCall(t *testing.T) {
 	})
 }
 
-func answersTake(servers []*respfake.Server, d time.Duration) {
+func setReplyLag(servers []*respfake.Server, d time.Duration) {
 	for _, s := range servers {
 		s.Lag(d)
 	}
@@ -231,8 +231,8 @@ func TestTryAcquireTimeoutReturnsEarlierResult(t *testing.T) {
 		l := newLocker(t, nodes, Config{NodeTimeout: timeout, Clock: c})
 		cycle(t, l, "connected")
 		synctest.Wait()
-		steal(mem)
-		slow(mem, 30*time.Millisecond)
+		putForeignLock(mem)
+		delayReplies(mem, 30*time.Millisecond)
 
 		// The other calls run from 0 to 30 ms and from 35 to 65 ms.
 		start := time.Now()

@@ -116,7 +116,7 @@ func TestRoundSignalsWaiterOnce(t *testing.T) {
 // starts. The votes that finish counts later must not signal the waiter, which
 // another call may be using by then.
 func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
-	l := newLocker(t, []Node{willing("1"), willing("2"), willing("3")}, Config{})
+	l := newLocker(t, []Node{grantingNode("1"), grantingNode("2"), grantingNode("3")}, Config{})
 	signal := make(chan struct{}, 1)
 	r := newRound(3, releaseOp("k", "t"), l.clock.Now())
 	for i := range 3 {

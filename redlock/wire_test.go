@@ -265,7 +265,7 @@ func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 						command = "evalsha"
 					}
 					c := dialConn(t, n, 300*time.Millisecond)
-					before := asked(s, command)
+					before := commandCount(s, command)
 					fault(s, command)
 					flight := flightOf(op)
 					start := time.Now()
@@ -279,7 +279,7 @@ func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 						t.Errorf("got reply %+v, want Unknown with an error", r)
 					}
 					time.Sleep(time.Minute)
-					if n := asked(s, command) - before; n != 1 {
+					if n := commandCount(s, command) - before; n != 1 {
 						t.Errorf("%s was sent %d times, want 1", command, n)
 					}
 					if s.Accepted() != 2 {
@@ -323,7 +323,7 @@ func TestFlightRunsOperationsOnOneKeyInOrder(t *testing.T) {
 			inspectOp("k"),
 			releaseOp("k", "b"), releaseOp("k", "a"))
 		want := "granted denied(a) granted" + " granted denied(a) granted granted" + " granted(a)" + " denied(a) granted"
-		if got := answers(flight); got != want {
+		if got := formatReplies(flight); got != want {
 			t.Errorf("got replies %s, want %s", got, want)
 		}
 		if left := flight[7].Reply.Remaining; left != 5*time.Second {
@@ -341,10 +341,10 @@ func TestFlushedScriptsAreReloaded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, o)
-				var d diary
+				var d traceRecorder
 				l := newLocker(t, nodes, Config{TTL: 3 * time.Second, Trace: d.trace()})
 				synctest.Wait()
-				forget := func() { forgetScripts(t, servers...) }
+				forget := func() { flushScripts(t, servers...) }
 				forget()
 				lease := acquire(t, l, "k")
 				forget()
@@ -368,7 +368,7 @@ func TestFlushedScriptsAreReloaded(t *testing.T) {
 				if n, errs := d.read(); len(errs) > 0 || n < 14 {
 					t.Errorf("got %d events with errors %v, want at least 14 and no errors", n, errs)
 				}
-				if left := leftOn(servers); left != nil {
+				if left := leftoverKeys(servers); left != nil {
 					t.Errorf("keys left: %v", left)
 				}
 				for i, s := range servers {
@@ -390,10 +390,10 @@ func TestRedis62Works(t *testing.T) {
 				servers, nodes := respNodes(t, 3, respfake.Options{Version: "6.2.14", Users: map[string]respfake.User{"default": user}})
 				l, rival := newLocker(t, nodes, Config{AllowUnidentified: true, TTL: 2 * time.Second}), newLocker(t, nodes, Config{AllowUnidentified: true})
 				for range 3 {
-					wholeCycle(t, l, rival, "k")
+					checkLeaseLifecycle(t, l, rival, "k")
 				}
 				synctest.Wait()
-				if left := leftOn(servers); left != nil {
+				if left := leftoverKeys(servers); left != nil {
 					t.Errorf("keys left: %v", left)
 				}
 				for i, s := range servers {
@@ -415,9 +415,9 @@ func TestRedis62Works(t *testing.T) {
 	}
 }
 
-// wholeCycle acquires, extends and releases key with l. After each step, it
+// checkLeaseLifecycle acquires, extends and releases key with l. After each step, it
 // checks the state of the lock through a second Locker.
-func wholeCycle(t testing.TB, l, rival *Locker, key string) {
+func checkLeaseLifecycle(t testing.TB, l, rival *Locker, key string) {
 	t.Helper()
 	ctx := context.Background()
 	lease, err := l.TryAcquire(ctx, key)
@@ -464,7 +464,7 @@ func TestRejectedAcquireIsNotResentAfterItsRelease(t *testing.T) {
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		flight := mustSend(t, c, acquireOp("gone", "t", time.Hour), acquireOp("stays", "t", time.Hour), releaseOp("gone", "t"))
 		if flight[0].Reply.Vote != quorum.Unknown || flight[1].Reply.Vote != quorum.Granted {
-			t.Errorf("got replies %s, want the first unknown and the second granted", answers(flight))
+			t.Errorf("got replies %s, want the first unknown and the second granted", formatReplies(flight))
 		}
 		if got := keysOn(s); !slices.Equal(got, []string{"stays"}) {
 			t.Errorf("the node holds %q", got)
@@ -496,9 +496,9 @@ func TestReleaseResentAfterNoScriptDeletesOnlyOldToken(t *testing.T) {
 				mustSend(t, c, releaseOp("k", "older"))
 				mustSend(t, c, test.acquire("old"))
 				if test.forget {
-					forgetScripts(t, s)
+					flushScripts(t, s)
 				}
-				if got := answers(mustSend(t, c, releaseOp("k", "old"), test.acquire("new"))); got != test.want {
+				if got := formatReplies(mustSend(t, c, releaseOp("k", "old"), test.acquire("new"))); got != test.want {
 					t.Errorf("got replies %s, want %s", got, test.want)
 				}
 				if got := tokenOn(s, "k"); got != test.holder {
@@ -528,7 +528,7 @@ func TestClusterMemberWorks(t *testing.T) {
 					all = append(all, mustSend(t, c, releases...)...)
 					for _, op := range all {
 						if op.Reply.Vote != quorum.Granted {
-							t.Errorf("%v of %q: %s", op.Kind, op.Key, answers(flightOf(*op)))
+							t.Errorf("%v of %q: %s", op.Kind, op.Key, formatReplies(flightOf(*op)))
 						}
 					}
 				}
@@ -550,10 +550,10 @@ func TestClusterMemberWorks(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{Cluster: true})
 			l, rival := newLocker(t, nodes, Config{TTL: 2 * time.Second}), newLocker(t, nodes, Config{})
 			for _, key := range keys {
-				wholeCycle(t, l, rival, key)
+				checkLeaseLifecycle(t, l, rival, key)
 			}
 			synctest.Wait()
-			if left := leftOn(servers); left != nil {
+			if left := leftoverKeys(servers); left != nil {
 				t.Errorf("keys left: %v", left)
 			}
 		})
@@ -583,7 +583,7 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 			if err := lease.Release(t.Context()); err != nil {
 				t.Error(err)
 			}
-			wholeCycle(t, l, rival, key)
+			checkLeaseLifecycle(t, l, rival, key)
 		}
 		synctest.Wait()
 		// Send all the keys in one flight.
@@ -595,12 +595,12 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 			}
 			for _, op := range mustSend(t, c, ops...) {
 				if op.Reply.Vote != quorum.Granted {
-					t.Errorf("%v of %.40q: %s", kind, op.Key, answers(flightOf(*op)))
+					t.Errorf("%v of %.40q: %s", kind, op.Key, formatReplies(flightOf(*op)))
 				}
 			}
 		}
 		synctest.Wait()
-		if left := leftOn(servers); left != nil {
+		if left := leftoverKeys(servers); left != nil {
 			t.Errorf("keys left: %v", left)
 		}
 	})
@@ -621,7 +621,7 @@ func TestKeyValuesAreNotInterpreted(t *testing.T) {
 					want.Vote = quorum.Granted
 				}
 				if op.Reply != want {
-					t.Errorf("%v of a key that holds %.40q: %s", op.Kind, held, answers(flightOf(*op)))
+					t.Errorf("%v of a key that holds %.40q: %s", op.Kind, held, formatReplies(flightOf(*op)))
 				}
 			}
 			if tokenOn(s, "k") != Token(held) {
@@ -653,11 +653,11 @@ func TestWrongTypeKeyCountsAsHeld(t *testing.T) {
 					acquireOp("a", "t", time.Minute), acquireOp("list", "t", time.Minute), acquireOp("b", "t", time.Minute),
 					extendOp("a", "t", time.Hour), extendOp("list", "t", time.Hour), extendOp("b", "t", time.Hour),
 					inspectOp("list"))
-				if got, want := answers(flight), "granted denied("+wrongType+") granted granted denied granted denied("+wrongType+")"; got != want {
+				if got, want := formatReplies(flight), "granted denied("+wrongType+") granted granted denied granted denied("+wrongType+")"; got != want {
 					t.Errorf("got replies %s, want %s", got, want)
 				}
 				flight = mustSend(t, c, releaseOp("a", "t"), releaseOp("list", "t"), releaseOp("b", "t"))
-				if got, want := answers(flight), "granted denied granted"; got != want {
+				if got, want := formatReplies(flight), "granted denied granted"; got != want {
 					t.Errorf("got replies %s, want %s", got, want)
 				}
 				synctest.Wait()
@@ -677,7 +677,7 @@ func TestWrongTypeKeyCountsAsHeld(t *testing.T) {
 func TestInspectReportsWrongTypeKey(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 3)
-	l := onServers(t, nodes, patient())
+	l := newServerLocker(t, nodes, realServerConfig())
 	for _, put := range [][]any{
 		{"rpush", "k", "v"}, {"sadd", "k", "v"}, {"zadd", "k", 1, "v"}, {"hset", "k", "f", "v"}, {"xadd", "k", "*", "f", "v"},
 	} {
@@ -780,7 +780,7 @@ func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 						r := op.Reply
 						if fails := slices.Contains(failing, op.Kind); fails && (r.Vote != quorum.Unknown || r.Err == nil || !strings.Contains(r.Err.Error(), text)) ||
 							!fails && (r.Vote == quorum.Unknown || r.Err != nil) {
-							t.Errorf("%v: %s", op.Kind, answers(flightOf(*op)))
+							t.Errorf("%v: %s", op.Kind, formatReplies(flightOf(*op)))
 						}
 					}
 					want := 6 // GET and PTTL for one inspect, one script for two releases
@@ -877,12 +877,12 @@ func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 					return checkFenced(key) != nil
 				})...)
 				for _, key := range keys {
-					wholeCycle(t, l, rival, key)
-					wholeCycle(t, plain, l, key) // fenced and unfenced Lockers exclude each other
+					checkLeaseLifecycle(t, l, rival, key)
+					checkLeaseLifecycle(t, plain, l, key) // fenced and unfenced Lockers exclude each other
 				}
 				var wg sync.WaitGroup
 				for w := range 32 {
-					wg.Go(func() { wholeCycle(t, l, rival, fmt.Sprint("k", w)) })
+					wg.Go(func() { checkLeaseLifecycle(t, l, rival, fmt.Sprint("k", w)) })
 				}
 				wg.Wait()
 				synctest.Wait()
@@ -910,8 +910,8 @@ func TestFencedFlightBatchesScriptCalls(t *testing.T) {
 				s := newRespServer(t, kind.server)
 				o := respOptions(s, 0)
 				o.Protocol = kind.proto
-				manyFences(t, dialConn(t, Redis(o), connLimit), func(key string) string { return string(tokenOn(s, key)) })
-				n := asked(s, "eval", "evalsha")
+				checkFencedFlights(t, dialConn(t, Redis(o), connLimit), func(key string) string { return string(tokenOn(s, key)) })
+				n := commandCount(s, "eval", "evalsha")
 				switch {
 				case !kind.server.Cluster && n != 2*4+3: // three scripts are resent after NOSCRIPT
 					t.Errorf("got %d script calls, want one per flight plus three resends", n)
@@ -923,12 +923,12 @@ func TestFencedFlightBatchesScriptCalls(t *testing.T) {
 	}
 }
 
-// manyFences sends full flights of fenced acquires, stamps, extensions and
+// checkFencedFlights sends full flights of fenced acquires, stamps, extensions and
 // releases on c, and checks the replies and fence counters. held returns a
 // key's value on the server.
-func manyFences(t *testing.T, c Conn, held func(key string) string) {
+func checkFencedFlights(t *testing.T, c Conn, held func(key string) string) {
 	t.Helper()
-	now := micros()
+	now := nowAsFencingToken()
 	for round := range 2 {
 		var acquires, stamps, extends, releases []Op
 		for i := range lane.MaxFlight {
@@ -1073,7 +1073,7 @@ func TestFencedCommandsAreAsDocumented(t *testing.T) {
 					t.Errorf("node %d was sent %.80q, want %.80q", i+1, got[j], want[j])
 				}
 			}
-			if n := asked(s, "set"); n != 0 {
+			if n := commandCount(s, "set"); n != 0 {
 				t.Errorf("node %d was sent %d SETs, want 0", i+1, n)
 			}
 			for _, e := range s.Log("evalsha") { // a resend after NOSCRIPT would run the acquire out of order
@@ -1123,7 +1123,7 @@ func TestFencingTokensIncreaseAcrossScriptFlushes(t *testing.T) {
 				}
 				for range 40 {
 					time.Sleep(2 * time.Millisecond)
-					forgetScripts(t, servers...)
+					flushScripts(t, servers...)
 				}
 				wg.Wait()
 				for i, s := range servers {
