@@ -117,21 +117,21 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		if won == nil {
 			l.queue.Leave(key)
 		} else {
-			l.queue.Hold(key, (*holder)(won), won.won, won.attempts)
+			l.queue.Hold(key, (*holder)(won), won.acquiredAt, won.attempts)
 		}
 	}()
 
-	// rivals tracks competing processes, to choose the backoff and the node to query
+	// contenders tracks competing processes, to choose the backoff and the node to query
 	// first. If this process has kept the key for long, let them go first.
-	rivals := turn.NewRivals(l.prefixedKey(key))
+	contenders := turn.NewContenders(l.prefixedKey(key))
 	if t.Yield > 0 {
 		if err := l.yield(ctx, t.Yield); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
-		rivals.Expect(len(l.lanes))
+		contenders.Expect(len(l.lanes))
 	}
 	for tries := 1; ; tries++ {
-		lease, failure := l.attempt(ctx, key, l.clock.Now(), pollPlan{limit: l.nodeTimeout, first: rivals.First})
+		lease, failure := l.attempt(ctx, key, l.clock.Now(), pollPlan{limit: l.nodeTimeout, first: contenders.First})
 		if failure == nil {
 			lease.attempts = tries
 			won = lease
@@ -144,8 +144,8 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		latest = failure
 		l.queue.Fail(key, latest)
 		votes := failure.Votes
-		rivals.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
-		if err := l.sleep(ctx, l.cfg.Backoff(rivals.Failures)); err != nil {
+		contenders.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
+		if err := l.sleep(ctx, l.cfg.Backoff(contenders.Failures)); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
 	}
@@ -172,7 +172,7 @@ func (l *Locker) beginAcquire(ctx context.Context, key string) *AttemptError {
 // registerLease starts watching a new lease. If the Locker has been closed, it
 // releases the lease instead.
 func (l *Locker) registerLease(lease *Lease) (*Lease, *AttemptError) {
-	l.watchdog.watch(lease, lease.won)
+	l.watchdog.watch(lease, lease.acquiredAt)
 	if l.isClosing() { // Close may have missed it
 		lease.release(lease.detachedContext(), ErrClosed)
 		return nil, newAttemptError(ErrClosed)

@@ -84,7 +84,7 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 	}
 	if l.isClosing() { // Close may have seen the leases before they were marked
 		releaseAll(ctx, leases)
-		return leases[0].opError("acquire", leases[0].won, nil, ErrClosed)
+		return leases[0].opError("acquire", leases[0].acquiredAt, nil, ErrClosed)
 	}
 	defer func() {
 		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.releaseAfterDo(ctx) }); ended != nil {

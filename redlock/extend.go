@@ -49,7 +49,7 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) err
 	err := l.tryExtend(ctx, start, ttl, patience)
 	if renewal {
 		l.mu.Lock()
-		l.failed = err
+		l.renewErr = err
 		l.mu.Unlock()
 	}
 	l.locker.trace.extended(ctx, l, renewal, err)
@@ -93,8 +93,8 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 	l.mu.Lock()
 	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
 	if held && span-now.Upper(start) > l.validityLeft(now) {
-		l.start, l.span = start, span
-		l.promised = max(l.promised, start.Lower(l.won)+span)
+		l.start, l.validity = start, span
+		l.promised = max(l.promised, start.Lower(l.acquiredAt)+span)
 	}
 	l.mu.Unlock()
 	if !held {

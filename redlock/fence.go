@@ -30,7 +30,7 @@ func (l *Locker) agreeOnFence(ctx context.Context, acquire *acquireRound, limit 
 		return top, quorum.Won, nil
 	}
 	m.votes = l.newRound(acquire.deriveOp(OpStamp, 0, top), acquire.start)
-	m.votes.ahead = acquire.ahead
+	m.votes.probeTime = acquire.probeTime
 	acquire.onReply(m.raiseNodeFence)
 	l.awaitRound(ctx, m.votes, limit)
 	outcome, votes := m.votes.finish(l.lanes)
@@ -45,7 +45,7 @@ func (r *round) highestFence() (top fence.Token, agreed bool) {
 	var granted protocol.Fences
 	for i := range r.calls {
 		if r.ballot.Vote(i) == quorum.Granted {
-			granted = granted.With(r.votes[i].answer.Fence)
+			granted = granted.With(r.votes[i].reply.Fence)
 		}
 	}
 	return granted.Largest, granted.Agreed(len(r.calls))
@@ -81,9 +81,9 @@ func (m *fenceAgreement) raiseNodeFence(i int, acquired Reply) {
 	if m.votes == nil {
 		return
 	}
-	reply := acquired // Answer retains the pointer
+	reply := acquired // Deliver retains the pointer
 	if counts && !protocol.Joins(acquired.Fence, m.fence) {
 		reply = Reply{Vote: quorum.Unknown, Err: errAbove}
 	}
-	m.votes.Answer(i, &reply, m.locker.clock.Now())
+	m.votes.Deliver(i, &reply, m.locker.clock.Now())
 }

@@ -463,7 +463,7 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 	for _, test := range []struct {
 		ahead, lags []int
 		fence       int // the entry of ahead that determines the fencing token
-		countStamps int // minimum number executed when the acquire returns
+		stamps      int // minimum number executed when the acquire returns
 		took        int // ms
 	}{
 		{[]int{1, 2}, []int{10, 10}, 2, 1, 20},
@@ -487,8 +487,8 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 				if lease.Fence() != want {
 					t.Errorf("got fencing token %d, want %d (the quorum's highest counter)", lease.Fence(), want)
 				}
-				if n := countStamps(mem); n < test.countStamps {
-					t.Errorf("returned after %d stamps, want %d", n, test.countStamps)
+				if n := countStamps(mem); n < test.stamps {
+					t.Errorf("returned after %d stamps, want %d", n, test.stamps)
 				}
 				time.Sleep(time.Second)
 				for i, n := range mem {

@@ -34,7 +34,7 @@ func (r *round) reachedGoal() bool {
 			return true
 		}
 	}
-	return protocol.Over(&r.ballot, r.aside)
+	return protocol.Over(&r.ballot, r.deferred)
 }
 
 // isSplit reports whether the votes so far are split, as defined by protocol.Split.
@@ -45,5 +45,5 @@ func (r *round) isSplit() bool {
 }
 
 func (r *round) isSplitLocked() bool {
-	return protocol.Split(&r.ballot, func(i int) Token { return r.votes[i].answer.Holder })
+	return protocol.Split(&r.ballot, func(i int) Token { return r.votes[i].reply.Holder })
 }

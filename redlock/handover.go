@@ -150,7 +150,7 @@ func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.To
 		if extended.vote(i) == quorum.Granted {
 			r.sendOne(l.lanes, i)
 		} else {
-			r.Answer(i, &Reply{Vote: quorum.Unsent, Err: errNotExtended}, r.start)
+			r.Deliver(i, &Reply{Vote: quorum.Unsent, Err: errNotExtended}, r.start)
 		}
 	}
 	l.awaitRound(ctx, r, 2*l.nodeTimeout) // counted from the start of the extension

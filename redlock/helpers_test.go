@@ -195,7 +195,7 @@ var (
 	dialConn      = flighttest.Connect
 	mustSend      = flighttest.Send
 	flightOf      = flighttest.Of
-	formatReplies = flighttest.Answers
+	formatReplies = flighttest.FormatReplies
 	acquireOp     = flighttest.Acquire
 	extendOp      = flighttest.Extend
 	inspectOp     = flighttest.Inspect

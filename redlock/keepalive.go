@@ -26,7 +26,7 @@ func (l *Lease) KeepAlive() {
 		return
 	}
 	l.mu.Lock()
-	l.kept = true
+	l.keepAlive = true
 	l.mu.Unlock()
 	l.locker.watchdog.watch(l, l.locker.clock.Now())
 }
@@ -34,14 +34,14 @@ func (l *Lease) KeepAlive() {
 // renewAfter returns when the next renewal is due, relative to l.start. It
 // returns zero if renewal is off or in progress. l.mu must be held.
 func (l *Lease) renewAfter(now clock.Instant) time.Duration {
-	l.spent = l.spent || l.kept && l.pastMaxHoldLocked(now)
-	if !l.kept || l.renewing || l.spent || l.locker.isClosing() {
+	l.maxHoldReached = l.maxHoldReached || l.keepAlive && l.pastMaxHoldLocked(now)
+	if !l.keepAlive || l.renewing || l.maxHoldReached || l.locker.isClosing() {
 		return 0
 	}
 	// Renew two thirds of a TTL before the expiry, which Extend may have moved
 	// far ahead. The lower bound prevents a busy loop if drift takes most of
 	// the TTL.
-	return max(l.span/3, l.span-2*l.locker.ttl/3)
+	return max(l.validity/3, l.validity-2*l.locker.ttl/3)
 }
 
 // setHoldStart sets the time from which Config.MaxHold counts. The zero Instant
@@ -49,7 +49,7 @@ func (l *Lease) renewAfter(now clock.Instant) time.Duration {
 func (l *Lease) setHoldStart(start clock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.work = start
+	l.holdStart = start
 }
 
 func (l *Lease) pastMaxHold(now clock.Instant) bool {
@@ -61,7 +61,7 @@ func (l *Lease) pastMaxHold(now clock.Instant) bool {
 // pastMaxHoldLocked reports whether Config.MaxHold has elapsed. l.mu must be
 // held.
 func (l *Lease) pastMaxHoldLocked(now clock.Instant) bool {
-	return l.locker.cfg.MaxHold > 0 && !l.work.IsZero() && now.Upper(l.work) >= l.locker.cfg.MaxHold
+	return l.locker.cfg.MaxHold > 0 && !l.holdStart.IsZero() && now.Upper(l.holdStart) >= l.locker.cfg.MaxHold
 }
 
 // expiryError returns the reason why the lease expired instead of being
@@ -71,11 +71,11 @@ func (l *Lease) expiryError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.kept && l.failed != nil:
-		return fmt.Errorf("expired after a failed renewal: %s", unprefixed(l.failed))
-	case l.spent:
+	case l.keepAlive && l.renewErr != nil:
+		return fmt.Errorf("expired after a failed renewal: %s", unprefixed(l.renewErr))
+	case l.maxHoldReached:
 		return fmt.Errorf("expired because renewal stopped after Config.MaxHold (%v)", l.locker.cfg.MaxHold)
-	case l.kept:
+	case l.keepAlive:
 		return errors.New("expired before it could be renewed: the process was paused or starved of CPU, " +
 			"the machine was suspended, or its clock was set forward")
 	}

@@ -430,7 +430,7 @@ func TestConcurrentExtendDoesNotUndoKeepAlive(t *testing.T) {
 			for range 20_000 { // until Extend is about to update the watchdog
 				runtime.Gosched()
 				lease.mu.Lock()
-				changed := lease.start != start || lease.span > protocol.Validity(time.Second, 0, l.cfg.Drift)
+				changed := lease.start != start || lease.validity > protocol.Validity(time.Second, 0, l.cfg.Drift)
 				lease.mu.Unlock()
 				if changed {
 					break

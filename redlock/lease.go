@@ -20,32 +20,32 @@ import (
 // A Lease is safe for concurrent use. Its methods may be called on a nil or
 // zero Lease, which is never held.
 type Lease struct {
-	locker   *Locker
-	key      string
-	token    Token
-	fence    fence.Token
-	attempts int             // attempts needed to acquire the lease
-	won      clock.Instant   // when it was acquired
-	acquire  *acquireRound   // the round that set the key
-	parent   context.Context // the acquiring call's context; only its values are used
-	resumed  bool            // it came from Resume, so other processes may share its token
-	watched  watched         // guarded by watchdog.mu
+	locker     *Locker
+	key        string
+	token      Token
+	fence      fence.Token
+	attempts   int             // attempts needed to acquire the lease
+	acquiredAt clock.Instant   // when it was acquired
+	acquire    *acquireRound   // the round that set the key
+	parent     context.Context // the acquiring call's context; only its values are used
+	resumed    bool            // it came from Resume, so other processes may share its token
+	watched    watched         // guarded by watchdog.mu
 
-	mu       sync.Mutex    // guards the fields below
-	work     clock.Instant // start of MaxHold; zero while the call waits for other keys
-	start    clock.Instant
-	span     time.Duration // validity, counted from start
-	promised time.Duration // latest expiry ever reported, relative to won by Instant.Lower
-	ended    error         // nil while held; then wraps ErrLost, ErrReleased or ErrClosed
-	released bool
-	kept     bool // KeepAlive has been called
-	renewing bool
-	spent    bool            // MaxHold elapsed while the lease was held
-	failed   error           // error of the last renewal, or nil
-	running  bool            // a function of Do, TryDo or DoAll runs under the lease
-	drained  chan struct{}   // made if Close waits for that function; closed on release
-	ctx      *leaseContext   // the result of Context, made on first use
-	contexts []*leaseContext // canceled when the lease ends
+	mu             sync.Mutex    // guards the fields below
+	holdStart      clock.Instant // start of MaxHold; zero while the call waits for other keys
+	start          clock.Instant
+	validity       time.Duration // validity, counted from start
+	promised       time.Duration // latest expiry ever reported, relative to acquiredAt by Instant.Lower
+	ended          error         // nil while held; then wraps ErrLost, ErrReleased or ErrClosed
+	released       bool
+	keepAlive      bool // KeepAlive has been called
+	renewing       bool
+	maxHoldReached bool            // MaxHold elapsed while the lease was held
+	renewErr       error           // error of the last renewal, or nil
+	running        bool            // a function of Do, TryDo or DoAll runs under the lease
+	drained        chan struct{}   // made if Close waits for that function; closed on release
+	ctx            *leaseContext   // the result of Context, made on first use
+	contexts       []*leaseContext // canceled when the lease ends
 }
 
 // newLease returns the lease on a key that a majority set or extended after start.
@@ -53,8 +53,8 @@ func (l *Locker) newLease(ctx context.Context, key string, acquire *acquireRound
 	span := protocol.Validity(l.ttl, 0, l.cfg.Drift)
 	return &Lease{
 		locker: l, key: key, token: acquire.op.Token, fence: fencing, attempts: 1,
-		won: now, work: now, acquire: acquire, parent: ctx,
-		start: start, span: span, promised: start.Lower(now) + span,
+		acquiredAt: now, holdStart: now, acquire: acquire, parent: ctx,
+		start: start, validity: span, promised: start.Lower(now) + span,
 	}
 }
 
@@ -170,15 +170,15 @@ func (l *Lease) heldAt(now clock.Instant) bool {
 
 // validityLeft returns the time until the lease expires. l.mu must be held.
 func (l *Lease) validityLeft(now clock.Instant) time.Duration {
-	return l.span - now.Upper(l.start)
+	return l.validity - now.Upper(l.start)
 }
 
 // checkExpiry marks the lease as lost if it has expired. It returns the
 // remaining validity, or zero if the lease has ended.
 func (l *Lease) checkExpiry(now clock.Instant) time.Duration { return l.checkExpiryWith(now, callNow) }
 
-// checkExpiryWith is like checkExpiry, but passes the call of Trace.Lost to tell.
-func (l *Lease) checkExpiryWith(now clock.Instant, tell func(hook func())) time.Duration {
+// checkExpiryWith is like checkExpiry, but passes the call of Trace.Lost to runHook.
+func (l *Lease) checkExpiryWith(now clock.Instant, runHook func(hook func())) time.Duration {
 	l.mu.Lock()
 	ended, left := l.ended != nil, l.validityLeft(now)
 	l.mu.Unlock()
@@ -186,15 +186,15 @@ func (l *Lease) checkExpiryWith(now clock.Instant, tell func(hook func())) time.
 	case ended:
 		return 0
 	case left <= protocol.Notice(l.locker.ttl):
-		l.markLost(now, l.expiryError(), tell)
+		l.markLost(now, l.expiryError(), runHook)
 		return 0
 	}
 	return left
 }
 
 // markLost ends the lease with ErrLost, unless it has already ended. The loss
-// is final, whatever replies arrive later. tell runs the Trace.Lost hook.
-func (l *Lease) markLost(now clock.Instant, why error, tell func(hook func())) {
+// is final, whatever replies arrive later. runHook runs the Trace.Lost hook.
+func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())) {
 	cause := fmt.Errorf("%w: %w", ErrLost, why)
 	if !l.end(cause, false) {
 		return
@@ -208,14 +208,14 @@ func (l *Lease) markLost(now clock.Instant, why error, tell func(hook func())) {
 	}
 	l.locker.watchdog.undoLater(l, now)
 	l.endTurn(now, true)
-	tell(func() { l.locker.trace.lost(l, now.Lower(l.won), cause) })
+	runHook(func() { l.locker.trace.lost(l, now.Lower(l.acquiredAt), cause) })
 }
 
 // endTurn offers the key to the next local waiter, and reports whether the
-// queue let it proceed. It always does if answered is true, meaning that the
+// queue let it proceed. It always does if finished is true, meaning that the
 // nodes have replied to the release.
-func (l *Lease) endTurn(now clock.Instant, answered bool) bool {
-	return l.locker.queue.Free(l.key, (*holder)(l), now, l.acquire.anyDenied(), answered)
+func (l *Lease) endTurn(now clock.Instant, finished bool) bool {
+	return l.locker.queue.Free(l.key, (*holder)(l), now, l.acquire.anyDenied(), finished)
 }
 
 // undo deletes the keys of a lost lease, whose holder may never call Release.

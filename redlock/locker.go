@@ -45,8 +45,8 @@ type core struct {
 	ready    chan struct{} // closed once the first connections reach a quorum or cannot
 	lifetime
 
-	mu  sync.Mutex    // guards met
-	met quorum.Ballot // result of each lane's first connection attempt
+	mu            sync.Mutex    // guards firstConnects
+	firstConnects quorum.Ballot // result of each lane's first connection attempt
 }
 
 // New returns a Locker that uses nodes. All clients that share locks must use
@@ -65,16 +65,16 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	// Only Close cancels this context.
 	ctx, cut := context.WithCancelCause(context.Background())
 	c := &core{
-		cfg:      cfg,
-		clock:    cfg.Clock,
-		trace:    cfg.Trace,
-		queue:    turn.NewQueue(),
-		watchdog: newWatchdog(cfg.Clock),
-		waiters:  newWaiters(cfg.Clock),
-		cancel:   cut,
-		ready:    make(chan struct{}),
-		lifetime: newLifetime(),
-		met:      quorum.NewBallot(len(nodes)),
+		cfg:           cfg,
+		clock:         cfg.Clock,
+		trace:         cfg.Trace,
+		queue:         turn.NewQueue(),
+		watchdog:      newWatchdog(cfg.Clock),
+		waiters:       newWaiters(cfg.Clock),
+		cancel:        cut,
+		ready:         make(chan struct{}),
+		lifetime:      newLifetime(),
+		firstConnects: quorum.NewBallot(len(nodes)),
 	}
 	c.hooks = pool{group: &c.group, limit: 1}
 	c.renewals = pool{group: &c.group, limit: maxRenewals}
@@ -134,8 +134,8 @@ func (c *core) recordFirstConnect(i int, up bool) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := c.met.Outcome()
-	if c.met.Cast(i, vote) != quorum.Open && before == quorum.Open {
+	before := c.firstConnects.Outcome()
+	if c.firstConnects.Cast(i, vote) != quorum.Open && before == quorum.Open {
 		close(c.ready)
 	}
 }

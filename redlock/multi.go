@@ -225,7 +225,7 @@ func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Ins
 	}
 	lease, failure := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
 	if lease != nil {
-		l.queue.Count(key, (*holder)(lease), lease.won, lease.attempts)
+		l.queue.Count(key, (*holder)(lease), lease.acquiredAt, lease.attempts)
 	}
 	return lease, failure
 }

@@ -18,7 +18,7 @@ var errNotAsked = errors.New("not queried because the first node did not grant t
 // A pollPlan specifies how an attempt queries the nodes.
 type pollPlan struct {
 	limit time.Duration // how long to wait for replies
-	first int           // the node to query before the others, or turn.Everyone
+	first int           // the node to query before the others, or turn.AllNodes
 
 	detectSplit bool          // wait until a split vote can be told from a held key
 	previous    *AttemptError // with detectSplit, the call's previous failure or nil
@@ -29,7 +29,7 @@ func (l *Locker) fanOut(ctx context.Context, r *round, plan pollPlan) {
 	if plan.detectSplit {
 		r.until = majorityVoted
 	}
-	if plan.first == turn.Everyone {
+	if plan.first == turn.AllNodes {
 		r.send(l.lanes)
 		return
 	}
@@ -71,7 +71,7 @@ func (l *Locker) pollFirst(ctx context.Context, r *round, first int) quorum.Vote
 	case <-l.closing:
 	}
 	timer.Stop()
-	r.ahead = l.clock.Now().Lower(r.start)
+	r.probeTime = l.clock.Now().Lower(r.start)
 	r.onReply(nil)
 	vote := r.vote(first)
 	for i := range l.lanes {
@@ -80,7 +80,7 @@ func (l *Locker) pollFirst(ctx context.Context, r *round, first int) quorum.Vote
 		case vote == quorum.Granted, vote == quorum.Pending:
 			r.sendOne(l.lanes, i)
 		default:
-			r.Answer(i, &Reply{Vote: quorum.Unsent, Err: errNotAsked}, r.start)
+			r.Deliver(i, &Reply{Vote: quorum.Unsent, Err: errNotAsked}, r.start)
 		}
 	}
 	return vote

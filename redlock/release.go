@@ -89,7 +89,7 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 // the watchdog does not see.
 func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time.Duration, err error) {
 	if left == 0 && l.endCause() == errExpiredInClose {
-		l.locker.trace.lost(l, start.Lower(l.won), errExpiredInClose)
+		l.locker.trace.lost(l, start.Lower(l.acquiredAt), errExpiredInClose)
 	}
 	l.locker.trace.released(ctx, l, start, left, err)
 }

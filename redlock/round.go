@@ -23,23 +23,23 @@ var errNotAwaited = errors.New("reply not needed")
 // A round sends one operation to all nodes and counts their votes. It is
 // decided as early as possible, but keeps recording late replies.
 type round struct {
-	op     Op
-	start  clock.Instant // read before anything was sent
-	ahead  time.Duration // time spent on the node queried first; added to the timeout
-	calls  []lane.Call   // one per node, owned by that node's lane
-	voters *protocol.Electorate
+	op        Op
+	start     clock.Instant // read before anything was sent
+	probeTime time.Duration // time spent on the node queried first; added to the timeout
+	calls     []lane.Call   // one per node, owned by that node's lane
+	voters    *protocol.Electorate
 
 	firstDenied bool // the node queried first denied, so the others were not queried
 
-	mu     sync.Mutex // guards the fields below
-	votes  []vote     // one per node
-	until  goal
-	aside  int // number of votes deferred by deferVote
-	ballot quorum.Ballot
-	waiter chan<- struct{}          // signaled when the round reaches its goal; may be nil
-	follow func(i int, reply Reply) // called for each reply, without mu held
+	mu        sync.Mutex // guards the fields below
+	votes     []vote     // one per node
+	until     goal
+	deferred  int // number of votes deferred by deferVote
+	ballot    quorum.Ballot
+	waiter    chan<- struct{}          // signaled when the round reaches its goal; may be nil
+	replyHook func(i int, reply Reply) // called for each reply, without mu held
 
-	few struct { // inline storage that avoids allocations for up to five nodes
+	inline struct { // inline storage that avoids allocations for up to five nodes
 		calls [5]lane.Call
 		votes [5]vote
 	}
@@ -47,10 +47,10 @@ type round struct {
 
 // A vote records one node's reply in a round.
 type vote struct {
-	answer *Reply // nil until the vote is counted
-	rtt    time.Duration
-	came   bool // answer was passed to Answer, not filled in by finish
-	aside  bool // deferred because the node has nothing to release
+	reply    *Reply // nil until the vote is counted
+	rtt      time.Duration
+	received bool // reply was passed to Deliver, not filled in by finish
+	deferred bool // deferred because the node has nothing to release
 }
 
 // newRound prepares the same operation for all nodes.
@@ -69,13 +69,13 @@ func newRound(n int, op Op, start clock.Instant) *round {
 
 func (r *round) prepare(n int, op Op, start clock.Instant) {
 	r.op, r.start, r.ballot = op, start, quorum.NewBallot(n)
-	if n <= len(r.few.calls) {
-		r.calls, r.votes = r.few.calls[:n], r.few.votes[:n]
+	if n <= len(r.inline.calls) {
+		r.calls, r.votes = r.inline.calls[:n], r.inline.votes[:n]
 	} else {
 		r.calls, r.votes = make([]lane.Call, n), make([]vote, n)
 	}
 	for i := range r.calls {
-		r.calls[i] = lane.Call{Op: &r.op, Asker: r, Node: int32(i)}
+		r.calls[i] = lane.Call{Op: &r.op, Receiver: r, Node: int32(i)}
 	}
 }
 
@@ -92,7 +92,7 @@ func (r *round) sendOne(lanes []*lane.Lane, i int) {
 	case err == lane.ErrTakenBack:
 		r.deferVote(i)
 	case err != nil:
-		r.Answer(i, &Reply{Vote: quorum.Unsent, Err: err}, r.start)
+		r.Deliver(i, &Reply{Vote: quorum.Unsent, Err: err}, r.start)
 	}
 }
 
@@ -117,16 +117,16 @@ func (r *round) deferVote(i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.reachedGoal()
-	r.votes[i].aside = true
-	r.aside++
+	r.votes[i].deferred = true
+	r.deferred++
 	if !before && r.reachedGoal() {
 		r.wakeWaiter()
 	}
 }
 
-// Answer implements lane.Asker by counting node i's reply. It may be called
+// Deliver implements lane.Receiver by counting node i's reply. It may be called
 // after the round has finished, in which case the reply is a late vote.
-func (r *round) Answer(i int, reply *Reply, now clock.Instant) {
+func (r *round) Deliver(i int, reply *Reply, now clock.Instant) {
 	var quarantined *QuarantineError
 	switch {
 	case r.voters == nil:
@@ -141,9 +141,9 @@ func (r *round) Answer(i int, reply *Reply, now clock.Instant) {
 		reply = &counted
 	}
 	r.mu.Lock()
-	r.votes[i].came = true
+	r.votes[i].received = true
 	r.countVote(i, reply, now.Lower(r.start))
-	follow := r.follow
+	follow := r.replyHook
 	r.mu.Unlock()
 	if follow != nil {
 		follow(i, *reply)
@@ -155,15 +155,15 @@ func (r *round) Answer(i int, reply *Reply, now clock.Instant) {
 func (r *round) onReply(f func(i int, reply Reply)) {
 	var came []int
 	r.mu.Lock()
-	r.follow = f
+	r.replyHook = f
 	for i := range r.calls {
-		if f != nil && r.votes[i].came {
+		if f != nil && r.votes[i].received {
 			came = append(came, i)
 		}
 	}
 	r.mu.Unlock()
 	for _, i := range came {
-		f(i, *r.votes[i].answer) // a received reply never changes, so mu is not needed
+		f(i, *r.votes[i].reply) // a received reply never changes, so mu is not needed
 	}
 }
 
@@ -172,23 +172,23 @@ func (r *round) onReply(f func(i int, reply Reply)) {
 func (r *round) countVote(i int, reply *Reply, rtt time.Duration) {
 	before := r.reachedGoal()
 	r.ballot.Cast(i, reply.Vote)
-	r.votes[i].answer, r.votes[i].rtt = reply, rtt
+	r.votes[i].reply, r.votes[i].rtt = reply, rtt
 	if !before && r.reachedGoal() {
 		r.wakeWaiter()
 	}
 }
 
-// setWaiter arranges for one send on told when the round reaches its goal. A
+// setWaiter arranges for one send on wake when the round reaches its goal. A
 // nil channel cancels that. If the goal has already been reached, setWaiter
 // returns false and nothing is sent.
-func (r *round) setWaiter(told chan<- struct{}) bool {
+func (r *round) setWaiter(wake chan<- struct{}) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.reachedGoal() {
 		r.waiter = nil // votes counted later must not wake a stale waiter
 		return false
 	}
-	r.waiter = told
+	r.waiter = wake
 	return true
 }
 
@@ -208,7 +208,7 @@ func (r *round) wakeWaiter() {
 // It returns the final outcome and the votes, as result does.
 func (r *round) finish(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 	r.mu.Lock()
-	if r.reachedGoal() && (r.aside == 0 || r.ballot.Outcome() != quorum.Open) {
+	if r.reachedGoal() && (r.deferred == 0 || r.ballot.Outcome() != quorum.Open) {
 		defer r.mu.Unlock()
 		return r.result(lanes)
 	}
@@ -222,9 +222,9 @@ func (r *round) finish(lanes []*lane.Lane) (quorum.Outcome, []Vote) {
 			reply.Vote = quorum.Unsent
 		}
 		r.mu.Lock()
-		if r.votes[i].aside {
+		if r.votes[i].deferred {
 			reply = &Reply{Vote: quorum.Granted}
-			r.aside--
+			r.deferred--
 		}
 		if r.ballot.Vote(i) == quorum.Pending {
 			r.countVote(i, reply, 0)
@@ -251,7 +251,7 @@ func (r *round) replies() []*Reply {
 	defer r.mu.Unlock()
 	replies := make([]*Reply, len(r.votes))
 	for i := range r.votes {
-		replies[i] = r.votes[i].answer
+		replies[i] = r.votes[i].reply
 	}
 	return replies
 }
@@ -261,7 +261,7 @@ func (r *round) replies() []*Reply {
 type acquireRound struct {
 	round
 	grants []lane.Grant
-	few    [5]lane.Grant
+	inline [5]lane.Grant
 }
 
 // newAcquireRound prepares the acquire of key for all nodes.
@@ -274,7 +274,7 @@ func (c *core) newAcquireRound(key string, token Token, ttl time.Duration, start
 	a := &acquireRound{}
 	a.prepare(len(c.lanes), op, start)
 	a.voters = c.voters
-	if a.grants = a.few[:0]; len(a.calls) > len(a.few) {
+	if a.grants = a.inline[:0]; len(a.calls) > len(a.inline) {
 		a.grants = make([]lane.Grant, 0, len(a.calls))
 	}
 	a.grants = a.grants[:len(a.calls)]

@@ -170,11 +170,11 @@ func (t *Trace) acquireFailed(ctx context.Context, why *AttemptError) {
 func (t *Trace) acquired(l *Lease, begun clock.Instant) {
 	if t.Acquired != nil {
 		l.mu.Lock()
-		validity := l.validityLeft(l.won)
+		validity := l.validityLeft(l.acquiredAt)
 		l.mu.Unlock()
 		t.Acquired(AcquireEvent{
 			Key: l.key, Token: l.token.Digest(), Attempts: l.attempts,
-			Elapsed: l.won.Lower(begun), Validity: validity,
+			Elapsed: l.acquiredAt.Lower(begun), Validity: validity,
 			Fence: l.fence, Context: l.parent,
 		})
 	}
@@ -195,7 +195,7 @@ func (t *Trace) lost(l *Lease, held time.Duration, err error) {
 func (t *Trace) released(ctx context.Context, l *Lease, begun clock.Instant, remaining time.Duration, err error) {
 	if t.Released != nil {
 		t.Released(ReleaseEvent{
-			Key: l.key, Token: l.token.Digest(), Held: begun.Lower(l.won), Remaining: remaining,
+			Key: l.key, Token: l.token.Digest(), Held: begun.Lower(l.acquiredAt), Remaining: remaining,
 			Elapsed: l.locker.clock.Now().Lower(begun), Err: err, Fence: l.fence, Context: ctx,
 		})
 	}

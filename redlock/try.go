@@ -35,7 +35,7 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 
 	r := retrier{locker: l, begun: l.clock.Now(), limit: limit, previous: o.previous}
 	for start := r.begun; ; start = l.clock.Now() {
-		plan := pollPlan{limit: r.timeLeft(start), first: turn.Everyone, detectSplit: true, previous: r.previous}
+		plan := pollPlan{limit: r.timeLeft(start), first: turn.AllNodes, detectSplit: true, previous: r.previous}
 		if lease, failure = l.attempt(ctx, key, start, plan); failure == nil {
 			lease.attempts += r.failures
 			return l.registerLease(lease)

@@ -62,10 +62,10 @@ func (r *round) snapshotLocked(lanes []*lane.Lane) []Vote {
 	votes := make([]Vote, len(r.votes))
 	for i, v := range r.votes {
 		votes[i] = Vote{Node: lanes[i].Node.String(), Vote: r.ballot.Vote(i), RTT: v.rtt}
-		if v.answer != nil {
-			votes[i].Holder, votes[i].Err = v.answer.Holder.Digest(), v.answer.Err
-			votes[i].HolderName, votes[i].Foreign = holderName(v.answer.Holder), isForeign(v.answer.Holder)
-			votes[i].Remaining = v.answer.Remaining
+		if v.reply != nil {
+			votes[i].Holder, votes[i].Err = v.reply.Holder.Digest(), v.reply.Err
+			votes[i].HolderName, votes[i].Foreign = holderName(v.reply.Holder), isForeign(v.reply.Holder)
+			votes[i].Remaining = v.reply.Remaining
 		}
 		if why, ok := votes[i].Err.(*QuarantineError); ok {
 			votes[i].Quarantined = why.For

@@ -14,9 +14,9 @@ type waiter struct {
 	woken chan struct{} // capacity 1
 
 	// The fields below are guarded by waiters.mu.
-	due          time.Duration
-	wakeOnClose  bool // also wake the call when the Locker starts closing
-	before, next *waiter
+	due         time.Duration
+	wakeOnClose bool // also wake the call when the Locker starts closing
+	prev, next  *waiter
 }
 
 func (w *waiter) wake() {
@@ -31,33 +31,33 @@ func (w *waiter) wake() {
 // fires.
 type waiters struct {
 	clock  clock.Clock
-	born   clock.Instant
+	epoch  clock.Instant
 	wake   chan struct{} // capacity 1
 	unused sync.Pool     // of *waiter
 
 	mu      sync.Mutex    // guards the fields below and the waiters in ring
 	ring    waiter        // sentinel of a circular list sorted by deadline
-	next    time.Duration // when the timer fires, relative to born; zero if idle
+	next    time.Duration // when the timer fires, relative to epoch; zero if idle
 	closing bool
 }
 
 func newWaiters(c clock.Clock) *waiters {
-	s := &waiters{clock: c, born: c.Now(), wake: make(chan struct{}, 1)}
-	s.ring.before, s.ring.next = &s.ring, &s.ring
+	s := &waiters{clock: c, epoch: c.Now(), wake: make(chan struct{}, 1)}
+	s.ring.prev, s.ring.next = &s.ring, &s.ring
 	s.unused.New = func() any { return &waiter{woken: make(chan struct{}, 1)} }
 	return s
 }
 
-// add registers w to be woken no later than due, which is relative to s.born.
+// add registers w to be woken no later than due, which is relative to s.epoch.
 func (s *waiters) add(w *waiter, due time.Duration, wakeOnClose bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := s.ring.before
+	before := s.ring.prev
 	for before != &s.ring && before.due > due { // rare, because most calls have the same timeout
-		before = before.before
+		before = before.prev
 	}
-	*w = waiter{woken: w.woken, due: due, wakeOnClose: wakeOnClose, before: before, next: before.next}
-	w.before.next, w.next.before = w, w
+	*w = waiter{woken: w.woken, due: due, wakeOnClose: wakeOnClose, prev: before, next: before.next}
+	w.prev.next, w.next.prev = w, w
 	if wakeOnClose && s.closing {
 		w.wake()
 	}
@@ -74,8 +74,8 @@ func (s *waiters) add(w *waiter, due time.Duration, wakeOnClose bool) {
 func (s *waiters) remove(w *waiter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w.before.next, w.next.before = w.next, w.before
-	w.before, w.next = nil, nil
+	w.prev.next, w.next.prev = w.next, w.prev
+	w.prev, w.next = nil, nil
 }
 
 // close wakes all current and future waiters that have wakeOnClose set.
@@ -97,7 +97,7 @@ func (s *waiters) run(stop <-chan struct{}) {
 	defer timer.Stop()
 	for {
 		var fired <-chan time.Time // nil while there is no deadline
-		if left := s.wakeDue(s.clock.Now().Lower(s.born)); left > 0 {
+		if left := s.wakeDue(s.clock.Now().Lower(s.epoch)); left > 0 {
 			timer.Reset(left)
 			fired = timer.C()
 		}
@@ -139,7 +139,7 @@ func (l *Locker) awaitRoundOrStop(r *round, limit time.Duration, wakeOnClose boo
 	if !r.setWaiter(w.woken) {
 		return
 	}
-	l.waiters.add(w, r.start.Lower(l.waiters.born)+r.ahead+limit, wakeOnClose)
+	l.waiters.add(w, r.start.Lower(l.waiters.epoch)+r.probeTime+limit, wakeOnClose)
 	if done == nil && stop == nil { // common case; a receive costs half as much as a select
 		<-w.woken
 	} else {

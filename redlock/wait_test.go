@@ -32,7 +32,7 @@ func TestReusedWaiterHasNoStaleSignal(t *testing.T) {
 				r := newRound(1, acquireOp("k", "t", time.Minute), l.clock.Now())
 				ctx, cancel := context.WithCancel(t.Context())
 				var ends sync.WaitGroup
-				ends.Go(func() { r.Answer(0, &Reply{Vote: quorum.Granted}, r.start) })
+				ends.Go(func() { r.Deliver(0, &Reply{Vote: quorum.Granted}, r.start) })
 				ends.Go(cancel)
 				l.awaitRound(ctx, r, time.Duration(i%3)*10*time.Microsecond)
 				ends.Wait()
@@ -40,7 +40,7 @@ func TestReusedWaiterHasNoStaleSignal(t *testing.T) {
 				r = newRound(1, r.op, l.clock.Now())
 				ends.Go(func() {
 					runtime.Gosched()
-					r.Answer(0, &Reply{Vote: quorum.Granted}, r.start)
+					r.Deliver(0, &Reply{Vote: quorum.Granted}, r.start)
 				})
 				l.awaitRound(t.Context(), r, time.Minute)
 				if r.vote(0) == quorum.Pending {
@@ -101,7 +101,7 @@ func TestRoundSignalsWaiterOnce(t *testing.T) {
 		t.Fatal("setWaiter = false before any vote, want true")
 	}
 	for i := range 3 {
-		r.Answer(i, &Reply{Vote: quorum.Denied}, r.start)
+		r.Deliver(i, &Reply{Vote: quorum.Denied}, r.start)
 		if want := min(1, i); len(signal) != want {
 			t.Errorf("after %d replies: got %d signals, want %d", i+1, len(signal), want)
 		}

@@ -17,30 +17,30 @@ import (
 // tick, so that after such an event a lease ends at most one tick late.
 type watchdog struct {
 	clock clock.Clock
-	born  clock.Instant
+	epoch clock.Instant
 	wake  chan struct{} // capacity 1
 
-	mu    sync.Mutex // guards the fields below and each Lease.watched
-	due   dueHeap
-	tick  time.Duration
-	next  time.Duration // next scheduled wakeup, relative to born
-	plans time.Duration // next recomputation of all deadlines, relative to born
+	mu         sync.Mutex // guards the fields below and each Lease.watched
+	due        dueHeap
+	tick       time.Duration
+	next       time.Duration // next scheduled wakeup, relative to epoch
+	nextReplan time.Duration // next recomputation of all deadlines, relative to epoch
 }
 
 const maxTick = 100 * time.Millisecond
 
 // watched is the watchdog's state for one lease.
 type watched struct {
-	index int // heap index plus one; zero if the lease is not watched
-	start clock.Instant
-	span  time.Duration // time from start to the lease's end
-	renew time.Duration // time from start to the next renewal; zero if none
-	due   time.Duration // next deadline, relative to watchdog.born
-	lost  bool          // the lease is lost, and due is when to delete its keys
+	index    int // heap index plus one; zero if the lease is not watched
+	start    clock.Instant
+	validity time.Duration // time from start to the lease's end
+	renew    time.Duration // time from start to the next renewal; zero if none
+	due      time.Duration // next deadline, relative to watchdog.epoch
+	lost     bool          // the lease is lost, and due is when to delete its keys
 }
 
 func newWatchdog(c clock.Clock) *watchdog {
-	return &watchdog{clock: c, born: c.Now(), wake: make(chan struct{}, 1), tick: maxTick}
+	return &watchdog{clock: c, epoch: c.Now(), wake: make(chan struct{}, 1), tick: maxTick}
 }
 
 // watch starts tracking l, or reschedules it after its expiry or renewal state
@@ -49,7 +49,7 @@ func (k *watchdog) watch(l *Lease, now clock.Instant) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	l.mu.Lock() // under k.mu, so that stale state cannot overwrite newer state
-	w := watched{start: l.start, span: l.span - protocol.Notice(l.locker.ttl), renew: l.renewAfter(now)}
+	w := watched{start: l.start, validity: l.validity - protocol.Notice(l.locker.ttl), renew: l.renewAfter(now)}
 	ended := l.ended != nil
 	l.mu.Unlock()
 	if ended {
@@ -80,11 +80,11 @@ func (k *watchdog) schedule(l *Lease, now clock.Instant) {
 	if w.lost {
 		return
 	}
-	left := w.span
+	left := w.validity
 	if w.renew > 0 {
 		left = min(left, w.renew)
 	}
-	w.due = now.Lower(k.born) + left - now.Upper(w.start)
+	w.due = now.Lower(k.epoch) + left - now.Upper(w.start)
 }
 
 // undoLater schedules the deletion of a lost lease's keys for when the latest
@@ -98,9 +98,9 @@ func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 		return // released meanwhile
 	}
 	l.mu.Lock()
-	left := l.promised - now.Lower(l.won)
+	left := l.promised - now.Lower(l.acquiredAt)
 	l.mu.Unlock()
-	l.watched = watched{index: l.watched.index, due: now.Lower(k.born) + max(0, left), lost: true}
+	l.watched = watched{index: l.watched.index, due: now.Lower(k.epoch) + max(0, left), lost: true}
 	heap.Fix(&k.due, l.watched.index-1)
 	k.wakeUp()
 }
@@ -110,7 +110,7 @@ func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 func (l *Lease) mayUndo(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.released && l.promised <= now.Lower(l.won)
+	return !l.released && l.promised <= now.Lower(l.acquiredAt)
 }
 
 // remove stops tracking l.
@@ -183,22 +183,22 @@ func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Durati
 		k.next = 0
 		return nil, 0
 	}
-	at := now.Lower(k.born)
-	if at >= k.plans {
+	at := now.Lower(k.epoch)
+	if at >= k.nextReplan {
 		k.tick = maxTick
 		for _, l := range k.due {
 			k.schedule(l, now)
 			k.tick = min(k.tick, l.checkInterval())
 		}
 		heap.Init(&k.due)
-		k.plans = at + k.tick
+		k.nextReplan = at + k.tick
 	}
 	for k.due[0].watched.due <= at {
 		due = append(due, k.due[0])
 		k.due[0].watched.due = at + k.tick // provisional, until handleDue reschedules it
 		heap.Fix(&k.due, 0)
 	}
-	wait = max(1, min(k.due[0].watched.due, k.plans)-at)
+	wait = max(1, min(k.due[0].watched.due, k.nextReplan)-at)
 	k.next = at + wait
 	return due, wait
 }

@@ -65,10 +65,10 @@ func Release(key string, token node.Token) node.Op {
 	return node.Op{Kind: node.OpRelease, Key: key, Token: token}
 }
 
-// Answers formats a flight's replies, separated by spaces. Each is a vote
+// FormatReplies formats a flight's replies, separated by spaces. Each is a vote
 // followed by any error or holder in parentheses, as in "granted
 // denied(other)".
-func Answers(flight []*node.Op) string {
+func FormatReplies(flight []*node.Op) string {
 	var words []string
 	for _, op := range flight {
 		switch r := op.Reply; {

@@ -15,9 +15,9 @@ type Call struct {
 	// Grant tracks the operation's token on the node. It is nil if the
 	// operation does not affect that state.
 	Grant *Grant
-	// Asker receives the reply. If nil, the reply is discarded.
-	Asker Asker
-	// Node is the node index passed to Asker.
+	// Receiver receives the reply. If nil, the reply is discarded.
+	Receiver Receiver
+	// Node is the node index passed to Receiver.
 	Node int32
 
 	// Lane.mu guards the fields below. The reply is immutable once delivered.
@@ -28,11 +28,11 @@ type Call struct {
 	reply   *node.Reply
 }
 
-// An Asker collects the replies to an operation that was sent to several nodes.
-type Asker interface {
-	// Answer receives the reply of node i, possibly after the round is decided.
+// A Receiver collects the replies to an operation that was sent to several nodes.
+type Receiver interface {
+	// Deliver receives the reply of node i, possibly after the round is decided.
 	// It is called without the lane's mutex held.
-	Answer(i int, reply *node.Reply, now clock.Instant)
+	Deliver(i int, reply *node.Reply, now clock.Instant)
 }
 
 type callState uint8
@@ -79,17 +79,17 @@ func stableReply(reply *node.Reply) *node.Reply {
 	return &own
 }
 
-// deliverReplies passes each call's reply to its Asker. Calls without a reply
+// deliverReplies passes each call's reply to its Receiver. Calls without a reply
 // are reported as Unsent with err.
 func deliverReplies(calls []*Call, err error, now clock.Instant) {
 	for _, c := range calls {
-		if c.Asker == nil {
+		if c.Receiver == nil {
 			continue
 		}
 		reply := c.reply
 		if reply == nil {
 			reply = &node.Reply{Vote: quorum.Unsent, Err: err}
 		}
-		c.Asker.Answer(int(c.Node), reply, now)
+		c.Receiver.Deliver(int(c.Node), reply, now)
 	}
 }

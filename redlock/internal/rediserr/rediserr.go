@@ -18,15 +18,15 @@ func (e Error) Error() string { return string(e) }
 // RedisError implements redis.Error.
 func (Error) RedisError() {}
 
-// answer is equivalent to redis.Error. It matches Error and the error replies
+// errorReply is equivalent to redis.Error. It matches Error and the error replies
 // of go-redis.
-type answer interface {
+type errorReply interface {
 	error
 	RedisError()
 }
 
 // Is reports whether err is or wraps an error reply from a node.
-func Is(err error) bool { return errors.As(err, new(answer)) }
+func Is(err error) bool { return errors.As(err, new(errorReply)) }
 
 // A Kind is a category of error reply.
 type Kind uint8

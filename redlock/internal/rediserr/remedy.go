@@ -46,7 +46,7 @@ var named = regexp.MustCompile(`^NOPERM .* to run the '([^']+)' command`)
 // Remedy returns a suggested fix for an error reply, network error or TLS
 // error. It returns "" for an unknown cause, because a guess could mislead.
 func Remedy(err error) string {
-	var reply answer
+	var reply errorReply
 	if errors.As(err, &reply) {
 		text := reason.Of(reply.Error())
 		for _, r := range remedies {

@@ -25,7 +25,7 @@ local n = #KEYS / 2
 local counts = call('MGET', unpack(KEYS, n + 1))
 local outlives = ARGV[#ARGV]
 local proposed = 0 -- number of accepted proposals
-local answer = {}
+local replies = {}
 for i = 1, n do
   local lock, token, digits = KEYS[i], ARGV[3 * i - 2], ARGV[3 * i]
   local text, count = counts[i], false
@@ -44,16 +44,16 @@ for i = 1, n do
       digits = string.format('%.0f', fence)
     end
     call('SET', KEYS[n + i], digits, 'PX', outlives)
-    answer[i] = fence
+    replies[i] = fence
   else
     local holder = call('MGET', lock)[1] -- GET fails on other types
     if holder and holder ~= token then
-      answer[i] = holder
+      replies[i] = holder
     elseif not count or holder and count == 0 then
-      answer[i] = -1
+      replies[i] = -1
     else
-      answer[i] = holder and count or 0
+      replies[i] = holder and count or 0
     end
   end
 end
-return proposed == n and n or answer
+return proposed == n and n or replies

@@ -14,12 +14,12 @@ local largest = 9007199254740991 -- 2^53-1, the largest safe integer in a double
 local n = math.floor(#ARGV / 2)
 local held = redis.call('MGET', unpack(KEYS))
 local ours = 0
-local answer = {}
+local replies = {}
 for i = 1, n do
   local key = KEYS[i]
   if held[i] == ARGV[i] then
     ours = ours + 1
-    answer[i] = 1
+    replies[i] = 1
     if redis.call('PTTL', key) < tonumber(ARGV[n + i]) then
       redis.call('PEXPIRE', key, ARGV[n + i])
     end
@@ -28,10 +28,10 @@ for i = 1, n do
       redis.call('PEXPIRE', KEYS[n + i], ARGV[2 * n + 1])
     end
   else
-    answer[i] = held[i] or 0
+    replies[i] = held[i] or 0
   end
 end
 if ours == n then
   return n
 end
-return answer
+return replies

@@ -55,13 +55,13 @@ func (w *handshakeResult) wrapOnConnect(own func(context.Context, *redis.Conn) e
 	}
 }
 
-// failure returns the handshake's error, or nil if it succeeded. said is the
+// failure returns the handshake's error, or nil if it succeeded. clientErr is the
 // error from the first commands sent on the connection.
-func (w *handshakeResult) failure(said error) error {
+func (w *handshakeResult) failure(clientErr error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.reached {
-		return cmp.Or(said, errors.New("handshake did not complete"))
+		return cmp.Or(clientErr, errors.New("handshake did not complete"))
 	}
 	return w.err
 }
@@ -115,17 +115,17 @@ func (c *redisConn) identify(ctx context.Context) error {
 	if c.dialect.perKey = isClusterMode(about); !c.dialect.perKey {
 		return nil
 	}
-	cluster, said := c.conn.ClusterInfo(ctx).Result()
-	if said != nil && !rediserr.Is(said) {
-		return said
+	cluster, clientErr := c.conn.ClusterInfo(ctx).Result()
+	if clientErr != nil && !rediserr.Is(clientErr) {
+		return clientErr
 	}
-	if err := notReadyError(said); err != nil {
+	if err := notReadyError(clientErr); err != nil {
 		return err
 	}
 	if c.peer.ClusterNodes, err = strconv.Atoi(parseInfo(cluster)["cluster_known_nodes"]); err != nil {
 		c.peer.ClusterNodes = -1
-		if said != nil {
-			c.peer.Untold = said.Error()
+		if clientErr != nil {
+			c.peer.Untold = clientErr.Error()
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func TestSendStopsAfterPartialWrite(t *testing.T) {
 		}
 		io.WriteString(there, "$-1\r\n")
 		sends.Wait()
-		if got := flighttest.Answers(flights[0]); got != "granted" || errs[0] != nil {
+		if got := flighttest.FormatReplies(flights[0]); got != "granted" || errs[0] != nil {
 			t.Errorf("flight 0: got %s, %v; want granted, nil", got, errs[0])
 		}
 		for i := 1; i < 3; i++ {

@@ -17,16 +17,16 @@ if n == #KEYS then -- the common case
   return n
 end
 local ours = {}
-local answer = {}
+local replies = {}
 for i, token in ipairs(ARGV) do
   if held[i] == token then
     ours[#ours + 1] = KEYS[i]
-    answer[i] = 1
+    replies[i] = 1
   else
-    answer[i] = held[i] or 0
+    replies[i] = held[i] or 0
   end
 end
 if n > 0 then
   redis.call('DEL', unpack(ours))
 end
-return answer
+return replies

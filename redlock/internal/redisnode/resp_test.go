@@ -183,7 +183,7 @@ func TestReadInterpretsSETReplies(t *testing.T) {
 		if err != nil {
 			t.Errorf("%q: %v", c.answer, err)
 		}
-		if got := flighttest.Answers(flight); got != c.want {
+		if got := flighttest.FormatReplies(flight); got != c.want {
 			t.Errorf("%q plain=%t: got %s, want %s", c.answer, c.plain, got, c.want)
 		}
 		if nothing := flight[0].Reply.Nothing; nothing != (refusal != nil && flight[0].Reply.Vote == quorum.Unknown) {
@@ -264,7 +264,7 @@ func TestReadInterpretsGETAndPTTLReplies(t *testing.T) {
 		if _, err := conn.read(flight, dialect{}); err != nil {
 			t.Errorf("%q: %v", answer, err)
 		}
-		if got := flighttest.Answers(flight); got != want {
+		if got := flighttest.FormatReplies(flight); got != want {
 			t.Errorf("%q: got %s, want %s", answer, got, want)
 		}
 		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {

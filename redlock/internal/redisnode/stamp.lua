@@ -14,19 +14,19 @@
 local n = #KEYS / 2
 local held = redis.call('MGET', unpack(KEYS))
 local outlives = ARGV[#ARGV]
-local answer = {}
+local replies = {}
 for i = 1, n do
   local token, fence = ARGV[2 * i - 1], ARGV[2 * i]
   local holder, count = held[i], held[n + i]
   if holder ~= token then
-    answer[i] = holder or 0
+    replies[i] = holder or 0
   elseif not count or not string.find(count, '^%d+$') then
-    answer[i] = -1
+    replies[i] = -1
   elseif tonumber(count) > tonumber(fence) then
-    answer[i] = 0
+    replies[i] = 0
   else
     redis.call('SET', KEYS[n + i], fence, 'PX', outlives)
-    answer[i] = 1
+    replies[i] = 1
   end
 end
-return answer
+return replies

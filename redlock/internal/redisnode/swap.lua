@@ -9,7 +9,7 @@
 -- It never creates a key or shortens a time to live, and is safe to run twice.
 local largest = 9007199254740991 -- 2^53-1, the largest counter
 local n = math.floor(#ARGV / 3)
-local answer = {}
+local replies = {}
 for i = 1, n do
   local key, token, ttl, previous = KEYS[i], ARGV[3 * i - 2], ARGV[3 * i - 1], ARGV[3 * i]
   local holder = redis.call('MGET', key)[1] -- GET fails on other types
@@ -22,9 +22,9 @@ for i = 1, n do
     if count and string.find(count, '^%d+$') and tonumber(count) <= largest then
       redis.call('PEXPIRE', KEYS[n + i], ARGV[3 * n + 1])
     end
-    answer[i] = 1
+    replies[i] = 1
   else
-    answer[i] = holder or 0
+    replies[i] = holder or 0
   end
 end
-return answer
+return replies

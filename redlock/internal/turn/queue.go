@@ -3,7 +3,7 @@
 // Within a process, a [Queue] lets one goroutine at a time contact the nodes,
 // in FIFO order. Between processes, fairness is cooperative. A process that
 // keeps reacquiring a key periodically leaves it free for others, and waiting
-// processes all poll the same node first (see [Rivals]).
+// processes all poll the same node first (see [Contenders]).
 //
 // The package affects only waiting times, never safety, because the nodes
 // decide which client holds a key. It does not access nodes or leases directly.
@@ -137,19 +137,19 @@ func (q *Queue) Hold(key string, h Holder, won clock.Instant, attempts int) {
 
 // Free records that lease h has ended and gives the turn to the next waiter.
 // met indicates that a node denied h because another client held the key there.
-// answered indicates that the release round is over.
+// finished indicates that the release round is over.
 //
 // To give other processes a chance, some releases must finish before the next
 // turn starts. In that case Free does nothing and returns false, and the caller
-// must call it again with answered set.
-func (q *Queue) Free(key string, h Holder, now clock.Instant, met, answered bool) bool {
+// must call it again with finished set.
+func (q *Queue) Free(key string, h Holder, now clock.Instant, met, finished bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[key]
 	if e == nil || e.holder != h {
 		return true
 	}
-	if !answered && e.streak.leavesGap() {
+	if !finished && e.streak.leavesGap() {
 		return false
 	}
 	e.holder = nil

@@ -10,7 +10,7 @@ const (
 	// Yield is how long a process leaves a key free for each second of
 	// consecutive local leases. The total is at least Yield and at most
 	// maxYield. With the default backoff, a waiter polls about that often; see
-	// [Rivals.Learn].
+	// [Contenders.Learn].
 	Yield    = 16 * time.Millisecond
 	maxYield = 250 * time.Millisecond
 

@@ -2,18 +2,18 @@ package turn
 
 import "hash/fnv"
 
-// Everyone is the value of [Rivals.First] that means to contact all nodes at
+// AllNodes is the value of [Contenders.First] that means to contact all nodes at
 // once.
-const Everyone = -1
+const AllNodes = -1
 
-// Rivals tracks the competing clients that one Acquire call has observed.
+// Contenders tracks the competing clients that one Acquire call has observed.
 //
 // When a lock changes holders quickly, a waiter must poll often, and most polls
 // fail. All waiters therefore try the same node first, and contact the others
 // only if it grants. Most attempts then cost one command, and that node breaks
 // the tie between waiters that could otherwise split the vote.
-type Rivals struct {
-	First    int // index of the node to try first, or Everyone
+type Contenders struct {
+	First    int // index of the node to try first, or AllNodes
 	Failures int // argument for the next call to Config.Backoff
 
 	key    string // the key as stored on the nodes
@@ -36,16 +36,16 @@ const (
 // Yield per second of holding time, so a waiter rarely misses a yield.
 const pollsPerStep = 128
 
-// NewRivals returns the initial state for attempts on key.
-func NewRivals(key string) Rivals { return Rivals{key: key, First: Everyone, Failures: -1} }
+// NewContenders returns the initial state for attempts on key.
+func NewContenders(key string) Contenders { return Contenders{key: key, First: AllNodes, Failures: -1} }
 
 // Expect assumes that the key is contended: the next attempt tries a single
 // node first, and the backoff skips its shortest delays.
-func (r *Rivals) Expect(nodes int) { r.First, r.Failures = r.firstNode(nodes), patient-2 }
+func (r *Contenders) Expect(nodes int) { r.First, r.Failures = r.firstNode(nodes), patient-2 }
 
 // firstNode returns the index of the node to try first. It depends only on the
 // key and the number of nodes, so competitors agree on it.
-func (r *Rivals) firstNode(nodes int) int {
+func (r *Contenders) firstNode(nodes int) int {
 	h := fnv.New32a()
 	h.Write([]byte(r.key))
 	return int(h.Sum32() % uint32(nodes))
@@ -59,9 +59,9 @@ func (r *Rivals) firstNode(nodes int) int {
 // Each call increments Failures. While the lock keeps changing holders,
 // Failures is capped, and the cap drops with each change so that long-time
 // waiters do not starve.
-func (r *Rivals) Learn(nodes int, holderOn func(node int) string, enough bool) {
+func (r *Contenders) Learn(nodes int, holderOn func(node int) string, enough bool) {
 	r.Failures++
-	r.First = Everyone
+	r.First = AllNodes
 	first := r.firstNode(nodes)
 	for i := range nodes {
 		n := (first + i) % nodes
