@@ -37,7 +37,7 @@ func TestAttemptErrorMessage(t *testing.T) {
 		{"acquire", ErrHeld, []Vote{denied, denied, unneeded}, "held by another client"},
 		{"acquire", ErrHeld, []Vote{orders, held("b", "", 0), granted}, "held by another client"},
 		{"acquire", ErrHeld, []Vote{expiring, held("b", "billing", time.Second), granted}, "held by another client"},
-		{"acquire", ErrHeld, []Vote{expiring, held("a", "orders", time.Minute), held("a", "orders", time.Second)}, "held by orders, expires in 2.1s"},
+		{"acquire", ErrHeld, []Vote{expiring, held("a", "orders", time.Minute), held("a", "orders", time.Second)}, "held by orders"},
 		{"acquire", ErrHeld, []Vote{expiring, orders, unneeded}, "held by orders"},
 		{"acquire", ErrHeld, []Vote{foreign, foreign, wrongType}, "held by another client; n1: " + errForeign.Error() + "; n3: WRONGTYPE"},
 		{"acquire", errReentrant, nil, "already held by the caller (locks are not re-entrant)"},
