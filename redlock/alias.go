@@ -42,7 +42,7 @@ type Facts = node.Facts
 // append-only file. See [node.Persistence].
 type Persistence = node.Persistence
 
-// ClockFacts holds the measured offset of a node's clock from the client's.
+// ClockFacts holds the measured offset of a node's clock from another clock.
 // See [node.ClockFacts].
 type ClockFacts = node.ClockFacts
 
@@ -84,8 +84,8 @@ type Severity = audit.Severity
 
 // Severities of audit findings, from most to least serious.
 const (
-	// Problem means that a node cannot vote, or violates an assumption of the
-	// [Config].
+	// Problem means that a node cannot vote, that a node violates an assumption
+	// of the [Config], or that there is no quorum.
 	Problem = audit.Problem
 	// Warning means that locking works now but may fail later, or that the audit
 	// could not complete a check.

@@ -34,8 +34,8 @@ type Config struct {
 	NodeTimeout time.Duration
 
 	// MaxTTL is the longest TTL that any client of these nodes may use; longer
-	// TTLs are rejected. All clients must use the same value. If zero, it is 30
-	// s. Unless DurableNodes is set, new and restarted nodes are quarantined
+	// TTLs are rejected. All clients must use the same value. If zero, it is
+	// 30 s. Unless DurableNodes is set, new and restarted nodes are quarantined
 	// for about this long, so prefer renewing a short TTL to raising MaxTTL.
 	MaxTTL time.Duration
 

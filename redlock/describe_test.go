@@ -44,7 +44,7 @@ func TestAttemptErrorMessage(t *testing.T) {
 		{"acquire", ErrNoQuorum, []Vote{granted, refused, failed(errSilent)}, "no quorum (1 of 3 nodes): n2: connection refused; n3: timeout"},
 		{"acquire", ErrNoQuorum, []Vote{refused, failed(errNotAsked), unneeded}, "no quorum (0 of 3 nodes): n1: connection refused"},
 		{"acquire", context.Canceled, []Vote{granted, denied, failed(errSilent)}, "context canceled (1 of 3 nodes succeeded): n2: denied; n3: no reply yet"},
-		{"acquire", ErrTooSlow, []Vote{granted, granted, unneeded}, "too slow: lease expired before a quorum granted it (2 of 3 nodes succeeded)"},
+		{"acquire", ErrTooSlow, []Vote{granted, granted, unneeded}, "too slow: TTL ran out before a quorum was reached (2 of 3 nodes succeeded)"},
 		{"extend", ErrLost, []Vote{denied, orders, unneeded}, "lease lost (0 of 3 nodes succeeded): n1: key not found; n2: held by orders (a)"},
 	} {
 		for i := range test.votes {

@@ -20,7 +20,7 @@
 // # Errors
 //
 // Use [errors.Is] to distinguish these cases:
-//   - [ErrHeld]: another client holds the lock. Wait, or retry later.
+//   - [ErrHeld]: another lease holds the lock. Wait, or retry later.
 //   - [ErrNoQuorum]: too few nodes are available. Alert an operator.
 //   - [ErrTooSlow]: acquiring the lock used up its TTL. Alert an operator, or
 //     use a longer TTL.
@@ -55,7 +55,9 @@
 //   - [Lease.Remaining] and the Err method of [Lease.Context] never report an
 //     expired lease as held, even after a system suspend or a step of the wall
 //     clock.
-//   - Failed attempts and ended leases leave no lock keys on reachable nodes.
+//   - Failed attempts and ended leases leave no lock keys on reachable nodes,
+//     except as described for [Lease.HandOver], [Locker.Resume] and
+//     [Locker.Close].
 //   - A node that is down, hung or slow delays no caller while a majority
 //     agrees.
 //   - A call on one key returns within [Config.NodeTimeout] after its context

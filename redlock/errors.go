@@ -11,11 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
-// Errors returned by this package wrap these values. Test for them with
-// [errors.Is].
+// These errors are usually wrapped. Test for them with [errors.Is].
 var (
-	// ErrHeld means that the lock is taken: too many nodes hold the key for
-	// other clients to leave a quorum, or the key changed holders between the
+	// ErrHeld means that the lock is taken: other leases hold the key on so many
+	// nodes that no quorum is possible, or the key changed holders between the
 	// last attempts. Wait, or retry later. Waiting does not help if the message
 	// says that the caller holds the lock itself, or that the key's value is
 	// not a lock.
@@ -27,9 +26,10 @@ var (
 	// [AttemptError.Votes] has the reason for each node. Alert an operator.
 	ErrNoQuorum = errors.New("redlock: no quorum")
 
-	// ErrTooSlow means that a quorum granted the lock, but so late that the
-	// lease had already expired.
-	ErrTooSlow = errors.New("redlock: too slow: lease expired before a quorum granted it")
+	// ErrTooSlow means that a quorum granted the request, but so late that none
+	// of the requested TTL was left. After [Lease.Extend], the lease keeps its
+	// previous expiry.
+	ErrTooSlow = errors.New("redlock: too slow: TTL ran out before a quorum was reached")
 
 	// ErrLost means that a lease expired, or that a majority of nodes no longer
 	// holds its key. Another client may have the lock, so stop the work.
@@ -46,7 +46,7 @@ var (
 	ErrInvalid = errors.New("redlock: invalid argument")
 )
 
-// errorPrefix starts the message of every error that the package returns.
+// errorPrefix starts the message of every error that the package creates.
 const errorPrefix = "redlock: "
 
 // unprefixed returns err's message for use inside another message.

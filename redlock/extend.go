@@ -115,7 +115,7 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 // client must not count until that grant has expired.
 func (l *Lease) restoreMissingKeys(extended *round, ttl time.Duration) {
 	extended.onReply(func(i int, reply Reply) {
-		if reply.Holder == "" && (reply.Vote == quorum.Denied || reply.Nothing) { // Nothing marks a quarantined node's denial
+		if reply.Holder == "" && (reply.Vote == quorum.Denied || reply.Nothing) { // reply.Nothing marks a quarantined node's denial
 			l.restoreKey(i, ttl)
 		}
 	})

@@ -34,8 +34,9 @@ type Trace struct {
 	Lost func(LostEvent)
 	// Released is called once per lease, by Release, HandOver or Close.
 	Released func(ReleaseEvent)
-	// Node is called when a connection to a node is established, fails or ends,
-	// and when a reachable node is excluded from voting.
+	// Node is called when a connection to a node is established or ends, when
+	// the first attempt to connect fails, and when a reachable node is excluded
+	// from voting. Failed reconnects and quarantines are not reported.
 	Node func(NodeEvent)
 }
 

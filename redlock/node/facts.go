@@ -78,12 +78,13 @@ type Persistence struct {
 	LastRewrite string `json:"last_rewrite,omitempty"`
 }
 
-// ClockFacts holds the measured offset of a node's clock from the client's.
+// ClockFacts holds the measured offset of a node's clock from another clock:
+// the client's in [Facts.Clock], and the median in audit.NodeReport.ClockOffset.
 type ClockFacts struct {
 	// AheadMS is how far the node's clock is ahead, in milliseconds. It is
 	// negative if the node's clock is behind.
 	AheadMS float64 `json:"ahead_ms"`
-	// WithinMS is the error bound of AheadMS: half the round trip, in
-	// milliseconds.
+	// WithinMS is the error bound of AheadMS, in milliseconds: half the round
+	// trip to each node whose clock is compared.
 	WithinMS float64 `json:"within_ms"`
 }
