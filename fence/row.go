@@ -35,8 +35,8 @@ type Row struct {
 	// case-sensitive and may be schema-qualified, as described for [Table].
 	Table string
 
-	// Where is an SQL condition that matches only this row, such as "product_id
-	// = $1".
+	// Where is an SQL condition that matches only this row, such as
+	// "product_id = $1".
 	Where string
 
 	// Args holds the values for the placeholders in Where, starting at $1.
@@ -62,8 +62,9 @@ type Row struct {
 // the row.
 //
 // After any other error, roll back tx. Such an error means that t or a name is
-// invalid, that the statement updated more than one row, or that the database
-// failed. Database errors can be inspected with [errors.As].
+// invalid, that the statement updated more than one row, that ctx is done, or
+// that the database returned an error. Database errors can be inspected with
+// [errors.As].
 //
 // Update blocks until other transactions that have written to the row end, or
 // until ctx is done.
@@ -108,7 +109,8 @@ func (r Row) Update(ctx context.Context, tx *sql.Tx, t Token, set, condition str
 // Refusal returns the reason that the caller's own conditional UPDATE with
 // fencing token t did not change the row. Call it after that statement, in the
 // same transaction. The error is never nil. It wraps [ErrStale],
-// [ErrCondition], [ErrNoRow] or a database error.
+// [ErrCondition], [ErrNoRow] or a database error, unless r.Table or r.Fence is
+// an invalid name.
 func (r Row) Refusal(ctx context.Context, tx *sql.Tx, t Token) error {
 	table, column, err := r.names()
 	if err != nil {

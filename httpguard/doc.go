@@ -10,8 +10,8 @@
 //
 // If both wrap one handler, Idempotent guards requests that have a key and
 // SubmitOnce guards the rest. Both need the caller's identity, so
-// authentication and authorization must run first. Compression middleware must
-// also wrap them.
+// authentication and authorization must run first. Compression middleware, if
+// used, must also run first.
 //
 // # Limitations
 //

@@ -31,15 +31,16 @@ const (
 // A client disconnect does not cancel the handler's context. The context is
 // canceled after the guard's ExecTimeout, or with cause
 // [idempotency.ErrLeaseLost] if the lease is lost. If the handler then returns
-// without writing a response, its effect is [Ambiguous]. If the handler panics,
-// the outcome is recorded as unknown and the panic propagates.
+// without writing a response, its effect is [Ambiguous], unless it passed
+// [NoEffect] to [Run.Means]. If the handler panics, the outcome is recorded as
+// unknown and the panic propagates.
 //
 // Authentication and authorization must run before this middleware, so that a
-// caller who has lost access cannot obtain a replay. Compression middleware
-// must also wrap it. Middleware that reads the request body must run after it.
-// A request whose body was already consumed is rejected with status 500, with
-// two exceptions: a parsed URL-encoded form is reconstructed, and a body of
-// unknown length may be treated as empty.
+// caller who has lost access cannot obtain a replay. Compression middleware, if
+// used, must also run before it. Middleware that reads the request body must
+// run after it. A request whose body was already consumed is rejected with
+// status 500, with two exceptions: a parsed URL-encoded form is reconstructed,
+// and a body of unknown length may be treated as empty.
 //
 // Idempotent returns an error if guard is nil or cfg is invalid. The error
 // names the invalid field and the accepted values.

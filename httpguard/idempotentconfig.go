@@ -109,9 +109,9 @@ type IdempotentConfig struct {
 
 	// StrictPersist replaces the handler's response with status 503 if storing
 	// it fails, unless it exceeded MaxResponse and was already sent. If false,
-	// the client receives the handler's response. Either way, retries find the
-	// key in progress until the lease expires, after which the Reconciler is
-	// called.
+	// the client receives the handler's response. Either way, retries may find
+	// the key in progress until the lease expires, after which the Reconciler
+	// is called.
 	//
 	// StrictPersist cannot be combined with RunDegraded.
 	StrictPersist bool

@@ -72,7 +72,8 @@ type SubmitConfig struct {
 	DocsURL string
 
 	// Decided, if non-nil, is called with the decision for each guarded request
-	// before the response is written. err is the reason the lock was not
+	// before the response is written, unless the request has no principal or
+	// its body is too large or unreadable. err is the reason the lock was not
 	// acquired, or nil. Use it to record metrics and to alert when the [Locker]
 	// is unavailable. It may be called concurrently and must not retain r.
 	Decided func(r *http.Request, d Decision, err error)
@@ -163,7 +164,7 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 // same principal, method, path, query and body, with bodies compared as by
 // [Fingerprint]. One request runs; the others immediately receive status 429
 // with problem details and Retry-After. GET, HEAD, OPTIONS and TRACE requests
-// pass through.
+// pass through, as do requests with an idempotency key unless cfg.Keyed is set.
 //
 // Unless cfg.Window is set, the lock is released in the background when the
 // handler returns or panics. The response does not wait for the release, so a

@@ -15,10 +15,10 @@ const maxPart = 255
 // empty.
 //
 // A Key is not a lock key: many operations can compete for one lock, and a
-// Key's record is kept for hours after any lease has expired.
+// Key's record is typically kept for hours after any lease has expired.
 type Key struct {
-	// Operation names the kind of operation, such as "orders" or "POST
-	// /orders".
+	// Operation names the kind of operation, such as "orders" or
+	// "POST /orders".
 	Operation string
 
 	// Principal identifies the user or tenant that made the request. It must be

@@ -10,8 +10,9 @@ import "context"
 //
 // A Reconciler returns [Happened], [DidNotHappen] or, if in doubt,
 // [CannotTell]. An error is treated as CannotTell. It runs under the new
-// owner's lease, and ctx is canceled if that lease is lost. It may be called
-// repeatedly and must not have side effects.
+// owner's lease, and ctx is canceled if that lease is lost or
+// [Config.ExecTimeout] elapses. It may be called repeatedly and must not have
+// side effects.
 //
 // # When DidNotHappen is safe
 //
@@ -47,8 +48,8 @@ const (
 // r. The record becomes SUCCESS and r is replayed to retries.
 func Happened(r Result) Verdict { return Verdict{kind: happened, result: r} }
 
-// DidNotHappen returns a Verdict stating that no earlier attempt took effect or
-// still can. See [Reconciler] for when this is safe.
+// DidNotHappen returns a Verdict stating that no earlier attempt took effect
+// and that none can take effect later. See [Reconciler] for when this is safe.
 func DidNotHappen() Verdict { return Verdict{kind: didNotHappen} }
 
 // CannotTell returns a Verdict stating that the outcome is unknown, with a

@@ -23,10 +23,10 @@ type SweepReport struct {
 // concurrently.
 //
 // Sweep stops at the first error and returns the counts so far. The error wraps
-// the context's error, [ErrStoreUnavailable], or [ErrInvalid] if limit is less
-// than 1, no Reconciler is configured, or the store does not implement
-// [Lister]. If ctx is canceled while a record is being reconciled, Sweep
-// finishes that record before returning.
+// [ErrInvalid] if limit is less than 1, no Reconciler is configured, or the
+// store does not implement [Lister]. Any other error wraps
+// [ErrStoreUnavailable] or the context's error. If ctx is canceled while a
+// record is being reconciled, Sweep finishes that record before returning.
 func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	var report SweepReport
 	lister, ok := g.store.(Lister)

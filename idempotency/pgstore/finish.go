@@ -55,9 +55,10 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 // ends. After the commit, the [idempotency.Func] should return the same result.
 //
 // If CompleteTx returns an error, tx must be rolled back.
-// [idempotency.ErrLeaseLost] means that the record was taken over or is already
-// complete, for example because an earlier commit succeeded but its reply was
-// lost. The Func should return that error; a retry will determine the outcome.
+// [idempotency.ErrLeaseLost] means that the record is missing, was taken over,
+// or is already complete, for example because an earlier commit succeeded but
+// its reply was lost. The Func should return that error; a retry will determine
+// the outcome.
 //
 // Under REPEATABLE READ or SERIALIZABLE isolation, CompleteTx or the commit may
 // fail with SQLSTATE 40001. The transaction can then be rolled back and
