@@ -68,7 +68,7 @@ func (v Verdict) String() string {
 	return "cannot_tell"
 }
 
-const noReconciler = "there is no Reconciler to ask"
+const noReconciler = "no Reconciler is configured"
 
 // reconcile returns the Reconciler's verdict on r, or CannotTell if there is no
 // Reconciler.
@@ -82,7 +82,7 @@ func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 		v = CannotTell(err.Error())
 	}
 	if v.kind == cannotTell && v.reason == "" {
-		v.reason = "the Reconciler could not tell"
+		v.reason = "the Reconciler could not determine the outcome"
 	}
 	g.config.Trace.reconciled(ctx, r, v, g.config.Clock.Now().Lower(begun), err)
 	return v
