@@ -47,8 +47,8 @@ type Instant struct {
 
 // Upper returns an upper bound on the time elapsed between since and t: the
 // longest interval measured by the monotonic, boot and wall clocks. Stepping
-// the wall clock forward increases the result. Stepping it back does not affect
-// the other two clocks.
+// the wall clock forward increases the result. Stepping it back cannot reduce
+// the result below the intervals measured by the other two clocks.
 func (t Instant) Upper(since Instant) time.Duration {
 	wall := t.at.Round(0).Sub(since.at.Round(0)) + t.slip - since.slip
 	return max(t.Lower(since), t.boot-since.boot, wall)

@@ -81,8 +81,8 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 
 // Lose simulates the loss of a lock by deleting key from all nodes. The key
 // must include any [redlock.Config.KeyPrefix]. Other clients can acquire the
-// lock immediately. The holder detects the loss at its next renewal; renewals
-// occur every third of the TTL.
+// lock immediately. The holder detects the loss when it next extends or
+// releases the lease. [redlock.Lease.KeepAlive] renews every third of the TTL.
 func (n Nodes) Lose(key string) {
 	for _, node := range n {
 		node.mem.Delete(key)

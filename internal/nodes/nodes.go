@@ -74,7 +74,7 @@ type Node struct {
 	Server
 	Admin Direct // unrestricted client that bypasses Proxy
 
-	Proxy *redisproc.Proxy // set by Relay; otherwise nil
+	Proxy *redisproc.Proxy // proxy in front of the server, or nil
 	Far   time.Duration    // round-trip latency that Proxy adds when there is no fault
 
 	fault  Fault  // current fault, or ""

@@ -199,7 +199,7 @@ var presets = map[string]string{
 }
 
 // Preset returns the named schedule for count nodes. need is the quarantine
-// period of a restarted node; successive restarts are spaced further apart.
+// period of a restarted node; successive restarts are need + 1s apart.
 func Preset(name string, count int, need time.Duration) (string, error) {
 	schedule, known := presets[name]
 	if !known {
