@@ -40,7 +40,7 @@ func TestBenchTakesReleasedFlags(t *testing.T) {
 	}
 }
 
-// jsonOf are commands by the name of the file with the fields that they write.
+// jsonCommands maps a fixture name to the command whose JSON fields it lists.
 var jsonOf = map[string]string{
 	"run":     "run -d 200ms -c 4 -fenced -json -",
 	"rate":    "run -n 20 -c 2 -rate 100 -rtt 1ms -busy 1 -json -",
@@ -78,10 +78,10 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 			cmd := exec.CommandContext(ctx, program, args...)
 			cmd.Stderr = &said
 			out, err := cmd.Output()
-			// How it went is not asked here, only what it says of it.
+			// Ignore the exit status: only the JSON fields matter here.
 			var all any
 			if bad := json.Unmarshal(out, &all); bad != nil {
-				t.Fatalf("%v: %v\n%s%s", bad, err, out, said.Bytes())
+				t.Fatalf("decoding output: %v (command error: %v)\n%s%s", bad, err, out, said.Bytes())
 			}
 			fields := map[string]bool{}
 			collect(fields, "", all)
@@ -101,8 +101,9 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 	}
 }
 
-// collect adds the path and the type of each value in v. What a list has is under
-// one path. What only a failure writes is up to the machine, and left out.
+// collectFields adds the path and type of each non-null leaf of v to fields.
+// All elements of an array share one path. Fields that appear only after a
+// failed operation are omitted, because they vary between runs.
 func collect(fields map[string]bool, path string, v any) {
 	switch v := v.(type) {
 	case map[string]any:

@@ -26,7 +26,7 @@ func TestMixedVersionsExcludeEachOther(t *testing.T) {
 		if err := os.CopyFS(dir, os.DirFS("client")); err != nil {
 			t.Fatal(err)
 		}
-		testExclusion(t, map[string]string{"then": build(t, dir, "GOWORK=off"), "now": current})
+		testExclusion(t, map[string]string{"released": build(t, dir, "GOWORK=off"), "current": current})
 	})
 }
 
@@ -53,7 +53,10 @@ func testExclusion(t *testing.T, programs map[string]string) {
 	}
 }
 
-// judge reads who was at the resource, in this order, and with which fence.
+// checkGrantLog checks the clients' log, which lists the version and fencing
+// token of each lease in order. Each version must have the expected number of
+// leases, the versions must interleave, and, if fenced is set, the fencing
+// tokens must increase.
 func judge(t *testing.T, log string, fenced bool, each int) {
 	text, err := os.ReadFile(log)
 	if err != nil {
@@ -71,14 +74,14 @@ func judge(t *testing.T, log string, fenced bool, each int) {
 			turns++
 		}
 		if fenced && fence <= last {
-			t.Errorf("%s got the fence %d, after %s had got %d", name, fence, before, last)
+			t.Errorf("%s client got fencing token %d after %s client got %d, want a larger token", name, fence, before, last)
 		}
 		before, last = name, fence
 	}
-	if grants["then"] != each || grants["now"] != each {
-		t.Errorf("grants are %v: want %d for each version", grants, each)
+	if grants["released"] != each || grants["current"] != each {
+		t.Errorf("grants = %v, want %d for each version", grants, each)
 	}
 	if turns < 3 {
-		t.Errorf("the versions took the lock one after the other, and never from each other")
+		t.Errorf("the versions ran sequentially, want interleaved leases")
 	}
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-// opens checks that store has what scene.Leave and scene.Requests left in it.
+// checkRecords checks that the current library can use the records that release
+// wrote to store for scene.Leave and scene.Requests. The recorded HTTP
+// responses have the body "then".
 func opens(t *testing.T, release past.Release, store idempotency.Store) {
 	t.Helper()
 	shop, err := scene.Shop(store, "now")
@@ -23,10 +25,10 @@ func opens(t *testing.T, release past.Release, store idempotency.Store) {
 	}
 	for _, r := range scene.Requests {
 		if a := r.Send(shop, r.Other); a.Code != 422 {
-			t.Errorf("%s: another request with its key gets %d %s, want 422", r.Name, a.Code, a.Body)
+			t.Errorf("%s: different body with the same key got %d %s, want 422", r.Name, a.Code, a.Body)
 		}
 		if a := r.Send(shop, r.Body); a.Code != 201 || a.Body.String() != "then" || a.Header().Get("Content-Type") != "text/plain" {
-			t.Errorf("%s: the same request gets %d %q, want the answer of then", r.Name, a.Code, a.Body)
+			t.Errorf("%s: retry got %d %q, want the stored response", r.Name, a.Code, a.Body)
 		}
 	}
 	if release.Format >= 2 {
@@ -67,15 +69,15 @@ func opens(t *testing.T, release past.Release, store idempotency.Store) {
 	} {
 		response, err := do(c.state)
 		if response != c.response || !errors.Is(err, c.err) {
-			t.Errorf("%s: %q, %v, want %q, %v", c.state, response, err, c.response, c.err)
+			t.Errorf("%s: Do = %q, %v, want %q, %v", c.state, response, err, c.response, c.err)
 		}
 		if slices.Contains(asked, c.state) != c.asks {
-			t.Errorf("%s: what became of it was asked: %v, want %v", c.state, !c.asks, c.asks)
+			t.Errorf("%s: reconciler called = %v, want %v", c.state, !c.asks, c.asks)
 		}
 	}
 }
 
-// counter is the fence that a node remembers: what it has that is a number.
+// fenceCounter returns a node's fence counter, which is its only integer value.
 func counter(t *testing.T, c *redis.Client) fence.Token {
 	t.Helper()
 	keys, err := c.Keys(t.Context(), "*").Result()
@@ -87,6 +89,6 @@ func counter(t *testing.T, c *redis.Client) fence.Token {
 			return fence.Token(n)
 		}
 	}
-	t.Fatalf("none of %q is a counter", keys)
+	t.Fatalf("no fence counter among keys %q", keys)
 	return 0
 }

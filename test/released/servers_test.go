@@ -9,7 +9,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// startNodes starts n servers that end with the test, and returns their URLs.
+// startNodes starts n Redis servers and returns their URLs. The servers stop
+// when the test ends.
 func startNodes(t *testing.T, n int) (urls []string) {
 	t.Helper()
 	for range n {
@@ -23,7 +24,7 @@ func startNodes(t *testing.T, n int) (urls []string) {
 	return urls
 }
 
-// client is a connection to the server at a URL.
+// newClient returns a client that is connected to url until the test ends.
 func client(t *testing.T, url string) *redis.Client {
 	t.Helper()
 	options, err := redis.ParseURL(url)

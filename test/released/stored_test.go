@@ -50,7 +50,7 @@ func restoreNodes(t *testing.T, release past.Release) []string {
 	return urls
 }
 
-func TestStoredInRedisOpens(t *testing.T) {
+func TestStoredRedisDataRemainsUsable(t *testing.T) {
 	redisproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
 		server := client(t, startNodes(t, 1)[0])
@@ -66,7 +66,7 @@ func TestStoredInRedisOpens(t *testing.T) {
 	})
 }
 
-func TestStoredInPostgresOpens(t *testing.T) {
+func TestStoredPostgresDataRemainsUsable(t *testing.T) {
 	pgproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
 		server, err := pgproc.Start(t.Context())
@@ -79,9 +79,9 @@ func TestStoredInPostgresOpens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Programs may run it at each start.
+		// Applications may apply the schemas on every start.
 		if _, err := db.ExecContext(t.Context(), store.Schema()+";"+fence.Schema); err != nil {
-			t.Fatalf("the schemas of today beside the tables of then: %v", err)
+			t.Fatalf("applying the current schemas to the released tables: %v", err)
 		}
 		opens(t, release, store)
 
@@ -102,13 +102,14 @@ func TestStoredInPostgresOpens(t *testing.T) {
 				return row.Update(t.Context(), tx, f, "available = available - 1", "available >= 1")
 			})
 			if !errors.Is(err, want) {
-				t.Errorf("a write to the row with fence %d: %v, want %v", f, err, want)
+				t.Errorf("Update with fencing token %d = %v, want %v", f, err, want)
 			}
 		}
 	})
 }
 
-// rises checks that a resource remembers the fence that came to it.
+// checkFencing checks that a resource starts at the recorded fencing token and
+// rejects tokens below the highest that it has accepted.
 func rises(t *testing.T, claim func(fence.Token) error) {
 	t.Helper()
 	for _, c := range []struct {
@@ -116,12 +117,12 @@ func rises(t *testing.T, claim func(fence.Token) error) {
 		want  error
 	}{{scene.Fence - 1, fence.ErrStale}, {scene.Fence, nil}, {scene.Fence + 1, nil}, {scene.Fence, fence.ErrStale}} {
 		if err := claim(c.fence); !errors.Is(err, c.want) {
-			t.Errorf("a claim with fence %d: %v, want %v", c.fence, err, c.want)
+			t.Errorf("Claim with fencing token %d = %v, want %v", c.fence, err, c.want)
 		}
 	}
 }
 
-// restored is a database with what the file says.
+// restoreDatabase opens the database at dsn and loads the SQL dump in file.
 func restored(t *testing.T, dsn, file string) *sql.DB {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -138,16 +139,17 @@ func restored(t *testing.T, dsn, file string) *sql.DB {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	// What pg_dump sets is for its own session.
+	// Reset the dump's session settings before the connection returns to the
+	// pool.
 	if _, err := conn.ExecContext(t.Context(), string(text)+";\nRESET ALL"); err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}
 	return db
 }
 
-// The counters alone say what the next fence is: the clock of this client is years
-// behind.
-func TestStoredLocksHoldAndFencesGoOn(t *testing.T) {
+// The client's clock is 50 years behind, so only the stored fence counters
+// determine the next fencing token.
+func TestStoredLocksAndFenceCountersAreHonored(t *testing.T) {
 	redisproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
 		urls := restoreNodes(t, release)
@@ -165,12 +167,13 @@ func TestStoredLocksHoldAndFencesGoOn(t *testing.T) {
 		locks := map[string]*redlock.Locker{scene.Locked: fenced, scene.Plain: plain}
 		var highest fence.Token
 		var nodes []*redis.Client
-		// ends has the locks end when it suits the test, and not the machine.
+		// Expire the locks explicitly, so that the test does not depend on
+		// timing.
 		ends := func(in time.Duration) {
 			for _, node := range nodes {
 				for key := range locks {
 					if held, err := node.PExpire(t.Context(), key, in).Result(); err != nil || !held {
-						t.Fatalf("%s on a node: held %v, %v", key, held, err)
+						t.Fatalf("PEXPIRE %s = %v, %v, want true, nil", key, held, err)
 					}
 				}
 			}
@@ -182,7 +185,7 @@ func TestStoredLocksHoldAndFencesGoOn(t *testing.T) {
 		}
 		for key, l := range locks {
 			if _, err := l.TryAcquire(t.Context(), key); !errors.Is(err, redlock.ErrHeld) {
-				t.Errorf("%s, which is held: %v, want %v", key, err, redlock.ErrHeld)
+				t.Errorf("TryAcquire(%q) = %v, want %v", key, err, redlock.ErrHeld)
 			}
 		}
 		ends(time.Millisecond)
@@ -192,7 +195,7 @@ func TestStoredLocksHoldAndFencesGoOn(t *testing.T) {
 				t.Fatal(err)
 			}
 			if l == fenced && lease.Fence() <= highest {
-				t.Errorf("the fence %d comes after %d", lease.Fence(), highest)
+				t.Errorf("Fence = %d, want more than the stored counter %d", lease.Fence(), highest)
 			}
 		}
 	})

@@ -1,6 +1,7 @@
-// Command client takes a lock again and again, and in between is at a resource
-// that notices when two are there: a directory that only one can make. It is built
-// beside the library of today and beside that of an earlier commit.
+// Command client repeatedly acquires a lock and, while holding it, creates and
+// removes a directory. Creation fails if another process is in the critical
+// section. Tests build the command against both the current and a released
+// version of the library.
 //
 //	client DIRECTORY NAME FENCED ROUNDS URL...
 package main
@@ -32,7 +33,7 @@ func compete(ctx context.Context, dir, name string, fenced bool, rounds string, 
 		return err
 	}
 	cfg := redlock.Config{TTL: 20 * time.Second, Fenced: fenced, DurableNodes: true}
-	if own := reflect.ValueOf(&cfg).Elem().FieldByName("Name"); own.IsValid() { // not in the earliest
+	if own := reflect.ValueOf(&cfg).Elem().FieldByName("Name"); own.IsValid() { // the first release has no Config.Name
 		own.SetString(name)
 	}
 	locker, err := redlock.Dial(urls, cfg)
@@ -52,17 +53,17 @@ func compete(ctx context.Context, dir, name string, fenced bool, rounds string, 
 		}
 		inside := filepath.Join(dir, "inside")
 		if err := os.Mkdir(inside, 0o755); err != nil {
-			return fmt.Errorf("another holds the lock as well: %w", err)
+			return fmt.Errorf("another process is in the critical section: %w", err)
 		}
 		fmt.Fprintln(log, name, int64(lease.Fence()))
-		time.Sleep(time.Millisecond) // so that others try meanwhile
+		time.Sleep(time.Millisecond) // let other processes contend for the lock
 		if err := os.Remove(inside); err != nil {
 			return err
 		}
 		if err := lease.Release(ctx); err != nil {
 			return err
 		}
-		time.Sleep(time.Millisecond) // and have a turn
+		time.Sleep(time.Millisecond) // let another process acquire the lock
 	}
 	return nil
 }

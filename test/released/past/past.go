@@ -1,4 +1,4 @@
-// Package past gives tests the tree as it was at an earlier commit.
+// Package past lists earlier releases and checks out their source for tests.
 package past
 
 import (
@@ -14,10 +14,11 @@ import (
 
 // A Release is a version that the working tree must remain compatible with.
 type Release struct {
+	// Commit is the full hash of the released commit.
 	Commit string
 
 	// Format is the version of the stored data. Format 2 adds holder names,
-	// hand-over tokens, and content fingerprints of forms and compressed bodies.
+	// handover tokens, and content fingerprints of forms and compressed bodies.
 	Format int
 
 	// Modules lists the directories of the modules whose black-box tests must pass.
@@ -36,11 +37,13 @@ func Latest() Release { return Releases[len(Releases)-1] }
 // Name returns the abbreviated commit hash, which names subtests and fixtures.
 func (r Release) Name() string { return r.Commit[:7] }
 
-// ErrNoHistory says that a clone lacks the commit that was asked for.
-var ErrNoHistory = errors.New("the commit is not in this clone: git fetch --unshallow brings it")
+// ErrNoHistory is returned by [Checkout] if the clone lacks the requested
+// commit.
+var ErrNoHistory = errors.New("commit not found in this clone; run git fetch --unshallow")
 
-// Checkout writes the tree of commit into dir, which need not be there. It
-// changes nothing of the repository around the working directory.
+// Checkout writes the files of commit to dir, creating dir if necessary. It
+// reads the repository that contains the working directory and does not modify
+// it.
 func Checkout(ctx context.Context, commit, dir string) error {
 	if _, err := git(ctx, "", "cat-file", "-e", commit+"^{commit}"); err != nil {
 		return errors.Join(fmt.Errorf("%s: %w", commit, ErrNoHistory), err)
@@ -48,7 +51,7 @@ func Checkout(ctx context.Context, commit, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	// An index of its own, so that the repository's stays as it is.
+	// Use a temporary index to leave the repository's index unchanged.
 	index := filepath.Join(dir, ".index")
 	defer os.Remove(index)
 	if _, err := git(ctx, index, "read-tree", commit); err != nil {
@@ -58,7 +61,7 @@ func Checkout(ctx context.Context, commit, dir string) error {
 	return err
 }
 
-// Root is the top directory of the repository around the working directory.
+// Root returns the root of the repository that contains the working directory.
 func Root(ctx context.Context) (string, error) {
 	root, err := git(ctx, "", "rev-parse", "--show-toplevel")
 	return strings.TrimSpace(root), err
@@ -66,7 +69,7 @@ func Root(ctx context.Context) (string, error) {
 
 func git(ctx context.Context, index string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", args...)
-	if args[0] == "checkout-index" { // it takes the directory it is in for a limit
+	if args[0] == "checkout-index" { // covers only files below its working directory
 		root, err := Root(ctx)
 		if err != nil {
 			return "", err

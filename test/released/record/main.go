@@ -72,7 +72,7 @@ func nodes(ctx context.Context, dir string) error {
 		if err != nil {
 			return err
 		}
-		// Not closed before the end, which would release what is to be written down.
+		// Close releases the locks, so it must run after they are saved.
 		defer locker.Close(ctx)
 		if leases[key], err = locker.Acquire(ctx, key); err != nil {
 			return err
@@ -80,7 +80,8 @@ func nodes(ctx context.Context, dir string) error {
 	}
 	for i, client := range clients {
 		defer client.Close()
-		// A majority was enough for the leases; the last node may still be on its way.
+		// Acquire waits only for a quorum, so this node may not have the keys
+		// yet.
 		for keys := int64(0); keys < 3; {
 			var err error
 			if keys, err = client.DBSize(ctx).Result(); err != nil {
@@ -129,7 +130,8 @@ func inRedis(ctx context.Context, file string) error {
 	)
 }
 
-// fill leaves a record of every state and one of every kind of request.
+// populateStore creates a record in each state and one for each of
+// scene.Requests.
 func fill(ctx context.Context, store idempotency.Store) error {
 	shop, err := scene.Shop(store, "then")
 	if err != nil {

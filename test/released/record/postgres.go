@@ -59,7 +59,7 @@ func inPostgres(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
-	// Without comments, empty lines and psql's own commands.
+	// Remove comments, empty lines and psql meta-commands.
 	text = regexp.MustCompile(`(?m)^(--.*|\\.*|)\n`).ReplaceAll(text, nil)
 	return os.WriteFile(file, text, 0o644)
 }

@@ -1,5 +1,7 @@
-// Package scene is what a program of users leaves in their servers: fixtures are
-// written with it by the library as it was, and read with it by that of today.
+// Package scene defines the sample application behind the stored-data fixtures.
+// A released version of the library runs it to record the fixtures, and the
+// current version runs it to read them. The fixtures depend on the keys, bodies
+// and other values in this package, so those must not change.
 package scene
 
 import (
@@ -11,33 +13,38 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// The fences that the resources have seen, and the key that leases are of.
 const (
-	Fence  = 41
+	// Fence is the fencing token stored in each recorded resource.
+	Fence = 41
+
+	// Locked is the key of the recorded fenced lock.
 	Locked = "stock:42"
-	Plain  = "plain:1"
+
+	// Plain is the key of the recorded unfenced lock.
+	Plain = "plain:1"
 )
 
 // Holder is the Config.Name of the recorded leases, since format 2. It contains
-// both separators used in hand-over tokens.
+// both separators used in handover tokens.
 const Holder = "shop/orders-7 zürich"
 
 // A Lease holds the values returned by a recorded lease's methods.
 type Lease struct {
-	Token    string
-	Fence    int64
-	HandOver string
+	Token    string // lock token
+	Fence    int64  // fencing token, or zero if the lease is unfenced
+	HandOver string // handover token
 }
 
-// Key is that of a record in a state.
+// Key returns the idempotency key of the sample record in the named state.
 func Key(state string) idempotency.Key {
 	return idempotency.Key{Operation: "pay: 100%", Principal: "ü{1}", Value: state}
 }
 
-// Print is the fingerprint of every record that Key names.
+// Print is the request fingerprint of every record that [Leave] creates.
 const Print = "v1:0123456789abcdef"
 
-// Guard is that of the program, with its way to find out what became of a run.
+// Guard returns the application's guard, which encrypts responses with a fixed
+// key. The reconciler may be nil.
 func Guard(store idempotency.Store, ask idempotency.Reconciler) (*idempotency.Guard, error) {
 	seal, err := idempotency.NewSeal(idempotency.SealKey{ID: "k1", Key: []byte("0123456789abcdef0123456789abcdef")})
 	if err != nil {
@@ -48,7 +55,9 @@ func Guard(store idempotency.Store, ask idempotency.Reconciler) (*idempotency.Gu
 	})
 }
 
-// Leave leaves a record in every state that there is.
+// Leave creates a record in store for each of the states "done", "tombstone",
+// "unknown", "running", "died" (lease expired) and "died twice". [Key] returns
+// their keys.
 func Leave(ctx context.Context, store idempotency.Store) error {
 	guard, err := Guard(store, nil)
 	if err != nil {
@@ -79,6 +88,6 @@ func Leave(ctx context.Context, store idempotency.Store) error {
 	if err := errors.Join(claim("running", Life/2), claim("died", time.Millisecond), claim("died twice", time.Millisecond)); err != nil {
 		return err
 	}
-	time.Sleep(50 * time.Millisecond) // by the server's clock, so nothing tells
+	time.Sleep(50 * time.Millisecond) // let the 1ms leases expire on the server's clock
 	return claim("died twice", time.Millisecond)
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Save writes down all that a server holds, as commands that any version takes:
-// one a line, each word quoted as Go does.
+// Save writes all keys of a server to file, as commands that any Redis version
+// accepts. Each line holds one command, with each word quoted as a Go string.
+// Save returns an error if a key is neither a string nor a hash.
 func Save(ctx context.Context, client *redis.Client, file string) error {
 	keys, err := client.Keys(ctx, "*").Result()
 	if err != nil {
@@ -61,8 +62,8 @@ func Save(ctx context.Context, client *redis.Client, file string) error {
 	return os.WriteFile(file, []byte(text.String()), 0o644)
 }
 
-// Restore gives a server what Save has written down. What was to last for a while
-// lasts as long from now.
+// Restore runs the commands in a file written by [Save]. Each key gets the TTL
+// that remained when it was saved.
 func Restore(ctx context.Context, client *redis.Client, file string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {

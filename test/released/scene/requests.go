@@ -12,22 +12,24 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// A Request is one that a client sends with a key, and sends again.
+// A Request describes a POST request with an idempotency key.
 type Request struct {
-	Name   string // and its key
-	Target string
-	Type   string
-	Body   string
-	Gzip   bool
+	Name   string // test case name and idempotency key
+	Target string // URL path and query
+	Type   string // Content-Type header, omitted if empty
+	Body   string // uncompressed body
+	Gzip   bool   // whether to compress the body
 
-	// Other is a body of another request, "" where there is none.
+	// Other is a different body, which must be rejected if sent with the same
+	// key. It is empty in [Reencoded].
 	Other string
 }
 
 const parts = "--b\r\nContent-Disposition: form-data; name=\"n\"\r\n\r\n1\r\n--b\r\n" +
 	"Content-Disposition: form-data; name=\"f\"; filename=\"a.txt\"\r\nContent-Type: text/plain\r\n\r\nsome text\r\n--b--\r\n"
 
-// Requests are of many kinds, since each kind may be compared in a way of its own.
+// Requests lists the recorded requests. It covers many content types and
+// encodings, because each may be fingerprinted differently.
 var Requests = []Request{
 	{Name: "json", Target: "/orders", Type: "application/json", Body: `{"sku": "a", "n": 1.0}`, Other: `{"sku": "a", "n": 2}`},
 	{Name: "json-numbers", Target: "/orders", Type: "application/json", Body: `[1234567890123456789, 1e3, -0.10]`, Other: `[1234567890123456788, 1e3, -0.10]`},
@@ -54,7 +56,8 @@ var Reencoded = []Request{
 	{Name: "text-gzip", Target: "/orders", Type: "text/plain", Body: "one"},
 }
 
-// Send has handler answer r, with its own body or another.
+// Send sends r to handler, with body in place of r.Body, and returns the
+// response.
 func (r Request) Send(handler http.Handler, body string) *httptest.ResponseRecorder {
 	if r.Gzip {
 		var packed bytes.Buffer
@@ -76,7 +79,9 @@ func (r Request) Send(handler http.Handler, body string) *httptest.ResponseRecor
 	return answer
 }
 
-// Shop answers each request with what it is told to say, once.
+// Shop returns an idempotent handler that responds to each new request with
+// status 201 and the given body. Retries receive the response recorded in
+// store.
 func Shop(store idempotency.Store, says string) (http.Handler, error) {
 	guard, err := idempotency.New(store, idempotency.Config{Retention: Life, Holder: "a program"})
 	if err != nil {
@@ -95,5 +100,6 @@ func Shop(store idempotency.Store, says string) (http.Handler, error) {
 	})), nil
 }
 
-// Life is how long records are kept: longer than anybody keeps this test.
+// Life is the retention period of the records. It is long enough that the
+// fixtures never expire in practice.
 const Life = 100 * 365 * 24 * time.Hour
