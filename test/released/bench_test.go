@@ -41,7 +41,7 @@ func TestBenchTakesReleasedFlags(t *testing.T) {
 }
 
 // jsonCommands maps a fixture name to the command whose JSON fields it lists.
-var jsonOf = map[string]string{
+var jsonCommands = map[string]string{
 	"run":     "run -d 200ms -c 4 -fenced -json -",
 	"rate":    "run -n 20 -c 2 -rate 100 -rtt 1ms -busy 1 -json -",
 	"locks":   "locks -json - -nodes ",
@@ -63,7 +63,7 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 	if program == "" {
 		program = build(t, benchDir)
 	}
-	for name, command := range jsonOf {
+	for name, command := range jsonCommands {
 		t.Run(name, func(t *testing.T) {
 			args := strings.Fields(command)
 			switch name {
@@ -74,17 +74,17 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
-			var said bytes.Buffer
+			var stderr bytes.Buffer
 			cmd := exec.CommandContext(ctx, program, args...)
-			cmd.Stderr = &said
+			cmd.Stderr = &stderr
 			out, err := cmd.Output()
 			// Ignore the exit status: only the JSON fields matter here.
 			var all any
-			if bad := json.Unmarshal(out, &all); bad != nil {
-				t.Fatalf("decoding output: %v (command error: %v)\n%s%s", bad, err, out, said.Bytes())
+			if decodeErr := json.Unmarshal(out, &all); decodeErr != nil {
+				t.Fatalf("decoding output: %v (command error: %v)\n%s%s", decodeErr, err, out, stderr.Bytes())
 			}
 			fields := map[string]bool{}
-			collect(fields, "", all)
+			collectFields(fields, "", all)
 			file := name + ".json.txt"
 			if *recordJSON != "" {
 				maps.DeleteFunc(fields, func(field string, _ bool) bool { return optionalField.MatchString(field) })
@@ -104,17 +104,17 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 // collectFields adds the path and type of each non-null leaf of v to fields.
 // All elements of an array share one path. Fields that appear only after a
 // failed operation are omitted, because they vary between runs.
-func collect(fields map[string]bool, path string, v any) {
+func collectFields(fields map[string]bool, path string, v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		for name, value := range v {
 			if at := path + "." + name; !strings.Contains(at, ".first_error") && at != ".timeline[].failed" {
-				collect(fields, at, value)
+				collectFields(fields, at, value)
 			}
 		}
 	case []any:
 		for _, value := range v {
-			collect(fields, path+"[]", value)
+			collectFields(fields, path+"[]", value)
 		}
 	case nil:
 	default:

@@ -48,7 +48,7 @@ func testExclusion(t *testing.T, programs map[string]string) {
 				}
 			}
 			all.Wait()
-			judge(t, filepath.Join(dir, "log"), fenced, rounds*2)
+			checkGrantLog(t, filepath.Join(dir, "log"), fenced, rounds*2)
 		})
 	}
 }
@@ -57,7 +57,7 @@ func testExclusion(t *testing.T, programs map[string]string) {
 // token of each lease in order. Each version must have the expected number of
 // leases, the versions must interleave, and, if fenced is set, the fencing
 // tokens must increase.
-func judge(t *testing.T, log string, fenced bool, each int) {
+func checkGrantLog(t *testing.T, log string, fenced bool, each int) {
 	text, err := os.ReadFile(log)
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 // checkRecords checks that the current library can use the records that release
 // wrote to store for scene.Leave and scene.Requests. The recorded HTTP
 // responses have the body "then".
-func opens(t *testing.T, release past.Release, store idempotency.Store) {
+func checkRecords(t *testing.T, release past.Release, store idempotency.Store) {
 	t.Helper()
 	shop, err := scene.Shop(store, "now")
 	if err != nil {
@@ -39,9 +39,9 @@ func opens(t *testing.T, release past.Release, store idempotency.Store) {
 		}
 	}
 
-	var asked []string
+	var reconciled []string
 	guard, err := scene.Guard(store, func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
-		asked = append(asked, r.Key.Value)
+		reconciled = append(reconciled, r.Key.Value)
 		return idempotency.DidNotHappen(), nil
 	})
 	if err != nil {
@@ -57,28 +57,28 @@ func opens(t *testing.T, release past.Release, store idempotency.Store) {
 	for _, c := range []struct {
 		state, response string
 		err             error
-		asks            bool
+		reconciles      bool
 	}{
 		{state: "done", response: "paid\x00"},
 		{state: "tombstone", err: idempotency.ErrNotReplayable},
 		{state: "running", err: idempotency.ErrInProgress},
-		{state: "unknown", response: "run now", asks: true},
-		{state: "died", response: "run now", asks: true},
-		{state: "died twice", response: "run now", asks: true},
+		{state: "unknown", response: "run now", reconciles: true},
+		{state: "died", response: "run now", reconciles: true},
+		{state: "died twice", response: "run now", reconciles: true},
 		{state: "free", response: "run now"},
 	} {
 		response, err := do(c.state)
 		if response != c.response || !errors.Is(err, c.err) {
 			t.Errorf("%s: Do = %q, %v, want %q, %v", c.state, response, err, c.response, c.err)
 		}
-		if slices.Contains(asked, c.state) != c.asks {
-			t.Errorf("%s: reconciler called = %v, want %v", c.state, !c.asks, c.asks)
+		if slices.Contains(reconciled, c.state) != c.reconciles {
+			t.Errorf("%s: reconciler called = %v, want %v", c.state, !c.reconciles, c.reconciles)
 		}
 	}
 }
 
 // fenceCounter returns a node's fence counter, which is its only integer value.
-func counter(t *testing.T, c *redis.Client) fence.Token {
+func fenceCounter(t *testing.T, c *redis.Client) fence.Token {
 	t.Helper()
 	keys, err := c.Keys(t.Context(), "*").Result()
 	if err != nil {

@@ -25,7 +25,7 @@ func startNodes(t *testing.T, n int) (urls []string) {
 }
 
 // newClient returns a client that is connected to url until the test ends.
-func client(t *testing.T, url string) *redis.Client {
+func newClient(t *testing.T, url string) *redis.Client {
 	t.Helper()
 	options, err := redis.ParseURL(url)
 	if err != nil {

@@ -37,7 +37,7 @@ func restoreNodes(t *testing.T, release past.Release) []string {
 	t.Helper()
 	urls := startNodes(t, 3)
 	for i, url := range urls {
-		node := client(t, url)
+		node := newClient(t, url)
 		if err := scene.Restore(t.Context(), node, storedFile(release, fmt.Sprintf("node%d.redis", i+1))); err != nil {
 			t.Fatal(err)
 		}
@@ -53,16 +53,16 @@ func restoreNodes(t *testing.T, release past.Release) []string {
 func TestStoredRedisDataRemainsUsable(t *testing.T) {
 	redisproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
-		server := client(t, startNodes(t, 1)[0])
+		server := newClient(t, startNodes(t, 1)[0])
 		if err := scene.Restore(t.Context(), server, storedFile(release, "records.redis")); err != nil {
 			t.Fatal(err)
 		}
-		opens(t, release, redisstore.New(server, redisstore.Config{}))
+		checkRecords(t, release, redisstore.New(server, redisstore.Config{}))
 
 		run := fence.Redis(func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
 			return server.Eval(ctx, script, keys, args...).Result()
 		})
-		rises(t, func(f fence.Token) error { return run.Claim(t.Context(), "fence:stock:42", f) })
+		checkFencing(t, func(f fence.Token) error { return run.Claim(t.Context(), "fence:stock:42", f) })
 	})
 }
 
@@ -74,7 +74,7 @@ func TestStoredPostgresDataRemainsUsable(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { server.Close() })
-		db := restored(t, server.DSN("postgres"), storedFile(release, "records.sql"))
+		db := restoreDatabase(t, server.DSN("postgres"), storedFile(release, "records.sql"))
 		store, err := pgstore.New(db, pgstore.Config{})
 		if err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func TestStoredPostgresDataRemainsUsable(t *testing.T) {
 		if _, err := db.ExecContext(t.Context(), store.Schema()+";"+fence.Schema); err != nil {
 			t.Fatalf("applying the current schemas to the released tables: %v", err)
 		}
-		opens(t, release, store)
+		checkRecords(t, release, store)
 
 		in := func(do func(tx *sql.Tx) error) error {
 			tx, err := db.BeginTx(t.Context(), nil)
@@ -93,7 +93,7 @@ func TestStoredPostgresDataRemainsUsable(t *testing.T) {
 			defer tx.Rollback()
 			return errors.Join(do(tx), tx.Commit())
 		}
-		rises(t, func(f fence.Token) error {
+		checkFencing(t, func(f fence.Token) error {
 			return in(func(tx *sql.Tx) error { return fence.Table("").Claim(t.Context(), tx, "stock:42", f) })
 		})
 		row := fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{42}}
@@ -110,7 +110,7 @@ func TestStoredPostgresDataRemainsUsable(t *testing.T) {
 
 // checkFencing checks that a resource starts at the recorded fencing token and
 // rejects tokens below the highest that it has accepted.
-func rises(t *testing.T, claim func(fence.Token) error) {
+func checkFencing(t *testing.T, claim func(fence.Token) error) {
 	t.Helper()
 	for _, c := range []struct {
 		fence fence.Token
@@ -123,7 +123,7 @@ func rises(t *testing.T, claim func(fence.Token) error) {
 }
 
 // restoreDatabase opens the database at dsn and loads the SQL dump in file.
-func restored(t *testing.T, dsn, file string) *sql.DB {
+func restoreDatabase(t *testing.T, dsn, file string) *sql.DB {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -169,7 +169,7 @@ func TestStoredLocksAndFenceCountersAreHonored(t *testing.T) {
 		var nodes []*redis.Client
 		// Expire the locks explicitly, so that the test does not depend on
 		// timing.
-		ends := func(in time.Duration) {
+		expireLocks := func(in time.Duration) {
 			for _, node := range nodes {
 				for key := range locks {
 					if held, err := node.PExpire(t.Context(), key, in).Result(); err != nil || !held {
@@ -179,16 +179,16 @@ func TestStoredLocksAndFenceCountersAreHonored(t *testing.T) {
 			}
 		}
 		for _, url := range urls {
-			node := client(t, url)
+			node := newClient(t, url)
 			nodes = append(nodes, node)
-			highest = max(highest, counter(t, node))
+			highest = max(highest, fenceCounter(t, node))
 		}
 		for key, l := range locks {
 			if _, err := l.TryAcquire(t.Context(), key); !errors.Is(err, redlock.ErrHeld) {
 				t.Errorf("TryAcquire(%q) = %v, want %v", key, err, redlock.ErrHeld)
 			}
 		}
-		ends(time.Millisecond)
+		expireLocks(time.Millisecond)
 		for key, l := range locks {
 			lease, err := l.Acquire(t.Context(), key)
 			if err != nil {

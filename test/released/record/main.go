@@ -40,21 +40,21 @@ func record(ctx context.Context, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	if err := nodes(ctx, dir); err != nil {
+	if err := recordLocks(ctx, dir); err != nil {
 		return fmt.Errorf("nodes: %w", err)
 	}
-	if err := inRedis(ctx, filepath.Join(dir, "records.redis")); err != nil {
+	if err := recordRedis(ctx, filepath.Join(dir, "records.redis")); err != nil {
 		return fmt.Errorf("records in Redis: %w", err)
 	}
-	if err := inPostgres(ctx, filepath.Join(dir, "records.sql")); err != nil {
+	if err := recordPostgres(ctx, filepath.Join(dir, "records.sql")); err != nil {
 		return fmt.Errorf("records in PostgreSQL: %w", err)
 	}
 	return nil
 }
 
-// nodes records a fenced and an unfenced lock on three nodes, and the tokens
+// recordLocks records a fenced and an unfenced lock on three nodes, and the tokens
 // needed to resume them.
-func nodes(ctx context.Context, dir string) error {
+func recordLocks(ctx context.Context, dir string) error {
 	var urls []string
 	var clients []*redis.Client
 	for range 3 {
@@ -112,7 +112,7 @@ func saveLeases(leases map[string]*redlock.Lease, file string) error {
 	return os.WriteFile(file, append(data, '\n'), 0o644)
 }
 
-func inRedis(ctx context.Context, file string) error {
+func recordRedis(ctx context.Context, file string) error {
 	server, err := redisproc.Start(ctx, redisproc.Options{})
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func inRedis(ctx context.Context, file string) error {
 		return client.Eval(ctx, script, keys, args...).Result()
 	})
 	return errors.Join(
-		fill(ctx, redisstore.New(client, redisstore.Config{})),
+		populateStore(ctx, redisstore.New(client, redisstore.Config{})),
 		run.Claim(ctx, "fence:stock:42", scene.Fence),
 		scene.Save(ctx, client, file),
 	)
@@ -132,14 +132,14 @@ func inRedis(ctx context.Context, file string) error {
 
 // populateStore creates a record in each state and one for each of
 // scene.Requests.
-func fill(ctx context.Context, store idempotency.Store) error {
+func populateStore(ctx context.Context, store idempotency.Store) error {
 	shop, err := scene.Shop(store, "then")
 	if err != nil {
 		return err
 	}
 	for _, r := range scene.Requests {
-		if answer := r.Send(shop, r.Body); answer.Code != 201 {
-			return fmt.Errorf("%s: %d %s", r.Name, answer.Code, answer.Body)
+		if resp := r.Send(shop, r.Body); resp.Code != 201 {
+			return fmt.Errorf("%s: %d %s", r.Name, resp.Code, resp.Body)
 		}
 	}
 	return scene.Leave(ctx, store)

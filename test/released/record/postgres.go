@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-func inPostgres(ctx context.Context, file string) error {
+func recordPostgres(ctx context.Context, file string) error {
 	server, err := pgproc.Start(ctx)
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func inPostgres(ctx context.Context, file string) error {
 		fence.Table("").Claim(ctx, tx, "stock:42", scene.Fence),
 		row.Update(ctx, tx, scene.Fence, "available = available - 1", "available >= 1"),
 		tx.Commit(),
-		fill(ctx, store),
+		populateStore(ctx, store),
 	); err != nil {
 		return err
 	}

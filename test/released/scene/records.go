@@ -45,13 +45,13 @@ const Print = "v1:0123456789abcdef"
 
 // Guard returns the application's guard, which encrypts responses with a fixed
 // key. The reconciler may be nil.
-func Guard(store idempotency.Store, ask idempotency.Reconciler) (*idempotency.Guard, error) {
+func Guard(store idempotency.Store, reconciler idempotency.Reconciler) (*idempotency.Guard, error) {
 	seal, err := idempotency.NewSeal(idempotency.SealKey{ID: "k1", Key: []byte("0123456789abcdef0123456789abcdef")})
 	if err != nil {
 		return nil, err
 	}
 	return idempotency.New(store, idempotency.Config{
-		Retention: Life, UnknownRetry: time.Millisecond, Reconciler: ask, Seal: seal, Holder: "a program",
+		Retention: Life, UnknownRetry: time.Millisecond, Reconciler: reconciler, Seal: seal, Holder: "a program",
 	})
 }
 
@@ -64,7 +64,7 @@ func Leave(ctx context.Context, store idempotency.Store) error {
 		return err
 	}
 	crash := errors.New("a crash")
-	for state, does := range map[string]idempotency.Func{
+	for state, fn := range map[string]idempotency.Func{
 		"done": func(context.Context, *idempotency.Execution) (idempotency.Result, error) {
 			return idempotency.Result{Response: []byte("paid\x00")}, nil
 		},
@@ -75,7 +75,7 @@ func Leave(ctx context.Context, store idempotency.Store) error {
 			return idempotency.Result{}, crash
 		},
 	} {
-		if _, _, err := guard.Do(ctx, idempotency.Request{Key: Key(state), Fingerprint: Print}, does); err != nil && !errors.Is(err, crash) {
+		if _, _, err := guard.Do(ctx, idempotency.Request{Key: Key(state), Fingerprint: Print}, fn); err != nil && !errors.Is(err, crash) {
 			return fmt.Errorf("%s: %w", state, err)
 		}
 	}

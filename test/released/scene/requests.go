@@ -60,11 +60,11 @@ var Reencoded = []Request{
 // response.
 func (r Request) Send(handler http.Handler, body string) *httptest.ResponseRecorder {
 	if r.Gzip {
-		var packed bytes.Buffer
-		w := gzip.NewWriter(&packed)
+		var compressed bytes.Buffer
+		w := gzip.NewWriter(&compressed)
 		w.Write([]byte(body))
 		w.Close()
-		body = packed.String()
+		body = compressed.String()
 	}
 	request := httptest.NewRequest("POST", r.Target, strings.NewReader(body))
 	request.Header.Set("Idempotency-Key", `"`+r.Name+`"`)
@@ -74,29 +74,29 @@ func (r Request) Send(handler http.Handler, body string) *httptest.ResponseRecor
 	if r.Gzip {
 		request.Header.Set("Content-Encoding", "gzip")
 	}
-	answer := httptest.NewRecorder()
-	handler.ServeHTTP(answer, request)
-	return answer
+	resp := httptest.NewRecorder()
+	handler.ServeHTTP(resp, request)
+	return resp
 }
 
 // Shop returns an idempotent handler that responds to each new request with
 // status 201 and the given body. Retries receive the response recorded in
 // store.
-func Shop(store idempotency.Store, says string) (http.Handler, error) {
+func Shop(store idempotency.Store, body string) (http.Handler, error) {
 	guard, err := idempotency.New(store, idempotency.Config{Retention: Life, Holder: "a program"})
 	if err != nil {
 		return nil, err
 	}
-	once, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
+	middleware, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{
 		Principal: func(*http.Request) string { return "u1" },
 	})
 	if err != nil {
 		return nil, err
 	}
-	return once(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
 		w.WriteHeader(http.StatusCreated)
-		w.Write([]byte(says))
+		w.Write([]byte(body))
 	})), nil
 }
 
