@@ -51,7 +51,7 @@ func Save(ctx context.Context, client *redis.Client, file string) error {
 			}
 			command(words...)
 		default:
-			return fmt.Errorf("%q is a %s: say here how it is written down", key, kind)
+			return fmt.Errorf("save key %q: unsupported type %s; add a case to scene.Save", key, kind)
 		}
 		if left, err := client.Do(ctx, "PTTL", key).Int64(); err != nil {
 			return err
