@@ -10,8 +10,9 @@ import "context"
 //
 // A Reconciler returns [Happened], [DidNotHappen] or, if in doubt,
 // [CannotTell]. An error is treated as CannotTell. It runs under the new
-// owner's lease, and ctx is canceled if that lease is lost. It may be called
-// repeatedly and must not have side effects.
+// owner's lease, and ctx is canceled if that lease is lost or
+// [Config.ExecTimeout] elapses. It may be called repeatedly and must not have
+// side effects.
 //
 // # When DidNotHappen is safe
 //
@@ -47,8 +48,8 @@ const (
 // r. The record becomes SUCCESS and r is replayed to retries.
 func Happened(r Result) Verdict { return Verdict{kind: happened, result: r} }
 
-// DidNotHappen returns a Verdict stating that no earlier attempt took effect or
-// still can. See [Reconciler] for when this is safe.
+// DidNotHappen returns a Verdict stating that no earlier attempt took effect
+// and that none can take effect later. See [Reconciler] for when this is safe.
 func DidNotHappen() Verdict { return Verdict{kind: didNotHappen} }
 
 // CannotTell returns a Verdict stating that the outcome is unknown, with a
@@ -67,7 +68,7 @@ func (v Verdict) String() string {
 	return "cannot_tell"
 }
 
-const noReconciler = "there is no Reconciler to ask"
+const noReconciler = "no Reconciler is configured"
 
 // reconcile returns the Reconciler's verdict on r, or CannotTell if there is no
 // Reconciler.
@@ -81,7 +82,7 @@ func (g *Guard) reconcile(ctx context.Context, r Record) Verdict {
 		v = CannotTell(err.Error())
 	}
 	if v.kind == cannotTell && v.reason == "" {
-		v.reason = "the Reconciler could not tell"
+		v.reason = "the Reconciler could not determine the outcome"
 	}
 	g.config.Trace.reconciled(ctx, r, v, g.config.Clock.Now().Lower(begun), err)
 	return v

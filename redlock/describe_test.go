@@ -37,14 +37,14 @@ func TestAttemptErrorMessage(t *testing.T) {
 		{"acquire", ErrHeld, []Vote{denied, denied, unneeded}, "held by another client"},
 		{"acquire", ErrHeld, []Vote{orders, held("b", "", 0), granted}, "held by another client"},
 		{"acquire", ErrHeld, []Vote{expiring, held("b", "billing", time.Second), granted}, "held by another client"},
-		{"acquire", ErrHeld, []Vote{expiring, held("a", "orders", time.Minute), held("a", "orders", time.Second)}, "held by orders, expires in 2.1s"},
+		{"acquire", ErrHeld, []Vote{expiring, held("a", "orders", time.Minute), held("a", "orders", time.Second)}, "held by orders"},
 		{"acquire", ErrHeld, []Vote{expiring, orders, unneeded}, "held by orders"},
 		{"acquire", ErrHeld, []Vote{foreign, foreign, wrongType}, "held by another client; n1: " + errForeign.Error() + "; n3: WRONGTYPE"},
 		{"acquire", errReentrant, nil, "already held by the caller (locks are not re-entrant)"},
 		{"acquire", ErrNoQuorum, []Vote{granted, refused, failed(errSilent)}, "no quorum (1 of 3 nodes): n2: connection refused; n3: timeout"},
 		{"acquire", ErrNoQuorum, []Vote{refused, failed(errNotAsked), unneeded}, "no quorum (0 of 3 nodes): n1: connection refused"},
 		{"acquire", context.Canceled, []Vote{granted, denied, failed(errSilent)}, "context canceled (1 of 3 nodes succeeded): n2: denied; n3: no reply yet"},
-		{"acquire", ErrTooSlow, []Vote{granted, granted, unneeded}, "too slow: lease expired before a quorum granted it (2 of 3 nodes succeeded)"},
+		{"acquire", ErrTooSlow, []Vote{granted, granted, unneeded}, "too slow: TTL ran out before a quorum was reached (2 of 3 nodes succeeded)"},
 		{"extend", ErrLost, []Vote{denied, orders, unneeded}, "lease lost (0 of 3 nodes succeeded): n1: key not found; n2: held by orders (a)"},
 	} {
 		for i := range test.votes {

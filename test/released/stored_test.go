@@ -37,7 +37,7 @@ func restoreNodes(t *testing.T, release past.Release) []string {
 	t.Helper()
 	urls := startNodes(t, 3)
 	for i, url := range urls {
-		node := client(t, url)
+		node := newClient(t, url)
 		if err := scene.Restore(t.Context(), node, storedFile(release, fmt.Sprintf("node%d.redis", i+1))); err != nil {
 			t.Fatal(err)
 		}
@@ -50,23 +50,23 @@ func restoreNodes(t *testing.T, release past.Release) []string {
 	return urls
 }
 
-func TestStoredInRedisOpens(t *testing.T) {
+func TestStoredRedisDataRemainsUsable(t *testing.T) {
 	redisproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
-		server := client(t, startNodes(t, 1)[0])
+		server := newClient(t, startNodes(t, 1)[0])
 		if err := scene.Restore(t.Context(), server, storedFile(release, "records.redis")); err != nil {
 			t.Fatal(err)
 		}
-		opens(t, release, redisstore.New(server, redisstore.Config{}))
+		checkRecords(t, release, redisstore.New(server, redisstore.Config{}))
 
 		run := fence.Redis(func(ctx context.Context, script string, keys []string, args ...any) (any, error) {
 			return server.Eval(ctx, script, keys, args...).Result()
 		})
-		rises(t, func(f fence.Token) error { return run.Claim(t.Context(), "fence:stock:42", f) })
+		checkFencing(t, func(f fence.Token) error { return run.Claim(t.Context(), "fence:stock:42", f) })
 	})
 }
 
-func TestStoredInPostgresOpens(t *testing.T) {
+func TestStoredPostgresDataRemainsUsable(t *testing.T) {
 	pgproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
 		server, err := pgproc.Start(t.Context())
@@ -74,16 +74,16 @@ func TestStoredInPostgresOpens(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { server.Close() })
-		db := restored(t, server.DSN("postgres"), storedFile(release, "records.sql"))
+		db := restoreDatabase(t, server.DSN("postgres"), storedFile(release, "records.sql"))
 		store, err := pgstore.New(db, pgstore.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Programs may run it at each start.
+		// Applications may apply the schemas on every start.
 		if _, err := db.ExecContext(t.Context(), store.Schema()+";"+fence.Schema); err != nil {
-			t.Fatalf("the schemas of today beside the tables of then: %v", err)
+			t.Fatalf("applying the current schemas to the released tables: %v", err)
 		}
-		opens(t, release, store)
+		checkRecords(t, release, store)
 
 		in := func(do func(tx *sql.Tx) error) error {
 			tx, err := db.BeginTx(t.Context(), nil)
@@ -93,7 +93,7 @@ func TestStoredInPostgresOpens(t *testing.T) {
 			defer tx.Rollback()
 			return errors.Join(do(tx), tx.Commit())
 		}
-		rises(t, func(f fence.Token) error {
+		checkFencing(t, func(f fence.Token) error {
 			return in(func(tx *sql.Tx) error { return fence.Table("").Claim(t.Context(), tx, "stock:42", f) })
 		})
 		row := fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{42}}
@@ -102,27 +102,28 @@ func TestStoredInPostgresOpens(t *testing.T) {
 				return row.Update(t.Context(), tx, f, "available = available - 1", "available >= 1")
 			})
 			if !errors.Is(err, want) {
-				t.Errorf("a write to the row with fence %d: %v, want %v", f, err, want)
+				t.Errorf("Update with fencing token %d = %v, want %v", f, err, want)
 			}
 		}
 	})
 }
 
-// rises checks that a resource remembers the fence that came to it.
-func rises(t *testing.T, claim func(fence.Token) error) {
+// checkFencing checks that a resource starts at the recorded fencing token and
+// rejects tokens below the highest that it has accepted.
+func checkFencing(t *testing.T, claim func(fence.Token) error) {
 	t.Helper()
 	for _, c := range []struct {
 		fence fence.Token
 		want  error
 	}{{scene.Fence - 1, fence.ErrStale}, {scene.Fence, nil}, {scene.Fence + 1, nil}, {scene.Fence, fence.ErrStale}} {
 		if err := claim(c.fence); !errors.Is(err, c.want) {
-			t.Errorf("a claim with fence %d: %v, want %v", c.fence, err, c.want)
+			t.Errorf("Claim with fencing token %d = %v, want %v", c.fence, err, c.want)
 		}
 	}
 }
 
-// restored is a database with what the file says.
-func restored(t *testing.T, dsn, file string) *sql.DB {
+// restoreDatabase opens the database at dsn and loads the SQL dump in file.
+func restoreDatabase(t *testing.T, dsn, file string) *sql.DB {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -138,16 +139,17 @@ func restored(t *testing.T, dsn, file string) *sql.DB {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	// What pg_dump sets is for its own session.
+	// Reset the dump's session settings before the connection returns to the
+	// pool.
 	if _, err := conn.ExecContext(t.Context(), string(text)+";\nRESET ALL"); err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}
 	return db
 }
 
-// The counters alone say what the next fence is: the clock of this client is years
-// behind.
-func TestStoredLocksHoldAndFencesGoOn(t *testing.T) {
+// The client's clock is 50 years behind, so only the stored fence counters
+// determine the next fencing token.
+func TestStoredLocksAndFenceCountersAreHonored(t *testing.T) {
 	redisproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
 		urls := restoreNodes(t, release)
@@ -165,34 +167,35 @@ func TestStoredLocksHoldAndFencesGoOn(t *testing.T) {
 		locks := map[string]*redlock.Locker{scene.Locked: fenced, scene.Plain: plain}
 		var highest fence.Token
 		var nodes []*redis.Client
-		// ends has the locks end when it suits the test, and not the machine.
-		ends := func(in time.Duration) {
+		// Expire the locks explicitly, so that the test does not depend on
+		// timing.
+		expireLocks := func(in time.Duration) {
 			for _, node := range nodes {
 				for key := range locks {
 					if held, err := node.PExpire(t.Context(), key, in).Result(); err != nil || !held {
-						t.Fatalf("%s on a node: held %v, %v", key, held, err)
+						t.Fatalf("PEXPIRE %s = %v, %v, want true, nil", key, held, err)
 					}
 				}
 			}
 		}
 		for _, url := range urls {
-			node := client(t, url)
+			node := newClient(t, url)
 			nodes = append(nodes, node)
-			highest = max(highest, counter(t, node))
+			highest = max(highest, fenceCounter(t, node))
 		}
 		for key, l := range locks {
 			if _, err := l.TryAcquire(t.Context(), key); !errors.Is(err, redlock.ErrHeld) {
-				t.Errorf("%s, which is held: %v, want %v", key, err, redlock.ErrHeld)
+				t.Errorf("TryAcquire(%q) = %v, want %v", key, err, redlock.ErrHeld)
 			}
 		}
-		ends(time.Millisecond)
+		expireLocks(time.Millisecond)
 		for key, l := range locks {
 			lease, err := l.Acquire(t.Context(), key)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if l == fenced && lease.Fence() <= highest {
-				t.Errorf("the fence %d comes after %d", lease.Fence(), highest)
+				t.Errorf("Fence = %d, want more than the stored counter %d", lease.Fence(), highest)
 			}
 		}
 	})

@@ -40,21 +40,21 @@ func record(ctx context.Context, dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	if err := nodes(ctx, dir); err != nil {
+	if err := recordLocks(ctx, dir); err != nil {
 		return fmt.Errorf("nodes: %w", err)
 	}
-	if err := inRedis(ctx, filepath.Join(dir, "records.redis")); err != nil {
+	if err := recordRedis(ctx, filepath.Join(dir, "records.redis")); err != nil {
 		return fmt.Errorf("records in Redis: %w", err)
 	}
-	if err := inPostgres(ctx, filepath.Join(dir, "records.sql")); err != nil {
+	if err := recordPostgres(ctx, filepath.Join(dir, "records.sql")); err != nil {
 		return fmt.Errorf("records in PostgreSQL: %w", err)
 	}
 	return nil
 }
 
-// nodes records a fenced and an unfenced lock on three nodes, and the tokens
+// recordLocks records a fenced and an unfenced lock on three nodes, and the tokens
 // needed to resume them.
-func nodes(ctx context.Context, dir string) error {
+func recordLocks(ctx context.Context, dir string) error {
 	var urls []string
 	var clients []*redis.Client
 	for range 3 {
@@ -72,7 +72,7 @@ func nodes(ctx context.Context, dir string) error {
 		if err != nil {
 			return err
 		}
-		// Not closed before the end, which would release what is to be written down.
+		// Close releases the locks, so it must run after they are saved.
 		defer locker.Close(ctx)
 		if leases[key], err = locker.Acquire(ctx, key); err != nil {
 			return err
@@ -80,7 +80,8 @@ func nodes(ctx context.Context, dir string) error {
 	}
 	for i, client := range clients {
 		defer client.Close()
-		// A majority was enough for the leases; the last node may still be on its way.
+		// Acquire waits only for a quorum, so this node may not have the keys
+		// yet.
 		for keys := int64(0); keys < 3; {
 			var err error
 			if keys, err = client.DBSize(ctx).Result(); err != nil {
@@ -111,7 +112,7 @@ func saveLeases(leases map[string]*redlock.Lease, file string) error {
 	return os.WriteFile(file, append(data, '\n'), 0o644)
 }
 
-func inRedis(ctx context.Context, file string) error {
+func recordRedis(ctx context.Context, file string) error {
 	server, err := redisproc.Start(ctx, redisproc.Options{})
 	if err != nil {
 		return err
@@ -123,21 +124,22 @@ func inRedis(ctx context.Context, file string) error {
 		return client.Eval(ctx, script, keys, args...).Result()
 	})
 	return errors.Join(
-		fill(ctx, redisstore.New(client, redisstore.Config{})),
+		populateStore(ctx, redisstore.New(client, redisstore.Config{})),
 		run.Claim(ctx, "fence:stock:42", scene.Fence),
 		scene.Save(ctx, client, file),
 	)
 }
 
-// fill leaves a record of every state and one of every kind of request.
-func fill(ctx context.Context, store idempotency.Store) error {
+// populateStore creates a record in each state and one for each of
+// scene.Requests.
+func populateStore(ctx context.Context, store idempotency.Store) error {
 	shop, err := scene.Shop(store, "then")
 	if err != nil {
 		return err
 	}
 	for _, r := range scene.Requests {
-		if answer := r.Send(shop, r.Body); answer.Code != 201 {
-			return fmt.Errorf("%s: %d %s", r.Name, answer.Code, answer.Body)
+		if resp := r.Send(shop, r.Body); resp.Code != 201 {
+			return fmt.Errorf("%s: %d %s", r.Name, resp.Code, resp.Body)
 		}
 	}
 	return scene.Leave(ctx, store)
