@@ -64,8 +64,8 @@ func (e *AttemptError) describeVotes() string {
 		case v.Vote == quorum.Granted:
 			granted++
 		case v.Err == errNotAwaited, v.Err == errNotAsked:
-		case v.Err == errSilent && !noQuorum: // the wait may have been interrupted
-			reasons = append(reasons, v.Node+": no reply yet")
+		case v.Err == errSilent && noQuorum: // other causes can end the wait early
+			reasons = append(reasons, v.Node+": timeout")
 		case errors.As(v.Err, &why):
 			quarantined = append(quarantined, v.Node)
 			if longest == nil || why.For > longest.For {

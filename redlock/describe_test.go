@@ -13,8 +13,8 @@ import (
 )
 
 func TestAttemptErrorMessage(t *testing.T) {
-	held := func(digest, name string, left time.Duration) Vote {
-		return Vote{Vote: quorum.Denied, Holder: digest, HolderName: name, Remaining: left}
+	held := func(digest, name string) Vote {
+		return Vote{Vote: quorum.Denied, Holder: digest, HolderName: name}
 	}
 	failed := func(err error) Vote { return Vote{Vote: quorum.Unknown, Err: err} }
 	var (
@@ -22,8 +22,7 @@ func TestAttemptErrorMessage(t *testing.T) {
 		denied    = Vote{Vote: quorum.Denied}
 		foreign   = Vote{Vote: quorum.Denied, Holder: "f", Foreign: true}
 		wrongType = Vote{Vote: quorum.Denied, Err: errors.New("WRONGTYPE")}
-		orders    = held("a", "orders", 0)
-		expiring  = held("a", "orders", 2100*time.Millisecond)
+		orders    = held("a", "orders")
 		refused   = failed(errors.New("connection refused"))
 		unneeded  = failed(errNotAwaited)
 	)
@@ -35,10 +34,9 @@ func TestAttemptErrorMessage(t *testing.T) {
 	}{
 		{"acquire", ErrHeld, []Vote{orders, orders, refused}, "held by orders"},
 		{"acquire", ErrHeld, []Vote{denied, denied, unneeded}, "held by another client"},
-		{"acquire", ErrHeld, []Vote{orders, held("b", "", 0), granted}, "held by another client"},
-		{"acquire", ErrHeld, []Vote{expiring, held("b", "billing", time.Second), granted}, "held by another client"},
-		{"acquire", ErrHeld, []Vote{expiring, held("a", "orders", time.Minute), held("a", "orders", time.Second)}, "held by orders"},
-		{"acquire", ErrHeld, []Vote{expiring, orders, unneeded}, "held by orders"},
+		{"acquire", ErrHeld, []Vote{orders, held("b", ""), granted}, "held by another client"},
+		{"acquire", ErrHeld, []Vote{orders, held("b", "billing"), granted}, "held by another client"},
+		{"acquire", ErrHeld, []Vote{orders, orders, unneeded}, "held by orders"},
 		{"acquire", ErrHeld, []Vote{foreign, foreign, wrongType}, "held by another client; n1: " + errForeign.Error() + "; n3: WRONGTYPE"},
 		{"acquire", errReentrant, nil, "already held by the caller (locks are not re-entrant)"},
 		{"acquire", ErrNoQuorum, []Vote{granted, refused, failed(errSilent)}, "no quorum (1 of 3 nodes): n2: connection refused; n3: timeout"},

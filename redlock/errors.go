@@ -52,13 +52,11 @@ const errorPrefix = "redlock: "
 // unprefixed returns err's message for use inside another message.
 func unprefixed(err error) string { return strings.TrimPrefix(err.Error(), errorPrefix) }
 
-// An invalidError matches ErrInvalid, but prints only its specific cause.
-type invalidError struct{ cause error }
-
-func invalidf(format string, args ...any) error { return &invalidError{fmt.Errorf(format, args...)} }
-
-func (e *invalidError) Error() string   { return errorPrefix + e.cause.Error() }
-func (e *invalidError) Unwrap() []error { return []error{ErrInvalid, e.cause} }
+// invalidf returns an error that wraps ErrInvalid. The zero precision omits the
+// sentinel's text, which would add nothing to the specific message.
+func invalidf(format string, args ...any) error {
+	return fmt.Errorf(errorPrefix+"%.0w"+format, append([]any{ErrInvalid}, args...)...)
+}
 
 // A lockerError is the failure of an operation that has no key, such as Close.
 type lockerError struct {

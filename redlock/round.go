@@ -14,7 +14,7 @@ import (
 
 // errSilent marks a node whose reply was still needed when the round timed out
 // or was interrupted.
-var errSilent = errors.New("timeout")
+var errSilent = errors.New("no reply yet")
 
 // errNotAwaited marks a node that had not replied when the other nodes decided
 // the round. It does not indicate a fault.
