@@ -189,6 +189,11 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 				t.Errorf("%q is missing from error: %v", want, err)
 			}
 		}
+		for _, want := range []string{"n2 unknown: NOAUTH", "n4 denied: held by ", "n5 unsent: not connected"} {
+			if votes := fmt.Sprint(err.(*AttemptError).Votes); !strings.Contains(votes, want) {
+				t.Errorf("%q is missing from votes: %s", want, votes)
+			}
+		}
 		if strings.Contains(err.Error(), "n3") || err.(*AttemptError).Votes[2].Err != errNotAwaited {
 			t.Errorf("got %v, want the unneeded node n3 only in Votes", err)
 		}

@@ -58,13 +58,13 @@ func Example() {
 	case err == nil:
 		log.Print("done")
 	case ran && (errors.Is(err, redlock.ErrLost) || errors.Is(err, redlock.ErrClosed)):
-		log.Print("the lock ended during the work; check what was done: ", err)
+		log.Print("lock ended early; check for partial work: ", err)
 	case ran:
-		log.Print("the work failed: ", err)
+		log.Print("work failed: ", err)
 	case errors.Is(err, redlock.ErrHeld):
-		log.Print("not started: another process has the lock; try later: ", err)
+		log.Print("not started: lock is held; retry later: ", err)
 	case errors.Is(err, redlock.ErrNoQuorum), errors.Is(err, redlock.ErrTooSlow):
-		log.Print("not started: too few servers replied in time: ", err)
+		log.Print("not started: too few nodes replied in time: ", err)
 	default:
 		log.Print("not started: canceled, closed or invalid: ", err)
 	}

@@ -124,7 +124,7 @@ func TestLockerFailsTestOnInvalidConfig(t *testing.T) {
 	}{
 		{0, redlock.Config{}, "there are no nodes"},
 		{-1, redlock.Config{}, "there are no nodes"},
-		{16, redlock.Config{}, "there are 16 nodes"},
+		{16, redlock.Config{}, "too many nodes (16)"},
 		{3, redlock.Config{TTL: -1}, "Config.TTL"},
 	} {
 		r, over := &fatalRecorder{TB: t}, make(chan struct{})

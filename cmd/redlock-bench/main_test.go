@@ -110,7 +110,7 @@ func TestCommands(t *testing.T) {
 		{"doctor", 2, "", "flag -nodes: want embedded:N, spawn:N, or URLs"},
 		{"doctor -c 3", 2, "", "\"redlock-bench help doctor\" for usage"},
 		{"doctor redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
-		{"doctor -nodes redis://ADDR,redis://:hunter2@ADDR", 2, "", "nodes 1 and 2 are both ADDR"},
+		{"doctor -nodes redis://ADDR,redis://:hunter2@ADDR", 2, "", "duplicate node ADDR (entries 1 and 2)"},
 		{"doctor -nodes redis://u:hunter2@ADDR", 3, "redlock-bench ", ""},
 		{"doctor -nodes embedded:1 -json /no/such/dir/x", 2, "", "/no/such/dir/x"},
 		{"doctor -nodes embedded:1 -durable -json -", 1, "{\n", "verdict: works, with warnings, 1 of 1 nodes may vote, 1 are needed\n"},

@@ -185,7 +185,8 @@ func TestDoctorOnRealServers(t *testing.T) {
 		_, addr, _ := strings.Cut(u, "@")
 		open = append(open, "redis://"+addr)
 	}
-	if text, _, status := prog.Run("doctor", "-nodes", strings.Join(open, ",")); status != cli.ExitProblems || strings.Contains(text, "is up") || !strings.Contains(strings.Join(strings.Fields(text), " "), "give this client the node's password") {
+	report, _, status := prog.Run("doctor", "-nodes", strings.Join(open, ","))
+	if text := strings.Join(strings.Fields(report), " "); status != cli.ExitProblems || strings.Contains(text, "node is running") || !strings.Contains(text, "configure the node's password") {
 		t.Errorf("exit status %d\n%s", status, text)
 	}
 	if strings.Contains(text+errs+string(object), "hunter") {

@@ -3,6 +3,7 @@ package released
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,8 +12,8 @@ import (
 // Change only the expectation that no longer holds, so that the rest of the test
 // still runs.
 var corrections = map[string][]correction{
-	"c6b172d": {},
-	"9c63929": {
+	"c6b172d": rewordedInBoth,
+	"9c63929": slices.Concat(rewordedInBoth, []correction{
 		{
 			file:   "telemetry/readme_test.go",
 			old:    `t.Errorf("%s is not in the table", name)`,
@@ -25,7 +26,30 @@ var corrections = map[string][]correction{
 			new:    `var rules []string`,
 			reason: "the tests of alert rules do not exercise the library",
 		},
-	},
+		reworded("redlock/named_test.go", "`acquire \"stock:42\": held by orders 7f9c4, Köln (`", "`redlock: acquire \"stock:42\": held by orders 7f9c4, Köln`"),
+		reworded("redlock/resumed_test.go", "`resume \"job\": `", "`redlock: resume \"job\": `"),
+		reworded("redlock/resumed_test.go", "`resume \"job\"`", "`redlock: resume \"job\"`"),
+		reworded("redlocktest/redlocktest_test.go", "there are 16 nodes", "too many nodes (16)"),
+		reworded("telemetry/telemetry_test.go", `"orders" is there`, `"orders" is listed twice`),
+		reworded("telemetry/watch_test.go", "1 of 3 nodes may vote, and it takes 2", "1 of 3 nodes can vote, need 2"),
+	}),
+}
+
+// rewordedInBoth lists the messages that the tests of both c6b172d and 9c63929 expect.
+var rewordedInBoth = []correction{
+	reworded("fence/example_test.go", "fence 41: stale fence: 42 has come before", "fence: stale fencing token: write with token 41, highest seen is 42"),
+	reworded("fingerprint/example_test.go", "want each name of an object once", "want unique member names"),
+	reworded("idempotency/config_test.go", `"no text":`, `"malformed fingerprint":`),
+	reworded("idempotency/example_test.go", "outcome of an earlier attempt unknown", "idempotency: outcome of an earlier attempt is unknown"),
+	reworded("idempotency/text_test.go", "in progress: attempt 1, for 2s; try again in 2s", "idempotency: operation in progress: attempt 1, first claimed 2s ago; retry in 2s"),
+	reworded("idempotency/text_test.go",
+		"outcome of an earlier attempt unknown: after attempt 1: the run failed: 500; try again in 30s",
+		"idempotency: outcome of an earlier attempt is unknown: attempt 1: the run failed: 500; retry in 30s"),
+}
+
+// reworded returns a correction for a test that expects human-readable text.
+func reworded(file, old, new string) correction {
+	return correction{file, old, new, "the wording of messages is not part of the API"}
 }
 
 // A correction is a textual replacement in a released test.

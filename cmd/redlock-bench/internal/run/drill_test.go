@@ -244,7 +244,7 @@ func TestDrillQuarantineMatchesLibrary(t *testing.T) {
 		if err := l.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
-		want := fmt.Sprintf("has no vote for %v after one", d.quarantine())
+		want := fmt.Sprintf("cannot vote for %v after restarting", d.quarantine())
 		if !slices.ContainsFunc(r.Findings, func(f redlock.Finding) bool { return strings.Contains(f.Text, want) }) {
 			t.Errorf("%s: no %q in %+v", args, want, r.Findings)
 		}
