@@ -16,7 +16,7 @@ const quickly = 100
 
 func main() {
 	var o options
-	flag.BoolVar(&o.quick, "quick", false, fmt.Sprintf("only mutants whose budget is %d seeds or less, or one test that needs no server", quickly))
+	flag.BoolVar(&o.quick, "quick", false, fmt.Sprintf("run only sim and fencemodel mutants that need at most %d seeds", quickly))
 	flag.IntVar(&o.seeds, "seeds", 0, "the budget instead of each mutant's own")
 	flag.IntVar(&o.atOnce, "p", 2, "how many to try at once")
 	flag.Parse()
