@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// bench is where mutants are tried.
+// A bench builds and tests mutants.
 type bench struct {
-	root    string // of the tree
+	root    string // module root
 	scratch string
-	lacking map[trial]string // trials that this machine cannot run, and why
+	lacking map[trial]string // test output of the trials that are skipped on this machine
 }
 
 func newBench() (*bench, error) {
@@ -29,8 +29,9 @@ func newBench() (*bench, error) {
 	return &bench{root: strings.TrimSpace(string(out)), scratch: scratch, lacking: map[trial]string{}}, err
 }
 
-// control has the tree as it is pass all that the mutants must not. The swarm runs
-// as many seeds as any mutant may take.
+// control checks that the unmodified tree passes the trials of all mutants, and
+// records which trials are skipped. Each swarm runs with the largest seed
+// budget among its mutants.
 func (b *bench) control(mutants []mutant, atOnce int) error {
 	var trials []trial
 	byTest := map[trial]int{}
@@ -63,11 +64,11 @@ func (b *bench) control(mutants []mutant, atOnce int) error {
 		case err != nil:
 			failures[i] = err
 		case status != 0:
-			failures[i] = fmt.Errorf("the tree as it is does not pass %s:\n%s", t.command(), output)
+			failures[i] = fmt.Errorf("the unmodified tree fails %s:\n%s", t.command(), output)
 		case strings.Contains(output, "--- SKIP") && !strings.Contains(output, "--- PASS"):
 			failures[i] = skipped{output}
 		case !strings.Contains(output, "--- PASS"):
-			failures[i] = fmt.Errorf("%s runs no test", t.command())
+			failures[i] = fmt.Errorf("%s matches no tests", t.command())
 		}
 	}, func(int) {})
 	for i, err := range failures {
@@ -79,12 +80,12 @@ func (b *bench) control(mutants []mutant, atOnce int) error {
 	return errors.Join(failures...)
 }
 
-// skipped is a trial that this machine cannot run.
+// skipped is the error for a trial whose tests were all skipped.
 type skipped struct{ output string }
 
 func (s skipped) Error() string { return s.output }
 
-// try runs the trial of one mutant.
+// try builds the tests with m applied, runs them and returns the verdict.
 func (b *bench) try(m mutant) verdict {
 	if why, lacking := b.lacking[trial{pkg: m.pkg, run: m.run}]; lacking {
 		return verdict{mutant: m, left: why}
@@ -110,19 +111,20 @@ func (b *bench) try(m mutant) verdict {
 	return m.judge(output, status)
 }
 
-// build builds the tests of a package, with other files in the place of some if there is
-// an overlay.
+// build compiles the test binary of pkg and returns its path. If overlay is not
+// empty, it names a file for the go command's -overlay flag.
 func (b *bench) build(pkg, name, overlay string) (program string, err error) {
 	program = filepath.Join(b.scratch, name+".test")
 	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+overlay, "-o", program, pkg)
 	build.Dir = b.root
 	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%s does not build: %w\n%s", name, err, out)
+		return "", fmt.Errorf("build %s: %w\n%s", name, err, out)
 	}
 	return program, nil
 }
 
-// run runs a trial with a package's tests.
+// run runs t with the test binary program and returns its combined output and
+// exit status. A test failure is not an error.
 func (b *bench) run(t trial, program string) (output string, status int, err error) {
 	args := []string{"-test.run", t.run, "-test.v", "-test.timeout", "15m"}
 	if t.seeds > 0 {

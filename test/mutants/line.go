@@ -5,18 +5,19 @@ import (
 	"strings"
 )
 
-// line is a verdict for who watches.
+// line formats v for the report.
 func (v verdict) line() string {
 	switch {
 	case v.left != "":
-		return fmt.Sprintf("left out   %-44s %s", v.name, strings.Join(strings.Fields(v.left), " "))
+		return fmt.Sprintf("skipped    %-44s %s", v.name, strings.Join(strings.Fields(v.left), " "))
 	case !v.ok():
-		return fmt.Sprintf("NOT FOUND  %-44s %s", v.name, v.why)
+		return fmt.Sprintf("UNDETECTED %-44s %s", v.name, v.why)
 	}
-	return fmt.Sprintf("found      %-44s %-10s %6s of %-12s %s", v.name, v.layer, v.took(), v.budget(), v.found)
+	return fmt.Sprintf("detected   %-44s %-10s %6s of %-12s %s", v.name, v.layer, v.took(), v.budget(), v.found)
 }
 
-// took is how many seeds it took.
+// took returns the number of seeds needed to detect the mutant, or "" if the
+// trial does not use seeds.
 func (v verdict) took() string {
 	if v.seeds == 0 {
 		return ""

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// quickly is how many seeds a mutant may take that -quick runs.
+// quickly is the largest seed budget that -quick includes.
 const quickly = 100
 
 func main() {
 	var o options
 	flag.BoolVar(&o.quick, "quick", false, fmt.Sprintf("run only sim and fencemodel mutants that need at most %d seeds", quickly))
-	flag.IntVar(&o.seeds, "seeds", 0, "the budget instead of each mutant's own")
-	flag.IntVar(&o.atOnce, "p", 2, "how many to try at once")
+	flag.IntVar(&o.seeds, "seeds", 0, "override the seed budget of each mutant that has one")
+	flag.IntVar(&o.atOnce, "p", 2, "number of mutants to test in parallel")
 	flag.Parse()
 	o.names = flag.Args()
 	if err := run(o); err != nil {
@@ -30,16 +30,16 @@ func main() {
 type options struct {
 	quick         bool
 	seeds, atOnce int
-	names         []string // what those begin with that are tried; none means all
+	names         []string // name prefixes of the mutants to run; empty means all
 }
 
-// want reports whether a mutant is to be tried.
+// want reports whether the options select m.
 func (o options) want(m mutant) bool {
 	named := len(o.names) == 0 || slices.ContainsFunc(o.names, func(name string) bool { return strings.HasPrefix(m.name, name) })
 	return named && !(o.quick && m.isSlow())
 }
 
-// isSlow reports whether a mutant is left to make mutants.
+// isSlow reports whether -quick excludes m.
 func (m mutant) isSlow() bool {
 	return m.trial.seeds > quickly || m.layer != "sim" && m.layer != "fencemodel"
 }
@@ -65,7 +65,7 @@ func run(o options) error {
 		}
 	}
 	if len(tried) == 0 {
-		return fmt.Errorf("no mutant is so named: %q", o.names)
+		return fmt.Errorf("no mutants match the name prefixes %q", o.names)
 	}
 	if err := b.control(tried, o.atOnce); err != nil {
 		return err
@@ -77,9 +77,9 @@ func run(o options) error {
 			alive++
 		}
 	})
-	fmt.Printf("%d mutants, %d not found, in %v\n", len(tried), alive, time.Since(began).Round(time.Second))
+	fmt.Printf("%d mutants, %d undetected, in %v\n", len(tried), alive, time.Since(began).Round(time.Second))
 	if alive > 0 {
-		return errors.New("a mutant that no test finds is a hole in the tests")
+		return errors.New("the tests did not detect every mutant; see the UNDETECTED lines above")
 	}
 	return nil
 }

@@ -9,26 +9,27 @@ import (
 	"strings"
 )
 
-// mutant is one wrong version of the tree, and what is to find it.
+// A mutant is a patch that introduces a bug, and the tests that must detect it.
 type mutant struct {
 	name string
-	says string // what is wrong with it
+	says string // description of the bug
 	patch
 	layer  string
-	caught []string // the invariants, any of which is to be violated
+	caught []string // invariant IDs; a swarm must report at least one of them
 	trial
 }
 
-// trial is a run of tests that a mutant must not pass.
+// A trial is a test run that must fail when a mutant is applied.
 type trial struct {
 	pkg   string
-	run   string // the tests, as for go test -run
-	seeds int    // of the simulator's swarm; 0 for other tests
+	run   string // pattern for go test -run
+	seeds int    // seed budget of a swarm (a randomized simulator test); 0 for other tests
 }
 
 const simulator = "./sim"
 
-// budget is what the trial may take.
+// budget formats the trial's budget for the report, such as "50 seeds" or "1
+// run".
 func (t trial) budget() string {
 	if t.seeds > 0 {
 		return fmt.Sprint(t.seeds, " seeds")
@@ -36,7 +37,7 @@ func (t trial) budget() string {
 	return "1 run"
 }
 
-// command is what runs the same by hand.
+// command returns the go test command that runs the trial's tests.
 func (t trial) command() string {
 	s := fmt.Sprintf("go test %s -run '%s'", t.pkg, t.run)
 	if t.seeds > 0 {
@@ -45,11 +46,11 @@ func (t trial) command() string {
 	return s
 }
 
-// layers are where tests may stand that find a mutant. Tests of a rule by itself are
-// none of them.
+// layers lists the kinds of test that may detect a mutant. Unit tests of the
+// broken rule are deliberately excluded.
 var layers = []string{"sim", "fencemodel", "adapter", "server", "fence", "worlds"}
 
-// readMutants reads the mutants of a directory, in the order of their names.
+// readMutants parses the patch files in dir and returns them sorted by name.
 func readMutants(dir string) ([]mutant, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.patch"))
 	if err != nil || len(files) == 0 {
@@ -71,15 +72,17 @@ func readMutants(dir string) ([]mutant, error) {
 	return all, nil
 }
 
-// readMutant reads a patch and the lines at its head: what is wrong, an empty line,
-// and then
+// readMutant parses a patch file. The header before the diff consists of a
+// description of the bug, an empty line and these fields:
 //
-//	layer:  which tests are to find it
-//	caught: the invariants that it violates, by their ids, any of which will do
-//	budget: the number of seeds within which the swarm of the simulator does, or
-//	test:   the package and the pattern of another test that does
+//	layer:  the kind of test that must detect the bug; see layers
+//	caught: the IDs of the violated invariants; a swarm must report at least one
+//	budget: the number of seeds within which a simulator swarm must detect the bug
+//	test:   the package and -run pattern of the test that must detect the bug
 //
-// A test line after a budget line selects another swarm.
+// The header needs layer, caught, and either budget or test. A budget line
+// selects TestSwarmHoldsNoKeyTwice, unless a test line after it selects another
+// swarm.
 func readMutant(name, text string) (m mutant, err error) {
 	head, diff, _ := strings.Cut(text, "\n--- ")
 	says, fields, _ := strings.Cut(head, "\n\n")
@@ -101,21 +104,22 @@ func readMutant(name, text string) (m mutant, err error) {
 		case "test":
 			m.pkg, m.run, _ = strings.Cut(value, " ")
 		default:
-			return m, fmt.Errorf("%q: want layer, caught, and budget or test", line)
+			return m, fmt.Errorf("invalid header line %q: want layer, caught, budget or test", line)
 		}
 	}
 	switch {
 	case !slices.Contains(layers, m.layer):
-		return m, fmt.Errorf("layer %q: want one of %q", m.layer, layers)
+		return m, fmt.Errorf("unknown layer %q: want one of %q", m.layer, layers)
 	case m.says == "" || m.pkg == "" || m.run == "" || len(m.caught) == 0:
-		return m, fmt.Errorf("it does not say what it is, what it violates, or what is to find it")
+		return m, fmt.Errorf("incomplete header: want a description, a caught line, and a budget or test line")
 	}
 	m.patch, err = readPatch("--- " + diff)
 	return m, err
 }
 
-// overlay writes the mutated files to dir, and what has go build with them in the
-// place of those of the tree at root. Nothing in the tree changes.
+// overlay writes mutated copies of the files under root to dir. It returns the
+// path of a file that makes go build -overlay use the copies. It does not
+// modify root.
 func (m mutant) overlay(root, dir string) (string, error) {
 	var entries []string
 	for i, c := range m.patch {

@@ -23,36 +23,36 @@ budget: 40
  four
 `
 
-func TestMutantIsReadFromItsPatch(t *testing.T) {
+func TestReadMutantParsesAndValidatesPatch(t *testing.T) {
 	m, err := readMutant("M99-example", example)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if m.says != "Two is three." || m.layer != "sim" || strings.Join(m.caught, " ") != "I1 I2" || m.trial.seeds != 40 || m.file() != "dir/file.go" {
-		t.Errorf("%+v", m)
+		t.Errorf("readMutant returned %+v, want the fields of the example", m)
 	}
 	for what, replace := range map[string][2]string{
 		"no layer":           {"layer: sim\n", ""},
-		"an unknown layer":   {"sim", "unit"},
-		"an unknown field":   {"budget", "bugdet"},
-		"no number":          {"40", "few"},
-		"nothing to run":     {"budget: 40", ""},
-		"nothing violated":   {"I1 I2", ""},
-		"no words":           {"Two is\nthree.\n", ""},
+		"unknown layer":      {"sim", "unit"},
+		"unknown field":      {"budget", "bugdet"},
+		"non-numeric budget": {"40", "few"},
+		"no budget or test":  {"budget: 40", ""},
+		"no invariants":      {"I1 I2", ""},
+		"no description":     {"Two is\nthree.\n", ""},
 		"no patch":           {"--- a/dir/file.go", ""},
-		"another file after": {"+++ b/dir/file.go", "+++ b/dir/other.go"},
+		"renamed file":       {"+++ b/dir/file.go", "+++ b/dir/other.go"},
 		"no hunk":            {"@@ -1,3 +1,3 @@\n", ""},
-		"a line of no patch": {"-two", "two"},
+		"invalid hunk line":  {"-two", "two"},
 	} {
 		if m, err := readMutant("M99", strings.Replace(example, replace[0], replace[1], 1)); err == nil {
-			t.Errorf("%s: it is read as %+v", what, m)
+			t.Errorf("%s: got %+v, want an error", what, m)
 		}
 	}
 }
 
 func (m mutant) file() string { return m.patch[0].file }
 
-func TestPatchAppliesToOnePlaceOrNone(t *testing.T) {
+func TestApplyRequiresUniqueMatch(t *testing.T) {
 	m, err := readMutant("M99", example)
 	if err != nil {
 		t.Fatal(err)
@@ -64,12 +64,13 @@ func TestPatchAppliesToOnePlaceOrNone(t *testing.T) {
 		{"one\ntwo\nfour\none\ntwo\nfour\n", ""},
 	} {
 		if got, err := m.patch[0].apply(test.text); got != test.want || (err == nil) != (test.want != "") {
-			t.Errorf("%q becomes %q, %v", test.text, got, err)
+			t.Errorf("apply(%q) = %q, %v; want %q", test.text, got, err, test.want)
 		}
 	}
 }
 
-// What is wrong with a mutant's place is said before anybody looks for the mutant.
+// This test finds stale patches without the cost of building and running the
+// mutants.
 func TestEveryPatchAppliesToTheTree(t *testing.T) {
 	root := filepath.Join("..", "..")
 	all, err := readMutants(".")
@@ -91,14 +92,14 @@ func TestEveryPatchAppliesToTheTree(t *testing.T) {
 
 const found = `=== RUN   TestSwarmHoldsNoKeyTwice
     sim_test.go:34: seed 12:
-        	at 2s: n1 has p:k0 with token t after all was closed
+        	at 2s: n1 still has p:k0 with token t after Close
         	at 1.25s: two holders of k1: c1 acquired it while c2's lease was valid for another 3ms
     sim_test.go:58: again: go test ./sim
 --- FAIL: TestSwarmHoldsNoKeyTwice (0.09s)
 FAIL
 `
 
-func TestOnlyTheNamedViolationIsADetection(t *testing.T) {
+func TestJudgeRequiresExpectedViolation(t *testing.T) {
 	swarm := trial{pkg: simulator, run: "^TestSwarm", seeds: 40}
 	named := trial{pkg: "./fence", run: "^TestX$"}
 	for name, test := range map[string]struct {
@@ -108,22 +109,22 @@ func TestOnlyTheNamedViolationIsADetection(t *testing.T) {
 		found          string
 		why            string
 	}{
-		"first":        {swarm, "I6", found, 1, "I6: a token is left", ""},
-		"second":       {swarm, "I1", found, 1, "I1: two hold a key", ""},
-		"another":      {swarm, "I3", found, 1, "", "violates something else: at 2s: n1 has"},
-		"none":         {swarm, "I1", "--- PASS: TestSwarm (1s)\nPASS\n", 0, "", "it survives"},
-		"crash":        {swarm, "I1", found + "panic: runtime error\n", 2, "", "crash"},
-		"no seed":      {swarm, "I1", "--- FAIL: TestSwarm (1s)\n", 1, "", "without naming a seed"},
-		"nothing":      {swarm, "I1", "killed\n", 1, "", "without a result"},
-		"a named test": {named, "I4", "--- FAIL: TestX (0s)\n    --- FAIL: TestX/late (0s)\n", 1, "TestX/late", ""},
+		"first violation":  {swarm, "I6", found, 1, "I6: a token is left on a node", ""},
+		"second violation": {swarm, "I1", found, 1, "I1: two clients hold a key", ""},
+		"other violation":  {swarm, "I3", found, 1, "", "violated an unexpected invariant: at 2s: n1 still has"},
+		"tests pass":       {swarm, "I1", "--- PASS: TestSwarm (1s)\nPASS\n", 0, "", "mutant survived"},
+		"crash":            {swarm, "I1", found + "panic: runtime error\n", 2, "", "crash"},
+		"no seed":          {swarm, "I1", "--- FAIL: TestSwarm (1s)\n", 1, "", "without naming a seed"},
+		"no result":        {swarm, "I1", "killed\n", 1, "", "without a result"},
+		"named test":       {named, "I4", "--- FAIL: TestX (0s)\n    --- FAIL: TestX/late (0s)\n", 1, "TestX/late", ""},
 	} {
 		m := mutant{name: name, caught: strings.Fields(test.caught), trial: test.trial}
 		v := m.judge(test.output, test.status)
 		if v.found != test.found || v.ok() != (test.why == "") || !strings.Contains(v.why, test.why) {
-			t.Errorf("%s: found %q, why %q", name, v.found, v.why)
+			t.Errorf("%s: got detection %q and reason %q, want %q and %q", name, v.found, v.why, test.found, test.why)
 		}
 		if test.found != "" && test.trial.seeds > 0 && v.seeds != 12 {
-			t.Errorf("%s: %d seeds", name, v.seeds)
+			t.Errorf("%s: got %d seeds, want 12", name, v.seeds)
 		}
 	}
 }

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// verdict is what a trial of a mutant has come to.
+// A verdict is the result of testing one mutant.
 type verdict struct {
 	mutant
-	found string // what found it, in words
-	seeds int    // it took, where it took seeds
-	why   string // it does not count as found
-	left  string // it could not be tried
+	found string // the violated invariant or failed test that detected the mutant
+	seeds int    // number of seeds up to the first failure; 0 if the trial uses none
+	why   string // why the mutant counts as undetected; empty if detected or skipped
+	left  string // test output, if the trial was skipped
 }
 
 func (v verdict) ok() bool { return v.why == "" }
@@ -24,17 +24,17 @@ var (
 	crashLine = regexp.MustCompile(`(?m)^(panic: .*|fatal error: .*)$`)
 )
 
-// judge says what the output of a trial that has ended with a status means.
+// judge returns the verdict for m, given its trial's output and exit status.
 func (m mutant) judge(output string, status int) verdict {
 	v := verdict{mutant: m}
 	fail := failLine.FindAllStringSubmatch(output, -1)
 	switch {
 	case status == 0:
-		v.why = "it survives " + m.command()
+		v.why = "mutant survived " + m.command()
 	case crashLine.MatchString(output):
-		v.why = "the tests crash rather than find it: " + crashLine.FindString(output)
+		v.why = "tests crashed instead of reporting a failure: " + crashLine.FindString(output)
 	case len(fail) == 0:
-		v.why = "the tests end without a result:\n" + output
+		v.why = "tests exited without a result:\n" + output
 	case m.trial.seeds == 0:
 		v.found = fail[len(fail)-1][1]
 	default:
@@ -43,11 +43,12 @@ func (m mutant) judge(output string, status int) verdict {
 	return v
 }
 
-// found reads which seed has found what.
+// found records in v the first failing seed in a swarm's output, and whether
+// that seed violated one of the invariants in m.caught.
 func (m mutant) found(output string, v *verdict) {
 	seed := seedLine.FindStringSubmatch(output)
 	if seed == nil {
-		v.why = "the swarm fails without naming a seed:\n" + output
+		v.why = "swarm failed without naming a seed:\n" + output
 		return
 	}
 	v.seeds, _ = strconv.Atoi(seed[1]) // seeds are counted from 1
@@ -61,37 +62,38 @@ func (m mutant) found(output string, v *verdict) {
 			}
 		}
 	}
-	v.why = "seed " + seed[1] + " violates something else: " + strings.TrimSpace(lines[0])
+	v.why = "seed " + seed[1] + " violated an unexpected invariant: " + strings.TrimSpace(lines[0])
 }
 
-// invariant is one that the simulator judges, by its id and in words.
+// An invariant maps the simulator's violation messages to an ID and a summary.
 type invariant struct {
 	id, what string
 	says     *regexp.Regexp
 }
 
 var invariants = []invariant{
-	{"C1", "a hand-over is repeated or altered", regexp.MustCompile(`^token used twice|^TakeOver changed|took over \S+ after`)},
-	{"C2", "a free key has no winner", regexp.MustCompile(`no winner`)},
+	{"C1", "a handover is repeated or altered", regexp.MustCompile(`^token used twice|^TakeOver changed|took over \S+ after`)},
+	{"C2", "no caller acquires a free key", regexp.MustCompile(`no winner`)},
 	{"C3", "an error names the wrong cause", regexp.MustCompile(`wrong cause`)},
-	{"C4", "functions overlap", regexp.MustCompile(`^functions overlap`)},
-	{"I1", "two hold a key", regexp.MustCompile(`^two holders`)},
+	{"C4", "functions overlap under one lock", regexp.MustCompile(`^functions overlap`)},
+	{"I1", "two clients hold a key", regexp.MustCompile(`^two holders`)},
 	{"I1", "a context outlives its lease", regexp.MustCompile(`before \S+ context was canceled$`)},
 	{"I1", "an ended lease is valid again", regexp.MustCompile(`ended lease on`)},
 	{"I2", "a lease is on too few nodes", regexp.MustCompile(`token is (on only|still on) \d+ of \d+ nodes$|^\S+ acquired \S+ with no validity left$`)},
-	{"I10", "a node in quarantine decides", regexp.MustCompile(`of them in quarantine`)},
-	{"I3", "a fence goes back, or comes twice", regexp.MustCompile(`^fencing token decreased|^duplicate fencing token`)},
-	{"I4", "a holder's fence is refused", regexp.MustCompile(`store rejected its fencing token`)},
-	{"I4", "an append is lost or out of place", regexp.MustCompile(`^element `)},
-	{"I5", "somebody touches what is another's, or over", regexp.MustCompile(`^\S+ deleted \S+ on|extended after it had ended|killed a connection to`)},
-	{"I6", "a token is left", regexp.MustCompile(`with token`)},
-	{"I7", "an attempt fails, or takes too long", regexp.MustCompile(`failed on healthy nodes|took .*, want|did not terminate`)},
-	{"I8", "a release says something else", regexp.MustCompile(`a second Release|Extend returned ErrLost`)},
-	{"Conn", "a key is in two flights at once", regexp.MustCompile(`two batches in flight to`)}, // the contract of redlock.Conn
-	{"I9", "something is left of a Locker", regexp.MustCompile(`after Close|^\S+: Close: |goroutine|blocked`)},
+	{"I10", "a quorum depends on a quarantined node", regexp.MustCompile(`of them in quarantine`)},
+	{"I3", "a fencing token decreases or repeats", regexp.MustCompile(`^fencing token decreased|^duplicate fencing token`)},
+	{"I4", "a holder's fencing token is rejected", regexp.MustCompile(`store rejected its fencing token`)},
+	{"I4", "an append is lost or out of order", regexp.MustCompile(`^element `)},
+	{"I5", "a client alters a held key, an ended lease or another client's connection", regexp.MustCompile(`^\S+ deleted \S+ on|extended after it had ended|killed a connection to`)},
+	{"I6", "a token is left on a node", regexp.MustCompile(`with token`)},
+	{"I7", "an operation fails on healthy nodes or takes too long", regexp.MustCompile(`failed on healthy nodes|took .*, want|did not terminate`)},
+	{"I8", "Release or Extend returns the wrong result", regexp.MustCompile(`a second Release|Extend returned ErrLost`)},
+	{"Conn", "two batches in flight share a key", regexp.MustCompile(`two batches in flight to`)}, // the contract of redlock.Conn
+	{"I9", "a Locker does not close cleanly", regexp.MustCompile(`after Close|^\S+: Close: |goroutine|blocked`)},
 }
 
-// violation is which invariant it is that a line of the simulator tells of.
+// violation returns the first invariant that matches a line of simulator
+// output. If none matches, the result has the ID "?".
 func violation(line string) invariant {
 	line = moment.ReplaceAllString(strings.TrimSpace(line), "")
 	for _, i := range invariants {
