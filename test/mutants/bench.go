@@ -17,7 +17,7 @@ import (
 type bench struct {
 	root    string // module root
 	scratch string
-	lacking map[trial]string // test output of the trials that are skipped on this machine
+	skipped map[trial]string // test output of the trials that are skipped on this machine
 }
 
 func newBench() (*bench, error) {
@@ -26,13 +26,13 @@ func newBench() (*bench, error) {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
 	scratch, err := os.MkdirTemp("", "mutants")
-	return &bench{root: strings.TrimSpace(string(out)), scratch: scratch, lacking: map[trial]string{}}, err
+	return &bench{root: strings.TrimSpace(string(out)), scratch: scratch, skipped: map[trial]string{}}, err
 }
 
 // control checks that the unmodified tree passes the trials of all mutants, and
 // records which trials are skipped. Each swarm runs with the largest seed
 // budget among its mutants.
-func (b *bench) control(mutants []mutant, atOnce int) error {
+func (b *bench) control(mutants []mutant, parallel int) error {
 	var trials []trial
 	byTest := map[trial]int{}
 	for _, m := range mutants {
@@ -57,7 +57,7 @@ func (b *bench) control(mutants []mutant, atOnce int) error {
 		programs[t.pkg] = program
 	}
 	failures := make([]error, len(trials))
-	each(len(trials), atOnce, func(i int) {
+	each(len(trials), parallel, func(i int) {
 		t := trials[i]
 		output, status, err := b.run(t, programs[t.pkg])
 		switch {
@@ -73,7 +73,7 @@ func (b *bench) control(mutants []mutant, atOnce int) error {
 	}, func(int) {})
 	for i, err := range failures {
 		if why := (skipped{}); errors.As(err, &why) {
-			b.lacking[trial{pkg: trials[i].pkg, run: trials[i].run}] = why.output
+			b.skipped[trial{pkg: trials[i].pkg, run: trials[i].run}] = why.output
 			failures[i] = nil
 		}
 	}
@@ -87,8 +87,8 @@ func (s skipped) Error() string { return s.output }
 
 // try builds the tests with m applied, runs them and returns the verdict.
 func (b *bench) try(m mutant) verdict {
-	if why, lacking := b.lacking[trial{pkg: m.pkg, run: m.run}]; lacking {
-		return verdict{mutant: m, left: why}
+	if why, ok := b.skipped[trial{pkg: m.pkg, run: m.run}]; ok {
+		return verdict{mutant: m, skipped: why}
 	}
 	dir := filepath.Join(b.scratch, m.name)
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -141,11 +141,11 @@ func (b *bench) run(t trial, program string) (output string, status int, err err
 	return out.String(), 0, err
 }
 
-// each calls do for 0 to n-1, with at most atOnce calls in progress. It calls
+// each calls do for 0 to n-1, with at most parallel calls in progress. It calls
 // after(i) in order, as soon as do has returned for 0 to i, and waits for all calls.
-func each(n, atOnce int, do, after func(i int)) {
+func each(n, parallel int, do, after func(i int)) {
 	var group errgroup.Group
-	group.SetLimit(max(1, atOnce))
+	group.SetLimit(max(1, parallel))
 	var mu sync.Mutex // guards done and next
 	done, next := make([]bool, n), 0
 	for i := range n {

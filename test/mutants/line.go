@@ -8,17 +8,17 @@ import (
 // line formats v for the report.
 func (v verdict) line() string {
 	switch {
-	case v.left != "":
-		return fmt.Sprintf("skipped    %-44s %s", v.name, strings.Join(strings.Fields(v.left), " "))
+	case v.skipped != "":
+		return fmt.Sprintf("skipped    %-44s %s", v.name, strings.Join(strings.Fields(v.skipped), " "))
 	case !v.ok():
 		return fmt.Sprintf("UNDETECTED %-44s %s", v.name, v.why)
 	}
-	return fmt.Sprintf("detected   %-44s %-10s %6s of %-12s %s", v.name, v.layer, v.took(), v.budget(), v.found)
+	return fmt.Sprintf("detected   %-44s %-10s %6s of %-12s %s", v.name, v.layer, v.seedCount(), v.budget(), v.found)
 }
 
-// took returns the number of seeds needed to detect the mutant, or "" if the
+// seedCount returns the number of seeds needed to detect the mutant, or "" if the
 // trial does not use seeds.
-func (v verdict) took() string {
+func (v verdict) seedCount() string {
 	if v.seeds == 0 {
 		return ""
 	}

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// quickly is the largest seed budget that -quick includes.
-const quickly = 100
+// maxQuickSeeds is the largest seed budget that -quick includes.
+const maxQuickSeeds = 100
 
 func main() {
 	var o options
-	flag.BoolVar(&o.quick, "quick", false, fmt.Sprintf("run only sim and fencemodel mutants that need at most %d seeds", quickly))
+	flag.BoolVar(&o.quick, "quick", false, fmt.Sprintf("run only sim and fencemodel mutants that need at most %d seeds", maxQuickSeeds))
 	flag.IntVar(&o.seeds, "seeds", 0, "override the seed budget of each mutant that has one")
-	flag.IntVar(&o.atOnce, "p", 2, "number of mutants to test in parallel")
+	flag.IntVar(&o.parallel, "p", 2, "number of mutants to test in parallel")
 	flag.Parse()
 	o.names = flag.Args()
 	if err := run(o); err != nil {
@@ -28,9 +28,9 @@ func main() {
 }
 
 type options struct {
-	quick         bool
-	seeds, atOnce int
-	names         []string // name prefixes of the mutants to run; empty means all
+	quick           bool
+	seeds, parallel int
+	names           []string // name prefixes of the mutants to run; empty means all
 }
 
 // want reports whether the options select m.
@@ -41,7 +41,7 @@ func (o options) want(m mutant) bool {
 
 // isSlow reports whether -quick excludes m.
 func (m mutant) isSlow() bool {
-	return m.trial.seeds > quickly || m.layer != "sim" && m.layer != "fencemodel"
+	return m.trial.seeds > maxQuickSeeds || m.layer != "sim" && m.layer != "fencemodel"
 }
 
 func run(o options) error {
@@ -67,11 +67,11 @@ func run(o options) error {
 	if len(tried) == 0 {
 		return fmt.Errorf("no mutants match the name prefixes %q", o.names)
 	}
-	if err := b.control(tried, o.atOnce); err != nil {
+	if err := b.control(tried, o.parallel); err != nil {
 		return err
 	}
 	verdicts, alive := make([]verdict, len(tried)), 0
-	each(len(tried), o.atOnce, func(i int) { verdicts[i] = b.try(tried[i]) }, func(i int) {
+	each(len(tried), o.parallel, func(i int) { verdicts[i] = b.try(tried[i]) }, func(i int) {
 		fmt.Println(verdicts[i].line())
 		if !verdicts[i].ok() {
 			alive++

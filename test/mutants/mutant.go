@@ -11,8 +11,8 @@ import (
 
 // A mutant is a patch that introduces a bug, and the tests that must detect it.
 type mutant struct {
-	name string
-	says string // description of the bug
+	name        string
+	description string
 	patch
 	layer  string
 	caught []string // invariant IDs; a swarm must report at least one of them
@@ -85,8 +85,8 @@ func readMutants(dir string) ([]mutant, error) {
 // swarm.
 func readMutant(name, text string) (m mutant, err error) {
 	head, diff, _ := strings.Cut(text, "\n--- ")
-	says, fields, _ := strings.Cut(head, "\n\n")
-	m.name, m.says = name, strings.Join(strings.Fields(says), " ")
+	description, fields, _ := strings.Cut(head, "\n\n")
+	m.name, m.description = name, strings.Join(strings.Fields(description), " ")
 	for line := range strings.Lines(fields) {
 		field, value, _ := strings.Cut(line, ":")
 		value = strings.TrimSpace(value)
@@ -110,7 +110,7 @@ func readMutant(name, text string) (m mutant, err error) {
 	switch {
 	case !slices.Contains(layers, m.layer):
 		return m, fmt.Errorf("unknown layer %q: want one of %q", m.layer, layers)
-	case m.says == "" || m.pkg == "" || m.run == "" || len(m.caught) == 0:
+	case m.description == "" || m.pkg == "" || m.run == "" || len(m.caught) == 0:
 		return m, fmt.Errorf("incomplete header: want a description, a caught line, and a budget or test line")
 	}
 	m.patch, err = readPatch("--- " + diff)

@@ -28,7 +28,7 @@ func TestReadMutantParsesAndValidatesPatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.says != "Two is three." || m.layer != "sim" || strings.Join(m.caught, " ") != "I1 I2" || m.trial.seeds != 40 || m.file() != "dir/file.go" {
+	if m.description != "Two is three." || m.layer != "sim" || strings.Join(m.caught, " ") != "I1 I2" || m.trial.seeds != 40 || m.file() != "dir/file.go" {
 		t.Errorf("readMutant returned %+v, want the fields of the example", m)
 	}
 	for what, replace := range map[string][2]string{

@@ -9,10 +9,10 @@ import (
 // A verdict is the result of testing one mutant.
 type verdict struct {
 	mutant
-	found string // the violated invariant or failed test that detected the mutant
-	seeds int    // number of seeds up to the first failure; 0 if the trial uses none
-	why   string // why the mutant counts as undetected; empty if detected or skipped
-	left  string // test output, if the trial was skipped
+	found   string // the violated invariant or failed test that detected the mutant
+	seeds   int    // number of seeds up to the first failure; 0 if the trial uses none
+	why     string // why the mutant counts as undetected; empty if detected or skipped
+	skipped string // test output, if the trial was skipped
 }
 
 func (v verdict) ok() bool { return v.why == "" }
@@ -38,14 +38,14 @@ func (m mutant) judge(output string, status int) verdict {
 	case m.trial.seeds == 0:
 		v.found = fail[len(fail)-1][1]
 	default:
-		m.found(output, &v)
+		m.judgeSwarm(output, &v)
 	}
 	return v
 }
 
-// found records in v the first failing seed in a swarm's output, and whether
+// judgeSwarm records in v the first failing seed in a swarm's output, and whether
 // that seed violated one of the invariants in m.caught.
-func (m mutant) found(output string, v *verdict) {
+func (m mutant) judgeSwarm(output string, v *verdict) {
 	seed := seedLine.FindStringSubmatch(output)
 	if seed == nil {
 		v.why = "swarm failed without naming a seed:\n" + output
@@ -68,7 +68,7 @@ func (m mutant) found(output string, v *verdict) {
 // An invariant maps the simulator's violation messages to an ID and a summary.
 type invariant struct {
 	id, what string
-	says     *regexp.Regexp
+	pattern  *regexp.Regexp
 }
 
 var invariants = []invariant{
@@ -97,7 +97,7 @@ var invariants = []invariant{
 func violation(line string) invariant {
 	line = moment.ReplaceAllString(strings.TrimSpace(line), "")
 	for _, i := range invariants {
-		if i.says.MatchString(line) {
+		if i.pattern.MatchString(line) {
 			return i
 		}
 	}
