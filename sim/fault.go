@@ -11,7 +11,7 @@ import (
 type Fault struct {
 	Kind         string        // name used in scripts, such as "pause" or "cut"
 	At, For      time.Duration // start time and, unless the fault is instantaneous, duration
-	Node, Client int           // zero-based targets, or -1 for all links; ignored if Kind has no such target
+	Node, Client int           // zero-based targets, if Kind uses them; in a link fault, -1 means all
 	Size         time.Duration // size of a clock step or, for "stale", the period of writes lost
 	Rate         float64       // clock rate error; 0.01 is 1% fast
 }
@@ -120,5 +120,5 @@ const (
 	nothing assumption = iota
 	timing             // Plan.Timely
 	memory             // Plan.Keeping
-	durable            // Plan.Durable; these faults also require Plan.Timely
+	durable            // Plan.Durable; random plans also omit these faults unless Plan.Timely is set
 )

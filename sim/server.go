@@ -34,7 +34,7 @@ type node struct {
 	stopped int     // if positive, requests are buffered instead of read
 	refuses int     // if positive, new connections are refused
 	noKill  int     // if positive, CLIENT KILL is denied
-	fails   []error // if not empty, commands fail with fails[0]
+	fails   []error // if not empty, writes fail with fails[0]; LOADING and NOPERM also fail reads
 
 	// overdue lists the tokens that reached an unidentified node more than their TTL
 	// after they were sent. The client cannot kill the old connection and repeats a

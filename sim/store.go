@@ -8,7 +8,8 @@ import (
 )
 
 // scheduleWrites schedules, for 70% of leases, two or three appends to the
-// fenced store at random intervals. The appends continue after the lease ends
+// fenced store at random intervals. The first represents a holder registering
+// its fencing token before it reads. The appends continue after the lease ends
 // and stop at the first rejection.
 func (j *judge) scheduleWrites(h *hold) {
 	w := j.world

@@ -209,7 +209,9 @@ func table(out io.Writer, cells []Cell) {
 			case 0:
 				name = "nothing"
 			case len(layers) - 1:
-				name = "all but one"
+				if !slices.Contains(c.Without, "ids") {
+					name = "all but ids"
+				}
 			}
 			fmt.Fprintf(out, "| %s |", name)
 		}

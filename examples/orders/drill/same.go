@@ -114,7 +114,7 @@ func scenario(s *stage) {
 }
 
 // doubleClick sends two overlapping requests without a key, and a third after
-// the order is paid. Only the second must be rejected.
+// the order is paid. The second must be rejected, and the others must succeed.
 func doubleClick(s *stage) {
 	s.strict()
 	s.stock(42, 5)

@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// localOnly rejects requests that are remote, proxied or unsafe and
-// cross-origin. Otherwise, a website could use CSRF or DNS rebinding to kill
-// the demo's processes through the user's browser.
+// localOnly rejects requests that are remote, proxied or addressed to a
+// non-loopback host, and cross-origin requests that can change state.
+// Otherwise, a website could use CSRF or DNS rebinding to kill the demo's
+// processes through the user's browser.
 func localOnly(next http.Handler) http.Handler {
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A Partner charges an amount through the payment provider, at most once per id, and returns the provider's
-// transaction ID. Any error other than [ErrRefused] means that the outcome is unknown.
+// A Partner charges an amount through the payment provider, at most once per id unless AskOnce is set, and
+// returns the transaction ID. Any error other than [ErrRefused] means that the outcome is unknown.
 type Partner func(ctx context.Context, id string, cents int64) (transaction string, err error)
 
 // ErrRefused indicates that the provider permanently declined a payment and charged nothing.

@@ -58,7 +58,7 @@ CREATE TABLE payments (
 	order_id           text   NOT NULL UNIQUE REFERENCES orders,
 	amount_cents       bigint NOT NULL,
 	asked_at           timestamptz NOT NULL DEFAULT now(),
-	transaction        text -- the provider's ID; null if pending or declined
+	transaction        text -- the provider's ID; null if declined or the outcome is unknown
 );
 
 CREATE TABLE outbox (

@@ -36,7 +36,7 @@ type Config struct {
 	}
 
 	NeedRedis bool          // respond with 503 if Redis is unavailable, instead of relying on the database
-	AskOnce   bool          // never retry a payment; an unknown outcome marks the order UNCLEAR
+	AskOnce   bool          // for providers without payment IDs: mark the order UNCLEAR instead of retrying
 	Lease     time.Duration // how long a crashed instance blocks an idempotency key, payment or event
 
 	Trace   *idempotency.Trace                             // optional hooks for idempotency events
