@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// bench is where mutants are tried.
+// A bench builds and tests mutants.
 type bench struct {
-	root    string // of the tree
+	root    string // module root
 	scratch string
-	lacking map[trial]string // trials that this machine cannot run, and why
+	skipped map[trial]string // test output of the trials that are skipped on this machine
 }
 
 func newBench() (*bench, error) {
@@ -26,12 +26,13 @@ func newBench() (*bench, error) {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
 	scratch, err := os.MkdirTemp("", "mutants")
-	return &bench{root: strings.TrimSpace(string(out)), scratch: scratch, lacking: map[trial]string{}}, err
+	return &bench{root: strings.TrimSpace(string(out)), scratch: scratch, skipped: map[trial]string{}}, err
 }
 
-// control has the tree as it is pass all that the mutants must not. The swarm runs
-// as many seeds as any mutant may take.
-func (b *bench) control(mutants []mutant, atOnce int) error {
+// control checks that the unmodified tree passes the trials of all mutants, and
+// records which trials are skipped. Each swarm runs with the largest seed
+// budget among its mutants.
+func (b *bench) control(mutants []mutant, parallel int) error {
 	var trials []trial
 	byTest := map[trial]int{}
 	for _, m := range mutants {
@@ -56,38 +57,38 @@ func (b *bench) control(mutants []mutant, atOnce int) error {
 		programs[t.pkg] = program
 	}
 	failures := make([]error, len(trials))
-	each(len(trials), atOnce, func(i int) {
+	each(len(trials), parallel, func(i int) {
 		t := trials[i]
 		output, status, err := b.run(t, programs[t.pkg])
 		switch {
 		case err != nil:
 			failures[i] = err
 		case status != 0:
-			failures[i] = fmt.Errorf("the tree as it is does not pass %s:\n%s", t.command(), output)
+			failures[i] = fmt.Errorf("the unmodified tree fails %s:\n%s", t.command(), output)
 		case strings.Contains(output, "--- SKIP") && !strings.Contains(output, "--- PASS"):
 			failures[i] = skipped{output}
 		case !strings.Contains(output, "--- PASS"):
-			failures[i] = fmt.Errorf("%s runs no test", t.command())
+			failures[i] = fmt.Errorf("%s matches no tests", t.command())
 		}
 	}, func(int) {})
 	for i, err := range failures {
 		if why := (skipped{}); errors.As(err, &why) {
-			b.lacking[trial{pkg: trials[i].pkg, run: trials[i].run}] = why.output
+			b.skipped[trial{pkg: trials[i].pkg, run: trials[i].run}] = why.output
 			failures[i] = nil
 		}
 	}
 	return errors.Join(failures...)
 }
 
-// skipped is a trial that this machine cannot run.
+// skipped is the error for a trial whose tests were all skipped.
 type skipped struct{ output string }
 
 func (s skipped) Error() string { return s.output }
 
-// try runs the trial of one mutant.
+// try builds the tests with m applied, runs them and returns the verdict.
 func (b *bench) try(m mutant) verdict {
-	if why, lacking := b.lacking[trial{pkg: m.pkg, run: m.run}]; lacking {
-		return verdict{mutant: m, left: why}
+	if why, ok := b.skipped[trial{pkg: m.pkg, run: m.run}]; ok {
+		return verdict{mutant: m, skipped: why}
 	}
 	dir := filepath.Join(b.scratch, m.name)
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -110,19 +111,20 @@ func (b *bench) try(m mutant) verdict {
 	return m.judge(output, status)
 }
 
-// build builds the tests of a package, with other files in the place of some if there is
-// an overlay.
+// build compiles the test binary of pkg and returns its path. If overlay is not
+// empty, it names a file for the go command's -overlay flag.
 func (b *bench) build(pkg, name, overlay string) (program string, err error) {
 	program = filepath.Join(b.scratch, name+".test")
 	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+overlay, "-o", program, pkg)
 	build.Dir = b.root
 	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%s does not build: %w\n%s", name, err, out)
+		return "", fmt.Errorf("build %s: %w\n%s", name, err, out)
 	}
 	return program, nil
 }
 
-// run runs a trial with a package's tests.
+// run runs t with the test binary program and returns its combined output and
+// exit status. A test failure is not an error.
 func (b *bench) run(t trial, program string) (output string, status int, err error) {
 	args := []string{"-test.run", t.run, "-test.v", "-test.timeout", "15m"}
 	if t.seeds > 0 {
@@ -139,11 +141,11 @@ func (b *bench) run(t trial, program string) (output string, status int, err err
 	return out.String(), 0, err
 }
 
-// each calls do for 0 to n-1, with at most atOnce calls in progress. It calls
+// each calls do for 0 to n-1, with at most parallel calls in progress. It calls
 // after(i) in order, as soon as do has returned for 0 to i, and waits for all calls.
-func each(n, atOnce int, do, after func(i int)) {
+func each(n, parallel int, do, after func(i int)) {
 	var group errgroup.Group
-	group.SetLimit(max(1, atOnce))
+	group.SetLimit(max(1, parallel))
 	var mu sync.Mutex // guards done and next
 	done, next := make([]bool, n), 0
 	for i := range n {
