@@ -27,6 +27,8 @@ var corrections = map[string][]correction{
 			reason: "the tests of alert rules do not exercise the library",
 		},
 		reworded("redlock/named_test.go", "`acquire \"stock:42\": held by orders 7f9c4, Köln (`", "`redlock: acquire \"stock:42\": held by orders 7f9c4, Köln`"),
+		reworded("redlock/named_test.go", "`acquire \"stock:42\": held by another (`", "`redlock: acquire \"stock:42\": held by another client`"),
+		reworded("redlock/named_test.go", "(%s) for 2.1s more", "(%s), expires in 2.1s"),
 		reworded("redlock/resumed_test.go", "`resume \"job\": `", "`redlock: resume \"job\": `"),
 		reworded("redlock/resumed_test.go", "`resume \"job\"`", "`redlock: resume \"job\"`"),
 		reworded("redlocktest/redlocktest_test.go", "there are 16 nodes", "too many nodes (16)"),
