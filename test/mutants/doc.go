@@ -9,9 +9,10 @@
 // Unit tests of the broken rule do not count. A mutant must be detected by an
 // independent check, such as the simulator, the model checker or tests on real
 // servers. The tests must pass without the mutant. With it, they must fail, not
-// merely crash, and report the invariant that the header names. Invariants such as
-// I3 are defined in verdict.go. A seed count is the number of seeds up to the
-// first that detects the mutant.
+// merely crash. A simulator swarm must also report an invariant that the header
+// names; verdict.go defines these, such as I3. E1 is the invariant of the
+// idempotency layers: an operation takes effect at most once. A seed count is the
+// number of seeds up to the first that detects the mutant.
 //
 // # Writing a mutant
 //
