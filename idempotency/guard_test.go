@@ -183,7 +183,7 @@ func TestDoLeavesNoGoroutine(t *testing.T) {
 			for range 2 { // the second call is a retry
 				g.Do(t.Context(), r, fn)
 				synctest.Wait()
-				if n := runtime.NumGoroutine(); n != before {
+				if n := runtime.NumGoroutine(); n > before {
 					t.Errorf("%s: got %d goroutines, want %d", name, n, before)
 				}
 			}

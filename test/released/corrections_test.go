@@ -12,8 +12,8 @@ import (
 // Change only the expectation that no longer holds, so that the rest of the test
 // still runs.
 var corrections = map[string][]correction{
-	"c6b172d": rewordedInBoth,
-	"9c63929": slices.Concat(rewordedInBoth, []correction{
+	"c6b172d": commonCorrections,
+	"9c63929": slices.Concat(commonCorrections, []correction{
 		{
 			file:   "telemetry/readme_test.go",
 			old:    `t.Errorf("%s is not in the table", name)`,
@@ -37,8 +37,14 @@ var corrections = map[string][]correction{
 	}),
 }
 
-// rewordedInBoth lists the messages that the tests of both c6b172d and 9c63929 expect.
-var rewordedInBoth = []correction{
+// commonCorrections apply to both c6b172d and 9c63929.
+var commonCorrections = []correction{
+	{
+		file:   "idempotency/guard_test.go",
+		old:    "runtime.NumGoroutine(); n != before",
+		new:    "runtime.NumGoroutine(); n > before",
+		reason: "the count covers the whole process, so it drops if an unrelated goroutine exits",
+	},
 	reworded("fence/example_test.go", "fence 41: stale fence: 42 has come before", "fence: stale fencing token: write with token 41, highest seen is 42"),
 	reworded("fingerprint/example_test.go", "want each name of an object once", "want unique member names"),
 	reworded("idempotency/config_test.go", `"no text":`, `"malformed fingerprint":`),
