@@ -313,7 +313,7 @@ func TestMaxHoldStartsWhenAllKeysAreHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		l, other := nodes.Locker(t, redlock.Config{MaxHold: 10 * time.Second, TTL: 3 * time.Second}), nodes.Locker(t, redlock.Config{})
-		busy, err := other.TryAcquire(t.Context(), items[1])
+		busy, err := other.TryAcquire(t.Context(), "pen") // sorts last, so DoAll holds the other keys while it waits
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -325,8 +325,12 @@ func TestMaxHoldStartsWhenAllKeysAreHeld(t *testing.T) {
 		}); err != nil {
 			t.Error(err)
 		}
-		began := time.Now()
-		err = l.DoAll(t.Context(), items, func(ctx context.Context, _ redlock.Leases) error { <-ctx.Done(); return nil })
+		var began time.Time
+		err = l.DoAll(t.Context(), items, func(ctx context.Context, _ redlock.Leases) error {
+			began = time.Now()
+			<-ctx.Done()
+			return nil
+		})
 		if took := time.Since(began); !errors.Is(err, redlock.ErrLost) || took < 10*time.Second || took > 13*time.Second {
 			t.Errorf("after %v: %v", took, err)
 		}
