@@ -14,15 +14,17 @@ import (
 // attempt runs Redlock once. start is the current time. Validity counts from
 // start, because every node sets the key later.
 func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, plan pollPlan) (*Lease, *AttemptError) {
-	// Token. Use a new one for each attempt: the late release of a failed attempt
-	// must not delete the next attempt's key, nor a late grant count for it.
+	// Token. Use a new one for each attempt. Otherwise a failed attempt's late
+	// release could delete the next attempt's key, or its late grant could
+	// count toward the next attempt's majority.
 	token := withHolderName(newToken(), l.cfg.Name)
 	r := l.newAcquireRound(key, token, l.ttl, start)
 
 	// Fan-out. Send SET key token NX PX ttl to the nodes.
 	l.fanOut(ctx, &r.round, plan)
 
-	// Majority. It must grant the key and, if Fenced, agree on a fencing token.
+	// Majority. A majority of nodes must grant the key and, with Config.Fenced,
+	// agree on a fencing token.
 	outcome, votes := l.awaitMajority(ctx, &r.round, plan)
 	var fencing fence.Token
 	if outcome == quorum.Won && l.cfg.Fenced {
@@ -35,14 +37,16 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 		return l.newLease(ctx, key, r, fencing, start, now), nil
 	}
 
-	// Undo. Release the token wherever it may be, ahead of later operations.
+	// Undo. Release the key on every node that may have set it. The release is
+	// sent before any later operation on the key.
 	failure := l.attemptError(ctx, &r.round, outcome, votes, now)
 	r.onReply(nil) // stop sending the fencing token to nodes that grant late
 	r.undo(l.lanes)
 	return nil, failure
 }
 
-// hasValidity reports whether keys set after start can still back a lease at now.
+// hasValidity reports whether a lease whose TTL counts from start is still
+// valid at now.
 func (l *Locker) hasValidity(start, now clock.Instant) bool {
 	return protocol.Validity(l.ttl, now.Upper(start), l.cfg.Drift) > protocol.Notice(l.ttl)
 }
@@ -75,11 +79,14 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 // Acquire waits until it has acquired key or ctx is done. Goroutines that share
 // the Locker are served in order. Config.Backoff sets the delay between attempts.
 //
-// There is no order between processes. While the lock passes from holder to
-// holder, an attempt queries one node first, and the rest only if that node
-// grants. A process that keeps reacquiring a key pauses to let others in: after
-// serving its queued goroutines if it has seen contention, and otherwise once a
-// second. The pause is 16 ms per second of holding, from 16 to 250 ms.
+// There is no order between processes. While the lock keeps changing holders,
+// an attempt queries one node first, and the rest only if that node grants.
+//
+// A process that keeps reacquiring a key pauses so that other processes can get
+// it. If it has seen them compete for the key, it pauses after serving its own
+// queued goroutines. Otherwise it pauses once a second. The pause lasts 16 ms
+// for each second that the process held the key, with a minimum of 16 ms and a
+// maximum of 250 ms.
 //
 // If ctx is done or the Locker is closed, the error wraps that cause and the
 // result of the latest attempt on key, even if another goroutine made it:
@@ -102,8 +109,8 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 	}
 	defer l.endCall()
 
-	// Wait for the goroutines of this process that came first. Their latest failure
-	// explains the wait if ctx ends it.
+	// Wait for the goroutines of this process that came first. If ctx is done
+	// during the wait, the error includes their latest failure.
 	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
 	latest, _ := t.Latest.(*AttemptError) // shared with other callers
 	if t.Latest == turn.ErrHeldLocally {
@@ -173,7 +180,7 @@ func (l *Locker) beginAcquire(ctx context.Context, key string) *AttemptError {
 // releases the lease instead.
 func (l *Locker) registerLease(lease *Lease) (*Lease, *AttemptError) {
 	l.watchdog.watch(lease, lease.acquiredAt)
-	if l.isClosing() { // Close may have missed it
+	if l.isClosing() { // Close may have listed the leases before this one was added
 		lease.release(lease.detachedContext(), ErrClosed)
 		return nil, newAttemptError(ErrClosed)
 	}

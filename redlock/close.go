@@ -70,7 +70,7 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 			idle = append(idle, lease)
 		}
 	}
-	// The lanes report releases that failed.
+	// Ignore the error: Close learns of failed releases from Lane.Leftover.
 	releaseEach(idle, ErrClosed, func(p pendingRelease) error { return p.send(p.lease.detachedContext()) })
 	for _, lease := range running {
 		if lease.awaitRelease(ctx); lease.abandon() {
@@ -103,8 +103,8 @@ func (l *Lease) endIfRunning() bool {
 	return true
 }
 
-// awaitRelease waits until an interrupted lease is released, its validity ends,
-// or ctx is done.
+// awaitRelease waits until a lease that endIfRunning has ended is released, its
+// validity runs out, or ctx is done.
 func (l *Lease) awaitRelease(ctx context.Context) {
 	now, drained := l.locker.clock.Now(), make(chan struct{})
 	l.mu.Lock()
@@ -123,8 +123,8 @@ func (l *Lease) awaitRelease(ctx context.Context) {
 	}
 }
 
-// abandon leaves the key of an interrupted lease to expire. It reports false if
-// the lease has been released.
+// abandon gives up on releasing a lease whose function is still running, and
+// leaves the key to expire. It reports false if the lease has been released.
 func (l *Lease) abandon() bool {
 	now := l.locker.clock.Now()
 	left, first := l.markReleased(now)

@@ -96,9 +96,9 @@ type Config struct {
 
 	// Name identifies this process as the holder of its locks; the host name is
 	// a good choice. It is stored on the nodes after the lock token, and other
-	// clients see it in errors, votes and inspections. TakeOver replaces a
-	// lock's name and Resume keeps it. Name must be printable and at most 128
-	// bytes long. If empty, locks carry no name.
+	// clients see it in errors, votes and inspections. TakeOver replaces the
+	// stored name, and Resume keeps it. Name must be printable and at most
+	// 128 bytes long. If empty, locks carry no name.
 	Name string
 
 	// Clock is the source of time. If nil, [clock.System] is used.

@@ -18,7 +18,8 @@ type leaseContext struct {
 	cancel context.CancelCauseFunc
 	leases []*Lease // sorted by key; not empty
 
-	// unexpired spares Err a scan of many leases on each call.
+	// unexpired caches a period in which no lease can expire, so that Err need
+	// not check every lease on each call.
 	unexpired atomic.Pointer[interval]
 }
 
@@ -73,7 +74,7 @@ func (c *leaseContext) checkLeases() {
 	for _, l := range c.leases {
 		left := l.Remaining()
 		if left == 0 {
-			c.cancel(l.endCause()) // the goroutine that ended l may not have done so yet
+			c.cancel(l.endCause()) // the goroutine that ended l may not have canceled c yet
 			return
 		}
 		shortest = min(shortest, left-protocol.Notice(l.locker.ttl))

@@ -14,8 +14,9 @@ import (
 // The functions in this file format votes. Only Error and String methods call
 // them, so a failed attempt costs no formatting unless it is printed.
 
-// describeHeld returns the message for ErrHeld. It adds each distinct sign that
-// the key is not a lock, because waiting may not help in that case.
+// describeHeld returns the message for ErrHeld. If nodes report that the key
+// holds something other than a lock, it appends each distinct report, because
+// waiting may not help in that case.
 func (e *AttemptError) describeHeld() string {
 	if e.Local {
 		return "held by this process (locks are not re-entrant)"
@@ -64,7 +65,7 @@ func (e *AttemptError) describeVotes() string {
 		case v.Vote == quorum.Granted:
 			granted++
 		case v.Err == errNotAwaited, v.Err == errNotAsked:
-		case v.Err == errSilent && noQuorum: // other causes can end the wait early
+		case v.Err == errSilent && noQuorum: // with other causes, the wait may have ended before the timeout
 			reasons = append(reasons, v.Node+": timeout")
 		case errors.As(v.Err, &why):
 			quarantined = append(quarantined, v.Node)

@@ -52,8 +52,8 @@ const errorPrefix = "redlock: "
 // unprefixed returns err's message for use inside another message.
 func unprefixed(err error) string { return strings.TrimPrefix(err.Error(), errorPrefix) }
 
-// invalidf returns an error that wraps ErrInvalid. The zero precision omits the
-// sentinel's text, which would add nothing to the specific message.
+// invalidf returns an error that wraps ErrInvalid. The verb %.0w wraps it
+// without printing its text, which would add nothing to the specific message.
 func invalidf(format string, args ...any) error {
 	return fmt.Errorf(errorPrefix+"%.0w"+format, append([]any{ErrInvalid}, args...)...)
 }
@@ -118,8 +118,9 @@ func (e *AttemptError) Error() string {
 // deadline.
 func (e *AttemptError) Unwrap() []error { return e.causes }
 
-// interruptedBy returns the failure of a call that err, a context's error or
-// ErrClosed, ended early. e is the latest result for the key, and may be nil.
+// interruptedBy returns the failure of a call that was interrupted by err,
+// which is a context's error or ErrClosed. e is the latest failure for the key,
+// and may be nil.
 func (e *AttemptError) interruptedBy(err error) *AttemptError {
 	c := &AttemptError{}
 	if e != nil {
@@ -183,8 +184,8 @@ func (e *joinedError) Error() string {
 // newAttemptError returns an AttemptError with the given causes.
 func newAttemptError(causes ...error) *AttemptError { return &AttemptError{causes: causes} }
 
-// outcomeError returns the error for a round that ended with outcome but gave
-// the caller no result.
+// outcomeError returns the error for a failed operation whose round ended with
+// outcome. If the round was won, the failure is ErrTooSlow.
 func (l *Locker) outcomeError(ctx context.Context, outcome quorum.Outcome) error {
 	switch {
 	case outcome == quorum.Won:

@@ -110,9 +110,9 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 // rolling restart would eventually cost the lease its majority.
 //
 // These nodes count in later rounds, so the lease's quorum can move to
-// different nodes. That is safe only because of the quarantine, even though
-// some quorum held the key throughout: a node that lost a grant to another
-// client must not count until that grant has expired.
+// different nodes. Having a quorum at all times is not enough to make that
+// safe: a node may have granted the key to another client and then lost it. The
+// quarantine keeps such a node from counting until that grant has expired.
 func (l *Lease) restoreMissingKeys(extended *round, ttl time.Duration) {
 	extended.onReply(func(i int, reply Reply) {
 		if reply.Holder == "" && (reply.Vote == quorum.Denied || reply.Nothing) { // reply.Nothing marks a quarantined node's denial
@@ -130,8 +130,8 @@ func (l *Lease) restoreKey(i int, ttl time.Duration) {
 	queued := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl) && node.Restore(&lane.Call{Op: &op, Grant: &l.acquire.grants[i]}, now)
 	l.mu.Unlock()
 	if queued && l.fence != 0 {
-		// An acquire caps the counter by the node's clock, which may leave it
-		// below the fencing token.
+		// OpAcquire raises the fence counter only to a limit based on the
+		// node's clock, so the counter may still be below the fencing token.
 		op := l.acquire.deriveOp(OpStamp, 0, l.fence)
 		node.Submit(&lane.Call{Op: &op}, now)
 	}

@@ -15,10 +15,11 @@ import (
 // granted, and makes sure that a quorum has recorded it.
 //
 // Each node raised its fence counter when it granted the key, and the highest
-// result becomes the fencing token. A node counts toward it only if this
-// attempt set the counter to exactly that value while holding the key there, by
-// the acquire or by a later OpStamp. A counter that is merely high enough
-// proves nothing: another attempt may have raised it and counted it too.
+// result becomes the fencing token. A node counts toward the quorum only if
+// this attempt set its counter to exactly that value while holding the key
+// there, by the acquire or by a later OpStamp. A counter that is merely high
+// enough proves nothing: another attempt may have raised it and counted the
+// same node toward its own quorum.
 //
 // If a quorum already returned the highest value, there is no second round.
 // Nodes that are behind, or that grant late, are updated in the background.

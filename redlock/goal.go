@@ -37,7 +37,8 @@ func (r *round) reachedGoal() bool {
 	return protocol.Over(&r.ballot, r.deferred)
 }
 
-// isSplit reports whether the votes so far are split, as defined by protocol.Split.
+// isSplit reports whether the votes so far may be divided among competing
+// attempts, none of which has a majority. See protocol.Split.
 func (r *round) isSplit() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

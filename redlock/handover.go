@@ -47,8 +47,8 @@ func (l *Lease) HandOver() (token string, err error) {
 var errMayRepeat = fmt.Errorf("%w: a node did not reply to a resent acquire, so the token could be taken over twice", ErrLost)
 
 // awaitResends waits up to NodeTimeout for acquires that were resent after a
-// reconnect, and reports whether all have finished. A late one could restore the
-// token on a node where TakeOver has already used it.
+// reconnect, and reports whether all have finished. A late acquire could set
+// the old token again on a node where TakeOver has already replaced it.
 func (l *Lease) awaitResends(start clock.Instant) bool {
 	timeout := l.locker.nodeTimeout
 	for i, lane := range l.locker.lanes {
@@ -79,8 +79,8 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 	return l.reportResult(ctx, op, key, begun, lease, failure)
 }
 
-// tryInherit calls get once no other goroutine is trying to acquire key outside
-// the queue.
+// tryInherit waits for any other attempt on key that bypasses the Locker's
+// queue, such as a TryAcquire, and then calls get.
 func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (lease *Lease, failure *AttemptError) {
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure

@@ -10,7 +10,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
-// maxRenewals limits concurrent renewals to twice what a lane can have in flight.
+// maxRenewals limits concurrent renewals to twice the number of operations that
+// can be in flight to one node.
 const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
 
 // KeepAlive renews the lease in the background each time a third of its TTL has
@@ -84,10 +85,13 @@ func (l *Lease) expiryError() error {
 
 // renew extends the lease, retrying until it succeeds or the lease ends.
 //
-// It waits longer for replies than Extend does, because early retries would add
-// load to nodes that are already slow and could make many leases expire. It
-// pauses only briefly between attempts: a renewal that timed out unsent has
-// lost its place in the lanes, although it is more urgent than newer ones.
+// Each attempt waits for replies for the longer of NodeTimeout and TTL/10,
+// whereas Extend waits only for NodeTimeout. Retrying sooner would add load to
+// nodes that are already slow, and could make many leases expire.
+//
+// The pause between attempts is short. An attempt that times out before it is
+// sent is removed from the per-node queues, so its retry has to wait behind
+// newer renewals that are less urgent.
 func (l *Lease) renew() {
 	ctx := l.Context()
 	defer func() {
@@ -104,7 +108,7 @@ func (l *Lease) renew() {
 			return
 		}
 		if l.locker.renewals.hasBacklog() {
-			return // the watchdog queues the lease again, behind the others
+			return // let waiting renewals run; the watchdog queues this one again
 		}
 	}
 }

@@ -35,7 +35,7 @@ type Lease struct {
 	holdStart      clock.Instant // start of MaxHold; zero while the call waits for other keys
 	start          clock.Instant
 	validity       time.Duration // validity, counted from start
-	promised       time.Duration // latest expiry ever reported, relative to acquiredAt by Instant.Lower
+	promised       time.Duration // latest expiry ever reported, as monotonic time since acquiredAt
 	ended          error         // nil while held; then wraps ErrLost, ErrReleased or ErrClosed
 	released       bool
 	keepAlive      bool // KeepAlive has been called
@@ -177,7 +177,8 @@ func (l *Lease) validityLeft(now clock.Instant) time.Duration {
 // remaining validity, or zero if the lease has ended.
 func (l *Lease) checkExpiry(now clock.Instant) time.Duration { return l.checkExpiryWith(now, callNow) }
 
-// checkExpiryWith is like checkExpiry, but passes the call of Trace.Lost to runHook.
+// checkExpiryWith is like checkExpiry, but uses runHook to run the Trace.Lost
+// hook.
 func (l *Lease) checkExpiryWith(now clock.Instant, runHook func(hook func())) time.Duration {
 	l.mu.Lock()
 	ended, left := l.ended != nil, l.validityLeft(now)
@@ -200,7 +201,7 @@ func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())
 		return
 	}
 	if l.resumed {
-		l.leaveKey() // Disown may delete the key
+		l.leaveKey() // not Disown, which could delete a key that another process has resumed
 	} else {
 		for i, lane := range l.locker.lanes {
 			lane.Disown(&l.acquire.grants[i])
@@ -211,9 +212,10 @@ func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())
 	runHook(func() { l.locker.trace.lost(l, now.Lower(l.acquiredAt), cause) })
 }
 
-// endTurn offers the key to the next local waiter, and reports whether the
-// queue let it proceed. It always does if finished is true, meaning that the
-// nodes have replied to the release.
+// endTurn lets the next goroutine in the Locker's queue try for the key.
+// finished means that there are no more release replies to wait for. If
+// finished is false, the queue may refuse. endTurn then returns false and must
+// be called again with finished set.
 func (l *Lease) endTurn(now clock.Instant, finished bool) bool {
 	return l.locker.queue.Free(l.key, (*holder)(l), now, l.acquire.anyDenied(), finished)
 }

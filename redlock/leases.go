@@ -68,8 +68,8 @@ func releaseEach(leases []*Lease, cause error, send func(pendingRelease) error) 
 	return nil
 }
 
-// batchSize limits the concurrent operations of one call. More would spend their
-// NodeTimeout in this process's own queues.
+// batchSize limits the concurrent operations of one call. Additional operations
+// would use up their NodeTimeout while waiting to be sent.
 const batchSize = lane.MaxFlight
 
 // forEach calls f for all items, at most batchSize at a time, and joins the

@@ -25,9 +25,9 @@ type Locker struct {
 
 // core is the state that a Locker shares with those derived from it by WithTTL.
 //
-// Lock order: the watchdog's or the queue's mutex, then a lease's, then a
-// lane's. lifetime.stateMu and the mutexes of rounds and the electorate come
-// last.
+// Lock order: the watchdog's or the queue's mutex, then a lease's, then that of
+// a lane (a node's queue of operations). lifetime.stateMu and the mutexes of
+// rounds and of core.voters come last.
 type core struct {
 	cfg      Config
 	clock    clock.Clock
@@ -42,7 +42,7 @@ type core struct {
 	hooks    pool           // calls Trace.Lost
 	renewals pool
 	cancel   context.CancelCauseFunc
-	ready    chan struct{} // closed once the first connections reach a quorum or cannot
+	ready    chan struct{} // closed once the first connection attempts reach or rule out a quorum
 	lifetime
 
 	mu            sync.Mutex    // guards firstConnects

@@ -18,12 +18,13 @@ const MaxKeys = 50_000
 // sorted order. Duplicate keys share a lease. It returns ErrInvalid for no keys
 // or more than [MaxKeys].
 //
-// Simultaneous callers may each get some of the keys. So that one of them wins,
-// a caller that has its first key retries later keys that are held.
+// Simultaneous callers may each get some of the keys. To let one of them win, a
+// caller that has acquired its first key retries later keys that others hold.
 //
-// Keys are acquired in batches of 512. A batch of free keys takes one or two round
-// trips. Any batch takes at most Config.NodeTimeout, including retries but not the
-// releases after a failure.
+// Keys are acquired in batches of 512. A batch of free keys takes one or two
+// round trips. Any batch takes at most Config.NodeTimeout, including retries
+// but not the releases after a failure.
+//
 // Trace.Acquired is called for each lease won, and for the unavailable key.
 func (l *Locker) TryAcquireAll(ctx context.Context, keys []string) (Leases, error) {
 	return l.acquireSet(ctx, keys, (*keySet).tryAll)
@@ -55,11 +56,12 @@ func (l *Locker) DoAll(ctx context.Context, keys []string, fn func(ctx context.C
 type keySet struct {
 	locker *Locker
 	keys   []string // sorted and distinct
-	held   []*Lease // between batches, the leases on a prefix of keys
+	held   []*Lease // between batches, held[i] is the lease on keys[i]
 
-	// window is the size of the next batch. Leases that follow an unavailable
-	// key are wasted, so it drops to one after a failure, and then doubles from
-	// minWindow with each success. That keeps the work linear in the keys.
+	// window is the size of the next batch. If a key is unavailable, the
+	// batch's leases on later keys must be released again. To keep the total
+	// work linear in the number of keys, window drops to one after a failure.
+	// The next success raises it to minWindow, and further successes double it.
 	window int
 }
 
@@ -115,7 +117,7 @@ func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 // tryUpTo acquires the keys before index end within NodeTimeout.
 func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 	l := s.locker
-	l.awaitSignal(ctx, l.ready) // connecting does not count; tryBatch reports an interruption
+	l.awaitSignal(ctx, l.ready) // connect before the timeout starts; tryBatch reports an interruption
 	r := retrier{locker: l, begun: l.clock.Now(), limit: l.nodeTimeout}
 	try := func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
 		return l.tryNow(ctx, key, now, tryOptions{limit: r.timeLeft(now), previous: r.previous})
@@ -125,7 +127,9 @@ func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 		if failure == nil {
 			continue
 		}
-		// A competitor that lacks the first key is about to release the later ones.
+		// Once this call has its first key, retry later keys that are held. The
+		// holder may be a competitor that failed to get the first key and is
+		// about to release the rest.
 		retry := failure.split || len(s.held) > 0 && errors.Is(failure, ErrHeld) && !errors.Is(failure, errReentrant)
 		if final := r.backOff(ctx, failure, retry, failure.Elapsed); final != nil {
 			return final
@@ -161,7 +165,8 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	return nil
 }
 
-// hasAttemptResult reports whether err says more than that the call was interrupted.
+// hasAttemptResult reports whether err includes the reason why an attempt
+// failed, rather than only an interruption.
 func hasAttemptResult(err error) bool {
 	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
 }
@@ -221,7 +226,7 @@ func (s *keySet) releaseFrom(ctx context.Context, i int) {
 // tryUnlessAwaited makes one attempt, unless that would overtake queued callers.
 func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
 	if l.queue.Awaited(key) {
-		return nil, newAttemptError() // tryInTurn finds the cause
+		return nil, newAttemptError() // no cause needed: the caller falls back to tryInTurn
 	}
 	lease, failure := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
 	if lease != nil {

@@ -24,7 +24,8 @@ type pollPlan struct {
 	previous    *AttemptError // with detectSplit, the call's previous failure or nil
 }
 
-// fanOut sends r to all nodes, unless plan.first names one that does not grant.
+// fanOut sends r to all nodes. If plan.first names a node, it queries that node
+// first, and the others only if that node grants or is slow.
 func (l *Locker) fanOut(ctx context.Context, r *round, plan pollPlan) {
 	if plan.detectSplit {
 		r.until = majorityVoted

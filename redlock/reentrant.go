@@ -40,9 +40,9 @@ func (l *Locker) isReentrant(ctx context.Context, key string) bool {
 	}
 }
 
-// mayOutlive reports whether ctx, which derives from the context lease, may
-// remain active after lease is canceled, as with context.WithoutCancel or a
-// custom type. Such a context may legitimately wait for the same lock.
+// mayOutlive reports whether ctx may remain active after its ancestor, lease,
+// is canceled, as with context.WithoutCancel or a custom context type. A call
+// with such a context may legitimately wait for the same lock.
 //
 // If the Done channels differ, the only evidence is ctx's String method, which
 // formats user values and so may panic.

@@ -41,7 +41,7 @@ type pendingRelease struct {
 	left   time.Duration // validity at start
 	lost   error         // why the lease was lost before start, or nil
 	first  bool          // the lease had not been released before
-	joined bool          // Close waits for send
+	joined bool          // registered by beginLeaseCall, so Close waits for send
 }
 
 // beginRelease ends the lease with cause. The caller must call send on the result.
@@ -51,7 +51,7 @@ func (l *Lease) beginRelease(cause error) pendingRelease {
 	}
 	p := pendingRelease{lease: l, start: l.locker.clock.Now(), first: true}
 	p.left = l.checkExpiry(p.start)
-	p.joined = l.locker.beginLeaseCall() // before Close could miss the lease
+	p.joined = l.locker.beginLeaseCall() // register before the watchdog drops the lease, or Close could miss it
 	if !l.end(cause, true) {
 		p.left, p.first = l.markReleased(p.start)
 		if why := l.endCause(); errors.Is(why, ErrLost) {
@@ -71,7 +71,7 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 	switch {
 	case l == nil:
 		return errNoLease
-	case !p.first: // Close may have been first, so report a loss again
+	case !p.first: // the first release may have been Close's, so tell this caller of any loss
 		return l.opError("release", p.start, nil, joinErrors(ErrReleased, p.lost))
 	case !p.joined:
 		return l.opError("release", p.start, nil, joinErrors(p.lost, ErrClosed))
@@ -85,8 +85,8 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 	return err
 }
 
-// traceRelease reports a release. It first reports an expiry during Close, which
-// the watchdog does not see.
+// traceRelease calls Trace.Released. If the lease expired during Close, it
+// calls Trace.Lost first, because the watchdog no longer tracks such a lease.
 func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time.Duration, err error) {
 	if left == 0 && l.endCause() == errExpiredInClose {
 		l.locker.trace.lost(l, start.Lower(l.acquiredAt), errExpiredInClose)
@@ -94,12 +94,13 @@ func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time
 	l.locker.trace.released(ctx, l, start, left, err)
 }
 
-// deleteKey runs the round of a release. lost is why the lease was lost, or nil.
+// deleteKey sends the release to the nodes and waits for the outcome. lost is
+// why the lease was lost, or nil.
 func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	r := l.acquire.deriveRound(l.locker.core, OpRelease, 0, start)
 	r.send(l.locker.lanes)
-	// The next local waiter can start now: the lanes send its acquire after
-	// this release.
+	// The next waiter in this process can start now, because each node receives
+	// its acquire after this release.
 	freed := l.endTurn(start, false)
 	l.locker.awaitRoundOrStop(r, l.locker.nodeTimeout, false, nil, nil)
 	if !freed {
@@ -142,7 +143,8 @@ func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool)
 
 var errExpiredInClose = joinErrors(fmt.Errorf("%w: expired before the function returned", ErrLost), ErrClosed)
 
-// leaveKey stops sending the lease's acquires, and leaves the key on the nodes.
+// leaveKey stops the lease's acquire from being sent or resent to any node. It
+// does not delete the key.
 func (l *Lease) leaveKey() {
 	for i, lane := range l.locker.lanes {
 		lane.Leave(&l.acquire.grants[i])

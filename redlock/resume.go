@@ -35,7 +35,7 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) (lease *Lease, failure *AttemptError) {
 	acquire := l.newInheritedRound(key, token)
 	start, number, outcome, votes := l.extendInherited(ctx, acquire, known, false)
-	if outcome == quorum.Won && l.cfg.Fenced && number == 0 { // the fastest majority disagrees, so wait for all nodes
+	if outcome == quorum.Won && l.cfg.Fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
 		start, number, outcome, votes = l.extendInherited(ctx, acquire, known, true)
 	}
 	lease, failure = l.inheritedLease(ctx, key, acquire, start, number, outcome, votes)
@@ -43,7 +43,7 @@ func (l *Locker) resume(ctx context.Context, key string, token Token, known fenc
 	case lease != nil:
 		lease.resumed = true
 	case outcome == quorum.Refused:
-		acquire.undo(l.lanes) // a minority has just extended it
+		acquire.undo(l.lanes) // delete the key on any nodes that have just extended it
 	}
 	return lease, failure
 }

@@ -26,8 +26,9 @@ type retrier struct {
 
 func (r *retrier) timeLeft(now clock.Instant) time.Duration { return r.limit - now.Lower(r.begun) }
 
-// backOff handles an attempt that failed after took. If retry is set and time
-// remains, it pauses and returns nil. Otherwise it returns the call's failure.
+// backOff handles a failed attempt whose duration was took. If retry is set and
+// time remains, it pauses and returns nil. Otherwise it returns the call's
+// failure.
 func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool, took time.Duration) *AttemptError {
 	failure.Attempts += r.failures
 	if !retry || failure.interrupted {
@@ -59,8 +60,9 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 // awaitSplit waits for more votes on a round that is split so far, until limit
 // has passed since its start.
 func (l *Locker) awaitSplit(ctx context.Context, r *round, limit time.Duration, previous *AttemptError) {
-	// The remaining nodes may be hung, so wait only briefly and leave time for a
-	// retry. If the last retry changed nothing, only their votes can help.
+	// The nodes that have not voted may be hung, so wait only briefly and leave
+	// time for a retry. But if this is a retry and it found no new holder, only
+	// the missing votes can resolve the split, so wait for the full limit.
 	brief := max(2*l.clock.Now().Lower(r.start), l.nodeTimeout/16)
 	for i, lane := range l.lanes {
 		if usual := lane.Latency(); usual < limit && r.vote(i) == quorum.Pending {
@@ -85,9 +87,11 @@ func hasNewHolder(votes []Vote, previous *AttemptError) bool {
 	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Holder != "" && !previous.namesHolder(v.Holder) })
 }
 
-// leadsRetry reports whether the first node that voted granted the attempt,
-// which is true for one competitor. It skips nodes whose token has outlasted a
-// retry and so belongs to none. It also returns the granting nodes as a bit set.
+// leadsRetry reports whether this caller should retry before its competitors.
+// The leader is the caller that got the grant of the lowest-numbered node that
+// voted. A node is skipped if its token also appeared in the previous attempt:
+// competitors use a new token for each retry, so that token is not theirs.
+// leadsRetry also returns the granting nodes as a bit set.
 func leadsRetry(votes []Vote, previous *AttemptError) (leads bool, granted uint64) {
 	for i, v := range slices.Backward(votes) {
 		switch {
@@ -100,9 +104,10 @@ func leadsRetry(votes []Vote, previous *AttemptError) (leads bool, granted uint6
 	return leads, granted
 }
 
-// orPrevious returns the failure to report for a retry that failed with e. A
-// retry has less than NodeTimeout, so missing replies do not prove an outage,
-// and the previous failure, if not nil, is reported instead.
+// orPrevious returns the failure to report for a retry that failed with e. If
+// the retry timed out or was interrupted, it prefers previous, unless that is
+// nil. A retry gets only part of NodeTimeout, so missing replies do not prove
+// an outage.
 func (e *AttemptError) orPrevious(previous *AttemptError) *AttemptError {
 	switch {
 	case previous == nil:

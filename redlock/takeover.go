@@ -68,7 +68,8 @@ func (l *Locker) readSwappedFence(ctx context.Context, swap *acquireRound) fence
 	if number := l.readFence(ctx, &swap.round, read); number != 0 {
 		return number
 	}
-	// The fastest majority disagrees, so include the slower nodes.
+	// The nodes that replied first have no quorum on the fencing token, so
+	// include the slower nodes.
 	swap.setGoal(allVoted)
 	l.awaitRound(ctx, &swap.round, l.nodeTimeout)
 	return l.readFence(ctx, &swap.round, read)

@@ -51,12 +51,15 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 	}
 }
 
-// beginTry waits up to total until no other goroutine is trying for key.
+// beginTry waits until no other goroutine is trying for key, for at most total.
 //
-// If ok is true, the caller has limit left to query the nodes and must call
-// endTry; shared is the failure of a try that it waited for, or nil. Otherwise
-// shared is the result of the call. A try that began before the call may be out
-// of date, so its failure is used only if there is no time for another.
+// If ok is true, the caller may query the nodes for up to limit and must then
+// call endTry. shared is the failure of another goroutine's try during the
+// wait, or nil.
+//
+// If ok is false, the caller must fail with shared. The failure of a try that
+// began before this call may be out of date, so it becomes the result only if
+// there is no time for another try.
 func (l *Locker) beginTry(ctx context.Context, key string, now clock.Instant, total time.Duration) (limit time.Duration, shared *AttemptError, ok bool) {
 	limit = total
 	var begun clock.Instant
@@ -111,9 +114,10 @@ func (l *Locker) endTry(key string, lease *Lease, failure *AttemptError) {
 	}
 }
 
-// tryTimeoutError returns the failure of a call that timed out waiting for other. That
-// is either a try with a longer NodeTimeout and no quorum yet, or a TakeOver or
-// Resume, which implies that the key is held.
+// tryTimeoutError returns the failure of a call that timed out while waiting
+// for other to finish. If other is a TakeOver or Resume, the key counts as
+// held. Otherwise other has a longer NodeTimeout and is still waiting for a
+// quorum, so the failure is ErrNoQuorum.
 func (l *Locker) tryTimeoutError(other *turn.Try) *AttemptError {
 	if other.Resumes {
 		return heldLocally.clone()

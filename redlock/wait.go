@@ -131,8 +131,8 @@ func (l *Locker) awaitRound(ctx context.Context, r *round, limit time.Duration) 
 	l.awaitRoundOrStop(r, limit, true, ctx.Done(), nil)
 }
 
-// awaitRoundOrStop is like awaitRound, but returns early if done or stop is closed
-// or, with wakeOnClose, if the Locker is.
+// awaitRoundOrStop is like awaitRound, but returns early if done or stop is
+// closed. Closing the Locker ends the wait only if wakeOnClose is set.
 func (l *Locker) awaitRoundOrStop(r *round, limit time.Duration, wakeOnClose bool, done, stop <-chan struct{}) {
 	w := l.waiters.unused.Get().(*waiter)
 	defer l.waiters.unused.Put(w)

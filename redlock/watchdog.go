@@ -73,8 +73,9 @@ func (k *watchdog) watch(l *Lease, now clock.Instant) {
 // expiry after a system suspend.
 func (l *Lease) checkInterval() time.Duration { return max(time.Millisecond, l.locker.ttl/20) }
 
-// schedule computes l's next deadline. Validity uses the upper bound on elapsed
-// time, and sleeping uses the lower bound. k.mu must be held.
+// schedule computes l's next deadline. It measures the time that l has used up
+// with Instant.Upper, and expresses the deadline on the monotonic clock
+// (Instant.Lower), on which the watchdog sleeps. k.mu must be held.
 func (k *watchdog) schedule(l *Lease, now clock.Instant) {
 	w := &l.watched
 	if w.lost {
@@ -87,10 +88,10 @@ func (k *watchdog) schedule(l *Lease, now clock.Instant) {
 	w.due = now.Lower(k.epoch) + left - now.Upper(w.start)
 }
 
-// undoLater schedules the deletion of a lost lease's keys for when the latest
-// expiry ever reported has passed, even on the slowest clock. The delay
-// protects a holder that relies on an earlier result of Remaining instead of on
-// Context. The lease stays watched until then, so that Close finds it.
+// undoLater schedules the deletion of a lost lease's keys. The holder may rely
+// on an earlier result of Remaining instead of on Context, so the deletion
+// waits until the latest expiry ever reported has passed, even on the slowest
+// clock. The lease stays watched until then, so that Close finds it.
 func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -206,8 +207,8 @@ func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Durati
 // handleDue expires, renews or cleans up a lease whose deadline has passed.
 func (l *Lease) handleDue(now clock.Instant) {
 	if l.endCause() != nil {
-		// The lease may have been lost after collectDue chose it for another
-		// reason, so its cleanup is not necessarily due.
+		// collectDue may have selected the lease for renewal or expiry just
+		// before it was lost, so it may be too early to delete its keys.
 		if l.mayUndo(now) {
 			l.undo()
 			l.locker.watchdog.remove(l)

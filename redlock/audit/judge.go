@@ -112,8 +112,8 @@ func (b *exclusion) text() string {
 }
 
 // admitAll applies the voting rules to the reported facts and returns, for each
-// node, why it cannot vote, or nil. If two names refer to one server, the name
-// that the Locker has admitted keeps the vote, or else the first.
+// node, why it cannot vote, or nil. If two nodes are the same server, only one
+// may vote: the one that the Locker has already accepted, or else the first.
 func (r Rules) admitAll(answers []Answer) []error {
 	names, why := make([]string, len(answers)), make([]error, len(answers))
 	for i, a := range answers {

@@ -114,8 +114,8 @@ type Peer struct {
 	ClusterNodes int
 }
 
-// An OpKind selects the action of an [Op]. A batch consists of one or two runs
-// of operations, each sorted by kind.
+// An OpKind selects the action of an [Op]. A batch passed to [Conn.Send]
+// consists of one or two consecutive groups of operations, each sorted by kind.
 type OpKind uint8
 
 const (
