@@ -60,8 +60,9 @@ const (
 	tryAcquireAll method = "TryAcquireAll"
 )
 
-// pickMethod returns one of two methods. It avoids the one with several keys if
-// workers share a process, where the Go scheduler would decide which gets a key.
+// pickMethod returns oneKey or severalKeys at random. If workers share a
+// process, it always returns oneKey, because with several keys the Go scheduler
+// would decide which worker gets a key.
 func (w *world) pickMethod(d *dice, oneKey, severalKeys method) method {
 	if w.plan.Workers > 1 {
 		return oneKey
@@ -118,7 +119,8 @@ func (c *worker) callUnderLock(m method, keys []string, patience time.Duration, 
 	return err
 }
 
-// isTrueCause reports whether the causes that a failed acquire names have occurred.
+// isTrueCause reports whether err, the error of a failed acquire, names only
+// causes that actually occurred.
 func (c *client) isTrueCause(ctx context.Context, err error) bool {
 	c.world.mu.Lock()
 	defer c.world.mu.Unlock()

@@ -8,9 +8,10 @@ import (
 // isHalted reports whether the process is paused or suspended.
 func (c *client) isHalted() bool { return c != nil && !c.gone && c.paused+c.suspended > 0 }
 
-// wasHalted reports whether the process is halted, or recently resumed or had
-// its clock stepped. In that window, a lease's expiry may be reported up to one
-// tick late, although a holder that queries the lease sees it immediately.
+// wasHalted reports whether the process is halted, has recently resumed, or has
+// recently had its clock stepped. The Locker may then report a lease's expiry
+// as late as its next periodic check, although a holder that queries the lease
+// sees the expiry immediately.
 func (c *client) wasHalted() bool {
 	return c.isHalted() || c.resumed != 0 && c.world.now-c.resumed < 110*time.Millisecond
 }
@@ -50,8 +51,8 @@ func (c *client) unpause(suspend bool) {
 	}
 	c.away += w.now - c.since
 	c.resumed = w.now
-	// Events that were due together stay together, because timers set at the
-	// same instant have no deterministic order.
+	// Give events that were due at the same time the same new time, because
+	// timers set at the same instant have no deterministic order.
 	held := c.held
 	c.held = nil
 	for _, e := range held {

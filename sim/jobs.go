@@ -109,8 +109,8 @@ func (c *worker) takeOver(j *job, bare bool, patience time.Duration) (*hold, err
 	if j.taken {
 		w.violates("token used twice: %s took over %s", c.name, h.name)
 	}
-	// With a bare token, the fencing token is read from the fence counters,
-	// which healing can raise.
+	// If bare is set, TakeOver reads the fencing token from the fence counters.
+	// These can rise when a lease restores its key on a node that lost it.
 	if !bare && h.fence != j.from.fence || h.fence < j.from.fence && w.plan.ordered() {
 		w.violates("TakeOver changed the fencing token of %s from %d to %d", h.name, j.from.fence, h.fence)
 	}

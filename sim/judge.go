@@ -250,10 +250,11 @@ func (j *judge) lost(c *client, e redlock.LostEvent) {
 	}
 }
 
-// checkEndedLeases checks that Remaining never rises from zero. It leaves other
-// leases alone, because Remaining ends an expired lease and would hide a watchdog
-// that failed to. The driver calls it while all goroutines are blocked, and
-// without world.mu, because Remaining can call hooks.
+// checkEndedLeases checks that Remaining stays zero for leases that have ended.
+// It does not query other leases: Remaining itself ends an expired lease, which
+// would hide a failure of the Locker's watchdog to end it. The driver calls
+// checkEndedLeases while all goroutines are blocked, and without world.mu,
+// because Remaining can call hooks.
 func (j *judge) checkEndedLeases() {
 	for i, h := range j.ended {
 		if left := h.lease.Remaining(); left != 0 {
@@ -272,7 +273,8 @@ func (j *judge) releasing(h *hold) {
 	}
 }
 
-// closing records a call of Close, which releases the leases without a function.
+// closing records a call of Close, which releases c's leases except those under
+// which a function is still running.
 func (j *judge) closing(c *client) {
 	for _, h := range j.holds {
 		if h.client == c && !h.running {

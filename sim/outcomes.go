@@ -22,7 +22,8 @@ func (w *world) checkOutcomes(d *dice) {
 	failed := pick(d, 0, d.below(minority+1), minority)
 	keys := []string{"cron1", "cron2", "cron3"}
 	if failed == 0 && minority > 0 && d.chance(0.7) {
-		// A stale token on one node leaves its key free, but changes who wins it.
+		// With a stale token on one node, the key can still be acquired, but a
+		// different caller may win it.
 		n := pick(d, w.nodes...)
 		stale := &redlock.Op{Kind: redlock.OpAcquire, Key: prefix + pick(d, keys...), Token: "stale", TTL: time.Second}
 		n.data.carryOut(stale, n.time(), true, nil)
@@ -53,7 +54,8 @@ func (w *world) withFailedNodes(d *dice, n int, f func()) {
 	f()
 }
 
-// checkLoneTakeOver checks that a token works once on healthy nodes.
+// checkLoneTakeOver checks that, with healthy nodes and no competitors, the
+// first TakeOver of a token succeeds and the second returns ErrLost.
 func (w *world) checkLoneTakeOver(producer, consumer *worker, bare bool) {
 	w.call(func() {
 		j := producer.produceJob("job")

@@ -83,9 +83,9 @@ type Weather struct {
 	Twice   float64       // probability that a batch executes twice
 }
 
-// beat returns the time scale for workloads and faults. It is the TTL, unless
-// the TTL is long. A shorter scale then ends the run before leaked keys expire,
-// so that they are detected.
+// beat returns the time scale for workloads and faults, which is normally the
+// TTL. For a long TTL it returns less, so that leaked keys have not expired
+// when the run ends and can be detected.
 func (p *Plan) beat() time.Duration {
 	if p.TTL > 3*time.Second {
 		return 700 * time.Millisecond
@@ -166,8 +166,9 @@ func Draw(seed uint64) Plan {
 		Acts:    1 + d.below(4),
 		Think:   d.about(100*time.Microsecond, 300*time.Millisecond),
 	}
-	// 987ms plus the drift allowance is just under a second, so rounding up to
-	// whole seconds adds the smallest margin.
+	// The quarantine is based on MaxTTL plus the drift allowance, rounded up to
+	// whole seconds. For 987ms the sum is just under a second, which tests the
+	// smallest safety margin.
 	p.MaxTTL = max(p.TTL, pick(&d, p.TTL, p.TTL+d.between(0, p.TTL/2), p.TTL+d.between(0, 2*p.TTL), 987*time.Millisecond))
 	if d.chance(0.2) {
 		p.MaxHold = d.between(p.TTL, 3*p.TTL)
@@ -192,7 +193,8 @@ func DrawCallers(seed uint64) Plan {
 	p.Callers, p.Zones = true, d.chance(0.7)
 	p.Clients, p.Workers = pick(&d, 2, 3, 3, 3, 4, 5, maxClients), pick(&d, 1, 1, 2)
 	p.Think, p.Long, p.Length = p.beat()/2, 0, time.Duration(p.Acts+1)*p.beat()
-	// Resolving a split vote takes several round trips within NodeTimeout.
+	// Keep round trips short: resolving a split vote takes several, and all of
+	// them must fit within NodeTimeout.
 	p.Timeout, p.Near = 0, 100*time.Microsecond
 	p.Far = min(p.Far, p.nodeTimeout(p.TTL)/25)
 	p.Faults = drawFaults(&p)

@@ -86,8 +86,9 @@ func (n *node) uptime() time.Duration {
 	return (n.wall().Truncate(time.Second) - n.booted.Truncate(time.Second))
 }
 
-// has reports whether the named key holds token, or would if no restart had
-// lost data, and whether that grant counts toward the quorum.
+// has reports whether the named key holds token, or would still hold it if no
+// restart had lost data. counts reports whether that grant counts toward the
+// quorum.
 func (n *node) has(name string, token redlock.Token) (has, counts bool) {
 	now := n.time()
 	k, _ := n.data.Find(name, now)

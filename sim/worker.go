@@ -146,7 +146,8 @@ func (c *worker) act(d *dice) {
 	switch d.below(5) {
 	case 0:
 		c.timed("Do", -1, func() error {
-			// Limit the time before and after the function, but not the function itself.
+			// Check how long Do takes to acquire and to release, but not how
+			// long the function runs.
 			began, stop := c.world.clockNow(), c.startTimer("Do's acquire", patience+timeout)
 			defer func() { stop() }()
 			return locker.Do(ctx, name, func(_ context.Context, lease *redlock.Lease) error {

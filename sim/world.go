@@ -199,8 +199,8 @@ func (w *world) pass(d time.Duration) {
 }
 
 // next removes the next event from the agenda and appends it to dst. Timers
-// with the same time and rank are taken together, because the Go scheduler
-// decided which was set first.
+// with the same time and rank are taken together, because their order on the
+// agenda depends on the Go scheduler and is not reproducible.
 func (w *world) next(dst []*event) []*event {
 	e := heap.Pop(&w.agenda).(*event)
 	dst = append(dst, e)

@@ -6,10 +6,11 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
-// decide appends the client-side moves of attempt a. With a quorum of grants,
-// the client returns the largest fencing token if a quorum is at exactly that
-// value, and otherwise chooses it and starts stamping. It may also abandon the
-// attempt or end its lease.
+// decide appends the client-side moves of attempt a. Once a quorum has granted,
+// the client takes the largest granted value as its fencing token. If a quorum
+// reported exactly that value, the attempt succeeds. Otherwise the client sends
+// stamps, which raise the nodes' counters to that value. The client may also
+// abandon the attempt or end its lease.
 func (m *Model) decide(s *state, a int, list []move) []move {
 	at := &s.attempts[a]
 	if at.phase == holding {
@@ -38,9 +39,10 @@ func (m *Model) decide(s *state, a int, list []move) []move {
 	return append(list, move{step{what: givesUp, attempt: a}, to})
 }
 
-// afterReturn returns the phase that follows a successful attempt. Without the
-// timing assumption, keys may expire at any time and no property depends on
-// whether a lease is still held, so the holding phase is skipped.
+// afterReturn returns the phase that an attempt enters when it succeeds:
+// holding if m.TimingHolds is set, and ended otherwise. Without TimingHolds,
+// the model need not track whether a lease is still held: keys may expire at
+// any time, and the properties that are checked only compare fencing tokens.
 func (m *Model) afterReturn() phase {
 	if m.TimingHolds {
 		return holding
@@ -58,8 +60,9 @@ func (at *attempt) granted() (granted protocol.Fences) {
 	return granted
 }
 
-// choose fixes the attempt's fencing token. Grants of smaller values then only
-// mark keys that the attempt relies on, so they are dropped unless timingHolds.
+// choose sets the attempt's fencing token. Grants of smaller values no longer
+// count toward the quorum, so choose forgets them. If timingHolds is set, it
+// keeps them, because the attempt must still fail if one of their keys expires.
 func (at *attempt) choose(fence Counter, timingHolds bool) {
 	at.fence = fence
 	if at.phase == overdue {
@@ -77,8 +80,8 @@ func (at *attempt) choose(fence Counter, timingHolds bool) {
 	}
 }
 
-// enter moves to phase p and clears the recorded grants and the floor, which
-// must be irrelevant in p.
+// enter moves the attempt to phase p and clears at.floor and the recorded
+// grants. p must be a phase that uses neither.
 func (at *attempt) enter(p phase) {
 	at.phase, at.floor = p, 0
 	for n := range at.at {

@@ -57,11 +57,13 @@ func (m *Model) begin(s *state, a int, list []move) []move {
 // attempt a.
 //
 // A denial is not a move: it leaves the node unchanged, and the client can give
-// up without one. A reply arrives immediately or never, because a late reply is
-// equivalent to a client that waits before acting. One execution therefore
-// covers a request that is resent while its key exists. A second is needed only
-// for a duplicate that arrives after the key is gone, and for variants in which
-// a duplicate changes the node.
+// up without being denied. A reply arrives immediately or never, because a late
+// reply is equivalent to a client that waits before acting.
+//
+// Resending a request while its key exists only repeats the reply, so
+// Model.Sends = 1 covers that case. A larger value is needed only for a
+// duplicate that arrives after the key is gone, and for protocol variants in
+// which a duplicate changes the node.
 func (m *Model) request(s *state, a, n int, list []move) []move {
 	asker := &s.attempts[a]
 	if asker.at[n].sends == 0 {
@@ -143,9 +145,10 @@ func (m *Model) release(s *state, a, n int, list []move) []move {
 	return append(list, move{step{what: releases, attempt: a, node: n}, to})
 }
 
-// expire appends the move in which the key of attempt a expires on node n.
-// Under the timing assumption, a holder's keys do not expire, and a pending
-// attempt that counted the key has run out of validity.
+// expire appends the move in which the key of attempt a expires on node n. If
+// m.TimingHolds is set, the key cannot expire while the attempt holds the lock.
+// If it expires earlier, but after the attempt counted the node's grant, the
+// attempt has run out of validity and cannot succeed.
 func (m *Model) expire(s *state, a, n int, list []move) []move {
 	owner := &s.attempts[a]
 	if s.nodes[n].Owner != token(a) || m.TimingHolds && owner.phase == holding {

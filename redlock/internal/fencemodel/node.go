@@ -15,9 +15,9 @@ type Node struct {
 }
 
 // Acquire models acquire.lua. It returns the new state and the fencing token
-// granted to t, or 0 if another token owns the lock. The proposal is the
-// client's clock, as capped by the node. A resent request is granted again
-// without changing the state.
+// granted to t, or 0 if another token owns the lock. proposal is the fencing
+// token that the client suggests from its clock, after the node has capped it.
+// A resent request is granted again without changing the state.
 func (n Node) Acquire(t Token, proposal Counter) (Node, Counter) {
 	switch n.Owner {
 	case t:

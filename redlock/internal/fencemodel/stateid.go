@@ -6,8 +6,9 @@ import "slices"
 // numbering of nodes and attempts have the same ID.
 type stateID struct{ high, low uint64 }
 
-// Bit widths of the fields of a stateID, which has a header for each attempt
-// and a column for each node.
+// Bit widths of the fields of a stateID. Each attempt is encoded as a header:
+// its phase, fence and floor. Each node is encoded as a column: its owner, its
+// counter and its exchange with each attempt.
 const (
 	ownerBits   = 2
 	counterBits = 4
@@ -58,8 +59,9 @@ var numberings = [maxAttempts + 1][][]int{
 	3: {{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}},
 }
 
-// canonicalID returns the smallest encoding of s among the permutations that
-// sort the attempts by header.
+// canonicalID returns the ID that s shares with all equivalent states. It
+// encodes s with the attempts sorted by header. If headers are equal, it tries
+// each order and returns the smallest encoding.
 func (m *Model) canonicalID(s *state) stateID {
 	var headers [maxAttempts]uint64
 	for a := range m.Attempts {
@@ -80,7 +82,7 @@ func (m *Model) canonicalID(s *state) stateID {
 // pack encodes s with the attempts in the given order and the nodes sorted by
 // column.
 func (m *Model) pack(s *state, order []int) stateID {
-	var number [maxAttempts + 1]uint64 // by token
+	var number [maxAttempts + 1]uint64 // maps an attempt's token to its one-based position in order
 	for i, a := range order {
 		number[token(a)] = uint64(i + 1)
 	}

@@ -63,9 +63,10 @@ func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 	return flight
 }
 
-// dropExpired removes expired keys from the cleanup list. A key whose acquire
-// the node may not have read yet is kept, unless the lane is closing. A closing
-// lane drops it after its TTL and counts it for Leftover. l.mu must be held.
+// dropExpired removes expired keys from the cleanup list. It keeps a key if the
+// node may not have read the acquire yet. If the lane is closing, it drops such
+// a key too once its TTL has passed, and Leftover reports it. l.mu must be
+// held.
 func (l *Lane) dropExpired(at time.Duration) {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
 		unread := g.isUnread()

@@ -110,9 +110,9 @@ func (e notAdmitted) Unwrap() error { return e.error }
 func isBarred(err error) bool { return errors.As(err, new(notAdmitted)) }
 
 // killPrevious kills the previous connection on the server, so that its unread
-// commands cannot run later, and returns that connection's fate. When a paused
-// node resumes, it executes buffered commands even if the client has closed the
-// socket, so an acquire could run after its own release.
+// commands cannot run later. The result says whether they still can. When a
+// paused node resumes, it executes buffered commands even if the client has
+// closed the socket, so an acquire could run after its own release.
 //
 // Client IDs are reused after a restart. The kill is therefore sent only to the
 // same server process; otherwise it could close an unrelated connection.
@@ -139,8 +139,8 @@ func (l *Lane) serve(ctx context.Context, conn node.Conn, timer clock.Timer) err
 	defer others.Wait()
 	defer conn.Close()
 	defer end(nil)
-	// The senders are interchangeable: any of them may carry a call or detect a
-	// failure.
+	// Each sending goroutine runs shuttle. Any of them may send any call or
+	// detect a connection failure.
 	shuttle := func(f *flight) error {
 		for f == &l.flights[0] || l.isFar() {
 			more, err := l.nextFlight(ctx, conn, timer, f)

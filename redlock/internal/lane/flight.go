@@ -137,9 +137,9 @@ func (f *flight) reset() {
 // otherwise an operation would be queued for half a round trip on average.
 //
 // A node is far if its handshake round trip took at least farLatency and no
-// flight has been faster since. Large flights are slow even on a nearby node,
-// which needs 2.5 to 5 µs per script call, so the threshold grows by twice that
-// for each operation.
+// flight has beaten that threshold since. Large flights are slow even on a
+// nearby node, which needs 2.5 to 5 µs per script call, so each operation in a
+// flight raises the threshold by timePerOp, twice the higher figure.
 const (
 	MaxFlights = 4 // maximum number of outstanding flights
 	farLatency = 500 * time.Microsecond

@@ -19,8 +19,8 @@ import (
 type Grant struct {
 	acquire *Call // the call that sets the key: the original, or the latest restore
 
-	// set and extended are the connections on which an acquire and an extend,
-	// respectively, were sent without a reply so far, or nil.
+	// set is the connection on which an unanswered acquire was sent, or nil.
+	// extended is the same for an unanswered extend.
 	set, extended *link
 
 	ttl   time.Duration // longest TTL sent to the node
@@ -34,8 +34,8 @@ type Grant struct {
 	tries    uint8 // number of cleanup retries, capped at 5
 }
 
-// Inherited returns the Grant for an unused token that will replace another, and
-// so inherit up to ttl.
+// Inherited returns the Grant for a new token that will replace the token of an
+// existing key. ttl is the longest TTL that the key may already have.
 func Inherited(ttl time.Duration) Grant { return Grant{ttl: ttl} }
 
 type grantState uint8
@@ -46,8 +46,8 @@ const (
 	gone                    // the node has confirmed that it does not have the key
 )
 
-// A link records the fate of a connection, for grants whose operations got no
-// reply on it.
+// A link records whether commands sent on a connection may still run. A Grant
+// refers to it when an operation got no reply on that connection.
 type link struct {
 	fate   fate
 	since  time.Duration // when the fate was determined
@@ -59,9 +59,9 @@ type link struct {
 type fate uint8
 
 const (
-	open    fate = iota // they may run: the connection is open or its state is unknown
-	killed              // they were discarded with the connection
-	atLarge             // they may run: the connection was replaced but could not be killed
+	open    fate = iota // the commands may run: the connection is open or its state is unknown
+	killed              // the commands were discarded with the connection
+	atLarge             // the commands may run: the connection was replaced but could not be killed
 )
 
 // A server represents one Redis process. When it ends, so do all its
@@ -81,8 +81,8 @@ func (g *Grant) maySetLater() bool { return g.set.mayAct() }
 // must then be repeated.
 func (g *Grant) mayOutliveRelease() bool { return g.maySetLater() && g.set.fate == atLarge }
 
-// isUnread reports whether the acquire is in flight, or got no reply on a
-// connection whose fate is still unknown.
+// isUnread reports whether the node may have yet to read the acquire: it is in
+// flight, or got no reply on a connection that has not been killed or replaced.
 func (g *Grant) isUnread() bool { return g.maySetLater() && g.set.fate == open }
 
 // latestExpiry returns the time by which the key will have expired. The bound

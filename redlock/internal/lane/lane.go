@@ -196,10 +196,11 @@ func (l *Lane) WasMet() bool {
 	return l.state != connecting
 }
 
-// isLate reports whether a call queued now would be delayed. If so, a release
-// withdraws its acquire if that is still queued. Otherwise both are about to be
-// sent together, and the node's vote on the release is worth the small cost.
-// l.mu must be held.
+// isLate reports whether a call queued now would be delayed. l.mu must be held.
+//
+// Submit uses it for a release whose acquire is still queued. If the lane is
+// late, neither is sent. Otherwise both are about to be sent together, which
+// costs little and obtains the node's vote on the release.
 func (l *Lane) isLate(now clock.Instant) bool {
 	return l.state != working || l.oldestFlightAge(now) > l.Late
 }
@@ -266,9 +267,9 @@ func (l *Lane) dequeue(c *Call) bool {
 }
 
 // Restore queues c, an acquire that sets a key again on a node that has lost
-// it, and reports whether it did. It returns false if the lane is rejecting
-// calls, or if an earlier acquire may still run, since releasing c would not
-// undo that one.
+// the key, and reports whether c was queued. It returns false if the lane is
+// rejecting calls, or if an earlier acquire may still run, since releasing c
+// would not undo the earlier acquire.
 func (l *Lane) Restore(c *Call, now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

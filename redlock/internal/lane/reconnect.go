@@ -26,8 +26,9 @@ func (c *Call) shouldResend(reply *node.Reply, err error) bool {
 }
 
 // resend moves the calls that got no reply on the previous connection to the
-// front of the queue. It fails and returns those that were abandoned, or all of
-// them if that connection could not be killed. l.mu must be held.
+// front of the queue. Abandoned calls fail instead, as do all of these calls if
+// that connection could not be killed. resend returns the failed calls. l.mu
+// must be held.
 func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 	var again []*Call
 	for _, c := range l.unanswered {
@@ -120,8 +121,9 @@ func (l *Lane) waitWhileIdle(ctx context.Context, conn idler, timer clock.Timer)
 }
 
 // minProbeDelay is the minimum wait for a reply before trying a second
-// connection, provided that some callers wait more than twice as long. Replies
-// occasionally take this long on a busy machine.
+// connection, because replies occasionally take this long on a busy machine. If
+// half of the callers' longest node timeout is shorter, that is the minimum
+// instead.
 const minProbeDelay = 25 * time.Millisecond
 
 // errOverdue means that a stalled connection was replaced with a working one.
@@ -168,9 +170,9 @@ func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.Ca
 // With no flight outstanding, it returns zeros, and the next flight wakes
 // watchForStall.
 //
-// A reply is overdue after half of the callers' node timeout, or after usual if
-// that is longer. A connection that has not completed a flight gets at least
-// BarredPause, because the node may just be slow.
+// A reply is overdue after half of the callers' node timeout or after the
+// duration usual, whichever is longer. Until the connection has completed a
+// flight, the wait is at least BarredPause, because the node may just be slow.
 func (l *Lane) untilOverdue(usual time.Duration) (oldest clock.Instant, left time.Duration) {
 	now := l.Clock.Now()
 	l.mu.Lock()
@@ -200,8 +202,9 @@ func (l *Lane) hasFlightSentBy(sentAt clock.Instant) bool {
 	return l.inFlight() && sentAt.Lower(l.oldest) >= 0
 }
 
-// replaceLink records the previous connection's fate, starts a new link, and
-// makes all cleanup releases due immediately. l.mu must be held.
+// replaceLink records whether the previous connection's commands may still run,
+// creates the link for the new connection, and makes all cleanup releases due
+// immediately. l.mu must be held.
 func (l *Lane) replaceLink(left fate, restarted bool, now clock.Instant) {
 	l.link.fate, l.link.since = left, l.sinceStart(now)
 	reached := l.link.server

@@ -49,7 +49,7 @@ func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (q
 }
 
 // Over reports whether the ballot is decided, or the only nodes yet to vote are
-// those with nothing to do. aside is the number of such nodes.
+// those with nothing to release. aside is the number of such nodes.
 func Over(b *quorum.Ballot, aside int) bool {
 	return b.Outcome() != quorum.Open || b.Tally().Pending == aside
 }
@@ -74,9 +74,9 @@ func (f Fences) With(granted fence.Token) Fences {
 	return f
 }
 
-// Agreed reports whether a quorum of the given number of nodes is at Largest.
-// If not, Largest must be stamped on a quorum before it is used as a fencing
-// token.
+// Agreed reports whether the counter equals Largest on a quorum, given the
+// total number of nodes. If not, the client must raise the counters of a quorum
+// to Largest ("stamp" them) before it uses Largest as a fencing token.
 func (f Fences) Agreed(nodes int) bool { return f.At >= quorum.Majority(nodes) }
 
 // Joins reports whether a node counts toward the quorum for the chosen fencing

@@ -70,14 +70,16 @@ type Rules struct {
 	Anonymous bool          // nodes may vote without reporting their identity
 }
 
-// fencedQuarantine is the minimum quarantine when fencing is enabled. The clock
-// must pass every fencing token that the node has lost. One second covers how
-// far a token may be ahead of the clock, one covers the resolution of the
-// uptime, and the rest covers clock error.
+// fencedQuarantine is the minimum quarantine when fencing is enabled. Fencing
+// tokens are proposed from the clock, so the quarantine must last until the
+// clock exceeds every token that the node has lost. One second covers how far a
+// token may be ahead of the clock, one covers the resolution of the uptime, and
+// the rest covers clock error.
 const fencedQuarantine = 5 * time.Second
 
-// Quarantine returns how long after a node starts all locks that it granted
-// earlier are certain to have expired.
+// Quarantine returns how long a node's grants do not count after it starts. By
+// the end of that time, all locks that it granted before the start have
+// expired.
 func (r Rules) Quarantine() time.Duration {
 	need := r.MaxTTL + r.Drift.Over(r.MaxTTL)
 	// Uptime is reported in whole seconds and may be up to a second too high.
@@ -130,7 +132,7 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	n := &e.nodes[i]
-	n.server = "" // drop the claim even on rejection, so that two nodes can swap servers
+	n.server = "" // clear it even if p is rejected, so that two nodes can swap servers
 	if err := e.rules.checkVoter(p); err != nil {
 		n.barred = n.barred || p.Replica || p.ClusterNodes > 1
 		return err
@@ -200,7 +202,7 @@ func (n *member) observePeer(p node.Peer, at, need time.Duration, durable bool) 
 		quarantine(at, "became a voter")
 	case n.run != "" && !restarted && replaced:
 		quarantine(at, "had its data replaced")
-	case restarted && durable && !(p.Volatile && n.run != ""): // a restart also reverts an unsaved CONFIG SET appendonly
+	case restarted && durable && !(p.Volatile && n.run != ""): // no quarantine, unless AOF is now off: a restart reverts an unsaved CONFIG SET appendonly
 	case n.run == "":
 		quarantine(at-max(0, p.Uptime), "restarted")
 	case restarted:

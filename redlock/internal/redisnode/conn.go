@@ -91,9 +91,10 @@ func (c *redisConn) Send(_ context.Context, flight []*node.Op) error {
 	return err
 }
 
-// refused wraps an error reply that made the connection unusable. It has no
-// Unwrap method, so it does not match the operations' own errors under
-// errors.Is, and the lane does not resend them.
+// refused wraps an error reply that made the connection unusable. The lane
+// resends an operation only if the connection's error matches the operation's
+// error under errors.Is. To prevent such a resend, refused has no Unwrap
+// method.
 type refused struct{ error }
 
 func (e refused) As(target any) bool { return errors.As(e.error, target) }
@@ -246,9 +247,9 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err e
 	return again, err
 }
 
-// adaptDialect updates f if a different encoding could avoid refusal, and
-// reports whether it did. Permanent restrictions are also saved for later
-// flights on the connection.
+// adaptDialect updates f if a different encoding could avoid the error reply in
+// refusal, and reports whether f was updated. If the node will always need that
+// encoding, adaptDialect also saves it for later flights on the connection.
 func (c *redisConn) adaptDialect(f *dialect, refusal error, p command, sent dialect) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

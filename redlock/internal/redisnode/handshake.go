@@ -139,7 +139,7 @@ func peerFromInfo(info map[string]string) node.Peer {
 	}
 	data := info["master_replid"]
 	if before := info["master_replid2"]; before != "" && strings.Trim(before, "0") == "" {
-		data = "" // never a replica; master_replid also changes when a first replica attaches
+		data = "" // the node was never a replica; ignore master_replid, which also changes when a first replica attaches
 	}
 	return node.Peer{
 		RunID:         info["run_id"],

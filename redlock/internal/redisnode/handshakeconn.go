@@ -11,10 +11,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
-// A handshakeConn is a socket that is read first by go-redis and later directly
-// through values. Read returns at most one line at a time, so go-redis cannot
-// buffer data beyond its own replies. It also measures the round-trip time of
-// the handshake, whose commands are cheap.
+// A handshakeConn is a socket that is read first by go-redis and later by the
+// respReader in its values field. Read returns at most one line at a time, so
+// go-redis cannot buffer data beyond its own replies. A handshakeConn also
+// measures the round-trip time of the handshake, whose commands are cheap.
 type handshakeConn struct {
 	net.Conn
 	values    respReader

@@ -31,9 +31,11 @@ const (
 	eager   = 2
 )
 
-// pollsPerStep is how many attempts must see the same holder for the bound to
-// rise by one. With the default backoff, the longest pause then stays near
-// Yield per second of holding time, so a waiter rarely misses a yield.
+// pollsPerStep is how many attempts must see the same holder for the limit on
+// Failures to rise by one. With the default backoff, a waiter's longest pause
+// then grows by about Yield for each second that the key is held. So does the
+// time for which the holder leaves the key free afterward, so a waiter rarely
+// misses it.
 const pollsPerStep = 128
 
 // NewContenders returns the initial state for attempts on key.
@@ -79,8 +81,10 @@ func (r *Contenders) Learn(nodes int, holderOn func(node int) string, enough boo
 		case r.passed > 0 && enough:
 			r.same++
 			r.Failures = min(r.Failures, max(eager+1, patient-r.passed)+r.same/pollsPerStep)
-			// Querying all nodes can split the vote of a competitor that is still acquiring,
-			// but is needed now and then: the token may be a stale one on this node alone.
+			// Contact all nodes only occasionally, because that can split the
+			// vote of a competitor that is still acquiring. It is needed
+			// because the reported token may be a stale one that only this node
+			// has.
 			if r.same%8 != 0 {
 				r.First = n
 			}

@@ -23,7 +23,8 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// ErrHeldLocally is [Turn.Latest] after a lease of this process has won the key.
+// ErrHeldLocally is the value of [Turn.Latest] after this process has acquired
+// the key.
 var ErrHeldLocally = errors.New("held in this process")
 
 // A Holder is a lease owned by this process.
@@ -161,8 +162,9 @@ func (q *Queue) Free(key string, h Holder, now clock.Instant, met, finished bool
 	return true
 }
 
-// Yield returns how long a caller that is about to try for keys out of turn
-// should let other processes go first. If it then wins, it must call Count.
+// Yield returns how long a caller that bypasses the queue should wait before it
+// tries to acquire keys, so that other processes can go first. If the caller
+// then acquires them, it must call Count.
 func (q *Queue) Yield(keys []string, now clock.Instant) (d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -176,7 +178,8 @@ func (q *Queue) Yield(keys []string, now clock.Instant) (d time.Duration) {
 	return d
 }
 
-// Count adds h, which has won key out of turn, to the key's streak.
+// Count adds h, a lease acquired by bypassing the queue, to this process's
+// streak of consecutive leases on key.
 func (q *Queue) Count(key string, h Holder, won clock.Instant, attempts int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 )
 
 // A Retry describes a failed attempt by a caller that does not wait for a held
-// key, but must outlast a collision with other such callers.
+// key, but does retry when simultaneous callers split the vote.
 type Retry struct {
 	N     int           // number of earlier retries
 	Took  time.Duration // duration of the attempt
@@ -20,8 +20,9 @@ type Retry struct {
 // little time would remain for that attempt.
 //
 // The unit of delay starts at the duration of an attempt and doubles with each
-// retry. The leader waits one to two units, so that the others' releases reach
-// the nodes first. The others wait three to six, so that it finishes first.
+// retry. The caller with Leads set waits one to two units, so that the others'
+// releases reach the nodes before it retries. The others wait three to six
+// units, so that the leading caller finishes before they retry.
 func (r Retry) Delay() (time.Duration, bool) {
 	unit := min(max(r.Took, 500*time.Microsecond)<<min(r.N, 8), r.Left/8)
 	if unit <= 0 {

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// Yield is how long a process leaves a key free for each second of
-	// consecutive local leases. The total is at least Yield and at most
-	// maxYield. With the default backoff, a waiter polls about that often; see
-	// [Contenders.Learn].
+	// Yield is how long a process leaves a key free for other processes, per
+	// second that it has held the key through consecutive leases. The whole
+	// pause is at least Yield and at most maxYield. With the default backoff, a
+	// waiter polls about once in such a pause; see [Contenders.Learn].
 	Yield    = 16 * time.Millisecond
 	maxYield = 250 * time.Millisecond
 
@@ -75,7 +75,8 @@ func (s streak) shouldYield(now clock.Instant) bool {
 	case s.n == 0 || now.Lower(s.last) >= maxQuietStreak:
 		return false
 	case s.limit == 0:
-		// This must not depend on now: next has to agree with the decision to yield.
+		// Do not use now here: streak.next calls shouldYield again later and
+		// must get the same answer.
 		return s.last.Lower(s.began) >= maxQuietStreak
 	}
 	return s.n >= s.limit
@@ -87,13 +88,14 @@ func (s streak) gapLeft(now clock.Instant) time.Duration {
 	return max(0, gap-now.Lower(s.last))
 }
 
-// hasLapsed reports whether a streak without known competitors has ended by itself,
-// because the key has been free for as long as a yield.
+// hasLapsed reports whether a streak without known competitors is over because
+// the key has already been free for the pause described at Yield.
 func (s streak) hasLapsed(now clock.Instant) bool { return s.limit == 0 && s.gapLeft(now) == 0 }
 
-// worthSaving reports whether the streak should continue if the key is acquired
-// again, as by a single goroutine in a loop. A loop of very short leases needs
-// no yield: its key is free for a large share of the time.
+// worthSaving reports whether to remember the streak, so that it continues if
+// the key is acquired again, for example by one goroutine in a loop. A loop of
+// very short leases need not pause for other processes, because its key is free
+// much of the time.
 func (s streak) worthSaving() bool {
 	return s.limit > 0 || s.n > 0 && s.last.Lower(s.began) >= time.Millisecond
 }
