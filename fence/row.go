@@ -50,10 +50,10 @@ type Row struct {
 
 // Update applies the SQL assignments in set to the row and stores fencing token
 // t, provided that condition is true and t is higher than the row's token. For
-// example, set might be "available = available - $2" and condition "available
-// >= $2". An empty condition is always true. Placeholders for args are numbered
-// from len(r.Args)+1, after those in r.Where. Neither set nor condition may
-// contain untrusted input.
+// example, set might be "available = available - $2" and condition
+// "available >= $2". An empty condition is always true. Placeholders for args
+// are numbered from len(r.Args)+1, after those in r.Where. Neither set nor
+// condition may contain untrusted input.
 //
 // If the write is rejected, the error wraps [ErrStale], [ErrCondition] or
 // [ErrNoRow], and tx remains usable. A second write by the same lease also

@@ -23,8 +23,8 @@
 // 1234567890123456789 and 1234567890123456788 identically because they round to
 // the same float64, so orders with these two IDs could receive each other's
 // results. This package distinguishes them. A number whose digits survive
-// conversion to float64, such as one of ordinary magnitude with up to 15
-// significant digits, is encoded as in RFC 8785.
+// conversion to float64, such as one of ordinary magnitude with up to
+// 15 significant digits, is encoded as in RFC 8785.
 //
 // # Rejected input
 //

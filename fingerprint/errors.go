@@ -14,8 +14,8 @@ var (
 	// [Limits.Depth] allows.
 	ErrTooDeep = errors.New("nested too deeply")
 
-	// ErrSyntax indicates that the input is not valid JSON as defined by RFC
-	// 8259.
+	// ErrSyntax indicates that the input is not valid JSON as defined by
+	// RFC 8259.
 	ErrSyntax = errors.New("invalid JSON")
 
 	// ErrUnicode indicates that a string contains invalid UTF-8 or an unpaired

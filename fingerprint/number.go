@@ -99,9 +99,10 @@ func (r *reader) exponent() (int64, error) {
 // reject such numbers anyway.
 const maxExponent = 1e15 - 1
 
-// exponentClamp caps an exponent while it is parsed. It is large enough to
-// remain out of range after normalizing any number that fits in memory, and
-// small enough to be multiplied by 10 without overflowing an int64.
+// exponentClamp caps an exponent while it is parsed. Normalization later shifts
+// the exponent by up to the number's length, so the cap is large enough that a
+// capped exponent still exceeds maxExponent for any number that fits in memory.
+// It is also small enough to be multiplied by 10 without overflowing an int64.
 const exponentClamp = 1e17
 
 func (d decimal) inRange() bool {

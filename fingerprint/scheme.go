@@ -22,8 +22,8 @@ type Config struct {
 	Version string
 
 	// Key is an optional HMAC-SHA256 key. It prevents anyone without the key
-	// from recovering a request by hashing guesses. It must be at least 16
-	// bytes long; 32 random bytes are recommended. If nil, plain SHA-256 is
+	// from recovering a request by hashing guesses. It must be at least
+	// 16 bytes long; 32 random bytes are recommended. If nil, plain SHA-256 is
 	// used. An empty non-nil key is rejected because it usually indicates a
 	// missing setting.
 	Key []byte
@@ -137,8 +137,8 @@ func (s *Scheme) Sum(parts ...[]byte) Print {
 	return Print(s.version + ":" + hex.EncodeToString(h.Sum(nil)))
 }
 
-// A Print is a fingerprint in its stored form: the version, a colon and 64
-// lowercase hexadecimal digits. The empty Print means no fingerprint.
+// A Print is a fingerprint in its stored form: the version, a colon and
+// 64 lowercase hexadecimal digits. The empty Print means no fingerprint.
 type Print string
 
 // Version returns the version of the scheme that computed p, or "" if p is

@@ -13,8 +13,9 @@ import (
 var errHeldLocally = fmt.Errorf("httpguard: duplicate submission in this process: %w", redlock.ErrHeld)
 
 // lockAttempt is one attempt to acquire the lock for a submission. Concurrent
-// duplicates in this process share its result. Separate attempts would queue behind
-// each other until the lock appeared to be unavailable.
+// duplicates in this process share its result. If each made its own attempt,
+// they would queue behind each other, and the delay would make the Locker
+// appear unavailable.
 type lockAttempt struct {
 	done      chan struct{} // closed once admission is set
 	admission               // result for the waiting duplicates
@@ -27,7 +28,8 @@ type admission struct {
 	until time.Time // if Refused, when the conflicting lease may expire
 }
 
-// attemptTable holds the open lock attempts of one SubmitOnce middleware.
+// attemptTable holds the open lock attempts of one SubmitOnce middleware. An
+// attempt is open while it is running or a localLease keeps it in the table.
 type attemptTable struct {
 	mu   sync.Mutex // guards open
 	open map[string]*lockAttempt
@@ -67,7 +69,7 @@ func (s *submitOnce) admit(ctx context.Context, key string) (admission, Lease) {
 		case <-ctx.Done():
 			return admission{Decision: Abandoned, err: ctx.Err()}, nil
 		}
-		if attempt.Decision != Abandoned { // otherwise that attempt's client disconnected; retry
+		if attempt.Decision != Abandoned { // retry if Abandoned: the client that made the attempt disconnected
 			return attempt.admission, nil
 		}
 	}
@@ -77,7 +79,7 @@ func (s *submitOnce) admit(ctx context.Context, key string) (admission, Lease) {
 // waiting for attempt.
 func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAttempt) (adm admission, lease Lease) {
 	leaveOpen := false
-	defer func() { // also if the lock panics
+	defer func() { // deferred so that it runs even if the Locker panics
 		if !leaveOpen {
 			s.attempts.remove(key, attempt)
 		}
@@ -102,8 +104,9 @@ func (s *submitOnce) runAttempt(ctx context.Context, key string, attempt *lockAt
 		adm.until = time.Now().Add(s.locker.Remaining(lockCtx, key))
 	case Admitted, Bypassed:
 		attempt.admission = admission{Refused, errHeldLocally, begun.Add(s.TTL + s.margin)}
-		// Use a local lease to reject duplicates in this process if the lock is
-		// unavailable now or, with Renew, is lost while the handler runs.
+		// A local lease keeps rejecting duplicates in this process. It is
+		// needed if the Locker is unavailable, and also with Renew, in case the
+		// distributed lease is lost while the handler runs.
 		switch {
 		case adm.Decision == Bypassed:
 			leaveOpen, lease = true, s.newLocalLease(key, attempt)
@@ -135,8 +138,8 @@ func (l *combinedLease) Release(ctx context.Context) error {
 	return l.lease.Release(ctx)
 }
 
-// localLease holds a lockAttempt open, so that this process rejects duplicates even
-// while the lock is unavailable.
+// localLease keeps a finished lockAttempt in the attemptTable, so that this
+// process rejects duplicates even while the Locker is unavailable.
 type localLease struct {
 	end   func()
 	timer *time.Timer

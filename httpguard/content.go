@@ -18,17 +18,18 @@ type content struct {
 	kind string // media type; empty if missing or malformed
 	text []byte // bytes to compare
 
-	// form names the representation of text ("parts" or "bytes") if it is not
-	// the usual one for kind. It is hashed so that different representations
-	// cannot collide.
+	// form is "parts" if text holds normalized multipart parts, "bytes" if it
+	// holds decompressed JSON that failed strict parsing, and otherwise empty.
+	// It is hashed so that different representations cannot collide.
 	form string
 
 	// repacked reports whether the fingerprint may differ from the legacy
-	// fingerprint of the raw body, which stored records may have.
+	// fingerprint, which older versions computed from the raw body. Stored
+	// records may still have legacy fingerprints.
 	repacked bool
 
-	// opaque reports whether the body could not be normalized, so that a body
-	// with different bytes may still be equivalent.
+	// opaque reports whether the body could not be normalized. If so, another
+	// body may be equivalent even though its bytes differ.
 	opaque bool
 }
 
@@ -39,15 +40,18 @@ type normalizer struct {
 	depth  int                 // remaining levels of multipart nesting
 }
 
-// minJSONDepth is the JSON nesting depth that is accepted even if the scheme's
-// limit is lower, because records of such requests already exist.
+// minJSONDepth is the JSON nesting depth that is always accepted, even if the
+// scheme's limit is lower, because stores already hold records of requests
+// nested that deeply.
 const minJSONDepth = 64
 
 // normalize returns the content of a body with the given type and encoding. It
 // returns a [*fingerprint.InputError] for JSON that fails strict parsing.
 func (n normalizer) normalize(contentType, encoding string, body []byte) (content, error) {
 	kind, parameters, err := mime.ParseMediaType(contentType)
-	badParams := errors.Is(err, mime.ErrInvalidMediaParameter) // e.g. "application/json; utf-8"; legacy fingerprints omit such a type
+	// badParams is true for a type such as "application/json; utf-8". Legacy
+	// fingerprints treat such a request as having no media type.
+	badParams := errors.Is(err, mime.ErrInvalidMediaParameter)
 	if err != nil && !badParams {
 		kind = ""
 	}
@@ -100,8 +104,9 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 	return c, nil
 }
 
-// normalizeDecompressed returns the content of a decompressed body. Compressed
-// bodies need not be strict JSON; rejecting one is left to the handler.
+// normalizeDecompressed returns the content of a decompressed body. JSON that
+// fails strict parsing is not an error here: it is compared byte for byte, and
+// the handler decides whether to reject it.
 func (n normalizer) normalizeDecompressed(contentType string, plain []byte) content {
 	c, err := n.normalize(contentType, "", plain)
 	if err != nil {
@@ -115,15 +120,16 @@ func (n normalizer) normalizeDecompressed(contentType string, plain []byte) cont
 // Values with the same name keep their order. If body is not such a form, it is
 // returned unchanged and opaque is true.
 //
-// curl labels every body as a form by default, and decoding JSON as a form would
-// equate "+" with a space. A real form never contains nonFormChars unescaped.
+// A body that contains any of nonFormChars is not treated as a form, because a
+// real form escapes them. It may be JSON, since curl labels every body as a
+// form by default, and decoding JSON as a form would equate "+" with a space.
 func (n normalizer) normalizeForm(body []byte) (text []byte, opaque bool) {
 	values, err := url.ParseQuery(string(body))
 	if err != nil || bytes.ContainsAny(body, nonFormChars) {
 		return body, true
 	}
 	normal := make(url.Values, len(values))
-	for _, name := range slices.Sorted(maps.Keys(values)) { // sorted because normalization may merge names
+	for _, name := range slices.Sorted(maps.Keys(values)) { // two names may normalize to one, so fix the order
 		for _, value := range values[name] {
 			normal.Add(n.normalizeText(name), n.normalizeText(value))
 		}

@@ -19,9 +19,11 @@ const (
 	notCompressed                  // not compressed, despite Content-Encoding
 )
 
-// decompress reverses the encodings listed in a Content-Encoding header: gzip,
-// deflate and identity, for which many clients send a charset name. To bound memory
-// use, the output is limited to 16 times the input or 1 MiB, whichever is larger.
+// decompress reverses the encodings listed in a Content-Encoding header. It
+// supports gzip, deflate and identity (no encoding). Common charset names,
+// which many clients send in this header, are treated as identity. To bound
+// memory use, the output is limited to 16 times the input or 1 MiB, whichever
+// is larger.
 func decompress(encoding string, body []byte) ([]byte, decompressStatus) {
 	limit := max(1<<20, 16*len(body))
 	for _, coding := range slices.Backward(strings.Split(encoding, ",")) {

@@ -28,9 +28,9 @@ func headerSet(names ...string) map[string]bool {
 	return set
 }
 
-// storedHeader returns the headers in after that may be stored and that differ
-// from before. Unchanged headers came from outer middleware, which sets them
-// again on a replay.
+// storedHeader returns the headers that the handler added or changed and that
+// may be stored, given the headers before and after it ran. Unchanged headers
+// came from outer middleware, which sets them again on a replay.
 func storedHeader(before, after http.Header, listed map[string]bool) http.Header {
 	named := map[string]bool{}
 	for _, line := range after["Connection"] {

@@ -105,9 +105,10 @@ func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	i.runOrReplay(w, r, request, opaque, next)
 }
 
-// shortenKeyPart fits text into the 255 bytes of a key part by replacing its tail
-// with a digest. Text that already looks shortened is shortened again, so that a
-// client cannot choose a name that collides with another client's.
+// shortenKeyPart fits text into the 255-byte limit of an idempotency.Key field
+// by replacing its tail with a digest. Text that already looks shortened is
+// shortened again. Otherwise a client could cause a collision by choosing the
+// shortened form of another client's name as its own.
 func shortenKeyPart(text string) string {
 	const kept, mark = 128, " ~"
 	looksShortened := len(text) == kept+len(mark)+2*sha256.Size && text[kept:kept+len(mark)] == mark
@@ -172,8 +173,9 @@ func (i *idempotent) classifyResponse(ctx context.Context, run *Run, rec *record
 	return idempotency.Result{}, fmt.Errorf("httpguard: response status %d", rec.status)
 }
 
-// encodeResponse returns the recorded response in its stored form, or a tombstone
-// if it is too large.
+// encodeResponse returns the recorded response in its stored form. If the
+// response is too large, the result is a tombstone, which keeps only the status
+// and the Location header.
 func (i *idempotent) encodeResponse(rec *recorder) idempotency.Result {
 	response, complete := rec.response(i.listed)
 	if i.Redact != nil {

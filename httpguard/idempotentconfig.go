@@ -45,18 +45,18 @@ type IdempotentConfig struct {
 
 	// KeyPattern is an optional pattern that keys must match after unquoting.
 	// Anchor it to match the whole key. For example, ^.{16,}$ rejects short
-	// keys, which clients are likely to reuse by accident. If nil, any key of 1
-	// to 255 printable ASCII characters is accepted.
+	// keys, which clients are likely to reuse by accident. If nil, any key of
+	// 1 to 255 printable ASCII characters is accepted.
 	KeyPattern *regexp.Regexp
 
 	// Fingerprint computes the digest used to detect that a key was reused for
 	// a different request. If it returns an error, the request is rejected with
 	// status 400. If nil, the package's [Fingerprint] function is used.
 	//
-	// It is called with the original request and its body once for each of
-	// Schemes. If it wraps the package's function, it may be called a second
-	// time per scheme to compute the legacy fingerprint of the raw body; see
-	// Upgrading.
+	// The function is called once per entry in Schemes, with the original
+	// request and its body. If it calls the package's [Fingerprint], it may be
+	// called a second time per scheme to compute the legacy fingerprint, which
+	// older versions derived from the raw body; see Upgrading.
 	Fingerprint func(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error)
 
 	// Schemes lists the fingerprint schemes. New records use the first; an

@@ -69,8 +69,9 @@ var parameters = regexp.MustCompile(`^(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:` + string
 	"[A-Za-z*][0-9A-Za-z!#$%&'*+.^_`|~:/-]*", `:[0-9A-Za-z+/=]*:`, `\?[01]`, // Token, Byte Sequence, Boolean
 }, "|") + `))?)*$`)
 
-// parseUnquotedKey returns the unquoted key at the start of text and the remainder.
-// It rejects list syntax, because a proxy may have joined two header lines.
+// parseUnquotedKey returns the unquoted key at the start of text and the
+// remainder. It rejects list syntax such as "a, b", which may be two header
+// lines that a proxy has joined.
 func parseUnquotedKey(text string) (key, rest string, err error) {
 	for i := range len(text) {
 		switch c := text[i]; {

@@ -52,7 +52,7 @@ func Quorum(locker *redlock.Locker) Locker { return quorumLocker{locker, new(ato
 
 type quorumLocker struct {
 	locker *redlock.Locker
-	away   *atomic.Bool // set after outageThreshold without a quorum, until there is one
+	away   *atomic.Bool // set once there has been no quorum for outageThreshold; cleared on recovery
 }
 
 // outageThreshold is how long TryAcquire retries without a quorum before it
@@ -67,8 +67,8 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	return quorumLocker{locker, q.away}, nil
 }
 
-// TryAcquire retries for a short time if there is no quorum, because a single
-// attempt may time out only because this process is busy.
+// TryAcquire retries for a short time if there is no quorum. One failed attempt
+// does not prove an outage: it may have timed out because this process is busy.
 func (q quorumLocker) TryAcquire(ctx context.Context, key string) (Lease, error) {
 	pause := redlock.FullJitter(4*time.Millisecond, outageThreshold/4)
 	begun := time.Now()

@@ -15,10 +15,13 @@ import (
 // Content-Length or Content-Type, because outer middleware may compress the
 // body.
 //
-// It omits Unwrap and Hijack, which would expose a response that may still
-// change. With Unwrap, a flush could even send 200 ahead of the handler's 201.
-// Flushing a buffered response reports success because some frameworks panic
-// otherwise.
+// The recorder has no Unwrap or Hijack method, because either would let the
+// client see a response that may still change. With Unwrap, flushing the
+// underlying writer could even send the default status 200 while the handler's
+// 201 is still buffered.
+//
+// Flushing a buffered response sends nothing but reports success, because some
+// frameworks panic if a flush fails.
 type recorder struct {
 	w      http.ResponseWriter
 	before http.Header // w's headers before the handler ran

@@ -14,8 +14,9 @@ import (
 )
 
 // submitKey returns the lock key for a submission, built from the user, method,
-// URL and a digest of intent. The parts are unambiguous because colons in the
-// user and method are escaped and the digest has a fixed length.
+// URL and a digest of intent, the part of the body selected by
+// SubmitConfig.Intent. The parts are unambiguous because colons in the user and
+// method are escaped and the digest has a fixed length.
 func submitKey(user string, r *http.Request, intent []byte) string {
 	target := r.URL.EscapedPath()
 	if query := sortedQuery(r.URL.RawQuery); query != "" {
@@ -71,10 +72,11 @@ func sortedQuery(raw string) string {
 // prefix must fit in the 1,024-byte limit for lock keys.
 const maxPart = 256
 
-// escapeKeyPart percent-encodes non-printable bytes and those in special. Braces
-// need escaping because Redis treats them as a hash tag. A result longer than
-// maxPart is replaced by "%~" and a digest; no escape sequence or path begins with
-// that prefix.
+// escapeKeyPart percent-encodes non-printable bytes and the bytes listed in
+// special. Braces need escaping because Redis treats them as a hash tag. A
+// result longer than maxPart is replaced by "%~" and a digest. The replacement
+// cannot collide with a short part, because no escape sequence or path begins
+// with "%~".
 func escapeKeyPart(part, special string) string {
 	var b strings.Builder
 	for i := range len(part) {

@@ -21,8 +21,8 @@ type SubmitConfig struct {
 	Principal func(*http.Request) string
 
 	// TTL limits how long a request holds its lock, unless Renew is set. If the
-	// process crashes, the user can resubmit after this time. If zero, it is 5
-	// seconds.
+	// process crashes, the user can resubmit after this time. If zero, it is
+	// 5 seconds.
 	TTL time.Duration
 
 	// Window holds the lock for the full TTL after it is acquired, regardless
@@ -54,11 +54,12 @@ type SubmitConfig struct {
 	// processed. Do not resubmit it."
 	Message string
 
-	// Keyed also guards requests that have an idempotency key. If false, they
-	// pass through so that [Idempotent] can replay the original response
-	// instead of returning 429. Set it if Idempotent does not cover the route
-	// or method. If Idempotent wraps SubmitOnce, Keyed rejects concurrent
-	// duplicates that have different keys.
+	// Keyed makes SubmitOnce also guard requests that have an idempotency key.
+	// If false, they pass through so that [Idempotent] can replay the original
+	// response instead of SubmitOnce returning 429. Set Keyed if Idempotent
+	// does not cover the route or method. If Idempotent wraps SubmitOnce,
+	// setting Keyed rejects concurrent requests that are identical except for
+	// their keys.
 	Keyed bool
 
 	// KeyHeader is the name of the request header that carries the idempotency
@@ -266,8 +267,8 @@ func (s *submitOnce) decide(ctx context.Context, err error) Decision {
 // holdLease holds lease for as long as duplicates must be rejected. The caller must
 // call done when the handler finishes.
 func (s *submitOnce) holdLease(ctx context.Context, lease Lease) (done func()) {
-	// The locker's Close waits for every lease, including those released in the
-	// background.
+	// Releasing in the background is safe at shutdown, because the locker's
+	// Close waits for every lease.
 	release := func() { lease.Release(ctx) }
 	if s.Window {
 		time.AfterFunc(s.TTL, release)

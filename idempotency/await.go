@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// gracePeriod returns how long a call still waits for the store after its context
-// is done. That is enough for a store that honors contexts to return its own
-// result, and short compared with leaseMargin.
+// gracePeriod returns how long to keep waiting for a store call after the
+// call's context is done. The period is long enough for a store that honors
+// contexts to return its own result, and short compared with leaseMargin.
 func (g *Guard) gracePeriod() time.Duration {
 	return min(50*time.Millisecond, leaseMargin(g.config.Lease)/2)
 }

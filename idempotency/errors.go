@@ -54,9 +54,11 @@ func invalidf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)
 }
 
-// contextError returns ctx's error, combined with its cause if that differs. A
-// cause that matches one of this package's sentinels belongs to another call, so it
-// is included as text but not wrapped.
+// contextError returns ctx's error, combined with ctx's cause if the two
+// differ. A cause that matches one of this package's sentinel errors comes from
+// another call, such as an enclosing execution that lost its lease. Such a
+// cause is included only as text, so that errors.Is does not attribute it to
+// this call.
 func contextError(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	for _, own := range []error{ErrInProgress, ErrMismatch, ErrUnknown, ErrNotReplayable, ErrLeaseLost, ErrStoreUnavailable, ErrNotFound, ErrNotUnknown, ErrInvalid} {
@@ -140,8 +142,9 @@ func (e *noEffectError) Error() string  { return e.err.Error() }
 func (e *noEffectError) Unwrap() error  { return e.err }
 func (e *noEffectError) noEffect() bool { return true }
 
-// maskedNoEffectError hides the NoEffect marker of an error returned by Do. An
-// enclosing execution may return the same error after having an effect of its own.
+// maskedNoEffectError hides the NoEffect marker of an error returned by Do. If
+// calls to Do are nested, the outer Func may return that error after having an
+// effect of its own, and the marker would then wrongly free the outer key.
 type maskedNoEffectError struct{ err error }
 
 func (e *maskedNoEffectError) Error() string  { return e.err.Error() }

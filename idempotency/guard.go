@@ -209,9 +209,10 @@ func (g *Guard) claimUntraced(ctx context.Context, r Request, owner Token) (Clai
 	})
 }
 
-// abandonUncertainClaim abandons a claim that received no reply. The store may have
-// applied it, which would block the key for a whole lease with nothing running. If
-// ctx is done, it waits only briefly for the store and retries in the background.
+// abandonUncertainClaim abandons a claim that received no reply. The store may
+// have applied the claim, which would block the key until the lease expires
+// even though nothing is running. If ctx is done, abandonUncertainClaim waits
+// only briefly for the store and retries in the background.
 func (g *Guard) abandonUncertainClaim(ctx context.Context, ex *Execution) {
 	detached := context.WithoutCancel(ctx)
 	while, once := ctx, retryPolicy{1, g.config.StoreTimeout / 4}

@@ -21,8 +21,8 @@ import "context"
 // appear a moment later. Return DidNotHappen only if the resource itself
 // rejects the duplicate write, by means of a unique key shared by both
 // attempts, a fencing token, or completing the record in the same transaction
-// (CompleteTx in package pgstore). A wrong verdict then at worst causes the
-// second attempt to be rejected and to find the result of the first.
+// (CompleteTx in package pgstore). Then, even if the verdict is wrong, the
+// second attempt is at worst rejected and finds the result of the first.
 //
 // If executing the operation twice is harmless, a Reconciler may always return
 // DidNotHappen.

@@ -22,9 +22,10 @@ type renewer struct {
 	late  bool          // the last renewal failed
 }
 
-// startRenewal starts renewing ex's lease, which was requested no earlier than
-// claimed. It returns the execution's context and a function that stops renewal and
-// waits for the goroutine to exit.
+// startRenewal starts renewing ex's lease. The claimed argument is a time at or
+// before the moment the claim was sent. startRenewal returns the execution's
+// context and a function that stops renewal and waits for the goroutine to
+// exit.
 func (g *Guard) startRenewal(ctx context.Context, ex *Execution, claimed clock.Instant) (run context.Context, stop func()) {
 	run, end := context.WithCancelCause(ctx)
 	work, done := context.WithCancel(ctx)

@@ -18,9 +18,10 @@ type retryPolicy struct {
 // defaultRetry returns the policy for store calls whose outcome matters.
 func (g *Guard) defaultRetry() retryPolicy { return retryPolicy{3, g.config.StoreTimeout} }
 
-// callStore performs a store call, retrying within the limits of p until the result
-// is definite. Store calls are safe to repeat. Without a definite result, the error
-// wraps ErrStoreUnavailable, or the context's error if ctx is done.
+// callStore performs a store call, retrying within the limits of p until the
+// call succeeds or the store rejects it (see isDefinite). Store calls are safe
+// to repeat. If no try gets such a reply, the error wraps ErrStoreUnavailable,
+// or the context's error if ctx is done.
 func (g *Guard) callStore(ctx context.Context, operation, name string, p retryPolicy, call func(context.Context) error) error {
 	_, err := queryStore(ctx, g, operation, name, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
 	return err

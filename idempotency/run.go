@@ -64,8 +64,8 @@ func (g *Guard) run(ctx context.Context, ex *Execution, claimed clock.Instant, f
 	return g.runAndStore(detached, run, stop, ex, fn)
 }
 
-// runAndStore calls fn with the context run, stops lease renewal, and stores the
-// outcome using the context detached.
+// runAndStore calls fn, stops lease renewal, and stores the outcome. It passes
+// the run context to fn and uses the detached context for store calls.
 func (g *Guard) runAndStore(detached, run context.Context, stop func(), ex *Execution, fn Func) (Result, Info, error) {
 	info := Info{Outcome: Created, Attempt: ex.Attempt, Ran: true, Degraded: ex.Degraded}
 	if ex.Takeover {

@@ -115,8 +115,9 @@ type ClaimRequest struct {
 }
 
 // Validate returns an error wrapping [ErrInvalid] if a required field is
-// missing or invalid. A [Store] must call it before claiming, so that a claim
-// with no lease is not mistaken for an expired one.
+// missing or invalid. A [Store] must call it before claiming. Otherwise a
+// request with a zero Lease would create a record whose lease appears to have
+// expired.
 func (r ClaimRequest) Validate() error {
 	if err := r.Key.Validate(); err != nil {
 		return err
@@ -134,8 +135,9 @@ func (r ClaimRequest) Validate() error {
 	return validateFingerprints(r.Fingerprint, r.Alternates)
 }
 
-// validateFingerprints returns an error unless every store can hold all the
-// fingerprints. A rejection by the store would be mistaken for an outage.
+// validateFingerprints returns an error unless all the fingerprints are in a
+// form that every store accepts. If the store rejected one instead, its error
+// would be mistaken for an outage.
 func validateFingerprints(current fingerprint.Print, alternates []fingerprint.Print) error {
 	if err := validateFingerprint(current); err != nil {
 		return err

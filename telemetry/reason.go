@@ -9,9 +9,10 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// causes maps errors to error.type values. The first match wins. Context errors
-// come last because an error from an interrupted wait also wraps the reason for
-// waiting, which is more useful. Error text is never used as an attribute.
+// causes maps errors to values of the error.type attribute. The first match
+// wins. An interrupted wait returns an error that wraps both a context error
+// and the reason for waiting, such as ErrHeld. The reason is more useful, so
+// context errors come last. Error text is never used as an attribute.
 var causes = []struct {
 	name string
 	is   error

@@ -54,6 +54,7 @@ type Telemetry struct {
 	resources  classes
 	operations classes
 
+	// The comment after an instrument lists its attributes.
 	acquire, hold, remaining histogram // resource, reason
 	rounds, losses, active   tally     // resource
 	renewals                 tally     // reason

@@ -72,8 +72,9 @@ func (f serverInfo) validate(table string) (errs []error) {
 	return errs
 }
 
-// The probe uses enough connections and requests to detect a pooler, which shows
-// as soon as two connections share a server session.
+// probePool uses enough connections and requests to detect a pooler such as
+// PgBouncer. Problems caused by a pooler appear as soon as two connections
+// share a server session.
 const (
 	probeConns    = 4
 	probesPerConn = 8

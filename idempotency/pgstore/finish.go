@@ -8,11 +8,12 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// errConcurrentUpdate is not a definite result; the call may be retried.
+// errConcurrentUpdate indicates that every try conflicted with another write to
+// the record. It is not a final answer, so the call may be retried.
 var errConcurrentUpdate = errors.New("pgstore: record was modified concurrently on every try")
 
-// priorRow is the owner and state that a statement saw when it began. It explains
-// why the statement changed nothing.
+// priorRow holds a record's owner and state as they were when a statement
+// began. If the statement changed nothing, they show why.
 type priorRow struct{ owner, state sql.NullString }
 
 func (p priorRow) matches(owner idempotency.Token, state idempotency.State) bool {

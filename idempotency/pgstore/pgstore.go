@@ -146,9 +146,10 @@ func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempote
 	return last, nil
 }
 
-// claimFromRow converts a row to a Claim and reports whether that result is final.
-// It is not if the lease had expired when the statement began and the statement did
-// not claim the row: another owner has since taken it over.
+// claimFromRow converts a row to a Claim and reports whether that result is
+// final. If the row shows an expired lease but the statement did not claim it,
+// another owner took it over after the statement began. The row is then out of
+// date, and the result is not final.
 func claimFromRow(k idempotency.Key, r row, now time.Time, claimed, same bool) (idempotency.Claim, bool) {
 	c := idempotency.Claim{
 		Record: r.toRecord(k), Age: max(0, now.Sub(r.startedAt)), Left: max(0, r.leaseUntil.Sub(now)),

@@ -65,8 +65,9 @@ func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempote
 	}
 }
 
-// skipCompleted returns names without those of completed records, unless f can
-// match them. Most records are completed, and their responses are large.
+// skipCompleted filters the Redis keys of completed records out of names,
+// unless f can match completed records. This avoids reading those records,
+// which are the majority and hold large responses.
 func skipCompleted(ctx context.Context, master redis.Cmdable, names []string, f idempotency.Filter) []string {
 	if !f.Due && (f.State == 0 || f.State == idempotency.StateSuccess) || len(names) == 0 {
 		return names

@@ -6,8 +6,8 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 )
 
-// list returns the state of each of keys that lister yields for f, indexed by
-// name.
+// list lists the records that match f and returns their states, indexed by the
+// names in keys. It ignores records whose key is not in keys.
 func (t *fixture) list(lister idempotency.Lister, f idempotency.Filter, keys map[string]idempotency.Key) map[string]idempotency.State {
 	t.Helper()
 	found := map[string]idempotency.State{}

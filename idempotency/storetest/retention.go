@@ -86,7 +86,8 @@ func testExpiredRecord(t *fixture) {
 	}
 }
 
-// testMaxDuration checks that the largest Duration does not overflow into the past.
+// testMaxDuration checks that the largest Duration does not overflow and
+// produce an expiry time in the past.
 func testMaxDuration(t *fixture) {
 	const forever = time.Duration(math.MaxInt64)
 	const far = 100 * 365 * 24 * time.Hour

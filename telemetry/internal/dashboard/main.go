@@ -47,8 +47,8 @@ func write(root string) error {
 	return nil
 }
 
-// build returns the JSON for a dashboard with the given rows. Its job selector
-// lists the jobs that export metric.
+// build returns the JSON for a dashboard with the given rows. The dashboard's
+// job selector lists the Prometheus jobs that export the named metric.
 func build(name, metric string, rows []row) ([]byte, error) {
 	source := common.DataSourceRef{Type: cog.ToPtr("prometheus"), Uid: cog.ToPtr("${source}")}
 	//lint:ignore SA1019 Grafana versions before 12 require this format, and later versions still accept it.
