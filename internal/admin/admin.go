@@ -12,9 +12,9 @@ import (
 //go:embed help
 var helpFiles embed.FS
 
-// Help returns the help text of a command as part of the named program, or "" if this
-// package has no such command. The texts refer to the program's "help run" for the
-// syntax of -nodes.
+// Help returns the help text of command with the program's name filled in, or
+// "" if this package has no such command. For the syntax of -nodes, the text
+// refers users to the program's "help run" command.
 func Help(program, command string) string {
 	text, _ := helpFiles.ReadFile("help/" + command + ".txt")
 	return strings.ReplaceAll(string(text), "$PROGRAM", program)

@@ -14,7 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
-// deleteIf deletes a key if it still holds a token and has a TTL.
+// deleteIf is a script that deletes a key if the key still holds the given
+// token and has a TTL.
 const deleteIf = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 and redis.call('DEL', KEYS[1]) or 0`
 
 const risk = `The holder may still be running. It notices the loss only when it renews the lock, after
@@ -59,7 +60,8 @@ func (s lockSettings) runFree(stdin io.Reader, c cli.Console) int {
 // findKey reads the key named on the command line, or suggests similar keys.
 func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	for _, key := range keyCandidates(s.key) {
-		// Continue after errors: an ACL may deny the quoted form of a permitted key.
+		// Try the next candidate even after an error: an ACL may deny the name
+		// with its quotes but allow the unquoted name.
 		if l = find(ctx, s.nodes, namedKeys(s.prefix+key), true); len(l.Locks) > 0 {
 			break
 		}
@@ -70,8 +72,9 @@ func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	return l
 }
 
-// chooseLease returns the quorumlock lease with the most votes, unless a
-// foreign value holds the key.
+// chooseLease returns the quorumlock lease that is stored on the most nodes. It
+// returns an error if there is none, or if a quorum stores a value that is not
+// a quorumlock lease.
 func (l lockList) chooseLease() (foundLock, error) {
 	i := slices.IndexFunc(l.Locks, func(f foundLock) bool { return !f.Foreign || f.Held })
 	switch {
@@ -87,8 +90,8 @@ func (l lockList) chooseLease() (foundLock, error) {
 	return foundLock{}, errNotHeld
 }
 
-// mayRemainHeld reports whether the key may still be held after deleting lease,
-// given each node's error.
+// mayRemainHeld reports whether the key may still be held after the attempt to
+// delete lease. errs holds the result of the deletion on each node.
 func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
 	remaining := 0
 	for i, err := range errs {

@@ -25,7 +25,7 @@ type lockList struct {
 	Quorum int         `json:"quorum"`
 	Locks  []foundLock `json:"locks"`
 
-	OtherKeys int      `json:"other_keys,omitempty"`   // largest number of unlisted keys on a node
+	OtherKeys int      `json:"other_keys,omitempty"`   // keys omitted from Locks, counted on the node with the most
 	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
 
 	searchFailed bool // Similar is incomplete
@@ -41,17 +41,17 @@ type foundLock struct {
 	Key    string  `json:"key"`
 	Holder string  `json:"holder"`         // the token's digest
 	Name   string  `json:"name,omitempty"` // the holder's Config.Name
-	LeftMS float64 `json:"left_ms"`        // time until the majority expires, or shortest TTL if !Held; -1 for no TTL
+	LeftMS float64 `json:"left_ms"`        // time until fewer than a quorum of copies remain, or shortest TTL if !Held; -1 for no TTL
 	Votes  int     `json:"votes"`          // number of nodes that store this value
 	Held   bool    `json:"held"`           // Votes reaches the quorum
 
 	QuotedKey string `json:"quoted_key"`          // unlike Key, preserves invalid UTF-8 in JSON
 	Foreign   bool   `json:"foreign,omitempty"`   // not a quorumlock lease
-	Uncertain bool   `json:"uncertain,omitempty"` // unreadable nodes could complete a majority
+	Uncertain bool   `json:"uncertain,omitempty"` // not Held, but would be if the unreadable nodes stored this value
 
 	kind  keyKind
 	token string                // empty for keyOther and keyCounter
-	left  map[int]time.Duration // TTL by node index; SCAN may return a key twice
+	left  map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
 }
 
 // Locks implements the locks command, which lists the locks that the nodes hold.
@@ -147,7 +147,7 @@ func (l *lockList) addLock(f foundLock) {
 	f.Votes = len(ttls)
 	f.Held = f.Votes >= l.Quorum
 	f.LeftMS = -1
-	if ttl := ttls[max(0, f.Votes-l.Quorum)]; ttl != noTTL { // when the majority expires
+	if ttl := ttls[max(0, f.Votes-l.Quorum)]; ttl != noTTL { // after ttl, fewer than a quorum of copies remain
 		f.LeftMS = cli.Millis(ttl)
 	}
 	possible := 0

@@ -24,10 +24,11 @@ const (
 // CloseTimeout limits the time that a command spends releasing resources at exit.
 const CloseTimeout = 15 * time.Second
 
-// Run calls work with a context that the first signal cancels, and returns the exit
-// status that status derives from the outcome. If work succeeds, Run writes its result
-// as JSON to jsonPath: a file name, "-" for standard output, or "" for no JSON. Run
-// prints any error; a FlagError always yields ExitUsage.
+// Run calls work with a context that is canceled on the first signal. If work
+// succeeds, Run writes its result as JSON to jsonPath: a file name, "-" for
+// standard output, or "" for no JSON. Run prints any error. It returns
+// ExitUsage for a FlagError, and otherwise the exit status chosen by the status
+// function.
 func Run[R any](jsonPath string, c Console, work func(ctx context.Context, text io.Writer) (R, error), status func(r R, err error, interrupted bool) int) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

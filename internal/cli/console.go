@@ -29,16 +29,18 @@ func NewConsole(program string) Console {
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		signal.Notify(signals, syscall.SIGHUP)
 	}
-	// Connections to dead nodes also raise SIGPIPE, so detect a closed output pipe from
-	// write errors instead. Forward only the first: a second signal would skip cleanup.
+	// Connections to dead nodes also raise SIGPIPE, so detect a closed output
+	// pipe from write errors instead. Turn only the first such error into a
+	// signal, because a second signal would make the program exit without
+	// cleaning up.
 	signal.Ignore(syscall.SIGPIPE)
 	unread := make(chan os.Signal, 1)
 	go func() { signals <- <-unread }()
 	return Console{program, pipeWriter{os.Stdout, unread}, pipeWriter{os.Stderr, unread}, signals}
 }
 
-// pipeWriter writes to a file and reports on unread when the reader has closed the
-// pipe.
+// pipeWriter writes to a file. If the file is a pipe whose reader has closed
+// it, pipeWriter sends SIGPIPE on the unread channel.
 type pipeWriter struct {
 	to     *os.File
 	unread chan<- os.Signal
@@ -77,8 +79,8 @@ func (e FlagError) Error() string { return e.Err.Error() }
 // Unwrap returns e.Err.
 func (e FlagError) Unwrap() error { return e.Err }
 
-// CreateFile creates the file name, which is the value of the flag option. Errors are
-// of type FlagError.
+// CreateFile creates the named file. option is the flag that supplied the name,
+// for use in error messages. Errors are of type FlagError.
 func CreateFile(option, name string) (*os.File, error) {
 	f, err := os.Create(name)
 	if err != nil {

@@ -35,7 +35,7 @@ func (ArgError) Error() string {
 	return "unexpected argument: flags must start with -, and addresses belong in -nodes (quote a list that contains spaces)"
 }
 
-// IntFlag defines an integer flag with a value from 1 to most.
+// IntFlag defines an integer flag with a value in the range [1, most].
 func IntFlag(fs *flag.FlagSet, p *int, name string, most int) {
 	fs.Func(name, "", func(text string) error {
 		n, err := strconv.Atoi(text)
@@ -47,7 +47,7 @@ func IntFlag(fs *flag.FlagSet, p *int, name string, most int) {
 	})
 }
 
-// DurationFlag defines a duration flag with a value from least to most.
+// DurationFlag defines a duration flag with a value in the range [least, most].
 func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most time.Duration) {
 	example := min(max(*p, 50*time.Millisecond), most)
 	fs.Func(name, "", func(text string) error {
@@ -60,9 +60,11 @@ func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most t
 	})
 }
 
-// CheckFraction returns an error if value, the duration of the flag name, exceeds
-// limit. The error describes limit as a part, such as "half", of the flag named by of,
-// whose value is whole.
+// CheckFraction checks a duration flag that is limited to a fraction of another
+// flag. It returns an error if value exceeds limit. The other arguments are
+// used only in the error message. For example, to limit -hold to half of -ttl:
+//
+//	CheckFraction("hold", hold, "half", "ttl", ttl, ttl/2)
 func CheckFraction(name string, value time.Duration, part string, of string, whole, limit time.Duration) error {
 	if value <= limit {
 		return nil

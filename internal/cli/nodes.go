@@ -32,8 +32,9 @@ type NodeSet struct {
 	Project string   // Docker Compose project
 }
 
-// ParseNodes parses the values of -nodes. Address lists accumulate; embedded:N
-// and spawn:N apply only as the last value. Errors never contain a password.
+// ParseNodes parses the values of the repeatable -nodes flag. If the last value
+// is embedded:N or spawn:N, it overrides the others. Otherwise such values are
+// ignored and all address lists are combined. Errors never contain a password.
 func ParseNodes(values ...string) (NodeSet, error) {
 	const want = "want embedded:N, spawn:N, or URLs"
 	if len(values) == 0 {

@@ -38,11 +38,16 @@ type list struct {
 	latest  *Append // the append with the latest call time so far
 }
 
-// checkAppends compares the appends that clients made with a fenced store's log. An
-// acknowledged append must appear exactly once, with the fencing token of its
-// lease, and a definitely failed one must not appear. Tokens must not decrease
-// along a list, so elements with the same token are adjacent; they must also belong
-// to one lease. An append called after another was acknowledged must follow it.
+// checkAppends compares the appends that clients made with a fenced store's
+// log. It checks these rules:
+//
+//   - An acknowledged append appears exactly once, with the fencing token of
+//     its lease.
+//   - An append that definitely failed does not appear.
+//   - Tokens never decrease along a list, so elements with the same token are
+//     adjacent.
+//   - Elements of a list that have the same token belong to the same lease.
+//   - If append B was called after append A was acknowledged, B follows A.
 func checkAppends(appends []Append, log []Entry) (faults []Misplaced) {
 	asked := make(map[place]*Append, len(appends))
 	for i := range appends {
@@ -75,9 +80,8 @@ func checkAppends(appends []Append, log []Entry) (faults []Misplaced) {
 	return faults
 }
 
-// next checks the list's next entry e against the append a that wrote it, which
-// is nil if none was recorded. It returns the violation, or "" if there is
-// none.
+// next checks e, the list's next entry. a is the append that wrote e, or nil if
+// none was recorded. next returns the violation, or "" if there is none.
 func (l *list) next(e Entry, a *Append) (what string) {
 	if a == nil {
 		return "stored but never appended"

@@ -66,10 +66,10 @@ func order(holds []*Hold, timingHolds bool) (fenced int, faults []Misorder) {
 	if !timingHolds {
 		return len(holds), faults
 	}
-	// A lease that had expired when acquire returned may have received its
-	// token much earlier, so it need not exceed the tokens of earlier holds.
-	// Later leases must still exceed its token, because its holder may yet send
-	// that token to the resource.
+	// A lease that had already expired when acquire returned may have received
+	// its fencing token much earlier, so that token need not exceed those of
+	// earlier holds. Later leases must still have larger tokens, because the
+	// holder of the expired lease may yet send its token to the resource.
 	valid := slices.DeleteFunc(slices.Clone(holds), func(h *Hold) bool { return h.empty() || named[h] })
 	for first, second := range passed(sorted(holds, (*Hold).last), (*Hold).last, valid, began) {
 		faults = append(faults, Misorder{Successive, *first, *second})
@@ -83,10 +83,12 @@ func (h *Hold) last() time.Duration {
 	return max(end-1, h.Acquired)
 }
 
-// passed yields each hold in seconds whose fencing token is below the largest
-// token among the preceding holds in firsts, paired with the hold that has that
-// token. A hold precedes another if was(first) < begins(second). firsts must be
-// sorted by was, and seconds by begins.
+// passed yields pairs of holds (first, second) in which first precedes second
+// but has a larger fencing token. "Precedes" means was(first) < begins(second).
+// Each element of seconds is compared with just one element of firsts: the
+// preceding hold with the largest token.
+//
+// firsts must be sorted by was(h), and seconds by begins(h).
 func passed(firsts []*Hold, was func(*Hold) time.Duration, seconds []*Hold, begins func(*Hold) time.Duration) func(func(first, second *Hold) bool) {
 	return func(yield func(first, second *Hold) bool) {
 		var largest *Hold

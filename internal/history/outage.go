@@ -19,8 +19,8 @@ type Absence struct {
 
 	Late bool // the node was slow but still replied
 
-	// Quarantine and MaxTTL bound the time for which a restarted node cannot
-	// vote: at most Quarantine after Back, and at least MaxTTL after Returning.
+	// A restarted node does not count toward a quorum for some time. That time
+	// ends no earlier than Returning+MaxTTL and no later than Back+Quarantine.
 	// Quarantine is zero if the node lost no data.
 	Quarantine, MaxTTL time.Duration
 }
@@ -60,8 +60,8 @@ func (o Outages) Unfounded(holds []Hold) []Hold {
 	})
 }
 
-// Silent yields each interval during which too many nodes may have been
-// unresponsive for a quorum. It ignores quarantine.
+// Silent yields each interval during which a quorum may have been impossible
+// because too many nodes were unresponsive. It ignores quarantine.
 func (o Outages) Silent(yield func(from, to time.Duration) bool) {
 	var moments []time.Duration
 	for _, a := range o.Absences {

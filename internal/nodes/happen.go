@@ -11,8 +11,8 @@ import (
 // A Happening records the injection of one fault into a group of nodes.
 type Happening struct {
 	Began time.Time   // just before injection
-	Done  time.Time   // when a lasting fault was in place, or else when all nodes replied again
-	Back  []time.Time // when each node replied again; nil for a lasting fault
+	Done  time.Time   // if Fault.Lasts, when injection finished; otherwise when all nodes replied again
+	Back  []time.Time // when each node replied again; nil if Fault.Lasts
 	Proof string      // evidence that the fault took effect on the first node
 }
 

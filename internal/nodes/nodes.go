@@ -207,10 +207,11 @@ func arguments(durable bool) []string {
 
 var ports sync.Map // set of ports already chosen by this process
 
-// port returns a free port below the ephemeral range. While the server is down,
-// the kernel could assign an ephemeral port to another listener or to an
-// outgoing connection; a client dialing the port could even connect to itself.
-// No port is returned twice, because its server may not be listening yet.
+// port returns a free port below the ephemeral range. An ephemeral port would
+// be unsafe: while the server is down, the kernel could assign it to another
+// listener or to an outgoing connection, and a client dialing it could even
+// connect to itself. No port is returned twice, because the server that
+// received it first may not be listening yet.
 func port() (port int, err error) {
 	const first, many = 20000, 10000
 	for range 100 {

@@ -15,8 +15,8 @@ const faultTimeout = 30 * time.Second
 type Played struct {
 	Act
 	Began time.Duration   // just before injection
-	Done  time.Duration   // when a lasting fault was in place, or else when all nodes replied again
-	Back  []time.Duration // when each node replied again; nil for a lasting fault
+	Done  time.Duration   // if Fault.Lasts, when injection finished; otherwise when all nodes replied again
+	Back  []time.Duration // when each node replied again; nil if Fault.Lasts
 	Seen  time.Duration   // when verification finished; zero until then
 	Proof string          // evidence that the fault took effect
 	Err   error           // injection or verification error
@@ -78,9 +78,10 @@ func (p Player) do(ctx context.Context, a Act) {
 	p.Tell(r)
 }
 
-// Outages converts executed acts into the outage intervals of count nodes. A
-// fault that was never healed lasts until end. need is the quarantine period of
-// a restarted node, which also must not vote within maxTTL of its start.
+// Outages converts executed acts into outage intervals. count is the total
+// number of nodes. A fault that was never healed lasts until end. need is the
+// quarantine period of a restarted node, and maxTTL is the minimum time after a
+// restart during which the node must not count toward a quorum.
 func Outages(acts []Played, count int, need, maxTTL, end time.Duration) history.Outages {
 	o := history.Outages{Nodes: count}
 	open := make([]int, count) // per node, 1-based index of its ongoing absence, or 0

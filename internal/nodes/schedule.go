@@ -85,7 +85,8 @@ func parseAct(text string, count int) (Act, error) {
 	return a, a.parseWho(who, count)
 }
 
-// parseWho parses the WHO part of an act, which selects the target nodes.
+// parseWho parses the part of an act that selects the target nodes, such as the
+// "2" in "kill:2@3s".
 func (a *Act) parseWho(who string, count int) (err error) {
 	switch who {
 	case "":
@@ -131,9 +132,9 @@ func (a *Act) parseWho(who string, count int) (err error) {
 // is deterministic for a given seed. It picks healthy nodes for a fault and
 // faulted nodes for [Heal].
 //
-// A node can have only one fault at a time, except that a killed node may be
-// restarted or wiped by name. Choose returns an error if an act breaks this
-// rule or too few nodes are eligible.
+// A node can have only one fault at a time, except that an act that explicitly
+// names a killed node may restart or wipe it. Choose returns an error if an act
+// breaks this rule or too few nodes are eligible.
 func Choose(acts []Act, count int, seed uint64) error {
 	chance := rand.New(rand.NewPCG(seed, 0))
 	fault := make([]Fault, count) // current fault of each node, or ""

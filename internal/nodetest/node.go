@@ -95,7 +95,7 @@ func (n *Node) connect(ctx context.Context, limit time.Duration, way *Way) (node
 	n.mu.Lock()
 	slow := n.does.Late + n.does.Lag
 	if n.lastID == 0 {
-		slow = 0 // let tests start with connected nodes
+		slow = 0 // do not delay the first connection, so that tests start with connected nodes
 	}
 	n.mu.Unlock()
 	if err := clock.Sleep(ctx, clock.System{}, slow); err != nil {
@@ -163,7 +163,7 @@ func (n *Node) Stop() (resume func()) {
 			}
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			if n.resume == nil { // the node has now seen these connections close
+			if n.resume == nil { // only a running node notices closed connections
 				maps.DeleteFunc(n.conns, func(_ int64, c *conn) bool { return c.hasEnded() })
 			}
 		})

@@ -10,8 +10,9 @@ import (
 	"syscall"
 )
 
-// unprivileged returns the attributes for running a process as a user other than
-// root. If the caller is root, it selects the user postgres and gives it dir.
+// unprivileged returns the attributes for running a process as a user other
+// than root. If the caller is root, it selects the user postgres and makes that
+// user the owner of dir.
 func unprivileged(dir string) (*syscall.SysProcAttr, error) {
 	attributes := new(syscall.SysProcAttr)
 	if os.Geteuid() != 0 {

@@ -9,11 +9,12 @@ import (
 )
 
 var (
-	// Before Redis 7.0, the script hash and location (possibly twice) are a prefix:
+	// Before Redis 7.0, the script hash and location precede the error. The
+	// location may appear twice:
 	//	ERR Error running script (call to f_2067…): @user_script:1: @user_script: 1: -READONLY You can't write …
 	// An error caught by redis.pcall and returned by the script has only the location.
 	before = regexp.MustCompile(`^(?:ERR Error running script \(call to f_[0-9a-f]{40}\): )?(?:@\w+: ?\d+: )+-?`)
-	// Since Redis 7.0, they are a suffix. Valkey omits the hash:
+	// Since Redis 7.0, the hash and location follow the error. Valkey omits the hash:
 	//	READONLY You can't write … script: 2067…, on @user_script:1.
 	behind = regexp.MustCompile(` script: (?:[^ ]+, )?on @\w+:\d+\.$`)
 	code   = regexp.MustCompile(`^[A-Z]+ `)

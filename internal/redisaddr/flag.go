@@ -9,7 +9,8 @@ import (
 
 // Flag defines a repeatable flag that collects address lists for Parse. If the
 // same list is given twice, only the last is kept. Values are not validated
-// here because package flag prints the values it rejects.
+// here because package flag would print a rejected value, including any
+// password.
 func Flag(fs *flag.FlagSet, name string) *[]string {
 	var lists []string
 	fs.Func(name, "", func(list string) error {

@@ -24,7 +24,7 @@ type link struct {
 	// proxy.mu guards the fields below.
 	server net.Conn      // nil before the first request
 	asked  []replyAction // one entry per forwarded request that awaits a reply
-	doomed bool          // Lose matched a request; forward only further matches
+	doomed bool          // Proxy.Lose applied to a request; drop later requests unless it applies to them too
 	gap    bool          // part of the stream was dropped
 	silent bool          // set by Forget: drop all traffic
 }
@@ -118,8 +118,8 @@ func (l *link) read(from net.Conn, way Way) {
 	}
 }
 
-// due returns the earliest delivery time for values read now, and adds them to
-// the tally if a fault delays them.
+// due returns the earliest delivery time for RESP values that are read now. If
+// a fault delays them, it adds their number to the proxy's Tally.
 func (l *link) due(way Way, values int) time.Time {
 	p := l.proxy
 	p.mu.Lock()
@@ -200,9 +200,9 @@ func (l *link) deliver(way Way) {
 	}
 }
 
-// passes blocks while Hold applies to the direction. through reports whether to
-// forward c rather than drop it. open is false if the link closed while
-// waiting.
+// passes blocks while Proxy.Hold applies to the given direction. The result
+// through is true if c should be forwarded and false if it should be dropped.
+// The result open is false if the link closed during the wait.
 func (l *link) passes(c chunk, way Way) (through, open bool) {
 	p := l.proxy
 	for first := true; ; first = false {

@@ -283,12 +283,13 @@ func (s *Server) launch(ctx context.Context) error {
 	if s.clock != nil {
 		env = s.clock.environment()
 	}
-	// Every version of Redis and Valkey logs this message; some append a transport.
+	// Every version of Redis and Valkey logs this message; some append the
+	// connection type.
 	log := proc.NewLog("Ready to accept connections")
 	cmd := exec.Command(s.binary, append(args, s.args...)...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), env...)
-	cmd.WaitDelay = time.Second // a fork that writes a snapshot inherits the pipe
+	cmd.WaitDelay = time.Second // a forked process that writes a snapshot can keep the output pipe open
 	proc.SetProcessGroup(cmd)
 	child, err := proc.Start(cmd, syscall.SIGKILL)
 	if err != nil {

@@ -106,7 +106,7 @@ func (s *Server) resolve(c *session, args []string, now time.Time) (x *call, ref
 	cmd, known := commands[x.name]
 	known = known && s.versionAtLeast(cmd.major, cmd.minor) && !(s.opt.NoHello && x.name == "hello")
 	wrong := len(x.args) < cmd.min || cmd.max >= 0 && len(x.args) > cmd.max
-	early := s.opt.Valkey != "" || container && !s.versionAtLeast(7, 0) // authentication is checked before syntax
+	early := s.opt.Valkey != "" || container && !s.versionAtLeast(7, 0) // whether authentication is checked before syntax
 	switch {
 	case early && c.user == nil && !cmd.noAuth && (!known || wrong):
 		return x, errNoAuth

@@ -74,9 +74,9 @@ func (s *Server) Late(d time.Duration) {
 }
 
 // Lose makes the server run the next n requests, drop their replies and close
-// their connections. A connection is closed after the last consecutive such
-// request that has already arrived on it. Each call replaces the previous
-// setting.
+// their connections. If several of these requests have already arrived in a row
+// on one connection, they all run before it is closed. Each call replaces the
+// previous setting.
 //
 // If commands are given, only requests for those commands are affected. Names
 // are case-insensitive and have the form "set" or "client|kill". The name

@@ -6,9 +6,9 @@ import (
 )
 
 // Raised marks err as an uncaught error from redis.call. When a [Script]
-// returns the result, the server adds the script location to the message in the
-// format of its Redis version. Other errors returned by a Script are sent
-// unchanged.
+// returns the marked error, the server adds the script location to the message,
+// in the format of the Redis version that it imitates. Other errors returned by
+// a Script are sent unchanged.
 func Raised(err error) error { return raised{err} }
 
 type raised struct{ error }

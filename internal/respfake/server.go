@@ -61,7 +61,7 @@ type session struct {
 	query []byte // read from in, not yet run
 	ended bool   // the client has closed, and all its remaining bytes are in query
 	gone  bool   // closed by the server; pending requests are discarded
-	lost  bool   // close after the requests whose replies Lose drops
+	lost  bool   // Lose dropped a reply; close unless Lose also applies to the next buffered request
 	quit  bool   // close after the current reply
 
 	db    int

@@ -33,8 +33,8 @@ import (
 // ErrIllegal indicates that a history is not linearizable.
 var ErrIllegal = errors.New("history is not linearizable")
 
-// patience limits each search. A timeout returns an error that does not wrap
-// ErrIllegal.
+// patience is the timeout for each porcupine search. The error for a timeout
+// does not wrap ErrIllegal.
 const patience = time.Minute
 
 // Fences checks that each key's fencing tokens could have been issued in

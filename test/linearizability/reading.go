@@ -57,9 +57,9 @@ func read(events []history.Event) []*lease {
 	return all
 }
 
-// over returns when and why the lease ended. If it ended by Release, answered
-// is when that call returned, or the end of the run if its outcome is unknown.
-// Otherwise answered is zero.
+// over returns when and why the lease ended. If Release ended it, the result
+// answered is the time at which Release returned, or the end of the run if the
+// outcome of Release is unknown. Otherwise answered is zero.
 func (l *lease) over() (from time.Duration, why string, answered time.Duration) {
 	stops := func(at time.Duration) bool {
 		return at != 0 && (l.release == 0 || at < l.release) && (l.lost == 0 || at <= l.lost) && at <= l.until

@@ -30,8 +30,9 @@ func newBench() (*bench, error) {
 }
 
 // control checks that the unmodified tree passes the trials of all mutants, and
-// records which trials are skipped. Each swarm runs with the largest seed
-// budget among its mutants.
+// records which trials are skipped. If several mutants share a swarm (a
+// randomized simulator test), it runs once, with the largest of their seed
+// budgets.
 func (b *bench) control(mutants []mutant, parallel int) error {
 	var trials []trial
 	byTest := map[trial]int{}
@@ -141,8 +142,9 @@ func (b *bench) run(t trial, program string) (output string, status int, err err
 	return out.String(), 0, err
 }
 
-// each calls do for 0 to n-1, with at most parallel calls in progress. It calls
-// after(i) in order, as soon as do has returned for 0 to i, and waits for all calls.
+// each calls do(0) through do(n-1) concurrently; parallel limits how many calls
+// run at once. It calls after(i) in order of i, as soon as do(0) through do(i)
+// have returned. It returns when all calls have finished.
 func each(n, parallel int, do, after func(i int)) {
 	var group errgroup.Group
 	group.SetLimit(max(1, parallel))

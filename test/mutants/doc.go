@@ -6,13 +6,16 @@
 //	go run ./test/mutants M03 M26   # mutants with these name prefixes
 //	go run ./test/mutants -quick    # mutants that are detected quickly, as in CI
 //
-// Unit tests of the broken rule do not count. A mutant must be detected by an
-// independent check, such as the simulator, the model checker or tests on real
-// servers. The tests must pass without the mutant. With it, they must fail, not
-// merely crash. A simulator swarm must also report an invariant that the header
-// names; verdict.go defines these, such as I3. E1 is the invariant of the
-// idempotency layers: an operation takes effect at most once. A seed count is the
-// number of seeds up to the first that detects the mutant.
+// A mutant must be detected by an independent check, such as the simulator, the
+// model checker or tests on real servers. Unit tests of the rule that the
+// mutant breaks do not count. The tests must pass without the mutant. With it,
+// they must fail, not merely crash.
+//
+// A swarm is a test that runs the simulator with many random seeds. Besides
+// failing, it must report a violation of an invariant that the header names.
+// Invariants have IDs such as I3, which verdict.go defines. E1 is the invariant
+// of the idempotency layers: an operation takes effect at most once. The seed
+// count in the report is the number of seeds needed to detect the mutant.
 //
 // # Writing a mutant
 //

@@ -28,8 +28,8 @@ type trial struct {
 
 const simulator = "./sim"
 
-// budget formats the trial's budget for the report, such as "50 seeds" or "1
-// run".
+// budget formats the trial's budget for the report, such as "50 seeds" or
+// "1 run".
 func (t trial) budget() string {
 	if t.seeds > 0 {
 		return fmt.Sprint(t.seeds, " seeds")
@@ -47,7 +47,7 @@ func (t trial) command() string {
 }
 
 // layers lists the kinds of test that may detect a mutant. Unit tests of the
-// broken rule are deliberately excluded.
+// rule that the mutant breaks are deliberately excluded.
 var layers = []string{"sim", "fencemodel", "adapter", "server", "fence", "worlds"}
 
 // readMutants parses the patch files in dir and returns them sorted by name.

@@ -44,7 +44,8 @@ var (
 const (
 	// A bug in another lock library must not fail this project's tests.
 	skipPeers = "-skip=^TestEveryLockLocks$/^(redsync|redislock|rueidislock)$"
-	// These simulator runs use no server, so the matrix would only repeat them.
+	// These simulator tests use no server, so there is no need to repeat them
+	// for each server version.
 	skipSwarms = "-skip=^(TestSwarm|TestSameSeedSameTrace$)"
 )
 
@@ -96,21 +97,24 @@ func (r *runner) run(ctx context.Context, all bool) error {
 func (r *runner) runQuick(ctx context.Context, packages []string) {
 	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + strings.Join(slowPackages, ", "))
 	packages = slices.DeleteFunc(packages, func(p string) bool { return slices.Contains(slowPackages, p) })
-	// Most packages wait for servers, so run several even on a small machine.
+	// Most packages spend their time waiting for servers, so test several in
+	// parallel even on a small machine.
 	parallel := fmt.Sprint("-p=", max(4, runtime.GOMAXPROCS(0)))
 	r.test(ctx, suite{name: "quick", packages: packages, flags: []string{"-short", parallel, skipPeers}})
 }
 
 func (r *runner) runAll(ctx context.Context, packages []string) {
 	full := suite{name: "race", packages: packages, flags: []string{"-race", skipPeers}}
-	// Try a build: a compiler without the C library's headers is not enough.
+	// The race detector needs the C library's headers as well as a C compiler,
+	// so check for both by trying a build.
 	if _, err := output(ctx, "go", "build", "-race", "runtime/cgo"); err != nil {
 		r.lack("the race detector: install a C compiler", err)
 		full.name, full.flags = "full", []string{skipPeers}
 	}
 	r.test(ctx, full)
 
-	// The model search uses one CPU, and the matrix mostly waits for servers.
+	// Run the model checker alongside the tests on matrixServers: it uses one
+	// CPU, and they mostly wait for servers.
 	var models sync.WaitGroup
 	defer models.Wait()
 	models.Go(func() {
@@ -142,7 +146,8 @@ func listPackages(ctx context.Context) ([]string, error) {
 
 func packageDir(importPath string) string { return "./" + strings.TrimPrefix(importPath, modulePrefix) }
 
-// command is like exec.CommandContext, but gives the command time to clean up.
+// command is like exec.CommandContext, but on cancellation it interrupts the
+// process and gives it time to clean up.
 func command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }

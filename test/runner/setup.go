@@ -25,7 +25,8 @@ type server struct {
 }
 
 var (
-	// Where no server is installed, the first of these that can be obtained is used.
+	// If no server is installed, the runner uses hostServer or, if that cannot
+	// be obtained, dockerServer.
 	hostServer   = server{"redis", "host", "redis-server", "quorumlock-test/redis:host"}
 	dockerServer = server{"redis-docker", "docker", officialImage, ""}
 
@@ -60,9 +61,9 @@ func (r *runner) setUpServer(ctx context.Context) error {
 	return nil
 }
 
-// unpack returns the path to the executable of the first of servers that is in
-// the user's cache. If none is cached, it unpacks the first that can be
-// obtained.
+// unpack returns the path to the executable of one of the given servers. It
+// picks the first server that is in the user's cache or, if none is cached,
+// unpacks the first that can be obtained.
 func (r *runner) unpack(ctx context.Context, servers ...server) (program string, err error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {

@@ -36,7 +36,8 @@ func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []
 	if ctx.Err() != nil {
 		return nil
 	}
-	// make lint runs vet. Results depend on servers, so they must not be cached.
+	// Skip vet, which "make lint" runs. Disable the test cache, because results
+	// depend on the servers.
 	common := []string{"test", "-json", "-vet=off", "-count=1", "-timeout=20m"}
 	cmd := command(ctx, "go", slices.Concat(common, s.packages, s.flags, r.flags)...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), s.env...), os.Stderr
@@ -44,7 +45,7 @@ func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []
 	if err == nil {
 		err = cmd.Start()
 	}
-	explained := false // a package accounts for the exit status
+	explained := false // whether a package failed, which explains exit status 1
 	if err == nil {
 		r.readEvents(events, func(p *packageResult) {
 			explained = explained || p.failed

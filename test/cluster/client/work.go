@@ -20,9 +20,9 @@ const (
 	// is stale.
 	Append Work = "append"
 
-	// Update claims a list with the fencing token, reads it, waits, and writes
-	// it back with one more element. The write is rejected if the token is
-	// stale.
+	// Update first claims a list: it records its fencing token so that lower
+	// tokens are rejected. It then reads the list, waits, and writes the list
+	// back with one more element. The write is rejected if the token is stale.
 	Update Work = "update"
 
 	// Careless is like [Update] but does not check fencing tokens. It relies on
@@ -46,8 +46,8 @@ func ListOf(key string) string { return "{" + key + "}" }
 // fenceOf returns the Redis key of the highest fencing token seen for a lock key.
 func fenceOf(key string) string { return "{" + key + "}:fence" }
 
-// append implements [Append]. The script stores the fencing token that the
-// server checked along with the element.
+// append implements [Append]. The script stores the element together with the
+// fencing token that the server checked.
 func (s store) append(ctx context.Context, key string, f fence.Token, element string) error {
 	_, err := s.guard().Run(ctx, fenceOf(key), f,
 		"return redis.call('APPEND', KEYS[2], ARGV[1] .. ':' .. ARGV[2] .. ' ')", []string{ListOf(key)}, element)

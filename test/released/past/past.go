@@ -69,7 +69,7 @@ func Root(ctx context.Context) (string, error) {
 
 func git(ctx context.Context, index string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", args...)
-	if args[0] == "checkout-index" { // covers only files below its working directory
+	if args[0] == "checkout-index" { // this command writes only the files below its working directory
 		root, err := Root(ctx)
 		if err != nil {
 			return "", err
