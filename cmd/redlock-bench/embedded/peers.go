@@ -128,9 +128,10 @@ func (ps *peers) client(p *server.Peer, self *peer, sub string, args []string) b
 }
 
 // kill closes the connection with the given ID and waits until none of its
-// commands can run, or until the calling connection, by, is itself killed. It
-// returns the number of connections closed, 0 or 1. Like Redis, it skips the
-// calling connection.
+// commands can run. It returns the number of connections closed, 0 or 1.
+//
+// The by argument is the connection that sent CLIENT KILL. Like Redis, kill
+// never closes the sender. It stops waiting if the sender is itself killed.
 func (ps *peers) kill(by *peer, id int64) int {
 	ps.mu.Lock()
 	victim := ps.byID[id]

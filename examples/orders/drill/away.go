@@ -15,7 +15,7 @@ import (
 
 // This file contains the replacements for disabled layers.
 
-// open is a double-submit locker that admits every request.
+// open replaces the locker of the double-submit guard and admits every request.
 type open struct{}
 
 func (o open) WithTTL(time.Duration) (httpguard.Locker, error)             { return o, nil }

@@ -18,7 +18,7 @@ func crash(p point, flags ...string) func(*stage) {
 		s.stock(42, 1)
 		dying := s.start("-at", p.name)
 		var others []*local.Instance
-		if !p.worker { // other workers could claim the job first, so start those later
+		if !p.worker { // if p is in a background job, start the other instances later so that they cannot claim the job first
 			others = []*local.Instance{s.start(), s.start()}
 		}
 		began := time.Now()
@@ -46,7 +46,8 @@ func crash(p point, flags ...string) func(*stage) {
 	}
 }
 
-// crashTwice kills the instance that takes over as well.
+// crashTwice kills an instance during an order, and then kills the instance
+// that handles the retry. A third instance must complete the order.
 func crashTwice(s *stage) {
 	s.strict()
 	s.stock(42, 1)

@@ -57,8 +57,9 @@ func lateWrite(s *stage) {
 	s.settled(1, 1)
 }
 
-// lostRelease drops the replies to a release from two of the three nodes. The
-// resent release must not delete the next holder's lock.
+// lostRelease drops the replies that two of the three nodes send when a lock is
+// released. The client then resends the release, which must not delete the next
+// holder's lock.
 func lostRelease(s *stage) {
 	s.strict()
 	s.stock(42, 5)
@@ -74,7 +75,7 @@ func lostRelease(s *stage) {
 	first := s.start("-locks", urls[1:], "-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "1s")
 	second := s.start("-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "2s")
 	answered := s.async(func() response { return s.orderWithRetry(first, "u1001", "req-001", one) })
-	s.reached(first) // first holds the lock and is about to release it
+	s.reached(first) // the first instance holds the lock and is about to release it
 	for _, p := range proxies[:2] {
 		p.Lose(1, "evalsha", "eval")
 	}
@@ -93,7 +94,7 @@ func lostRelease(s *stage) {
 		return ""
 	}
 	before := holder()
-	s.pause(400 * time.Millisecond) // lets first reconnect and resend the release
+	s.pause(400 * time.Millisecond) // lets the first instance reconnect and resend the release
 	after := holder()
 	lost := proxies[0].Tally().Lost + proxies[1].Tally().Lost
 	if lost != 2 {

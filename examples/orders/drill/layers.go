@@ -17,13 +17,14 @@ type experiment struct {
 	name  string // identifies the experiment in JSON
 	title string // column heading; if empty, the name is used
 	right int    // the correct count
-	// harmed reports whether the disabled layers should cause an excessive
-	// count.
+	// harmed reports whether the count is expected to be too high, given which
+	// layers are disabled.
 	harmed func(gone func(string) bool) bool
 	run    func(*stage, string) int
 }
 
-// rows lists the disabled layers for each row of the full table.
+// rows lists the sets of layers to disable by default, one for each row of the
+// results table.
 var rows = []string{
 	"", "guard", "key", "lock", "fence", "constraint", "ids",
 	"guard,constraint", "key,constraint", "lock,constraint", "fence,constraint", "guard,key,lock,fence,constraint",
@@ -181,8 +182,9 @@ func killedPaying(s *stage, without string) int {
 	return len(s.Partner.Charges())
 }
 
-// Layers runs every experiment with each set of layers disabled, three at a
-// time. The results are ordered by set, then by experiment.
+// Layers runs every experiment once for each set of disabled layers in sets. Up
+// to three experiments run concurrently. The results are ordered by set, then
+// by experiment.
 func Layers(ctx context.Context, dsn string, sets [][]string) []Cell {
 	cells := make([]Cell, 0, len(sets)*len(experiments))
 	for _, without := range sets {

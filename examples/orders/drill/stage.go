@@ -22,8 +22,8 @@ import (
 // queuing for one lock on a busy machine.
 const stepTimeout = 2 * time.Minute
 
-// lease is the lock TTL and record lease in drills. It is short so that crash
-// recovery is fast.
+// lease is the duration of locks and of leases on idempotency records in
+// drills. It is short so that crash recovery is fast.
 const lease = time.Second
 
 // A stage is the isolated environment of one drill: a schema, Redis servers, a
@@ -175,7 +175,8 @@ func (s *stage) lastLines() string {
 func (s *stage) start(flags ...string) *local.Instance {
 	name := string(rune('a' + len(s.instances)))
 	args := append(append(append([]string{"instance", "-name", name}, s.Flags()...), s.flags...), flags...)
-	// Repeated -locks flags accumulate, but a drill's list replaces the default.
+	// Repeated -locks flags accumulate, so remove the default flag if the drill
+	// passes its own.
 	if i := slices.Index(args, "-locks"); slices.Contains(args[i+2:], "-locks") {
 		args = slices.Delete(args, i, i+2)
 	}
@@ -219,8 +220,8 @@ func (s *stage) until(what string, is func() bool) {
 	}
 }
 
-// reached waits for i to reach its fault injection point. It fails the drill
-// otherwise, because the fault was never injected.
+// reached waits for instance i to reach its fault injection point. If i does
+// not reach it in time, the drill fails, because the fault was never injected.
 func (s *stage) reached(i *local.Instance) {
 	ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
 	defer cancel()

@@ -26,7 +26,7 @@ type demo struct {
 	world      *World
 	supervisor *supervisor
 	locker     *redlock.Locker // used to audit which nodes can vote
-	trying     sync.Mutex      // held while a layers drill runs
+	trying     sync.Mutex      // held while "orders drill layers" runs
 
 	mu    sync.Mutex     // guards dead, ended, runs and world.Locks
 	dead  map[int]string // addresses of killed nodes, by index

@@ -36,15 +36,16 @@ func (d *Door) Handler() http.Handler {
 	}
 }
 
-// transport disables keep-alives. A failure on an idle connection that the
-// instance had closed would look like a request with an unknown outcome.
+// transport disables keep-alives. Otherwise, a request could fail on an idle
+// connection that the instance had already closed, and the Door could not tell
+// whether the instance had received the request.
 var transport = &http.Transport{DisableKeepAlives: true}
 
 // RoundTrip implements http.RoundTripper.
 func (d *Door) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body []byte
 	var err error
-	if r.Body != nil { // truncating is safe: the service rejects bodies far below this limit
+	if r.Body != nil { // truncating is safe: the service's own body size limit is much lower
 		if body, err = io.ReadAll(io.LimitReader(r.Body, 1<<20)); err != nil {
 			return nil, err
 		}

@@ -131,8 +131,8 @@ func (m *Measure) Shop(c *shop.Config) {
 	}
 }
 
-// invariants holds one match per invariant in check.sql. Submatch 1 is its
-// name.
+// invariants holds one regexp match per invariant in check.sql. Element 1 of
+// each match is the invariant's name.
 var invariants = regexp.MustCompile(`SELECT '(\w+)'`).FindAllStringSubmatch(shop.Statement("check"), -1)
 
 // outcomeOf returns the outcome label for an attempt to place an order:

@@ -16,9 +16,10 @@ var ErrTooLong = errors.New("page: scenario simulation timed out")
 // queryTimeout is the time limit for one query. Tests raise it for busy machines.
 var queryTimeout = 2 * time.Second
 
-// A Child is an [Asker] backed by an "orders scene" subprocess. The subprocess
-// is needed because package sim runs inside a test, and the test runner exits
-// its process. It starts on first use and restarts after a failure.
+// A Child is an [Asker] backed by an "orders scene" subprocess, which starts on
+// first use and restarts after a failure. A separate process is needed because
+// package sim must run inside a test, and the test runner exits the process
+// when it finishes.
 //
 // The zero value is ready to use. A Child is safe for concurrent use.
 type Child struct {

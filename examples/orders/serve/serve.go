@@ -55,7 +55,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 		Locks: redlock.Config{
 			KeyPrefix: "lock:", TTL: s.LockTTL, Fenced: true,
 			NodeTimeout: min(250*time.Millisecond, s.LockTTL/4),
-			MaxTTL:      maxTTL, // how long locking pauses after a majority of nodes has restarted
+			MaxTTL:      maxTTL, // determines how long locks are unavailable after a majority of the nodes restart
 		},
 	}
 	if hooks.Parts != nil {

@@ -116,7 +116,7 @@ func (o *Order) read(body []byte) (field string, err error) {
 var intents, _ = fingerprint.New(fingerprint.Config{Version: "orders-1"})
 
 // parseUint parses an optionally quoted unsigned integer, capped at 2^63-1. It returns 0 for other values.
-// Canonicalization has already converted 1.0 to 1.
+// It need not handle 1.0, which fingerprint.Canonical has already converted to 1.
 func parseUint(value json.RawMessage) int64 {
 	n, _ := strconv.ParseUint(string(bytes.Trim(value, `"`)), 10, 63)
 	return int64(n)

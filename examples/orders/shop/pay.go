@@ -15,8 +15,8 @@ type Partner func(ctx context.Context, id string, cents int64) (transaction stri
 // ErrRefused indicates that the provider permanently declined a payment and charged nothing.
 var ErrRefused = errors.New("payment refused")
 
-// Move runs the state transition in the SQL file named by edge and reports whether it applied. A row that
-// is not in the transition's source state keeps its state, so Move is safe to repeat.
+// Move runs the state transition in the file edge+".sql" and reports whether it took effect. It is safe to
+// repeat, because a row changes state only if it is in the state that the transition starts from.
 func (s *Shop) Move(ctx context.Context, edge string, args ...any) (moved bool, err error) {
 	result, err := s.DB.ExecContext(ctx, Statement(edge), args...)
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *Shop) payNext(ctx context.Context) error {
 	case errors.Is(err, ErrRefused):
 		_, err = s.Move(ctx, "cancelled", id, "PAYING", "")
 	case s.AskOnce:
-		s.Move(ctx, "unclear", id) // on failure, the next worker marks the order
+		s.Move(ctx, "unclear", id) // if this fails, the next worker marks the order UNCLEAR
 	}
 	return err
 }
@@ -74,7 +74,7 @@ func (s *Shop) cancel(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// show returns a handler that runs statement with the user, path ID and key, and sends its JSON result.
+// show returns a handler that serves the named query's JSON result for the user, {id} and ?key= values.
 func (s *Shop) show(statement string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		found, err := []byte(nil), sql.ErrNoRows

@@ -39,8 +39,8 @@ func (s *Shop) create(w http.ResponseWriter, r *http.Request) {
 	if errors.Is(err, errCommitUnknown) && run == nil { // without a key, a retry after payment would create a second order
 		p.Detail, p.location = "the order may have been placed; check the Location URL before retrying", answer.Header.Get("Location")
 	}
-	// Sold-out and coupon-used responses are final and are replayed. An uncertain commit also keeps its
-	// record, so that a retry reconciles it. Other failures had no effect, so a retry may execute again.
+	// Keep the idempotency record if the rejection is final (a retry replays it) or the commit's outcome is
+	// unknown (a retry looks for the order). Other failures had no effect, so a retry may execute again.
 	if p.name != "sold-out" && p.name != "coupon-used" && !errors.Is(err, errCommitUnknown) {
 		run.Means(httpguard.NoEffect)
 	}
@@ -168,8 +168,8 @@ func resolveConflict(ctx context.Context, tx *sql.Tx, o Order, key sql.NullStrin
 	return answer, err
 }
 
-// takeStock decrements the stock with one conditional UPDATE, which is correct even without a lock. A
-// nonzero fencing token also rejects stale holders, as a read-modify-write would require.
+// takeStock decrements the stock with one conditional UPDATE, which is correct even without a lock. If token
+// is nonzero, it also rejects stale lock holders. A separate read and write would depend on that check.
 func takeStock(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) error {
 	const set, condition = "available = available - $2", "available >= $2 AND halted = ''"
 	var err error
@@ -197,8 +197,8 @@ func takeStock(ctx context.Context, tx *sql.Tx, o Order, token fence.Token) erro
 	return NewProblem(http.StatusServiceUnavailable, "product-halted", "sales of this product are suspended for an inventory check; retry later")
 }
 
-// reconcile determines whether an interrupted request placed its order. DidNotHappen is safe even if that
-// transaction is still open: the unique constraint stops the second insert, which returns the first order.
+// reconcile determines whether an interrupted request placed its order. Reporting DidNotHappen is safe even
+// if the order commits later: the retry then hits the unique constraint and returns that order.
 func (s *Shop) reconcile(ctx context.Context, r idempotency.Record) (idempotency.Verdict, error) {
 	var id string
 	var print fingerprint.Print

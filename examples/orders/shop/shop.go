@@ -43,7 +43,7 @@ type Config struct {
 	Decided func(*http.Request, httpguard.Decision, error) // optional hook for double-submit decisions
 	Checked func([]Violation, error)                       // called every 10s with the result of [Shop.Check]
 
-	// CompleteTx, if set, completes the record in the order's transaction. Records must use DB.
+	// CompleteTx, if set, completes the idempotency record in the order's transaction. Records must be stored in DB.
 	CompleteTx func(context.Context, *sql.Tx, *idempotency.Execution, idempotency.Result) error
 }
 

@@ -55,9 +55,9 @@ type Violation struct {
 	Product         int64  // ID of the affected product
 }
 
-// Check returns the invariant violations in the stock and in orders created at or after since. It halts
-// products whose stock is unreliable: [Place] rejects them on every instance until an operator corrects the
-// data and calls [Shop.Move] with "resume". Other products are unaffected.
+// Check returns the invariant violations in the stock and in orders created at or after since. If a
+// product's stock is unreliable, Check halts sales of only that product: [Place] rejects its orders on every
+// instance until an operator corrects the data and calls [Shop.Move] with "resume".
 func (s *Shop) Check(ctx context.Context, since time.Time) (found []Violation, err error) {
 	var rows []byte
 	if err := s.DB.QueryRowContext(ctx, Statement("check"), since).Scan(&rows); err != nil {

@@ -41,7 +41,7 @@ type Cluster struct {
 // Start starts the nodes of set, or attaches to them if they already run. If onDisk is
 // set, spawned nodes persist every write. On success, the caller must call Close.
 func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err error) {
-	c = &Cluster{Durable: set.Kind != cli.KindRemote} // only a drill restarts local nodes
+	c = &Cluster{Durable: set.Kind != cli.KindRemote} // local nodes keep their data unless the drill command restarts them
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -86,8 +86,9 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-// AddProxies puts a proxy in front of each node and points URLs at the proxies. The
-// delays in rtt are added to the nodes' round trips in rotation.
+// AddProxies puts a proxy in front of each node and points c.URLs at the
+// proxies. If rtt is not empty, the proxy of node i adds rtt[i%len(rtt)] to
+// each round trip.
 func (c *Cluster) AddProxies(rtt []time.Duration) error {
 	through := make([]string, len(c.URLs))
 	for i, u := range c.URLs {

@@ -61,8 +61,8 @@ func (t task) keepAlive(ctx context.Context, lock peer.Lock, m meter) (lockers [
 	due := t.TTL / 3 // renewal interval
 	c := load.Config{
 		Name: t.Mode, Lockers: lockers, Workers: t.Leases, Renew: true, Hold: time.Hour, Keys: load.SingleKey,
-		// Spread the acquires over one interval; a burst would repeat at every
-		// renewal.
+		// Spread the acquires over one renewal interval. Leases acquired at the
+		// same time would also be renewed at the same time.
 		Rate: max(1, int(float64(t.Leases)/due.Seconds())),
 	}.Start(ctx, time.Now())
 	runtime.GC() // count only live objects

@@ -30,7 +30,7 @@ type compareSettings struct {
 	peers   []peer.Lock
 	workers []int // worker counts for the uncontended and rtt scenarios
 	reps    int
-	leases  []int // lease counts, one alive scenario each
+	leases  []int // lease counts; the "alive" mode runs one scenario for each
 	quick   bool
 	html    string // a file name, "" for none
 	write   string // a file name, "" for none
@@ -101,8 +101,8 @@ func (s *compareSettings) distinctFiles() error {
 }
 
 // checkNodeKind rejects flags that the selected kind of nodes does not support.
-// An unsupported mode is an error if named is true, meaning that -modes was
-// given; otherwise it is removed from s.modes.
+// If the user set -modes explicitly, as indicated by named, an unsupported
+// mode is an error; otherwise the mode is removed from s.modes.
 func (s *compareSettings) checkNodeKind(named bool) error {
 	if s.write != "" && s.nodes.Kind == cli.KindEmbedded {
 		return errors.New("flag -write: results from embedded servers are not representative: use -nodes spawn:5")
@@ -163,8 +163,9 @@ func (r comparison) status(err error, interrupted bool) int {
 	return cli.ExitOK
 }
 
-// listFlag defines a flag that selects a comma-separated subset of all. By
-// default, every value is selected. Values are stored in their order in all.
+// listFlag defines a flag that takes a comma-separated list of choices from the
+// slice all. By default, every choice is selected. The selection keeps the
+// order of that slice.
 func listFlag(fs *flag.FlagSet, p *[]string, name string, all []string) {
 	*p = all
 	fs.Func(name, "", func(text string) error {

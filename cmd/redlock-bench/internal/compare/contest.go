@@ -54,9 +54,9 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	return r, nil
 }
 
-// run measures each scenario's subjects once per repetition, rotating their
-// order between repetitions. If ctx is canceled, it returns the completed
-// measurements.
+// run measures each library or tool once per scenario and repetition, rotating
+// the order of the libraries between repetitions. If ctx is canceled, it
+// returns the completed measurements.
 func (c contest) run(ctx context.Context) (all measurements) {
 	scenarios := c.scenarios()
 	reps := func(sc scenario) int {
@@ -111,8 +111,8 @@ func headline(f *figures) string {
 	return fmt.Sprintf("%.0f cycles/s", f.Rate)
 }
 
-// runScenario measures the subject named who in sc. It starts new servers
-// unless the user supplied their URLs.
+// runScenario measures the named library or tool in scenario sc. It starts new
+// servers unless the user supplied server URLs.
 func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f figures, err error) {
 	on, err := cluster.Start(ctx, c.nodes, false)
 	if err != nil {

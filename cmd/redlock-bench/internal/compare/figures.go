@@ -74,8 +74,9 @@ func (f *figures) metrics() map[string]float64 {
 }
 
 // hung reports whether no call returned during the measurement. Such a run is
-// not counted as zero throughput, because the machine or this program may be
-// the cause. It is always false in the fault and alive modes.
+// not counted as zero throughput, because the cause may be the machine or this
+// program rather than the library. hung always returns false in the "fault" and
+// "alive" modes.
 func (f *figures) hung() bool {
 	return f != nil && f.Fault == nil && f.Alive == nil && f.Rate == 0 && f.Failed == 0 && f.metrics()["handovers"] == 0
 }

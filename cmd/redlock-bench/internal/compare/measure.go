@@ -78,7 +78,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	if !known {
 		return f, fmt.Errorf("unknown lock library %q", t.Who)
 	}
-	if lock.Single { // exclude the unused servers from the cost
+	if lock.Single { // measure the resource usage of only the one server in use
 		t.Site.URLs, t.PIDs = t.Site.URLs[:1], t.PIDs[:min(1, len(t.PIDs))]
 	}
 	m := meter{pids: t.PIDs}
@@ -94,7 +94,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	if t.Leases > 0 {
 		lockers, f, err = t.keepAlive(ctx, lock, m)
 	} else {
-		for range max(1, t.Lockers) + min(1, t.Beside) { // an extra locker holds the busy key
+		for range max(1, t.Lockers) + min(1, t.Beside) { // an extra locker holds the key that the t.Beside workers wait for
 			l, err := lock.Open(t.Site)
 			if err != nil {
 				return f, err

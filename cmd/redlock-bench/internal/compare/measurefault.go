@@ -95,12 +95,13 @@ func summarizeInterval(c *load.Pool, from, to time.Duration, hanging []load.Call
 	return interval{Seconds: took, Cycles: x.OK, Rate: float64(x.OK) / took, Failed: x.Failed, Acquire: x.Acquire.Latency()}
 }
 
-// addExtremes adds to x the longest calls during a fault, including those still in
-// flight at its end, and how many of the latter had lasted at least a second.
+// addExtremes adds to x the durations of the longest calls during a fault,
+// including calls still in flight when the fault ended. It also counts the
+// calls that had been in flight for at least a second at that time.
 func addExtremes(c *load.Pool, x part, hanging []load.Call, from, to time.Duration) {
 	acquire, release, unfinished := time.Duration(0), time.Duration(0), 0
 	for _, y := range c.Between(from, to) {
-		if y.Acquired == 0 { // it failed
+		if y.Acquired == 0 { // the acquire failed
 			y.Acquired, y.Released = y.Ended, y.Ended
 		}
 		acquire, release = max(acquire, y.Acquired-max(y.Called, from)), max(release, y.Ended-max(y.Released, from))

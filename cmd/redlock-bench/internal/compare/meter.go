@@ -35,8 +35,9 @@ type reading struct {
 // unknown marks a value that could not be read.
 const unknown = -1
 
-// read returns the current counters. To keep its queries out of the measurement, it
-// queries the servers first if the reading begins the measurement, and last otherwise.
+// read returns the current resource usage. Querying the servers uses resources
+// too, so read does it outside the measured period: before reading the local
+// counters if begins is true, and afterward otherwise.
 func (m meter) read(ctx context.Context, c *load.Pool, begins bool) (r reading) {
 	if begins {
 		r.commands, r.wire = m.traffic(ctx, true)

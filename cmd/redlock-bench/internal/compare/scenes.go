@@ -82,8 +82,8 @@ func (s compareSettings) who(can func(peer.Lock) bool) []string {
 }
 
 // limits returns the scenarios that measure the servers' throughput limit with
-// one worker and with standardWorkers. They cover all nodes and, for
-// single-node libraries, one node.
+// one worker and with standardWorkers. Each worker count is measured on all
+// nodes, and also on one node as a reference for single-node libraries.
 func (s compareSettings) limits() (all []scenario) {
 	for _, nodes := range slices.Compact([]int{s.nodes.Count, 1}) {
 		for _, c := range []int{1, standardWorkers} {
@@ -111,9 +111,13 @@ func (s compareSettings) uncontended() (all []scenario) {
 	return all
 }
 
-// distant returns the scenarios with added latency: 2 ms for each selected
-// worker count that is 1 or at least standardWorkers, and 1 and 5 ms for
-// standardWorkers only. A quick run uses only 2 ms with standardWorkers.
+// distant returns the scenarios with added latency. For each selected worker
+// count, the latencies are:
+//   - standardWorkers: 1ms, 2ms and 5ms
+//   - one worker, or more than standardWorkers: 2ms
+//   - any other count: none
+//
+// With -quick, only the 2ms scenario with standardWorkers runs.
 func (s compareSettings) distant() (all []scenario) {
 	for _, rtt := range []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond} {
 		for _, c := range s.workers {

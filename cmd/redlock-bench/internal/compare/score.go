@@ -70,7 +70,7 @@ type row struct {
 	Title     string             `json:"title"`
 	Runs      int                `json:"runs"`
 	Figures   map[string]spread  `json:"figures"`    // keyed by metric name
-	VsRedsync map[string]float64 `json:"vs_redsync"` // medians of same-repetition ratios
+	VsRedsync map[string]float64 `json:"vs_redsync"` // ratio to redsync's result, as the median over repetitions
 	Failed    int64              `json:"failed"`     // total failed calls in all runs
 	Cut       int                `json:"cut"`
 	Hung      int                `json:"hung,omitempty"` // runs that timed out or in which no call returned; excluded from Figures

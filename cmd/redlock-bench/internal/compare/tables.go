@@ -92,7 +92,7 @@ func (r row) cell(column string, sc scored, c comparison) string {
 		return cli.FormatMillis(sc.RTTMS)
 	case "limit":
 		return formatMetric("_rate", r.OfLimit)
-	case "alone": // throughput without the waiters on the busy key
+	case "alone": // uncontended throughput, for comparison with the "busy" scenario
 		return formatMetric("", median(c.Taken.of(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
 	case "range":
 		if s, ok := r.Figures["cycles_per_s"]; ok && r.Runs > 1 {

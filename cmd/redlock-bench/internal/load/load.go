@@ -246,7 +246,7 @@ func (w *worker) runCycle(due time.Duration) {
 		c.Lost = w.Now()
 	}
 	if known != nil && w.Renew {
-		c.Until = 0 // unknown for a lost lease, whose hold ends at c.Lost
+		c.Until = 0 // if the lease was lost, its expiry is unknown and it counts as held until c.Lost
 		if c.Lost == 0 {
 			c.Until = w.Now() + known.Remaining()
 		}
@@ -276,8 +276,8 @@ func (w *worker) record(c Cycle, err error) {
 }
 
 // write appends to Store with the cycle's fencing token. It does nothing
-// without a store or a token. It is called at the end of the hold, even if the
-// lease was lost, because that is when a write may be stale.
+// without a store or a token. Workers call it just before releasing, even if
+// the lease was lost, because a write that late may carry a stale token.
 func (w *worker) write(c Cycle) {
 	if w.Store == nil || !c.Fence.Valid() {
 		return

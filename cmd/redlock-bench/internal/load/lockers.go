@@ -52,9 +52,9 @@ func Parallel(n int, do func(i int) error) error {
 // StopTimeout is how long calls may take to return when a workload ends.
 const StopTimeout = 200 * time.Millisecond
 
-// StartBlocked acquires one key with holder, which must not be used for anything else,
-// and starts workers that all compete for that key. Calling end stops the workers and
-// releases the key.
+// StartBlocked acquires one key with holder and starts workers that all compete
+// for that key. The caller must not use holder for anything else. The returned
+// end function stops the workers and releases the key.
 func (l Config) StartBlocked(ctx context.Context, holder peer.Locker, epoch time.Time) (c *Pool, end func(), err error) {
 	in, cancel := context.WithTimeout(ctx, cluster.ConnectTimeout)
 	defer cancel()

@@ -34,7 +34,7 @@ type Site struct {
 	Prefix string        // prepended to every key
 	Lead   time.Duration // how far a node's timers may run ahead
 	TTL    time.Duration // lock TTL; if zero, the default listed in Lock.Setup
-	Fresh  bool          // skip the quarantine; an unchecked assertion that no node loses keys
+	Fresh  bool          // assume, without checking, that no node loses keys, so restarted nodes can vote at once
 	Trace  Trace         `json:"-"` // used only if Lock.Renews is true
 }
 

@@ -8,10 +8,11 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 )
 
-// rueidisTimeout is how long rueidislock waits for a reply. The default of 20
-// ms is too short on a busy machine: a late grant is released, and the waiter
-// can then hang without being notified. The library's documentation and author
-// recommend raising TryNextAfter.
+// rueidisTimeout is the value of rueidislock's TryNextAfter option, which
+// limits the wait for a reply. The default of 20ms is too short on a busy
+// machine: rueidislock releases a lock that is granted after the timeout, and
+// the waiting caller can then hang without being notified. The library's
+// documentation and author recommend raising the value.
 const rueidisTimeout = time.Second
 
 var rueidisLock = Lock{

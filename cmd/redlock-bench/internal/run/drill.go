@@ -91,10 +91,10 @@ func (s *settings) buildPlan(lengthGiven bool) (err error) {
 	return errors.New("schedule has no faults: add one, such as kill:2@3s")
 }
 
-// quarantine returns how long a restarted node is excluded from the quorum. It
-// mirrors the library's rule: every lock that the node may have lost must have
-// expired. Uptime is counted in whole seconds, and the minimum with fencing
-// tokens is 5s.
+// quarantine returns how long a restarted node is excluded from the quorum. As
+// in the library, the period is long enough for any lock that the node lost to
+// expire. It is a whole number of seconds, the unit in which nodes report
+// uptime. With fencing tokens, it is at least 5s.
 func (s settings) quarantine() time.Duration {
 	if s.durable {
 		return 0
@@ -134,8 +134,8 @@ const (
 )
 
 // drillWorkloads returns the workloads that a drill runs concurrently: the two
-// phases of a run, and one worker per locker that holds and renews a long-lived
-// lease.
+// workloads of the run command, and a third in which one worker per locker
+// holds and renews a long-lived lease.
 func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 	all := s.phases()
 	all[0].Workers, all[0].Hold = s.workers/2, s.hold

@@ -49,7 +49,8 @@ func (b acquireLatency) String() string {
 	return fmt.Sprintf("%s (n=%d), at %s", cli.FormatMicros(b.LongestMS*1000), b.Grants, seconds(b.AtS))
 }
 
-// A recovery describes a majority outage, which lasted from SilentS to BackS.
+// A recovery describes an outage of a majority of the nodes, which lasted from
+// SilentS to BackS.
 type recovery struct {
 	SilentS     float64  `json:"silent_s"`
 	BackS       float64  `json:"back_s"`
@@ -109,7 +110,7 @@ func measure(holds []history.Hold, out history.Outages, end time.Duration) *outc
 	o.LongestGapS, o.LongestGapFromS = (to - from).Seconds(), from.Seconds()
 	for silent, back := range out.Silent {
 		if back >= end {
-			continue // healed only after the load stopped
+			continue // the outage ended only after the load stopped
 		}
 		r := recovery{SilentS: silent.Seconds(), BackS: back.Seconds()}
 		for _, h := range holds {

@@ -133,7 +133,8 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 	return r
 }
 
-// summarizePhase reports the results of a pool that ran for the duration took.
+// summarizePhase reports the results of pool c. The took argument is how long
+// the pool ran.
 func summarizePhase(c *load.Pool, took time.Duration) reportPhase {
 	t := load.Summarize(c.Between(0, load.Forever))
 	r := reportPhase{

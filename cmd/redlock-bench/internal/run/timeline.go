@@ -37,10 +37,12 @@ type interval struct {
 	AtFault   []string         `json:"at_fault,omitempty"`      // nodes that were faulted at the end of the interval
 }
 
-// follow prints progress until length has elapsed, the first pool finishes, or
-// ctx is canceled. It ignores length if that pool has a fixed number of cycles.
-// It then stops the pools, calls onStop, and drains acts unless acts is nil. It
-// returns the time at which the pools stopped, relative to t.epoch.
+// follow prints progress until length has elapsed, t.pools[0] finishes, or ctx
+// is canceled. If t.pools[0] runs a fixed number of cycles, length is ignored.
+//
+// follow then stops the pools and calls onStop. If acts is not nil, follow
+// keeps receiving fault events from that channel until it is closed. The result
+// is the time at which the pools stopped, relative to t.epoch.
 func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan nodes.Played, onStop func()) (end time.Duration) {
 	fmt.Fprintf(t.out, "\n%8s %9s %10s %10s  %s\n", "time", "leases/s", "own p99", "shared p99", "failures")
 	ticker := time.NewTicker(time.Second)

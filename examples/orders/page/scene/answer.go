@@ -29,7 +29,7 @@ type Answer struct {
 type Ask struct {
 	Link     string             `json:"link,omitempty"`     // settings encoded by [Settings.Link]
 	Settings *Settings          `json:"settings,omitempty"` // used if Link is empty
-	Turn     map[string]float64 `json:"turn,omitempty"`     // new values, by handle name
+	Turn     map[string]float64 `json:"turn,omitempty"`     // new values of settings, keyed by Handle.Name
 	Press    *Press             `json:"press,omitempty"`    // optional click on a node
 	Width    float64            `json:"width"`              // timeline width in pixels, clamped to 280-1600
 	Span     float64            `json:"span,omitempty"`     // seconds to show, at most 60; 0 fits the scenario

@@ -237,9 +237,10 @@ func (d *drawing) away(node int, y float64) (quiet span) {
 	return quiet
 }
 
-// votesAgain returns the time when a restarted node leaves quarantine, using
-// the same rule as package redlock. By then, every lost lock has expired and
-// the clock has passed every lost fence counter.
+// votesAgain returns the time when a restarted node counts toward the quorum
+// again, using the same rule as package redlock. By then, every lock that the
+// node lost has expired. Fencing tokens are based on timestamps, and the clock
+// has also passed every token that the node lost.
 func (p *simulation) votesAgain(d Down) time.Duration {
 	need := (seconds(p.Lease)*101/100 + time.Second - 1).Truncate(time.Second) + time.Second
 	if p.Database != Ignores {

@@ -24,9 +24,9 @@ type Request struct {
 
 // A Step sends a request, advances the clock or creates an initial record.
 type Step struct {
-	Do      string  `json:"do"`                // "send", "wait", "running", "died" or "unknown"
+	Do      string  `json:"do"`                // "send", "wait", or the state of an initial record: "running", "died" or "unknown"
 	User    string  `json:"user,omitempty"`    // user ID, for "send"
-	Body    string  `json:"body,omitempty"`    // "one", "turned" or "two", for "send"
+	Body    string  `json:"body,omitempty"`    // for "send": "one" or "two" (the quantity), or "turned" ("one" written differently)
 	Seconds float64 `json:"seconds,omitempty"` // duration, for "wait"
 }
 

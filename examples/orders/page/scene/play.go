@@ -69,7 +69,7 @@ func (p *process) did(d sim.Done) {
 	case !p.works() || p.told:
 	case d.Verb == "check":
 		p.end, p.checked, p.told = d.Until, d.Until, d.Err != nil
-	case d.Verb == "write": // the final write overrides the fence check on entry
+	case d.Verb == "write": // in Entry mode, the initial read is also a "write" step; keep the last result
 		p.end, p.refused, p.over = d.Until, errors.Is(d.Err, fence.ErrStale), errors.Is(d.Err, redlock.ErrLost)
 	}
 }

@@ -115,9 +115,10 @@ func (s Settings) right() (Settings, *WrongError) {
 	return s, wrong
 }
 
-// press applies a click on a node at the given time. Successive clicks crash
-// the node, restart it and remove the outage. A time of 0 means one second
-// after the crash, or after the start if the node has not crashed.
+// press applies a click on a node at the given time. The first click crashes
+// the node, the second restarts it, and the third removes both events from the
+// scenario. A time of 0 means one second after the crash or, if the node has
+// not crashed, one second into the scenario.
 func (s Settings) press(node int, at float64) Settings {
 	i := slices.IndexFunc(s.Down, func(d Down) bool { return d.Node == node })
 	if at == 0 {
