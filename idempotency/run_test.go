@@ -13,7 +13,7 @@ import (
 )
 
 // Only an error marked with NoEffect frees the key.
-func TestAFailureNeverFreesTheKey(t *testing.T) {
+func TestFailureNeverFreesKey(t *testing.T) {
 	failure := errors.New("500")
 	for name, fail := range map[string]func() error{
 		"an error":          func() error { return failure },
@@ -89,7 +89,7 @@ func TestRejectionIsReplayed(t *testing.T) {
 	}
 }
 
-func TestATombstoneIsNotReplayedAndNotRunAgain(t *testing.T) {
+func TestTombstoneIsNeitherReplayedNorExecuted(t *testing.T) {
 	g := guard(t, memory(), idempotency.Config{MaxResponse: 100})
 	for name, c := range map[string]struct {
 		result idempotency.Result

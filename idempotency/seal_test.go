@@ -76,7 +76,7 @@ func TestSealSupportsKeyRotation(t *testing.T) {
 
 // An attacker with write access to the store can neither move a response to
 // another key nor forge one.
-func TestASealBindsAResponseToItsKey(t *testing.T) {
+func TestSealBindsResponseToKey(t *testing.T) {
 	s := memory()
 	g := guard(t, s, idempotency.Config{Seal: seal(t, sealKey("k"))})
 	var c counter

@@ -132,7 +132,7 @@ func TestLeaseExpiresOnServerClock(t *testing.T) {
 	}
 }
 
-func TestADuplicateCostsOneCommand(t *testing.T) {
+func TestDuplicateCostsOneCommand(t *testing.T) {
 	client := dial(t, serve(t).Addr())
 	s := redisstore.New(client, redisstore.Config{})
 	g := guard(t, s, idempotency.Config{})

@@ -169,7 +169,7 @@ func TestSingleFile(t *testing.T) {
 	took := run(tab, chromedp.Evaluate[[]float64](`window.took`))
 	slices.Sort(took)
 	t.Logf("%d scenarios: median %.0f ms, slowest %.0f ms", len(took), took[len(took)/2], took[len(took)-1])
-	t.Logf("CPU time per scenario: %v", tab.processor(100))
+	t.Logf("CPU time per scenario: %v", tab.cpuTime(100))
 	if n := run(tab, chromedp.Evaluate[int](`performance.getEntriesByType('resource').length`)); n != 0 {
 		t.Errorf("page made %d network requests, want 0", n)
 	}
@@ -201,9 +201,9 @@ func TestSingleFile(t *testing.T) {
 	}
 }
 
-// processor returns the average CPU time to compute and render a scenario.
+// cpuTime returns the average CPU time to compute and render a scenario.
 // Unlike wall time, it does not depend on the machine's load.
-func (b *window) processor(scenes int) time.Duration {
+func (b *window) cpuTime(scenes int) time.Duration {
 	b.t.Helper()
 	spent := func(ctx context.Context, t *chromedp.Target) (time.Duration, error) {
 		if _, err := cdp.Call(ctx, t, performance.Enable, performance.EnableParams{TimeDomain: performance.EnableTimeDomainThreadTicks}); err != nil {

@@ -241,7 +241,7 @@ func TestAdmitRejectsIneligibleNodes(t *testing.T) {
 
 // A server process has one vote, regardless of its number of addresses and of
 // reconnections.
-func TestAProcessHasOneVote(t *testing.T) {
+func TestServerProcessHasOneVote(t *testing.T) {
 	type claim struct {
 		node int
 		run  string
