@@ -50,7 +50,7 @@ func (f foundLock) who() string {
 	case f.kind == keyForeign:
 		return fmt.Sprintf("another library (%s)", f.Holder)
 	case f.Foreign:
-		return "unknown lock or data"
+		return "not a recognized lock"
 	case f.Name != "":
 		return fmt.Sprintf("%s (%s)", cli.Printable(f.Name), f.Holder)
 	}

@@ -200,8 +200,8 @@ type Reply struct {
 	// Vote is Denied, an empty Holder means that the key does not exist
 	// (OpExtend, OpRelease, OpSwap) or that its value is unknown (OpAcquire).
 	Holder Token
-	// Fence is the value of the fence counter after an OpAcquire with a
-	// Counter.
+	// Fence is the value of the fence counter after a granted OpAcquire with a
+	// Counter. It is zero if the acquire was not granted.
 	Fence fence.Token
 	// Remaining is the key's remaining TTL for OpInspect, or zero if it has no
 	// TTL.

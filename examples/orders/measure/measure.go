@@ -157,7 +157,8 @@ func outcomeOf(answer httpguard.Response, token fence.Token, err error) string {
 }
 
 // Handler wraps service with HTTP metrics and adds two routes: /metrics, and
-// /readyz/locks, which lists unavailable lock nodes.
+// /readyz/locks, a readiness check that also lists the lock nodes that cannot
+// vote.
 func (m *Measure) Handler(service http.Handler, locks *telemetry.Watch) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{}))
