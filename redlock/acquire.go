@@ -27,7 +27,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	// agree on a fencing token.
 	outcome, votes := l.awaitMajority(ctx, &r.round, plan)
 	var fencing fence.Token
-	if outcome == quorum.Won && l.cfg.Fenced {
+	if outcome == quorum.Won && l.fenced {
 		fencing, outcome, votes = l.agreeOnFence(ctx, r, plan.limit)
 	}
 

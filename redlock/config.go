@@ -65,7 +65,8 @@ type Config struct {
 	// to the same protected resource must set it.
 	//
 	// Acquiring then runs a script instead of SET, and the nodes store a second
-	// key, the fence counter, for each key locked within the last FenceTTL.
+	// key, the fence counter, for each key locked within the last FenceTTL. Use
+	// [Locker.WithoutFencing] for keys that need no token.
 	Fenced bool
 
 	// FenceTTL is how long a node keeps the fence counter of a key that is no

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
@@ -691,4 +692,69 @@ func checkProposalClamp(t *testing.T, rdb *redis.Client) {
 			t.Errorf("proposed %d µs ahead: got %d µs after the call's start and %d µs after its end, want a cap of 1s", ahead, f-before, f-after)
 		}
 	}
+}
+
+// A script call takes its key layout from its first operation, so fenced and
+// unfenced operations of one kind must never share a batch.
+func TestFencedAndUnfencedLeasesShareNodes(t *testing.T) {
+	servers, nodes := startServers(t, 3)
+	cfg := realServerConfig()
+	cfg.Fenced = true
+	fenced := newServerLocker(t, nodes, cfg)
+	unfenced, err := fenced.WithoutFencing().WithTTL(cfg.TTL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var counters []string
+	var workers errgroup.Group
+	for i := range 32 {
+		l, key, wantFence := unfenced, fmt.Sprint("k", i), i%2 == 0
+		if wantFence {
+			l, counters = fenced, append(counters, counterKey(key))
+		}
+		workers.Go(func() error {
+			var last fence.Token
+			for range 20 {
+				number, err := useEveryOperation(t.Context(), l, key)
+				if err != nil {
+					return err
+				}
+				if wantFence && number <= last || !wantFence && number != 0 {
+					return fmt.Errorf("%s: got fencing token %d after %d", key, number, last)
+				}
+				last = number
+			}
+			return nil
+		})
+	}
+	if err := workers.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	mustCloseLocker(t, unfenced)
+	slices.Sort(counters)
+	for _, s := range servers {
+		if keys := slices.Sorted(slices.Values(s.keys(t))); !slices.Equal(keys, counters) {
+			t.Errorf("%s has keys %q, want only the counters of the fenced keys", s.Addr(), keys)
+		}
+	}
+}
+
+// useEveryOperation acquires, extends, hands over and releases key, and returns
+// the lease's fencing token.
+func useEveryOperation(ctx context.Context, l *Locker, key string) (fence.Token, error) {
+	lease, err := l.Acquire(ctx, key)
+	if err != nil {
+		return 0, err
+	}
+	if err := lease.Extend(ctx, l.ttl); err != nil {
+		return 0, err
+	}
+	token, err := lease.HandOver()
+	if err != nil {
+		return 0, err
+	}
+	if lease, err = l.TakeOver(ctx, key, token); err != nil {
+		return 0, err
+	}
+	return lease.Fence(), lease.Release(ctx)
 }

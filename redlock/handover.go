@@ -123,7 +123,7 @@ func (l *Locker) inheritedLease(ctx context.Context, key string, c *acquireRound
 	case outcome == quorum.Refused:
 		cause = fmt.Errorf("%w: %w", ErrLost, errNotHeld)
 	case outcome != quorum.Won:
-	case l.cfg.Fenced && number == 0:
+	case l.fenced && number == 0:
 		if cause = l.outcomeError(ctx, quorum.Short); cause == ErrNoQuorum {
 			cause = fmt.Errorf("%w on the fencing token", ErrNoQuorum)
 		}

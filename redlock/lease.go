@@ -79,10 +79,11 @@ func (l *Lease) Token() Token {
 	return l.token
 }
 
-// Fence returns the lease's fencing token, or zero if [Config.Fenced] is false.
-// Fencing tokens for a key strictly increase with each lease, so a resource can
-// use them to reject stale writes; see package
-// [github.com/quorumlock/quorumlock/fence]. Extend does not change the token.
+// Fence returns the lease's fencing token, or zero if [Config.Fenced] is false or
+// the lease comes from [Locker.WithoutFencing]. Fencing tokens for a key strictly
+// increase with each lease, so a resource can use them to reject stale writes;
+// see package [github.com/quorumlock/quorumlock/fence]. Extend does not change
+// the token.
 func (l *Lease) Fence() fence.Token {
 	if l == nil {
 		return 0

@@ -21,9 +21,11 @@ type Locker struct {
 	*core
 	ttl         time.Duration
 	nodeTimeout time.Duration
+	fenced      bool // Config.Fenced, unless WithoutFencing cleared it
 }
 
-// core is the state that a Locker shares with those derived from it by WithTTL.
+// core is the state that a Locker shares with those derived from it by WithTTL
+// and WithoutFencing.
 //
 // Lock order: the watchdog's or the queue's mutex, then a lease's, then that of
 // a lane (a node's queue of operations). lifetime.stateMu and the mutexes of
@@ -103,7 +105,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	}
 	c.group.Go(func() error { c.watchdog.run(c.idle); return nil })
 	c.group.Go(func() error { c.waiters.run(c.idle); return nil })
-	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout}, nil
+	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout, fenced: cfg.Fenced}, nil
 }
 
 // WithTTL returns a Locker that uses ttl for its leases and shares all other
@@ -121,7 +123,22 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	for _, lane := range l.lanes {
 		lane.Expect(nodeTimeout)
 	}
-	return &Locker{core: l.core, ttl: ttl, nodeTimeout: nodeTimeout}, nil
+	derived := *l
+	derived.ttl, derived.nodeTimeout = ttl, nodeTimeout
+	return &derived, nil
+}
+
+// WithoutFencing returns a Locker whose leases have no fencing token, and which
+// shares all other state with l. Closing either closes both.
+//
+// Use it for keys that are locked only once, such as request or job IDs. With
+// [Config.Fenced], each of them would leave a fence counter on the nodes for
+// [Config.FenceTTL]. Do not use it for keys that are also locked with fencing:
+// the leases exclude each other, but one without a token cannot be fenced off.
+func (l *Locker) WithoutFencing() *Locker {
+	derived := *l
+	derived.fenced = false
+	return &derived
 }
 
 // recordFirstConnect records whether lane i's first connection attempt

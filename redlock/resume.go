@@ -35,7 +35,7 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) (lease *Lease, failure *AttemptError) {
 	acquire := l.newInheritedRound(key, token)
 	start, number, outcome, votes := l.extendInherited(ctx, acquire, known, false)
-	if outcome == quorum.Won && l.cfg.Fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
+	if outcome == quorum.Won && l.fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
 		start, number, outcome, votes = l.extendInherited(ctx, acquire, known, true)
 	}
 	lease, failure = l.inheritedLease(ctx, key, acquire, start, number, outcome, votes)
@@ -69,7 +69,7 @@ func (l *Locker) extendInherited(ctx context.Context, acquire *acquireRound, kno
 	}
 	outcome, _ = l.pollAll(ctx, extended)
 	switch {
-	case outcome != quorum.Won || !l.cfg.Fenced:
+	case outcome != quorum.Won || !l.fenced:
 	case known != 0:
 		number = known
 	default:

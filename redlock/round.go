@@ -265,15 +265,15 @@ type acquireRound struct {
 }
 
 // newAcquireRound prepares the acquire of key for all nodes.
-func (c *core) newAcquireRound(key string, token Token, ttl time.Duration, start clock.Instant) *acquireRound {
-	op := Op{Kind: OpAcquire, Key: c.prefixedKey(key), Token: token, TTL: ttl}
-	if c.cfg.Fenced {
-		op.Counter, op.CounterTTL = counterKey(op.Key), c.cfg.FenceTTL
+func (l *Locker) newAcquireRound(key string, token Token, ttl time.Duration, start clock.Instant) *acquireRound {
+	op := Op{Kind: OpAcquire, Key: l.prefixedKey(key), Token: token, TTL: ttl}
+	if l.fenced {
+		op.Counter, op.CounterTTL = counterKey(op.Key), l.cfg.FenceTTL
 		op.Fence = fence.Token(start.Wall().UnixMicro())
 	}
 	a := &acquireRound{}
-	a.prepare(len(c.lanes), op, start)
-	a.voters = c.voters
+	a.prepare(len(l.lanes), op, start)
+	a.voters = l.voters
 	if a.grants = a.inline[:0]; len(a.calls) > len(a.inline) {
 		a.grants = make([]lane.Grant, 0, len(a.calls))
 	}

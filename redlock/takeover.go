@@ -49,7 +49,7 @@ func (l *Locker) swapToken(ctx context.Context, key string, previous Token, numb
 	}
 	outcome, _ := l.pollAll(ctx, &swap.round)
 	switch {
-	case !l.cfg.Fenced:
+	case !l.fenced:
 		number = 0
 	case outcome == quorum.Won && number == 0:
 		number = l.readSwappedFence(ctx, swap)

@@ -177,7 +177,7 @@ type Op struct {
 	// Counter is the name of Key's fence counter, which increases with each
 	// lease. It is empty if fencing is off. Within a batch, operations of the
 	// same kind either all have a Counter, with the same CounterTTL, or all
-	// have none.
+	// have none. OpRelease is exempt, because it does not use the counter.
 	Counter    string
 	CounterTTL time.Duration // how long the fence counter is kept after its last update
 	Fence      fence.Token   // fencing token that OpAcquire proposes or OpStamp stores

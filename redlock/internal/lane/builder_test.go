@@ -75,6 +75,34 @@ func TestFlightsPreserveKeyOrder(t *testing.T) {
 	}
 }
 
+func TestFlightDoesNotMixFencedAndUnfencedOperations(t *testing.T) {
+	var b flightBuilder
+	b.reset(nil)
+	for i, tt := range []struct {
+		kind         node.OpKind
+		key, counter string
+		fits         bool
+	}{
+		{node.OpAcquire, "a", "counter", true},
+		{node.OpAcquire, "b", "", false},
+		{node.OpRelease, "b", "", false}, // it must not overtake its acquire
+		{node.OpAcquire, "c", "counter", true},
+		{node.OpExtend, "d", "", true}, // each kind is independent
+		{node.OpExtend, "e", "counter", false},
+		{node.OpSwap, "f", "counter", true},
+		{node.OpSwap, "g", "", false},
+		{node.OpRelease, "h", "", true}, // releases do not use the counter
+		{node.OpRelease, "i", "counter", true},
+	} {
+		if got := b.fits(&node.Op{Kind: tt.kind, Key: tt.key, Counter: tt.counter}); got != tt.fits {
+			t.Errorf("operation %d, %v %s: fits = %t, want %t", i, tt.kind, tt.key, got, tt.fits)
+		}
+	}
+	if b.reset(nil); !b.fits(&node.Op{Kind: node.OpAcquire, Key: "b"}) {
+		t.Error("the excluded acquire does not fit in the next flight")
+	}
+}
+
 func names(s string) (all []string) {
 	for i := 0; i < len(s); i += 3 {
 		all = append(all, s[i:i+2])

@@ -1,0 +1,126 @@
+package lane
+
+import "github.com/quorumlock/quorumlock/redlock/node"
+
+// A flight has up to two halves, each sorted by operation kind rather than
+// queue order. The second half starts at the first acquire of a key that the
+// first half releases, so that a release and the next waiter's acquire share a
+// round trip. To preserve the order of operations on a key, a flight excludes:
+//   - any other operation after the key's release or swap, which sorting could
+//     move ahead of it
+//   - a second acquire of the key, since at most one can be granted
+//   - any operation on a key in an outstanding flight, which may have to be
+//     resent and would then run out of order
+//
+// All other reorderings are safe: a release still follows its acquire, and an
+// extend never creates a key.
+//
+// A flight also never mixes fenced and unfenced operations of one kind, as
+// node.Op promises. The oldest operation of each kind decides which are sent.
+//
+// An excluded operation waits for a later flight, as do all later operations on
+// its key. Other keys proceed, so a hot key does not block the lane.
+
+// A flightBuilder selects the operations of a flight and divides them into
+// halves.
+type flightBuilder struct {
+	seen map[string]keyState // keys changed by this flight or used by an outstanding one
+	n    int                 // number of operations accepted
+	half int                 // length of the first half; 0 if there is no second half
+
+	fencing [node.OpSwap + 1]fencing // of the accepted operations, by kind
+}
+
+// A fencing records whether operations have a fence counter.
+type fencing uint8
+
+const (
+	either fencing = iota // there are no operations yet, or they ignore the counter
+	unfenced
+	fenced
+)
+
+func fencingOf(op *node.Op) fencing {
+	switch {
+	case op.Kind == node.OpRelease:
+		return either
+	case op.Counter == "":
+		return unfenced
+	}
+	return fenced
+}
+
+// A keyState records the effect on one key of the flight being built.
+type keyState uint8
+
+const (
+	untouched keyState = iota
+	freed              // released, and not acquired, in the first half
+	acquired           // acquired and not released since
+	finished           // no further operation on the key fits
+)
+
+// fits reports whether op can join the flight, and records it if so. Once it
+// rejects an operation, it rejects all later ones on the same key.
+func (c *flightBuilder) fits(op *node.Op) bool {
+	was := c.seen[op.Key]
+	next, mode := was, fencingOf(op)
+	switch {
+	case was == finished:
+		return false
+	case c.fencing[op.Kind] != either && c.fencing[op.Kind] != mode:
+		c.seen[op.Key] = finished
+		return false
+	case op.Kind == node.OpAcquire && was != acquired:
+		if was == freed && c.half == 0 {
+			c.half = c.n
+		}
+		next = acquired
+	case op.Kind == node.OpAcquire || was == freed:
+		c.seen[op.Key] = finished
+		return false
+	case op.Kind == node.OpRelease && was == untouched && c.half == 0:
+		next = freed
+	case op.Kind == node.OpRelease, op.Kind == node.OpSwap:
+		next = finished
+	}
+	if next != was {
+		c.seen[op.Key] = next
+	}
+	c.fencing[op.Kind] = mode
+	c.n++
+	return true
+}
+
+// reset starts a new flight that excludes the keys of all outstanding flights.
+func (c *flightBuilder) reset(flights []flight) {
+	if c.seen == nil {
+		c.seen = make(map[string]keyState)
+	}
+	clear(c.seen)
+	clear(c.fencing[:])
+	c.n, c.half = 0, 0
+	for i := range flights {
+		if flights[i].sentAt.IsZero() {
+			continue
+		}
+		for _, other := range flights[i].calls {
+			c.seen[other.Op.Key] = finished
+		}
+	}
+}
+
+// appendInOrder appends the accepted calls to dst in send order: each half is
+// sorted by kind, and calls of the same kind keep their queue order.
+func (c *flightBuilder) appendInOrder(dst, calls []*Call) []*Call {
+	for _, half := range [2][]*Call{calls[:c.half], calls[c.half:]} {
+		for kind := node.OpAcquire; kind <= node.OpSwap && len(half) > 0; kind++ {
+			for _, c := range half {
+				if c.Op.Kind == kind {
+					dst = append(dst, c)
+				}
+			}
+		}
+	}
+	return dst
+}
