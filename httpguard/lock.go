@@ -43,12 +43,16 @@ type Lease interface {
 	Release(ctx context.Context) error
 }
 
-// Quorum returns a [Locker] for [SubmitOnce] that is backed by locker.
+// Quorum returns a [Locker] for [SubmitOnce] that is backed by locker. Its leases
+// have no fencing tokens, even with [redlock.Config.Fenced], so a finished request
+// leaves nothing on the nodes.
 //
 // If there is no quorum, TryAcquire retries for 500 ms before it returns an
 // error. Later calls fail after a single attempt until a quorum is available
 // again. The caller must close locker after shutting down the HTTP server.
-func Quorum(locker *redlock.Locker) Locker { return quorumLocker{locker, new(atomic.Bool)} }
+func Quorum(locker *redlock.Locker) Locker {
+	return quorumLocker{locker.WithoutFencing(), new(atomic.Bool)}
+}
 
 type quorumLocker struct {
 	locker *redlock.Locker

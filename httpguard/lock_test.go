@@ -1,6 +1,7 @@
 package httpguard
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"sync/atomic"
@@ -8,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -136,6 +139,27 @@ func TestQuorumFailsFastDuringOutage(t *testing.T) {
 			time.Sleep(time.Second)
 			waits(http.StatusOK, 0, 3*outageThreshold/4)
 			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestSubmitOnceLeavesNoKeysOnFencedLocker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := nodetest.New("n1")
+		locker, err := redlock.New([]redlock.Node{node}, redlock.Config{Fenced: true, Clock: clock.NewSkewed(1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer locker.Close(context.Background())
+		h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Renew: true}, slow(2*defaultTTL))
+		for i := range 10 {
+			if got := record(h, request("POST", "/orders", fmt.Sprint(i))); got.status >= 300 {
+				t.Fatalf("got status %d: %s", got.status, got.body)
+			}
+		}
+		synctest.Wait()
+		if keys := node.Keys(); len(keys) > 0 {
+			t.Errorf("%d keys remain, such as %q", len(keys), keys[0])
 		}
 	})
 }
