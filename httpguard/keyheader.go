@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 )
 
 // standardHeader is the header defined by
@@ -77,7 +78,9 @@ func parseUnquotedKey(text string) (key, rest string, err error) {
 		switch c := text[i]; {
 		case c == ';':
 			return text[:i], text[i:], nil
-		case c <= ' ' || c > '~' || strings.IndexByte(`",\`, c) >= 0:
+		case c < ' ' || c > '~':
+			return "", "", notPrintableError(text, i)
+		case strings.IndexByte(` ",\`, c) >= 0:
 			return "", "", fmt.Errorf("character %q at offset %d is not allowed in an unquoted key", rune(c), i)
 		}
 	}
@@ -98,10 +101,20 @@ func parseQuotedKey(text string) (key, rest string, err error) {
 			}
 			b.WriteByte(text[i])
 		case c < ' ' || c > '~':
-			return "", "", fmt.Errorf("character %q at offset %d is not printable ASCII", rune(c), i)
+			return "", "", notPrintableError(text, i)
 		default:
 			b.WriteByte(c)
 		}
 	}
 	return "", "", errors.New("the closing quote is missing")
+}
+
+// notPrintableError returns an error that names the character at text[i], or the
+// byte if text is not UTF-8 there.
+func notPrintableError(text string, i int) error {
+	r, size := utf8.DecodeRuneInString(text[i:])
+	if r == utf8.RuneError && size == 1 {
+		return fmt.Errorf("byte %#x at offset %d is not printable ASCII", text[i], i)
+	}
+	return fmt.Errorf("character %q at offset %d is not printable ASCII", r, i)
 }

@@ -97,6 +97,20 @@ func TestQuotedAndBareAreTheSameKey(t *testing.T) {
 	isOrder(t, record(s.handler, keyed(` "k1"	`, "{}")), true)
 }
 
+func TestParseKeyNamesInvalidCharacter(t *testing.T) {
+	for text, want := range map[string]string{
+		`é`:       `character 'é' at offset 0 is not printable ASCII`,
+		`"a€"`:    `character '€' at offset 2 is not printable ASCII`,
+		"a\xe9":   `byte 0xe9 at offset 1 is not printable ASCII`, // é in Latin-1, as browsers send it
+		"a\u200b": `character '\u200b' at offset 1 is not printable ASCII`,
+		`a b`:     `character ' ' at offset 1 is not allowed in an unquoted key`,
+	} {
+		if _, err := parseKey([]string{text}, false); err == nil || err.Error() != want {
+			t.Errorf("%q: got %v, want %s", text, err, want)
+		}
+	}
+}
+
 func TestKeyHeaderIsConfigurable(t *testing.T) {
 	guard := newGuard(t, memstore.New(nil), idempotency.Config{})
 	idempotent, err := Idempotent(guard, IdempotentConfig{Principal: user, Required: true, KeyHeader: "x-request-id"})
