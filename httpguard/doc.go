@@ -8,10 +8,10 @@
 //   - [Idempotent] executes a request with an Idempotency-Key header once and
 //     replays the stored response to retries.
 //
-// If both wrap one handler, Idempotent guards requests that have a key and
-// SubmitOnce guards the rest. Both need the caller's identity, so
-// authentication and authorization must run first. Compression middleware, if
-// used, must also run first.
+// If both wrap one handler, in either order, Idempotent guards POST and PATCH
+// requests that have a key and SubmitOnce guards the rest. Both need the caller's
+// identity, so authentication and authorization must run first. Compression
+// middleware, if used, must also run first.
 //
 // # Limitations
 //

@@ -67,7 +67,7 @@ type idempotent struct {
 func (i *idempotent) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	lines := r.Header[i.KeyHeader]
 	if !slices.Contains(i.Methods, r.Method) || len(lines) == 0 && !i.Required {
-		next.ServeHTTP(w, r)
+		i.decline(w, r, next)
 		return
 	}
 	if len(lines) == 0 {

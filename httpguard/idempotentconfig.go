@@ -26,9 +26,9 @@ type IdempotentConfig struct {
 	// [http.Request.Pattern] is a better label.
 	Operation func(*http.Request) string
 
-	// Methods lists the HTTP methods to guard. Requests with other methods pass
-	// through. Safe methods such as GET are not allowed. If nil, POST and PATCH
-	// are guarded.
+	// Methods lists the HTTP methods to guard. Safe methods such as GET are not
+	// allowed. If nil, POST and PATCH are guarded. Requests with other methods
+	// pass through, and [SubmitOnce] treats them as having no key.
 	Methods []string
 
 	// KeyHeader is the name of the request header that carries the idempotency

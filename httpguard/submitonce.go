@@ -54,12 +54,12 @@ type SubmitConfig struct {
 	// processed. Do not resubmit it."
 	Message string
 
-	// Keyed makes SubmitOnce also guard requests that have an idempotency key.
-	// If false, they pass through so that [Idempotent] can replay the original
-	// response instead of SubmitOnce returning 429. Set Keyed if Idempotent
-	// does not cover the route or method. If Idempotent wraps SubmitOnce,
-	// setting Keyed rejects concurrent requests that are identical except for
-	// their keys.
+	// Keyed makes SubmitOnce guard all requests that have an idempotency key.
+	// If false, they are left to [Idempotent], which can replay the original
+	// response instead of returning 429, and SubmitOnce guards only those whose
+	// method Idempotent does not cover. Set Keyed on routes without Idempotent.
+	// If Idempotent wraps SubmitOnce, setting Keyed rejects concurrent requests
+	// that are identical except for their keys.
 	Keyed bool
 
 	// KeyHeader is the name of the request header that carries the idempotency
@@ -165,7 +165,8 @@ func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
 // same principal, method, path, query and body, with bodies compared as by
 // [Fingerprint]. One request runs; the others immediately receive status 429
 // with problem details and Retry-After. GET, HEAD, OPTIONS and TRACE requests
-// pass through, as do requests with an idempotency key unless cfg.Keyed is set.
+// pass through. Requests with an idempotency key are left to [Idempotent]; see
+// [SubmitConfig.Keyed].
 //
 // Unless cfg.Window is set, the lock is released in the background when the
 // handler returns or panics. The response does not wait for the release, so a
@@ -217,11 +218,22 @@ type submitOnce struct {
 }
 
 func (s *submitOnce) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	if isSafeMethod(r.Method) || !s.Keyed && len(r.Header[s.KeyHeader]) > 0 {
+	switch {
+	case isSafeMethod(r.Method):
 		next.ServeHTTP(w, r)
-		return
+	case !s.Keyed && s.hasKey(r):
+		s.serveKeyed(w, r, next)
+	default:
+		s.serveLocked(w, r, r, next)
 	}
-	user := s.Principal(r)
+}
+
+func (s *submitOnce) hasKey(r *http.Request) bool { return len(r.Header[s.KeyHeader]) > 0 }
+
+// serveLocked passes r to next unless it is a duplicate. The principal, method
+// and URL come from original, which is r before any inner middleware changed it.
+func (s *submitOnce) serveLocked(w http.ResponseWriter, r, original *http.Request, next http.Handler) {
+	user := s.Principal(original)
 	if user == "" {
 		principalMissingProblem().write(w, s.DocsURL)
 		return
@@ -231,7 +243,7 @@ func (s *submitOnce) serve(w http.ResponseWriter, r *http.Request, next http.Han
 		bodyProblem(r, err).write(w, s.DocsURL)
 		return
 	}
-	adm, lease := s.admit(r.Context(), submitKey(user, r, s.Intent(r, body)))
+	adm, lease := s.admit(r.Context(), submitKey(user, original, s.Intent(r, body)))
 	if lease != nil { // defer the release first, because Decided may panic
 		defer s.holdLease(r.Context(), lease)()
 	}

@@ -1,0 +1,132 @@
+package httpguard
+
+import (
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/idempotency/memstore"
+)
+
+type middleware = func(http.Handler) http.Handler
+
+// bothMiddlewares returns SubmitOnce and Idempotent on a new lock and store.
+func bothMiddlewares(t *testing.T, cfg IdempotentConfig) (once, idempotent middleware) {
+	lock, guard := newMemoryLock(), newGuard(t, memstore.New(nil), idempotency.Config{})
+	return func(h http.Handler) http.Handler { return submitOnceOn(t, lock, SubmitConfig{}, h) },
+		func(h http.Handler) http.Handler { return idempotentOn(t, guard, cfg, h) }
+}
+
+// sendConcurrently sends second while the handler runs for first. It returns the
+// status of second and how often the handler ran.
+func sendConcurrently(t *testing.T, wrap middleware, first, second *http.Request) (status, runs int) {
+	t.Helper()
+	o := newOrder()
+	h := wrap(o)
+	statuses := [2]chan int{make(chan int, 1), make(chan int, 1)}
+	for i, r := range []*http.Request{first, second} {
+		go func() { statuses[i] <- record(h, r).status }()
+		synctest.Wait()
+	}
+	close(o.end)
+	if got := <-statuses[0]; got != http.StatusCreated {
+		t.Errorf("first request: got status %d, want 201", got)
+	}
+	return <-statuses[1], int(o.runs.Load())
+}
+
+func keyedRequest(method, path string) *http.Request {
+	r := request(method, path, `{"skuId":1}`)
+	r.Header.Set("Idempotency-Key", "k1")
+	return r
+}
+
+func TestKeyedDuplicateIsRejectedByOneMiddleware(t *testing.T) {
+	const bySubmitOnce, byIdempotent = http.StatusTooManyRequests, http.StatusConflict
+	orders := map[string]func(once, idempotent middleware, h http.Handler) http.Handler{
+		"SubmitOnce first": func(once, idempotent middleware, h http.Handler) http.Handler { return once(idempotent(h)) },
+		"Idempotent first": func(once, idempotent middleware, h http.Handler) http.Handler { return idempotent(once(h)) },
+		"router in between": func(once, idempotent middleware, h http.Handler) http.Handler {
+			mux := http.NewServeMux()
+			mux.Handle("/orders/{id}", idempotent(h))
+			return once(http.TimeoutHandler(mux, time.Minute, ""))
+		},
+	}
+	for _, tt := range []struct {
+		name   string
+		cfg    IdempotentConfig
+		method string
+		want   int
+	}{
+		{"POST", IdempotentConfig{}, "POST", byIdempotent},
+		{"PATCH", IdempotentConfig{}, "PATCH", byIdempotent},
+		{"PUT", IdempotentConfig{}, "PUT", bySubmitOnce},
+		{"DELETE", IdempotentConfig{}, "DELETE", bySubmitOnce},
+		{"extension method", IdempotentConfig{Required: true}, "MOVE", bySubmitOnce},
+		{"PUT in Methods", IdempotentConfig{Methods: []string{"PUT"}}, "PUT", byIdempotent},
+		{"POST not in Methods", IdempotentConfig{Methods: []string{"PUT"}}, "POST", bySubmitOnce},
+	} {
+		for order, stack := range orders {
+			t.Run(tt.name+", "+order, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					once, idempotent := bothMiddlewares(t, tt.cfg)
+					wrap := func(h http.Handler) http.Handler { return stack(once, idempotent, h) }
+					status, runs := sendConcurrently(t, wrap, keyedRequest(tt.method, "/orders/1"), keyedRequest(tt.method, "/orders/1"))
+					if status != tt.want || runs != 1 {
+						t.Errorf("got status %d and %d runs, want %d and 1", status, runs, tt.want)
+					}
+				})
+			})
+		}
+	}
+}
+
+// SubmitOnce must lock the URL that it saw, not one that was rewritten later.
+func TestDelegatedRequestLocksOriginalURL(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		second *http.Request
+		runs   int
+	}{
+		{"same URL without a key", request("PUT", "/carts/1", `{"skuId":1}`), 1},
+		{"other URL", keyedRequest("PUT", "/lists/1"), 2},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				once, idempotent := bothMiddlewares(t, IdempotentConfig{})
+				wrap := func(h http.Handler) http.Handler {
+					mux := http.NewServeMux()
+					mux.Handle("/carts/", http.StripPrefix("/carts", idempotent(h)))
+					mux.Handle("/lists/", http.StripPrefix("/lists", idempotent(h)))
+					return once(mux)
+				}
+				if _, runs := sendConcurrently(t, wrap, keyedRequest("PUT", "/carts/1"), tt.second); runs != tt.runs {
+					t.Errorf("got %d runs, want %d", runs, tt.runs)
+				}
+			})
+		})
+	}
+}
+
+// A request that passes Idempotent twice must not be taken for its own duplicate.
+func TestDelegatedRequestIsLockedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		once, idempotent := bothMiddlewares(t, IdempotentConfig{})
+		wrap := func(h http.Handler) http.Handler { return once(idempotent(idempotent(h))) }
+		if _, runs := sendConcurrently(t, wrap, keyedRequest("PUT", "/orders/1"), keyedRequest("PUT", "/orders/1")); runs != 1 {
+			t.Errorf("got %d runs, want 1", runs)
+		}
+	})
+}
+
+func TestSubmitOnceGuardsKeyInHeaderThatIdempotentIgnores(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		once, idempotent := bothMiddlewares(t, IdempotentConfig{KeyHeader: "X-Request-Id"})
+		wrap := func(h http.Handler) http.Handler { return once(idempotent(h)) }
+		if _, runs := sendConcurrently(t, wrap, keyedRequest("POST", "/orders"), keyedRequest("POST", "/orders")); runs != 1 {
+			t.Errorf("got %d runs, want 1", runs)
+		}
+	})
+}
