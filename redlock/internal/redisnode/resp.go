@@ -36,7 +36,7 @@ func appendBulkInt(b []byte, n int64) []byte {
 	return appendBulkString(b, string(strconv.AppendInt(digits[:0], n, 10)))
 }
 
-// A value is a RESP scalar, or the header of an array or push message.
+// A value is a RESP scalar, or the header of an aggregate such as an array.
 type value struct {
 	kind valueKind
 	n    int64  // the integer, or the number of elements
@@ -51,7 +51,8 @@ const (
 	valueNumber
 	valueError
 	valueList  // n values follow
-	valuePush  // n values follow; readReply skips them
+	valuePush  // a push message or an attribute; n values follow, which readReply skips
+	valueMap   // a map or a set, which is valid only in skipped values; n values follow
 	valueOther // a type that lock commands never return; text is the raw line
 )
 
@@ -98,10 +99,13 @@ func (r *respReader) skipNull() bool {
 }
 
 // readReply reads one value, or only the header of an array. It skips push
-// messages, which a user's OnConnect hook may have enabled.
+// messages, which a user's OnConnect hook may have enabled, and attributes.
 func (r *respReader) readReply() (value, error) {
 	for {
 		v, err := r.readValue()
+		if v.kind == valueMap {
+			return value{}, errNotRESP
+		}
 		if err != nil || v.kind != valuePush {
 			return v, err
 		}
@@ -111,7 +115,7 @@ func (r *respReader) readReply() (value, error) {
 	}
 }
 
-// readValue reads one value, which may be the header of a push message.
+// readValue reads one value, which may be the header of any aggregate.
 func (r *respReader) readValue() (value, error) {
 	line, err := r.readLine()
 	if err != nil {
@@ -132,10 +136,10 @@ func (r *respReader) readValue() (value, error) {
 		return value{}, nil
 	case '#', ',', '(':
 		return value{kind: valueOther, text: line}, nil
-	case '$', '=', '*', '>':
+	case '$', '=', '!', '*', '>', '|', '%', '~':
 		kind := line[0] // the next read invalidates line
 		n, err := strconv.ParseInt(string(line[1:]), 10, 32)
-		isText := kind == '$' || kind == '='
+		isText := kind == '$' || kind == '=' || kind == '!'
 		switch {
 		case err != nil || n < -1 || n > longestText || !isText && n > longestList:
 			return value{}, errNotRESP
@@ -145,8 +149,17 @@ func (r *respReader) readValue() (value, error) {
 			return value{kind: valueList, n: n}, nil
 		case kind == '>':
 			return value{kind: valuePush, n: n}, nil
+		case kind == '|':
+			return value{kind: valuePush, n: 2 * n}, nil
+		case kind == '%':
+			return value{kind: valueMap, n: 2 * n}, nil
+		case kind == '~':
+			return value{kind: valueMap, n: n}, nil
 		}
 		text, err := r.readBulk(int(n))
+		if kind == '!' && err == nil {
+			return value{kind: valueError, text: []byte(reason.Of(string(text)))}, nil
+		}
 		if kind == '=' && err == nil { // RESP3 returns INFO as a verbatim string with the prefix "txt:"
 			if len(text) < 4 || text[3] != ':' {
 				return value{}, errNotRESP
@@ -166,7 +179,7 @@ func (r *respReader) skip(n int64) error {
 		switch {
 		case err != nil:
 			return err
-		case v.kind == valueList:
+		case v.kind == valueList, v.kind == valueMap:
 			n += v.n
 		case v.kind == valuePush:
 			n += 1 + v.n

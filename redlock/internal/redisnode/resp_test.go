@@ -55,6 +55,12 @@ func TestReadReplyDecodesRESP(t *testing.T) {
 		{">2\r\n+invalidate\r\n*2\r\n$1\r\na\r\n_\r\n:1\r\n", "1", io.EOF},
 		{">1\r\n>1\r\n+x\r\n+y\r\n:1\r\n", "1", io.EOF},
 		{">1\r\n*1\r\n>1\r\n*2\r\n+x\r\n+y\r\n+z\r\n:1\r\n", "1", io.EOF},
+		{">2\r\n%1\r\n+key\r\n~2\r\n+a\r\n+b\r\n!2\r\nno\r\n:1\r\n", "1", io.EOF}, // a push with a map, a set and an error
+		{"|1\r\n+ttl\r\n:9\r\n:1\r\n", "1", io.EOF},                               // an attribute
+		{"*2\r\n:1\r\n|1\r\n+ttl\r\n%1\r\n+a\r\n+b\r\n:2\r\n", "an array of 2 1 2", io.EOF},
+		{">1\r\n|1\r\n+ttl\r\n:9\r\n+x\r\n:1\r\n", "1", io.EOF},
+		{"%1\r\n:1\r\n:1\r\n", "", errNotRESP}, // a map is never a reply to a lock command
+		{"~1\r\n:1\r\n", "", errNotRESP},
 		{"=8\r\ntxt:info\r\n:1\r\n", `"info" 1`, io.EOF},
 		{"=3\r\ntxt\r\n", "", errNotRESP},
 		{"+" + strings.Repeat(long, 100) + "\r\n", "", errNotRESP},
