@@ -124,7 +124,9 @@ func (c *redisConn) ping() error {
 			return rediserr.Error(v.text)
 		}
 		is := peerFromInfo(parseInfo(string(v.text)))
-		if is.Replica != c.peer.Replica || is.ReplicationID != c.peer.ReplicationID {
+		// A promoted master's ReplicationID becomes empty when it frees its backlog.
+		replaced := is.ReplicationID != "" && is.ReplicationID != c.peer.ReplicationID
+		if is.Replica != c.peer.Replica || replaced {
 			return errors.New("node became a replica, at least temporarily")
 		}
 		return nil
