@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
@@ -152,10 +153,21 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		l.queue.Fail(key, latest)
 		votes := failure.Votes
 		contenders.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
-		if err := l.sleep(ctx, l.cfg.Backoff(contenders.Failures)); err != nil {
+		delay := max(l.cfg.Backoff(contenders.Failures), l.readDelay(failure.valueSize))
+		if err := l.sleep(ctx, delay); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
 	}
+}
+
+// readDelay returns the minimum delay before retrying a key whose value has size
+// bytes: a second per MiB, up to MaxTTL. Each attempt reads the value on the
+// connection that all callers share, and application data can be large.
+func (l *Locker) readDelay(size int) time.Duration {
+	if size < 16<<10 {
+		return 0
+	}
+	return min(time.Duration(size)*time.Second>>20, l.cfg.MaxTTL)
 }
 
 // beginAcquire waits for the Locker's first connections and rejects a call that
@@ -221,5 +233,6 @@ func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outc
 	failure := &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
 	failure.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
 	failure.split = r.isSplit()
+	failure.valueSize = r.longestValue()
 	return failure
 }

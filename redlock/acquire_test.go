@@ -1065,3 +1065,20 @@ func TestTTLIsRejectedOrRoundedUp(t *testing.T) {
 		})
 	}
 }
+
+// Each attempt reads the key's value, on a connection that all callers share.
+func TestAcquireBacksOffFromLargeValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		for _, m := range mem {
+			m.Put("report", strings.Repeat("x", 5<<20), 4*time.Second)
+		}
+		l := newLocker(t, nodes, Config{})
+		if _, err := l.Acquire(t.Context(), "report"); err != nil {
+			t.Fatal(err)
+		}
+		if n := mem[0].Carried(OpAcquire); n > 2 {
+			t.Errorf("read a 5 MiB value %d times in 4 s, want once", n-1)
+		}
+	})
+}

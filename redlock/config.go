@@ -57,7 +57,8 @@ type Config struct {
 	//
 	// While the lock keeps changing holders, n is capped so that long waiters
 	// do not starve. The cap falls from 4 to 2 as other clients overtake the
-	// caller.
+	// caller. If the key holds 16 KiB or more of application data, Acquire
+	// waits at least a second per MiB, up to MaxTTL.
 	Backoff func(n int) time.Duration
 
 	// Fenced gives each lease a fencing token, a number greater than that of

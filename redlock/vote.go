@@ -77,6 +77,18 @@ func (r *round) snapshotLocked(lanes []*lane.Lane) []Vote {
 	return votes
 }
 
+// longestValue returns the length of the longest value that a node has reported.
+func (r *round) longestValue() (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, v := range r.votes {
+		if v.reply != nil {
+			n = max(n, len(v.reply.Holder))
+		}
+	}
+	return n
+}
+
 // markQuarantined updates the votes of quarantined nodes that did not reply, so
 // that the error shows why they could not have counted.
 func (l *Locker) markQuarantined(votes []Vote, now clock.Instant) {
