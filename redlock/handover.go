@@ -67,8 +67,8 @@ type inheritFunc func(ctx context.Context, key string, token Token, known fence.
 
 // inherit implements the steps that TakeOver and Resume share.
 func (l *Locker) inherit(ctx context.Context, op, key, token string, get inheritFunc) (*Lease, error) {
-	token, number := parseHandOver(strings.TrimSpace(token))
-	if err := checkToken(token); err != nil {
+	token, number, err := l.parseInherited(strings.TrimSpace(token))
+	if err != nil {
 		return nil, err
 	}
 	if err := l.cfg.checkKey(key); err != nil {

@@ -13,7 +13,8 @@ import (
 // TakeOver continues a lock on key that another process handed over, or held
 // when it died. token is the result of [Lease.HandOver], or string(lease.Token())
 // of a dead process. The previous holder must not still be using its lease, and
-// no process may call Resume with the same token.
+// no process may call Resume with the same token. Without fencing, token may also
+// be the value of a redsync mutex.
 //
 // TakeOver replaces the token with a new one on a majority of nodes, so at most
 // one call with a given token succeeds. The lease lasts for Config.TTL from now,

@@ -81,6 +81,22 @@ func checkToken(text string) error {
 	return nil
 }
 
+// redsyncValue matches the values that redsync generates: 16 bytes in base64.
+var redsyncValue = regexp.MustCompile(`^[A-Za-z0-9+/]{22}==$`)
+
+// parseInherited returns the lock token and the fencing token, or zero, in a
+// string passed to TakeOver or Resume.
+func (l *Locker) parseInherited(text string) (token string, number fence.Token, err error) {
+	if !redsyncValue.MatchString(text) {
+		token, number = parseHandOver(text)
+		return token, number, checkToken(token)
+	}
+	if l.fenced { // the key's counter, if any, holds an earlier lease's fencing token
+		return "", 0, invalidf("token is a redsync value, which has no fencing token: use Locker.WithoutFencing")
+	}
+	return text, 0, nil
+}
+
 // formatHandOver returns the string for HandOver: "number/token", or only the
 // lock token if the fencing token is zero.
 func formatHandOver(t Token, number fence.Token) string {

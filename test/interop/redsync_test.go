@@ -1,9 +1,13 @@
 package interop
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -130,6 +134,105 @@ func TestRedsyncAndRedlockExcludeEachOther(t *testing.T) {
 				t.Errorf("last fencing token = %d, want nonzero if and only if Fenced is set", last)
 			}
 		})
+	}
+}
+
+func TestRedlockContinuesLockOfRedsync(t *testing.T) {
+	urls := startNodes(t, 3)
+	theirs, ours := newRedsync(t, urls), dial(t, urls, redlock.Config{})
+	//lint:ignore SA1019 programs that use Resume must be able to migrate too
+	resume := ours.Resume
+	for name, continueLock := range map[string]func(context.Context, string, string) (*redlock.Lease, error){
+		"TakeOver": ours.TakeOver, "Resume": resume,
+	} {
+		for _, options := range [][]redsync.Option{
+			nil,
+			// This value also looks like a fencing token followed by a lock token.
+			{redsync.WithGenValueFunc(func() (string, error) { return "7/AAAAAAAAAAAAAAAAAAAA==", nil })},
+		} {
+			m := theirs.NewMutex(name, options...)
+			if err := m.LockContext(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			lease, err := continueLock(t.Context(), name, m.Value())
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if err := theirs.NewMutex(name).TryLockContext(t.Context()); err == nil {
+				t.Errorf("%s: redsync acquired the held lock", name)
+			}
+			if err := lease.Release(t.Context()); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	}
+}
+
+// The counter that an earlier lease left must not become a second lease's fencing token.
+func TestFencedLockerRejectsLockOfRedsync(t *testing.T) {
+	urls := startNodes(t, 3)
+	ours := dial(t, urls, redlock.Config{Fenced: true})
+	if err := ours.Do(t.Context(), "job", func(context.Context, *redlock.Lease) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	m := newRedsync(t, urls).NewMutex("job")
+	if err := m.LockContext(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ours.TakeOver(t.Context(), "job", m.Value()); !errors.Is(err, redlock.ErrInvalid) || !strings.Contains(err.Error(), "WithoutFencing") {
+		t.Fatalf("got %v, want ErrInvalid that names the fix", err)
+	}
+	if _, err := ours.WithoutFencing().TakeOver(t.Context(), "job", m.Value()); err != nil {
+		t.Errorf("without fencing: %v", err)
+	}
+}
+
+func TestRedsyncContinuesLockOfRedlock(t *testing.T) {
+	urls := startNodes(t, 3)
+	for key, cfg := range map[string]redlock.Config{"plain": {}, "fenced": {Fenced: true, Name: "host-1"}} {
+		lease, err := dial(t, urls, cfg).Acquire(t.Context(), key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := lease.HandOver(); err != nil {
+			t.Fatal(err)
+		}
+		m := newRedsync(t, urls).NewMutex(key, redsync.WithValue(string(lease.Token())))
+		if ok, err := m.ExtendContext(t.Context()); !ok {
+			t.Errorf("%s: extend: %v", key, err)
+		}
+		if ok, err := m.UnlockContext(t.Context()); !ok {
+			t.Errorf("%s: unlock: %v", key, err)
+		}
+	}
+}
+
+// Both libraries time out on a held key. The guide's row for redsync's error must
+// list the errors that quorumlock returns.
+func TestGuideMapsErrorOfTimedOutWait(t *testing.T) {
+	urls := startNodes(t, 3)
+	theirs := newRedsync(t, urls)
+	if err := theirs.NewMutex("k", redsync.WithExpiry(time.Minute)).LockContext(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	// Cancel each wait after its first attempt.
+	ctx, cancel := context.WithCancel(t.Context())
+	delay := func(int) time.Duration { cancel(); return time.Minute }
+	if err := theirs.NewMutex("k", redsync.WithRetryDelayFunc(delay)).LockContext(ctx); !errors.Is(err, redsync.ErrFailed) {
+		t.Fatalf("redsync: got %v, want ErrFailed", err)
+	}
+	ctx, cancel = context.WithCancel(t.Context())
+	defer cancel()
+	ours := dial(t, urls, redlock.Config{Backoff: delay})
+	if _, err := ours.Acquire(ctx, "k"); !errors.Is(err, redlock.ErrHeld) || !errors.Is(err, context.Canceled) {
+		t.Fatalf("redlock: got %v, want ErrHeld and the context's error", err)
+	}
+	guide, err := os.ReadFile("../../docs/redsync.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if row := regexp.MustCompile("(?m)^\\| `ErrFailed`.*").Find(guide); !bytes.Contains(row, []byte("ErrHeld")) {
+		t.Errorf("the guide's row for ErrFailed does not list ErrHeld: %s", row)
 	}
 }
 
