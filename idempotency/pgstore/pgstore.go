@@ -67,8 +67,16 @@ func New(db *sql.DB, c Config) (*Store, error) {
 	return &Store{db, db, stmts}, nil
 }
 
-// Schema returns the SQL statements that create the table and its indexes if
-// they do not exist.
+// Schema returns an SQL statement that creates the table and its indexes if the
+// table does not exist. Any number of processes may execute it concurrently at
+// every start, inside or outside a transaction.
+//
+// If the table exists, the statement does not lock or change it, and needs no
+// privilege except USAGE on its schema. If an index is missing, the server logs
+// a warning with the command that creates it.
+//
+// The statement is a DO block. A migration tool that splits scripts at every
+// semicolon must be configured to send it whole.
 func (s *Store) Schema() string { return s.stmts.schema }
 
 // row holds the columns of one record.

@@ -49,9 +49,10 @@ func buildStatements(table string) (statements, error) {
 	if !isValidIdentifier(name) || qualified && !isValidIdentifier(schema) {
 		return statements{}, fmt.Errorf("pgstore.Config.Table is %q: want table or schema.table, where each name has 1 to %d ASCII letters, digits or underscores and does not start with a digit", table, longestName)
 	}
-	full := `"` + name + `"`
+	quoted := `"` + name + `"`
+	full, schemaExpr := quoted, "current_schema()"
 	if qualified {
-		full = `"` + schema + `".` + full
+		full, schemaExpr = `"`+schema+`".`+quoted, "'"+schema+"'"
 	}
 	in := func(source string, more ...string) string {
 		return strings.NewReplacer(append(more, "{table}", full, "{columns}", columns,
@@ -59,7 +60,8 @@ func buildStatements(table string) (statements, error) {
 	}
 	return statements{
 		table: full, check: checkSource,
-		schema: in(schemaSource), claim: in(claimSource), renew: in(renewSource), complete: in(completeSource),
+		schema: in(schemaSource, "{schema}", schemaExpr, "{name}", quoted),
+		claim:  in(claimSource), renew: in(renewSource), complete: in(completeSource),
 		completeTx: in(completeTxSource), unknown: in(unknownSource), abandon: in(abandonSource),
 		resolve: in(resolveSource), get: in(getSource), expired: in(expiredSource),
 		list: in(listSource, "{only}", "true"),
@@ -74,8 +76,8 @@ func buildStatements(table string) (statements, error) {
 // without an error.
 const longestName = 50
 
-// isValidIdentifier reports whether name can be quoted as an identifier without
-// escaping or truncation.
+// isValidIdentifier reports whether name can be quoted, as an identifier or in
+// a string constant, without escaping or truncation.
 func isValidIdentifier(name string) bool {
 	odd := func(r rune) bool {
 		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '_')
