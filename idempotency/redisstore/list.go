@@ -24,7 +24,7 @@ func (s *Store) List(ctx context.Context, f idempotency.Filter) iter.Seq2[idempo
 	return func(yield func(idempotency.Record, error) bool) {
 		masters, err := s.masters(ctx)
 		if err != nil {
-			yield(idempotency.Record{}, err)
+			yield(idempotency.Record{}, redactedError{err})
 			return
 		}
 		for _, master := range masters {
@@ -41,7 +41,7 @@ func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempote
 	for cursor := uint64(0); ; {
 		names, next, err := master.Scan(ctx, cursor, escapeGlob(s.prefix)+"*", scanCount).Result()
 		if err != nil {
-			yield(idempotency.Record{}, err)
+			yield(idempotency.Record{}, redactedError{err})
 			return false
 		}
 		for _, name := range skipCompleted(ctx, master, names, f) {
@@ -53,7 +53,7 @@ func (s *Store) listMaster(ctx context.Context, master redis.Cmdable, f idempote
 			switch {
 			case errors.Is(err, idempotency.ErrNotFound):
 			case err != nil:
-				yield(idempotency.Record{}, err)
+				yield(idempotency.Record{}, redactedError{err})
 				return false
 			case !yield(r, nil):
 				return false

@@ -51,6 +51,22 @@ func TestListYieldsEveryRecord(t *testing.T) {
 	}
 }
 
+// An "unknown command" error from Redis echoes the arguments, which include the
+// key of a record or the key prefix.
+func TestListErrorsOmitCommandArguments(t *testing.T) {
+	for _, command := range []string{"EVALSHA", "SCAN"} {
+		client := dial(t, serve(t, "--rename-command", command, "").Addr())
+		must(t, client.HSet(t.Context(), "idem:"+order.String(), "st", "P").Err())
+		var err error
+		for _, err = range redisstore.New(client, redisstore.Config{}).List(t.Context(), idempotency.Filter{}) {
+		}
+		var reply redis.Error
+		if !errors.As(err, &reply) || strings.Contains(err.Error(), "idem:") || !strings.Contains(err.Error(), "unknown command") {
+			t.Errorf("without %s: got %v, want an unknown command error without the arguments", command, err)
+		}
+	}
+}
+
 // Most records are completed. When listing unfinished records, List reads only
 // the state field of the completed ones.
 func TestListSkipsCompletedRecords(t *testing.T) {
