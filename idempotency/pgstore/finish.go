@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 )
@@ -61,12 +62,20 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 // its reply was lost. The Func should return that error; a retry will determine
 // the outcome.
 //
-// Under REPEATABLE READ or SERIALIZABLE isolation, CompleteTx or the commit may
-// fail with SQLSTATE 40001. The transaction can then be rolled back and
-// retried.
+// Under REPEATABLE READ or SERIALIZABLE isolation, CompleteTx fails with
+// SQLSTATE 40001 if the lease was renewed after the first query of tx. The Guard
+// renews it every third of [idempotency.Config.Lease], 5 seconds by default. A
+// shorter transaction can be retried, but a longer one fails every time. For
+// such a transaction, use READ COMMITTED, or set Lease to four times
+// [idempotency.Config.ExecTimeout] so that the execution ends before the first
+// renewal. A longer lease also delays the takeover after a crash.
 func (s *Store) CompleteTx(ctx context.Context, tx *sql.Tx, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
-	return checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
+	err := checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
+	if sqlState(err) == "40001" {
+		return fmt.Errorf("pgstore: %w: %s", err, renewalRemedy)
+	}
+	return err
 }
 
 // Abandon implements [idempotency.Store].

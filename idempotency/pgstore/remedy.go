@@ -10,6 +10,11 @@ const poolerRemedy = "prepared statements belong to one session, but a pooler su
 	"or set max_prepared_statements in PgBouncer 1.21 or later; " +
 	"for lib/pq, set binary_parameters=yes"
 
+// renewalRemedy is conditional because a takeover, or a conflict between
+// SERIALIZABLE transactions, has the same SQLSTATE as a renewal.
+const renewalRemedy = "a REPEATABLE READ or SERIALIZABLE transaction cannot span a lease renewal, which occurs every third of Config.Lease: " +
+	"if the transaction takes that long, use READ COMMITTED or set Lease to four times ExecTimeout"
+
 // remedies maps SQLSTATE codes to suggested fixes.
 var remedies = map[string]string{
 	"26000": poolerRemedy, // no such prepared statement
