@@ -7,14 +7,19 @@
 --
 -- The clock is read once, before waiting for the row lock, so an existing lease
 -- is never considered expired too early. excluded.started_at holds that time.
+--
+-- ON CONFLICT locks the row even if it updates nothing, so the insert is skipped
+-- for a completed record, which cannot change until it expires.
 WITH clock AS MATERIALIZED (
 	SELECT clock_timestamp() AS now
+), before AS MATERIALIZED (
+	SELECT {columns} FROM {table}, clock WHERE key = $1 AND expires_at > now
 ), claimed AS (
 	INSERT INTO {table} AS r
 		(key, fingerprint, state, owner, lease_until, attempt, started_at, holder, reason, expires_at)
 	SELECT $1, $2, 'IN_PROGRESS', $3, now + $5::bigint * interval '1 microsecond', 1, now, $4, '',
 		now + $6::bigint * interval '1 microsecond'
-	FROM clock
+	FROM clock WHERE NOT EXISTS (SELECT FROM before WHERE state = 'SUCCESS')
 	ON CONFLICT (key) DO UPDATE SET
 		fingerprint = CASE WHEN r.expires_at <= excluded.started_at THEN excluded.fingerprint ELSE r.fingerprint END,
 		state       = 'IN_PROGRESS',
@@ -40,5 +45,4 @@ WITH clock AS MATERIALIZED (
 )
 SELECT true, {columns}, now FROM claimed, clock
 UNION ALL
-SELECT false, {columns}, now FROM {table}, clock
-WHERE key = $1 AND expires_at > now AND NOT EXISTS (SELECT FROM claimed)
+SELECT false, {columns}, now FROM before, clock WHERE NOT EXISTS (SELECT FROM claimed)

@@ -122,8 +122,9 @@ func parseState(name string) idempotency.State {
 const maxAttempts = 3
 
 // Claim implements [idempotency.Store]. It normally executes a single
-// statement. If an open transaction has called [Store.CompleteTx] for the key,
-// Claim blocks until that transaction ends.
+// statement, which only reads if the record is complete. If an open transaction
+// has called [Store.CompleteTx] for the key, Claim blocks until that
+// transaction ends.
 func (s *Store) Claim(ctx context.Context, r idempotency.ClaimRequest) (idempotency.Claim, error) {
 	if err := r.Validate(); err != nil {
 		return idempotency.Claim{}, err

@@ -125,6 +125,36 @@ func TestStatementsAvoidFullTableScans(t *testing.T) {
 	}
 }
 
+// A sweep reads every page of these listings, so the cost must not depend on
+// the number of completed records, even if few or no records match.
+func TestListOfOpenRecordsSkipsCompletedRecords(t *testing.T) {
+	var p plans
+	db, s := newStore(t, fmt.Sprintf(manyRows, tableRows/5), p.explained("auto"))
+	db.SetMaxOpenConns(1) // keep the session settings
+	pages := int(queryInt(t, db, "SELECT pg_relation_size('idempotency_record') / current_setting('block_size')::int"))
+	for _, mode := range []string{"force_custom_plan", "force_generic_plan"} {
+		must(t, execute(t, db, "SET plan_cache_mode = "+mode))
+		for f, want := range map[idempotency.Filter]int{
+			{Due: true}: 39, {State: idempotency.StateUnknown}: 19, {State: idempotency.StateInProgress}: 20,
+			{State: idempotency.StateSuccess, Due: true}: 0,
+		} {
+			p.take()
+			got, read := 0, 0
+			for _, err := range s.List(t.Context(), f) {
+				must(t, err)
+				got++
+			}
+			runs := p.take()
+			for _, run := range runs {
+				read += run.pages
+			}
+			if got != want || len(runs) == 0 || read > pages/10 {
+				t.Errorf("%s, %+v: got %d records from %d of %d pages, want %d from at most 10%%:\n%v", mode, f, got, read, pages, want, runs)
+			}
+		}
+	}
+}
+
 // statements lists the SQL statements that the test must cover. It identifies
 // pgstore's by the first line of their file, and fence's by the function that
 // sends them.
