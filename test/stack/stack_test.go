@@ -1,0 +1,248 @@
+package stack
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	products         = 100
+	workers          = 32
+	distinctRequests = 10_000
+	duplicates       = 12 // copies of a request, sent to all instances
+)
+
+// A requestKind is a method, with or without an idempotency key.
+type requestKind struct {
+	method string
+	keyed  bool
+}
+
+var kinds = []requestKind{
+	{"POST", false}, {"POST", true}, {"PUT", false}, {"PUT", true},
+	{"PATCH", false}, {"PATCH", true}, {"DELETE", false}, {"DELETE", true},
+}
+
+// isRecorded reports whether Idempotent, rather than SubmitOnce, guards k.
+func (k requestKind) isRecorded() bool { return k.keyed && (k.method == "POST" || k.method == "PATCH") }
+
+// A response is the result of a request.
+type response struct {
+	status   int
+	replayed bool
+	detail   string // the body, or the error if status is 0
+}
+
+// order sends a request to instance n modulo 3. name is its body and its key.
+func (d *deployment) order(n int, kind requestKind, query, name string) response {
+	r, err := http.NewRequest(kind.method, d.instances[n%len(d.instances)].url+"/orders?"+query, strings.NewReader(strconv.Quote(name)))
+	if err != nil {
+		return response{detail: err.Error()}
+	}
+	r.Header.Set("User", "u1")
+	r.Header.Set("Content-Type", "application/json")
+	if kind.keyed {
+		r.Header.Set("Idempotency-Key", name)
+	}
+	resp, err := d.client.Do(r)
+	if err != nil {
+		return response{detail: err.Error()}
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(resp.Body)
+	return response{resp.StatusCode, resp.Header.Get("Idempotent-Replayed") == "true", string(body)}
+}
+
+// orderDistinct sends n different requests of all kinds, which must all succeed.
+func (d *deployment) orderDistinct(t *testing.T, prefix string, n int) {
+	t.Helper()
+	g, ctx := errgroup.WithContext(t.Context())
+	g.SetLimit(workers)
+	for i := 0; i < n && ctx.Err() == nil; i++ {
+		g.Go(func() error {
+			kind := kinds[i%len(kinds)]
+			if got := d.order(i, kind, fmt.Sprint("product=", i%products), fmt.Sprint(prefix, i)); got.status != http.StatusCreated {
+				return fmt.Errorf("request %d, %+v: got %+v", i, kind, got)
+			}
+			return nil
+		})
+	}
+	must(t, g.Wait())
+}
+
+func TestRecommendedStack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	d := deploy(t)
+	for _, kind := range kinds {
+		t.Run(fmt.Sprintf("duplicates of %s run once, keyed=%t", kind.method, kind.keyed), func(t *testing.T) {
+			testDuplicatesRunOnce(t, d, kind)
+		})
+	}
+	t.Run("distinct requests leave no keys", func(t *testing.T) { testDistinctRequestsLeaveNoKeys(t, d) })
+	t.Run("metrics describe every layer", func(t *testing.T) { testMetricsDescribeEveryLayer(t, d) })
+	t.Run("shutdown finishes requests", func(t *testing.T) { testShutdownFinishesRequests(t, d) })
+}
+
+func testDuplicatesRunOnce(t *testing.T, d *deployment, kind requestKind) {
+	name := fmt.Sprintf("duplicate-%s-%t", kind.method, kind.keyed)
+	responses := make(chan response, duplicates)
+	for n := range duplicates {
+		go func() { responses <- d.order(n, kind, "product=0&wait", name) }()
+	}
+	rejection := http.StatusTooManyRequests
+	if kind.isRecorded() {
+		rejection = http.StatusConflict
+	}
+	// Keep each running handler at the gate until every copy has been decided.
+	var running []chan struct{}
+	for range duplicates {
+		select {
+		case open := <-d.waiting:
+			running = append(running, open)
+		case got := <-responses:
+			if got.status != rejection {
+				t.Errorf("duplicate: got %+v, want status %d", got, rejection)
+			}
+		}
+	}
+	for _, open := range running {
+		close(open)
+		if got := <-responses; got.status != http.StatusCreated {
+			t.Errorf("original: got %+v, want status 201", got)
+		}
+	}
+	if kind.isRecorded() {
+		for n := range d.instances {
+			if got := d.order(n, kind, "product=0&wait", name); got.status != http.StatusCreated || !got.replayed {
+				t.Errorf("retry: got %+v, want a replay", got)
+			}
+		}
+	}
+	if n := d.countOrders(t, strconv.Quote(name)); n != 1 {
+		t.Errorf("got %d orders, want 1", n)
+	}
+}
+
+// oneCounterPerProduct is the number of keys on each node once every product
+// has been locked there.
+var oneCounterPerProduct = [3]int64{products, products, products}
+
+func testDistinctRequestsLeaveNoKeys(t *testing.T, d *deployment) {
+	// A lease needs only two nodes, so one round may not reach the third.
+	before, round := [3]int64{}, 0
+	for ; before != oneCounterPerProduct && round < 20; round++ {
+		d.orderDistinct(t, fmt.Sprint("warm-up-", round, "-"), products)
+		eventually(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
+		before = d.keyCounts(t)
+	}
+	d.orderDistinct(t, "distinct-", distinctRequests)
+	eventually(t, "all locks are released", func() bool { return d.hasOnlyCounters(t) })
+	if after := d.keyCounts(t); after != before || after != oneCounterPerProduct {
+		t.Errorf("the nodes had %v keys before and %v after, want %v", before, after, oneCounterPerProduct)
+	}
+	if n := d.countOrders(t, `"distinct-%`); n != distinctRequests {
+		t.Errorf("got %d orders, want %d", n, distinctRequests)
+	}
+}
+
+// hasOnlyCounters reports whether the nodes hold only fence counters.
+func (d *deployment) hasOnlyCounters(t *testing.T) bool {
+	for _, node := range d.nodes {
+		keys, err := node.Keys(t.Context(), "*").Result()
+		must(t, err)
+		for _, key := range keys {
+			if !strings.Contains(key, ":fence") {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func testMetricsDescribeEveryLayer(t *testing.T, d *deployment) {
+	var all string
+	for _, in := range d.instances {
+		_, page := d.get(t, in.url+"/metrics")
+		all += page
+	}
+	orders, rejected := d.countOrders(t, "%"), duplicates-1
+	var records int
+	must(t, d.db.QueryRowContext(t.Context(), "SELECT count(*) FROM idempotency_record").Scan(&records))
+	for series, want := range map[string]int{
+		`quorumlock_submit_decisions_total{.*decision="admitted"`:                  orders - records,
+		`quorumlock_submit_decisions_total{.*decision="refused"`:                   6 * rejected,
+		`quorumlock_submit_decisions_total{.*decision="bypassed"`:                  0,
+		`quorumlock_idempotency_claims_total{.*outcome="created".* /orders"`:       records,
+		`quorumlock_idempotency_claims_total{.*outcome="in_progress".* /orders"`:   2 * rejected,
+		`quorumlock_fence_checks_total{quorumlock_resource="stock"`:                orders,
+		`quorumlock_lock_hold_duration_seconds_count{quorumlock_resource="stock"`:  orders,
+		`quorumlock_lock_hold_duration_seconds_count{quorumlock_resource="submit"`: orders - records,
+		`quorumlock_lock_node_voting`:                                              len(d.instances) * len(d.nodes),
+	} {
+		pattern := regexp.MustCompile(`(?m)^` + series + `.* (\S+)$`)
+		sum := 0.0
+		for _, match := range pattern.FindAllStringSubmatch(all, -1) {
+			value, err := strconv.ParseFloat(match[1], 64)
+			must(t, err)
+			sum += value
+		}
+		if int(sum) != want {
+			t.Errorf("%s: got %v, want %d", series, sum, want)
+		}
+	}
+}
+
+func testShutdownFinishesRequests(t *testing.T, d *deployment) {
+	responses := make(chan response, len(d.instances))
+	var running []chan struct{}
+	for n, in := range d.instances {
+		go func() { responses <- d.order(n, kinds[1+n], "product=0&wait", fmt.Sprint("shutdown-", n)) }()
+		select {
+		case open := <-d.waiting:
+			running = append(running, open)
+		case got := <-responses:
+			t.Fatalf("the handler did not run: %+v", got)
+		}
+		must(t, in.process.OS().Signal(syscall.SIGTERM))
+	}
+	for _, open := range running {
+		close(open)
+		if got := <-responses; got.status != http.StatusCreated {
+			t.Errorf("got %+v, want status 201", got)
+		}
+	}
+	for _, in := range d.instances {
+		must(t, in.process.Wait())
+	}
+	if counts := d.keyCounts(t); counts != oneCounterPerProduct {
+		t.Errorf("the nodes have %v keys, want %v", counts, oneCounterPerProduct)
+	}
+}
+
+func TestServiceUsesSetupFromManual(t *testing.T) {
+	function := regexp.MustCompile(`(?ms)^func protect\(.*?^}`)
+	read := func(name string) string {
+		text, err := os.ReadFile(name)
+		must(t, err)
+		return string(function.Find(text))
+	}
+	want := strings.NewReplacer(
+		"idempotency.Reconciler)", "idempotency.Reconciler, t *telemetry.Telemetry)",
+		"tracelog.Idempotency(slog.Default())", "t.Idempotency()",
+		"SubmitConfig{Principal: user}", "SubmitConfig{Principal: user, Decided: t.Submitted}",
+	).Replace(read("../../docs/http.md"))
+	if got := read("service_test.go"); got != want || got == "" {
+		t.Errorf("protect differs from the manual; want:\n%s", want)
+	}
+}
