@@ -221,7 +221,7 @@ func TestRedisOrdersConcurrentWrites(t *testing.T) {
 	for n := range holders {
 		group.Go(func() {
 			<-start
-			token := fence.Token(1_800_000_000_000_000 + n)
+			token := 1_800_000_000_000_000 + fence.Token(n)
 			_, err := guard.Run(t.Context(), stockFence, token, "return redis.call('RPUSH', KEYS[2], ARGV[1])", []string{stock})
 			if err != nil && (!errors.Is(err, fence.ErrStale) || n == holders-1) {
 				t.Errorf("%s: %v", token, err)

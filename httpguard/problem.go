@@ -49,7 +49,7 @@ func (p problem) write(w http.ResponseWriter, docs string) {
 		h.Set("Location", p.location)
 	}
 	if p.retryAfter > 0 {
-		h.Set("Retry-After", strconv.Itoa(ceilSeconds(p.retryAfter)))
+		h.Set("Retry-After", strconv.FormatInt(ceilSeconds(p.retryAfter), 10))
 	}
 	if p.closeConn {
 		h.Set("Connection", "close")
@@ -60,8 +60,8 @@ func (p problem) write(w http.ResponseWriter, docs string) {
 
 // ceilSeconds rounds d up to whole seconds, at least one, so that clients do not
 // retry too early.
-func ceilSeconds(d time.Duration) int {
-	return max(1, int((min(d, math.MaxInt64-time.Second)+time.Second-1)/time.Second))
+func ceilSeconds(d time.Duration) int64 {
+	return max(1, int64((min(d, math.MaxInt64-time.Second)+time.Second-1)/time.Second))
 }
 
 // resolveDocsURL validates and returns the URL of the page that documents problem

@@ -47,8 +47,8 @@ func TestEveryProblemIsExplained(t *testing.T) {
 }
 
 func TestSecondsAreRoundedUpAndAtLeastOne(t *testing.T) {
-	for d, want := range map[time.Duration]int{
-		1: 1, time.Second: 1, time.Second + 1: 2, 3200 * time.Millisecond: 4, time.Hour: 3600, math.MaxInt64: int(math.MaxInt64 / time.Second),
+	for d, want := range map[time.Duration]int64{
+		1: 1, time.Second: 1, time.Second + 1: 2, 3200 * time.Millisecond: 4, time.Hour: 3600, math.MaxInt64: int64(math.MaxInt64 / time.Second),
 	} {
 		if got := ceilSeconds(d); got != want {
 			t.Errorf("%v: %d, want %d", d, got, want)

@@ -105,7 +105,7 @@ func TestDialRejectsMalformedURLsWithoutLeakingPassword(t *testing.T) {
 
 func TestFullJitterIsSpreadAndBounded(t *testing.T) {
 	backoff := FullJitter(2*time.Millisecond, 250*time.Millisecond)
-	for n, limit := range map[int]time.Duration{0: 2, 1: 4, 6: 128, 7: 250, 63: 250, 1 << 40: 250} {
+	for n, limit := range map[int]time.Duration{0: 2, 1: 4, 6: 128, 7: 250, 63: 250, 1 << 30: 250} {
 		limit *= time.Millisecond
 		low, high := limit, time.Duration(0)
 		for range 2000 {

@@ -973,7 +973,7 @@ func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
 				s.Do(0, func(tx *respfake.Tx) {
 					tx.Push(counterKey("list"), "item")
 					tx.Set(counterKey("text"), "five", respfake.SetOptions{})
-					tx.Set(counterKey("large"), strconv.Itoa(1<<53-1), respfake.SetOptions{})
+					tx.Set(counterKey("large"), strconv.FormatInt(1<<53-1, 10), respfake.SetOptions{})
 				})
 				o := respOptions(s, 0)
 				o.Protocol = kind.proto
