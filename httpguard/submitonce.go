@@ -10,76 +10,6 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// SubmitConfig configures [SubmitOnce]. Only Principal is required.
-type SubmitConfig struct {
-	// Principal returns the ID of the authenticated caller, typically from the
-	// request context. Requests from different principals never block each
-	// other. If Principal returns "", the request is rejected with status 403.
-	//
-	// The client's IP address can be used but is a poor choice: an office may
-	// share one address, and a phone may use several within a minute.
-	Principal func(*http.Request) string
-
-	// TTL limits how long a request holds its lock, unless Renew is set. If the
-	// process crashes, the user can resubmit after this time. If zero, it is
-	// 5 seconds.
-	TTL time.Duration
-
-	// Window holds the lock for the full TTL after it is acquired, regardless
-	// of the outcome, so that duplicates sent after the response are also
-	// rejected. If false, the lock is released when the handler returns.
-	Window bool
-
-	// Renew keeps renewing the lock until the handler returns, even beyond the
-	// TTL. It cannot be combined with Window.
-	Renew bool
-
-	// RequireLock rejects requests with status 503 while the [Locker] is
-	// unavailable. If false, requests proceed and each instance rejects only
-	// local duplicates, since availability usually matters more than catching
-	// every double click. Decided is called in both cases.
-	RequireLock bool
-
-	// MaxBody is the maximum size of a request body in bytes. Larger requests
-	// are rejected with status 413. If zero, the limit is 1 MiB.
-	MaxBody int64
-
-	// Intent returns the part of body to compare when detecting duplicates. Set
-	// it to exclude data that changes between clicks, such as a timestamp. If
-	// nil, the whole body is compared, normalized as by [Fingerprint].
-	Intent func(r *http.Request, body []byte) []byte
-
-	// Message is the problem detail of the 429 response to a duplicate. If
-	// empty, it is "An identical request was just submitted and is being
-	// processed. Do not resubmit it."
-	Message string
-
-	// Keyed makes SubmitOnce guard all requests that have an idempotency key.
-	// If false, they are left to [Idempotent], which can replay the original
-	// response instead of returning 429, and SubmitOnce guards only those whose
-	// method Idempotent does not cover. Set Keyed on routes without Idempotent.
-	// If Idempotent wraps SubmitOnce, setting Keyed rejects concurrent requests
-	// that are identical except for their keys.
-	Keyed bool
-
-	// KeyHeader is the name of the request header that carries the idempotency
-	// key. It should equal [IdempotentConfig.KeyHeader]. If empty,
-	// "Idempotency-Key" is used.
-	KeyHeader string
-
-	// DocsURL is the absolute URL of the page that documents problem types. A
-	// problem's type is this URL with the problem name as its fragment. If
-	// empty, this project's docs/http.md is used.
-	DocsURL string
-
-	// Decided, if non-nil, is called with the decision for each guarded request
-	// before the response is written, unless the request has no principal or
-	// its body is too large or unreadable. err is the reason the lock was not
-	// acquired, or nil. Use it to record metrics and to alert when the [Locker]
-	// is unavailable. It may be called concurrently and must not retain r.
-	Decided func(r *http.Request, d Decision, err error)
-}
-
 // A Decision describes how [SubmitOnce] handled a request.
 type Decision uint8
 
@@ -116,48 +46,6 @@ func (d Decision) String() string {
 		return "abandoned"
 	}
 	return fmt.Sprintf("decision(%d)", uint8(d))
-}
-
-const (
-	defaultTTL     = 5 * time.Second
-	defaultMaxBody = 1 << 20
-	defaultMessage = "An identical request was just submitted and is being processed. Do not resubmit it."
-)
-
-// withDefaults returns c with defaults applied, or an error if c is invalid.
-func (c SubmitConfig) withDefaults() (SubmitConfig, error) {
-	if c.TTL == 0 {
-		c.TTL = defaultTTL
-	}
-	if c.MaxBody == 0 {
-		c.MaxBody = defaultMaxBody
-	}
-	if c.Intent == nil {
-		c.Intent = defaultIntent
-	}
-	if c.Message == "" {
-		c.Message = defaultMessage
-	}
-	if c.Decided == nil {
-		c.Decided = func(*http.Request, Decision, error) {}
-	}
-	var err error
-	if c.KeyHeader, err = resolveKeyHeader(c.KeyHeader); err != nil {
-		return c, fmt.Errorf("httpguard: SubmitConfig.%w", err)
-	}
-	switch c.DocsURL, err = resolveDocsURL(c.DocsURL); {
-	case err != nil:
-		return c, fmt.Errorf("httpguard: SubmitConfig.%w", err)
-	case c.Principal == nil:
-		return c, errors.New("httpguard: SubmitConfig.Principal is nil: want a function that identifies the caller, so that users cannot block each other's requests")
-	case c.TTL < 0:
-		return c, fmt.Errorf("httpguard: SubmitConfig.TTL is %v: want a positive duration, or 0 for the default", c.TTL)
-	case c.MaxBody < 0:
-		return c, fmt.Errorf("httpguard: SubmitConfig.MaxBody is %d: want a positive size in bytes, or 0 for the default", c.MaxBody)
-	case c.Window && c.Renew:
-		return c, errors.New("httpguard: SubmitConfig.Window and Renew cannot both be set: a window has a fixed length")
-	}
-	return c, nil
 }
 
 // SubmitOnce returns middleware that rejects concurrent duplicate requests
