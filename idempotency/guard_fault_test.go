@@ -343,8 +343,8 @@ func (w *world) process(p int) {
 		r := w.draw("clock", p, life)
 		c := clock.NewSkewed(0.96 + 0.08*r.Float64())
 		c.Step(time.Duration(r.IntN(3)-1) * time.Hour)
-		cutAt := time.Duration(r.IntN(int(40 * time.Second)))
-		heals := cutAt + time.Duration(r.IntN(int(20*time.Second)))
+		cutAt := time.Duration(r.Int64N(int64(40 * time.Second)))
+		heals := cutAt + time.Duration(r.Int64N(int64(20*time.Second)))
 		born := time.Now()
 		steps := map[string]int{} // guarded by the world's mutex
 		faultyStore := &faultyStore{Store: w.store,
@@ -352,7 +352,7 @@ func (w *world) process(p int) {
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				steps["takes"]++
-				return time.Duration(w.draw("takes", p, life, steps["takes"]).IntN(int(300 * time.Millisecond)))
+				return time.Duration(w.draw("takes", p, life, steps["takes"]).Int64N(int64(300 * time.Millisecond)))
 			},
 			fails: func(_ int, step string) fault {
 				w.mu.Lock()
@@ -369,7 +369,7 @@ func (w *world) process(p int) {
 		g := guard(w.T, faultyStore, idempotency.Config{Lease: 8 * time.Second, UnknownRetry: 5 * time.Second, Clock: c, Reconciler: w.reconciler(p, life)})
 		for request := range 4 {
 			r := w.draw("request", p, life, request)
-			time.Sleep(time.Duration(r.IntN(int(12 * time.Second))))
+			time.Sleep(time.Duration(r.Int64N(int64(12 * time.Second))))
 			if w.request(g, faultyStore, r) {
 				break // the process crashed
 			}
@@ -387,7 +387,7 @@ func (w *world) request(g *idempotency.Guard, faultyStore *faultyStore, r *rand.
 			died = true
 		}
 	}()
-	before, after, end := r.IntN(int(12*time.Second)), r.IntN(int(6*time.Second)), r.IntN(10)
+	before, after, end := r.Int64N(int64(12*time.Second)), r.Int64N(int64(6*time.Second)), r.IntN(10)
 	result, info, err := g.Do(w.Context(), asked, func(ctx context.Context, _ *idempotency.Execution) (idempotency.Result, error) {
 		if clock.Sleep(ctx, clock.NewSkewed(1), time.Duration(before)) != nil {
 			return idempotency.Result{}, context.Cause(ctx)
@@ -429,7 +429,7 @@ func (w *world) reconciler(who ...any) idempotency.Reconciler {
 		n++
 		r := w.draw("reconciler", who, n)
 		w.mu.Unlock()
-		if clock.Sleep(ctx, clock.NewSkewed(1), time.Duration(r.IntN(int(2*time.Second)))) != nil {
+		if clock.Sleep(ctx, clock.NewSkewed(1), time.Duration(r.Int64N(int64(2*time.Second)))) != nil {
 			return idempotency.Verdict{}, context.Cause(ctx)
 		}
 		w.mu.Lock()
