@@ -24,8 +24,9 @@ func (g *Guard) Lookup(ctx context.Context, k Key) (Record, Result, error) {
 }
 
 // Resolve applies an operator's verdict to the UNKNOWN record for k. [Happened]
-// marks the record SUCCESS. [DidNotHappen] frees the key, and is safe only
-// under the conditions described at [Reconciler].
+// marks the record SUCCESS and stores the result, subject to
+// [Config.MaxResponse]. [DidNotHappen] frees the key, and is safe only under
+// the conditions described at [Reconciler].
 //
 // Resolve returns [ErrNotUnknown] unless the record is UNKNOWN and its attempt
 // number equals attempt. Every reconciliation, including one by [Guard.Sweep],
@@ -47,7 +48,7 @@ func (g *Guard) Resolve(ctx context.Context, k Key, attempt int64, v Verdict) er
 	}
 	r := Resolution{Key: k, Attempt: attempt, Happened: v.kind == happened, Retention: g.config.Retention}
 	if r.Happened {
-		r.Response = g.config.Seal.encodeResult(k, v.result)
+		r.Response = g.encodeResult(k, v.result)
 	}
 	return g.callStore(ctx, k.Operation, "resolve", retryPolicy{1, g.config.StoreTimeout}, func(ctx context.Context) error {
 		return resolver.Resolve(ctx, r)

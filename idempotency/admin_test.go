@@ -65,6 +65,20 @@ func TestResolveAppliesVerdict(t *testing.T) {
 	}
 }
 
+func TestResolveHonorsMaxResponse(t *testing.T) {
+	for response, want := range map[string]error{"1234": nil, "12345": idempotency.ErrNotReplayable} {
+		g := guard(t, memory(), idempotency.Config{MaxResponse: 4})
+		var run counter
+		g.Do(t.Context(), asked, run.failing(errors.New("500")))
+		if err := g.Resolve(t.Context(), order, 1, idempotency.Happened(idempotency.Result{Response: []byte(response)})); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := g.Do(t.Context(), asked, run.answering("again", 0)); !errors.Is(err, want) || run.runs() != 1 {
+			t.Errorf("retry after resolving with %q: got %v and %d runs, want %v and 1 run", response, err, run.runs(), want)
+		}
+	}
+}
+
 // bare wraps a store to hide its optional interfaces.
 type bare struct{ idempotency.Store }
 

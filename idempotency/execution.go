@@ -37,14 +37,20 @@ type Execution struct {
 // for stores that can complete a record in the caller's transaction; see
 // [github.com/quorumlock/quorumlock/idempotency/pgstore.Store.CompleteTx].
 func (ex *Execution) Completion(r Result) CompleteRequest {
-	if len(r.Response) > ex.guard.config.MaxResponse {
-		r = Result{Tombstone: true}
-	}
 	return CompleteRequest{
-		Key: ex.Key, Owner: ex.owner, Response: ex.guard.config.Seal.encodeResult(ex.Key, r),
+		Key: ex.Key, Owner: ex.owner, Response: ex.guard.encodeResult(ex.Key, r),
 		Retention: ex.guard.config.Retention, Fingerprint: ex.fingerprint,
 		Attempt: max(ex.Attempt, 1), StartedAt: ex.startedAt,
 	}
+}
+
+// encodeResult returns the stored form of r, which is a tombstone if the response
+// exceeds Config.MaxResponse.
+func (g *Guard) encodeResult(k Key, r Result) []byte {
+	if len(r.Response) > g.config.MaxResponse {
+		r = Result{Tombstone: true}
+	}
+	return g.config.Seal.encodeResult(k, r)
 }
 
 // String returns the operation name, key digest and attempt number, for use in
