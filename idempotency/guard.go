@@ -12,9 +12,10 @@ import (
 // outlive a method call only if a store call was canceled or timed out before
 // the store replied; see [Guard.Wait].
 type Guard struct {
-	store  Store
-	config Config
-	calls  callTracker // executions, store calls and pending cleanup
+	store   Store
+	config  Config
+	calls   callTracker    // executions, store calls and pending cleanup
+	unknown unknownTracker // used only with Trace.Swept
 }
 
 // New returns a Guard that keeps its records in s. It returns an error wrapping

@@ -98,6 +98,7 @@ type Record struct {
 	Holder string
 
 	// Reason is a human-readable explanation of why the record became UNKNOWN.
+	// A takeover preserves it.
 	Reason string
 
 	// StartedAt is when the key was first claimed.

@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// A SweepReport counts the records processed by [Guard.Sweep], by outcome.
+// A SweepReport counts the records processed by [Guard.Sweep], by outcome. For
+// the number of unknown records in the whole store, see [Trace.Swept].
 type SweepReport struct {
 	Repaired int // operations that took effect and are now SUCCESS
 	Freed    int // operations that had no effect, whose keys were freed
@@ -38,16 +39,38 @@ func (g *Guard) Sweep(ctx context.Context, limit int) (SweepReport, error) {
 	case g.config.Reconciler == nil:
 		return report, invalidf("Config.Reconciler is nil: Sweep requires a Reconciler")
 	}
-	due, err := await(ctx, g, func(ctx context.Context) ([]Record, error) { return listDue(ctx, lister, limit) })
-	if err != nil {
-		return report, fmt.Errorf("%w: list: %w", ErrStoreUnavailable, err)
-	}
-	for _, record := range due {
-		if err := g.sweepRecord(ctx, record, &report); err != nil {
-			return report, err
+	// Count first, so that a slow Reconciler cannot use up ctx before the count.
+	unknown, hook := keySet{}, g.config.Trace.Swept
+	if hook != nil {
+		var err error
+		previous := g.unknown.latest()
+		unknown, err = await(ctx, g, func(ctx context.Context) (keySet, error) { return listUnknown(ctx, g.store, lister, previous) })
+		if err != nil {
+			return report, listError(ctx, err)
 		}
 	}
-	return report, nil
+	due, err := await(ctx, g, func(ctx context.Context) ([]Record, error) { return listDue(ctx, lister, limit) })
+	if err != nil {
+		return report, listError(ctx, err)
+	}
+	for _, record := range due {
+		if err = g.sweepRecord(ctx, record, &report, unknown); err != nil {
+			break
+		}
+	}
+	if hook != nil {
+		g.unknown.publish(ctx, unknown, report, hook)
+	}
+	return report, err
+}
+
+// listError attributes a failed listing to ctx if it is done, and otherwise to
+// the store.
+func listError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("idempotency: list: %w: %w", contextError(ctx), err)
+	}
+	return fmt.Errorf("%w: list: %w", ErrStoreUnavailable, err)
 }
 
 // listDue returns up to limit records that are eligible for takeover, longest
@@ -75,7 +98,8 @@ func listDue(ctx context.Context, lister Lister, limit int) ([]Record, error) {
 var errNotExecuted = NoEffect(errors.New("idempotency: Sweep does not execute operations"))
 
 // sweepRecord takes over r as a retry would, but does not execute the operation.
-func (g *Guard) sweepRecord(ctx context.Context, r Record, report *SweepReport) error {
+// It updates report and unknown with the outcome.
+func (g *Guard) sweepRecord(ctx context.Context, r Record, report *SweepReport, unknown keySet) error {
 	request := Request{Key: r.Key, Fingerprint: r.Fingerprint}
 	_, info, err := g.Do(ctx, request, func(context.Context, *Execution) (Result, error) {
 		return Result{}, errNotExecuted
@@ -85,16 +109,23 @@ func (g *Guard) sweepRecord(ctx context.Context, r Record, report *SweepReport) 
 	}
 	switch {
 	case info.Outcome == Created && info.Ran: // the record disappeared after it was listed
-	case errors.Is(err, errNotExecuted) && info.Stored:
-		report.Freed++
-	case errors.Is(err, ErrUnknown) && info.Outcome == Takeover:
-		report.Unknown++
-	case err == nil && info.Outcome == Takeover, errors.Is(err, ErrNotReplayable) && info.Outcome == Takeover:
-		report.Repaired++
-	case errors.Is(err, ErrStoreUnavailable), ctx.Err() != nil:
+		delete(unknown, r.Key)
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
 		return err
-	default:
+	case info.Outcome == Replay:
 		report.Busy++
+		delete(unknown, r.Key)
+	case info.Outcome != Takeover || !info.Stored:
+		report.Busy++
+	case errors.Is(err, ErrUnknown):
+		report.Unknown++
+		unknown[r.Key] = struct{}{}
+	case errors.Is(err, errNotExecuted):
+		report.Freed++
+		delete(unknown, r.Key)
+	default:
+		report.Repaired++
+		delete(unknown, r.Key)
 	}
 	return nil
 }

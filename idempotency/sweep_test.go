@@ -120,3 +120,72 @@ func TestSweepStopsOnError(t *testing.T) {
 		}
 	})
 }
+
+// A verdict that was not stored, because the record changed owners during the
+// reconciliation, must not be counted.
+func TestSweepCountsLostRecordAsBusy(t *testing.T) {
+	for _, verdict := range []idempotency.Verdict{
+		idempotency.Happened(idempotency.Result{}), idempotency.Happened(idempotency.Result{Tombstone: true}),
+		idempotency.DidNotHappen(), idempotency.CannotTell("two match"),
+	} {
+		bubble(t, func(t *testing.T) {
+			m := memory()
+			interrupted(t, m)
+			s := struct {
+				*faultyStore
+				idempotency.Lister
+			}{&faultyStore{Store: m, fails: func(_ int, step string) fault {
+				if step == "renew" {
+					return requestLost
+				}
+				return fine
+			}}, m}
+			g := guard(t, s, idempotency.Config{Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+				time.Sleep(time.Minute)
+				c, err := m.Claim(t.Context(), idempotency.ClaimRequest{
+					Key: order, Fingerprint: asked.Fingerprint, Owner: "other", Lease: time.Hour, Retention: time.Hour,
+				})
+				if err != nil || c.Outcome != idempotency.Takeover {
+					t.Errorf("competing claim: %v, %v", c.Outcome, err)
+				}
+				return verdict, nil
+			}})
+			if report, err := g.Sweep(t.Context(), 1); err != nil || report != (idempotency.SweepReport{Busy: 1}) {
+				t.Errorf("%v: got %+v, %v, want 1 busy record", verdict, report, err)
+			}
+		})
+	}
+}
+
+func TestSweepReportsCancellationAsContextError(t *testing.T) {
+	for _, when := range []string{"before the sweep", "after a rejected claim"} {
+		bubble(t, func(t *testing.T) {
+			m := memory()
+			interrupted(t, m)
+			time.Sleep(time.Second)
+			addUnknown(t, m, "second", 0)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if when == "before the sweep" {
+				cancel()
+			}
+			// Another process takes the record over after it was listed.
+			s := struct {
+				*faultyStore
+				idempotency.Lister
+			}{&faultyStore{Store: m, fails: func(int, string) fault {
+				m.Claim(t.Context(), idempotency.ClaimRequest{
+					Key: order, Fingerprint: asked.Fingerprint, Owner: "other", Lease: time.Hour, Retention: time.Hour,
+				})
+				return fine
+			}}, m}
+			g := guard(t, s, idempotency.Config{
+				Reconciler: (&table{}).truthful,
+				Trace:      &idempotency.Trace{Claimed: func(idempotency.ClaimEvent) { cancel() }},
+			})
+			if _, err := g.Sweep(ctx, 2); !errors.Is(err, context.Canceled) || errors.Is(err, idempotency.ErrStoreUnavailable) {
+				t.Errorf("canceled %s: got %v, want only the context's error", when, err)
+			}
+		})
+	}
+}

@@ -34,6 +34,11 @@ type Trace struct {
 
 	// Called is called once for each store call, after any retries.
 	Called func(CallEvent)
+
+	// Swept is called at the end of [Guard.Sweep], unless the records could not
+	// be listed. Setting it makes each sweep list the store three times instead
+	// of once, to count the records with an unknown outcome.
+	Swept func(SweepEvent)
 }
 
 // A ClaimEvent describes the result of claiming a key.
@@ -103,6 +108,21 @@ type CallEvent struct {
 	Context context.Context `json:"-"`
 }
 
+// A SweepEvent describes a sweep and the unknown records that remain after it.
+type SweepEvent struct {
+	Report SweepReport // the result of Sweep
+
+	// Unknown maps operation names to the number of records in the store that
+	// are UNKNOWN, or were UNKNOWN and have been taken over by an attempt that
+	// is still running. It includes records that the sweep did not process. An
+	// operation has the count 0 only if its count in the Guard's previous event
+	// was positive; other operations without such records are omitted.
+	Unknown map[string]int
+
+	// Context is the context of the call. Hooks must not retain it.
+	Context context.Context `json:"-"`
+}
+
 // Join returns a Trace that calls the hooks of a and then those of b. Either may be
 // nil.
 func Join(a, b *Trace) *Trace {
@@ -115,6 +135,7 @@ func Join(a, b *Trace) *Trace {
 		Reconciled: joinHooks(a.Reconciled, b.Reconciled),
 		Lost:       joinHooks(a.Lost, b.Lost),
 		Called:     joinHooks(a.Called, b.Called),
+		Swept:      joinHooks(a.Swept, b.Swept),
 	}
 }
 
@@ -159,6 +180,13 @@ func (e LostEvent) String() string {
 // String formats the event, omitting its context.
 func (e CallEvent) String() string {
 	type plain CallEvent
+	e.Context = nil
+	return fmt.Sprintf("%+v", plain(e))
+}
+
+// String formats the event, omitting its context.
+func (e SweepEvent) String() string {
+	type plain SweepEvent
 	e.Context = nil
 	return fmt.Sprintf("%+v", plain(e))
 }

@@ -214,13 +214,14 @@ func TestPrintedEventOmitsContext(t *testing.T) {
 		idempotency.ReconcileEvent{Operation: "orders", Context: ctx},
 		idempotency.LostEvent{Operation: "orders", Context: ctx},
 		idempotency.CallEvent{Operation: "orders", Context: ctx},
+		idempotency.SweepEvent{Unknown: map[string]int{"orders": 1}, Context: ctx},
 	} {
 		written, err := json.Marshal(e)
 		if err != nil {
 			t.Error(err)
 		}
 		text := fmt.Sprintf("%v %+v %s %#v", e, e, e, e) + string(written)
-		if strings.Contains(text, "bearer") || strings.Contains(string(written), "Context") || !strings.Contains(text, "Operation:orders") {
+		if strings.Contains(text, "bearer") || strings.Contains(string(written), "Context") || !strings.Contains(fmt.Sprint(e), "orders") {
 			t.Errorf("%T: %s", e, text)
 		}
 	}

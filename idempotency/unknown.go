@@ -1,0 +1,70 @@
+package idempotency
+
+import (
+	"context"
+	"errors"
+	"sync"
+)
+
+// A keySet holds the keys of records whose outcome is unknown. Unlike a count,
+// it tolerates a Lister that yields a record twice.
+type keySet map[Key]struct{}
+
+// listUnknown returns the keys of all records whose outcome is unknown, given
+// the result of the previous sweep. It lists each unfinished state separately,
+// because an unfiltered listing would read every stored response.
+func listUnknown(ctx context.Context, s Store, lister Lister, previous keySet) (keySet, error) {
+	keys := keySet{}
+	for _, state := range []State{StateUnknown, StateInProgress} {
+		for r, err := range lister.List(ctx, Filter{State: state}) {
+			if err != nil {
+				return nil, err
+			}
+			// An UNKNOWN record that was taken over keeps its Reason.
+			if r.State == StateUnknown || r.Reason != "" {
+				keys[r.Key] = struct{}{}
+			}
+		}
+	}
+	// Both listings miss a record that became UNKNOWN again between them.
+	for k := range previous {
+		if _, listed := keys[k]; listed {
+			continue
+		}
+		switch r, err := s.Get(ctx, k); {
+		case errors.Is(err, ErrNotFound):
+		case err != nil:
+			return nil, err
+		case r.State == StateUnknown, r.State == StateInProgress && r.Attempt > 1:
+			keys[k] = struct{}{}
+		}
+	}
+	return keys, nil
+}
+
+// An unknownTracker remembers the unknown records of a Guard's latest sweep.
+type unknownTracker struct {
+	mu   sync.Mutex // guards keys and orders the calls to the Swept hook
+	keys keySet     // replaced, never modified
+}
+
+func (u *unknownTracker) latest() keySet {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.keys
+}
+
+// publish makes keys the latest result and passes its counts to hook.
+func (u *unknownTracker) publish(ctx context.Context, keys keySet, report SweepReport, hook func(SweepEvent)) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	counts := map[string]int{}
+	for k := range u.keys {
+		counts[k.Operation] = 0
+	}
+	for k := range keys {
+		counts[k.Operation]++
+	}
+	u.keys = keys
+	hook(SweepEvent{Report: report, Unknown: counts, Context: ctx})
+}
