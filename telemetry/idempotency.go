@@ -1,7 +1,6 @@
 package telemetry
 
 import (
-	"context"
 	"net/http"
 	"strings"
 
@@ -40,9 +39,10 @@ func named(key attribute.Key, names ...string) (all []attrs) {
 
 // Idempotency returns hooks for [idempotency.Config.Trace] that record
 // idempotency metrics and spans. Use [idempotency.Join] to combine them with
-// other hooks.
+// other hooks. With these hooks, [idempotency.Guard.Sweep] also counts the
+// records with an unknown outcome.
 func (t *Telemetry) Idempotency() *idempotency.Trace {
-	return &idempotency.Trace{Claimed: t.claimed, Ran: t.ran, Reconciled: t.reconciled, Called: t.called}
+	return &idempotency.Trace{Claimed: t.claimed, Ran: t.ran, Reconciled: t.reconciled, Called: t.called, Swept: t.swept}
 }
 
 func (t *Telemetry) claimed(e idempotency.ClaimEvent) {
@@ -83,19 +83,12 @@ func (t *Telemetry) reconciled(e idempotency.ReconcileEvent) {
 	class, verdict := t.operations.of(e.Operation), indexOf(verdicts, e.Verdict)
 	t.reconciliations.count(e.Context, class, verdict)
 	if traced(e.Context) {
-		t.span(e.Context, "reconcile "+t.operations.name(class), e.Elapsed, verdicts[verdict]...)
+		t.span(e.Context, "reconcile "+t.operations.name(class), e.Elapsed, reasonOf(e.Err), verdicts[verdict]...)
 	}
 }
 
 func (t *Telemetry) called(e idempotency.CallEvent) {
 	t.store.record(e.Context, e.Elapsed, indexOf(steps, e.Step), reasonOf(e.Err))
-}
-
-// Swept records the number of records with an unknown outcome that
-// [idempotency.Guard.Sweep] found for operation. Call it after each sweep.
-func (t *Telemetry) Swept(ctx context.Context, operation string, r idempotency.SweepReport) {
-	class := t.operations.name(t.operations.of(operation))
-	t.unknown.Record(ctx, int64(r.Unknown), metric.WithAttributes(attribute.String("quorumlock.operation", class)))
 }
 
 // Submitted records the decision that [httpguard.SubmitOnce] made for r. Assign

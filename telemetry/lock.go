@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
@@ -72,23 +73,27 @@ func (t *Telemetry) ended(ctx context.Context, key string, held, remaining time.
 // thousands of orphan spans.
 func traced(ctx context.Context) bool { return trace.SpanFromContext(ctx).IsRecording() }
 
-// span records a span that ends now and has the given duration.
-func (t *Telemetry) span(ctx context.Context, name string, took time.Duration, a ...attribute.KeyValue) {
+// span records a span that ends now and has the given duration. Unless why, an
+// index into reasons, is 0, the span has an error type and the status Error.
+func (t *Telemetry) span(ctx context.Context, name string, took time.Duration, why int, a ...attribute.KeyValue) {
 	now := time.Now()
-	_, s := t.tracer.Start(ctx, name, trace.WithTimestamp(now.Add(-took)), trace.WithAttributes(a...))
+	_, s := t.tracer.Start(ctx, name, trace.WithTimestamp(now.Add(-took)), trace.WithAttributes(a...), trace.WithAttributes(reasons[why]...))
+	if why != 0 {
+		s.SetStatus(codes.Error, reasons[why][0].Value.AsString()) // the error's text can contain keys
+	}
 	s.End(trace.WithTimestamp(now))
 }
 
 func (t *Telemetry) lockSpan(ctx context.Context, what, key string, took time.Duration, why int, f fence.Token, a ...attribute.KeyValue) {
 	class := t.resources.name(t.resources.of(key))
-	a = append(append(a, attribute.String("quorumlock.resource", class)), reasons[why]...)
+	a = append(a, attribute.String("quorumlock.resource", class))
 	if f != 0 {
 		a = append(a, attribute.Int64("quorumlock.lock.fence", int64(f)))
 	}
 	if t.keys {
 		a = append(a, attribute.String("quorumlock.lock.key", key))
 	}
-	t.span(ctx, what+" "+class, took, a...)
+	t.span(ctx, what+" "+class, took, why, a...)
 }
 
 // Fence records the result of a write protected by a fencing token. The key is

@@ -1,12 +1,19 @@
 package telemetry_test
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/telemetry"
 )
 
 func read(t *testing.T, name string) string {
@@ -64,6 +71,34 @@ func TestREADMEListsExportedMetrics(t *testing.T) {
 	}
 	for name := range exported {
 		t.Errorf("%s is not in the table", name)
+	}
+}
+
+// The README's classes must match the default operation names of
+// httpguard.Idempotent.
+func TestREADMEExampleLabelsHTTPClaims(t *testing.T) {
+	class := regexp.MustCompile(`Operations: \[\]string\{"([^"]+)"`).FindStringSubmatch(read(t, "README.md"))
+	if class == nil {
+		t.Fatal("the example does not set Operations")
+	}
+	w := newFixture(t, telemetry.Config{Operations: class[1:]})
+	guard, err := idempotency.New(newStore(), idempotency.Config{Trace: w.Idempotency()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	idempotent, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: func(*http.Request) string { return "u1" }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	handler := idempotent(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) { out.WriteHeader(http.StatusCreated) }))
+	for _, path := range []string{"/orders", "/orders/42/cancel"} {
+		r := httptest.NewRequestWithContext(t.Context(), "POST", path, nil)
+		r.Header.Set("Idempotency-Key", "req-001")
+		handler.ServeHTTP(httptest.NewRecorder(), r)
+	}
+	want := fmt.Sprintf(`quorumlock_idempotency_claims_total{quorumlock_idempotency_outcome="created",quorumlock_operation=%q} 2`, class[1])
+	if !slices.Contains(w.series(), want) {
+		t.Errorf("missing series %s", want)
 	}
 }
 

@@ -1,12 +1,14 @@
 package telemetry_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
@@ -56,6 +58,34 @@ func TestSpansAreChildrenOfRequestSpan(t *testing.T) {
 		}
 		if i < len(spans)-1 && s.Parent().SpanID() != request.SpanContext().SpanID() {
 			t.Errorf("%s is not a child of the request span", s.Name())
+		}
+	}
+}
+
+// The description must not be the error's text, which can contain keys.
+func TestFailedSpansHaveErrorStatus(t *testing.T) {
+	w := newFixture(t, shop)
+	ctx, request := w.tracer.Tracer("").Start(t.Context(), "POST /orders")
+	w.Lock().Acquired(redlock.AcquireEvent{Key: "stock:1", Context: ctx})
+	w.Lock().Acquired(redlock.AcquireEvent{Key: "stock:1", Err: redlock.ErrNoQuorum, Context: ctx})
+	w.Lock().Released(redlock.ReleaseEvent{Key: "stock:1", Remaining: time.Second, Context: ctx})
+	w.Lock().Lost(redlock.LostEvent{Key: "stock:1", Err: redlock.ErrLost, Context: ctx})
+	w.Idempotency().Reconciled(idempotency.ReconcileEvent{Operation: "orders", Verdict: "cannot_tell", Context: ctx})
+	w.Idempotency().Reconciled(idempotency.ReconcileEvent{Operation: "orders", Verdict: "cannot_tell", Err: errors.New("SECRET"), Context: ctx})
+	request.End()
+
+	want := []string{"", "no_quorum", "", "lost", "", "_OTHER", ""}
+	spans := w.spans.Ended()
+	if len(spans) != len(want) {
+		t.Fatalf("%d spans, want %d", len(spans), len(want))
+	}
+	for i, s := range spans {
+		code := codes.Unset
+		if want[i] != "" {
+			code = codes.Error
+		}
+		if got := s.Status(); got.Code != code || got.Description != want[i] {
+			t.Errorf("span %d, %s: got status %v %q, want %v %q", i, s.Name(), got.Code, got.Description, code, want[i])
 		}
 	}
 }

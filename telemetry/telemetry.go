@@ -26,6 +26,8 @@ import (
 // The zero value is valid.
 type Config struct {
 	// Meter is the provider for metrics. If nil, the global provider is used.
+	// Set the global provider before calling New. Otherwise counters do not
+	// start at 0, and alerts miss the first event.
 	Meter metric.MeterProvider
 
 	// Tracer is the provider for spans. If nil, the global provider is used.
@@ -38,7 +40,9 @@ type Config struct {
 	Resources []string
 
 	// Operations lists the operation name prefixes that group idempotency
-	// metrics. They are matched in the same way as Resources.
+	// metrics. They are matched in the same way as Resources. By default,
+	// [httpguard.Idempotent] names operations by method and path, as in
+	// "POST /orders".
 	Operations []string
 
 	// Keys adds the lock key to lock spans as an attribute. Enable it only if
@@ -61,12 +65,12 @@ type Telemetry struct {
 	checks                   tally     // resource, fence verdict
 	voting                   metric.Int64Gauge
 
-	claims          tally     // operation, claim result
-	age             histogram // operation, claim result
-	run             histogram // operation, reason
-	reconciliations tally     // operation, verdict
-	store           histogram // step, reason
-	unknown         metric.Int64Gauge
+	claims          tally         // operation, claim result
+	age             histogram     // operation, claim result
+	run             histogram     // operation, reason
+	reconciliations tally         // operation, verdict
+	store           histogram     // step, reason
+	unknown         *unknownGauge // operation
 
 	decisions metric.Int64Counter
 }
@@ -108,7 +112,7 @@ func New(c Config) (*Telemetry, error) {
 	t.run = m.histogram("quorumlock.idempotency.run.duration", "Execution time of idempotent operations.", work, operation, reasons)
 	t.reconciliations = m.counter("quorumlock.idempotency.reconciliations", "{reconciliation}", "Attempts to determine the outcome of an interrupted operation.", operation, verdicts)
 	t.store = m.histogram("quorumlock.idempotency.store.duration", "Duration of idempotency store calls, including retries.", quick, steps, reasons)
-	t.unknown = m.gauge("quorumlock.idempotency.unknown", "{record}", "Idempotency records with an unknown outcome in the last sweep.")
+	t.unknown = newUnknownGauge(m.gauge("quorumlock.idempotency.unknown", "{record}", "Idempotency records with an unknown outcome, as of the last sweep."), operation)
 
 	t.decisions = m.lazyCounter("quorumlock.submit.decisions", "{request}", "Requests handled by SubmitOnce, by decision.")
 	return t, errors.Join(m.errs...)
