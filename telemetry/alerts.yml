@@ -1,58 +1,59 @@
 # Prometheus alerts for quorumlock. Level "efficiency" means that time is lost, and
 # "protection" that a fault was caught. The third level, "invariant", is specific to
 # each application; see examples/orders/alerts.yml.
+# Every rule groups by job, so that a healthy service cannot hide another's alert.
 # Tune the thresholds for your service. README.md has a runbook for each alert.
 groups:
   - name: quorumlock-efficiency
     rules:
       - alert: LockWaitLong
         expr: |
-          histogram_quantile(0.99, sum by (quorumlock_resource, le) (
+          histogram_quantile(0.99, sum by (job, quorumlock_resource, le) (
             rate(quorumlock_lock_acquire_duration_seconds_bucket{error_type=""}[5m]))) > 1
         for: 10m
         labels: {level: efficiency, severity: info}
         annotations:
-          summary: "Long waits for locks on {{ $labels.quorumlock_resource }}"
+          summary: "{{ $labels.job }}: Long waits for locks on {{ $labels.quorumlock_resource }}"
           description: "The p99 latency of successful acquires is {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#lockwaitlong
       - alert: LeaseNearlyUsedUp
         expr: |
-          sum by (quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_bucket{le="0.1"}[15m]))
-            / sum by (quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_count[15m])) > 0.05
+          sum by (job, quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_bucket{le="0.1"}[15m]))
+            / sum by (job, quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_count[15m])) > 0.05
         for: 15m
         labels: {level: efficiency, severity: ticket}
         annotations:
-          summary: "Leases on {{ $labels.quorumlock_resource }} nearly expire before they are released"
+          summary: "{{ $labels.job }}: Leases on {{ $labels.quorumlock_resource }} nearly expire before they are released"
           description: "{{ $value | humanizePercentage }} of releases had less than 0.1 s of validity left."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#leasenearlyusedup
       - alert: LockNodeDown
         expr: |
-          min by (server_address) (quorumlock_lock_node_voting) == 0
+          min by (job, server_address) (quorumlock_lock_node_voting) == 0
         for: 5m
         labels: {level: efficiency, severity: ticket}
         annotations:
-          summary: "Lock node {{ $labels.server_address }} does not count toward the quorum"
+          summary: "{{ $labels.job }}: Lock node {{ $labels.server_address }} does not count toward the quorum"
           description: "Locks remain available only while a majority of the nodes can vote."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#locknodedown
       - alert: LockNoQuorum
         expr: |
-          sum(rate(quorumlock_lock_acquire_duration_seconds_count{error_type="no_quorum"}[2m]))
-            / sum(rate(quorumlock_lock_acquire_duration_seconds_count{error_type!="held"}[2m])) > 0.5
-          or 1 - avg(max by (server_address) (quorumlock_lock_node_voting)) >= 0.5
+          sum by (job) (rate(quorumlock_lock_acquire_duration_seconds_count{error_type="no_quorum"}[2m]))
+            / sum by (job) (rate(quorumlock_lock_acquire_duration_seconds_count{error_type!="held"}[2m])) > 0.5
+          or 1 - avg by (job) (max by (job, server_address) (quorumlock_lock_node_voting)) >= 0.5
         for: 1m
         labels: {level: efficiency, severity: page}
         annotations:
-          summary: "Locks cannot be acquired: no quorum"
+          summary: "{{ $labels.job }}: Locks cannot be acquired: no quorum"
           description: "{{ $value | humanizePercentage }} of acquires failed to reach a quorum, or that share of the nodes cannot vote."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#locknoquorum
       - alert: RecordsUnavailable
         expr: |
-          sum(rate(quorumlock_idempotency_claims_total{error_type="unavailable"}[2m]))
-            / sum(rate(quorumlock_idempotency_claims_total[2m])) > 0.5
+          sum by (job) (rate(quorumlock_idempotency_claims_total{error_type="unavailable"}[2m]))
+            / sum by (job) (rate(quorumlock_idempotency_claims_total[2m])) > 0.5
         for: 1m
         labels: {level: efficiency, severity: page}
         annotations:
-          summary: "The idempotency store is unavailable"
+          summary: "{{ $labels.job }}: The idempotency store is unavailable"
           description: "{{ $value | humanizePercentage }} of attempts to claim an idempotency key could not reach the store."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#recordsunavailable
 
@@ -60,45 +61,45 @@ groups:
     rules:
       - alert: LateWritesRefused
         expr: |
-          sum by (quorumlock_resource) (increase(quorumlock_fence_checks_total{error_type="stale"}[1h])) > 3
+          sum by (job, quorumlock_resource) (increase(quorumlock_fence_checks_total{error_type="stale"}[1h])) > 3
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "Stale writes to {{ $labels.quorumlock_resource }} were rejected"
+          summary: "{{ $labels.job }}: Stale writes to {{ $labels.quorumlock_resource }} were rejected"
           description: "{{ $value | humanize }} writes had a stale fencing token in the last hour. They changed no data."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#latewritesrefused
       - alert: LeasesLost
         expr: |
-          sum by (quorumlock_resource) (increase(quorumlock_lock_losses_total[1h])) > 3
+          sum by (job, quorumlock_resource) (increase(quorumlock_lock_losses_total[1h])) > 3
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "Locks on {{ $labels.quorumlock_resource }} were lost while they were held"
+          summary: "{{ $labels.job }}: Locks on {{ $labels.quorumlock_resource }} were lost while they were held"
           description: "{{ $value | humanize }} leases were lost in the last hour. Writes without a fencing token may have conflicted with another holder's writes."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#leaseslost
       - alert: RunsTakenOver
         expr: |
-          sum by (quorumlock_operation) (increase(quorumlock_idempotency_claims_total{quorumlock_idempotency_outcome="takeover"}[1h]))
-            - sum by (quorumlock_operation) (increase(quorumlock_idempotency_reconciliations_total{quorumlock_idempotency_verdict="cannot_tell"}[1h])) > 3
+          sum by (job, quorumlock_operation) (increase(quorumlock_idempotency_claims_total{quorumlock_idempotency_outcome="takeover"}[1h]))
+            - sum by (job, quorumlock_operation) (increase(quorumlock_idempotency_reconciliations_total{quorumlock_idempotency_verdict="cannot_tell"}[1h])) > 3
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "Executions of {{ $labels.quorumlock_operation }} were interrupted and taken over"
+          summary: "{{ $labels.job }}: Executions of {{ $labels.quorumlock_operation }} were interrupted and taken over"
           description: "{{ $value | humanize }} takeovers in the last hour."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#runstakenover
       - alert: KeysMisused
         expr: |
-          sum by (quorumlock_operation) (rate(quorumlock_idempotency_claims_total{quorumlock_idempotency_outcome="mismatch"}[15m]))
-            / sum by (quorumlock_operation) (rate(quorumlock_idempotency_claims_total[15m])) > 0.01
+          sum by (job, quorumlock_operation) (rate(quorumlock_idempotency_claims_total{quorumlock_idempotency_outcome="mismatch"}[15m]))
+            / sum by (job, quorumlock_operation) (rate(quorumlock_idempotency_claims_total[15m])) > 0.01
         for: 15m
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "A client of {{ $labels.quorumlock_operation }} reuses idempotency keys for different requests"
+          summary: "{{ $labels.job }}: A client of {{ $labels.quorumlock_operation }} reuses idempotency keys for different requests"
           description: "{{ $value | humanizePercentage }} of claims had a key that was already used for a different request."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#keysmisused
       - alert: OutcomesUnknown
         expr: |
-          max by (quorumlock_operation) (quorumlock_idempotency_unknown) > 0
+          max by (job, quorumlock_operation) (quorumlock_idempotency_unknown) > 0
         for: 15m
         labels: {level: protection, severity: ticket}
         annotations:
-          summary: "Requests for {{ $labels.quorumlock_operation }} have unknown outcomes"
+          summary: "{{ $labels.job }}: Requests for {{ $labels.quorumlock_operation }} have unknown outcomes"
           description: "{{ $value }} idempotency records must be resolved manually."
           runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#outcomesunknown

@@ -121,6 +121,16 @@ func TestEveryAlertHasRunbook(t *testing.T) {
 	}
 }
 
+func TestEveryAlertNamesJob(t *testing.T) {
+	for _, file := range rules {
+		for _, alert := range strings.Split(read(t, file), "- alert: ")[1:] {
+			if !regexp.MustCompile(`summary: .*\$labels\.job`).MatchString(alert) {
+				t.Errorf("the summary of %s does not name the job", strings.Fields(alert)[0])
+			}
+		}
+	}
+}
+
 // TestAlerts uses promtool to validate the rules and to check that each alert
 // fires only when expected.
 func TestAlerts(t *testing.T) {
@@ -142,7 +152,7 @@ func TestAlerts(t *testing.T) {
 		run("test", "rules", tests)
 		cases := read(t, tests)
 		for _, a := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(read(t, file), -1) {
-			if !strings.Contains(cases, `{alertname="`+a[1]+`"}`) {
+			if !strings.Contains(cases, `{job="shop",alertname="`+a[1]+`"}`) {
 				t.Errorf("%s: no case in %s triggers this alert", a[1], tests)
 			}
 		}

@@ -1,99 +1,117 @@
 # Rule tests for promtool. Each case has 90 healthy minutes without alerts, after which
-# only the alert under test fires. Samples are one minute apart.
+# only the alert under test fires. Samples are one minute apart. Job "other" is a healthy,
+# busier service that must neither hide the alert of job "shop" nor share it.
 rule_files: [../alerts.yml]
 evaluation_interval: 1m
 tests:
   - name: LockWaitLong
     interval: 1m
     input_series:
-      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{quorumlock_resource="stock",le="1"}', values: '0+60x90 5400+0x60'}
-      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{quorumlock_resource="stock",le="2.5"}', values: '0+60x150'}
-      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{quorumlock_resource="stock",le="+Inf"}', values: '0+60x150'}
-      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{quorumlock_resource="stock",error_type="held",le="+Inf"}', values: '0+60x150'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{job="shop",quorumlock_resource="stock",le="1"}', values: '0+60x90 5400+0x60'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{job="shop",quorumlock_resource="stock",le="2.5"}', values: '0+60x150'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{job="shop",quorumlock_resource="stock",le="+Inf"}', values: '0+60x150'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{job="shop",quorumlock_resource="stock",error_type="held",le="+Inf"}', values: '0+60x150'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{job="other",quorumlock_resource="stock",le="1"}', values: '0+100000x150'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{job="other",quorumlock_resource="stock",le="2.5"}', values: '0+100000x150'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_bucket{job="other",quorumlock_resource="stock",le="+Inf"}', values: '0+100000x150'}
     promql_expr_test:
-      - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 90m}
-      - {expr: *firing, eval_time: 120m, exp_samples: [{labels: '{alertname="LockWaitLong"}', value: 1}]}
+      - {expr: &firing 'count by (alertname, job) (ALERTS{alertstate="firing"})', eval_time: 90m}
+      - {expr: *firing, eval_time: 120m, exp_samples: [{labels: '{job="shop",alertname="LockWaitLong"}', value: 1}]}
   - name: LeaseNearlyUsedUp
     interval: 1m
     input_series:
-      - {series: 'quorumlock_lock_release_remaining_seconds_bucket{quorumlock_resource="stock",le="0.1"}', values: '0+1x90 90+10x60'}
-      - {series: 'quorumlock_lock_release_remaining_seconds_count{quorumlock_resource="stock"}', values: '0+60x150'}
+      - {series: 'quorumlock_lock_release_remaining_seconds_bucket{job="shop",quorumlock_resource="stock",le="0.1"}', values: '0+1x90 90+10x60'}
+      - {series: 'quorumlock_lock_release_remaining_seconds_count{job="shop",quorumlock_resource="stock"}', values: '0+60x150'}
+      - {series: 'quorumlock_lock_release_remaining_seconds_bucket{job="other",quorumlock_resource="stock",le="0.1"}', values: '0x150'}
+      - {series: 'quorumlock_lock_release_remaining_seconds_count{job="other",quorumlock_resource="stock"}', values: '0+100000x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 130m, exp_samples: [{labels: '{alertname="LeaseNearlyUsedUp"}', value: 1}]}
+      - {expr: *firing, eval_time: 130m, exp_samples: [{labels: '{job="shop",alertname="LeaseNearlyUsedUp"}', value: 1}]}
   - name: LockNodeDown
     interval: 1m
     input_series:
-      - {series: 'quorumlock_lock_node_voting{server_address="10.0.0.1:6379"}', values: '1x150'}
-      - {series: 'quorumlock_lock_node_voting{server_address="10.0.0.2:6379"}', values: '1x20 0 0 1x67 0x60'}
-      - {series: 'quorumlock_lock_node_voting{server_address="10.0.0.3:6379"}', values: '1x150'}
+      - {series: 'quorumlock_lock_node_voting{job="shop",server_address="10.0.0.1:6379"}', values: '1x150'}
+      - {series: 'quorumlock_lock_node_voting{job="shop",server_address="10.0.0.2:6379"}', values: '1x20 0 0 1x67 0x60'}
+      - {series: 'quorumlock_lock_node_voting{job="shop",server_address="10.0.0.3:6379"}', values: '1x150'}
+      - {series: 'quorumlock_lock_node_voting{job="other",server_address="10.0.0.2:6379"}', values: '1x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 23m}
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 100m, exp_samples: [{labels: '{alertname="LockNodeDown"}', value: 1}]}
+      - {expr: *firing, eval_time: 100m, exp_samples: [{labels: '{job="shop",alertname="LockNodeDown"}', value: 1}]}
   - name: LockNoQuorum, ignoring contention
     interval: 1m
     input_series:
-      - {series: 'quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock"}', values: '0+60x90 5400+0x60'}
-      - {series: 'quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock",error_type="held"}', values: '0+600x150'}
-      - {series: 'quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock",error_type="no_quorum"}', values: '0+1x90 90+60x60'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_count{job="shop",quorumlock_resource="stock"}', values: '0+60x90 5400+0x60'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_count{job="shop",quorumlock_resource="stock",error_type="held"}', values: '0+600x150'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_count{job="shop",quorumlock_resource="stock",error_type="no_quorum"}', values: '0+1x90 90+60x60'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_count{job="other",quorumlock_resource="stock"}', values: '0+100000x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{alertname="LockNoQuorum"}', value: 1}]}
+      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{job="shop",alertname="LockNoQuorum"}', value: 1}]}
   - name: LockNoQuorum, while all acquires are still blocked
     interval: 1m
     input_series:
-      - {series: 'quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock"}', values: '0x150'}
-      - {series: 'quorumlock_lock_node_voting{server_address="10.0.0.1:6379"}', values: '1x150'}
-      - {series: 'quorumlock_lock_node_voting{server_address="10.0.0.2:6379"}', values: '1x90 0x60'}
-      - {series: 'quorumlock_lock_node_voting{server_address="10.0.0.3:6379"}', values: '1x90 0x60'}
+      - {series: 'quorumlock_lock_acquire_duration_seconds_count{job="shop",quorumlock_resource="stock"}', values: '0x150'}
+      - {series: 'quorumlock_lock_node_voting{job="shop",server_address="10.0.0.1:6379"}', values: '1x150'}
+      - {series: 'quorumlock_lock_node_voting{job="shop",server_address="10.0.0.2:6379"}', values: '1x90 0x60'}
+      - {series: 'quorumlock_lock_node_voting{job="shop",server_address="10.0.0.3:6379"}', values: '1x90 0x60'}
+      - {series: 'quorumlock_lock_node_voting{job="other",server_address="10.0.0.2:6379"}', values: '1x150'}
+      - {series: 'quorumlock_lock_node_voting{job="other",server_address="10.0.1.1:6379"}', values: '1x150'}
+      - {series: 'quorumlock_lock_node_voting{job="other",server_address="10.0.1.2:6379"}', values: '1x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 94m, exp_samples: [{labels: '{alertname="LockNoQuorum"}', value: 1}]}
+      - {expr: *firing, eval_time: 94m, exp_samples: [{labels: '{job="shop",alertname="LockNoQuorum"}', value: 1}]}
   - name: RecordsUnavailable
     interval: 1m
     input_series:
-      - {series: 'quorumlock_idempotency_claims_total{quorumlock_operation="orders",quorumlock_idempotency_outcome="created"}', values: '0+60x90 5400+0x60'}
-      - {series: 'quorumlock_idempotency_claims_total{quorumlock_operation="orders",error_type="unavailable"}', values: '0+1x90 90+60x60'}
+      - {series: 'quorumlock_idempotency_claims_total{job="shop",quorumlock_operation="orders",quorumlock_idempotency_outcome="created"}', values: '0+60x90 5400+0x60'}
+      - {series: 'quorumlock_idempotency_claims_total{job="shop",quorumlock_operation="orders",error_type="unavailable"}', values: '0+1x90 90+60x60'}
+      - {series: 'quorumlock_idempotency_claims_total{job="other",quorumlock_operation="orders",quorumlock_idempotency_outcome="created"}', values: '0+100000x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{alertname="RecordsUnavailable"}', value: 1}]}
+      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{job="shop",alertname="RecordsUnavailable"}', value: 1}]}
   - name: LateWritesRefused
     interval: 1m
     input_series:
-      - {series: 'quorumlock_fence_checks_total{quorumlock_resource="stock",error_type="stale"}', values: '0x89 1 2 7x60'}
-      - {series: 'quorumlock_fence_checks_total{quorumlock_resource="stock"}', values: '0+60x150'}
+      - {series: 'quorumlock_fence_checks_total{job="shop",quorumlock_resource="stock",error_type="stale"}', values: '0x89 1 2 7x60'}
+      - {series: 'quorumlock_fence_checks_total{job="shop",quorumlock_resource="stock"}', values: '0+60x150'}
+      - {series: 'quorumlock_fence_checks_total{job="other",quorumlock_resource="stock",error_type="stale"}', values: '0x80 2x70'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{alertname="LateWritesRefused"}', value: 1}]}
+      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{job="shop",alertname="LateWritesRefused"}', value: 1}]}
   - name: LeasesLost
     interval: 1m
     input_series:
-      - {series: 'quorumlock_lock_losses_total{quorumlock_resource="stock"}', values: '0x89 1 2 7x60'}
+      - {series: 'quorumlock_lock_losses_total{job="shop",quorumlock_resource="stock"}', values: '0x89 1 2 7x60'}
+      - {series: 'quorumlock_lock_losses_total{job="other",quorumlock_resource="stock"}', values: '0x80 2x70'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{alertname="LeasesLost"}', value: 1}]}
+      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{job="shop",alertname="LeasesLost"}', value: 1}]}
   - name: RunsTakenOver, ignoring unknown outcomes that every sweep takes over
     interval: 1m
     input_series:
-      - {series: 'quorumlock_idempotency_claims_total{quorumlock_operation="orders",quorumlock_idempotency_outcome="takeover"}', values: '0+1x89 90 91 96+1x60'}
-      - {series: 'quorumlock_idempotency_reconciliations_total{quorumlock_operation="orders",quorumlock_idempotency_verdict="cannot_tell"}', values: '0+1x150'}
+      - {series: 'quorumlock_idempotency_claims_total{job="shop",quorumlock_operation="orders",quorumlock_idempotency_outcome="takeover"}', values: '0+1x89 90 91 96+1x60'}
+      - {series: 'quorumlock_idempotency_reconciliations_total{job="shop",quorumlock_operation="orders",quorumlock_idempotency_verdict="cannot_tell"}', values: '0+1x150'}
+      - {series: 'quorumlock_idempotency_claims_total{job="other",quorumlock_operation="orders",quorumlock_idempotency_outcome="takeover"}', values: '0+10x150'}
+      - {series: 'quorumlock_idempotency_reconciliations_total{job="other",quorumlock_operation="orders",quorumlock_idempotency_verdict="cannot_tell"}', values: '0+11x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{alertname="RunsTakenOver"}', value: 1}]}
+      - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{job="shop",alertname="RunsTakenOver"}', value: 1}]}
   - name: KeysMisused
     interval: 1m
     input_series:
-      - {series: 'quorumlock_idempotency_claims_total{quorumlock_operation="orders",quorumlock_idempotency_outcome="created"}', values: '0+1000x150'}
-      - {series: 'quorumlock_idempotency_claims_total{quorumlock_operation="orders",quorumlock_idempotency_outcome="mismatch"}', values: '0+1x90 90+50x60'}
+      - {series: 'quorumlock_idempotency_claims_total{job="shop",quorumlock_operation="orders",quorumlock_idempotency_outcome="created"}', values: '0+1000x150'}
+      - {series: 'quorumlock_idempotency_claims_total{job="shop",quorumlock_operation="orders",quorumlock_idempotency_outcome="mismatch"}', values: '0+1x90 90+50x60'}
+      - {series: 'quorumlock_idempotency_claims_total{job="other",quorumlock_operation="orders",quorumlock_idempotency_outcome="created"}', values: '0+100000x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 130m, exp_samples: [{labels: '{alertname="KeysMisused"}', value: 1}]}
+      - {expr: *firing, eval_time: 130m, exp_samples: [{labels: '{job="shop",alertname="KeysMisused"}', value: 1}]}
   - name: OutcomesUnknown
     interval: 1m
     input_series:
-      - {series: 'quorumlock_idempotency_unknown{quorumlock_operation="orders"}', values: '0x20 1x5 0x64 1x60'}
+      - {series: 'quorumlock_idempotency_unknown{job="shop",quorumlock_operation="orders"}', values: '0x20 1x5 0x64 1x60'}
+      - {series: 'quorumlock_idempotency_unknown{job="other",quorumlock_operation="orders"}', values: '0x150'}
     promql_expr_test:
       - {expr: *firing, eval_time: 26m}
       - {expr: *firing, eval_time: 90m}
-      - {expr: *firing, eval_time: 110m, exp_samples: [{labels: '{alertname="OutcomesUnknown"}', value: 1}]}
+      - {expr: *firing, eval_time: 110m, exp_samples: [{labels: '{job="shop",alertname="OutcomesUnknown"}', value: 1}]}

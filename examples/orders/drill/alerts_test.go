@@ -181,9 +181,12 @@ func (p monitoring) ask(query string) (found []map[string]string) {
 }
 
 // firing returns the sorted names of the firing alerts whose level matches the
-// regular expression levels.
+// regular expression levels. Every such alert must name the shop's job.
 func (p monitoring) firing(levels string) (names []string) {
-	for _, a := range p.ask(`count by (alertname) (ALERTS{alertstate="firing", level=~"` + levels + `"})`) {
+	for _, a := range p.ask(`count by (alertname, job) (ALERTS{alertstate="firing", level=~"` + levels + `"})`) {
+		if a["job"] != "orders" {
+			failf("alert %s has job %q, want orders", a["alertname"], a["job"])
+		}
 		names = append(names, a["alertname"])
 	}
 	slices.Sort(names)

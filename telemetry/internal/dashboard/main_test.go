@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -18,6 +21,22 @@ func TestDashboardsAreUpToDate(t *testing.T) {
 		}
 		if kept, err := os.ReadFile(filepath.Join(root, name)); err != nil || !bytes.Equal(kept, want) {
 			t.Errorf("%s is out of date: go run ./telemetry/internal/dashboard (%v)", name, err)
+		}
+	}
+}
+
+// A query that aggregates across jobs lets a healthy job hide another's problem.
+func TestQueriesKeepJobsApart(t *testing.T) {
+	aggregation := regexp.MustCompile(`\b(?:sum|min|max|avg|count) ?(?:by \(([^)]*)\) )?\(`)
+	for _, r := range slices.Concat(library, orders) {
+		for _, p := range r.panels {
+			for _, q := range p.queries {
+				for _, by := range aggregation.FindAllStringSubmatch(q.expr, -1) {
+					if !slices.Contains(strings.Split(by[1], ", "), "job") {
+						t.Errorf("%s: %q does not group by job", p.title, by[0])
+					}
+				}
+			}
 		}
 	}
 }

@@ -1,5 +1,7 @@
 package main
 
+import "strings"
+
 // A panel defines a dashboard panel. In its queries, JOB expands to a matcher
 // for the selected jobs and RATE to Grafana's rate interval.
 type panel struct {
@@ -16,30 +18,30 @@ type row struct {
 	panels []panel
 }
 
-// quantiles returns p50 and p99 queries for a histogram, grouped by the given
-// label. The more parameter holds additional label matchers.
+// quantiles returns p50 and p99 queries for a histogram, grouped by job and the
+// given labels. The more parameter holds additional label matchers.
 func quantiles(metric, more, by string) []query {
 	of := func(q string) query {
-		return query{"histogram_quantile(" + q + ", sum by (le, " + by + ") (rate(" + metric + "_bucket{JOB" + more + "}[RATE])))", "p" + q[2:] + " {{" + by + "}}"}
+		return query{"histogram_quantile(" + q + ", sum by (job, le, " + by + ") (rate(" + metric + "_bucket{JOB" + more + "}[RATE])))", "{{job}} p" + q[2:] + " {{" + strings.ReplaceAll(by, ", ", "}} {{") + "}}"}
 	}
 	return []query{of("0.50"), of("0.99")}
 }
 
-// rate returns a query for the per-second rate of a counter, grouped by the
-// given labels.
+// rate returns a query for the per-second rate of a counter, grouped by job and
+// the given labels.
 func rate(metric, by, legend string) []query {
-	return []query{{"sum by (" + by + ") (rate(" + metric + "{JOB}[RATE]))", legend}}
+	return []query{{"sum by (job, " + by + ") (rate(" + metric + "{JOB}[RATE]))", "{{job}} " + legend}}
 }
 
 var library = []row{
 	{"Health", []panel{
-		{"Non-voting nodes", "short", []query{{`count(min by (server_address) (quorumlock_lock_node_voting{JOB}) == 0) or vector(0)`, ""}},
+		{"Non-voting nodes", "short", []query{{`sum by (job) (1 - min by (job, server_address) (quorumlock_lock_node_voting{JOB})) or on () vector(0)`, "{{job}}"}},
 			"Nodes that do not count toward the quorum. Acquiring a lock requires a majority of all nodes.", true},
-		{"Stale writes rejected, 1 h", "short", []query{{`sum(increase(quorumlock_fence_checks_total{JOB, error_type="stale"}[1h]))`, ""}},
+		{"Stale writes rejected, 1 h", "short", []query{{`sum by (job) (increase(quorumlock_fence_checks_total{JOB, error_type="stale"}[1h]))`, "{{job}}"}},
 			"Writes rejected for a stale fencing token, typically because the holder was paused until its lease expired.", true},
-		{"Leases lost, 1 h", "short", []query{{`sum(increase(quorumlock_lock_losses_total{JOB}[1h]))`, ""}},
+		{"Leases lost, 1 h", "short", []query{{`sum by (job) (increase(quorumlock_lock_losses_total{JOB}[1h]))`, "{{job}}"}},
 			"Leases lost before the holder finished its work.", true},
-		{"Unknown outcomes", "short", []query{{`sum(max by (quorumlock_operation) (quorumlock_idempotency_unknown{JOB})) or vector(0)`, ""}},
+		{"Unknown outcomes", "short", []query{{`sum by (job) (max by (job, quorumlock_operation) (quorumlock_idempotency_unknown{JOB})) or on () vector(0)`, "{{job}}"}},
 			"Interrupted requests that an operator must investigate and resolve.", true},
 	}},
 	{"Lock", []panel{
@@ -49,9 +51,9 @@ var library = []row{
 			"Unlabeled: success. held: contention. no_quorum: a node outage. too_slow: an overloaded node.", false},
 		{"Hold time", "s", quantiles("quorumlock_lock_hold_duration_seconds", "", "quorumlock_resource"),
 			"Time spent holding a lock. Leases that are not renewed are lost as this approaches the TTL.", false},
-		{"Releases with less than 0.1 s left", "percentunit", []query{{`sum by (quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_bucket{JOB, le="0.1"}[RATE])) / sum by (quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_count{JOB}[RATE]))`, "{{quorumlock_resource}}"}},
+		{"Releases with less than 0.1 s left", "percentunit", []query{{`sum by (job, quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_bucket{JOB, le="0.1"}[RATE])) / sum by (job, quorumlock_resource) (rate(quorumlock_lock_release_remaining_seconds_count{JOB}[RATE]))`, "{{job}} {{quorumlock_resource}}"}},
 			"These leases nearly expired. Increase the TTL or renew the lease.", false},
-		{"Active leases", "short", []query{{`sum by (quorumlock_resource) (quorumlock_lock_active{JOB})`, "{{quorumlock_resource}}"}},
+		{"Active leases", "short", []query{{`sum by (job, quorumlock_resource) (quorumlock_lock_active{JOB})`, "{{job}} {{quorumlock_resource}}"}},
 			"A count that never falls indicates a lease that is never released.", false},
 		{"Renewals by result", "ops", rate("quorumlock_lock_renewals_total", "error_type", "{{error_type}}"),
 			"Unlabeled: success. Failed renewals are retried until the lease is lost.", false},
@@ -70,21 +72,21 @@ var library = []row{
 
 var orders = []row{
 	{"Health", []panel{
-		{"Invariant violations", "short", []query{{`sum(max by (invariant) (orders_invariant_violations{JOB}))`, ""}},
+		{"Invariant violations", "short", []query{{`sum by (job) (max by (job, invariant) (orders_invariant_violations{JOB}))`, "{{job}}"}},
 			"If nonzero, stop writes and find the write that bypassed the constraints.", true},
-		{"Time since last invariant check", "s", []query{{`time() - max(orders_invariant_checked_seconds{JOB})`, ""}},
+		{"Time since last invariant check", "s", []query{{`time() - max by (job) (orders_invariant_checked_seconds{JOB})`, "{{job}}"}},
 			"Checks run every 10 s. If they stop, violations go undetected.", false},
 	}},
 	{"Orders", []panel{
-		{"Latency by status", "s", quantiles("http_server_request_duration_seconds", "", "http_response_status_code"),
+		{"Latency by route and status", "s", quantiles("http_server_request_duration_seconds", "", "http_route, http_response_status_code"),
 			"Compare with lock acquire latency.", false},
 		{"Placements by outcome", "ops", rate("orders_placements_total", "outcome", "{{outcome}}"),
 			"duplicate: caught only by the unique constraint. unlocked: placed without a lock, relying on the database alone.", false},
 		{"Payments by outcome", "ops", rate("orders_payments_total", "outcome", "{{outcome}}"),
 			"unanswered: the payment provider did not respond. The payment is retried with the same ID.", false},
-		{"Age of oldest pending payment", "s", []query{{`max(orders_paying_age_seconds{JOB})`, "age"}},
+		{"Age of oldest pending payment", "s", []query{{`max by (job) (orders_paying_age_seconds{JOB})`, "{{job}}"}},
 			"Increases while the payment provider is unreachable.", false},
-		{"Voting nodes", "short", []query{{`min by (server_address) (quorumlock_lock_node_voting{JOB})`, "{{server_address}}"}},
+		{"Voting nodes", "short", []query{{`min by (job, server_address) (quorumlock_lock_node_voting{JOB})`, "{{job}} {{server_address}}"}},
 			"1 if the node counts toward the quorum. Use it to correlate node outages with request latency and errors.", false},
 	}},
 }
