@@ -1,12 +1,19 @@
 package telemetry_test
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/telemetry"
 )
 
 func read(t *testing.T, name string) string {
@@ -67,6 +74,34 @@ func TestREADMEListsExportedMetrics(t *testing.T) {
 	}
 }
 
+// The README's classes must match the default operation names of
+// httpguard.Idempotent.
+func TestREADMEExampleLabelsHTTPClaims(t *testing.T) {
+	class := regexp.MustCompile(`Operations: \[\]string\{"([^"]+)"`).FindStringSubmatch(read(t, "README.md"))
+	if class == nil {
+		t.Fatal("the example does not set Operations")
+	}
+	w := newFixture(t, telemetry.Config{Operations: class[1:]})
+	guard, err := idempotency.New(newStore(), idempotency.Config{Trace: w.Idempotency()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	idempotent, err := httpguard.Idempotent(guard, httpguard.IdempotentConfig{Principal: func(*http.Request) string { return "u1" }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	handler := idempotent(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) { out.WriteHeader(http.StatusCreated) }))
+	for _, path := range []string{"/orders", "/orders/42/cancel"} {
+		r := httptest.NewRequestWithContext(t.Context(), "POST", path, nil)
+		r.Header.Set("Idempotency-Key", "req-001")
+		handler.ServeHTTP(httptest.NewRecorder(), r)
+	}
+	want := fmt.Sprintf(`quorumlock_idempotency_claims_total{quorumlock_idempotency_outcome="created",quorumlock_operation=%q} 2`, class[1])
+	if !slices.Contains(w.series(), want) {
+		t.Errorf("missing series %s", want)
+	}
+}
+
 var rules = []string{"alerts.yml", "../examples/orders/alerts.yml"}
 
 // Every alert must link to its own section of the README.
@@ -81,6 +116,16 @@ func TestEveryAlertHasRunbook(t *testing.T) {
 		for _, a := range alerts {
 			if !strings.Contains(page, "\n### "+a[1]+"\n") || !strings.Contains(text, "telemetry/README.md#"+strings.ToLower(a[1])+"\n") {
 				t.Errorf("%s: missing README.md section or runbook link", a[1])
+			}
+		}
+	}
+}
+
+func TestEveryAlertNamesJob(t *testing.T) {
+	for _, file := range rules {
+		for _, alert := range strings.Split(read(t, file), "- alert: ")[1:] {
+			if !regexp.MustCompile(`summary: .*\$labels\.job`).MatchString(alert) {
+				t.Errorf("the summary of %s does not name the job", strings.Fields(alert)[0])
 			}
 		}
 	}
@@ -107,7 +152,7 @@ func TestAlerts(t *testing.T) {
 		run("test", "rules", tests)
 		cases := read(t, tests)
 		for _, a := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(read(t, file), -1) {
-			if !strings.Contains(cases, `{alertname="`+a[1]+`"}`) {
+			if !strings.Contains(cases, `{job="shop",alertname="`+a[1]+`"}`) {
 				t.Errorf("%s: no case in %s triggers this alert", a[1], tests)
 			}
 		}
