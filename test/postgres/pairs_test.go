@@ -25,7 +25,7 @@ func TestMisboundArgumentsLeaveRecordUnchanged(t *testing.T) {
 	want, err := s.Get(t.Context(), order)
 	must(t, err)
 
-	key, token, lease, retention, response := order.String(), string(owner), 15_000_000, 86_400_000_000, []byte("o1001")
+	key, token, lease, retention, response := order.String(), string(owner), 15_000_000, int64(86_400_000_000), []byte("o1001")
 	arguments := map[string][]any{
 		"claim":      {key, string(printOfX), token, "host/1", lease, retention, "{v1:x}"},
 		"complete":   {key, token, response, retention, string(printOfX), 1, nil},
