@@ -68,7 +68,8 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 // shorter transaction can be retried, but a longer one fails every time. For
 // such a transaction, use READ COMMITTED, or set Lease to four times
 // [idempotency.Config.ExecTimeout] so that the execution ends before the first
-// renewal. A longer lease also delays the takeover after a crash.
+// renewal. A longer lease also delays the takeover after a crash. Other
+// serialization failures, in CompleteTx or the commit, can be retried as usual.
 func (s *Store) CompleteTx(ctx context.Context, tx *sql.Tx, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
 	err := checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
