@@ -41,7 +41,7 @@ type Site struct {
 // A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be
 // called concurrently.
 type Trace struct {
-	Renewed func(key string, err error) // called after each renewal attempt; key excludes Site.Prefix
+	Renewed func(key string, err error) // called after each renewal attempt that no release interrupts; key excludes Site.Prefix
 	Lost    func()                      // called when a lease ends without being released
 }
 
@@ -105,7 +105,7 @@ func Version(module string) string {
 }
 
 // All lists the supported libraries, starting with quorumlock.
-var All = []Lock{quorumLock, fencedLock, redsyncLock, redislockLock, rueidisLock, redsyncFailFastLock}
+var All = []Lock{quorumLock, fencedLock, redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock, rueidisDefaultLock}
 
 // Named returns the entry of [All] with the given name and reports whether it
 // exists.

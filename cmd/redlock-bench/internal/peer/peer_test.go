@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,16 +19,7 @@ func TestEveryLockLocks(t *testing.T) {
 	redisproc.Require(t)
 	for _, l := range All {
 		t.Run(l.Name, func(t *testing.T) {
-			var site Site
-			for range 3 {
-				s, err := redisproc.Start(t.Context(), redisproc.Options{})
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Cleanup(func() { s.Close() })
-				site.URLs = append(site.URLs, "redis://"+s.Addr())
-			}
-			site.Prefix, site.Fresh = "test:", true
+			site := Site{URLs: startNodes(t, 3), Prefix: "test:", Fresh: true}
 			mine, theirs := open(t, l, site), open(t, l, site)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -66,6 +58,49 @@ func TestEveryLockLocks(t *testing.T) {
 	}
 }
 
+// Third-party defaults cannot be queried, so compare the reported TTL and number
+// of keys with what the node stores.
+func TestSetupMatchesStoredKeys(t *testing.T) {
+	redisproc.Require(t)
+	urls := startNodes(t, 1)
+	node := redis.NewClient(&redis.Options{Addr: strings.TrimPrefix(urls[0], "redis://")})
+	defer node.Close()
+	reportedTTL := regexp.MustCompile(`(?:TTL|expiry|validity) (\d+s)`)
+	for name, majority := range map[string]int{"quorumlock": 1, "redsync": 1, "redislock": 1, "rueidislock": 1, "rueidislock-default": 2} {
+		t.Run(name, func(t *testing.T) {
+			l, _ := Named(name)
+			match := reportedTTL.FindStringSubmatch(l.Setup)
+			if match == nil {
+				t.Fatalf("no TTL in %q", l.Setup)
+			}
+			ttl, _ := time.ParseDuration(match[1])
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			locker := open(t, l, Site{URLs: urls, Prefix: name + ":", Fresh: true})
+			began := time.Now()
+			_, err := locker.Acquire(ctx, "k")
+			if hung(t, ctx, l) {
+				return
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			keys, err := node.Keys(t.Context(), name+":*").Result()
+			if err != nil || len(keys) < majority || len(keys) > 2*majority-1 {
+				t.Fatalf("got keys %q and error %v, want a majority of %d keys", keys, err, 2*majority-1)
+			}
+			var left time.Duration
+			for _, key := range keys {
+				left = max(left, node.PTTL(t.Context(), key).Val())
+			}
+			const rounding = 5 * time.Millisecond
+			if left > ttl+rounding || left < ttl-time.Since(began)-rounding {
+				t.Errorf("key expires in %v, but the reported TTL is %v", left, ttl)
+			}
+		})
+	}
+}
+
 // hung reports whether l is a third-party library and ctx has expired. A hang
 // in such a library is logged and does not fail the test.
 func hung(t *testing.T, ctx context.Context, l Lock) bool {
@@ -98,6 +133,20 @@ func holders(t *testing.T, urls []string) (on []int) {
 	return on
 }
 
+// startNodes starts n servers and returns their URLs.
+func startNodes(t *testing.T, n int) (urls []string) {
+	t.Helper()
+	for range n {
+		s, err := redisproc.Start(t.Context(), redisproc.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { s.Close() })
+		urls = append(urls, "redis://"+s.Addr())
+	}
+	return urls
+}
+
 func open(t *testing.T, l Lock, s Site) Locker {
 	t.Helper()
 	locker, err := l.Open(s)
@@ -115,8 +164,8 @@ func TestEveryLockHasMetadata(t *testing.T) {
 			t.Errorf("incomplete or duplicate entry: %+v", l)
 		}
 		seen[l.Name] = true
-		if l.Single != strings.Contains(l.Title, "one node") {
-			t.Errorf("%s: title must mention one node if and only if Single is true", l.Title)
+		if l.Single != strings.Contains(l.Title+l.Setup, "one node") {
+			t.Errorf("%s: title or setup must mention one node if and only if Single is true", l.Title)
 		}
 		if got, known := Named(l.Name); !known || got.Title != l.Title {
 			t.Errorf("Named(%q) did not return the library", l.Name)

@@ -1,16 +1,26 @@
 package peer
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
+// The library's defaults. They are passed explicitly, so that the reported
+// settings are the ones in use.
+const (
+	quorumTTL         = 10 * time.Second
+	quorumNodeTimeout = 500 * time.Millisecond
+)
+
 var quorumLock = Lock{
 	Name: "quorumlock", Title: "quorumlock", Module: "github.com/quorumlock/quorumlock", Renews: true,
-	Setup: "defaults: TTL 10 s, NodeTimeout 500 ms. DurableNodes skips the quarantine of servers that this program starts.",
+	Setup: fmt.Sprintf("defaults: TTL %v, NodeTimeout %v. DurableNodes skips the quarantine of servers that this program starts.", quorumTTL, quorumNodeTimeout),
 	Does: []string{
 		"a quorum of nodes",
 		"no delay from a dead or hung minority",
@@ -32,7 +42,8 @@ var fencedLock = Lock{
 
 func openQuorum(s Site, fenced bool) (Locker, error) {
 	return Dial(s.URLs, redlock.Config{
-		TTL:          s.TTL,
+		TTL:          cmp.Or(s.TTL, quorumTTL),
+		NodeTimeout:  quorumNodeTimeout,
 		Fenced:       fenced,
 		KeyPrefix:    s.Prefix,
 		DurableNodes: s.Fresh,
@@ -78,7 +89,12 @@ func orNil(l *redlock.Lease, err error) (Lease, error) {
 func (t Trace) redlock() *redlock.Trace {
 	var to redlock.Trace
 	if t.Renewed != nil {
-		to.Extended = func(e redlock.ExtendEvent) { t.Renewed(e.Key, e.Err) }
+		to.Extended = func(e redlock.ExtendEvent) {
+			// Release cancels a renewal in flight, which is not a failure.
+			if !errors.Is(e.Err, redlock.ErrReleased) {
+				t.Renewed(e.Key, e.Err)
+			}
+		}
 	}
 	if t.Lost != nil {
 		to.Lost = func(redlock.LostEvent) { t.Lost() }

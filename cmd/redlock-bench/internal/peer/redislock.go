@@ -3,19 +3,23 @@ package peer
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/bsm/redislock"
 	"github.com/redis/go-redis/v9"
 )
 
-// redislockRetry is the delay between redislock's attempts. By default,
-// redislock does not retry.
-const redislockRetry = 5 * time.Millisecond
+// redislock has no default TTL, and by default does not retry.
+const (
+	redislockTTL   = 10 * time.Second
+	redislockRetry = 5 * time.Millisecond // delay between attempts
+)
 
 var redislockLock = Lock{
 	Name: "redislock", Title: "redislock, one node", Module: "github.com/bsm/redislock", Single: true,
-	Setup: "TTL 10 s, retries every 5 ms (neither has a default); a default go-redis client",
+	Setup: fmt.Sprintf("TTL %v (no default); retries every %v (default: never, so it cannot wait for a lock); a default go-redis client", redislockTTL, redislockRetry),
 	Does:  []string{"a lock on a single node"},
 	DoesNot: []string{
 		"tolerance of node failure", "fencing tokens", "renewal", "loss notification", "fairness",
@@ -38,7 +42,7 @@ func openRedislock(s Site) (Locker, error) {
 	}
 	c := redis.NewClient(opts)
 	return &redislockLocker{
-		Client: redislock.New(c), redis: c, prefix: s.Prefix, ttl: cmp.Or(s.TTL, 10*time.Second),
+		Client: redislock.New(c), redis: c, prefix: s.Prefix, ttl: cmp.Or(s.TTL, redislockTTL),
 		options: &redislock.Options{RetryStrategy: redislock.LinearBackoff(redislockRetry)},
 	}, nil
 }
@@ -51,7 +55,7 @@ func (l *redislockLocker) Acquire(ctx context.Context, key string) (Lease, error
 		if err == nil {
 			return lock, nil
 		}
-		if ctx.Err() != nil || err != context.DeadlineExceeded {
+		if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return nil, err
 		}
 	}

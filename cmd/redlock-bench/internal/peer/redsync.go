@@ -12,7 +12,7 @@ import (
 
 var redsyncLock = Lock{
 	Name: "redsync", Title: "redsync", Module: "github.com/go-redsync/redsync/v4",
-	Setup: "defaults: expiry 8 s, 32 attempts 50-250 ms apart, repeated until acquired; a default go-redis client per node",
+	Setup: "defaults: expiry 8s, 32 attempts 50-250ms apart, repeated until acquired; a default go-redis client per node",
 	Does:  []string{"a quorum of nodes"},
 	DoesNot: []string{
 		"fencing tokens", "renewal", "loss notification", "fairness", "a timeout for Unlock",

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -15,26 +16,37 @@ import (
 // documentation and author recommend raising the value.
 const rueidisTimeout = time.Second
 
+// rueidisTuned holds the options that differ from rueidislock's defaults.
+var rueidisTuned = rueidislock.LockerOption{KeyMajority: 1, NoLoopTracking: true, TryNextAfter: rueidisTimeout}
+
 var rueidisLock = Lock{
 	Name: "rueidislock", Title: "rueidislock, one node", Module: "github.com/redis/rueidis", Single: true,
-	Setup: "defaults: validity 5 s. KeyMajority 1 and NoLoopTracking, as its README recommends for one server; TryNextAfter 1 s instead of 20 ms, for busy machines. Uses the rueidis client.",
-	Does:  []string{"a lock on a single node", "renewal", "loss notification from the node", "release notification for waiters"},
+	Setup: fmt.Sprintf("validity 5s. Three changed options: KeyMajority %d (default 2: a majority of three keys) and NoLoopTracking %t (default false), "+
+		"as its README recommends for one server; TryNextAfter %v (default 20ms), for busy machines. Uses the rueidis client.",
+		rueidisTuned.KeyMajority, rueidisTuned.NoLoopTracking, rueidisTuned.TryNextAfter),
+	Does: []string{"a lock on a single node", "renewal", "loss notification from the node", "release notification for waiters"},
 	DoesNot: []string{
 		"tolerance of node failure", "fencing tokens", "fairness", "reporting of release errors",
 	},
-	open: openRueidis,
+	open: func(s Site) (Locker, error) { return openRueidis(s, rueidisTuned) },
+}
+
+var rueidisDefaultLock = Lock{
+	Name: "rueidislock-default", Title: "rueidislock, defaults", Module: rueidisLock.Module, Single: true,
+	Setup: "defaults: validity 5s, a majority of three keys. All three are on one node, because only Redis Cluster can spread them.",
+	Does:  rueidisLock.Does, DoesNot: rueidisLock.DoesNot,
+	open: func(s Site) (Locker, error) { return openRueidis(s, rueidislock.LockerOption{}) },
 }
 
 type rueidisLocker struct{ rueidislock.Locker }
 
-func openRueidis(s Site) (Locker, error) {
-	opts, err := rueidis.ParseURL(s.URLs[0])
+func openRueidis(s Site, o rueidislock.LockerOption) (Locker, error) {
+	client, err := rueidis.ParseURL(s.URLs[0])
 	if err != nil {
 		return nil, err
 	}
-	l, err := rueidislock.NewLocker(rueidislock.LockerOption{
-		ClientOption: opts, KeyPrefix: s.Prefix, KeyValidity: s.TTL, KeyMajority: 1, NoLoopTracking: true, TryNextAfter: rueidisTimeout,
-	})
+	o.ClientOption, o.KeyPrefix, o.KeyValidity = client, s.Prefix, s.TTL
+	l, err := rueidislock.NewLocker(o)
 	if err != nil {
 		return nil, err
 	}
