@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"sync"
@@ -14,21 +15,24 @@ import (
 
 // renewals records renewal intervals, failed renewals and lost leases.
 type renewals struct {
-	lost, failed atomic.Int64
+	lost atomic.Int64
 
-	mu        sync.Mutex // guards last and intervals
-	last      map[string]time.Time
-	intervals load.Durations // not recorded while the histogram is nil
+	mu         sync.Mutex // guards the fields below
+	last       map[string]time.Time
+	intervals  load.Durations // not recorded while the histogram is nil
+	failed     int64
+	firstError string
 }
 
 func (r *renewals) renewed(key string, err error) {
-	if err != nil {
-		r.failed.Add(1)
-		return
-	}
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if err != nil {
+		r.failed++
+		r.firstError = cmp.Or(r.firstError, err.Error())
+		return
+	}
 	if before, is := r.last[key]; is && r.intervals.Histogram != nil {
 		r.intervals.Add(now.Sub(before))
 	}
@@ -43,6 +47,13 @@ func (r *renewals) count(to load.Durations) load.Durations {
 	from := r.intervals
 	r.intervals = to
 	return from
+}
+
+// failures returns the number of failed renewals and the first one's error.
+func (r *renewals) failures() (int64, string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failed, r.firstError
 }
 
 // keepAlive acquires t.Leases leases, one per worker, and measures their
@@ -77,7 +88,8 @@ func (t task) keepAlive(ctx context.Context, lock peer.Lock, m meter) (lockers [
 	f.Cut = c.Stop(stopTimeout)
 
 	took, renewed := (to.at - from.at).Seconds(), intervals.TotalCount()
-	f.Seconds, f.Cycles, f.Rate, f.Failed = took, renewed, float64(renewed)/took, r.failed.Load()
+	f.Seconds, f.Cycles, f.Rate = took, renewed, float64(renewed)/took
+	f.Failed, f.FirstError = r.failures()
 	f.Cost, f.Others = costOf(from, to, renewed), othersOf(from, to)
 	f.Alive = part{
 		"leases": t.Leases, "ttl_s": t.TTL.Seconds(), "watched_s": took, "renewals": renewed, "failed_renewals": f.Failed, "lost": r.lost.Load(),

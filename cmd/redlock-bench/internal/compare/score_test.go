@@ -96,8 +96,9 @@ func TestColumnsAndTargetsUseKnownMetrics(t *testing.T) {
 		Fault: part{
 			"healthy": interval{Acquire: l}, "faulty": interval{Acquire: l}, "faulty_over_healthy_rate": 1, "faulty_over_healthy_acquire_p99": 1,
 			"longest_call_ms": 1, "unfinished": 1, "goroutines_more": 1,
+			"after": interval{}, "goroutines_before": 1, "goroutines_at_end_of_fault": 1,
 		},
-		Alive: part{"planned_interval_s": 1, "interval_longest_s": 1, "lost": 1, "client_cores": 1, "heap_bytes_per_lease": 1},
+		Alive: part{"ttl_s": 1, "planned_interval_s": 1, "interval_longest_s": 1, "lost": 1, "client_cores": 1, "heap_bytes_per_lease": 1},
 	}
 	known := f.metrics()
 	for _, a := range fromPages[[]aim]("aims.json") {
