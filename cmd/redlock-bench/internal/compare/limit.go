@@ -1,14 +1,15 @@
 package compare
 
 import (
+	"bytes"
 	"context"
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"os/exec"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
@@ -63,7 +64,7 @@ func (sc scenario) limit(ctx context.Context, c *cluster.Cluster, prefix string)
 // commandRate returns a node's throughput for command in requests per second.
 // It increases the number of requests until a run lasts at least a quarter of
 // sc.Length.
-func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, command []string) (rate float64, err error) {
+func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, command []string) (float64, error) {
 	u, err := url.Parse(nodeURL)
 	if err != nil || u.Scheme != "redis" || u.User != nil || u.Port() == "" {
 		return 0, fmt.Errorf("cannot run %s on %s: want redis://HOST:PORT without credentials", benchmark, cli.RedactURL(nodeURL))
@@ -78,15 +79,23 @@ func (sc scenario) commandRate(ctx context.Context, program, nodeURL string, com
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", benchmark, err)
 		}
-		lines, err := csv.NewReader(strings.NewReader(string(out))).ReadAll()
-		if err == nil {
-			rate, err = strconv.ParseFloat(lines[len(lines)-1][1], 64)
-		}
-		if err != nil || rate <= 0 {
+		rate, ok := parseRate(out)
+		if !ok {
 			return 0, fmt.Errorf("%s: unexpected output %.100q", benchmark, out)
 		}
 		if time.Since(began) >= sc.Length/4 {
 			return rate, nil
 		}
 	}
+}
+
+// parseRate returns the requests per second in redis-benchmark's CSV output, and
+// reports whether it found a positive, finite number.
+func parseRate(out []byte) (rate float64, ok bool) {
+	lines, err := csv.NewReader(bytes.NewReader(out)).ReadAll()
+	if err != nil || len(lines) == 0 || len(lines[len(lines)-1]) < 2 {
+		return 0, false
+	}
+	rate, err = strconv.ParseFloat(lines[len(lines)-1][1], 64)
+	return rate, err == nil && rate > 0 && !math.IsInf(rate, 1)
 }
