@@ -51,7 +51,11 @@ func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err e
 	case cli.KindRemote:
 		c.URLs = set.URLs
 	case cli.KindCompose:
-		c.Nodes, err = nodes.Composed(ctx, set.Project)
+		composed, err := nodes.Composed(ctx, set.Project)
+		for _, n := range composed {
+			c.addNode(ctx, n)
+		}
+		return c, err
 	case cli.KindEmbedded:
 		c.ClockLead = embedded.Tick
 		for range set.Count {
@@ -67,14 +71,16 @@ func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err e
 			if err != nil {
 				return c, fmt.Errorf("node %d of %d: %w", i+1, set.Count, err)
 			}
-			c.Nodes = append(c.Nodes, n)
+			c.addNode(ctx, n)
 		}
 	}
-	for _, n := range c.Nodes {
-		c.URLs = append(c.URLs, "redis://"+n.Addr())
-		c.stop = append(c.stop, func() error { return n.Close(context.WithoutCancel(ctx)) })
-	}
-	return c, err
+	return c, nil
+}
+
+// addNode adds n to the cluster, which then closes it even if ctx is canceled.
+func (c *Cluster) addNode(ctx context.Context, n *nodes.Node) {
+	c.Nodes, c.URLs = append(c.Nodes, n), append(c.URLs, "redis://"+n.Addr())
+	c.stop = append(c.stop, func() error { return n.Close(context.WithoutCancel(ctx)) })
 }
 
 // Close stops the nodes and proxies that this process started.

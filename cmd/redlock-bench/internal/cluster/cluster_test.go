@@ -2,8 +2,15 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
 func TestCheckUsableRejectsExistingKeys(t *testing.T) {
@@ -21,5 +28,35 @@ func TestRunNeedsAMajorityOfNodes(t *testing.T) {
 	err := CheckUsable([]NodeState{{}, down, down})
 	if err == nil || !strings.Contains(err.Error(), "1 of 3 nodes reachable, need 2\nredis://c: connection refused") {
 		t.Errorf("one of three: %v", err)
+	}
+}
+
+func TestFailedStartStopsEarlierNodes(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("requires a shell")
+	}
+	redisproc.Require(t)
+	server, err := redisproc.Find()
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The script deletes itself, so the second node cannot start.
+	script := filepath.Join(t.TempDir(), "server")
+	if err := os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nrm \"$0\"\nexec %q \"$@\"\n", server), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("REDIS_SERVER", script)
+	c, err := Start(t.Context(), cli.NodeSet{Kind: cli.KindSpawn, Count: 2}, false)
+	if err == nil || !strings.Contains(err.Error(), "node 2 of 2") {
+		t.Fatalf("error %v, want one about node 2 of 2", err)
+	}
+	first, err := NewClient("redis://" + c.Nodes[0].Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	if first.Ping(t.Context()).Err() == nil {
+		c.Nodes[0].Close(t.Context())
+		t.Error("node 1 is still running")
 	}
 }
