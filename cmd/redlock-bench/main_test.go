@@ -72,6 +72,8 @@ func TestCommands(t *testing.T) {
 		stderr string // expected substring
 	}{
 		{"version", 0, "redlock-bench ", ""},
+		{"--version", 0, "redlock-bench ", ""},
+		{"-version", 0, "redlock-bench ", ""},
 		{"version -h", 0, "Usage: redlock-bench version", ""},
 		{"help", 0, "Usage: redlock-bench [command]", ""},
 		{"help -h", 0, "Usage: redlock-bench [command]", ""},
