@@ -181,11 +181,14 @@ type Summary struct {
 	Failures                map[string]int64 // has an entry for each of FailureNames
 	// Durations of successful cycles. Acquire and Cycle count from the scheduled start.
 	Acquire, Hold, Release, Cycle Durations
+	// Durations of the last call of failed cycles. FailedAcquire counts from the scheduled start.
+	FailedAcquire, FailedRelease Durations
 }
 
-// Summarize counts cycles by result and collects the durations of the successful ones.
+// Summarize counts cycles by result and collects their durations, except for interrupted cycles.
 func Summarize(cycles iter.Seq2[int, Cycle]) Summary {
 	t := Summary{Failures: make(map[string]int64), Acquire: NewDurations(), Hold: NewDurations(), Release: NewDurations(), Cycle: NewDurations()}
+	t.FailedAcquire, t.FailedRelease = NewDurations(), NewDurations()
 	for _, name := range FailureNames {
 		t.Failures[name] = 0
 	}
@@ -202,6 +205,11 @@ func Summarize(cycles iter.Seq2[int, Cycle]) Summary {
 		default:
 			t.Failed++
 			t.Failures[FailureNames[c.Result-Held]]++
+			if c.Acquired == 0 {
+				t.FailedAcquire.Add(c.Ended - c.Due)
+			} else {
+				t.FailedRelease.Add(c.Ended - c.Released)
+			}
 		}
 	}
 	return t

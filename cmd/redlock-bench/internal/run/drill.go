@@ -135,11 +135,14 @@ const (
 
 // drillWorkloads returns the workloads that a drill runs concurrently: the two
 // workloads of the run command, and a third in which one worker per locker
-// holds and renews a long-lived lease.
+// holds and renews a long-lived lease. With only one worker, no keys are shared.
 func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 	all := s.phases()
-	all[0].Workers, all[0].Hold = s.workers/2, s.hold
+	all[0].Workers, all[0].Hold = max(1, s.workers/2), s.hold
 	all[1].Workers = s.workers - all[0].Workers
+	if all[1].Workers == 0 {
+		all = all[:1]
+	}
 	all = append(all, load.Config{
 		Name: "kept", Workers: s.lockers, Seed: s.seed + 2, Wait: s.ttl, Hold: keptTTLs * s.ttl, Renew: true,
 		Keys: load.SingleKey,
@@ -189,7 +192,7 @@ func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.W
 	for _, c := range t.pools {
 		own := c.History()
 		run.Holds, run.Appends = append(run.Holds, own.Holds...), append(run.Appends, own.Appends...)
-		r.Phases = append(r.Phases, summarizePhase(c, end))
+		r.Phases = append(r.Phases, summarizePhase(c, own.Holds, 0, end))
 		render(text, "phase", r.Phases[len(r.Phases)-1])
 	}
 	if store := loads[0].Store; store != nil {

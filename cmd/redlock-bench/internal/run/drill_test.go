@@ -126,6 +126,19 @@ func TestGrantsResumeAfterMajorityOutage(t *testing.T) {
 	if failed := r.Phases[0].Failed["no_quorum"]; failed == 0 {
 		t.Errorf("the outage caused no no_quorum failures:\n%s", text)
 	}
+	if p := r.Phases[0]; p.LongestGapS == 0 || p.FailedTook["acquire"] == nil {
+		t.Errorf("the outage is missing from the summary of the first workload:\n%s", text)
+	}
+}
+
+func TestDrillWithOneWorkerRunsItsSchedule(t *testing.T) {
+	redisproc.Require(t)
+	d, text := testDrill(t, "-nodes", "spawn:3", "-durable", "-c", "1", "-d", "1h", "-fault", "kill:1@100ms")
+	r, err := d.run(stopAfter(t, &d, text, ": PING is not answered"))
+	wantCleanDrill(t, r, err, text.String())
+	if len(r.Faults) != 2 || len(r.Phases) != 2 || r.Phases[0].OK == 0 {
+		t.Errorf("want a kill and a heal, and results for distinct and kept keys:\n%s", text)
+	}
 }
 
 // New and wiped nodes grant no locks until their quarantine ends.

@@ -70,19 +70,29 @@ type reportPhase struct {
 	CutShort int64                    `json:"cut_short"`
 	Took     map[string]*load.Latency `json:"latency"` // successful cycles only, keyed by step
 	Errors   map[string]string        `json:"first_errors,omitempty"`
+
+	FailedTook      map[string]*load.Latency `json:"failed_latency"`               // failed calls, keyed by step; nil for a step without failures
+	LongestGapS     float64                  `json:"longest_gap_s,omitempty"`      // longest time without a grant; omitted for renewed leases
+	LongestGapFromS *float64                 `json:"longest_gap_from_s,omitempty"` // since the load began
 }
 
 // steps names the timed parts of a cycle in text and JSON reports.
 var steps = []string{"acquire", "hold", "release", "cycle"}
 
 // Latencies returns the latency percentiles as a text table, or "" if no cycle
-// succeeded.
+// succeeded or failed.
 func (p reportPhase) Latencies() string {
 	t := output.Table{Head: []string{"", "p50", "p99", "p99.9", "max"}, TextColumns: 1}
-	for _, name := range steps {
-		if l := p.Took[name]; l != nil && p.OK > 0 {
+	addRow := func(name string, l *load.Latency) {
+		if l != nil {
 			t.Rows = append(t.Rows, []string{name, cli.FormatMicros(l.P50), cli.FormatMicros(l.P99), cli.FormatMicros(l.P999), cli.FormatMicros(l.Max)})
 		}
+	}
+	for _, name := range steps {
+		addRow(name, p.Took[name])
+	}
+	for _, name := range steps {
+		addRow("failed "+name, p.FailedTook[name])
 	}
 	if t.Rows == nil {
 		return ""
@@ -133,13 +143,19 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 	return r
 }
 
-// summarizePhase reports the results of pool c. The took argument is how long
-// the pool ran.
-func summarizePhase(c *load.Pool, took time.Duration) reportPhase {
+// summarizePhase reports the results of pool c, which ran from began to end and
+// was granted holds.
+func summarizePhase(c *load.Pool, holds []history.Hold, began, end time.Duration) reportPhase {
+	took := end - began
 	t := load.Summarize(c.Between(0, load.Forever))
 	r := reportPhase{
 		Name: c.Name, Seconds: took.Seconds(), OK: t.OK, Rate: float64(t.OK) / max(took, 1).Seconds(), CutShort: t.Interrupted, Failed: t.Failures,
 		Took: make(map[string]*load.Latency), Errors: c.FirstErrors(),
+		FailedTook: map[string]*load.Latency{"acquire": t.FailedAcquire.Latency(), "release": t.FailedRelease.Latency()},
+	}
+	if !c.Renew { // renewed leases are granted rarely by design
+		from, to := history.LongestGap(holds, began, end)
+		r.LongestGapS, r.LongestGapFromS = (to - from).Seconds(), new(from.Seconds())
 	}
 	if r.Due = int64(took.Seconds() * float64(c.Rate)); c.Rate > 0 && c.Cycles > 0 {
 		r.Due = int64(c.Cycles)

@@ -39,7 +39,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 
 	own := load.WorkerLog{Key: "own:0:1", Cycles: []load.Cycle{
 		{Fence: 1001, Due: 400 * millisecond, Called: 400 * millisecond, Acquired: 401 * millisecond, Until: 2 * time.Second, Released: 406 * millisecond, Ended: 407 * millisecond},
-		{Result: load.NoQuorum, Called: 500 * millisecond, Ended: 600 * millisecond},
+		{Result: load.NoQuorum, Due: 500 * millisecond, Called: 500 * millisecond, Ended: 600 * millisecond},
 		{Fence: 1002, Due: 1400 * millisecond, Called: 1400 * millisecond, Acquired: 1480 * millisecond, Until: 3 * time.Second, Released: 1500 * millisecond, Ended: 1501 * millisecond},
 	}}
 	own.FirstErrors[load.NoQuorum] = errors.New("acquire: no quorum")
@@ -53,7 +53,7 @@ func sample(t *testing.T, s settings, text *bytes.Buffer) report {
 		cfg.FirstID = i
 		c := load.Replay(cfg, w)
 		run.Holds = append(run.Holds, c.History().Holds...)
-		r.Phases = append(r.Phases, summarizePhase(c, 10*time.Second))
+		r.Phases = append(r.Phases, summarizePhase(c, c.History().Holds, 0, 10*time.Second))
 		render(text, "phase", r.Phases[i])
 	}
 	if s.isDrill() {

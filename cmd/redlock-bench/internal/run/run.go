@@ -84,11 +84,12 @@ func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.
 			break
 		}
 		l.Lockers = on.lockers
+		began := time.Since(t.epoch) // excludes the time spent summarizing the previous phase
 		t.pools = []*load.Pool{l.Start(ctx, t.epoch)}
-		began := t.last
-		took := t.follow(ctx, s.length, nil, func() {}) - began
-		all.Holds = append(all.Holds, t.pools[0].History().Holds...)
-		r.Phases = append(r.Phases, summarizePhase(t.pools[0], took))
+		end := t.follow(ctx, s.length, nil, func() {})
+		holds := t.pools[0].History().Holds
+		all.Holds = append(all.Holds, holds...)
+		r.Phases = append(r.Phases, summarizePhase(t.pools[0], holds, began, end))
 		render(text, "phase", r.Phases[len(r.Phases)-1])
 	}
 	r.Timeline = t.intervals

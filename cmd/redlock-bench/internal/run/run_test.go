@@ -3,12 +3,14 @@ package run
 import (
 	"context"
 	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9/logging"
 
+	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 )
@@ -28,7 +30,7 @@ func TestFixedRateLatencyIncludesStall(t *testing.T) {
 		c := l.Start(t.Context(), began)
 		c.Sleep(4 * time.Second)
 		c.Stop(time.Second)
-		r := summarizePhase(c, 4*time.Second)
+		r := summarizePhase(c, c.History().Holds, 0, 4*time.Second)
 		if r.Due != 400 || r.OK < 400 || r.OK > 401 { // one more cycle may start at exactly 4s
 			t.Errorf("completed %d of %d scheduled cycles, want 400", r.OK, r.Due)
 		}
@@ -36,6 +38,31 @@ func TestFixedRateLatencyIncludesStall(t *testing.T) {
 			t.Errorf("acquire: %+v", a)
 		}
 	})
+}
+
+func TestPhaseReportsLongestGapAndFailedCalls(t *testing.T) {
+	const s = time.Second
+	log := load.WorkerLog{Cycles: []load.Cycle{
+		{Due: 11 * s, Called: 11 * s, Acquired: 11 * s, Released: 11 * s, Ended: 11 * s},
+		{Result: load.NoQuorum, Due: 11 * s, Called: 11 * s, Ended: 13 * s},
+		{Result: load.NoQuorum, Due: 13 * s, Called: 13 * s, Acquired: 14 * s, Released: 15 * s, Ended: 16 * s},
+		{Result: load.Interrupted, Due: 16 * s, Called: 16 * s, Ended: 20 * s},
+	}}
+	c := load.Replay(load.Config{}, log)
+	// Time before the phase is not a gap, but time after its last grant is.
+	p := summarizePhase(c, c.History().Holds, 10*s, 20*s)
+	if p.LongestGapS != 6 || *p.LongestGapFromS != 14 {
+		t.Errorf("longest gap is %v s from %v s, want 6 s from 14 s", p.LongestGapS, *p.LongestGapFromS)
+	}
+	for step, want := range map[string]float64{"acquire": 2e6, "release": 1e6} {
+		if got := p.FailedTook[step]; got == nil || math.Abs(got.Max/want-1) > 0.01 {
+			t.Errorf("failed %s: latency %+v, want a maximum of %v µs", step, got, want)
+		}
+	}
+	c = load.Replay(load.Config{Renew: true}, log)
+	if p := summarizePhase(c, c.History().Holds, 10*s, 20*s); p.LongestGapFromS != nil {
+		t.Errorf("renewed leases have a gap of %v s, want none", p.LongestGapS)
+	}
 }
 
 // stalled is a locker whose Acquire blocks during the given interval.

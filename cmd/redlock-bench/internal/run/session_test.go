@@ -21,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/nodes"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -90,6 +91,73 @@ func TestRunOnSpawnedServersIsClean(t *testing.T) {
 			t.Errorf("server %q", n.Server)
 		}
 	}
+}
+
+// An outage barely affects the failure rate and the latency of successful
+// cycles, so the summary must report it separately.
+func TestRunReportsMajorityOutage(t *testing.T) {
+	redisproc.Require(t)
+	const timeout = 500 * time.Millisecond
+	s, text := testSession(t, "spawn:3", "-c", "1", "-n", "20")
+	var majority []*nodes.Node
+	s.start = func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) {
+		c, err := cluster.Start(ctx, set, onDisk)
+		if err == nil {
+			majority = c.Nodes[:2]
+		}
+		return c, err
+	}
+	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
+		cfg.NodeTimeout = timeout
+		l, err := peer.Dial(urls, cfg)
+		return &pausingLocker{Locker: l, t: t, nodes: majority, pauseAt: 10}, err
+	}
+	r, err := s.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	object, err := json.Marshal(r.Phases[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got struct {
+		Gap    float64 `json:"longest_gap_s"`
+		Failed map[string]struct {
+			Max float64 `json:"max_us"`
+		} `json:"failed_latency"`
+	}
+	if err := json.Unmarshal(object, &got); err != nil {
+		t.Fatal(err)
+	}
+	if least := 0.98 * timeout.Seconds(); got.Gap < least || got.Failed["acquire"].Max < least*1e6 {
+		t.Errorf("want a gap and a failed acquire of at least %v:\n%s", timeout, object)
+	}
+	for _, want := range []string{"longest time without a grant: " + seconds(got.Gap), "failed acquire"} {
+		if !strings.Contains(text.String(), want) {
+			t.Errorf("text does not contain %q:\n%s", want, text)
+		}
+	}
+}
+
+// A pausingLocker pauses nodes for the duration of one TryAcquire call. It
+// supports only one worker.
+type pausingLocker struct {
+	peer.Locker
+	t              *testing.T
+	nodes          []*nodes.Node
+	calls, pauseAt int
+}
+
+func (p *pausingLocker) TryAcquire(ctx context.Context, key string) (peer.Lease, error) {
+	if p.calls++; p.calls == p.pauseAt {
+		for _, n := range p.nodes {
+			if err := n.Pause(ctx); err != nil {
+				p.t.Error(err)
+			}
+			defer n.Resume(ctx)
+		}
+	}
+	return p.Locker.(peer.Trier).TryAcquire(ctx, key)
 }
 
 // A run on remote servers authenticates, never prints the password, and
