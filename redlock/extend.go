@@ -51,6 +51,9 @@ func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) err
 		l.mu.Lock()
 		l.renewErr = err
 		l.mu.Unlock()
+		if errors.Is(err, ErrReleased) || errors.Is(err, ErrClosed) {
+			return err // the renewal did not fail: it is no longer needed
+		}
 	}
 	l.locker.trace.extended(ctx, l, renewal, err)
 	return err

@@ -27,7 +27,8 @@ type Trace struct {
 	// each lease acquired, and once more if the call fails.
 	Acquired func(AcquireEvent)
 	// Extended is called after each renewal attempt and each call of Extend,
-	// unless Extend rejects its ttl or the Locker has shut down.
+	// unless Extend rejects its ttl or the Locker has shut down. It is not
+	// called for a renewal that Release, HandOver or Close interrupts.
 	Extended func(ExtendEvent)
 	// Lost is called when a lease expires, or a majority no longer holds it,
 	// before it is released or handed over.

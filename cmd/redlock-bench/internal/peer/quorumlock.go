@@ -3,7 +3,6 @@ package peer
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -89,12 +88,7 @@ func orNil(l *redlock.Lease, err error) (Lease, error) {
 func (t Trace) redlock() *redlock.Trace {
 	var to redlock.Trace
 	if t.Renewed != nil {
-		to.Extended = func(e redlock.ExtendEvent) {
-			// Release cancels a renewal in flight, which is not a failure.
-			if !errors.Is(e.Err, redlock.ErrReleased) {
-				t.Renewed(e.Key, e.Err)
-			}
-		}
+		to.Extended = func(e redlock.ExtendEvent) { t.Renewed(e.Key, e.Err) }
 	}
 	if t.Lost != nil {
 		to.Lost = func(redlock.LostEvent) { t.Lost() }
