@@ -173,8 +173,11 @@ func TestDoctorOnRealServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	var d diagnosis
-	if err := json.Unmarshal(object, &d); err != nil || status != cli.ExitOK || d.Voters != 3 || len(d.Findings) != 0 || !strings.HasSuffix(text, "verdict: fine, 3 of 3 nodes may vote, 2 are needed\n") {
+	if err := json.Unmarshal(object, &d); err != nil || status != cli.ExitOK || d.Voters != 3 || !strings.HasSuffix(text, "verdict: fine, 3 of 3 nodes may vote, 2 are needed\n") {
 		t.Errorf("exit status %d, %v\n%s%s%s", status, err, text, errs, object)
+	}
+	if len(d.Findings) != 3 || !strings.Contains(text, "notes:\n  each node has no memory limit") {
+		t.Errorf("want only a note about maxmemory:\n%s", text)
 	}
 	wrong := strings.ReplaceAll(strings.Join(urls, ","), "hunter2", "hunter3")
 	if text, errs, status := prog.Run("doctor", "-nodes", wrong); status != cli.ExitProblems || strings.Contains(text+errs, "hunter") || !strings.Contains(text, "WRONGPASS") {

@@ -28,6 +28,12 @@ func (r Rules) checkNode(n NodeReport, add func(s Severity, format string, args 
 		add(Warning, "evicts keys when its memory is full (maxmemory %s, maxmemory-policy %s), so two clients could hold the same lock: "+
 			"run CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE", formatBytes(f.MaxMemory), f.MaxMemoryPolicy)
 	}
+	// Without fencing, memory use is bounded by the locks that are held. An
+	// empty policy means that the node does not report its limit.
+	if r.Fenced && f.MaxMemory == 0 && f.MaxMemoryPolicy != "" {
+		add(Note, "has no memory limit, and each fenced key leaves a counter for Config.FenceTTL: "+
+			"if you lock many distinct keys, set maxmemory to half of the memory available to the server, with maxmemory-policy noeviction")
+	}
 	if n.Votes || n.QuarantinedS > 0 { // persistence is irrelevant on nodes that will not vote
 		r.checkPersistence(f, add)
 	}

@@ -23,10 +23,10 @@ func goodNodes(n int) (answers []Answer) {
 	for i := range n {
 		answers = append(answers, Answer{Node: fmt.Sprint("n", i+1), Facts: &node.Facts{
 			Server: "redis", Version: "7.0.15", RedisVersion: "7.0.15", RunID: fmt.Sprint("run id of ", i+1), Role: "master", UptimeS: 3600,
-			MaxMemoryPolicy: "noeviction",
-			Persistence:     node.Persistence{AppendOnly: "yes", AppendFsync: "always", NoFsyncOnRewrite: "no", Save: "no", LastSave: "ok"},
-			RoundTripMS:     0.2,
-			Clock:           &node.ClockFacts{WithinMS: 0.1},
+			MaxMemory: 1 << 30, MaxMemoryPolicy: "noeviction",
+			Persistence: node.Persistence{AppendOnly: "yes", AppendFsync: "always", NoFsyncOnRewrite: "no", Save: "no", LastSave: "ok"},
+			RoundTripMS: 0.2,
+			Clock:       &node.ClockFacts{WithinMS: 0.1},
 		}})
 	}
 	return answers
@@ -177,13 +177,17 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"evicting": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy = 100<<20, "volatile-ttl" }, "123", []string{
 			"warning n2: evicts keys when its memory is full (maxmemory 100 MiB, maxmemory-policy volatile-ttl), so two clients",
 		}},
-		"a policy without a limit": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemoryPolicy = "allkeys-lru" }, "123", nil},
+		"a policy without a limit": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy = 0, "allkeys-lru" }, "123", nil},
 		"a limit without a policy": {func(a []Answer, _ *Rules) { a[1].Facts.MaxMemory = 1 << 30 }, "123", nil},
-		"memory only":              {func(a []Answer, _ *Rules) { a[1].Facts.Persistence = node.Persistence{AppendOnly: "no"} }, "123", []string{"note n2: may lose locks on restart (appendonly is no), so it cannot vote for 32s after restarting"}},
-		"synced every second":      {func(a []Answer, _ *Rules) { a[1].Facts.Persistence.AppendFsync = "everysec" }, "123", []string{"note n2: may lose locks on restart (appendfsync is everysec)"}},
-		"unknown persistence":      {func(a []Answer, _ *Rules) { a[1].Facts.Persistence.AppendFsync = "" }, "123", []string{}},
-		"durable: confirmed":       {func(_ []Answer, r *Rules) { r.Durable = true }, "123", []string{}},
-		"durable: just restarted":  {func(a []Answer, r *Rules) { a[1].Facts.UptimeS, r.Durable = 1, true }, "123", []string{}},
+		"no limit, fenced": {func(a []Answer, r *Rules) { a[1].Facts.MaxMemory, r.Fenced = 0, true }, "123", []string{
+			"note n2: has no memory limit, and each fenced key leaves a counter",
+		}},
+		"unknown limit, fenced":   {func(a []Answer, r *Rules) { a[1].Facts.MaxMemory, a[1].Facts.MaxMemoryPolicy, r.Fenced = 0, "", true }, "123", nil},
+		"memory only":             {func(a []Answer, _ *Rules) { a[1].Facts.Persistence = node.Persistence{AppendOnly: "no"} }, "123", []string{"note n2: may lose locks on restart (appendonly is no), so it cannot vote for 32s after restarting"}},
+		"synced every second":     {func(a []Answer, _ *Rules) { a[1].Facts.Persistence.AppendFsync = "everysec" }, "123", []string{"note n2: may lose locks on restart (appendfsync is everysec)"}},
+		"unknown persistence":     {func(a []Answer, _ *Rules) { a[1].Facts.Persistence.AppendFsync = "" }, "123", []string{}},
+		"durable: confirmed":      {func(_ []Answer, r *Rules) { r.Durable = true }, "123", []string{}},
+		"durable: just restarted": {func(a []Answer, r *Rules) { a[1].Facts.UptimeS, r.Durable = 1, true }, "123", []string{}},
 		"durable: memory only": {func(a []Answer, r *Rules) {
 			a[1].Facts.Persistence, r.Durable = node.Persistence{AppendOnly: "no"}, true
 		}, "123", []string{"problem n2: can lose locks on restart (appendonly is no), but Config.DurableNodes is set: set"}},
