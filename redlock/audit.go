@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"runtime"
+	"sync"
+	"weak"
 
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -22,6 +25,10 @@ import (
 // has its dial timeout to connect, and then the longer of 1 s and twice
 // [Config.NodeTimeout] to reply. An unresponsive node is a finding, not an
 // error.
+//
+// Audit may be called every few seconds. If a Redis node rejects a command that
+// locking does not need, such as CONFIG GET, Audit reports that result for five
+// minutes, or until the node restarts, before it sends the command again.
 //
 // If ctx is done or the Locker is closed, Audit returns no report and an error
 // that wraps ctx's error or [ErrClosed].
@@ -45,11 +52,11 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 		err   error
 	}
 	came := make(chan reply, len(l.lanes))
-	for i, lane := range l.lanes {
+	for i, n := range l.auditNodes() {
 		// Close waits for these goroutines. Audit does not, so that a dialer
 		// that ignores its context cannot block the caller.
 		l.group.Go(func() error {
-			facts, err := l.fetchFacts(asking, lane.Node, key)
+			facts, err := l.fetchFacts(asking, n, key)
 			came <- reply{i, facts, err}
 			return nil
 		})
@@ -69,6 +76,24 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 		return nil, &lockerError{"audit", contextError(ctx)}
 	}
 	return audit.Judge(answers, l.auditRules()), nil
+}
+
+// auditNodesByCore maps a weak.Pointer[core] to the result of its auditNodes.
+var auditNodesByCore sync.Map
+
+// auditNodes returns the nodes that Audit queries, in the order of c.lanes. They
+// keep state from one audit to the next.
+func (c *core) auditNodes() []Node {
+	var nodes []Node
+	for _, lane := range c.lanes {
+		nodes = append(nodes, redisnode.ForAudits(lane.Node, c.cfg.Fenced))
+	}
+	key := weak.Make(c)
+	stored, loaded := auditNodesByCore.LoadOrStore(key, nodes)
+	if !loaded {
+		runtime.AddCleanup(c, auditNodesByCore.Delete, any(key))
+	}
+	return stored.([]Node)
 }
 
 // fetchFacts queries n for its facts on a new connection.

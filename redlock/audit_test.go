@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -506,6 +508,122 @@ func TestAuditSuggestsACLFix(t *testing.T) {
 	if f := r.Nodes[2].Facts; f == nil || f.RefusedKey != "" || f.Refused != nil {
 		t.Errorf("%+v", f)
 	}
+}
+
+// useDocumentedACL creates the user from the manual, followed by more rules, and
+// makes s.node connect as that user.
+func (s *realServer) useDocumentedACL(t *testing.T, more ...string) {
+	t.Helper()
+	manual, err := os.ReadFile("../docs/operations.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	command := regexp.MustCompile(`(?m)^ACL SETUSER locker on >password .*`).Find(manual)
+	if command == nil {
+		t.Fatal("the manual has no ACL SETUSER command")
+	}
+	var args []any
+	for _, word := range append(strings.Fields(string(command)), more...) {
+		args = append(args, word)
+	}
+	s.do(t, args...)
+	s.options.Username, s.options.Password = "locker", "password"
+}
+
+// Monitoring audits every few seconds. Only the first audit may add to the
+// server's ACL log and error count, which operators alert on.
+func TestRepeatedAuditsCauseNoErrorReplies(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		rules  []string
+		fenced bool
+	}{
+		"documented ACL":       {nil, true},
+		"no fencing commands":  {[]string{"-exists", "-time"}, false},
+		"all commands allowed": {[]string{"+@all"}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startServer(t, redisproc.Options{})
+			s.useDocumentedACL(t, test.rules...)
+			cfg := realServerConfig()
+			cfg.KeyPrefix, cfg.Fenced = "lock:", test.fenced
+			l := newServerLocker(t, []Node{s.node()}, cfg)
+			cycle(t, l, "k") // wait for the Locker's own handshake
+			first := mustAudit(t, l)
+			s.do(t, "acl", "log", "reset")
+			s.do(t, "config", "resetstat")
+			for range 3 {
+				r := mustAudit(t, l)
+				got, want := r.Nodes[0].Facts, first.Nodes[0].Facts
+				if r.Voters != 1 || !slices.Equal(r.Findings, first.Findings) || !slices.Equal(got.Refused, want.Refused) || got.RoundTripMS <= 0 {
+					t.Errorf("got %+v with %+v, want %+v with %+v", r, got, first, want)
+				}
+			}
+			if log, err := s.admin.Do(t.Context(), "acl", "log").Slice(); err != nil || len(log) > 0 {
+				t.Errorf("ACL LOG has %d entries, want none (error: %v)", len(log), err)
+			}
+			if stats, err := s.admin.Info(t.Context(), "errorstats").Result(); err != nil || strings.Contains(stats, "errorstat_") {
+				t.Errorf("got error replies, want none (error: %v):\n%s", err, stats)
+			}
+		})
+	}
+}
+
+// Every change that affects locking shows in the next audit. Only a newly
+// granted optional command takes longer.
+func TestAuditFollowsACLChanges(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, redisproc.Options{})
+	s.useDocumentedACL(t)
+	clk, cfg := clock.NewSkewed(1), realServerConfig()
+	cfg.KeyPrefix, cfg.Fenced, cfg.Clock = "lock:", true, clk
+	l := newServerLocker(t, []Node{s.node()}, cfg)
+	for _, step := range []struct {
+		rule    string
+		wait    time.Duration
+		refused string
+		votes   bool
+	}{
+		{"on", 0, "config|get ping", true},
+		{"-set", 0, "config|get set ping", false},
+		{"+set", 0, "config|get ping", true},
+		{"-time", 0, "config|get time ping", false},
+		{"+time", 0, "config|get ping", true},
+		{"-exists", 0, "config|get exists ping", false},
+		{"+exists", 0, "config|get ping", true},
+		{"+config|get", 4 * time.Minute, "config|get ping", true},
+		{"on", time.Minute, "ping", true},
+		{"-config", 0, "config|get ping", true},
+	} {
+		s.do(t, "acl", "setuser", "locker", step.rule)
+		clk.Suspend(step.wait)
+		n := mustAudit(t, l).Nodes[0]
+		if n.Facts == nil || strings.Join(n.Facts.Refused, " ") != step.refused || n.Votes != step.votes {
+			t.Fatalf("%v after %s: got %+v with %+v, want Refused %q and Votes %v", step.wait, step.rule, n, n.Facts, step.refused, step.votes)
+		}
+	}
+	s.do(t, "config", "set", "maxmemory", "1")
+	if n := mustAudit(t, l).Nodes[0]; !strings.HasPrefix(n.WhyNot, "rejects writes (OOM") {
+		t.Errorf("out of memory: got %+v, want writes rejected", n)
+	}
+}
+
+// A restarted server may have a new configuration.
+func TestAuditProbesAgainAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 1, respfake.Options{})
+		l := newLocker(t, nodes, Config{})
+		servers[0].Reply("config", "ERR unknown command 'config'")
+		mustAudit(t, l)
+		servers[0].Reply("config", "")
+		if f := mustAudit(t, l).Nodes[0].Facts; !slices.Equal(f.Unknown, []string{"config|get"}) {
+			t.Errorf("before the restart: got Unknown %q, want config|get", f.Unknown)
+		}
+		servers[0].Restart(false)
+		if f := mustAudit(t, l).Nodes[0].Facts; f.Refused != nil {
+			t.Errorf("after the restart: got Refused %q, want none", f.Refused)
+		}
+	})
 }
 
 func TestAuditReportsPersistenceAndEviction(t *testing.T) {

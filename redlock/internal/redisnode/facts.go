@@ -17,15 +17,21 @@ import (
 
 // Facts implements [node.Conn].
 func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
+	return c.queryFacts(ctx, key, clk, nil)
+}
+
+// queryFacts is like Facts, but reports the commands in known as rejected
+// without sending them.
+func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock, known rejections) (*node.Facts, error) {
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	f := &node.Facts{}
-	err := c.queryInfo(ctx, f)
+	err := c.queryInfo(ctx, known, f)
 	if err == nil {
-		err = c.queryTime(ctx, clk, f)
+		err = c.queryTime(ctx, key, clk, known, f)
 	}
 	if err == nil { // must be last: go-redis drops the connection after a rejected write
-		err = c.probePermissions(ctx, key, f)
+		err = c.probePermissions(ctx, key, known, f)
 	}
 	if err != nil {
 		return nil, err
@@ -37,13 +43,18 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 var settings = []string{"appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save"}
 
 // queryInfo fills in f from INFO, CLUSTER INFO and CONFIG GET.
-func (c *redisConn) queryInfo(ctx context.Context, f *node.Facts) error {
+func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Facts) error {
 	pipe := c.conn.Pipeline()
 	info := pipe.Info(ctx)
-	cluster := pipe.ClusterInfo(ctx)
-	var config []*redis.MapStringStringCmd
-	for _, s := range settings { // before Redis 7, CONFIG GET accepts only one parameter
-		config = append(config, pipe.ConfigGet(ctx, s))
+	var cluster *redis.StringCmd
+	if c.peer.ClusterNodes != 0 { // other servers reply with an error
+		cluster = pipe.ClusterInfo(ctx)
+	}
+	config := make(map[string]*redis.MapStringStringCmd)
+	if !known.has("config|get") {
+		for _, s := range settings { // before Redis 7, CONFIG GET accepts only one parameter
+			config[s] = pipe.ConfigGet(ctx, s)
+		}
 	}
 	if _, err := pipe.Exec(ctx); err != nil && !rediserr.Is(err) {
 		return err
@@ -53,18 +64,19 @@ func (c *redisConn) queryInfo(ctx context.Context, f *node.Facts) error {
 	}
 	if err := info.Err(); err != nil {
 		f.RefusedInfo = err.Error()
-		recordRejection(f, "info", err)
+		recordRejection(f, "info", rediserr.Of(err))
 	}
 	readInfo(f, parseInfo(info.Val()))
-	if f.Cluster {
-		recordRejection(f, "cluster|info", cluster.Err())
+	if cluster != nil {
+		recordRejection(f, "cluster|info", rediserr.Of(cluster.Err()))
 		f.ClusterNodes, _ = strconv.Atoi(parseInfo(cluster.Val())["cluster_known_nodes"])
 	}
 	set := make(map[string]string)
-	for i, s := range settings {
-		recordRejection(f, "config|get", config[i].Err())
-		value, known := config[i].Val()[s]
-		if s == "save" && known && value == "" {
+	recordRejection(f, "config|get", known["config|get"])
+	for s, reply := range config {
+		recordRejection(f, "config|get", rediserr.Of(reply.Err()))
+		value, found := reply.Val()[s]
+		if s == "save" && found && value == "" {
 			value = "no"
 		}
 		set[s] = value
@@ -119,10 +131,9 @@ func readConfig(f *node.Facts, set map[string]string) {
 	p.Save = set["save"]
 }
 
-// recordRejection records command in f if err shows that it is denied or
+// recordRejection records command in f if r shows that it is denied or
 // unknown.
-func recordRejection(f *node.Facts, command string, err error) {
-	r := rediserr.Of(err)
+func recordRejection(f *node.Facts, command string, r rediserr.Kind) {
 	if r != rediserr.Command && r != rediserr.Unknown || slices.Contains(f.Refused, command) {
 		return
 	}
@@ -137,12 +148,21 @@ func recordRejection(f *node.Facts, command string, err error) {
 const timeSamples = 5
 
 // queryTime measures the round-trip time and the node's clock offset, using the
-// fastest sample.
-func (c *redisConn) queryTime(ctx context.Context, clk clock.Clock, f *node.Facts) error {
+// fastest sample. If the node rejects TIME, it measures only the round trip,
+// with PTTL on key.
+func (c *redisConn) queryTime(ctx context.Context, key string, clk clock.Clock, known rejections, f *node.Facts) error {
+	recordRejection(f, "time", known["time"])
 	best := time.Duration(math.MaxInt64)
 	for range timeSamples {
+		var its time.Time
+		var err error
 		before := clk.Now()
-		its, err := c.conn.Time(ctx).Result()
+		if slices.Contains(f.Refused, "time") {
+			err = c.conn.PTTL(ctx, key).Err()
+		} else {
+			its, err = c.conn.Time(ctx).Result()
+			recordRejection(f, "time", rediserr.Of(err))
+		}
 		if err != nil && !rediserr.Is(err) {
 			return err
 		}
@@ -152,10 +172,9 @@ func (c *redisConn) queryTime(ctx context.Context, clk clock.Clock, f *node.Fact
 		}
 		best = took
 		f.RoundTripMS = toMillis(took)
-		if err == nil {
+		if !its.IsZero() {
 			f.Clock = clockFacts(before.Wall(), took, its)
 		}
-		recordRejection(f, "time", err)
 	}
 	return nil
 }

@@ -4,47 +4,61 @@ import (
 	"context"
 	"errors"
 	"math"
-	"strings"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
+// probeScript does nothing, and probeDigest identifies it in EVALSHA.
+const probeScript = "return 0"
+
+var probeDigest = redis.NewScript(probeScript).Hash()
+
 // probePermissions tests the user's permissions by running commands on an
-// unused key, and records rejections in f. No command has an effect even if
-// allowed. Invalid arguments work as probes because Redis checks permissions
-// after the argument count but before parsing the arguments.
-func (c *redisConn) probePermissions(ctx context.Context, key string, f *node.Facts) error {
+// unused key, and records rejections in f. It does not send the commands in
+// known. An allowed command changes no data and causes no error reply, which
+// would show in the server's statistics.
+func (c *redisConn) probePermissions(ctx context.Context, key string, known rejections, f *node.Facts) error {
 	trials := []struct {
 		command string
 		args    []any
 	}{
-		{"set", []any{"set", key, "", "nx", "xx", "get"}}, // NX and XX conflict
+		{"set", []any{"set", key, "", "xx"}}, // XX never creates a key
 		{"get", []any{"get", key}},
 		{"mget", []any{"mget", key}},
 		{"del", []any{"del", key}},
 		{"exists", []any{"exists", key}},
 		{"pttl", []any{"pttl", key}},
-		{"pexpire", []any{"pexpire", key, "never"}}, // invalid TTL
-		{"eval", []any{"eval", "return 0", 1, key}},
-		{"evalsha", []any{"evalsha", strings.Repeat("0", 40), 1, key}}, // nonexistent script
+		{"pexpire", []any{"pexpire", key, 1}},
+		{"eval", []any{"eval", probeScript, 1, key}},
+		{"evalsha", []any{"evalsha", probeDigest, 1, key}},
 		{"ping", []any{"ping"}},
 		{"client|id", []any{"client", "id"}},
 		{"client|kill", []any{"client", "kill", "id", int64(math.MaxInt64)}}, // unused ID; before Redis 7, 0 matches all clients
 	}
 	pipe := c.conn.Pipeline()
-	var cmds []*redis.Cmd
-	for _, t := range trials {
-		cmds = append(cmds, pipe.Do(ctx, t.args...))
+	cmds := make([]*redis.Cmd, len(trials))
+	for i, t := range trials {
+		if !known.has(t.command) {
+			cmds[i] = pipe.Do(ctx, t.args...)
+		}
 	}
 	if _, err := pipe.Exec(ctx); err != nil && !rediserr.Is(err) && !errors.Is(err, redis.Nil) {
 		return err
 	}
 	for i, t := range trials {
+		if cmds[i] == nil {
+			recordRejection(f, t.command, known[t.command])
+			continue
+		}
 		err := cmds[i].Err()
-		recordRejection(f, t.command, err)
+		recordRejection(f, t.command, rediserr.Of(err))
 		switch rediserr.Of(err) {
 		case rediserr.Key:
 			f.RefusedKey = err.Error()
@@ -55,4 +69,98 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, f *node.Fa
 		}
 	}
 	return nil
+}
+
+// rejections maps commands, in ACL notation, to the reason why a server rejects
+// them: [rediserr.Command] or [rediserr.Unknown].
+type rejections map[string]rediserr.Kind
+
+func (r rejections) has(command string) bool { return r[command] != rediserr.Other }
+
+// reprobeInterval is how long audits skip an optional command that a server has
+// rejected.
+const reprobeInterval = 5 * time.Minute
+
+// ForAudits returns a node that reaches the same server as n and is meant for
+// repeated calls of [node.Conn.Facts]. It remembers which optional commands the
+// server rejects, so that they do not fill its ACL log, and tries them again
+// after reprobeInterval or a restart. Commands that locking needs are tested
+// every time; fenced says whether they include those for fencing tokens.
+//
+// If n was not created by [New], ForAudits returns n.
+func ForAudits(n node.Node, fenced bool) node.Node {
+	r, ok := n.(*redisNode)
+	if !ok {
+		return n
+	}
+	a := &auditNode{redisNode: *r, fenced: fenced}
+	a.opts.DisableIdentity = true // CLIENT SETINFO is often denied, and unknown before Redis 7.2
+	return a
+}
+
+// An auditNode is the result of [ForAudits].
+type auditNode struct {
+	redisNode
+	fenced bool
+
+	mu       sync.Mutex    // guards the fields below
+	rejected rejections    // replaced, never modified
+	runID    string        // server process that rejected the commands
+	probedAt clock.Instant // when all commands were last tested
+}
+
+// Connect implements [node.Node].
+func (n *auditNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
+	c, err := n.redisNode.Connect(ctx, limit)
+	if err != nil {
+		return nil, err
+	}
+	return auditConn{c.(*redisConn), n}, nil
+}
+
+// An auditConn is a connection of an auditNode.
+type auditConn struct {
+	*redisConn
+	node *auditNode
+}
+
+// Facts implements [node.Conn].
+func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
+	n, now := c.node, clk.Now()
+	n.mu.Lock()
+	known, probedAt := n.rejected, n.probedAt
+	if probedAt.IsZero() || now.Upper(probedAt) >= reprobeInterval || n.runID != c.peer.RunID {
+		known, probedAt = nil, now
+	}
+	n.mu.Unlock()
+
+	f, err := c.queryFacts(ctx, key, clk, known)
+	if err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.rejected, n.runID, n.probedAt = optionalRejections(f, n.fenced), c.peer.RunID, probedAt
+	return f, nil
+}
+
+// optionalRejections returns the rejected commands in f that locking does not
+// need.
+func optionalRejections(f *node.Facts, fenced bool) rejections {
+	optional := []string{"config|get", "client|id", "client|kill"}
+	if f.RunID != "" {
+		optional = append(optional, "ping") // health checks use INFO
+	}
+	if !fenced {
+		optional = append(optional, "exists", "time")
+	}
+	r := make(rejections)
+	for _, command := range optional {
+		if slices.Contains(f.Unknown, command) {
+			r[command] = rediserr.Unknown
+		} else if slices.Contains(f.Refused, command) {
+			r[command] = rediserr.Command
+		}
+	}
+	return r
 }
