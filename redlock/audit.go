@@ -23,6 +23,10 @@ import (
 // [Config.NodeTimeout] to reply. An unresponsive node is a finding, not an
 // error.
 //
+// Audit may be called every few seconds. If a Redis node rejects a command that
+// locking does not need, such as CONFIG GET, Audit reports that result for five
+// minutes, or until the node restarts, before it sends the command again.
+//
 // If ctx is done or the Locker is closed, Audit returns no report and an error
 // that wraps ctx's error or [ErrClosed].
 func (l *Locker) Audit(ctx context.Context) (*Report, error) {
@@ -45,11 +49,11 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 		err   error
 	}
 	came := make(chan reply, len(l.lanes))
-	for i, lane := range l.lanes {
+	for i, n := range l.audited {
 		// Close waits for these goroutines. Audit does not, so that a dialer
 		// that ignores its context cannot block the caller.
 		l.group.Go(func() error {
-			facts, err := l.fetchFacts(asking, lane.Node, key)
+			facts, err := l.fetchFacts(asking, n, key)
 			came <- reply{i, facts, err}
 			return nil
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
@@ -35,6 +36,7 @@ type core struct {
 	clock    clock.Clock
 	trace    *Trace
 	lanes    []*lane.Lane
+	audited  []Node // the nodes as Audit queries them, in the order of lanes
 	queue    *turn.Queue
 	watchdog *watchdog
 	waiters  *waiters
@@ -85,6 +87,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	for i, n := range nodes {
 		name, hooks := n.String(), &pool{group: &c.group, limit: 1}
 		names = append(names, name)
+		c.audited = append(c.audited, redisnode.ForAudits(n, cfg.Fenced))
 		c.lanes = append(c.lanes, lane.New(n, lane.Config{
 			Clock: c.clock,
 			Drift: cfg.Drift,

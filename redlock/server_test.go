@@ -902,7 +902,10 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 				go other.Eval(context.Background(), "while true do end", nil)
 				eventually(t, "server is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
 			}, finding: "BUSY", remedy: "SCRIPT KILL",
-			fix: admin("script", "kill"),
+			fix: func(t *testing.T, s *realServer) {
+				s.do(t, "script", "kill") // replies before the script has stopped
+				eventually(t, "server is busy", false, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
+			},
 		},
 		"EVAL renamed": {
 			args: []string{"--rename-command", "EVAL", "other"}, finding: "run eval", remedy: "to enable EVAL, remove rename-command from the node's configuration and restart it",
