@@ -4,13 +4,9 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
-	"sync"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -76,91 +72,3 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, known reje
 type rejections map[string]rediserr.Kind
 
 func (r rejections) has(command string) bool { return r[command] != rediserr.Other }
-
-// reprobeInterval is how long audits skip an optional command that a server has
-// rejected.
-const reprobeInterval = 5 * time.Minute
-
-// ForAudits returns a node that reaches the same server as n and is meant for
-// repeated calls of [node.Conn.Facts]. It remembers which optional commands the
-// server rejects, so that they do not fill its ACL log, and tries them again
-// after reprobeInterval or a restart. Commands that locking needs are tested
-// every time; fenced says whether they include those for fencing tokens.
-//
-// If n was not created by [New], ForAudits returns n.
-func ForAudits(n node.Node, fenced bool) node.Node {
-	r, ok := n.(*redisNode)
-	if !ok {
-		return n
-	}
-	a := &auditNode{redisNode: *r, fenced: fenced}
-	a.opts.DisableIdentity = true // CLIENT SETINFO is often denied, and unknown before Redis 7.2
-	return a
-}
-
-// An auditNode is the result of [ForAudits].
-type auditNode struct {
-	redisNode
-	fenced bool
-
-	mu       sync.Mutex    // guards the fields below
-	rejected rejections    // replaced, never modified
-	runID    string        // server process that rejected the commands
-	probedAt clock.Instant // when all commands were last tested
-}
-
-// Connect implements [node.Node].
-func (n *auditNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
-	c, err := n.redisNode.Connect(ctx, limit)
-	if err != nil {
-		return nil, err
-	}
-	return auditConn{c.(*redisConn), n}, nil
-}
-
-// An auditConn is a connection of an auditNode.
-type auditConn struct {
-	*redisConn
-	node *auditNode
-}
-
-// Facts implements [node.Conn].
-func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
-	n, now := c.node, clk.Now()
-	n.mu.Lock()
-	known, probedAt := n.rejected, n.probedAt
-	if probedAt.IsZero() || now.Upper(probedAt) >= reprobeInterval || n.runID != c.peer.RunID {
-		known, probedAt = nil, now
-	}
-	n.mu.Unlock()
-
-	f, err := c.queryFacts(ctx, key, clk, known)
-	if err != nil {
-		return nil, err
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.rejected, n.runID, n.probedAt = optionalRejections(f, n.fenced), c.peer.RunID, probedAt
-	return f, nil
-}
-
-// optionalRejections returns the rejected commands in f that locking does not
-// need.
-func optionalRejections(f *node.Facts, fenced bool) rejections {
-	optional := []string{"config|get", "client|id", "client|kill"}
-	if f.RunID != "" {
-		optional = append(optional, "ping") // health checks use INFO
-	}
-	if !fenced {
-		optional = append(optional, "exists", "time")
-	}
-	r := make(rejections)
-	for _, command := range optional {
-		if slices.Contains(f.Unknown, command) {
-			r[command] = rediserr.Unknown
-		} else if slices.Contains(f.Refused, command) {
-			r[command] = rediserr.Command
-		}
-	}
-	return r
-}
