@@ -45,7 +45,7 @@ func protect(createOrder http.Handler, db *sql.DB, locker *redlock.Locker, user 
 	if err != nil {
 		return nil, err
 	}
-	if _, err := db.Exec(store.Schema()); err != nil { // creates the table if missing
+	if _, err := db.Exec(store.Schema()); err != nil { // creates the table if missing; safe at every start
 		return nil, err
 	}
 	guard, err := idempotency.New(store, idempotency.Config{Reconciler: findOrder, Trace: t.Idempotency()})
