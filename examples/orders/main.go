@@ -5,7 +5,6 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"flag"
 	"fmt"
@@ -16,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	_ "github.com/jackc/pgx/v5/stdlib" // registers the pgx driver
+	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorumlock/examples/orders/drill"
 	"github.com/quorumlock/quorumlock/examples/orders/local"
@@ -24,6 +23,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/page/scene"
 	"github.com/quorumlock/quorumlock/examples/orders/serve"
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
+	"github.com/quorumlock/quorumlock/examples/orders/timeouts"
 )
 
 func main() {
@@ -140,10 +140,11 @@ func runAdmin(ctx context.Context, command string, args []string) error {
 	if *dsn == "" {
 		return usageError{errors.New("-db is missing: pass the DSN of the shop's database or set DATABASE_URL")}
 	}
-	db, err := sql.Open("pgx", *dsn)
+	config, err := pgx.ParseConfig(*dsn)
 	if err != nil {
 		return usageError{errors.New("invalid -db: want a DSN such as postgres://user:password@host:5432/shop")}
 	}
+	db := timeouts.OpenDB(config)
 	defer db.Close()
 	s := &shop.Shop{Config: shop.Config{DB: db}}
 	switch command {

@@ -116,9 +116,14 @@ func together(n int, do func(n int) response) []response {
 func (s *stage) open(dsn string) {
 	s.schema = fmt.Sprintf("orders_drill_%d_%d", time.Now().UnixNano(), schemas.Add(1))
 	var err error
-	s.db, err = pgx.Connect(s.ctx, dsn)
+	// Avoid SET search_path, which a pooler would pass on to other clients.
+	s.db, err = pgx.Connect(s.ctx, within(dsn, s.schema))
 	must(err)
-	s.exec("CREATE SCHEMA " + s.schema + "; SET search_path = " + s.schema)
+	// If a pooler ignores search_path, the drill would alter the real tables.
+	if s.number("SELECT (current_setting('search_path') = $1)::int", s.schema) != 1 {
+		failf("the server ignored search_path: drills need a direct connection to PostgreSQL")
+	}
+	s.exec("CREATE SCHEMA " + s.schema)
 	s.exec(shop.Statement("schema"))
 	s.World, err = local.New(within(dsn, s.schema))
 	must(err)

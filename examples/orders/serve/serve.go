@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/examples/orders/measure"
 	"github.com/quorumlock/quorumlock/examples/orders/partner"
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
+	"github.com/quorumlock/quorumlock/examples/orders/timeouts"
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
@@ -62,11 +62,9 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 		hooks.Parts(p)
 	}
 
-	pool := stdlib.OpenDB(*p.DB)
+	pool := openPool(p.DB, 20)
 	defer pool.Close()
-	pool.SetMaxOpenConns(20)
-	pool.SetMaxIdleConns(20)
-	if err := migrate(ctx, pool, shop.Statement("schema")); err != nil {
+	if _, err := pool.ExecContext(ctx, shop.Statement("schema")); err != nil {
 		return fmt.Errorf("create shop tables: %w", err)
 	}
 	measure, err := measure.New(pool)
@@ -100,14 +98,13 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	if s.Records == "postgres" {
 		// Use a separate pool so that lease renewals do not queue behind
 		// orders.
-		own := stdlib.OpenDB(*p.DB)
+		own := openPool(p.DB, 5)
 		defer own.Close()
-		own.SetMaxOpenConns(5)
 		records, err := pgstore.New(own, pgstore.Config{})
 		if err != nil {
 			return err
 		}
-		if err := migrate(ctx, own, fmt.Sprintf(recordsOnce, records.Schema())); err != nil {
+		if _, err := own.ExecContext(ctx, records.Schema()); err != nil {
 			return fmt.Errorf("create idempotency table: %w", err)
 		}
 		c.Records, c.CompleteTx = records, records.CompleteTx
@@ -199,22 +196,12 @@ func purgeRecords(ctx context.Context, log *slog.Logger, records *pgstore.Store)
 	}
 }
 
-// recordsOnce creates the idempotency table if it is missing. See schema.sql
-// for why it does not rely on IF NOT EXISTS.
-const recordsOnce = `SELECT pg_advisory_xact_lock(1001);
-DO $once$ BEGIN IF to_regclass('idempotency_record') IS NULL THEN %s END IF; END $once$`
-
-// migrate runs statements, separated by semicolons, in one transaction.
-func migrate(ctx context.Context, db *sql.DB, statements string) error {
-	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	if _, err := tx.ExecContext(ctx, statements); err != nil {
-		return err
-	}
-	return tx.Commit()
+// openPool returns a pool of up to size connections, which stay open while idle.
+func openPool(config *pgx.ConnConfig, size int) *sql.DB {
+	pool := timeouts.OpenDB(config)
+	pool.SetMaxOpenConns(size)
+	pool.SetMaxIdleConns(size)
+	return pool
 }
 
 // databaseConfig parses dsn and sets a connect timeout. It also sets statement,

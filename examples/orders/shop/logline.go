@@ -15,8 +15,9 @@ type lineKey struct{}
 func (s *Shop) logged(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, line, answer := time.Now(), map[string]any{}, &statusWriter{w, http.StatusOK}
-		r = r.WithContext(context.WithValue(r.Context(), lineKey{}, line))
+		routed := r.WithContext(context.WithValue(r.Context(), lineKey{}, line))
 		defer func() {
+			r.Pattern = routed.Pattern // like ServeMux, expose the route to outer middleware
 			if _, name, ok := strings.Cut(w.Header().Get("Link"), "#"); ok {
 				line["problem"], _, _ = strings.Cut(name, ">")
 			}
@@ -29,7 +30,7 @@ func (s *Shop) logged(next http.Handler) http.Handler {
 			}
 			s.Log.Info("request", attrs...)
 		}()
-		next.ServeHTTP(answer, r)
+		next.ServeHTTP(answer, routed)
 	})
 }
 

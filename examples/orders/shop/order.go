@@ -42,7 +42,7 @@ func login(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		user := r.Header.Get("X-User")
 		if user == "" || !isText(user, 64) {
-			NewProblem(http.StatusUnauthorized, "login", "missing or invalid X-User header: want a user ID of 1 to 64 bytes, such as u1001").send(w)
+			NewProblem(http.StatusUnauthorized, "login", "missing or invalid X-User header: want 1 to 64 bytes of UTF-8 without control characters, such as u1001").send(w)
 			return
 		}
 		next(w, r.WithContext(context.WithValue(r.Context(), orderKey{}, &Order{User: user})))
@@ -94,9 +94,9 @@ func (o *Order) read(body []byte) (field string, err error) {
 			o.Quantity = int(min(parseUint(value), 101))
 			ok, want = o.Quantity > 0 && o.Quantity <= 100, "an integer from 1 to 100"
 		case "addressVersion":
-			ok, want = json.Unmarshal(value, &o.AddressVersion) == nil && isText(o.AddressVersion, 64), "a string of up to 64 bytes"
+			ok, want = json.Unmarshal(value, &o.AddressVersion) == nil && isText(o.AddressVersion, 64), "a string without control characters (such as tabs), of up to 64 bytes"
 		case "couponId":
-			ok, want = json.Unmarshal(value, &o.CouponID) == nil, "a string of 1 to 64 bytes, or null"
+			ok, want = json.Unmarshal(value, &o.CouponID) == nil, "a string without control characters (such as tabs), of 1 to 64 bytes, or null"
 			ok = ok && (o.CouponID == nil || *o.CouponID != "" && isText(*o.CouponID, 64))
 		}
 		if !ok {
