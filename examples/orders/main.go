@@ -5,12 +5,15 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
+	"runtime/debug"
 	"strconv"
 	"syscall"
 	"time"
@@ -84,6 +87,9 @@ func run(ctx context.Context, args []string) error {
 		return nil
 	case "check", "settle", "resume":
 		return runAdmin(ctx, command, args)
+	case "version":
+		printVersion()
+		return nil
 	case "help":
 		return flag.ErrHelp
 	}
@@ -102,13 +108,33 @@ func up(ctx context.Context, args []string) error {
 	fs.SetOutput(io.Discard)
 	dsn := fs.String("db", os.Getenv("DATABASE_URL"), "")
 	listen := fs.String("listen", "127.0.0.1:8080", "")
+	version := fs.Bool("version", false, "")
 	if err := fs.Parse(args); err != nil {
 		return wrong(err)
 	}
 	if fs.NArg() > 0 {
 		return usageError{fmt.Errorf("unexpected argument %q", fs.Arg(0))}
 	}
+	if *version {
+		printVersion()
+		return nil
+	}
 	return local.Up(ctx, *dsn, *listen, os.Stdout)
+}
+
+// printVersion prints the module version, the commit if the build recorded it,
+// and the Go version.
+func printVersion() {
+	version := "(unknown)"
+	if info, ok := debug.ReadBuildInfo(); ok {
+		version = info.Main.Version
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				version += " commit " + s.Value
+			}
+		}
+	}
+	fmt.Println("orders", version, runtime.Version())
 }
 
 // writePage writes the demo page as a standalone HTML file.
@@ -149,7 +175,7 @@ func runAdmin(ctx context.Context, command string, args []string) error {
 	s := &shop.Shop{Config: shop.Config{DB: db}}
 	switch command {
 	case "settle":
-		return settle(ctx, s, fs.Args())
+		return settle(ctx, db, fs.Args())
 	case "resume":
 		product, err := strconv.ParseInt(fs.Arg(0), 10, 64)
 		if err != nil || fs.NArg() != 1 {
@@ -176,23 +202,32 @@ func runAdmin(ctx context.Context, command string, args []string) error {
 }
 
 // settle resolves an UNCLEAR order with the payment outcome that an operator
-// obtained from the provider.
-func settle(ctx context.Context, s *shop.Shop, args []string) error {
-	var settled bool
-	var err error
+// obtained from the provider. It leaves other orders unchanged.
+func settle(ctx context.Context, db *sql.DB, args []string) error {
+	var last string // the last argument of paid.sql or cancelled.sql
 	switch {
-	case len(args) == 3 && args[1] == "paid":
-		settled, err = s.Move(ctx, "paid", args[0], "UNCLEAR", args[2])
+	case len(args) == 3 && args[1] == "paid" && args[2] != "":
+		last = args[2]
 	case len(args) == 2 && args[1] == "cancelled":
-		settled, err = s.Move(ctx, "cancelled", args[0], "UNCLEAR", "")
 	default:
 		return usageError{errors.New("usage: orders settle o1001 paid TRANSACTION, or orders settle o1001 cancelled")}
 	}
-	if err == nil && !settled {
-		err = fmt.Errorf("cannot settle: order %s is not UNCLEAR or does not exist", args[0])
+	id, outcome := args[0], args[1]
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		fmt.Printf("%s is %s\n", args[0], args[1])
+	defer tx.Rollback() // paid.sql stores the transaction ID whatever the order's status
+	result, err := tx.ExecContext(ctx, shop.Statement(outcome), id, "UNCLEAR", last)
+	if err != nil {
+		return err
 	}
-	return err
+	if n, err := result.RowsAffected(); err != nil || n != 1 {
+		return errors.Join(err, fmt.Errorf("cannot settle: order %s is not UNCLEAR or does not exist", id))
+	}
+	if err := tx.Commit(); err != nil {
+		return fmt.Errorf("order %s may or may not be settled: %w", id, err)
+	}
+	fmt.Printf("%s is %s\n", id, outcome)
+	return nil
 }

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/quorumlock/quorumlock/internal/pgproc"
 )
 
@@ -112,6 +114,8 @@ func TestDefaultCommandServesUntilInterrupted(t *testing.T) {
 		}
 	}
 
+	t.Run("settle", func(t *testing.T) { testSettle(t, dsn) })
+
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
@@ -120,6 +124,50 @@ func TestDefaultCommandServesUntilInterrupted(t *testing.T) {
 	}
 	if _, err := http.Get(url); err == nil {
 		t.Error("server still responds after shutdown")
+	}
+}
+
+// testSettle checks that settle stores a transaction only if it succeeds.
+func testSettle(t *testing.T, dsn string) {
+	db, err := pgx.Connect(t.Context(), dsn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close(t.Context())
+	for _, c := range []struct {
+		status, transaction string
+		exit                int
+		want                string
+	}{
+		{"PAYING", "t17", 1, "PAYING"},
+		{"CANCELLED", "t17", 1, "CANCELLED"},
+		{"UNCLEAR", "", 2, "UNCLEAR"},
+		{"UNCLEAR", "t17", 0, "PAID t17"},
+	} {
+		var id, got string
+		if err := db.QueryRow(t.Context(), `WITH new AS (
+				INSERT INTO orders (user_id, product_id, quantity, address_version, request_fingerprint, amount_cents, status, due_at)
+				VALUES (random(), 42, 1, '', '', 1999, $1, NULL) RETURNING order_id
+			)
+			INSERT INTO payments (payment_request_id, order_id, amount_cents) SELECT order_id, order_id, 1999 FROM new RETURNING order_id`,
+			c.status).Scan(&id); err != nil {
+			t.Fatal(err)
+		}
+		text, exit := outcome(t, "settle", "-db", dsn, id, "paid", c.transaction)
+		if err := db.QueryRow(t.Context(), "SELECT concat_ws(' ', status, transaction) FROM orders JOIN payments USING (order_id) WHERE order_id = $1", id).Scan(&got); err != nil {
+			t.Fatal(err)
+		}
+		if exit != c.exit || got != c.want {
+			t.Errorf("%s order, transaction %q: exit status %d and %q, want %d and %q\n%s", c.status, c.transaction, exit, got, c.exit, c.want, text)
+		}
+	}
+}
+
+func TestVersion(t *testing.T) {
+	for _, arg := range []string{"version", "-version", "--version"} {
+		if text, status := outcome(t, arg); status != 0 || !strings.HasPrefix(text, "orders ") || !strings.Contains(text, runtime.Version()) {
+			t.Errorf("%s: %d %s", arg, status, text)
+		}
 	}
 }
 

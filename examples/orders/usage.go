@@ -39,4 +39,6 @@ const usage = `orders is an example order service that uses every layer of quoru
   orders check | settle o1001 paid TRANSACTION | settle o1001 cancelled | resume 42
       Check the invariants, resolve an UNCLEAR order, or resume sales of a halted
       product. Requires -db or DATABASE_URL.
+  orders version
+      Print the version.
 `

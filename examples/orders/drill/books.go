@@ -92,8 +92,8 @@ func payments(s *stage) {
 	}
 	s.logf("stock row locked: cancel returned 503, and the retry succeeded")
 	s.checkConsistency()
-	yes := func(id string) int { // confirms a payment as "orders settle" does
-		s.exec(shop.Statement("paid"), id, "UNCLEAR", "typed")
+	yes := func(id string) int { // confirms a payment as a worker does
+		s.exec(shop.Statement("paid"), id, "PAYING", "typed")
 		return s.number("SELECT count(*) FROM payments WHERE order_id = $1 AND transaction = 'typed'", id)
 	}
 	if yes(strings.TrimPrefix(a.header.Get("Location"), "/orders/")) != 0 || yes(refused) != 1 {
