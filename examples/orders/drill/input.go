@@ -94,7 +94,8 @@ func badInput(s *stage) {
 	}
 	for path, status := range map[string]int{
 		"/orders/o1": 404, "/orders?key=none": 404, "/orders?key=req-001": 200, "/stock/42": 200, "/stock/shoe": 404,
-		"/stock/99999999999999999999": 404, "/orders/%00": 404, "/healthz": 200, "/readyz": 200, "/nothing": 404,
+		"/stock/99999999999999999999": 404, "/stock/9223372036854775808": 404,
+		"/orders/%00": 404, "/healthz": 200, "/readyz": 200, "/nothing": 404,
 	} {
 		if a := s.ask(http.MethodGet, "http://"+i.Addr+path, "u1001", "", ""); a.status != status {
 			failf("GET %s: %d %s, want %d", path, a.status, a.body, status)

@@ -88,3 +88,48 @@ IF to_regclass('orders_created') IS NULL OR to_regclass('orders_unsettled') IS N
 	CREATE INDEX IF NOT EXISTS orders_unsettled ON orders (order_id) WHERE status IN ('PAYING', 'UNCLEAR');
 END IF;
 END $later$;
+
+-- Migration: journal_totals holds the sum of each product's journal entries, so
+-- that check.sql need not read the journal. Filling it blocks new orders. If
+-- that takes more than 5 s, run this file in advance with psql -1 -f.
+DO $totals$ BEGIN
+IF to_regclass('journal_totals') IS NOT NULL THEN
+	RETURN;
+END IF;
+
+CREATE TABLE journal_totals (
+	product_id bigint PRIMARY KEY,
+	total      bigint NOT NULL
+);
+
+-- Triggers also see manual edits. SECURITY DEFINER lets roles that predate this
+-- table keep writing to the journal.
+CREATE FUNCTION update_journal_totals() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN
+	IF TG_OP = 'TRUNCATE' THEN
+		DELETE FROM journal_totals;
+	END IF;
+	IF TG_OP IN ('UPDATE', 'DELETE') THEN
+		INSERT INTO journal_totals AS t SELECT product_id, -sum(change) FROM removed GROUP BY product_id
+		ON CONFLICT (product_id) DO UPDATE SET total = t.total + excluded.total;
+	END IF;
+	IF TG_OP IN ('UPDATE', 'INSERT') THEN
+		INSERT INTO journal_totals AS t SELECT product_id, sum(change) FROM added GROUP BY product_id
+		ON CONFLICT (product_id) DO UPDATE SET total = t.total + excluded.total;
+	END IF;
+	RETURN NULL;
+END $$;
+EXECUTE format('ALTER FUNCTION update_journal_totals SET search_path = %I, pg_temp', current_schema());
+REVOKE ALL ON FUNCTION update_journal_totals FROM PUBLIC;
+
+CREATE TRIGGER totals_insert AFTER INSERT ON stock_journal REFERENCING NEW TABLE AS added
+	EXECUTE FUNCTION update_journal_totals();
+CREATE TRIGGER totals_update AFTER UPDATE ON stock_journal REFERENCING OLD TABLE AS removed NEW TABLE AS added
+	EXECUTE FUNCTION update_journal_totals();
+CREATE TRIGGER totals_delete AFTER DELETE ON stock_journal REFERENCING OLD TABLE AS removed
+	EXECUTE FUNCTION update_journal_totals();
+CREATE TRIGGER totals_truncate AFTER TRUNCATE ON stock_journal
+	EXECUTE FUNCTION update_journal_totals();
+
+-- CREATE TRIGGER has locked out writers, so no entry is missed.
+INSERT INTO journal_totals SELECT product_id, sum(change) FROM stock_journal GROUP BY product_id;
+END $totals$;
