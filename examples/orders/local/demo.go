@@ -129,25 +129,25 @@ func (d *demo) order(ctx context.Context, o Orders) error {
 	if o.Times < 1 || o.Times > mostAtOnce || o.User == "" || len(o.User) > 64 || len(o.Key) > 64 {
 		return inputError(fmt.Sprintf("times from 1 to %d, a user of 1 to 64 bytes, and a key of at most 64 bytes", mostAtOnce))
 	}
-	d.begin(o)
+	id := d.begin(o)
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	errs := make([]error, o.Times)
 	var all sync.WaitGroup
 	for n := range errs {
-		all.Go(func() { errs[n] = d.send(ctx, o) })
+		all.Go(func() { errs[n] = d.send(ctx, o, id) })
 	}
 	all.Wait()
 	return errors.Join(errs...)
 }
 
-func (d *demo) send(ctx context.Context, o Orders) error {
+func (d *demo) send(ctx context.Context, o Orders, id string) error {
 	body := fmt.Sprintf(`{"productId":42,"quantity":%d}`, o.Quantity)
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, d.url+"/orders", strings.NewReader(body))
 	if err != nil {
 		return err
 	}
-	r.Header = http.Header{"X-User": {o.User}, "Content-Type": {"application/json"}}
+	r.Header = http.Header{"X-User": {o.User}, "X-Request-Id": {id}, "Content-Type": {"application/json"}}
 	if o.Key != "" {
 		r.Header.Set("Idempotency-Key", o.Key)
 	}

@@ -1,6 +1,7 @@
 package local
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,8 @@ import (
 type Run struct {
 	Title string `json:"title"` // human-readable description of the batch
 	Paths []Path `json:"paths"` // requests grouped by outcome
+
+	id string // X-Request-Id of the batch's requests
 }
 
 // A Path lists a request's outcome at each layer, up to the layer that
@@ -20,7 +23,8 @@ type Path struct {
 	Status string   `json:"status"` // HTTP status code
 }
 
-func (d *demo) begin(o Orders) {
+// begin adds a run for o and returns its ID.
+func (d *demo) begin(o Orders) (id string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	key := "no key"
@@ -31,23 +35,26 @@ func (d *demo) begin(o Orders) {
 	if o.Times > 1 {
 		title += fmt.Sprintf(", %d at once", o.Times)
 	}
-	d.runs = slices.Insert(d.runs, 0, &Run{Title: title, Paths: []Path{}})
+	id = rand.Text()
+	d.runs = slices.Insert(d.runs, 0, &Run{Title: title, Paths: []Path{}, id: id})
 	d.runs = d.runs[:min(len(d.runs), mostRuns)]
+	return id
 }
 
-// heard adds a logged order request to the newest run. It copies the run,
-// because other goroutines may still be reading earlier snapshots.
+// heard adds a logged order request to the run that sent it, if any. It copies
+// the run, because other goroutines may still be reading earlier snapshots.
 func (d *demo) heard(line Line) {
 	if line["msg"] != "request" || line["route"] != "POST /orders" {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.runs) == 0 {
+	n := slices.IndexFunc(d.runs, func(r *Run) bool { return line["request"] == r.id })
+	if n < 0 {
 		return
 	}
 	p := pathOf(line)
-	run := *d.runs[0]
+	run := *d.runs[n]
 	run.Paths = slices.Clone(run.Paths)
 	i := slices.IndexFunc(run.Paths, func(o Path) bool { return o.Status == p.Status && slices.Equal(o.Layers, p.Layers) })
 	if i < 0 {
@@ -55,7 +62,7 @@ func (d *demo) heard(line Line) {
 	} else {
 		run.Paths[i].Times++
 	}
-	d.runs[0] = &run
+	d.runs[n] = &run
 }
 
 // pathOf derives a request's Path from its log line.

@@ -64,7 +64,10 @@
       const title = el('tr', {className: 'apart'}, el('td', {colSpan: 7}, run.title));
       return [title, ...run.paths.map(path => {
         const cells = [0, 1, 2, 3, 4].map(i => el('td', {className: i === path.layers.length - 1 ? 'end' : 'past'}, path.layers[i] || ''));
-        return el('tr', {}, el('td', {}, path.times > 1 ? `${path.times} \u00d7` : ''), ...cells, el('td', {}, path.status));
+        const row = el('tr', {}, el('td', {}, path.times > 1 ? `${path.times} \u00d7` : ''), ...cells, el('td', {}, path.status));
+        // Narrow screens label each cell instead of showing the header.
+        for (const th of $('runs').tHead.rows[0].cells) row.cells[th.cellIndex].dataset.label = th.textContent;
+        return row;
       })];
     });
     $('runs').tBodies[0].replaceChildren(...rows);

@@ -61,11 +61,26 @@ func TestLiveDemo(t *testing.T) {
 	tab.until(`document.querySelector('#counts').textContent.startsWith('0 orders, 100 items left')`)
 	press("[data-order=new]")
 	tab.until(done)
+	// An order from another client must not appear under the last click.
+	other, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url+"/orders", strings.NewReader(`{"productId":7,"quantity":1}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	other.Header = http.Header{"X-User": {"u1"}, "Idempotency-Key": {"other"}, "Content-Type": {"application/json"}}
+	res, err := http.DefaultClient.Do(other)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res.Body.Close()
 	press("[data-order=hundred]")
 	tab.until(done + ` && document.querySelector('#runs').textContent.includes('100 at once')`)
 	// All 101 requests must be listed, regardless of which layer responded.
-	tab.until(`[...document.querySelectorAll('#runs tbody tr:not(.apart) td:first-child')].reduce((n, cell) => n + (parseInt(cell.textContent) || 1), 0) === 101`)
+	const listed = `[...document.querySelectorAll('#runs tbody tr:not(.apart) td:first-child')].reduce((n, cell) => n + (parseInt(cell.textContent) || 1), 0)`
+	tab.until(listed + ` >= 101`)
 	tab.until(`document.querySelector('#counts').textContent.startsWith('1 order, 99 items left')`)
+	if n := run(tab, chromedp.Evaluate[int](listed)); n != 101 || strings.Contains(tab.text("runs"), "no such product") {
+		t.Errorf("the page lists %d requests, want only its own 101: %s", n, tab.text("runs"))
+	}
 	press("[data-order=other]")
 	tab.until(`document.querySelector('#runs').textContent.includes('body mismatch')`)
 	press("[data-order=nokey]")
@@ -78,16 +93,20 @@ func TestLiveDemo(t *testing.T) {
 	tab.until(`document.querySelector('#nodes').textContent.includes('n2 quarantined for')`)
 	press("[data-kill=a]")
 	tab.until(`document.querySelector('#instances').textContent.includes('instance a restarting')`)
+	tab.until(`!document.querySelector('#instances').textContent.includes('instance a restarting')`)
+	phone := open(t, b, url, 390, "dark")
+	phone.until(`document.querySelector('#runs tbody tr')`)
+	phone.fits(390)
 	if dir := os.Getenv("PAGE_PICTURES"); dir != "" {
-		phone := open(t, b, url, 360, "dark")
-		phone.until(`document.querySelector('#runs tbody tr')`)
 		for name, tab := range map[string]*window{"live": tab, "live-phone": phone} {
 			if err := os.WriteFile(filepath.Join(dir, name+".png"), run(tab, chromedp.FullScreenshot(100)), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	tab.until(`!document.querySelector('#instances').textContent.includes('instance a restarting')`)
+	phone.do(chromedp.EmulateViewport(800, 900))
+	phone.until(`document.documentElement.scrollWidth <= 800`) // the timeline redraws after a resize
+	phone.fits(800)
 	if said := tab.console(); said != "" {
 		t.Errorf("unexpected console output: %s", said)
 	}

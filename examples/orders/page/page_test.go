@@ -229,16 +229,27 @@ func (b *window) cpuTime(scenes int) time.Duration {
 	return (run(b, spent) - before) / time.Duration(scenes)
 }
 
+// fits checks that neither the page nor any part of it scrolls horizontally. It
+// does not use innerWidth, which on a phone grows with the content.
+func (b *window) fits(width int64) {
+	b.t.Helper()
+	wide := run(b, chromedp.Evaluate[[]string](fmt.Sprintf(`[...document.querySelectorAll('*')]
+		.filter(e => e === document.documentElement ? e.scrollWidth > %d
+			: /auto|scroll/.test(getComputedStyle(e).overflowX) && e.scrollWidth > e.clientWidth)
+		.map(e => (e.id || e.className || e.localName) + ': ' + e.scrollWidth + ' px')`, width)))
+	if len(wide) > 0 {
+		b.t.Errorf("width %d: horizontal scrolling in %q", width, wide)
+	}
+}
+
 // Every control must have an accessible name, and the page must not scroll
 // horizontally.
 func TestPageIsAccessibleAndFitsViewport(t *testing.T) {
 	url, b := served(t, false), browser(t)
-	for _, width := range []int64{360, 800, 1280} {
+	for _, width := range []int64{360, 390, 800, 1280} {
 		tab := open(t, b, url+"/#down=2:1:2&nodes=5", width, "light")
 		tab.until(idle + ` && document.querySelector('[data-name=back2]')`)
-		if over := run(tab, chromedp.Evaluate[int](`document.documentElement.scrollWidth - innerWidth`)); over > 0 {
-			t.Errorf("width %d: page is %d px too wide", width, over)
-		}
+		tab.fits(width)
 		tree := run(tab, func(ctx context.Context, t *chromedp.Target) (accessibility.GetFullAXTreeResult, error) {
 			return cdp.Call(ctx, t, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 		})

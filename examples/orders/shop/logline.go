@@ -1,6 +1,7 @@
 package shop
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"net/http"
@@ -10,8 +11,7 @@ import (
 
 type lineKey struct{}
 
-// logged logs one line per request with the outcome at each layer. It omits idempotency keys, raw lock
-// tokens and bodies.
+// logged logs one line per request with each layer's outcome. It omits idempotency keys, raw lock tokens and bodies.
 func (s *Shop) logged(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, line, answer := time.Now(), map[string]any{}, &statusWriter{w, http.StatusOK}
@@ -24,7 +24,8 @@ func (s *Shop) logged(next http.Handler) http.Handler {
 			if w.Header().Get("Idempotent-Replayed") != "" {
 				line["idempotency"] = "replay"
 			}
-			attrs := []any{"request", rand.Text()[:8], "route", r.Pattern, "status", answer.status, "took_ms", time.Since(began).Milliseconds()}
+			id := cmp.Or(r.Header.Get("X-Request-Id"), rand.Text()[:8])
+			attrs := []any{"request", id[:min(len(id), 64)], "route", r.Pattern, "status", answer.status, "took_ms", time.Since(began).Milliseconds()}
 			for name, value := range line {
 				attrs = append(attrs, name, value)
 			}

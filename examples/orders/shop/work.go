@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// Work processes payments, sends events and checks invariants until ctx is canceled. It waits for running
-// jobs to finish before returning.
+// Work processes payments, sends events and checks invariants until ctx is canceled, then waits for running jobs.
 func (s *Shop) Work(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
