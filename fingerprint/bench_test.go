@@ -27,7 +27,7 @@ func BenchmarkCanonical(b *testing.B) {
 		{"order", sampleOrder()},
 		{"numbers", []byte("[" + strings.Repeat("1234567890123456789,-12.50,1e-9,", 1000) + "0]")},
 		{"text", []byte(`"` + strings.Repeat("grün ", 10_000) + `"`)},
-		{"worst", []byte(worst)}, // a megabyte that is copied at each level
+		{"worst", []byte(worst)}, // a megabyte inside 64 unsorted objects
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			b.SetBytes(int64(len(c.text)))

@@ -1,10 +1,9 @@
 package fingerprint
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
-	"strconv"
-	"unicode/utf8"
+	"slices"
 )
 
 // Limits restricts the size and nesting depth of JSON input. The zero value
@@ -14,8 +13,7 @@ type Limits struct {
 	Depth int // maximum nesting depth of objects and arrays, at most 1,000; 0 means 64
 }
 
-// maxDepth bounds stack use and CPU time. Sorting an object copies its
-// contents, so a nested value may be copied once per level.
+// maxDepth bounds stack use.
 const maxDepth = 1000
 
 // Validate returns an error if a field of l is out of range. The message starts
@@ -63,205 +61,65 @@ func Canonical(dst, json []byte, limits Limits) ([]byte, error) {
 }
 
 func appendCanonical(dst, json []byte, limits Limits, normalize func([]byte) []byte) ([]byte, error) {
-	if err := limits.Validate(); err != nil {
-		return nil, err
-	}
-	limits = limits.withDefaults()
-	if len(json) > limits.Bytes {
-		return nil, &InputError{limits.Bytes, ErrTooLarge,
-			fmt.Sprintf("want at most %d bytes, got %d", limits.Bytes, len(json))}
-	}
-	r := reader{in: json, limit: limits.Depth, normalize: normalize}
-	if err := r.skipBOM(); err != nil {
-		return nil, err
-	}
-	dst, err := r.value(dst)
+	var r reader
+	size, err := r.prepare(json, limits, normalize)
 	if err != nil {
 		return nil, err
 	}
-	if r.next(); r.at < len(json) {
-		return nil, r.unexpected("want end of input after the top-level value")
+	if cap(dst) == 0 {
+		dst = make([]byte, 0, size)
 	}
-	return dst, nil
+	return r.writeTo(output{buf: slices.Grow(dst, size)}).buf, nil
 }
 
-// A reader parses JSON in a single pass.
-type reader struct {
-	in    []byte
-	at    int // offset of the next unread byte
-	depth int // current nesting depth
-	limit int // maximum nesting depth
+// A pass is one traversal of the input. Reading it several times lets the
+// reader allocate nothing for invalid input, allocate buffers at their final
+// size, and write each value once, in its final position.
+type pass uint8
 
-	normalize func([]byte) []byte // Config.Normalize; may be nil
-}
+const (
+	measuring pass = iota // validate the input and compute sizes
+	indexing              // find duplicate names and the order of members
+	writing               // write the canonical form
+)
 
-// skipBOM skips the UTF-8 byte order mark that some editors and .NET emit. It
-// rejects a UTF-16 mark explicitly, because a generic syntax error would be
-// confusing.
-func (r *reader) skipBOM() error {
-	switch {
-	case bytes.HasPrefix(r.in, []byte("\xEF\xBB\xBF")):
-		r.at = 3
-	case bytes.HasPrefix(r.in, []byte("\xFF\xFE")), bytes.HasPrefix(r.in, []byte("\xFE\xFF")):
-		return r.reject(0, ErrSyntax, "want UTF-8, got UTF-16")
+// prepare validates json and returns the length of its canonical form. If it
+// succeeds, writeTo may be called.
+func (r *reader) prepare(json []byte, limits Limits, normalize func([]byte) []byte) (size int, err error) {
+	if err := limits.Validate(); err != nil {
+		return 0, err
 	}
-	return nil
-}
-
-// peek returns the next byte without consuming it. At the end of the input it
-// returns 0, a byte that is never valid in JSON.
-func (r *reader) peek() byte {
-	if r.at < len(r.in) {
-		return r.in[r.at]
+	limits = limits.withDefaults()
+	if len(json) > limits.Bytes {
+		return 0, &InputError{limits.Bytes, ErrTooLarge,
+			fmt.Sprintf("want at most %d bytes, got %d", limits.Bytes, len(json))}
 	}
-	return 0
-}
-
-// next skips white space and returns the next byte without consuming it.
-func (r *reader) next() byte {
-	for {
-		switch c := r.peek(); c {
-		case ' ', '\t', '\n', '\r':
-			r.at++
-		default:
-			return c
+	r.in, r.limit = json, limits.Depth
+	if r.invalid = r.document(measuring, output{}); r.invalid != nil {
+		// Prefer a duplicate name that precedes the error, if it can be found
+		// without allocating.
+		return 0, r.document(indexing, output{})
+	}
+	if normalize != nil {
+		r.normalize, r.scratch, r.objects = normalize, make([]byte, r.scratchSize), 0
+		if err := r.document(measuring, output{}); err != nil {
+			return 0, err
 		}
 	}
+	size = r.out.size
+	if r.objects == 0 {
+		return size, nil
+	}
+	r.renamed = make([]byte, 0, r.renamedSize)
+	if err := r.document(indexing, output{}); err != nil {
+		return 0, err
+	}
+	slices.SortFunc(r.unsorted, func(a, b unsortedObject) int { return cmp.Compare(a.start, b.start) })
+	return size, nil
 }
 
-// value reads a value and appends its canonical form.
-func (r *reader) value(dst []byte) ([]byte, error) {
-	switch c := r.next(); c {
-	case '{':
-		return r.object(dst)
-	case '[':
-		return r.array(dst)
-	case '"':
-		text, err := r.text()
-		if err != nil {
-			return nil, err
-		}
-		return appendText(dst, text), nil
-	case 't':
-		return r.literal(dst, "true")
-	case 'f':
-		return r.literal(dst, "false")
-	case 'n':
-		return r.literal(dst, "null")
-	default:
-		if c == '-' || isDigit(c) {
-			return r.number(dst)
-		}
-		return nil, r.unexpected("want a value")
-	}
+// writeTo adds the canonical form to out and returns the result.
+func (r *reader) writeTo(out output) output {
+	r.document(writing, out) // cannot fail: prepare validated the input
+	return r.out
 }
-
-func (r *reader) literal(dst []byte, word string) ([]byte, error) {
-	for i := range len(word) {
-		if r.peek() != word[i] {
-			return nil, r.unexpected("want " + word)
-		}
-		r.at++
-	}
-	return append(dst, word...), nil
-}
-
-func (r *reader) array(dst []byte) ([]byte, error) {
-	if err := r.open(); err != nil {
-		return nil, err
-	}
-	dst = append(dst, '[')
-	if r.next() == ']' {
-		return r.close(append(dst, ']')), nil
-	}
-	for {
-		var err error
-		if dst, err = r.value(dst); err != nil {
-			return nil, err
-		}
-		switch r.next() {
-		case ',':
-			r.at++
-			dst = append(dst, ',')
-		case ']':
-			return r.close(append(dst, ']')), nil
-		default:
-			return nil, r.unexpected("want , or ] after an element")
-		}
-	}
-}
-
-func (r *reader) object(dst []byte) ([]byte, error) {
-	if err := r.open(); err != nil {
-		return nil, err
-	}
-	o := beginObject(dst)
-	if r.next() == '}' {
-		dst, err := o.finish(dst)
-		return r.close(dst), err
-	}
-	for {
-		if r.next() != '"' {
-			return nil, r.unexpected("want a member name in double quotes")
-		}
-		offset := r.at
-		name, err := r.text()
-		if err != nil {
-			return nil, err
-		}
-		if r.next() != ':' {
-			return nil, r.unexpected("want : after a name")
-		}
-		r.at++
-		dst = o.begin(dst, name, offset)
-		if dst, err = r.value(dst); err != nil {
-			return nil, err
-		}
-		o.end(dst)
-		switch r.next() {
-		case ',':
-			r.at++
-		case '}':
-			dst, err := o.finish(dst)
-			return r.close(dst), err
-		default:
-			return nil, r.unexpected("want , or } after a member")
-		}
-	}
-}
-
-// open consumes an opening bracket or brace and enforces the depth limit.
-func (r *reader) open() error {
-	if r.depth == r.limit {
-		return r.reject(r.at, ErrTooDeep, fmt.Sprintf("want at most %d levels", r.limit))
-	}
-	r.depth++
-	r.at++
-	return nil
-}
-
-// close consumes a closing bracket or brace and returns dst unchanged.
-func (r *reader) close(dst []byte) []byte {
-	r.depth--
-	r.at++
-	return dst
-}
-
-func (r *reader) reject(at int, err error, want string) error {
-	return &InputError{at, err, want}
-}
-
-// unexpected returns a syntax error that describes the character at the current
-// offset.
-func (r *reader) unexpected(want string) error {
-	got := "end of input"
-	if r.at < len(r.in) {
-		got = "invalid UTF-8"
-		if c, n := utf8.DecodeRune(r.in[r.at:]); c != utf8.RuneError || n > 1 {
-			got = strconv.QuoteRune(c)
-		}
-	}
-	return r.reject(r.at, ErrSyntax, want+", got "+got)
-}
-
-func isDigit(c byte) bool { return '0' <= c && c <= '9' }

@@ -34,6 +34,12 @@
 // [Limits]. These errors wrap one of the package's sentinel errors. For JSON
 // input, they have type [*InputError].
 //
+// # Memory use
+//
+// [Scheme.JSON] allocates no more than encoding/json does to unmarshal the same
+// input into an interface value, apart from what [Config.Normalize] allocates.
+// [Canonical] also allocates its result, once.
+//
 // # Versions
 //
 // A new fingerprint is comparable with a stored one only if both use the same

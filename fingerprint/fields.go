@@ -3,6 +3,8 @@ package fingerprint
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 )
@@ -37,7 +39,9 @@ func (f *Fields) String(name, value string) *Fields {
 	if !utf8.ValidString(value) {
 		return f.reject(name, fmt.Errorf("%w: want UTF-8", ErrUnicode))
 	}
-	return f.add(name, appendText(nil, f.scheme.Text([]byte(value))))
+	out := output{buf: make([]byte, 0, len(value)+len(`""`))}
+	out.writeText(f.scheme.Text([]byte(value)))
+	return f.add(name, out.buf)
 }
 
 // OptString adds an optional string field, using fallback if value is nil. A
@@ -59,15 +63,15 @@ func (f *Fields) Int(name string, value int64) *Fields {
 // "12.50", "-3" or "1e6". Equal numbers, such as 12.5 and 12.50, produce the
 // same fingerprint.
 func (f *Fields) Decimal(name, value string) *Fields {
-	r := reader{in: []byte(value)}
-	number, err := r.number(nil)
+	r := reader{in: []byte(value), out: output{buf: []byte{}}}
+	err := r.number()
 	if err == nil && r.at < len(r.in) {
 		err = r.unexpected("want end of input after the number")
 	}
 	if err != nil {
 		return f.reject(name, err)
 	}
-	return f.add(name, number)
+	return f.add(name, r.out.buf)
 }
 
 // Bool adds a boolean field.
@@ -93,11 +97,14 @@ func (f *Fields) JSON(name string, text []byte) *Fields {
 // returns an error that names each one and wraps its cause, such as
 // [ErrDuplicate] for a name that was added twice.
 func (f *Fields) Sum() (Print, error) {
-	canonical, err := f.Canonical()
-	if err != nil {
-		return "", err
+	if len(f.errs) > 0 {
+		return "", errors.Join(f.errs...)
 	}
-	return f.scheme.Sum(canonical), nil
+	names := f.sortedNames()
+	return f.scheme.digest(func(out output) output {
+		out.writeLength(f.writeTo(output{}, names).size)
+		return f.writeTo(out, names)
+	}), nil
 }
 
 // Canonical returns the canonical JSON object that [Fields.Sum] hashes, or the
@@ -107,13 +114,28 @@ func (f *Fields) Canonical() ([]byte, error) {
 	if len(f.errs) > 0 {
 		return nil, errors.Join(f.errs...)
 	}
-	var dst []byte
-	o := beginObject(dst)
-	for name, value := range f.values {
-		dst = append(o.begin(dst, []byte(name), 0), value...)
-		o.end(dst)
+	names := f.sortedNames()
+	size := f.writeTo(output{}, names).size
+	return f.writeTo(output{buf: make([]byte, 0, size)}, names).buf, nil
+}
+
+func (f *Fields) sortedNames() []string {
+	return slices.SortedFunc(maps.Keys(f.values), func(a, b string) int { return compareUTF16([]byte(a), []byte(b)) })
+}
+
+// writeTo adds an object with the named fields to out and returns the result.
+func (f *Fields) writeTo(out output, names []string) output {
+	out.writeByte('{')
+	for i, name := range names {
+		if i > 0 {
+			out.writeByte(',')
+		}
+		out.writeText([]byte(name))
+		out.writeByte(':')
+		out.write(f.values[name])
 	}
-	return o.finish(dst)
+	out.writeByte('}')
+	return out
 }
 
 func (f *Fields) add(name string, value []byte) *Fields {

@@ -9,13 +9,13 @@ import (
 // leading or trailing zeros, so every nonzero number has a unique
 // representation. Zero has no digits.
 type decimal struct {
-	negative bool
-	digits   []byte
-	point    int64
+	negative   bool
+	head, tail []byte // the digits, split where the input has its decimal point
+	point      int64
 }
 
-// number reads a number and appends its canonical form.
-func (r *reader) number(dst []byte) ([]byte, error) {
+// number reads a number and writes its canonical form.
+func (r *reader) number() error {
 	var d decimal
 	if r.peek() == '-' {
 		d.negative = true
@@ -25,40 +25,42 @@ func (r *reader) number(dst []byte) ([]byte, error) {
 	whole := r.digits()
 	switch {
 	case len(whole) == 0:
-		return nil, r.unexpected("want a digit")
+		return r.unexpected("want a digit")
 	case len(whole) > 1 && whole[0] == '0':
-		return nil, r.reject(from, ErrSyntax, "want a number without leading zeros")
+		return r.reject(from, ErrSyntax, "want a number without leading zeros")
 	}
 	var fraction []byte
 	if r.peek() == '.' {
 		r.at++
 		if fraction = r.digits(); len(fraction) == 0 {
-			return nil, r.unexpected("want a digit after the decimal point")
+			return r.unexpected("want a digit after the decimal point")
 		}
 	}
-	d.digits = whole
-	if len(fraction) > 0 {
-		d.digits = bytes.Join([][]byte{whole, fraction}, nil)
+	d.head, d.tail, d.point = whole, trimZeros(fraction), int64(len(whole))
+	switch {
+	case whole[0] == '0':
+		digits := bytes.TrimLeft(d.tail, "0")
+		d.head, d.tail, d.point = nil, digits, int64(len(digits)-len(d.tail))
+	case len(d.tail) == 0:
+		d.head = trimZeros(whole)
 	}
-	zeros := len(d.digits)
-	d.digits = bytes.TrimLeft(d.digits, "0")
-	zeros -= len(d.digits)
-	d.digits = bytes.TrimRight(d.digits, "0")
-	d.point = int64(len(whole) - zeros)
 
 	if c := r.peek(); c == 'e' || c == 'E' {
 		r.at++
 		exponent, err := r.exponent()
 		if err != nil {
-			return nil, err
+			return err
 		}
 		d.point += exponent
 	}
 	if !d.inRange() {
-		return nil, r.reject(from, ErrRange, "want an exponent of at most 15 digits")
+		return r.reject(from, ErrRange, "want an exponent of at most 15 digits")
 	}
-	return d.append(dst), nil
+	d.write(&r.out)
+	return nil
 }
+
+func trimZeros(digits []byte) []byte { return bytes.TrimRight(digits, "0") }
 
 func (r *reader) digits() []byte {
 	from := r.at
@@ -105,44 +107,54 @@ const maxExponent = 1e15 - 1
 // It is also small enough to be multiplied by 10 without overflowing an int64.
 const exponentClamp = 1e17
 
-func (d decimal) inRange() bool {
-	return len(d.digits) == 0 || -maxExponent <= d.point-1 && d.point-1 <= maxExponent
+// len returns the number of digits.
+func (d *decimal) len() int { return len(d.head) + len(d.tail) }
+
+func (d *decimal) inRange() bool {
+	return d.len() == 0 || -maxExponent <= d.point-1 && d.point-1 <= maxExponent
 }
 
-// append appends d to dst in ECMAScript number format, but without rounding.
-func (d decimal) append(dst []byte) []byte {
-	n := int64(len(d.digits))
+// write writes d in ECMAScript number format, but without rounding.
+func (d *decimal) write(out *output) {
+	const zeros = "000000000000000000000"
+	n := d.len()
 	if n == 0 {
-		return append(dst, '0') // -0 also becomes 0
+		out.writeByte('0') // -0 also becomes 0
+		return
 	}
 	if d.negative {
-		dst = append(dst, '-')
+		out.writeByte('-')
 	}
 	switch {
-	case n <= d.point && d.point <= 21:
-		dst = append(dst, d.digits...)
-		return appendZeros(dst, d.point-n)
+	case int64(n) <= d.point && d.point <= 21:
+		d.writeDigits(out, 0, n)
+		out.writeString(zeros[:int(d.point)-n])
 	case 0 < d.point && d.point <= 21:
-		dst = append(dst, d.digits[:d.point]...)
-		dst = append(dst, '.')
-		return append(dst, d.digits[d.point:]...)
+		d.writeDigits(out, 0, int(d.point))
+		out.writeByte('.')
+		d.writeDigits(out, int(d.point), n)
 	case -6 < d.point && d.point <= 0:
-		dst = append(dst, "0."...)
-		dst = appendZeros(dst, -d.point)
-		return append(dst, d.digits...)
+		out.writeString("0.")
+		out.writeString(zeros[:-d.point])
+		d.writeDigits(out, 0, n)
+	default:
+		d.writeDigits(out, 0, 1)
+		if n > 1 {
+			out.writeByte('.')
+			d.writeDigits(out, 1, n)
+		}
+		out.writeByte('e')
+		if d.point > 0 {
+			out.writeByte('+')
+		}
+		var buf [20]byte
+		out.write(strconv.AppendInt(buf[:0], d.point-1, 10))
 	}
-	dst = append(dst, d.digits[0])
-	if n > 1 {
-		dst = append(dst, '.')
-		dst = append(dst, d.digits[1:]...)
-	}
-	dst = append(dst, 'e')
-	if d.point > 0 {
-		dst = append(dst, '+')
-	}
-	return strconv.AppendInt(dst, d.point-1, 10)
 }
 
-func appendZeros(dst []byte, n int64) []byte {
-	return append(dst, "000000000000000000000"[:n]...)
+// writeDigits writes the digits with indexes in [from, to).
+func (d *decimal) writeDigits(out *output, from, to int) {
+	split := len(d.head)
+	out.write(d.head[min(from, split):min(to, split)])
+	out.write(d.tail[max(from, split)-split : max(to, split)-split])
 }

@@ -1,84 +1,129 @@
 package fingerprint
 
 import (
-	"bytes"
+	"cmp"
 	"slices"
 )
 
-// An object tracks the members of a JSON object in the output buffer so that
-// they can be sorted.
-type object struct {
-	start   int // offset in dst just after the opening brace
-	members []member
+// An unsortedObject is an object whose members are not in canonical order.
+type unsortedObject struct {
+	start   int   // offset of the first member
+	members []int // offsets of all members, in canonical order
 }
 
-type member struct {
-	name     []byte // unescaped
-	offset   int    // offset of the name in the input, for errors
-	from, to int    // range in dst that holds the name, colon and value
-}
-
-func beginObject(dst []byte) object { return object{start: len(dst) + 1} }
-
-// begin starts a member by appending a brace or comma, the name and a colon.
-func (o *object) begin(dst, name []byte, offset int) []byte {
-	if len(o.members) == 0 {
-		dst = append(dst, '{')
-	} else {
-		dst = append(dst, ',')
+// object reads an object and writes its canonical form.
+func (r *reader) object() error {
+	if err := r.open(); err != nil {
+		return err
 	}
-	o.members = append(o.members, member{name: name, offset: offset, from: len(dst)})
-	return append(appendText(dst, name), ':')
+	r.out.writeByte('{')
+	if r.next() != '}' {
+		var err error
+		switch r.pass {
+		case measuring:
+			err = r.members(nil)
+		case indexing:
+			err = r.indexMembers()
+		case writing:
+			err = r.writeMembers()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	r.close('}')
+	return nil
 }
 
-// end records the end of the current member. Call it after appending the value.
-func (o *object) end(dst []byte) { o.members[len(o.members)-1].to = len(dst) }
-
-// finish sorts the members and appends the closing brace. It reports a
-// duplicate name at the offset of its second occurrence.
-func (o *object) finish(dst []byte) ([]byte, error) {
-	if len(o.members) == 0 {
-		return append(dst, "{}"...), nil
-	}
-	// The sort is stable so that duplicate names stay in input order.
-	byName := func(a, b member) int { return compareUTF16(a.name, b.name) }
-	if !slices.IsSortedFunc(o.members, byName) {
-		slices.SortStableFunc(o.members, byName)
-		// Build the sorted members at the end of dst and copy them back, so
-		// that all nesting levels share the same scratch space.
-		end := len(dst)
-		for i, m := range o.members {
-			if i > 0 {
-				dst = append(dst, ',')
+// members reads the members of an object in input order, up to the closing
+// brace. If names is non-nil, it adds their names to it.
+func (r *reader) members(names *nameSet) error {
+	for n := 1; ; n++ {
+		if err := r.member(names); err != nil {
+			return err
+		}
+		switch r.next() {
+		case ',':
+			r.at++
+			r.out.writeByte(',')
+		case '}':
+			if n > 1 && r.pass == measuring {
+				r.objects++
 			}
-			dst = append(dst, dst[m.from:m.to]...)
-		}
-		copy(dst[o.start:], dst[end:])
-		dst = dst[:end]
-	}
-	for i, m := range o.members[1:] {
-		if bytes.Equal(m.name, o.members[i].name) {
-			return nil, &InputError{m.offset, ErrDuplicate, "want unique member names"}
+			return nil
+		default:
+			return r.unexpected("want , or } after a member")
 		}
 	}
-	return append(dst, '}'), nil
 }
 
-// compareUTF16 compares two UTF-8 strings in UTF-16 code unit order. This
-// matches byte order, except that code points above U+FFFF, which UTF-16
-// encodes as surrogates, sort before the range U+E000 to U+FFFF.
-func compareUTF16(a, b []byte) int {
-	for i := range min(len(a), len(b)) {
-		x, y := a[i], b[i]
-		if x == y {
-			continue
-		}
-		// The lead byte is 0xEE or 0xEF for U+E000 to U+FFFF, and at least 0xF0
-		// for higher code points. All other UTF-8 bytes are below 0xEE.
-		if x >= 0xEE && y >= 0xEE && (x >= 0xF0) != (y >= 0xF0) {
-			x, y = y, x
-		}
-		return int(x) - int(y)
+func (r *reader) member(names *nameSet) error {
+	if r.next() != '"' {
+		return r.unexpected("want a member name in double quotes")
 	}
-	return len(a) - len(b)
+	name, err := r.name()
+	if err != nil {
+		return err
+	}
+	if r.next() != ':' {
+		return r.unexpected("want : after a name")
+	}
+	r.at++
+	r.out.writeByte(':')
+	if names != nil {
+		names.add(r, name)
+	}
+	return r.value()
+}
+
+// indexMembers reads the members of an object and records their canonical order
+// if it differs from the input. Of the names that are repeated, it reports the
+// one that sorts first, at the offset of its second occurrence.
+func (r *reader) indexMembers() error {
+	start := r.at
+	var slots [initialSlots]nameRef
+	names := nameSet{slots: slots[:]}
+	if err := r.members(&names); err != nil {
+		return err
+	}
+	if names.duplicate != 0 {
+		return &InputError{r.nameOffset(names.duplicate), ErrDuplicate, "want unique member names"}
+	}
+	if !names.unsorted || r.invalid != nil {
+		return nil
+	}
+	members := make([]int, names.len)
+	for i, name := range names.sort(r) {
+		members[i] = r.nameOffset(name)
+	}
+	if r.unsorted == nil {
+		r.unsorted = make([]unsortedObject, 0, r.objects)
+	}
+	r.unsorted = append(r.unsorted, unsortedObject{start, members})
+	return nil
+}
+
+// writeMembers reads the members of an object in canonical order, and stops at
+// the closing brace.
+func (r *reader) writeMembers() error {
+	i, found := slices.BinarySearchFunc(r.unsorted, r.at, func(o unsortedObject, start int) int {
+		return cmp.Compare(o.start, start)
+	})
+	if !found {
+		return r.members(nil)
+	}
+	end := r.at
+	for n, offset := range r.unsorted[i].members {
+		if n > 0 {
+			r.out.writeByte(',')
+		}
+		r.at = offset
+		if err := r.member(nil); err != nil {
+			return err
+		}
+		end = max(end, r.at)
+	}
+	r.at = end
+	r.next()
+	return nil
 }

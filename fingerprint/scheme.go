@@ -1,15 +1,15 @@
 package fingerprint
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/subtle"
-	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash"
 	"strings"
+	"sync"
 	"unicode/utf8"
 )
 
@@ -37,8 +37,9 @@ type Config struct {
 	// golang.org/x/text/unicode/norm. If nil, strings are not normalized.
 	//
 	// Normalize receives valid UTF-8, must return valid UTF-8, and must be safe
-	// for concurrent use. Because it changes fingerprints, it requires a
-	// Version other than "v1".
+	// for concurrent use. It may be called several times for one string, and
+	// must not modify or retain its argument. Because it changes fingerprints,
+	// it requires a Version other than "v1".
 	Normalize func(text []byte) []byte
 }
 
@@ -46,9 +47,10 @@ type Config struct {
 // concurrent use.
 type Scheme struct {
 	version   string
-	key       []byte
 	limits    Limits
 	normalize func([]byte) []byte
+
+	keyedHashers *sync.Pool // nil if there is no key
 }
 
 // New returns a Scheme with the given configuration. If a field is invalid, the
@@ -69,12 +71,11 @@ func New(config Config) (*Scheme, error) {
 	if config.Normalize != nil && config.Version == "v1" {
 		return nil, errors.New(`fingerprint: Config.Normalize changes fingerprints and requires a Config.Version other than "v1", such as "v2"`)
 	}
-	return &Scheme{
-		version:   config.Version,
-		key:       append([]byte(nil), config.Key...),
-		limits:    config.Limits,
-		normalize: config.Normalize,
-	}, nil
+	s := &Scheme{version: config.Version, limits: config.Limits, normalize: config.Normalize}
+	if key := bytes.Clone(config.Key); key != nil {
+		s.keyedHashers = newHasherPool(func() hash.Hash { return hmac.New(sha256.New, key) })
+	}
+	return s, nil
 }
 
 func validVersion(version string) bool {
@@ -86,11 +87,15 @@ func validVersion(version string) bool {
 // its canonical form. It returns an [*InputError] if the document is invalid or
 // exceeds the scheme's limits.
 func (s *Scheme) JSON(text []byte) (Print, error) {
-	canonical, err := s.Canonical(nil, text, s.limits)
+	var r reader
+	size, err := r.prepare(text, s.limits, s.normalize)
 	if err != nil {
 		return "", err
 	}
-	return s.Sum(canonical), nil
+	return s.digest(func(out output) output {
+		out.writeLength(size)
+		return r.writeTo(out)
+	}), nil
 }
 
 // Limits returns the [Config.Limits] that s was created with.
@@ -120,21 +125,13 @@ func (s *Scheme) Text(text []byte) []byte {
 // The hash input is the version followed by the parts in order, each prefixed
 // with its length as a big-endian 64-bit integer.
 func (s *Scheme) Sum(parts ...[]byte) Print {
-	var h hash.Hash
-	if len(s.key) > 0 {
-		h = hmac.New(sha256.New, s.key)
-	} else {
-		h = sha256.New()
-	}
-	write := func(part []byte) {
-		h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(part))))
-		h.Write(part)
-	}
-	write([]byte(s.version))
-	for _, part := range parts {
-		write(part)
-	}
-	return Print(s.version + ":" + hex.EncodeToString(h.Sum(nil)))
+	return s.digest(func(out output) output {
+		for _, part := range parts {
+			out.writeLength(len(part))
+			out.write(part)
+		}
+		return out
+	})
 }
 
 // A Print is a fingerprint in its stored form: the version, a colon and

@@ -6,43 +6,63 @@ import (
 	"unicode/utf8"
 )
 
-// text reads a quoted string and returns its unescaped, normalized contents.
-// The result may share memory with the input.
-func (r *reader) text() ([]byte, error) {
-	text, err := r.raw()
-	if err == nil && r.normalize != nil {
-		text = r.normalize(text)
+// text reads a quoted string and writes its canonical form. If Config.Normalize
+// applies, text also returns the normalized contents, which are valid until the
+// next call, and reports whether they differ from the input.
+func (r *reader) text() (normal []byte, changed bool, err error) {
+	raw, escapes, err := r.raw()
+	switch {
+	case err != nil:
+		return nil, false, err
+	case r.normalize == nil && !escapes:
+		r.out.write(r.in[r.at-len(raw)-2 : r.at])
+		return nil, false, nil
+	case r.normalize == nil:
+		return nil, false, r.writeEscaped(raw)
+	case escapes:
+		raw = r.unescape(raw)
 	}
-	return text, err
+	normal = r.normalize(raw)
+	r.out.writeText(normal)
+	return normal, !bytes.Equal(normal, raw), nil
 }
 
-func (r *reader) raw() ([]byte, error) {
+// raw reads a quoted string and returns the bytes between the quotes. It
+// reports whether they contain escape sequences, but does not validate those.
+func (r *reader) raw() (raw []byte, escapes bool, err error) {
 	r.at++
-	from, escapes := r.at, false
-	for ; r.peek() != '"'; r.at++ {
+	from := r.at
+	for r.at += plainPrefix(r.in[r.at:]); r.peek() != '"'; r.at += plainPrefix(r.in[r.at:]) {
 		switch {
 		case r.at == len(r.in):
-			return nil, r.unexpected(`want " at the end of a string`)
+			return nil, false, r.unexpected(`want " at the end of a string`)
 		case r.in[r.at] < ' ':
-			return nil, r.unexpected("want control characters to be escaped")
-		case r.in[r.at] == '\\':
-			// Skip the escaped byte, which may be a quote. unescape validates
-			// it later.
-			escapes = true
-			if r.at++; r.at == len(r.in) || r.in[r.at] < ' ' {
-				return nil, r.unexpected(`want one of "\/bfnrtu after \`)
-			}
+			return nil, false, r.unexpected("want control characters to be escaped")
+		}
+		// Skip the backslash and the escaped byte, which may be a quote.
+		escapes = true
+		if r.at++; r.peek() < ' ' {
+			return nil, false, r.unexpected(`want one of "\/bfnrtu after \`)
+		}
+		r.at++
+	}
+	raw = r.in[from:r.at]
+	r.at++
+	if r.pass != writing && !utf8.Valid(raw) {
+		return nil, false, r.reject(from+validPrefix(raw), ErrUnicode, "want UTF-8")
+	}
+	return raw, escapes, nil
+}
+
+// plainPrefix returns the length of the longest prefix of s that has no quotes,
+// backslashes or control characters.
+func plainPrefix(s []byte) int {
+	for i, c := range s {
+		if c < ' ' || c == '"' || c == '\\' {
+			return i
 		}
 	}
-	raw := r.in[from:r.at]
-	r.at++
-	if !utf8.Valid(raw) {
-		return nil, r.reject(from+validPrefix(raw), ErrUnicode, "want UTF-8")
-	}
-	if !escapes {
-		return raw, nil
-	}
-	return r.unescape(raw, from)
+	return len(s)
 }
 
 // validPrefix returns the length of the longest prefix of s that is valid
@@ -59,53 +79,85 @@ func validPrefix(s []byte) int {
 	return i
 }
 
-// unescape decodes the escape sequences in raw, which starts at input offset
-// from.
-func (r *reader) unescape(raw []byte, from int) ([]byte, error) {
-	text := make([]byte, 0, len(raw))
-	for {
-		plain, rest, escaped := bytes.Cut(raw, []byte{'\\'})
-		text = append(text, plain...)
-		if !escaped {
-			return text, nil
+// writeEscaped validates the escape sequences in raw, the contents of the
+// string that was just read, and writes the string's canonical form.
+func (r *reader) writeEscaped(raw []byte) error {
+	r.out.writeByte('"')
+	size := 0 // after unescaping
+	for len(raw) > 0 {
+		n := plainPrefix(raw)
+		if n > 0 {
+			r.out.write(raw[:n])
+			raw, size = raw[n:], size+n
+			continue
 		}
-		at := from + len(plain) // offset of the backslash
-		n := 1                  // length of the escape, excluding the backslash
-		switch c := rest[0]; c {
-		case '"', '\\', '/':
-			text = append(text, c)
-		case 'b':
-			text = append(text, '\b')
-		case 'f':
-			text = append(text, '\f')
-		case 'n':
-			text = append(text, '\n')
-		case 'r':
-			text = append(text, '\r')
-		case 't':
-			text = append(text, '\t')
-		case 'u':
-			unit, ok := hex4(rest[1:])
-			if !ok {
-				return nil, r.reject(at, ErrSyntax, `want four hexadecimal digits after \u`)
-			}
-			n = 5
-			if utf16.IsSurrogate(unit) {
-				var low rune
-				if bytes.HasPrefix(rest[5:], []byte(`\u`)) {
-					low, _ = hex4(rest[7:])
-				}
-				if unit = utf16.DecodeRune(unit, low); unit == utf8.RuneError {
-					return nil, r.reject(at, ErrUnicode, "want a high surrogate followed by a low surrogate")
-				}
-				n = 11
-			}
-			text = utf8.AppendRune(text, unit)
-		default:
-			return nil, r.reject(at, ErrSyntax, `want one of "\/bfnrtu after \`)
+		c, n, bad := decodeEscape(raw)
+		if bad != nil {
+			return r.reject(r.at-1-len(raw), bad.Err, bad.Want)
 		}
-		raw, from = rest[n:], at+1+n
+		r.out.writeRune(c)
+		raw, size = raw[n:], size+utf8.RuneLen(c)
 	}
+	r.out.writeByte('"')
+	r.scratchSize = max(r.scratchSize, size)
+	return nil
+}
+
+// unescape decodes the valid string contents raw into r.scratch.
+func (r *reader) unescape(raw []byte) []byte {
+	text := r.scratch[:0]
+	for {
+		n := plainPrefix(raw)
+		text = append(text, raw[:n]...)
+		if n == len(raw) {
+			return text
+		}
+		c, size, _ := decodeEscape(raw[n:])
+		text, raw = utf8.AppendRune(text, c), raw[n+size:]
+	}
+}
+
+// The errors of decodeEscape. They have no offset.
+var (
+	badEscape    = &InputError{Err: ErrSyntax, Want: `want one of "\/bfnrtu after \`}
+	badHex       = &InputError{Err: ErrSyntax, Want: `want four hexadecimal digits after \u`}
+	badSurrogate = &InputError{Err: ErrUnicode, Want: "want a high surrogate followed by a low surrogate"}
+)
+
+// decodeEscape returns the value and length of the escape sequence at the start
+// of s, which has at least two bytes. A surrogate pair is one sequence.
+func decodeEscape(s []byte) (c rune, n int, bad *InputError) {
+	switch s[1] {
+	case '"', '\\', '/':
+		return rune(s[1]), 2, nil
+	case 'b':
+		return '\b', 2, nil
+	case 'f':
+		return '\f', 2, nil
+	case 'n':
+		return '\n', 2, nil
+	case 'r':
+		return '\r', 2, nil
+	case 't':
+		return '\t', 2, nil
+	case 'u':
+		unit, ok := hex4(s[2:])
+		if !ok {
+			return 0, 0, badHex
+		}
+		if !utf16.IsSurrogate(unit) {
+			return unit, 6, nil
+		}
+		var low rune
+		if bytes.HasPrefix(s[6:], []byte(`\u`)) {
+			low, _ = hex4(s[8:])
+		}
+		if c = utf16.DecodeRune(unit, low); c == utf8.RuneError {
+			return 0, 0, badSurrogate
+		}
+		return c, 12, nil
+	}
+	return 0, 0, badEscape
 }
 
 // hex4 parses four hexadecimal digits at the start of s. It returns 0, false on
@@ -131,35 +183,43 @@ func hex4(s []byte) (rune, bool) {
 	return unit, true
 }
 
-// appendText appends text as a JSON string with minimal escaping.
-func appendText(dst, text []byte) []byte {
-	const hex = "0123456789abcdef"
-	dst = append(dst, '"')
-	done := 0
-	for i, c := range text {
-		if c >= ' ' && c != '"' && c != '\\' {
-			continue
+// writeText writes text as a JSON string with minimal escaping.
+func (o *output) writeText(text []byte) {
+	o.writeByte('"')
+	for {
+		n := plainPrefix(text)
+		o.write(text[:n])
+		if n == len(text) {
+			break
 		}
-		dst = append(dst, text[done:i]...)
-		done = i + 1
-		switch c {
-		case '"', '\\':
-			dst = append(dst, '\\', c)
-		case '\b':
-			dst = append(dst, `\b`...)
-		case '\f':
-			dst = append(dst, `\f`...)
-		case '\n':
-			dst = append(dst, `\n`...)
-		case '\r':
-			dst = append(dst, `\r`...)
-		case '\t':
-			dst = append(dst, `\t`...)
-		default:
-			dst = append(dst, `\u00`...)
-			dst = append(dst, hex[c>>4], hex[c&15])
-		}
+		o.writeRune(rune(text[n]))
+		text = text[n+1:]
 	}
-	dst = append(dst, text[done:]...)
-	return append(dst, '"')
+	o.writeByte('"')
+}
+
+// writeRune writes one character of a JSON string, escaping it if necessary.
+func (o *output) writeRune(c rune) {
+	const hex = "0123456789abcdef"
+	switch c {
+	case '"', '\\':
+		o.write([]byte{'\\', byte(c)})
+	case '\b':
+		o.writeString(`\b`)
+	case '\f':
+		o.writeString(`\f`)
+	case '\n':
+		o.writeString(`\n`)
+	case '\r':
+		o.writeString(`\r`)
+	case '\t':
+		o.writeString(`\t`)
+	default:
+		if c < ' ' {
+			o.write([]byte{'\\', 'u', '0', '0', hex[c>>4], hex[c&15]})
+			return
+		}
+		var buf [utf8.UTFMax]byte
+		o.write(utf8.AppendRune(buf[:0], c))
+	}
 }
