@@ -16,7 +16,9 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 	}
 	var body []byte
 	var err error
-	if r.Body != nil { // may be nil unless the request came from an http.Server
+	if outer, ok := r.Body.(*bufferedBody); ok && outer.Len() == len(outer.all) && outer.Size() <= limit {
+		body = outer.all // share the buffer of an outer middleware
+	} else if r.Body != nil { // may be nil unless the request came from an http.Server
 		body, err = io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	}
 	closed := errors.Is(err, http.ErrBodyReadAfterClose)
@@ -27,11 +29,19 @@ func bufferBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *h
 		return nil, r, err
 	}
 	again := r.WithContext(r.Context())
-	again.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+	again.GetBody = func() (io.ReadCloser, error) { return &bufferedBody{bytes.NewReader(body), body}, nil }
 	again.Body, _ = again.GetBody()
 	again.ContentLength, again.TransferEncoding = int64(len(body)), nil
 	return body, again, nil
 }
+
+// A bufferedBody is a request body that bufferBody has read into memory.
+type bufferedBody struct {
+	*bytes.Reader
+	all []byte
+}
+
+func (*bufferedBody) Close() error { return nil }
 
 var errBodyConsumed = errors.New("httpguard: request body already consumed")
 

@@ -1,12 +1,8 @@
 package httpguard
 
 import (
-	"bytes"
 	"errors"
-	"maps"
 	"mime"
-	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
@@ -31,6 +27,10 @@ type content struct {
 	// opaque reports whether the body could not be normalized. If so, another
 	// body may be equivalent even though its bytes differ.
 	opaque bool
+
+	// truncatable reports whether older versions may have fingerprinted a
+	// prefix of the decompressed body. See normalization.truncate.
+	truncatable bool
 }
 
 // normalizer converts request bodies to a form in which equivalent bodies are
@@ -38,6 +38,17 @@ type content struct {
 type normalizer struct {
 	scheme *fingerprint.Scheme // normalizes JSON and Unicode text
 	depth  int                 // remaining levels of multipart nesting
+}
+
+// A normalization is the state of normalizing one request body.
+type normalization struct {
+	normalizer
+	memory reservation
+
+	// truncate reproduces a fault of older versions, so that their records can
+	// be matched: if the decompressor had consumed all input on reaching the
+	// limit, they ignored the rest of its output.
+	truncate bool
 }
 
 // minJSONDepth is the JSON nesting depth that is always accepted, even if the
@@ -48,6 +59,19 @@ const minJSONDepth = 64
 // normalize returns the content of a body with the given type and encoding. It
 // returns a [*fingerprint.InputError] for JSON that fails strict parsing.
 func (n normalizer) normalize(contentType, encoding string, body []byte) (content, error) {
+	return (&normalization{normalizer: n}).run(contentType, encoding, body)
+}
+
+// run normalizes a whole request body. It may wait for normalizeBudget.
+func (n *normalization) run(contentType, encoding string, body []byte) (content, error) {
+	n.memory.bodySize = int64(len(body))
+	defer n.memory.release()
+	return n.normalizeContent(contentType, encoding, body)
+}
+
+// normalizeContent normalizes a request body, its decompressed form or one of
+// its parts.
+func (n *normalization) normalizeContent(contentType, encoding string, body []byte) (content, error) {
 	kind, parameters, err := mime.ParseMediaType(contentType)
 	// badParams is true for a type such as "application/json; utf-8". Legacy
 	// fingerprints treat such a request as having no media type.
@@ -59,9 +83,13 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 	if len(body) == 0 {
 		return c, nil
 	}
+	if kind == formType || strings.HasPrefix(kind, "multipart/") {
+		n.memory.heavy = true
+	}
 	if isJSON(kind) {
 		// Try JSON regardless of Content-Encoding: outer middleware may have
 		// decompressed the body without removing the header.
+		n.memory.reserve(int64(len(body)))
 		limits := fingerprint.Limits{Bytes: len(body), Depth: max(minJSONDepth, n.scheme.Limits().Depth)}
 		canonical, err := n.scheme.Canonical(nil, body, limits)
 		switch {
@@ -75,25 +103,27 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 		}
 	}
 	if encoding != "" {
-		plain, how := decompress(encoding, body)
+		plain, how := n.decompress(encoding, body)
 		if how == decompressed {
 			return n.normalizeDecompressed(contentType, plain), nil
 		}
 		if isJSON(kind) {
 			c.kind += " " + encoding
 		}
-		if isJSON(kind) || how == unreadable {
-			c.opaque = true
+		if isJSON(kind) || how != notCompressed {
+			c.opaque, c.truncatable = true, how == truncatable
 			return c, nil
 		}
 	}
 	switch {
-	case kind == "application/x-www-form-urlencoded":
+	case kind == formType:
+		n.memory.reserve(int64(len(body)))
 		c.text, c.opaque = n.normalizeForm(body)
 		c.repacked = badParams || string(c.text) != string(body)
 	case strings.HasPrefix(kind, "multipart/"):
-		if parts, ok := n.normalizeMultipart(parameters["boundary"], body); ok {
-			c.text, c.form, c.repacked = parts, "parts", true
+		n.memory.reserve(int64(len(body)))
+		if parts, opaque, ok := n.normalizeMultipart(parameters["boundary"], body); ok {
+			c.text, c.form, c.repacked, c.opaque = parts, "parts", true, opaque
 		} else {
 			c.opaque = true
 		}
@@ -107,38 +137,11 @@ func (n normalizer) normalize(contentType, encoding string, body []byte) (conten
 // normalizeDecompressed returns the content of a decompressed body. JSON that
 // fails strict parsing is not an error here: it is compared byte for byte, and
 // the handler decides whether to reject it.
-func (n normalizer) normalizeDecompressed(contentType string, plain []byte) content {
-	c, err := n.normalize(contentType, "", plain)
+func (n *normalization) normalizeDecompressed(contentType string, plain []byte) content {
+	c, err := n.normalizeContent(contentType, "", plain)
 	if err != nil {
 		c.form, c.opaque = "bytes", true
 	}
 	c.repacked = true
 	return c
-}
-
-// normalizeForm sorts a URL-encoded form by name and escapes it as Go clients do.
-// Values with the same name keep their order. If body is not such a form, it is
-// returned unchanged and opaque is true.
-//
-// A body that contains any of nonFormChars is not treated as a form, because a
-// real form escapes them. It may be JSON, since curl labels every body as a
-// form by default, and decoding JSON as a form would equate "+" with a space.
-func (n normalizer) normalizeForm(body []byte) (text []byte, opaque bool) {
-	values, err := url.ParseQuery(string(body))
-	if err != nil || bytes.ContainsAny(body, nonFormChars) {
-		return body, true
-	}
-	normal := make(url.Values, len(values))
-	for _, name := range slices.Sorted(maps.Keys(values)) { // two names may normalize to one, so fix the order
-		for _, value := range values[name] {
-			normal.Add(n.normalizeText(name), n.normalizeText(value))
-		}
-	}
-	return []byte(normal.Encode()), false
-}
-
-const nonFormChars = "\"{}<>\\ \t\r\n"
-
-func (n normalizer) normalizeText(text string) string {
-	return string(n.scheme.Text([]byte(text)))
 }

@@ -20,26 +20,24 @@ import (
 //     or 16 times the compressed size, whichever is larger.
 //   - Everything else is compared byte for byte: other media types and
 //     encodings, bodies that do not match their media type or exceed the
-//     decompression limit, and multipart content with more than 1,000 parts or
-//     nested more than four levels deep.
+//     decompression limit, bodies compressed more than five times, forms with
+//     more than 10,000 fields, and multipart content with more than 1,000 parts
+//     or nested more than four levels deep.
+//
+// To bound memory use, a process normalizes only a few bodies of more than
+// 64 KiB at a time. Other calls with such bodies wait their turn.
 //
 // Headers other than Content-Type and Content-Encoding are ignored. If an
 // uncompressed JSON body fails strict parsing, Fingerprint returns a
 // [*fingerprint.InputError].
 func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerprint.Print, error) {
-	contentType, encoding := r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding")
-	c, err := normalizer{s, maxLevels}.normalize(contentType, encoding, body)
+	state, ok := r.Context().Value(fingerprintStateKey{}).(*fingerprintState)
+	if !ok {
+		state = new(fingerprintState)
+	}
+	c, err := state.content(bodyFormat{s, r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding")}, body)
 	if err != nil {
 		return "", err
-	}
-	if state, ok := r.Context().Value(fingerprintStateKey{}).(*fingerprintState); ok {
-		state.repacked, state.opaque = state.repacked || c.repacked, state.opaque || c.opaque
-		if state.wantLegacy && c.repacked {
-			c = content{kind: mediaType(contentType), text: body}
-			if isJSON(c.kind) {
-				c.kind += " " + encoding
-			}
-		}
 	}
 	parts := [][]byte{[]byte(r.Method), []byte(r.URL.EscapedPath()), []byte(sortedQuery(r.URL.RawQuery)), []byte(c.kind), c.text}
 	if c.form != "" {
@@ -48,12 +46,65 @@ func Fingerprint(s *fingerprint.Scheme, r *http.Request, body []byte) (fingerpri
 	return s.Sum(parts...), nil
 }
 
+// A fingerprintVariant selects one of the fingerprints that a stored record of a
+// request may have.
+type fingerprintVariant uint8
+
+const (
+	currentVariant   fingerprintVariant = iota
+	legacyVariant                       // covers the raw body; see content.repacked
+	truncatedVariant                    // covers a prefix; see normalization.truncate
+)
+
 // fingerprintState passes data between Idempotent and Fingerprint. It is stored in
 // the request context because a user-supplied function may wrap Fingerprint.
 type fingerprintState struct {
-	wantLegacy bool // input: compute the legacy fingerprint of the raw body
-	repacked   bool // output: the legacy fingerprint may differ from the normalized one
-	opaque     bool // output: a body with different bytes may be equivalent
+	// Inputs.
+	want fingerprintVariant
+	body []byte // the request's body; a wrapper may pass another to Fingerprint
+
+	// Outputs: whether any content had the flag of the same name.
+	repacked, opaque, truncatable bool
+
+	// repackedAs is the latest format in which body was found to be repacked.
+	// It saves normalizing body again for the legacy fingerprint.
+	repackedAs bodyFormat
+}
+
+// A bodyFormat holds everything besides a body that determines its content.
+type bodyFormat struct {
+	scheme                *fingerprint.Scheme
+	contentType, encoding string
+}
+
+// content returns the content of body for the variant s.want, and updates the
+// outputs of s.
+func (s *fingerprintState) content(f bodyFormat, body []byte) (content, error) {
+	original := len(body) > 0 && len(body) == len(s.body) && &body[0] == &s.body[0]
+	if s.want == legacyVariant && original && f == s.repackedAs {
+		return legacyContent(f, body), nil
+	}
+	n := normalization{normalizer: normalizer{f.scheme, maxLevels}, truncate: s.want == truncatedVariant}
+	c, err := n.run(f.contentType, f.encoding, body)
+	if err != nil || n.truncate {
+		return c, err
+	}
+	s.repacked, s.opaque, s.truncatable = s.repacked || c.repacked, s.opaque || c.opaque, s.truncatable || c.truncatable
+	if c.repacked && original {
+		s.repackedAs = f
+	}
+	if c.repacked && s.want == legacyVariant {
+		return legacyContent(f, body), nil
+	}
+	return c, nil
+}
+
+func legacyContent(f bodyFormat, body []byte) content {
+	c := content{kind: mediaType(f.contentType), text: body}
+	if isJSON(c.kind) {
+		c.kind += " " + f.encoding
+	}
+	return c
 }
 
 type fingerprintStateKey struct{}
@@ -62,25 +113,21 @@ type fingerprintStateKey struct{}
 // The first is the one to store in a new record. If opaque is true, a request
 // with a different fingerprint may still be equivalent to r.
 func (i *idempotent) fingerprints(r *http.Request, body []byte) (prints []fingerprint.Print, opaque bool, err error) {
-	var state fingerprintState
+	state := fingerprintState{body: body}
 	r = r.WithContext(context.WithValue(r.Context(), fingerprintStateKey{}, &state))
-	for _, scheme := range i.Schemes {
-		state.wantLegacy = false
-		current, err := i.Fingerprint(scheme, r, body)
-		if err != nil {
-			return nil, false, err
-		}
-		prints = append(prints, current)
-		if !state.repacked {
-			continue
-		}
-		state.wantLegacy = true
-		legacy, err := i.Fingerprint(scheme, r, body)
-		if err != nil {
-			return nil, false, err
-		}
-		if prints = append(prints, legacy); i.Upgrading && len(prints) == 2 {
-			prints[0], prints[1] = prints[1], prints[0]
+	for n, scheme := range i.Schemes {
+		for _, variant := range []fingerprintVariant{currentVariant, legacyVariant, truncatedVariant} {
+			if variant == legacyVariant && !state.repacked || variant == truncatedVariant && !state.truncatable {
+				continue
+			}
+			state.want = variant
+			p, err := i.Fingerprint(scheme, r, body)
+			if err != nil {
+				return nil, false, err
+			}
+			if prints = append(prints, p); i.Upgrading && n == 0 && variant == legacyVariant {
+				prints[0], prints[1] = prints[1], prints[0]
+			}
 		}
 	}
 	return prints, state.opaque || i.Upgrading && state.repacked, nil

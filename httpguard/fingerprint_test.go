@@ -165,3 +165,24 @@ func TestCustomFingerprintMatchesLegacyRecords(t *testing.T) {
 		t.Errorf("%v, %v; want %s as the second", prints, err, was)
 	}
 }
+
+func TestLegacyFingerprintDoesNotNormalizeAgain(t *testing.T) {
+	var calls int
+	scheme, err := fingerprint.New(fingerprint.Config{Version: "v2", Normalize: func(text []byte) []byte {
+		calls++
+		return text
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := equivalentBodies(t)["an upload"][0]
+	if _, err := Fingerprint(scheme, p.request("/orders"), []byte(p.body)); err != nil {
+		t.Fatal(err)
+	}
+	once := calls
+	calls = 0
+	i := idempotent{IdempotentConfig: IdempotentConfig{Fingerprint: Fingerprint, Schemes: []*fingerprint.Scheme{scheme}}}
+	if prints, _, err := i.fingerprints(p.request("/orders"), []byte(p.body)); err != nil || len(prints) != 2 || calls != once {
+		t.Errorf("got %v, %v after %d calls of Normalize; want 2 fingerprints after %d", prints, err, calls, once)
+	}
+}

@@ -17,34 +17,40 @@ const (
 )
 
 // normalizeMultipart returns the length-prefixed headers and content of each part,
-// in order, omitting the boundary, preamble and epilogue. It returns false if the
-// body is malformed or exceeds maxParts or maxLevels.
-func (n normalizer) normalizeMultipart(boundary string, body []byte) ([]byte, bool) {
+// in order, omitting the boundary, preamble and epilogue. It reports whether any
+// part is opaque. If the body is malformed or exceeds maxParts or maxLevels, ok is
+// false.
+func (n *normalization) normalizeMultipart(boundary string, body []byte) (text []byte, opaque, ok bool) {
 	if boundary == "" || n.depth == 0 {
-		return nil, false
+		return nil, false, false
 	}
 	n.depth--
-	text := []byte{}
+	defer func() { n.depth++ }()
+	text = make([]byte, 0, len(body))
+	content := bytes.NewBuffer(make([]byte, 0, len(body)+bytes.MinRead)) // fits any part
 	in := multipart.NewReader(bytes.NewReader(body), boundary)
 	for i := 0; ; i++ {
 		part, err := in.NextRawPart()
 		if err == io.EOF {
-			return text, true
+			return text, opaque, true
 		}
 		if err != nil || i == maxParts {
-			return nil, false
+			return nil, false, false
 		}
-		content, err := io.ReadAll(part)
-		if err != nil {
-			return nil, false
+		content.Reset()
+		if _, err := content.ReadFrom(part); err != nil {
+			return nil, false, false
 		}
-		text = n.appendPart(text, part, content)
+		var partOpaque bool
+		text, partOpaque = n.appendPart(text, part, content.Bytes())
+		opaque = opaque || partOpaque
 	}
 }
 
 // appendPart appends one part to text. Fields are normalized; files are copied
-// verbatim, regardless of their type.
-func (n normalizer) appendPart(text []byte, part *multipart.Part, body []byte) []byte {
+// verbatim, regardless of their type. It reports whether the part is a field
+// that could not be normalized.
+func (n *normalization) appendPart(text []byte, part *multipart.Part, body []byte) (_ []byte, opaque bool) {
 	var header []byte
 	for _, name := range slices.Sorted(maps.Keys(part.Header)) {
 		for _, value := range part.Header[name] {
@@ -55,11 +61,13 @@ func (n normalizer) appendPart(text []byte, part *multipart.Part, body []byte) [
 	}
 	form := "bytes"
 	if part.FileName() == "" {
-		if c, err := n.normalize(part.Header.Get("Content-Type"), "", body); err == nil {
+		c, err := n.normalizeContent(part.Header.Get("Content-Type"), "", body)
+		if err == nil {
 			body, form = n.scheme.Text(c.text), c.form
 		}
+		opaque = err != nil || c.opaque
 	}
-	return appendLengthPrefixed(appendLengthPrefixed(appendLengthPrefixed(text, header), []byte(form)), body)
+	return appendLengthPrefixed(appendLengthPrefixed(appendLengthPrefixed(text, header), []byte(form)), body), opaque
 }
 
 // normalizePartHeader returns the canonical value of a part's header and reports

@@ -2,12 +2,15 @@ package httpguard
 
 import (
 	"bytes"
+	"fmt"
 	"mime/multipart"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/idempotency"
 )
 
 // FuzzUploads checks that two uploads have the same fingerprint if and only if
@@ -47,4 +50,30 @@ func FuzzUploads(f *testing.F) {
 			t.Errorf("fingerprints equal: got %t, want %t", got, same)
 		}
 	})
+}
+
+// A field that cannot be normalized makes the whole body not comparable. Files
+// are always compared byte for byte, so a different file is a mismatch.
+func TestOpaquePartIsNotComparable(t *testing.T) {
+	for name, c := range map[string]struct{ part, problem string }{
+		"protobuf":     {"Content-Type: application/x-protobuf\r\n\r\n%d", "not-comparable"},
+		"invalid JSON": {"Content-Type: application/json\r\n\r\n{%d", "not-comparable"},
+		"nested":       {"Content-Type: multipart/mixed; boundary=y\r\n\r\n--y\r\nContent-Type: application/xml\r\n\r\n%d\r\n--y--", "not-comparable"},
+		"text":         {"\r\n%d", "mismatch"},
+		"JSON":         {"Content-Type: application/json\r\n\r\n%d", "mismatch"},
+		"file":         {"Content-Disposition: form-data; name=f; filename=a.pdf\r\nContent-Type: application/pdf\r\n\r\n%d", "mismatch"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newService(t, IdempotentConfig{}, idempotency.Config{})
+			send := func(n int) answer {
+				body := "--x\r\n" + fmt.Sprintf(c.part, n) + "\r\n--x\r\n\r\nlast\r\n--x--"
+				r := encodedBody{"multipart/mixed; boundary=x", "", body}.request("/orders")
+				r.Header.Set("Idempotency-Key", "k1")
+				return record(s.handler, r)
+			}
+			isOrder(t, send(1), false)
+			isOrder(t, send(1), true)
+			wantProblem(t, send(2), http.StatusUnprocessableEntity, c.problem)
+		})
+	}
 }

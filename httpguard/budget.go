@@ -1,0 +1,58 @@
+package httpguard
+
+import (
+	"context"
+
+	"golang.org/x/sync/semaphore"
+)
+
+const (
+	budgetSize = 8 << 20  // capacity of normalizeBudget
+	maxCharge  = 1 << 20  // larger bodies are charged as if they had this size
+	freeSize   = 64 << 10 // content up to this size is not charged and never waits
+
+	// heavyFactor multiplies the charge for forms and multipart content, whose
+	// parsers copy each field, and each part once per level of nesting.
+	heavyFactor = 4
+)
+
+// normalizeBudget limits how many bytes of content the process normalizes at
+// once. Normalizing needs several times the content's size, and decompression
+// multiplies that by up to 16, so a burst of requests could otherwise exhaust
+// memory. Holders do no I/O, so a slow client cannot delay others.
+var normalizeBudget = semaphore.NewWeighted(budgetSize)
+
+// A reservation is one request body's share of normalizeBudget.
+type reservation struct {
+	bodySize int64 // size of the body as received
+	heavy    bool  // whether heavyFactor applies
+	held     int64
+}
+
+// reserve waits until r covers size bytes of content. It gives up its current
+// share while it waits, which avoids deadlock, so call it before allocating.
+func (r *reservation) reserve(size int64) {
+	if size <= freeSize {
+		return
+	}
+	if r.heavy {
+		size *= heavyFactor
+	}
+	// Scale the charge for large bodies, so that a service with a high MaxBody
+	// still normalizes several at once.
+	if r.bodySize > maxCharge {
+		size = int64(float64(size) / float64(r.bodySize) * maxCharge)
+	}
+	if size = min(size, budgetSize); size > r.held {
+		r.release()
+		normalizeBudget.Acquire(context.Background(), size) // fails only if the context is done
+		r.held = size
+	}
+}
+
+func (r *reservation) release() {
+	if r.held > 0 {
+		normalizeBudget.Release(r.held)
+		r.held = 0
+	}
+}

@@ -1,0 +1,61 @@
+package httpguard
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/fingerprint"
+	"github.com/quorumlock/quorumlock/idempotency"
+)
+
+// rawDeflateRequest returns a request with key k1 whose body expands to size
+// bytes, the last of which is last.
+func rawDeflateRequest(t *testing.T, size int, last string) *http.Request {
+	_, bare := deflated(t, strings.Repeat("a", size-1)+last)
+	r := encodedBody{"text/plain", "deflate", bare}.request("/orders")
+	r.Header.Set("Idempotency-Key", "k1")
+	return r
+}
+
+func TestDeflateBodyIsNeverTruncated(t *testing.T) {
+	for size, problem := range map[int]string{1 << 20: "mismatch", 1<<20 + 1: "not-comparable", 1<<20 + 101: "not-comparable"} {
+		for _, upgrading := range []bool{false, true} {
+			if upgrading {
+				problem = "not-comparable"
+			}
+			s := newService(t, IdempotentConfig{Upgrading: upgrading}, idempotency.Config{})
+			isOrder(t, record(s.handler, rawDeflateRequest(t, size, "x")), false)
+			isOrder(t, record(s.handler, rawDeflateRequest(t, size, "x")), true)
+			wantProblem(t, record(s.handler, rawDeflateRequest(t, size, "y")), http.StatusUnprocessableEntity, problem)
+		}
+	}
+}
+
+func TestRecordOfTruncatedBodyIsReplayed(t *testing.T) {
+	const size = 1<<20 + 101
+	stored := func(*fingerprint.Scheme, *http.Request, []byte) (fingerprint.Print, error) {
+		return "v1:d06995b2debf96ec3c6a39c66b3c160b0e50463b3a9e7559a4a9a1d3b926d38b", nil // computed by commit 9c63929
+	}
+	s := newService(t, IdempotentConfig{Fingerprint: stored}, idempotency.Config{})
+	isOrder(t, record(s.handler, rawDeflateRequest(t, size, "x")), false)
+	for _, upgrading := range []bool{false, true} {
+		_, current := s.instance(IdempotentConfig{Upgrading: upgrading}, idempotency.Config{}, clock.NewSkewed(1))
+		isOrder(t, record(current, rawDeflateRequest(t, size, "x")), true)
+	}
+	if runs := s.runs.Load(); runs != 1 {
+		t.Errorf("%d runs, want 1", runs)
+	}
+}
+
+func TestDecompressLimitsLayers(t *testing.T) {
+	body, encoding := "one tea", "identity"
+	for layers := 1; layers <= maxCodings+1; layers++ {
+		body, encoding = gzipped(t, body, 1), encoding+", gzip"
+		c, err := normalizer{new(fingerprint.Scheme), maxLevels}.normalize("text/plain", encoding, []byte(body))
+		if fits := layers <= maxCodings; err != nil || (string(c.text) == "one tea") != fits || c.opaque == fits {
+			t.Errorf("%d layers: got %.20q, opaque %t, %v", layers, c.text, c.opaque, err)
+		}
+	}
+}
