@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -120,7 +122,7 @@ func allocated(runs int, enough uint64, f func()) uint64 {
 
 func TestJSONAllocatesNoMoreThanUnmarshal(t *testing.T) {
 	configs := append(largeConfigs(newComposer()), Config{}, Config{Limits: Limits{Bytes: 100}})
-	for _, s := range append(largeShapes(10), shape{"order", string(sampleOrder())}, shape{"null", "null"}, shape{"empty", ""}) {
+	for _, s := range append(largeShapes(25), shape{"order", string(sampleOrder())}, shape{"null", "null"}, shape{"empty", ""}) {
 		text := []byte(s.text)
 		limit := allocated(3, 0, func() {
 			var tree any
@@ -192,6 +194,9 @@ func largeResult(t *testing.T, text []byte) string {
 // The expected results were computed by commit 9c63929. Stored records depend on
 // them, so do not regenerate them.
 func TestLargeDocumentsKeepTheirFingerprints(t *testing.T) {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Skip("slow under the race detector, and not concurrent")
+	}
 	want := map[string]string{
 		"wide sorted":                 "d3be9fe9a09afee4 7b394c13bd898bf0 1bd10dcaa80e4748",
 		"wide unsorted":               "d3be9fe9a09afee4 7b394c13bd898bf0 1bd10dcaa80e4748",
