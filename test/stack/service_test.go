@@ -39,7 +39,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// protect is the function in docs/http.md, with the hooks from telemetry/README.md.
+// protect is the function in docs/http.md, with the hooks from telemetry/README.md
+// and timeouts for a busy machine.
 func protect(createOrder http.Handler, db *sql.DB, locker *redlock.Locker, user func(*http.Request) string, findOrder idempotency.Reconciler, t *telemetry.Telemetry) (http.Handler, error) {
 	store, err := pgstore.New(db, pgstore.Config{})
 	if err != nil {
@@ -48,7 +49,7 @@ func protect(createOrder http.Handler, db *sql.DB, locker *redlock.Locker, user 
 	if _, err := db.Exec(store.Schema()); err != nil { // creates the table if missing; safe at every start
 		return nil, err
 	}
-	guard, err := idempotency.New(store, idempotency.Config{Reconciler: findOrder, Trace: t.Idempotency()})
+	guard, err := idempotency.New(store, idempotency.Config{Reconciler: findOrder, Trace: t.Idempotency(), StoreTimeout: 10 * time.Second, Lease: time.Minute})
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -16,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/internal/pgproc"
-	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // server is the PostgreSQL server that all tests share, or nil if PostgreSQL is
@@ -132,15 +132,18 @@ func startInstances(t *testing.T, n int, dsn string, flags ...string) []*instanc
 		if err != nil {
 			t.Fatal(err)
 		}
-		port, err := proc.FreePort()
+		// Reserve the port until the instance is about to listen.
+		reserved, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Listen = fmt.Sprintf("127.0.0.1:%d", port)
+		t.Cleanup(func() { reserved.Close() })
+		s.Listen = reserved.Addr().String()
 		i := &instance{url: "http://" + s.Listen}
 		all = append(all, i)
 		running.Go(func() {
 			ended <- Run(t.Context(), s, Hooks{Shop: func(c *shop.Config) {
+				reserved.Close()
 				i.config = *c
 				configured <- struct{}{}
 			}})
@@ -155,6 +158,9 @@ func startInstances(t *testing.T, n int, dsn string, flags ...string) []*instanc
 	}
 	for _, i := range all {
 		waitUntil(t, "the instance is listening", func() bool {
+			if len(ended) > 0 {
+				t.Fatalf("instance did not start: %v", <-ended)
+			}
 			status, _ := i.send(t, "GET", "/healthz", "", "")
 			return status == http.StatusOK
 		})
