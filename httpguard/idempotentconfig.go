@@ -28,7 +28,8 @@ type IdempotentConfig struct {
 
 	// Methods lists the HTTP methods to guard. Safe methods such as GET are not
 	// allowed. If nil, POST and PATCH are guarded. Requests with other methods
-	// pass through, and [SubmitOnce] treats them as having no key.
+	// pass through, and [SubmitOnce] treats them as having no key, even if a
+	// second Idempotent further inside would guard them.
 	Methods []string
 
 	// KeyHeader is the name of the request header that carries the idempotency

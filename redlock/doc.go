@@ -63,10 +63,11 @@
 //   - A call on one key returns within [Config.NodeTimeout] after its context
 //     is done, except that Do and TryDo always wait for their function.
 //
-// With [Config.Fenced], each lease has a fencing token, returned by
-// [Lease.Fence]. It is greater than the fencing token of every lease on the key
-// that was granted before this one was requested. That holds despite clock
-// errors, pauses and network faults, provided that the nodes keep their data.
+// With [Config.Fenced], each lease has a fencing token, unless it comes from
+// [Locker.WithoutFencing]. The token, returned by [Lease.Fence], is greater than
+// that of every lease on the key that was granted before this one was requested.
+// That holds despite clock errors, pauses and network faults, provided that the
+// nodes keep their data.
 // Package [github.com/quorumlock/quorumlock/fence] uses fencing tokens to
 // reject stale writes.
 //

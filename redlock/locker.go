@@ -138,6 +138,7 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 // [Config.Fenced], each of them would leave a fence counter on the nodes for
 // [Config.FenceTTL]. Do not use it for keys that are also locked with fencing:
 // the leases exclude each other, but one without a token cannot be fenced off.
+// If a lease is handed over, call [Locker.TakeOver] without fencing too.
 func (l *Locker) WithoutFencing() *Locker {
 	derived := *l
 	derived.fenced = false

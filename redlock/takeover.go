@@ -13,8 +13,10 @@ import (
 // TakeOver continues a lock on key that another process handed over, or held
 // when it died. token is the result of [Lease.HandOver], or string(lease.Token())
 // of a dead process. The previous holder must not still be using its lease, and
-// no process may call Resume with the same token. Without fencing, token may also
-// be the value of a redsync mutex.
+// no process may call Resume with the same token.
+//
+// If the lease has no fencing token, l must not use fencing either; see
+// [Locker.WithoutFencing]. token may then also be the value of a redsync mutex.
 //
 // TakeOver replaces the token with a new one on a majority of nodes, so at most
 // one call with a given token succeeds. The lease lasts for Config.TTL from now,
