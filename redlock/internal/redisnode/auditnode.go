@@ -23,11 +23,15 @@ const reprobeInterval = 5 * time.Minute
 //
 // If n was not created by [New], ForAudits returns n.
 func ForAudits(n node.Node, fenced bool) node.Node {
-	r, ok := n.(*redisNode)
-	if !ok {
-		return n
+	// Naming *redisNode here would link go-redis into programs without Redis nodes.
+	if r, ok := n.(interface{ forAudits(bool) node.Node }); ok {
+		return r.forAudits(fenced)
 	}
-	a := &auditNode{redisNode: *r, fenced: fenced}
+	return n
+}
+
+func (n *redisNode) forAudits(fenced bool) node.Node {
+	a := &auditNode{redisNode: *n, fenced: fenced}
 	a.opts.DisableIdentity = true // CLIENT SETINFO is often denied, and unknown before Redis 7.2
 	return a
 }
