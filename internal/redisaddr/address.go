@@ -11,18 +11,30 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// An Address identifies a server. Both fields may contain a password.
+// An Address identifies a server, a Sentinel group or a Cluster. Exactly one of
+// Options, Sentinel and Cluster is non-nil. All fields may contain a password.
 type Address struct {
-	URL     string         // normalized to a form that redis.ParseURL accepts
-	Options *redis.Options // parsed from URL
+	// URL is the normalized address, which Parse accepts. For a server,
+	// redis.ParseURL accepts it too. For a group, its scheme is redis or rediss
+	// followed by +sentinel or +cluster, and it has a port.
+	URL string
+
+	Options  *redis.Options
+	Sentinel *redis.FailoverOptions
+	Cluster  *redis.ClusterOptions
 }
+
+// IsGroup reports whether a identifies a Sentinel group or a Cluster.
+func (a Address) IsGroup() bool { return a.Sentinel != nil || a.Cluster != nil }
 
 // ErrScheme reports an address that is neither host:port nor a URL with a
 // supported scheme.
-var ErrScheme = errors.New("missing or unsupported scheme: use host:port, redis://, rediss://, valkey://, valkeys:// or unix://")
+var ErrScheme = errors.New("missing or unsupported scheme: use host:port, redis://, rediss://, valkey://, valkeys://, unix://, redis+sentinel:// or redis+cluster://")
 
 var (
 	errPort     = errors.New("invalid port: want a number up to 65535")
+	errFragment = errors.New("unexpected #: remove the comment or write %23")
+	errHosts    = errors.New("multiple hosts: separate full URLs with commas or white space")
 	errEncoding = errors.New("reserved characters in the user name or password must be percent-encoded")
 
 	schemes  = map[string]string{"redis": "redis", "rediss": "rediss", "valkey": "redis", "valkeys": "rediss", "unix": "unix"}
@@ -38,17 +50,22 @@ func parseAddress(text string) (Address, error) {
 	if err != nil {
 		return Address{}, err
 	}
+	if kind := groupKind(text); kind != "" {
+		return parseGroup(text, kind)
+	}
 	opts, err := parseURL(text)
 	if err != nil && hasUnencodedCredentials(text) {
 		err = errEncoding
 	}
-	return Address{text, opts}, err
+	return Address{URL: text, Options: opts}, err
 }
 
-// normalize returns text as a URL with a scheme that go-redis supports.
+// normalize returns text as a URL with a lowercase redis, rediss or unix scheme,
+// keeping any +sentinel or +cluster suffix.
 func normalize(text string) (string, error) {
 	name, rest, found := strings.Cut(text, ":")
-	switch scheme := schemes[strings.ToLower(name)]; {
+	base, kind, _ := strings.Cut(strings.ToLower(name), "+")
+	switch scheme := schemes[base]; {
 	case text == "":
 		return "", errors.New("empty address")
 	case text[0] == '"' || text[0] == '\'':
@@ -57,20 +74,39 @@ func normalize(text string) (string, error) {
 		return "", fmt.Errorf("%q is a redlock-bench node set, not an address: for a host with that name, add redis://", name)
 	case hostPort.MatchString(text):
 		return (&url.URL{Scheme: "redis", Host: text}).String(), nil
-	case found && scheme != "":
+	case found && scheme != "" && !strings.Contains(name, "+"):
 		return scheme + ":" + rest, nil
+	case found && scheme != "" && scheme != "unix" && (kind == kindSentinel || kind == kindCluster):
+		return scheme + "+" + kind + ":" + rest, nil
+	case groupScheme.MatchString(text):
+		return "", groupError(schemeKind(name), "unsupported scheme")
+	case queryKind(text) != "":
+		// This is usually the end of a URL that lists several hosts.
+		return "", groupError(queryKind(text), "missing scheme or multiple hosts")
 	}
 	return "", ErrScheme
 }
 
-// parseURL wraps redis.ParseURL, which on its own can select the wrong server:
-// it defaults to localhost, and ignores fragments, malformed options and the
-// host of a unix URL.
+// parseURL parses the URL of a single server.
 func parseURL(text string) (*redis.Options, error) {
+	if _, err := checkURL(text); err != nil {
+		return nil, err
+	}
+	opts, err := redis.ParseURL(text)
+	if err != nil {
+		return nil, sanitizeError(err)
+	}
+	return opts, nil
+}
+
+// checkURL parses text and rejects URLs for which go-redis can select the wrong
+// server: it defaults to localhost, and ignores fragments, malformed options and
+// the host of a unix URL.
+func checkURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	switch {
 	case strings.Contains(text, "#"):
-		return nil, errors.New("unexpected #: remove the comment or write %23")
+		return nil, errFragment
 	case errors.As(err, new(url.EscapeError)):
 		return nil, errors.New("invalid percent-encoding")
 	case err != nil && strings.Contains(err.Error(), "invalid port"):
@@ -82,7 +118,7 @@ func parseURL(text string) (*redis.Options, error) {
 	case u.Scheme != "unix" && u.Hostname() == "":
 		return nil, errors.New("missing host")
 	case strings.ContainsAny(u.Host, ",;"):
-		return nil, errors.New("multiple hosts: separate full URLs with commas or white space")
+		return nil, errHosts
 	}
 	if _, err := strconv.ParseUint(u.Port(), 10, 16); err != nil && u.Port() != "" {
 		return nil, errPort
@@ -90,14 +126,10 @@ func parseURL(text string) (*redis.Options, error) {
 	if _, err := url.ParseQuery(u.RawQuery); err != nil && u.User == nil && strings.Contains(u.RawQuery, "@") {
 		return nil, errEncoding
 	}
-	opts, err := redis.ParseURL(text)
-	if err != nil {
-		return nil, sanitizeError(err)
-	}
-	return opts, nil
+	return u, nil
 }
 
-// sanitizeError removes the input from a redis.ParseURL error, which has the
+// sanitizeError removes the input from a go-redis URL error, which has the
 // form "redis: cause: input".
 func sanitizeError(err error) error {
 	cause, input, _ := strings.Cut(strings.TrimPrefix(err.Error(), "redis: "), ":")

@@ -13,7 +13,7 @@ import (
 
 var (
 	separator = regexp.MustCompile(`[\s,]+`)
-	nextURL   = regexp.MustCompile(`(?i)[\s,](?:(?:redis|valkey)s?://|unix:/)`)
+	nextURL   = regexp.MustCompile(`(?i)[\s,](?:(?:redis|valkey)s?://|unix:/|` + groupSchemePattern + `)`)
 	// plainURL matches a normalized URL that specifies only a host and port.
 	plainURL = regexp.MustCompile(`^redis://[^@/?]+(?:/0?)?$`)
 
@@ -23,6 +23,16 @@ var (
 // Parse returns the addresses in all lists, in order. An address is host:port
 // or a redis, rediss, valkey, valkeys or unix URL. Addresses are separated by
 // commas or white space.
+//
+// A Sentinel group or a Cluster is one address:
+//
+//	redis+sentinel://user:password@s1:26379/0?master_name=m&addr=s2:26379&username=u&password=p
+//	redis+cluster://user:password@n1:6379?addr=n2:6379
+//
+// The credentials before a Sentinel URL's host are for the sentinels, and those
+// in its query are for the master. Its port defaults to 26379. In both forms,
+// rediss, valkey or valkeys can replace redis. Without a suffix, the master_name
+// option selects Sentinel; otherwise the addr option selects Cluster.
 //
 // An empty list or an empty entry between commas is an error, because dropping
 // it would shrink the quorum. A list may either start or end with one comma.
@@ -84,8 +94,8 @@ func split(list string) (entries []string) {
 }
 
 // cutEntry slices list around the separator that ends its first entry. Commas
-// and spaces in credentials, a socket path or a query are separators only if
-// another URL follows.
+// and spaces in credentials, a socket path, a query or the URL of a group are
+// separators only if another URL follows.
 func cutEntry(list string) (entry, sep, rest string) {
 	limit := len(list)
 	if at := nextURL.FindStringIndex(list); at != nil {
@@ -94,9 +104,9 @@ func cutEntry(list string) (entry, sep, rest string) {
 	for _, at := range separator.FindAllStringIndex(list[:limit], -1) {
 		entry, sep, rest = list[:at[0]], list[at[0]:at[1]], list[at[1]:]
 		inCredentials := strings.Contains(list[at[1]:limit], "@")
-		inPathOrQuery := (strings.HasPrefix(strings.ToLower(entry), "unix:/") || strings.Contains(entry, "?")) &&
-			strings.Trim(sep, ", ") == ""
-		if at[1] == limit || !inCredentials && !inPathOrQuery {
+		inPathOrQuery := strings.HasPrefix(strings.ToLower(entry), "unix:/") || strings.Contains(entry, "?")
+		inURL := (inPathOrQuery || groupScheme.MatchString(entry)) && strings.Trim(sep, ", ") == ""
+		if at[1] == limit || !inCredentials && !inURL {
 			return entry, sep, rest
 		}
 	}
