@@ -61,6 +61,13 @@ func (t Instant) Lower(since Instant) time.Duration {
 	return t.at.Sub(since.at)
 }
 
+// Steady returns the time elapsed between since and t by the monotonic and boot
+// clocks. It includes a suspend, where the system reports one, and ignores wall
+// clock steps. Use it to detect steps of another machine's clock.
+func (t Instant) Steady(since Instant) time.Duration {
+	return max(t.Lower(since), t.boot-since.boot)
+}
+
 // Wall returns the wall clock time of t. Use it for display or to send to other
 // processes, never to measure elapsed time.
 func (t Instant) Wall() time.Time {

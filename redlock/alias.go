@@ -1,15 +1,13 @@
 package redlock
 
 import (
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/redlock/audit"
-	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A Node is a server that votes on locks, usually an independent Redis master.
-// Use [Redis] to create one, or implement [node.Node].
+// Use [Redis], [FromClient] or [ParseNodes] to create one, or
+// implement [node.Node].
 type Node = node.Node
 
 // A Conn is a connection to a [Node] that executes operations in order. Only
@@ -50,6 +48,10 @@ type ClockFacts = node.ClockFacts
 // quorum because it may have lost keys, usually in a restart. It appears in
 // [Vote.Err]. See [node.QuarantineError].
 type QuarantineError = node.QuarantineError
+
+// A QuarantineCause is the kind of event that started a quarantine. See
+// [node.QuarantineCause] for its values.
+type QuarantineCause = node.QuarantineCause
 
 // Operation kinds. See [node.OpKind] for their full contracts.
 const (
@@ -93,16 +95,3 @@ const (
 	// Note marks a finding that is only informational.
 	Note = audit.Note
 )
-
-// Redis returns a Node for the Redis or Valkey master, version 6 or later, that
-// opts describes. If opts is nil, it returns nil, which [New] rejects.
-//
-// The node opens its own connections, so a busy application pool cannot delay a
-// renewal. It uses only the connection settings in opts: network, address,
-// dialer, DialTimeout, TLS, credentials and their providers, database, client
-// name, protocol, and OnConnect, which runs first on each new connection. Other
-// timeouts, retries and pool sizes are ignored. As in go-redis, a Username
-// without a Password does not authenticate unless AuthEmptyPassword is set.
-func Redis(opts *redis.Options) Node {
-	return redisnode.New(opts)
-}

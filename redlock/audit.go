@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/redlock/audit"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // Audit checks the configuration and health of all nodes. The report lists
@@ -34,78 +38,116 @@ func (l *Locker) Audit(ctx context.Context) (*Report, error) {
 		return nil, &lockerError{"audit", ErrClosed}
 	}
 	defer l.endCall()
+	answers, err := l.auditor().queryAll(ctx, l.audited, &l.group, l.closing)
+	if err != nil {
+		return nil, &lockerError{"audit", err}
+	}
+	for i := range answers {
+		l.addOwnView(i, &answers[i])
+	}
+	return audit.Judge(answers, l.auditor().rules()), nil
+}
+
+// Audit is like [Locker.Audit], but reports what a new Locker with the given nodes
+// and cfg would find. It writes nothing to the nodes, whereas a Locker with
+// [Config.Strict] writes missing marker keys. The error wraps [ErrInvalid] if [New]
+// would reject nodes or cfg.
+func Audit(ctx context.Context, nodes []Node, cfg Config) (*Report, error) {
+	cfg, nodes, err := prepare(nodes, cfg)
+	if err != nil {
+		return nil, err
+	}
+	for i, n := range nodes {
+		nodes[i] = redisnode.ForAudits(n, cfg.Fenced)
+	}
+	a := auditor{cfg: &cfg, ttl: cfg.TTL}
+	a.nodeTimeout, _ = cfg.nodeTimeout(cfg.TTL) // validated above
+	var queries errgroup.Group
+	defer queries.Wait()
+	answers, err := a.queryAll(ctx, nodes, &queries, nil)
+	if err != nil {
+		return nil, &lockerError{"audit", err}
+	}
+	return audit.Judge(answers, a.rules()), nil
+}
+
+// An auditor queries nodes on behalf of a client with the given settings.
+type auditor struct {
+	cfg              *Config
+	ttl, nodeTimeout time.Duration
+}
+
+func (l *Locker) auditor() auditor { return auditor{&l.cfg, l.ttl, l.nodeTimeout} }
+
+func (a auditor) rules() audit.Rules {
+	return audit.Rules{Rules: a.cfg.votingRules(), NodeTimeout: a.nodeTimeout, Prefixed: a.cfg.KeyPrefix != "", TTL: a.ttl}
+}
+
+// queryAll queries the nodes concurrently. It returns an error if ctx is done or
+// closing is closed first. It does not wait for its goroutines in group, so that a
+// dialer that ignores its context cannot block the caller.
+func (a auditor) queryAll(ctx context.Context, nodes []Node, group *errgroup.Group, closing <-chan struct{}) ([]audit.Answer, error) {
 	if ctx.Err() != nil {
-		return nil, &lockerError{"audit", contextError(ctx)}
+		return nil, contextError(ctx)
 	}
 	// Hide ctx's deadline from the nodes. Otherwise a query could time out just
 	// before ctx is done and be reported as a node failure.
 	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	key := l.prefixedKey("audit:" + string(newToken()))
+	key := a.cfg.KeyPrefix + "audit:" + string(newToken())
 
-	type reply struct {
-		node  int
-		facts *Facts
-		err   error
-	}
-	came := make(chan reply, len(l.lanes))
-	for i, n := range l.audited {
-		// Close waits for these goroutines. Audit does not, so that a dialer
-		// that ignores its context cannot block the caller.
-		l.group.Go(func() error {
-			facts, err := l.fetchFacts(asking, n, key)
-			came <- reply{i, facts, err}
+	answers, done := make([]audit.Answer, len(nodes)), make(chan struct{}, len(nodes))
+	for i, n := range nodes {
+		group.Go(func() error {
+			answers[i] = a.query(asking, n, key)
+			done <- struct{}{}
 			return nil
 		})
 	}
-	answers := make([]audit.Answer, len(l.lanes))
-	for range l.lanes {
+	for range nodes {
 		select {
-		case r := <-came:
-			answers[r.node] = l.auditAnswer(r.node, r.facts, r.err)
+		case <-done:
 		case <-ctx.Done():
-			return nil, &lockerError{"audit", contextError(ctx)}
-		case <-l.closing:
-			return nil, &lockerError{"audit", ErrClosed}
+			return nil, contextError(ctx)
+		case <-closing:
+			return nil, ErrClosed
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, &lockerError{"audit", contextError(ctx)}
+		return nil, contextError(ctx)
 	}
-	return audit.Judge(answers, l.auditRules()), nil
+	return answers, nil
 }
 
-// fetchFacts queries n for its facts on a new connection.
-func (l *Locker) fetchFacts(ctx context.Context, n Node, key string) (*Facts, error) {
-	patience := max(redisnode.DialTimeout, 2*l.nodeTimeout)
+// query reads the facts and the marker of n on a new connection.
+func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
+	answer := audit.Answer{Node: n.String()}
+	patience := max(redisnode.DialTimeout, 2*a.nodeTimeout)
 	conn, err := n.Connect(ctx, 2*patience) // doubled so that the timeout below fires first
 	if err != nil {
-		return nil, err
+		answer.Err = err
+		return answer
 	}
 	defer conn.Close()
 	inTime, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	// Only closing the socket interrupts a call on conn.
 	defer context.AfterFunc(inTime, func() { conn.Close() })()
-	facts, err := conn.Facts(inTime, key, l.clock)
+	if a.cfg.Strict {
+		answer.Marker, answer.MarkerErr = swapMarker(inTime, conn, a.cfg.markerKey(), "", node.Marker{})
+	}
+	answer.Facts, err = conn.Facts(inTime, key, a.cfg.Clock)
 	var slow net.Error
 	if err != nil && (inTime.Err() != nil || errors.As(err, &slow) && slow.Timeout()) {
-		return nil, fmt.Errorf("no reply within %v: %w", patience, err)
+		err = fmt.Errorf("no reply within %v: %w", patience, err)
 	}
-	return facts, err
+	answer.Err = err
+	return answer
 }
 
-// auditAnswer combines the result of fetchFacts for node i with the state that
-// the Locker has observed for that node.
-func (l *Locker) auditAnswer(i int, facts *Facts, err error) audit.Answer {
-	standing := l.nodeError(i, l.clock.Now())
-	return audit.Answer{
-		Node: l.lanes[i].Node.String(), Facts: facts, Err: err, Standing: standing,
-		Hung: errors.Is(standing, lane.ErrStalled), Barred: errors.Is(standing, protocol.ErrNoVoter),
-		Met: l.lanes[i].WasMet(), Run: l.voters.Met(i),
-	}
-}
-
-func (l *Locker) auditRules() audit.Rules {
-	return audit.Rules{Rules: l.cfg.votingRules(), NodeTimeout: l.nodeTimeout, Prefixed: l.cfg.KeyPrefix != ""}
+// addOwnView adds to a the state that the Locker has observed for node i.
+func (l *Locker) addOwnView(i int, a *audit.Answer) {
+	a.Standing = l.nodeError(i, l.clock.Now())
+	a.Hung, a.Barred = errors.Is(a.Standing, lane.ErrStalled), errors.Is(a.Standing, protocol.ErrNoVoter)
+	a.Met, a.Run, a.MarkerID = l.lanes[i].WasMet(), l.voters.Met(i), l.voters.MarkerID(i)
 }

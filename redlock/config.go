@@ -93,7 +93,8 @@ type Config struct {
 	// one server.
 	AllowUnidentified bool
 
-	// KeyPrefix is prepended to every key stored on the nodes.
+	// KeyPrefix is prepended to every key stored on the nodes. For a Redis Cluster,
+	// it must contain a hash tag, as in "{locks}:".
 	KeyPrefix string
 
 	// Name identifies this process as the holder of its locks; the host name is
@@ -108,6 +109,19 @@ type Config struct {
 
 	// Trace specifies optional hooks for lock and node events.
 	Trace *Trace
+
+	// Strict quarantines a node after a flush, a failover or a forward jump of its
+	// clock, and not only after a restart. It excludes nodes that can evict keys,
+	// that run a version before Redis 6.2.7, or that other clients use in a set of
+	// an incompatible size. It is recommended for production, and required for
+	// Sentinel and Cluster; see [FromClient].
+	//
+	// Each node then stores one marker key, KeyPrefix + "quorumlock:marker", which
+	// the Locker reads with every batch of requests. A node without a marker is
+	// quarantined from the first contact, even if it has run for long. [Init] avoids
+	// that wait. Clients without Strict share locks with those that set it, but
+	// detect none of these faults.
+	Strict bool
 }
 
 // FullJitter returns an exponential backoff function for [Config.Backoff]. Each
@@ -169,6 +183,9 @@ func (c Config) validate() error {
 	if len(c.KeyPrefix) >= maxKeyLen {
 		errs = append(errs, invalidf("Config.KeyPrefix has %d bytes: the limit is %d, to leave room for a key", len(c.KeyPrefix), maxKeyLen-1))
 	}
+	if c.Strict && c.AllowUnidentified {
+		errs = append(errs, invalidf("Config.Strict needs the identity of every node: unset Config.AllowUnidentified and permit INFO"))
+	}
 	if err := checkName(c.Name); err != nil {
 		errs = append(errs, err)
 	}
@@ -226,35 +243,18 @@ func (c Config) checkKey(key string) error {
 		return invalidf("key is empty")
 	case n > maxKeyLen:
 		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
+	case c.Strict && isMarkerKey(c.KeyPrefix+key):
+		return invalidf("key %q is reserved for the marker of Config.Strict: use another name", key)
 	case c.Fenced:
 		return checkFenced(c.KeyPrefix + key)
 	}
 	return nil
 }
 
-// checkNodes returns an error unless nodes has 1 to maxNodes distinct, non-nil
-// entries.
-func checkNodes(nodes []Node) error {
-	if len(nodes) == 0 {
-		return invalidf("there are no nodes: need 1 to %d, typically 3 or 5", maxNodes)
-	}
-	if len(nodes) > maxNodes {
-		return invalidf("too many nodes (%d): need 1 to %d, typically 3 or 5", len(nodes), maxNodes)
-	}
-	seen := make(map[string]int, len(nodes))
-	for i, n := range nodes {
-		if n == nil {
-			return invalidf("node %d of %d is nil: create nodes with Redis, or use Dial", i+1, len(nodes))
-		}
-		if j, dup := seen[n.String()]; dup {
-			return invalidf("duplicate node %s (entries %d and %d)", n, j+1, i+1)
-		}
-		seen[n.String()] = i
-	}
-	return nil
-}
-
 // votingRules returns the settings that decide which nodes may vote.
 func (c Config) votingRules() protocol.Rules {
-	return protocol.Rules{MaxTTL: c.MaxTTL, Drift: c.Drift, Fenced: c.Fenced, Durable: c.DurableNodes, Anonymous: c.AllowUnidentified}
+	return protocol.Rules{
+		MaxTTL: c.MaxTTL, Drift: c.Drift, Fenced: c.Fenced, Durable: c.DurableNodes, Anonymous: c.AllowUnidentified,
+		Strict: c.Strict, OneSlot: hashTag(c.KeyPrefix) != "",
+	}
 }

@@ -52,38 +52,24 @@ func commonHolderName(votes []Vote) (name string) {
 }
 
 // describeVotes returns the number of grants, followed by the reasons of the
-// other nodes. Quarantined nodes usually share a cause, so they are listed
-// together with the longest remaining time.
+// other nodes. Quarantined nodes come first.
 func (e *AttemptError) describeVotes() string {
 	noQuorum := slices.Contains(e.causes, ErrNoQuorum)
 	var granted int
-	var reasons, quarantined []string
-	var longest *QuarantineError
+	reasons := describeQuarantines(e.Votes)
 	for _, v := range e.Votes {
-		var why *QuarantineError
 		switch {
 		case v.Vote == quorum.Granted:
 			granted++
 		case v.Err == errNotAwaited, v.Err == errNotAsked:
 		case v.Err == errSilent && noQuorum: // with other causes, the wait may have ended before the timeout
 			reasons = append(reasons, v.Node+": timeout")
-		case errors.As(v.Err, &why):
-			quarantined = append(quarantined, v.Node)
-			if longest == nil || why.For > longest.For {
-				longest = why
-			}
+		case errors.As(v.Err, new(*QuarantineError)):
 		case v.Vote == quorum.Denied && e.Op != "acquire":
 			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), "key not found"))
 		default:
 			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), v.Vote.String()))
 		}
-	}
-	if longest != nil {
-		nodes := strings.Join(quarantined, ", ") + ":"
-		if n := len(quarantined); n > 1 && n == len(e.Votes) {
-			nodes = "all nodes"
-		}
-		reasons = slices.Insert(reasons, 0, fmt.Sprintf("%s %v", nodes, longest))
 	}
 	count := fmt.Sprintf("%d of %d nodes", granted, len(e.Votes))
 	if !noQuorum {
@@ -93,6 +79,38 @@ func (e *AttemptError) describeVotes() string {
 		return "(" + count + ")"
 	}
 	return "(" + count + "): " + strings.Join(reasons, "; ")
+}
+
+// describeQuarantines returns one text for each cause of quarantine, which lists
+// the nodes and the longest remaining time.
+func describeQuarantines(votes []Vote) (texts []string) {
+	type group struct {
+		nodes   []string
+		longest *QuarantineError
+	}
+	var groups []*group
+	for _, v := range votes {
+		why, ok := errors.AsType[*QuarantineError](v.Err)
+		if !ok {
+			continue
+		}
+		i := slices.IndexFunc(groups, func(g *group) bool { return g.longest.Cause == why.Cause })
+		if i < 0 {
+			i, groups = len(groups), append(groups, &group{longest: why})
+		}
+		g := groups[i]
+		if g.nodes = append(g.nodes, v.Node); why.For > g.longest.For {
+			g.longest = why
+		}
+	}
+	for _, g := range groups {
+		nodes := strings.Join(g.nodes, ", ") + ":"
+		if n := len(g.nodes); n > 1 && n == len(votes) {
+			nodes = "all nodes"
+		}
+		texts = append(texts, fmt.Sprintf("%s %v", nodes, g.longest))
+	}
+	return texts
 }
 
 // detail returns the vote's error or holder as text, or "" if it has neither.

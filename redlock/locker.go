@@ -62,8 +62,8 @@ type core struct {
 // vote. The Locker starts working once a majority is reachable and out of
 // quarantine. If nodes or cfg is invalid, the error wraps [ErrInvalid].
 func New(nodes []Node, cfg Config) (*Locker, error) {
-	cfg = cfg.withDefaults()
-	if err := joinErrors(checkNodes(nodes), cfg.validate()); err != nil {
+	cfg, nodes, err := prepare(nodes, cfg)
+	if err != nil {
 		return nil, err
 	}
 	// Only Close cancels this context.
@@ -83,32 +83,43 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	c.hooks = pool{group: &c.group, limit: 1}
 	c.renewals = pool{group: &c.group, limit: maxRenewals}
 	nodeTimeout, _ := cfg.nodeTimeout(cfg.TTL) // validated above
-	var names []string
 	for i, n := range nodes {
-		name, hooks := n.String(), &pool{group: &c.group, limit: 1}
-		names = append(names, name)
 		c.audited = append(c.audited, redisnode.ForAudits(n, cfg.Fenced))
-		c.lanes = append(c.lanes, lane.New(n, lane.Config{
-			Clock: c.clock,
-			Drift: cfg.Drift,
-			Late:  nodeTimeout,
-			Stall: max(2*nodeTimeout, min(250*time.Millisecond, cfg.TTL/10)),
-			Limit: max(min(cfg.MaxTTL, 5*time.Second), 2*nodeTimeout),
-
-			Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
-			Changed: func(up bool, why error) {
-				c.recordFirstConnect(i, up)
-				hooks.submit(func() { c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why}) })
-			},
-		}))
+		c.lanes = append(c.lanes, c.newLane(i, n, nodeTimeout))
 	}
-	c.voters = protocol.NewElectorate(names, cfg.votingRules(), c.clock.Now())
+	c.voters = protocol.NewElectorate(nodeNames(nodes), cfg.votingRules(), c.clock.Now())
 	for _, l := range c.lanes {
 		c.group.Go(func() error { l.Run(ctx); return nil })
 	}
 	c.group.Go(func() error { c.watchdog.run(c.idle); return nil })
 	c.group.Go(func() error { c.waiters.run(c.idle); return nil })
 	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout, fenced: cfg.Fenced}, nil
+}
+
+// newLane returns the lane for n, the node with index i.
+func (c *core) newLane(i int, n Node, nodeTimeout time.Duration) *lane.Lane {
+	cfg, name, hooks := c.cfg, n.String(), &pool{group: &c.group, limit: 1}
+	config := lane.Config{
+		Clock: c.clock,
+		Drift: cfg.Drift,
+		Late:  nodeTimeout,
+		Stall: max(2*nodeTimeout, min(250*time.Millisecond, cfg.TTL/10)),
+		Limit: max(min(cfg.MaxTTL, 5*time.Second), 2*nodeTimeout),
+
+		Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
+		Changed: func(up bool, why error) {
+			c.recordFirstConnect(i, up)
+			started := c.voters.NewQuarantine(i, c.clock.Now()) // only a new connection starts one
+			hooks.submit(func() {
+				c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why})
+				c.trace.quarantined(name, started)
+			})
+		},
+	}
+	if cfg.Strict {
+		config.Verify = func(ctx context.Context, conn Conn) (Conn, error) { return c.verifyMarker(ctx, i, conn) }
+	}
+	return lane.New(n, config)
 }
 
 // WithTTL returns a Locker that uses ttl for its leases and shares all other

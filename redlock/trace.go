@@ -37,8 +37,11 @@ type Trace struct {
 	Released func(ReleaseEvent)
 	// Node is called when a connection to a node is established or ends, when
 	// the first attempt to connect fails, and when a reachable node is excluded
-	// from voting. Failed reconnects and quarantines are not reported.
+	// from voting. Failed reconnects are not reported.
 	Node func(NodeEvent)
+	// Quarantined is called when a node's quarantine starts or starts again,
+	// including one that is already running on first contact.
+	Quarantined func(QuarantineEvent)
 }
 
 // callNow calls hook on the current goroutine, instead of submitting it to a pool.
@@ -106,6 +109,15 @@ type NodeEvent struct {
 	Err  error  // why the connection failed or ended, or why the node is excluded
 }
 
+// A QuarantineEvent reports that a node's grants have stopped counting because it
+// may have lost locks.
+type QuarantineEvent struct {
+	Node  string          // name of the node, as returned by Node.String
+	Cause QuarantineCause // kind of event that started the quarantine
+	Why   string          // description of that event, such as "restarted 3s ago"
+	For   time.Duration   // time until the node votes again
+}
+
 // Join returns a Trace that calls the hooks of a and then those of b. Either may be
 // nil.
 func Join(a, b *Trace) *Trace {
@@ -118,6 +130,8 @@ func Join(a, b *Trace) *Trace {
 		Lost:     chainHooks(a.Lost, b.Lost),
 		Released: chainHooks(a.Released, b.Released),
 		Node:     chainHooks(a.Node, b.Node),
+
+		Quarantined: chainHooks(a.Quarantined, b.Quarantined),
 	}
 }
 
@@ -206,5 +220,11 @@ func (t *Trace) released(ctx context.Context, l *Lease, begun clock.Instant, rem
 func (t *Trace) nodeChanged(e NodeEvent) {
 	if t.Node != nil {
 		t.Node(e)
+	}
+}
+
+func (t *Trace) quarantined(name string, q *QuarantineError) {
+	if t.Quarantined != nil && q != nil {
+		t.Quarantined(QuarantineEvent{Node: name, Cause: q.Cause, Why: q.Why, For: q.For})
 	}
 }

@@ -33,7 +33,8 @@ type Vote struct {
 	// the key while that value exists.
 	Foreign bool
 	// Quarantined is the time left in the node's quarantine, or zero. If it is
-	// positive, Vote is Unknown or Unsent, and Err is a [*QuarantineError].
+	// positive, Vote is Unknown or Unsent, and Err is a [*QuarantineError] that
+	// gives the cause.
 	Quarantined time.Duration
 	// Err is the reason why the node gave no definite vote. If Vote is Denied,
 	// a non-nil Err means that the key holds data that is not a lock, which

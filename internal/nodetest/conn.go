@@ -36,9 +36,14 @@ type batch struct {
 	stopped   bool // the node was stopped when the batch was sent
 	late, lag time.Duration
 	mute      bool
+	last      markerCommand // runs after the operations; may be nil
+	marker    node.Marker   // result of last
 	done      chan struct{} // closed once the batch has executed
 	answered  chan struct{} // closed when its replies are filled in
 }
+
+// A markerCommand reads or writes the marker key.
+type markerCommand func(k Keys, now time.Time) node.Marker
 
 // newConn returns a connection with the ID n.lastID. n.mu must be held.
 func newConn(n *Node, way *Way, p node.Peer, limit time.Duration) *conn {
@@ -120,19 +125,28 @@ func (c *conn) Kill(_ context.Context, id int64) error {
 
 // Send implements [node.Conn].
 func (c *conn) Send(_ context.Context, ops []*node.Op) error {
+	_, err := c.send(ops, nil)
+	return err
+}
+
+// send executes ops and then last, if not nil, and returns the result of last.
+func (c *conn) send(ops []*node.Op, last markerCommand) (node.Marker, error) {
 	if c.way.isShut() {
 		c.Close()
-		return errShut
+		return node.Marker{}, errShut
 	}
-	f, err := c.post(ops)
+	f, err := c.post(ops, last)
+	if err == nil {
+		err = c.fetch(f)
+	}
 	if err != nil {
-		return err
+		return node.Marker{}, err
 	}
-	return c.fetch(f)
+	return f.marker, nil
 }
 
 // post queues ops on the node as one batch.
-func (c *conn) post(ops []*node.Op) (*batch, error) {
+func (c *conn) post(ops []*node.Op, last markerCommand) (*batch, error) {
 	n := c.node
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -141,7 +155,7 @@ func (c *conn) post(ops []*node.Op) (*batch, error) {
 	}
 	f := newBatch(c, ops)
 	f.stopped, f.late, f.lag = n.resume != nil, c.way.late+n.does.Late, n.does.Lag
-	c.last = f
+	f.last, c.last = last, f
 	n.asked += len(ops)
 	n.waiting = append(n.waiting, f)
 	return f, nil
@@ -226,6 +240,9 @@ func (n *Node) carryOut(f *batch) {
 			n.log = append(n.log, *op)
 		}
 	}
+	if f.last != nil {
+		f.marker = f.last(n.keys, n.wall())
+	}
 	if n.does.Mute > 0 {
 		n.does.Mute--
 		f.mute = true
@@ -240,6 +257,6 @@ func (c *conn) Facts(ctx context.Context, _ string, _ clock.Clock) (*node.Facts,
 	}
 	return &node.Facts{
 		Server: "nodetest", Version: "1", RedisVersion: "7.0.0", Role: "master",
-		RunID: c.peer.RunID, UptimeS: int64(c.peer.Uptime / time.Second), Clock: &node.ClockFacts{},
+		RunID: c.peer.RunID, ReplicationID: c.peer.ReplicationID, UptimeS: int64(c.peer.Uptime / time.Second), Clock: &node.ClockFacts{},
 	}, nil
 }

@@ -27,7 +27,7 @@ type Node struct {
 	conns   map[int64]*conn
 	lastID  int64
 	run     int           // process generation, for the run ID
-	data    int           // data set generation, for the replication ID
+	data    string        // replication ID; empty unless the last start was a promotion
 	booted  time.Time     // process start time
 	resume  chan struct{} // not nil while stopped
 	waiting []*batch      // batches received but not yet executed, in order
@@ -137,7 +137,7 @@ func (n *Node) peer() node.Peer {
 	p.ID = n.lastID
 	p.RoundTrip = n.does.Late + n.does.Lag
 	p.Uptime = time.Since(n.booted).Truncate(time.Second) + n.does.Step
-	p.ReplicationID = fmt.Sprintf("%s-data%d", n.name, n.data)
+	p.ReplicationID, p.Time = n.data, n.wall()
 	if p.RunID == "" {
 		p.RunID = fmt.Sprintf("%s-run%d", n.name, n.run)
 	}
@@ -167,26 +167,6 @@ func (n *Node) Stop() (resume func()) {
 				maps.DeleteFunc(n.conns, func(_ int64, c *conn) bool { return c.hasEnded() })
 			}
 		})
-	}
-}
-
-// Restart simulates a server restart: it closes all connections, resets the
-// uptime, and changes the run and replication IDs. It deletes all keys unless
-// keep is true.
-func (n *Node) Restart(keep bool) {
-	n.mu.Lock()
-	conns := n.conns
-	n.conns = map[int64]*conn{}
-	n.lastID, n.waiting = 0, nil
-	n.run++
-	n.data++
-	n.booted = time.Now()
-	if !keep {
-		n.keys = Keys{}
-	}
-	n.mu.Unlock()
-	for _, c := range conns {
-		c.Close()
 	}
 }
 

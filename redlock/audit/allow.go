@@ -28,9 +28,12 @@ func permissionFix(f *node.Facts, commands ...string) string {
 }
 
 // identityFix returns advice on making the node report its run_id.
-func identityFix(f *node.Facts) string {
-	if !slices.Contains(f.Refused, "info") { // INFO succeeded but had no run_id
-		return "connect to the server directly, or set Config.AllowUnidentified to let it vote without a run_id"
+func (r Rules) identityFix(f *node.Facts) string {
+	switch {
+	case slices.Contains(f.Refused, "info"):
+		return permissionFix(f, "info")
+	case r.Strict:
+		return "connect to the server directly"
 	}
-	return permissionFix(f, "info")
+	return "connect to the server directly, or set Config.AllowUnidentified to let it vote without a run_id"
 }

@@ -24,7 +24,8 @@ func (r Rules) checkNode(n NodeReport, add func(s Severity, format string, args 
 		add(Problem, "runs %s %s, which is not supported: upgrade to Redis 7 or Valkey (the minimum is Redis 6)", f.Server, f.Version)
 	}
 	r.checkPermissions(f, add)
-	if f.MaxMemory > 0 && f.MaxMemoryPolicy != "" && f.MaxMemoryPolicy != "noeviction" {
+	r.checkFailover(f, add)
+	if evictionPolicy(f) != "" && !r.Strict { // with Strict, the node cannot vote
 		add(Warning, "evicts keys when its memory is full (maxmemory %s, maxmemory-policy %s), so two clients could hold the same lock: "+
 			"run CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE", formatBytes(f.MaxMemory), f.MaxMemoryPolicy)
 	}
@@ -64,7 +65,8 @@ func (r Rules) missingCommands(f *node.Facts) []string {
 // than only to extend, release or inspect one.
 func (r Rules) neededToVote(command string) bool {
 	fenced := []string{"mget", "eval", "evalsha", "exists", "time"}
-	return command == "set" || r.Fenced && slices.Contains(fenced, command)
+	strict := []string{"mget", "eval", "pttl"}
+	return command == "set" || r.Strict && slices.Contains(strict, command) || r.Fenced && slices.Contains(fenced, command)
 }
 
 func (r Rules) checkPermissions(f *node.Facts, add func(Severity, string, ...any)) {
@@ -73,7 +75,7 @@ func (r Rules) checkPermissions(f *node.Facts, add func(Severity, string, ...any
 	}
 	if f.RunID == "" && r.Anonymous {
 		add(Warning, "does not report its identity, but votes because Config.AllowUnidentified is set; "+
-			"restarts, replicas and duplicate addresses cannot be detected: %s", identityFix(f))
+			"restarts, replicas and duplicate addresses cannot be detected: %s", r.identityFix(f))
 	}
 	if f.RefusedKey != "" && !r.Prefixed {
 		add(Warning, "restricts this user to certain keys (%s): set Config.KeyPrefix, allow that prefix in the ACL, and audit again", f.RefusedKey)
@@ -138,6 +140,8 @@ func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
 		add(Problem, "%d of %d nodes may vote and %d are needed: no lock can be acquired", report.Voters, n, report.Quorum)
 	}
 	switch {
+	case n == 1 && report.Nodes[0].Facts != nil && report.Nodes[0].Facts.Discovery != "" && r.Strict:
+		add(Note, "with one node, each failover ends all leases and grants none for %v: 3 independent nodes avoid that", r.Quarantine())
 	case n == 1:
 		add(Note, "one node is a single point of failure: 3 nodes tolerate one failure, and 5 tolerate two")
 	case n == 2:

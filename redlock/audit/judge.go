@@ -41,6 +41,14 @@ type Answer struct {
 	// Run is the run_id that the Locker last accepted for the node, or empty
 	// if unknown.
 	Run string
+
+	// Marker is the node's marker key. It is read only with Config.Strict.
+	Marker node.Marker
+	// MarkerErr is the node's error reply, if it refused to read the marker.
+	MarkerErr error
+	// MarkerID identifies the marker that the Locker last accepted for the node.
+	// It is zero if there is none.
+	MarkerID int64
 }
 
 // Rules holds the Locker settings that [Judge] checks the nodes against.
@@ -51,6 +59,8 @@ type Rules struct {
 	NodeTimeout time.Duration
 	// Prefixed reports whether the Locker's Config.KeyPrefix is set.
 	Prefixed bool
+	// TTL is the Locker's TTL.
+	TTL time.Duration
 }
 
 // Judge checks the answers, one per node, against r. It returns a report of
@@ -72,6 +82,7 @@ func Judge(answers []Answer, r Rules) *Report {
 		}
 		if b := r.findExclusion(a, barred[i]); b != nil {
 			n.Votes, n.WhyNot, n.QuarantinedS = false, b.why, b.quarantine.Seconds()
+			n.QuarantineCause = b.cause
 			add(Problem, "%s", b.text())
 		}
 		if f := a.Facts; f != nil {
@@ -102,6 +113,7 @@ func Judge(answers []Answer, r Rules) *Report {
 type exclusion struct {
 	why, fix   string        // fix is empty if none is known
 	quarantine time.Duration // remaining quarantine; 0 for other reasons
+	cause      node.QuarantineCause
 }
 
 func (b *exclusion) text() string {
@@ -126,7 +138,10 @@ func (r Rules) admitAll(answers []Answer) []error {
 			if a.Facts == nil || (a.Met && !a.Barred) != admitted {
 				continue
 			}
-			if why[i] = voters.Admit(i, peerFromFacts(a.Facts), now); why[i] == nil && !a.Met {
+			if why[i] = voters.Admit(i, peerFromFacts(a.Facts, now), now); why[i] == nil && r.Strict && a.MarkerErr == nil {
+				why[i] = admitMarker(voters, i, a, now)
+			}
+			if why[i] == nil && !a.Met {
 				if q := voters.Quarantined(i, now, now); q != nil {
 					why[i] = q
 				}
@@ -137,10 +152,15 @@ func (r Rules) admitAll(answers []Answer) []error {
 }
 
 // peerFromFacts returns the Peer that a connection to a node with facts f would
-// report.
-func peerFromFacts(f *node.Facts) node.Peer {
+// report at now.
+func peerFromFacts(f *node.Facts, now clock.Instant) node.Peer {
 	p := node.Peer{
 		RunID: f.RunID, Uptime: fromSeconds(f.UptimeS), Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
+		ReplicationID: f.ReplicationID, Volatile: f.Persistence.AppendOnly == "no", Failover: f.Discovery != "",
+		Version: f.RedisVersion, Eviction: evictionPolicy(f),
+	}
+	if f.Clock != nil {
+		p.Time = now.Wall().Add(fromMillis(f.Clock.AheadMS - f.Clock.WithinMS))
 	}
 	if f.Cluster && f.ClusterNodes < 1 {
 		p.ClusterNodes = -1
@@ -160,18 +180,21 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 		return &exclusion{why: fmt.Sprintf("%s: %v", why, a.Err), fix: rediserr.Remedy(a.Err)}
 	}
 	var barred *protocol.BarredError
-	if errors.As(elected, &barred) {
-		return permanentExclusion(f, barred)
+	if errors.As(elected, &barred) || f.Role == "sentinel" && r.Strict {
+		barred = cmp.Or(barred, &protocol.BarredError{Bar: protocol.Replica})
+		return r.permanentExclusion(f, barred)
 	}
 	var quarantined *node.QuarantineError
-	switch {
+	switch marker := r.markerExclusion(a, elected); {
 	case errors.As(a.Standing, &quarantined):
 		return quarantineExclusion(quarantined)
+	case marker != nil:
+		return marker
 	case a.Run != "" && a.Run != f.RunID && !r.Durable:
-		return quarantineExclusion(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL})
+		return quarantineExclusion(&node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseRestart})
 	case a.Hung:
 		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
-	case a.Standing != nil: // disconnected, or ineligible when last connected
+	case a.Standing != nil && a.MarkerErr == nil: // disconnected, or ineligible when last connected
 		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
 	case errors.As(elected, &quarantined):
 		return quarantineExclusion(quarantined)
@@ -188,12 +211,15 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 	if missing := r.missingCommands(f); slices.ContainsFunc(missing, r.neededToVote) {
 		return &exclusion{why: "does not allow this user to run " + strings.Join(missing, ", "), fix: permissionFix(f, missing...)}
 	}
+	if a.MarkerErr != nil {
+		return &exclusion{why: "cannot be checked by Config.Strict (" + a.MarkerErr.Error() + ")", fix: rediserr.Remedy(a.MarkerErr)}
+	}
 	return nil
 }
 
 // permanentExclusion returns the exclusion for a node that cannot vote until it
 // is reconfigured or replaced.
-func permanentExclusion(f *node.Facts, e *protocol.BarredError) *exclusion {
+func (r Rules) permanentExclusion(f *node.Facts, e *protocol.BarredError) *exclusion {
 	switch {
 	case e.Bar == protocol.SameServer:
 		return &exclusion{
@@ -203,10 +229,12 @@ func permanentExclusion(f *node.Facts, e *protocol.BarredError) *exclusion {
 	case e.Bar == protocol.Member:
 		return &exclusion{
 			why: fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes),
-			fix: "replace it with a standalone server or a single-node cluster; larger clusters move keys and fail over to replicas",
+			fix: protocol.ClusterFix,
 		}
 	case f.Role == "sentinel":
-		return &exclusion{why: "is a sentinel", fix: "use the address and port of a master instead"}
+		return &exclusion{why: "is a sentinel", fix: "use a redis+sentinel:// URL with Config.Strict, or the address of an independent master"}
+	case e.Bar > protocol.SameServer:
+		return &exclusion{why: "is " + e.Error()}
 	case e.Bar == protocol.Replica:
 		return &exclusion{
 			why: "is a " + f.Role,
@@ -221,7 +249,7 @@ func permanentExclusion(f *node.Facts, e *protocol.BarredError) *exclusion {
 	}
 	return &exclusion{
 		why: "does not report its identity (" + reason + ")",
-		fix: identityFix(f) + "; the run_id is needed to detect restarts that lose locks",
+		fix: r.identityFix(f) + "; the run_id is needed to detect restarts that lose locks",
 	}
 }
 
@@ -230,6 +258,7 @@ func quarantineExclusion(q *node.QuarantineError) *exclusion {
 		why:        "is " + q.Error(),
 		fix:        "wait; clients may still hold locks that the node has lost",
 		quarantine: q.For,
+		cause:      q.Cause,
 	}
 }
 

@@ -47,6 +47,8 @@ type NodeReport struct {
 	// lost keys, as in a restart, cannot vote until they would have expired.
 	// QuarantinedS is zero if the node votes or is excluded for another reason.
 	QuarantinedS float64 `json:"quarantined_s,omitempty"`
+	// QuarantineCause is the cause of the quarantine, if QuarantinedS is not zero.
+	QuarantineCause node.QuarantineCause `json:"quarantine_cause,omitempty"`
 	// Run is the first eight characters of the node's run_id. Two nodes with
 	// the same non-empty Run are the same server.
 	Run string `json:"run,omitempty"`

@@ -14,6 +14,8 @@ type Facts struct {
 
 	// RunID identifies the server process. It changes with each restart.
 	RunID string `json:"-"`
+	// ReplicationID is the same as [Peer.ReplicationID].
+	ReplicationID string `json:"-"`
 	// UptimeS is the server's uptime in seconds, measured by its wall clock.
 	UptimeS int64 `json:"uptime_s"`
 	// Role is "master", "replica" or "sentinel".
@@ -23,6 +25,17 @@ type Facts struct {
 	// ClusterNodes is the number of cluster members that the node knows,
 	// including itself.
 	ClusterNodes int `json:"cluster_nodes,omitempty"`
+	// Discovery is "sentinel" or "cluster" if the client finds the master that way.
+	Discovery string `json:"discovery,omitempty"`
+	// Replicas is the number of replicas that are connected to the node.
+	Replicas int `json:"replicas,omitempty"`
+	// NeedsReplicas reports that the node rejects writes while too few replicas
+	// are connected (min-replicas-to-write).
+	NeedsReplicas bool `json:"needs_replicas,omitempty"`
+	// IsolationS is how many seconds the node keeps accepting writes after it is cut
+	// off from its replicas or its cluster. It is zero if unknown or unlimited, and
+	// is queried only with Config.Strict.
+	IsolationS float64 `json:"isolation_s,omitempty"`
 	// Loading reports that the node is loading its data set and rejects most
 	// commands.
 	Loading bool `json:"loading,omitempty"`

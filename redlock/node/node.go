@@ -112,6 +112,17 @@ type Peer struct {
 	// ClusterNodes is the size of the server's cluster, including itself. It is
 	// 0 if cluster mode is off, and -1 if the server did not report the size.
 	ClusterNodes int
+	// Version is the Redis version that the server claims compatibility with, such
+	// as "7.2.4", or empty if unknown.
+	Version string
+	// Eviction is the policy by which the server evicts keys when its memory is
+	// full. It is empty if the server never evicts.
+	Eviction string
+	// Time is a reading of the server's wall clock, or zero if unknown.
+	Time time.Time
+	// Failover reports that the node follows a master that Sentinel or a cluster
+	// may replace.
+	Failover bool
 }
 
 // An OpKind selects the action of an [Op]. A batch passed to [Conn.Send]

@@ -12,7 +12,32 @@ type QuarantineError struct {
 	For    time.Duration // time left in the quarantine
 	Why    string        // cause of the quarantine, such as "restarted 3s ago"
 	MaxTTL time.Duration // longest TTL that a lost key could have had
+
+	Cause QuarantineCause // category of Why
 }
+
+// A QuarantineCause is the kind of event that started a quarantine. The values
+// are stable and suitable as metric labels. More may be added.
+type QuarantineCause string
+
+const (
+	// CauseRestart means that the server process is new.
+	CauseRestart QuarantineCause = "restart"
+	// CauseFailover means that another server or another copy of the data took the
+	// place of the master.
+	CauseFailover QuarantineCause = "failover"
+	// CauseDataLoss means that a running server lost its keys, as in FLUSHALL, or
+	// was temporarily a replica.
+	CauseDataLoss QuarantineCause = "data_loss"
+	// CauseClockJump means that the node's clock jumped ahead or runs too fast, or
+	// that it was ahead of the client's on first contact.
+	CauseClockJump QuarantineCause = "clock_jump"
+	// CauseNewMarker means that the node's marker key was new on first contact. The
+	// node either had not been used with Config.Strict, or lost its data earlier.
+	CauseNewMarker QuarantineCause = "new_marker"
+	// CauseNewVoter means that the node was not eligible to vote until recently.
+	CauseNewVoter QuarantineCause = "new_voter"
+)
 
 // Error returns the remaining time and the cause of the quarantine.
 func (e *QuarantineError) Error() string {

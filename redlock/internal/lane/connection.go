@@ -73,11 +73,27 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	defer conn.Close()
 	// Send ignores ctx, so close the connection to interrupt it.
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-
-	peer := conn.Peer()
-	if err := l.Admit(peer, l.Clock.Now()); err != nil {
-		return notAdmitted{err}
+	admitted, err := l.admit(ctx, conn)
+	if err != nil {
+		return err
 	}
+	return l.resume(ctx, admitted, timer)
+}
+
+// admit runs the hooks for a new connection and returns the connection to use.
+func (l *Lane) admit(ctx context.Context, conn node.Conn) (node.Conn, error) {
+	if err := l.Admit(conn.Peer(), l.Clock.Now()); err != nil {
+		return nil, Reject(err)
+	}
+	if l.Verify == nil {
+		return conn, nil
+	}
+	return l.Verify(ctx, conn)
+}
+
+// resume takes over the work of the previous connection, and then serves conn.
+func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) error {
+	peer := conn.Peer()
 	left, err := killPrevious(ctx, conn, l.before)
 	if err != nil {
 		return err
@@ -102,7 +118,11 @@ func (l *Lane) connectAndServe(ctx context.Context, timer clock.Timer) error {
 	return l.serve(ctx, conn, timer)
 }
 
-// notAdmitted wraps an error from Config.Admit.
+// Reject marks an error of Config.Verify as meaning that the node is not eligible
+// to vote, like the errors of Config.Admit.
+func Reject(err error) error { return notAdmitted{err} }
+
+// notAdmitted wraps the reason why a node is not eligible to vote.
 type notAdmitted struct{ error }
 
 func (e notAdmitted) Unwrap() error { return e.error }

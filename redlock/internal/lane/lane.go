@@ -19,6 +19,7 @@
 package lane
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -98,6 +99,9 @@ type Config struct {
 	// Admit is called for each new connection. If it returns an error, the lane
 	// closes the connection without sending operations.
 	Admit func(node.Peer, clock.Instant) error
+	// Verify, if not nil, is called after Admit and returns the connection to send
+	// flights on. An error ends the connection; see also [Reject].
+	Verify func(context.Context, node.Conn) (node.Conn, error)
 	// Changed is called when a connection is established or lost, when the
 	// first attempt to connect fails, and when Admit starts rejecting the node.
 	Changed func(up bool, why error)

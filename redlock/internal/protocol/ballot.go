@@ -32,7 +32,7 @@ var (
 // For the last case, quarantined must come from [Electorate.Forgotten].
 func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (quorum.Vote, error) {
 	switch granted := reply.Vote == quorum.Granted; {
-	case granted && quarantined != nil && (op.Kind <= node.OpExtend || op.Kind == node.OpSwap):
+	case granted && quarantined != nil && givesLease(op.Kind):
 		return quorum.Unknown, quarantined
 	case reply.Vote == quorum.Denied && reply.Holder == "" && quarantined != nil && (op.Kind == node.OpExtend || op.Kind == node.OpRelease || op.Kind == node.OpSwap):
 		return quorum.Unknown, quarantined
@@ -47,6 +47,10 @@ func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (q
 	}
 	return reply.Vote, reply.Err
 }
+
+// givesLease reports whether a grant of the given kind helps to give or prolong a
+// lease.
+func givesLease(kind node.OpKind) bool { return kind <= node.OpExtend || kind == node.OpSwap }
 
 // Over reports whether the ballot is decided, or the only nodes yet to vote are
 // those with nothing to release. aside is the number of such nodes.

@@ -11,21 +11,20 @@
 package protocol
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A node can be excluded from the quorum in two ways.
 //
 // A barred node is not an independent master: it is a replica, a second address
-// of a server that already votes, or a member of a multi-node cluster. It
-// receives no operations and has no vote.
+// of a server that already votes, or a member of a multi-node cluster.
+// Rules.Strict changes this list; see [Bar]. A barred node receives no operations
+// and has no vote.
 //
 // A quarantined node has recently started or had its data replaced, so it may
 // have lost locks that it granted. Its grants, stamps and extensions do not
@@ -34,33 +33,6 @@ import (
 // node keeps receiving operations, so that it accumulates the current locks,
 // and its denials count.
 
-// ErrNoVoter means that a node is reachable but not eligible to vote, and so
-// receives no operations. Every [*BarredError] matches it.
-var ErrNoVoter = errors.New("not a voter")
-
-// A BarredError explains why a node is not eligible to vote.
-type BarredError struct {
-	Bar  Bar    // the reason
-	Twin string // for SameServer, the name of the node that already votes
-	why  string
-}
-
-// A Bar is a reason why a node is not eligible to vote.
-type Bar uint8
-
-const (
-	Unidentified Bar = iota // the node does not report its run_id or its cluster size
-	Replica                 // the node is not a master
-	Member                  // the node belongs to a multi-node cluster
-	SameServer              // the same server already votes under another name
-)
-
-// Error returns "not a voter" followed by the reason.
-func (e *BarredError) Error() string { return ErrNoVoter.Error() + ": " + e.why }
-
-// Is reports whether target is ErrNoVoter.
-func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
-
 // Rules holds the settings that determine which nodes may vote.
 type Rules struct {
 	MaxTTL    time.Duration // longest TTL that any client uses
@@ -68,6 +40,8 @@ type Rules struct {
 	Fenced    bool          // leases have fencing tokens
 	Durable   bool          // nodes keep all keys across a restart
 	Anonymous bool          // nodes may vote without reporting their identity
+	Strict    bool          // a marker key on each node decides its quarantine
+	OneSlot   bool          // all keys share a cluster slot
 }
 
 // fencedQuarantine is the minimum quarantine when fencing is enabled. Fencing
@@ -113,6 +87,18 @@ type member struct {
 	until  time.Duration // grants count in rounds that start at or after this time
 	since  time.Duration // time of the event that caused the quarantine
 	what   string        // description of that event
+
+	cause  node.QuarantineCause // kind of that event
+	news   bool                 // NewQuarantine has not returned this quarantine yet
+	marker markerWatch          // used only with Rules.Strict
+}
+
+// quarantine starts a quarantine that lasts until the given time, unless the
+// current one lasts longer.
+func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCause, what string) {
+	if until >= n.until {
+		n.until, n.since, n.cause, n.what, n.news = until, since, cause, what, true
+	}
 }
 
 // NewElectorate returns an Electorate for the named nodes, none of which has
@@ -123,7 +109,8 @@ func NewElectorate(names []string, r Rules, now clock.Instant) *Electorate {
 
 // Admit records that a new connection to node i has reached p, and starts a
 // quarantine if needed. It returns a [*BarredError] if p is not eligible to
-// vote.
+// vote. With Rules.Strict, the node's grants must not be counted before
+// [Electorate.AcceptMarker] has been called for the same connection.
 func (e *Electorate) Admit(i int, p node.Peer, now clock.Instant) error {
 	return e.admit(i, p, now.Lower(e.born))
 }
@@ -134,7 +121,7 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	n := &e.nodes[i]
 	n.server = "" // clear it even if p is rejected, so that two nodes can swap servers
 	if err := e.rules.checkVoter(p); err != nil {
-		n.barred = n.barred || p.Replica || p.ClusterNodes > 1
+		n.barred = n.barred || p.Replica || p.ClusterNodes > 1 || e.rules.Strict && p.Eviction != ""
 		return err
 	}
 	if p.RunID == "" {
@@ -147,42 +134,8 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 		}
 	}
 	n.server = p.RunID
-	n.observePeer(p, at, e.need, e.rules.Durable)
+	n.observePeer(p, at, e.need, e.rules)
 	return nil
-}
-
-// checkVoter returns a *BarredError if p is not eligible to vote, or nil.
-func (r Rules) checkVoter(p node.Peer) error {
-	switch {
-	case p.RunID == "" && !r.Anonymous, p.ClusterNodes < 0 && !r.Anonymous:
-		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
-			infoFix(p) + ", or set Config.AllowUnidentified" + unidentifiedReason(p)}
-	case p.Replica:
-		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote"}
-	case p.ClusterNodes > 1:
-		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys", p.ClusterNodes)}
-	}
-	return nil
-}
-
-// unidentifiedReason returns the node's error reply to INFO or CLUSTER INFO in
-// parentheses, or "" if there was none.
-func unidentifiedReason(p node.Peer) string {
-	if p.Untold == "" {
-		return ""
-	}
-	return " (" + p.Untold + ")"
-}
-
-// infoFix returns advice on making an unidentified node report its identity.
-func infoFix(p node.Peer) string {
-	switch rediserr.Of(rediserr.Error(p.Untold)) {
-	case rediserr.Command:
-		return "permit INFO, and in cluster mode CLUSTER INFO"
-	case rediserr.Unknown:
-		return rediserr.Restore("info")
-	}
-	return "bypass any proxy that filters INFO (and CLUSTER INFO in cluster mode)"
 }
 
 // observePeer records the server process that a new connection has reached, and
@@ -191,22 +144,23 @@ func infoFix(p node.Peer) string {
 // The reported uptime depends on the node's wall clock, which may have been
 // stepped, most likely soon after startup. It is therefore trusted only on
 // first contact. Later restarts are timed with the client's clock.
-func (n *member) observePeer(p node.Peer, at, need time.Duration, durable bool) {
-	quarantine := func(since time.Duration, what string) {
-		n.until, n.since, n.what = since+need, since, what
+func (n *member) observePeer(p node.Peer, at, need time.Duration, r Rules) {
+	quarantine := func(since time.Duration, cause node.QuarantineCause, what string) {
+		n.quarantine(since+need, since, cause, what)
 	}
 	restarted := p.RunID != n.run
 	replaced := p.ReplicationID != "" && p.ReplicationID != n.data
 	switch {
 	case n.barred:
-		quarantine(at, "became a voter")
+		quarantine(at, node.CauseNewVoter, "became a voter")
+	case r.Strict: // AcceptMarker decides
 	case n.run != "" && !restarted && replaced:
-		quarantine(at, "had its data replaced")
-	case restarted && durable && !(p.Volatile && n.run != ""): // no quarantine, unless AOF is now off: a restart reverts an unsaved CONFIG SET appendonly
+		quarantine(at, node.CauseDataLoss, "had its data replaced")
+	case restarted && r.Durable && !(p.Volatile && n.run != ""): // no quarantine, unless AOF is now off: a restart reverts an unsaved CONFIG SET appendonly
 	case n.run == "":
-		quarantine(at-max(0, p.Uptime), "restarted")
+		quarantine(at-max(0, p.Uptime), node.CauseRestart, "restarted")
 	case restarted:
-		quarantine(at, "restarted")
+		quarantine(at, node.CauseRestart, "restarted")
 	}
 	n.barred = false
 	n.run, n.data = p.RunID, p.ReplicationID
@@ -232,7 +186,7 @@ func (e *Electorate) Quarantined(i int, began, now clock.Instant) *node.Quaranti
 // the lease is lost.
 func (e *Electorate) Forgotten(i int, began, now clock.Instant) *node.QuarantineError {
 	e.mu.Lock()
-	restarted := e.nodes[i].what == "restarted"
+	restarted := e.nodes[i].cause == node.CauseRestart
 	e.mu.Unlock()
 	if !restarted || e.rules.Durable || e.rules.Anonymous {
 		return nil
@@ -251,7 +205,21 @@ func (e *Electorate) quarantined(i int, began, at time.Duration) *node.Quarantin
 		For:    max(n.until-at, time.Millisecond),
 		Why:    fmt.Sprintf("%s %v ago", n.what, node.Rounded(at-n.since)),
 		MaxTTL: e.rules.MaxTTL,
+		Cause:  n.cause,
 	}
+}
+
+// NewQuarantine returns node i's quarantine if it is running and NewQuarantine has
+// not returned it before. Otherwise it returns nil.
+func (e *Electorate) NewQuarantine(i int, now clock.Instant) *node.QuarantineError {
+	e.mu.Lock()
+	news := e.nodes[i].news
+	e.nodes[i].news = false
+	e.mu.Unlock()
+	if !news {
+		return nil
+	}
+	return e.Quarantined(i, now, now)
 }
 
 // Met returns the run_id with which node i was last admitted, or "" if unknown.

@@ -34,7 +34,8 @@ var remedies = []struct{ says, remedy string }{
 	{"MISCONF Errors writing to the AOF", "free disk space on the node; writes resume automatically"},
 	{"MISCONF", "check the node's log and disk space; writes resume after a successful BGSAVE"},
 	{"OOM", "raise the limit with CONFIG SET maxmemory, or delete keys"},
-	{"NOREPLICAS", "run CONFIG SET min-replicas-to-write 0; lock nodes do not need replicas"},
+	{"NOREPLICAS", "restore the node's replicas; if it never fails over, run CONFIG SET min-replicas-to-write 0"},
+	{"MOVED", "give the cluster as one node, with a redis+cluster:// URL or FromClient"},
 }
 
 // BusyPasses is the suggested fix for a BUSY reply.

@@ -26,6 +26,8 @@ type redisConn struct {
 	socket      *handshakeConn
 	peer        node.Peer
 	limit       time.Duration
+	strict      bool   // the Locker has Config.Strict
+	discovery   string // see node.Facts.Discovery
 	handshake   handshakeResult
 	credentials credentialUpdates
 
@@ -74,16 +76,19 @@ func (c *redisConn) Kill(ctx context.Context, id int64) error {
 }
 
 // Send implements [node.Conn].
-func (c *redisConn) Send(_ context.Context, flight []*node.Op) error {
+func (c *redisConn) Send(_ context.Context, flight []*node.Op) error { return c.send(flight, nil) }
+
+// send executes flight, followed by last unless that is nil.
+func (c *redisConn) send(flight []*node.Op, last *probe) error {
 	if len(flight) == 0 {
-		return c.ping()
+		return c.ping(last)
 	}
 	c.mu.Lock()
 	speaks := c.dialect
 	c.mu.Unlock()
-	again, err := c.exec(flight, &speaks)
+	again, err := c.exec(flight, &speaks, last)
 	for tries := 0; err == nil && len(again) > 0 && tries < 3; tries++ {
-		again, err = c.exec(again, &speaks)
+		again, err = c.exec(again, &speaks, last)
 	}
 	if rediserr.Is(err) {
 		return refused{err}
@@ -102,7 +107,7 @@ func (e refused) As(target any) bool { return errors.As(e.error, target) }
 // ping checks that the node is alive and that its replication state is
 // unchanged. A node can become a replica and then a master again without
 // closing any connection.
-func (c *redisConn) ping() error {
+func (c *redisConn) ping(last *probe) error {
 	question := []string{"info", "replication"}
 	if c.peer.RunID == "" {
 		question = []string{"ping"}
@@ -112,14 +117,14 @@ func (c *redisConn) ping() error {
 		for _, word := range question {
 			b = appendBulkString(b, word)
 		}
-		return b
+		return last.appendTo(b)
 	}, func() error {
 		v, err := c.socket.values.readReply()
 		switch {
 		case err != nil:
 			return err
 		case c.peer.RunID == "" && (v.kind != valueError || strings.HasPrefix(string(v.text), "MISCONF ")): // the node is alive
-			return nil
+			return last.read(&c.socket.values)
 		case v.kind == valueError:
 			return rediserr.Error(v.text)
 		}
@@ -129,7 +134,7 @@ func (c *redisConn) ping() error {
 		if is.Replica != c.peer.Replica || replaced {
 			return errors.New("node became a replica, at least temporarily")
 		}
-		return nil
+		return last.read(&c.socket.values)
 	})
 }
 
@@ -212,14 +217,14 @@ func (c *redisConn) closeWithError(why error) {
 // exec sends a flight as one pipeline and fills in the replies. If the node
 // rejects operations because of their encoding, without executing them, exec
 // updates f and returns them to be sent again.
-func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err error) {
+func (c *redisConn) exec(flight []*node.Op, f *dialect, last *probe) (again []*node.Op, err error) {
 	for _, op := range flight { // discard replies from an earlier send
 		op.Reply = node.Reply{}
 	}
 	sent := *f
 	var gone error // a reply that makes the connection unusable
 	read := 0
-	err = c.roundTrip(func(b []byte) []byte { return c.appendFlight(b, flight, sent) }, func() error {
+	err = c.roundTrip(func(b []byte) []byte { return last.appendTo(c.appendFlight(b, flight, sent)) }, func() error {
 		for read < len(flight) {
 			p := sent.firstCommand(flight[read:])
 			refusal, err := c.read(p, sent)
@@ -229,7 +234,7 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err e
 			read += len(p)
 			switch {
 			case refusal == nil:
-			case isRedirect(refusal):
+			case isRedirect(refusal), c.strict && redis.HasErrorPrefix(refusal, "NOREPLICAS"): // another server may be the master now
 				gone = refusal
 			case c.adaptDialect(f, refusal, p, sent):
 				for _, op := range p {
@@ -239,7 +244,10 @@ func (c *redisConn) exec(flight []*node.Op, f *dialect) (again []*node.Op, err e
 				}
 			}
 		}
-		return gone
+		if gone != nil {
+			return gone
+		}
+		return last.read(&c.socket.values)
 	})
 	for _, op := range flight[read:] {
 		if op.Reply.Vote == quorum.Pending {

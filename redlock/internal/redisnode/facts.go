@@ -25,7 +25,7 @@ func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*no
 func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock, known rejections) (*node.Facts, error) {
 	c.calling.Lock()
 	defer c.calling.Unlock()
-	f := &node.Facts{}
+	f := &node.Facts{Discovery: c.discovery}
 	err := c.queryInfo(ctx, known, f)
 	if err == nil {
 		err = c.queryTime(ctx, key, clk, known, f)
@@ -42,6 +42,13 @@ func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock,
 // settings lists the parameters to read with CONFIG GET.
 var settings = []string{"appendonly", "appendfsync", "no-appendfsync-on-rewrite", "save"}
 
+// strictSettings lists the parameters to read in addition with Config.Strict.
+var strictSettings = []string{"min-replicas-max-lag", "cluster-node-timeout"}
+
+// replicaCheckDelay is how long a master may take to notice that its replicas lag.
+// They report, and it checks, once a second.
+const replicaCheckDelay = 2 * time.Second
+
 // queryInfo fills in f from INFO, CLUSTER INFO and CONFIG GET.
 func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Facts) error {
 	pipe := c.conn.Pipeline()
@@ -52,7 +59,11 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 	}
 	config := make(map[string]*redis.MapStringStringCmd)
 	if !known.has("config|get") {
-		for _, s := range settings { // before Redis 7, CONFIG GET accepts only one parameter
+		names := settings
+		if c.strict {
+			names = slices.Concat(settings, strictSettings)
+		}
+		for _, s := range names { // before Redis 7, CONFIG GET accepts only one parameter
 			config[s] = pipe.ConfigGet(ctx, s)
 		}
 	}
@@ -95,7 +106,7 @@ func readInfo(f *node.Facts, info map[string]string) {
 	if f.Version == "" {
 		f.Server = ""
 	}
-	f.RunID = info["run_id"]
+	f.RunID, f.ReplicationID = info["run_id"], peerFromInfo(info).ReplicationID
 	f.UptimeS, _ = strconv.ParseInt(info["uptime_in_seconds"], 10, 64)
 	if f.Role = info["role"]; f.Role == "slave" {
 		f.Role = "replica"
@@ -104,6 +115,8 @@ func readInfo(f *node.Facts, info map[string]string) {
 		f.Role = "sentinel"
 	}
 	f.Cluster = isClusterMode(info)
+	f.Replicas, _ = strconv.Atoi(info["connected_slaves"])
+	f.NeedsReplicas = info["min_slaves_good_slaves"] != ""
 	f.Loading = info["loading"] == "1"
 	f.MaxMemory, _ = strconv.ParseInt(info["maxmemory"], 10, 64)
 	f.MaxMemoryPolicy = info["maxmemory_policy"]
@@ -129,6 +142,11 @@ func readConfig(f *node.Facts, set map[string]string) {
 	p.AppendFsync = set["appendfsync"]
 	p.NoFsyncOnRewrite = set["no-appendfsync-on-rewrite"]
 	p.Save = set["save"]
+	if ms, err := strconv.Atoi(set["cluster-node-timeout"]); err == nil && f.ClusterNodes > 1 {
+		f.IsolationS = float64(ms) / 1000
+	} else if lag, err := strconv.Atoi(set["min-replicas-max-lag"]); err == nil && f.NeedsReplicas {
+		f.IsolationS = float64(lag) + replicaCheckDelay.Seconds()
+	}
 }
 
 // recordRejection records command in f if r shows that it is denied or

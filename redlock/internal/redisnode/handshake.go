@@ -102,6 +102,7 @@ func (c *redisConn) identify(ctx context.Context) error {
 	}
 	about := parseInfo(info.Val())
 	c.peer = peerFromInfo(about)
+	c.peer.Failover = c.discovery != ""
 	if info.Err() != nil {
 		c.peer.Untold = info.Err().Error()
 	}
@@ -141,13 +142,21 @@ func peerFromInfo(info map[string]string) node.Peer {
 	if before := info["master_replid2"]; before != "" && strings.Trim(before, "0") == "" {
 		data = "" // the node was never a replica; ignore master_replid, which also changes when a first replica attaches
 	}
-	return node.Peer{
+	p := node.Peer{
 		RunID:         info["run_id"],
 		Uptime:        time.Duration(up) * time.Second,
 		ReplicationID: data,
 		Replica:       info["role"] != "" && info["role"] != "master",
 		Volatile:      info["aof_enabled"] == "0",
+		Version:       info["redis_version"],
 	}
+	if policy := info["maxmemory_policy"]; policy != "noeviction" && info["maxmemory"] != "0" {
+		p.Eviction = policy
+	}
+	if micros, err := strconv.ParseInt(info["server_time_usec"], 10, 64); err == nil {
+		p.Time = time.UnixMicro(micros)
+	}
+	return p
 }
 
 // isClusterMode reports whether info comes from a node in cluster mode. Redis

@@ -38,17 +38,32 @@ func New(opts *redis.Options) node.Node {
 	if opts == nil {
 		return nil
 	}
-	return &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, maxPendingConnects)}
+	return newNode(opts)
+}
+
+func newNode(opts *redis.Options) *redisNode {
+	n := &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, maxPendingConnects)}
+	if opts.Addr == failoverAddr {
+		n.discovery = viaSentinel
+	}
+	return n
 }
 
 // redisNode is a Redis master.
 type redisNode struct {
 	opts       redis.Options
 	connecting chan struct{} // semaphore that limits unfinished attempts to connect
+	markerKey  string        // set by Bind; empty without Config.Strict
+	discovery  string        // see node.Facts.Discovery
+	group                    // zero for a node that New created
 }
 
-// String returns the node's address, with the host name in lower case.
+// String returns the name of the node's group, or else its address with the host
+// name in lower case.
 func (n *redisNode) String() string {
+	if n.name != "" {
+		return n.name
+	}
 	host, port, err := net.SplitHostPort(n.opts.Addr)
 	if n.opts.Network == "unix" || err != nil {
 		return n.opts.Addr
@@ -83,18 +98,40 @@ func (e connectError) Is(target error) bool {
 
 func (e connectError) As(target any) bool { return errors.As(e.error, target) }
 
+// connect opens a connection to the current master.
 func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisConn, error) {
-	socket, err := n.dial(ctx)
+	if err := n.checkUsable(); err != nil {
+		return nil, err
+	}
+	if n.findMaster == nil {
+		return n.connectTo(ctx, &n.opts, limit)
+	}
+	master, err := n.findMaster(ctx, n, limit)
+	if err != nil {
+		return nil, err
+	}
+	opts := connOptions(master)
+	opts.DisableIdentity = opts.DisableIdentity || n.opts.DisableIdentity
+	c, err := n.connectTo(ctx, &opts, limit)
+	if err != nil {
+		return nil, fmt.Errorf("master %s: %w", opts.Addr, err)
+	}
+	return c, nil
+}
+
+// connectTo opens a connection to the server that opts describes.
+func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit time.Duration) (*redisConn, error) {
+	socket, err := dial(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
-	c := &redisConn{socket: newHandshakeConn(socket), limit: limit}
-	if err = c.open(ctx, n.opts); err == nil {
+	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.markerKey != "", discovery: n.discovery}
+	if err = c.open(ctx, *opts); err == nil {
 		err = c.socket.annotateError(c.identify(ctx))
 		if _, plain := socket.(*net.TCPConn); plain && !c.socket.replied {
-			err = redisaddr.ExplainTLS(err, &n.opts)
+			err = redisaddr.ExplainTLS(err, opts)
 		}
 	}
 	if !stop() {
@@ -156,8 +193,7 @@ var errContextIgnored = errors.New("connect abandoned; Dialer, CredentialsProvid
 const maxPendingConnects = 128
 
 // dial opens the socket. It does not use go-redis, which would log failures.
-func (n *redisNode) dial(ctx context.Context) (net.Conn, error) {
-	o := &n.opts
+func dial(ctx context.Context, o *redis.Options) (net.Conn, error) {
 	if o.Dialer != nil {
 		return o.Dialer(ctx, o.Network, o.Addr)
 	}

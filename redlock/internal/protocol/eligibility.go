@@ -1,0 +1,93 @@
+package protocol
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// ErrNoVoter means that a node is reachable but not eligible to vote, and so
+// receives no operations. Every [*BarredError] matches it.
+var ErrNoVoter = errors.New("not a voter")
+
+// A BarredError explains why a node is not eligible to vote.
+type BarredError struct {
+	Bar  Bar    // the reason
+	Twin string // for SameServer, the name of the node that already votes
+	why  string
+}
+
+// A Bar is a reason why a node is not eligible to vote.
+type Bar uint8
+
+const (
+	Unidentified  Bar = iota // the node does not report its run_id or its cluster size
+	Replica                  // the node is not a master
+	Member                   // the node belongs to a multi-node cluster
+	SameServer               // the same server already votes under another name
+	Evicting                 // with Strict: the node can evict keys
+	Outdated                 // with Strict: the server is too old
+	NodeCount                // with Strict: other clients list an incompatible number of nodes
+	UnknownMarker            // with Strict: the marker key has an unknown format
+)
+
+// Error returns "not a voter" followed by the reason.
+func (e *BarredError) Error() string { return ErrNoVoter.Error() + ": " + e.why }
+
+// Is reports whether target is ErrNoVoter.
+func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
+
+// checkVoter returns a *BarredError if p is not eligible to vote, or nil.
+func (r Rules) checkVoter(p node.Peer) error {
+	switch {
+	case r.Strict && (p.RunID == "" || p.ClusterNodes < 0):
+		return &BarredError{Bar: Unidentified, why: "it does not report its identity, which Config.Strict needs: " + infoFix(p) + unidentifiedReason(p)}
+	case p.RunID == "" && !r.Anonymous, p.ClusterNodes < 0 && !r.Anonymous:
+		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
+			infoFix(p) + ", or set Config.AllowUnidentified" + unidentifiedReason(p)}
+	case p.Replica:
+		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote"}
+	case p.ClusterNodes > 1 && !(r.Strict && r.OneSlot):
+		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix)}
+	case r.Strict && isOutdated(p.Version):
+		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: upgrade the server"}
+	case r.Strict && p.Eviction != "":
+		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): set maxmemory-policy to noeviction"}
+	}
+	return nil
+}
+
+// ClusterFix explains how to use a cluster as a node.
+const ClusterFix = "use a redis+cluster:// URL or FromClient, with Config.Strict and a hash tag in Config.KeyPrefix, such as {locks}:"
+
+// isOutdated reports whether a server is too old for Rules.Strict. Earlier versions
+// do not report their time in INFO, or ignore min-replicas-to-write in scripts, so
+// that an isolated master keeps renewing leases.
+func isOutdated(version string) bool {
+	v := make([]int, 3)
+	n, _ := fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2])
+	return n > 0 && slices.Compare(v, []int{6, 2, 7}) < 0
+}
+
+// unidentifiedReason returns the node's error reply to INFO or CLUSTER INFO in
+// parentheses, or "" if there was none.
+func unidentifiedReason(p node.Peer) string {
+	if p.Untold == "" {
+		return ""
+	}
+	return " (" + p.Untold + ")"
+}
+
+// infoFix returns advice on making an unidentified node report its identity.
+func infoFix(p node.Peer) string {
+	switch rediserr.Of(rediserr.Error(p.Untold)) {
+	case rediserr.Command:
+		return "permit INFO, and in cluster mode CLUSTER INFO"
+	case rediserr.Unknown:
+		return rediserr.Restore("info")
+	}
+	return "bypass any proxy that filters INFO (and CLUSTER INFO in cluster mode)"
+}

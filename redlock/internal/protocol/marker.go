@@ -1,0 +1,154 @@
+package protocol
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// MarkerName is the name of the marker key, without the key prefix.
+const MarkerName = "quorumlock:marker"
+
+// A marker is the parsed value of a node's marker key:
+//
+//	1 <id> <run_id> <replication ID or -> <wait in ms> <node count>
+//
+// The random id is also the key's initial TTL in milliseconds, over a century.
+// One reading of the TTL therefore shows that the key exists, that it is still
+// the same marker, and how far the node's clock has advanced.
+type marker struct {
+	id    int64         // zero if there is no marker
+	run   string        // server process that the marker was written on
+	data  string        // its replication ID at that time
+	wait  time.Duration // the writer's quarantine, or zero if it knew that no locks were lost
+	nodes int           // length of the writer's node list, or of the last even one
+}
+
+const (
+	markerFormat = "1 %d %s %s %d %d"
+	minMarkerID  = int64(1) << 42
+	maxMarkerID  = int64(1) << 46
+	// maxMarkerAge, about 35 years in milliseconds, keeps sums of ages and waits
+	// within the range of a time.Duration.
+	maxMarkerAge = int64(1) << 40
+)
+
+// newMarker returns a marker with a new ID for the server p.
+func newMarker(p node.Peer, wait time.Duration, nodes int) node.Marker {
+	id := minMarkerID + rand.Int64N(maxMarkerID-minMarkerID)
+	m := marker{id, markerField(p.RunID), markerField(p.ReplicationID), wait, nodes}
+	return node.Marker{Value: m.String(), TTL: id}
+}
+
+// markerField returns s as one non-empty word.
+func markerField(s string) string { return cmp.Or(strings.Join(strings.Fields(s), "_"), "-") }
+
+func (m marker) String() string {
+	return fmt.Sprintf(markerFormat, m.id, m.run, m.data, m.wait.Milliseconds(), m.nodes)
+}
+
+// parseMarker returns the zero marker for an empty value, and a *BarredError for
+// a value that this version did not write.
+func parseMarker(value string) (m marker, err error) {
+	if value == "" {
+		return marker{}, nil
+	}
+	var wait int64
+	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.run, &m.data, &wait, &m.nodes)
+	m.wait = time.Duration(min(max(wait, 0), maxMarkerAge)) * time.Millisecond
+	if err != nil || m.String() != value || m.id < minMarkerID || m.id >= maxMarkerID || m.nodes < 1 {
+		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + MarkerName + " has an unknown format: " +
+			"upgrade this client if a newer version wrote the key, and otherwise delete it or change Config.KeyPrefix"}
+	}
+	return m, nil
+}
+
+// MarkerID returns the ID of a marker, or zero if it is missing or invalid.
+func MarkerID(found node.Marker) int64 {
+	m, _ := parseMarker(found.Value)
+	return m.id
+}
+
+// markerAge returns the age, by the node's clock, of the marker with the given ID
+// and remaining TTL. It is negative if the clock was set back.
+func markerAge(id, ttl int64) time.Duration {
+	return time.Duration(min(max(id-ttl, -maxMarkerAge), maxMarkerAge)) * time.Millisecond
+}
+
+// readMarker parses found for a client with the given number of nodes. It returns
+// a *BarredError if that client must not use the node.
+func readMarker(found node.Marker, nodes int) (marker, error) {
+	m, err := parseMarker(found.Value)
+	if m.id != 0 && quorum.Majority(nodes)+quorum.Majority(m.nodes) <= max(nodes, m.nodes) {
+		return m, &BarredError{Bar: NodeCount, why: fmt.Sprintf("other clients use it in a set of %d nodes, and this client lists %d, "+
+			"so their majorities may not overlap: use the same list, or change it one node at a time; "+
+			"to start over, stop all clients and delete the key %s", m.nodes, nodes, MarkerName)}
+	}
+	return m, err
+}
+
+// vouchesFor reports whether m, whose key has the given TTL, shows that the server
+// p has kept every key since m was written. A marker that reached p through a
+// snapshot or replication does not: the copy may lack later writes.
+func (r Rules) vouchesFor(m marker, ttl int64, p node.Peer) bool {
+	keepsKeys := r.Durable && !p.Volatile && !p.Failover
+	switch {
+	case m.id == 0 || ttl < 0:
+		return false
+	case m.run != markerField(p.RunID) && !keepsKeys:
+		return false
+	case p.ReplicationID != "" && m.data != markerField(p.ReplicationID):
+		return false
+	}
+	return true
+}
+
+// PlanMarker returns the marker that must replace found on node i, whose server is
+// p, or the zero Marker if found is acceptable. It returns a [*BarredError] if this
+// client must not use the node.
+func (e *Electorate) PlanMarker(i int, p node.Peer, found node.Marker) (node.Marker, error) {
+	nodes := len(e.nodes)
+	m, err := readMarker(found, nodes)
+	known := e.MarkerID(i)
+	switch {
+	case err != nil:
+		return node.Marker{}, err
+	case !e.rules.vouchesFor(m, found.TTL, p):
+		return newMarker(p, e.need, nodes), nil
+	case known != 0 && known != m.id && e.need > m.wait:
+		// This client may hold a longer lease than the marker's writer knew of.
+		return newMarker(p, e.need, nodes), nil
+	case nodes%2 == 0 && m.nodes != nodes:
+		// Every change by one node passes through an even count, which is compatible
+		// with the odd counts on both sides.
+		m.nodes = nodes
+		return node.Marker{Value: m.String()}, nil
+	}
+	return node.Marker{}, nil
+}
+
+// PlanInit returns the marker to write on each node that has none, and the zero
+// Marker for the others. peers and found describe all nodes. The markers impose no
+// quarantine only if the whole set is new. errs holds a [*BarredError] for each
+// node whose marker excludes this client.
+func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
+	var wait time.Duration
+	for i, p := range peers {
+		started := p.Uptime >= 0 && p.Uptime < r.Quarantine()
+		if found[i].Value != "" || !started || p.ReplicationID != "" {
+			wait = r.Quarantine()
+		}
+	}
+	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
+	for i, p := range peers {
+		if _, errs[i] = readMarker(found[i], len(peers)); found[i].Value == "" {
+			next[i] = newMarker(p, wait, len(peers))
+		}
+	}
+	return next, errs
+}

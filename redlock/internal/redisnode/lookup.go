@@ -1,0 +1,183 @@
+package redisnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// Nodes created from URLs look up their master on short-lived connections. Unlike
+// a go-redis Sentinel or cluster client, that leaves nothing to close, does not
+// log, and is not delayed by a server that hangs.
+
+// FromAddress returns a node for a parsed address.
+func FromAddress(a redisaddr.Address) node.Node {
+	switch {
+	case a.Sentinel != nil:
+		return fromSentinels(a.Sentinel)
+	case a.Cluster != nil:
+		return fromCluster(a.Cluster)
+	}
+	return New(a.Options)
+}
+
+// newGroupNode returns a node that connects with opts to the master that d finds.
+func newGroupNode(opts *redis.Options, discovery, name string, d *directory) *redisNode {
+	if opts.DialTimeout <= 0 {
+		opts.DialTimeout = 2 * DialTimeout // for the lookup and the connection
+	}
+	n := newNode(opts)
+	n.discovery, n.name, n.needsStrict, n.findMaster = discovery, name, true, d.findMaster
+	return n
+}
+
+func fromSentinels(o *redis.FailoverOptions) *redisNode {
+	master := &redis.Options{
+		Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword, DB: o.DB,
+		ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout,
+		DisableIdentity: o.DisableIdentity, IdentitySuffix: o.IdentitySuffix,
+	}
+	sentinel := redis.Options{
+		Username: o.SentinelUsername, Password: o.SentinelPassword, AuthEmptyPassword: o.SentinelAuthEmptyPassword,
+		TLSConfig: o.TLSConfig, DisableIdentity: true,
+	}
+	ask := func(ctx context.Context, conn *redis.Conn, _, _ string) (string, []string, error) {
+		reply, err := conn.Do(ctx, "sentinel", "get-master-addr-by-name", o.MasterName).StringSlice()
+		if errors.Is(err, redis.Nil) || err == nil && len(reply) != 2 {
+			err = fmt.Errorf("no master is named %q: check master_name", o.MasterName)
+		}
+		if err != nil {
+			return "", nil, err
+		}
+		return net.JoinHostPort(reply[0], reply[1]), nil, nil
+	}
+	name := o.MasterName + "@" + strings.ToLower(o.SentinelAddrs[0])
+	return newGroupNode(master, viaSentinel, name, &directory{opts: sentinel, seeds: o.SentinelAddrs, ask: ask})
+}
+
+func fromCluster(o *redis.ClusterOptions) *redisNode {
+	member := redis.Options{
+		Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword,
+		ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout,
+		DisableIdentity: o.DisableIdentity, IdentitySuffix: o.IdentitySuffix,
+	}
+	name := viaCluster + ":" + strings.ToLower(o.Addrs[0])
+	n := newGroupNode(&member, viaCluster, name, &directory{opts: member, seeds: o.Addrs, ask: askClusterMember})
+	n.needsTag = true
+	return n
+}
+
+// askClusterMember finds the master of key from the redirection of a read.
+func askClusterMember(ctx context.Context, conn *redis.Conn, addr, key string) (master string, members []string, _ error) {
+	resolve := func(other string) string { // an empty host means the host that replied
+		i := max(0, strings.LastIndexByte(other, ':'))
+		own, _, _ := net.SplitHostPort(addr)
+		return net.JoinHostPort(cmp.Or(strings.Trim(other[:i], "[]"), own), strings.TrimPrefix(other[i:], ":"))
+	}
+	slots, _ := conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
+	for _, slot := range slots {
+		for _, member := range slot.Nodes {
+			members = append(members, resolve(member.Addr))
+		}
+	}
+	err := conn.PTTL(ctx, key).Err()
+	if other, moved := redis.IsMovedError(err); moved {
+		return resolve(other), members, nil
+	}
+	return addr, members, err
+}
+
+// A directory is a set of servers that know the address of a master.
+type directory struct {
+	opts  redis.Options // for connections to those servers
+	seeds []string
+	// ask queries the server at addr for the master of key. It may also return the
+	// addresses of more servers to ask in the future.
+	ask func(ctx context.Context, conn *redis.Conn, addr, key string) (master string, members []string, err error)
+
+	mu      sync.Mutex // guards members
+	members []string   // from the latest reply that had any
+}
+
+// lookupStagger is how long a lookup waits for one server before it also asks the
+// next.
+const lookupStagger = 50 * time.Millisecond
+
+// findMaster implements group.findMaster. It asks the servers in random order, so
+// that one with an outdated answer cannot mislead every attempt to connect.
+func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Duration) (*redis.Options, error) {
+	d.mu.Lock()
+	addrs := slices.Compact(slices.Sorted(slices.Values(slices.Concat(d.seeds, d.members))))
+	d.mu.Unlock()
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+
+	type answer struct {
+		master string
+		err    error
+	}
+	answers := make(chan answer, len(addrs))
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var failure error
+	for next, failed := 0, 0; failed < len(addrs); {
+		var stagger <-chan time.Time
+		if next < len(addrs) {
+			addr := addrs[next]
+			asking.Go(func() {
+				master, err := d.query(ctx, n, addr, limit)
+				answers <- answer{master, err}
+			})
+			next, stagger = next+1, time.After(lookupStagger)
+		}
+		select {
+		case <-stagger:
+		case a := <-answers:
+			if a.err == nil {
+				opts := n.opts
+				opts.Addr = a.master
+				return &opts, nil
+			}
+			// Prefer the error of a server that replied, such as a wrong password.
+			if failed++; failure == nil || errors.As(failure, new(net.Error)) {
+				failure = a.err
+			}
+		}
+	}
+	return nil, fmt.Errorf("find master: %w", failure)
+}
+
+// query returns the master's address according to the server at addr.
+func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit time.Duration) (string, error) {
+	opts := connOptions(&d.opts)
+	opts.Addr, opts.DisableIdentity = addr, true
+	c, err := n.connectTo(ctx, &opts, limit)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", addr, err)
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.socket.Close() })()
+	master, members, err := d.ask(ctx, c.conn, addr, n.markerKey)
+	if len(members) > 0 {
+		d.mu.Lock()
+		d.members = members
+		d.mu.Unlock()
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", addr, err)
+	}
+	return master, nil
+}

@@ -1,0 +1,73 @@
+package redisnode
+
+import (
+	"context"
+	_ "embed" // for the script
+	"fmt"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+//go:embed marker.lua
+var markerSource string
+
+// CanMark implements [node.MarkerNode].
+func (*redisNode) CanMark() bool { return true }
+
+// SwapMarker implements [node.MarkerConn].
+func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.Marker) (node.Marker, error) {
+	c.calling.Lock()
+	defer c.calling.Unlock()
+	reply, err := c.conn.Eval(ctx, markerSource, []string{key}, old, next.Value, next.TTL).Slice()
+	if err != nil {
+		return node.Marker{}, err
+	}
+	if len(reply) == 2 {
+		value, isText := reply[0].(string)
+		if ttl, isNumber := reply[1].(int64); isText && isNumber {
+			return node.Marker{Value: value, TTL: ttl}, nil
+		}
+	}
+	return node.Marker{}, fmt.Errorf("unexpected marker script reply: an array of %d", len(reply))
+}
+
+// SendAndProbe implements [node.MarkerConn].
+func (c *redisConn) SendAndProbe(_ context.Context, flight []*node.Op, key string) (int64, error) {
+	p := probe{key: key}
+	err := c.send(flight, &p)
+	return p.ttl, err
+}
+
+// A probe is a PTTL that ends a request. If operations are sent again, so is the
+// probe. Its methods do nothing if it is nil.
+type probe struct {
+	key string
+	ttl int64
+}
+
+// appendTo appends the PTTL command to b.
+func (p *probe) appendTo(b []byte) []byte {
+	if p == nil {
+		return b
+	}
+	return appendBulkString(append(b, "*2\r\n$4\r\npttl\r\n"...), p.key)
+}
+
+// read reads the reply into p.ttl.
+func (p *probe) read(r *respReader) error {
+	if p == nil {
+		return nil
+	}
+	v, err := r.readReply()
+	switch {
+	case err != nil:
+		return err
+	case v.kind == valueError:
+		return rediserr.Error(v.text)
+	case v.kind != valueNumber:
+		return fmt.Errorf("unexpected PTTL reply: %v", v)
+	}
+	p.ttl = v.n
+	return nil
+}

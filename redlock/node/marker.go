@@ -1,0 +1,36 @@
+package node
+
+import "context"
+
+// A Marker is the state of the key that a Locker with Config.Strict keeps on
+// each node. The key is lost whenever locks are, and its TTL runs on the clock
+// that expires them. Nodes store its value without interpreting it.
+type Marker struct {
+	// Value is the key's value, or empty if the key does not exist.
+	Value string
+	// TTL is the key's remaining time in milliseconds, which can exceed the range
+	// of a time.Duration. It is negative if the key does not exist or expire.
+	TTL int64
+}
+
+// MarkerNode is an optional interface of a [Node]. Config.Strict requires it.
+type MarkerNode interface {
+	// CanMark reports whether the node's connections implement [MarkerConn].
+	CanMark() bool
+}
+
+// A MarkerConn is a connection of a [MarkerNode].
+type MarkerConn interface {
+	Conn
+
+	// SwapMarker sets key to next if key's value is old, and returns the key's
+	// state afterward, all in one atomic step. A missing key has the value "". If
+	// next.TTL is zero, the key keeps its TTL. If next.Value is empty, SwapMarker
+	// only reads. It is never called after Send or SendAndProbe.
+	SwapMarker(ctx context.Context, key, old string, next Marker) (Marker, error)
+
+	// SendAndProbe is like Send, and then returns key's TTL as in [Marker]. The
+	// node must read the TTL after it has executed every operation of the batch.
+	// If it does not report the TTL, SendAndProbe returns an error.
+	SendAndProbe(ctx context.Context, flight []*Op, key string) (ttl int64, err error)
+}

@@ -1,0 +1,111 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// markerKey returns the name of the marker key, or "" if Strict is not set.
+func (c Config) markerKey() string {
+	if !c.Strict {
+		return ""
+	}
+	return c.KeyPrefix + protocol.MarkerName
+}
+
+// isMarkerKey reports whether key names a marker under any prefix.
+func isMarkerKey(key string) bool { return strings.HasSuffix(key, protocol.MarkerName) }
+
+// canMark reports whether n supports Config.Strict.
+func canMark(n Node) bool {
+	m, ok := n.(node.MarkerNode)
+	return ok && m.CanMark()
+}
+
+var (
+	errNoMarkerConn    = errors.New("connection does not implement node.MarkerConn")
+	errMarkerContended = errors.New("marker key keeps changing")
+)
+
+// swapMarker calls [node.MarkerConn.SwapMarker] on conn.
+func swapMarker(ctx context.Context, conn Conn, key, old string, next node.Marker) (node.Marker, error) {
+	marked, ok := conn.(node.MarkerConn)
+	if !ok {
+		return node.Marker{}, errNoMarkerConn
+	}
+	found, err := marked.SwapMarker(ctx, key, old, next)
+	if err != nil {
+		return node.Marker{}, fmt.Errorf("marker key %q: %w", key, err)
+	}
+	return found, nil
+}
+
+// maxMarkerSwaps limits the round trips of one handshake. It takes one to read a
+// valid marker, two to replace it, and more only if other clients interfere.
+const maxMarkerSwaps = 5
+
+// verifyMarker reads the marker of node i on a new connection, and replaces it if
+// needed. It returns a connection whose grants count only while the node keeps
+// that marker.
+func (c *core) verifyMarker(ctx context.Context, i int, conn Conn) (Conn, error) {
+	key, peer := c.cfg.markerKey(), conn.Peer()
+	var first, found, next node.Marker
+	for try := range maxMarkerSwaps {
+		probe := c.voters.BeginProbe(i, c.clock.Now())
+		var err error
+		if found, err = swapMarker(ctx, conn, key, found.Value, next); err != nil {
+			return nil, err
+		}
+		if try == 0 {
+			first = found
+		}
+		if next, err = c.voters.PlanMarker(i, peer, found); err != nil {
+			return nil, lane.Reject(err)
+		}
+		if next.Value == "" {
+			c.voters.AcceptMarker(i, peer, first, found, probe, c.clock.Now())
+			return &probingConn{conn.(node.MarkerConn), c, i, key}, nil
+		}
+	}
+	return nil, errMarkerContended
+}
+
+// A probingConn checks the node's marker after each batch that can grant.
+type probingConn struct {
+	node.MarkerConn
+	core *core
+	node int
+	key  string
+}
+
+// Send implements [node.Conn].
+func (c *probingConn) Send(ctx context.Context, flight []*Op) error {
+	if !protocol.NeedsProbe(flight) {
+		return c.MarkerConn.Send(ctx, flight)
+	}
+	voters, clock := c.core.voters, c.core.clock
+	probe := voters.BeginProbe(c.node, clock.Now())
+	ttl, err := c.SendAndProbe(ctx, flight, c.key)
+	if err == nil {
+		err = voters.CheckProbe(c.node, probe, ttl, clock.Now())
+	}
+	if err != nil {
+		protocol.Revoke(flight, err)
+	}
+	return err
+}
+
+// Idle implements the optional method of [node.Conn].
+func (c *probingConn) Idle(ctx context.Context) error {
+	if idler, ok := c.MarkerConn.(interface{ Idle(context.Context) error }); ok {
+		return idler.Idle(ctx)
+	}
+	<-ctx.Done()
+	return nil
+}
