@@ -57,7 +57,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}, "13", []string{
 			"problem n2: rejects this client: NOAUTH Authentication required.: configure the node's password",
 		}},
-		"sentinel": {func(a []Answer, _ *Rules) { a[1].Facts.Role = "sentinel" }, "13", []string{"problem n2: is a sentinel: use the address and port of a master"}},
+		"sentinel": {func(a []Answer, _ *Rules) { a[1].Facts.Role = "sentinel" }, "13", []string{"problem n2: is a sentinel: use a redis+sentinel:// URL with Config.Strict"}},
 		"replica": {func(a []Answer, _ *Rules) { a[1].Facts.Role = "replica" }, "13", []string{
 			"problem n2: is a replica: replace it with an independent master",
 		}},
@@ -66,7 +66,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}, "13", []string{"problem n2: is a replica"}},
 		"unknown role":   {func(a []Answer, _ *Rules) { a[1].Facts.Role = "" }, "123", nil},
 		"cluster of one": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster, a[1].Facts.ClusterNodes = true, 1 }, "123", nil},
-		"cluster of six": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster, a[1].Facts.ClusterNodes = true, 6 }, "13", []string{"problem n2: is one of 6 nodes of a cluster: replace it with a standalone server"}},
+		"cluster of six": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster, a[1].Facts.ClusterNodes = true, 6 }, "13", []string{"problem n2: is one of 6 nodes of a cluster: use a redis+cluster:// URL or FromClient, with Config.Strict and a hash tag"}},
 		"unknown cluster size": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster = true }, "13", []string{
 			"problem n2: is in cluster mode but does not report the cluster size: ACL SETUSER … +cluster|info",
 		}},

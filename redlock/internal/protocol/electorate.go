@@ -96,7 +96,7 @@ type member struct {
 // quarantine starts a quarantine that lasts until the given time, unless the
 // current one lasts longer.
 func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCause, what string) {
-	if until >= n.until {
+	if n.cause == "" || until >= n.until {
 		n.until, n.since, n.cause, n.what, n.news = until, since, cause, what, true
 	}
 }

@@ -20,7 +20,7 @@ func TestInfoIsRead(t *testing.T) {
 				"# Replication\r\nrole:slave\r\nmaster_replid:def\r\n# Memory\r\nmaxmemory:1024\r\nmaxmemory_policy:allkeys-lru\r\n",
 			"",
 			node.Facts{
-				Server: "redis", Version: "6.2.14", RedisVersion: "6.2.14", RunID: "abc", UptimeS: 7, Role: "replica",
+				Server: "redis", Version: "6.2.14", RedisVersion: "6.2.14", RunID: "abc", ReplicationID: "def", UptimeS: 7, Role: "replica",
 				Loading: true, MaxMemory: 1024, MaxMemoryPolicy: "allkeys-lru", Persistence: node.Persistence{AppendOnly: "no", LastSave: "err"},
 			},
 		},
