@@ -1,7 +1,8 @@
 // Package redisproc runs redis-server or valkey-server as a child process for
 // fault testing. A [Server] can be paused, killed, and restarted with its data
 // intact, wiped or truncated. Its wall clock can be stepped or made to drift. A
-// [Proxy] injects network faults.
+// [Proxy] injects network faults. A [SentinelGroup] and a [Cluster] consist of
+// several servers and can fail over.
 //
 // Each server binds only to 127.0.0.1, uses a temporary directory, and has
 // persistence disabled by default. On Linux, it terminates when its parent
@@ -64,6 +65,7 @@ type Server struct {
 	port   int
 	dir    string
 	socket string
+	memberOptions
 
 	mu     sync.Mutex // guards the fields below
 	child  *proc.Process
@@ -106,6 +108,10 @@ func Find() (string, error) {
 // done first, Start kills the server and returns an error that wraps ctx.Err.
 // The caller must close the server.
 func Start(ctx context.Context, o Options) (*Server, error) {
+	return startServer(ctx, o, memberOptions{})
+}
+
+func startServer(ctx context.Context, o Options, m memberOptions) (*Server, error) {
 	binary, err := Find()
 	if err != nil {
 		return nil, err
@@ -114,7 +120,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{binary: binary, args: o.Args, port: o.Port, dir: dir}
+	s := &Server{binary: binary, args: o.Args, port: o.Port, dir: dir, memberOptions: m}
 	maxPort := 65535
 	if o.Cluster {
 		s.args = append([]string{"--cluster-enabled", "yes"}, o.Args...)
@@ -219,8 +225,8 @@ func (s *Server) Restart(ctx context.Context, data Data) error {
 	if s.closed {
 		return ErrClosed
 	}
-	if data == Keep && s.child.Running() {
-		if err := save(ctx, s.Addr()); err != nil {
+	if data == Keep && s.child.Running() && !s.sentinel {
+		if _, err := s.do(ctx, "SAVE"); err != nil {
 			return errors.Join(fmt.Errorf("restart %s: snapshot: %w", s.Addr(), err), s.child.Kill())
 		}
 	}
@@ -271,13 +277,8 @@ func (s *Server) remove() error {
 // launch starts a server process and waits until it replies. It leaves nothing
 // running if it returns an error.
 func (s *Server) launch(ctx context.Context) error {
-	args := []string{
-		"--port", strconv.Itoa(s.port), "--bind", "127.0.0.1", "--protected-mode", "yes",
-		"--save", "", "--appendonly", "no",
-		"--dir", s.dir, "--daemonize", "no", "--logfile", "",
-	}
-	if s.socket != "" {
-		args = append(args, "--unixsocket", s.socket)
+	if err := s.writeConfig(); err != nil {
+		return err
 	}
 	var env []string
 	if s.clock != nil {
@@ -285,8 +286,12 @@ func (s *Server) launch(ctx context.Context) error {
 	}
 	// Every version of Redis and Valkey logs this message; some append the
 	// connection type.
-	log := proc.NewLog("Ready to accept connections")
-	cmd := exec.Command(s.binary, append(args, s.args...)...)
+	ready := "Ready to accept connections"
+	if s.sentinel {
+		ready = "Sentinel ID is"
+	}
+	log := proc.NewLog(ready)
+	cmd := exec.Command(s.binary, s.arguments()...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), env...)
 	cmd.WaitDelay = time.Second // a forked process that writes a snapshot can keep the output pipe open
@@ -308,7 +313,7 @@ func (s *Server) waitReady(ctx context.Context) error {
 	err := s.child.WaitReady(ctx, s.log)
 	switch {
 	case err == nil:
-		return ping(ctx, s.Addr())
+		return s.ping(ctx)
 	case !s.child.Running() && strings.Contains(s.log.String(), "Address already in use"):
 		return errPortTaken
 	}

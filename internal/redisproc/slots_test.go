@@ -1,0 +1,16 @@
+package redisproc
+
+import (
+	"strconv"
+	"testing"
+)
+
+func TestKeySlotMatchesServer(t *testing.T) {
+	s := start(t, Options{Cluster: true})
+	for _, key := range []string{"", "123456789", "{locks}:a", "a{}{b}", "a{{b}}", "}a{", "\xff"} {
+		want := mustDo(timeoutContext(t), t, s, "CLUSTER", "KEYSLOT", key).text
+		if got := strconv.Itoa(keySlot(key)); got != want {
+			t.Errorf("keySlot(%q) = %s, want %s", key, got, want)
+		}
+	}
+}
