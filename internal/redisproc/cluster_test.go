@@ -59,6 +59,11 @@ func TestClusterMovesSlotAndFailsOver(t *testing.T) {
 				t.Fatalf("got %d replicas, %v; want 1", len(replicas), err)
 			}
 			must(t, waitSynced(ctx, to, replicas))
+			brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+			defer cancel()
+			if _, err := c.WaitNewMaster(brief, key, to); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("WaitNewMaster before a failover: %v", err)
+			}
 			must(t, to.Kill())
 			began = time.Now()
 			master, err := c.WaitNewMaster(ctx, key, to)
