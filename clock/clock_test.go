@@ -43,6 +43,19 @@ func TestElapsedTimeBounds(t *testing.T) {
 	}
 }
 
+func TestSteadyCountsSuspendsButNotSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		skewed := NewSkewed(1)
+		before := skewed.Now()
+		time.Sleep(time.Second)
+		skewed.Suspend(time.Minute)
+		skewed.Step(time.Hour)
+		if got := skewed.Now().Steady(before); got != 61*time.Second {
+			t.Errorf("got %v, want 1m1s", got)
+		}
+	})
+}
+
 func TestUpperIsNeverBelowLower(t *testing.T) {
 	var last Instant
 	for range 1000 {

@@ -25,7 +25,7 @@ var urls = []string{
 func placeOrder(context.Context) error { return nil }
 
 func Example() {
-	locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second})
+	locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second, Strict: true})
 	if err != nil {
 		log.Fatal(err) // invalid URL or setting
 	}
@@ -67,6 +67,39 @@ func Example() {
 		log.Print("not started: too few nodes replied in time: ", err)
 	default:
 		log.Print("not started: canceled, closed or invalid: ", err)
+	}
+}
+
+func ExampleFromClient() {
+	client := redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName:    "main",
+		SentinelAddrs: []string{"10.0.0.1:26379", "10.0.0.2:26379", "10.0.0.3:26379"},
+	})
+	defer client.Close()
+
+	// The servers must set min-replicas-to-write. Audit warns if they do not.
+	locker, err := redlock.New([]redlock.Node{redlock.FromClient(client)}, redlock.Config{Strict: true})
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	defer locker.Close(ctx)
+
+	err = locker.Do(ctx, "stock:42", func(ctx context.Context, _ *redlock.Lease) error { return placeOrder(ctx) })
+	if err != nil {
+		log.Print(err)
+	}
+}
+
+// Call Init from the program that provisions the nodes, never from their clients.
+func ExampleInit() {
+	nodes, err := redlock.ParseNodes(urls...)
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := redlock.Init(context.Background(), nodes, redlock.Config{KeyPrefix: "lock:"}); err != nil {
+		log.Fatal(err)
 	}
 }
 

@@ -1327,6 +1327,9 @@ func TestREADMEProgram(t *testing.T) {
 		}
 		program = strings.Replace(program, old, new, 1)
 	}
+	if serverVersion(t) < 7 {
+		replace(", Strict: true", "") // Redis 6.0 is too old for it
+	}
 	servers, _ := startServers(t, 3)
 	for i, s := range servers {
 		replace(fmt.Sprint("127.0.0.1:700", i+1), s.Addr())

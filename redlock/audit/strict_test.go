@@ -1,0 +1,63 @@
+package audit
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// markerOf returns a marker for the server in a, with the given age in seconds.
+func markerOf(a Answer, age int64, nodes int) node.Marker {
+	const id = int64(1) << 43
+	return node.Marker{Value: fmt.Sprintf("1 %d %s - 32000 %d", id, a.Facts.RunID, nodes), TTL: id - 1000*age}
+}
+
+func TestJudgeChecksMarkersAndFailover(t *testing.T) {
+	sentinel := func(a *Answer, isolation float64) {
+		a.Facts.Discovery, a.Facts.Replicas, a.Facts.NeedsReplicas, a.Facts.IsolationS = "sentinel", 2, isolation > 0, isolation
+	}
+	for name, test := range map[string]struct {
+		change func(a *Answer, r *Rules)
+		want   string // prefix of the only finding, which is about n2
+	}{
+		"healthy":      {func(*Answer, *Rules) {}, ""},
+		"no marker":    {func(a *Answer, _ *Rules) { a.Marker = node.Marker{TTL: -2} }, "problem n2: has no valid marker key, so Config.Strict quarantines it from the first contact by a client: run the init command"},
+		"stale marker": {func(a *Answer, _ *Rules) { a.Facts.RunID = "new" }, "problem n2: has no valid marker key, so Config.Strict quarantines it from the first contact by a client: start a client"},
+		"young marker": {func(a *Answer, _ *Rules) { a.Marker = markerOf(*a, 2, 3) }, "problem n2: is quarantined for 30s more: got a new marker key 2s ago"},
+		"other count":  {func(a *Answer, _ *Rules) { a.Marker = markerOf(*a, 60, 5) }, "problem n2: is not a voter: other clients use it in a set of 5 nodes"},
+		"new format":   {func(a *Answer, _ *Rules) { a.Marker.Value = "2" }, "problem n2: is not a voter: its key quorumlock:marker has an unknown format"},
+		"evicts":       {func(a *Answer, _ *Rules) { a.Facts.MaxMemoryPolicy = "volatile-lru" }, "problem n2: is not a voter: it can evict locks"},
+		"old server":   {func(a *Answer, _ *Rules) { a.Facts.RedisVersion = "6.0.16" }, "problem n2: is not a voter: it runs Redis 6.0.16"},
+		"other slot": {func(a *Answer, _ *Rules) { a.MarkerErr = rediserr.Error("MOVED 1 h:1") },
+			"problem n2: cannot be checked by Config.Strict (MOVED 1 h:1): give the cluster as one node"},
+		"replaced unseen": {func(a *Answer, _ *Rules) { a.Met, a.Run, a.MarkerID = true, a.Facts.RunID, 1<<44 },
+			"problem n2: is quarantined for 32s more: lost its data since"},
+
+		"replicas without Strict": {func(a *Answer, r *Rules) { r.Strict, a.Facts.Replicas = false, 1 }, "warning n2: has replicas"},
+		"sentinel without Strict": {func(a *Answer, r *Rules) { r.Strict, a.Facts.Discovery = false, "sentinel" }, "warning n2: fails over to replicas"},
+		"sentinel defaults":       {func(a *Answer, _ *Rules) { sentinel(a, 0) }, "warning n2: keeps accepting writes"},
+		"sentinel at the limit":   {func(a *Answer, _ *Rules) { sentinel(a, 20) }, ""},
+		"sentinel too lax":        {func(a *Answer, _ *Rules) { sentinel(a, 21) }, "warning n2: can accept writes for 21s in a partition, so a failover could give a lock with a TTL of 10s two holders: raise Config.MaxTTL to 31s"},
+		"cluster": {func(a *Answer, r *Rules) {
+			r.OneSlot, a.Facts.Cluster, a.Facts.ClusterNodes, a.Facts.Replicas, a.Facts.IsolationS = true, true, 6, 1, 15
+		}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, r := goodNodes(3), defaultRules
+			r.Strict, r.TTL = true, 10*time.Second
+			for i := range a {
+				a[i].Facts.RunID = fmt.Sprint("run", i)
+				a[i].Marker = markerOf(a[i], 3600, 3)
+			}
+			test.change(&a[1], &r)
+			var want []string
+			if test.want != "" {
+				want = append(want, test.want)
+			}
+			wantFindings(t, Judge(a, r), want)
+		})
+	}
+}

@@ -1,0 +1,168 @@
+package protocol
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// strictRules give a quarantine of 12 s.
+var strictRules = Rules{MaxTTL: 10 * time.Second, Strict: true}
+
+const testID = minMarkerID + 1000
+
+// storedMarker returns a marker as a node reports it. fields follow the ID.
+func storedMarker(id int64, age time.Duration, fields string) node.Marker {
+	return node.Marker{Value: fmt.Sprint("1 ", id, " ", fields), TTL: id - age.Milliseconds()}
+}
+
+func strictElectorate(r Rules, nodes int, now clock.Instant) *Electorate {
+	return NewElectorate(make([]string, nodes), r, now)
+}
+
+// describePlan returns the fields of a planned marker after its ID.
+func describePlan(t *testing.T, next node.Marker, err error) string {
+	t.Helper()
+	if barred, ok := errors.AsType[*BarredError](err); ok {
+		return map[Bar]string{NodeCount: "count", UnknownMarker: "unknown"}[barred.Bar]
+	}
+	m, err := parseMarker(next.Value)
+	switch {
+	case err != nil:
+		t.Fatalf("planned %q: %v", next.Value, err)
+	case m.id == 0:
+		return "keep"
+	case next.TTL == 0 && m.id == testID:
+		return "update " + strings.SplitN(next.Value, " ", 3)[2]
+	case next.TTL != m.id || m.id == testID:
+		t.Fatalf("planned %+v: want a new ID that equals the TTL", next)
+	}
+	return "new " + strings.SplitN(next.Value, " ", 3)[2]
+}
+
+func TestPlanMarker(t *testing.T) {
+	valid := storedMarker(testID, time.Hour, "a - 12000 3")
+	a, b := node.Peer{RunID: "a"}, node.Peer{RunID: "b"}
+	for name, test := range map[string]struct {
+		found   node.Marker
+		peer    node.Peer
+		durable bool
+		known   int64
+		want    string
+	}{
+		"valid":                 {found: valid, peer: a, want: "keep"},
+		"missing":               {found: node.Marker{TTL: -2}, peer: a, want: "new a - 12000 3"},
+		"no TTL":                {found: node.Marker{Value: valid.Value, TTL: -1}, peer: a, want: "new a - 12000 3"},
+		"other process":         {found: valid, peer: b, want: "new b - 12000 3"},
+		"durable restart":       {found: valid, peer: b, durable: true, want: "keep"},
+		"durable without AOF":   {found: valid, peer: node.Peer{RunID: "b", Volatile: true}, durable: true, want: "new b - 12000 3"},
+		"durable in a group":    {found: valid, peer: node.Peer{RunID: "b", Failover: true}, durable: true, want: "new b - 12000 3"},
+		"durable and promoted":  {found: valid, peer: node.Peer{RunID: "b", ReplicationID: "r"}, durable: true, want: "new b r 12000 3"},
+		"briefly a replica":     {found: valid, peer: node.Peer{RunID: "a", ReplicationID: "r"}, want: "new a r 12000 3"},
+		"backlog freed":         {found: storedMarker(testID, 0, "a r 12000 3"), peer: a, want: "keep"},
+		"run ID with spaces":    {peer: node.Peer{RunID: "a b"}, want: "new a_b - 12000 3"},
+		"first, shorter wait":   {found: storedMarker(testID, 0, "a - 3000 3"), peer: a, want: "keep"},
+		"known, shorter wait":   {found: storedMarker(testID, 0, "a - 3000 3"), peer: a, known: testID, want: "keep"},
+		"changed, shorter wait": {found: storedMarker(testID, 0, "a - 3000 3"), peer: a, known: testID + 1, want: "new a - 12000 3"},
+		"changed, same wait":    {found: valid, peer: a, known: testID + 1, want: "keep"},
+		"stale, other count":    {found: storedMarker(testID, 0, "a - 12000 5"), peer: b, want: "count"},
+		"newer format":          {found: node.Marker{Value: "2" + valid.Value[1:], TTL: valid.TTL}, peer: a, want: "unknown"},
+		"extra field":           {found: storedMarker(testID, 0, "a - 12000 3 x"), peer: a, want: "unknown"},
+		"negative wait":         {found: storedMarker(testID, 0, "a - -1 3"), peer: a, want: "unknown"},
+		"small ID":              {found: storedMarker(7, 0, "a - 12000 3"), peer: a, want: "unknown"},
+		"application data":      {found: node.Marker{Value: "hello", TTL: -1}, peer: a, want: "unknown"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := strictRules
+			r.Durable = test.durable
+			e := strictElectorate(r, 3, clock.Instant{})
+			e.nodes[0].marker.id = test.known
+			next, err := e.PlanMarker(0, test.peer, test.found)
+			if got := describePlan(t, next, err); got != test.want {
+				t.Errorf("got %q, want %q", got, test.want)
+			}
+		})
+	}
+}
+
+func TestPlanMarkerComparesNodeCounts(t *testing.T) {
+	for _, test := range []struct {
+		stored, own int
+		want        string
+	}{
+		{3, 3, "keep"}, {4, 4, "keep"}, {4, 5, "keep"}, {4, 3, "keep"}, {2, 1, "keep"},
+		{3, 4, "update a - 0 4"}, {5, 4, "update a - 0 4"}, {1, 2, "update a - 0 2"},
+		{3, 1, "count"}, {1, 3, "count"}, {3, 5, "count"}, {5, 3, "count"}, {5, 2, "count"},
+	} {
+		found := storedMarker(testID, 0, fmt.Sprint("a - 0 ", test.stored))
+		next, err := strictElectorate(strictRules, test.own, clock.Instant{}).PlanMarker(0, node.Peer{RunID: "a"}, found)
+		if got := describePlan(t, next, err); got != test.want {
+			t.Errorf("%d nodes against %d: got %q, want %q", test.own, test.stored, got, test.want)
+		}
+	}
+}
+
+func TestPlanInit(t *testing.T) {
+	young := node.Peer{RunID: "a", Uptime: 11 * time.Second}
+	for name, test := range map[string]struct {
+		peer  node.Peer
+		found node.Marker
+		want  string // for the first node, which is always new, and the second
+	}{
+		"all new":         {peer: young, want: "new a - 0 2, new a - 0 2"},
+		"one old":         {peer: node.Peer{RunID: "b", Uptime: 12 * time.Second}, want: "new a - 12000 2, new b - 12000 2"},
+		"negative uptime": {peer: node.Peer{RunID: "b", Uptime: -time.Second}, want: "new a - 12000 2, new b - 12000 2"},
+		"one promoted":    {peer: node.Peer{RunID: "b", ReplicationID: "r"}, want: "new a - 12000 2, new b r 12000 2"},
+		"one marked":      {peer: young, found: storedMarker(testID, 0, "old - 0 2"), want: "new a - 12000 2, keep"},
+		"other count":     {peer: young, found: storedMarker(testID, 0, "a - 0 5"), want: "new a - 12000 2, count"},
+	} {
+		next, errs := strictRules.PlanInit([]node.Peer{young, test.peer}, []node.Marker{{TTL: -2}, test.found})
+		if got := describePlan(t, next[0], errs[0]) + ", " + describePlan(t, next[1], errs[1]); got != test.want {
+			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+func TestStrictEligibility(t *testing.T) {
+	for _, test := range []struct {
+		peer    node.Peer
+		oneSlot bool
+		want    string // part of the error, or "" for none
+	}{
+		{peer: node.Peer{RunID: "a"}},
+		{peer: node.Peer{RunID: "a", Version: "6.2.7"}},
+		{peer: node.Peer{RunID: "a", Version: "10.0"}},
+		{peer: node.Peer{RunID: "a", Version: "6.2.6"}, want: "upgrade the server"},
+		{peer: node.Peer{RunID: "a", Version: "6.0.16"}, want: "upgrade the server"},
+		{peer: node.Peer{RunID: "a", Eviction: "volatile-lru"}, want: "set maxmemory-policy to noeviction"},
+		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, want: "hash tag"},
+		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, oneSlot: true},
+		{peer: node.Peer{RunID: "a", ClusterNodes: 6, Replica: true}, oneSlot: true, want: "replica"},
+		{want: "which Config.Strict needs"},
+	} {
+		r := strictRules
+		r.OneSlot = test.oneSlot
+		if err := r.checkVoter(test.peer); (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
+			t.Errorf("%+v: got %v, want %q", test.peer, err, test.want)
+		}
+	}
+	if err := (Rules{OneSlot: true}).checkVoter(node.Peer{RunID: "a", ClusterNodes: 6}); err == nil {
+		t.Error("a cluster member may vote without Strict")
+	}
+}
+
+func FuzzParseMarker(f *testing.F) {
+	f.Add(storedMarker(testID, 0, "a - 12000 3").Value)
+	f.Add(storedMarker(testID, 0, "a - 9223372036854775807 3").Value)
+	f.Fuzz(func(t *testing.T, value string) {
+		m, err := parseMarker(value)
+		if err == nil && value != "" && (m.String() != value || m.wait < 0) {
+			t.Errorf("%q parsed as %+v", value, m)
+		}
+	})
+}
