@@ -45,7 +45,7 @@ type Persistence = node.Persistence
 type ClockFacts = node.ClockFacts
 
 // A QuarantineError reports that a node temporarily does not count toward the
-// quorum because it may have lost keys, usually in a restart. It appears in
+// quorum because it may have lost keys, as in a restart. It appears in
 // [Vote.Err]. See [node.QuarantineError].
 type QuarantineError = node.QuarantineError
 

@@ -84,7 +84,8 @@ type Config struct {
 	//
 	// If false, a restarted node is quarantined until any lock that it lost
 	// must have expired: for MaxTTL plus about a second, and at least 5 s with
-	// Fenced.
+	// Fenced. With Strict, DurableNodes does not apply to a node that has lost
+	// its marker, or to a Sentinel group or cluster.
 	DurableNodes bool
 
 	// AllowUnidentified lets nodes vote even if they do not identify

@@ -77,12 +77,14 @@
 // replica, a second address of a server that already votes, a member of a
 // multi-node Redis Cluster, or a server that does not identify itself through
 // INFO. [Config.AllowUnidentified] lets unidentified servers vote, without any
-// of the protections in this section.
+// of the protections in this section. With [FromClient], a whole Sentinel group
+// or cluster serves as one node.
 //
 // A restarted node may have lost the keys of locks that are still held. It is
 // therefore quarantined until those locks must have expired, 32 s by default. A
 // quarantined node receives all commands, but its grants and extensions do not
-// count toward the quorum.
+// count toward the quorum. [Config.Strict], which is recommended for production,
+// also quarantines a node after a flush, a failover or a clock jump.
 //
 // Restarting a minority of the nodes does not affect callers. While a majority
 // is quarantined, as it is when all nodes have just started, no lock can be

@@ -15,6 +15,8 @@ import (
 // name, protocol, and OnConnect, which runs first on each new connection. Other
 // timeouts, retries and pool sizes are ignored. As in go-redis, a Username
 // without a Password does not authenticate unless AuthEmptyPassword is set.
+//
+// For a master that can fail over, use [FromClient].
 func Redis(opts *redis.Options) Node {
 	return redisnode.New(opts)
 }
