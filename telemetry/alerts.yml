@@ -59,6 +59,21 @@ groups:
 
   - name: quorumlock-protection
     rules:
+      # A series can be 1 at its first scrape, which increase does not count. The second
+      # term finds nonzero series that had no value, or another one, an hour ago.
+      - alert: LockNodeUnsafe
+        expr: |
+          count by (job, server_address, quorumlock_quarantine_cause) (
+            increase(quorumlock_lock_node_quarantines_total{quorumlock_quarantine_cause=~"data_loss|clock_jump"}[1h]) > 0
+            or (
+              max_over_time(quorumlock_lock_node_quarantines_total{quorumlock_quarantine_cause=~"data_loss|clock_jump"}[1h]) > 0
+              unless max_over_time(quorumlock_lock_node_quarantines_total[1h])
+                == last_over_time(quorumlock_lock_node_quarantines_total[1d] offset 1h)))
+        labels: {level: protection, severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: Lock node {{ $labels.server_address }} was quarantined for {{ $labels.quorumlock_quarantine_cause }}"
+          description: "The node may have lost locks while it was running. Processes that observed this in the last hour: {{ $value }}."
+          runbook_url: https://github.com/quorumlock/quorumlock/blob/main/telemetry/README.md#locknodeunsafe
       - alert: LateWritesRefused
         expr: |
           sum by (job, quorumlock_resource) (increase(quorumlock_fence_checks_total{error_type="stale"}[1h])) > 3

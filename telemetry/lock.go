@@ -14,12 +14,18 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-const errorType = attribute.Key("error.type")
+const (
+	errorType     = attribute.Key("error.type")
+	serverAddress = attribute.Key("server.address")
+)
 
 // Lock returns hooks for [redlock.Config.Trace] that record lock metrics and
 // spans. Use [redlock.Join] to combine them with other hooks.
 func (t *Telemetry) Lock() *redlock.Trace {
-	return &redlock.Trace{Acquired: t.acquired, Extended: t.extended, Lost: t.lost, Released: t.released}
+	return &redlock.Trace{
+		Acquired: t.acquired, Extended: t.extended, Lost: t.lost, Released: t.released,
+		Node: t.nodeChanged, Quarantined: t.quarantined,
+	}
 }
 
 func (t *Telemetry) acquired(e redlock.AcquireEvent) {
@@ -111,6 +117,6 @@ func (t *Telemetry) Audited(ctx context.Context, r *redlock.Report) {
 		if n.Votes {
 			votes = 1
 		}
-		t.voting.Record(ctx, votes, metric.WithAttributes(attribute.String("server.address", n.Node)))
+		t.voting.Record(ctx, votes, metric.WithAttributes(serverAddress.String(n.Node)))
 	}
 }

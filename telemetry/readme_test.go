@@ -49,7 +49,8 @@ func TestREADMEListsExportedMetrics(t *testing.T) {
 		}
 	}
 	full := strings.NewReplacer("resource", "quorumlock_resource", "operation", "quorumlock_operation", "outcome", "quorumlock_idempotency_outcome",
-		"verdict", "quorumlock_idempotency_verdict", "step", "quorumlock_idempotency_step", "decision", "quorumlock_submit_decision", ".", "_")
+		"verdict", "quorumlock_idempotency_verdict", "step", "quorumlock_idempotency_step", "decision", "quorumlock_submit_decision",
+		"cause", "quorumlock_quarantine_cause", ".", "_")
 	row := regexp.MustCompile("(?m)^\\| `(quorumlock\\.[a-z._]+)` \\| `([a-z_]+)` \\| ([a-z., ]+) \\|")
 	for _, r := range row.FindAllStringSubmatch(read(t, "README.md"), -1) {
 		labels, there := exported[r[2]]

@@ -64,6 +64,7 @@ type Telemetry struct {
 	renewals                 tally     // reason
 	checks                   tally     // resource, fence verdict
 	voting                   metric.Int64Gauge
+	quarantines              metric.Int64Counter // node, cause
 
 	claims          tally         // operation, claim result
 	age             histogram     // operation, claim result
@@ -105,6 +106,7 @@ func New(c Config) (*Telemetry, error) {
 	t.renewals = m.counter("quorumlock.lock.renewals", "{renewal}", "Attempts to renew a lease.", reasons)
 	t.active = m.upDown("quorumlock.lock.active", "{lease}", "Leases that this process holds.", resource)
 	t.voting = m.gauge("quorumlock.lock.node.voting", "{node}", "1 if the node counts toward the quorum, otherwise 0.")
+	t.quarantines = m.lazyCounter("quorumlock.lock.node.quarantines", "{quarantine}", "Quarantines of a node that this process observed, by cause.")
 	t.checks = m.counter("quorumlock.fence.checks", "{check}", "Writes checked against a fencing token.", resource, fenceVerdicts)
 
 	t.claims = m.counter("quorumlock.idempotency.claims", "{claim}", "Attempts to claim an idempotency key.", operation, claimResults)

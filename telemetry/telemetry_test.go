@@ -87,6 +87,8 @@ func (w *fixture) emitAll(ctx context.Context, key string) {
 	for _, err := range []error{nil, fence.ErrStale, fence.ErrCondition, fence.ErrNoRow, errors.New(key)} {
 		w.Fence(ctx, key, err)
 	}
+	lock.Node(redlock.NodeEvent{Node: "10.0.0.1:6379", Up: true})
+	lock.Quarantined(redlock.QuarantineEvent{Node: "10.0.0.1:6379", Cause: redlock.QuarantineCause(key), Why: key})
 	w.Audited(ctx, &redlock.Report{Nodes: []redlock.NodeReport{{Node: "10.0.0.1:6379", Votes: true}, {Node: "10.0.0.2:6379"}}})
 
 	for o := idempotency.Created; o <= idempotency.Undecided; o++ {

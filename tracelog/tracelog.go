@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // Lock returns hooks for [redlock.Config.Trace] that write lock and node events
@@ -46,6 +47,10 @@ func Lock(log *slog.Logger) *redlock.Trace {
 			}
 			// Node events are not tied to a call, so they have no context.
 			write(context.Background(), log, at, "node", e.Err, slog.String("node", e.Node), slog.Bool("up", e.Up))
+		},
+		Quarantined: func(e redlock.QuarantineEvent) {
+			write(context.Background(), log, quarantineLevel(e.Cause), "quarantine", nil, slog.String("node", e.Node),
+				slog.String("cause", string(e.Cause)), slog.String("why", e.Why), slog.Duration("left", e.For))
 		},
 	}
 }
@@ -101,6 +106,16 @@ func level(err error) slog.Level {
 		if errors.Is(err, usual) {
 			return slog.LevelDebug
 		}
+	}
+	return slog.LevelWarn
+}
+
+// quarantineLevel returns Info for the causes that maintenance produces, and Warn
+// for any other.
+func quarantineLevel(cause redlock.QuarantineCause) slog.Level {
+	switch cause {
+	case node.CauseRestart, node.CauseFailover, node.CauseNewMarker, node.CauseNewVoter:
+		return slog.LevelInfo
 	}
 	return slog.LevelWarn
 }

@@ -54,6 +54,15 @@ func TestEventLevelsAndAttributes(t *testing.T) {
 		{func() { lock.Released(redlock.ReleaseEvent{Err: redlock.ErrLost, Context: ctx}) }, "level=WARN msg=release"},
 		{func() { lock.Node(redlock.NodeEvent{Node: "a:1", Up: true}) }, "level=INFO msg=node node=a:1 up=true\n"},
 		{func() { lock.Node(redlock.NodeEvent{Node: "a:1", Err: errors.New("EOF")}) }, "level=WARN msg=node node=a:1 up=false err=EOF\n"},
+		{func() {
+			lock.Quarantined(redlock.QuarantineEvent{Node: "a:1", Cause: "data_loss", Why: "lost its data 1ms ago", For: 32 * time.Second})
+		}, `level=WARN msg=quarantine node=a:1 cause=data_loss why="lost its data 1ms ago" left=32s` + "\n"},
+		{func() { lock.Quarantined(redlock.QuarantineEvent{Cause: "clock_jump"}) }, "level=WARN msg=quarantine"},
+		{func() { lock.Quarantined(redlock.QuarantineEvent{Cause: "unknown"}) }, "level=WARN msg=quarantine"},
+		{func() { lock.Quarantined(redlock.QuarantineEvent{Cause: "restart"}) }, "level=INFO msg=quarantine"},
+		{func() { lock.Quarantined(redlock.QuarantineEvent{Cause: "failover"}) }, "level=INFO msg=quarantine"},
+		{func() { lock.Quarantined(redlock.QuarantineEvent{Cause: "new_marker"}) }, "level=INFO msg=quarantine"},
+		{func() { lock.Quarantined(redlock.QuarantineEvent{Cause: "new_voter"}) }, "level=INFO msg=quarantine"},
 		{func() { records.Claimed(idempotency.ClaimEvent{Operation: "orders", Key: "cd34", Context: ctx}) }, "level=DEBUG msg=claim operation=orders key=cd34 outcome=CREATED age=0s request=r1"},
 		{func() { records.Claimed(idempotency.ClaimEvent{Outcome: idempotency.Takeover, Context: ctx}) }, "level=WARN msg=claim"},
 		{func() { records.Claimed(idempotency.ClaimEvent{Outcome: idempotency.Mismatch, Context: ctx}) }, "level=INFO msg=claim"},

@@ -70,6 +70,57 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 95m, exp_samples: [{labels: '{job="shop",alertname="RecordsUnavailable"}', value: 1}]}
+  - name: LockNodeUnsafe, ignoring routine causes
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="data_loss"}', values: '0x90 1x70'}
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="restart"}', values: '0x20 1x140'}
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="failover"}', values: '_x20 1x140'}
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="new_marker"}', values: '1x160'}
+      - {series: 'quorumlock_lock_node_quarantines_total{job="other",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="data_loss"}', values: '0x160'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 30m}
+      - {expr: *firing, eval_time: 90m}
+      - {expr: *firing, eval_time: 91m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
+      - {expr: *firing, eval_time: 145m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
+      - {expr: *firing, eval_time: 155m}
+  - name: LockNodeUnsafe, if the series first appears at 1
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="clock_jump"}', values: '_x91 1x70'}
+      - {series: 'quorumlock_lock_node_quarantines_total{job="other",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="clock_jump"}', values: '_x50 0x110'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 60m}
+      - {expr: *firing, eval_time: 90m}
+      - {expr: *firing, eval_time: 91m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
+      - {expr: *firing, eval_time: 145m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
+      - {expr: *firing, eval_time: 155m}
+  - name: LockNodeUnsafe, if the process exits after one scrape
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="clock_jump"}', values: '_x91 1 stale'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 90m}
+      - {expr: *firing, eval_time: 120m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
+      - {expr: *firing, eval_time: 155m}
+  - name: LockNodeUnsafe, if the series returns at 1 after a long outage
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="data_loss"}', values: '0x10 stale _x79 1x70'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 90m}
+      - {expr: *firing, eval_time: 91m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
+      - {expr: *firing, eval_time: 155m}
+  - name: LockNodeUnsafe, not again after failed scrapes or a restart, but after another loss
+    interval: 1m
+    input_series:
+      - {series: 'quorumlock_lock_node_quarantines_total{job="shop",server_address="10.0.0.1:6379",quorumlock_quarantine_cause="data_loss"}', values: '0x90 1x69 stale _x19 1x79 0x9 1x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 91m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
+      - {expr: *firing, eval_time: 185m}
+      - {expr: *firing, eval_time: 230m}
+      - {expr: *firing, eval_time: 265m}
+      - {expr: *firing, eval_time: 275m, exp_samples: [{labels: '{job="shop",alertname="LockNodeUnsafe"}', value: 1}]}
   - name: LateWritesRefused
     interval: 1m
     input_series:
