@@ -14,7 +14,6 @@ package redlocktest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -42,7 +41,7 @@ func NewNodes(n int) Nodes {
 	for i := range max(0, n) {
 		mem := nodetest.New(fmt.Sprint("node", i+1))
 		mem.KeepNoLog()
-		nodes = append(nodes, &Node{mem})
+		nodes = append(nodes, &Node{mem: mem})
 	}
 	return nodes
 }
@@ -53,6 +52,12 @@ func NewNodes(n int) Nodes {
 //
 // If cfg.Clock is nil, the Locker follows package time, including the fake
 // clock of a [testing/synctest] bubble.
+//
+// With cfg.Strict, a node that has never lost its data behaves as if
+// [redlock.Init] had provisioned it, so it votes immediately. The other rules of
+// Strict apply as on real servers: a node refuses a Locker whose number of nodes
+// is incompatible with an earlier one's, and is quarantined if its clock is ahead
+// of cfg.Clock.
 func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	t.Helper()
 	if cfg.Clock == nil {
@@ -62,6 +67,9 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 	}
 	var nodes []redlock.Node
 	for _, node := range n {
+		if cfg.Strict {
+			node.provision(cfg.KeyPrefix, len(n))
+		}
 		nodes = append(nodes, node.mem)
 	}
 	locker, err := redlock.New(nodes, cfg)
@@ -88,34 +96,3 @@ func (n Nodes) Lose(key string) {
 		node.mem.Delete(key)
 	}
 }
-
-// A Node is an in-memory substitute for a Redis master, with methods that
-// inject faults.
-type Node struct{ mem *nodetest.Node }
-
-var errDown = errors.New("redlocktest: node is down")
-
-// Down simulates a network partition: the node closes its connections and
-// refuses new ones, but keeps its keys. Locks remain available while a majority
-// of the nodes is up.
-func (n *Node) Down() {
-	n.mem.Set(func(b *nodetest.Behaviour) { b.Refuse = errDown })
-	n.mem.Cut()
-}
-
-// Up undoes [Node.Down] and [Node.Slow]. Lockers reconnect within 100 ms.
-func (n *Node) Up() {
-	n.mem.Set(func(b *nodetest.Behaviour) { b.Refuse, b.Lag = nil, 0 })
-}
-
-// Slow delays every reply from the node by the given duration. Zero removes the
-// delay.
-func (n *Node) Slow(by time.Duration) {
-	n.mem.Set(func(b *nodetest.Behaviour) { b.Lag = by })
-}
-
-// Wipe simulates a restart that loses all keys. Like a real node, the node is
-// then quarantined: it does not count toward the quorum until the lost keys
-// would have expired, which takes [redlock.Config.MaxTTL] plus about one
-// second. Lockers with [redlock.Config.DurableNodes] set skip the quarantine.
-func (n *Node) Wipe() { n.mem.Restart(false) }

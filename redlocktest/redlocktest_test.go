@@ -14,7 +14,7 @@ import (
 
 // The examples need a *testing.T, so they run as subtests.
 func TestExamplesPass(tt *testing.T) {
-	for name, example := range map[string]func(){"New": ExampleNew, "Nodes": ExampleNodes} {
+	for name, example := range map[string]func(){"New": ExampleNew, "Nodes": ExampleNodes, "Flush": ExampleNode_Flush} {
 		tt.Run(name, func(tt *testing.T) {
 			t = tt
 			example()
