@@ -23,8 +23,12 @@ const usage = `orders is an example order service that uses every layer of quoru
   orders serve FLAGS
       Run one instance, as in production.
         -db DSN             PostgreSQL database (default $DATABASE_URL)
-        -locks URL,URL,URL  independent Redis masters for locks
-        -records URL        Redis for idempotency records, or "postgres"
+        -locks URL,URL,URL  independent Redis masters for locks; a
+                            redis+sentinel:// or redis+cluster:// URL is one node
+        -strict             quarantine lock nodes after a flush, failover or clock
+                            jump; required for Sentinel and Cluster
+        -records URL        one Redis server for idempotency records, or
+                            "postgres"
         -partner URL        payment provider
         -partner-ids=false  the provider does not deduplicate payments by ID
         -redis-down POLICY  if Redis is unavailable, "database" (default) relies

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -118,6 +119,13 @@ type instance struct {
 // startInstances starts n instances at once and waits until all are listening.
 func startInstances(t *testing.T, n int, dsn string, flags ...string) []*instance {
 	t.Helper()
+	return startWithLocks(t, n, dsn, "", nil, flags...)
+}
+
+// startWithLocks is like startInstances. If locks is not empty, it replaces the
+// default lock nodes. parts is used as [Hooks.Parts].
+func startWithLocks(t *testing.T, n int, dsn, locks string, parts func(*Parts), flags ...string) []*instance {
+	t.Helper()
 	world, err := local.New(dsn)
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +136,11 @@ func startInstances(t *testing.T, n int, dsn string, flags ...string) []*instanc
 	var all []*instance
 	configured, ended := make(chan struct{}, n), make(chan error, n)
 	for range n {
-		s, err := Parse(append(world.Flags(), flags...), nil)
+		args := world.Flags()
+		if locks != "" {
+			args[slices.Index(args, "-locks")+1] = locks
+		}
+		s, err := Parse(append(args, flags...), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +154,7 @@ func startInstances(t *testing.T, n int, dsn string, flags ...string) []*instanc
 		i := &instance{url: "http://" + s.Listen}
 		all = append(all, i)
 		running.Go(func() {
-			ended <- Run(t.Context(), s, Hooks{Shop: func(c *shop.Config) {
+			ended <- Run(t.Context(), s, Hooks{Parts: parts, Shop: func(c *shop.Config) {
 				reserved.Close()
 				i.config = *c
 				configured <- struct{}{}

@@ -25,6 +25,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/tracelog"
 )
 
 // Parts holds the connection settings of an instance.
@@ -49,15 +50,11 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 	if err != nil {
 		return err
 	}
-	p := &Parts{
-		DB:     db,
-		Client: &http.Client{Timeout: s.Lease / 2},
-		Locks: redlock.Config{
-			KeyPrefix: "lock:", TTL: s.LockTTL, Fenced: true,
-			NodeTimeout: min(250*time.Millisecond, s.LockTTL/4),
-			MaxTTL:      maxTTL, // determines how long locks are unavailable after a majority of the nodes restart
-		},
+	locks, err := s.lockConfig()
+	if err != nil {
+		return err
 	}
+	p := &Parts{DB: db, Locks: locks, Client: &http.Client{Timeout: s.Lease / 2}}
 	if hooks.Parts != nil {
 		hooks.Parts(p)
 	}
@@ -72,6 +69,7 @@ func Run(ctx context.Context, s Settings, hooks Hooks) error {
 		return err
 	}
 	p.Locks.Trace = redlock.Join(p.Locks.Trace, measure.Lock())
+	p.Locks.Trace = redlock.Join(p.Locks.Trace, &redlock.Trace{Quarantined: tracelog.Lock(log).Quarantined})
 	locker, err := redlock.Dial(s.Locks, p.Locks)
 	if err != nil {
 		return fmt.Errorf("-locks: %w", err)

@@ -18,6 +18,7 @@ type Settings struct {
 	Name, Listen string        // instance name for logs, and listen address
 	DB           string        // PostgreSQL DSN
 	Locks        []string      // URLs of the lock nodes
+	Strict       bool          // whether to set redlock.Config.Strict
 	Records      string        // Redis URL of the idempotency store, or "postgres"
 	Partner      string        // base URL of the payment provider
 	PartnerIDs   bool          // whether the provider deduplicates payments by ID
@@ -40,6 +41,7 @@ func Parse(args []string, more func(*flag.FlagSet)) (Settings, error) {
 	fs.StringVar(&s.Listen, "listen", "127.0.0.1:8081", "")
 	fs.StringVar(&s.DB, "db", os.Getenv("DATABASE_URL"), "")
 	locks := redisaddr.Flag(fs, "locks")
+	fs.BoolVar(&s.Strict, "strict", false, "")
 	fs.StringVar(&s.Records, "records", "", "")
 	fs.StringVar(&s.Partner, "partner", "", "")
 	fs.BoolVar(&s.PartnerIDs, "partner-ids", true, "")
@@ -71,18 +73,24 @@ func (s *Settings) parseAddresses(locks []string) (err error) {
 	if s.Locks, err = redisaddr.URLs(locks...); err != nil {
 		return fmt.Errorf("-locks: %w", err)
 	}
+	if _, err := s.lockConfig(); err != nil {
+		return err
+	}
 	if s.Records == "postgres" {
 		return nil
 	}
 	const want = "-records: want postgres or one Redis address"
-	urls, err := redisaddr.URLs(s.Records)
+	addrs, err := redisaddr.Parse(s.Records)
 	if err != nil {
 		return fmt.Errorf("%s: %w", want, err)
 	}
-	if len(urls) != 1 {
+	if len(addrs) != 1 {
 		return errors.New(want)
 	}
-	s.Records = urls[0]
+	if addrs[0].IsGroup() {
+		return errors.New("-records is a Sentinel or Cluster URL: want postgres or the address of one Redis server")
+	}
+	s.Records = addrs[0].URL
 	return nil
 }
 

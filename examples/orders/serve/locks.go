@@ -1,0 +1,50 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// groupMaxTTL replaces maxTTL if a lock node can fail over. It must also cover the
+// time for which a partitioned master keeps accepting writes; see
+// [redlock.FromClient]. The default min-replicas-max-lag and cluster-node-timeout
+// fit in the 24s that it adds.
+const groupMaxTTL = 30 * time.Second
+
+// lockConfig returns the Locker's configuration, or an error if the lock nodes
+// cannot be used with these settings.
+func (s Settings) lockConfig() (redlock.Config, error) {
+	cfg := redlock.Config{
+		KeyPrefix: "lock:", TTL: s.LockTTL, Fenced: true, Strict: s.Strict,
+		NodeTimeout: min(250*time.Millisecond, s.LockTTL/4),
+		MaxTTL:      maxTTL, // determines how long locks are unavailable after a majority of the nodes restart
+	}
+	addrs, err := redisaddr.Parse(s.Locks...)
+	if err != nil {
+		return cfg, fmt.Errorf("-locks: %w", err)
+	}
+	clusters := 0
+	for i, addr := range addrs {
+		if !addr.IsGroup() {
+			continue
+		}
+		if !s.Strict {
+			return cfg, fmt.Errorf("-locks: URL %d of %d is a Sentinel group or a Cluster: add -strict, or a failover can give a lock two holders", i+1, len(addrs))
+		}
+		cfg.MaxTTL = groupMaxTTL
+		if addr.Cluster != nil {
+			cfg.KeyPrefix = "{lock}:" // the hash tag keeps all keys in one slot
+			clusters++
+		}
+	}
+	if clusters > 0 && clusters < len(addrs) {
+		// Instances with and without the Cluster in their lists would use different
+		// keys on the same nodes, and so would not exclude each other.
+		return cfg, errors.New("-locks mixes a Cluster with other kinds of nodes, whose keys its hash tag would rename: list only Clusters, or none")
+	}
+	return cfg, nil
+}
