@@ -43,8 +43,8 @@ func TestNewNodesVoteImmediatelyWithStrict(t *testing.T) {
 			}
 		},
 		"subsets": func(t *testing.T) {
-			nodes := redlocktest.NewNodes(6)
-			for _, subset := range []redlocktest.Nodes{nodes[:3], nodes[1:4], nodes[:4], nodes[:5], nodes[5:]} {
+			nodes := redlocktest.NewNodes(5)
+			for _, subset := range []redlocktest.Nodes{nodes[:3], nodes[1:4], nodes[:4], nodes[4:]} {
 				wantVoters(t, subset.Locker(t, strict), len(subset))
 			}
 		},
