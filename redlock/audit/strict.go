@@ -36,8 +36,12 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 		return nil
 	case a.MarkerID != 0 && (a.MarkerID != protocol.MarkerID(a.Marker) || elected == errNeedsMarker):
 		q := &node.QuarantineError{For: r.Quarantine(), Why: "lost its data since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseDataLoss}
-		if a.Run != a.Facts.RunID {
-			q.Why, q.Cause = "restarted or failed over since it was last contacted", node.CauseRestart
+		switch {
+		case a.Run == a.Facts.RunID:
+		case a.Facts.ReplicationID != "":
+			q.Why, q.Cause = "failed over since it was last contacted", node.CauseFailover
+		default:
+			q.Why, q.Cause = "restarted since it was last contacted", node.CauseRestart
 		}
 		return quarantineExclusion(q)
 	case elected != errNeedsMarker:

@@ -35,6 +35,8 @@ func TestJudgeChecksMarkersAndFailover(t *testing.T) {
 			"problem n2: cannot be checked by Config.Strict (MOVED 1 h:1): give the cluster as one node"},
 		"replaced unseen": {func(a *Answer, _ *Rules) { a.Met, a.Run, a.MarkerID = true, a.Facts.RunID, 1<<44 },
 			"problem n2: is quarantined for 32s more: lost its data since"},
+		"promoted unseen": {func(a *Answer, _ *Rules) { a.Met, a.Run, a.MarkerID, a.Facts.ReplicationID = true, "old", 1<<43, "r" },
+			"problem n2: is quarantined for 32s more: failed over since"},
 
 		"replicas without Strict": {func(a *Answer, r *Rules) { r.Strict, a.Facts.Replicas = false, 1 }, "warning n2: has replicas"},
 		"sentinel without Strict": {func(a *Answer, r *Rules) { r.Strict, a.Facts.Discovery = false, "sentinel" }, "warning n2: fails over to replicas"},
