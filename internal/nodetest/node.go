@@ -98,8 +98,13 @@ func (n *Node) connect(ctx context.Context, limit time.Duration, way *Way) (node
 		slow = 0 // do not delay the first connection, so that tests start with connected nodes
 	}
 	n.mu.Unlock()
-	if err := clock.Sleep(ctx, clock.System{}, slow); err != nil {
+	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	if slow > 0 { // in a synctest bubble, a zero-length timer can crash the race detector
+		if err := clock.Sleep(ctx, clock.System{}, slow); err != nil {
+			return nil, err
+		}
 	}
 	for {
 		n.mu.Lock()
