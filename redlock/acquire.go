@@ -229,10 +229,14 @@ func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outc
 		votes = r.snapshot(l.lanes)
 	}
 	l.markQuarantined(votes, now)
+	outage := l.cfg.Strict && outcome != quorum.Won && l.discountDenials(votes, now)
+	if outage {
+		outcome = quorum.Short
+	}
 	cause := l.outcomeError(ctx, outcome)
 	failure := &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
 	failure.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
-	failure.split = r.isSplit()
+	failure.split = !outage && r.isSplit()
 	failure.valueSize = r.longestValue()
 	return failure
 }

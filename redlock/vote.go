@@ -100,3 +100,26 @@ func (l *Locker) markQuarantined(votes []Vote, now clock.Instant) {
 		}
 	}
 }
+
+// discountDenials turns the denials of quarantined nodes into unknown votes if the
+// other nodes cannot form a quorum, and reports whether it changed a vote. Nobody
+// can acquire the key then, so such a node has probably seen a failed attempt, and
+// ErrHeld would hide the outage.
+func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool) {
+	var reasons [maxNodes]error
+	voters := 0
+	for i := range votes {
+		if reasons[i] = l.nodeError(i, now); reasons[i] == nil {
+			voters++
+		}
+	}
+	if voters >= quorum.Majority(len(votes)) {
+		return false
+	}
+	for i := range votes {
+		if why, ok := reasons[i].(*QuarantineError); ok && votes[i].Vote == quorum.Denied {
+			votes[i].Vote, votes[i].Err, votes[i].Quarantined, changed = quorum.Unknown, why, why.For, true
+		}
+	}
+	return changed
+}
