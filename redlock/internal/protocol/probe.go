@@ -86,6 +86,8 @@ func (e *Electorate) CheckProbe(i int, probe Probe, ttl int64, now clock.Instant
 		w.failed = errMarkerMissing
 	case age < probe.age-clockTolerance:
 		w.failed = errMarkerChanged
+		// If the clock was set back, it may be corrected before the next reading.
+		w.record(e.rules, age, probe.sent, now.Steady(e.born))
 	case w.record(e.rules, age, probe.sent, now.Steady(e.born)):
 		w.failed, w.jumped = errMarkerChanged, true
 	default:
