@@ -109,9 +109,16 @@ func NeedsProbe(flight []*node.Op) bool {
 
 // Revoke turns the grants of a batch whose probe failed or got no reply into
 // unknown votes with the reason err.
+//
+// A revoked acquire may be sent again. A later release of its token therefore
+// becomes unknown too: otherwise the key would be set again and never deleted.
 func Revoke(flight []*node.Op, err error) {
+	revoked := map[node.Token]bool{}
 	for _, op := range flight {
 		if op.Reply.Vote == quorum.Granted && givesLease(op.Kind) {
+			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err}
+			revoked[op.Token] = revoked[op.Token] || op.Kind == node.OpAcquire
+		} else if op.Kind == node.OpRelease && revoked[op.Token] {
 			op.Reply = node.Reply{Vote: quorum.Unknown, Err: err}
 		}
 	}
