@@ -150,7 +150,7 @@ func (j *judge) leave(h *hold) {
 	if h.client.gone {
 		return
 	}
-	if other := j.record(h.name).entered; other != h && h.open(w.now) && w.plan.exclusive() {
+	if other := j.record(h.name).entered; other != h && h.open(w.now) && w.plan.exclusive() && !h.excused && !other.excused {
 		w.violates("functions overlap under %s: %s started before %s returned", h.name, other.client.name, h.client.name)
 	}
 	if h.client.closing {

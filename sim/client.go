@@ -103,7 +103,7 @@ func (c *client) open() {
 	for i, l := range c.links {
 		nodes[i] = l
 	}
-	cfg := w.plan.config()
+	cfg := w.plan.config(c.place)
 	cfg.Clock = c.clock
 	cfg.Trace = c.hooks()
 	if cfg.Backoff = w.plan.Backoff; cfg.Backoff == nil {
@@ -232,8 +232,12 @@ func (c *client) hooks() *redlock.Trace {
 			f()
 		}
 	}
-	return &redlock.Trace{
+	trace := &redlock.Trace{
 		Lost:     func(e redlock.LostEvent) { seen(func() { w.judge.lost(c, e) }) },
 		Extended: func(e redlock.ExtendEvent) { seen(func() { w.judge.extended(c, e) }) },
 	}
+	if w.plan.Strict {
+		trace.Quarantined = func(e redlock.QuarantineEvent) { seen(func() { w.judge.checkQuarantine(c, e) }) }
+	}
+	return trace
 }

@@ -15,12 +15,17 @@ type processClock struct {
 	*clock.Skewed
 	client *client
 	rate   float64
+	born   clock.Instant
 }
 
 func newProcessClock(c *client) *processClock {
 	w := c.world
-	return &processClock{clock.NewSkewedOn(func() time.Time { return w.start.Add(time.Duration(w.shown.Load())) }, 1), c, 1}
+	skewed := clock.NewSkewedOn(func() time.Time { return w.start.Add(time.Duration(w.shown.Load())) }, 1)
+	return &processClock{skewed, c, 1, skewed.Now()}
 }
+
+// steady returns the process's age by its own clock, including suspended time.
+func (p *processClock) steady() time.Duration { return p.Now().Steady(p.born) }
 
 // real returns the simulated time that the clock needs to advance by d. It
 // rounds up, as clock.Skewed does.

@@ -28,6 +28,7 @@ type conn struct {
 	silent  bool       // all traffic is dropped
 
 	// Node state.
+	server *node // link.node, or its former master after a promotion
 	peer   redlock.Peer
 	run    int
 	open   bool
@@ -45,6 +46,10 @@ type request struct {
 	last bool // the connection closes after the reply
 	here bool // the request has reached the node's machine
 
+	marker     markerRequest
+	reading    reading
+	unanswered int // number of operations at the end of ops whose replies are lost
+
 	// State of the waiting client.
 	sent     time.Duration
 	overdue  event      // times out the request
@@ -58,6 +63,7 @@ const (
 	asksHello asks = iota
 	asksFlight
 	asksKill
+	asksMarker
 	asksEnd // the client has closed the connection
 )
 
@@ -81,11 +87,16 @@ func (c *conn) Gather() {
 
 // Send implements redlock.Conn.
 func (c *conn) Send(_ context.Context, flight []*redlock.Op) error {
+	return c.call(c.newBatch(flight))
+}
+
+// newBatch returns a request for the operations in flight.
+func (c *conn) newBatch(flight []*redlock.Op) *request {
 	r := &request{conn: c, kind: asksFlight, into: flight, ops: make([]redlock.Op, 0, len(flight))}
 	for _, op := range flight {
 		r.ops = append(r.ops, *op)
 	}
-	return c.call(r)
+	return r
 }
 
 // Idle blocks until the connection fails or ctx is canceled. Like a real
@@ -150,6 +161,9 @@ func (c *conn) ask(r *request, limit time.Duration) error {
 		return errHungUp
 	}
 	r.sent, r.result = w.now, make(chan error, 1)
+	if w.plan.Strict {
+		w.judge.observeRequest(r)
+	}
 	if len(c.inFlight) > 0 && c.ended == nil {
 		w.beside++
 		c.checkKeys(r)
@@ -223,7 +237,7 @@ func (c *conn) settled() bool {
 // readReply delivers the reply to r on the client's side.
 func (c *conn) readReply(r *request) {
 	for i, op := range r.into {
-		for j := range r.ops { // the node may have reordered r.ops
+		for j := range len(r.ops) - r.unanswered { // the node may have reordered r.ops
 			if o := &r.ops[j]; o.Kind == op.Kind && o.Key == op.Key && o.Token == op.Token {
 				r.into[i].Reply = o.Reply
 			}
@@ -234,6 +248,8 @@ func (c *conn) readReply(r *request) {
 	}
 	if r.last {
 		c.end(errReset)
+	} else if w := c.server.world; w.plan.Strict {
+		w.judge.observeReply(r)
 	}
 }
 
@@ -252,10 +268,10 @@ func (c *conn) checkKeys(r *request) {
 
 // drain passes buffered requests to the node.
 func (c *conn) drain() {
-	for c.open && c.link.node.stopped == 0 && len(c.unread) > 0 {
+	for c.open && c.server.stopped == 0 && len(c.unread) > 0 {
 		r := c.unread[0]
 		c.unread = c.unread[1:]
-		c.link.node.handle(r)
+		c.server.handle(r)
 	}
 }
 

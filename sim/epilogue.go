@@ -36,7 +36,7 @@ func (w *world) epilogue() {
 	w.checkLeftovers("after all leases were released")
 	if d := w.dice.on(forPlan, 1); p.Callers {
 		w.checkOutcomes(&d)
-	} else if d.chance(0.3) {
+	} else if d.chance(0.3) || p.Strict {
 		w.checkLiveness(d.chance(0.4))
 	}
 	w.close()
@@ -57,7 +57,12 @@ func (w *world) awaitRecovery() {
 	if w.counts["forget"] > 0 { // on a blackholed connection, the ping must also time out
 		wait += 2 * w.plan.limit()
 	}
-	if w.restarted && !w.plan.Durable {
+	if w.plan.FirstMaxTTL != 0 { // the first client may replace a marker that the others have accepted
+		wait += idlePing
+	}
+	if w.plan.Strict {
+		wait += w.plan.quarantine()
+	} else if w.restarted && !w.plan.Durable {
 		wait += max(5*time.Second, w.plan.MaxTTL*102/100+2*time.Second)
 	}
 	w.pass(wait)

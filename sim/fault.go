@@ -12,7 +12,7 @@ type Fault struct {
 	Kind         string        // name used in scripts, such as "pause" or "cut"
 	At, For      time.Duration // start time and, unless the fault is instantaneous, duration
 	Node, Client int           // zero-based targets, if Kind uses them; in a link fault, -1 means all
-	Size         time.Duration // size of a clock step or, for "stale", the period of writes lost
+	Size         time.Duration // size of a clock step or, for "stale", "promote" and "resync", the period of writes lost
 	Rate         float64       // clock rate error; 0.01 is 1% fast
 }
 
@@ -50,6 +50,9 @@ func (f Fault) what() (s string) {
 func (w *world) planFault(f Fault) {
 	k := kinds[f.Kind]
 	w.pending++
+	if k.prepare != nil {
+		k.prepare(w, f)
+	}
 	w.at(f.At, rankFault, false, func() {
 		if w.calm {
 			return
@@ -84,10 +87,12 @@ func (w *world) endFault(over *func()) {
 // A kind defines how one type of fault is generated and injected. To add a
 // kind, add an entry to kinds.
 type kind struct {
-	target target
-	breaks assumption
-	often  float64                          // relative frequency in random plans; zero means 1
-	draw   func(d *dice, p *Plan, f *Fault) // picks duration and size; if nil, the fault lasts up to three TTLs
+	target     target
+	breaks     assumption
+	often      float64                          // relative frequency in random plans; zero means 1
+	draw       func(d *dice, p *Plan, f *Fault) // picks duration and size; if nil, the fault lasts up to three TTLs
+	strictOnly bool                             // only DrawStrict picks it
+	prepare    func(w *world, f Fault)          // if not nil, called before the run starts
 	// begin injects the fault and returns a function that ends it, or nil if
 	// the fault did not apply. It is called with world.mu held.
 	begin func(w *world, f Fault) func()

@@ -50,11 +50,16 @@ func (n *node) restore(then time.Duration) {
 func (n *node) replace(d data) {
 	for name, lock := range n.data.locks() {
 		if d.Keys[name].Text != lock.Text || d.Keys[name].Until < lock.Until {
-			g := n.ghosts[redlock.Token(lock.Text)]
-			n.ghosts[redlock.Token(lock.Text)] = phantom{max(lock.Until, g.until), n.data.counts[name] || g.counts}
+			n.addPhantom(name, lock)
 		}
 	}
 	n.data = d
+}
+
+// addPhantom records when the named lock would expire if the node kept it.
+func (n *node) addPhantom(name string, lock nodetest.Value) {
+	g := n.ghosts[redlock.Token(lock.Text)]
+	n.ghosts[redlock.Token(lock.Text)] = phantom{max(lock.Until, g.until), n.data.counts[name] || g.counts}
 }
 
 // logUndo saves the current state of the keys that op may modify.

@@ -115,7 +115,7 @@ func (c *worker) takeOver(j *job, bare bool, patience time.Duration) (*hold, err
 		w.violates("TakeOver changed the fencing token of %s from %d to %d", h.name, j.from.fence, h.fence)
 	}
 	for _, o := range w.judge.holds[j.from.number : h.number-1] {
-		if o.name == h.name && o.began > j.from.from && w.plan.exclusive() && !j.from.setLate { // see docs/safety.md
+		if o.name == h.name && o.began > j.from.from && w.plan.exclusive() && !j.from.setLate && !w.judge.record(h.name).excused { // see docs/safety.md
 			w.violates("%s took over %s after %s had held it", c.name, h.name, o.client.name)
 		}
 	}

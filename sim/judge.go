@@ -25,12 +25,16 @@ type judge struct {
 	store      history.Store
 	appends    []history.Append
 	violations []string
+
+	excused   map[grant]bool // grants that follow a clock step which the client could not detect
+	unordered bool           // such a grant came from a node that had lost fence counters
 }
 
 // A record is the judge's state for one key.
 type record struct {
 	holds   []*hold // leases that may still be active
 	entered *hold   // the lease of the function that started last
+	excused bool    // some lease on the key was excused
 }
 
 // A hold is the judge's state for one lease.
@@ -56,6 +60,7 @@ type hold struct {
 	lost     time.Duration // when the loss was reported, or zero
 	outvoted bool          // lost because a majority no longer had the token
 	crashed  bool
+	excused  bool // its quorum needed an excused grant, so it may overlap other leases
 
 	running    bool // a function of Do, TryDo or DoAll runs under it
 	handedOver bool
@@ -82,7 +87,7 @@ func (h *hold) onNodes(now time.Duration) bool {
 func majority(nodes int) int { return nodes/2 + 1 }
 
 func newJudge(w *world) *judge {
-	return &judge{world: w, keys: map[string]*record{}, byDigest: map[string]*hold{}, byToken: map[redlock.Token]*hold{}, releases: map[release]*conn{}}
+	return &judge{world: w, keys: map[string]*record{}, byDigest: map[string]*hold{}, byToken: map[redlock.Token]*hold{}, releases: map[release]*conn{}, excused: map[grant]bool{}}
 }
 
 func (j *judge) record(name string) *record {
@@ -109,6 +114,7 @@ func (j *judge) granted(h *hold) {
 		w.violates("%s holds %s with fencing token %d, but Fenced is %t", h.client.name, h.name, h.fence, p.Fenced)
 	}
 	if p.exclusive() {
+		j.excuse(h)
 		j.checkExclusive(r, h)
 		j.checkQuorum(h)
 		j.watch(h)
@@ -127,14 +133,15 @@ func (j *judge) checkExclusive(r *record, h *hold) {
 	w := j.world
 	still := r.holds[:0]
 	for _, o := range r.holds {
-		if o.open(w.now) {
+		excused := h.excused || o.excused
+		if o.open(w.now) && !excused {
 			w.violates("two holders of %s: %s acquired it while %s's lease was valid for another %v", h.name, h.client.name, o.client.name, o.until-w.now)
 		}
 		if o.released != 0 || o.lost != 0 || o.crashed || o.client.closing && o.hasEnded() {
 			continue
 		}
 		still = append(still, o)
-		if c := o.client; !c.wasHalted() {
+		if c := o.client; !c.wasHalted() && !excused {
 			w.violates("%s acquired %s before %s's context was canceled", h.client.name, h.name, c.name)
 		}
 	}
@@ -147,7 +154,7 @@ func (j *judge) checkQuorum(h *hold) {
 	on, counts := j.on(h)
 	if q := majority(len(j.world.nodes)); on < q {
 		j.world.violates("%s holds %s, but the token is on only %d of %d nodes", h.client.name, h.name, on, len(j.world.nodes))
-	} else if counts < q && !j.world.plan.Durable {
+	} else if p := &j.world.plan; counts+j.countExcused(h) < q && (!p.Durable || p.Strict) {
 		j.world.violates("%s holds %s on %d nodes, %d of them in quarantine", h.client.name, h.name, on, on-counts)
 	}
 }
@@ -224,6 +231,7 @@ func (j *judge) extended(c *client, e redlock.ExtendEvent) {
 	}
 	h.until = max(h.until, w.now+c.clock.real(e.Remaining))
 	if w.plan.exclusive() {
+		j.excuse(h)
 		j.checkQuorum(h)
 		j.watch(h)
 	}
@@ -288,6 +296,9 @@ func (j *judge) closing(c *client) {
 func (j *judge) released(h *hold) {
 	on := 0
 	for _, n := range j.world.nodes {
+		if n.restored && j.world.plan.Strict {
+			continue // a stale copy can bring the token back at any moment
+		}
 		if k, _ := n.data.Find(prefix+h.name, n.time()); k.Text == string(h.token) {
 			on++
 		}

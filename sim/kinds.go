@@ -18,9 +18,12 @@ var kinds = map[string]kind{
 	"wipe":    often(2, restart(durable, false, func(n *node, _ Fault) { n.wipe() })),
 	"stale":   restart(durable, false, func(n *node, f Fault) { n.restore(n.world.now - f.For - f.Size) }),
 	"flush": {target: aNode, breaks: memory, draw: sudden, begin: onNode(func(n *node, _ Fault) func() {
-		n.data = newData() // no restart, so the node is not quarantined
+		n.flush()
 		return func() {}
 	})},
+	"midflush": {target: aNode, breaks: memory, strictOnly: true, draw: lasting, begin: onNode(armFlush)},
+	"promote":  {target: aNode, breaks: memory, strictOnly: true, draw: overlap, prepare: scheduleCopy, begin: onNode(promote)},
+	"resync":   {target: aNode, breaks: memory, strictOnly: true, draw: staleCopy, prepare: scheduleCopy, begin: onNode(resync)},
 	"loading":  answers(errLoading),
 	"readonly": answers(errReadOnly),
 	"oom":      answers(errOOM),
@@ -48,6 +51,15 @@ var kinds = map[string]kind{
 	"crash": {target: aClient, often: 2, begin: onClient(func(c *client, f Fault) func() {
 		c.crash()
 		return c.replace
+	})},
+	// Like crash, but the run always waits for the new process.
+	"late": {target: aClient, strictOnly: true, begin: onClient(func(c *client, _ Fault) func() {
+		c.crash()
+		c.world.workers++
+		return func() {
+			c.world.workers--
+			c.replace()
+		}
 	})},
 	"slowed": {target: aClient, draw: within, begin: turnClient},
 	"raced":  {target: aClient, breaks: timing, draw: beyond, begin: turnClient},
@@ -154,7 +166,11 @@ func turnNode(w *world, f Fault) func() {
 
 func stepNode(sign time.Duration) func(w *world, f Fault) func() {
 	return onNode(func(n *node, f Fault) func() {
-		n.setClock(n.rate, sign*f.Size)
+		if sign > 0 {
+			n.leap(f.Size)
+		} else {
+			n.setClock(n.rate, -f.Size)
+		}
 		return func() {}
 	})
 }
@@ -187,6 +203,8 @@ func silence(d *dice, p *Plan, f *Fault) {
 }
 
 func sudden(*dice, *Plan, *Fault) {}
+
+func lasting(_ *dice, p *Plan, f *Fault) { f.For = p.beat() }
 
 func within(d *dice, p *Plan, f *Fault) {
 	f.Rate = pick(d, -0.0045, 0.0045, 0.009*d.share()-0.0045)

@@ -45,6 +45,8 @@ type link struct {
 	last    *conn  // the newest connection, possibly still connecting
 	out     []*request
 	back    []func()
+
+	observer observer // used only with Plan.Strict
 }
 
 func newLink(c *client, n *node) *link {
@@ -90,7 +92,7 @@ func (l *link) extra(purpose uint64) time.Duration {
 
 // Connect implements redlock.Node.
 func (l *link) Connect(ctx context.Context, limit time.Duration) (redlock.Conn, error) {
-	c := &conn{link: l, limit: limit, gathered: make(chan struct{}, 1), over: make(chan struct{})}
+	c := &conn{link: l, server: l.node, limit: limit, gathered: make(chan struct{}, 1), over: make(chan struct{})}
 	c.next = event{whose: l.client, rank: l.rank(rankReply), do: c.finish}
 	c.hello.conn, c.hello.kind = c, asksHello
 	l.last = c
@@ -139,7 +141,7 @@ func (l *link) arrive(r *request) {
 
 // enter delivers r to the node's process.
 func (l *link) enter(r *request) {
-	n, c := l.node, r.conn
+	n, c := r.conn.server, r.conn
 	switch {
 	case !n.up && n.silent, r.kind == asksEnd && !c.open:
 	case r.kind == asksHello && (!n.up || n.refuses > 0):

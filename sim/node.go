@@ -19,11 +19,12 @@ type data struct {
 	// whether the node was out of quarantine when the key was last set or
 	// extended.
 	counts map[string]bool
+	marker markerOrigin
 }
 
-func newData() data { return data{nodetest.Keys{}, map[string]bool{}} }
+func newData() data { return data{Keys: nodetest.Keys{}, counts: map[string]bool{}} }
 
-func (d data) clone() data { return data{maps.Clone(d.Keys), maps.Clone(d.counts)} }
+func (d data) clone() data { return data{maps.Clone(d.Keys), maps.Clone(d.counts), d.marker} }
 
 // locks iterates over the lock keys, including expired ones. It omits fence
 // counters.

@@ -70,6 +70,23 @@ type Plan struct {
 	// Config.AllowUnidentified. They cannot detect restarts of these nodes, so
 	// Draw sets it only together with Durable.
 	Unidentified int
+
+	// Strict sets Config.Strict. Keeping then also allows flushes, promotions and,
+	// with Durable, the loss of all data. Timely also allows forward steps of node
+	// clocks; see the package comment.
+	Strict bool
+
+	// Marked starts each node with an old marker. Initialized starts with new
+	// nodes on which redlock.Init has just run. By default, there are no markers.
+	Marked, Initialized bool
+
+	// Sentinel makes nodes report Peer.Failover, like a master that was found
+	// through Sentinel or a cluster.
+	Sentinel bool
+
+	// FirstMaxTTL is the first client's Config.MaxTTL, if it exceeds MaxTTL. Only
+	// scripts use TTLs above MaxTTL.
+	FirstMaxTTL time.Duration
 }
 
 // Weather specifies random network delays and failures that can affect any
@@ -98,7 +115,7 @@ func (p *Plan) exclusive() bool { return p.Timely && p.Keeping }
 
 // ordered reports whether the plan's assumptions guarantee increasing fencing
 // tokens.
-func (p *Plan) ordered() bool { return p.Keeping }
+func (p *Plan) ordered() bool { return p.Keeping && (!p.Strict || p.clocksOutrunLostCounters()) }
 
 // needsUndoLog reports whether any fault rolls a node back to earlier data.
 func (p *Plan) needsUndoLog() bool {
@@ -114,7 +131,7 @@ func (p *Plan) needsUndoLog() bool {
 // fence counters, fencing tokens increase only if the quarantine exceeds twice
 // this error plus the one second by which a token may lead the clock.
 func (p *Plan) clockError() time.Duration {
-	if p.Fenced && !p.Durable {
+	if p.Fenced && (!p.Durable || p.Strict) {
 		return 1450 * time.Millisecond
 	}
 	return 8 * time.Second
@@ -122,11 +139,12 @@ func (p *Plan) clockError() time.Duration {
 
 const prefix = "p:"
 
-func (p *Plan) config() redlock.Config {
+// config returns the configuration of the client with the given index.
+func (p *Plan) config(client int) redlock.Config {
 	return redlock.Config{
-		TTL: p.TTL, MaxTTL: p.MaxTTL, MaxHold: p.MaxHold, NodeTimeout: p.Timeout,
-		Fenced: p.Fenced, FenceTTL: max(61*time.Second, 10*p.MaxTTL), DurableNodes: p.Durable, KeyPrefix: prefix,
-		AllowUnidentified: p.Unidentified > 0,
+		TTL: p.TTL, MaxTTL: p.maxTTL(client), MaxHold: p.MaxHold, NodeTimeout: p.Timeout,
+		Fenced: p.Fenced, FenceTTL: max(61*time.Second, 10*p.maxTTL(0)), DurableNodes: p.Durable, KeyPrefix: prefix,
+		AllowUnidentified: p.Unidentified > 0, Strict: p.Strict,
 	}
 }
 
@@ -142,7 +160,7 @@ func (p *Plan) nodeTimeout(ttl time.Duration) time.Duration {
 // limit returns how long a client waits for a reply before it abandons the
 // connection.
 func (p *Plan) limit() time.Duration {
-	return max(min(p.MaxTTL, 5*time.Second), 2*p.nodeTimeout(p.MaxTTL))
+	return max(min(p.maxTTL(0), 5*time.Second), 2*p.nodeTimeout(p.MaxTTL))
 }
 
 // Draw returns the random plan for seed. Each plan uses its own subset of fault

@@ -58,12 +58,13 @@ func (p *Plan) flags() []setting[bool] {
 	return []setting[bool]{
 		{"timely", &p.Timely}, {"keeping", &p.Keeping}, {"fenced", &p.Fenced}, {"durable", &p.Durable}, {"apart", &p.Apart}, {"terse", &p.Terse},
 		{"zones", &p.Zones}, {"callers", &p.Callers},
+		{"strict", &p.Strict}, {"marked", &p.Marked}, {"initialized", &p.Initialized}, {"sentinel", &p.Sentinel},
 	}
 }
 
 func (p *Plan) durations() []setting[time.Duration] {
 	return []setting[time.Duration]{
-		{"ttl", &p.TTL}, {"maxttl", &p.MaxTTL}, {"maxhold", &p.MaxHold}, {"timeout", &p.Timeout}, {"skew", &p.Skew},
+		{"ttl", &p.TTL}, {"maxttl", &p.MaxTTL}, {"firstmaxttl", &p.FirstMaxTTL}, {"maxhold", &p.MaxHold}, {"timeout", &p.Timeout}, {"skew", &p.Skew},
 		{"think", &p.Think}, {"length", &p.Length}, {"near", &p.Near}, {"far", &p.Far}, {"delay", &p.Weather.Delay}, {"slowest", &p.Weather.Slowest},
 	}
 }

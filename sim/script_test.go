@@ -65,6 +65,9 @@ func TestScripts(t *testing.T) {
 func TestPlanRoundTripsThroughParse(t *testing.T) {
 	for seed := range uint64(300) {
 		p := Draw(seed)
+		if seed%2 == 1 {
+			p = DrawStrict(seed)
+		}
 		q, err := Parse(p.String())
 		if err != nil {
 			t.Fatalf("%v\n%s", err, p)

@@ -21,13 +21,14 @@ type node struct {
 	wallThen time.Duration // reading at the last adjustment, since the Unix epoch
 	then     time.Duration // simulated time of the last adjustment
 	rate     float64
+	leapt    time.Duration // with Plan.Strict, simulated time of the last forward step
 
 	// The process.
 	up      bool
 	downs   int  // number of faults keeping the process down
 	forgets bool // the next start follows a data loss
 	silent  bool // the machine is also down, so it sends no resets
-	run     int  // number of restarts
+	run     int  // number of restarts and promotions
 	booted  time.Duration
 	lastID  int64
 	sockets []*conn // open connections, oldest first
@@ -36,24 +37,31 @@ type node struct {
 	noKill  int     // if positive, CLIENT KILL is denied
 	fails   []error // if not empty, writes fail with fails[0]; LOADING and NOPERM also fail reads
 
+	// Replication.
+	replicationID string  // set once the process has loaded a copy of another server
+	former        []*node // masters that promotions have replaced
+
 	// overdue lists the tokens that reached an unidentified node more than their TTL
 	// after they were sent. The client cannot kill the old connection and repeats a
 	// release for only one TTL, so these keys may be left to expire.
 	overdue []redlock.Token
 
 	// Data loss.
-	lost     time.Duration // time of the last restart that lost data
+	lost     time.Duration // time of the last loss of data that clients must detect
 	forgot   bool
 	restored bool
 	setBack  bool                      // the wall clock was stepped backward
 	past     []change                  // undo log for restore
-	ghosts   map[redlock.Token]phantom // locks lost in restarts
+	ghosts   map[redlock.Token]phantom // locks lost in such a way
+	flushes  int                       // number of flushes that wait for a request
+
+	incidents []incident // in chronological order
 }
 
 func newNode(w *world, id int) *node {
 	return &node{
 		world: w, id: id, name: fmt.Sprint("n", id+1), data: newData(), up: true,
-		wallThen: time.Duration(w.start.UnixNano()), rate: 1,
+		wallThen: time.Duration(w.start.UnixNano()), rate: 1, leapt: -1000 * time.Hour,
 		booted: time.Duration(w.start.UnixNano()) - 1000*time.Hour,
 		ghosts: map[redlock.Token]phantom{},
 	}
@@ -81,20 +89,28 @@ func (n *node) setClock(rate float64, step time.Duration) {
 // unidentified reports whether n is one of the nodes of Plan.Unidentified.
 func (n *node) unidentified() bool { return n.id < n.world.plan.Unidentified }
 
+// runID returns the run_id of the server process.
+func (n *node) runID() string { return fmt.Sprintf("%s-%d", n.name, n.run) }
+
 // uptime returns the uptime in whole seconds, as INFO computes it.
 func (n *node) uptime() time.Duration {
 	return (n.wall().Truncate(time.Second) - n.booted.Truncate(time.Second))
 }
 
 // has reports whether the named key holds token, or would still hold it if no
-// restart had lost data. counts reports whether that grant counts toward the
-// quorum.
+// data had been lost, here or on a former master. counts reports whether that
+// grant counts toward the quorum.
 func (n *node) has(name string, token redlock.Token) (has, counts bool) {
 	now := n.time()
 	k, _ := n.data.Find(name, now)
 	g, forgot := n.ghosts[token]
 	is, was := k.Text == string(token), forgot && now.UnixMilli() <= g.until
-	return is || was, is && n.data.counts[name] || was && g.counts
+	has, counts = is || was, is && n.data.counts[name] || was && g.counts
+	for _, old := range n.former {
+		had, counted := old.has(name, token)
+		has, counts = has || had, counts || counted
+	}
+	return has, counts
 }
 
 // handle processes a request that the node has read from a socket.
@@ -107,7 +123,10 @@ func (n *node) handle(r *request) {
 		if n.unidentified() {
 			w.count("unidentified")
 		}
-		c.peer = redlock.Peer{ID: n.lastID, RunID: fmt.Sprintf("%s-%d", n.name, n.run), Uptime: n.uptime()}
+		c.peer = redlock.Peer{
+			ID: n.lastID, RunID: n.runID(), Uptime: n.uptime(),
+			Time: n.time(), ReplicationID: n.replicationID, Failover: w.plan.Sentinel,
+		}
 		w.logf("%s accepts a connection from %s: %+v", n.name, c.link.client.name, c.peer)
 	case asksEnd:
 		n.hangUp(c)
@@ -125,6 +144,8 @@ func (n *node) handle(r *request) {
 		}
 		w.trace.add(trKill, uint64(n.id), uint64(c.link.client.id), uint64(r.id))
 		w.logf("%s kills %s's connection %d: %v", n.name, c.link.client.name, r.id, r.err)
+	case asksMarker:
+		n.serveSwap(r)
 	case asksFlight:
 		if !n.serveBatch(r) {
 			return
@@ -133,85 +154,10 @@ func (n *node) handle(r *request) {
 	c.answer(r)
 }
 
-// serveBatch executes the operations in r and reports whether to send the
-// reply.
-func (n *node) serveBatch(r *request) bool {
-	w, c := n.world, r.conn
-	d := w.dice.on(forFlight, uint64(c.link.client.id), uint64(n.id), c.link.flights)
-	weather := &w.plan.Weather
-	if w.calm {
-		weather = &Weather{}
-	}
-	ops := arranged(r.ops)
-	part := len(ops)
-	switch {
-	case d.chance(weather.Lost): // disconnect before or during the batch
-		part = d.below(len(ops) + 1)
-		w.count("lost")
-	case d.chance(weather.Mute):
-		w.count("mute")
-	case d.chance(weather.Twice):
-		w.count("twice")
-		for i := range ops {
-			if ops[i].Kind < redlock.OpInspect || ops[i].Kind == redlock.OpSwap {
-				n.execute(c, &ops[i])
-			}
-		}
-		fallthrough
-	default:
-		part = -1
-	}
-	for i := range ops {
-		if i == part {
-			break
-		}
-		if n.unidentified() && setsToken(&ops[i]) && w.now-r.sent > ops[i].TTL {
-			n.overdue = append(n.overdue, ops[i].Token)
-		}
-		n.execute(c, &ops[i])
-	}
-	if part >= 0 {
-		n.hangUp(c)
-		c.reset()
-		return false
-	}
-	if len(n.fails) > 0 && n.fails[0] == errReadOnly {
-		r.last = true // go-redis closes a connection after READONLY
-	}
-	return true
-}
-
-// execute runs one operation and passes it to the trace and the judge.
-func (n *node) execute(c *conn, op *redlock.Op) {
-	w := n.world
-	var refuse error
-	if len(n.fails) > 0 {
-		refuse = n.fails[0]
-	}
-	if w.plan.needsUndoLog() {
-		n.logUndo(op)
-	}
-	if refuse == errLoading || refuse == errNoPerm {
-		op.Reply = unread(op, refuse)
-	} else {
-		op.Reply = n.data.carryOut(op, n.time(), !n.inQuarantine(), refuse)
-		if n.world.plan.Terse && op.Kind == redlock.OpAcquire {
-			op.Reply.Holder = ""
-		}
-	}
-	if setsToken(op) {
-		w.owners[op.Token] = c.link.client
-	}
-	if op.Kind != redlock.OpSwap { // the length of Result.Ops is part of the API
-		w.ops[op.Kind]++
-	}
-	w.trace.op(n, c.link.client, op)
-	w.judge.checkOp(n, c, op)
-}
-
 // inQuarantine reports whether a lock that the node lost could still be valid.
 func (n *node) inQuarantine() bool {
-	return n.forgot && n.world.now < n.lost+n.world.plan.MaxTTL
+	since := n.world.now - n.world.plan.MaxTTL
+	return n.forgot && n.lost > since || n.leapt > since
 }
 
 // hangUp closes the node's side of c.
@@ -252,7 +198,8 @@ func (n *node) begin(forgotten bool) {
 	}
 	n.up, n.silent = true, false
 	n.run++
-	n.lastID = 0
+	n.lastID, n.replicationID = 0, ""
+	n.incidents = append(n.incidents, restarted)
 	n.booted = n.wall()
 	n.world.restarted = true
 	if n.forgets {

@@ -8,13 +8,13 @@ import "io"
 // hangUp closes the connection from the node's side and sends EOF to the
 // client.
 func (c *conn) hangUp() {
-	c.link.node.hangUp(c)
+	c.server.hangUp(c)
 	c.link.toClient(c, func() { c.fail(io.EOF) })
 }
 
 // expire drops the connection without notifying the client, whose next request
 // receives a reset.
-func (c *conn) expire() { c.link.node.hangUp(c) }
+func (c *conn) expire() { c.server.hangUp(c) }
 
 // forget blackholes the connection: traffic in both directions is silently
 // dropped.

@@ -41,6 +41,11 @@ func (p Plan) shorter() (all []Plan) {
 		q.MaxHold = 0
 		all = append(all, q)
 	}
+	if p.FirstMaxTTL != 0 {
+		q := p
+		q.FirstMaxTTL = 0
+		all = append(all, q)
+	}
 	if p.Unidentified > 0 {
 		q := p
 		q.Unidentified--

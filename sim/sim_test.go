@@ -42,8 +42,15 @@ func TestSwarmKeepsCallerGuarantees(t *testing.T) {
 	runSwarm(t, DrawCallers, "close during work", "rejected takeover", "unidentified")
 }
 
-// runSwarm runs the plans of draw. A long run must include every kind of fault,
-// and the given events.
+func TestSwarmStrict(t *testing.T) {
+	runSwarm(t, DrawStrict,
+		"flush before operation", "flush before probe", "flush in handshake", "break before probe", "break after probe",
+		"marker rewritten", "excused lease", "rejected takeover",
+		"quarantine restart", "quarantine failover", "quarantine data_loss", "quarantine clock_jump", "quarantine new_marker")
+}
+
+// runSwarm runs the plans of draw. A long run must include every kind of fault
+// that draw can pick, and the given events.
 func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 	var sum summary
 	said := time.Now()
@@ -61,7 +68,14 @@ func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 	}
 	t.Log(sum.String())
 	if sum.schedules >= 1000 {
-		for _, name := range slices.AppendSeq(events, maps.Keys(kinds)) {
+		strict := draw(*start).Strict
+		for name, k := range kinds {
+			wrongRate := name == "race" || name == "raced"
+			if strict && !wrongRate || !strict && !k.strictOnly {
+				events = append(events, name)
+			}
+		}
+		for _, name := range events {
 			if sum.faults[name] == 0 {
 				t.Errorf("no fault of kind %s in %d schedules", name, sum.schedules)
 			}
@@ -139,12 +153,15 @@ func (s *summary) String() string {
 func TestSameSeedSameTrace(t *testing.T) {
 	n := uint64(max(1, min(*seeds, 400/slower)))
 	for seed := *start; seed < *start+n; seed++ {
-		for _, p := range []Plan{Draw(seed), DrawCallers(seed)} {
+		for _, p := range []Plan{Draw(seed), DrawCallers(seed), DrawStrict(seed)} {
 			if p.Callers && p.Workers == 1 {
 				continue // it has calls with several keys, whose goroutines the Go scheduler orders
 			}
+			if p.Strict && seed%4 != 0 {
+				continue // keep the test short
+			}
 			if a, b := Run(t, p), Run(t, p); a.Trace != b.Trace {
-				t.Errorf("seed %d, callers %t: %x, then %x", seed, p.Callers, a.Trace, b.Trace)
+				t.Errorf("seed %d, callers %t, strict %t: %x, then %x", seed, p.Callers, p.Strict, a.Trace, b.Trace)
 			}
 		}
 	}

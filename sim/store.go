@@ -50,7 +50,7 @@ func (j *judge) append(h *hold) error {
 	err := j.store.Append(a.Key, a.Fence, a.Element)
 	if err != nil {
 		a.Outcome = history.Fail
-		if w.plan.exclusive() && h.open(w.now) && !h.crashed {
+		if w.plan.exclusive() && h.open(w.now) && !h.crashed && !j.record(h.name).excused {
 			w.violates("%s holds %s, but the store rejected its fencing token", h.client.name, h.name)
 		}
 	}
@@ -66,11 +66,13 @@ func (j *judge) checkHistory() {
 	if len(j.appends) > 0 {
 		run.Log = j.store.Log()
 	}
+	ordered := p.ordered() && !j.unordered
 	for _, h := range j.holds {
+		run.TimingBroken = run.TimingBroken || h.excused
 		record := history.Hold{
 			Key: h.name, Holder: h.client.id, Called: h.began, Acquired: h.from, Until: h.until, Released: h.released, Lost: h.lost,
 		}
-		if p.ordered() && !h.inherited {
+		if ordered && !h.inherited {
 			record.Fence = h.fence
 		}
 		run.Holds = append(run.Holds, record)

@@ -23,6 +23,7 @@ const (
 	trExtend
 	trLost
 	trFault
+	trMarker
 )
 
 // add records an entry for the current instant.

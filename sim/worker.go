@@ -130,7 +130,7 @@ func (c *worker) act(d *dice) {
 	name := c.nextKey(d)
 	locker, timeout := c.locker, p.nodeTimeout(p.TTL)
 	if d.chance(0.12) {
-		ttl := max(d.between(p.TTL/4, p.MaxTTL), 4*p.Timeout)
+		ttl := max(d.between(p.TTL/4, p.longestTTL()), 4*p.Timeout)
 		view, err := locker.WithTTL(ttl)
 		if err != nil {
 			panic(err)
@@ -175,8 +175,8 @@ func (c *worker) act(d *dice) {
 func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Duration, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	var lease *redlock.Lease
-	if began-c.born < dialTimeout { // the call may wait for the initial connections
-		limit += dialTimeout
+	if connect := c.world.plan.connectLimit(); began-c.born < connect { // the call may wait for the initial connections
+		limit += connect
 	}
 	err := c.timed("acquire", limit, func() (err error) {
 		if lease, err = get(); lease != nil && err != nil {
@@ -224,7 +224,7 @@ func (c *worker) hold(d *dice, h *hold) {
 		if n == 0 || !c.holds(h) {
 			return
 		}
-		ttl := d.between(p.TTL/4, p.MaxTTL).Truncate(time.Millisecond)
+		ttl := d.between(p.TTL/4, p.longestTTL()).Truncate(time.Millisecond)
 		patience := d.about(100*time.Microsecond, 2*h.timeout)
 		ctx, cancel := c.within(patience)
 		err := c.timed("extend", min(patience, h.timeout), func() error { return h.lease.Extend(ctx, ttl) })

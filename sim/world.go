@@ -30,6 +30,8 @@ const (
 	forDistance
 	forCallers
 	forUnidentified
+	forStrict
+	forMarker
 )
 
 // Ranks order events that are due in the same nanosecond.
@@ -71,7 +73,9 @@ type world struct {
 	pending   int           // faults not yet started; a scripted run waits for them
 	restarted bool          // at least one node has restarted
 	owners    map[redlock.Token]*client
-	jobs      []*job // all leases that were handed over
+	jobs      []*job         // all leases that were handed over
+	copies    map[Fault]data // stale copies that faults will load
+	markers   int            // number of markers written
 
 	judge  *judge
 	trace  trace
@@ -130,11 +134,12 @@ func Run(t *testing.T, p Plan) (r Result) {
 }
 
 func newWorld(p Plan) *world {
-	w := &world{plan: p, dice: dice(mix(p.Seed)), start: time.Now(), counts: map[string]int{}, owners: map[redlock.Token]*client{}}
+	w := &world{plan: p, dice: dice(mix(p.Seed)), start: time.Now(), counts: map[string]int{}, owners: map[redlock.Token]*client{}, copies: map[Fault]data{}}
 	w.judge = newJudge(w)
 	for i := range p.Nodes {
 		n := newNode(w, i)
 		n.wallThen += w.skew(uint64(i))
+		n.writeFirstMarker()
 		w.nodes = append(w.nodes, n)
 	}
 	for i := range p.Clients {

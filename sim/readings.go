@@ -1,0 +1,172 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A forward step of a node's clock expires locks early, so the judge treats it
+// as a loss of data. However, Config.Strict detects only steps that a client can
+// tell from drift and delay. This file works out, from the actual clocks and
+// without the library, which steps each client must have detected. The grants
+// that a client receives after any other step are excused.
+
+const (
+	driftRate = 0.01 // the default of Drift.Rate
+	// stepTolerance is how much a node's clock may gain between two readings, in
+	// addition to drift and the time that the requests took.
+	stepTolerance = 100 * time.Millisecond
+	// firstTolerance is how far a node's clock may be ahead on first contact.
+	firstTolerance = time.Second
+)
+
+// A reading is a node's actual state when it answered a request that reads the
+// marker, or that should have.
+type reading struct {
+	taken          bool
+	at             time.Duration // simulated time
+	sent, received time.Duration // on the client's clock, including suspended time
+	wall           time.Duration // the node's clock, in whole milliseconds
+	leapt          time.Duration // node.leapt
+	marker         markerOrigin
+	incidents      int // length of node.incidents
+
+	conn  *conn         // set only in a handshake
+	ahead time.Duration // in a handshake, Peer.Time minus the client's wall clock
+}
+
+// take fills in the node's side of r.
+func (r *reading) take(n *node) {
+	r.taken, r.at, r.wall, r.leapt = true, n.world.now, n.wall().Truncate(time.Millisecond), n.leapt
+	r.marker, r.incidents = n.data.marker, len(n.incidents)
+}
+
+// gain returns the node's clock reading minus the most that it may have advanced
+// by the time t on the client's clock.
+func (r *reading) gain(t time.Duration) time.Duration {
+	return r.wall - t - time.Duration(driftRate*float64(t))
+}
+
+// An observer holds what one client can know about one node.
+type observer struct {
+	pending reading       // last reading of a handshake that may still replace the marker
+	first   reading       // result of the first complete handshake
+	start   reading       // first, or the last handshake that had to start a quarantine
+	base    time.Duration // smallest gain since start
+	covered time.Duration // steps before this time have caused a quarantine
+	alarmed bool          // the next handshake must start a quarantine
+
+	reports   int // calls of Trace.Quarantined
+	explained int // number of the node's incidents that those calls account for
+}
+
+// compare sets o.alarmed if r shows a different marker or a step of the clock.
+func (o *observer) compare(r *reading) {
+	if r.marker.serial != o.start.marker.serial || r.gain(r.received) > o.base+stepTolerance {
+		o.alarmed = true
+	}
+	o.base = min(o.base, r.gain(r.sent))
+}
+
+// finishHandshake accepts the pending reading, if any.
+func (o *observer) finishHandshake() {
+	r := o.pending
+	if o.pending = (reading{}); !r.taken {
+		return
+	}
+	if o.first.taken {
+		if o.compare(&r); !o.alarmed {
+			return
+		}
+	} else {
+		o.first, o.alarmed = r, r.ahead > firstTolerance
+	}
+	if o.alarmed {
+		o.covered = r.at
+	}
+	o.start, o.base, o.alarmed = r, r.gain(r.sent), false
+}
+
+// observeRequest records that the client is sending r.
+func (j *judge) observeRequest(r *request) {
+	l := r.conn.link
+	if r.kind == asksMarker && l.observer.pending.conn == r.conn {
+		l.observer.pending = reading{} // the client is replacing that marker
+	}
+	l.observer.finishHandshake()
+	r.reading.sent = l.client.clock.steady()
+}
+
+// observeReply records that the client has received the whole reply to r. It
+// excuses the grants in r if they follow a step that the client may have missed.
+func (j *judge) observeReply(r *request) {
+	l, read := r.conn.link, &r.reading
+	if !read.taken {
+		return
+	}
+	o := &l.observer
+	read.received = l.client.clock.steady()
+	if r.kind == asksMarker {
+		read.conn, read.ahead = r.conn, r.conn.peer.Time.Sub(l.client.clock.Now().Wall())
+		o.pending = *read
+		return
+	}
+	probed := len(r.ops) == 0
+	for i := range r.ops {
+		probed = probed || givesLease(&r.ops[i])
+	}
+	if !probed {
+		return
+	}
+	// A step affects the keys that are set within MaxTTL, and a resent acquire can
+	// find such a key for up to another MaxTTL.
+	if o.compare(read); o.alarmed || read.leapt < o.covered || read.at > read.leapt+2*j.world.plan.MaxTTL {
+		return
+	}
+	for i := range r.ops {
+		if op := &r.ops[i]; givesLease(op) && op.Reply.Vote == quorum.Granted {
+			j.excused[grant{l.node, op.Token}] = true
+			// The step also ages the marker, and so shortens a first quarantine.
+			j.unordered = j.unordered || l.node.forgot
+		}
+	}
+}
+
+// A grant identifies one node's votes for one token.
+type grant struct {
+	node  *node
+	token redlock.Token
+}
+
+// givesLease reports whether a grant of op helps to give or prolong a lease.
+func givesLease(op *redlock.Op) bool {
+	return op.Kind != redlock.OpInspect && op.Kind != redlock.OpRelease
+}
+
+// countExcused returns the number of nodes that count toward h's quorum only
+// because their grants are excused.
+func (j *judge) countExcused(h *hold) (excused int) {
+	for _, n := range j.world.nodes {
+		if !j.excused[grant{n, h.token}] {
+			continue
+		}
+		if has, counts := n.has(prefix+h.name, h.token); has && !counts {
+			excused++
+		}
+	}
+	return excused
+}
+
+// excuse exempts h from mutual exclusion if it has no quorum without excused grants.
+func (j *judge) excuse(h *hold) {
+	if h.excused || j.countExcused(h) == 0 {
+		return
+	}
+	if _, counts := j.on(h); counts < majority(len(j.world.nodes)) {
+		h.excused, j.record(h.name).excused = true, true
+		j.world.count("excused lease")
+		j.world.narrate("%s's lease on %s follows an undetectable clock step", h.client.name, h.name)
+	}
+}
