@@ -6,7 +6,7 @@
 // produces the same run, except in the rare cases where the Go scheduler orders
 // goroutines of one process, as in calls with several keys.
 //
-//	go test ./sim                                                  # 1,500 seeds
+//	go test ./sim                                                  # 1,500 seeds per workload
 //	go test ./sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # another range
 //	make soak SEEDS=1000000                                        # on all CPUs
 //
@@ -25,11 +25,14 @@
 //	keeping                     # assume no undetected data loss; check that fencing tokens increase
 //	callers                     # the workload of DrawCallers
 //	zones                       # each client is near one node and far from the rest
+//	strict                      # set Config.Strict; see below
+//	marked                      # start with old markers; initialized starts as after Init on new nodes
+//	sentinel                    # nodes report Peer.Failover
 //	nodes 5                     # also clients, keys, workers, acts; must precede lines that refer to them
 //	unidentified 2              # n1 and n2 report no IDs or uptime; sets AllowUnidentified
-//	ttl 1s                      # also maxttl, timeout, skew, near, far, delay
+//	ttl 1s                      # also maxttl, firstmaxttl, timeout, skew, near, far, delay
 //	slow 0.1                    # a probability (see Weather); also lost, mute, twice
-//	at 10ms c1 acquire stock    # also try, keep, extend, write, work, check, release (see Step)
+//	at 10ms c1 acquire stock    # also try, keep, extend, release and others (see Step)
 //	at 100ms for 2s pause c1    # a fault and its target
 //	at 150ms for 30ms cut c* n2 # partition all clients from node 2
 //
@@ -38,7 +41,7 @@
 //
 // # Workloads
 //
-// Each seed runs two workloads. The [Draw] workload checks leases. The
+// Each seed runs three workloads. The [Draw] workload checks leases. The
 // [DrawCallers] workload adds zones, simultaneous callers, redelivered
 // handovers and Close during work. It checks that a token is taken over at most
 // once, that errors name causes that occurred, and that functions which return
@@ -46,8 +49,45 @@
 // to a minority of nodes failing, it checks that a free key has a winner and
 // that each other caller gets the correct error.
 //
+// The [DrawStrict] workload runs either of the others with Config.Strict.
+//
 // IDs such as I1 in comments refer to the invariants in
 // test/mutants/verdict.go, which classifies violations by their text.
+//
+// # Strict
+//
+// With [Plan.Strict], the judge also checks mutual exclusion under these faults,
+// on any number of nodes:
+//
+//	at 1s flush n1                   # delete all keys of a running node
+//	at 1s for 2s midflush n1         # the same, at a random position in a coming request
+//	at 1s for 2s promote n1 by 50ms  # fail over to a copy from 50ms ago; the old master serves for 2s
+//	at 1s resync n1 by 50ms          # load such a copy into the same process
+//	at 1s leap n1 by 3s              # step the node's clock forward; back steps it backward
+//	at 0s for 2s late c2             # start a client after the others
+//
+// A connection can break at any position in a batch, and the client may receive
+// some of the replies, with or without that of the probe.
+//
+// Random plans keep the overlap of two masters plus the longest TTL within MaxTTL.
+// With Durable, they do not restart a node from an old snapshot. Unless Sentinel
+// is set, they also do not restart a durable node that has loaded a stale copy.
+// Clients can detect neither.
+//
+// A client cannot detect every forward step of a clock. The judge computes from
+// the actual clocks whether the node gained more than 100ms, plus drift and
+// delay, on any earlier reading by that client. On first contact, it computes
+// whether the node's reported time was more than a second ahead. A lease is exempt
+// from mutual exclusion only if its quorum needs a node whose step met neither
+// condition.
+//
+// The order of fencing tokens is checked if the quarantine, less the overlap,
+// exceeds twice the largest clock error plus one second, and no undetectable step
+// occurred on a node that lost data.
+//
+// Every quarantine that a client reports must name a fault that occurred on that
+// node, so delays, partitions and faults of clients must never cause one. After
+// the faults and one quarantine, every client must be able to acquire a free key.
 //
 // # Use from Go
 //

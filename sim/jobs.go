@@ -50,19 +50,23 @@ func (c *worker) handOver(h *hold) *job {
 func (c *worker) consumeJobs(d *dice) {
 	w := c.world
 	for range 3 {
-		var j *job
-		w.locked(func() {
-			if len(w.jobs) > 0 {
-				j = w.jobs[len(w.jobs)-1]
-			}
-		})
-		if j != nil && d.chance(0.6) && !c.done() {
+		if j := w.newestJob(); j != nil && d.chance(0.6) && !c.done() {
 			if h, _ := c.takeOver(j, d.chance(0.25), d.about(w.plan.Far, w.plan.beat())); h != nil {
 				c.finishJob(d, h)
 			}
 		}
 		c.sleep(d.about(time.Microsecond, w.plan.beat()/4))
 	}
+}
+
+// newestJob returns the job that was queued last, or nil.
+func (w *world) newestJob() *job {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.jobs) == 0 {
+		return nil
+	}
+	return w.jobs[len(w.jobs)-1]
 }
 
 // finishJob works under h, and then releases it, hands it over again or lets it expire.

@@ -15,6 +15,7 @@ import (
 //
 //   - try, acquire: call TryAcquire or Acquire
 //   - keep, extend, release: call KeepAlive, Extend or Release
+//   - handover, takeover: call HandOver, or TakeOver with the newest token
 //   - write: write to a store that checks fencing tokens
 //   - work: stay busy, not counting time spent paused or suspended
 //   - check: stop using the lease if its context is canceled
@@ -23,7 +24,7 @@ type Step struct {
 	Client int           // zero-based client index
 	Verb   string        // action to perform
 	Key    string        // lock key
-	For    time.Duration // timeout for acquire, TTL for extend, or duration of work
+	For    time.Duration // timeout for acquire or takeover, TTL for extend, or duration of work
 }
 
 // verbs maps each Step.Verb to its implementation.
@@ -39,6 +40,20 @@ var verbs = map[string]func(c *worker, s Step, h *hold){
 	"keep": func(_ *worker, _ Step, h *hold) { h.kept = true; h.lease.KeepAlive() },
 	"extend": func(c *worker, s Step, h *hold) {
 		c.reportStep(s, h.lease.Extend(context.Background(), s.For))
+	},
+	"handover": func(c *worker, s Step, h *hold) {
+		var err error
+		if c.handOver(h) == nil {
+			err = redlock.ErrLost
+		}
+		c.reportStep(s, err)
+	},
+	"takeover": func(c *worker, s Step, _ *hold) {
+		err := errors.New("no lease handed over")
+		if j := c.world.newestJob(); j != nil {
+			c.has[s.Key], err = c.takeOver(j, false, s.For)
+		}
+		c.reportStep(s, err)
 	},
 	"write": func(c *worker, s Step, h *hold) {
 		err := c.append(h)
@@ -97,7 +112,7 @@ func (c *worker) runScript() {
 		switch {
 		case c.isGone():
 			return
-		case h == nil && s.Verb != "try" && s.Verb != "acquire":
+		case h == nil && s.Verb != "try" && s.Verb != "acquire" && s.Verb != "takeover":
 			c.reportStep(s, errors.New("no lease held"))
 		default:
 			verbs[s.Verb](c, s, h)
