@@ -81,6 +81,7 @@ var invariants = []invariant{
 	{"I1", "an ended lease is valid again", regexp.MustCompile(`ended lease on`)},
 	{"I2", "a lease is on too few nodes", regexp.MustCompile(`token is (on only|still on) \d+ of \d+ nodes$|^\S+ acquired \S+ with no validity left$`)},
 	{"I10", "a quorum depends on a quarantined node", regexp.MustCompile(`of them in quarantine`)},
+	{"I11", "a node is quarantined without reason", regexp.MustCompile(`quarantined \S+ without reason`)},
 	{"I3", "a fencing token decreases or repeats", regexp.MustCompile(`^fencing token decreased|^duplicate fencing token`)},
 	{"I4", "a holder's fencing token is rejected", regexp.MustCompile(`store rejected its fencing token`)},
 	{"I4", "an append is lost or out of order", regexp.MustCompile(`^element `)},
