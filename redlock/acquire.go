@@ -66,8 +66,9 @@ func (l *Locker) hasValidity(start, now clock.Instant) bool {
 //   - ctx's error or ErrClosed if the call was interrupted.
 //
 // TryAcquire takes at most Config.NodeTimeout, except that it waits for a
-// Locker's first connections up to their dial timeout. A failed attempt is
-// undone on each node as soon as the node is reachable.
+// Locker's first connections up to their dial timeout and, with Config.Strict,
+// for the marker keys. A failed attempt is undone on each node as soon as the node
+// is reachable.
 func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 	if err := l.cfg.checkKey(key); err != nil {
 		return nil, err

@@ -141,6 +141,17 @@ func TestFastClockIsDetected(t *testing.T) {
 	t.Error("a clock that runs 8% fast passed for 2s")
 }
 
+func TestLongerMarkerKeepsCause(t *testing.T) {
+	w := newWatched()
+	w.age, w.peer.Uptime = 0, 0
+	w.connect()
+	w.pass(time.Second)
+	w.id, w.age, w.wait = 2*testID, 0, " - 60000 1"
+	if cause, left := w.connect(); cause != node.CauseRestart || left != time.Minute {
+		t.Errorf("got %q for %v, want a restart for 1m", cause, left)
+	}
+}
+
 func TestQuarantineIsNeverShortened(t *testing.T) {
 	w := newWatched()
 	w.age, w.wait = 0, " - 60000 1"
@@ -196,6 +207,11 @@ func TestRevokeKeepsOtherReplies(t *testing.T) {
 		if revoked := flight[0].Reply == (node.Reply{Vote: quorum.Unknown, Err: why}); revoked != grants || flight[1].Reply.Vote != quorum.Denied {
 			t.Errorf("%v: got %v and %v", kind, flight[0].Reply, flight[1].Reply)
 		}
+	}
+	granted := node.Reply{Vote: quorum.Granted}
+	pair := []*node.Op{{Kind: node.OpAcquire, Token: "t", Reply: granted}, {Kind: node.OpRelease, Token: "t", Reply: granted}}
+	if Revoke(pair, why); pair[1].Reply.Err != why {
+		t.Error("an acquire was revoked without its release")
 	}
 	if !NeedsProbe(nil) {
 		t.Error("a health check needs no probe")
