@@ -1,6 +1,7 @@
 package redisproc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,10 @@ type ClusterOptions struct {
 
 	// TLS makes all members accept only TLS connections.
 	TLS bool
+
+	// Partitionable relays the traffic to each member, so that Isolate works. It
+	// cannot be combined with TLS.
+	Partitionable bool
 }
 
 // A Cluster is a Redis Cluster with three shards. A member rejoins it after a
@@ -55,6 +60,9 @@ func StartCluster(ctx context.Context, o ClusterOptions) (*Cluster, error) {
 func (c *Cluster) Addrs() []string { return addrs(c.members) }
 
 func (c *Cluster) start(ctx context.Context, o ClusterOptions) (err error) {
+	if o.Partitionable {
+		c.network = newNetwork()
+	}
 	if o.TLS {
 		if c.certs, err = newCertificates(); err != nil {
 			return err
@@ -104,7 +112,8 @@ func (c *Cluster) meet(ctx context.Context) error {
 	return poll(ctx, func() error {
 		for i, s := range c.members {
 			for _, peer := range c.members[:i] {
-				if _, err := s.do(ctx, "CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(peer.port)); err != nil {
+				busPort := cmp.Or(peer.busPort, strconv.Itoa(peer.port+busPortOffset))
+				if _, err := s.do(ctx, "CLUSTER", "MEET", "127.0.0.1", peer.announcedPort(), busPort); err != nil {
 					return err
 				}
 			}

@@ -1,6 +1,7 @@
 package redisproc
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -12,7 +13,12 @@ type memberOptions struct {
 	certs    *certificates // if non-nil, the port accepts only TLS
 	config   string        // initial contents of the configuration file, if any
 	sentinel bool
+
+	relayPort, busPort string // announced in place of the server's own ports, if not empty
 }
+
+// announcedPort returns the port at which the group's other processes reach s.
+func (s *Server) announcedPort() string { return cmp.Or(s.relayPort, strconv.Itoa(s.port)) }
 
 // arguments returns the server's command-line arguments.
 func (s *Server) arguments() (args []string) {

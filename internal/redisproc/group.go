@@ -27,6 +27,7 @@ type group struct {
 	members   []*Server
 	sentinels []*Server
 	certs     *certificates // nil without TLS
+	network   *network      // nil unless the group is Partitionable
 }
 
 // Members returns the servers that hold data, initial masters first. The order
@@ -58,6 +59,9 @@ func (g *group) Close() (err error) {
 	for _, s := range slices.Concat(g.sentinels, g.members) {
 		err = errors.Join(err, s.Close())
 	}
+	if g.network != nil {
+		g.network.close()
+	}
 	if g.certs != nil {
 		err = errors.Join(err, os.RemoveAll(g.certs.dir))
 	}
@@ -73,17 +77,21 @@ func (g *group) addMember(ctx context.Context, o Options, password, config strin
 		args = append(args, "--masterauth", password)
 	}
 	o.Args = append(args, o.Args...)
-	s, err := startServer(ctx, o, memberOptions{password: password, certs: g.certs, config: config})
+	start := startServer
+	if g.network != nil {
+		start = g.network.startRelayed
+	}
+	s, err := start(ctx, o, memberOptions{password: password, certs: g.certs, config: config})
 	if err == nil {
 		g.members = append(g.members, s)
 	}
 	return err
 }
 
-// member returns the member that listens on port, or nil.
+// member returns the member that announces port, or nil.
 func (g *group) member(port string) *Server {
 	for _, s := range g.members {
-		if strconv.Itoa(s.port) == port {
+		if s.announcedPort() == port {
 			return s
 		}
 	}
@@ -162,7 +170,7 @@ func waitSynced(ctx context.Context, master *Server, replicas []*Server) error {
 				return err
 			}
 			offset, _ := strconv.ParseInt(r.info("slave_repl_offset"), 10, 64)
-			if r.info("master_link_status") != "up" || r.info("master_port") != strconv.Itoa(master.port) || offset < want {
+			if r.info("master_link_status") != "up" || r.info("master_port") != master.announcedPort() || offset < want {
 				return fmt.Errorf("replica %s is not in sync", s.Addr())
 			}
 		}

@@ -2,7 +2,7 @@
 // fault testing. A [Server] can be paused, killed, and restarted with its data
 // intact, wiped or truncated. Its wall clock can be stepped or made to drift. A
 // [Proxy] injects network faults. A [SentinelGroup] and a [Cluster] consist of
-// several servers and can fail over.
+// several servers, can be partitioned, and can fail over.
 //
 // Each server binds only to 127.0.0.1, uses a temporary directory, and has
 // persistence disabled by default. On Linux, it terminates when its parent
@@ -124,7 +124,7 @@ func startServer(ctx context.Context, o Options, m memberOptions) (*Server, erro
 	maxPort := 65535
 	if o.Cluster {
 		s.args = append([]string{"--cluster-enabled", "yes"}, o.Args...)
-		maxPort -= 10000
+		maxPort -= busPortOffset
 	}
 	if o.UnixSocket {
 		s.socket = filepath.Join(dir, "redis.sock")

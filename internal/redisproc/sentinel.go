@@ -39,6 +39,10 @@ type SentinelOptions struct {
 
 	// TLS makes all servers and sentinels accept only TLS connections.
 	TLS bool
+
+	// Partitionable relays the traffic to each member, so that Isolate works. It
+	// cannot be combined with TLS.
+	Partitionable bool
 }
 
 // A SentinelGroup is a master, its replicas and three sentinels with a quorum of
@@ -59,6 +63,9 @@ func StartSentinelGroup(ctx context.Context, o SentinelOptions) (*SentinelGroup,
 }
 
 func (g *SentinelGroup) start(ctx context.Context, o SentinelOptions) (err error) {
+	if o.Partitionable {
+		g.network = newNetwork()
+	}
 	if o.TLS {
 		if g.certs, err = newCertificates(); err != nil {
 			return err
@@ -70,7 +77,7 @@ func (g *SentinelGroup) start(ctx context.Context, o SentinelOptions) (err error
 		if err := g.addMember(ctx, Options{Args: o.Args}, o.Password, config); err != nil {
 			return err
 		}
-		config = fmt.Sprintf("replicaof 127.0.0.1 %d\n", g.members[0].port)
+		config = fmt.Sprintf("replicaof 127.0.0.1 %s\n", g.members[0].announcedPort())
 	}
 	// Sentinels look for replicas when they start, and then only every 10 seconds.
 	if err := waitSynced(ctx, g.members[0], g.members[1:]); err != nil {
@@ -99,7 +106,7 @@ func (g *SentinelGroup) sentinelID(i int) string {
 func (g *SentinelGroup) sentinelConfig(i int, o SentinelOptions) string {
 	config := fmt.Sprintf("sentinel myid %s\n", g.sentinelID(i))
 	set := func(name, value string) { config += fmt.Sprintf("sentinel %s %s %s\n", name, masterName, value) }
-	set("monitor", fmt.Sprintf("127.0.0.1 %d %d", g.members[0].port, sentinelQuorum))
+	set("monitor", fmt.Sprintf("127.0.0.1 %s %d", g.members[0].announcedPort(), sentinelQuorum))
 	set("down-after-milliseconds", milliseconds(o.DownAfter))
 	// A split vote is retried after twice this timeout.
 	set("failover-timeout", "3000")
@@ -114,7 +121,7 @@ func (g *SentinelGroup) sentinelConfig(i int, o SentinelOptions) string {
 // exchange after two seconds.
 func (g *SentinelGroup) introduce(ctx context.Context) error {
 	for i, from := range g.sentinels {
-		hello := fmt.Sprintf("127.0.0.1,%d,%s,0,%s,127.0.0.1,%d,0", from.port, g.sentinelID(i), masterName, g.members[0].port)
+		hello := fmt.Sprintf("127.0.0.1,%d,%s,0,%s,127.0.0.1,%s,0", from.port, g.sentinelID(i), masterName, g.members[0].announcedPort())
 		for _, to := range g.sentinels {
 			if to == from {
 				continue
