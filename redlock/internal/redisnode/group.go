@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -25,9 +26,11 @@ const failoverAddr = "FailoverClient"
 // the master again, and ends when that server stops accepting writes.
 type group struct {
 	name        string // if empty, the node is named after its address
+	fromURL     bool
 	needsStrict bool
-	needsTag    bool  // the keys must share a cluster slot
-	unsupported error // why the node can never be used
+	needsTag    bool   // the keys must share a cluster slot
+	unsupported error  // why the node can never be used
+	loginFix    string // where the master's credentials belong, if that is not obvious
 
 	// findMaster returns the options for a connection to the current master. If it
 	// is nil, the node's own options lead there.
@@ -37,7 +40,7 @@ type group struct {
 // A clusterClient is a *redis.ClusterClient, or a type that embeds one.
 type clusterClient interface {
 	Options() *redis.ClusterOptions
-	ReloadState(context.Context)
+	ForEachMaster(context.Context, func(context.Context, *redis.Client) error) error
 	MasterForKey(context.Context, string) (*redis.Client, error)
 }
 
@@ -67,20 +70,56 @@ func FromClient(c redis.UniversalClient) node.Node {
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// sentinelPatience is how long a go-redis Sentinel client may take to find the
-// master. It covers two rounds of its default timeouts and retries.
-const sentinelPatience = time.Minute
+// clientPatience is how long a go-redis client may take to find the master. It
+// covers two rounds of a Sentinel client's default timeouts and retries.
+const clientPatience = time.Minute
 
 // outlastDeadline returns a dialer that calls dial without its context's deadline.
 // go-redis abandons an unresponsive sentinel only if its own timeouts expire first,
 // and would otherwise ask the same one forever. Connect still returns on time.
 func outlastDeadline(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), sentinelPatience)
+		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientPatience)
 		defer cancel()
-		return dial(patient, network, addr)
+		conn, err := dial(patient, network, addr)
+		return conn, explainClientError(err, viaSentinel)
 	}
 }
+
+// explainClientError adds the fix, if it is known, to an error from the user's
+// client while it looks for the master.
+func explainClientError(err error, discovery string) error {
+	if err == nil {
+		return nil
+	}
+	// go-redis joins the errors of all sentinels, one per line.
+	text, _, _ := strings.Cut(err.Error(), "\n")
+	var fix string
+	switch {
+	case errors.Is(err, redis.ErrClosed):
+		fix = "the client passed to FromClient must stay open: close the Locker first"
+	case errors.Is(err, redis.Nil):
+		return errors.New("the sentinels know no master with the client's name: check MasterName")
+	case discovery == viaSentinel && redis.IsAuthError(err):
+		fix = "check SentinelUsername and SentinelPassword"
+	case discovery == viaSentinel && strings.Contains(text, "ERR unknown command"):
+		fix = "SentinelAddrs must list sentinels, usually on port 26379"
+	case strings.Contains(text, "cluster support disabled"):
+		fix = "for a server that is not in cluster mode, use redis.NewClient"
+	default:
+		return singleLineError{text, err}
+	}
+	return singleLineError{text + " (" + fix + ")", err}
+}
+
+// A singleLineError replaces the text of an error.
+type singleLineError struct {
+	text string
+	err  error
+}
+
+func (e singleLineError) Error() string { return e.text }
+func (e singleLineError) Unwrap() error { return e.err }
 
 func fromClusterClient(c clusterClient) *redisNode {
 	opts := c.Options()
@@ -96,14 +135,48 @@ func fromClusterClient(c clusterClient) *redisNode {
 		n.opts.Addr = failoverAddr
 	}
 	n.findMaster = func(ctx context.Context, n *redisNode, _ time.Duration) (*redis.Options, error) {
-		c.ReloadState(ctx) // asynchronous, so a retry may be the first to see a new master
-		master, err := c.MasterForKey(ctx, n.markerKey)
+		opts, err := askClusterClient(ctx, c, n.markerKey)
+		return opts, explainClientError(err, n.discovery)
+	}
+	return n
+}
+
+// reloadWait is how long a lookup waits for a cluster client to reload its slot
+// map before it uses the cached one. A reload from a member that hangs takes much
+// longer.
+const reloadWait = 250 * time.Millisecond
+
+// askClusterClient returns the options of c's client for the master of key.
+func askClusterClient(ctx context.Context, c clusterClient, key string) (*redis.Options, error) {
+	// Unlike ReloadState, ForEachMaster waits for the reload. Init and Audit connect
+	// only once, so they need its result. It cannot be interrupted.
+	reloaded := make(chan error, 1)
+	go func() {
+		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientPatience)
+		defer cancel()
+		reloaded <- c.ForEachMaster(patient, func(context.Context, *redis.Client) error { return nil })
+	}()
+	select {
+	case err := <-reloaded:
 		if err != nil {
 			return nil, err
 		}
-		return master.Options(), nil
+	case <-time.After(reloadWait):
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
 	}
-	return n
+	master, err := c.MasterForKey(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	// A closed client answers from its cache, and would miss the next failover. A
+	// canceled command reveals that without being sent.
+	canceled, cancel := context.WithCancel(ctx)
+	cancel()
+	if err := master.Ping(canceled).Err(); errors.Is(err, redis.ErrClosed) {
+		return nil, err
+	}
+	return master.Options(), nil
 }
 
 // A Binding describes the Locker that uses a node.

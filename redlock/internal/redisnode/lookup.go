@@ -3,6 +3,7 @@ package redisnode
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -15,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -40,6 +42,7 @@ func newGroupNode(opts *redis.Options, discovery, name string, d *directory) *re
 	}
 	n := newNode(opts)
 	n.discovery, n.name, n.needsStrict, n.findMaster = discovery, name, true, d.findMaster
+	n.fromURL = true
 	return n
 }
 
@@ -53,10 +56,13 @@ func fromSentinels(o *redis.FailoverOptions) *redisNode {
 		Username: o.SentinelUsername, Password: o.SentinelPassword, AuthEmptyPassword: o.SentinelAuthEmptyPassword,
 		TLSConfig: o.TLSConfig, DisableIdentity: true,
 	}
-	ask := func(ctx context.Context, conn *redis.Conn, _, _ string) (string, []string, error) {
-		reply, err := conn.Do(ctx, "sentinel", "get-master-addr-by-name", o.MasterName).StringSlice()
-		if errors.Is(err, redis.Nil) || err == nil && len(reply) != 2 {
+	ask := func(ctx context.Context, c *redisConn, _, _ string) (string, []string, error) {
+		reply, err := c.conn.Do(ctx, "sentinel", "get-master-addr-by-name", o.MasterName).StringSlice()
+		switch {
+		case errors.Is(err, redis.Nil) || err == nil && len(reply) != 2:
 			err = fmt.Errorf("no master is named %q: check master_name", o.MasterName)
+		case rediserr.Of(err) == rediserr.Unknown:
+			err = errors.New("server is not a sentinel: list the sentinels, usually on port 26379, or use redis://")
 		}
 		if err != nil {
 			return "", nil, err
@@ -64,7 +70,12 @@ func fromSentinels(o *redis.FailoverOptions) *redisNode {
 		return net.JoinHostPort(reply[0], reply[1]), nil, nil
 	}
 	name := o.MasterName + "@" + strings.ToLower(o.SentinelAddrs[0])
-	return newGroupNode(master, viaSentinel, name, &directory{opts: sentinel, seeds: o.SentinelAddrs, ask: ask})
+	n := newGroupNode(master, viaSentinel, name, &directory{
+		opts: sentinel, seeds: o.SentinelAddrs, ask: ask,
+		loginFix: "the sentinels' credentials go before the host in the URL",
+	})
+	n.loginFix = "the master's credentials go in the URL options username and password"
+	return n
 }
 
 func fromCluster(o *redis.ClusterOptions) *redisNode {
@@ -80,19 +91,24 @@ func fromCluster(o *redis.ClusterOptions) *redisNode {
 }
 
 // askClusterMember finds the master of key from the redirection of a read.
-func askClusterMember(ctx context.Context, conn *redis.Conn, addr, key string) (master string, members []string, _ error) {
+func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, _ error) {
+	// Independent servers would each claim the key. One that hides its mode by denying
+	// INFO cannot vote.
+	if c.peer.RunID != "" && c.peer.ClusterNodes == 0 {
+		return "", nil, errors.New("server is not in cluster mode: use redis:// for a single server, or redis+sentinel:// for a sentinel")
+	}
 	resolve := func(other string) string { // an empty host means the host that replied
 		i := max(0, strings.LastIndexByte(other, ':'))
 		own, _, _ := net.SplitHostPort(addr)
 		return net.JoinHostPort(cmp.Or(strings.Trim(other[:i], "[]"), own), strings.TrimPrefix(other[i:], ":"))
 	}
-	slots, _ := conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
+	slots, _ := c.conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
 	for _, slot := range slots {
 		for _, member := range slot.Nodes {
 			members = append(members, resolve(member.Addr))
 		}
 	}
-	err := conn.PTTL(ctx, key).Err()
+	err := c.conn.PTTL(ctx, key).Err()
 	if other, moved := redis.IsMovedError(err); moved {
 		return resolve(other), members, nil
 	}
@@ -101,11 +117,12 @@ func askClusterMember(ctx context.Context, conn *redis.Conn, addr, key string) (
 
 // A directory is a set of servers that know the address of a master.
 type directory struct {
-	opts  redis.Options // for connections to those servers
-	seeds []string
+	opts     redis.Options // for connections to those servers
+	seeds    []string
+	loginFix string // like group.loginFix, for those servers
 	// ask queries the server at addr for the master of key. It may also return the
 	// addresses of more servers to ask in the future.
-	ask func(ctx context.Context, conn *redis.Conn, addr, key string) (master string, members []string, err error)
+	ask func(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, err error)
 
 	mu      sync.Mutex // guards members
 	members []string   // from the latest reply that had any
@@ -164,13 +181,13 @@ func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Dur
 func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit time.Duration) (string, error) {
 	opts := connOptions(&d.opts)
 	opts.Addr, opts.DisableIdentity = addr, true
-	c, err := n.connectTo(ctx, &opts, limit)
+	c, err := n.connectToMember(ctx, opts, d.loginFix, limit)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", addr, err)
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.socket.Close() })()
-	master, members, err := d.ask(ctx, c.conn, addr, n.markerKey)
+	master, members, err := d.ask(ctx, c, addr, n.markerKey)
 	if len(members) > 0 {
 		d.mu.Lock()
 		d.members = members
@@ -180,4 +197,21 @@ func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit 
 		return "", fmt.Errorf("%s: %w", addr, err)
 	}
 	return master, nil
+}
+
+// connectToMember opens a connection to one server of a group. It adds loginFix, if
+// not empty, to an authentication error.
+func (n *redisNode) connectToMember(ctx context.Context, opts redis.Options, loginFix string, limit time.Duration) (*redisConn, error) {
+	c, err := n.connectTo(ctx, &opts, limit)
+	// go-redis expects the URL's first host in every certificate, which suits a shared
+	// one. A server may also have a certificate for its own address.
+	if n.fromURL && errors.As(err, new(x509.HostnameError)) {
+		opts.TLSConfig = opts.TLSConfig.Clone()
+		opts.TLSConfig.ServerName = ""
+		c, err = n.connectTo(ctx, &opts, limit)
+	}
+	if loginFix != "" && redis.IsAuthError(err) {
+		err = fmt.Errorf("%w (%s)", err, loginFix)
+	}
+	return c, err
 }

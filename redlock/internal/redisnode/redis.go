@@ -103,6 +103,23 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	if err := n.checkUsable(); err != nil {
 		return nil, err
 	}
+	c, err := n.connectToMaster(ctx, limit)
+	if err != nil || !c.peer.Replica || !n.needsStrict || n.discovery == "" {
+		return c, err
+	}
+	// The answer was outdated. Reporting the node as a replica would delay the next
+	// lookup, and quarantine the node even if its master has not changed.
+	c.Close()
+	if n.fromURL || n.discovery == viaCluster {
+		return nil, errFoundReplica
+	}
+	return nil, fmt.Errorf("%w, or the client has ReplicaOnly set: pass one that uses the master", errFoundReplica)
+}
+
+var errFoundReplica = errors.New("found a replica instead of the master: a failover is in progress")
+
+// connectToMaster opens a connection to the server that should be the master.
+func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*redisConn, error) {
 	if n.findMaster == nil {
 		return n.connectTo(ctx, &n.opts, limit)
 	}
@@ -112,7 +129,7 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 	}
 	opts := connOptions(master)
 	opts.DisableIdentity = opts.DisableIdentity || n.opts.DisableIdentity
-	c, err := n.connectTo(ctx, &opts, limit)
+	c, err := n.connectToMember(ctx, opts, n.loginFix, limit)
 	if err != nil {
 		return nil, fmt.Errorf("master %s: %w", opts.Addr, err)
 	}
@@ -159,7 +176,7 @@ func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (
 	select {
 	case n.connecting <- struct{}{}:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
+		return nil, n.abandonError(ctx)
 	}
 	done := make(chan result, 1)
 	go func() {
@@ -182,8 +199,18 @@ func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (
 			late.conn.Close()
 		}
 	}()
-	return nil, fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
+	return nil, n.abandonError(ctx)
 }
+
+// abandonError explains why an attempt to connect has outlasted ctx.
+func (n *redisNode) abandonError(ctx context.Context) error {
+	if n.discovery != "" && !n.fromURL {
+		return fmt.Errorf("%w: %w", errClientStalled, context.Cause(ctx))
+	}
+	return fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
+}
+
+var errClientStalled = errors.New("the client has not reached the master yet; if a server hangs, the client's ReadTimeout and MaxRetries determine how long that takes")
 
 var errContextIgnored = errors.New("connect abandoned; Dialer, CredentialsProvider or OnConnect may be ignoring its context")
 
