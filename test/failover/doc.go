@@ -1,0 +1,13 @@
+// Package failover tests Config.Strict on real Sentinel groups and Clusters, through
+// both redlock.FromClient and URLs. Masters are killed, paused, partitioned from
+// their peers and replaced on purpose, while clients contend for locks.
+//
+//	go test ./test/failover          # all scenarios
+//	go test ./test/failover -short   # one failover, and the checks that need no server
+//	go test ./test/failover -v       # also prints the duration of each outage
+//
+// In the output, S is how long the old master accepted writes after the promotion.
+//
+// The tests mostly wait, so -parallel defaults to more than the number of CPUs.
+// Servers older than Redis 6.2.7 skip all tests but the one for their refusal.
+package failover

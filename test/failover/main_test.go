@@ -1,0 +1,133 @@
+package failover
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+// testTimeout leaves room for the 30 seconds for which a stalled sentinel is
+// passive.
+const testTimeout = 2 * time.Minute
+
+func TestMain(m *testing.M) {
+	if settings, ok := os.LookupEnv(workerVariable); ok {
+		runWorkerProcess(settings)
+		return
+	}
+	redis.SetLogger(discardLogger{})
+	flag.Set("test.parallel", "8") // the command line is parsed later
+	os.Exit(m.Run())
+}
+
+type discardLogger struct{}
+
+func (discardLogger) Printf(context.Context, string, ...any) {}
+
+// serverIsOutdated reports whether the server is too old for Config.Strict.
+var serverIsOutdated = sync.OnceValues(func() (bool, error) {
+	program, err := redisproc.Find()
+	if err != nil {
+		return false, err
+	}
+	out, err := exec.Command(program, "--version").Output()
+	if err != nil {
+		return false, err
+	}
+	_, text, _ := strings.Cut(string(out), " v=")
+	v := make([]int, 3)
+	_, err = fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2])
+	return slices.Compare(v, []int{6, 2, 7}) < 0, err
+})
+
+// requireStrict skips t unless there is a server that supports Config.Strict.
+func requireStrict(t *testing.T) {
+	t.Helper()
+	redisproc.Require(t)
+	outdated, err := serverIsOutdated()
+	must(t, err)
+	if outdated {
+		t.Skip("Config.Strict needs Redis 6.2.7 or later")
+	}
+}
+
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("slow")
+	}
+}
+
+// scenario marks t as a slow, parallel test on real servers.
+func scenario(t *testing.T) context.Context {
+	t.Helper()
+	skipIfShort(t)
+	requireStrict(t)
+	t.Parallel()
+	return testContext(t)
+}
+
+func testContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// subtests runs a subtest for each entry, all at once, and waits for them. Unlike
+// parallel subtests, they do not count toward the limit of -parallel.
+func subtests[T any](t *testing.T, cases map[string]T, test func(t *testing.T, name string, c T)) {
+	var running sync.WaitGroup
+	for name, c := range cases {
+		running.Go(func() { t.Run(name, func(t *testing.T) { test(t, name, c) }) })
+	}
+	running.Wait()
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// eventually calls check until it returns nil, and fails t if ctx is done first.
+func eventually(ctx context.Context, t *testing.T, check func() error) {
+	t.Helper()
+	for err := check(); err != nil; err = check() {
+		if !pause(ctx, 20*time.Millisecond) {
+			t.Fatalf("timed out: %v", err)
+		}
+	}
+}
+
+// pause waits for d, and returns false if ctx is done first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// wantText fails t unless err mentions all of words.
+func wantText(t *testing.T, err error, words ...string) {
+	t.Helper()
+	t.Log(err)
+	for _, word := range words {
+		if err == nil || !strings.Contains(err.Error(), word) {
+			t.Errorf("got error %v, want one that mentions %q", err, word)
+		}
+	}
+}

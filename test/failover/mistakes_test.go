@@ -1,0 +1,200 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A mistake is a node that cannot work, and words that the error must contain.
+type mistake struct {
+	node  redlock.Node
+	words []string
+}
+
+func TestInvalidNodesAreRejectedBeforeConnecting(t *testing.T) {
+	// No client connects, but if one did, it would reach a port of this test.
+	refuser, err := redisproc.NewProxy("")
+	must(t, err)
+	defer refuser.Close()
+	refuser.Cut()
+	addrs := []string{refuser.Addr()}
+	failover := &redis.FailoverOptions{MasterName: "m", SentinelAddrs: addrs}
+	clusterClient := fromClient(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs}))
+	clusterURL := fromURL(t, "redis+cluster://"+addrs[0])
+	ring := redis.NewRing(&redis.RingOptions{})
+	type wrapper struct{ redis.UniversalClient }
+
+	check := func(name string, cfg redlock.Config, n redlock.Node, words ...string) {
+		t.Run(name, func(t *testing.T) {
+			_, err := redlock.New([]redlock.Node{n}, cfg)
+			_, auditErr := redlock.Audit(t.Context(), []redlock.Node{n}, cfg)
+			if !errors.Is(err, redlock.ErrInvalid) || !errors.Is(auditErr, redlock.ErrInvalid) {
+				t.Errorf("New: %v; Audit: %v; want ErrInvalid", err, auditErr)
+			}
+			wantText(t, err, words...)
+		})
+	}
+	for name, n := range map[string]redlock.Node{
+		"plain client":            fromClient(t, redis.NewClient(&redis.Options{Addr: addrs[0]})),
+		"failover client":         fromClient(t, redis.NewFailoverClient(failover)),
+		"failover cluster client": fromClient(t, redis.NewFailoverClusterClient(failover)),
+		"cluster client":          clusterClient,
+		"sentinel URL":            fromURL(t, sentinelURL("m", addrs...)),
+		"cluster URL":             clusterURL,
+	} {
+		check(name+" without Strict", redlock.Config{KeyPrefix: prefix}, n, "set Config.Strict")
+	}
+	for _, untagged := range []string{"", "locks:", "{}:", "{locks:"} {
+		cfg := redlock.Config{Strict: true, KeyPrefix: untagged}
+		check("cluster client with prefix "+untagged, cfg, clusterClient, "hash tag", "{locks}:")
+		check("cluster URL with prefix "+untagged, cfg, clusterURL, "hash tag", "{locks}:")
+	}
+	check("Ring", strictConfig(), fromClient(t, ring), "*redis.Ring", "one node for each")
+	check("other client", strictConfig(), redlock.FromClient(wrapper{}), "wrapper", "pass a *redis.Client")
+	for _, c := range []redis.UniversalClient{nil, (*redis.Client)(nil), (*redis.ClusterClient)(nil)} {
+		check(fmt.Sprintf("nil %T", c), strictConfig(), redlock.FromClient(c), "is nil")
+	}
+}
+
+// checkRefused checks that n grants no lock, and that TryAcquire says why. It
+// tolerates the timeouts of a busy machine.
+func checkRefused(ctx context.Context, t *testing.T, cfg redlock.Config, n redlock.Node, words ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(ctx, testTimeout/4)
+	defer cancel()
+	l := newLocker(t, cfg, n)
+	var last error
+	eventually(ctx, t, func() error {
+		_, err := l.TryAcquire(context.WithoutCancel(ctx), "k")
+		if last = err; !errors.Is(err, redlock.ErrNoQuorum) {
+			t.Fatalf("got %v, want ErrNoQuorum", err)
+		}
+		for _, word := range words {
+			if !strings.Contains(err.Error(), word) {
+				return fmt.Errorf("got %q, want an error that mentions %q", err, word)
+			}
+		}
+		return nil
+	})
+	t.Log(last)
+}
+
+func checkMistakes(ctx context.Context, t *testing.T, cfg redlock.Config, mistakes map[string]mistake) {
+	subtests(t, mistakes, func(t *testing.T, _ string, m mistake) { checkRefused(ctx, t, cfg, m.node, m.words...) })
+}
+
+func testMistakes(ctx context.Context, t *testing.T, plain *redisproc.Server, g sentinelGroup, c cluster) {
+	misnamed, replicaOnly, atServer := g.options(), g.options(), g.options()
+	misnamed.MasterName, replicaOnly.ReplicaOnly, atServer.SentinelAddrs = "other", true, []string{plain.Addr()}
+	member, sentinel := fromURL(t, c.otherMaster(c.master(ctx, t, nil)).Addr()), fromURL(t, g.SentinelAddrs()[0])
+	standalone := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{plain.Addr()}})
+	checkMistakes(ctx, t, patientConfig(), map[string]mistake{
+		"member that does not own the slot":     {member, []string{"MOVED"}},
+		"sentinel as a plain node":              {sentinel, nil},
+		"URL with wrong master name":            {fromURL(t, sentinelURL("other", g.SentinelAddrs()...)), []string{`"other"`, "master_name"}},
+		"client with wrong master name":         {fromClient(t, redis.NewFailoverClient(misnamed)), []string{"check MasterName"}},
+		"cluster client with wrong master name": {fromClient(t, redis.NewFailoverClusterClient(misnamed)), []string{"check MasterName"}},
+		"replica-only client":                   {fromClient(t, redis.NewFailoverClient(replicaOnly)), []string{"replica", "ReplicaOnly"}},
+		"cluster URL for a standalone server":   {fromURL(t, "redis+cluster://"+plain.Addr()), []string{"not in cluster mode", "redis://"}},
+		"cluster client for a standalone one":   {fromClient(t, standalone), []string{"cluster support disabled", "redis.NewClient"}},
+		"sentinel URL for a standalone server":  {fromURL(t, sentinelURL("m", plain.Addr())), []string{"not a sentinel"}},
+		"sentinel client for a standalone one":  {fromClient(t, redis.NewFailoverClient(atServer)), []string{"must list sentinels"}},
+	})
+	subtests(t, map[string]mistake{
+		"Audit of the member":   {member, []string{"redis+cluster://"}},
+		"Audit of the sentinel": {sentinel, []string{"redis+sentinel://"}},
+	}, func(t *testing.T, _ string, m mistake) {
+		checkFindings(ctx, t, patientConfig(), m.node, redlock.Problem, m.words...)
+	})
+	t.Run("member without Strict", func(t *testing.T) {
+		checkRefused(ctx, t, redlock.Config{}, member, "redis+cluster://", "Config.Strict")
+	})
+}
+
+func TestOutdatedServerIsRefused(t *testing.T) {
+	skipIfShort(t)
+	redisproc.Require(t)
+	outdated, err := serverIsOutdated()
+	must(t, err)
+	if !outdated {
+		t.Skip("needs a server older than Redis 6.2.7")
+	}
+	ctx := testContext(t)
+	for name, d := range map[string]deployment{
+		"sentinel": startSentinels(ctx, t, redisproc.SentinelOptions{Replicas: -1}),
+		"cluster":  startCluster(ctx, t, redisproc.ClusterOptions{Replicas: -1}),
+	} {
+		for way, n := range bothWays(t, d) {
+			t.Run(name+" "+way, func(t *testing.T) {
+				checkRefused(ctx, t, strictConfig(), n, "6.2.7", "upgrade")
+				checkFindings(ctx, t, strictConfig(), n, redlock.Problem, "6.2.7", "upgrade")
+			})
+		}
+	}
+}
+
+// checkFindings waits until Audit has a finding with the given severity and words.
+// Without words, it waits until there are only notes.
+func checkFindings(ctx context.Context, t *testing.T, cfg redlock.Config, n redlock.Node, severity redlock.Severity, words ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(ctx, testTimeout/4)
+	defer cancel()
+	eventually(ctx, t, func() error {
+		report, err := redlock.Audit(context.WithoutCancel(ctx), []redlock.Node{n}, cfg)
+		must(t, err)
+		clean := report.QuorumMayVote
+		for _, f := range report.Findings {
+			clean = clean && f.Severity == redlock.Note
+			matches := len(words) > 0 && f.Severity == severity
+			for _, word := range words {
+				matches = matches && strings.Contains(f.Text, word)
+			}
+			if matches {
+				t.Log(f)
+				return nil
+			}
+		}
+		if clean && len(words) == 0 {
+			return nil
+		}
+		return fmt.Errorf("got findings %q, want a %s with %q", report.Findings, severity, words)
+	})
+}
+
+// testAudit expects an isolated master to accept writes for 12 s in g and for 15 s
+// in c.
+func testAudit(ctx context.Context, t *testing.T, g sentinelGroup, c cluster) {
+	correct, tooLong, lax := patientConfig(), patientConfig(), patientConfig()
+	tooLong.TTL, lax.Strict = 20*time.Second, false
+	warns := func(name string, cfg redlock.Config, n redlock.Node, words ...string) {
+		t.Run(name, func(t *testing.T) { checkFindings(ctx, t, cfg, n, redlock.Warning, words...) })
+	}
+	for way, n := range bothWays(t, g) {
+		warns("correct sentinel "+way, correct, n)
+		warns("long TTL on sentinel "+way, tooLong, n, "MaxTTL to 32s", "min-replicas-max-lag")
+	}
+	for way, n := range bothWays(t, c) {
+		warns("correct cluster "+way, correct, n)
+		warns("long TTL on cluster "+way, tooLong, n, "MaxTTL to 35s", "cluster-node-timeout")
+	}
+
+	master := g.master(ctx, t, nil)
+	failover := redis.NewFailoverClient(g.options())
+	defer failover.Close()
+	warns("replicas without Strict", lax, fromURL(t, master.Addr()), "has replicas", "Config.Strict")
+	warns("failover client without Strict", lax, redlock.Redis(failover.Options()), "fails over", "Config.Strict")
+
+	must(t, connect(t, master).ConfigSet(ctx, "min-replicas-to-write", "0").Err())
+	for way, n := range bothWays(t, g) {
+		warns("sentinel defaults "+way, correct, n, "min-replicas-to-write 1")
+	}
+}
