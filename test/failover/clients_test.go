@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"runtime"
@@ -117,6 +118,44 @@ func TestHealthyDeployments(t *testing.T) {
 	})
 	t.Run("Audit", func(t *testing.T) { testAudit(ctx, t, g, c) })
 	t.Run("mistakes", func(t *testing.T) { testMistakes(ctx, t, plain, g, c) })
+}
+
+// checkOperations uses every kind of operation with two Lockers on the same node.
+func checkOperations(ctx context.Context, t *testing.T, cfg redlock.Config, n redlock.Node) {
+	t.Helper()
+	provision(ctx, t, cfg, n)
+	a, b := newLocker(t, cfg, n), newLocker(t, cfg, n)
+	lockOnce(ctx, t, b)
+	key := t.Name() + ":k"
+	keys := []string{key, key + "2", key + "{other tag}"}
+	must(t, a.DoAll(ctx, keys, func(ctx context.Context, _ redlock.Leases) error {
+		for _, key := range keys {
+			if _, err := b.TryAcquire(ctx, key); !errors.Is(err, redlock.ErrHeld) {
+				t.Errorf("TryAcquire(%q) during DoAll: %v, want ErrHeld", key, err)
+			}
+		}
+		return nil
+	}))
+
+	lease, err := a.Acquire(ctx, key)
+	must(t, err)
+	must(t, lease.Extend(ctx, cfg.MaxTTL))
+	seen, err := b.Inspect(ctx, key)
+	must(t, err)
+	if !seen.Held || seen.Holder != lease.Token().Digest() || seen.Remaining <= cfg.TTL {
+		t.Errorf("Inspect after Extend: %v", seen)
+	}
+	token, err := lease.HandOver()
+	must(t, err)
+	taken, err := b.TakeOver(ctx, key, token)
+	must(t, err)
+	if taken.Fence() < lease.Fence() {
+		t.Errorf("fencing token %v follows %v", taken.Fence(), lease.Fence())
+	}
+	must(t, taken.Release(ctx))
+	if seen, err := a.Inspect(ctx, key); err != nil || seen.Held {
+		t.Errorf("Inspect after Release: %v, %v", seen, err)
+	}
 }
 
 // lockCommands is what docs/operations.md grants for fenced locks.

@@ -34,12 +34,17 @@ func strictConfig() redlock.Config {
 	}
 }
 
+// patientConfig returns settings that tolerate a busy machine. Its quarantine is
+// long, so the nodes should be new and provisioned.
+func patientConfig() redlock.Config {
+	cfg := strictConfig()
+	cfg.TTL, cfg.MaxTTL, cfg.NodeTimeout = 10*time.Second, 30*time.Second, 2500*time.Millisecond
+	return cfg
+}
+
 // A deployment is a Sentinel group or a cluster without passwords or TLS.
 type deployment interface {
 	Members() []*redisproc.Server
-	Isolate(context.Context, *redisproc.Server) error
-	Heal()
-
 	url() string
 	newClient() redis.UniversalClient
 	// master waits until the keys with prefix have a master other than old, which

@@ -21,7 +21,7 @@ func TestSentinelMasterKilled(t *testing.T) {
 	requireStrict(t)
 	t.Parallel()
 	ctx := testContext(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{})
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: time.Second})
 	l := startLoad(ctx, t, g, strictConfig())
 	l.add("failover cluster client", fromClient(t, redis.NewFailoverClusterClient(g.options())))
 	l.addProcess("process 1", g.url())
@@ -77,15 +77,13 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 			lockOnce(ctx, t, c.contender)
 		}
 	}
+	// The replicas get the markers, which must not vouch for them after a promotion.
 	for _, replica := range g.Members()[1:] {
 		c := connect(t, replica)
-		for name, contest := range contests {
-			eventually(ctx, t, func() error {
-				if name == control {
-					return nil
-				}
-				return c.Get(ctx, contest.cfg.KeyPrefix+"quorumlock:marker").Err()
-			})
+		for _, contest := range contests {
+			if contest.cfg.Strict {
+				eventually(ctx, t, func() error { return c.Get(ctx, contest.cfg.KeyPrefix+"quorumlock:marker").Err() })
+			}
 		}
 	}
 

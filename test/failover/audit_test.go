@@ -1,0 +1,70 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// checkFindings waits until Audit has a finding with the given severity and words.
+// Without words, it waits until there are only notes.
+func checkFindings(ctx context.Context, t *testing.T, cfg redlock.Config, n redlock.Node, severity redlock.Severity, words ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(ctx, testTimeout/4)
+	defer cancel()
+	eventually(ctx, t, func() error {
+		report, err := redlock.Audit(context.WithoutCancel(ctx), []redlock.Node{n}, cfg)
+		must(t, err)
+		clean := report.QuorumMayVote
+		for _, f := range report.Findings {
+			clean = clean && f.Severity == redlock.Note
+			matches := len(words) > 0 && f.Severity == severity
+			for _, word := range words {
+				matches = matches && strings.Contains(f.Text, word)
+			}
+			if matches {
+				t.Log(f)
+				return nil
+			}
+		}
+		if clean && len(words) == 0 {
+			return nil
+		}
+		return fmt.Errorf("got findings %q, want a %s with %q", report.Findings, severity, words)
+	})
+}
+
+// testAudit expects an isolated master to accept writes for 12 s in g and for 15 s
+// in c.
+func testAudit(ctx context.Context, t *testing.T, g sentinelGroup, c cluster) {
+	correct, tooLong, lax := patientConfig(), patientConfig(), patientConfig()
+	tooLong.TTL, lax.Strict = 20*time.Second, false
+	warns := func(name string, cfg redlock.Config, n redlock.Node, words ...string) {
+		t.Run(name, func(t *testing.T) { checkFindings(ctx, t, cfg, n, redlock.Warning, words...) })
+	}
+	for way, n := range bothWays(t, g) {
+		warns("correct sentinel "+way, correct, n)
+		warns("long TTL on sentinel "+way, tooLong, n, "MaxTTL to 32s", "min-replicas-max-lag")
+	}
+	for way, n := range bothWays(t, c) {
+		warns("correct cluster "+way, correct, n)
+		warns("long TTL on cluster "+way, tooLong, n, "MaxTTL to 35s", "cluster-node-timeout")
+	}
+
+	master := g.master(ctx, t, nil)
+	failover := redis.NewFailoverClient(g.options())
+	defer failover.Close()
+	warns("replicas without Strict", lax, fromURL(t, master.Addr()), "has replicas", "Config.Strict")
+	warns("failover client without Strict", lax, redlock.Redis(failover.Options()), "fails over", "Config.Strict")
+
+	must(t, connect(t, master).ConfigSet(ctx, "min-replicas-to-write", "0").Err())
+	for way, n := range bothWays(t, g) {
+		warns("sentinel defaults "+way, correct, n, "min-replicas-to-write 1")
+	}
+}
