@@ -135,19 +135,16 @@ func fromClusterClient(c clusterClient) *redisNode {
 		n.opts.Addr = failoverAddr
 	}
 	n.findMaster = func(ctx context.Context, n *redisNode, _ time.Duration) (*redis.Options, error) {
-		opts, err := askClusterClient(ctx, c, n.markerKey)
+		opts, err := askClusterClient(ctx, c, n.markerKey, n.opts.DialTimeout/4)
 		return opts, explainClientError(err, n.discovery)
 	}
 	return n
 }
 
-// reloadWait is how long a lookup waits for a cluster client to reload its slot
-// map before it uses the cached one. A reload from a member that hangs takes much
-// longer.
-const reloadWait = 250 * time.Millisecond
-
-// askClusterClient returns the options of c's client for the master of key.
-func askClusterClient(ctx context.Context, c clusterClient, key string) (*redis.Options, error) {
+// askClusterClient returns the options of c's client for the master of key. It uses
+// the cached slot map if a reload takes longer than reloadWait, as it does from a
+// member that hangs.
+func askClusterClient(ctx context.Context, c clusterClient, key string, reloadWait time.Duration) (*redis.Options, error) {
 	// Unlike ReloadState, ForEachMaster waits for the reload. Init and Audit connect
 	// only once, so they need its result. It cannot be interrupted.
 	reloaded := make(chan error, 1)

@@ -102,6 +102,7 @@ func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (mast
 		own, _, _ := net.SplitHostPort(addr)
 		return net.JoinHostPort(cmp.Or(strings.Trim(other[:i], "[]"), own), strings.TrimPrefix(other[i:], ":"))
 	}
+	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS.
 	slots, _ := c.conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
 	for _, slot := range slots {
 		for _, member := range slot.Nodes {
