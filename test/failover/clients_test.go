@@ -59,7 +59,7 @@ func TestHealthyDeployments(t *testing.T) {
 		// Sentinels name their own connections, which come and go.
 		connections := func() (n int) {
 			for _, s := range servers {
-				list, err := s.ClientList(ctx).Result()
+				list, err := s.ClientList(t.Context()).Result()
 				must(t, err)
 				n += strings.Count(list, "\n") - strings.Count(list, "name=sentinel-")
 			}

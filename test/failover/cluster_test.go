@@ -55,7 +55,7 @@ func TestClusterPlannedChanges(t *testing.T) {
 	l := startLoad(ctx, t, c, strictConfig())
 	old := c.master(ctx, t, nil)
 	// This client has cached the slot map, and sends no command that would correct it.
-	idle := []redlock.Node{fromClient(t, c.newClient())}
+	idle := []redlock.Node{fromClient(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), DialTimeout: testTimeout}))}
 	provision(ctx, t, l.cfg, idle...)
 
 	replicas, err := c.Replicas(ctx, old)

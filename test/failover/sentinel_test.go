@@ -218,7 +218,7 @@ func TestFailedSentinelDoesNotBlockReconnecting(t *testing.T) {
 		// The client keeps asking the sentinel that it was given, and learns of the
 		// others from it. Each attempt to connect ends before the client gives up.
 		o := g.options()
-		o.SentinelAddrs, o.MaxRetries, o.ContextTimeoutEnabled = o.SentinelAddrs[:1], -1, true
+		o.SentinelAddrs, o.MaxRetries = o.SentinelAddrs[:1], -1
 		o.DialTimeout, o.ReadTimeout = 500*time.Millisecond, time.Second
 		lockers := []*redlock.Locker{
 			newLocker(t, strictConfig(), fromClient(t, redis.NewFailoverClient(o))),
