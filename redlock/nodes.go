@@ -60,7 +60,7 @@ func bindNodes(nodes []Node, cfg Config) ([]Node, error) {
 	seen := make(map[string]int, len(nodes))
 	for i, n := range nodes {
 		if n == nil {
-			return nil, invalidf("node %d of %d is nil: create nodes with Redis, or use Dial", i+1, len(nodes))
+			return nil, invalidf("node %d of %d is nil: create nodes with Redis or FromClient, or use Dial", i+1, len(nodes))
 		}
 		n, err := redisnode.Bind(n, redisnode.Binding{Index: i, MarkerKey: cfg.markerKey(), OneSlot: cfg.votingRules().OneSlot})
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -46,6 +47,14 @@ func swapMarker(ctx context.Context, conn Conn, key, old string, next node.Marke
 	return found, nil
 }
 
+// withRemedy returns err with its fix appended, if one is known.
+func withRemedy(err error) error {
+	if fix := rediserr.Remedy(err); fix != "" {
+		return fmt.Errorf("%w (%s)", err, fix)
+	}
+	return err
+}
+
 // maxMarkerSwaps limits the round trips of one handshake. It takes one to read a
 // valid marker, two to replace it, and more only if other clients interfere.
 const maxMarkerSwaps = 5
@@ -60,7 +69,7 @@ func (c *core) verifyMarker(ctx context.Context, i int, conn Conn) (Conn, error)
 		probe := c.voters.BeginProbe(i, c.clock.Now())
 		var err error
 		if found, err = swapMarker(ctx, conn, key, found.Value, next); err != nil {
-			return nil, err
+			return nil, withRemedy(err)
 		}
 		if try == 0 {
 			first = found

@@ -97,8 +97,8 @@ func testMistakes(ctx context.Context, t *testing.T, plain *redisproc.Server, g 
 	member, sentinel := fromURL(t, c.otherMaster(c.master(ctx, t, nil)).Addr()), fromURL(t, g.SentinelAddrs()[0])
 	standalone := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{plain.Addr()}})
 	checkMistakes(ctx, t, patientConfig(), map[string]mistake{
-		"member that does not own the slot":     {member, []string{"MOVED"}},
-		"sentinel as a plain node":              {sentinel, nil},
+		"member that does not own the slot":     {member, []string{"MOVED", "redis+cluster://"}},
+		"sentinel as a plain node":              {sentinel, []string{"redis+sentinel://"}},
 		"URL with wrong master name":            {fromURL(t, sentinelURL("other", g.SentinelAddrs()...)), []string{`"other"`, "master_name"}},
 		"client with wrong master name":         {fromClient(t, redis.NewFailoverClient(misnamed)), []string{"check MasterName"}},
 		"cluster client with wrong master name": {fromClient(t, redis.NewFailoverClusterClient(misnamed)), []string{"check MasterName"}},

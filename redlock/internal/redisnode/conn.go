@@ -28,6 +28,7 @@ type redisConn struct {
 	limit       time.Duration
 	strict      bool   // the Locker has Config.Strict
 	discovery   string // see node.Facts.Discovery
+	sentinel    bool   // the server is a sentinel, which stores no keys
 	handshake   handshakeResult
 	credentials credentialUpdates
 

@@ -1,7 +1,6 @@
 package redisnode
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -111,7 +110,7 @@ func readInfo(f *node.Facts, info map[string]string) {
 	if f.Role = info["role"]; f.Role == "slave" {
 		f.Role = "replica"
 	}
-	if cmp.Or(info["redis_mode"], info["server_mode"]) == "sentinel" {
+	if isSentinel(info) {
 		f.Role = "sentinel"
 	}
 	f.Cluster = isClusterMode(info)

@@ -102,6 +102,7 @@ func (c *redisConn) identify(ctx context.Context) error {
 	}
 	about := parseInfo(info.Val())
 	c.peer = peerFromInfo(about)
+	c.sentinel = isSentinel(about)
 	c.peer.Failover = c.discovery != ""
 	if info.Err() != nil {
 		c.peer.Untold = info.Err().Error()
@@ -163,6 +164,11 @@ func peerFromInfo(info map[string]string) node.Peer {
 // sets both fields checked here; Valkey renames redis_mode to server_mode.
 func isClusterMode(info map[string]string) bool {
 	return info["cluster_enabled"] == "1" || info["redis_mode"] == "cluster"
+}
+
+// isSentinel reports whether info comes from a sentinel.
+func isSentinel(info map[string]string) bool {
+	return cmp.Or(info["redis_mode"], info["server_mode"]) == "sentinel"
 }
 
 // parseInfo reads the name:value lines of INFO.

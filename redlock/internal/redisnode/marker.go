@@ -3,6 +3,7 @@ package redisnode
 import (
 	"context"
 	_ "embed" // for the script
+	"errors"
 	"fmt"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
@@ -17,6 +18,9 @@ func (*redisNode) CanMark() bool { return true }
 
 // SwapMarker implements [node.MarkerConn].
 func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.Marker) (node.Marker, error) {
+	if c.sentinel {
+		return node.Marker{}, errors.New("server is a sentinel: use a redis+sentinel:// URL or FromClient")
+	}
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	reply, err := c.conn.Eval(ctx, markerSource, []string{key}, old, next.Value, next.TTL).Slice()
