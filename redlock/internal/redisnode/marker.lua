@@ -5,10 +5,10 @@
 -- TTL in milliseconds, or 0 to keep the TTL.
 --
 -- Returns the marker's value and PTTL afterward. The value is empty if the key does
--- not exist, and "?" if it is not a string.
+-- not exist, and "?" if it is an empty string or has another type.
 local key = KEYS[1]
 local value = redis.call('MGET', key)[1] -- GET fails on other types
-if not value then
+if not value or value == '' then
   value = redis.call('PTTL', key) == -2 and '' or '?'
 end
 if ARGV[2] ~= '' and value == ARGV[1] then
