@@ -54,7 +54,8 @@ func (p *probe) appendTo(b []byte) []byte {
 	return appendBulkString(append(b, "*2\r\n$4\r\npttl\r\n"...), p.key)
 }
 
-// read reads the reply into p.ttl.
+// read reads the reply into p.ttl. It keeps an earlier negative reply, because
+// the grants of that request must not count even if the key has come back.
 func (p *probe) read(r *respReader) error {
 	if p == nil {
 		return nil
@@ -68,6 +69,8 @@ func (p *probe) read(r *respReader) error {
 	case v.kind != valueNumber:
 		return fmt.Errorf("unexpected PTTL reply: %v", v)
 	}
-	p.ttl = v.n
+	if p.ttl >= 0 {
+		p.ttl = v.n
+	}
 	return nil
 }
