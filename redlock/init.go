@@ -68,10 +68,16 @@ func Init(ctx context.Context, nodes []Node, cfg Config) error {
 	if err := initEach(ctx, nodes, func(i int) error { return barred[i] }); err != nil {
 		return err
 	}
-	return initEach(ctx, nodes, func(i int) error {
-		_, err := swapMarker(ctx, conns[i], key, "", next[i])
+	err = initEach(ctx, nodes, func(i int) (err error) {
+		found[i], err = swapMarker(ctx, conns[i], key, "", next[i])
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	// A client with an incompatible node list may have written a marker first.
+	_, barred = rules.PlanInit(peers, found)
+	return initEach(ctx, nodes, func(i int) error { return barred[i] })
 }
 
 // initEach runs one step of Init on all nodes concurrently, and returns an error
