@@ -1,0 +1,337 @@
+package strict
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A gatedNode lets a test decide which operations share a batch.
+type gatedNode struct {
+	node.Node
+	gate    *sync.RWMutex // while it is locked, no batch is assembled
+	distant bool          // the Locker may overlap batches
+}
+
+func (gatedNode) CanMark() bool { return true }
+
+func (n gatedNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
+	conn, err := n.Node.Connect(ctx, limit)
+	if err != nil {
+		return nil, err
+	}
+	return gatedConn{conn.(node.MarkerConn), n}, nil
+}
+
+type gatedConn struct {
+	node.MarkerConn
+	node gatedNode
+}
+
+func (c gatedConn) Gather() {
+	c.node.gate.RLock()
+	defer c.node.gate.RUnlock()
+}
+
+func (c gatedConn) Peer() node.Peer {
+	p := c.MarkerConn.Peer()
+	if !c.node.distant { // a busy machine can make any node look distant
+		p.RoundTrip = 1
+	}
+	return p
+}
+
+// closeGate locks gate while a batch is outstanding on the node behind p. At any
+// other time, the Locker might already be past Gather.
+func closeGate(c *client, p *tap, gate *sync.RWMutex) {
+	var closed atomic.Bool
+	p.intercept(func(r request) verdict {
+		if r.name() == "pttl" && r.mentions("gate") {
+			gate.Lock()
+			closed.Store(true)
+		}
+		return forward
+	})
+	c.Inspect(c.t.Context(), "gate")
+	eventually(c.t, "the gate to close", closed.Load)
+}
+
+// A batchShape describes how the calls of a batchRun reach the victim.
+type batchShape struct {
+	name     string
+	uncached bool   // scripts are resent after NOSCRIPT
+	overlap  bool   // each call has its own batch, and all are outstanding at once
+	fenced   int    // how many of the three acquires are fenced; a batch has all or none
+	commands string // what the victim receives if there is no fault
+}
+
+// A batchFault acts on the victim just before a command is due to run.
+type batchFault struct {
+	name       string
+	reconnects bool // the client can reconnect afterward
+	inject     func(*batchRun) verdict
+}
+
+// A batchRun makes four calls that need the grants of both of two nodes.
+type batchRun struct {
+	t               *testing.T
+	victim, witness *server
+}
+
+// The fault hits each command of each shape in turn. A call may succeed only if a
+// PTTL followed its command, and was answered, before the fault.
+func TestFaultInBatchRevokesGrants(t *testing.T) {
+	parallel(t)
+	shapes := []batchShape{
+		{name: "one batch", commands: "set set set evalsha pttl"},
+		{name: "fenced", fenced: 3, commands: "evalsha evalsha pttl"},
+		{name: "resent", uncached: true, commands: "set set set evalsha pttl eval pttl"},
+		{name: "fenced and resent", fenced: 3, uncached: true, commands: "evalsha evalsha pttl eval eval pttl"},
+		{name: "overlapping", overlap: true, fenced: 1, commands: "set pttl set pttl evalsha pttl evalsha pttl"},
+		{name: "overlapping and resent", overlap: true, fenced: 1, uncached: true, commands: "set pttl set pttl evalsha pttl evalsha pttl eval pttl eval pttl"},
+	}
+	flush := func(r *batchRun) { r.victim.do("flushall") }
+	faults := []batchFault{
+		{"flush", true, func(r *batchRun) verdict { flush(r); return forward }},
+		{"flush and new marker", true, func(r *batchRun) verdict {
+			flush(r)
+			if err := redlock.Init(r.t.Context(), nodesOf(r.victim, r.witness), long); err != nil {
+				r.t.Error(err)
+			}
+			return forward
+		}},
+		{"flush and lost reply", true, func(r *batchRun) verdict { flush(r); return dropReply }},
+		{"lost request", false, func(*batchRun) verdict { return dropRequest }},
+		{"lost reply", false, func(*batchRun) verdict { return dropReply }},
+	}
+	for _, shape := range shapes {
+		for i, fault := range faults {
+			t.Run(shape.name+"/"+fault.name, func(t *testing.T) {
+				if shape.overlap && i > 0 {
+					slow(t)
+				}
+				t.Parallel()
+				servers := startServers(t, 2)
+				for at := range len(strings.Fields(shape.commands)) + 1 { // the last run has no fault
+					t.Run(fmt.Sprint(at), func(t *testing.T) {
+						(&batchRun{t, servers[0], servers[1]}).run(shape, fault, at)
+					})
+				}
+			})
+		}
+	}
+}
+
+func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
+	t, ctx := r.t, r.t.Context()
+	r.victim.do("flushall")
+	r.witness.do("flushall")
+	initServers(t, long, r.victim, r.witness)
+	toVictim, toWitness := newTap(t, r.victim.Addr()), newTap(t, r.witness.Addr())
+	addr := toVictim.addr
+	if shape.overlap {
+		link, err := redisproc.NewProxy(addr)
+		check(t, err)
+		t.Cleanup(link.Close)
+		link.Away(2 * time.Millisecond)
+		addr = link.Addr()
+	}
+	var gate sync.RWMutex
+	cfg := long
+	cfg.Fenced = true
+	c := newClient(t, []redlock.Node{gatedNode{nodeAt(addr), &gate, shape.overlap}, nodeAt(toWitness.addr)}, cfg)
+	held := c.acquire("extended")
+	check(t, held.Extend(ctx, time.Hour))
+	if shape.uncached {
+		r.victim.do("script", "flush")
+	}
+	if !shape.overlap {
+		closeGate(c, toVictim, &gate)
+	}
+	toVictim.clear()
+	toWitness.clear()
+
+	var (
+		mu      sync.Mutex // guards before and faulted
+		before  []request  // commands that were answered before the fault
+		faulted bool
+	)
+	submitted, submit := context.WithCancel(ctx)
+	defer submit()
+	toVictim.intercept(func(next request) verdict {
+		<-submitted.Done()
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case faulted:
+		case len(before) < at:
+			before = append(before, next)
+		case at < len(strings.Fields(shape.commands)):
+			faulted = true
+			toVictim.refuses.Store(!fault.reconnects)
+			return fault.inject(r)
+		}
+		return forward
+	})
+
+	keys := []string{"a", "b", "c", "extended"}
+	errs := make([]error, len(keys))
+	var calls sync.WaitGroup
+	for i, key := range keys {
+		calls.Go(func() {
+			switch {
+			case key == "extended":
+				errs[i] = held.Extend(ctx, time.Hour)
+			case i >= 3-shape.fenced:
+				_, errs[i] = c.TryAcquire(ctx, key)
+			default:
+				_, errs[i] = c.WithoutFencing().TryAcquire(ctx, key)
+			}
+		})
+		if shape.overlap {
+			toVictim.waitFor(t, key)
+		} else {
+			toWitness.waitFor(t, key) // a call is queued for the nodes in order
+		}
+	}
+	if !shape.overlap {
+		gate.Unlock()
+	}
+	submit()
+	calls.Wait()
+
+	mu.Lock()
+	defer mu.Unlock()
+	noFault := at == len(strings.Fields(shape.commands))
+	if !faulted && !noFault {
+		t.Fatalf("no fault occurred: the victim got only %q", names(before))
+	}
+	for i, key := range keys {
+		switch {
+		case noFault && errs[i] != nil:
+			t.Errorf("%s: %v", key, errs[i])
+		case errs[i] == nil && !isConfirmed(before, key, shape.uncached):
+			t.Errorf("%s: the grant counted, although the victim answered only %q before the fault", key, names(before))
+		}
+	}
+	if got := names(toVictim.requests()); noFault && got != shape.commands {
+		t.Errorf("the victim got %q, want %q", got, shape.commands)
+	}
+}
+
+// isConfirmed reports whether requests has a command that can grant key, followed
+// by a PTTL of the marker.
+func isConfirmed(requests []request, key string, uncached bool) bool {
+	i := slices.IndexFunc(requests, func(r request) bool { return r.mentions(key) && !(uncached && r.name() == "evalsha") })
+	return i >= 0 && slices.ContainsFunc(requests[i:], func(r request) bool { return r.name() == "pttl" && r.mentions(markerKey) })
+}
+
+func names(requests []request) string {
+	var all []string
+	for _, r := range requests {
+		all = append(all, r.name())
+	}
+	return strings.Join(all, " ")
+}
+
+// The first half of a resent batch runs in a database that is swapped in briefly.
+// Only the first of the two PTTLs can notice.
+func TestMissingMarkerCountsBeforeResend(t *testing.T) {
+	parallel(t)
+	servers := startServers(t, 2)
+	initServers(t, long, servers...)
+	toVictim, toWitness := newTap(t, servers[0].Addr()), newTap(t, servers[1].Addr())
+	var gate sync.RWMutex
+	c := newClient(t, []redlock.Node{gatedNode{Node: nodeAt(toVictim.addr), gate: &gate}, nodeAt(toWitness.addr)}, long)
+	held := c.acquire("extended")
+	closeGate(c, toVictim, &gate)
+	toWitness.clear()
+	var out, back sync.Once
+	toVictim.intercept(func(r request) verdict {
+		swap := func() { servers[0].do("swapdb", 0, 1) }
+		if out.Do(swap); r.name() == "eval" {
+			back.Do(swap)
+		}
+		return forward
+	})
+
+	var err error
+	var calls sync.WaitGroup
+	calls.Go(func() { _, err = c.TryAcquire(t.Context(), lockKey) })
+	toWitness.waitFor(t, lockKey)
+	calls.Go(func() { held.Extend(t.Context(), time.Hour) })
+	toWitness.waitFor(t, "extended")
+	gate.Unlock()
+	calls.Wait()
+	if !servers[0].has(markerKey) || servers[0].calls("swapdb") != 2 {
+		t.Fatal("the database was not swapped out and back")
+	}
+	if err == nil {
+		t.Error("the grant counted, although the PTTL after it found no marker")
+	}
+}
+
+func TestPTTLErrorRevokesGrants(t *testing.T) {
+	parallel(t)
+	s := startServer(t, redisproc.Options{})
+	initServers(t, long, s)
+	c := newClient(t, nodesOf(s), long)
+	c.waitConnected(s)
+	s.do("acl", "setuser", "default", "-pttl")
+	_, err := c.TryAcquire(t.Context(), lockKey)
+	if !errors.Is(err, redlock.ErrNoQuorum) {
+		t.Errorf("got %v, want ErrNoQuorum", err)
+	}
+	if s.calls("set") < 2 { // Init wrote once
+		t.Error("the server did not run the acquire")
+	}
+}
+
+// With Strict, NOREPLICAS may mean that another server has become the master.
+func TestNoReplicasEndsConnectionOnlyWithStrict(t *testing.T) {
+	parallel(t)
+	for _, strict := range []bool{true, false} {
+		for _, call := range []string{"acquire", "fenced acquire", "extend", "release"} {
+			t.Run(fmt.Sprintf("%s/strict=%v", call, strict), func(t *testing.T) {
+				t.Parallel()
+				s, ctx, cfg := startServer(t, redisproc.Options{}), t.Context(), long
+				cfg.TTL, cfg.Fenced = cfg.MaxTTL/2, call == "fenced acquire" // an extension must write
+				if initServers(t, cfg, s); !strict {
+					cfg = withoutStrict(cfg)
+				}
+				p := newTap(t, s.Addr())
+				c := newClient(t, []redlock.Node{nodeAt(p.addr)}, cfg)
+				lease := c.acquire("held")
+				s.do("config", "set", "min-replicas-to-write", 1)
+				var err error
+				switch call {
+				case "extend":
+					err = lease.Extend(ctx, cfg.MaxTTL)
+				case "release":
+					err = lease.Release(ctx)
+				default:
+					_, err = c.TryAcquire(ctx, lockKey)
+				}
+				wantError(t, err, "NOREPLICAS")
+
+				s.do("config", "set", "min-replicas-to-write", 0)
+				c.acquire("later")
+				requests := p.requests()
+				if reconnected := requests[len(requests)-1].conn != requests[0].conn; reconnected != strict {
+					t.Errorf("reconnected: got %v, want %v", reconnected, strict)
+				}
+				c.wantUndisturbed()
+			})
+		}
+	}
+}

@@ -1,0 +1,288 @@
+package strict
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+func wantEmpty(t *testing.T, servers ...*server) {
+	t.Helper()
+	for i, s := range servers {
+		if keys := s.do("keys", "*"); keys != "[]" {
+			t.Errorf("server %d has the keys %s, want none", i, keys)
+		}
+	}
+}
+
+// isMarkerWrite reports whether r runs the marker script with a new value.
+func isMarkerWrite(r request) bool {
+	return r.name() == "eval" && r.mentions(markerKey) && r.words[len(r.words)-2] != ""
+}
+
+func TestInitLetsNewNodesVoteAtOnce(t *testing.T) {
+	parallel(t)
+	servers := startServers(t, 3)
+	check(t, redlock.Init(t.Context(), nodesOf(servers...), redlock.Config{MaxTTL: time.Hour})) // Strict is implied
+	c := newClient(t, nodesOf(servers...), long)
+	lease, err := c.TryAcquire(t.Context(), lockKey)
+	check(t, err)
+	if left := lease.Remaining(); left < 50*time.Minute {
+		t.Errorf("the lease has %v left, want nearly an hour", left)
+	}
+	c.waitConnected(servers...)
+	c.wantUndisturbed()
+}
+
+// One node that may have had locks makes Init quarantine all that get a marker.
+func TestInitQuarantinesUnlessAllNodesAreNew(t *testing.T) {
+	parallel(t)
+	for _, tc := range []struct {
+		name   string
+		cfg    redlock.Config
+		skewed bool
+		use    func(*testing.T, *server)
+	}{
+		{"marker", long, false, func(t *testing.T, s *server) { initServers(t, long, s, startServer(t, redisproc.Options{})) }},
+		{"uptime", withTTL(smallerTTL), false, func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
+		{"negative uptime", long, true, func(_ *testing.T, s *server) { s.stepClock(-time.Hour) }},
+		{"replication ID", long, false, func(t *testing.T, s *server) {
+			s.follow(startServer(t, redisproc.Options{}))
+			s.promote()
+		}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			used := startServer(t, redisproc.Options{SkewedClock: tc.skewed})
+			tc.use(t, used)
+			if tc.skewed { // the server caches the time
+				eventually(t, "a negative uptime", func() bool { return used.info("server", "uptime_in_seconds")[0] == '-' })
+			}
+			servers := append(startServers(t, 2), used)
+			initServers(t, tc.cfg, servers...)
+			for i, s := range servers[:2] {
+				if wait := s.marker().wait; wait <= tc.cfg.MaxTTL {
+					t.Errorf("server %d: the marker waits for %v, want more than MaxTTL", i, wait)
+				}
+			}
+			if tc.cfg.MaxTTL == long.MaxTTL {
+				newClient(t, nodesOf(servers...), long).waitQuarantine(servers[0], node.CauseRestart)
+			}
+		})
+	}
+}
+
+func TestInitNeedsEveryNode(t *testing.T) {
+	parallel(t)
+	for _, fault := range []string{"unreachable", "no reply", "error reply"} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			servers := startServers(t, 3)
+			p := newTap(t, servers[2].Addr())
+			switch fault {
+			case "unreachable":
+				p.refuses.Store(true)
+			case "no reply":
+				p.intercept(func(r request) verdict {
+					if r.mentions(markerKey) {
+						return dropReply
+					}
+					return forward
+				})
+			case "error reply":
+				servers[2].do("acl", "setuser", "default", "-eval")
+			}
+			err := redlock.Init(t.Context(), append(nodesOf(servers[:2]...), nodeAt(p.addr)), long)
+			wantError(t, err, "redlock: init: "+p.addr)
+			wantEmpty(t, servers...)
+		})
+	}
+}
+
+func TestInitWritesNothingIfNodeIsRefused(t *testing.T) {
+	parallel(t)
+	for _, tc := range []struct {
+		name, message string
+		spoil         func(t *testing.T, s, other *server) (addr string)
+	}{
+		{"replica", "it is a replica", func(t *testing.T, s, _ *server) string {
+			s.follow(startServer(t, redisproc.Options{}))
+			return s.Addr()
+		}},
+		{"eviction", "set maxmemory-policy to noeviction", func(_ *testing.T, s, _ *server) string {
+			enableEviction(&world{victim: s})
+			return s.Addr()
+		}},
+		{"same server", "it is the same server as", func(t *testing.T, _, other *server) string { return newTap(t, other.Addr()).addr }},
+		{"no INFO", "permit INFO", func(_ *testing.T, s, _ *server) string {
+			s.do("acl", "setuser", "default", "-info")
+			return s.Addr()
+		}},
+		{"node count", "set of 1 nodes, and this client lists 3", func(t *testing.T, s, _ *server) string {
+			initServers(t, long, s)
+			return s.Addr()
+		}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			servers := startServers(t, 3)
+			addr := tc.spoil(t, servers[2], servers[0])
+			wantError(t, redlock.Init(t.Context(), append(nodesOf(servers[:2]...), nodeAt(addr)), long), "not a voter", tc.message)
+			wantEmpty(t, servers[:2]...)
+		})
+	}
+}
+
+func TestInitKeepsExistingMarkers(t *testing.T) {
+	parallel(t)
+	servers := startServers(t, 3)
+	initServers(t, long, servers...)
+	valid, stale := servers[0].marker(), servers[1].marker()
+	servers[1].restart(redisproc.Keep)
+	servers[2].do("flushall")
+	initServers(t, withTTL(2*time.Hour), servers...)
+	if servers[0].marker() != valid || servers[1].marker() != stale {
+		t.Errorf("got markers %v and %v, want %v and %v", servers[0].marker(), servers[1].marker(), valid, stale)
+	}
+	if wait := servers[2].marker().wait; wait <= 2*time.Hour {
+		t.Errorf("the new marker waits for %v, want more than MaxTTL", wait)
+	}
+}
+
+// A client writes a marker after Init has found none.
+func TestInitKeepsMarkerWrittenMeanwhile(t *testing.T) {
+	parallel(t)
+	for name, others := range map[string]int{"same list": 0, "incompatible list": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			servers := startServers(t, 1+others)
+			p := newTap(t, servers[0].Addr())
+			written, proceed := context.WithCancel(t.Context())
+			defer proceed()
+			p.intercept(func(r request) verdict {
+				if isMarkerWrite(r) {
+					<-written.Done()
+				}
+				return forward
+			})
+			result := make(chan error, 1)
+			go func() { result <- redlock.Init(t.Context(), []redlock.Node{nodeAt(p.addr)}, long) }()
+			eventually(t, "Init to write", func() bool {
+				requests := p.requests()
+				return len(requests) > 0 && isMarkerWrite(requests[len(requests)-1])
+			})
+			newClient(t, nodesOf(servers...), long).waitConnected(servers[0])
+			want := servers[0].marker()
+			proceed()
+			if err := <-result; others == 0 {
+				check(t, err)
+			} else {
+				wantError(t, err, "set of 3 nodes, and this client lists 1")
+			}
+			if got := servers[0].marker(); got != want {
+				t.Errorf("got marker %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestConcurrentInitsWriteOnce(t *testing.T) {
+	parallel(t)
+	const callers = 6
+	servers := startServers(t, 3)
+	var nodes []redlock.Node
+	for _, s := range servers {
+		nodes = append(nodes, nodeAt(newRacingTap(t, s, callers).addr))
+	}
+	var inits sync.WaitGroup
+	for range callers {
+		inits.Go(func() {
+			if err := redlock.Init(t.Context(), nodes, long); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	inits.Wait()
+	for i, s := range servers {
+		if writes, wait := s.calls("set"), s.marker().wait; writes != 1 || wait != 0 {
+			t.Errorf("server %d: got %d writes and a wait of %v, want 1 and 0", i, writes, wait)
+		}
+	}
+}
+
+func TestInitCanBeRepeatedAfterFailedWrite(t *testing.T) {
+	parallel(t)
+	servers := startServers(t, 3)
+	servers[2].do("config", "set", "min-replicas-to-write", 1)
+	wantError(t, redlock.Init(t.Context(), nodesOf(servers...), long), servers[2].Addr(), "NOREPLICAS", "restore the node's replicas")
+	first := servers[0].marker()
+	servers[2].do("config", "set", "min-replicas-to-write", 0)
+	initServers(t, long, servers...)
+	if got, wait := servers[0].marker(), servers[2].marker().wait; got != first || wait == 0 {
+		t.Errorf("got marker %v and a wait of %v on the last node, want %v and a quarantine", got, wait, first)
+	}
+}
+
+func TestInitStopsWhenCanceled(t *testing.T) {
+	parallel(t)
+	for name, blocks := range map[string]func(request) bool{
+		"before":    nil,
+		"handshake": func(r request) bool { return r.name() == "info" },
+		"read":      func(r request) bool { return r.mentions(markerKey) },
+		"write":     isMarkerWrite,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			servers := startServers(t, 2)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			p := newTap(t, servers[1].Addr())
+			p.intercept(func(r request) verdict {
+				if blocks == nil || !blocks(r) {
+					return forward
+				}
+				cancel()
+				<-t.Context().Done()
+				return dropRequest
+			})
+			if blocks == nil {
+				cancel()
+			}
+			err := redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), nodeAt(p.addr)}, long)
+			if !errors.Is(err, context.Canceled) {
+				t.Errorf("got %v, want context.Canceled", err)
+			}
+			if name != "write" {
+				wantEmpty(t, servers...)
+			}
+			eventually(t, "Init's connection to close", func() bool { return servers[0].info("clients", "connected_clients") == "1" })
+		})
+	}
+}
+
+func TestInitRejectsInvalidArguments(t *testing.T) {
+	parallel(t)
+	s := startServer(t, redisproc.Options{})
+	for name, tc := range map[string]struct {
+		nodes []redlock.Node
+		cfg   redlock.Config
+	}{
+		"no nodes":          {},
+		"nil node":          {nodes: append(nodesOf(s), nil)},
+		"duplicate node":    {nodes: nodesOf(s, s)},
+		"custom node":       {nodes: []redlock.Node{basicNode{nodeAt(s.Addr())}}},
+		"TTL above MaxTTL":  {nodesOf(s), redlock.Config{TTL: time.Hour}},
+		"AllowUnidentified": {nodesOf(s), redlock.Config{AllowUnidentified: true}},
+	} {
+		if err := redlock.Init(t.Context(), tc.nodes, tc.cfg); !errors.Is(err, redlock.ErrInvalid) {
+			t.Errorf("%s: got %v, want ErrInvalid", name, err)
+		}
+	}
+	wantEmpty(t, s)
+}

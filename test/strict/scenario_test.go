@@ -1,0 +1,272 @@
+package strict
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+const lockKey = "stock:42"
+
+// A scenario lets client A acquire a lock on a bare majority, injects a fault, and
+// lets client B try the same lock. Server 0 is the victim of the fault.
+type scenario struct {
+	name         string
+	spares       int   // servers that neither client lists
+	listA, listB []int // each client's servers; if nil, 0, 1 and 2
+	skewed       bool  // the victim's clock can be stepped
+
+	ttlA, ttlB time.Duration // each client's TTL and MaxTTL; if zero, shortTTL
+	laxA       bool          // A does not set Strict even if B does
+	reconnects bool          // A can open new connections after it has the lock
+
+	setup    func(*world) // runs after Init, before the clients start
+	prepare  func(*world) // runs just before A acquires
+	fault    func(*world)
+	keepsKey bool // the fault does not delete the lock from the victim
+
+	refusal string // with Strict, B refuses the victim with this message
+	shutOut bool   // with Strict, B refuses so many nodes that it never gets the lock
+}
+
+// A variant selects the clients of a scenario.
+type variant struct {
+	strict  bool
+	fenced  bool
+	running bool // B is connected before the fault, instead of starting after it
+}
+
+func (v variant) String() string {
+	name := map[bool]string{true: "strict", false: "default"}[v.strict]
+	if v.fenced {
+		name += ",fenced"
+	}
+	return name + map[bool]string{true: ",running", false: ",new"}[v.running]
+}
+
+// A world holds the servers and clients of one run of a scenario.
+type world struct {
+	variant
+	t       *testing.T
+	servers []*server
+	victim  *server   // the server behind primary
+	primary *endpoint // how B reaches server 0
+	a, b    *client   // b is nil until it has started
+}
+
+// An outcome is what B observed.
+type outcome struct {
+	holders int
+	causes  []node.QuarantineCause // from the victim's votes
+	refused error                  // the victim's vote, if it was refused
+}
+
+// run runs s and checks the number of holders. If causes are given, B must report
+// one of them in the victim's vote and its trace. Otherwise it must report none.
+//
+// A run shows nothing if the machine is so slow that A's lease ends before B has
+// tried. It is then repeated with new servers.
+func (s scenario) run(t *testing.T, v variant, holders int, causes ...node.QuarantineCause) {
+	const tries = 6
+	for try := 1; ; try++ {
+		w := s.start(t, v)
+		got, inTime := s.play(w)
+		switch {
+		case inTime && got.holders > holders:
+			t.Fatalf("got %d holders, want %d", got.holders, holders)
+		case inTime && got.holders == holders && (len(got.causes) > 0 || len(causes) == 0):
+			s.checkReports(w, got, causes)
+			return
+		case try == tries:
+			t.Fatalf("got %+v (in time: %v), want %d holders and a cause in %v", got, inTime, holders, causes)
+		}
+		t.Logf("repeating an inconclusive run: %+v (in time: %v)", got, inTime)
+		w.a.abort()
+		w.b.abort()
+		for _, server := range w.servers {
+			server.Close()
+		}
+	}
+}
+
+func (s scenario) checkReports(w *world, got outcome, causes []node.QuarantineCause) {
+	for _, cause := range got.causes {
+		if !slices.Contains(causes, cause) {
+			w.t.Fatalf("the victim's vote has cause %s, want one of %v", cause, causes)
+		}
+		w.b.waitQuarantine(w.servers[0], cause)
+	}
+	if w.strict && s.refusal != "" {
+		wantError(w.t, got.refused, s.refusal)
+	}
+}
+
+func orThree(list []int) []int {
+	if list == nil {
+		return []int{0, 1, 2}
+	}
+	return list
+}
+
+func (w *world) config(ttl time.Duration) redlock.Config {
+	cfg := withTTL(cmp.Or(ttl, shortTTL))
+	cfg.Strict, cfg.Fenced = w.strict, w.fenced
+	return cfg
+}
+
+// start starts the servers and waits until a new client would count their votes.
+func (s scenario) start(t *testing.T, v variant) *world {
+	w := &world{variant: v, t: t}
+	for i := range slices.Max(slices.Concat(orThree(s.listA), orThree(s.listB))) + 1 + s.spares {
+		w.servers = append(w.servers, startServer(t, redisproc.Options{SkewedClock: s.skewed && i == 0}))
+	}
+	w.victim, w.primary = w.servers[0], newEndpoint(w.servers[0])
+	if v.strict {
+		provision(t, w.config(s.ttlA), w.servers[:len(orThree(s.listA))]...)
+	}
+	// A new client takes any new marker on a young server for a restart.
+	if !v.strict || !v.running {
+		age := shortQuarantine
+		if v.fenced || s.ttlA > shortTTL {
+			age = fencedQuarantine
+		}
+		for _, server := range w.servers {
+			server.waitUptime(age)
+		}
+	}
+	if s.setup != nil {
+		s.setup(w)
+	}
+	return w
+}
+
+func (s scenario) startB(w *world) {
+	var nodes []redlock.Node
+	for _, i := range orThree(s.listB) {
+		if i == 0 {
+			nodes = append(nodes, w.primary.node())
+		} else {
+			nodes = append(nodes, nodeAt(w.servers[i].Addr()))
+		}
+	}
+	w.b = newClient(w.t, nodes, w.config(s.ttlB))
+}
+
+// startA starts A, which reaches only a majority of its nodes, and returns their
+// endpoints.
+func (s scenario) startA(w *world) (endpoints []*endpoint) {
+	var nodes []redlock.Node
+	for n, i := range orThree(s.listA) {
+		e := newEndpoint(w.servers[i])
+		if n > len(orThree(s.listA))/2 {
+			e.target.Store(nil)
+		}
+		endpoints, nodes = append(endpoints, e), append(nodes, e.node())
+	}
+	cfg := w.config(s.ttlA)
+	if w.strict && s.laxA {
+		cfg = withoutStrict(cfg)
+	}
+	w.a = newClient(w.t, nodes, cfg)
+	return endpoints
+}
+
+// play runs the scenario until B has the lock. inTime reports whether B tried
+// soon enough for the outcome to be meaningful.
+func (s scenario) play(w *world) (got outcome, inTime bool) {
+	t, shutOut := w.t, w.strict && s.shutOut
+	endpoints := s.startA(w)
+	w.a.cycle("warm-up A")
+	if w.running {
+		s.startB(w)
+		if !shutOut {
+			w.b.cycle("warm-up B")
+		}
+		if !w.strict || s.refusal == "" && s.listB == nil {
+			w.b.waitVoters(len(orThree(s.listB)))
+		}
+	}
+	if s.prepare != nil {
+		s.prepare(w)
+	}
+	first := w.a.acquire(lockKey)
+	for _, e := range endpoints {
+		if !s.reconnects { // leave the detection to B
+			e.target.Store(nil)
+		}
+	}
+	if s.fault != nil {
+		s.fault(w)
+	}
+	if has := w.victim.has(lockKey); has != s.keepsKey && first.Remaining() > 0 {
+		t.Fatalf("after the fault, the victim has the lock: got %v, want %v", has, s.keepsKey)
+	}
+	faulted := time.Now()
+	if !w.running {
+		s.startB(w)
+	}
+
+	var second *redlock.Lease
+	eventually(t, "B to get the lock", func() bool {
+		var err error
+		second, err = w.b.TryAcquire(t.Context(), lockKey)
+		held := first.Remaining() > 0
+		if second != nil && held {
+			got.holders = 2
+		}
+		// A longer delay could also hide a clock step of two seconds.
+		inTime = inTime || held && time.Since(faulted) < 900*time.Millisecond
+		got.addVotes(votesOf(err), w.primary.name, shutOut)
+		return second != nil || shutOut && !held && !w.servers[1].has(lockKey)
+	})
+	got.holders = max(got.holders, 1)
+	switch {
+	case shutOut && second != nil:
+		t.Fatal("B got the lock although its node list is incompatible")
+	case w.fenced && second.Fence() <= first.Fence():
+		t.Errorf("B's fencing token %d does not exceed A's %d", second.Fence(), first.Fence())
+	}
+	return got, inTime
+}
+
+// addVotes records the victim's vote and, if anyNode is set, refusals of any node.
+func (o *outcome) addVotes(votes []redlock.Vote, victim string, anyNode bool) {
+	for _, v := range votes {
+		if isRefusal(v.Err) && (anyNode || v.Node == victim) {
+			o.refused = v.Err
+		}
+		if q, ok := errors.AsType[*redlock.QuarantineError](v.Err); ok && v.Node == victim && !slices.Contains(o.causes, q.Cause) {
+			o.causes = append(o.causes, q.Cause)
+		}
+	}
+}
+
+// command returns a fault that runs a command on the victim.
+func command(args ...any) func(*world) { return func(w *world) { w.victim.do(args...) } }
+
+// stepClock returns a fault that steps the victim's clock.
+func stepClock(by time.Duration) func(*world) { return func(w *world) { w.victim.stepClock(by) } }
+
+func restartEmpty(w *world) { w.victim.restart(redisproc.Wipe) }
+
+func enableEviction(w *world) {
+	w.victim.do("config", "set", "maxmemory-policy", "volatile-ttl")
+	w.victim.do("config", "set", "maxmemory", "4mb")
+}
+
+// evictLock fills the victim's memory until it evicts the lock. The marker has the
+// longest TTL, so it stays.
+func evictLock(w *world) {
+	filler := strings.Repeat("x", 200<<10)
+	for i := 0; i < 200 && (w.victim.has(lockKey) || w.victim.info("stats", "evicted_keys") == "0"); i++ {
+		w.victim.do("set", i, filler, "ex", 3600)
+	}
+	w.victim.do("config", "set", "maxmemory", "64mb")
+}

@@ -1,0 +1,252 @@
+package strict
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+func TestMain(m *testing.M) {
+	flag.Set("test.parallel", "40") // the command line takes precedence
+	os.Exit(m.Run())
+}
+
+// patience limits waits for something that must happen.
+const patience = time.Minute
+
+// eventually polls until done returns true.
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline, pause := time.Now().Add(patience), time.Millisecond; !done(); pause = min(2*pause, 50*time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+		time.Sleep(pause)
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// serverVersion returns the major, minor and patch version of the server program.
+var serverVersion = sync.OnceValues(func() ([]int, error) {
+	program, err := redisproc.Find()
+	if err != nil {
+		return nil, err
+	}
+	out, err := exec.Command(program, "--version").Output()
+	if err != nil {
+		return nil, err
+	}
+	_, text, _ := strings.Cut(string(out), " v=")
+	v := make([]int, 3)
+	_, err = fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2])
+	return v, err
+})
+
+// serverBefore reports whether the server program is older than the given version.
+func serverBefore(t *testing.T, version ...int) bool {
+	t.Helper()
+	redisproc.Require(t)
+	v, err := serverVersion()
+	check(t, err)
+	return slices.Compare(v, version) < 0
+}
+
+// parallel marks t as parallel, or skips it if no server supports Strict.
+func parallel(t *testing.T) {
+	t.Helper()
+	if serverBefore(t, 6, 2, 7) {
+		t.Skip("Config.Strict needs Redis 6.2.7 or later")
+	}
+	t.Parallel()
+}
+
+func slow(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("slow")
+	}
+}
+
+// A server is a server process with a connection for the test's own commands.
+type server struct {
+	*redisproc.Server
+	t     *testing.T
+	admin *redis.Client
+}
+
+func startServer(t *testing.T, o redisproc.Options) *server {
+	t.Helper()
+	if o.SkewedClock {
+		redisproc.RequireClock(t)
+	}
+	o.Args = append([]string{"--repl-diskless-sync-delay", "0"}, o.Args...)
+	process, err := redisproc.Start(t.Context(), o)
+	check(t, err)
+	admin := redis.NewClient(&redis.Options{Addr: process.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: patience})
+	t.Cleanup(func() {
+		admin.Close()
+		process.Close()
+	})
+	return &server{process, t, admin}
+}
+
+func startServers(t *testing.T, n int, args ...string) []*server {
+	t.Helper()
+	servers := make([]*server, n)
+	for i := range servers {
+		servers[i] = startServer(t, redisproc.Options{Args: args})
+	}
+	return servers
+}
+
+// do runs a command and returns its reply as text, which is empty for nil. It may
+// be called from any goroutine.
+func (s *server) do(args ...any) string {
+	s.t.Helper()
+	reply, err := s.admin.Do(context.Background(), args...).Result()
+	if err != nil {
+		if !errors.Is(err, redis.Nil) {
+			s.t.Errorf("%v: %v", args[0], err)
+		}
+		return ""
+	}
+	return fmt.Sprint(reply)
+}
+
+func (s *server) has(key string) bool { return s.do("exists", key) == "1" }
+
+// info returns a field of INFO, or "" if there is none.
+func (s *server) info(section, field string) string {
+	_, rest, _ := strings.Cut(s.do("info", section), "\n"+field+":")
+	value, _, _ := strings.Cut(rest, "\r")
+	return value
+}
+
+// calls returns how often the server has run a command, including from scripts.
+func (s *server) calls(command string) (n int) {
+	fmt.Sscanf(s.info("commandstats", "cmdstat_"+command), "calls=%d", &n)
+	return n
+}
+
+func (s *server) waitUptime(d time.Duration) {
+	s.t.Helper()
+	for {
+		seconds, err := strconv.Atoi(s.info("server", "uptime_in_seconds"))
+		check(s.t, err)
+		if time.Duration(seconds)*time.Second >= d {
+			return
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
+}
+
+// follow makes s a replica of master and waits until it has master's data.
+func (s *server) follow(master *server) {
+	s.t.Helper()
+	host, port, _ := net.SplitHostPort(master.Addr())
+	s.do("replicaof", host, port)
+	eventually(s.t, "replication", func() bool { return s.info("replication", "master_link_status") == "up" })
+}
+
+func (s *server) promote() { s.do("replicaof", "no", "one") }
+
+func (s *server) restart(data redisproc.Data) {
+	s.t.Helper()
+	check(s.t, s.Restart(s.t.Context(), data))
+}
+
+func (s *server) stepClock(by time.Duration) {
+	s.t.Helper()
+	check(s.t, s.StepClock(by))
+}
+
+const markerKey = "quorumlock:marker"
+
+// A marker is a parsed marker key.
+type marker struct {
+	id        int64
+	run, data string
+	wait      time.Duration
+	nodes     int
+}
+
+// marker returns the server's marker, which must exist.
+func (s *server) marker() (m marker) {
+	s.t.Helper()
+	value := s.do("get", markerKey)
+	if _, err := fmt.Sscanf(value, "1 %d %s %s %d %d", &m.id, &m.run, &m.data, &m.wait, &m.nodes); err != nil {
+		s.t.Fatalf("marker %q: %v", value, err)
+	}
+	m.wait *= time.Millisecond
+	return m
+}
+
+// waitMarkerAge waits until the server's marker is at least d old.
+func (s *server) waitMarkerAge(d time.Duration) {
+	s.t.Helper()
+	id := s.marker().id
+	eventually(s.t, "the marker to age", func() bool {
+		ttl, err := strconv.ParseInt(s.do("pttl", markerKey), 10, 64)
+		check(s.t, err)
+		return id-ttl >= d.Milliseconds()
+	})
+}
+
+func nodeAt(addr string) redlock.Node {
+	return redlock.Redis(&redis.Options{Addr: addr, DialTimeout: patience})
+}
+
+func nodesOf(servers ...*server) (nodes []redlock.Node) {
+	for _, s := range servers {
+		nodes = append(nodes, nodeAt(s.Addr()))
+	}
+	return nodes
+}
+
+// An endpoint is a stable name for a server that can be replaced, like the primary
+// endpoint of a managed service.
+type endpoint struct {
+	name   string
+	target atomic.Pointer[server] // if nil, new connections fail
+}
+
+var errUnreachable = errors.New("endpoint is unreachable")
+
+func newEndpoint(s *server) *endpoint {
+	e := &endpoint{name: s.Addr()}
+	e.target.Store(s)
+	return e
+}
+
+func (e *endpoint) node() redlock.Node {
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		s := e.target.Load()
+		if s == nil {
+			return nil, errUnreachable
+		}
+		return new(net.Dialer).DialContext(ctx, network, s.Addr())
+	}
+	return redlock.Redis(&redis.Options{Addr: e.name, Dialer: dial, DialTimeout: patience})
+}

@@ -1,0 +1,179 @@
+package strict
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// variable matches the arguments that change between runs, or with a script's text.
+var variable = regexp.MustCompile(`(?s)^--.*|^[0-9a-f]{40}$|^\d{16}$|^go-redis\(.*|^\d+\.\d+\.\d+.*|[0-9a-f]{8}-[0-9a-f-]{27}`)
+
+// format returns one line for each request, with "_" for variable arguments.
+func format(requests []request) string {
+	var b strings.Builder
+	for _, r := range requests {
+		for i, word := range r.words {
+			if i > 0 {
+				b.WriteByte(' ')
+			}
+			b.WriteString(cmp.Or(variable.ReplaceAllString(word, "_"), `""`))
+		}
+		b.WriteByte('\n')
+	}
+	return b.String()
+}
+
+// recordSession uses a Locker on s in every way that sends different commands. It
+// returns the commands, with a heading for each step.
+func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) string {
+	ctx, p := t.Context(), newTap(t, s.Addr())
+	var b strings.Builder
+	step := func(name string, err error) {
+		t.Helper()
+		check(t, err)
+		b.WriteString("# " + name + "\n" + format(p.requests()))
+		p.clear()
+	}
+	cfg.Fenced = true
+	c := newClient(t, []redlock.Node{nodeAt(p.addr)}, cfg)
+	eventually(t, "a connection", func() bool { return c.connections(p.addr) > 0 })
+	step("handshake", nil)
+	plain, err := c.WithoutFencing().TryAcquire(ctx, "a")
+	step("acquire", err)
+	fenced, err := c.TryAcquire(ctx, "b")
+	step("fenced acquire", err)
+	step("extend, script not cached", plain.Extend(ctx, time.Hour))
+	step("fenced extend", fenced.Extend(ctx, time.Hour))
+	_, err = c.Inspect(ctx, "a")
+	step("inspect", err)
+	step("release, script not cached", plain.Release(ctx))
+	step("fenced release", fenced.Release(ctx))
+	token, err := c.acquire("c").HandOver()
+	check(t, err)
+	p.clear()
+	_, err = c.TakeOver(ctx, "c", token)
+	step("take over", err)
+	if idle {
+		eventually(t, "a health check", func() bool { return len(p.requests()) > 0 })
+		_, err = c.Inspect(ctx, "a") // its commands follow those of the health check
+		step("idle, then inspect", err)
+	} else {
+		_, err = c.Audit(ctx)
+		step("audit", err)
+	}
+	return b.String()
+}
+
+// In these transcripts, only a Locker with Strict sends the lines that start with
+// a plus sign.
+const (
+	sessionCommands = `# handshake
+hello 2
+client setinfo LIB-NAME _
+client setinfo LIB-VER _
+client id
+info
++eval _ 1 quorumlock:marker "" "" 0
+# acquire
+set a _ nx px 3600000 get
++pttl quorumlock:marker
+# fenced acquire
+eval _ 2 b b:fence:{b} _ 3600000 _ 86400000
++pttl quorumlock:marker
+# extend, script not cached
+evalsha _ 1 a _ 3600000
++pttl quorumlock:marker
+eval _ 1 a _ 3600000
++pttl quorumlock:marker
+# fenced extend
+evalsha _ 2 b b:fence:{b} _ 3600000 86400000
++pttl quorumlock:marker
+# inspect
+get a
+pttl a
+# release, script not cached
+evalsha _ 1 a _
+eval _ 1 a _
+# fenced release
+evalsha _ 1 b _
+# take over
+evalsha _ 2 c c:fence:{c} _ 3600000 _ 86400000
++pttl quorumlock:marker
+eval _ 2 c c:fence:{c} _ 3600000 _ 86400000
++pttl quorumlock:marker
+`
+	auditCommands = `# audit
+hello 2
+client id
+info
++eval _ 1 quorumlock:marker "" "" 0
+info
+config get appendonly
+config get appendfsync
+config get no-appendfsync-on-rewrite
+config get save
++config get min-replicas-max-lag
++config get cluster-node-timeout
+time
+time
+time
+time
+time
+set audit:_ "" xx
+get audit:_
+mget audit:_
+del audit:_
+exists audit:_
+pttl audit:_
+pexpire audit:_ 1
+eval return 0 1 audit:_
+evalsha _ 1 audit:_
+ping
+client id
+client kill id 9223372036854775807
+`
+	idleCommands = `# idle, then inspect
+info replication
++pttl quorumlock:marker
+get a
+pttl a
+`
+)
+
+var strictLine = regexp.MustCompile(`(?m)^\+(.*\n)`)
+
+// Without Strict, a Locker must keep sending the commands that it sent before the
+// option existed. Strict adds one PTTL to each batch that can grant.
+func TestCommandsSent(t *testing.T) {
+	parallel(t)
+	if serverBefore(t, 7, 0, 0) {
+		t.Skip("an acquire takes two commands before Redis 7")
+	}
+	for name, tc := range map[string]struct{ strict, idle bool }{
+		"default": {}, "default, idle": {idle: true}, "strict": {strict: true}, "strict, idle": {true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			want := sessionCommands + auditCommands
+			if tc.idle {
+				slow(t)
+				want = sessionCommands + idleCommands
+			}
+			t.Parallel()
+			s, cfg, extra := startServer(t, redisproc.Options{}), withoutStrict(long), ""
+			if tc.strict {
+				cfg, extra = long, "$1"
+				initServers(t, cfg, s)
+			}
+			want = strictLine.ReplaceAllString(want, extra)
+			if got := recordSession(t, s, cfg, tc.idle); got != want {
+				t.Errorf("got commands\n%s\nwant\n%s", got, want)
+			}
+		})
+	}
+}
