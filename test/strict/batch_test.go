@@ -115,23 +115,25 @@ func TestFaultInBatchRevokesGrants(t *testing.T) {
 		{"lost reply", false, func(*batchRun) verdict { return dropReply }},
 	}
 	for _, shape := range shapes {
-		for i, fault := range faults {
-			t.Run(shape.name+"/"+fault.name, func(t *testing.T) {
-				if shape.overlap && i > 0 {
-					slow(t)
-				}
-				t.Parallel()
-				servers := startServers(t, 2)
-				for at := range len(strings.Fields(shape.commands)) + 1 { // the last run has no fault
-					t.Run(fmt.Sprint(at), func(t *testing.T) {
-						(&batchRun{t, servers[0], servers[1]}).run(shape, fault, at)
-					})
-				}
-			})
-		}
+		t.Run(shape.name, func(t *testing.T) {
+			t.Parallel()
+			servers, n := startServers(t, 2), len(strings.Fields(shape.commands))
+			t.Run("no fault", func(t *testing.T) { (&batchRun{t, servers[0], servers[1]}).run(shape, batchFault{}, n) })
+			for i, fault := range faults {
+				t.Run(fault.name, func(t *testing.T) {
+					if i > 0 {
+						slow(t)
+					}
+					for at := range n {
+						t.Run(fmt.Sprint(at), func(t *testing.T) { (&batchRun{t, servers[0], servers[1]}).run(shape, fault, at) })
+					}
+				})
+			}
+		})
 	}
 }
 
+// run injects the fault before the command with index at.
 func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 	t, ctx := r.t, r.t.Context()
 	r.victim.do("flushall")
@@ -176,7 +178,7 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 		case faulted:
 		case len(before) < at:
 			before = append(before, next)
-		case at < len(strings.Fields(shape.commands)):
+		case fault.inject != nil:
 			faulted = true
 			toVictim.refuses.Store(!fault.reconnects)
 			return fault.inject(r)
@@ -212,7 +214,7 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 
 	mu.Lock()
 	defer mu.Unlock()
-	noFault := at == len(strings.Fields(shape.commands))
+	noFault := fault.inject == nil
 	if !faulted && !noFault {
 		t.Fatalf("no fault occurred: the victim got only %q", names(before))
 	}

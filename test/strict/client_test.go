@@ -225,7 +225,11 @@ func (c *client) waitVoters(n int) {
 	eventually(c.t, "the nodes to vote", func() bool {
 		report, err := c.Audit(c.t.Context())
 		check(c.t, err)
-		return report.Voters == n
+		if report.Voters == n {
+			return true
+		}
+		time.Sleep(200 * time.Millisecond) // audits are expensive
+		return false
 	})
 }
 

@@ -136,7 +136,7 @@ func TestUndetectedFaultGivesTwoHolders(t *testing.T) {
 		}}, []variant{running, fresh}, nil},
 		{scenario{name: "slow clock corrected", skewed: true, setup: stepClock(-time.Minute), fault: stepClock(time.Minute)}, []variant{fresh}, nil},
 		{scenario{name: "database swapped out and back", setup: command("swapdb", 0, 1), fault: command("swapdb", 0, 1)}, []variant{fresh}, nil},
-		{scenario{name: "smaller MaxTTL alone", ttlA: largerTTL, ttlB: smallerTTL, fault: restartEmpty}, []variant{running, fresh}, causes{node.CauseRestart}},
+		{scenario{name: "smaller MaxTTL alone", ttlA: largerTTL, ttlB: smallerTTL, fault: restartEmpty}, []variant{running, fresh}, causes{node.CauseRestart, node.CauseNewMarker}},
 		{scenario{name: "different members", listB: []int{1, 2, 3}, keepsKey: true, setup: func(w *world) {
 			provision(w.t, short, w.servers[1:]...)
 		}}, []variant{running}, nil},

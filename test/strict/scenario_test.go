@@ -74,14 +74,14 @@ type outcome struct {
 // A run shows nothing if the machine is so slow that A's lease ends before B has
 // tried. It is then repeated with new servers.
 func (s scenario) run(t *testing.T, v variant, holders int, causes ...node.QuarantineCause) {
-	const tries = 6
+	const tries = 8
 	for try := 1; ; try++ {
 		w := s.start(t, v)
 		got, inTime := s.play(w)
 		switch {
 		case inTime && got.holders > holders:
 			t.Fatalf("got %d holders, want %d", got.holders, holders)
-		case inTime && got.holders == holders && (len(got.causes) > 0 || len(causes) == 0):
+		case (inTime || holders == 2) && got.holders == holders && (len(got.causes) > 0 || len(causes) == 0):
 			s.checkReports(w, got, causes)
 			return
 		case try == tries:

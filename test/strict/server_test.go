@@ -33,7 +33,7 @@ const patience = time.Minute
 // eventually polls until done returns true.
 func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline, pause := time.Now().Add(patience), time.Millisecond; !done(); pause = min(2*pause, 50*time.Millisecond) {
+	for deadline, pause := time.Now().Add(patience), time.Millisecond; !done(); pause = min(2*pause, 100*time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for %s", what)
 		}
@@ -96,13 +96,19 @@ type server struct {
 	admin *redis.Client
 }
 
+// starting limits how many servers start at once, so that they do not starve the
+// tests that must act before a lease ends.
+var starting = make(chan struct{}, 4)
+
 func startServer(t *testing.T, o redisproc.Options) *server {
 	t.Helper()
 	if o.SkewedClock {
 		redisproc.RequireClock(t)
 	}
 	o.Args = append([]string{"--repl-diskless-sync-delay", "0"}, o.Args...)
+	starting <- struct{}{}
 	process, err := redisproc.Start(t.Context(), o)
+	<-starting
 	check(t, err)
 	admin := redis.NewClient(&redis.Options{Addr: process.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: patience})
 	t.Cleanup(func() {
@@ -112,11 +118,11 @@ func startServer(t *testing.T, o redisproc.Options) *server {
 	return &server{process, t, admin}
 }
 
-func startServers(t *testing.T, n int, args ...string) []*server {
+func startServers(t *testing.T, n int) []*server {
 	t.Helper()
 	servers := make([]*server, n)
 	for i := range servers {
-		servers[i] = startServer(t, redisproc.Options{Args: args})
+		servers[i] = startServer(t, redisproc.Options{})
 	}
 	return servers
 }
@@ -158,7 +164,7 @@ func (s *server) waitUptime(d time.Duration) {
 		if time.Duration(seconds)*time.Second >= d {
 			return
 		}
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(max(200*time.Millisecond, d-time.Duration(seconds+1)*time.Second))
 	}
 }
 
