@@ -3,6 +3,7 @@ package strict
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -51,7 +52,10 @@ func TestInitQuarantinesUnlessAllNodesAreNew(t *testing.T) {
 	}{
 		{"marker", long, false, func(t *testing.T, s *server) { initServers(t, long, s, startServer(t, redisproc.Options{})) }},
 		{"uptime", withTTL(smallerTTL), false, func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
-		{"negative uptime", long, true, func(_ *testing.T, s *server) { s.stepClock(-time.Hour) }},
+		{"negative uptime", long, true, func(t *testing.T, s *server) {
+			s.stepClock(-time.Hour)
+			eventually(t, "a negative uptime", func() bool { return strings.HasPrefix(s.info("server", "uptime_in_seconds"), "-") })
+		}},
 		{"replication ID", long, false, func(t *testing.T, s *server) {
 			s.follow(startServer(t, redisproc.Options{}))
 			s.promote()
@@ -61,9 +65,6 @@ func TestInitQuarantinesUnlessAllNodesAreNew(t *testing.T) {
 			t.Parallel()
 			used := startServer(t, redisproc.Options{SkewedClock: tc.skewed})
 			tc.use(t, used)
-			if tc.skewed { // the server caches the time
-				eventually(t, "a negative uptime", func() bool { return used.info("server", "uptime_in_seconds")[0] == '-' })
-			}
 			servers := append(startServers(t, 2), used)
 			initServers(t, tc.cfg, servers...)
 			for i, s := range servers[:2] {

@@ -94,6 +94,7 @@ type server struct {
 	*redisproc.Server
 	t     *testing.T
 	admin *redis.Client
+	ahead time.Duration // sum of the clock steps
 }
 
 // starting limits how many servers start at once, so that they do not starve the
@@ -115,7 +116,7 @@ func startServer(t *testing.T, o redisproc.Options) *server {
 		admin.Close()
 		process.Close()
 	})
-	return &server{process, t, admin}
+	return &server{Server: process, t: t, admin: admin}
 }
 
 func startServers(t *testing.T, n int) []*server {
@@ -183,9 +184,19 @@ func (s *server) restart(data redisproc.Data) {
 	check(s.t, s.Restart(s.t.Context(), data))
 }
 
+// stepClock steps the clock and waits until the server uses the new time. Valkey 9
+// can lag behind a step for a moment.
 func (s *server) stepClock(by time.Duration) {
 	s.t.Helper()
 	check(s.t, s.StepClock(by))
+	s.ahead += by
+	eventually(s.t, "the clock step", func() bool {
+		const margin = 10 * time.Millisecond
+		earliest := time.Now().Add(s.ahead - margin)
+		now, err := s.admin.Time(s.t.Context()).Result()
+		check(s.t, err)
+		return now.After(earliest) && now.Before(time.Now().Add(s.ahead+margin))
+	})
 }
 
 const markerKey = "quorumlock:marker"
