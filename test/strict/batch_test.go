@@ -116,6 +116,9 @@ func TestFaultInBatchRevokesGrants(t *testing.T) {
 	}
 	for _, shape := range shapes {
 		t.Run(shape.name, func(t *testing.T) {
+			if shape.overlap {
+				slow(t)
+			}
 			t.Parallel()
 			servers, n := startServers(t, 2), len(strings.Fields(shape.commands))
 			t.Run("no fault", func(t *testing.T) { (&batchRun{t, servers[0], servers[1]}).run(shape, batchFault{}, n) })

@@ -25,6 +25,7 @@ for i = 1, 10000000 do
 end`
 
 func TestDelayNeverQuarantines(t *testing.T) {
+	slow(t)
 	parallel(t)
 	type setting struct {
 		*testing.T
@@ -83,9 +84,6 @@ func TestDelayNeverQuarantines(t *testing.T) {
 	} {
 		for _, distance := range []time.Duration{0, 2 * time.Millisecond} { // batches overlap on a distant node
 			t.Run(fmt.Sprint(name, "/", distance), func(t *testing.T) {
-				if distance > 0 {
-					slow(t)
-				}
 				t.Parallel()
 				s := startServer(t, redisproc.Options{})
 				initServers(t, long, s)

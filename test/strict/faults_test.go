@@ -86,7 +86,7 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 			}
 			for i, v := range variants {
 				t.Run(v.String(), func(t *testing.T) {
-					if i > 0 || tc.ttlA != 0 || tc.spares > 0 {
+					if i > 0 || !tc.fenced || tc.spares > 0 { // -short keeps the main faults
 						slow(t)
 					}
 					t.Parallel()

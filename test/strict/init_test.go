@@ -230,6 +230,15 @@ func TestInitCanBeRepeatedAfterFailedWrite(t *testing.T) {
 	}
 }
 
+// A patientNode never times out while it waits for a reply.
+type patientNode struct{ node.Node }
+
+func (patientNode) CanMark() bool { return true }
+
+func (n patientNode) Connect(ctx context.Context, _ time.Duration) (node.Conn, error) {
+	return n.Node.Connect(ctx, time.Hour)
+}
+
 func TestInitStopsWhenCanceled(t *testing.T) {
 	parallel(t)
 	for name, blocks := range map[string]func(request) bool{
@@ -255,8 +264,12 @@ func TestInitStopsWhenCanceled(t *testing.T) {
 			if blocks == nil {
 				cancel()
 			}
-			err := redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), nodeAt(p.addr)}, long)
-			if !errors.Is(err, context.Canceled) {
+			result := make(chan error, 1)
+			go func() {
+				result <- redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), patientNode{nodeAt(p.addr)}}, long)
+			}()
+			eventually(t, "Init to return", func() bool { return len(result) > 0 })
+			if err := <-result; !errors.Is(err, context.Canceled) {
 				t.Errorf("got %v, want context.Canceled", err)
 			}
 			if name != "write" {
