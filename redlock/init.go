@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -87,12 +86,8 @@ func initEach(ctx context.Context, nodes []Node, step func(i int) error) error {
 	var steps sync.WaitGroup
 	for i, n := range nodes {
 		steps.Go(func() {
-			err := step(i)
-			if fix := rediserr.Remedy(err); fix != "" {
-				err = fmt.Errorf("%w (%s)", err, fix)
-			}
-			if err != nil {
-				errs[i] = fmt.Errorf("%s: %w", n, err)
+			if err := step(i); err != nil {
+				errs[i] = fmt.Errorf("%s: %w", n, withRemedy(err))
 			}
 		})
 	}

@@ -37,8 +37,12 @@ var (
 	// -run filter would silently miss new and renamed tests.
 	matrixPackages = []string{
 		"./redlock/...", "./fence", "./httpguard", "./idempotency/redisstore", "./sim",
-		"./internal/nodes", "./internal/redisproc", "./internal/respfake",
+		"./internal/nodes", "./internal/redisproc", "./internal/respfake", "./test/strict", "./test/failover",
 	}
+
+	// Most packages spend their time waiting for servers, so test several in
+	// parallel even on a small machine.
+	parallel = fmt.Sprint("-p=", max(4, runtime.GOMAXPROCS(0)))
 )
 
 const (
@@ -97,9 +101,6 @@ func (r *runner) run(ctx context.Context, all bool) error {
 func (r *runner) runQuick(ctx context.Context, packages []string) {
 	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + strings.Join(slowPackages, ", "))
 	packages = slices.DeleteFunc(packages, func(p string) bool { return slices.Contains(slowPackages, p) })
-	// Most packages spend their time waiting for servers, so test several in
-	// parallel even on a small machine.
-	parallel := fmt.Sprint("-p=", max(4, runtime.GOMAXPROCS(0)))
 	r.test(ctx, suite{name: "quick", packages: packages, flags: []string{"-short", parallel, skipPeers}})
 }
 
@@ -127,7 +128,7 @@ func (r *runner) runAll(ctx context.Context, packages []string) {
 			continue
 		}
 		env := []string{"REDIS_SERVER=" + program, "FENCE_ROUNDS=40"}
-		r.test(ctx, suite{name: s.name, packages: matrixPackages, flags: []string{skipSwarms}, env: env})
+		r.test(ctx, suite{name: s.name, packages: matrixPackages, flags: []string{parallel, skipSwarms}, env: env})
 	}
 }
 
