@@ -37,7 +37,7 @@ func TestNodesAcceptCommonAddressForms(t *testing.T) {
 
 func TestUsageErrorsHidePasswords(t *testing.T) {
 	url := "redis://:hunter2=@" + deadNode(t)
-	for _, name := range []string{"run", "drill", "compare", "doctor", "locks", "free"} {
+	for _, name := range []string{"run", "drill", "compare", "doctor", "init", "locks", "free"} {
 		for _, args := range [][]string{{"-nodes", "spawn:3," + url}, {"-nodes " + url}, {"-c", url}} {
 			if text := bench.Check(t, cli.ExitUsage, "", append([]string{name}, args...)...); strings.Contains(text, "hunter2") {
 				t.Errorf("%s prints the password: %s", name, text)

@@ -1,7 +1,7 @@
-// Package admin implements the doctor, locks and free commands, which inspect nodes and
-// force-release locks. Each command takes its arguments and a console, and returns an
-// exit status. It returns an error only for invalid arguments, or flag.ErrHelp; the
-// caller then prints the error or the text from [Help].
+// Package admin implements the doctor, init, locks and free commands, which inspect and
+// prepare nodes and force-release locks. Each command takes its arguments and a
+// console, and returns an exit status. It returns an error only for invalid arguments,
+// or flag.ErrHelp; the caller then prints the error or the text from [Help].
 package admin
 
 import (

@@ -15,7 +15,7 @@ var prog = clitest.Program{Name: "prog", Main: execute}
 // execute is a minimal program built on this package. It cannot start nodes.
 func execute(args []string, c cli.Console) int {
 	doctor := Doctor{Version: func() (string, any) { return "v1", nil }}
-	commands := map[string]func([]string, cli.Console) (int, error){"doctor": doctor.Run, "locks": Locks, "free": Free}
+	commands := map[string]func([]string, cli.Console) (int, error){"doctor": doctor.Run, "init": Init, "locks": Locks, "free": Free}
 	status, err := commands[args[0]](args[1:], c)
 	if err != nil {
 		fmt.Fprintln(c.Stderr, err)
@@ -25,7 +25,7 @@ func execute(args []string, c cli.Console) int {
 }
 
 func TestOutputUsesProgramName(t *testing.T) {
-	for _, command := range []string{"doctor", "locks", "free"} {
+	for _, command := range []string{"doctor", "init", "locks", "free"} {
 		if text := Help("prog", command); !strings.HasPrefix(text, "Usage: prog "+command) || strings.Contains(text, "bench") {
 			t.Errorf("help for %s:\n%s", command, text)
 		}

@@ -26,13 +26,9 @@ type Doctor struct {
 
 // doctorSettings holds the flags of the doctor command.
 type doctorSettings struct {
-	nodes       cli.NodeSet
-	maxTTL      time.Duration
-	nodeTimeout time.Duration // if zero, the library's default
-	prefix      string
-	fenced      bool
-	durable     bool
-	json        string // a file name, "-" for stdout, "" for none
+	clientSettings
+	nodes cli.NodeSet
+	json  string // a file name, "-" for stdout, "" for none
 }
 
 // A diagnosis is the result of the doctor command. Its JSON field names are
@@ -44,42 +40,36 @@ type diagnosis struct {
 	redlock.Report
 }
 
-// reportSettings records in the JSON report which flags the audit used.
-type reportSettings struct {
-	Nodes         string  `json:"nodes"` // embedded, spawn or remote
-	MaxTTLMS      float64 `json:"max_ttl_ms"`
-	NodeTimeoutMS float64 `json:"node_timeout_ms,omitempty"` // omitted for the library's default
-	Prefix        string  `json:"prefix,omitempty"`
-	Fenced        bool    `json:"fenced"`
-	Durable       bool    `json:"durable"`
-}
-
 // parseFlags parses the arguments of the command.
-func (doc Doctor) parseFlags(args []string) (doctorSettings, error) {
-	s := doctorSettings{maxTTL: 30 * time.Second}
+func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
-	cli.DurationFlag(fs, &s.maxTTL, "max-ttl", 20*time.Millisecond, 24*time.Hour)
+	s.define(fs)
+	cli.DurationFlag(fs, &s.ttl, "ttl", 20*time.Millisecond, 24*time.Hour)
 	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
-	fs.StringVar(&s.prefix, "prefix", "", "")
-	fs.BoolVar(&s.fenced, "fenced", false, "")
-	fs.BoolVar(&s.durable, "durable", false, "")
+	fs.BoolVar(&s.strict, "strict", false, "")
 	fs.StringVar(&s.json, "json", "", "")
-	_, err := cli.ParseFlags(fs, args)
-	if err != nil {
+	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
-	if err := cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", "max-ttl", s.maxTTL, s.maxTTL/4); err != nil {
+	ttl, ttlFlag := s.leaseTTL(), "ttl"
+	if ttl > s.maxTTL {
+		return s, fmt.Errorf("invalid value %v for flag -ttl: want at most -max-ttl (%v)", ttl, s.maxTTL)
+	} else if s.ttl == 0 && ttl == s.maxTTL {
+		ttlFlag = "max-ttl"
+	}
+	if err := cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", ttlFlag, ttl, ttl/4); err != nil {
 		return s, err
 	}
 	if doc.StartNodes == nil {
 		s.nodes, err = cli.ParseRemoteNodes(*nodes)
+	} else if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
+		err = fmt.Errorf("flag -nodes: %w", err)
+	}
+	if err != nil {
 		return s, err
 	}
-	if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
-		return s, fmt.Errorf("flag -nodes: %w", err)
-	}
-	return s, nil
+	return s, errors.Join(s.nodes.CheckStrict(s.strict), s.nodes.CheckPrefix(s.prefix))
 }
 
 // Run audits the nodes named in args, prints a report and returns the exit
@@ -135,33 +125,46 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 		}
 		defer func() { err = errors.Join(err, stop()) }()
 	}
-	l, err := redlock.Dial(urls, s.config())
-	if err != nil {
-		return d, err
+	audit := s.auditWithLocker
+	if s.strict {
+		audit = s.auditStrict
 	}
-	defer func() {
-		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
-		defer cancel()
-		err = errors.Join(err, l.Close(after))
-	}()
-	r, err := l.Audit(ctx)
+	r, err := audit(ctx, urls)
 	if err != nil {
 		return d, err
 	}
 	return diagnosis{Checked: time.Now(), Settings: s.reported(), Report: *r}, nil
 }
 
-// config returns the Locker configuration that the flags describe.
-func (s doctorSettings) config() redlock.Config {
-	return redlock.Config{
-		TTL: s.maxTTL, MaxTTL: s.maxTTL, NodeTimeout: s.nodeTimeout, KeyPrefix: s.prefix,
-		Fenced: s.fenced, DurableNodes: s.durable,
+// auditWithLocker audits the nodes through a new Locker.
+func (s doctorSettings) auditWithLocker(ctx context.Context, urls []string) (r *redlock.Report, err error) {
+	l, err := redlock.Dial(urls, s.config())
+	if err != nil {
+		return nil, err
 	}
+	defer func() {
+		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
+		defer cancel()
+		err = errors.Join(err, l.Close(after))
+	}()
+	return l.Audit(ctx)
+}
+
+// auditStrict audits the nodes without a Locker, which would write marker keys. It
+// initializes only nodes that the command has just started.
+func (s doctorSettings) auditStrict(ctx context.Context, urls []string) (*redlock.Report, error) {
+	nodes, err := redlock.ParseNodes(urls...)
+	if err == nil && s.nodes.Kind != cli.KindRemote {
+		err = redlock.Init(ctx, nodes, s.config())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return redlock.Audit(ctx, nodes, s.config())
 }
 
 func (s doctorSettings) reported() reportSettings {
-	return reportSettings{
-		Nodes: s.nodes.Kind, MaxTTLMS: cli.Millis(s.maxTTL), NodeTimeoutMS: cli.Millis(s.nodeTimeout),
-		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable,
-	}
+	r := s.clientSettings.reported(s.nodes.Kind)
+	r.TTLMS = cli.Millis(s.leaseTTL())
+	return r
 }

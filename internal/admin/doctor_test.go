@@ -32,7 +32,9 @@ func sampleDiagnosis() diagnosis {
 	return diagnosis{
 		Checked:  time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 		Software: json.RawMessage(`{"redlock_bench": "v0.1.0", "quorumlock": "v0.1.0", "go_redis": "v9.23.0"}`),
-		Settings: doctorSettings{nodes: cli.NodeSet{Kind: cli.KindRemote}, maxTTL: 30 * time.Second, nodeTimeout: 20 * time.Millisecond, prefix: "lock:", fenced: true, durable: true}.reported(),
+		Settings: doctorSettings{nodes: cli.NodeSet{Kind: cli.KindRemote}, clientSettings: clientSettings{
+			maxTTL: 30 * time.Second, nodeTimeout: 20 * time.Millisecond, prefix: "lock:", fenced: true, durable: true,
+		}}.reported(),
 		Report: redlock.Report{
 			Voters: 2, Quorum: 4,
 			Nodes: []redlock.NodeReport{
@@ -209,7 +211,7 @@ var localDoctor = Doctor{StartNodes: func(context.Context, cli.NodeSet) ([]strin
 }}
 
 func TestDoctorParsesFlags(t *testing.T) {
-	defaults := doctorSettings{nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, maxTTL: 30 * time.Second}
+	defaults := doctorSettings{nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, clientSettings: clientSettings{maxTTL: 30 * time.Second}}
 	for _, test := range []struct {
 		args string
 		want func(*doctorSettings)

@@ -17,15 +17,9 @@ import (
 // text formats the nodes, the findings and the verdict under the given title.
 func (d diagnosis) text(title string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s doctor: MaxTTL %s", title, cli.FormatMillis(d.Settings.MaxTTLMS))
-	if d.Settings.Fenced {
-		b.WriteString(", fencing tokens enabled")
-	}
-	if d.Settings.Durable {
-		b.WriteString(", nodes declared durable")
-	}
-	b.WriteString("\n\n")
+	fmt.Fprintf(&b, "%s doctor: %s\n\n", title, d.Settings.text())
 	d.writeNodes(&b)
+	d.writeReplication(&b)
 	for _, a := range d.advice() {
 		fmt.Fprintf(&b, "\n%ss:\n", a.Severity)
 		for _, text := range a.Texts {
@@ -64,10 +58,16 @@ func nodeRow(n redlock.NodeReport) []string {
 	if f.Cluster {
 		role += fmt.Sprintf(", cluster of %d", f.ClusterNodes)
 	}
-	if n.Votes {
+	switch {
+	case n.Votes:
 		votes = "yes"
-	} else if n.QuarantinedS > 0 {
+	case lacksMarker(n):
+		votes = "no (no marker)"
+	case n.QuarantinedS > 0:
 		votes = "in " + wholeSeconds(n.QuarantinedS).String()
+		if n.QuarantineCause != "" {
+			votes += " (" + strings.ReplaceAll(string(n.QuarantineCause), "_", " ") + ")"
+		}
 	}
 	if f.RedisVersion != "" {
 		up = uptime(f.UptimeS)
@@ -84,6 +84,53 @@ func nodeRow(n redlock.NodeReport) []string {
 		}
 	}
 	return []string{n.Node, cmp.Or(strings.TrimSpace(f.Server+" "+f.Version), unknown), role, votes, up, string(n.Durable), memory, cli.FormatMicros(f.RoundTripMS * 1000), clock}
+}
+
+// writeReplication describes each master that a replica may replace.
+func (d diagnosis) writeReplication(out io.Writer) {
+	heading := "\nreplication:\n"
+	for _, n := range d.Nodes {
+		f := n.Facts
+		if f == nil || f.Discovery == "" && f.Replicas == 0 {
+			continue
+		}
+		text := cli.Plural(f.Replicas, "replica")
+		if via := map[string]string{"sentinel": "Sentinel", "cluster": "Cluster"}[f.Discovery]; via != "" {
+			text = via + " master with " + text
+		}
+		switch {
+		case f.IsolationS > 0:
+			text += fmt.Sprintf("; accepts writes for up to %v in a partition", wholeSeconds(f.IsolationS))
+		case f.NeedsReplicas:
+			text += "; rejects writes without its replicas"
+		case !f.Cluster:
+			text += "; keeps accepting writes in a partition"
+		}
+		fmt.Fprintf(out, "%s  %s: %s\n", heading, n.Node, text)
+		heading = ""
+	}
+}
+
+// lacksMarker reports whether n has no valid marker key. Its quarantine has then not
+// started, and QuarantinedS does not count down.
+func lacksMarker(n redlock.NodeReport) bool {
+	return strings.HasPrefix(n.WhyNot, "has no valid marker key")
+}
+
+// secondsUntilQuorum returns the time until enough quarantines have ended for a quorum.
+// It returns 0 if there is a quorum, or if waiting is not enough.
+func secondsUntilQuorum(r redlock.Report) float64 {
+	var ends []float64
+	for _, n := range r.Nodes {
+		if n.QuarantinedS > 0 && !lacksMarker(n) {
+			ends = append(ends, n.QuarantinedS)
+		}
+	}
+	slices.Sort(ends)
+	if missing := r.Quorum - r.Voters; missing > 0 && missing <= len(ends) {
+		return ends[missing-1]
+	}
+	return 0
 }
 
 // wholeSeconds converts s seconds to a Duration, rounding up to a whole second.
@@ -140,15 +187,8 @@ func (d diagnosis) verdict() string {
 	counts := fmt.Sprintf("%d of %d nodes may vote, %d are needed", d.Voters, len(d.Nodes), d.Quorum)
 	switch {
 	case !d.QuorumMayVote:
-		var ends []float64 // remaining quarantine times, in seconds
-		for _, n := range d.Nodes {
-			if n.QuarantinedS > 0 {
-				ends = append(ends, n.QuarantinedS)
-			}
-		}
-		slices.Sort(ends)
-		if missing := d.Quorum - d.Voters; missing <= len(ends) {
-			counts += fmt.Sprintf("; after quarantine, in %v, there are enough", wholeSeconds(ends[missing-1]))
+		if s := secondsUntilQuorum(d.Report); s > 0 {
+			counts += fmt.Sprintf("; after quarantine, in %v, there are enough", wholeSeconds(s))
 		}
 		return "NO QUORUM, " + counts
 	case d.worst() == redlock.Problem:

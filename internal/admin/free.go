@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/internal/cli"
 )
 
@@ -29,6 +31,7 @@ var (
 	errNoQuorum   = errors.New("too few nodes replied to determine the holder")
 	errNoExactKey = errors.New("key not found: give its full name, or set -prefix to the clients' KeyPrefix")
 	errForeign    = errors.New("nothing was freed: the value is not a quorumlock lease and may be application data")
+	errMarker     = errors.New("nothing was freed: the key is the marker of Config.Strict, not a lock; deleting it would quarantine the nodes")
 	errStillHeld  = errors.New("the lock may still be held")
 )
 
@@ -62,7 +65,7 @@ func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	for _, key := range keyCandidates(s.key) {
 		// Try the next candidate even after an error: an ACL may deny the name
 		// with its quotes but allow the unquoted name.
-		if l = find(ctx, s.nodes, namedKeys(s.prefix+key), true); len(l.Locks) > 0 {
+		if l = find(ctx, s.nodes, namedKey(s.prefix+key), true); len(l.Locks) > 0 {
 			break
 		}
 	}
@@ -105,6 +108,9 @@ func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
 }
 
 func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
+	if slices.ContainsFunc(keyCandidates(s.key), func(key string) bool { return isMarkerKey(s.prefix + key) }) {
+		return errMarker
+	}
 	l := s.findKey(ctx)
 	fmt.Fprint(text, l.text())
 	lock, err := l.chooseLease()
@@ -119,13 +125,14 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	}
 	var freed atomic.Int32
 	errs := cli.FanOut(len(s.nodes.URLs), func(i int) error {
-		c := clientOf(s.nodes.URLs[i])
-		defer c.Close()
-		n, err := c.Eval(ctx, deleteIf, []string{lock.Key}, lock.token).Int()
+		err := onMasters(ctx, s.nodes.URLs[i], lock.Key, func(c *redis.Client) error {
+			n, err := c.Eval(ctx, deleteIf, []string{lock.Key}, lock.token).Int()
+			freed.Add(int32(n))
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", l.Nodes[i].Node, err)
 		}
-		freed.Add(int32(n))
 		return nil
 	})
 	if freed.Load() > 0 {

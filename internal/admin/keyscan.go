@@ -4,12 +4,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 var (
@@ -56,20 +60,25 @@ func (k storedKey) kind() keyKind {
 	return keyOther
 }
 
-// A keySource calls visit for each key that it selects on a node.
-type keySource func(ctx context.Context, c *redis.Client, visit func(storedKey)) error
+// A keySource selects keys on a node.
+type keySource struct {
+	// route is a key in the only Cluster slot that must be read, or "" to read all slots.
+	route string
+	// read calls visit for each selected key on one server.
+	read func(ctx context.Context, c *redis.Client, visit func(storedKey)) error
+}
 
 // matchingKeys selects the keys that match any of the SCAN patterns. It
 // continues past keys that an ACL denies and returns the first such error.
 func matchingKeys(patterns ...string) keySource {
-	return func(ctx context.Context, c *redis.Client, visit func(storedKey)) (denied error) {
+	return keySource{read: func(ctx context.Context, c *redis.Client, visit func(storedKey)) (denied error) {
 		for _, pattern := range patterns {
 			for cursor, more := uint64(0), true; more; {
 				keys, next, err := c.Scan(ctx, cursor, pattern, 1000).Result()
 				if err != nil {
 					return err
 				}
-				err = namedKeys(keys...)(ctx, c, visit)
+				err = readKeys(ctx, c, slices.DeleteFunc(keys, isMarkerKey), visit)
 				if err != nil && !errors.As(err, new(redis.Error)) {
 					return err
 				}
@@ -77,44 +86,60 @@ func matchingKeys(patterns ...string) keySource {
 			}
 		}
 		return denied
-	}
+	}}
 }
 
-// namedKeys selects the given keys. It visits all that exist and are readable,
-// and returns the first error.
-func namedKeys(keys ...string) keySource {
-	return func(ctx context.Context, c *redis.Client, visit func(storedKey)) (first error) {
-		p := c.Pipeline()
-		var gets []*redis.StringCmd
-		var ttls []*redis.DurationCmd
-		for _, key := range keys {
-			gets, ttls = append(gets, p.Get(ctx, key)), append(ttls, p.PTTL(ctx, key))
-		}
-		if _, err := p.Exec(ctx); err != nil && !errors.As(err, new(redis.Error)) {
-			return err
-		}
-		for i, key := range keys {
-			value, err := gets[i].Result()
-			if redis.HasErrorPrefix(err, "WRONGTYPE") {
-				err = nil
-			}
-			switch ttl, err := ttls[i].Val(), cmp.Or(err, ttls[i].Err()); {
-			case errors.Is(err, redis.Nil):
-			case err != nil:
-				first = cmp.Or(first, err)
-			case ttl == -1:
-				visit(storedKey{key, value, noTTL})
-			case ttl >= 0:
-				visit(storedKey{key, value, ttl})
-			}
-		}
-		return first
-	}
+// namedKey selects one key.
+func namedKey(key string) keySource {
+	return keySource{key, func(ctx context.Context, c *redis.Client, visit func(storedKey)) error {
+		return readKeys(ctx, c, []string{key}, visit)
+	}}
 }
 
-// clientOf returns a client that does not retry.
-func clientOf(nodeURL string) *redis.Client {
-	options := cli.MustParseURL(nodeURL)
-	options.ContextTimeoutEnabled, options.MaxRetries, options.DialerRetries = true, -1, 1
-	return redis.NewClient(options)
+// isMarkerKey reports whether key is the marker of Config.Strict under some prefix.
+func isMarkerKey(key string) bool { return strings.HasSuffix(key, cli.MarkerName) }
+
+// readKeys visits all keys that exist and are readable, and returns the first error.
+func readKeys(ctx context.Context, c *redis.Client, keys []string, visit func(storedKey)) (first error) {
+	p := c.Pipeline()
+	var gets []*redis.StringCmd
+	var ttls []*redis.DurationCmd
+	for _, key := range keys {
+		gets, ttls = append(gets, p.Get(ctx, key)), append(ttls, p.PTTL(ctx, key))
+	}
+	if _, err := p.Exec(ctx); err != nil && !errors.As(err, new(redis.Error)) {
+		return err
+	}
+	for i, key := range keys {
+		value, err := gets[i].Result()
+		if redis.HasErrorPrefix(err, "WRONGTYPE") {
+			err = nil
+		}
+		switch ttl, err := ttls[i].Val(), cmp.Or(err, ttls[i].Err()); {
+		case errors.Is(err, redis.Nil):
+		case err != nil:
+			first = cmp.Or(first, err)
+		case ttl == -1:
+			visit(storedKey{key, value, noTTL})
+		case ttl >= 0:
+			visit(storedKey{key, value, ttl})
+		}
+	}
+	return first
+}
+
+// onMasters calls do for each server that [cli.FindMasters] returns, and returns the
+// first error.
+func onMasters(ctx context.Context, nodeURL, route string, do func(*redis.Client) error) error {
+	masters, err := cli.FindMasters(ctx, nodeURL, route)
+	for _, opts := range masters {
+		c := cli.NewClient(opts)
+		failure := redisaddr.ExplainTLS(do(c), c.Options())
+		c.Close()
+		if failure != nil && len(masters) > 1 {
+			failure = fmt.Errorf("%s: %w", opts.Addr, failure)
+		}
+		err = cmp.Or(err, failure)
+	}
+	return err
 }

@@ -12,8 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -61,7 +62,11 @@ func Locks(args []string, c cli.Console) (int, error) {
 		return 0, err
 	}
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
-		l := find(ctx, s.nodes, matchingKeys(escapeGlob(s.prefix)+s.match), s.all || !strings.ContainsAny(s.match, "*?["))
+		keys := matchingKeys(escapeGlob(s.prefix) + s.match)
+		if cli.HasHashTag(s.prefix) {
+			keys.route = s.prefix
+		}
+		l := find(ctx, s.nodes, keys, s.all || !strings.ContainsAny(s.match, "*?["))
 		if l.empty() && s.match != "*" {
 			l.findSimilar(ctx, s.nodes, append(suffixPatterns(s.match), "*"+s.match))
 		}
@@ -96,10 +101,8 @@ func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockLi
 	others := make([]int, len(set.URLs))
 	var mu sync.Mutex // guards found
 	errs := cli.FanOut(len(set.URLs), func(i int) error {
-		c := clientOf(set.URLs[i])
-		defer c.Close()
 		l.Nodes[i].Node = cli.RedactURL(set.URLs[i])
-		err := keys(ctx, c, func(k storedKey) {
+		visit := func(k storedKey) {
 			switch kind := k.kind(); {
 			case all || kind == keyLease || kind == keyForeign:
 				id := lockID{k.key, kind, sha256.Sum256([]byte(k.value))}
@@ -112,8 +115,8 @@ func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockLi
 			case kind == keyOther:
 				others[i]++
 			}
-		})
-		return redisaddr.ExplainTLS(err, c.Options())
+		}
+		return onMasters(ctx, set.URLs[i], keys.route, func(c *redis.Client) error { return keys.read(ctx, c, visit) })
 	})
 	for i, err := range errs {
 		if err != nil {

@@ -15,9 +15,9 @@ import (
 const (
 	ExitOK          = 0   // success
 	ExitFailure     = 1   // the command failed
-	ExitWarnings    = 1   // doctor or locks reported warnings
+	ExitWarnings    = 1   // doctor, init or locks reported warnings
 	ExitUsage       = 2   // invalid flags or arguments
-	ExitProblems    = 3   // doctor or locks reported problems
+	ExitProblems    = 3   // doctor, init or locks reported problems
 	ExitInterrupted = 130 // interrupted by a signal
 )
 

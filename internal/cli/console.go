@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/redis/go-redis/v9/logging"
 )
 
 // Console holds a command's output streams and the signals that interrupt it.
@@ -21,9 +23,11 @@ type Console struct {
 }
 
 // NewConsole returns the console of this process and installs its signal handlers.
-// SIGINT, SIGTERM, SIGHUP and a closed output pipe all count as interrupts. Call it
-// only once.
+// SIGINT, SIGTERM, SIGHUP and a closed output pipe all count as interrupts. It also
+// disables the go-redis log, which would duplicate the errors that commands report.
+// Call it only once.
 func NewConsole(program string) Console {
+	logging.Disable()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
@@ -81,23 +79,28 @@ func parseRemoteSet(values []string) (NodeSet, error) {
 	return NodeSet{Kind: KindRemote, Count: len(urls), URLs: urls}, err
 }
 
-// MustParseURL returns the options of a URL from a NodeSet. It panics if the URL is
+// mustParse returns the address of a URL from a NodeSet. It panics if the URL is
 // invalid.
-func MustParseURL(nodeURL string) *redis.Options {
-	opts, err := redis.ParseURL(nodeURL)
-	if err != nil {
+func mustParse(nodeURL string) redisaddr.Address {
+	addrs, err := redisaddr.Parse(nodeURL)
+	if err != nil || len(addrs) != 1 {
 		panic("node URL was not validated")
 	}
-	return opts
+	return addrs[0]
 }
 
-// RedactURL returns nodeURL for display, without its password and parameters.
+// RedactURL returns nodeURL for display, without its password and parameters. It keeps
+// the master name of a Sentinel group, because groups can share their sentinels.
 func RedactURL(nodeURL string) string {
 	u, err := url.Parse(nodeURL)
 	if err != nil {
 		return "a node" // unreachable: ParseNodes rejects such URLs
 	}
+	name := u.Query().Get("master_name")
 	u.RawQuery, u.Fragment = "", ""
+	if name != "" {
+		u.RawQuery = "master_name=" + url.QueryEscape(name)
+	}
 	return u.Redacted()
 }
 
@@ -113,13 +116,9 @@ func ParseRemoteNodes(values []string) (NodeSet, error) {
 	}
 	seen := map[string]int{}
 	for i, u := range set.URLs {
-		opts := MustParseURL(u)
-		node := fmt.Sprintf("%s/%d", opts.Addr, opts.DB)
-		if opts.Network == "tcp" {
-			node = strings.ToLower(node)
-		}
+		name, node := identify(mustParse(u))
 		if j, ok := seen[node]; ok {
-			return set, fmt.Errorf("flag -nodes: duplicate node %s (entries %d and %d)", opts.Addr, j+1, i+1)
+			return set, fmt.Errorf("flag -nodes: duplicate node %s (entries %d and %d)", name, j+1, i+1)
 		}
 		seen[node] = i
 	}

@@ -47,18 +47,29 @@ func (d Direct) Name(ctx context.Context) (string, error) {
 	return "redis " + fields["redis_version"], err
 }
 
+// markerName ends the name of every marker key of redlock.Config.Strict.
+const markerName = "quorumlock:marker"
+
 // Keys returns the keys that start with prefix, split into lock keys and fence
-// counters. A counter outlives its lock.
+// counters. A counter outlives its lock. Marker keys are omitted.
 func (d Direct) Keys(ctx context.Context, prefix string) (locks, counters []string, err error) {
 	keys := d.Scan(ctx, 0, prefix+"*", 1000).Iterator()
 	for key := range keys.Vals(ctx) {
-		if strings.Contains(key, ":fence") {
+		switch {
+		case strings.HasSuffix(key, markerName):
+		case strings.Contains(key, ":fence"):
 			counters = append(counters, key)
-		} else {
+		default:
 			locks = append(locks, key)
 		}
 	}
 	return locks, counters, keys.Err()
+}
+
+// IsEmpty reports whether all databases are empty.
+func (d Direct) IsEmpty(ctx context.Context) (bool, error) {
+	text, err := d.Info(ctx, "keyspace").Result()
+	return !strings.Contains(text, ":keys="), err
 }
 
 // RoundTrip returns the latency of a PING, excluding connection setup.

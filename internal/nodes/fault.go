@@ -17,6 +17,7 @@ const (
 	Kill    Fault = "kill"    // kill the process; Heal restarts it
 	Restart Fault = "restart" // kill the process and restart it immediately
 	Wipe    Fault = "wipe"    // like Restart, but delete the data
+	Flush   Fault = "flush"   // delete all keys from the running server
 	Stop    Fault = "stop"    // pause the process
 	Unplug  Fault = "unplug"  // disconnect the container from its networks
 	Cut     Fault = "cut"     // reset existing and new connections
@@ -27,16 +28,16 @@ const (
 )
 
 // Faults lists every Fault, including Heal, in display order.
-var Faults = []Fault{Kill, Restart, Wipe, Stop, Unplug, Cut, Hole, Mute, Lag, Heal}
+var Faults = []Fault{Kill, Restart, Wipe, Flush, Stop, Unplug, Cut, Hole, Mute, Lag, Heal}
 
 // Lasts reports whether f persists until the node is healed.
-func (f Fault) Lasts() bool { return f != Restart && f != Wipe && f != Heal }
+func (f Fault) Lasts() bool { return f != Restart && f != Wipe && f != Flush && f != Heal }
 
 // Restarts reports whether f replaces the server process.
 func (f Fault) Restarts() bool { return f == Kill || f == Restart || f == Wipe }
 
 // Silences reports whether f prevents a node from replying.
-func (f Fault) Silences() bool { return f != Lag && f != Heal }
+func (f Fault) Silences() bool { return f != Lag && f != Flush && f != Heal }
 
 // OnTheWay reports whether f is a network fault that requires [Node.Proxy].
 func (f Fault) OnTheWay() bool { return f == Cut || f == Hole || f == Mute || f == Lag }
@@ -45,8 +46,8 @@ const (
 	// probeTimeout is how long a PING must go unanswered to confirm a fault. It is
 	// long enough for a healthy node on a busy machine to reply.
 	probeTimeout = 300 * time.Millisecond
-	// marker is a key written before a Wipe to verify that the data is lost.
-	marker = "quorumlock:to-be-forgotten"
+	// canary is a key written before a Wipe or Flush to verify that the data is lost.
+	canary = "quorumlock:to-be-forgotten"
 )
 
 // Fault returns the node's current fault, or "" if it has none.
@@ -68,6 +69,8 @@ func (n *Node) inject(ctx context.Context, f Fault, lag time.Duration) error {
 		err = errors.Join(n.Kill(ctx), n.Restart(ctx, redisproc.Keep))
 	case Wipe:
 		err = n.Restart(ctx, redisproc.Wipe)
+	case Flush:
+		err = n.withClient(func(d Direct) error { return d.FlushAll(ctx).Err() })
 	case Stop:
 		err = n.Pause(ctx)
 	case Unplug:
@@ -90,7 +93,7 @@ func (n *Node) inject(ctx context.Context, f Fault, lag time.Duration) error {
 // heal ends the fault f. The node may not be reachable immediately afterward.
 func (n *Node) heal(ctx context.Context, f Fault) error {
 	switch f {
-	case "":
+	case "", Flush:
 		return nil
 	case Kill, Restart, Wipe:
 		return n.Restart(ctx, redisproc.Keep)
@@ -104,18 +107,18 @@ func (n *Node) heal(ctx context.Context, f Fault) error {
 	return nil
 }
 
-// recordBaseline records the state needed to verify a restart: the run ID and, for Wipe,
-// a marker key. Call it before injecting f.
+// recordBaseline records the state needed to verify a restart or a loss of data: the
+// run ID and a canary key. Call it before injecting f.
 func (n *Node) recordBaseline(ctx context.Context, f Fault) (err error) {
-	n.marked = f == Wipe && n.fault != Kill
-	if !f.Restarts() || n.fault == Kill {
+	n.hasCanary = (f == Wipe || f == Flush) && n.fault != Kill
+	if !f.Restarts() && f != Flush || n.fault == Kill {
 		return nil
 	}
 	return n.withClient(func(d Direct) error {
 		fields, err := d.Fields(ctx, "server")
 		n.run = fields["run_id"]
-		if err == nil && n.marked {
-			err = d.Set(ctx, marker, "v", time.Minute).Err()
+		if err == nil && n.hasCanary {
+			err = d.Set(ctx, canary, "v", time.Minute).Err()
 		}
 		return err
 	})
@@ -147,18 +150,27 @@ func (n *Node) proof(ctx context.Context, f Fault, lag time.Duration) (proof str
 		return "PING is answered", err
 	}
 	proof = "new run_id"
+	if f == Flush {
+		proof = "same run_id"
+	}
+	if n.hasCanary {
+		proof += ", and the canary key is gone"
+	}
 	return proof, n.withClient(func(d Direct) error {
 		fields, err := d.Fields(ctx, "server")
-		if err == nil && fields["run_id"] == n.run {
-			err = errors.New("node did not restart: run_id is unchanged")
-		}
-		if err != nil || !n.marked {
+		switch restarted := fields["run_id"] != n.run; {
+		case err != nil:
 			return err
+		case f.Restarts() && !restarted:
+			return errors.New("node did not restart: run_id is unchanged")
+		case !f.Restarts() && restarted:
+			return errors.New("node restarted: run_id has changed")
+		case !n.hasCanary:
+			return nil
 		}
-		proof += ", and the marker key is gone"
-		kept, err := d.Exists(ctx, marker).Result()
+		kept, err := d.Exists(ctx, canary).Result()
 		if kept != 0 {
-			err = errors.New("node was not wiped: the marker key still exists")
+			err = errors.New("node kept its data: the canary key still exists")
 		}
 		return err
 	})

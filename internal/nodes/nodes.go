@@ -77,9 +77,9 @@ type Node struct {
 	Proxy *redisproc.Proxy // proxy in front of the server, or nil
 	Far   time.Duration    // round-trip latency that Proxy adds when there is no fault
 
-	fault  Fault  // current fault, or ""
-	run    string // run ID before the last restart fault
-	marked bool   // the marker key was written before the fault
+	fault     Fault  // current fault, or ""
+	run       string // run ID before the last restart or flush
+	hasCanary bool   // the canary key was written before the fault
 }
 
 // Of returns a Node for s.
@@ -158,7 +158,7 @@ func (n *Node) Answers(ctx context.Context) bool {
 	return err == nil || strings.HasPrefix(err.Error(), "NOAUTH")
 }
 
-// Locks returns all keys on the server except fence counters.
+// Locks returns all keys on the server except fence counters and markers.
 func (n *Node) Locks(ctx context.Context) ([]string, error) {
 	locks, _, err := n.Admin.Keys(ctx, "")
 	return locks, err

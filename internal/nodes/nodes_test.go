@@ -53,7 +53,7 @@ func TestHappenVerifiesFaults(t *testing.T) {
 		fault Fault
 		proof string
 	}{
-		{Kill, "PING is not answered"}, {Wipe, "new run_id"}, {Wipe, "new run_id, and the marker key is gone"}, {Restart, "new run_id"},
+		{Kill, "PING is not answered"}, {Wipe, "new run_id"}, {Wipe, "new run_id, and the canary key is gone"}, {Restart, "new run_id"},
 		{Stop, "PING is not answered"}, {Heal, "PING is answered"}, {Cut, "PING is not answered"}, {Heal, "PING is answered"},
 		{Hole, "PING is not answered"}, {Heal, "PING is answered"}, {Mute, "PING is not answered"}, {Heal, "PING is answered"},
 		{Lag, "PING takes "}, {Heal, "PING is answered"},

@@ -81,7 +81,8 @@ func (p Player) do(ctx context.Context, a Act) {
 // Outages converts executed acts into outage intervals. count is the total
 // number of nodes. A fault that was never healed lasts until end. need is the
 // quarantine period of a restarted node, and maxTTL is the minimum time after a
-// restart during which the node must not count toward a quorum.
+// restart during which the node must not count toward a quorum. A flush is not
+// an outage; see [FlushAbsences].
 func Outages(acts []Played, count int, need, maxTTL, end time.Duration) history.Outages {
 	o := history.Outages{Nodes: count}
 	open := make([]int, count) // per node, 1-based index of its ongoing absence, or 0
@@ -95,7 +96,7 @@ func Outages(acts []Played, count int, need, maxTTL, end time.Duration) history.
 				last := &o.Absences[open[n]-1]
 				last.Returning, last.Back, open[n] = a.Began, back, 0
 			}
-			if a.Fault == Heal {
+			if a.Fault == Heal || a.Fault == Flush {
 				continue
 			}
 			x := history.Absence{Node: n, Late: !a.Fault.Silences(), Began: a.Began, Gone: a.Done, Returning: a.Began, Back: back}
@@ -110,4 +111,18 @@ func Outages(acts []Played, count int, need, maxTTL, end time.Duration) history.
 		}
 	}
 	return o
+}
+
+// FlushAbsences returns the absences that the flushes among acts cause for clients
+// that detect them and quarantine the node. need and maxTTL are as in [Outages].
+func FlushAbsences(acts []Played, need, maxTTL time.Duration) (all []history.Absence) {
+	for _, a := range acts {
+		if a.Fault != Flush || a.Err != nil {
+			continue
+		}
+		for _, n := range a.Nodes {
+			all = append(all, history.Absence{Node: n, Began: a.Began, Gone: a.Done, Returning: a.Began, Back: a.Done, Quarantine: need, MaxTTL: maxTTL})
+		}
+	}
+	return all
 }

@@ -34,6 +34,7 @@ type Server struct {
 	runID    string
 	started  time.Time
 	peers    peers
+	longTTLs longTTLs
 	stop     chan struct{}
 	running  sync.WaitGroup // tracks accept and expireKeys; Close waits for both
 }
@@ -146,7 +147,7 @@ func (e *Server) hook(p *server.Peer, command string, args ...string) bool {
 	case command == "CLIENT" && len(args) > 0 && self != nil:
 		return e.peers.client(p, self, strings.ToUpper(args[0]), args[1:])
 	}
-	return false
+	return e.longTTLs.handle(e.server, p, command, args)
 }
 
 // info returns the reply to INFO. It always includes all sections.

@@ -133,7 +133,8 @@ type NodeState struct {
 }
 
 // Inspect queries all nodes directly and concurrently for their server version and
-// their keys that start with prefix. The results are in the order of URLs.
+// their keys that start with prefix. The results are in the order of URLs. If a node
+// is a Redis Cluster, prefix must have a hash tag.
 func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -141,13 +142,13 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	errs := cli.FanOut(len(c.URLs), func(i int) error {
 		s := &found[i]
 		s.URL = cli.RedactURL(c.URLs[i])
-		d, err := NewClient(c.URLs[i])
+		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
+		defer cancel()
+		d, err := newMasterClient(connectCtx, c.URLs[i], prefix)
 		if err != nil {
 			return err
 		}
 		defer d.Close()
-		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
-		defer cancel()
 		if s.Server, err = d.Name(connectCtx); err != nil {
 			return redisaddr.ExplainTLS(err, d.Options())
 		}
@@ -164,7 +165,10 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 // errors, because the counters expire anyway.
 func (c *Cluster) DeleteCounters(ctx context.Context, found []NodeState) {
 	for i, s := range found {
-		d, err := NewClient(c.URLs[i])
+		if len(s.counters) == 0 {
+			continue
+		}
+		d, err := newMasterClient(ctx, c.URLs[i], s.counters[0])
 		if err != nil {
 			continue
 		}
@@ -175,7 +179,39 @@ func (c *Cluster) DeleteCounters(ctx context.Context, found []NodeState) {
 	}
 }
 
-// NewClient returns a client for one node that is independent of any locker.
+// DeleteMarkers deletes the marker key of Config.Strict under prefix from all nodes,
+// where it would otherwise stay for over a century. All lockers with that prefix must
+// be closed. It returns an error for each node that may still have the key.
+func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
+	key := prefix + cli.MarkerName
+	errs := cli.FanOut(len(c.URLs), func(i int) error {
+		ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
+		defer cancel()
+		d, err := newMasterClient(ctx, c.URLs[i], key)
+		if err == nil {
+			defer d.Close()
+			err = d.Del(ctx, key).Err()
+		}
+		if err != nil {
+			return fmt.Errorf("key %s may be left on %s; delete it by hand: %w", key, cli.RedactURL(c.URLs[i]), err)
+		}
+		return nil
+	})
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+}
+
+// newMasterClient is like NewClient, but also accepts a Sentinel group or a Redis
+// Cluster. The client connects to the current master of key.
+func newMasterClient(ctx context.Context, nodeURL, key string) (nodes.Direct, error) {
+	masters, err := cli.FindMasters(ctx, nodeURL, key)
+	if err != nil {
+		return nodes.Direct{}, err
+	}
+	masters[0].DialTimeout = ConnectTimeout
+	return nodes.Reach(masters[0]), nil
+}
+
+// NewClient returns a client for one server that is independent of any locker.
 func NewClient(nodeURL string) (nodes.Direct, error) {
 	opts, err := redis.ParseURL(nodeURL)
 	if err != nil {

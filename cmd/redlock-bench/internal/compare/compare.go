@@ -71,7 +71,7 @@ func parseCompare(args []string) (compareSettings, error) {
 		}
 	}
 	for _, l := range peer.All {
-		if slices.Contains(names, l.Name) {
+		if slices.Contains(names, l.Name) && (given["with"] || !l.Optional) {
 			s.peers = append(s.peers, l)
 		}
 	}
@@ -106,6 +106,12 @@ func (s *compareSettings) distinctFiles() error {
 func (s *compareSettings) checkNodeKind(named bool) error {
 	if s.write != "" && s.nodes.Kind == cli.KindEmbedded {
 		return errors.New("flag -write: results from embedded servers are not representative: use -nodes spawn:5")
+	}
+	if err := s.nodes.RejectGroups("compare does not support: use independent servers, or measure it with run -strict"); err != nil {
+		return err
+	}
+	if s.nodes.Kind == cli.KindRemote && slices.ContainsFunc(s.peers, func(l peer.Lock) bool { return l.Name == peer.StrictName }) {
+		return fmt.Errorf("flag -with: %s requires servers started by this program: use -nodes spawn:5", peer.StrictName)
 	}
 	if s.nodes.Kind == cli.KindSpawn {
 		return nil

@@ -229,8 +229,8 @@ func TestParseCompareAcceptsValidFlags(t *testing.T) {
 			t.Errorf("%q: %v", test.args, err)
 			continue
 		}
-		if len(got.peers) != len(peer.All) {
-			t.Errorf("%q: got %d libraries, want all", test.args, len(got.peers))
+		if len(got.peers) != len(peer.All)-1 {
+			t.Errorf("%q: got %d libraries, want all but quorumlock-strict", test.args, len(got.peers))
 		}
 		got.peers = nil // DeepEqual cannot compare their func fields
 		if !reflect.DeepEqual(got, want) {

@@ -48,6 +48,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	r.Taken = c.run(ctx)
 	r.Interrupted, r.Took = ctx.Err() != nil, time.Since(r.Started).Seconds()
 	r.Scenes = c.score(r.Taken)
+	r.StrictCost = r.Taken.strictCosts(r.Scenes)
 	if c.nodes.Kind != cli.KindEmbedded { // performance targets do not apply to embedded servers
 		r.Aims = r.Taken.aims()
 	}

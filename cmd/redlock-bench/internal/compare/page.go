@@ -64,6 +64,9 @@ func (r comparison) html(w io.Writer) error {
 		}
 		parts = append(parts, p)
 	}
+	if tables := r.strictTables(); tables != nil {
+		parts = append(parts, chapterPage{Title: tables[0].Title, Tables: tables})
+	}
 	return htmlPage.Execute(w, map[string]any{
 		"Title": "Locks compared: " + strings.Join(names, ", "), "Where": r.where(), "Warnings": r.Warnings(), "About": r.About(),
 		"Parts": append(parts, chapterPage{Title: r.contestants().Title, Tables: []output.Table{r.contestants()}}),

@@ -23,6 +23,8 @@ type comparison struct {
 	Scenes   []scored           `json:"scenes"`
 	Aims     []aim              `json:"aims"`
 	Taken    measurements       `json:"measurements"` // raw data for Scenes and Aims
+
+	StrictCost []strictCost `json:"strict_cost,omitempty"`
 }
 
 // comparisonSettings holds the flag values recorded in the report.
@@ -126,13 +128,17 @@ func medianOf(values []float64) *float64 {
 // or nil if no ratio can be computed. Pairing runs by repetition reduces the
 // effect of varying machine load.
 func ratio(mine, theirs map[int]map[string]float64, metric string) *float64 {
-	var values []float64
+	return medianOf(ratios(mine, theirs, metric))
+}
+
+// ratios returns mine/theirs for each repetition in which both have metric.
+func ratios(mine, theirs map[int]map[string]float64, metric string) (values []float64) {
 	for rep, run := range mine {
 		if v, is := run[metric]; is && theirs[rep][metric] != 0 {
 			values = append(values, v/theirs[rep][metric])
 		}
 	}
-	return medianOf(values)
+	return values
 }
 
 // score summarizes the measurements by scenario and library. It omits scenarios

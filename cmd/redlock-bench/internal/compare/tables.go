@@ -168,7 +168,7 @@ func (r comparison) Tables() (all []output.Table) {
 	for _, ch := range r.chapters() {
 		all = append(all, ch.tables(r)...)
 	}
-	return append(all, r.contestants())
+	return append(append(all, r.strictTables()...), r.contestants())
 }
 
 // chapters returns the report sections that have results.

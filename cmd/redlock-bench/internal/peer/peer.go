@@ -22,6 +22,8 @@ type Lock struct {
 	Renews bool   `json:"-"`      // whether leases implement Known and report renewals to Site.Trace
 	Setup  string `json:"setup"`  // relevant defaults and all non-default settings
 
+	Optional bool `json:"-"` // whether a comparison omits the library unless it is named
+
 	Does    []string `json:"promises"`         // guarantees that the library provides
 	DoesNot []string `json:"does_not_promise"` // notable guarantees that it lacks
 
@@ -105,7 +107,7 @@ func Version(module string) string {
 }
 
 // All lists the supported libraries, starting with quorumlock.
-var All = []Lock{quorumLock, fencedLock, redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock, rueidisDefaultLock}
+var All = []Lock{quorumLock, fencedLock, strictLock, redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock, rueidisDefaultLock}
 
 // Named returns the entry of [All] with the given name and reports whether it
 // exists.

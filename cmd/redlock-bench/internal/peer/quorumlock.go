@@ -28,7 +28,7 @@ var quorumLock = Lock{
 		"quarantine of restarted nodes",
 	},
 	DoesNot: []string{"FIFO order across clients"},
-	open:    func(s Site) (Locker, error) { return openQuorum(s, false) },
+	open:    func(s Site) (Locker, error) { return Dial(s.URLs, s.quorumConfig()) },
 }
 
 var fencedLock = Lock{
@@ -36,19 +36,46 @@ var fencedLock = Lock{
 	Setup:   "quorumlock's settings, plus Fenced",
 	Does:    append([]string{"fencing tokens that increase with each lease"}, quorumLock.Does...),
 	DoesNot: quorumLock.DoesNot,
-	open:    func(s Site) (Locker, error) { return openQuorum(s, true) },
+	open: func(s Site) (Locker, error) {
+		cfg := s.quorumConfig()
+		cfg.Fenced = true
+		return Dial(s.URLs, cfg)
+	},
 }
 
-func openQuorum(s Site, fenced bool) (Locker, error) {
-	return Dial(s.URLs, redlock.Config{
+// StrictName is the name of quorumlock with Config.Strict. Opening it calls
+// [redlock.Init], so the nodes must be new.
+const StrictName = "quorumlock-strict"
+
+var strictLock = Lock{
+	Name: StrictName, Title: "quorumlock, strict", Module: quorumLock.Module, Renews: true, Optional: true,
+	Setup:   "quorumlock's settings, plus Strict, after Init",
+	Does:    append([]string{"quarantine after a flush, failover or clock jump"}, quorumLock.Does...),
+	DoesNot: quorumLock.DoesNot,
+	open: func(s Site) (Locker, error) {
+		cfg := s.quorumConfig()
+		cfg.Strict = true
+		nodes, err := redlock.ParseNodes(s.URLs...)
+		if err == nil {
+			err = redlock.Init(context.Background(), nodes, cfg)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return Dial(s.URLs, cfg)
+	},
+}
+
+// quorumConfig returns the settings that all variants of quorumlock share.
+func (s Site) quorumConfig() redlock.Config {
+	return redlock.Config{
 		TTL:          cmp.Or(s.TTL, quorumTTL),
 		NodeTimeout:  quorumNodeTimeout,
-		Fenced:       fenced,
 		KeyPrefix:    s.Prefix,
 		DurableNodes: s.Fresh,
 		Drift:        Drift(s.Lead),
 		Trace:        s.Trace.redlock(),
-	})
+	}
 }
 
 // Drift returns the default clock drift allowance, increased by lead for nodes

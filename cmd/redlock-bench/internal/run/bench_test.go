@@ -15,7 +15,8 @@ import (
 )
 
 // BenchmarkCycle measures an uncontended acquire and release on five nodes,
-// with one goroutine and with 64 per CPU, with and without fencing tokens.
+// with one goroutine and with 64 per CPU, by default, with fencing tokens and,
+// on real servers, with Config.Strict.
 // Embedded servers run in this process, so their allocations are included.
 func BenchmarkCycle(b *testing.B) {
 	for _, kind := range []string{cli.KindEmbedded, cli.KindSpawn} {
@@ -23,20 +24,20 @@ func BenchmarkCycle(b *testing.B) {
 			if kind == cli.KindSpawn {
 				redisproc.Require(b)
 			}
-			for _, fenced := range []bool{false, true} {
-				name := ""
-				if fenced {
-					name = " fenced"
+			for _, name := range []string{"", " fenced", " strict"} {
+				s := settings{ttl: 10 * time.Second, fenced: name == " fenced", strict: name == " strict"}
+				if s.strict && kind == cli.KindEmbedded {
+					continue
 				}
 				b.Run("sequential"+name, func(b *testing.B) {
-					l := lockerOn(b, kind, fenced)
+					l := lockerOn(b, kind, s)
 					keys := load.NumberedKeys("own:0:", load.KeysPerWorker)
 					for i := 0; b.Loop(); i++ {
 						oneCycle(b, l, keys[i%load.KeysPerWorker])
 					}
 				})
 				b.Run("parallel"+name, func(b *testing.B) {
-					l := lockerOn(b, kind, fenced)
+					l := lockerOn(b, kind, s)
 					var workers atomic.Int64
 					b.SetParallelism(64)
 					b.RunParallel(func(pb *testing.PB) {
@@ -64,14 +65,19 @@ func oneCycle(b *testing.B, l *redlock.Locker, key string) {
 
 // lockerOn starts five nodes and returns a warmed-up Locker for them. It resets
 // the benchmark timer to exclude the setup.
-func lockerOn(b *testing.B, kind string, fenced bool) *redlock.Locker {
+func lockerOn(b *testing.B, kind string, s settings) *redlock.Locker {
 	b.Helper()
 	c, err := cluster.Start(b.Context(), cli.NodeSet{Kind: kind, Count: 5}, false)
 	if err != nil {
 		b.Fatal(err)
 	}
-	cfg := settings{ttl: 10 * time.Second, fenced: fenced}.config(c, "bench:")
+	cfg := s.config(c, "bench:")
 	cfg.NodeTimeout = cfg.TTL / 4 // avoid timeouts on a busy machine
+	if s.strict {
+		if _, err := s.prepareStrict(b.Context(), c.URLs, cfg); err != nil {
+			b.Fatal(err)
+		}
+	}
 	l, err := redlock.Dial(c.URLs, cfg)
 	if err != nil {
 		b.Fatal(err)

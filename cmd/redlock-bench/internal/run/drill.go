@@ -81,8 +81,8 @@ func (s *settings) buildPlan(lengthGiven bool) (err error) {
 	if !lengthGiven {
 		// Leave time to observe recovery from the last fault.
 		s.length = s.plan[len(s.plan)-1].At + s.ttl + 3*time.Second
-		if restarts {
-			s.length += max(0, s.quarantine()-s.ttl)
+		if restarts && !s.durable || s.strict && s.flushes() {
+			s.length += s.quarantinePeriod() - s.ttl
 		}
 	}
 	if err := nodes.Choose(s.plan, s.nodes.Count, s.seed); err != nil || harm {
@@ -91,14 +91,19 @@ func (s *settings) buildPlan(lengthGiven bool) (err error) {
 	return errors.New("schedule has no faults: add one, such as kill:2@3s")
 }
 
-// quarantine returns how long a restarted node is excluded from the quorum. As
-// in the library, the period is long enough for any lock that the node lost to
-// expire. It is a whole number of seconds, the unit in which nodes report
-// uptime. With fencing tokens, it is at least 5s.
+// quarantine returns how long a restarted node is excluded from the quorum.
 func (s settings) quarantine() time.Duration {
 	if s.durable {
 		return 0
 	}
+	return s.quarantinePeriod()
+}
+
+// quarantinePeriod returns how long a node that may have lost locks is excluded from
+// the quorum. As in the library, the period is long enough for any such lock to expire.
+// It is a whole number of seconds, the unit in which nodes report uptime. With fencing
+// tokens, it is at least 5s.
+func (s settings) quarantinePeriod() time.Duration {
 	need := s.ttl + peer.Drift(0).Over(s.ttl)
 	need = (need + time.Second - 1).Truncate(time.Second) + time.Second
 	if s.fenced {
@@ -161,17 +166,7 @@ func (s settings) drillWorkloads(lockers []peer.Locker) []load.Config {
 // runDrill runs the workloads while injecting the planned faults, then heals
 // all nodes. It adds the results to r and returns the recorded history.
 func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.Writer) (run history.Run, err error) {
-	if need := s.quarantine(); need > 0 {
-		fmt.Fprintf(text, "\nwaiting for a quorum: nodes cannot vote for %v after they start\n", need)
-	}
-	err = load.WarmUp(ctx, on.lockers, s.quarantine()+warmUpTimeout)
-	if ctx.Err() != nil {
-		return run, fmt.Errorf("interrupted during setup: %w", ctx.Err())
-	}
-	if err != nil {
-		return run, fmt.Errorf("warm-up failed before any fault was injected: %w", err)
-	}
-	t := timeline{out: text, epoch: time.Now(), fault: make([]nodes.Fault, len(on.URLs))}
+	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines, fault: make([]nodes.Fault, len(on.URLs))}
 	loads := s.drillWorkloads(on.lockers)
 	for _, l := range loads {
 		t.pools = append(t.pools, l.Start(ctx, t.epoch))
@@ -198,7 +193,7 @@ func (s settings) runDrill(ctx context.Context, on testbed, r *report, text io.W
 	if store := loads[0].Store; store != nil {
 		run.Log = store.Log()
 	}
-	r.Timeline = t.intervals
+	r.Timeline, r.Quarantines = t.intervals, t.quarantines
 	if steps < len(s.plan) && ctx.Err() == nil {
 		r.Check.fault("only %d of %d faults were injected before the drill ended: increase -d", steps, len(s.plan))
 	}

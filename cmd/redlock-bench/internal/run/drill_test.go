@@ -148,7 +148,7 @@ func TestWipedMajorityIsInQuarantine(t *testing.T) {
 	}
 	redisproc.Require(t)
 	d, text := testDrill(t, "-nodes", "spawn:3", "-ttl", "500ms", "-d", "1h", "-fault", "wipe:majority@100ms")
-	r, err := d.run(stopAfter(t, &d, text, "the marker key is gone"))
+	r, err := d.run(stopAfter(t, &d, text, "the canary key is gone"))
 	wantCleanDrill(t, r, err, text.String())
 	if len(r.Outcome.Recoveries) != 1 || r.Outcome.Recoveries[0].FirstGrantS == nil {
 		t.Fatalf("outcome %+v", r.Outcome)
@@ -220,7 +220,7 @@ func TestIncorrectDurableNodesFailsTheDrill(t *testing.T) {
 		cfg.DurableNodes = true
 		return peer.Dial(urls, cfg)
 	}
-	ctx := stopAfter(t, &d, text, "the marker key is gone")
+	ctx := stopAfter(t, &d, text, "the canary key is gone")
 	d.start = func(ctx context.Context, set cli.NodeSet, _ bool) (*cluster.Cluster, error) {
 		return cluster.Start(ctx, set, true) // the nodes report persistence, but the wipe deletes their files
 	}
@@ -366,8 +366,8 @@ func TestParseDrillExplainsInvalidFlags(t *testing.T) {
 		"-fault kill:2@3s -d 3s":           `flag -fault: "kill:2@3s": time 3s must be less than -d 3s`,
 		"-fault kill:n4@1s -nodes spawn:3": `flag -fault: "kill:n4@1s": unknown node n4: nodes are n1 to n3`,
 		"-fault wipe:1@1s -durable":        `"wipe:1@1s": wipe deletes a node's data and cannot be combined with -durable`,
-		"-fault wipe:1@1s -nodes compose":  `"wipe:1@1s": not supported with -nodes compose: want kill, restart, stop, unplug, cut, hole, mute, lag or heal`,
-		"-fault unplug:1@1s":               `"unplug:1@1s": not supported with -nodes spawn: want kill, restart, wipe, stop, cut, hole, mute, lag or heal`,
+		"-fault wipe:1@1s -nodes compose":  `"wipe:1@1s": not supported with -nodes compose: want kill, restart, flush, stop, unplug, cut, hole, mute, lag or heal`,
+		"-fault unplug:1@1s":               `"unplug:1@1s": not supported with -nodes spawn: want kill, restart, wipe, flush, stop, cut, hole, mute, lag or heal`,
 		"-fault heal@1s":                   `flag -fault: "heal@1s": no node has a fault at that time`,
 		"-fault kill:1@1s -preset wipe":    `flags -fault and -preset are mutually exclusive`,
 		"-preset minor":                    `flag -preset: unknown preset "minor": want one of [majority minority`,

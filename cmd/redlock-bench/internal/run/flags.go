@@ -25,6 +25,7 @@ type settings struct {
 	rate    int             // cycles per second on distinct keys; 0 means unlimited
 	seed    uint64
 	fenced  bool
+	strict  bool
 	durable bool   // nodes keep every key across a restart
 	json    string // a file name, "-" for stdout, "" for none
 
@@ -57,6 +58,7 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]st
 		return nil
 	})
 	fs.BoolVar(&s.fenced, "fenced", false, "")
+	fs.BoolVar(&s.strict, "strict", false, "")
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	return redisaddr.Flag(fs, "nodes")

@@ -67,6 +67,10 @@ const acquireTarget = 300 * time.Millisecond
 func (r *report) addFaults(acts []nodes.Played, holds []history.Hold, s settings, end time.Duration) {
 	need := s.quarantine()
 	out := nodes.Outages(acts, len(r.Nodes), need, s.ttl, end)
+	if s.strict && s.flushes() {
+		need = s.quarantinePeriod() // even for durable nodes
+		out.Absences = append(out.Absences, nodes.FlushAbsences(acts, need, s.ttl)...)
+	}
 	r.Outcome = measure(holds, out, end)
 	r.Outcome.AimFirstGrantS = (max(s.ttl, need) + time.Second).Seconds()
 	for _, a := range acts {

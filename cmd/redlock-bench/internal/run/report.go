@@ -19,14 +19,15 @@ import (
 // but fields may be added. The suffix of a time field gives its unit.
 type report struct {
 	output.Heading
-	Settings reportSettings `json:"settings"`
-	Nodes    []reportNode   `json:"nodes"`
-	Faults   []reportAct    `json:"faults,omitempty"` // drill only, in injection order
-	Timeline []interval     `json:"timeline,omitempty"`
-	Phases   []reportPhase  `json:"phases"`
-	Busy     *reportBusy    `json:"busy,omitempty"`    // only with -busy
-	Outcome  *outcomes      `json:"outcome,omitempty"` // drill only
-	Check    reportCheck    `json:"check"`
+	Settings    reportSettings     `json:"settings"`
+	Nodes       []reportNode       `json:"nodes"`
+	Faults      []reportAct        `json:"faults,omitempty"` // drill only, in injection order
+	Timeline    []interval         `json:"timeline,omitempty"`
+	Quarantines []reportQuarantine `json:"quarantines,omitempty"` // in the order noticed
+	Phases      []reportPhase      `json:"phases"`
+	Busy        *reportBusy        `json:"busy,omitempty"`    // only with -busy
+	Outcome     *outcomes          `json:"outcome,omitempty"` // drill only
+	Check       reportCheck        `json:"check"`
 }
 
 // reportSettings holds the flag values and the settings derived from them.
@@ -45,6 +46,7 @@ type reportSettings struct {
 	HoldMS        float64   `json:"hold_ms"`
 	Seed          uint64    `json:"seed"`
 	Fenced        bool      `json:"fenced"`
+	Strict        bool      `json:"strict"`
 	Durable       bool      `json:"durable"` // nodes are assumed not to lose data
 	Proxied       bool      `json:"proxied"` // connections go through in-process proxies
 	RTTMS         []float64 `json:"rtt_ms,omitempty"`
@@ -111,10 +113,12 @@ type reportCheck struct {
 	FenceFaults int      `json:"fence_faults"`           // duplicate, decreasing or missing fencing tokens
 	StoreFaults int      `json:"store_faults,omitempty"` // lost, duplicated or reordered writes
 	Left        int      `json:"left"`
-	Asked       int      `json:"nodes_asked"`         // nodes scanned for leftover keys
-	NotAsked    []string `json:"not_asked,omitempty"` // nodes that could not be scanned, with the error
-	Faults      []string `json:"faults,omitempty"`    // descriptions of violations; a long list is truncated
-	Close       string   `json:"close,omitempty"`     // error from closing the lockers
+	Asked       int      `json:"nodes_asked"`            // nodes scanned for leftover keys
+	NotAsked    []string `json:"not_asked,omitempty"`    // nodes that could not be scanned, with the error
+	Faults      []string `json:"faults,omitempty"`       // descriptions of violations; a long list is truncated
+	Close       string   `json:"close,omitempty"`        // error from closing the lockers
+	MarkersLeft []string `json:"markers_left,omitempty"` // errors from deleting the marker keys of -strict
+	Advice      string   `json:"advice,omitempty"`
 }
 
 // report returns a new report with the heading, settings and nodes filled in.
@@ -122,7 +126,7 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 	r := report{Heading: output.NewHeading(), Settings: reportSettings{
 		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: cli.Millis(s.ttl),
 		NodeTimeoutMS: cli.Millis(s.nodeTimeout), Keys: s.keys, HoldMS: cli.Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
-		Proxied: s.proxied(), Rate: s.rate,
+		Strict: s.strict, Proxied: s.proxied(), Rate: s.rate,
 	}}
 	switch {
 	case s.isDrill():
@@ -198,6 +202,7 @@ func (r *report) judge(run history.Run, found []cluster.NodeState, closing error
 	}
 	c.Clean = v.Clean() && len(c.Faults) == 0
 	r.Check = c
+	r.Check.Advice = r.flushAdvice()
 }
 
 // fault records a violation.

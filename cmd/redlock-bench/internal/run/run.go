@@ -41,6 +41,9 @@ func parseRun(args []string) (settings, error) {
 	if s.nodes.Kind == cli.KindRemote && len(s.rtt) > 0 {
 		return s, errors.New("flag -rtt: cannot add delay to remote servers: use -nodes embedded:N or spawn:N")
 	}
+	if err := s.nodes.CheckStrict(s.strict); err != nil {
+		return s, err
+	}
 	return s, cli.CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2)
 }
 
@@ -64,7 +67,7 @@ func newRun(s settings, text io.Writer) session {
 // background. It adds the results to r and returns the recorded history.
 func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.Writer) (all history.Run, err error) {
 	load.WarmUp(ctx, on.lockers, cluster.ConnectTimeout) // a persistent failure shows up in the first phase
-	t := timeline{out: text, epoch: time.Now()}
+	t := timeline{out: text, epoch: time.Now(), feed: on.quarantines}
 	if s.busy > 0 {
 		last := len(on.lockers) - 1
 		l := load.Config{Lockers: on.lockers[:last], Workers: s.busy, Try: true, Backoff: 2 * time.Millisecond}
@@ -92,7 +95,7 @@ func (s settings) runPhases(ctx context.Context, on testbed, r *report, text io.
 		r.Phases = append(r.Phases, summarizePhase(t.pools[0], holds, began, end))
 		render(text, "phase", r.Phases[len(r.Phases)-1])
 	}
-	r.Timeline = t.intervals
+	r.Timeline, r.Quarantines = t.intervals, t.quarantines
 	if len(all.Holds) == 0 && ctx.Err() == nil {
 		r.Check.fault("no lock was acquired, so there was nothing to check")
 	}

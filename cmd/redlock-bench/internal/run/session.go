@@ -35,7 +35,8 @@ type session struct {
 // A testbed holds the nodes and lockers of a session.
 type testbed struct {
 	*cluster.Cluster
-	lockers []peer.Locker // with -busy, the last one holds the busy key
+	lockers     []peer.Locker // with -busy, the last one holds the busy key
+	quarantines *quarantineFeed
 }
 
 // run starts the nodes, applies the load and checks the history. If ctx is
@@ -68,6 +69,11 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	if err := cluster.CheckUsable(found); err != nil {
 		return r, err
 	}
+	if s.flushes() {
+		if err := checkFlushable(ctx, c); err != nil {
+			return r, err
+		}
+	}
 	r = s.report(found, c.Durable)
 	render(s.text, "head", struct {
 		report
@@ -75,41 +81,72 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	}{r, s.plan})
 
 	on := testbed{Cluster: c}
-	for range s.lockers + min(1, s.busy) {
-		l, err := s.open(c.URLs, s.config(c, prefix))
-		if err != nil {
-			return r, errors.Join(err, load.CloseAll(ctx, on.lockers))
-		}
-		on.lockers = append(on.lockers, l)
-	}
-	run, err := s.load(ctx, on, &r)
-	if err != nil {
-		return r, errors.Join(err, load.CloseAll(ctx, on.lockers))
-	}
+	run, err := s.applyLoad(ctx, &on, prefix, &r)
 	r.Interrupted = ctx.Err() != nil
 
-	// Clean up even after an interrupt.
-	closing := load.CloseAll(ctx, on.lockers)
-	found = c.Inspect(context.WithoutCancel(ctx), prefix)
+	// Clean up even after an error or an interrupt.
+	after := context.WithoutCancel(ctx)
+	closing := load.CloseAll(after, on.lockers)
+	var markersLeft []error
+	if s.strict {
+		markersLeft = c.DeleteMarkers(after, prefix)
+	}
+	if err != nil {
+		return r, errors.Join(err, closing, errors.Join(markersLeft...))
+	}
+	found = c.Inspect(after, prefix)
 	r.judge(run, found, closing)
-	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), cli.CloseTimeout)
+	for _, err := range markersLeft {
+		r.Check.MarkersLeft = append(r.Check.MarkersLeft, err.Error())
+	}
+	after, cancel := context.WithTimeout(after, cli.CloseTimeout)
 	defer cancel()
 	c.DeleteCounters(after, found)
 	render(s.text, "foot", r)
 	return r, writeHistory(written, run.Holds)
 }
 
+// applyLoad adds the lockers to on, waits for a quorum if necessary and runs the
+// workloads. The caller must close the lockers, even if there is an error.
+func (s session) applyLoad(ctx context.Context, on *testbed, prefix string, r *report) (run history.Run, err error) {
+	cfg := s.config(on.Cluster, prefix)
+	wait, why := s.quarantine(), "after they start"
+	if s.strict {
+		why = "after they get the marker key of this run's prefix"
+		if wait, err = s.prepareStrict(ctx, on.URLs, cfg); err != nil {
+			return run, err
+		}
+	}
+	if on.quarantines, err = newQuarantineFeed(on.URLs); err != nil {
+		return run, err
+	}
+	for i := range s.lockers + min(1, s.busy) {
+		cfg.Trace = on.quarantines.trace(i)
+		l, err := s.open(on.URLs, cfg)
+		if err != nil {
+			return run, err
+		}
+		on.lockers = append(on.lockers, l)
+	}
+	if s.isDrill() || s.strict {
+		if err := s.awaitQuorum(ctx, *on, wait, why); err != nil {
+			return run, err
+		}
+	}
+	return s.load(ctx, *on, r)
+}
+
 // maxTTL returns the value for Config.MaxTTL.
 func (s settings) maxTTL() time.Duration {
-	if s.isDrill() {
-		return s.ttl // keeps the quarantine of restarted nodes short
+	if s.isDrill() || s.strict && s.nodes.Kind == cli.KindRemote {
+		return s.ttl // keeps the quarantine of restarted nodes and new markers short
 	}
 	return max(s.ttl, 30*time.Second)
 }
 
 func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
 	return redlock.Config{
-		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced,
+		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced, Strict: s.strict,
 		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the minimum allowed; counters are not needed after the run
 		DurableNodes: c.Durable,
 		Drift:        peer.Drift(c.ClockLead),

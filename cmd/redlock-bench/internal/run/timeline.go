@@ -13,7 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/nodes"
 )
 
-// A timeline prints live progress, with lines for each second and each fault,
+// A timeline prints live progress, with lines for each second, fault and quarantine,
 // and records the same data for the report.
 type timeline struct {
 	out       io.Writer
@@ -23,6 +23,9 @@ type timeline struct {
 	acts      []nodes.Played
 	fault     []nodes.Fault // current fault of each node, or ""
 	last      time.Duration
+
+	feed        *quarantineFeed
+	quarantines []reportQuarantine
 }
 
 // An interval summarizes about one second of load. Its JSON field names are
@@ -56,6 +59,9 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		case <-tick:
 			t.recordInterval()
 			continue
+		case <-t.feed.ready:
+			t.recordQuarantines()
+			continue
 		case a, more := <-acts:
 			if !more {
 				return end
@@ -68,6 +74,7 @@ func (t *timeline) follow(ctx context.Context, length time.Duration, acts <-chan
 		}
 		tick, interrupted, done, last = nil, nil, nil, nil
 		load.Parallel(len(t.pools), func(i int) error { t.pools[i].Stop(load.StopTimeout); return nil })
+		t.recordQuarantines()
 		if end = time.Since(t.epoch); end-t.last > time.Second/10 || len(t.intervals) == 0 {
 			t.recordInterval()
 		}

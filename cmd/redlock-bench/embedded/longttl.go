@@ -1,0 +1,63 @@
+package embedded
+
+import (
+	"bufio"
+	"bytes"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/alicebob/miniredis/v2/server"
+)
+
+// longestTTL is the longest TTL, in milliseconds, that is passed to miniredis. It stores
+// a TTL in a time.Duration, which the TTL of a Config.Strict marker key can overflow.
+const longestTTL = int64(100 * 365 * 24 * time.Hour / time.Millisecond)
+
+// longTTLs extends SET PX and PTTL to TTLs above longestTTL. It ignores the database
+// number, because lockers use only one.
+type longTTLs struct {
+	excess    sync.Map // by key, the int64 that the last SET PX removed from its TTL
+	forwarded sync.Map // set of the peers on which forward is running a command
+}
+
+// handle implements the affected commands, and reports whether it handled this one.
+func (l *longTTLs) handle(s *server.Server, p *server.Peer, command string, args []string) bool {
+	switch {
+	case command == "SET" && len(args) == 4 && strings.EqualFold(args[2], "PX"):
+		ttl, err := strconv.ParseInt(args[3], 10, 64)
+		if err != nil || ttl <= longestTTL {
+			return false
+		}
+		l.excess.Store(args[0], ttl-longestTTL)
+		s.Dispatch(p, []string{command, args[0], args[1], "PX", strconv.FormatInt(longestTTL, 10)})
+		return true
+	case command == "PTTL" && len(args) == 1:
+		excess, long := l.excess.Load(args[0])
+		if _, again := l.forwarded.Load(p); again || !long {
+			return false
+		}
+		reply := l.forward(s, p, command, args[0])
+		// A short TTL means that the key has been replaced since.
+		if ttl, err := strconv.ParseInt(strings.Trim(reply, ":\r\n"), 10, 64); err == nil && ttl > longestTTL/2 {
+			reply = ":" + strconv.FormatInt(ttl+excess.(int64), 10) + "\r\n"
+		}
+		p.WriteRaw(reply)
+		return true
+	}
+	return false
+}
+
+// forward has miniredis run a command on behalf of p, and returns the encoded reply.
+// Calling miniredis' Go API instead would deadlock inside a script.
+func (l *longTTLs) forward(s *server.Server, p *server.Peer, args ...string) string {
+	var reply bytes.Buffer
+	inner := server.NewPeer(bufio.NewWriter(&reply))
+	inner.Ctx = p.Ctx
+	l.forwarded.Store(inner, true)
+	defer l.forwarded.Delete(inner)
+	s.Dispatch(inner, args)
+	inner.Flush()
+	return reply.String()
+}

@@ -1,0 +1,98 @@
+package run
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A quarantineFeed passes the quarantine events of all lockers to the timeline without
+// blocking the lockers.
+type quarantineFeed struct {
+	names []string      // the lockers' names for the nodes
+	ready chan struct{} // signals that events may not be empty
+
+	mu     sync.Mutex // guards events
+	events []quarantineEvent
+}
+
+type quarantineEvent struct {
+	redlock.QuarantineEvent
+	locker int
+	at     time.Time
+}
+
+func newQuarantineFeed(urls []string) (*quarantineFeed, error) {
+	nodes, err := redlock.ParseNodes(urls...)
+	f := &quarantineFeed{ready: make(chan struct{}, 1)}
+	for _, n := range nodes {
+		f.names = append(f.names, n.String())
+	}
+	return f, err
+}
+
+// trace returns the hooks for the locker with the given index.
+func (f *quarantineFeed) trace(locker int) *redlock.Trace {
+	return &redlock.Trace{Quarantined: func(e redlock.QuarantineEvent) {
+		f.mu.Lock()
+		f.events = append(f.events, quarantineEvent{e, locker, time.Now()})
+		f.mu.Unlock()
+		select {
+		case f.ready <- struct{}{}:
+		default:
+		}
+	}}
+}
+
+// take removes and returns the pending events.
+func (f *quarantineFeed) take() (events []quarantineEvent) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	events, f.events = f.events, nil
+	return events
+}
+
+// reportQuarantine describes one quarantine of a node. Times count from the start of
+// the load.
+type reportQuarantine struct {
+	Node   string                  `json:"node"` // n1 is the first
+	Cause  redlock.QuarantineCause `json:"cause"`
+	BeganS float64                 `json:"began_s"` // when the first locker noticed it; 0 if before the load
+	UntilS float64                 `json:"until_s"` // when it ends for the last locker
+
+	lockers []int // those that have reported it
+}
+
+// recordQuarantines records and prints the pending quarantines. Every locker reports
+// the same quarantine, but it is shown once.
+func (t *timeline) recordQuarantines() {
+	for _, e := range t.feed.take() {
+		began := e.at.Sub(t.epoch)
+		q := reportQuarantine{
+			Node: fmt.Sprint("n", slices.Index(t.feed.names, e.Node)+1), Cause: e.Cause,
+			BeganS: max(0, began).Seconds(), UntilS: (began + e.For).Seconds(), lockers: []int{e.locker},
+		}
+		if q.UntilS <= 0 {
+			continue
+		}
+		if known := t.lastQuarantine(q.Node); known != nil && known.Cause == q.Cause && known.UntilS > q.BeganS && !slices.Contains(known.lockers, e.locker) {
+			known.UntilS, known.lockers = max(known.UntilS, q.UntilS), append(known.lockers, e.locker)
+			continue
+		}
+		t.quarantines = append(t.quarantines, q)
+		fmt.Fprintf(t.out, "%7.1fs   %s quarantined until %.1fs: %s\n", q.BeganS, q.Node, q.UntilS, words(string(q.Cause)))
+	}
+}
+
+// lastQuarantine returns the latest quarantine of node, or nil.
+func (t *timeline) lastQuarantine(node string) *reportQuarantine {
+	for i, q := range slices.Backward(t.quarantines) {
+		if q.Node == node {
+			return &t.quarantines[i]
+		}
+	}
+	return nil
+}

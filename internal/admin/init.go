@@ -1,0 +1,180 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// initSettings holds the flags of the init command.
+type initSettings struct {
+	clientSettings
+	nodes cli.NodeSet
+	json  string // a file name, "-" for stdout, "" for none
+}
+
+// An initResult is the result of the init command. Its JSON field names are stable;
+// new fields may be added.
+type initResult struct {
+	Checked       time.Time      `json:"checked"`
+	Settings      reportSettings `json:"settings"`
+	Nodes         []initNode     `json:"nodes"`
+	Voters        int            `json:"voters"`
+	Quorum        int            `json:"quorum"`
+	QuorumMayVote bool           `json:"quorum_may_vote"`
+	QuorumInS     float64        `json:"quorum_in_s,omitempty"` // set if a quorum only awaits the end of quarantines
+}
+
+// An initNode is the state of a node after the init command.
+type initNode struct {
+	Node            string                  `json:"node"`
+	Marker          string                  `json:"marker"` // markerWritten, markerKept or markerOutdated
+	Votes           bool                    `json:"votes"`
+	QuarantinedS    float64                 `json:"quarantined_s,omitempty"` // time until the node votes, if known
+	QuarantineCause redlock.QuarantineCause `json:"quarantine_cause,omitempty"`
+	WhyNot          string                  `json:"why_not,omitempty"`
+}
+
+const (
+	markerWritten  = "written"
+	markerKept     = "kept"
+	markerOutdated = "outdated" // predates a restart or failover
+)
+
+// parseInit parses the arguments of the init command.
+func parseInit(args []string) (s initSettings, err error) {
+	fs := flag.NewFlagSet("init", flag.ContinueOnError)
+	nodes := redisaddr.Flag(fs, "nodes")
+	s.define(fs)
+	fs.StringVar(&s.json, "json", "", "")
+	if _, err = cli.ParseFlags(fs, args); err != nil {
+		return s, err
+	}
+	s.strict = true
+	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
+		return s, err
+	}
+	return s, s.nodes.CheckPrefix(s.prefix)
+}
+
+// Init implements the init command, which writes the marker keys of Config.Strict and
+// reports when each node votes.
+func Init(args []string, c cli.Console) (int, error) {
+	s, err := parseInit(args)
+	if err != nil {
+		return 0, err
+	}
+	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (initResult, error) {
+		r, err := s.initialize(ctx)
+		if err == nil {
+			fmt.Fprint(text, r.text())
+		}
+		return r, err
+	}, initResult.status), nil
+}
+
+// initialize calls redlock.Init between two audits, which show what it changed.
+func (s initSettings) initialize(ctx context.Context) (r initResult, err error) {
+	nodes, err := redlock.ParseNodes(s.nodes.URLs...)
+	if err != nil {
+		return r, err
+	}
+	before, err := redlock.Audit(ctx, nodes, s.config())
+	if err != nil {
+		return r, err
+	}
+	if err := redlock.Init(ctx, nodes, s.config()); err != nil {
+		if ctx.Err() == nil {
+			err = fmt.Errorf("%w\nEvery node must be reachable and eligible to vote. Fix the above and run init again", err)
+		}
+		return r, err
+	}
+	after, err := redlock.Audit(ctx, nodes, s.config())
+	if err != nil {
+		return r, err
+	}
+	r = initResult{
+		Checked: time.Now(), Settings: s.reported(s.nodes.Kind),
+		Voters: after.Voters, Quorum: after.Quorum, QuorumMayVote: after.QuorumMayVote, QuorumInS: secondsUntilQuorum(*after),
+	}
+	for i, n := range after.Nodes {
+		r.Nodes = append(r.Nodes, newInitNode(before.Nodes[i], n))
+	}
+	return r, nil
+}
+
+func newInitNode(before, after redlock.NodeReport) initNode {
+	n := initNode{
+		Node: after.Node, Marker: markerKept, Votes: after.Votes,
+		QuarantinedS: after.QuarantinedS, QuarantineCause: after.QuarantineCause, WhyNot: after.WhyNot,
+	}
+	switch {
+	case lacksMarker(after):
+		n.Marker, n.QuarantinedS, n.QuarantineCause = markerOutdated, 0, ""
+		n.WhyNot = fmt.Sprintf("has a marker from before a restart or failover, which init does not replace: "+
+			"the node votes %v after the first client connects", wholeSeconds(after.QuarantinedS))
+	case lacksMarker(before):
+		n.Marker = markerWritten
+	}
+	return n
+}
+
+// isStuck reports whether waiting is not enough for the node to vote.
+func (n initNode) isStuck() bool { return !n.Votes && n.QuarantinedS == 0 }
+
+// status returns the exit status of the init command.
+func (r initResult) status(err error, interrupted bool) int {
+	switch {
+	case errors.Is(err, redlock.ErrInvalid):
+		return cli.ExitUsage // the library rejected a flag value
+	case err != nil && interrupted:
+		return cli.ExitInterrupted
+	case err != nil:
+		return cli.ExitProblems
+	}
+	for _, n := range r.Nodes {
+		if n.isStuck() {
+			return cli.ExitWarnings
+		}
+	}
+	return cli.ExitOK
+}
+
+// text formats r for a terminal.
+func (r initResult) text() string {
+	var b, reasons strings.Builder
+	fmt.Fprintf(&b, "marker key %s, %s\n\n", quoteKey(r.Settings.Prefix+cli.MarkerName), r.Settings.text())
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "  node\tmarker\tvotes")
+	for _, n := range r.Nodes {
+		votes := "now"
+		if n.isStuck() {
+			votes = "no"
+			fmt.Fprintf(&reasons, "\n%s %s\n", n.Node, cli.Indent(n.WhyNot))
+		} else if !n.Votes {
+			votes = fmt.Sprintf("in %v", wholeSeconds(n.QuarantinedS))
+		}
+		fmt.Fprintf(w, "  %s\t%s\t%s\n", cli.Printable(n.Node), n.Marker, votes)
+	}
+	w.Flush()
+	fmt.Fprintf(&b, "%s\n%d of %d nodes vote now, quorum is %d: ", &reasons, r.Voters, len(r.Nodes), r.Quorum)
+	switch {
+	case r.QuorumMayVote:
+		b.WriteString("locks can be acquired\n")
+	case r.QuorumInS > 0:
+		fmt.Fprintf(&b, "locks can be acquired in %v\n", wholeSeconds(r.QuorumInS))
+		b.WriteString("The nodes may have lost locks that are still held, so they wait until those have expired.\n")
+	default:
+		b.WriteString("locks cannot be acquired yet\n")
+	}
+	return b.String()
+}

@@ -1,0 +1,218 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+)
+
+// MarkerName is the name of the marker key of Config.Strict, without the key prefix.
+const MarkerName = "quorumlock:marker"
+
+// HasHashTag reports whether all keys that start with prefix share a Cluster slot.
+func HasHashTag(prefix string) bool {
+	_, rest, _ := strings.Cut(prefix, "{")
+	return strings.Index(rest, "}") > 0
+}
+
+// RejectGroups returns an error if s has a Sentinel group or a Cluster. why completes
+// the sentence "node N is a Cluster, which".
+func (s NodeSet) RejectGroups(why string) error {
+	for i, u := range s.URLs {
+		switch a := mustParse(u); {
+		case a.Sentinel != nil:
+			return fmt.Errorf("flag -nodes: node %d is a Sentinel group, which %s", i+1, why)
+		case a.Cluster != nil:
+			return fmt.Errorf("flag -nodes: node %d is a Cluster, which %s", i+1, why)
+		}
+	}
+	return nil
+}
+
+// CheckStrict returns an error if s needs the -strict flag and strict is false.
+func (s NodeSet) CheckStrict(strict bool) error {
+	if strict {
+		return nil
+	}
+	return s.RejectGroups("requires -strict: without it, a failover can give a lock two holders")
+}
+
+// CheckPrefix returns an error if s cannot be used with this value of the -prefix flag.
+func (s NodeSet) CheckPrefix(prefix string) error {
+	i := slices.IndexFunc(s.URLs, func(u string) bool { return mustParse(u).Cluster != nil })
+	if i < 0 || HasHashTag(prefix) {
+		return nil
+	}
+	return fmt.Errorf("flag -prefix: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in -prefix '{locks}:'", i+1)
+}
+
+// FindMasters returns the options for the servers that hold the keys of a node, given
+// its URL from a NodeSet. For a single server, it does not connect. For a Sentinel
+// group, it returns the current master. For a Cluster, it returns the master of key,
+// or all masters if key is empty. Errors never contain a password.
+func FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, error) {
+	var master redis.Options // without an address
+	var addrs []string
+	var err error
+	switch a := mustParse(nodeURL); {
+	case a.Sentinel != nil:
+		o := a.Sentinel
+		master = redis.Options{
+			Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword, DB: o.DB,
+			ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout, ReadTimeout: o.ReadTimeout,
+		}
+		sentinel := redis.Options{
+			Username: o.SentinelUsername, Password: o.SentinelPassword, AuthEmptyPassword: o.SentinelAuthEmptyPassword,
+			TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout,
+		}
+		addrs, err = askAny(ctx, sentinel, o.SentinelAddrs, func(ctx context.Context, c *redis.Client) ([]string, error) {
+			return askSentinel(ctx, c, o.MasterName)
+		})
+	case a.Cluster != nil:
+		o := a.Cluster
+		master = redis.Options{
+			Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword,
+			ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout, ReadTimeout: o.ReadTimeout,
+		}
+		addrs, err = askAny(ctx, master, o.Addrs, func(ctx context.Context, c *redis.Client) ([]string, error) {
+			return askCluster(ctx, c, key)
+		})
+	default:
+		return []*redis.Options{a.Options}, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("find master: %w", err)
+	}
+	masters := make([]*redis.Options, len(addrs))
+	for i, addr := range addrs {
+		masters[i] = new(master)
+		masters[i].Addr = addr
+	}
+	return masters, nil
+}
+
+// NewClient returns a client that does not retry and obeys context deadlines. It does
+// not modify opts.
+func NewClient(opts *redis.Options) *redis.Client {
+	o := *opts
+	o.ContextTimeoutEnabled, o.MaxRetries, o.DialerRetries = true, -1, 1
+	return redis.NewClient(&o)
+}
+
+// lookupTimeout limits the search for a group's masters.
+const lookupTimeout = 10 * time.Second
+
+// askAny calls ask for all addrs concurrently, so that a server that hangs causes no
+// delay, and returns the first successful result.
+func askAny(ctx context.Context, opts redis.Options, addrs []string, ask func(context.Context, *redis.Client) ([]string, error)) ([]string, error) {
+	type answer struct {
+		masters []string
+		err     error
+	}
+	answers := make(chan answer, len(addrs))
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, addr := range addrs {
+		opts.Addr = addr
+		c := NewClient(&opts)
+		defer c.Close() // interrupts ask
+		asking.Go(func() {
+			masters, err := ask(ctx, c)
+			if err != nil {
+				err = fmt.Errorf("%s: %w", addr, redisaddr.ExplainTLS(err, c.Options()))
+			}
+			answers <- answer{masters, err}
+		})
+	}
+	var failure error
+	for range addrs {
+		select {
+		case <-ctx.Done():
+			return nil, cmp.Or(failure, ctx.Err())
+		case a := <-answers:
+			if a.err == nil {
+				return a.masters, nil
+			}
+			// Prefer the error of a server that replied, such as a wrong password.
+			if failure == nil || errors.As(failure, new(net.Error)) {
+				failure = a.err
+			}
+		}
+	}
+	return nil, failure
+}
+
+// askSentinel returns the address of the named master.
+func askSentinel(ctx context.Context, c *redis.Client, name string) ([]string, error) {
+	reply, err := c.Do(ctx, "sentinel", "get-master-addr-by-name", name).StringSlice()
+	switch {
+	case errors.Is(err, redis.Nil) || err == nil && len(reply) != 2:
+		return nil, fmt.Errorf("no master is named %q: check master_name", name)
+	case err != nil:
+		return nil, err
+	}
+	return []string{net.JoinHostPort(reply[0], reply[1])}, nil
+}
+
+// askCluster returns the address of the master of key, or of all masters if key is
+// empty.
+func askCluster(ctx context.Context, c *redis.Client, key string) (masters []string, err error) {
+	own := c.Options().Addr
+	resolve := func(addr string) string { // an empty host means the host that replied
+		i := max(0, strings.LastIndexByte(addr, ':'))
+		host, _, _ := net.SplitHostPort(own)
+		return net.JoinHostPort(cmp.Or(strings.Trim(addr[:i], "[]"), host), strings.TrimPrefix(addr[i:], ":"))
+	}
+	if key != "" {
+		// Unlike CLUSTER SLOTS, a redirection needs no permission beyond those for locking.
+		err := c.PTTL(ctx, key).Err()
+		if other, moved := redis.IsMovedError(err); moved {
+			return []string{resolve(other)}, nil
+		}
+		return []string{own}, err
+	}
+	slots, err := c.ClusterSlots(ctx).Result()
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range slots {
+		if len(s.Nodes) > 0 {
+			masters = append(masters, resolve(s.Nodes[0].Addr))
+		}
+	}
+	if len(masters) == 0 {
+		return nil, errors.New("the cluster has no slots assigned")
+	}
+	return slices.Compact(slices.Sorted(slices.Values(masters))), nil
+}
+
+// identify returns a name for the node at a, and a key that is equal for duplicates.
+func identify(a redisaddr.Address) (name, key string) {
+	switch {
+	case a.Sentinel != nil:
+		o := a.Sentinel
+		name = o.MasterName + "@" + strings.ToLower(slices.Min(o.SentinelAddrs))
+		return name, name + "/" + strconv.Itoa(o.DB)
+	case a.Cluster != nil:
+		name = "cluster:" + strings.ToLower(slices.Min(a.Cluster.Addrs))
+		return name, name
+	}
+	key = a.Options.Addr + "/" + strconv.Itoa(a.Options.DB)
+	if a.Options.Network == "tcp" {
+		key = strings.ToLower(key)
+	}
+	return a.Options.Addr, key
+}
