@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strconv"
@@ -147,7 +148,7 @@ func askAny(ctx context.Context, opts redis.Options, addrs []string, ask func(co
 				return a.masters, nil
 			}
 			// Prefer the error of a server that replied, such as a wrong password.
-			if failure == nil || errors.As(failure, new(net.Error)) {
+			if failure == nil || errors.As(failure, new(net.Error)) || errors.Is(failure, io.EOF) {
 				failure = a.err
 			}
 		}

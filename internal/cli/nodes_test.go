@@ -23,16 +23,38 @@ func TestParseNodesSplitsURLs(t *testing.T) {
 
 func TestPasswordsAreMasked(t *testing.T) {
 	for u, want := range map[string]string{
-		"redis://h:1":                           "redis://h:1",
-		"redis://user:hunter2@h:1/2":            "redis://user:xxxxx@h:1/2",
-		"redis://:hunter2@h:1":                  "redis://:xxxxx@h:1",
-		"redis://user@h:1":                      "redis://user@h:1",
-		"rediss://user:hun%40ter2@[::1]:1/0":    "rediss://user:xxxxx@[::1]:1/0",
-		"unix://user:hunter2@/run/r.s?db=1":     "unix://user:xxxxx@/run/r.s",
-		"redis://h:1?client_name=hunter2#hunt2": "redis://h:1",
+		"redis://h:1":                        "redis://h:1",
+		"redis://user:hunter2@h:1/2":         "redis://user:xxxxx@h:1/2",
+		"redis://:hunter2@h:1":               "redis://:xxxxx@h:1",
+		"redis://user@h:1":                   "redis://user@h:1",
+		"rediss://user:hun%40ter2@[::1]:1/0": "rediss://user:xxxxx@[::1]:1/0",
+		"unix://user:hunter2@/run/r.s?db=1":  "unix://user:xxxxx@/run/r.s",
+		"redis+sentinel://:hunter2@h:1?master_name=m&password=hunter2": "redis+sentinel://:xxxxx@h:1?master_name=m",
+		"redis://h:1?client_name=hunter2#hunt2":                        "redis://h:1",
 	} {
 		if got := RedactURL(u); got != want {
 			t.Errorf("%s is shown as %s, want %s", u, got, want)
+		}
+	}
+}
+
+func TestParseRemoteNodesRejectsDuplicateGroups(t *testing.T) {
+	for text, duplicate := range map[string]bool{
+		"redis+sentinel://a?master_name=m redis+sentinel://a?master_name=n":                           false,
+		"redis+sentinel://a?master_name=m&addr=b:26379 redis+sentinel://b?master_name=m&addr=a:26379": true,
+		"redis+cluster://a redis+cluster://b":                                                         false,
+		"redis+cluster://a redis+cluster://:p@A:6379":                                                 true,
+	} {
+		if _, err := ParseRemoteNodes([]string{text}); (err != nil) != duplicate {
+			t.Errorf("%q: got error %v, want duplicate = %v", text, err, duplicate)
+		}
+	}
+}
+
+func TestHasHashTag(t *testing.T) {
+	for prefix, want := range map[string]bool{"": false, "a:": false, "{a}": true, "x:{a}:": true, "{}{a}": false, "{a": false, "}a{": false} {
+		if got := HasHashTag(prefix); got != want {
+			t.Errorf("HasHashTag(%q) = %v, want %v", prefix, got, want)
 		}
 	}
 }

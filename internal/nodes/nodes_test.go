@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
@@ -17,7 +19,7 @@ func TestDirectKeysSeparatesLocksFromCounters(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close(t.Context()) })
-	for _, key := range []string{"a:1", "a:1:fence", "a:{2}:fence:{2}", "b:1"} {
+	for _, key := range []string{"a:1", "a:1:fence", "a:{2}:fence:{2}", "a:quorumlock:marker", "b:1"} {
 		if err := n.Admin.Set(t.Context(), key, "v", 0).Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -54,6 +56,7 @@ func TestHappenVerifiesFaults(t *testing.T) {
 		proof string
 	}{
 		{Kill, "PING is not answered"}, {Wipe, "new run_id"}, {Wipe, "new run_id, and the canary key is gone"}, {Restart, "new run_id"},
+		{Flush, "same run_id, and the canary key is gone"},
 		{Stop, "PING is not answered"}, {Heal, "PING is answered"}, {Cut, "PING is not answered"}, {Heal, "PING is answered"},
 		{Hole, "PING is not answered"}, {Heal, "PING is answered"}, {Mute, "PING is not answered"}, {Heal, "PING is answered"},
 		{Lag, "PING takes "}, {Heal, "PING is answered"},
@@ -68,6 +71,35 @@ func TestHappenVerifiesFaults(t *testing.T) {
 		if _, err := happen(fault, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s without effect: got error %v", fault, err)
 		}
+	}
+}
+
+func TestFlushDeletesAllDatabases(t *testing.T) {
+	redisproc.Require(t)
+	n, err := Start(t.Context(), Processes{}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.Close(context.Background()) })
+	other := Reach(&redis.Options{Addr: n.Addr(), DB: 3})
+	defer other.Close()
+	other.Set(t.Context(), "k", "v", 0)
+	if empty, err := n.Admin.IsEmpty(t.Context()); empty || err != nil {
+		t.Errorf("IsEmpty = %v, %v before the flush", empty, err)
+	}
+	if _, err := Happen(t.Context(), []*Node{n}, Flush, 0, func(time.Time) {}); err != nil {
+		t.Fatal(err)
+	}
+	if empty, err := n.Admin.IsEmpty(t.Context()); !empty || err != nil {
+		t.Errorf("IsEmpty = %v, %v after the flush", empty, err)
+	}
+
+	n.Admin.Do(t.Context(), "acl", "setuser", "default", "-flushall")
+	if _, err := Happen(t.Context(), []*Node{n}, Flush, 0, func(time.Time) {}); err == nil {
+		t.Error("a denied flush succeeded")
+	}
+	if _, err := Happen(t.Context(), []*Node{n}, Heal, 0, func(time.Time) {}); err != nil {
+		t.Errorf("heal after a denied flush: %v", err)
 	}
 }
 

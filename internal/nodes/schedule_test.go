@@ -41,7 +41,7 @@ func TestScheduleParsesActs(t *testing.T) {
 
 func TestScheduleErrorsNameValidValues(t *testing.T) {
 	for text, want := range map[string]string{
-		"kil:2@3s":              `"kil:2@3s": unknown fault "kil": want one of [kill restart wipe stop unplug cut hole mute lag heal]`,
+		"kil:2@3s":              `"kil:2@3s": unknown fault "kil": want one of [kill restart wipe flush stop unplug cut hole mute lag heal]`,
 		"":                      `empty schedule entry: want faults such as kill:2@3s,heal@6s`,
 		"kill:2@3s,":            `empty schedule entry`,
 		"kill:2@3s, ,heal@6s":   `empty schedule entry`,

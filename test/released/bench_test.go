@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/test/released/past"
 )
@@ -47,6 +48,8 @@ var jsonCommands = map[string]string{
 	"locks":   "locks -json - -nodes ",
 	"doctor":  "doctor -durable -json - -nodes ",
 	"drill":   "drill -durable -fenced -fault kill:1@500ms,heal@1500ms -d 2s -c 4 -json -",
+	"init":    "init -prefix p: -json - -nodes ",
+	"flush":   "drill -strict -durable -nodes spawn:3 -fault flush:1@100ms -d 2s -c 4 -json -",
 	"compare": "compare -quick -modes limit,uncontended,contended,fault -with quorumlock,redsync -c 2 -d 200ms -json -",
 }
 
@@ -67,6 +70,11 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			args := strings.Fields(command)
 			switch name {
+			case "flush":
+				clitest.RequireStrict(t)
+			case "init":
+				clitest.RequireStrict(t)
+				fallthrough
 			case "doctor":
 				args = append(args, strings.Join(startNodes(t, 3), ","))
 			case "locks":

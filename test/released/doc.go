@@ -10,10 +10,13 @@
 //     modules since the latest release.
 //   - Each release's black-box tests and examples pass against the working
 //     tree. This covers behavior and the library's metrics.
-//   - Released and current processes that compete for a lock exclude each other.
+//   - Released and current processes that compete for a lock exclude each other,
+//     also if those that support Config.Strict set it.
+//   - The marker key of Config.Strict keeps its name and format.
 //   - The locks, handover tokens and idempotency records in testdata/stored
 //     remain usable.
 //   - redlock-bench still has the flags and JSON fields in testdata/bench.
+//     Its directory "next" lists those added since the latest release.
 //   - examples/orders still has the flags, routes and metrics in testdata/orders.
 //
 // # Intentional changes
@@ -41,6 +44,7 @@
 //  3. Build the bench and record its JSON fields with
 //     "go test ./test/released -run Fields -bench.record PROGRAM".
 //  4. List new flags, routes and metrics in testdata/bench/NAME and
-//     testdata/orders/NAME.
+//     testdata/orders/NAME. Move testdata/bench/next/flags.txt there, and delete
+//     the rest of that directory.
 //  5. Copy the entries of corrections that also apply to the new release.
 package released

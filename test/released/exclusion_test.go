@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/past"
 )
 
@@ -31,17 +32,23 @@ func TestMixedVersionsExcludeEachOther(t *testing.T) {
 }
 
 func testExclusion(t *testing.T, programs map[string]string) {
-	for _, fenced := range []bool{false, true} {
-		t.Run(fmt.Sprintf("fenced=%v", fenced), func(t *testing.T) {
+	for _, mode := range []struct{ fenced, strict bool }{{false, false}, {true, false}, {true, true}} {
+		fenced := mode.fenced
+		t.Run(fmt.Sprintf("fenced=%v,strict=%v", fenced, mode.strict), func(t *testing.T) {
 			const rounds = 100
 			urls := startNodes(t, 3)
+			if mode.strict {
+				initNodes(t, urls, redlock.Config{Fenced: fenced, DurableNodes: true})
+			}
 			dir := t.TempDir()
 			var all sync.WaitGroup
 			for name, program := range programs {
 				for range 2 {
 					all.Go(func() {
 						args := append([]string{dir, name, fmt.Sprint(fenced), fmt.Sprint(rounds)}, urls...)
-						if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
+						cmd := exec.CommandContext(t.Context(), program, args...)
+						cmd.Env = append(cmd.Environ(), fmt.Sprint("STRICT=", mode.strict))
+						if out, err := cmd.CombinedOutput(); err != nil {
 							t.Errorf("%v: %s", err, out)
 						}
 					})

@@ -6,7 +6,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // startNodes starts n Redis servers and returns their URLs. The servers stop
@@ -22,6 +24,21 @@ func startNodes(t *testing.T, n int) (urls []string) {
 		urls = append(urls, "redis://"+server.Addr())
 	}
 	return urls
+}
+
+// initNodes prepares new nodes for Config.Strict and returns them. It skips the test if
+// the servers are too old.
+func initNodes(t *testing.T, urls []string, cfg redlock.Config) []redlock.Node {
+	t.Helper()
+	clitest.RequireStrict(t)
+	nodes, err := redlock.ParseNodes(urls...)
+	if err == nil {
+		err = redlock.Init(t.Context(), nodes, cfg)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return nodes
 }
 
 // newClient returns a client that is connected to url until the test ends.

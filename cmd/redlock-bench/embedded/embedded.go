@@ -170,6 +170,7 @@ maxmemory_policy:noeviction
 role:master
 connected_slaves:0
 master_replid:%[3]s
+master_replid2:0000000000000000000000000000000000000000
 # Cluster
 cluster_enabled:0
 `, version(), os.Getpid(), e.runID, e.Addr().Port, int(time.Since(e.started).Seconds()), e.server.ClientsLen()), "\n", "\r\n")

@@ -271,3 +271,28 @@ func TestStartHonorsAddrAndUptime(t *testing.T) {
 		t.Errorf("got address %v and uptime %ds, want %s and at most 60s", again.Addr(), s, addr)
 	}
 }
+
+func TestTTLMayExceedRangeOfDuration(t *testing.T) {
+	conn := connect(t, startForTest(t))
+	const long = int64(1) << 46
+	pttl := func() int64 {
+		direct, err := conn.Do(t.Context(), "pttl", "k").Int64()
+		scripted, scriptErr := conn.Eval(t.Context(), "return redis.call('PTTL', KEYS[1])", []string{"k"}).Int64()
+		if err != nil || scriptErr != nil || direct-scripted < 0 || direct-scripted > hang.Milliseconds() {
+			t.Fatalf("PTTL = %d, %v; in a script, %d, %v", direct, err, scripted, scriptErr)
+		}
+		return direct
+	}
+	conn.Do(t.Context(), "set", "k", "v", "px", long)
+	if got := pttl(); got > long || got < long-hang.Milliseconds() {
+		t.Errorf("PTTL = %d, want about %d", got, long)
+	}
+	conn.Set(t.Context(), "k", "v", time.Hour)
+	if got := pttl(); got <= 0 || got > time.Hour.Milliseconds() {
+		t.Errorf("PTTL of a replaced key = %d, want about an hour", got)
+	}
+	conn.Del(t.Context(), "k")
+	if got := pttl(); got != -2 {
+		t.Errorf("PTTL of a deleted key = %d, want -2", got)
+	}
+}

@@ -5,8 +5,11 @@ import (
 	"bytes"
 	"context"
 	"flag"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -77,6 +80,23 @@ func StartRedis(t *testing.T) (clients []*redis.Client, urls []string) {
 		clients, urls = append(clients, c), append(urls, "redis://"+s.Addr())
 	}
 	return clients, urls
+}
+
+// RequireStrict is like [redisproc.Require], but also skips the test if the server is
+// too old for Config.Strict.
+func RequireStrict(t *testing.T) {
+	t.Helper()
+	redisproc.Require(t)
+	program, _ := redisproc.Find()
+	out, err := exec.CommandContext(t.Context(), program, "--version").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, text, _ := strings.Cut(string(out), " v=")
+	v := make([]int, 3)
+	if n, _ := fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2]); n == 3 && slices.Compare(v, []int{6, 2, 7}) < 0 {
+		t.Skip("Config.Strict needs Redis 6.2.7 or later")
+	}
 }
 
 // SetKey sets key to value, or fails the test. A ttl of zero means no expiry.

@@ -4,6 +4,8 @@
 // version of the library.
 //
 //	client DIRECTORY NAME FENCED ROUNDS URL...
+//
+// If the environment has STRICT=true, it sets Config.Strict in versions that have it.
 package main
 
 import (
@@ -35,6 +37,9 @@ func compete(ctx context.Context, dir, name string, fenced bool, rounds string, 
 	cfg := redlock.Config{TTL: 20 * time.Second, Fenced: fenced, DurableNodes: true}
 	if own := reflect.ValueOf(&cfg).Elem().FieldByName("Name"); own.IsValid() { // the first release has no Config.Name
 		own.SetString(name)
+	}
+	if strict := reflect.ValueOf(&cfg).Elem().FieldByName("Strict"); strict.IsValid() {
+		strict.SetBool(os.Getenv("STRICT") == "true")
 	}
 	locker, err := redlock.Dial(urls, cfg)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
@@ -19,6 +20,9 @@ func TestEveryLockLocks(t *testing.T) {
 	redisproc.Require(t)
 	for _, l := range All {
 		t.Run(l.Name, func(t *testing.T) {
+			if l.Name == StrictName {
+				clitest.RequireStrict(t)
+			}
 			site := Site{URLs: startNodes(t, 3), Prefix: "test:", Fresh: true}
 			mine, theirs := open(t, l, site), open(t, l, site)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -112,7 +116,7 @@ func hung(t *testing.T, ctx context.Context, l Lock) bool {
 	return true
 }
 
-// holders returns the indexes of the nodes that store at least one key.
+// holders returns the indexes of the nodes that store at least one key besides a marker.
 func holders(t *testing.T, urls []string) (on []int) {
 	t.Helper()
 	for i, u := range urls {
@@ -122,11 +126,11 @@ func holders(t *testing.T, urls []string) (on []int) {
 		}
 		c := redis.NewClient(opts)
 		defer c.Close()
-		n, err := c.DBSize(t.Context()).Result()
+		keys, err := c.Keys(t.Context(), "*").Result()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n > 0 {
+		if slices.ContainsFunc(keys, func(key string) bool { return !strings.HasSuffix(key, "quorumlock:marker") }) {
 			on = append(on, i)
 		}
 	}

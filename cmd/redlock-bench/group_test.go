@@ -1,0 +1,147 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+const groupPassword = "hunter2"
+
+// checkProcess runs the program in a new process, where go-redis could log. It checks
+// the exit status, that the output contains want, and that it has no password or log.
+func checkProcess(t *testing.T, status int, want string, args ...string) string {
+	t.Helper()
+	cmd := program(t, args...)
+	out, _ := cmd.CombinedOutput()
+	text := strings.Join(strings.Fields(string(out)), " ")
+	if got := cmd.ProcessState.ExitCode(); got != status || !strings.Contains(text, want) ||
+		strings.Contains(text, groupPassword) || strings.Contains(text, ".go:") {
+		t.Errorf("%q: status %d, want %d and %q:\n%s", args, got, status, want, out)
+	}
+	return text
+}
+
+// testGroup runs every command on the group at url. master holds the keys under
+// "{locks}:", and masters hold all keys.
+func testGroup(t *testing.T, url, facts string, master *redisproc.Server, masters ...*redisproc.Server) {
+	connect := func(s *redisproc.Server) *redis.Client {
+		c := redis.NewClient(&redis.Options{Addr: s.Addr(), Password: groupPassword})
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	with := func(args ...string) []string {
+		return append([]string{args[0], "-nodes", url, "-prefix", "{locks}:"}, args[1:]...)
+	}
+	checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", url, "-strict", "-fenced", "-ttl", "2s", "-n", "8", "-c", "2")
+	checkProcess(t, cli.ExitProblems, facts, with("doctor", "-strict")...)
+	for _, m := range masters {
+		if keys, err := connect(m).Keys(t.Context(), "*").Result(); len(keys) > 0 || err != nil {
+			t.Errorf("run and doctor left keys %q, %v", keys, err)
+		}
+	}
+
+	checkProcess(t, cli.ExitOK, "written", with("init")...)
+	c := connect(master)
+	clitest.SetKey(t, c, "{locks}:k", mine, time.Hour)
+	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", with("locks")...)
+	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", "locks", "-nodes", url)
+	checkProcess(t, cli.ExitOK, "freed on 1 of 1", with("free", "-yes", "k")...)
+	if keys := c.Keys(t.Context(), "*").Val(); len(keys) != 1 || keys[0] != "{locks}:"+cli.MarkerName {
+		t.Errorf("got keys %q, want only the marker", keys)
+	}
+
+	url = strings.NewReplacer(groupPassword+"&", groupPassword+"x&", groupPassword+"@", groupPassword+"x@").Replace(url)
+	checkProcess(t, cli.ExitProblems, "WRONGPASS", with("locks")...)
+	checkProcess(t, cli.ExitProblems, "WRONGPASS", with("init")...)
+}
+
+func TestCommandsWorkOnSentinelGroup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	clitest.RequireStrict(t)
+	g, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{
+		Replicas: 1, DownAfter: time.Minute, Password: groupPassword, SentinelPassword: groupPassword + "s",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { g.Close() })
+	url := "redis+sentinel://:" + groupPassword + "s@" + deadNode(t) + "?addr=" + g.SentinelAddrs()[0] + "&password=" + groupPassword + "&master_name="
+	testGroup(t, url+g.MasterName(), "Sentinel master with 1 replica", g.Members()[0], g.Members()[0])
+	checkProcess(t, cli.ExitProblems, "check master_name", "locks", "-nodes", url+"other")
+}
+
+func TestCommandsWorkOnCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	clitest.RequireStrict(t)
+	g, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: 5 * time.Second, Password: groupPassword})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { g.Close() })
+	master, err := g.Master(t.Context(), "{locks}:")
+	if err != nil {
+		t.Fatal(err)
+	}
+	seed := g.Members()[0]
+	if seed == master { // commands must follow a redirection
+		seed = g.Members()[1]
+	}
+	testGroup(t, "redis+cluster://:"+groupPassword+"@"+seed.Addr(), "Cluster master with 0 replicas", master, g.Members()...)
+}
+
+func TestGroupErrorsNameFlags(t *testing.T) {
+	addr := deadNode(t)
+	expand := strings.NewReplacer(
+		"SENTINEL", "redis+sentinel://"+addr+"?master_name=m&password="+groupPassword,
+		"CLUSTER", "redis+cluster://:"+groupPassword+"@"+addr,
+	).Replace
+	for args, want := range map[string]string{
+		"run -nodes SENTINEL":                            "Sentinel group, which requires -strict",
+		"run -nodes CLUSTER":                             "Cluster, which requires -strict",
+		"doctor -nodes SENTINEL":                         "requires -strict",
+		"doctor -strict -nodes CLUSTER":                  "flag -prefix: node 1 is a Cluster",
+		"init -prefix locks: -nodes CLUSTER":             "flag -prefix: node 1 is a Cluster",
+		"compare -nodes SENTINEL":                        "compare does not support",
+		"compare -nodes CLUSTER":                         "compare does not support",
+		"compare -with quorumlock-strict -nodes " + addr: "flag -with: quorumlock-strict requires",
+		"drill -strict -nodes SENTINEL":                  "cannot inject faults into other nodes",
+	} {
+		if text := bench.Check(t, cli.ExitUsage, want, strings.Fields(expand(args))...); strings.Contains(text, groupPassword) || strings.Contains(text, "Config.") {
+			t.Errorf("%s: %s", args, text)
+		}
+	}
+}
+
+func TestStrictDoesNotWaitForOwnNodes(t *testing.T) {
+	for _, nodes := range []string{"embedded:3", "spawn:3"} {
+		t.Run(nodes, func(t *testing.T) {
+			if nodes == "spawn:3" {
+				clitest.RequireStrict(t)
+			}
+			bench.Check(t, cli.ExitOK, "3 of 3 nodes may vote", "doctor", "-strict", "-nodes", nodes)
+			if text := bench.Check(t, cli.ExitOK, `"strict": true`, "run", "-strict", "-nodes", nodes, "-n", "8", "-c", "2", "-json", "-"); strings.Contains(text, "waiting") {
+				t.Error(text)
+			}
+		})
+	}
+}
+
+func TestCompareReportsCostOfStrict(t *testing.T) {
+	args := "compare -nodes embedded:1 -modes uncontended -with quorumlock,quorumlock-strict -c 1 -reps 1 -d 100ms -json -"
+	if text := bench.Check(t, cli.ExitOK, "quorumlock, strict", strings.Fields(args)...); strings.Contains(text, "keys left") || strings.Contains(text, "first error") {
+		t.Error(text)
+	}
+}

@@ -1,0 +1,106 @@
+package admin
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
+	t.Parallel()
+	clitest.RequireStrict(t)
+	clients, urls := clitest.StartRedis(t)
+	const key = "app:" + cli.MarkerName
+	with := func(args ...string) []string {
+		return append(args, "-nodes", strings.Join(urls, ","), "-prefix", "app:", "-max-ttl", "1h")
+	}
+	text := prog.Check(t, cli.ExitProblems, "no (no marker)", with("doctor", "-strict")...)
+	if strings.Contains(text, "there are enough") {
+		t.Errorf("the doctor expects a quarantine to end that has not started: %s", text)
+	}
+	clitest.CheckCopies(t, clients, key, 0)
+
+	prog.Check(t, cli.ExitOK, "written now 3 of 3 nodes vote now", with("init")...)
+	marker := clients[0].Get(t.Context(), key).Val()
+	prog.Check(t, cli.ExitOK, "kept now 3 of 3 nodes vote now", with("init")...)
+	if got := clients[0].Get(t.Context(), key).Val(); got != marker || got == "" {
+		t.Errorf("marker changed from %q to %q", marker, got)
+	}
+	prog.Check(t, cli.ExitOK, "3 of 3 nodes may vote", with("doctor", "-strict")...)
+
+	// The other markers show that the set is not new.
+	clients[1].FlushAll(t.Context())
+	clients[2].FlushAll(t.Context())
+	out, text, status := prog.Run(with("init", "-json", "-")...)
+	var r initResult
+	if err := json.Unmarshal([]byte(out), &r); err != nil || status != cli.ExitOK {
+		t.Fatalf("status %d, %v: %s", status, err, text)
+	}
+	if n := r.Nodes[2]; n.Marker != markerWritten || n.Votes || n.QuarantinedS < 3000 || n.QuarantineCause == "" ||
+		r.Voters != 1 || r.QuorumInS < 3000 || !strings.Contains(text, "locks can be acquired in ") {
+		t.Errorf("want two quarantined nodes:\n%s%s", text, out)
+	}
+	prog.Check(t, cli.ExitProblems, "("+strings.ReplaceAll(string(r.Nodes[2].QuarantineCause), "_", " ")+")", with("doctor", "-strict")...)
+
+	// A marker that names another server process was restored or replicated.
+	clitest.SetKey(t, clients[1], key, marker, time.Hour)
+	prog.Check(t, cli.ExitWarnings, "outdated no", with("init")...)
+}
+
+func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
+	t.Parallel()
+	clitest.RequireStrict(t)
+	clients, urls := clitest.StartRedis(t)
+	missing := filepath.Join(t.TempDir(), "missing")
+	prog.Check(t, cli.ExitProblems, missing, "init", "-nodes", strings.Join(append(urls, "unix://"+missing), ","))
+	clitest.CheckCopies(t, clients, cli.MarkerName, 0)
+	prog.Check(t, cli.ExitUsage, "flag -nodes", "init")
+	prog.Check(t, cli.ExitUsage, "flag -nodes", "init", "-nodes", "spawn:3")
+}
+
+func TestLocksAndFreeSkipMarker(t *testing.T) {
+	t.Parallel()
+	clients, urls := clitest.StartRedis(t)
+	const key = "app:" + cli.MarkerName
+	clitest.SetKey(t, clients[0], key, mine, time.Hour) // only its name tells it from a lock
+	for _, flags := range [][]string{{}, {"-all"}, {"-match", key}, {"-match", "marker"}} {
+		if text := prog.Check(t, cli.ExitOK, "", append([]string{"locks", "-nodes", urls[0]}, flags...)...); text != "no locks" {
+			t.Errorf("locks %q: %s", flags, text)
+		}
+	}
+	prog.Check(t, cli.ExitFailure, "marker of Config.Strict", "free", "-yes", "-nodes", urls[0], key)
+	prog.Check(t, cli.ExitFailure, "marker of Config.Strict", "free", "-yes", "-nodes", urls[0], "-prefix", "app:quorumlock:", "marker")
+	clitest.CheckCopies(t, clients, key, 1)
+}
+
+func TestDoctorTTLLeavesMarginWhenStrict(t *testing.T) {
+	for args, want := range map[string]time.Duration{
+		"": 30 * time.Second, "-strict": 10 * time.Second, "-strict -max-ttl 2s": 2 * time.Second, "-strict -ttl 20s": 20 * time.Second,
+		"-ttl 31s": 0, "-strict -node-timeout 3s": 0,
+	} {
+		s, err := Doctor{}.parseFlags(append(strings.Fields(args), "-nodes", "redis://h"))
+		if (err != nil) != (want == 0) || err == nil && s.config().TTL != want {
+			t.Errorf("%q: TTL %v, %v, want %v", args, s.config().TTL, err, want)
+		}
+	}
+}
+
+func TestDoctorDescribesReplication(t *testing.T) {
+	for want, facts := range map[string]redlock.Facts{
+		"Sentinel master with 2 replicas; keeps accepting writes in a partition":     {Discovery: "sentinel", Replicas: 2},
+		"Cluster master with 1 replica; accepts writes for up to 15s in a partition": {Discovery: "cluster", Cluster: true, Replicas: 1, IsolationS: 15},
+		"1 replica; rejects writes without its replicas":                             {Replicas: 1, NeedsReplicas: true},
+	} {
+		d := healthy("")
+		d.Nodes[0].Facts = &facts
+		if text := d.text("prog"); !strings.Contains(text, ":6379: "+want+"\n") {
+			t.Errorf("want %q in:\n%s", want, text)
+		}
+	}
+}
