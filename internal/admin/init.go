@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -94,7 +95,7 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 	}
 	if err := redlock.Init(ctx, nodes, s.config()); err != nil {
 		if ctx.Err() == nil {
-			err = fmt.Errorf("%w\nEvery node must be reachable and eligible to vote. Fix the above and run init again", err)
+			err = explainInitError(err, before)
 		}
 		return r, err
 	}
@@ -110,6 +111,26 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 		r.Nodes = append(r.Nodes, newInitNode(before.Nodes[i], n))
 	}
 	return r, nil
+}
+
+// flagNames rewrites the library's advice for users of the init command.
+var flagNames = strings.NewReplacer(" or FromClient, with Config.Strict and", " and", " with Config.Strict,", "", "Config.KeyPrefix", "-prefix")
+
+// explainInitError returns the error to print if redlock.Init fails with err. It prefers
+// the reasons in r, an earlier audit, which are more specific.
+func explainInitError(err error, r *redlock.Report) error {
+	var reasons []string
+	for _, n := range r.Nodes {
+		// A node's first finding is the reason why it cannot vote.
+		i := slices.IndexFunc(r.Findings, func(f redlock.Finding) bool { return f.Node == n.Node })
+		if !n.Votes && n.QuarantinedS == 0 && i >= 0 {
+			reasons = append(reasons, n.Node+" "+flagNames.Replace(r.Findings[i].Text))
+		}
+	}
+	if reasons == nil {
+		return fmt.Errorf("%w; it is safe to run init again", err)
+	}
+	return fmt.Errorf("init needs every node to be reachable and eligible to vote:\n  %s", strings.Join(reasons, "\n  "))
 }
 
 func newInitNode(before, after redlock.NodeReport) initNode {
