@@ -185,6 +185,7 @@ func askCluster(ctx context.Context, c *redis.Client, key string) (masters []str
 		}
 		return []string{own}, err
 	}
+	//lint:ignore SA1019 Redis 6 has no CLUSTER SHARDS.
 	slots, err := c.ClusterSlots(ctx).Result()
 	if err != nil {
 		return nil, err
