@@ -61,7 +61,7 @@ func nodeRow(n redlock.NodeReport) []string {
 	switch {
 	case n.Votes:
 		votes = "yes"
-	case lacksMarker(n):
+	case n.NeedsMarker:
 		votes = "no (no marker)"
 	case n.QuarantinedS > 0:
 		votes = "in " + wholeSeconds(n.QuarantinedS).String()
@@ -111,18 +111,12 @@ func (d diagnosis) writeReplication(out io.Writer) {
 	}
 }
 
-// lacksMarker reports whether n has no valid marker key. Its quarantine has then not
-// started, and QuarantinedS does not count down.
-func lacksMarker(n redlock.NodeReport) bool {
-	return strings.HasPrefix(n.WhyNot, "has no valid marker key")
-}
-
 // secondsUntilQuorum returns the time until enough quarantines have ended for a quorum.
 // It returns 0 if there is a quorum, or if waiting is not enough.
 func secondsUntilQuorum(r redlock.Report) float64 {
 	var ends []float64
 	for _, n := range r.Nodes {
-		if n.QuarantinedS > 0 && !lacksMarker(n) {
+		if n.QuarantinedS > 0 && !n.NeedsMarker {
 			ends = append(ends, n.QuarantinedS)
 		}
 	}

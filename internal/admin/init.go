@@ -139,11 +139,11 @@ func newInitNode(before, after redlock.NodeReport) initNode {
 		QuarantinedS: after.QuarantinedS, QuarantineCause: after.QuarantineCause, WhyNot: after.WhyNot,
 	}
 	switch {
-	case lacksMarker(after):
+	case after.NeedsMarker:
 		n.Marker, n.QuarantinedS, n.QuarantineCause = markerOutdated, 0, ""
 		n.WhyNot = fmt.Sprintf("has a marker from before a restart or failover, which init does not replace: "+
 			"the node votes %v after the first client connects", wholeSeconds(after.QuarantinedS))
-	case lacksMarker(before):
+	case before.NeedsMarker:
 		n.Marker = markerWritten
 	}
 	return n

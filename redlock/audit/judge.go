@@ -82,7 +82,7 @@ func Judge(answers []Answer, r Rules) *Report {
 		}
 		if b := r.findExclusion(a, barred[i]); b != nil {
 			n.Votes, n.WhyNot, n.QuarantinedS = false, b.why, b.quarantine.Seconds()
-			n.QuarantineCause = b.cause
+			n.QuarantineCause, n.NeedsMarker = b.cause, b.needsMarker
 			add(Problem, "%s", b.text())
 		}
 		if f := a.Facts; f != nil {
@@ -111,9 +111,10 @@ func Judge(answers []Answer, r Rules) *Report {
 
 // An exclusion is the reason why a node cannot vote, with a suggested fix.
 type exclusion struct {
-	why, fix   string        // fix is empty if none is known
-	quarantine time.Duration // remaining quarantine; 0 for other reasons
-	cause      node.QuarantineCause
+	why, fix    string        // fix is empty if none is known
+	quarantine  time.Duration // remaining quarantine; 0 for other reasons
+	cause       node.QuarantineCause
+	needsMarker bool // the quarantine has not started yet
 }
 
 func (b *exclusion) text() string {

@@ -51,7 +51,7 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 	if a.Marker.Value == "" {
 		fix = "run the init command or call Init"
 	}
-	return &exclusion{why: elected.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker}
+	return &exclusion{why: elected.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
 }
 
 // checkFailover adds the findings for a master that a replica may replace.

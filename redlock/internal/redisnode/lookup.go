@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -170,7 +171,7 @@ func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Dur
 				return &opts, nil
 			}
 			// Prefer the error of a server that replied, such as a wrong password.
-			if failed++; failure == nil || errors.As(failure, new(net.Error)) {
+			if failed++; failure == nil || errors.As(failure, new(net.Error)) || errors.Is(failure, io.EOF) {
 				failure = a.err
 			}
 		}
