@@ -37,6 +37,9 @@ type Config struct {
 	// TTLs are rejected. All clients must use the same value. If zero, it is
 	// 30 s. Unless DurableNodes is set, new and restarted nodes are quarantined
 	// for about this long, so prefer renewing a short TTL to raising MaxTTL.
+	//
+	// If a node can fail over, MaxTTL must exceed the longest TTL in use by the
+	// time for which an old master may keep accepting writes; see [FromClient].
 	MaxTTL time.Duration
 
 	// MaxHold limits how long a lease is renewed automatically after the caller
@@ -244,7 +247,7 @@ func (c Config) checkKey(key string) error {
 		return invalidf("key is empty")
 	case n > maxKeyLen:
 		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
-	case c.Strict && isMarkerKey(c.KeyPrefix+key):
+	case c.Strict && isMarkerKey(c.KeyPrefix, key):
 		return invalidf("key %q is reserved for the marker of Config.Strict: use another name", key)
 	case c.Fenced:
 		return checkFenced(c.KeyPrefix + key)

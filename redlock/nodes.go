@@ -29,12 +29,16 @@ func Redis(opts *redis.Options) Node {
 //
 // The node opens its own connections with c's settings, as [Redis] does, and does
 // not run c's hooks on them. It uses c to find the master, so c must stay open.
+// Such a lookup cannot be interrupted, and may outlast [Locker.Close].
 //
 // A lock has one holder across a failover, however many writes the replica missed,
 // if the old master stops accepting writes within S of the promotion, and S plus
-// the longest TTL in use is at most [Config.MaxTTL]. Sentinel's defaults do not
-// limit S: set min-replicas-to-write. After a failover the node is quarantined, so
-// a Locker with no other nodes loses all leases and grants none for about MaxTTL.
+// the longest TTL in use is at most [Config.MaxTTL]. All clients must set Strict.
+// Sentinel's defaults do not limit S. The setting min-replicas-to-write does, unless
+// enough replicas are cut off together with the old master.
+//
+// After a failover the node is quarantined, so a Locker with no other nodes loses
+// all leases and grants none for about MaxTTL.
 func FromClient(c redis.UniversalClient) Node {
 	return redisnode.FromClient(c)
 }

@@ -20,8 +20,12 @@ func (c Config) markerKey() string {
 	return c.KeyPrefix + protocol.MarkerName
 }
 
-// isMarkerKey reports whether key names a marker under any prefix.
-func isMarkerKey(key string) bool { return strings.HasSuffix(key, protocol.MarkerName) }
+// isMarkerKey reports whether prefix+key is the marker of any prefix. It does not
+// allocate.
+func isMarkerKey(prefix, key string) bool {
+	head, partial := strings.CutSuffix(protocol.MarkerName, key)
+	return strings.HasSuffix(key, protocol.MarkerName) || partial && strings.HasSuffix(prefix, head)
+}
 
 // canMark reports whether n supports Config.Strict.
 func canMark(n Node) bool {

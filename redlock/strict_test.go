@@ -184,6 +184,9 @@ func TestStrictRejectsUnsupportedUse(t *testing.T) {
 			_, err = l.TryAcquire(t.Context(), key)
 			wantError(err, ErrInvalid, "reserved")
 		}
+		if !isMarkerKey("quorumlock:", "marker") || isMarkerKey("lock:", "marker") {
+			t.Error("isMarkerKey ignores the prefix")
+		}
 	})
 }
 

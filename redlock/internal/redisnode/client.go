@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -110,8 +111,9 @@ func fromClusterClient(c clusterClient) *redisNode {
 		n.discovery, n.name = viaSentinel, ""
 		n.opts.Addr = failoverAddr
 	}
+	var reloads singleflight.Group
 	n.findMaster = func(ctx context.Context, n *redisNode, _ time.Duration) (*redis.Options, error) {
-		opts, err := askClusterClient(ctx, c, n.markerKey, n.opts.DialTimeout/4)
+		opts, err := askClusterClient(ctx, c, &reloads, n.markerKey, n.opts.DialTimeout/4)
 		return opts, explainClientError(err, n.discovery)
 	}
 	return n
@@ -120,19 +122,19 @@ func fromClusterClient(c clusterClient) *redisNode {
 // askClusterClient returns the options of c's client for the master of key. It uses
 // the cached slot map if a reload takes longer than reloadWait, as it does from a
 // member that hangs.
-func askClusterClient(ctx context.Context, c clusterClient, key string, reloadWait time.Duration) (*redis.Options, error) {
+func askClusterClient(ctx context.Context, c clusterClient, reloads *singleflight.Group, key string, reloadWait time.Duration) (*redis.Options, error) {
 	// Unlike ReloadState, ForEachMaster waits for the reload. Init and Audit connect
-	// only once, so they need its result. It cannot be interrupted.
-	reloaded := make(chan error, 1)
-	go func() {
+	// only once, so they need its result. It cannot be interrupted, so attempts to
+	// connect share one call, which may outlast them.
+	reloaded := reloads.DoChan("", func() (any, error) {
 		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientPatience)
 		defer cancel()
-		reloaded <- c.ForEachMaster(patient, func(context.Context, *redis.Client) error { return nil })
-	}()
+		return nil, c.ForEachMaster(patient, func(context.Context, *redis.Client) error { return nil })
+	})
 	select {
-	case err := <-reloaded:
-		if err != nil {
-			return nil, err
+	case r := <-reloaded:
+		if r.Err != nil {
+			return nil, r.Err
 		}
 	case <-time.After(reloadWait):
 	case <-ctx.Done():
