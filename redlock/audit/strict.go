@@ -49,7 +49,7 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 	}
 	fix := "start a client, and wait"
 	if a.Marker.Value == "" {
-		fix = "run the init command or call Init"
+		fix = "run the init command or call Init, unless the nodes have just lost their data"
 	}
 	return &exclusion{why: elected.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
 }
