@@ -59,7 +59,7 @@ func (n *node) writeFirstMarker() {
 	case !p.Marked:
 		return
 	}
-	id := int64(1<<42 + d.below(1<<30))
+	id := 1<<42 + int64(d.below(1<<30))
 	n.data.Keys[markerKey] = nodetest.Value{
 		Text:  fmt.Sprintf("1 %d %s - %d %d", id, n.runID(), wait.Milliseconds(), p.Nodes),
 		Until: (n.wall() - age).Milliseconds() + id,
