@@ -38,7 +38,6 @@ var (
 type markerWatch struct {
 	id     int64         // zero before the first marker
 	run    string        // run_id of the server that had the marker
-	wait   time.Duration // wait field of the marker
 	age    time.Duration // greatest age that the current connection has reported
 	base   time.Duration // smallest value of age - fastest(sent) among the readings
 	latest time.Duration // when the latest of those readings was sent
@@ -157,9 +156,6 @@ func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marke
 		} else {
 			n.quarantine(at+wait, at, node.CauseFailover, "failed over")
 		}
-	case w.id != m.id && w.failed != errMarkerMissing && m.wait > w.wait && at < n.until:
-		// A client with a longer quarantine has replaced the marker after the same loss.
-		n.quarantine(at+wait, n.since, n.cause, n.what)
 	case w.id != m.id, w.failed == errMarkerMissing:
 		n.quarantine(at+wait, at, node.CauseDataLoss, "lost its data")
 	case w.jumped || w.record(e.rules, age, probe.sent, received):
@@ -168,7 +164,7 @@ func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marke
 		w.run, w.age, w.failed = p.RunID, age, nil
 		return
 	}
-	*w = markerWatch{id: m.id, run: p.RunID, wait: m.wait, age: age, base: age - e.rules.fastest(probe.sent), latest: probe.sent}
+	*w = markerWatch{id: m.id, run: p.RunID, age: age, base: age - e.rules.fastest(probe.sent), latest: probe.sent}
 }
 
 // MarkerID returns the ID of the last marker accepted for node i, or zero.

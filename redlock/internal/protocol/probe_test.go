@@ -141,17 +141,6 @@ func TestFastClockIsDetected(t *testing.T) {
 	t.Error("a clock that runs 8% fast passed for 2s")
 }
 
-func TestLongerMarkerKeepsCause(t *testing.T) {
-	w := newWatched()
-	w.age, w.peer.Uptime = 0, 0
-	w.connect()
-	w.pass(time.Second)
-	w.id, w.age, w.wait = 2*testID, 0, " - 60000 1"
-	if cause, left := w.connect(); cause != node.CauseRestart || left != time.Minute {
-		t.Errorf("got %q for %v, want a restart for 1m", cause, left)
-	}
-}
-
 func TestQuarantineIsNeverShortened(t *testing.T) {
 	w := newWatched()
 	w.age, w.wait = 0, " - 60000 1"
