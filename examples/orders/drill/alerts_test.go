@@ -95,7 +95,8 @@ func monitoredQueries() (all []string) {
 		must(json.Unmarshal(text, &board))
 		for _, panel := range board.Panels {
 			for _, target := range panel.Targets {
-				all = append(all, strings.NewReplacer("$job", "orders", "$__rate_interval", "10s").Replace(target.Expr))
+				query := strings.TrimSuffix(target.Expr, " > 0") // a panel may hide series that are zero on a healthy shop
+				all = append(all, strings.NewReplacer("$job", "orders", "$__rate_interval", "10s").Replace(query))
 			}
 		}
 	}
@@ -104,7 +105,7 @@ func monitoredQueries() (all []string) {
 		must(err)
 		all = append(all, regexp.MustCompile(`\b(quorumlock|orders)_[a-z_]+_[a-z]+\b`).FindAllString(string(text), -1)...)
 	}
-	others := regexp.MustCompile(`idempotency_age|^quorumlock_(idempotency_unknown|idempotency_outcome|idempotency_verdict|resource|operation)$`) // the last four are label names
+	others := regexp.MustCompile(`idempotency_age|^quorumlock_(idempotency_unknown|idempotency_outcome|idempotency_verdict|quarantine_cause|resource|operation)$`) // the last five are label names
 	return slices.DeleteFunc(all, others.MatchString)
 }
 
