@@ -172,16 +172,11 @@ func askSentinel(ctx context.Context, c *redis.Client, name string) ([]string, e
 // empty.
 func askCluster(ctx context.Context, c *redis.Client, key string) (masters []string, err error) {
 	own := c.Options().Addr
-	resolve := func(addr string) string { // an empty host means the host that replied
-		i := max(0, strings.LastIndexByte(addr, ':'))
-		host, _, _ := net.SplitHostPort(own)
-		return net.JoinHostPort(cmp.Or(strings.Trim(addr[:i], "[]"), host), strings.TrimPrefix(addr[i:], ":"))
-	}
 	if key != "" {
 		// Unlike CLUSTER SLOTS, a redirection needs no permission beyond those for locking.
 		err := c.PTTL(ctx, key).Err()
 		if other, moved := redis.IsMovedError(err); moved {
-			return []string{resolve(other)}, nil
+			return []string{redisaddr.ResolveMember(other, own)}, nil
 		}
 		return []string{own}, err
 	}
@@ -192,7 +187,7 @@ func askCluster(ctx context.Context, c *redis.Client, key string) (masters []str
 	}
 	for _, s := range slots {
 		if len(s.Nodes) > 0 {
-			masters = append(masters, resolve(s.Nodes[0].Addr))
+			masters = append(masters, redisaddr.ResolveMember(s.Nodes[0].Addr, own))
 		}
 	}
 	if len(masters) == 0 {

@@ -1,7 +1,6 @@
 package redisnode
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -98,21 +97,16 @@ func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (mast
 	if c.peer.RunID != "" && c.peer.ClusterNodes == 0 {
 		return "", nil, errors.New("server is not in cluster mode: use redis:// for a single server, or redis+sentinel:// for a sentinel")
 	}
-	resolve := func(other string) string { // an empty host means the host that replied
-		i := max(0, strings.LastIndexByte(other, ':'))
-		own, _, _ := net.SplitHostPort(addr)
-		return net.JoinHostPort(cmp.Or(strings.Trim(other[:i], "[]"), own), strings.TrimPrefix(other[i:], ":"))
-	}
 	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS.
 	slots, _ := c.conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
 	for _, slot := range slots {
 		for _, member := range slot.Nodes {
-			members = append(members, resolve(member.Addr))
+			members = append(members, redisaddr.ResolveMember(member.Addr, addr))
 		}
 	}
 	err := c.conn.PTTL(ctx, key).Err()
 	if other, moved := redis.IsMovedError(err); moved {
-		return resolve(other), members, nil
+		return redisaddr.ResolveMember(other, addr), members, nil
 	}
 	return addr, members, err
 }
