@@ -230,7 +230,7 @@ func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outc
 		votes = r.snapshot(l.lanes)
 	}
 	l.markQuarantined(votes, now)
-	outage := l.cfg.Strict && outcome != quorum.Won && l.discountDenials(votes, now)
+	outage := outcome != quorum.Won && l.discountDenials(votes, now)
 	if outage {
 		outcome = quorum.Short
 	}

@@ -24,8 +24,8 @@ var (
 	// unknown. Nodes may be down, unreachable, quarantined or excluded from
 	// voting, or may have lost a key that they had just granted.
 	// [AttemptError.Votes] has the reason for each node. Alert an operator.
-	// With Config.Strict, it takes precedence over ErrHeld while quarantined
-	// nodes make a quorum impossible.
+	// It takes precedence over ErrHeld while a majority is quarantined. With
+	// Config.Strict, unreachable nodes count toward that majority.
 	ErrNoQuorum = errors.New("redlock: no quorum")
 
 	// ErrTooSlow means that a quorum granted the request, but so late that none

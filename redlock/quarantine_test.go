@@ -17,6 +17,26 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
+func TestQuarantinedMajorityIsOutageDespiteDenials(t *testing.T) {
+	for restarted, want := range []error{ErrHeld, ErrHeld, ErrNoQuorum, ErrNoQuorum} {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			for _, m := range mem[:restarted] {
+				m.Restart(false)
+			}
+			for _, m := range mem {
+				m.Put("k", "attempt", time.Second) // not yet undone
+			}
+			l := newLocker(t, nodes, Config{})
+			synctest.Wait()
+			_, err := l.TryAcquire(t.Context(), "k")
+			if !errors.Is(err, want) || errors.Is(err, ErrHeld) && errors.Is(err, ErrNoQuorum) {
+				t.Errorf("%d nodes quarantined: got %v, want %v", restarted, err, want)
+			}
+		})
+	}
+}
+
 // A quarantined node stores keys, and its denials count. Its extensions of
 // those keys count only after the quarantine ends.
 func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {

@@ -104,12 +104,15 @@ func (l *Locker) markQuarantined(votes []Vote, now clock.Instant) {
 // discountDenials turns the denials of quarantined nodes into unknown votes if the
 // other nodes cannot form a quorum, and reports whether it changed a vote. Nobody
 // can acquire the key then, so such a node has probably seen a failed attempt, and
-// ErrHeld would hide the outage.
+// ErrHeld would hide the outage. Without Config.Strict, unreachable nodes are
+// assumed able to vote, so a lease that outlasts two different faults is still
+// reported as held.
 func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool) {
 	var reasons [maxNodes]error
 	voters := 0
 	for i := range votes {
-		if reasons[i] = l.nodeError(i, now); reasons[i] == nil {
+		reasons[i] = l.nodeError(i, now)
+		if _, quarantined := reasons[i].(*QuarantineError); reasons[i] == nil || !quarantined && !l.cfg.Strict {
 			voters++
 		}
 	}
