@@ -1,0 +1,181 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// ErrNotLeader means that an [Elector] does not lead at the moment: another
+// process does, too few nodes are available, or the Elector has stopped.
+var ErrNotLeader = errors.New("jobs: not the leader")
+
+// termPause is the time between the end of a term and the next campaign. It lets
+// another process take over from a leader whose work keeps failing.
+const termPause = time.Second
+
+// An Elector competes with other processes for the lock on a key. The holder is
+// the leader, and each of its leases is a term. If the leader crashes, there is
+// none until Config.TTL has passed. With Config.Fenced, each term has a greater
+// fencing token than the one before.
+//
+// A paused leader learns too late that its term has ended, so the resources that
+// it writes to should check the fencing token.
+//
+// An Elector is safe for concurrent use. It implements gocron's Elector interface.
+type Elector struct {
+	stop context.CancelFunc
+	done chan struct{} // closed when the campaign has ended
+
+	mu      sync.Mutex // guards current, and orders calls of its work.Add before work.Wait
+	current *term      // nil between terms
+}
+
+// A term is one period of leadership.
+type term struct {
+	ctx   context.Context // canceled when the term ends
+	lease *redlock.Lease
+	work  sync.WaitGroup // calls of Do
+}
+
+// StartElector starts a campaign for key. It continues, through outages and lost
+// terms, until ctx is done, [Elector.Stop] is called or locker is closed. Use
+// Config.Trace to observe outages and lost terms.
+//
+// If lead is not nil, it is called in another goroutine at the start of each term.
+// Its context is canceled before another process can become the leader, and lead
+// must then return. If it returns earlier, the Elector resigns. One second after a
+// term has ended, the Elector campaigns again. Config.MaxHold limits each term.
+//
+// StartElector returns after one attempt to acquire key, so that the first call of
+// IsLeader has the result. It returns an error only if key is invalid, ctx is done
+// or locker is closed.
+func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead func(ctx context.Context, lease *redlock.Lease)) (*Elector, error) {
+	ctx, stop := context.WithCancel(ctx)
+	e := &Elector{stop: stop, done: make(chan struct{})}
+	first := make(chan error, 1)
+	started := sync.OnceFunc(func() { close(first) })
+	serve := func(ctx context.Context, lease *redlock.Lease) error {
+		e.serve(ctx, lease, lead, started)
+		return nil
+	}
+	go func() {
+		defer close(e.done)
+		defer stop()
+		err := locker.TryDo(ctx, key, serve)
+		if !redlock.Ran(err) && isFinal(ctx, err) {
+			first <- err
+			return
+		}
+		started()
+		for !isFinal(ctx, err) {
+			if redlock.Ran(err) && clock.Sleep(ctx, clock.System{}, termPause) != nil {
+				return
+			}
+			err = locker.Do(ctx, key, serve)
+			if !redlock.Ran(err) {
+				return // Do retries all failures that can pass
+			}
+		}
+	}()
+	if err := <-first; err != nil {
+		<-e.done
+		return nil, err
+	}
+	return e, nil
+}
+
+// isFinal reports whether a campaign must end after a call that returned err.
+func isFinal(ctx context.Context, err error) bool {
+	return ctx.Err() != nil || errors.Is(err, redlock.ErrClosed) || errors.Is(err, redlock.ErrInvalid)
+}
+
+// serve runs one term. It calls started once IsLeader succeeds, and returns when
+// the lock may be released.
+func (e *Elector) serve(ctx context.Context, lease *redlock.Lease, lead func(context.Context, *redlock.Lease), started func()) {
+	termCtx, end := context.WithCancel(ctx)
+	t := &term{ctx: termCtx, lease: lease}
+	e.setTerm(t)
+	defer func() {
+		e.setTerm(nil)
+		end()
+		t.work.Wait()
+	}()
+	started()
+	if lead == nil {
+		<-ctx.Done()
+		return
+	}
+	lead(ctx, lease)
+}
+
+func (e *Elector) setTerm(t *term) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.current = t
+}
+
+// join returns the current term, or nil if there is none. The caller must call
+// work.Done on the result.
+func (e *Elector) join() *term {
+	e.mu.Lock()
+	t := e.current
+	if t != nil {
+		t.work.Add(1)
+	}
+	e.mu.Unlock()
+	// Remaining reads the clock, so it is correct even just after a pause. It may
+	// call Trace.Lost, so e.mu must not be held.
+	if t != nil && (t.lease.Remaining() == 0 || t.ctx.Err() != nil) {
+		t.work.Done()
+		return nil
+	}
+	return t
+}
+
+// IsLeader returns nil if e is the leader, and otherwise [ErrNotLeader]. It does
+// not block or query the nodes, and ignores ctx. The term may end right afterwards;
+// use [Elector.Do] for work that must stop then.
+func (e *Elector) IsLeader(ctx context.Context) error {
+	t := e.join()
+	if t == nil {
+		return ErrNotLeader
+	}
+	t.work.Done()
+	return nil
+}
+
+// Do calls fn with the lease of the current term, or returns [ErrNotLeader] if
+// there is none. fn's context is canceled when ctx is done or the term ends. The
+// Elector does not release the lock, or campaign again, before fn returns.
+//
+// Do returns fn's error, joined with ErrLost or ErrClosed if the lease ended before
+// fn returned. Calls of Do may run concurrently.
+func (e *Elector) Do(ctx context.Context, fn func(ctx context.Context, lease *redlock.Lease) error) error {
+	t := e.join()
+	if t == nil {
+		return ErrNotLeader
+	}
+	defer t.work.Done()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(t.ctx, func() { cancel(context.Cause(t.ctx)) })()
+	err := fn(ctx, t.lease)
+	if held := t.lease.Context(); held.Err() != nil && !errors.Is(context.Cause(held), redlock.ErrReleased) {
+		return errors.Join(err, context.Cause(held))
+	}
+	return err
+}
+
+// Stop ends the campaign and the current term, if any. It waits for lead and all
+// calls of Do to return, and then releases the lock so that another process can take
+// over at once. It must not be called from those functions. Stop may be called more
+// than once.
+func (e *Elector) Stop() {
+	e.stop()
+	<-e.done
+}

@@ -1,0 +1,142 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// ErrSkipped means that [Once] did not call its function because another call has
+// claimed the tick, or because an earlier run still holds the lock.
+var ErrSkipped = errors.New("jobs: skipped")
+
+// holdSuffix names the key that records a recent start. All hosts must agree on it.
+const holdSuffix = ":hold"
+
+// Once calls fn under the lock on key, unless a call on any host has started
+// within the last hold or is still running. Call it on every host at each tick of
+// a schedule. It does not wait for other hosts, and returns as soon as fn does.
+//
+// Choose a hold that is longer than the spread of the hosts' start times, and
+// shorter than the period minus that spread. It must be valid for
+// [redlock.Locker.WithTTL], so it cannot exceed Config.MaxTTL. The nodes enforce it
+// with a second key, key+":hold", which stays even if fn fails or the process
+// exits.
+//
+// [redlock.Ran] reports whether Once called fn. If so, fn's context and the error
+// are as for [redlock.Locker.TryDo]. Otherwise the error wraps
+//   - [ErrSkipped] and ErrHeld if the job is left to another call.
+//   - ErrInvalid if an argument is invalid.
+//   - another error of package redlock, such as ErrNoQuorum, or ctx's error. It
+//     is possible that no host has run this tick.
+func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, fn func(ctx context.Context, lease *redlock.Lease) error) error {
+	switch {
+	case key == "":
+		return fmt.Errorf("jobs: key is empty%.0w", redlock.ErrInvalid)
+	case fn == nil:
+		return fmt.Errorf("jobs: function is nil%.0w", redlock.ErrInvalid)
+	}
+	holds, err := locker.WithoutFencing().WithTTL(hold)
+	if err != nil {
+		return fmt.Errorf("jobs: hold is not a valid TTL: %w", err)
+	}
+
+	// Claim the tick first, so that only its winner tries the lock. Otherwise a
+	// late host could hold the lock, just to find the tick claimed, when the next
+	// tick needs it.
+	tick, err := claimTick(ctx, holds, key+holdSuffix)
+	if err != nil {
+		return err
+	}
+	var locked bool
+	var tickErr error
+	err = locker.TryDo(ctx, key, func(ctx context.Context, lease *redlock.Lease) error {
+		locked = true
+		// Nobody takes the key over, so it stays until its TTL ends.
+		if _, tickErr = tick.HandOver(); tickErr != nil {
+			return nil // the hold is gone, so another host may run this tick
+		}
+		return fn(ctx, lease)
+	})
+	switch {
+	case tickErr != nil:
+		return tickErr
+	case locked:
+		return err
+	}
+	tick.Release(ctx) // let a later host run this tick; on failure, the key expires
+	if errors.Is(err, redlock.ErrHeld) && ctx.Err() == nil {
+		return fmt.Errorf("%w: still running: %w", ErrSkipped, err)
+	}
+	return err
+}
+
+// maxClaims limits the calls of TryAcquire in claimTick.
+const maxClaims = 8
+
+// claimTick acquires key. It returns ErrSkipped only if another call has won it.
+//
+// TryAcquire resolves split votes only within NodeTimeout, which is short for a
+// short hold. It may then return ErrHeld to every host, and all would skip the
+// tick without an error.
+func claimTick(ctx context.Context, locker *redlock.Locker, key string) (*redlock.Lease, error) {
+	var previous []string
+	for n := 0; ; n++ {
+		lease, err := locker.TryAcquire(ctx, key)
+		failure, ok := errors.AsType[*redlock.AttemptError](err)
+		if !ok || ctx.Err() != nil || errors.Is(err, redlock.ErrClosed) {
+			return lease, err
+		}
+		holders := holdersOf(failure.Votes)
+		if failure.Local || errors.Is(err, redlock.ErrHeld) && hasMajority(holders, len(failure.Votes)) {
+			return nil, fmt.Errorf("%w: started recently: %w", ErrSkipped, err)
+		}
+
+		// Competitors use a new token for each attempt. If no token is new, the
+		// keys may be what is left of an earlier claim, and retrying until they
+		// expire would repeat the tick.
+		competing := slices.ContainsFunc(holders, func(h string) bool { return !slices.Contains(previous, h) })
+		if !competing || n == maxClaims-1 {
+			return nil, undecided(err)
+		}
+		previous = holders
+		delay := redlock.FullJitter(max(failure.Elapsed/4, time.Millisecond), 250*time.Millisecond)(n)
+		clock.Sleep(ctx, clock.System{}, delay) // the next attempt reports a cancellation
+	}
+}
+
+// undecided returns the error for a claim that failed with err although no other
+// claim is known to have won.
+func undecided(err error) error {
+	if !errors.Is(err, redlock.ErrHeld) {
+		return err
+	}
+	return fmt.Errorf("jobs: no claim of the tick has a majority%.0w: %v", redlock.ErrNoQuorum, err)
+}
+
+// holdersOf returns the token digest from each vote that names a holder.
+func holdersOf(votes []redlock.Vote) (holders []string) {
+	for _, v := range votes {
+		if v.Vote == quorum.Denied && v.Holder != "" {
+			holders = append(holders, v.Holder)
+		}
+	}
+	return holders
+}
+
+// hasMajority reports whether one of holders has the key on a majority of the nodes.
+func hasMajority(holders []string, nodes int) bool {
+	count := make(map[string]int)
+	for _, h := range holders {
+		if count[h]++; count[h] == quorum.Majority(nodes) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,92 @@
+package jobs_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
+)
+
+// Each host is next to one node, so simultaneous claims split the vote.
+func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
+	redisproc.Require(t)
+	for _, down := range []int{0, 1} {
+		t.Run(fmt.Sprint(down, " nodes down"), func(t *testing.T) {
+			t.Parallel()
+			var splits atomic.Int32
+			servers, hosts := startZones(t, redlock.Config{
+				DurableNodes: true, NodeTimeout: 2 * time.Second, // a busy test machine is not an outage
+				Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
+					if e.Attempts > 1 {
+						splits.Add(1)
+					}
+				}},
+			})
+			for _, s := range servers[:down] {
+				s.Kill()
+			}
+			for tick := range 200 {
+				key := fmt.Sprint("job", tick) // so that the test need not wait out the hold
+				var runs atomic.Int32
+				var all sync.WaitGroup
+				for _, l := range hosts {
+					all.Go(func() {
+						err := jobs.Once(t.Context(), l, key, hold, func(context.Context, *redlock.Lease) error {
+							runs.Add(1)
+							return nil
+						})
+						if err != nil && outcome(err) != "skipped" {
+							t.Errorf("tick %d: %v", tick, err)
+						}
+					})
+				}
+				if all.Wait(); runs.Load() != 1 {
+					t.Errorf("tick %d ran %d times", tick, runs.Load())
+				}
+			}
+			if t.Logf("%d calls retried a split vote", splits.Load()); splits.Load() == 0 {
+				t.Error("no vote was split")
+			}
+		})
+	}
+}
+
+// startZones starts three servers and returns a Locker in the zone of each. Zones
+// are 2 ms apart.
+func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, hosts []*redlock.Locker) {
+	for range 3 {
+		s, err := redisproc.Start(t.Context(), redisproc.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { s.Close() })
+		servers = append(servers, s)
+	}
+	for _, near := range servers {
+		var addrs []string
+		for _, s := range servers {
+			p, err := redisproc.NewProxy(s.Addr())
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(p.Close)
+			if s != near {
+				p.Away(2 * time.Millisecond)
+			}
+			addrs = append(addrs, p.Addr())
+		}
+		l, err := redlock.Dial(addrs, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close(t.Context()) }) // canceled by then, so it does not wait for a dead node
+		hosts = append(hosts, l)
+	}
+	return servers, hosts
+}
