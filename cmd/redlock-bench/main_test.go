@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(mainEnv) != "" || len(os.Args) > 1 && os.Args[1] == compare.MeasureName {
 		main()
 	}
+	os.Unsetenv(cli.NodesEnv) // never use the developer's nodes
 	logging.Disable()
 	os.Exit(m.Run())
 }
@@ -79,6 +80,7 @@ func TestCommands(t *testing.T) {
 		{"help -h", 0, "Usage: redlock-bench [command]", ""},
 		{"help run", 0, "Usage: redlock-bench [run]", ""},
 		{"help version", 0, "Usage: redlock-bench version", ""},
+		{"help nodes", 0, "List all nodes", ""},
 		{"help json", 0, "The -json flag writes", ""},
 		{"help doctor", 0, "Usage: redlock-bench doctor", ""},
 		{"help compare", 0, "Usage: redlock-bench compare", ""},
@@ -100,7 +102,7 @@ func TestCommands(t *testing.T) {
 		{"redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
 		{"redis://:hunter2@ADDR -c 3", 2, "", "\"redlock-bench help run\" for usage"},
 		{"version now", 2, "", "unexpected argument"},
-		{"help walk", 2, "", "unknown help topic: want one command name or json"},
+		{"help walk", 2, "", "unknown help topic: want one command name, nodes or json"},
 		{"-c 0", 2, "", `invalid value "0" for flag -c: want a whole number from 1 to 4096`},
 		{"run -c 0", 2, "", `invalid value "0" for flag -c`},
 		{"-c 3 run", 2, "", `"run" must come before the flags: redlock-bench run [flags]`},
@@ -109,7 +111,7 @@ func TestCommands(t *testing.T) {
 		{"-nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x"},
 		{"-nodes redis://ADDR -history /no/such/dir/x", 2, "", "flag -history: open /no/such/dir/x"},
 		{"-nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes reachable, need 1\nredis://u:xxxxx@ADDR: "},
-		{"doctor", 2, "", "flag -nodes: want embedded:N, spawn:N, or URLs"},
+		{"doctor", 2, "", "flag -nodes: want the addresses of all your nodes, here or in REDLOCK_NODES"},
 		{"doctor -c 3", 2, "", "\"redlock-bench help doctor\" for usage"},
 		{"doctor redis://:hunter2@ADDR", 2, "", "addresses belong in -nodes"},
 		{"doctor -nodes redis://ADDR,redis://:hunter2@ADDR", 2, "", "duplicate node ADDR (entries 1 and 2)"},

@@ -12,10 +12,9 @@ import (
 //go:embed help
 var helpFiles embed.FS
 
-// Help returns the help text of command with the program's name filled in, or
-// "" if this package has no such command. For the syntax of -nodes, the text
-// refers users to the program's "help run" command.
-func Help(program, command string) string {
-	text, _ := helpFiles.ReadFile("help/" + command + ".txt")
+// Help returns the help text for topic with the program's name filled in, or "" if
+// there is none. The topics are this package's commands and "nodes".
+func Help(program, topic string) string {
+	text, _ := helpFiles.ReadFile("help/" + topic + ".txt")
 	return strings.ReplaceAll(string(text), "$PROGRAM", program)
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -9,6 +10,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 )
+
+func TestMain(m *testing.M) {
+	os.Unsetenv(cli.NodesEnv) // never use the developer's nodes
+	os.Exit(m.Run())
+}
 
 var prog = clitest.Program{Name: "prog", Main: execute}
 

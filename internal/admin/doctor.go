@@ -61,7 +61,7 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	if err := cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", ttlFlag, ttl, ttl/4); err != nil {
 		return s, err
 	}
-	if doc.StartNodes == nil {
+	if doc.StartNodes == nil || len(*nodes) == 0 {
 		s.nodes, err = cli.ParseRemoteNodes(*nodes)
 	} else if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
 		err = fmt.Errorf("flag -nodes: %w", err)

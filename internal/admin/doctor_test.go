@@ -238,7 +238,7 @@ func TestDoctorParsesFlags(t *testing.T) {
 
 func TestDoctorFlagErrorsNameValidValues(t *testing.T) {
 	for args, want := range map[string]string{
-		"":                      `flag -nodes: want embedded:N, spawn:N, or URLs`,
+		"":                      `flag -nodes: want the addresses of all your nodes`,
 		"-max-ttl 30":           `"30" for flag -max-ttl: want a duration from 20ms to 24h0m0s, such as 30s`,
 		"-node-timeout 0s":      `"0s" for flag -node-timeout: want a duration from 1ms to 6h0m0s, such as 50ms`,
 		"-node-timeout 8s":      `8s for flag -node-timeout: want at most a quarter of -max-ttl 30s (7.5s)`,

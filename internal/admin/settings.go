@@ -20,15 +20,9 @@ type clientSettings struct {
 	strict      bool
 }
 
-// The library's defaults.
-const (
-	defaultTTL    = 10 * time.Second
-	defaultMaxTTL = 30 * time.Second
-)
-
 // define registers the flags that doctor and init share.
 func (s *clientSettings) define(fs *flag.FlagSet) {
-	s.maxTTL = defaultMaxTTL
+	s.maxTTL = cli.DefaultMaxTTL
 	cli.DurationFlag(fs, &s.maxTTL, "max-ttl", 20*time.Millisecond, 24*time.Hour)
 	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.BoolVar(&s.fenced, "fenced", false, "")
@@ -39,7 +33,7 @@ func (s *clientSettings) define(fs *flag.FlagSet) {
 // because a failover is safe only with a margin between the two.
 func (s clientSettings) leaseTTL() time.Duration {
 	if s.strict {
-		return cmp.Or(s.ttl, min(defaultTTL, s.maxTTL))
+		return cmp.Or(s.ttl, min(cli.DefaultTTL, s.maxTTL))
 	}
 	return cmp.Or(s.ttl, s.maxTTL)
 }

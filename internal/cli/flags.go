@@ -10,6 +10,12 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
+// The library's defaults, for the flags -ttl and -max-ttl.
+const (
+	DefaultTTL    = 10 * time.Second
+	DefaultMaxTTL = 30 * time.Second
+)
+
 // ParseFlags parses args and returns the set of flags that were given. It returns
 // flag.ErrHelp if help was requested and an ArgError for a positional argument. Other
 // errors name the flag, the problem and the valid values.
@@ -49,7 +55,7 @@ func IntFlag(fs *flag.FlagSet, p *int, name string, most int) {
 
 // DurationFlag defines a duration flag with a value in the range [least, most].
 func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most time.Duration) {
-	example := min(max(*p, 50*time.Millisecond), most)
+	example := min(max(*p, least, 50*time.Millisecond), most)
 	fs.Func(name, "", func(text string) error {
 		d, err := time.ParseDuration(text)
 		if err != nil || d < least || d > most {

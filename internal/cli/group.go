@@ -33,9 +33,9 @@ func (s NodeSet) RejectGroups(why string) error {
 	for i, u := range s.URLs {
 		switch a := mustParse(u); {
 		case a.Sentinel != nil:
-			return fmt.Errorf("flag -nodes: node %d is a Sentinel group, which %s", i+1, why)
+			return fmt.Errorf("%s: node %d is a Sentinel group, which %s", s.source(), i+1, why)
 		case a.Cluster != nil:
-			return fmt.Errorf("flag -nodes: node %d is a Cluster, which %s", i+1, why)
+			return fmt.Errorf("%s: node %d is a Cluster, which %s", s.source(), i+1, why)
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +29,19 @@ type NodeSet struct {
 	Count   int      // number of nodes
 	URLs    []string // remote nodes only; may contain passwords
 	Project string   // Docker Compose project
+	fromEnv bool     // the addresses came from NodesEnv
+}
+
+// NodesEnv is the environment variable that ParseRemoteNodes reads if there is no
+// -nodes flag. Unlike a flag, it is hidden from other users of the machine.
+const NodesEnv = "REDLOCK_NODES"
+
+// source returns the origin of s, for use in error messages.
+func (s NodeSet) source() string {
+	if s.fromEnv {
+		return NodesEnv
+	}
+	return "flag -nodes"
 }
 
 // ParseNodes parses the values of the repeatable -nodes flag. If the last value
@@ -104,21 +118,27 @@ func RedactURL(nodeURL string) string {
 	return u.Redacted()
 }
 
-// ParseRemoteNodes is like ParseNodes but accepts only addresses. It rejects
-// duplicates, which would be counted twice toward the quorum.
+// ParseRemoteNodes is like ParseNodes but accepts only addresses, and reads NodesEnv
+// if values is empty. It rejects duplicates, which would be counted twice toward the
+// quorum.
 func ParseRemoteNodes(values []string) (NodeSet, error) {
+	fromEnv := len(values) == 0
+	if list := os.Getenv(NodesEnv); fromEnv && strings.TrimSpace(list) != "" {
+		values = []string{list}
+	}
 	if len(values) == 0 || isLocalSet(values[len(values)-1]) {
-		return NodeSet{}, errors.New("flag -nodes: want the addresses of all your nodes")
+		return NodeSet{}, errors.New("flag -nodes: want the addresses of all your nodes, here or in " + NodesEnv)
 	}
 	set, err := parseRemoteSet(values)
+	set.fromEnv = fromEnv
 	if err != nil {
-		return set, fmt.Errorf("flag -nodes: %w", err)
+		return set, fmt.Errorf("%s: %w", set.source(), err)
 	}
 	seen := map[string]int{}
 	for i, u := range set.URLs {
 		name, node := identify(mustParse(u))
 		if j, ok := seen[node]; ok {
-			return set, fmt.Errorf("flag -nodes: duplicate node %s (entries %d and %d)", name, j+1, i+1)
+			return set, fmt.Errorf("%s: duplicate node %s (entries %d and %d)", set.source(), name, j+1, i+1)
 		}
 		seen[node] = i
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -55,6 +56,30 @@ func TestHasHashTag(t *testing.T) {
 	for prefix, want := range map[string]bool{"": false, "a:": false, "{a}": true, "x:{a}:": true, "{}{a}": false, "{a": false, "}a{": false} {
 		if got := HasHashTag(prefix); got != want {
 			t.Errorf("HasHashTag(%q) = %v, want %v", prefix, got, want)
+		}
+	}
+}
+
+func TestParseRemoteNodesReadsEnvironment(t *testing.T) {
+	for _, test := range []struct {
+		env   string
+		flags []string
+		count int
+		err   string
+	}{
+		{env: "a:1,b:1,c:1", count: 3},
+		{env: " a:1\r\nb:1\tc:1\n", count: 3},
+		{env: "a:1,b:1,c:1", flags: []string{"d:1"}, count: 1},
+		{env: "a:1,b:1,c:1", flags: []string{""}, err: "flag -nodes: "},
+		{env: " ", err: "want the addresses of all your nodes, here or in REDLOCK_NODES"},
+		{env: "a:1,http://:hunter2@b", err: "REDLOCK_NODES: "},
+		{env: "a:1,a:1", err: "REDLOCK_NODES: duplicate node"},
+	} {
+		t.Setenv(NodesEnv, test.env)
+		set, err := ParseRemoteNodes(test.flags)
+		if test.err == "" && (err != nil || set.Count != test.count) ||
+			test.err != "" && (err == nil || !strings.Contains(err.Error(), test.err) || strings.Contains(err.Error(), "hunter2")) {
+			t.Errorf("%+v: got %d nodes, error %v", test, set.Count, err)
 		}
 	}
 }
