@@ -1,0 +1,81 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os/exec"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// Exit statuses of the exec command, from sysexits.h and the shell.
+const (
+	exitNoQuorum      = 69
+	exitLost          = 70
+	exitHeld          = 75
+	exitNotExecutable = 126
+	exitNotFound      = 127
+)
+
+// A stoppedError reports that redlock stopped the command.
+type stoppedError struct {
+	key   string
+	cause error // why the lock was lost or not renewed; nil if no renewal failed
+}
+
+func (e *stoppedError) Error() string {
+	if e.cause == nil {
+		return fmt.Sprintf("stopped the command: the lock on %q was not renewed in time; redlock may have been paused", e.key)
+	}
+	return "stopped the command: " + message(e.cause)
+}
+
+// A startError is a failure to find or execute the command.
+type startError struct {
+	name string
+	err  error
+}
+
+func (e *startError) notFound() bool {
+	return errors.Is(e.err, exec.ErrNotFound) || errors.Is(e.err, fs.ErrNotExist)
+}
+
+func (e *startError) Error() string {
+	cause := e.err
+	for errors.Unwrap(cause) != nil { // the wrappers repeat the name
+		cause = errors.Unwrap(cause)
+	}
+	text := fmt.Sprintf("cannot run %q: %v", e.name, cause)
+	if e.notFound() && strings.ContainsAny(e.name, " |;&$=") {
+		text += " (there is no shell: pass separate arguments, or use sh -c)"
+	}
+	return text
+}
+
+// exitStatus returns the exit status for an error from run.
+func exitStatus(err error) int {
+	start, failedToStart := errors.AsType[*startError](err)
+	switch {
+	case failedToStart && start.notFound():
+		return exitNotFound
+	case failedToStart:
+		return exitNotExecutable
+	case redlock.Ran(err): // includes a stoppedError
+		return exitLost
+	case errors.Is(err, redlock.ErrHeld):
+		return exitHeld
+	}
+	return exitNoQuorum
+}
+
+// message returns err's text for the user, without the names of packages.
+func message(err error) string {
+	text, fromJobs := strings.CutPrefix(err.Error(), "jobs: ")
+	if fromJobs {
+		text = strings.Replace(text, ": redlock: ", ": ", 1) // the wrapped error's, which precedes the key
+	}
+	return cli.Printable(strings.TrimPrefix(text, "redlock: "))
+}

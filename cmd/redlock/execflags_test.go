@@ -1,0 +1,55 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+func TestParseExec(t *testing.T) {
+	t.Setenv(cli.NodesEnv, "unix:///missing")
+	for _, args := range []string{
+		"-wait 1m -at-least 2s -max-ttl 5s -prefix p: -fenced -strict -durable k -- ls -wait -- x",
+		"--wait=1m --at-least=2s k --max-ttl 5s -prefix p: -fenced -strict -durable -- ls -wait -- x",
+	} {
+		s, err := parseExec(strings.Fields(args))
+		c := s.config
+		if err != nil || s.key != "k" || !slices.Equal(s.command, []string{"ls", "-wait", "--", "x"}) ||
+			s.wait != time.Minute || s.atLeast != 2*time.Second || c.TTL != 5*time.Second || c.MaxTTL != 5*time.Second ||
+			c.KeyPrefix != "p:" || !c.Fenced || !c.Strict || !c.DurableNodes {
+			t.Errorf("%q: got %+v, %v", args, s, err)
+		}
+	}
+}
+
+func TestParseExecRejectsBadArguments(t *testing.T) {
+	t.Setenv(cli.NodesEnv, "unix:///missing")
+	for args, want := range map[string]string{
+		"":                                 "want one KEY, then --",
+		"k":                                "want one KEY, then --",
+		"k --":                             "want one KEY, then --",
+		"-- ls":                            "want one KEY, then --",
+		"sh script":                        "want one KEY, then --",
+		"k ls -l":                          "want one KEY, then --",
+		"redis://:hunter2@h k -- ls":       "want one KEY, then --",
+		"-wait 30 k -- ls":                 `"30" for flag -wait: want a duration`,
+		"-wait -1s k -- ls":                "for flag -wait",
+		"-ttl 10ms k -- ls":                "for flag -ttl: want a duration from 100ms",
+		"-ttl 1m k -- ls":                  "for flag -ttl: want at most -max-ttl (30s)",
+		"-at-least 1m k -- ls":             "for flag -at-least: want at most -max-ttl (30s)",
+		"k -shared -- ls":                  "not defined: -shared",
+		"-nodes http://:hunter2@h k -- ls": "flag -nodes: ",
+		"-nodes redis+cluster://h k -- ls": "requires -strict",
+		"-nodes redis+cluster://h -strict k -- ls": "requires a hash tag",
+	} {
+		if _, err := parseExec(strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%q: error %v, want %q", args, err, want)
+		}
+	}
+	if _, err := parseExec([]string{"", "--", "ls"}); err == nil || err.Error() != "KEY is empty" {
+		t.Errorf("empty key: error %v", err)
+	}
+}

@@ -1,0 +1,59 @@
+// Package child runs a command on behalf of this process, so that the command can
+// be stopped at any time and otherwise behaves as if the user had started it.
+//
+// On Linux, macOS and the BSDs, the command gets its own process group. It can still
+// use the terminal, and is suspended and resumed together with this process. On other
+// systems, only the command itself can be stopped.
+//
+// The package changes process-wide signal handling and reaps all children, so a
+// program can start only one command, and no other processes.
+package child
+
+import (
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+)
+
+// A Command describes the command to start. It inherits the standard streams.
+type Command struct {
+	Path string   // the executable
+	Args []string // includes the command's name
+	Env  []string // the last entry for a name wins
+
+	// MayResume reports whether a stopped command may continue. It must not be nil,
+	// and must be safe for concurrent use.
+	MayResume func() bool
+}
+
+func (c Command) cmd() *exec.Cmd {
+	return &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
+}
+
+// A Status describes how a command ended.
+type Status struct {
+	Code   int       // the exit status, or 128 plus the number of Signal
+	Signal os.Signal // the signal that ended the command, or nil
+
+	hadTerminal bool // Ctrl-C reached only the command's group
+}
+
+// Interrupted returns the status of a command that sig has ended. sig must come from
+// NotifyTermination.
+func Interrupted(sig os.Signal) Status {
+	return Status{Code: 128 + int(sig.(syscall.Signal)), Signal: sig}
+}
+
+// NotifyTermination catches the signals that ask a process to exit, and returns the
+// channel that receives them. Signals that are ignored, as under nohup, stay ignored,
+// also for the command.
+func NotifyTermination() <-chan os.Signal {
+	signals := make(chan os.Signal, 8)
+	for _, sig := range terminationSignals {
+		if !signal.Ignored(sig) {
+			signal.Notify(signals, sig)
+		}
+	}
+	return signals
+}

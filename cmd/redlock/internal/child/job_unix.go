@@ -1,0 +1,172 @@
+//go:build linux || darwin || dragonfly || freebsd || netbsd || openbsd
+
+package child
+
+import (
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+)
+
+// A job makes two process groups look like one to the user's shell: the command's,
+// and this process's, which may include a script or the rest of a pipeline.
+//
+// Only one group can be in the terminal's foreground. The system stops a member of
+// another group with SIGTTIN or SIGTTOU when it uses the terminal, so the job gives
+// the terminal to whichever group last tried.
+//
+// This process must not stop while the command runs, because it could not stop the
+// command in time. The job therefore catches stop signals, and stops the command first.
+type job struct {
+	p          *Process
+	terminal   *terminal
+	signals    chan os.Signal
+	canSuspend bool // there is a terminal, and the shell has not disabled Ctrl-Z
+	wanted     bool // the command was the last to use the terminal
+	suspending bool // the command has been asked to stop
+}
+
+// stopGrace is the time that the group gets to restore the terminal after a stop signal.
+const stopGrace = 100 * time.Millisecond
+
+// newJob starts catching signals. The command then gets their default actions.
+func newJob(p *Process) *job {
+	j := &job{p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16)}
+	j.canSuspend = j.terminal != nil && shellHandlesStops()
+	signal.Notify(j.signals, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGCONT)
+	signal.Notify(j.signals, relayedSignals...)
+	return j
+}
+
+// prepare starts the command in the foreground if it is likely to be interactive.
+func (j *job) prepare(attr *syscall.SysProcAttr) {
+	if isForegroundTerminal(os.Stdin) && isForegroundTerminal(os.Stdout) && j.terminal != nil {
+		attr.Foreground, attr.Ctty = true, j.terminal.fd
+		j.wanted = true
+		j.terminal.beginLoan()
+	}
+}
+
+// close returns the terminal to this process's group.
+func (j *job) close() {
+	signal.Ignore(syscall.SIGTTOU) // for good: if caught, it would restart a background write forever
+	j.terminal.reclaim(j.p.pid)
+	j.terminal.close()
+}
+
+// run handles signals and changes of the command's state until the Process is closed.
+func (j *job) run(changes <-chan syscall.WaitStatus) {
+	defer j.close()
+	var suspend <-chan time.Time // set while the command is stopped and this process is not
+	var cause syscall.Signal     // the signal with which to suspend
+	for {
+		select {
+		case status := <-changes:
+			suspend = nil
+			if status.Exited() || status.Signaled() {
+				j.finish(status)
+			} else if cause = j.handleStop(stopSignal(status)); cause != 0 {
+				suspend = time.After(stopGrace)
+			}
+		case <-suspend:
+			j.suspend(cause)
+		case sig := <-j.signals:
+			if sig == syscall.SIGCONT {
+				suspend = nil
+			}
+			j.handleSignal(sig)
+		case <-j.p.closed:
+			return
+		}
+	}
+}
+
+// stopSignal returns the signal that stopped a process. WaitStatus.StopSignal does not
+// report SIGSTOP on the BSDs.
+func stopSignal(status syscall.WaitStatus) syscall.Signal { return syscall.Signal(status >> 8 & 0xff) }
+
+// finish reports the command's exit.
+func (j *job) finish(status syscall.WaitStatus) {
+	s := Status{Code: status.ExitStatus()}
+	if status.Signaled() {
+		s = Interrupted(status.Signal())
+		s.hadTerminal = j.terminal.isLent() && !j.p.signaled.Load()
+		j.withoutSIGTTOU(j.terminal.restoreModes) // the shell would do this for its own child
+	}
+	j.wanted = false
+	j.reclaim()
+	j.p.exited <- s
+}
+
+// handleStop handles a stop of the command. It returns the signal with which to suspend
+// the whole job, or zero.
+func (j *job) handleStop(sig syscall.Signal) syscall.Signal {
+	switch {
+	case j.terminal == nil:
+	case sig == syscall.SIGTTIN || sig == syscall.SIGTTOU:
+		if j.wanted = true; j.terminal.foreground() != ownGroup() {
+			return sig // as for any background job
+		}
+		j.resume()
+	case j.suspending || j.terminal.isLent():
+		return syscall.SIGTSTP
+	}
+	return 0 // somebody has paused only the command, which keeps the lock
+}
+
+// handleSignal handles a signal to this process.
+func (j *job) handleSignal(sig os.Signal) {
+	usesTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
+	switch {
+	case sig == syscall.SIGCONT:
+		j.resume()
+	case usesTerminal && (j.terminal.isLent() || j.terminal.foreground() == ownGroup()):
+		j.wanted = false // a neighbor, such as a pager, needs it
+		j.reclaim()
+		syscall.Kill(-ownGroup(), syscall.SIGCONT)
+	case usesTerminal || sig == syscall.SIGTSTP:
+		j.suspending = true
+		j.p.send(syscall.SIGTSTP)
+	default:
+		j.p.send(sig)
+	}
+}
+
+// suspend stops both groups, this process last, and resumes the command once this
+// process continues.
+func (j *job) suspend(sig syscall.Signal) {
+	if j.canSuspend {
+		j.p.send(syscall.SIGSTOP) // some members may have ignored the first signal
+		j.reclaim()
+		signal.Ignore(sig)
+		syscall.Kill(-ownGroup(), sig)
+		stopSelf(sig)
+		signal.Notify(j.signals, sig)
+	}
+	j.resume()
+}
+
+// resume continues the command if it may still run.
+func (j *job) resume() {
+	j.suspending = false
+	switch foreground := j.terminal.foreground(); {
+	case foreground == ownGroup() && j.wanted:
+		j.withoutSIGTTOU(func() { j.terminal.lend(j.p.pid) })
+	case foreground != j.p.pid:
+		j.terminal.endLoan() // the shell took the terminal while this process was paused
+	}
+	if j.p.mayResume() {
+		j.p.send(syscall.SIGCONT)
+	}
+}
+
+func (j *job) reclaim() { j.withoutSIGTTOU(func() { j.terminal.reclaim(j.p.pid) }) }
+
+// withoutSIGTTOU calls f with SIGTTOU ignored, which lets a process in the background
+// change the terminal.
+func (j *job) withoutSIGTTOU(f func()) {
+	signal.Ignore(syscall.SIGTTOU)
+	defer signal.Notify(j.signals, syscall.SIGTTOU)
+	f()
+}

@@ -1,0 +1,53 @@
+//go:build !(linux || darwin || dragonfly || freebsd || netbsd || openbsd)
+
+package child
+
+import (
+	"os"
+	"syscall"
+)
+
+var terminationSignals = []os.Signal{os.Interrupt, syscall.SIGTERM}
+
+// A Process is a running command.
+type Process struct {
+	process *os.Process
+	exited  chan Status
+}
+
+// Start starts c. The caller must close the Process after it has exited.
+func Start(c Command) (*Process, error) {
+	cmd := c.cmd()
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	p := &Process{cmd.Process, make(chan Status, 1)}
+	go func() {
+		cmd.Wait() // ProcessState has the result
+		p.exited <- Status{Code: cmd.ProcessState.ExitCode()}
+	}()
+	return p, nil
+}
+
+// Exited returns a channel that receives the command's status once.
+func (p *Process) Exited() <-chan Status { return p.exited }
+
+// Signal sends sig to the command, or kills the command if the system cannot send
+// sig. It ignores os.Interrupt, which the console also sends to the command.
+func (p *Process) Signal(sig os.Signal) {
+	if sig != os.Interrupt && p.process.Signal(sig) != nil {
+		p.Kill()
+	}
+}
+
+// Kill kills the command.
+func (p *Process) Kill() { p.process.Kill() }
+
+// Empty returns true, because the command's descendants are unknown.
+func (p *Process) Empty() bool { return true }
+
+// Close does nothing.
+func (p *Process) Close() {}
+
+// RaiseInterrupt does nothing.
+func (s Status) RaiseInterrupt() {}

@@ -1,0 +1,128 @@
+//go:build linux || darwin || dragonfly || freebsd || netbsd || openbsd
+
+package child
+
+import (
+	"os"
+	"os/signal"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+var terminationSignals = []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGHUP}
+
+// relayedSignals are passed to the command and have no other effect.
+var relayedSignals = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGWINCH}
+
+// A Process is a running command and its process group. Its methods are safe for
+// concurrent use.
+type Process struct {
+	pid       int // also the ID of the group
+	mayResume func() bool
+	exited    chan Status
+	closed    chan struct{}
+	signaled  atomic.Bool    // Signal has been called
+	control   sync.WaitGroup // the goroutine that runs job.run
+}
+
+// Start starts c in a new process group. On Linux, the command is killed when this
+// process exits. The caller must close the Process after it has exited.
+func Start(c Command) (*Process, error) {
+	p := &Process{mayResume: c.MayResume, exited: make(chan Status, 1), closed: make(chan struct{})}
+	j := newJob(p)
+	cmd := c.cmd()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	j.prepare(cmd.SysProcAttr)
+	bindToParent(cmd.SysProcAttr)
+
+	started := make(chan error)
+	changes := make(chan syscall.WaitStatus)
+	go func() {
+		// Linux kills the command when the thread that started it exits, so keep
+		// other goroutines, which might end the thread, away from it.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		err := cmd.Start()
+		if started <- err; err == nil {
+			reap(cmd.Process.Pid, changes)
+		}
+	}()
+	if err := <-started; err != nil {
+		j.close()
+		return nil, err
+	}
+	p.pid = cmd.Process.Pid
+	p.control.Go(func() { j.run(changes) })
+	return p, nil
+}
+
+// reap sends the stops and the exit of process pid to changes. It also collects
+// adopted descendants, whose zombies would keep the group from becoming empty. It
+// returns when no child is left, so it may run until this process exits.
+func reap(pid int, changes chan<- syscall.WaitStatus) {
+	for {
+		var status syscall.WaitStatus
+		switch who, err := syscall.Wait4(-1, &status, syscall.WUNTRACED, nil); {
+		case err == syscall.EINTR:
+		case err != nil:
+			return
+		case who == pid:
+			if changes <- status; status.Exited() || status.Signaled() {
+				pid = 0 // the ID may be reused
+			}
+		}
+	}
+}
+
+// Exited returns a channel that receives the command's status once.
+func (p *Process) Exited() <-chan Status { return p.exited }
+
+// Signal sends sig to the group, and resumes any stopped members so that they can
+// handle it.
+func (p *Process) Signal(sig os.Signal) {
+	p.signaled.Store(true)
+	p.send(sig)
+	if p.mayResume() {
+		p.send(syscall.SIGCONT)
+	}
+}
+
+// Kill sends SIGKILL to the group.
+func (p *Process) Kill() { p.send(syscall.SIGKILL) }
+
+// send sends sig to the group. That fails only if no member is left that this process
+// may signal.
+func (p *Process) send(sig os.Signal) { syscall.Kill(-p.pid, sig.(syscall.Signal)) }
+
+// Empty reports whether all members of the group have exited.
+func (p *Process) Empty() bool { return syscall.Kill(-p.pid, 0) == syscall.ESRCH }
+
+// Close stops relaying signals to the group.
+func (p *Process) Close() {
+	close(p.closed)
+	p.control.Wait()
+}
+
+// RaiseInterrupt ends this process with SIGINT if Ctrl-C seems to have caused s.
+// Otherwise it does nothing. A shell aborts a loop or a script only if its child dies
+// of the signal, and a script must also receive the signal itself.
+func (s Status) RaiseInterrupt() {
+	if s.Signal != syscall.SIGINT {
+		return
+	}
+	t := openTerminal()
+	defer t.close()
+	if t.foreground() != ownGroup() {
+		return
+	}
+	target := os.Getpid()
+	if s.hadTerminal {
+		target = -ownGroup()
+	}
+	signal.Reset(syscall.SIGINT)
+	syscall.Kill(target, syscall.SIGINT)
+	time.Sleep(100 * time.Millisecond) // another thread may handle the signal
+}

@@ -1,0 +1,27 @@
+//go:build darwin || dragonfly || freebsd || netbsd || openbsd
+
+package child
+
+import (
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+const getModes, setModes = unix.TIOCGETA, unix.TIOCSETA
+
+func getForeground(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCGPGRP) }
+
+// bindToParent does nothing, so the command outlives this process if that is killed.
+func bindToParent(*syscall.SysProcAttr) {}
+
+// shellHandlesStops reports whether this process may stop. No shell can resume the
+// group of a session leader, such as a command that ssh has started.
+func shellHandlesStops() bool {
+	session, err := unix.Getsid(0)
+	return err == nil && session != ownGroup()
+}
+
+// stopSelf stops this process and returns when it continues. It uses SIGSTOP, because
+// package os/signal cannot restore the default action of other stop signals.
+func stopSelf(syscall.Signal) { unix.Kill(unix.Getpid(), unix.SIGSTOP) }

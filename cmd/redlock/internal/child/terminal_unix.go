@@ -1,0 +1,99 @@
+//go:build linux || darwin || dragonfly || freebsd || netbsd || openbsd
+
+package child
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// A terminal is this process's controlling terminal, whose foreground can be lent to
+// the command. A nil *terminal means that there is none; it is never lent.
+//
+// Its methods ignore errors, which occur only after a hangup. Those that change the
+// terminal require SIGTTOU to be ignored.
+type terminal struct {
+	fd    int
+	lent  bool
+	modes *unix.Termios // as of the start of the loan; nil if unknown
+}
+
+// openTerminal returns the controlling terminal, or nil.
+func openTerminal() *terminal {
+	fd, err := unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil
+	}
+	return &terminal{fd: fd}
+}
+
+func (t *terminal) close() {
+	if t != nil {
+		unix.Close(t.fd)
+	}
+}
+
+// ownGroup returns the ID of this process's group.
+func ownGroup() int { return unix.Getpgrp() }
+
+// isForegroundTerminal reports whether f is the controlling terminal, with this
+// process in the foreground.
+func isForegroundTerminal(f *os.File) bool {
+	return (&terminal{fd: int(f.Fd())}).foreground() == ownGroup()
+}
+
+// foreground returns the ID of the group in the foreground, or -1.
+func (t *terminal) foreground() int {
+	if t == nil {
+		return -1
+	}
+	group, err := getForeground(t.fd)
+	if err != nil {
+		return -1
+	}
+	return group
+}
+
+func (t *terminal) isLent() bool { return t != nil && t.lent }
+
+// beginLoan records that the command is about to get the terminal.
+func (t *terminal) beginLoan() {
+	t.lent, t.modes = true, nil
+	if modes, err := unix.IoctlGetTermios(t.fd, getModes); err == nil {
+		t.modes = modes
+	}
+}
+
+// endLoan records that the command no longer has the terminal.
+func (t *terminal) endLoan() {
+	if t != nil {
+		t.lent = false
+	}
+}
+
+// lend puts group in the foreground.
+func (t *terminal) lend(group int) {
+	t.beginLoan()
+	unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group)
+}
+
+// reclaim puts this process's group in the foreground, if the terminal is lent to
+// borrower. It leaves the terminal to any other live group: the shell takes it when a
+// script that started this process is killed.
+func (t *terminal) reclaim(borrower int) {
+	if !t.isLent() {
+		return
+	}
+	if group := t.foreground(); group == borrower || group > 1 && unix.Kill(-group, 0) == unix.ESRCH {
+		unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, ownGroup())
+	}
+	t.endLoan()
+}
+
+// restoreModes undoes the command's changes, such as raw mode, if the terminal is lent.
+func (t *terminal) restoreModes() {
+	if t.isLent() && t.modes != nil {
+		unix.IoctlSetTermios(t.fd, setModes, t.modes)
+	}
+}

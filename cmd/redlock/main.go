@@ -1,0 +1,74 @@
+// Command redlock runs a command under a quorumlock lock, and checks nodes and locks.
+//
+//	redlock exec -wait 30s backup -- ./backup.sh
+//
+// Run "redlock help" for the list of commands.
+package main
+
+import (
+	"cmp"
+	"embed"
+	"flag"
+	"fmt"
+	"os"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/quorumlock/quorumlock/internal/admin"
+	"github.com/quorumlock/quorumlock/internal/cli"
+)
+
+const programName = "redlock"
+
+var program = cli.Program{
+	Commands: map[string]cli.Command{
+		"exec":    execCommand,
+		"doctor":  admin.Doctor{Version: version}.Run,
+		"init":    admin.Init,
+		"locks":   admin.Locks,
+		"free":    admin.Free,
+		"version": versionCommand,
+	},
+	Topics: []string{"nodes"},
+	Help:   help,
+}
+
+func main() {
+	args := os.Args[1:]
+	if len(args) == 0 || args[0] != "exec" {
+		os.Exit(program.Run(args, cli.NewConsole(programName)))
+	}
+	// NewConsole changes signal dispositions, which exec's command would inherit.
+	logging.Disable()
+	os.Exit(program.Run(args, cli.Console{Program: programName, Stdout: os.Stdout, Stderr: os.Stderr}))
+}
+
+//go:embed help
+var helpFiles embed.FS
+
+// help returns the help text for a command or topic, or "" if there is none.
+func help(topic string) string {
+	text, _ := helpFiles.ReadFile("help/" + topic + ".txt")
+	return cmp.Or(string(text), admin.Help(programName, topic))
+}
+
+// version returns the program's version, and the "software" object of JSON reports.
+func version() (string, any) {
+	v := "unknown"
+	if info, ok := debug.ReadBuildInfo(); ok {
+		v = cmp.Or(info.Main.Version, v)
+	}
+	return v, map[string]string{"quorumlock": v, "go_redis": "v" + redis.Version()}
+}
+
+func versionCommand(args []string, c cli.Console) (int, error) {
+	if _, err := cli.ParseFlags(flag.NewFlagSet("version", flag.ContinueOnError), args); err != nil {
+		return 0, err
+	}
+	v, _ := version()
+	fmt.Fprintf(c.Stdout, "%s %s\ngo-redis v%s\n%s\n", programName, v, redis.Version(), runtime.Version())
+	return cli.ExitOK, nil
+}

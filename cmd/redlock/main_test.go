@@ -1,0 +1,61 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+)
+
+func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == programName { // started through a link; see newHost
+		main()
+	}
+	os.Unsetenv(cli.NodesEnv) // never use the developer's nodes
+	logging.Disable()
+	os.Exit(m.Run())
+}
+
+// inProcess runs commands that start no child process.
+var inProcess = clitest.Program{Name: programName, Main: program.Run}
+
+func TestCommands(t *testing.T) {
+	for _, test := range []struct {
+		args   string
+		status int
+		want   string
+	}{
+		{"", 2, "the first argument must be a command: doctor, exec, free, help, init, locks or version"},
+		{"-nodes redis://:hunter2@h locks", 2, "the first argument must be a command"},
+		{"redis://:hunter2@h", 2, `Run "redlock help" for usage`},
+		{"-h", 0, "Usage: redlock COMMAND"},
+		{"--help", 0, "Usage: redlock COMMAND"},
+		{"help", 0, "Usage: redlock COMMAND"},
+		{"help nodes", 0, "REDLOCK_NODES"},
+		{"help run", 2, "want one command name or nodes"},
+		{"--version", 0, "go-redis v9."},
+		{"exec -h", 0, "Usage: redlock exec"},
+		{"doctor -h", 0, "Usage: redlock doctor"},
+		{"doctor -nodes embedded:3", 2, "want the addresses of all your nodes"},
+		{"init", 2, "REDLOCK_NODES"},
+		{"locks", 2, "REDLOCK_NODES"},
+		{"free k", 2, "REDLOCK_NODES"},
+	} {
+		if text := inProcess.Check(t, test.status, test.want, strings.Fields(test.args)...); strings.Contains(text, "hunter2") {
+			t.Errorf("%q printed a password: %s", test.args, text)
+		}
+	}
+}
+
+func TestHelpNamesOnlyThisProgram(t *testing.T) {
+	for name := range program.Commands {
+		if text := help(name); text == "" || strings.Contains(text, "bench") || strings.Contains(text, "embedded") {
+			t.Errorf("help for %s:\n%s", name, text)
+		}
+	}
+}
