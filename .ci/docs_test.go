@@ -40,6 +40,17 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 	}
 }
 
+// Tests run copies of these recipes, so the copies must not diverge.
+func TestRecipesMatchTheirTests(t *testing.T) {
+	page := strings.Join(lines(t, "../docs/jobs.md"), "\n")
+	for name, file := range map[string]string{"schedule": "interop/gocron_test.go", "payInterest": "postgres/jobs_test.go"} {
+		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
+		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../test/"+file), "\n"), recipe) {
+			t.Errorf("%s in docs/jobs.md differs from its copy in test/%s", name, file)
+		}
+	}
+}
+
 func TestProblemsFindsBrokenReferences(t *testing.T) {
 	found := problems(t, "testdata/broken.md")
 	for _, want := range []string{
@@ -167,6 +178,7 @@ var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
 	"synctest": "testing/synctest", "testing": "testing", "time": "time",
 	"miniredis":   "github.com/alicebob/miniredis/v2",
+	"gocron":      "github.com/go-co-op/gocron/v2",
 	"redsync":     "github.com/go-redsync/redsync/v4",
 	"redis":       "github.com/redis/go-redis/v9",
 	"fence":       "github.com/quorumlock/quorumlock/fence",
@@ -174,6 +186,7 @@ var packages = map[string]string{
 	"tracelog":    "github.com/quorumlock/quorumlock/tracelog",
 	"idempotency": "github.com/quorumlock/quorumlock/idempotency",
 	"pgstore":     "github.com/quorumlock/quorumlock/idempotency/pgstore",
+	"jobs":        "github.com/quorumlock/quorumlock/redlock/jobs",
 	"redlock":     "github.com/quorumlock/quorumlock/redlock",
 	"redlocktest": "github.com/quorumlock/quorumlock/redlocktest",
 	"telemetry":   "github.com/quorumlock/quorumlock/telemetry",

@@ -15,7 +15,9 @@
 //
 // [Locker.Acquire] and [Locker.TryAcquire] return a [Lease], which the caller
 // must renew or extend as needed, and release. [Locker.Audit] checks the nodes'
-// configuration and reports which of them count toward the quorum.
+// configuration and reports which of them count toward the quorum. For
+// scheduled jobs and leader election, see package
+// [github.com/quorumlock/quorumlock/redlock/jobs].
 //
 // # Errors
 //

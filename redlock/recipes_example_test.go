@@ -11,27 +11,6 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// onceFor runs job on only one of several hosts that start it at about the same
-// time. It holds the lock for atLeast even if job finishes sooner, so that a
-// host that starts up to that much later skips the job. If another host holds
-// the lock, onceFor returns false and a nil error.
-func onceFor(ctx context.Context, locker *redlock.Locker, name string, atLeast time.Duration, job func(context.Context) error) (ran bool, err error) {
-	err = locker.TryDo(ctx, "cron:"+name, func(ctx context.Context, _ *redlock.Lease) error {
-		over := time.After(atLeast)
-		err := job(ctx)
-		select {
-		case <-over:
-		case <-ctx.Done():
-		}
-		return err
-	})
-	ran = redlock.Ran(err)
-	if !ran && errors.Is(err, redlock.ErrHeld) {
-		return false, nil
-	}
-	return ran, err
-}
-
 // soon waits up to patience for the lock on key, and then calls work under it.
 // The timeout does not apply to work, whose context is canceled when ctx is
 // done or the lock is lost.
@@ -92,51 +71,6 @@ func ExampleLocker_TakeOver() {
 	defer lease.Release(ctx)
 	lease.KeepAlive()
 	fmt.Println(placeOrder(lease.Context()))
-}
-
-// This example generates a nightly report once, although cron starts it on
-// every host.
-func Example_cron() {
-	locker, err := redlock.Dial(urls, redlock.Config{})
-	if err != nil {
-		return
-	}
-	defer locker.Close(context.Background())
-	ran, err := onceFor(context.Background(), locker, "report", 30*time.Second, placeOrder)
-	fmt.Println(ran, err)
-}
-
-// lead runs work in one process at a time until ctx is done. The context passed
-// to work is canceled before another process can become the leader, and work
-// must then return.
-func lead(ctx context.Context, locker *redlock.Locker, work func(context.Context) error) error {
-	for ctx.Err() == nil {
-		err := locker.Do(ctx, "leader", func(ctx context.Context, _ *redlock.Lease) error { return work(ctx) })
-		if err != nil && !errors.Is(err, redlock.ErrLost) {
-			return err
-		}
-	}
-	return context.Cause(ctx)
-}
-
-// This example elects a leader. A leader that loses the lock stops working and
-// rejoins the election.
-func Example_leader() {
-	locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second}) // failover time after a leader crashes
-	if err != nil {
-		return
-	}
-	defer locker.Close(context.Background())
-	fmt.Println(lead(context.Background(), locker, func(ctx context.Context) error {
-		for tick := time.Tick(time.Second); ; {
-			select {
-			case <-tick:
-				placeOrder(ctx)
-			case <-ctx.Done():
-				return nil
-			}
-		}
-	}))
 }
 
 // A cache stores values that are shared between processes and can expire.

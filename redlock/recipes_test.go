@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,80 +13,6 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
-
-func TestCronRecipeRunsJobOnceDespiteClockSkew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nodes := redlocktest.NewNodes(3)
-		var hosts []*redlock.Locker
-		for range 5 {
-			hosts = append(hosts, nodes.Locker(t, redlock.Config{}))
-		}
-		for range 3 {
-			var runs atomic.Int32
-			var all sync.WaitGroup
-			for i, locker := range hosts {
-				all.Go(func() {
-					time.Sleep(time.Duration(i) * 5 * time.Second) // simulate a clock that is behind
-					_, err := onceFor(t.Context(), locker, "report", 30*time.Second, func(context.Context) error {
-						runs.Add(1)
-						return nil
-					})
-					if err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			all.Wait()
-			if runs.Load() != 1 {
-				t.Errorf("job ran %d times, want 1", runs.Load())
-			}
-			time.Sleep(time.Minute)
-		}
-	})
-}
-
-func TestLeaderRecipeElectsOneLeaderAtATime(t *testing.T) {
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("crashes the race detector of Go 1.26; make test runs it")
-	}
-	synctest.Test(t, func(t *testing.T) {
-		nodes := redlocktest.NewNodes(3)
-		ctx := timeoutContext(t, 100*time.Second)
-		var leading, terms atomic.Int32
-		var all sync.WaitGroup
-		for range 3 {
-			locker := nodes.Locker(t, redlock.Config{})
-			all.Go(func() {
-				err := lead(ctx, locker, func(ctx context.Context) error {
-					if leading.Add(1) != 1 {
-						t.Error("there are two leaders")
-					}
-					defer leading.Add(-1)
-					terms.Add(1)
-					<-ctx.Done()
-					return nil
-				})
-				if !errors.Is(err, context.DeadlineExceeded) {
-					t.Error(err)
-				}
-			})
-		}
-		for range 3 {
-			time.Sleep(15 * time.Second)
-			for _, n := range nodes[:2] { // a majority, so that the leader cannot renew
-				n.Down()
-			}
-			time.Sleep(15 * time.Second)
-			for _, n := range nodes {
-				n.Up()
-			}
-		}
-		all.Wait()
-		if terms.Load() < 4 {
-			t.Errorf("got %d terms, want at least 4", terms.Load())
-		}
-	})
-}
 
 type memory struct{ sync.Map }
 

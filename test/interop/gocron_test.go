@@ -2,7 +2,9 @@ package interop
 
 import (
 	"context"
-	"sync/atomic"
+	"errors"
+	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,70 +12,100 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
-// cronLocks implements gocron.Locker, so that only one of several schedulers
-// runs each occurrence of a job. It holds the lock for atLeast even if the job
-// finishes sooner, which tolerates clock skew of less than atLeast between
-// schedulers.
-type cronLocks struct {
-	locker  *redlock.Locker
-	atLeast time.Duration
-}
-
-type cronLock struct {
-	lease *redlock.Lease
-	until time.Time
-}
-
-func (c cronLocks) Lock(ctx context.Context, job string) (gocron.Lock, error) {
-	lease, err := c.locker.TryAcquire(ctx, "cron:"+job)
+// schedule is the recipe in docs/jobs.md.
+func schedule(ctx context.Context, locker *redlock.Locker, job func(context.Context, *redlock.Lease) error) error {
+	elector, err := jobs.StartElector(ctx, locker, "scheduler", nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	lease.KeepAlive()
-	return cronLock{lease, time.Now().Add(c.atLeast)}, nil
-}
-
-func (l cronLock) Unlock(ctx context.Context) error {
-	time.AfterFunc(time.Until(l.until), func() { l.lease.Release(ctx) })
+	defer elector.Stop()
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(elector))
+	if err != nil {
+		return err
+	}
+	defer scheduler.Shutdown()
+	task := gocron.NewTask(func() error { return elector.Do(ctx, job) })
+	if _, err := scheduler.NewJob(gocron.DurationJob(time.Minute), task); err != nil {
+		return err
+	}
+	scheduler.Start()
+	<-ctx.Done()
 	return nil
 }
 
-func Example_gocron() {
-	locker, err := redlock.Dial([]string{"redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379"}, redlock.Config{})
-	if err != nil {
-		return
-	}
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(cronLocks{locker, 30 * time.Second}))
-	if err != nil {
-		return
-	}
-	scheduler.NewJob(gocron.CronJob("0 3 * * *", false), gocron.NewTask(restock), gocron.WithName("restock"))
-	scheduler.Start()
+func TestGocronRunsIntervalJobOncePerPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes, start := redlocktest.NewNodes(3), time.Now()
+		var mu sync.Mutex // guards runs
+		var runs []time.Duration
+		var hosts sync.WaitGroup
+		defer hosts.Wait()
+		var stops []context.CancelFunc
+		for range 3 {
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			stops = append(stops, stop)
+			locker := nodes.Locker(t, redlock.Config{})
+			hosts.Go(func() {
+				err := schedule(ctx, locker, func(context.Context, *redlock.Lease) error {
+					mu.Lock()
+					defer mu.Unlock()
+					runs = append(runs, time.Since(start))
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(20 * time.Second)
+		}
+		// checkPeriods expects one run in each of the next four minutes.
+		checkPeriods := func() {
+			from := time.Since(start)
+			time.Sleep(4 * time.Minute)
+			mu.Lock()
+			defer mu.Unlock()
+			var periods []int
+			for _, at := range runs {
+				if at >= from {
+					periods = append(periods, int((at-from)/time.Minute))
+				}
+			}
+			if !slices.Equal(periods, []int{0, 1, 2, 3}) {
+				t.Errorf("the job ran at %v, want once a minute from %v", runs, from)
+			}
+		}
+		time.Sleep(time.Second)
+		checkPeriods()
+		stops[0]() // the leader
+		checkPeriods()
+	})
 }
 
-func TestGocronJobRunsOnceAcrossSchedulers(t *testing.T) {
+func TestGocronJobKeepsLeadershipDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
-		var runs atomic.Int32
-		for range 3 {
-			locks := cronLocks{nodes.Locker(t, redlock.Config{}), 30 * time.Second}
-			s, err := gocron.NewScheduler(gocron.WithDistributedLocker(locks))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer s.Shutdown()
-			if _, err := s.NewJob(gocron.DurationJob(time.Minute), gocron.NewTask(func() { runs.Add(1) }), gocron.WithName("count")); err != nil {
-				t.Fatal(err)
-			}
-			s.Start()
-			time.Sleep(5 * time.Second) // simulate clock skew between schedulers
+		other := nodes.Locker(t, redlock.Config{})
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		finished := false
+		err := schedule(ctx, nodes.Locker(t, redlock.Config{}), func(ctx context.Context, _ *redlock.Lease) error {
+			stop()
+			<-ctx.Done()
+			time.Sleep(time.Minute) // longer than the TTL, and than gocron waits
+			_, err := other.TryAcquire(t.Context(), "scheduler")
+			finished = errors.Is(err, redlock.ErrHeld)
+			return nil
+		})
+		if err != nil || !finished {
+			t.Errorf("schedule = %v; job finished under the lock = %v", err, finished)
 		}
-		time.Sleep(5 * time.Minute)
-		if runs.Load() != 5 {
-			t.Errorf("job ran %d times in 5 minutes, want 5", runs.Load())
+		if _, err := other.TryAcquire(t.Context(), "scheduler"); err != nil {
+			t.Errorf("after the shutdown: %v", err)
 		}
 	})
 }
