@@ -104,9 +104,8 @@ func (l *Locker) markQuarantined(votes []Vote, now clock.Instant) {
 // discountDenials turns the denials of quarantined nodes into unknown votes if the
 // other nodes cannot form a quorum, and reports whether it changed a vote. Nobody
 // can acquire the key then, so such a node has probably seen a failed attempt, and
-// ErrHeld would hide the outage. Without Config.Strict, unreachable nodes are
-// assumed able to vote, so a lease that outlasts two different faults is still
-// reported as held.
+// ErrHeld would hide the outage. Without Config.Strict, this applies only if the
+// quarantines alone rule out a quorum, whether or not the other nodes are reachable.
 func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool) {
 	var reasons [maxNodes]error
 	voters := 0

@@ -154,7 +154,8 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 // Elector does not release the lock, or campaign again, before fn returns.
 //
 // Do returns fn's error, joined with ErrLost or ErrClosed if the lease ended before
-// fn returned. Calls of Do may run concurrently.
+// fn returned. [redlock.Ran] does not apply to it: only ErrNotLeader means that fn
+// was not called. Calls of Do may run concurrently.
 func (e *Elector) Do(ctx context.Context, fn func(ctx context.Context, lease *redlock.Lease) error) error {
 	t := e.join()
 	if t == nil {

@@ -27,11 +27,13 @@ const holdSuffix = ":hold"
 // shorter than the period minus that spread. It must be valid for
 // [redlock.Locker.WithTTL], so it cannot exceed Config.MaxTTL. The nodes enforce it
 // with a second key, key+":hold", which stays even if fn fails or the process
-// exits.
+// exits. That key's TTL is hold, so a hold of a second or less allows only 50 ms
+// for replies, unless Config.NodeTimeout is set.
 //
 // [redlock.Ran] reports whether Once called fn. If so, fn's context and the error
 // are as for [redlock.Locker.TryDo]. Otherwise the error wraps
-//   - [ErrSkipped] and ErrHeld if the job is left to another call.
+//   - [ErrSkipped] and ErrHeld if the job is left to another call. If that call
+//     fails, only its caller gets the error.
 //   - ErrInvalid if an argument is invalid.
 //   - another error of package redlock, such as ErrNoQuorum, or ctx's error. It
 //     is possible that no host has run this tick.
@@ -77,10 +79,16 @@ func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Dur
 	return err
 }
 
-// maxClaims limits the calls of TryAcquire in claimTick.
-const maxClaims = 8
+// The retries of claimTick.
+const (
+	maxClaims     = 8
+	minClaimDelay = 10 * time.Millisecond // lets a competitor undo a failed attempt
+)
 
-// claimTick acquires key. It returns ErrSkipped only if another call has won it.
+var claimJitter = redlock.FullJitter(20*time.Millisecond, 100*time.Millisecond)
+
+// claimTick acquires key, or returns ErrSkipped if another call has it on a majority
+// of the nodes.
 //
 // TryAcquire resolves split votes only within NodeTimeout, which is short for a
 // short hold. It may then return ErrHeld to every host, and all would skip the
@@ -93,21 +101,25 @@ func claimTick(ctx context.Context, locker *redlock.Locker, key string) (*redloc
 		if !ok || ctx.Err() != nil || errors.Is(err, redlock.ErrClosed) {
 			return lease, err
 		}
-		holders := holdersOf(failure.Votes)
-		if failure.Local || errors.Is(err, redlock.ErrHeld) && hasMajority(holders, len(failure.Votes)) {
-			return nil, fmt.Errorf("%w: started recently: %w", ErrSkipped, err)
-		}
 
-		// Competitors use a new token for each attempt. If no token is new, the
-		// keys may be what is left of an earlier claim, and retrying until they
-		// expire would repeat the tick.
-		competing := slices.ContainsFunc(holders, func(h string) bool { return !slices.Contains(previous, h) })
-		if !competing || n == maxClaims-1 {
+		// Competitors use a new token for each attempt, so a token that has been seen
+		// before belongs to an earlier claim. Retrying until its keys expire would
+		// repeat the tick.
+		holders := holdersOf(failure.Votes)
+		final := n == maxClaims-1 || !slices.ContainsFunc(holders, func(h string) bool { return !slices.Contains(previous, h) })
+
+		// If a node is down, a single quarantine defeats even a claim that has reached
+		// all the others. Check that the claim lasts.
+		degraded := slices.ContainsFunc(failure.Votes, func(v redlock.Vote) bool { return v.Vote == quorum.Unsent })
+		won := errors.Is(err, redlock.ErrHeld) && hasMajority(holders, len(failure.Votes))
+		switch {
+		case failure.Local, won && (final || !degraded):
+			return nil, fmt.Errorf("%w: started recently: %w", ErrSkipped, err)
+		case final:
 			return nil, undecided(err)
 		}
 		previous = holders
-		delay := redlock.FullJitter(max(failure.Elapsed/4, time.Millisecond), 250*time.Millisecond)(n)
-		clock.Sleep(ctx, clock.System{}, delay) // the next attempt reports a cancellation
+		clock.Sleep(ctx, clock.System{}, minClaimDelay+claimJitter(n)) // the next attempt reports a cancellation
 	}
 }
 

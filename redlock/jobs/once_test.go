@@ -263,3 +263,21 @@ func TestOnceRejectsInvalidCalls(t *testing.T) {
 		}
 	})
 }
+
+func TestOnceDoesNotTakeFailedAttemptForClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(3)
+		var attempt *redlock.Lease
+		l := nodes.Locker(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(redlock.AcquireEvent) { attempt.Release(t.Context()) }}})
+		synctest.Wait()
+		nodes[0].Wipe()
+		nodes[2].Down()
+		time.Sleep(time.Second)
+		// This lease has the same keys as an attempt that is about to be undone.
+		attempt, err := nodes.Locker(t, redlock.Config{DurableNodes: true}).TryAcquire(t.Context(), "job:hold")
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantOutcome(t, l, "outage")
+	})
+}
