@@ -60,12 +60,24 @@ func (s lockSettings) runFree(stdin io.Reader, c cli.Console) int {
 	})
 }
 
+// fullKeys returns the keys that the command line may name, most literal first. The
+// locks command prints keys with their prefix, so the argument may already have it.
+func (s lockSettings) fullKeys() (keys []string) {
+	for _, key := range keyCandidates(s.key) {
+		keys = append(keys, s.prefix+key)
+		if s.prefix != "" && strings.HasPrefix(key, s.prefix) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
 // findKey reads the key named on the command line, or suggests similar keys.
 func (s lockSettings) findKey(ctx context.Context) (l lockList) {
-	for _, key := range keyCandidates(s.key) {
+	for _, key := range s.fullKeys() {
 		// Try the next candidate even after an error: an ACL may deny the name
 		// with its quotes but allow the unquoted name.
-		if l = find(ctx, s.nodes, namedKey(s.prefix+key), true); len(l.Locks) > 0 {
+		if l = find(ctx, s.nodes, namedKey(key), true); len(l.Locks) > 0 {
 			break
 		}
 	}
@@ -108,7 +120,7 @@ func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
 }
 
 func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
-	if slices.ContainsFunc(keyCandidates(s.key), func(key string) bool { return isMarkerKey(s.prefix + key) }) {
+	if slices.ContainsFunc(s.fullKeys(), isMarkerKey) {
 		return errMarker
 	}
 	l := s.findKey(ctx)

@@ -31,7 +31,12 @@ func TestMissingPrefixSuggestsKey(t *testing.T) {
 		t.Errorf("reported as free: %s", text)
 	}
 	clitest.CheckCopies(t, clients, key, 3)
-	prog.Check(t, cli.ExitOK, "freed on 3", "free", "-yes", "-nodes", nodes, "-prefix", "app[1]:", "stock:42")
+	for _, arg := range []string{"stock:42", key} { // locks prints the second form
+		for _, c := range clients {
+			clitest.SetKey(t, c, key, mine, time.Hour)
+		}
+		prog.Check(t, cli.ExitOK, "freed on 3", "free", "-yes", "-nodes", nodes, "-prefix", "app[1]:", arg)
+	}
 }
 
 func TestFreeAcceptsPastedKeys(t *testing.T) {
