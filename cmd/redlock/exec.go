@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +37,9 @@ func execCommand(args []string, c cli.Console) (int, error) {
 		return 0, errors.New(message(err))
 	}
 	if err != nil {
-		fmt.Fprintf(c.Stderr, "%s: %s\n", programName, message(err))
+		if !s.isTickTaken(err) || isTerminal(c.Stderr) { // cron would mail the message at every tick
+			fmt.Fprintf(c.Stderr, "%s: %s\n", programName, message(err))
+		}
 		return exitStatus(err), nil
 	}
 	status.RaiseInterrupt()
@@ -48,9 +51,13 @@ func execCommand(args []string, c cli.Console) (int, error) {
 func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	// Find the command first, so that a host that lacks it leaves the tick to others.
 	path, err := exec.LookPath(s.command[0])
-	if err != nil && !errors.Is(err, exec.ErrDot) { // like a shell, respect "." in PATH
+	if errors.Is(err, exec.ErrDot) && runtime.GOOS != "windows" {
+		err = nil // PATH names a relative directory, which a shell would search too
+	}
+	if err != nil {
 		return status, &startError{s.command[0], err}
 	}
+	signals := child.NotifyTermination()
 	var lastRenewal atomic.Pointer[error]
 	s.config.Trace = &redlock.Trace{Extended: func(e redlock.ExtendEvent) { lastRenewal.Store(&e.Err) }}
 	locker, err := redlock.Dial(s.nodes.URLs, s.config)
@@ -63,7 +70,6 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 		locker.Close(ctx)
 	}()
 
-	signals := child.NotifyTermination()
 	ctx, interruption := cancelOnSignal(signals)
 	var stopped bool
 	err = s.acquire(ctx, locker, stderr, func(_ context.Context, lease *redlock.Lease) error {
@@ -81,7 +87,11 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 			return &startError{s.command[0], err}
 		}
 		defer p.Close()
-		status, stopped = supervise(p, lease, s.config.TTL, signals)
+		status, stopped = supervise(p, lease, s.config.TTL, signals, func() {
+			if isTerminal(stderr) {
+				fmt.Fprintf(stderr, "%s: waiting up to %v for the command's remaining processes; Ctrl-C kills them\n", programName, s.config.TTL)
+			}
+		})
 		return nil
 	})
 	if sig := interruption(); sig != nil {
@@ -123,13 +133,13 @@ func (s execSettings) acquire(ctx context.Context, locker *redlock.Locker, stder
 	waitCtx, cancel := context.WithTimeout(ctx, s.wait)
 	defer cancel()
 	err := s.try(ctx, locker, fn)
-	if !mayRetry(err) || waitCtx.Err() != nil {
+	if !s.mayRetry(err) || waitCtx.Err() != nil {
 		return err
 	}
 	if isTerminal(stderr) {
 		fmt.Fprintf(stderr, "%s: waiting up to %v: %s\n", programName, s.wait, message(err))
 	}
-	if err := s.await(waitCtx, locker, fn); !mayRetry(err) {
+	if err := s.await(waitCtx, locker, fn); !s.mayRetry(err) {
 		return err
 	}
 	// A waiter's last attempt may have split the vote with other waiters, which
@@ -152,14 +162,23 @@ func (s execSettings) await(ctx context.Context, locker *redlock.Locker, fn lock
 	}
 	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
 	for n := 0; ; n++ {
-		if err := s.try(ctx, locker, fn); !mayRetry(err) || clock.Sleep(ctx, clock.System{}, backoff(n)) != nil {
+		if err := s.try(ctx, locker, fn); !s.mayRetry(err) || clock.Sleep(ctx, clock.System{}, backoff(n)) != nil {
 			return err
 		}
 	}
 }
 
-// mayRetry reports whether the command has not run, for a reason that can pass.
-func mayRetry(err error) bool { return !redlock.Ran(err) && !errors.Is(err, redlock.ErrInvalid) }
+// mayRetry reports whether the command has not run, for a reason that is worth waiting
+// out. The hold of -at-least is not: every waiting host would repeat the tick.
+func (s execSettings) mayRetry(err error) bool {
+	return !redlock.Ran(err) && !errors.Is(err, redlock.ErrInvalid) && !s.isTickTaken(err)
+}
+
+// isTickTaken reports whether err is due to the hold of -at-least rather than the lock.
+func (s execSettings) isTickTaken(err error) bool {
+	failure, ok := errors.AsType[*redlock.AttemptError](err)
+	return ok && errors.Is(err, jobs.ErrSkipped) && failure.Key != s.key
+}
 
 // isTerminal reports whether w is a terminal, or another device such as /dev/null.
 func isTerminal(w io.Writer) bool {

@@ -52,3 +52,29 @@ func TestStopSignalWithoutTerminalPausesOnlyCommand(t *testing.T) {
 	s.signal(syscall.SIGTERM)
 	s.check(143, "")
 }
+
+func TestLostLockKillsDescendantsInOtherGroups(t *testing.T) {
+	h := newHost(t)
+	h.write("worker", `echo $$ >$1; `+linger)
+	h.write("job", `timeout 80 sh worker timed &
+		setsid sh worker daemon >/dev/null 2>&1 &
+		redlock exec -durable inner -- sh -c 'sh worker nested; true'`)
+	s := h.start(`redlock exec -durable -ttl 4s k -- sh job`)
+	timed, nested, daemon := h.awaitNumber("timed"), h.awaitNumber("nested"), h.awaitNumber("daemon")
+	h.check(`redlock free -yes k`, 0, "freed on")
+	s.check(exitLost, "terminated the command")
+	h.awaitState(timed, 'Z')
+	h.awaitState(nested, 'Z')
+	if state(daemon) == 'Z' {
+		t.Error("a process in another session was killed")
+	}
+}
+
+func TestFailedCommandKeepsLockForDescendantsInOtherGroups(t *testing.T) {
+	h := newHost(t)
+	h.write("worker", `echo $$ >pid; while [ -d /proc/$1 ]; do sleep 0.02; done; redlock exec -durable k -- true 2>/dev/null; echo $? >status`)
+	h.check(`redlock exec -durable -ttl 30s k -- sh -c 'timeout 80 sh worker $$ & until [ -e pid ]; do sleep 0.02; done; exit 3'`, 3, "")
+	if got := h.read("status"); got != "75\n" {
+		t.Errorf("another exec while the worker was running ended with %q, want 75", got)
+	}
+}

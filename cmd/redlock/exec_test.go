@@ -37,7 +37,7 @@ func TestExecPassesArgumentsStreamsAndStatus(t *testing.T) {
 		{`X k -- ./missing`, exitNotFound, "no such file"},
 		{`X k -- 'echo hi'`, exitNotFound, "there is no shell"},
 		{`X k -- ./plain`, exitNotExecutable, "permission denied"},
-		{`chmod +x plain; X k -- ./plain`, exitNotExecutable, "exec format error"},
+		{`chmod +x plain; X k -- ./plain`, exitNotExecutable, "#!/bin/sh"},
 		{`X -wait 1h ` + strings.Repeat("k", 1025) + ` -- true`, 2, "the limit is 1024"},
 		{`X k -- true`, 0, ""}, // each case has released the lock
 	} {
@@ -89,11 +89,11 @@ func TestExecReportsOutage(t *testing.T) {
 func TestExecRunsTickOnOneHost(t *testing.T) {
 	h := newHost(t)
 	h.check(`redlock exec -durable -at-least 30s k -- missing`, exitNotFound, "not found")
-	h.check(`for i in 1 2 3 4 5; do { redlock exec -durable -at-least 30s k -- true 2>/dev/null; echo $?; } & done | sort | xargs`,
+	h.check(`for i in 1 2 3 4 5; do { redlock exec -durable -at-least 30s k -- true; echo $?; } & done | sort | xargs`,
 		0, "0 75 75 75 75\n")
-	h.check(`redlock exec -durable -at-least 30s k -- echo ran`, exitHeld, `redlock: skipped: started recently: acquire "k:hold": held by `)
+	h.check(`redlock exec -durable -at-least 30s k -- echo ran`, exitHeld, "")
 	h.check(`redlock exec -durable k -- true`, 0, "")
-	h.check(`for i in 1 2; do redlock exec -durable -at-least 1s -wait 1m short -- printf ran; done`, 0, "ranran")
+	h.check(`redlock exec -durable -at-least 30s -wait 1m k -- echo ran`, exitHeld, "")
 }
 
 func TestExecWithStrictAfterInit(t *testing.T) {
@@ -107,6 +107,13 @@ func TestExecWithStrictAfterInit(t *testing.T) {
 		h.must(h.client(i).FlushAll(t.Context()).Err())
 	}
 	h.check(run+`k -- echo ran`, exitNoQuorum, "quarantined")
+}
+
+// With -strict, the quarantine starts when the first host connects.
+func TestExecRunsTickOnceAfterWaitingOutQuarantine(t *testing.T) {
+	clitest.RequireStrict(t)
+	h := newHost(t)
+	h.check(`for i in 1 2 3; do { redlock exec -strict -max-ttl 4s -wait 1m -at-least 4s k -- true; echo $?; } & done | sort | xargs`, 0, "0 75 75\n")
 }
 
 func TestExecLosesNoUpdateWhileMasterIsKilled(t *testing.T) {
@@ -186,7 +193,7 @@ func TestExecStopsGroupBeforeNextHolderStarts(t *testing.T) {
 	for _, p := range proxies {
 		p.Hole(redisproc.Both)
 	}
-	old.check(exitLost, `redlock: stopped the command: extend "k": no quorum`)
+	old.check(exitLost, `redlock: terminated the command: extend "k": no quorum`)
 	next.check(0, "")
 	if got := slices.Compact(strings.Fields(h.read("log"))); !slices.Equal(got, []string{"old", "TERM", "old", "new"}) {
 		t.Errorf("log is %q, want the old worker to get SIGTERM and end before the new one starts", got)

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os/exec"
 	"strings"
+	"syscall"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -20,7 +21,7 @@ const (
 	exitNotFound      = 127
 )
 
-// A stoppedError reports that redlock stopped the command.
+// A stoppedError reports that redlock terminated the command.
 type stoppedError struct {
 	key   string
 	cause error // why the lock was lost or not renewed; nil if no renewal failed
@@ -28,9 +29,9 @@ type stoppedError struct {
 
 func (e *stoppedError) Error() string {
 	if e.cause == nil {
-		return fmt.Sprintf("stopped the command: the lock on %q was not renewed in time; redlock may have been paused", e.key)
+		return fmt.Sprintf("terminated the command: the lock on %q was not renewed in time; redlock may have been suspended or paused", e.key)
 	}
-	return "stopped the command: " + message(e.cause)
+	return "terminated the command: " + message(e.cause)
 }
 
 // A startError is a failure to find or execute the command.
@@ -51,6 +52,8 @@ func (e *startError) Error() string {
 	text := fmt.Sprintf("cannot run %q: %v", e.name, cause)
 	if e.notFound() && strings.ContainsAny(e.name, " |;&$=") {
 		text += " (there is no shell: pass separate arguments, or use sh -c)"
+	} else if errors.Is(cause, syscall.ENOEXEC) {
+		text += " (a script needs a first line such as #!/bin/sh)"
 	}
 	return text
 }

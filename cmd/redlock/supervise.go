@@ -31,55 +31,58 @@ func termMargin(ttl time.Duration) time.Duration { return ttl / 3 }
 // allows for delays in scheduling this process.
 func killMargin(ttl time.Duration) time.Duration { return ttl / 10 }
 
-// checkInterval is the longest time between checks of the validity and the group.
-// A timer alone would not account for a system suspend.
-const checkInterval = 50 * time.Millisecond
+// renewalGrace returns how long the validity must have been low before SIGTERM. After a
+// pause, that gives an overdue renewal time to succeed.
+func renewalGrace(ttl time.Duration) time.Duration { return ttl / 20 }
 
 // supervise forwards signals to g, and stops g before lease expires. It returns the
 // command's status once the lock may be released, and whether it stopped the group
 // because of the lease.
 //
-// It prints nothing, because a write to a full pipe or a paused terminal could block.
-func supervise(g group, lease validity, ttl time.Duration, signals <-chan os.Signal) (status child.Status, stopped bool) {
+// If the rest of the group takes long to exit, supervise calls waiting. It does so in
+// another goroutine, because a write to a paused terminal blocks.
+func supervise(g group, lease validity, ttl time.Duration, signals <-chan os.Signal, waiting func()) (status child.Status, stopped bool) {
 	var (
-		exited      bool             // the command itself has exited
-		interrupted bool             // a signal has asked it to
-		killed      bool             // the group has been killed
-		deadline    <-chan time.Time // when to kill the group, however long the lease lasts
-		lost        = lease.Context().Done()
+		exitedAt time.Time        // when the command itself exited
+		lowSince time.Time        // when the validity was first seen near termMargin
+		drain    bool             // the rest of the group must exit too
+		killed   bool             // the group has been killed
+		deadline <-chan time.Time // when to kill the group, however long the lease lasts
+		lost     = lease.Context().Done()
 	)
+	// Poll, because a timer would not account for a system suspend.
+	check := time.NewTicker(min(ttl/100, 50*time.Millisecond))
+	defer check.Stop()
 	kill := func() { g.Kill(); killed = true }
-	for {
-		// A shell that is interrupted leaves its children behind, still working.
-		if exited && (killed || !interrupted || g.Empty()) {
-			return status, stopped
-		}
-		left := lease.Remaining()
-		switch {
+	for exitedAt.IsZero() || drain && !killed && !g.Empty() {
+		switch left := lease.Remaining(); {
 		case killed:
 		case left <= killMargin(ttl):
 			stopped = true
 			kill()
-			continue
-		case left <= termMargin(ttl) && !stopped:
-			stopped, interrupted = true, true
+		case stopped:
+		case left > termMargin(ttl)+renewalGrace(ttl):
+			lowSince = time.Time{}
+		case lowSince.IsZero():
+			lowSince = time.Now()
+		case time.Since(lowSince) >= renewalGrace(ttl):
+			stopped, drain = true, true
 			g.Signal(syscall.SIGTERM)
 			deadline = time.After(left - killMargin(ttl))
 		}
-		check := checkInterval
-		if !stopped && !killed {
-			check = min(check, left-termMargin(ttl))
-		}
 		select {
 		case status = <-g.Exited():
-			exited, interrupted = true, interrupted || status.Signal != nil
+			// A command that fails or is interrupted may leave workers behind. Only its
+			// status shows a Ctrl-C, if it had the terminal.
+			exitedAt, drain = time.Now(), drain || status.Code != 0
 			if deadline == nil {
 				deadline = time.After(ttl)
+				defer time.AfterFunc(time.Second, waiting).Stop()
 			}
 		case sig := <-signals:
-			interrupted = true
-			if exited {
-				kill()
+			drain = true
+			if sig == os.Interrupt && !exitedAt.IsZero() && time.Since(exitedAt) >= time.Second {
+				kill() // a new Ctrl-C, not the one that ended the command
 			} else {
 				g.Signal(sig)
 			}
@@ -87,7 +90,8 @@ func supervise(g group, lease validity, ttl time.Duration, signals <-chan os.Sig
 			kill()
 		case <-lost:
 			lost = nil
-		case <-time.After(check):
+		case <-check.C:
 		}
 	}
+	return status, stopped
 }

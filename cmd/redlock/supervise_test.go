@@ -87,9 +87,23 @@ func TestSupervise(t *testing.T) {
 			s.setMajority(down)
 			s.clock.Suspend(8500 * time.Millisecond)
 		}, []string{"killed at 1s", "returned at 1s"}, true},
-		{"background process after a normal exit", forever, func(s *scene) {
-			s.exited <- child.Status{Code: 1}
+		{"short suspend", 0, func(s *scene) {
+			s.setMajority(func(n *redlocktest.Node) { n.Slow(200 * time.Millisecond) })
+			s.clock.Suspend(7500 * time.Millisecond)
+			time.Sleep(20 * time.Second)
+			s.exited <- child.Status{}
+		}, []string{"returned at 20s"}, false},
+		{"background process after success", forever, func(s *scene) {
+			s.exited <- child.Status{}
 		}, []string{"returned at 0s"}, false},
+		{"worker outlasts failed command", 3 * time.Second, func(s *scene) {
+			s.exited <- child.Status{Code: 1}
+		}, []string{"returned at 3s"}, false},
+		{"one signal reaches the command first", 3 * time.Second, func(s *scene) {
+			s.exited <- child.Interrupted(syscall.SIGINT)
+			synctest.Wait()
+			s.signals <- syscall.SIGINT
+		}, []string{"interrupt at 0s", "returned at 3s"}, false},
 		{"slow shutdown", 0, func(s *scene) {
 			s.signals <- syscall.SIGINT
 			time.Sleep(time.Minute)
@@ -121,7 +135,7 @@ func TestSupervise(t *testing.T) {
 				}
 				lease.KeepAlive()
 				go test.act(s)
-				_, stopped := supervise(s, lease, ttl, s.signals)
+				_, stopped := supervise(s, lease, ttl, s.signals, func() {})
 				if s.record("returned"); !slices.Equal(s.log, test.want) || stopped != test.stopped {
 					t.Errorf("got %q, stopped = %v; want %q, %v", s.log, stopped, test.want, test.stopped)
 				}

@@ -101,6 +101,7 @@ func TestInteractiveCommandReadsTerminal(t *testing.T) {
 		`$X a -- $X b -- sh ask`,
 		`$X a -- $X b -- sh ask </dev/null`,
 		`v=$($X k -- sh ask)`,
+		`$X k -- timeout --foreground 80 sh ask | cat`, // ignores SIGTTIN
 	} {
 		s.press(line+"\n", "ready 1")
 		s.press("hello\n", "ready 2")
@@ -143,22 +144,47 @@ func TestCtrlCEndsCommandAndScript(t *testing.T) {
 	}
 }
 
+func TestCtrlCKeepsLockForRemainingProcesses(t *testing.T) {
+	s := newShell(t)
+	s.press(`$X -ttl 30s k -- sh -c 'trap "exit 1" INT; sh quiet & wait'` + "\n")
+	pid := s.awaitNumber("pid")
+	s.press(ctrlC, "waiting up to 30s for the command's remaining processes")
+	s.check(`$X k -- true`, exitHeld, "held by")
+	s.press(ctrlC, "[1]$")
+	s.awaitState(pid, 'Z')
+}
+
+func TestSkippedTickIsExplainedOnTerminal(t *testing.T) {
+	s := newShell(t)
+	s.press("$X -at-least 30s k -- true\n", "[0]$")
+	s.press("$X -at-least 30s k -- true\n", `redlock: skipped: started recently: acquire "k:hold": held by `, "[75]$")
+}
+
 func TestCtrlZSuspendsCommand(t *testing.T) {
-	for _, line := range []string{`$X k -- sh quiet`, `$X k -- sh quiet </dev/null | cat`, `$X a -- $X b -- sh quiet`} {
+	for _, line := range []string{`$X k -- sh quiet`, `$X k -- sh quiet </dev/null | cat`, `$X a -- $X b -- sh quiet`, `$X k -- sh -c 'timeout 80 sh quiet; true'`} {
 		t.Run(line, func(t *testing.T) {
 			s := newShell(t)
 			s.press(strings.ReplaceAll(line, "$X", "$X -ttl 30s") + "\n")
 			pid := s.awaitNumber("pid")
 			for range 2 {
 				s.press(ctrlZ, "Stopped", "]$")
-				if state(pid) != 'T' {
-					t.Errorf("the command is in state %c while redlock is suspended", state(pid))
-				}
+				s.awaitState(pid, 'T')
 				s.press("fg\n")
 				s.awaitState(pid, 'S')
 			}
-			s.press(ctrlC, "[130]$")
+			s.must(syscall.Kill(pid, syscall.SIGTERM))
+			s.expect("]$")
 		})
+	}
+}
+
+func TestOrphanedJobGivesUpOnTerminal(t *testing.T) {
+	s := newShell(t)
+	s.write("script", `{ $X k -- sh -c '`+linger+`; sh ask'; echo $? >status; } &`)
+	s.press("sh script\n", "[0]$")
+	s.write("go", "")
+	if got := s.awaitNumber("status"); got != 128+int(syscall.SIGHUP) {
+		t.Errorf("got status %d, want that of SIGHUP", got)
 	}
 }
 
@@ -172,7 +198,7 @@ func TestSuspendedCommandIsKilledIfLockExpires(t *testing.T) {
 	if got := state(pid); got != 'T' && got != 'D' { // D: it was starting a child, which has stopped
 		t.Errorf("a worker that ignores SIGTSTP is in state %c after the lock has expired", got)
 	}
-	s.press("fg\n", "stopped the command", "[70]$")
+	s.press("fg\n", "terminated the command", "[70]$")
 	if s.awaitState(pid, 'Z'); s.read("log") != "" {
 		t.Error("the worker was resumed without the lock")
 	}

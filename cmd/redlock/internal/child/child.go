@@ -46,8 +46,8 @@ func Interrupted(sig os.Signal) Status {
 }
 
 // NotifyTermination catches the signals that ask a process to exit, and returns the
-// channel that receives them. Signals that are ignored, as under nohup, stay ignored,
-// also for the command.
+// channel that receives them. If SIGHUP or SIGINT is ignored, as under nohup, it stays
+// ignored, also for the command.
 func NotifyTermination() <-chan os.Signal {
 	signals := make(chan os.Signal, 8)
 	for _, sig := range terminationSignals {

@@ -5,6 +5,7 @@ package child
 import (
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -22,20 +23,26 @@ type job struct {
 	p          *Process
 	terminal   *terminal
 	signals    chan os.Signal
-	canSuspend bool // there is a terminal, and the shell has not disabled Ctrl-Z
-	wanted     bool // the command was the last to use the terminal
-	suspending bool // the command has been asked to stop
+	continued  chan os.Signal // receives SIGCONT
+	canSuspend bool           // there is a terminal, and the shell has not disabled Ctrl-Z
+	wanted     bool           // the command was the last to use the terminal
+	suspending bool           // the command has been asked to stop
+	paused     []int          // descendants in other groups that suspend has stopped
 }
 
 // stopGrace is the time that the group gets to restore the terminal after a stop signal.
 const stopGrace = 100 * time.Millisecond
 
+// pollInterval is the shortest time between calls of lendToStopped.
+const pollInterval = 250 * time.Millisecond
+
 // newJob starts catching signals. The command then gets their default actions.
 func newJob(p *Process) *job {
-	j := &job{p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16)}
+	j := &job{p: p, terminal: openTerminal(), signals: make(chan os.Signal, 16), continued: make(chan os.Signal, 1)}
 	j.canSuspend = j.terminal != nil && shellHandlesStops()
-	signal.Notify(j.signals, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGCONT)
+	signal.Notify(j.signals, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
 	signal.Notify(j.signals, relayedSignals...)
+	signal.Notify(j.continued, syscall.SIGCONT)
 	return j
 }
 
@@ -60,6 +67,10 @@ func (j *job) run(changes <-chan syscall.WaitStatus) {
 	defer j.close()
 	var suspend <-chan time.Time // set while the command is stopped and this process is not
 	var cause syscall.Signal     // the signal with which to suspend
+	var poll <-chan time.Time
+	if j.terminal != nil {
+		poll = time.After(pollInterval)
+	}
 	for {
 		select {
 		case status := <-changes:
@@ -72,10 +83,14 @@ func (j *job) run(changes <-chan syscall.WaitStatus) {
 		case <-suspend:
 			j.suspend(cause)
 		case sig := <-j.signals:
-			if sig == syscall.SIGCONT {
-				suspend = nil
-			}
 			j.handleSignal(sig)
+		case <-j.continued:
+			suspend = nil
+			j.resume()
+		case <-poll:
+			start := time.Now()
+			j.lendToStopped()
+			poll = time.After(max(pollInterval, 100*time.Since(start))) // use at most 1% of a CPU
 		case <-j.p.closed:
 			return
 		}
@@ -91,11 +106,14 @@ func (j *job) finish(status syscall.WaitStatus) {
 	s := Status{Code: status.ExitStatus()}
 	if status.Signaled() {
 		s = Interrupted(status.Signal())
-		s.hadTerminal = j.terminal.isLent() && !j.p.signaled.Load()
-		j.withoutSIGTTOU(j.terminal.restoreModes) // the shell would do this for its own child
 	}
+	j.withoutSIGTTOU(func() {
+		if j.terminal.reclaim(j.p.pid) && status.Signaled() {
+			s.hadTerminal = !j.p.signaled.Load()
+			j.terminal.restoreModes() // the shell would do this for its own child
+		}
+	})
 	j.wanted = false
-	j.reclaim()
 	j.p.exited <- s
 }
 
@@ -112,15 +130,23 @@ func (j *job) handleStop(sig syscall.Signal) syscall.Signal {
 	case j.suspending || j.terminal.isLent():
 		return syscall.SIGTSTP
 	}
-	return 0 // somebody has paused only the command, which keeps the lock
+	return 0 // the command stays stopped, and keeps the lock
+}
+
+// lendToStopped gives the terminal to the group if a member is stopped. A wrapper such as
+// su or timeout hides from this process that its child has tried to use the terminal.
+func (j *job) lendToStopped() {
+	if !j.suspending && j.terminal.foreground() == ownGroup() &&
+		slices.ContainsFunc(findDescendants(), func(d descendant) bool { return d.stopped && d.group == j.p.pid }) {
+		j.wanted = true
+		j.resume()
+	}
 }
 
 // handleSignal handles a signal to this process.
 func (j *job) handleSignal(sig os.Signal) {
 	usesTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 	switch {
-	case sig == syscall.SIGCONT:
-		j.resume()
 	case usesTerminal && (j.terminal.isLent() || j.terminal.foreground() == ownGroup()):
 		j.wanted = false // a neighbor, such as a pager, needs it
 		j.reclaim()
@@ -136,27 +162,37 @@ func (j *job) handleSignal(sig os.Signal) {
 // suspend stops both groups, this process last, and resumes the command once this
 // process continues.
 func (j *job) suspend(sig syscall.Signal) {
-	if j.canSuspend {
-		j.p.send(syscall.SIGSTOP) // some members may have ignored the first signal
-		j.reclaim()
-		signal.Ignore(sig)
-		syscall.Kill(-ownGroup(), sig)
-		stopSelf(sig)
-		signal.Notify(j.signals, sig)
+	defer j.resume()
+	if !j.canSuspend {
+		return
 	}
-	j.resume()
+	j.p.send(syscall.SIGSTOP) // some members may have ignored the first signal
+	j.paused = append(j.paused, j.p.signalOtherGroups(syscall.SIGSTOP)...)
+	j.reclaim()
+	signal.Ignore(sig)
+	syscall.Kill(-ownGroup(), sig)
+	stopSelf(sig)
+	signal.Notify(j.signals, sig)
+	select {
+	case <-j.continued:
+	case <-time.After(time.Second): // the system discarded sig, because there is no shell
+		if sig != syscall.SIGTSTP && j.terminal.foreground() != ownGroup() {
+			j.p.send(syscall.SIGHUP) // the command would wait for the terminal forever
+		}
+	}
 }
 
 // resume continues the command if it may still run.
 func (j *job) resume() {
 	j.suspending = false
-	switch foreground := j.terminal.foreground(); {
-	case foreground == ownGroup() && j.wanted:
+	if j.wanted && j.terminal.foreground() == ownGroup() {
 		j.withoutSIGTTOU(func() { j.terminal.lend(j.p.pid) })
-	case foreground != j.p.pid:
-		j.terminal.endLoan() // the shell took the terminal while this process was paused
 	}
 	if j.p.mayResume() {
+		for _, pid := range j.paused {
+			syscall.Kill(pid, syscall.SIGCONT)
+		}
+		j.paused = nil
 		j.p.send(syscall.SIGCONT)
 	}
 }

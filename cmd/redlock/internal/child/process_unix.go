@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -26,6 +27,14 @@ type Process struct {
 	closed    chan struct{}
 	signaled  atomic.Bool    // Signal has been called
 	control   sync.WaitGroup // the goroutine that runs job.run
+}
+
+// A descendant is a member of the command's group, or of a group that it has created, as
+// timeout, interactive shells and redlock itself do. A daemon is not: it starts its own
+// session.
+type descendant struct {
+	pid, group int
+	stopped    bool
 }
 
 // Start starts c in a new process group. On Linux, the command is killed when this
@@ -90,15 +99,39 @@ func (p *Process) Signal(sig os.Signal) {
 	}
 }
 
-// Kill sends SIGKILL to the group.
-func (p *Process) Kill() { p.send(syscall.SIGKILL) }
+// Kill sends SIGKILL to the group and, on Linux, to the descendants in other groups of
+// the session.
+func (p *Process) Kill() {
+	p.send(syscall.SIGKILL)
+	p.signalOtherGroups(syscall.SIGKILL)
+}
+
+// signalOtherGroups sends SIGKILL or SIGSTOP to the descendants outside the group that it
+// would affect, and returns their IDs.
+func (p *Process) signalOtherGroups(sig syscall.Signal) (pids []int) {
+	for range 5 { // one may fork before it gets the signal
+		before := len(pids)
+		for _, d := range findDescendants() {
+			if d.group != p.pid && (sig == syscall.SIGKILL || !d.stopped) && !slices.Contains(pids, d.pid) {
+				syscall.Kill(d.pid, sig)
+				pids = append(pids, d.pid)
+			}
+		}
+		if len(pids) == before {
+			break
+		}
+	}
+	return pids
+}
 
 // send sends sig to the group. That fails only if no member is left that this process
 // may signal.
 func (p *Process) send(sig os.Signal) { syscall.Kill(-p.pid, sig.(syscall.Signal)) }
 
-// Empty reports whether all members of the group have exited.
-func (p *Process) Empty() bool { return syscall.Kill(-p.pid, 0) == syscall.ESRCH }
+// Empty reports whether all processes that Kill would reach have exited.
+func (p *Process) Empty() bool {
+	return syscall.Kill(-p.pid, 0) == syscall.ESRCH && len(findDescendants()) == 0
+}
 
 // Close stops relaying signals to the group.
 func (p *Process) Close() {

@@ -15,6 +15,9 @@ func getForeground(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCG
 // bindToParent does nothing, so the command outlives this process if that is killed.
 func bindToParent(*syscall.SysProcAttr) {}
 
+// findDescendants returns nil, so only the command's own group is known.
+func findDescendants() []descendant { return nil }
+
 // shellHandlesStops reports whether this process may stop. No shell can resume the
 // group of a session leader, such as a command that ssh has started.
 func shellHandlesStops() bool {

@@ -65,35 +65,30 @@ func (t *terminal) beginLoan() {
 	}
 }
 
-// endLoan records that the command no longer has the terminal.
-func (t *terminal) endLoan() {
-	if t != nil {
-		t.lent = false
-	}
-}
-
 // lend puts group in the foreground.
 func (t *terminal) lend(group int) {
 	t.beginLoan()
 	unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group)
 }
 
-// reclaim puts this process's group in the foreground, if the terminal is lent to
-// borrower. It leaves the terminal to any other live group: the shell takes it when a
-// script that started this process is killed.
-func (t *terminal) reclaim(borrower int) {
+// reclaim ends the loan to borrower, and reports whether it has put this process's group
+// in the foreground. It leaves the terminal to any other live group: the shell takes it
+// if this process is paused, or if a script that started it is killed.
+func (t *terminal) reclaim(borrower int) bool {
 	if !t.isLent() {
-		return
+		return false
 	}
-	if group := t.foreground(); group == borrower || group > 1 && unix.Kill(-group, 0) == unix.ESRCH {
-		unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, ownGroup())
+	t.lent = false
+	group := t.foreground()
+	if group != borrower && (group <= 1 || unix.Kill(-group, 0) != unix.ESRCH) {
+		return false
 	}
-	t.endLoan()
+	return unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, ownGroup()) == nil
 }
 
-// restoreModes undoes the command's changes, such as raw mode, if the terminal is lent.
+// restoreModes undoes the changes during the last loan, such as raw mode.
 func (t *terminal) restoreModes() {
-	if t.isLent() && t.modes != nil {
+	if t.modes != nil {
 		unix.IoctlSetTermios(t.fd, setModes, t.modes)
 	}
 }
