@@ -6,9 +6,11 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -22,6 +24,18 @@ import (
 
 // hang is the time after which a process or a wait is considered hung.
 const hang = 90 * time.Second
+
+// restoreSignals keeps children from inheriting ignored signals, as they would if the
+// tests ran under nohup or in a command substitution. A caught signal is reset by exec.
+var restoreSignals = sync.OnceFunc(func() {
+	discard := make(chan os.Signal, 1)
+	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGHUP} {
+		if signal.Ignored(sig) {
+			signal.Notify(discard, sig)
+		}
+	}
+	signal.Notify(discard, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU) // Ignored does not report these
+})
 
 // A host is a directory and an environment in which shell scripts can run redlock
 // against three servers.
@@ -37,6 +51,7 @@ type host struct {
 func newHost(t *testing.T) *host {
 	t.Parallel()
 	redisproc.Require(t)
+	restoreSignals()
 	h := &host{T: t, dir: t.TempDir()}
 	var addrs []string
 	for range 3 {
