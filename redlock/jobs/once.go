@@ -132,10 +132,10 @@ func undecided(err error) error {
 	return fmt.Errorf("jobs: no claim of the tick has a majority%.0w: %v", redlock.ErrNoQuorum, err)
 }
 
-// holdersOf returns the token digest from each vote that names a holder.
+// holdersOf returns the token digest from each vote that names a lease.
 func holdersOf(votes []redlock.Vote) (holders []string) {
 	for _, v := range votes {
-		if v.Vote == quorum.Denied && v.Holder != "" {
+		if v.Vote == quorum.Denied && v.Holder != "" && !v.Foreign {
 			holders = append(holders, v.Holder)
 		}
 	}

@@ -3,10 +3,13 @@ package jobs_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -89,4 +92,19 @@ func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, 
 		hosts = append(hosts, l)
 	}
 	return servers, hosts
+}
+
+func TestOnceDoesNotSkipBecauseOfApplicationData(t *testing.T) {
+	redisproc.Require(t)
+	servers, hosts := startZones(t, redlock.Config{DurableNodes: true})
+	for _, s := range servers {
+		c := redis.NewClient(&redis.Options{Addr: s.Addr()})
+		defer c.Close()
+		if err := c.Set(t.Context(), "job:hold", "data", 0).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := jobs.Once(t.Context(), hosts[0], "job", hold, succeed); outcome(err) != "outage" || !strings.Contains(err.Error(), "not a lock token") {
+		t.Errorf("Once = %v, want an error about the key's value", err)
+	}
 }
