@@ -78,3 +78,24 @@ func TestFailedCommandKeepsLockForDescendantsInOtherGroups(t *testing.T) {
 		t.Errorf("another exec while the worker was running ended with %q, want 75", got)
 	}
 }
+
+func TestSignalReachesOrphansInOtherGroups(t *testing.T) {
+	h := newHost(t)
+	h.write("worker", `trap 'echo cleaned >log; exit' TERM; echo $$ >pid; `+linger)
+	s := h.start(`exec redlock exec -durable -ttl 20s k -- sh -c 'timeout 80 sh worker 2>/dev/null; true'`)
+	h.awaitNumber("pid")
+	s.signal(syscall.SIGTERM)
+	if s.check(143, ""); h.read("log") == "" {
+		t.Error("the worker did not get SIGTERM")
+	}
+}
+
+func TestInheritedChildrenAreLeftAlone(t *testing.T) {
+	h := newHost(t)
+	h.write("sidecar", `echo $$ >pid; `+linger)
+	h.check(`timeout 80 sh sidecar >/dev/null 2>&1 & until [ -e pid ]; do sleep 0.02; done
+		exec redlock exec -durable -ttl 5s k -- false`, 1, "")
+	if state(h.awaitNumber("pid")) == 'Z' {
+		t.Error("a process that the command did not start was killed")
+	}
+}

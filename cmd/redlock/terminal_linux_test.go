@@ -114,8 +114,9 @@ func TestInteractiveCommandReadsTerminal(t *testing.T) {
 func TestScriptGetsTerminalBack(t *testing.T) {
 	s := newShell(t)
 	s.write("invalid", "\x00")
-	for _, command := range []string{"true", "./invalid", "sh -c 'kill -KILL $$'"} {
-		s.write("script", "chmod +x invalid; $X k -- "+command+"; sh ask")
+	s.write("monitor", `set -m; sh -c 'kill -KILL $PPID; exec sleep 1'; true`) // dies while another group has the terminal
+	for _, command := range []string{"true", "./invalid", "sh -c 'kill -KILL $$'", "bash monitor"} {
+		s.write("script", "chmod +x invalid; $X -ttl 3s k -- "+command+"; sh ask")
 		s.press("sh script\n", "ready 1")
 		s.press("bye\n", "got bye", "[5]$")
 	}
@@ -149,7 +150,11 @@ func TestCtrlCKeepsLockForRemainingProcesses(t *testing.T) {
 	s.press(`$X -ttl 30s k -- sh -c 'trap "exit 1" INT; sh quiet & wait'` + "\n")
 	pid := s.awaitNumber("pid")
 	s.press(ctrlC, "waiting up to 30s for the command's remaining processes")
+	s.press(ctrlZ, "^Z")
 	s.check(`$X k -- true`, exitHeld, "held by")
+	if state(pid) == 'T' {
+		t.Error("Ctrl-Z stopped the remaining process, but not redlock")
+	}
 	s.press(ctrlC, "[1]$")
 	s.awaitState(pid, 'Z')
 }

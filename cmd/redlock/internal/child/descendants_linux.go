@@ -4,46 +4,41 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
+
+	"golang.org/x/sys/unix"
 )
 
-// A processInfo is the start of the file /proc/PID/stat.
-type processInfo struct {
-	state                  rune
-	parent, group, session int
-}
-
-// findDescendants returns the live descendants that are in this process's session but
-// not in its group.
-func findDescendants() (found []descendant) {
-	all := readProcesses()
-	self, ok := all[os.Getpid()]
-	if !ok {
-		return nil
+// findDescendants returns this process's descendants, except the subtrees and groups of
+// the processes in skip.
+func findDescendants(skip []descendant) (found []descendant) {
+	var info unix.Siginfo
+	if unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == unix.ECHILD {
+		return nil // no need to read every process
 	}
-	children := make(map[int][]int)
-	for pid, p := range all {
-		children[p.parent] = append(children[p.parent], pid)
-	}
-	for queue := []int{os.Getpid()}; len(queue) > 0; queue = queue[1:] {
-		pid := queue[0]
-		queue = append(queue, children[pid]...)
-		delete(children, pid) // the files are not a snapshot, so they could form a cycle
-		if p := all[pid]; p.session == self.session && p.group != self.group && p.state != 'Z' {
-			found = append(found, descendant{pid, p.group, p.state == 'T'})
+	children := make(map[int][]descendant)
+	for _, p := range readProcesses() {
+		if !slices.ContainsFunc(skip, func(s descendant) bool { return s.pid == p.pid || s.group == p.group }) {
+			children[p.parent] = append(children[p.parent], p)
 		}
+	}
+	found = children[os.Getpid()]
+	for i := 0; i < len(found); i++ {
+		parent := found[i].pid
+		found = append(found, children[parent]...)
+		delete(children, parent) // the files are not a snapshot, so they could form a cycle
 	}
 	return found
 }
 
-// readProcesses returns the visible processes by ID. It returns nil if /proc is missing
+// readProcesses returns all visible processes. It returns nil if /proc is missing
 // or belongs to another PID namespace.
-func readProcesses() map[int]processInfo {
+func readProcesses() (all []descendant) {
 	if self, _ := os.Readlink("/proc/self"); self != strconv.Itoa(os.Getpid()) {
 		return nil
 	}
 	entries, _ := os.ReadDir("/proc")
-	all := make(map[int]processInfo)
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
 		if err != nil {
@@ -51,9 +46,10 @@ func readProcesses() map[int]processInfo {
 		}
 		stat, _ := os.ReadFile("/proc/" + entry.Name() + "/stat") // empty if the process has exited
 		afterName := stat[bytes.LastIndexByte(stat, ')')+1:]
-		var p processInfo
-		if _, err := fmt.Sscanf(string(afterName), " %c %d %d %d", &p.state, &p.parent, &p.group, &p.session); err == nil {
-			all[pid] = p
+		p, state := descendant{pid: pid}, ' '
+		if _, err := fmt.Sscanf(string(afterName), " %c %d %d %d", &state, &p.parent, &p.group, &p.session); err == nil {
+			p.stopped = state == 'T'
+			all = append(all, p)
 		}
 	}
 	return all

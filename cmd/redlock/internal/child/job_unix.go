@@ -26,6 +26,7 @@ type job struct {
 	continued  chan os.Signal // receives SIGCONT
 	canSuspend bool           // there is a terminal, and the shell has not disabled Ctrl-Z
 	wanted     bool           // the command was the last to use the terminal
+	exited     bool           // the command itself has exited
 	suspending bool           // the command has been asked to stop
 	paused     []int          // descendants in other groups that suspend has stopped
 }
@@ -58,15 +59,16 @@ func (j *job) prepare(attr *syscall.SysProcAttr) {
 // close returns the terminal to this process's group.
 func (j *job) close() {
 	signal.Ignore(syscall.SIGTTOU) // for good: if caught, it would restart a background write forever
-	j.terminal.reclaim(j.p.pid)
+	j.terminal.reclaim(j.p.ownsGroup)
 	j.terminal.close()
 }
 
 // run handles signals and changes of the command's state until the Process is closed.
 func (j *job) run(changes <-chan syscall.WaitStatus) {
 	defer j.close()
-	var suspend <-chan time.Time // set while the command is stopped and this process is not
-	var cause syscall.Signal     // the signal with which to suspend
+	var suspend <-chan time.Time  // set while the command is stopped and this process is not
+	var cause syscall.Signal      // the signal with which to suspend
+	var orphaned <-chan time.Time // set when the command has exited
 	var poll <-chan time.Time
 	if j.terminal != nil {
 		poll = time.After(pollInterval)
@@ -77,8 +79,13 @@ func (j *job) run(changes <-chan syscall.WaitStatus) {
 			suspend = nil
 			if status.Exited() || status.Signaled() {
 				j.finish(status)
+				orphaned = time.After(stopGrace) // nested shells exit at about the same time
 			} else if cause = j.handleStop(stopSignal(status)); cause != 0 {
 				suspend = time.After(stopGrace)
+			}
+		case <-orphaned:
+			if sig := j.p.signaled.Load(); sig != 0 {
+				j.p.signalOrphans(syscall.Signal(sig))
 			}
 		case <-suspend:
 			j.suspend(cause)
@@ -108,12 +115,12 @@ func (j *job) finish(status syscall.WaitStatus) {
 		s = Interrupted(status.Signal())
 	}
 	j.withoutSIGTTOU(func() {
-		if j.terminal.reclaim(j.p.pid) && status.Signaled() {
-			s.hadTerminal = !j.p.signaled.Load()
+		if j.terminal.reclaim(j.p.ownsGroup) && status.Signaled() {
+			s.hadTerminal = j.p.signaled.Load() == 0
 			j.terminal.restoreModes() // the shell would do this for its own child
 		}
 	})
-	j.wanted = false
+	j.wanted, j.exited = false, true
 	j.p.exited <- s
 }
 
@@ -133,11 +140,11 @@ func (j *job) handleStop(sig syscall.Signal) syscall.Signal {
 	return 0 // the command stays stopped, and keeps the lock
 }
 
-// lendToStopped gives the terminal to the group if a member is stopped. A wrapper such as
-// su or timeout hides from this process that its child has tried to use the terminal.
+// lendToStopped gives the terminal to the group if a member other than the command is
+// stopped. A wrapper such as su or timeout hides that its child has tried to use the terminal.
 func (j *job) lendToStopped() {
 	if !j.suspending && j.terminal.foreground() == ownGroup() &&
-		slices.ContainsFunc(findDescendants(), func(d descendant) bool { return d.stopped && d.group == j.p.pid }) {
+		slices.ContainsFunc(j.p.members(), func(d descendant) bool { return d.stopped && d.group == j.p.pid && d.pid != j.p.pid }) {
 		j.wanted = true
 		j.resume()
 	}
@@ -152,8 +159,10 @@ func (j *job) handleSignal(sig os.Signal) {
 		j.reclaim()
 		syscall.Kill(-ownGroup(), syscall.SIGCONT)
 	case usesTerminal || sig == syscall.SIGTSTP:
-		j.suspending = true
-		j.p.send(syscall.SIGTSTP)
+		if !j.exited { // otherwise nothing would report the stop
+			j.suspending = true
+			j.p.send(syscall.SIGTSTP)
+		}
 	default:
 		j.p.send(sig)
 	}
@@ -165,6 +174,9 @@ func (j *job) suspend(sig syscall.Signal) {
 	defer j.resume()
 	if !j.canSuspend {
 		return
+	}
+	if slices.ContainsFunc(j.p.members(), func(d descendant) bool { return !d.stopped && d.group != j.p.pid }) {
+		time.Sleep(2 * stopGrace) // a nested redlock must stop its own command, or resume would continue it
 	}
 	j.p.send(syscall.SIGSTOP) // some members may have ignored the first signal
 	j.paused = append(j.paused, j.p.signalOtherGroups(syscall.SIGSTOP)...)
@@ -197,7 +209,7 @@ func (j *job) resume() {
 	}
 }
 
-func (j *job) reclaim() { j.withoutSIGTTOU(func() { j.terminal.reclaim(j.p.pid) }) }
+func (j *job) reclaim() { j.withoutSIGTTOU(func() { j.terminal.reclaim(j.p.ownsGroup) }) }
 
 // withoutSIGTTOU calls f with SIGTTOU ignored, which lets a process in the background
 // change the terminal.

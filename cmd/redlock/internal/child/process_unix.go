@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -25,22 +24,16 @@ type Process struct {
 	mayResume func() bool
 	exited    chan Status
 	closed    chan struct{}
-	signaled  atomic.Bool    // Signal has been called
+	inherited []descendant   // started by a shell that then replaced itself with this program
+	signaled  atomic.Int32   // the last signal passed to Signal, or zero
 	control   sync.WaitGroup // the goroutine that runs job.run
-}
-
-// A descendant is a member of the command's group, or of a group that it has created, as
-// timeout, interactive shells and redlock itself do. A daemon is not: it starts its own
-// session.
-type descendant struct {
-	pid, group int
-	stopped    bool
 }
 
 // Start starts c in a new process group. On Linux, the command is killed when this
 // process exits. The caller must close the Process after it has exited.
 func Start(c Command) (*Process, error) {
 	p := &Process{mayResume: c.MayResume, exited: make(chan Status, 1), closed: make(chan struct{})}
+	p.inherited = findDescendants(nil)
 	j := newJob(p)
 	cmd := c.cmd()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -92,7 +85,7 @@ func (p *Process) Exited() <-chan Status { return p.exited }
 // Signal sends sig to the group, and resumes any stopped members so that they can
 // handle it.
 func (p *Process) Signal(sig os.Signal) {
-	p.signaled.Store(true)
+	p.signaled.Store(int32(sig.(syscall.Signal)))
 	p.send(sig)
 	if p.mayResume() {
 		p.send(syscall.SIGCONT)
@@ -106,31 +99,13 @@ func (p *Process) Kill() {
 	p.signalOtherGroups(syscall.SIGKILL)
 }
 
-// signalOtherGroups sends SIGKILL or SIGSTOP to the descendants outside the group that it
-// would affect, and returns their IDs.
-func (p *Process) signalOtherGroups(sig syscall.Signal) (pids []int) {
-	for range 5 { // one may fork before it gets the signal
-		before := len(pids)
-		for _, d := range findDescendants() {
-			if d.group != p.pid && (sig == syscall.SIGKILL || !d.stopped) && !slices.Contains(pids, d.pid) {
-				syscall.Kill(d.pid, sig)
-				pids = append(pids, d.pid)
-			}
-		}
-		if len(pids) == before {
-			break
-		}
-	}
-	return pids
-}
-
 // send sends sig to the group. That fails only if no member is left that this process
 // may signal.
 func (p *Process) send(sig os.Signal) { syscall.Kill(-p.pid, sig.(syscall.Signal)) }
 
 // Empty reports whether all processes that Kill would reach have exited.
 func (p *Process) Empty() bool {
-	return syscall.Kill(-p.pid, 0) == syscall.ESRCH && len(findDescendants()) == 0
+	return syscall.Kill(-p.pid, 0) == syscall.ESRCH && len(p.members()) == 0
 }
 
 // Close stops relaying signals to the group.

@@ -16,7 +16,7 @@ func getForeground(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCG
 func bindToParent(*syscall.SysProcAttr) {}
 
 // findDescendants returns nil, so only the command's own group is known.
-func findDescendants() []descendant { return nil }
+func findDescendants([]descendant) []descendant { return nil }
 
 // shellHandlesStops reports whether this process may stop. No shell can resume the
 // group of a session leader, such as a command that ssh has started.

@@ -71,16 +71,14 @@ func (t *terminal) lend(group int) {
 	unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group)
 }
 
-// reclaim ends the loan to borrower, and reports whether it has put this process's group
-// in the foreground. It leaves the terminal to any other live group: the shell takes it
-// if this process is paused, or if a script that started it is killed.
-func (t *terminal) reclaim(borrower int) bool {
+// reclaim ends the loan, and reports whether it has put this process's group in the
+// foreground. It takes the terminal only from a borrower: the shell has it if this process
+// was paused, or if a script that started it was killed.
+func (t *terminal) reclaim(isBorrower func(group int) bool) bool {
 	if !t.isLent() {
 		return false
 	}
-	t.lent = false
-	group := t.foreground()
-	if group != borrower && (group <= 1 || unix.Kill(-group, 0) != unix.ESRCH) {
+	if t.lent = false; !isBorrower(t.foreground()) {
 		return false
 	}
 	return unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, ownGroup()) == nil
