@@ -249,10 +249,13 @@ func (s *pausingServer) run(t *testing.T, cycles int, control bool) (n phantomSt
 	}
 	defer mustCloseLocker(t, l)
 	s.lane = l.lanes[0]
-	cycle(t, l, "warm")
 
 	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
+	// Do retries, because a loaded machine can miss the short NodeTimeout.
+	if err := l.Do(ctx, "warm", func(context.Context, *Lease) error { return nil }); err != nil {
+		t.Error(err)
+	}
 	for i := range cycles {
 		keys, stop := s.disturb(t, l, fmt.Sprint("k", i))
 		if stop {

@@ -100,13 +100,16 @@ func TestMixedFleet(t *testing.T) {
 	initServers(t, long, servers...)
 	strict, old := newClient(t, nodesOf(servers...), long), newClient(t, nodesOf(servers...), withoutStrict(long))
 	strict.waitConnected(servers...)
+	old.waitConnected(servers...)
 	strict.acquire("a")
-	old.wantHeld("a")
 	old.acquire("b")
+	for _, s := range servers { // otherwise the other client's attempt could reach a node first
+		eventually(t, "the last grants", func() bool { return s.has("a") && s.has("b") })
+	}
+	old.wantHeld("a")
 	strict.wantHeld("b")
 
 	for _, s := range servers {
-		eventually(t, "the last grants", func() bool { return s.has("a") && s.has("b") })
 		s.do("flushall")
 	}
 	strict.wantQuarantined("b", node.CauseDataLoss)
