@@ -157,7 +157,7 @@ func (j *job) handleSignal(sig os.Signal) {
 	case usesTerminal && (j.terminal.isLent() || j.terminal.foreground() == ownGroup()):
 		j.wanted = false // a neighbor, such as a pager, needs it
 		j.reclaim()
-		syscall.Kill(-ownGroup(), syscall.SIGCONT)
+		syscall.Kill(toOwnGroup, syscall.SIGCONT)
 	case usesTerminal || sig == syscall.SIGTSTP:
 		if !j.exited { // otherwise nothing would report the stop
 			j.suspending = true
@@ -182,7 +182,7 @@ func (j *job) suspend(sig syscall.Signal) {
 	j.paused = append(j.paused, j.p.signalOtherGroups(syscall.SIGSTOP)...)
 	j.reclaim()
 	signal.Ignore(sig)
-	syscall.Kill(-ownGroup(), sig)
+	syscall.Kill(toOwnGroup, sig)
 	stopSelf(sig)
 	signal.Notify(j.signals, sig)
 	select {

@@ -115,8 +115,8 @@ func (p *Process) Close() {
 }
 
 // RaiseInterrupt ends this process with SIGINT if Ctrl-C seems to have caused s.
-// Otherwise it does nothing. A shell aborts a loop or a script only if its child dies
-// of the signal, and a script must also receive the signal itself.
+// Otherwise, or as process 1, it returns. A shell aborts a loop or a script only if its
+// child dies of the signal, and a script must also receive the signal itself.
 func (s Status) RaiseInterrupt() {
 	if s.Signal != syscall.SIGINT {
 		return
@@ -128,9 +128,11 @@ func (s Status) RaiseInterrupt() {
 	}
 	target := os.Getpid()
 	if s.hadTerminal {
-		target = -ownGroup()
+		target = toOwnGroup
 	}
-	signal.Reset(syscall.SIGINT)
+	if os.Getpid() != 1 { // init cannot die of SIGINT, and the runtime would exit with status 2
+		signal.Reset(syscall.SIGINT)
+	}
 	syscall.Kill(target, syscall.SIGINT)
 	time.Sleep(100 * time.Millisecond) // another thread may handle the signal
 }

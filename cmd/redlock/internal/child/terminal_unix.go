@@ -37,6 +37,10 @@ func (t *terminal) close() {
 // ownGroup returns the ID of this process's group.
 func ownGroup() int { return unix.Getpgrp() }
 
+// toOwnGroup makes kill signal this process's group. The negated ID would not do: in a
+// container it can be -1, which means every process.
+const toOwnGroup = 0
+
 // isForegroundTerminal reports whether f is the controlling terminal, with this
 // process in the foreground.
 func isForegroundTerminal(f *os.File) bool {
