@@ -1,12 +1,12 @@
 package main
 
 import (
-	"context"
 	"os"
 	"syscall"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock/internal/child"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // A group is a running command and its process group. *child.Process implements it.
@@ -15,12 +15,6 @@ type group interface {
 	Kill()
 	Exited() <-chan child.Status
 	Empty() bool
-}
-
-// A validity tells how long the command may run. *redlock.Lease implements it.
-type validity interface {
-	Remaining() time.Duration
-	Context() context.Context
 }
 
 // termMargin returns the remaining validity at which the command gets SIGTERM.
@@ -41,7 +35,7 @@ func renewalGrace(ttl time.Duration) time.Duration { return ttl / 20 }
 //
 // If the rest of the group takes long to exit, supervise calls waiting. It does so in
 // another goroutine, because a write to a paused terminal blocks.
-func supervise(g group, lease validity, ttl time.Duration, signals <-chan os.Signal, waiting func()) (status child.Status, stopped bool) {
+func supervise(g group, lease *redlock.Lease, ttl time.Duration, signals <-chan os.Signal, waiting func()) (status child.Status, stopped bool) {
 	var (
 		exitedAt time.Time        // when the command itself exited
 		lowSince time.Time        // when the validity was first seen near termMargin

@@ -39,8 +39,8 @@ type Status struct {
 	hadTerminal bool // Ctrl-C reached only the command's group
 }
 
-// Interrupted returns the status of a command that sig has ended. sig must come from
-// NotifyTermination.
+// Interrupted returns the status of a command that sig has ended. sig must be a
+// syscall.Signal.
 func Interrupted(sig os.Signal) Status {
 	return Status{Code: 128 + int(sig.(syscall.Signal)), Signal: sig}
 }
