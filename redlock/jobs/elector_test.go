@@ -62,6 +62,9 @@ func TestElectorsLeadOneAtATimeThroughOutages(t *testing.T) {
 				t.Errorf("%d leaders after %d terms, want %d after %d", leaders.Load(), terms.Load(), wantLeaders, wantTerms)
 			}
 		}
+		// The first leader may have won only two nodes. It survives the loss of
+		// any node once a renewal has set its key on the third.
+		check(1, 1)
 		for term := int32(1); term <= 3; term++ {
 			nodes[0].Down()
 			check(1, term)
