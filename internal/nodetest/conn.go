@@ -24,6 +24,9 @@ type conn struct {
 	ended chan struct{}
 	once  sync.Once
 	last  *batch // guarded by node.mu
+
+	channel  string // set by Subscribe; guarded by node.mu
+	messages chan message
 }
 
 // A batch holds the operations of one Send call. Batches on a connection
@@ -234,7 +237,7 @@ func (n *Node) carryOut(f *batch) {
 		if n.does.Fail != nil {
 			op.Reply = node.Reply{Vote: quorum.Unknown, Err: n.does.Fail, Nothing: true}
 		} else {
-			op.Reply = n.keys.CarryOut(op, n.wall(), nil)
+			op.Reply = n.keys.Execute(op, n.wall(), nil, n.publisher())
 		}
 		if !n.noLog {
 			n.log = append(n.log, *op)

@@ -48,6 +48,7 @@ type Behaviour struct {
 	Fail   error         // if not nil, every operation fails with this error without executing
 
 	NoKill       bool          // Conn.Kill fails with NOPERM
+	NoPublish    bool          // clients may not publish or subscribe
 	KillsNothing bool          // Conn.Kill succeeds but has no effect
 	Shy          bool          // Conn.Peer is zero, hiding the client ID and the server's identity
 	Is           node.Peer     // additional properties for Conn.Peer to report

@@ -196,6 +196,24 @@ type Op struct {
 	Reply Reply // result of the operation, set by Conn.Send
 
 	Previous Token // the token that OpSwap replaces
+
+	// The fields below are set only for a [FairNode].
+
+	// Fair makes OpRelease advance Key's queue, and OpInspect list it.
+	Fair bool
+	// Shared makes OpAcquire, OpExtend and OpRelease act on Token's entry in a list
+	// of readers in Key. Each entry has its own TTL, which nothing may shorten.
+	// OpAcquire adds one only if Key is missing, reserved or such a list, and no
+	// writer is ahead in the queue.
+	Shared bool
+	// Restore marks an OpAcquire for a lease that is already held. It ignores the
+	// queue and deletes a reservation.
+	Restore bool
+	// Waiter, if not nil, makes OpAcquire first insert or refresh the waiter's entry
+	// in the queue. If no waiter goes first, the node deletes a reservation;
+	// otherwise it advances the queue. An OpRelease with a Waiter only removes the
+	// entry and advances the queue.
+	Waiter *Waiter
 }
 
 // A Reply is one node's result for an [Op].
@@ -218,6 +236,13 @@ type Reply struct {
 	// TTL.
 	Remaining time.Duration
 	// Err is the reason for an Unknown vote. If Vote is Denied, a non-nil Err
-	// means that the key holds data that is not a lock.
+	// means that the key holds data that is not a lock, or is [ErrTooManyReaders].
 	Err error
+
+	// Ticket is the waiter's ticket after an OpAcquire with a Waiter, and Ahead is
+	// the number of waiters that must go first. Both are zero if the queue failed.
+	Ticket int64
+	Ahead  int32
+	// Listing is set by OpInspect if the key has readers or waiters.
+	Listing *Listing
 }

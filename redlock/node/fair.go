@@ -1,0 +1,101 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+)
+
+// FairNode is an optional interface of a [Node]. Config.Fair requires it.
+//
+// Such a node keeps a queue of at most [MaxWaiters] waiters for each key, sorted by
+// ticket and ID. The queue only decides who tries next; it never grants a lock.
+//
+// To advance a queue, the node notifies the first waiter, or all readers at the
+// front, unless the key is held in a mode that excludes them. It cuts their entries'
+// lifetime to [TurnTime], and stores [Reserved] in a free key for that long. It drops
+// a waiter that listens but whose channel has no subscriber. Each waiter is notified
+// at most once between two of its attempts.
+type FairNode interface {
+	// CanQueue reports whether the node's connections implement [FairConn], and
+	// support the fields Fair, Shared, Restore and Waiter of [Op].
+	CanQueue() bool
+}
+
+// A FairConn is a connection of a [FairNode].
+type FairConn interface {
+	Conn
+
+	// Subscribe dedicates the connection to the notifications on channel. Only
+	// Receive and Close are called afterward. The error wraps
+	// [errors.ErrUnsupported] if the client may not publish or subscribe.
+	Subscribe(ctx context.Context, channel string) error
+
+	// Receive waits for a notification and returns the waiter's ID. An error means
+	// that the connection has ended.
+	Receive() (id string, err error)
+}
+
+// The limits of a [FairNode].
+const (
+	MaxWaiters = 128                    // entries in a queue; further waiters enter later
+	MaxReaders = 256                    // shared leases on a key
+	WaitTime   = 5 * time.Second        // lifetime of an entry after the waiter's last attempt
+	TurnTime   = 300 * time.Millisecond // time for a notified waiter to make an attempt
+)
+
+// Values of [Reply.Holder] that are not the token of a lease.
+const (
+	// Reserved means that a waiter goes first. Only OpAcquire and OpInspect report
+	// it; other operations treat a reserved key as missing.
+	Reserved Token = "00000000-0000-0000-0000-000000000000 reserved"
+	// Readers means that shared leases hold the key. A shared OpExtend or OpRelease
+	// treats a key with only other readers as missing.
+	Readers Token = "00000000-0000-0000-0000-000000000000 readers"
+)
+
+// ErrTooManyReaders is the [Reply.Err] of a shared OpAcquire that was denied because
+// the key has [MaxReaders] readers.
+var ErrTooManyReaders = errors.New("redlock: too many readers (the limit is 256 per key)")
+
+// A Waiter is a call that waits in a key's queue.
+type Waiter struct {
+	// ID is the channel on which the waiter is notified, a period, and a number.
+	ID string
+	// Name is the waiter's Config.Name.
+	Name string
+	// Ticket determines the position in the queue. Unless Fixed is set, the node
+	// raises a new waiter's ticket above all others, and keeps a known waiter's.
+	Ticket int64
+	Fixed  bool
+	// Listens reports that the waiter's client has subscribed on this node.
+	Listens bool
+}
+
+// A Listing describes the readers and waiters of a key on one node.
+type Listing struct {
+	Readers []ListedReader
+	Waiters []ListedWaiter // in queue order; reported only if Op.Fair is set
+}
+
+// A ListedReader is a shared lease in a [Listing].
+type ListedReader struct {
+	Token     Token
+	Remaining time.Duration
+}
+
+// A ListedWaiter is an entry of a queue in a [Listing].
+type ListedWaiter struct {
+	ID, Name string
+	Shared   bool // it waits for a shared lease
+}
+
+// QueueKey returns the name of the key that stores key's queue. The name starts with
+// key and hashes to the same cluster slot.
+func QueueKey(key string) string {
+	if strings.ContainsAny(key, "{}") {
+		return key + ":queue"
+	}
+	return key + ":queue:{" + key + "}"
+}
