@@ -53,6 +53,12 @@ type Event struct {
 	Votes map[string]string `json:"votes,omitempty"`    // quorum.Vote strings by node; informational only
 
 	Element string `json:"element,omitempty"` // the appended value; must be unique
+
+	// The kind of lease, set only by a successful acquire; see [Hold]. The call
+	// for a slot may have the semaphore's name as its Key.
+	Shared    bool   `json:"shared,omitempty"`
+	Semaphore string `json:"semaphore,omitempty"`
+	Slots     int    `json:"slots,omitempty"`
 }
 
 // check returns an error if e is malformed. It accepts an invalid fencing
@@ -68,6 +74,8 @@ func (e Event) check() error {
 		return errors.New("lease: must be at least 1")
 	case !utf8.ValidString(e.Key + e.Element):
 		return errors.New("key, element: must be valid UTF-8") // JSON encoding could make distinct invalid strings equal
+	case !utf8.ValidString(e.Semaphore):
+		return errors.New("semaphore: must be valid UTF-8")
 	case e.Op != OpAcquire && e.Op != OpExtend && e.Op != OpRelease && e.Op != OpAppend && e.Op != OpLost:
 		return fmt.Errorf("op %q: want acquire, extend, release, append or lost", e.Op)
 	case e.Outcome != "" && e.Outcome != OK && e.Outcome != Fail && e.Outcome != Unknown:
@@ -85,6 +93,10 @@ func (e Event) check() error {
 	switch {
 	case e.Fence != 0 && !won:
 		return errors.New("fence: allowed only for a successful acquire")
+	case (e.Shared || e.Semaphore != "" || e.Slots != 0) && !won:
+		return errors.New("shared, semaphore, slots: allowed only for a successful acquire")
+	case e.Slots < 0, e.Slots == 0 && e.Semaphore != "":
+		return errors.New("slots: must be positive for a semaphore")
 	case e.Token != "" && !isDigest(e.Token):
 		return errors.New("token: must be a digest of eight lowercase hexadecimal digits") // omit the value, which may be secret
 	case (e.Element != "") != (e.Op == OpAppend):

@@ -1,6 +1,7 @@
-// Package history checks recorded lock histories. It verifies that no key had
-// two holders at once, that fencing tokens increased, that a fenced store kept
-// every acknowledged write, and that no keys were left on the nodes.
+// Package history checks recorded lock histories. It verifies that only readers
+// shared a key, that no semaphore exceeded its limit, that fencing tokens
+// increased, that a fenced store kept every acknowledged write, and that no keys
+// were left on the nodes.
 //
 // Times are durations since the start of the run on a single monotonic clock,
 // so all clients in a history must run on the same machine.
@@ -28,6 +29,13 @@ type Hold struct {
 	Until    time.Duration // end of validity, as reported by acquire or the last extension
 	Released time.Duration // just before Release was called
 	Lost     time.Duration // when the holder was notified of the loss
+
+	Shared bool // the hold may overlap other shared holds
+
+	// If Slots is positive, Key is one slot of the named semaphore, which admits
+	// that many holders. If holds disagree on Slots, the largest value applies.
+	Semaphore string
+	Slots     int
 }
 
 // A Left is a key that remained on a node after all leases were released and
@@ -45,8 +53,8 @@ type Run struct {
 	Log     []Entry  // writes that the store accepted, in order
 
 	// TimingBroken indicates that clock errors, pauses or delays exceeded the
-	// lock's assumptions. Overlaps are then allowed, and the Successive rule is
-	// not checked. All other checks still apply.
+	// lock's assumptions. Overlaps and overflows are then allowed, and the
+	// Successive rule is not checked. All other checks still apply.
 	TimingBroken bool
 }
 
@@ -58,6 +66,7 @@ type Verdict struct {
 	Appended     int         // number of entries in the store's log
 	TimingBroken bool        // copied from the Run
 	Overlaps     []Overlap   // overlapping holds; allowed if TimingBroken is set
+	Overflows    []Overflow  // semaphores with too many holders; allowed if TimingBroken is set
 	Misordered   []Misorder  // duplicate or decreasing fencing tokens
 	Broken       []Hold      // holds with impossible times or invalid fencing tokens
 	Left         []Left      // keys left on the nodes
@@ -88,6 +97,7 @@ func (r Run) Judge() Verdict {
 		v.Misordered = append(v.Misordered, misordered...)
 		holds = holds[n:]
 	}
+	v.Overflows = checkSemaphores(r.Holds)
 	v.Misplaced = checkAppends(r.Appends, r.Log)
 	return v
 }
@@ -97,6 +107,11 @@ func byBeginning(a, b Hold) int {
 	if a.Key != b.Key {
 		return cmp.Compare(a.Key, b.Key)
 	}
+	return byTime(&a, &b)
+}
+
+// byTime orders holds by acquisition time.
+func byTime(a, b *Hold) int {
 	if a.Acquired != b.Acquired {
 		return cmp.Compare(a.Acquired, b.Acquired)
 	}
@@ -109,7 +124,7 @@ func byBeginning(a, b Hold) int {
 
 // Clean reports whether the run has no violations.
 func (v Verdict) Clean() bool {
-	return (len(v.Overlaps) == 0 || v.TimingBroken) &&
+	return (len(v.Overlaps)+len(v.Overflows) == 0 || v.TimingBroken) &&
 		len(v.Misordered) == 0 && len(v.Broken) == 0 && len(v.Left) == 0 && len(v.Misplaced) == 0
 }
 
@@ -131,6 +146,7 @@ func (v Verdict) Faults() []string {
 	}
 	if !v.TimingBroken {
 		say(len(v.Overlaps), "overlaps", func(i int) string { return v.Overlaps[i].String() })
+		say(len(v.Overflows), "semaphore overflows", func(i int) string { return v.Overflows[i].String() })
 	}
 	say(len(v.Misordered), "fencing tokens out of order", func(i int) string { return v.Misordered[i].String() })
 	say(len(v.Broken), "impossible holds", func(i int) string {

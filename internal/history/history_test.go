@@ -18,6 +18,13 @@ func hold(holder int, key string, from, to time.Duration) Hold {
 	return Hold{Key: key, Holder: holder, Acquired: from, Released: to, Until: from + time.Hour}
 }
 
+// reader is like hold, but returns a shared hold on the key "k".
+func reader(holder int, from, to time.Duration) Hold {
+	h := hold(holder, "k", from, to)
+	h.Shared = true
+	return h
+}
+
 func TestBadHistoriesAreFound(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -73,6 +80,13 @@ func TestBadHistoriesAreFound(t *testing.T) {
 		{"loss reported after the next acquire", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms, Lost: 9 * ms}, hold(2, "k", 8*ms, 9*ms),
 		}, [][2]int{{1, 2}}},
+		{"reader during a writer", []Hold{hold(1, "k", 1*ms, 5*ms), reader(2, 2*ms, 3*ms)}, [][2]int{{1, 2}}},
+		{"writer during the longer of two readers", []Hold{
+			reader(1, 1*ms, 9*ms), reader(2, 2*ms, 3*ms), hold(3, "k", 4*ms, 5*ms),
+		}, [][2]int{{1, 3}}},
+		{"reader during a writer that a longer reader hides", []Hold{
+			reader(1, 1*ms, 9*ms), hold(2, "k", 2*ms, 5*ms), reader(3, 3*ms, 4*ms),
+		}, [][2]int{{1, 2}, {2, 3}}},
 		{"empty key", []Hold{
 			hold(1, "", 1*ms, 3*ms), hold(2, "", 2*ms, 3*ms),
 		}, [][2]int{{1, 2}}},
@@ -105,6 +119,9 @@ func TestGoodHistoriesAreClean(t *testing.T) {
 			hold(2, "k", 2*ms, 3*ms), hold(1, "k", 1*ms, 2*ms),
 		}, 1},
 		{"different keys at the same time", []Hold{hold(1, "a", 1*ms, 9*ms), hold(2, "b", 1*ms, 9*ms)}, 2},
+		{"readers between writers", []Hold{
+			hold(1, "k", 1*ms, 2*ms), reader(2, 2*ms, 5*ms), reader(3, 3*ms, 6*ms), hold(4, "k", 6*ms, 7*ms),
+		}, 1},
 		{"released after expiry", []Hold{
 			{Key: "k", Holder: 1, Acquired: 1 * ms, Until: 11 * ms, Released: 20 * ms}, hold(2, "k", 11*ms, 12*ms),
 		}, 1},
@@ -143,6 +160,8 @@ func TestImpossibleHoldsAreNotClean(t *testing.T) {
 		{Hold{Key: "k", Called: 6 * ms, Acquired: 5 * ms, Until: 9 * ms}, "acquire returned before it was called"},
 		{Hold{Key: "k", Fence: -1, Acquired: 5 * ms, Until: 9 * ms}, "invalid fencing token -1"},
 		{Hold{Key: "k", Fence: 1 << 53, Acquired: 5 * ms, Until: 9 * ms}, "invalid fencing token 9007199254740992"},
+		{Hold{Key: "k", Shared: true, Fence: 1, Acquired: 5 * ms}, "shared lease has a fencing token"},
+		{Hold{Key: "k", Semaphore: "s", Acquired: 5 * ms}, "semaphore has 0 slots"},
 	} {
 		v := Run{Holds: []Hold{test.hold}, TimingBroken: true}.Judge()
 		if v.Clean() || len(v.Broken) != 1 || v.Holds != 1 || v.Keys != 1 || !strings.Contains(strings.Join(v.Faults(), "\n"), test.why) {
@@ -196,7 +215,7 @@ func TestVerdictOfManyFaultsStaysShort(t *testing.T) {
 
 // sweep must find the same overlaps as a comparison of all pairs.
 func TestSweepAgreesWithAllPairs(t *testing.T) {
-	for seed := range uint64(3000) {
+	for seed := range uint64(6000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		var holds []Hold
 		for i := range r.IntN(12) {
@@ -206,6 +225,7 @@ func TestSweepAgreesWithAllPairs(t *testing.T) {
 					*at = h.Acquired + time.Duration(r.IntN(6))
 				}
 			}
+			h.Shared = seed%2 == 1 && r.IntN(3) > 0
 			if r.IntN(3) > 0 {
 				h.Until = h.Acquired + time.Duration(r.IntN(8)-2)
 			}
@@ -219,23 +239,31 @@ func TestSweepAgreesWithAllPairs(t *testing.T) {
 		}
 		var got []int
 		for _, o := range (Run{Holds: slices.Clone(holds)}).Judge().Overlaps {
-			if end, _ := o.First.end(); o.First.Key != o.Second.Key || o.First.Acquired > o.Second.Acquired || end <= o.Second.Acquired {
+			if end, _ := o.First.end(); o.First.Key != o.Second.Key || o.First.Acquired > o.Second.Acquired || end <= o.Second.Acquired || o.First.Shared && o.Second.Shared {
 				t.Errorf("seed %d: false overlap: %v", seed, o)
 			}
 			got = append(got, o.Second.Holder)
 		}
 		// Compare only counts, because sweep may order simultaneous holds
 		// either way.
-		if len(got) != len(want) {
+		if len(got) != len(want) && (seed%2 == 0 || len(got) == 0 || len(want) == 0 || !hasTies(holds)) {
 			t.Errorf("seed %d: %d overlaps, want %d, in\n%v", seed, len(got), len(want), holds)
 		}
 	}
 }
 
+// hasTies reports whether a reader and a writer have the same key and interval.
+// Their order then determines the number of overlaps.
+func hasTies(holds []Hold) bool {
+	return slices.ContainsFunc(holds, func(h Hold) bool {
+		return slices.ContainsFunc(holds, func(o Hold) bool { return h.Shared != o.Shared && byBeginning(h, o) == 0 })
+	})
+}
+
 // began reports whether h started during o. If both start together, the longer
 // hold counts as first, and then the one with the lower index.
 func began(h Hold, i int, o Hold, j int) bool {
-	if i == j || h.Key != o.Key || o.empty() {
+	if i == j || h.Key != o.Key || o.empty() || h.Shared && o.Shared {
 		return false
 	}
 	hEnd, _ := h.end()

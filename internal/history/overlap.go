@@ -7,7 +7,7 @@ import (
 )
 
 // An Overlap is a pair of holds on one key in which Second started before First
-// ended.
+// ended. At most one of them is shared.
 type Overlap struct{ First, Second Hold }
 
 // never is later than any time in a run.
@@ -46,6 +46,10 @@ func (h *Hold) whyBroken() string {
 		return "acquire returned before it was called"
 	case h.Fence != 0 && !h.Fence.Valid():
 		return fmt.Sprintf("invalid fencing token %s", h.Fence)
+	case h.Shared && (h.Fence != 0 || h.Slots != 0):
+		return "shared lease has a fencing token or a slot"
+	case h.Slots < 0, h.Slots == 0 && h.Semaphore != "":
+		return fmt.Sprintf("semaphore has %d slots", h.Slots)
 	}
 	return ""
 }
@@ -53,10 +57,14 @@ func (h *Hold) whyBroken() string {
 // String describes the holder, key and interval of h.
 func (h Hold) String() string {
 	at, why := h.end()
-	if at == never {
-		return fmt.Sprintf("holder %d had %q from %v (%s)", h.Holder, h.Key, h.Acquired, why)
+	verb := "had"
+	if h.Shared {
+		verb = "shared"
 	}
-	return fmt.Sprintf("holder %d had %q from %v to %v (%s)", h.Holder, h.Key, h.Acquired, at, why)
+	if at == never {
+		return fmt.Sprintf("holder %d %s %q from %v (%s)", h.Holder, verb, h.Key, h.Acquired, why)
+	}
+	return fmt.Sprintf("holder %d %s %q from %v to %v (%s)", h.Holder, verb, h.Key, h.Acquired, at, why)
 }
 
 // String describes both holds and how early the second started.
@@ -69,22 +77,35 @@ func (o Overlap) String() string {
 }
 
 // sweep returns the overlaps among one key's holds, which must be sorted by
-// acquisition time. It compares each hold with the earlier hold that ends last,
-// which suffices to detect any overlap. Each hold appears as Second at most
-// once, so the result is no longer than the input.
+// acquisition time. It compares each hold with the earlier conflicting hold that
+// ends last, which suffices to detect any overlap. Each hold appears as Second at
+// most once, so the result is no longer than the input.
 func sweep(holds []*Hold) (overlaps []Overlap) {
-	var furthest *Hold
-	var reaches time.Duration
+	var all, exclusive span // the holds of each kind that end last
 	for _, h := range holds {
 		if h.empty() {
 			continue
 		}
-		if h.Acquired < reaches {
-			overlaps = append(overlaps, Overlap{*furthest, *h})
+		rival := all
+		if h.Shared {
+			rival = exclusive
 		}
-		if end, _ := h.end(); end > reaches {
-			furthest, reaches = h, end
+		if h.Acquired < rival.end {
+			overlaps = append(overlaps, Overlap{*rival.hold, *h})
+		}
+		end, _ := h.end()
+		if end > all.end {
+			all = span{h, end}
+		}
+		if end > exclusive.end && !h.Shared {
+			exclusive = span{h, end}
 		}
 	}
 	return overlaps
+}
+
+// A span is a hold and the time at which it ended.
+type span struct {
+	hold *Hold
+	end  time.Duration
 }

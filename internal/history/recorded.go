@@ -76,12 +76,15 @@ func (r *record) acquireReturned(e Event) error {
 		return errors.New("returned without a recorded call")
 	case a.returned:
 		return errors.New("returned twice")
-	case a.call.Key != e.Key:
+	case a.call.Key != e.Key && (e.Slots == 0 || a.call.Key != e.Semaphore):
 		return fmt.Errorf("called for %q but returned for %q", a.call.Key, e.Key)
 	}
 	a.returned = true
 	if e.Outcome == OK {
-		a.hold = &Hold{Key: e.Key, Holder: e.Client, Fence: e.Fence, Called: a.call.At, Acquired: e.At, Until: e.Until}
+		a.hold = &Hold{
+			Key: e.Key, Holder: e.Client, Fence: e.Fence, Called: a.call.At, Acquired: e.At, Until: e.Until,
+			Shared: e.Shared, Semaphore: e.Semaphore, Slots: e.Slots,
+		}
 		r.won = append(r.won, id)
 	}
 	return nil
@@ -152,6 +155,7 @@ func (h Hold) Events(lease int) []Event {
 	}
 	got := at(h.Acquired, OpAcquire)
 	got.Outcome, got.Fence, got.Until = OK, h.Fence, h.Until
+	got.Shared, got.Semaphore, got.Slots = h.Shared, h.Semaphore, h.Slots
 	all := []Event{at(h.Called, OpAcquire), got}
 	if h.Lost != 0 {
 		all = append(all, at(h.Lost, OpLost))
