@@ -91,7 +91,7 @@ func (n *node) execute(c *conn, op *redlock.Op) {
 	if refusesReads(refuse) {
 		op.Reply = unread(op, refuse)
 	} else {
-		op.Reply = n.data.carryOut(op, n.time(), !n.inQuarantine(), refuse)
+		op.Reply = n.data.execute(op, n.time(), !n.inQuarantine(), refuse, n.publisher())
 		if n.world.plan.Terse && op.Kind == redlock.OpAcquire {
 			op.Reply.Holder = ""
 		}

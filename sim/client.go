@@ -154,8 +154,8 @@ func (c *client) crash() {
 	c.gone = true
 	w.judge.crashed(c)
 	for _, l := range c.links {
-		if l.last != nil {
-			l.last.fail(errHungUp)
+		for _, conn := range l.conns {
+			conn.fail(errHungUp)
 		}
 	}
 	for _, e := range c.held {

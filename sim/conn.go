@@ -33,6 +33,8 @@ type conn struct {
 	run    int
 	open   bool
 	unread []*request
+
+	subscription *subscription // nil unless Subscribe was called
 }
 
 // A request is a message from a client to a node.
@@ -64,6 +66,7 @@ const (
 	asksFlight
 	asksKill
 	asksMarker
+	asksSubscribe
 	asksEnd // the client has closed the connection
 )
 
@@ -95,6 +98,9 @@ func (c *conn) newBatch(flight []*redlock.Op) *request {
 	r := &request{conn: c, kind: asksFlight, into: flight, ops: make([]redlock.Op, 0, len(flight))}
 	for _, op := range flight {
 		r.ops = append(r.ops, *op)
+		if op.Waiter != nil {
+			r.ops[len(r.ops)-1].Waiter = c.link.client.aliasWaiter(*op.Waiter)
+		}
 	}
 	return r
 }
@@ -161,7 +167,7 @@ func (c *conn) ask(r *request, limit time.Duration) error {
 		return errHungUp
 	}
 	r.sent, r.result = w.now, make(chan error, 1)
-	if w.plan.Strict {
+	if w.plan.Strict && r.kind != asksSubscribe {
 		w.judge.observeRequest(r)
 	}
 	if len(c.inFlight) > 0 && c.ended == nil {

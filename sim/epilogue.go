@@ -188,15 +188,15 @@ func (w *world) checkLeftovers(when string) {
 		if n.restored || n.setBack {
 			continue
 		}
-		for name, k := range n.data.locks() {
-			if n.wall().Milliseconds() > k.Until {
+		for e := range n.data.locks() {
+			if n.wall().Milliseconds() > e.until {
 				continue
 			}
-			token := redlock.Token(k.Text)
+			token := e.token
 			h := w.judge.byToken[token]
 			held := h != nil && h.onNodes(w.now)
 			if o := w.owners[token]; o == nil || !o.gone && !held && !slices.Contains(n.overdue, token) {
-				w.violates("%s still has %s with token %s %s", n.name, name, token, when)
+				w.violates("%s still has %s with token %s %s", n.name, e.name, token, when)
 			}
 		}
 	}

@@ -44,8 +44,8 @@ func (n *node) recordLoss(why incident) {
 // leap steps n's clock forward, which expires its locks early.
 func (n *node) leap(by time.Duration) {
 	if n.world.plan.Strict {
-		for name, lock := range n.data.locks() {
-			n.addPhantom(name, lock)
+		for e := range n.data.locks() {
+			n.addPhantom(e)
 		}
 		n.leapt = n.world.now
 		n.incidents = append(n.incidents, leapt)
@@ -75,7 +75,7 @@ func promote(n *node, f Fault) func() {
 	old := &node{
 		world: n.world, id: n.id, name: n.name, data: n.data,
 		wallThen: n.wallThen, then: n.then, rate: n.rate, leapt: n.leapt,
-		up: true, run: n.run, replicationID: n.replicationID, booted: n.booted, lastID: n.lastID, sockets: n.sockets,
+		up: true, run: n.run, replicationID: n.replicationID, booted: n.booted, lastID: n.lastID, sockets: n.sockets, noPublish: n.noPublish,
 		lost: n.lost, forgot: n.forgot, incidents: slices.Clone(n.incidents), ghosts: map[redlock.Token]phantom{},
 	}
 	for _, c := range old.sockets {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A phantom records a lock that a node has lost and when it would have expired.
@@ -21,6 +22,9 @@ type change struct {
 	there  bool
 	isLock bool
 	counts bool
+
+	reader       redlock.Token // the operation's token, if it is shared
+	readerCounts bool
 }
 
 // wipe deletes all of the node's data.
@@ -33,6 +37,9 @@ func (n *node) restore(then time.Duration) {
 	for len(n.past) > 0 && n.past[len(n.past)-1].at > then {
 		p := n.past[len(n.past)-1]
 		n.past = n.past[:len(n.past)-1]
+		if p.reader != "" {
+			old.readerCounts[p.reader] = p.readerCounts
+		}
 		if !p.there {
 			delete(old.Keys, p.name)
 			continue
@@ -48,18 +55,18 @@ func (n *node) restore(then time.Duration) {
 // replace sets the node's data to d and records a phantom for each lock that is
 // lost or shortened as a result.
 func (n *node) replace(d data) {
-	for name, lock := range n.data.locks() {
-		if d.Keys[name].Text != lock.Text || d.Keys[name].Until < lock.Until {
-			n.addPhantom(name, lock)
+	for e := range n.data.locks() {
+		if kept, there := d.entry(e.name, e.token); !there || kept.until < e.until {
+			n.addPhantom(e)
 		}
 	}
 	n.data = d
 }
 
-// addPhantom records when the named lock would expire if the node kept it.
-func (n *node) addPhantom(name string, lock nodetest.Value) {
-	g := n.ghosts[redlock.Token(lock.Text)]
-	n.ghosts[redlock.Token(lock.Text)] = phantom{max(lock.Until, g.until), n.data.counts[name] || g.counts}
+// addPhantom records when e would expire if the node kept it.
+func (n *node) addPhantom(e entry) {
+	g := n.ghosts[e.token]
+	n.ghosts[e.token] = phantom{max(e.until, g.until), e.counts || g.counts}
 }
 
 // logUndo saves the current state of the keys that op may modify.
@@ -67,9 +74,17 @@ func (n *node) logUndo(op *redlock.Op) {
 	if op.Kind == redlock.OpInspect {
 		return
 	}
-	for _, name := range []string{op.Key, op.Counter} { // without fencing, Counter is "", which is never a key
-		was, there := n.data.Keys[name]
-		counts, isLock := n.data.counts[name]
-		n.past = append(n.past, change{n.world.now, name, was, there, isLock, counts})
+	names := []string{op.Key, op.Counter} // without fencing, Counter is "", which is never a key
+	if op.Fair || op.Shared || op.Waiter != nil {
+		names = append(names, backend.QueueKey(op.Key))
+	}
+	for _, name := range names {
+		c := change{at: n.world.now, name: name}
+		c.was, c.there = n.data.Keys[name]
+		c.counts, c.isLock = n.data.counts[name]
+		if op.Shared {
+			c.reader, c.readerCounts = op.Token, n.data.readerCounts[op.Token]
+		}
+		n.past = append(n.past, c)
 	}
 }

@@ -299,7 +299,7 @@ func (j *judge) released(h *hold) {
 		if n.restored && j.world.plan.Strict {
 			continue // a stale copy can bring the token back at any moment
 		}
-		if k, _ := n.data.Find(prefix+h.name, n.time()); k.Text == string(h.token) {
+		if _, there := n.data.find(prefix+h.name, h.token, n.time()); there {
 			on++
 		}
 	}

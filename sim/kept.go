@@ -35,23 +35,25 @@ func (w *world) recordKeys() {
 	for _, n := range w.nodes {
 		now := n.wall()
 		for i := range w.kept {
-			if k := &w.kept[i]; k.Node == n.id && k.Until > w.now && n.data.Keys[prefix+k.Key].Text != string(k.token) {
-				k.Until = w.now
+			if k := &w.kept[i]; k.Node == n.id && k.Until > w.now {
+				if _, there := n.data.entry(prefix+k.Key, k.token); !there {
+					k.Until = w.now
+				}
 			}
 		}
-		for name, has := range n.data.locks() {
-			if now.Milliseconds() > has.Until {
+		for e := range n.data.locks() {
+			if now.Milliseconds() > e.until {
 				continue
 			}
-			token := redlock.Token(has.Text)
-			left := float64(time.Duration(has.Until+1)*time.Millisecond - now)
+			token := e.token
+			left := float64(time.Duration(e.until+1)*time.Millisecond - now)
 			until := w.now + time.Duration(left/n.rate)
 			i := slices.IndexFunc(w.kept, func(k Kept) bool { return k.Node == n.id && k.token == token && k.Until >= w.now })
 			if i >= 0 {
 				w.kept[i].Until = until
 				continue
 			}
-			k := Kept{Node: n.id, Key: strings.TrimPrefix(name, prefix), From: w.now, Until: until, token: token}
+			k := Kept{Node: n.id, Key: strings.TrimPrefix(e.name, prefix), From: w.now, Until: until, token: token}
 			if c := w.owners[token]; c != nil {
 				k.Client = c.place
 			}

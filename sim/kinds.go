@@ -21,19 +21,20 @@ var kinds = map[string]kind{
 		n.flush()
 		return func() {}
 	})},
-	"midflush": {target: aNode, breaks: memory, strictOnly: true, draw: lasting, begin: onNode(armFlush)},
-	"promote":  {target: aNode, breaks: memory, strictOnly: true, draw: overlap, prepare: scheduleCopy, begin: onNode(promote)},
-	"resync":   {target: aNode, breaks: memory, strictOnly: true, draw: staleCopy, prepare: scheduleCopy, begin: onNode(resync)},
-	"loading":  answers(errLoading),
-	"readonly": answers(errReadOnly),
-	"oom":      answers(errOOM),
-	"noperm":   answers(errNoPerm),
-	"refuse":   counts(func(n *node) *int { return &n.refuses }),
-	"nokill":   counts(func(n *node) *int { return &n.noKill }),
-	"slow":     {target: aNode, draw: within, begin: turnNode},
-	"race":     {target: aNode, breaks: timing, draw: beyond, begin: turnNode},
-	"leap":     {target: aNode, breaks: timing, draw: step, begin: stepNode(1)},
-	"back":     {target: aNode, often: 0.5, draw: step, begin: stepNode(-1)},
+	"midflush":  {target: aNode, breaks: memory, strictOnly: true, draw: lasting, begin: onNode(armFlush)},
+	"promote":   {target: aNode, breaks: memory, strictOnly: true, draw: overlap, prepare: scheduleCopy, begin: onNode(promote)},
+	"resync":    {target: aNode, breaks: memory, strictOnly: true, draw: staleCopy, prepare: scheduleCopy, begin: onNode(resync)},
+	"loading":   answers(errLoading),
+	"readonly":  answers(errReadOnly),
+	"oom":       answers(errOOM),
+	"noperm":    answers(errNoPerm),
+	"refuse":    counts(func(n *node) *int { return &n.refuses }),
+	"nokill":    counts(func(n *node) *int { return &n.noKill }),
+	"nopublish": fairOnly(counts(func(n *node) *int { return &n.noPublish })),
+	"slow":      {target: aNode, draw: within, begin: turnNode},
+	"race":      {target: aNode, breaks: timing, draw: beyond, begin: turnNode},
+	"leap":      {target: aNode, breaks: timing, draw: step, begin: stepNode(1)},
+	"back":      {target: aNode, often: 0.5, draw: step, begin: stepNode(-1)},
 
 	// Link faults.
 	"cut":    {target: aLink, often: 2, draw: onSome, begin: cut(1, 1)},
@@ -41,9 +42,10 @@ var kinds = map[string]kind{
 	"mute":   {target: aLink, draw: onSome, begin: cut(0, 1)}, // blocks replies only
 
 	// Faults of existing connections. New connections are unaffected.
-	"hangup": {target: aLink, draw: widely, begin: onConnections(true, (*conn).hangUp)},
-	"reset":  {target: aLink, draw: widely, begin: onConnections(true, (*conn).expire)},
-	"forget": {target: aLink, draw: widely, begin: onConnections(false, (*conn).forget)},
+	"hangup":      {target: aLink, draw: widely, begin: onConnections(true, (*conn).hangUp)},
+	"reset":       {target: aLink, draw: widely, begin: onConnections(true, (*conn).expire)},
+	"forget":      {target: aLink, draw: widely, begin: onConnections(false, (*conn).forget)},
+	"unsubscribe": fairOnly(kind{target: aLink, draw: widely, begin: onConnections(false, (*conn).dropSubscriber)}),
 
 	// Client faults.
 	"pause":   {target: aClient, often: 2, begin: halt(false)},
@@ -69,6 +71,11 @@ var kinds = map[string]kind{
 
 func often(weight float64, k kind) kind {
 	k.often = weight
+	return k
+}
+
+func fairOnly(k kind) kind {
+	k.fairOnly, k.often = true, 1
 	return k
 }
 

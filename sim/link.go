@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
@@ -39,10 +40,10 @@ type link struct {
 	node   *node
 	far    time.Duration // minimum round-trip time
 
-	flights uint64 // number of messages sent; selects the random stream
-	cutOut  int    // if positive, requests are held until the link heals
-	cutBack int    // if positive, replies are held until the link heals
-	last    *conn  // the newest connection, possibly still connecting
+	flights uint64  // number of messages sent; selects the random stream
+	cutOut  int     // if positive, requests are held until the link heals
+	cutBack int     // if positive, replies are held until the link heals
+	conns   []*conn // possibly still connecting; see track
 	out     []*request
 	back    []func()
 
@@ -95,7 +96,7 @@ func (l *link) Connect(ctx context.Context, limit time.Duration) (redlock.Conn, 
 	c := &conn{link: l, server: l.node, limit: limit, gathered: make(chan struct{}, 1), over: make(chan struct{})}
 	c.next = event{whose: l.client, rank: l.rank(rankReply), do: c.finish}
 	c.hello.conn, c.hello.kind = c, asksHello
-	l.last = c
+	l.client.world.locked(func() { l.track(c) })
 	if err := c.ask(&c.hello, dialTimeout); err != nil {
 		return nil, err
 	}
@@ -110,6 +111,14 @@ func (l *link) Connect(ctx context.Context, limit time.Duration) (redlock.Conn, 
 		return nil, err
 	}
 	return c, nil
+}
+
+// track makes a new connection a target for faults. Without Plan.Fair, only the
+// newest connection is one. world.mu must be held.
+func (l *link) track(c *conn) {
+	l.conns = append(slices.DeleteFunc(l.conns, func(o *conn) bool {
+		return !l.client.world.plan.Fair || o.ended != nil && len(o.inFlight) == 0
+	}), c)
 }
 
 // send schedules the arrival of r at the node. Requests on one connection are

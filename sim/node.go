@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -19,35 +18,43 @@ type data struct {
 	// whether the node was out of quarantine when the key was last set or
 	// extended.
 	counts map[string]bool
-	marker markerOrigin
+	// readerCounts is like counts, but has a value for each shared lease.
+	readerCounts map[redlock.Token]bool
+	marker       markerOrigin
 }
 
-func newData() data { return data{Keys: nodetest.Keys{}, counts: map[string]bool{}} }
-
-func (d data) clone() data { return data{maps.Clone(d.Keys), maps.Clone(d.counts), d.marker} }
-
-// locks iterates over the lock keys, including expired ones. It omits fence
-// counters.
-func (d data) locks() iter.Seq2[string, nodetest.Value] {
-	return func(yield func(string, nodetest.Value) bool) {
-		for name := range d.counts {
-			if v, there := d.Keys[name]; there && !yield(name, v) {
-				return
-			}
-		}
-	}
+func newData() data {
+	return data{Keys: nodetest.Keys{}, counts: map[string]bool{}, readerCounts: map[redlock.Token]bool{}}
 }
 
-// carryOut executes op at time now on the node's clock. If refuse is non-nil,
+func (d data) clone() data {
+	return data{maps.Clone(d.Keys), maps.Clone(d.counts), maps.Clone(d.readerCounts), d.marker}
+}
+
+// find returns token's entry in the named key, and reports whether it exists at now.
+func (d data) find(name string, token redlock.Token, now time.Time) (entry, bool) {
+	d.Find(name, now) // deletes an expired key
+	e, there := d.entry(name, token)
+	return e, there && (e.until == 0 || now.UnixMilli() <= e.until)
+}
+
+// execute executes op at time now on the node's clock. If refuse is non-nil,
 // writes fail with that error.
-func (d data) carryOut(op *redlock.Op, now time.Time, counts bool, refuse error) redlock.Reply {
+func (d data) execute(op *redlock.Op, now time.Time, counts bool, refuse error, publish nodetest.Publisher) redlock.Reply {
 	sets := op.Kind == redlock.OpExtend || op.Kind == redlock.OpSwap
 	if op.Kind == redlock.OpAcquire {
-		was, _ := d.Find(op.Key, now)
-		sets = was.Text != string(op.Token)
+		_, had := d.find(op.Key, op.Token, now)
+		sets = !had
 	}
-	reply := d.CarryOut(op, now, refuse)
-	if sets && reply.Vote == quorum.Granted {
+	if _, known := d.counts[op.Key]; !known && (op.Shared || op.Waiter != nil) {
+		d.counts[op.Key] = false
+	}
+	reply := d.Execute(op, now, refuse, publish)
+	switch {
+	case !sets || reply.Vote != quorum.Granted:
+	case op.Shared:
+		d.readerCounts[op.Token] = counts
+	default:
 		d.counts[op.Key] = counts
 	}
 	return reply

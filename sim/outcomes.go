@@ -26,7 +26,7 @@ func (w *world) checkOutcomes(d *dice) {
 		// different caller may win it.
 		n := pick(d, w.nodes...)
 		stale := &redlock.Op{Kind: redlock.OpAcquire, Key: prefix + pick(d, keys...), Token: "stale", TTL: time.Second}
-		n.data.carryOut(stale, n.time(), true, nil)
+		n.data.execute(stale, n.time(), true, nil, nil)
 	}
 	w.withFailedNodes(d, failed, func() {
 		w.checkWinner(workers, keys, d.chance(0.5), w.pickMethod(d, tryDo, tryAcquireAll), w.pickMethod(d, do, doAll))

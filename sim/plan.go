@@ -87,6 +87,11 @@ type Plan struct {
 	// FirstMaxTTL is the first client's Config.MaxTTL, if it exceeds MaxTTL. Only
 	// scripts use TTLs above MaxTTL.
 	FirstMaxTTL time.Duration
+
+	// Fair sets Config.Fair, except in the first Unfair clients, which stand for
+	// older releases.
+	Fair   bool
+	Unfair int
 }
 
 // Weather specifies random network delays and failures that can affect any

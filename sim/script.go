@@ -24,6 +24,9 @@ func (p Plan) String() string {
 	if p.Unidentified > 0 {
 		line("unidentified %d", p.Unidentified)
 	}
+	if p.Unfair > 0 {
+		line("unfair %d", p.Unfair)
+	}
 	for _, flag := range p.flags() {
 		if *flag.is {
 			line("%s", flag.name)
@@ -59,6 +62,7 @@ func (p *Plan) flags() []setting[bool] {
 		{"timely", &p.Timely}, {"keeping", &p.Keeping}, {"fenced", &p.Fenced}, {"durable", &p.Durable}, {"apart", &p.Apart}, {"terse", &p.Terse},
 		{"zones", &p.Zones}, {"callers", &p.Callers},
 		{"strict", &p.Strict}, {"marked", &p.Marked}, {"initialized", &p.Initialized}, {"sentinel", &p.Sentinel},
+		{"fair", &p.Fair},
 	}
 }
 
@@ -78,7 +82,7 @@ func (p *Plan) shares() []setting[float64] {
 func (p *Plan) numbers() []setting[int] {
 	return []setting[int]{
 		{"nodes", &p.Nodes}, {"clients", &p.Clients}, {"keys", &p.Keys}, {"workers", &p.Workers}, {"acts", &p.Acts},
-		{"unidentified", &p.Unidentified},
+		{"unidentified", &p.Unidentified}, {"unfair", &p.Unfair},
 	}
 }
 

@@ -37,6 +37,8 @@ type node struct {
 	noKill  int     // if positive, CLIENT KILL is denied
 	fails   []error // if not empty, writes fail with fails[0]; LOADING and NOPERM also fail reads
 
+	noPublish int // if positive, PUBLISH and SUBSCRIBE are denied
+
 	// Replication.
 	replicationID string  // set once the process has loaded a copy of another server
 	former        []*node // masters that promotions have replaced
@@ -102,10 +104,10 @@ func (n *node) uptime() time.Duration {
 // grant counts toward the quorum.
 func (n *node) has(name string, token redlock.Token) (has, counts bool) {
 	now := n.time()
-	k, _ := n.data.Find(name, now)
+	e, is := n.data.find(name, token, now)
 	g, forgot := n.ghosts[token]
-	is, was := k.Text == string(token), forgot && now.UnixMilli() <= g.until
-	has, counts = is || was, is && n.data.counts[name] || was && g.counts
+	was := forgot && now.UnixMilli() <= g.until
+	has, counts = is || was, is && e.counts || was && g.counts
 	for _, old := range n.former {
 		had, counted := old.has(name, token)
 		has, counts = has || had, counts || counted
@@ -146,6 +148,8 @@ func (n *node) handle(r *request) {
 		w.logf("%s kills %s's connection %d: %v", n.name, c.link.client.name, r.id, r.err)
 	case asksMarker:
 		n.serveSwap(r)
+	case asksSubscribe:
+		n.serveSubscribe(r)
 	case asksFlight:
 		if !n.serveBatch(r) {
 			return

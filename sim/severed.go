@@ -35,15 +35,17 @@ func (w *world) links(f Fault) (links []*link) {
 	return links
 }
 
-// onConnections returns a begin function that calls do on the open connection
+// onConnections returns a begin function that calls do on the open connections
 // of each targeted link. If idle is set, it skips busy connections.
 func onConnections(idle bool, do func(c *conn)) func(w *world, f Fault) func() {
 	return func(w *world, f Fault) func() {
 		some := false
 		for _, l := range w.links(f) {
-			if c := l.last; c != nil && c.open && c.ended == nil && (c.isIdle() || !idle) {
-				some = true
-				do(c)
+			for _, c := range l.conns {
+				if c.open && c.ended == nil && (c.isIdle() || !idle) {
+					some = true
+					do(c)
+				}
 			}
 		}
 		if !some {

@@ -71,6 +71,9 @@ func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 		strict := draw(*start).Strict
 		for name, k := range kinds {
 			wrongRate := name == "race" || name == "raced"
+			if k.fairOnly {
+				continue
+			}
 			if strict && !wrongRate || !strict && !k.strictOnly {
 				events = append(events, name)
 			}

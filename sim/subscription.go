@@ -1,0 +1,128 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
+)
+
+var (
+	_ backend.FairNode = (*link)(nil)
+	_ backend.FairConn = (*conn)(nil)
+)
+
+// maxUnread limits the notifications that a client has not read. Like Redis, a
+// node disconnects a subscriber that falls further behind.
+const maxUnread = 64
+
+// A subscription is the state of a connection on which Subscribe was called.
+type subscription struct {
+	channel string      // the name that the client chose
+	active  bool        // the node has accepted the subscription
+	transit []string    // waiter IDs on their way to the client, in send order
+	unread  chan string // waiter IDs for Receive
+}
+
+// CanQueue implements node.FairNode.
+func (l *link) CanQueue() bool { return true }
+
+// Subscribe implements node.FairConn.
+func (c *conn) Subscribe(_ context.Context, channel string) error {
+	c.link.client.world.locked(func() {
+		c.subscription = &subscription{channel: channel, unread: make(chan string, maxUnread)}
+	})
+	r := &request{conn: c, kind: asksSubscribe}
+	if err := c.call(r); err != nil {
+		return err
+	}
+	return r.err
+}
+
+// Receive implements node.FairConn.
+func (c *conn) Receive() (string, error) {
+	select {
+	case id := <-c.subscription.unread:
+		return id, nil
+	case <-c.over:
+		w := c.link.client.world
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return "", c.ended
+	}
+}
+
+// alias returns the name that nodes use for c's channel. The real name is random,
+// and would decide the order of waiters with equal tickets.
+func (c *client) alias() string { return strconv.Itoa(c.id) }
+
+// aliasWaiter returns a copy of w whose ID has c's alias.
+func (c *client) aliasWaiter(w backend.Waiter) *backend.Waiter {
+	w.ID, w.Name = c.alias()+w.ID[strings.LastIndexByte(w.ID, '.'):], c.name
+	return &w
+}
+
+// serveSubscribe executes a call of Subscribe.
+func (n *node) serveSubscribe(r *request) {
+	w, c := n.world, r.conn
+	if n.noPublish > 0 || n.refusal() == errNoPerm {
+		r.err = fmt.Errorf("%w: NOPERM", errors.ErrUnsupported)
+		w.count("subscription denied")
+	}
+	c.subscription.active = r.err == nil
+	w.logf("%s subscribes %s's connection %d: %v", n.name, c.link.client.name, c.peer.ID, r.err)
+}
+
+// publisher returns the function with which n's queues notify waiters.
+func (n *node) publisher() nodetest.Publisher {
+	if n.noPublish > 0 {
+		return nil
+	}
+	return n.publish
+}
+
+// publish sends id to the subscribers of channel, and reports whether the node
+// knows of any. The message may still be delayed or lost.
+func (n *node) publish(channel, id string) (received bool) {
+	w := n.world
+	for _, c := range n.sockets {
+		if s := c.subscription; s != nil && s.active && c.link.client.alias() == channel {
+			received = true
+			s.transit = append(s.transit, s.channel+id[len(channel):])
+			c.link.toClient(c, c.deliver)
+		}
+	}
+	if !received {
+		w.count("no subscriber")
+	}
+	w.logf("%s notifies %s: subscribed %t", n.name, id, received)
+	return received
+}
+
+// deliver passes the oldest notification in transit to the client.
+func (c *conn) deliver() {
+	w, s := c.link.client.world, c.subscription
+	id := s.transit[0]
+	s.transit = s.transit[1:]
+	if c.ended != nil {
+		w.count("notification lost")
+		return
+	}
+	select {
+	case s.unread <- id:
+		w.count("notification")
+	default:
+		c.hangUp()
+	}
+}
+
+// dropSubscriber is like hangUp, but affects only subscribed connections.
+func (c *conn) dropSubscriber() {
+	if c.subscription != nil {
+		c.hangUp()
+	}
+}
