@@ -43,11 +43,11 @@ type Roster struct {
 func Parse(header, value string, pttl int64) (Roster, bool) {
 	value, ok := strings.CutPrefix(value, header)
 	first, value, _ := strings.Cut(value, "\n")
-	expiry, err := strconv.ParseUint(first, 10, 53)
+	expiry, err := strconv.ParseInt(first, 10, 53)
 	if !ok || err != nil || pttl < 0 {
 		return Roster{}, false
 	}
-	r := Roster{Now: int64(expiry) - pttl}
+	r := Roster{Now: expiry - pttl}
 	for line := range strings.Lines(value) {
 		digits, text, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		if deadline, err := strconv.ParseInt(digits, 10, 64); err == nil && deadline >= r.Now {
@@ -89,12 +89,15 @@ func ParseWaiter(text string) Waiter {
 }
 
 // String returns the encoding of w.
-func (w Waiter) String() string {
+func (w Waiter) String() string { return fmt.Sprintf("%s %d %s %s", w.Flags(), w.Ticket, w.ID, w.Name) }
+
+// Flags returns the first field of the encoding.
+func (w Waiter) Flags() string {
 	flags := []byte("---")
 	for i, set := range []bool{w.Reads, w.Listens, w.Notified} {
 		if set {
 			flags[i] = "rln"[i]
 		}
 	}
-	return fmt.Sprintf("%s %d %s %s", flags, w.Ticket, w.ID, w.Name)
+	return string(flags)
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -26,9 +27,12 @@ type redisConn struct {
 	socket      *handshakeConn
 	peer        node.Peer
 	limit       time.Duration
-	strict      bool   // the Locker has Config.Strict
-	discovery   string // see node.Facts.Discovery
-	sentinel    bool   // the server is a sentinel, which stores no keys
+	strict      bool        // the Locker has Config.Strict
+	discovery   string      // see node.Facts.Discovery
+	sentinel    bool        // the server is a sentinel, which stores no keys
+	flagKey     string      // see Binding.FlagKey
+	channel     string      // set by Subscribe
+	fairCached  atomic.Bool // the node should have fair.lua in its script cache
 	handshake   handshakeResult
 	credentials credentialUpdates
 

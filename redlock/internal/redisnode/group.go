@@ -39,6 +39,7 @@ type group struct {
 type Binding struct {
 	Index     int    // position of the node in the Locker's list
 	MarkerKey string // empty without Config.Strict
+	FlagKey   string // a key that lets releases skip the queues while nobody waits; may be empty
 	OneSlot   bool   // Config.KeyPrefix has a hash tag
 }
 
@@ -57,7 +58,7 @@ func Bind(n node.Node, b Binding) (node.Node, error) {
 
 func (n *redisNode) bind(b Binding) (node.Node, error) {
 	bound := *n
-	bound.markerKey = b.MarkerKey
+	bound.markerKey, bound.flagKey = b.MarkerKey, b.FlagKey
 	if n.needsStrict && n.opts.Addr == failoverAddr { // go-redis does not reveal the master's name
 		bound.name = fmt.Sprintf("%s-%d", viaSentinel, b.Index+1)
 	}

@@ -54,6 +54,7 @@ type redisNode struct {
 	opts       redis.Options
 	connecting chan struct{} // semaphore that limits unfinished attempts to connect
 	markerKey  string        // set by Bind; empty without Config.Strict
+	flagKey    string        // set by Bind
 	discovery  string        // see node.Facts.Discovery
 	group                    // zero for a node that New created
 }
@@ -144,7 +145,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	}
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
-	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.markerKey != "", discovery: n.discovery}
+	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.markerKey != "", flagKey: n.flagKey, discovery: n.discovery}
 	if err = c.open(ctx, *opts); err == nil {
 		err = c.socket.annotateError(c.identify(ctx))
 		if _, plain := socket.(*net.TCPConn); plain && !c.socket.replied {

@@ -24,6 +24,14 @@ var errNoLock = errors.New("key holds a value that is not a lock")
 // refusal is an error reply to the command as a whole. err is an I/O or
 // protocol error.
 func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
+	if precedesAcquire(p[0]) {
+		return c.readQueued(p, sent)
+	}
+	return c.readCommand(p, sent)
+}
+
+// readCommand is like read, but expects no reply from the queue first.
+func (c *redisConn) readCommand(p command, sent dialect) (refusal, err error) {
 	r := &c.socket.values
 	if isSet(p[0]) && !sent.plain && r.skipNull() {
 		p[0].Reply = node.Reply{Vote: quorum.Granted}
@@ -37,15 +45,19 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 		refusal = rediserr.Error(redactTokens(string(v.text), p))
 	}
 	op := p[0]
-	switch {
+	switch sharedAcquire := op.Shared && op.Kind == node.OpAcquire; {
 	case isSet(op):
 		op.Reply, err = setReply(op, v, refusal, sent.plain), r.skipElements(v)
 		if sent.plain && err == nil {
 			err = r.readHolder(op)
 		}
 	case op.Kind == node.OpInspect:
-		op.Reply, refusal, err = r.readInspection(v, refusal)
-	case v.kind == valueList && v.n == int64(len(p)):
+		if op.Reply, refusal, err = r.readInspection(v, refusal); err == nil {
+			err = r.readListing(op)
+		}
+	case sharedAcquire && v.kind == valueList && v.n == 3:
+		err = r.readSharedAcquire(op)
+	case !sharedAcquire && v.kind == valueList && v.n == int64(len(p)):
 		for _, op := range p {
 			v, err := r.readReply()
 			if err != nil {
@@ -57,7 +69,7 @@ func (c *redisConn) read(p command, sent dialect) (refusal, err error) {
 			}
 		}
 	default:
-		all := v.kind == valueNumber && v.n == int64(len(p)) && op.Kind != node.OpStamp && op.Kind != node.OpSwap
+		all := v.kind == valueNumber && v.n == int64(len(p)) && op.Kind != node.OpStamp && op.Kind != node.OpSwap && !op.Shared
 		for _, op := range p {
 			switch {
 			case refusal != nil:
@@ -92,7 +104,7 @@ func setReply(op *node.Op, v value, refusal error, plain bool) node.Reply {
 	case plain && v.kind == valueNull:
 		return node.Reply{Vote: quorum.Denied}
 	case v.kind == valueText:
-		return node.Reply{Vote: quorum.Denied, Holder: node.Token(v.text)}
+		return node.Reply{Vote: quorum.Denied, Holder: parseHolder(op, v.text)}
 	}
 	return node.Reply{Vote: quorum.Unknown, Err: fmt.Errorf("unexpected SET reply: %v", v)}
 }
@@ -109,7 +121,7 @@ func (r *respReader) readHolder(op *node.Op) error {
 	case v.kind == valueText && string(v.text) == string(op.Token):
 		op.Reply = node.Reply{Vote: quorum.Granted}
 	case v.kind == valueText:
-		op.Reply.Holder = node.Token(v.text)
+		op.Reply.Holder = parseHolder(op, v.text)
 	case v.kind == valueError:
 		op.Reply.Err = rediserr.Error(v.text)
 	}
@@ -161,7 +173,7 @@ func (r *respReader) readInspection(v value, refusal error) (node.Reply, error, 
 func scriptReply(op *node.Op, v value) node.Reply {
 	switch {
 	case v.kind == valueText:
-		return node.Reply{Vote: quorum.Denied, Holder: node.Token(v.text)}
+		return node.Reply{Vote: quorum.Denied, Holder: parseHolder(op, v.text)}
 	case v.kind != valueNumber:
 	case v.n == 0 && op.Kind == node.OpAcquire:
 		return node.Reply{Vote: quorum.Denied, Err: errNoLock}

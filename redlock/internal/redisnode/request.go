@@ -14,13 +14,13 @@ type dialect struct {
 	whole  bool // use EVAL instead of EVALSHA, because the script is not cached
 }
 
-// A command is a group of operations encoded as one Redis command, or as two
-// for OpInspect and a plain SET.
+// A command is a group of operations encoded as one Redis command, or as several
+// for OpInspect, a plain SET and a waiter's acquire.
 type command []*node.Op
 
 // firstCommand returns the operations that form the first command of flight.
 func (f dialect) firstCommand(flight []*node.Op) command {
-	if op := flight[0]; op.Kind == node.OpInspect || isSet(op) || f.perKey {
+	if op := flight[0]; op.Kind == node.OpInspect || isSet(op) || f.perKey || runsAlone(op) {
 		return flight[:1]
 	}
 	return sameKindPrefix(flight)
@@ -28,19 +28,25 @@ func (f dialect) firstCommand(flight []*node.Op) command {
 
 // isSet reports whether op is sent as a SET. All other operations except
 // OpInspect use scripts.
-func isSet(op *node.Op) bool { return op.Kind == node.OpAcquire && op.Counter == "" }
+func isSet(op *node.Op) bool { return op.Kind == node.OpAcquire && op.Counter == "" && !op.Shared }
 
 // appendFlight appends the commands for flight to b. c.writing must be held.
 func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte {
 	for len(flight) > 0 {
 		p := f.firstCommand(flight)
 		flight = flight[len(p):]
+		if action := fairAction(p[0]); action != "" {
+			if b = c.appendFairCall(b, p, action, f.whole); !precedesAcquire(p[0]) {
+				continue
+			}
+		}
 		switch op := p[0]; {
 		case isSet(op):
 			b = appendSet(b, op, f.plain)
 		case op.Kind == node.OpInspect:
-			b = appendBulkString(appendBulkString(appendArrayHeader(b, 2), "get"), op.Key)
-			b = appendBulkString(appendBulkString(appendArrayHeader(b, 2), "pttl"), op.Key)
+			if b = appendInspect(b, op.Key); op.Fair {
+				b = appendInspect(b, node.QueueKey(op.Key))
+			}
 		default:
 			// Always use EVAL for the first fenced acquire: a resend after
 			// NOSCRIPT would run after the operations that follow it.
@@ -50,6 +56,12 @@ func (c *redisConn) appendFlight(b []byte, flight []*node.Op, f dialect) []byte 
 		}
 	}
 	return b
+}
+
+// appendInspect appends the commands that read key's value and TTL.
+func appendInspect(b []byte, key string) []byte {
+	b = appendBulkString(appendBulkString(appendArrayHeader(b, 2), "get"), key)
+	return appendBulkString(appendBulkString(appendArrayHeader(b, 2), "pttl"), key)
 }
 
 // appendSet appends the SET command for an acquire. It requests the current
@@ -70,10 +82,10 @@ func appendSet(b []byte, op *node.Op, plain bool) []byte {
 }
 
 // sameKindPrefix returns the longest prefix of flight whose operations have the
-// same kind.
+// same kind and can share a script call.
 func sameKindPrefix(flight []*node.Op) command {
 	for n, op := range flight {
-		if op.Kind != flight[0].Kind {
+		if op.Kind != flight[0].Kind || op.Fair != flight[0].Fair || runsAlone(op) {
 			return flight[:n]
 		}
 	}

@@ -1,0 +1,212 @@
+package redisnode
+
+import (
+	"bytes"
+	_ "embed" // for the scripts
+	"regexp"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+var (
+	//go:embed roster.lua
+	rosterSource string
+	//go:embed readers.lua
+	readersSource string
+	//go:embed queue.lua
+	queueSource string
+	//go:embed fair.lua
+	fairSource string
+)
+
+// fairScript returns the script for queues and readers. It omits comment lines,
+// because each connection sends the source once.
+var fairScript = sync.OnceValue(func() Script {
+	source := rosterSource + readersSource + queueSource + "local function releaseLocks()\n" + releaseSource + "end\n" + fairSource
+	return newScript(regexp.MustCompile(`(?m)^--.*\n`).ReplaceAllString(source, ""))
+})
+
+// CanQueue implements [node.FairNode].
+func (*redisNode) CanQueue() bool { return true }
+
+// fairAction returns the action of fair.lua for op, or "" if op does not need that
+// script.
+func fairAction(op *node.Op) string {
+	switch {
+	case !op.Fair:
+	case op.Kind == node.OpRelease && op.Waiter != nil:
+		return "leave"
+	case op.Shared && op.Restore:
+		return "restore shared"
+	case op.Shared:
+		return op.Kind.String() + " shared"
+	case op.Restore:
+		return "restore"
+	case op.Kind == node.OpRelease:
+		return "release"
+	case op.Waiter != nil:
+		return "acquire"
+	}
+	return ""
+}
+
+// runsAlone reports whether op cannot share a script call with other operations.
+func runsAlone(op *node.Op) bool { return op.Shared || op.Restore || op.Waiter != nil }
+
+// precedesAcquire reports whether op's call of fair.lua is followed by the usual
+// command of an exclusive acquire.
+func precedesAcquire(op *node.Op) bool {
+	return op.Kind == node.OpAcquire && !op.Shared && (op.Restore || op.Waiter != nil)
+}
+
+// appendFairCall appends the call of fair.lua for p. c.writing must be held.
+func (c *redisConn) appendFairCall(b []byte, p command, action string, whole bool) []byte {
+	args := len(p)
+	if runsAlone(p[0]) {
+		args = 7
+	}
+	b = appendArrayHeader(b, 3+len(p)+args+2)
+	if cached := c.fairCached.Swap(true); whole || !cached {
+		b = appendBulkString(appendBulkString(b, "eval"), fairScript().Source)
+	} else {
+		b = appendBulkString(appendBulkString(b, "evalsha"), fairScript().Sum)
+	}
+	b = appendBulkInt(b, int64(len(p)))
+	for _, op := range p {
+		b = appendBulkString(b, op.Key)
+	}
+	for _, op := range p {
+		b = appendBulkString(b, string(op.Token))
+	}
+	if op := p[0]; runsAlone(op) {
+		var w node.Waiter
+		if op.Waiter != nil {
+			w = *op.Waiter
+		}
+		flags := roster.Waiter{Reads: op.Shared, Listens: w.Listens}.Flags()
+		for _, arg := range []string{strconv.FormatInt(ceilMillis(op.TTL), 10), w.ID, w.Name, flags, strconv.FormatInt(w.Ticket, 10), strconv.FormatBool(w.Fixed)} {
+			b = appendBulkString(b, arg)
+		}
+	}
+	return appendBulkString(appendBulkString(b, c.flagKey), action)
+}
+
+// readQueued reads the replies to an acquire that fair.lua has prepared. The lock
+// does not depend on the queue, so an error of that script is not reported.
+func (c *redisConn) readQueued(p command, sent dialect) (refusal, err error) {
+	r := &c.socket.values
+	v, err := r.readReply()
+	if err != nil {
+		return nil, err
+	}
+	var place node.Reply
+	if v.kind == valueError && bytes.HasPrefix(v.text, []byte("NOSCRIPT")) {
+		c.fairCached.Store(false)
+	} else if v.kind == valueList && v.n == 2 {
+		place, err = r.readPlace()
+	} else {
+		err = r.skipElements(v)
+	}
+	if err != nil {
+		return nil, err
+	}
+	refusal, err = c.readCommand(p, sent)
+	p[0].Reply.Ticket, p[0].Reply.Ahead = place.Ticket, place.Ahead
+	return refusal, err
+}
+
+// readPlace reads the two numbers that start fair.lua's reply to an acquire.
+func (r *respReader) readPlace() (node.Reply, error) {
+	var numbers [2]int64
+	for i := range numbers {
+		v, err := r.readReply()
+		if err != nil {
+			return node.Reply{}, err
+		}
+		if v.kind != valueNumber || v.n < 0 {
+			return node.Reply{}, errNotRESP
+		}
+		numbers[i] = v.n
+	}
+	return node.Reply{Ticket: numbers[0], Ahead: int32(min(numbers[1], node.MaxWaiters))}, nil
+}
+
+// readSharedAcquire reads the three elements of the reply to a shared acquire.
+func (r *respReader) readSharedAcquire(op *node.Op) error {
+	place, err := r.readPlace()
+	if err != nil {
+		return err
+	}
+	v, err := r.readReply()
+	switch {
+	case err != nil:
+		return err
+	case v.kind == valueNumber && v.n == 1:
+		op.Reply = node.Reply{Vote: quorum.Granted}
+	case v.kind == valueNumber && v.n == -2:
+		op.Reply = node.Reply{Vote: quorum.Denied, Holder: node.Readers, Err: node.ErrTooManyReaders}
+	case v.kind == valueNumber && v.n != 0:
+		op.Reply = unexpectedReply(op, v)
+	default:
+		op.Reply = scriptReply(op, v)
+	}
+	if op.Waiter != nil {
+		op.Reply.Ticket, op.Reply.Ahead = place.Ticket, place.Ahead
+	}
+	return r.skipElements(v)
+}
+
+// parseHolder returns the Reply.Holder of op for the value that it found in the key.
+func parseHolder(op *node.Op, value []byte) node.Token {
+	switch {
+	case bytes.HasPrefix(value, []byte(roster.ReadersHeader)):
+		return node.Readers
+	case op.Kind != node.OpAcquire && string(value) == string(node.Reserved):
+		return ""
+	}
+	return node.Token(value)
+}
+
+// readListing completes the reply to an inspection with the key's readers and, if
+// op.Fair is set, reads its queue.
+func (r *respReader) readListing(op *node.Op) error {
+	var l node.Listing
+	readers := parseRoster(roster.ReadersHeader, op.Reply)
+	for _, e := range readers.Entries {
+		l.Readers = append(l.Readers, node.ListedReader{Token: node.Token(e.Text), Remaining: time.Duration(e.Deadline-readers.Now) * time.Millisecond})
+	}
+	if parseHolder(op, []byte(op.Reply.Holder)) == node.Readers {
+		op.Reply.Holder = node.Readers
+	}
+	if op.Fair {
+		v, err := r.readReply()
+		if err != nil {
+			return err
+		}
+		reply, _, err := r.readInspection(v, nil) // an error reply leaves the listing empty
+		if err != nil {
+			return err
+		}
+		for _, e := range parseRoster(roster.QueueHeader, reply).Entries {
+			w := roster.ParseWaiter(e.Text)
+			l.Waiters = append(l.Waiters, node.ListedWaiter{ID: w.ID, Name: w.Name, Shared: w.Reads})
+		}
+	}
+	if l.Readers != nil || l.Waiters != nil {
+		op.Reply.Listing = &l
+	}
+	return nil
+}
+
+// parseRoster returns the roster in the reply to an inspection, or an empty one.
+func parseRoster(header string, reply node.Reply) (r roster.Roster) {
+	if reply.Remaining > 0 {
+		r, _ = roster.Parse(header, string(reply.Holder), reply.Remaining.Milliseconds())
+	}
+	return r
+}

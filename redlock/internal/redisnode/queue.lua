@@ -1,0 +1,156 @@
+-- Implements the queue of a lock, as node.FairNode describes it. In the lock key, this
+-- code only creates the reservation where there is no key, and changes or deletes
+-- only the reservation. A bug here can therefore cost time or order, but not safety.
+local queueHeader = 'quorumlock queue\nv1 '
+local maxWaiters, waitTime, turnTime = 128, 5000, 300
+local unnotifiedTurn = 2300 -- covers the longest pause of a waiter that listens
+
+-- loadQueue returns the queue of lock, or nil if its key holds other data. The field
+-- held is the value of the lock.
+local function loadQueue(lock)
+  local key = lock .. (string.find(lock, '[{}]') and ':queue' or ':queue:{' .. lock .. '}')
+  local values = call('MGET', key, lock)
+  local queue = loadRoster(key, values[1], queueHeader)
+  if queue then
+    queue.lock, queue.held = lock, values[2]
+  end
+  return queue
+end
+
+local function reads(entry) return string.sub(entry.text, 1, 1) == 'r' end
+
+local function ticketAndID(entry)
+  local ticket, id = match(entry.text, '^... (%d+) (%S+)')
+  return ticket + 0, id
+end
+
+local function position(queue, id)
+  local field = ' ' .. id .. ' '
+  for i, entry in ipairs(queue) do
+    if string.find(entry.text, field, 1, true) then
+      return i
+    end
+  end
+end
+
+-- removeWaiter deletes the entry of a waiter, and returns its ticket or nil.
+local function removeWaiter(queue, id)
+  local i = position(queue, id)
+  return i and (ticketAndID(table.remove(queue, i)))
+end
+
+-- join inserts or refreshes the entry of w, and returns its ticket.
+local function join(queue, w)
+  local ticket, known = w.ticket + 0, removeWaiter(queue, w.id)
+  if not w.fixed then
+    ticket = known or #queue > 0 and math.max(ticket, ticketAndID(queue[#queue]) + 1) or ticket
+  end
+  local low, high = 1, #queue + 1
+  while low < high do
+    local middle = math.floor((low + high) / 2)
+    local other, id = ticketAndID(queue[middle])
+    if other < ticket or other == ticket and id < w.id then
+      low = middle + 1
+    else
+      high = middle
+    end
+  end
+  local text = w.flags .. string.format(' %.0f ', ticket) .. w.id .. ' ' .. w.name
+  table.insert(queue, low, newEntry(queue.now + waitTime, text))
+  queue[maxWaiters + 1] = nil
+  return ticket
+end
+
+-- countAhead returns the number of waiters that must go before the caller, which is
+-- behind all of them unless it has an entry.
+local function countAhead(queue, id, shared)
+  local n = (id ~= '' and position(queue, id) or #queue + 1) - 1
+  for i = 1, shared and n or 0 do
+    if reads(queue[i]) then
+      n = n - 1
+    end
+  end
+  return n
+end
+
+-- notify tells a waiter that it is its turn. It returns the updated entry, or nil if
+-- the waiter's process is gone.
+local function notify(queue, entry)
+  local mode, listens, notified, rest = match(entry.text, '^(.)(.)(.)(.*)')
+  if notified == 'n' then
+    return entry
+  end
+  local _, id = ticketAndID(entry)
+  local subscribers, turn = redis.pcall('PUBLISH', match(id, '^[^.]*'), id), turnTime
+  if listens == 'l' and subscribers == 0 then
+    return nil
+  elseif listens == 'l' and type(subscribers) == 'table' then
+    turn = unnotifiedTurn
+  end
+  return newEntry(math.min(entry.deadline, queue.now + turn), mode .. listens .. 'n' .. rest)
+end
+
+local function cancelReservation(queue)
+  if queue.held == reserved then
+    call('DEL', queue.lock)
+    queue.held = false
+  end
+end
+
+-- advance notifies the waiters whose turn it is, and reserves a free key for them.
+local function advance(queue)
+  local free = not queue.held or queue.held == reserved
+  if not free and string.sub(queue.held, 1, #readersHeader) ~= readersHeader then
+    return
+  end
+  local i, last = 1, queue.now + 1
+  while queue[i] and (reads(queue[i]) or i == 1 and free) do
+    local entry = notify(queue, queue[i])
+    if entry then
+      queue[i], last, i = entry, math.max(last, entry.deadline), i + 1
+      if not reads(entry) then
+        break
+      end
+    else
+      table.remove(queue, i)
+    end
+  end
+  if #queue == 0 then
+    cancelReservation(queue)
+  elseif free and call('SET', queue.lock, reserved, queue.held and 'XX' or 'NX', 'PX', last - queue.now) then
+    queue.held = reserved
+  end
+end
+
+-- enter precedes an acquire. It returns the ticket of w, and the number of waiters
+-- that go first.
+local function enter(lock, w, shared)
+  local queue = loadQueue(lock)
+  if not queue then
+    return 0, 0
+  end
+  local ticket = w.id ~= '' and join(queue, w) or 0
+  local ahead = countAhead(queue, w.id, shared)
+  if ahead > 0 then
+    local before = #queue
+    advance(queue)
+    ahead = #queue == before and ahead or countAhead(queue, w.id, shared)
+  end
+  if ahead == 0 then
+    cancelReservation(queue)
+  end
+  storeRoster(queue)
+  return ticket, ahead
+end
+
+-- leave removes the waiter id, unless that is empty, and advances the queue.
+local function leave(lock, id)
+  local queue = loadQueue(lock)
+  if queue and (id ~= '' or #queue > 0) then
+    if id ~= '' then
+      removeWaiter(queue, id)
+    end
+    advance(queue)
+    storeRoster(queue)
+  end
+end

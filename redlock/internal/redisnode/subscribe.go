@@ -1,0 +1,97 @@
+package redisnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+)
+
+// subscriberPing is how long a subscribed connection may be silent before it is tested.
+const subscriberPing = 5 * time.Second
+
+// Subscribe implements [node.FairConn]. It publishes first, because waiters must not
+// rely on notifications that other clients with the same rights cannot send.
+func (c *redisConn) Subscribe(_ context.Context, channel string) error {
+	c.channel = channel
+	err := c.roundTrip(func(b []byte) []byte {
+		b = appendBulkString(appendBulkString(appendArrayHeader(b, 3), "publish"), channel)
+		return c.appendSubscribe(appendBulkString(b, ""))
+	}, func() error {
+		_, published := c.socket.values.readMessage()
+		if published != nil && !rediserr.Is(published) {
+			return published
+		}
+		_, subscribed := c.socket.values.readMessage()
+		return cmp.Or(published, subscribed)
+	})
+	if kind := rediserr.Of(err); kind == rediserr.Command || kind == rediserr.Unknown || kind == rediserr.Key {
+		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
+	}
+	return err
+}
+
+func (c *redisConn) appendSubscribe(b []byte) []byte {
+	return appendBulkString(appendBulkString(appendArrayHeader(b, 2), "subscribe"), c.channel)
+}
+
+// errNewCredentials ends a subscription, because a subscribed connection cannot
+// authenticate again.
+var errNewCredentials = errors.New("credentials have changed")
+
+// Receive implements [node.FairConn]. It tests a silent connection by subscribing
+// again, which needs no further permission.
+func (c *redisConn) Receive() (string, error) {
+	for {
+		if c.credentials.take() != nil {
+			return "", errNewCredentials
+		}
+		c.socket.SetReadDeadline(time.Now().Add(subscriberPing))
+		_, err := c.socket.values.Peek(1)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			c.socket.SetWriteDeadline(time.Now().Add(c.limit))
+			_, err = c.socket.Conn.Write(c.appendSubscribe(nil))
+		}
+		if err != nil {
+			return "", err
+		}
+		c.socket.SetReadDeadline(time.Now().Add(c.limit))
+		if id, err := c.socket.values.readMessage(); id != "" || err != nil {
+			return id, err
+		}
+	}
+}
+
+// readMessage reads one reply or push message. It returns the payload of a published
+// message, and "" for any other value except an error.
+func (r *respReader) readMessage() (payload string, err error) {
+	v, err := r.readValue()
+	switch {
+	case err != nil:
+		return "", err
+	case v.kind == valueError:
+		return "", rediserr.Error(v.text)
+	case v.kind != valueList && v.kind != valuePush:
+		return "", nil
+	}
+	var isMessage bool
+	for i := range v.n {
+		field, err := r.readReply()
+		if err != nil {
+			return "", err
+		}
+		if i == 0 {
+			isMessage = string(field.text) == "message"
+		} else if i == 2 && isMessage {
+			payload = string(field.text)
+		}
+		if err := r.skipElements(field); err != nil {
+			return "", err
+		}
+	}
+	return payload, nil
+}
