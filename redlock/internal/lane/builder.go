@@ -13,7 +13,8 @@ import "github.com/quorumlock/quorumlock/redlock/node"
 //     resent and would then run out of order
 //
 // All other reorderings are safe: a release still follows its acquire, and an
-// extend never creates a key.
+// extend never creates a key. Readers do not exclude each other, so a flight takes
+// any number of shared operations on a key if it has no others.
 //
 // A flight also never mixes fenced and unfenced operations of one kind, as
 // node.Op promises. The oldest operation of each kind decides which are sent.
@@ -57,6 +58,7 @@ const (
 	untouched keyState = iota
 	freed              // released, and not acquired, in the first half
 	acquired           // acquired and not released since
+	shared             // used only by shared operations
 	finished           // no further operation on the key fits
 )
 
@@ -69,6 +71,11 @@ func (c *flightBuilder) fits(op *node.Op) bool {
 	case was == finished:
 		return false
 	case c.fencing[op.Kind] != either && c.fencing[op.Kind] != mode:
+		c.seen[op.Key] = finished
+		return false
+	case op.Shared && (was == untouched || was == shared):
+		next = shared
+	case was == shared:
 		c.seen[op.Key] = finished
 		return false
 	case op.Kind == node.OpAcquire && was != acquired:

@@ -52,7 +52,8 @@ func (l *Lane) handleCleanupReply(g *Grant, vote quorum.Vote, at time.Duration) 
 func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 	l.dropExpired(at)
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
-		op := &node.Op{Kind: node.OpRelease, Key: g.acquire.Op.Key, Token: g.acquire.Op.Token}
+		acquire := g.acquire.Op
+		op := &node.Op{Kind: node.OpRelease, Key: acquire.Key, Token: acquire.Token, Fair: acquire.Fair, Shared: acquire.Shared}
 		if g.again > at || len(flight) == MaxFlight || !l.builder.fits(op) {
 			return false
 		}
@@ -137,9 +138,14 @@ func (l *Lane) disown(g *Grant) (done bool) {
 
 // Undo cancels g's acquire and releases any key that it has set or may still
 // set. The release is sent before any later call for the same key.
+//
+// A waiter's acquire is still sent unless the lane is late, because a node that
+// misses it would order its queue differently from the others.
 func (l *Lane) Undo(g *Grant) {
 	l.mu.Lock()
-	if !l.disown(g) {
+	if c := g.acquire; c != nil && c.state == queued && c.Op.Waiter != nil && !l.isLate(l.Clock.Now()) {
+		g.unwanted, c.over = true, true // finishCall schedules the release
+	} else if !l.disown(g) {
 		l.scheduleCleanup(g, l.sinceStart(l.Clock.Now()))
 	}
 	l.mu.Unlock()

@@ -42,7 +42,7 @@ func (l *Lane) resend(f fate, now clock.Instant) (given []*Call) {
 	}
 	l.unanswered = nil
 	for _, c := range l.queue {
-		if c.state == queued && c.Op.Kind == node.OpRelease && c.Grant.mayOutliveRelease() {
+		if c.state == queued && c.Op.Kind == node.OpRelease && c.Grant != nil && c.Grant.mayOutliveRelease() {
 			l.scheduleCleanup(c.Grant, l.sinceStart(now)) // the acquire may run after this release
 		}
 	}
