@@ -3,7 +3,6 @@ package redlock
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
@@ -20,6 +19,10 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	// count toward the next attempt's majority.
 	token := withHolderName(newToken(), l.cfg.Name)
 	r := l.newAcquireRound(key, token, l.ttl, start)
+	var afterFailure func(int, Reply)
+	if plan.place != nil { // with Config.Fair, also keep the caller's place in the queues
+		afterFailure = plan.place.attach(&r.round, l.cfg.Name)
+	}
 
 	// Fan-out. Send SET key token NX PX ttl to the nodes.
 	l.fanOut(ctx, &r.round, plan)
@@ -41,7 +44,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	// Undo. Release the key on every node that may have set it. The release is
 	// sent before any later operation on the key.
 	failure := l.attemptError(ctx, &r.round, outcome, votes, now)
-	r.onReply(nil) // stop sending the fencing token to nodes that grant late
+	r.onReply(afterFailure) // also stop sending the fencing token to nodes that grant late
 	r.undo(l.lanes)
 	return nil, failure
 }
@@ -57,10 +60,11 @@ func (l *Locker) hasValidity(start, now clock.Instant) bool {
 // after a random delay, so that one of them wins.
 //
 // It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
-// prefix, or cannot have a counter under Config.Fenced. Any other error is an
+// prefix, or is reserved by Config.Fenced, Strict or Fair. Any other error is an
 // *AttemptError that wraps
 //   - ErrHeld if another lease holds the key. If that lease belongs to this
-//     Locker, no node is queried.
+//     Locker, no node is queried. A key that is reserved for a waiter (see
+//     [Config.Fair]) counts as held.
 //   - ErrNoQuorum if too few nodes voted. Each Vote gives the reason.
 //   - ErrTooSlow if the replies came after the validity had ended.
 //   - ctx's error or ErrClosed if the call was interrupted.
@@ -81,12 +85,13 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 // Acquire waits until it has acquired key or ctx is done. Goroutines that share
 // the Locker are served in order. Config.Backoff sets the delay between attempts.
 //
-// There is no order between processes. While the lock keeps changing holders,
-// an attempt queries one node first, and the rest only if that node grants.
+// With [Config.Fair], processes are served in order too, and are notified of their
+// turn. Without it, they poll. While the lock keeps changing holders, an attempt
+// then queries one node first, and the rest only if that node grants.
 //
-// A process that keeps reacquiring a key pauses so that other processes can get
-// it. If it has seen them compete for the key, it pauses after serving its own
-// queued goroutines. Otherwise it pauses once a second. The pause lasts 16 ms
+// Without Fair, a process that keeps reacquiring a key also pauses so that others
+// can get it. If it has seen them compete for the key, it pauses after serving its
+// own queued goroutines. Otherwise it pauses once a second. The pause lasts 16 ms
 // for each second that the process held the key, with a minimum of 16 ms and a
 // maximum of 250 ms.
 //
@@ -122,25 +127,27 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		return nil, latest.interruptedBy(l.outcomeError(ctx, quorum.Short))
 	}
 	var won *Lease
+	var pacer pacer
 	defer func() { // also if Backoff panics
-		if won == nil {
+		if pacer != nil {
+			pacer.stop()
+		}
+		if won == nil || l.shared { // a reader does not hold up the next goroutine
 			l.queue.Leave(key)
 		} else {
 			l.queue.Hold(key, (*holder)(won), won.acquiredAt, won.attempts)
 		}
 	}()
 
-	// contenders tracks competing processes, to choose the backoff and the node to query
-	// first. If this process has kept the key for long, let them go first.
-	contenders := turn.NewContenders(l.prefixedKey(key))
-	if t.Yield > 0 {
+	plan := pollPlan{limit: l.nodeTimeout, first: turn.AllNodes}
+	if t.Yield > 0 { // this process has kept the key for long, so let others go first
 		if err := l.yield(ctx, t.Yield); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
-		contenders.Expect(len(l.lanes))
+		plan.first = turn.FirstNode(l.prefixedKey(key), len(l.lanes))
 	}
 	for tries := 1; ; tries++ {
-		lease, failure := l.attempt(ctx, key, l.clock.Now(), pollPlan{limit: l.nodeTimeout, first: contenders.First})
+		lease, failure := l.attempt(ctx, key, l.clock.Now(), plan)
 		if failure == nil {
 			lease.attempts = tries
 			won = lease
@@ -150,25 +157,18 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		if failure.interrupted {
 			return nil, failure.orPrevious(latest)
 		}
+		if errors.Is(failure, ErrTooManyReaders) {
+			return nil, failure
+		}
 		latest = failure
 		l.queue.Fail(key, latest)
-		votes := failure.Votes
-		contenders.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
-		delay := max(l.cfg.Backoff(contenders.Failures), l.readDelay(failure.valueSize))
-		if err := l.sleep(ctx, delay); err != nil {
+		if pacer == nil {
+			pacer = l.newPacer(l, key, t.Yield > 0)
+		}
+		if err := pacer.pause(ctx, failure, &plan); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
 	}
-}
-
-// readDelay returns the minimum delay before retrying a key whose value has size
-// bytes: a second per MiB, up to MaxTTL. Each attempt reads the value on the
-// connection that all callers share, and application data can be large.
-func (l *Locker) readDelay(size int) time.Duration {
-	if size < 16<<10 {
-		return 0
-	}
-	return min(time.Duration(size)*time.Second>>20, l.cfg.MaxTTL)
 }
 
 // beginAcquire waits for the Locker's first connections and rejects a call that
@@ -239,5 +239,8 @@ func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outc
 	failure.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
 	failure.split = !outage && r.isSplit()
 	failure.valueSize = r.longestValue()
+	if l.shared && !failure.interrupted && hasTooManyReaders(votes) {
+		failure.causes, failure.split = []error{errReadersFull}, false
+	}
 	return failure
 }

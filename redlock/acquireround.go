@@ -18,7 +18,7 @@ type acquireRound struct {
 
 // newAcquireRound prepares the acquire of key for all nodes.
 func (l *Locker) newAcquireRound(key string, token Token, ttl time.Duration, start clock.Instant) *acquireRound {
-	op := Op{Kind: OpAcquire, Key: l.prefixedKey(key), Token: token, TTL: ttl}
+	op := Op{Kind: OpAcquire, Key: l.prefixedKey(key), Token: token, TTL: ttl, Fair: l.cfg.Fair, Shared: l.shared}
 	if l.fenced {
 		op.Counter, op.CounterTTL = counterKey(op.Key), l.cfg.FenceTTL
 		op.Fence = fence.Token(start.Wall().UnixMicro())

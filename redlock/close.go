@@ -38,6 +38,7 @@ func (l *Locker) Close(ctx context.Context) error {
 	abandoned := l.closeLeases(ctx)
 	l.endCall()
 	<-l.idle
+	l.listener.close()
 	for _, lane := range l.lanes {
 		lane.Close()
 	}

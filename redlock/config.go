@@ -62,6 +62,9 @@ type Config struct {
 	// do not starve. The cap falls from 4 to 2 as other clients overtake the
 	// caller. If the key holds 16 KiB or more of application data, Acquire
 	// waits at least a second per MiB, up to MaxTTL.
+	//
+	// With Fair, it applies to the first waiter, in case the holder crashes, and to
+	// waiters that cannot be notified. Keep it below 300 ms, or they can miss their turn.
 	Backoff func(n int) time.Duration
 
 	// Fenced gives each lease a fencing token, a number greater than that of
@@ -126,6 +129,19 @@ type Config struct {
 	// that wait. Clients without Strict share locks with those that set it, but
 	// detect none of these faults.
 	Strict bool
+
+	// Fair serves waiting processes in order of arrival and notifies each of its turn,
+	// instead of letting them poll. It is required for [Locker.AcquireShared]. The order
+	// is advisory: faults can disturb it, and exclusion does not depend on it.
+	//
+	// The nodes then store a queue for each key that has waiters, and one key named
+	// KeyPrefix + "quorumlock:waiting". The first wait opens a second connection to each
+	// node, which needs the ACL rules "+publish +subscribe &quorumlock:*". Without them,
+	// order still holds, but waiters poll.
+	//
+	// Set it, with the same KeyPrefix, in all clients of a busy key. Other clients are
+	// still excluded, but get no turn while the key has waiters.
+	Fair bool
 }
 
 // FullJitter returns an exponential backoff function for [Config.Backoff]. Each
@@ -247,10 +263,18 @@ func (c Config) checkKey(key string) error {
 		return invalidf("key is empty")
 	case n > maxKeyLen:
 		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
-	case c.Strict && isMarkerKey(c.KeyPrefix, key):
+	case c.Strict && hasJoinedSuffix(c.KeyPrefix, key, protocol.MarkerName):
 		return invalidf("key %q is reserved for the marker of Config.Strict: use another name", key)
-	case c.Fenced:
-		return checkFenced(c.KeyPrefix + key)
+	case c.Fair && hasJoinedSuffix(c.KeyPrefix, key, flagName):
+		return invalidf("key %q is reserved by Config.Fair: use another name", key)
+	}
+	if c.Fenced {
+		if err := fenceCounter.check(c.KeyPrefix + key); err != nil {
+			return err
+		}
+	}
+	if c.Fair {
+		return waiterQueue.check(c.KeyPrefix + key)
 	}
 	return nil
 }

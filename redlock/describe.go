@@ -22,6 +22,15 @@ func (e *AttemptError) describeHeld() string {
 		return "held by this process (locks are not re-entrant)"
 	}
 	text := "held by " + cmp.Or(commonHolderName(e.Votes), "another client")
+	held := slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Holder != "" && !v.Readers && !v.Reserved })
+	switch {
+	case e.slots > 0:
+		text = fmt.Sprintf("no free slot (%d in total)", e.slots)
+	case !held && slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Readers }):
+		text = heldByReaders
+	case !held && slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Reserved }):
+		text = reservedForWaiter
+	}
 	var hints []string
 	for _, v := range e.Votes {
 		hint := v.Err
@@ -36,12 +45,17 @@ func (e *AttemptError) describeHeld() string {
 	return text
 }
 
+const (
+	heldByReaders     = "held by readers"
+	reservedForWaiter = "reserved for a waiting client"
+)
+
 // commonHolderName returns the name shared by all holders that the denying nodes
 // reported, or "" if there is no such name.
 func commonHolderName(votes []Vote) (name string) {
 	for _, v := range votes {
 		switch {
-		case v.Vote != quorum.Denied || v.Holder == "":
+		case v.Vote != quorum.Denied || v.Holder == "" || v.Readers || v.Reserved:
 		case v.HolderName == "", name != "" && name != v.HolderName:
 			return ""
 		default:
@@ -120,6 +134,10 @@ func (v Vote) detail() string {
 		return v.Err.Error()
 	case v.Foreign:
 		return fmt.Sprintf("held by %s: %v", v.Holder, errForeign)
+	case v.Readers:
+		return heldByReaders
+	case v.Reserved:
+		return reservedForWaiter
 	case v.Holder != "":
 		return describeHolder(v.HolderName, v.Holder, v.Remaining)
 	}

@@ -92,6 +92,7 @@ type AttemptError struct {
 	causes      []error
 	interrupted bool          // the context was done or the Locker was closed
 	split       bool          // the vote was split, so a retry may find the key free
+	slots       int           // the size of the semaphore, or zero for a lock
 	valueSize   int           // length of the longest value that a node found in the key
 	timeout     time.Duration // the attempt's time limit, for callers that share its result
 }

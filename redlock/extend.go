@@ -128,6 +128,7 @@ func (l *Lease) restoreMissingKeys(extended *round, ttl time.Duration) {
 func (l *Lease) restoreKey(i int, ttl time.Duration) {
 	node := l.locker.lanes[i]
 	op := l.acquire.deriveOp(OpAcquire, ttl, l.fence)
+	op.Restore = op.Fair // reservations would otherwise keep the lease off this node
 	now := l.locker.clock.Now()
 	l.mu.Lock()
 	queued := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl) && node.Restore(&lane.Call{Op: &op, Grant: &l.acquire.grants[i]}, now)

@@ -18,13 +18,17 @@ var errHandedOver = fmt.Errorf("%w by HandOver", ErrReleased)
 // token; keep it out of logs. The lock is not renewed until it is taken over, so
 // call Extend first if that may take long.
 //
-// If the lease has ended, the error wraps ErrLost, ErrReleased or ErrClosed.
+// If the lease has ended, the error wraps ErrLost, ErrReleased or ErrClosed. A
+// shared lease stays held, and the error wraps ErrInvalid.
 // HandOver blocks only if the lease's acquire is being resent to a node after a
 // reconnect. If that node does not reply within Config.NodeTimeout, HandOver
 // gives up the lock and returns ErrLost.
 func (l *Lease) HandOver() (token string, err error) {
 	if l.isZero() {
 		return "", errNoLease
+	}
+	if l.Shared() {
+		return "", invalidf("shared lease on %q cannot be handed over: let the other process call AcquireShared", l.key)
 	}
 	now := l.locker.clock.Now()
 	left := l.checkExpiry(now)

@@ -2,10 +2,12 @@ package redlock
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // An Inspection is a snapshot of a key's state on the nodes. It may already be
@@ -15,9 +17,10 @@ type Inspection struct {
 	// Key is the inspected key, without Config.KeyPrefix.
 	Key string
 	// Held reports whether a majority of nodes holds the key for the same
-	// lease, or for the same lock of another program.
+	// lease, shared or not, or for the same lock of another program.
 	Held bool
-	// Holder is the digest of the holder's lock token, if Held is true.
+	// Holder is the digest of the holder's lock token, if Held is true and there
+	// are no Readers.
 	Holder string
 	// HolderName is the holder's [Config.Name], if any.
 	HolderName string
@@ -32,6 +35,25 @@ type Inspection struct {
 	// the key, and Denied if it does not. A vote's Err is set if the key on
 	// that node cannot be a lock.
 	Votes []Vote
+	// Readers lists the shared leases that a majority of nodes holds.
+	Readers []Reader
+	// Waiters lists the calls in the key's queue, from first to last. A Locker has one
+	// at most, however many of its goroutines wait. Only a Locker with [Config.Fair]
+	// reads the queue.
+	Waiters []Waiter
+}
+
+// A Reader is a shared lease in an [Inspection].
+type Reader struct {
+	Holder    string        // digest of the lease's lock token
+	Name      string        // the reader's Config.Name, if any
+	Remaining time.Duration // how long a majority will keep the lease unless it is extended
+}
+
+// A Waiter is a waiting call in an [Inspection].
+type Waiter struct {
+	Name   string // the waiter's Config.Name, if any
+	Shared bool   // it waits for a shared lease
 }
 
 // Inspect reports who holds key. It queries all nodes and waits up to
@@ -56,13 +78,14 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	if err := l.awaitSignal(ctx, l.ready); err != nil {
 		return nil, failure(nil, err)
 	}
-	r := l.newRound(Op{Kind: OpInspect, Key: l.prefixedKey(key)}, l.clock.Now())
+	r := l.newRound(Op{Kind: OpInspect, Key: l.prefixedKey(key), Fair: l.cfg.Fair}, l.clock.Now())
 	r.until = allVoted
 	_, votes := l.pollAll(ctx, r)
 
 	has := protocol.Inspected(r.replies())
 	seen := &Inspection{Key: key, Votes: votes, NoLock: has.NoLock}
-	if has.Held {
+	seen.addListing(protocol.Listed(r.replies()))
+	if has.Held && has.Token != node.Readers && has.Token != node.Reserved {
 		seen.Held, seen.Remaining = true, has.Left
 		seen.Holder, seen.HolderName = has.Token.Digest(), holderName(has.Token)
 		if has.Token == "" || isForeign(has.Token) {
@@ -75,13 +98,35 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	return seen, nil
 }
 
-// String returns a short description of the key's holder and remaining TTL.
-func (i Inspection) String() string {
-	switch {
-	case i.Held && i.Holder != "":
-		return describeHolder(i.HolderName, i.Holder, i.Remaining)
-	case i.NoLock != nil:
-		return i.NoLock.Error()
+// addListing records the readers and waiters in l.
+func (i *Inspection) addListing(l node.Listing) {
+	for _, r := range l.Readers {
+		i.Readers = append(i.Readers, Reader{r.Token.Digest(), holderName(r.Token), r.Remaining})
+		i.Held, i.Remaining = true, max(i.Remaining, r.Remaining)
 	}
-	return "not held by a majority"
+	for _, w := range l.Waiters {
+		if checkName(w.Name) != nil {
+			w.Name = ""
+		}
+		i.Waiters = append(i.Waiters, Waiter{w.Name, w.Shared})
+	}
+}
+
+// String returns a short description of the key's holders, remaining TTL and waiters.
+func (i Inspection) String() string {
+	text := "not held by a majority"
+	switch {
+	case len(i.Readers) == 1:
+		text = describeHolder("", "1 reader", i.Remaining)
+	case len(i.Readers) > 1:
+		text = describeHolder("", fmt.Sprint(len(i.Readers), " readers"), i.Remaining)
+	case i.Held && i.Holder != "":
+		text = describeHolder(i.HolderName, i.Holder, i.Remaining)
+	case i.NoLock != nil:
+		text = i.NoLock.Error()
+	}
+	if len(i.Waiters) > 0 {
+		text += fmt.Sprintf("; %d waiting", len(i.Waiters))
+	}
+	return text
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -29,6 +30,7 @@ type Lease struct {
 	acquire    *acquireRound   // the round that set the key
 	parent     context.Context // the acquiring call's context; only its values are used
 	resumed    bool            // it came from Resume, so other processes may share its token
+	untraced   atomic.Bool     // no caller receives the lease, so Trace does not report it
 	watched    watched         // guarded by watchdog.mu
 
 	mu             sync.Mutex    // guards the fields below
@@ -79,8 +81,8 @@ func (l *Lease) Token() Token {
 	return l.token
 }
 
-// Fence returns the lease's fencing token, or zero if [Config.Fenced] is false or
-// the lease comes from [Locker.WithoutFencing]. Fencing tokens for a key strictly
+// Fence returns the lease's fencing token, or zero if [Config.Fenced] is false, or the
+// lease is shared or comes from [Locker.WithoutFencing]. Fencing tokens for a key strictly
 // increase with each lease, so a resource can use them to reject stale writes;
 // see package [github.com/quorumlock/quorumlock/fence]. Extend does not change
 // the token.

@@ -23,6 +23,7 @@ type Locker struct {
 	ttl         time.Duration
 	nodeTimeout time.Duration
 	fenced      bool // Config.Fenced, unless WithoutFencing cleared it
+	shared      bool // leases are shared; see asReader
 }
 
 // core is the state that a Locker shares with those derived from it by WithTTL
@@ -30,7 +31,7 @@ type Locker struct {
 //
 // Lock order: the watchdog's or the queue's mutex, then a lease's, then that of
 // a lane (a node's queue of operations). lifetime.stateMu and the mutexes of
-// rounds and of core.voters come last.
+// rounds, of the listener and of core.voters come last.
 type core struct {
 	cfg      Config
 	clock    clock.Clock
@@ -38,6 +39,8 @@ type core struct {
 	lanes    []*lane.Lane
 	audited  []Node // the nodes as Audit queries them, in the order of lanes
 	queue    *turn.Queue
+	newPacer pacerFunc
+	listener *listener // nil without Config.Fair
 	watchdog *watchdog
 	waiters  *waiters
 	voters   *protocol.Electorate
@@ -73,12 +76,16 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		clock:         cfg.Clock,
 		trace:         cfg.Trace,
 		queue:         turn.NewQueue(),
+		newPacer:      newPollingPacer,
 		watchdog:      newWatchdog(cfg.Clock),
 		waiters:       newWaiters(cfg.Clock),
 		cancel:        cut,
 		ready:         make(chan struct{}),
 		lifetime:      newLifetime(),
 		firstConnects: quorum.NewBallot(len(nodes)),
+	}
+	if cfg.Fair {
+		c.queue, c.newPacer, c.listener = turn.NewFairQueue(), newQueuePacer, newListener(ctx, c)
 	}
 	c.hooks = pool{group: &c.group, limit: 1}
 	c.renewals = pool{group: &c.group, limit: maxRenewals}
@@ -109,6 +116,7 @@ func (c *core) newLane(i int, n Node, nodeTimeout time.Duration) *lane.Lane {
 		Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
 		Changed: func(up bool, why error) {
 			c.recordFirstConnect(i, up)
+			c.listener.restart(i)
 			started := c.voters.NewQuarantine(i, c.clock.Now()) // only a new connection starts one
 			hooks.submit(func() {
 				c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why})

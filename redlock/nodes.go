@@ -4,6 +4,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // Redis returns a Node for the Redis or Valkey master, version 6 or later, that
@@ -66,12 +67,15 @@ func bindNodes(nodes []Node, cfg Config) ([]Node, error) {
 		if n == nil {
 			return nil, invalidf("node %d of %d is nil: create nodes with Redis or FromClient, or use Dial", i+1, len(nodes))
 		}
-		n, err := redisnode.Bind(n, redisnode.Binding{Index: i, MarkerKey: cfg.markerKey(), OneSlot: cfg.votingRules().OneSlot})
+		n, err := redisnode.Bind(n, redisnode.Binding{Index: i, MarkerKey: cfg.markerKey(), FlagKey: cfg.flagKey(), OneSlot: cfg.votingRules().OneSlot})
 		if err != nil {
 			return nil, invalidf("node %d of %d: %w", i+1, len(nodes), err)
 		}
 		if cfg.Strict && !canMark(n) {
 			return nil, invalidf("node %s does not support Config.Strict: implement node.MarkerNode, or unset Strict", n)
+		}
+		if f, ok := n.(node.FairNode); cfg.Fair && (!ok || !f.CanQueue()) {
+			return nil, invalidf("node %s does not support Config.Fair: implement node.FairNode, or unset Fair", n)
 		}
 		if j, dup := seen[n.String()]; dup {
 			return nil, invalidf("duplicate node %s (entries %d and %d)", n, j+1, i+1)

@@ -19,6 +19,7 @@ var errNotAsked = errors.New("not queried because the first node did not grant t
 type pollPlan struct {
 	limit time.Duration // how long to wait for replies
 	first int           // the node to query before the others, or turn.AllNodes
+	place *place        // the caller's entry in the nodes' queues, or nil
 
 	detectSplit bool          // wait until a split vote can be told from a held key
 	previous    *AttemptError // with detectSplit, the call's previous failure or nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -18,13 +17,6 @@ func (c Config) markerKey() string {
 		return ""
 	}
 	return c.KeyPrefix + protocol.MarkerName
-}
-
-// isMarkerKey reports whether prefix+key is the marker of any prefix. It does not
-// allocate.
-func isMarkerKey(prefix, key string) bool {
-	head, partial := strings.CutSuffix(protocol.MarkerName, key)
-	return strings.HasSuffix(key, protocol.MarkerName) || partial && strings.HasSuffix(prefix, head)
 }
 
 // canMark reports whether n supports Config.Strict.

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -184,7 +185,7 @@ func TestStrictRejectsUnsupportedUse(t *testing.T) {
 			_, err = l.TryAcquire(t.Context(), key)
 			wantError(err, ErrInvalid, "reserved")
 		}
-		if !isMarkerKey("quorumlock:", "marker") || isMarkerKey("lock:", "marker") {
+		if !hasJoinedSuffix("quorumlock:", "marker", protocol.MarkerName) || hasJoinedSuffix("lock:", "marker", protocol.MarkerName) {
 			t.Error("isMarkerKey ignores the prefix")
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // Config.Name is appended to the lock token after a space. Nodes and clients
@@ -43,7 +44,7 @@ func withHolderName(t Token, name string) Token {
 // holderName returns the holder's name in t, or "" if there is no valid name.
 func holderName(t Token) string {
 	_, name, _ := strings.Cut(string(t), " ")
-	if name == "" || isForeign(t) || checkName(name) != nil {
+	if name == "" || t == node.Readers || t == node.Reserved || isForeign(t) || checkName(name) != nil {
 		return ""
 	}
 	return name
@@ -75,7 +76,7 @@ func checkToken(text string) error {
 		return invalidf("token is empty: pass the result of Lease.HandOver or string(lease.Token())")
 	case digest.MatchString(text):
 		return invalidf("%q is a token digest, as shown in logs and JSON: pass the result of Lease.HandOver or string(lease.Token())", text)
-	case isForeign(Token(text)):
+	case isForeign(Token(text)), strings.HasPrefix(text, uuid.Nil.String()): // see node.Reserved
 		return invalidf("malformed token (%d bytes): pass the result of Lease.HandOver or string(lease.Token())", len(text))
 	}
 	return nil

@@ -197,19 +197,19 @@ func (t *Trace) acquired(l *Lease, begun clock.Instant) {
 }
 
 func (t *Trace) extended(ctx context.Context, l *Lease, renewal bool, err error) {
-	if t.Extended != nil {
+	if t.Extended != nil && !l.untraced.Load() {
 		t.Extended(ExtendEvent{Key: l.key, Token: l.token.Digest(), Renewal: renewal, Remaining: l.Remaining(), Err: err, Context: ctx})
 	}
 }
 
 func (t *Trace) lost(l *Lease, held time.Duration, err error) {
-	if t.Lost != nil {
+	if t.Lost != nil && !l.untraced.Load() {
 		t.Lost(LostEvent{Key: l.key, Token: l.token.Digest(), Held: held, Err: err, Fence: l.fence, Context: l.detachedContext()})
 	}
 }
 
 func (t *Trace) released(ctx context.Context, l *Lease, begun clock.Instant, remaining time.Duration, err error) {
-	if t.Released != nil {
+	if t.Released != nil && !l.untraced.Load() {
 		t.Released(ReleaseEvent{
 			Key: l.key, Token: l.token.Digest(), Held: begun.Lower(l.acquiredAt), Remaining: remaining,
 			Elapsed: l.locker.clock.Now().Lower(begun), Err: err, Fence: l.fence, Context: ctx,

@@ -16,12 +16,16 @@ type tryOptions struct {
 }
 
 // tryNow tries to acquire key without entering the queue. Only one goroutine at a
-// time queries the nodes for a key, and it shares its result with the others.
+// time queries the nodes for an exclusive lease on a key, and it shares its result with
+// the others.
 func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tryOptions) (lease *Lease, failure *AttemptError) {
 	if failure := l.beginAcquire(ctx, key); failure != nil {
 		return nil, failure
 	}
 	defer l.endCall()
+	if l.shared {
+		return l.tryWithin(ctx, key, o.limit, o)
+	}
 	limit, shared, ok := l.beginTry(ctx, key, now, o.limit)
 	if !ok {
 		return nil, shared
@@ -32,7 +36,11 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 			failure = failure.orPrevious(shared)
 		}
 	}()
+	return l.tryWithin(ctx, key, limit, o)
+}
 
+// tryWithin makes an attempt on key, and repeats it after split votes for up to limit.
+func (l *Locker) tryWithin(ctx context.Context, key string, limit time.Duration, o tryOptions) (lease *Lease, failure *AttemptError) {
 	r := retrier{locker: l, begun: l.clock.Now(), limit: limit, previous: o.previous}
 	for start := r.begun; ; start = l.clock.Now() {
 		plan := pollPlan{limit: r.timeLeft(start), first: turn.AllNodes, detectSplit: true, previous: r.previous}

@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // A Vote is one node's result for an operation.
@@ -32,13 +33,16 @@ type Vote struct {
 	// is application data or another program's lock, and the node cannot grant
 	// the key while that value exists.
 	Foreign bool
+	// Readers reports that shared leases hold the key, and Reserved that a waiter goes
+	// first; see [Config.Fair]. Holder then has a fixed value, and HolderName is empty.
+	Readers, Reserved bool
 	// Quarantined is the time left in the node's quarantine, or zero. If it is
 	// positive, Vote is Unknown or Unsent, and Err is a [*QuarantineError] that
 	// gives the cause.
 	Quarantined time.Duration
 	// Err is the reason why the node gave no definite vote. If Vote is Denied,
 	// a non-nil Err means that the key holds data that is not a lock, which
-	// blocks the lock until it is removed.
+	// blocks the lock until it is removed, or is [ErrTooManyReaders].
 	Err error
 }
 
@@ -67,6 +71,7 @@ func (r *round) snapshotLocked(lanes []*lane.Lane) []Vote {
 			votes[i].Holder, votes[i].Err = v.reply.Holder.Digest(), v.reply.Err
 			votes[i].HolderName, votes[i].Foreign = holderName(v.reply.Holder), isForeign(v.reply.Holder)
 			votes[i].Remaining = v.reply.Remaining
+			votes[i].Readers, votes[i].Reserved = v.reply.Holder == node.Readers, v.reply.Holder == node.Reserved
 		}
 		if why, ok := votes[i].Err.(*QuarantineError); ok {
 			votes[i].Quarantined = why.For

@@ -175,6 +175,17 @@ func (l *Locker) sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
+// interruption returns an error if ctx is done or the Locker is closing.
+func (l *Locker) interruption(ctx context.Context) error {
+	switch {
+	case ctx.Err() != nil:
+		return contextError(ctx)
+	case l.isClosing():
+		return ErrClosed
+	}
+	return nil
+}
+
 // yield pauses for d so that other processes can acquire a key. It uses at most
 // half of ctx's remaining time, so the caller can still get a key that is free.
 func (l *Locker) yield(ctx context.Context, d time.Duration) error {

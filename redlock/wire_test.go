@@ -874,7 +874,7 @@ func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 				l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
 				plain := newLocker(t, nodes, Config{AllowUnidentified: true})
 				keys := append([]string{"k", "{a}b", "x{a}"}, slices.DeleteFunc(slices.Clone(unusualKeys), func(key string) bool {
-					return checkFenced(key) != nil
+					return fenceCounter.check(key) != nil
 				})...)
 				for _, key := range keys {
 					checkLeaseLifecycle(t, l, rival, key)

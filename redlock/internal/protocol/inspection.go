@@ -50,3 +50,32 @@ func Inspected(replies []*node.Reply) Holding {
 	}
 	return Holding{Certain: most+silent < majority}
 }
+
+// Listed returns the readers and waiters that a quorum of nodes lists. A reader's
+// Remaining is the time until fewer than a quorum do.
+func Listed(replies []*node.Reply) (l node.Listing) {
+	majority := quorum.Majority(len(replies))
+	left := make(map[node.Token][]time.Duration)
+	positions := make(map[string][]int)
+	for _, r := range replies {
+		if r.Listing == nil {
+			continue
+		}
+		for _, reader := range r.Listing.Readers {
+			if left[reader.Token] = append(left[reader.Token], reader.Remaining); len(left[reader.Token]) == majority {
+				l.Readers = append(l.Readers, reader)
+			}
+		}
+		for i, w := range r.Listing.Waiters {
+			if positions[w.ID] = append(positions[w.ID], i); len(positions[w.ID]) == majority {
+				l.Waiters = append(l.Waiters, w)
+			}
+		}
+	}
+	for i, reader := range l.Readers {
+		left := slices.Sorted(slices.Values(left[reader.Token]))
+		l.Readers[i].Remaining = left[len(left)-majority]
+	}
+	slices.SortStableFunc(l.Waiters, func(a, b node.ListedWaiter) int { return slices.Max(positions[a.ID]) - slices.Max(positions[b.ID]) })
+	return l
+}

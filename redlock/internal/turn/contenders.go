@@ -43,13 +43,13 @@ func NewContenders(key string) Contenders { return Contenders{key: key, First: A
 
 // Expect assumes that the key is contended: the next attempt tries a single
 // node first, and the backoff skips its shortest delays.
-func (r *Contenders) Expect(nodes int) { r.First, r.Failures = r.firstNode(nodes), patient-2 }
+func (r *Contenders) Expect(nodes int) { r.First, r.Failures = FirstNode(r.key, nodes), patient-2 }
 
-// firstNode returns the index of the node to try first. It depends only on the
+// FirstNode returns the index of the node to try first. It depends only on the
 // key and the number of nodes, so competitors agree on it.
-func (r *Contenders) firstNode(nodes int) int {
+func FirstNode(key string, nodes int) int {
 	h := fnv.New32a()
-	h.Write([]byte(r.key))
+	h.Write([]byte(key))
 	return int(h.Sum32() % uint32(nodes))
 }
 
@@ -64,7 +64,7 @@ func (r *Contenders) firstNode(nodes int) int {
 func (r *Contenders) Learn(nodes int, holderOn func(node int) string, enough bool) {
 	r.Failures++
 	r.First = AllNodes
-	first := r.firstNode(nodes)
+	first := FirstNode(r.key, nodes)
 	for i := range nodes {
 		n := (first + i) % nodes
 		holder := holderOn(n)

@@ -1,9 +1,10 @@
 // Package turn schedules competing attempts to acquire a key.
 //
 // Within a process, a [Queue] lets one goroutine at a time contact the nodes,
-// in FIFO order. Between processes, fairness is cooperative. A process that
-// keeps reacquiring a key periodically leaves it free for others, and waiting
-// processes all poll the same node first (see [Contenders]).
+// in FIFO order. Unless the nodes order the processes (see [NewFairQueue]), fairness
+// between them is cooperative. A process that keeps reacquiring a key periodically
+// leaves it free for others, and waiting processes all poll the same node first (see
+// [Contenders]).
 //
 // The package affects only waiting times, never safety, because the nodes
 // decide which client holds a key. It does not access nodes or leases directly.
@@ -39,6 +40,8 @@ type Holder interface {
 // out, so that the nodes see one contender per process and key. It has entries
 // only for keys that are held or wanted. It is safe for concurrent use.
 type Queue struct {
+	fair bool // see NewFairQueue
+
 	mu      sync.Mutex // guards the fields below
 	entries map[string]*entry
 	unused  []*entry          // free list, to avoid allocations
@@ -63,6 +66,15 @@ type entry struct {
 // NewQueue returns an empty queue.
 func NewQueue() *Queue {
 	return &Queue{entries: make(map[string]*entry), streaks: make(map[string]streak)}
+}
+
+// NewFairQueue returns an empty queue for a process that also waits in the nodes'
+// queues. It keeps no streaks, and each turn starts after the previous release has
+// finished, so that the goroutine cannot overtake clients that poll.
+func NewFairQueue() *Queue {
+	q := NewQueue()
+	q.fair = true
+	return q
 }
 
 // Turn is the result of [Queue.Enter].
@@ -131,7 +143,9 @@ func (q *Queue) Hold(key string, h Holder, won clock.Instant, attempts int) {
 	defer q.mu.Unlock()
 	e := q.entries[key]
 	e.trying = false
-	e.streak = e.streak.next(won, attempts, e.waiting.Len())
+	if !q.fair {
+		e.streak = e.streak.next(won, attempts, e.waiting.Len())
+	}
 	e.setHolder(h)
 	q.advance(key, e)
 }
@@ -150,12 +164,12 @@ func (q *Queue) Free(key string, h Holder, now clock.Instant, met, finished bool
 	if e == nil || e.holder != h {
 		return true
 	}
-	if !finished && e.streak.leavesGap() {
+	if !finished && (q.fair || e.streak.leavesGap()) {
 		return false
 	}
 	e.holder = nil
 	e.streak.last = now
-	if met {
+	if met && !q.fair {
 		e.streak = e.streak.withContention(e.waiting.Len())
 	}
 	q.advance(key, e)
@@ -183,7 +197,7 @@ func (q *Queue) Yield(keys []string, now clock.Instant) (d time.Duration) {
 func (q *Queue) Count(key string, h Holder, won clock.Instant, attempts int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if e := q.entries[key]; e != nil && e.holder == h {
+	if e := q.entries[key]; e != nil && e.holder == h && !q.fair {
 		e.streak = e.streak.next(won, attempts, e.waiting.Len())
 	}
 }

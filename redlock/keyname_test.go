@@ -48,7 +48,7 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 		{"{a}:fence", ""}, // the counter of {a}
 		{"{a}:fence:fence", ""},
 	} {
-		err := checkFenced(test.key)
+		err := fenceCounter.check(test.key)
 		switch {
 		case test.want == "" && !errors.Is(err, ErrInvalid):
 			t.Errorf("%q: %v, want ErrInvalid", test.key, err)
@@ -140,7 +140,7 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 	var allowed []string
 	for range 100000 {
 		key := randomKey(draw)
-		if checkFenced(key) != nil {
+		if fenceCounter.check(key) != nil {
 			continue
 		}
 		counter := counterKey(key)
@@ -180,7 +180,7 @@ func checkCounterSlots(t *testing.T, rdb *redis.Client) {
 		var answers []*redis.IntCmd
 		_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
 			for len(keys) < 100 {
-				if key := randomKey(draw); checkFenced(key) == nil {
+				if key := randomKey(draw); fenceCounter.check(key) == nil {
 					keys = append(keys, key)
 					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, counterKey(key)))
 				}
@@ -215,7 +215,7 @@ func FuzzCounter(f *testing.F) {
 		for i := range key {
 			refused = refused || i > 0 && counterKey(key[:i]) == key
 		}
-		err := checkFenced(key)
+		err := fenceCounter.check(key)
 		if (err != nil) != refused {
 			t.Fatalf("%q: %v, want an error: %v", key, err, refused)
 		}
@@ -232,10 +232,10 @@ func FuzzCounter(f *testing.F) {
 		if slotHashInput(counter) != slotHashInput(key) {
 			t.Errorf("%q hashes %q, its counter %q", key, slotHashInput(key), slotHashInput(counter))
 		}
-		if checkFenced(counter) == nil {
+		if fenceCounter.check(counter) == nil {
 			t.Errorf("%q is accepted as a key, but is the counter of %q", counter, key)
 		}
-		if checkFenced(other) == nil && other != key && counterKey(other) == counter {
+		if fenceCounter.check(other) == nil && other != key && counterKey(other) == counter {
 			t.Errorf("%q and %q share the counter %q", key, other, counter)
 		}
 	})

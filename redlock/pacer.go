@@ -1,0 +1,55 @@
+package redlock
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/turn"
+)
+
+// A pacer decides when and how a waiting call makes its next attempt. It affects only
+// waiting times and order, never safety.
+type pacer interface {
+	// pause returns when the attempt after failure is due, and updates its plan.
+	pause(ctx context.Context, failure *AttemptError, plan *pollPlan) error
+	// stop ends the wait, whether or not the call has acquired the key.
+	stop()
+}
+
+// A pacerFunc returns the pacer for a call whose first attempt on key has failed.
+// yielded reports that the call first paused for other processes.
+type pacerFunc func(l *Locker, key string, yielded bool) pacer
+
+// A pollingPacer is the pacer without Config.Fair. It tracks competing processes, to
+// choose the backoff and the node to query first.
+type pollingPacer struct {
+	locker     *Locker
+	contenders turn.Contenders
+}
+
+func newPollingPacer(l *Locker, key string, yielded bool) pacer {
+	p := &pollingPacer{l, turn.NewContenders(l.prefixedKey(key))}
+	if yielded {
+		p.contenders.Expect(len(l.lanes))
+	}
+	return p
+}
+
+func (p *pollingPacer) pause(ctx context.Context, failure *AttemptError, plan *pollPlan) error {
+	l, votes := p.locker, failure.Votes
+	p.contenders.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
+	plan.first = p.contenders.First
+	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failure.valueSize)))
+}
+
+func (*pollingPacer) stop() {}
+
+// readDelay returns the minimum delay before retrying a key whose value has size
+// bytes: a second per MiB, up to MaxTTL. Each attempt reads the value on the
+// connection that all callers share, and application data can be large.
+func (l *Locker) readDelay(size int) time.Duration {
+	if size < 16<<10 {
+		return 0
+	}
+	return min(time.Duration(size)*time.Second>>20, l.cfg.MaxTTL)
+}

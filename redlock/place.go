@@ -1,0 +1,74 @@
+package redlock
+
+import "github.com/quorumlock/quorumlock/redlock/node"
+
+// A place is a waiting call's entry in the nodes' queues, as far as the call knows it.
+type place struct {
+	listener *listener
+	id       string
+	changed  chan struct{} // capacity 1; signals a change of the status
+
+	// The fields below are guarded by listener.mu.
+	placeStatus
+	attempts int   // number of attempts made from this place
+	highest  int64 // largest ticket that a node has reported, or the proposed one
+}
+
+// A placeStatus is what a waiter has learned since its latest attempt began.
+type placeStatus struct {
+	ticket    int64   // the ticket that the attempt sent
+	listening nodeSet // nodes on which the Locker was subscribed before the attempt
+	ahead     int     // the smallest number of waiters that a node puts first
+	replied   bool    // ahead is known
+	notified  nodeSet
+	outdated  bool // an entry has the wrong ticket, or relies on a lost subscription
+}
+
+func (p *place) status() placeStatus {
+	p.listener.mu.Lock()
+	defer p.listener.mu.Unlock()
+	return p.placeStatus
+}
+
+func (p *place) signal() {
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
+}
+
+// attach makes r, an acquire that has not been sent, insert or refresh the entries. It
+// returns the function that must receive r's replies, including late ones.
+//
+// The first attempt proposes a ticket, and each node raises it above those in its
+// queue. Later attempts send the largest result as final, so that all nodes sort alike
+// and the order does not depend on the clients' clocks.
+func (p *place) attach(r *round, name string) (onReply func(int, Reply)) {
+	p.listener.mu.Lock()
+	defer p.listener.mu.Unlock()
+	p.attempts++
+	p.placeStatus = placeStatus{ticket: p.highest, listening: p.listener.subscribed}
+	attempt, ops := p.attempts, make(map[bool]*Op)
+	for _, listens := range []bool{false, true} {
+		op := r.op
+		op.Waiter = &node.Waiter{ID: p.id, Name: name, Ticket: p.ticket, Fixed: attempt > 1, Listens: listens}
+		ops[listens] = &op
+	}
+	for i := range r.calls {
+		r.calls[i].Op = ops[p.listening.has(i)]
+	}
+	return func(_ int, reply Reply) {
+		p.listener.mu.Lock()
+		defer p.listener.mu.Unlock()
+		if attempt != p.attempts || reply.Ticket == 0 {
+			return
+		}
+		if !p.replied || int(reply.Ahead) < p.ahead {
+			p.replied, p.ahead = true, int(reply.Ahead)
+		}
+		if attempt == 1 && reply.Ticket > p.highest {
+			p.highest, p.outdated = reply.Ticket, true
+			p.signal()
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package redlock
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// MaxReaders is the largest number of shared leases on one key, over all processes.
+const MaxReaders = node.MaxReaders
+
+// ErrTooManyReaders means that a key already has [MaxReaders] shared leases. An error
+// that wraps it also wraps [ErrHeld].
+var ErrTooManyReaders = node.ErrTooManyReaders
+
+// AcquireShared waits for a shared lease on key: a read lock. Shared leases can be held
+// together, but never together with a lease from [Locker.Acquire] or with another
+// library's lock on key. Readers and writers are served in order, so a waiting writer
+// holds up later readers.
+//
+// It requires [Config.Fair], and otherwise returns ErrInvalid. If key has [MaxReaders]
+// readers, it returns [ErrTooManyReaders] without waiting. Other errors are as for Acquire.
+//
+// A shared lease has no fencing token, and cannot be upgraded or handed over. Like other
+// locks, it is not re-entrant.
+func (l *Locker) AcquireShared(ctx context.Context, key string) (*Lease, error) {
+	return l.asReader(ctx, key, (*Locker).Acquire)
+}
+
+// TryAcquireShared is like AcquireShared, but returns ErrHeld instead of waiting if a
+// writer holds key or is in its queue. Other errors are as for [Locker.TryAcquire].
+func (l *Locker) TryAcquireShared(ctx context.Context, key string) (*Lease, error) {
+	return l.asReader(ctx, key, (*Locker).TryAcquire)
+}
+
+// DoShared is like [Locker.Do], but acquires key as AcquireShared does.
+func (l *Locker) DoShared(ctx context.Context, key string, fn func(ctx context.Context, lease *Lease) error) error {
+	return l.do(ctx, key, l.AcquireShared, fn)
+}
+
+// Shared reports whether l is a shared lease; see [Locker.AcquireShared].
+func (l *Lease) Shared() bool { return !l.isZero() && l.locker.shared }
+
+// asReader calls acquire on a Locker whose leases are shared.
+func (l *Locker) asReader(ctx context.Context, key string, acquire func(*Locker, context.Context, string) (*Lease, error)) (*Lease, error) {
+	if !l.cfg.Fair {
+		return nil, invalidf("shared lock %q needs Config.Fair, because only its queue keeps readers from starving writers", key)
+	}
+	reader := *l
+	reader.shared, reader.fenced = true, false
+	return acquire(&reader, ctx, key)
+}
+
+var errReadersFull = fmt.Errorf("%w%.0w", ErrTooManyReaders, ErrHeld)
+
+// hasTooManyReaders reports whether a node denied an attempt because of MaxReaders.
+func hasTooManyReaders(votes []Vote) bool {
+	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Err == ErrTooManyReaders })
+}

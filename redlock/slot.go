@@ -1,0 +1,142 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
+
+// A semaphore is n ordinary locks. Counting holders on each node instead would admit
+// too many: with a limit of two on three nodes, three holders can each have a majority.
+
+// MaxSlots is the largest n for [Locker.AcquireSlot].
+const MaxSlots = 64
+
+// gateTTL limits how long a waiter that has crashed blocks those behind it.
+const gateTTL = 2 * time.Second
+
+// AcquireSlot waits for one of n slots of the semaphore key, so that at most n callers
+// have a lease at a time. It returns ErrInvalid unless n is between 1 and [MaxSlots].
+// Other errors are as for [Locker.Acquire]. If callers disagree on n, the largest applies.
+//
+// The slots are the ordinary locks key+":slot:0" to key+":slot:" and n-1, and
+// [Lease.Key] names the one acquired. A fencing token orders the leases of that slot
+// only. Callers wait in turn for the lock key+":gate", in order of arrival if
+// [Config.Fair] is set. The first waits for all slots at once, and releases any surplus
+// before it returns. That suits work that takes 100 ms or more.
+func (l *Locker) AcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
+	return l.acquireSlot(ctx, key, n, l.waitForSlot)
+}
+
+// TryAcquireSlot is like AcquireSlot, but returns ErrHeld instead of waiting. It tries
+// the slots one after another as [Locker.TryAcquire] does, so it can take n round trips.
+func (l *Locker) TryAcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
+	return l.acquireSlot(ctx, key, n, l.trySlots)
+}
+
+// DoSlot is like [Locker.Do], but acquires a slot as AcquireSlot does.
+func (l *Locker) DoSlot(ctx context.Context, key string, n int, fn func(ctx context.Context, lease *Lease) error) error {
+	return l.do(ctx, key, func(ctx context.Context, key string) (*Lease, error) { return l.AcquireSlot(ctx, key, n) }, fn)
+}
+
+// A slotFunc acquires one of slots, which it tries in the given order.
+type slotFunc func(ctx context.Context, gate string, slots []string) (*Lease, *AttemptError)
+
+func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire slotFunc) (*Lease, error) {
+	if n < 1 || n > MaxSlots {
+		return nil, invalidf("semaphore %q has %d slots: must be between 1 and %d", key, n, MaxSlots)
+	}
+	begun, slots := l.clock.Now(), make([]string, n)
+	first := int(uint64(begun.Wall().UnixMicro()) % uint64(n)) // spreads callers over the slots
+	for i := range slots {
+		slots[i] = key + ":slot:" + strconv.Itoa((first+i)%n)
+	}
+	for _, k := range []string{key, key + ":slot:" + strconv.Itoa(n-1)} {
+		if err := l.cfg.checkKey(k); err != nil {
+			return nil, err
+		}
+	}
+	lease, failure := acquire(ctx, key+":gate", slots)
+	if failure != nil {
+		failure.slots, failure.Local = n, false
+	}
+	return l.reportResult(ctx, "acquire", key, begun, lease, failure)
+}
+
+func (l *Locker) trySlots(ctx context.Context, _ string, slots []string) (lease *Lease, failure *AttemptError) {
+	for _, slot := range slots {
+		lease, failure = l.tryNow(ctx, slot, l.clock.Now(), tryOptions{limit: l.nodeTimeout, retrySplit: true})
+		if failure == nil || failure.interrupted || !errors.Is(failure, ErrHeld) {
+			break
+		}
+	}
+	return lease, failure
+}
+
+func (l *Locker) waitForSlot(ctx context.Context, gate string, slots []string) (*Lease, *AttemptError) {
+	if slots = slices.DeleteFunc(slots, func(slot string) bool { return l.isReentrant(ctx, slot) }); len(slots) == 0 {
+		return nil, newAttemptError(errReentrant)
+	}
+	for {
+		lease, failure := l.passGate(ctx, gate, slots)
+		if failure != nil || lease.Remaining() > 0 {
+			return lease, failure
+		}
+		lease.Release(ctx) // it ended while the gate was being released
+	}
+}
+
+// passGate acquires the gate and a slot, and releases everything but that slot. The
+// gate only orders the callers, so losing it is harmless.
+func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (*Lease, *AttemptError) {
+	gate, failure := l.gateLocker().tryInTurn(ctx, gateKey, l.clock.Now())
+	if failure != nil {
+		return nil, failure
+	}
+	gate.untraced.Store(true)
+	gate.setHoldStart(clock.Instant{})
+	gate.KeepAlive()
+	leases := make([]*Lease, len(slots))
+	defer func() { // also if Config.Backoff panics
+		surplus := append(slices.DeleteFunc(leases, (*Lease).isZero), gate)
+		for _, lease := range surplus {
+			lease.untraced.Store(true)
+		}
+		releaseAll(ctx, surplus)
+	}()
+
+	// While many slots are free, one try avoids acquiring them all.
+	lease, tried := l.tryUnlessAwaited(ctx, slots[0], l.clock.Now())
+	if tried == nil {
+		return lease, nil
+	}
+	racing, cancel := context.WithCancel(ctx)
+	defer cancel()
+	failures := make([]*AttemptError, len(slots))
+	forEach(slots, func(i int, slot string) error {
+		defer cancel()
+		leases[i], failures[i] = l.tryInTurn(racing, slot, l.clock.Now())
+		return nil
+	})
+	if i := slices.Index(failures, nil); i >= 0 {
+		lease, leases[i] = leases[i], nil
+		return lease, nil
+	}
+	if err := l.interruption(ctx); err != nil && hasAttemptResult(tried) && !hasAttemptResult(failures[0]) && !tried.interrupted {
+		return nil, tried.interruptedBy(err)
+	}
+	return nil, failures[0]
+}
+
+// gateLocker returns the Locker for a semaphore's gate.
+func (l *Locker) gateLocker() *Locker {
+	gate := l.WithoutFencing()
+	if ttl := max(gateTTL, 4*l.nodeTimeout); ttl < l.ttl && l.cfg.Drift.Over(ttl) < ttl/4 {
+		gate.ttl = ttl
+	}
+	return gate
+}
