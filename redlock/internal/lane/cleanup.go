@@ -144,7 +144,7 @@ func (l *Lane) disown(g *Grant) (done bool) {
 func (l *Lane) Undo(g *Grant) {
 	l.mu.Lock()
 	if c := g.acquire; c != nil && c.state == queued && c.Op.Waiter != nil && !l.isLate(l.Clock.Now()) {
-		g.unwanted, c.over = true, true // finishCall schedules the release
+		c.over, g.unwanted = true, true // as if it were in flight
 	} else if !l.disown(g) {
 		l.scheduleCleanup(g, l.sinceStart(l.Clock.Now()))
 	}
