@@ -9,7 +9,7 @@ import (
 // Close shuts the Locker down. New and waiting calls return ErrClosed, renewals
 // stop, and the contexts of all leases are canceled with ErrClosed as the cause.
 //
-// A lease held by Do, TryDo or DoAll is released when its function returns. Close
+// A lease held by Do or its variants is released when its function returns. Close
 // waits for that until ctx is done or the lease's validity ends, so calling Close
 // inside the function does not deadlock. If Close stops waiting, it leaves the
 // key to expire and returns an error. All other leases are released at once.

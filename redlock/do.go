@@ -30,7 +30,7 @@ func (l *Locker) TryDo(ctx context.Context, key string, fn func(ctx context.Cont
 	return l.do(ctx, key, l.TryAcquire, fn)
 }
 
-// Ran reports whether the call of [Locker.Do], [Locker.TryDo] or [Locker.DoAll]
+// Ran reports whether the call of [Locker.Do], or of a variant such as [Locker.TryDo],
 // that returned err called its function. Ran(nil) is true.
 //
 // errors.Is cannot tell: the function may itself return a context's error, or

@@ -15,9 +15,11 @@
 //
 // [Locker.Acquire] and [Locker.TryAcquire] return a [Lease], which the caller
 // must renew or extend as needed, and release. [Locker.Audit] checks the nodes'
-// configuration and reports which of them count toward the quorum. For
-// scheduled jobs and leader election, see package
-// [github.com/quorumlock/quorumlock/redlock/jobs].
+// configuration and reports which of them count toward the quorum.
+//
+// [Config.Fair] serves waiting processes in order. [Locker.DoShared] takes a read
+// lock, and [Locker.DoSlot] a slot of a semaphore. For scheduled jobs and leader
+// election, see package [github.com/quorumlock/quorumlock/redlock/jobs].
 //
 // # Errors
 //
@@ -53,7 +55,7 @@
 // # Guarantees
 //
 // Under the assumptions listed in Limitations:
-//   - No two leases on a key are valid at the same time.
+//   - No two leases on a key are valid at the same time, unless both are shared.
 //   - [Lease.Remaining] and the Err method of [Lease.Context] never report an
 //     expired lease as held, even after a system suspend or a step of the wall
 //     clock.
@@ -113,7 +115,9 @@
 //
 // A Locker uses one connection and one goroutine per node, or a few for a
 // high-latency node, plus two background goroutines. It keeps none per lock or
-// per call, except for renewals in progress. [Locker.Close] frees them all.
+// per call, except for renewals in progress and a wait for a semaphore. With
+// [Config.Fair], its first wait adds a connection and a goroutine per node.
+// [Locker.Close] frees them all.
 package redlock
 
 // To read the implementation, start with attempt in acquire.go. It builds on these
@@ -124,5 +128,5 @@ package redlock
 //	internal/protocol   safety decisions: votes, quarantine, fencing tokens, validity
 //	internal/lane       ordered, batched delivery of operations to one node
 //	internal/redisnode  the Redis implementation of a node
-//	internal/turn       the per-key queue, and fairness between processes
+//	internal/turn       the per-key queue of goroutines, and polling without Config.Fair
 //	internal/rediserr   classification of error replies

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"math/rand/v2"
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
@@ -96,19 +95,6 @@ func cached(ctx context.Context, locker *redlock.Locker, c cache, key string, bu
 		return err
 	})
 	return value, err
-}
-
-// oneOf implements a semaphore by acquiring any one of n locks. It tries each
-// once, starting at a random index, and returns ErrHeld if all are held.
-func oneOf(ctx context.Context, locker *redlock.Locker, name string, n int) (lease *redlock.Lease, err error) {
-	first := rand.IntN(n)
-	for i := range n {
-		lease, err = locker.TryAcquire(ctx, fmt.Sprintf("%s:%d", name, (first+i)%n))
-		if !errors.Is(err, redlock.ErrHeld) {
-			break
-		}
-	}
-	return lease, err
 }
 
 // sets shards locks across several node sets. Each set's name must never

@@ -111,18 +111,6 @@ func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
 	}
 }
 
-func TestSemaphoreRecipeLimitsHolders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locker := redlocktest.New(t)
-		for i := range 4 {
-			_, err := oneOf(t.Context(), locker, "printer", 3)
-			if held := errors.Is(err, redlock.ErrHeld); held != (i == 3) || !held && err != nil {
-				t.Errorf("with %d of 3 slots held: got %v", i, err)
-			}
-		}
-	})
-}
-
 // Adding a node set moves each process through three configurations: old sets,
 // both, and new sets. Locks must stay exclusive while two consecutive
 // configurations run side by side.
