@@ -51,7 +51,10 @@ if verb == 'restore' then
 else
   local w = {id = ARGV[3], name = ARGV[4], flags = ARGV[5], ticket = ARGV[6], fixed = ARGV[7] == 'true'}
   if w.id ~= '' and flag ~= '' then
-    redis.pcall('SET', flag, '1', 'PX', waitTime)
+    local value = redis.pcall('GET', flag)
+    if not value or value == '1' then -- a client without Fair may lock this name
+      redis.pcall('SET', flag, '1', 'PX', waitTime)
+    end
   end
   local ok, ticket, ahead = pcall(enter, lock, w, shared)
   reply = ok and {ticket, ahead} or reply
