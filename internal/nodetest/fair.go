@@ -19,8 +19,9 @@ func (k Keys) Execute(op *node.Op, now time.Time, refuse error, publish Publishe
 		ticket, ahead = k.loadQueue(op.Key, now, publish).enter(op)
 	}
 	var reply node.Reply
+	outOfMemory := refuse != nil && strings.HasPrefix(refuse.Error(), "OOM")
 	switch leaves := op.Kind == node.OpRelease && op.Waiter != nil; {
-	case refuse != nil && (op.Shared || leaves):
+	case refuse != nil && (leaves || op.Shared && (op.Kind == node.OpAcquire || !outOfMemory)):
 		return node.Reply{Vote: quorum.Unknown, Err: refuse, Nothing: op.Kind == node.OpAcquire}
 	case leaves:
 		reply.Vote = quorum.Granted
@@ -29,7 +30,8 @@ func (k Keys) Execute(op *node.Op, now time.Time, refuse error, publish Publishe
 	default:
 		reply = k.CarryOut(op, now, refuse)
 	}
-	if op.Kind == node.OpRelease && op.Fair && refuse == nil {
+	// Once a script has written, the node no longer checks its memory limit.
+	if op.Kind == node.OpRelease && op.Fair && (refuse == nil || reply.Vote == quorum.Granted) {
 		q := k.loadQueue(op.Key, now, publish)
 		if op.Waiter != nil {
 			q.remove(op.Waiter.ID)

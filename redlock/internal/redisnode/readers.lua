@@ -38,5 +38,10 @@ local function updateReader(action, lock, token, ttl, blocked)
   else
     table.remove(readers, own)
   end
+  if own then
+    -- A node that is out of memory allows SET only after another write. Like a writer,
+    -- a reader must still be able to extend and release.
+    call('PEXPIRE', lock, readers.pttl + 1)
+  end
   return storeRoster(readers) and 1 or 0
 end

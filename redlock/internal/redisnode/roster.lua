@@ -16,7 +16,7 @@ local function loadRoster(key, value, header)
   if not pttl or pttl < 0 then
     return nil
   end
-  roster.now = expiry - pttl
+  roster.now, roster.pttl = expiry - pttl, pttl
   for line, deadline, text in string.gmatch(string.sub(value, first), '((%-?%d+) ([^\n]*)\n)') do
     deadline = deadline + 0
     if deadline >= roster.now then
