@@ -36,7 +36,7 @@ func (k Keys) Execute(op *node.Op, now time.Time, refuse error, publish Publishe
 		if op.Waiter != nil {
 			q.remove(op.Waiter.ID)
 		}
-		if op.Waiter != nil || len(q.Entries) > 0 {
+		if !q.foreign && (op.Waiter != nil || len(q.Entries) > 0) {
 			q.advance()
 			q.store()
 		}

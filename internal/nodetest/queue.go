@@ -44,12 +44,13 @@ type queue struct {
 	key     string // the lock key
 	now     time.Time
 	usable  bool // the queue's key holds no other data
+	foreign bool // it holds another string; MGET takes a list for a missing key
 	publish Publisher
 }
 
 func (k Keys) loadQueue(key string, now time.Time, publish Publisher) *queue {
 	r, usable := k.loadRoster(node.QueueKey(key), roster.QueueHeader, now)
-	return &queue{r, k, key, now, usable, publish}
+	return &queue{r, k, key, now, usable, !usable && !k[node.QueueKey(key)].List, publish}
 }
 
 func (q *queue) store() {
@@ -155,6 +156,9 @@ func (k Keys) cancelReservation(key string, now time.Time) {
 func (q *queue) enter(op *node.Op) (ticket int64, ahead int32) {
 	if op.Restore {
 		q.keys.cancelReservation(q.key, q.now)
+		return 0, 0
+	}
+	if q.foreign {
 		return 0, 0
 	}
 	if op.Waiter != nil {
