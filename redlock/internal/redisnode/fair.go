@@ -38,19 +38,18 @@ func (*redisNode) CanQueue() bool { return true }
 // script.
 func fairAction(op *node.Op) string {
 	switch {
-	case !op.Fair:
 	case op.Kind == node.OpRelease && op.Waiter != nil:
 		return "leave"
-	case op.Shared && op.Restore:
+	case op.Kind == node.OpAcquire && op.Restore && op.Shared:
 		return "restore shared"
-	case op.Shared:
-		return op.Kind.String() + " shared"
-	case op.Restore:
+	case op.Kind == node.OpAcquire && op.Restore:
 		return "restore"
-	case op.Kind == node.OpRelease:
-		return "release"
-	case op.Waiter != nil:
+	case op.Shared && (op.Kind == node.OpAcquire || op.Kind == node.OpExtend || op.Kind == node.OpRelease):
+		return op.Kind.String() + " shared"
+	case op.Kind == node.OpAcquire && op.Waiter != nil:
 		return "acquire"
+	case op.Kind == node.OpRelease && op.Fair:
+		return "release"
 	}
 	return ""
 }
