@@ -42,9 +42,9 @@ type Roster struct {
 // if value is not a roster with the given header, or if pttl is negative.
 func Parse(header, value string, pttl int64) (Roster, bool) {
 	value, ok := strings.CutPrefix(value, header)
-	first, value, _ := strings.Cut(value, "\n")
+	first, value, complete := strings.Cut(value, "\n")
 	expiry, err := strconv.ParseInt(first, 10, 53)
-	if !ok || err != nil || pttl < 0 {
+	if !ok || !complete || err != nil || first[0] == '+' || pttl < 0 {
 		return Roster{}, false
 	}
 	r := Roster{Now: expiry - pttl}
