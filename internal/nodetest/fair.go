@@ -21,6 +21,8 @@ func (k Keys) Execute(op *node.Op, now time.Time, refuse error, publish Publishe
 	var reply node.Reply
 	outOfMemory := refuse != nil && strings.HasPrefix(refuse.Error(), "OOM")
 	switch leaves := op.Kind == node.OpRelease && op.Waiter != nil; {
+	case op.Kind == node.OpInspect:
+		reply = k.CarryOut(op, now, refuse)
 	case refuse != nil && (leaves || op.Shared && (op.Kind == node.OpAcquire || !outOfMemory)):
 		return node.Reply{Vote: quorum.Unknown, Err: refuse, Nothing: op.Kind == node.OpAcquire}
 	case leaves:
