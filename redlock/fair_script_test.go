@@ -1,0 +1,488 @@
+package redlock
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A twin is a real server whose clock stands still, and the in-memory model of it.
+// Every change is made to both, and fails the test unless they then agree on replies,
+// keys, expiry times and notifications.
+type twin struct {
+	t          *testing.T
+	server     *realServer
+	conn       Conn
+	subscriber node.FairConn // listens on the channel "live"; nil if the user may not publish
+
+	model  nodetest.Keys
+	now    time.Time
+	refuse error    // the error with which the server rejects writes
+	log    []string // the latest changes
+}
+
+const twinFlag = "flag"
+
+// newTwin starts a twin. If acl is not empty, the connection has only those rights.
+func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
+	redisproc.RequireClock(t)
+	s := startServer(t, redisproc.Options{SkewedClock: true})
+	w := &twin{t: t, server: s, model: nodetest.Keys{}}
+	s.options.Protocol = protocol
+	if acl != nil {
+		s.useACLUser(t, acl...)
+	} else {
+		w.subscriber = dialConn(t, s.node(), hangTimeout).(node.FairConn)
+		w.must(w.subscriber.Subscribe(t.Context(), "live"))
+	}
+	n, err := redisnode.Bind(s.node(), redisnode.Binding{FlagKey: flagKey})
+	w.must(err)
+	w.conn = dialConn(t, n, hangTimeout)
+
+	// Valkey reads the wall clock once per millisecond and extrapolates in between, so
+	// stop it at the start of a millisecond.
+	w.must(s.SetClockRate(0))
+	w.now = s.admin.Time(t.Context()).Val().Add(time.Hour)
+	for range 5 {
+		time.Sleep(2 * time.Millisecond)
+		if now := s.admin.Time(t.Context()).Val(); now.Before(w.now) {
+			w.now = now
+		}
+	}
+	w.step(w.now.Truncate(time.Millisecond).Add(time.Millisecond).Sub(w.now))
+	return w
+}
+
+func (w *twin) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// step moves the clock.
+func (w *twin) step(d time.Duration) {
+	w.t.Helper()
+	w.now = w.now.Add(d)
+	w.must(w.server.StepClock(d))
+	eventually(w.t, "the server's clock", w.now.UnixMilli(), func() int64 { return w.server.admin.Time(w.t.Context()).Val().UnixMilli() })
+	w.compareKeys(fmt.Sprint("step ", d))
+}
+
+// put replaces a key as another program would. It deletes the key if v is zero.
+func (w *twin) put(key string, v nodetest.Value) {
+	w.t.Helper()
+	w.server.do(w.t, "del", key)
+	delete(w.model, key)
+	if v.List {
+		w.server.do(w.t, "rpush", key, "item")
+	} else if v.Text != "" {
+		w.server.do(w.t, "set", key, v.Text)
+	}
+	if v.Until != 0 {
+		w.server.do(w.t, "pexpireat", key, v.Until)
+	}
+	if v != (nodetest.Value{}) {
+		w.model[key] = v
+	}
+	w.compareKeys(fmt.Sprintf("put %q %+v", key, v))
+}
+
+// send executes ops as one flight, and returns them with the IDs that were notified.
+func (w *twin) send(ops ...Op) (flight []*Op, notified []string) {
+	w.t.Helper()
+	var publish nodetest.Publisher
+	var want []string
+	if w.subscriber != nil {
+		publish = func(channel, id string) bool {
+			if channel == "live" {
+				want = append(want, id)
+			}
+			return channel == "live"
+		}
+	}
+	flight = mustSend(w.t, w.conn, slices.Clone(ops)...)
+	for i, op := range ops {
+		w.log = append(w.log, fmt.Sprintf("%d/%d: %v %q %s ttl=%v counter=%q fair=%v shared=%v restore=%v %+v",
+			i+1, len(ops), op.Kind, op.Key, string(op.Token), op.TTL, op.Counter, op.Fair, op.Shared, op.Restore, op.Waiter))
+		if got, want := describeReply(flight[i].Reply), describeReply(w.model.Execute(&op, w.now, w.refuse, publish)); got != want {
+			w.fail("reply", got, want)
+		}
+	}
+	if w.subscriber != nil {
+		w.server.do(w.t, "publish", "live", "end")
+		for id, err := w.subscriber.Receive(); id != "end"; id, err = w.subscriber.Receive() {
+			w.must(err)
+			notified = append(notified, id)
+		}
+	}
+	if !slices.Equal(notified, want) {
+		w.fail("notifications", notified, want)
+	}
+	w.compareKeys("sent")
+	return flight, notified
+}
+
+func describeReply(r Reply) string {
+	return fmt.Sprintf("%v nothing=%v holder=%q fence=%d remaining=%v err=%v ticket=%d ahead=%d listing=%#v",
+		r.Vote, r.Nothing, string(r.Holder), int64(r.Fence), r.Remaining, r.Err != nil, r.Ticket, r.Ahead, r.Listing)
+}
+
+// compareKeys also makes both sides delete expired keys, which would otherwise return
+// when the clock steps back.
+func (w *twin) compareKeys(change string) {
+	w.t.Helper()
+	w.log = append(w.log, change)
+	const dump = `local all = {}
+		for _, key in ipairs(ARGV) do redis.call('EXISTS', key) end
+		for i, key in ipairs(redis.call('KEYS', '*')) do
+			all[i] = {key, redis.call('MGET', key)[1] or '', redis.call('PTTL', key)}
+		end
+		return all`
+	args := []any{"eval", dump, 0, twinFlag}
+	for key := range w.model {
+		args = append(args, key)
+		w.model.Find(key, w.now)
+	}
+	got := nodetest.Keys{}
+	for _, row := range w.server.do(w.t, args...).([]any) {
+		row := row.([]any)
+		v := nodetest.Value{Text: row[1].(string), List: row[1] == ""}
+		if pttl := row[2].(int64); pttl >= 0 {
+			v.Until = w.now.UnixMilli() + pttl
+		}
+		got[row[0].(string)] = v
+	}
+	if _, modeled := w.model[twinFlag]; !modeled {
+		delete(got, twinFlag)
+	}
+	if !maps.Equal(got, w.model) {
+		w.fail("keys", fmt.Sprintf("%#v", got), fmt.Sprintf("%#v", w.model))
+	}
+}
+
+func (w *twin) fail(what string, server, model any) {
+	w.t.Helper()
+	w.t.Fatalf("%s after\n\t%s\nserver: %v\nmodel:  %v", what, strings.Join(w.log[max(0, len(w.log)-12):], "\n\t"), server, model)
+}
+
+// The simulator and the tests on in-memory nodes rely on the model.
+func TestFairScriptMatchesModel(t *testing.T) {
+	for seed, test := range []struct {
+		name     string
+		protocol int
+		flag     string
+		acl      []string
+	}{
+		{"RESP2", 2, "", nil},
+		{"RESP3 with flag", 3, twinFlag, nil},
+		{"no right to publish", 2, "", slices.Concat(aclRequired, aclFenced, aclOptional)},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			w, rng := newTwin(t, test.protocol, test.flag, test.acl...), rand.New(rand.NewPCG(uint64(seed), 1))
+			keys, steps := []string{"a", "b é", "{c}d"}, 5000
+			if testing.Short() {
+				steps = 700
+			}
+			for range steps {
+				key := pick(rng, keys...)
+				switch n := rng.IntN(100); {
+				case n < 15:
+					w.step(pick[time.Duration](rng, 1, 100, 100, 200, 300, 300, 1000, 2300, 5000) * time.Millisecond)
+				case n < 18 && test.flag == "": // the flag would expire before the queues
+					w.step(-pick[time.Duration](rng, 100, 1000, 7000) * time.Millisecond)
+				case n < 21:
+					until := w.now.UnixMilli() + 500
+					w.put(pick(rng, key, node.QueueKey(key)), pick(rng, nodetest.Value{}, nodetest.Value{Text: "data", Until: until}, nodetest.Value{List: true, Until: until}))
+				default:
+					ops := w.randomFlight(rng, keys)
+					w.send(ops...)
+					w.send(ops...)
+				}
+			}
+		})
+	}
+}
+
+func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
+
+// randomFlight returns a flight that a lane could send: it is sorted by kind, and has
+// either one exclusive operation or several shared ones for each key.
+func (w *twin) randomFlight(rng *rand.Rand, keys []string) (ops []Op) {
+	fenced := rng.IntN(3) == 0
+	for _, key := range keys {
+		shared, n := !fenced && rng.IntN(2) == 0, rng.IntN(2)
+		if shared {
+			n = rng.IntN(4)
+		}
+		for range n {
+			op := Op{
+				Kind: pick(rng, OpAcquire, OpAcquire, OpAcquire, OpExtend, OpRelease, OpRelease, OpInspect), Key: key,
+				Token: pick[Token](rng, "t1", "t2 a name", "t3 naïve 名"), TTL: pick[time.Duration](rng, 100, 1000, 3000) * time.Millisecond,
+				Fair: shared || rng.IntN(8) > 0, Shared: shared,
+			}
+			if fenced && op.Kind != OpInspect {
+				op.Counter, op.CounterTTL, op.Fence = counterKey(key), time.Minute, 7
+			}
+			if op.Kind == OpAcquire && rng.IntN(8) == 0 {
+				op.Restore = true
+			} else if op.Kind == OpAcquire && rng.IntN(4) > 0 || op.Kind == OpRelease && op.Fair && rng.IntN(3) == 0 {
+				op.Waiter = &node.Waiter{
+					ID: pick(rng, "live.1", "live.2", "live.3", "live.11", "dead.1", "dead.2"), Name: pick(rng, "", "a b", "é%s"),
+					Ticket: pick[int64](rng, 1, 5, 6, maxTicket), Fixed: rng.IntN(2) == 0, Listens: rng.IntN(3) > 0,
+				}
+			}
+			// A connection reports the last millisecond of a key as 1 ms.
+			if now := w.now.UnixMilli(); op.Kind != OpInspect || w.model[key].Until != now && w.model[node.QueueKey(key)].Until != now {
+				ops = append(ops, op)
+			}
+		}
+	}
+	slices.SortStableFunc(ops, func(a, b Op) int { return int(a.Kind) - int(b.Kind) })
+	return ops
+}
+
+// The operations below act on the key "k". TTLs are in milliseconds.
+
+func readerOp(kind OpKind, token Token, ttl time.Duration) Op {
+	return Op{Kind: kind, Key: "k", Token: token, TTL: ttl * time.Millisecond, Fair: true, Shared: true}
+}
+
+func writerOp(kind OpKind, token Token, ttl time.Duration) Op {
+	return Op{Kind: kind, Key: "k", Token: token, TTL: ttl * time.Millisecond, Fair: true}
+}
+
+// waiting adds a listening waiter to op.
+func waiting(op Op, id string) Op {
+	op.Waiter = &node.Waiter{ID: id, Ticket: 1, Listens: true}
+	return op
+}
+
+func restoring(op Op) Op {
+	op.Restore = true
+	return op
+}
+
+// want sends op and checks its vote, followed by the IDs that it notified.
+func (w *twin) want(op Op, want string) Reply {
+	w.t.Helper()
+	flight, notified := w.send(op)
+	if got := strings.Join(append([]string{flight[0].Reply.Vote.String()}, notified...), " "); got != want {
+		w.t.Fatalf("%v %s: got %s, want %s", op.Kind, string(op.Token), got, want)
+	}
+	return flight[0].Reply
+}
+
+// wantReaders checks the readers' tokens and remaining times.
+func (w *twin) wantReaders(want string) {
+	w.t.Helper()
+	var got []string
+	for _, r := range w.model.Readers("k", w.now) { // the server has the same keys
+		got = append(got, fmt.Sprint(string(r.Token), "=", r.Remaining))
+	}
+	if strings.Join(got, " ") != want {
+		w.t.Fatalf("readers: got %q, want %q", got, want)
+	}
+}
+
+// everyFairOp returns one operation for each action of the script.
+func everyFairOp() (ops []Op) {
+	for _, op := range []func(OpKind, Token, time.Duration) Op{readerOp, writerOp} {
+		acquire := op(OpAcquire, "x", 9000)
+		ops = append(ops, acquire, waiting(acquire, "live.1"), waiting(acquire, "live.2"), restoring(acquire), op(OpExtend, "x", 9000),
+			op(OpRelease, "x", 0), waiting(op(OpRelease, "x", 0), "live.2"), waiting(op(OpRelease, "x", 0), "live.1"))
+	}
+	return ops
+}
+
+func TestFairScriptRules(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	w := newTwin(t, 2, twinFlag)
+	for name, rule := range map[string]func(){
+		"rewriting keeps every deadline": func() {
+			w.want(readerOp(OpAcquire, "a", 9000), "granted")
+			w.step(1000 * ms)
+			w.want(readerOp(OpAcquire, "b c é", 100), "granted")
+			w.want(readerOp(OpExtend, "b c é", 200), "granted")
+			w.wantReaders("a=8s b c é=200ms")
+			w.want(readerOp(OpRelease, "b c é", 0), "granted")
+			w.step(8000 * ms)
+			w.want(writerOp(OpAcquire, "w", 1000), "denied")
+		},
+		"a reader lasts through its last millisecond": func() {
+			op := readerOp(OpAcquire, "a", 100)
+			op.TTL -= ms / 2
+			w.want(op, "granted")
+			w.step(100 * ms)
+			w.want(readerOp(OpAcquire, "b", 5), "granted")
+			w.wantReaders("a=0s b=5ms")
+		},
+		"the longest TTL is exact": func() {
+			w.want(readerOp(OpAcquire, "a", maxTTLLimit/ms), "granted")
+			for range 5 {
+				w.step(maxTTLLimit - ms)
+				w.want(readerOp(OpExtend, "a", maxTTLLimit/ms), "granted")
+			}
+			w.wantReaders(fmt.Sprint("a=", maxTTLLimit))
+		},
+		"extend never shortens": func() {
+			w.want(readerOp(OpAcquire, "a", 9000), "granted")
+			w.want(readerOp(OpExtend, "a", 100), "granted")
+			w.wantReaders("a=9s")
+		},
+		"extend never revives": func() {
+			w.want(readerOp(OpExtend, "a", 100), "denied")
+			w.want(readerOp(OpAcquire, "a", 100), "granted")
+			w.want(readerOp(OpAcquire, "b", 9000), "granted")
+			w.step(101 * ms)
+			w.want(readerOp(OpExtend, "a", 9000), "denied")
+			w.wantReaders("b=8.899s")
+		},
+		"release removes only its entry": func() {
+			for _, token := range []Token{"a", "ab", "b", "ab"} {
+				w.want(readerOp(OpAcquire, token, 1000), "granted")
+			}
+			w.want(readerOp(OpRelease, "a", 0), "granted")
+			w.want(readerOp(OpRelease, "a", 0), "denied")
+			w.want(writerOp(OpRelease, "b", 0), "denied")
+			w.wantReaders("ab=1s b=1s")
+		},
+		"the key ends with its last reader": func() {
+			w.want(readerOp(OpAcquire, "a", 1000), "granted")
+			w.want(readerOp(OpAcquire, "b", 9000), "granted")
+			w.want(readerOp(OpRelease, "b", 0), "granted")
+			w.step(1000 * ms)
+			w.want(writerOp(OpAcquire, "w", 1000), "denied")
+			w.step(ms)
+			w.want(writerOp(OpAcquire, "w", 1000), "granted")
+		},
+		"clock steps affect readers like other keys": func() {
+			w.want(readerOp(OpAcquire, "a", 1000), "granted")
+			w.step(-time.Hour)
+			w.want(readerOp(OpAcquire, "b", 1000), "granted")
+			w.wantReaders("a=1h0m1s b=1s")
+			w.step(time.Hour)
+			w.want(readerOp(OpExtend, "b", 1000), "denied")
+			w.want(readerOp(OpAcquire, "c", 2000), "granted")
+			w.wantReaders("a=1s c=2s")
+		},
+		"other values in the lock key are kept": func() {
+			until, readers := w.now.UnixMilli()+1000, roster.ReadersHeader+"50\n50 x\n"
+			for _, v := range []nodetest.Value{
+				{Text: "token", Until: until}, {Text: "data"}, {List: true}, {Text: readers},
+				{Text: strings.Replace(readers, "v1", "v2", 1), Until: until}, {Text: roster.ReadersHeader + "50", Until: until},
+			} {
+				w.put("k", v)
+				for _, op := range everyFairOp() {
+					flight, _ := w.send(op)
+					leaves := op.Kind == OpRelease && op.Waiter != nil
+					if w.model["k"] != v || !leaves && flight[0].Reply.Vote != quorum.Denied {
+						w.fail("lock key", w.model["k"], v)
+					}
+				}
+			}
+		},
+		"other values in the queue and flag keys are kept": func() {
+			for _, key := range []string{node.QueueKey("k"), twinFlag} {
+				for _, v := range []nodetest.Value{{Text: "token", Until: w.now.UnixMilli() + 1000}, {List: true}, {Text: roster.QueueHeader + "50\n"}} {
+					w.put(key, v)
+					for _, op := range everyFairOp() {
+						if w.send(op); w.model[key] != v {
+							w.fail(key, w.model[key], v)
+						}
+					}
+					w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.1"), "granted")
+					w.want(waiting(writerOp(OpRelease, "w", 0), "live.1"), "granted")
+					w.want(writerOp(OpRelease, "w", 0), "granted")
+				}
+				w.put(key, nodetest.Value{})
+			}
+		},
+		"the queue leaves readers alone": func() {
+			w.want(readerOp(OpAcquire, "a", 9000), "granted")
+			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.1"), "denied")
+			w.want(waiting(readerOp(OpAcquire, "b", 1000), "live.2"), "denied")
+			w.want(restoring(writerOp(OpAcquire, "w", 1000)), "denied")
+			w.want(restoring(readerOp(OpAcquire, "c", 1000)), "granted")
+			w.want(waiting(writerOp(OpRelease, "w", 0), "live.1"), "granted live.2")
+			w.wantReaders("a=9s c=1s")
+		},
+		"a release reserves the key for the first live waiter": func() {
+			w.want(writerOp(OpAcquire, "a", 9000), "granted")
+			for _, id := range []string{"dead.1", "live.1", "live.2"} {
+				w.want(waiting(writerOp(OpAcquire, "w", 1000), id), "denied")
+			}
+			w.want(writerOp(OpRelease, "a", 0), "granted live.1")
+			w.step(node.TurnTime)
+			w.want(writerOp(OpAcquire, "b", 1000), "denied")
+			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.2"), "denied")
+			w.step(2 * ms)
+			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.2"), "granted")
+		},
+		"MaxReaders": func() {
+			var ops []Op
+			for i := range MaxReaders {
+				ops = append(ops, readerOp(OpAcquire, Token(fmt.Sprint(i)), 1000))
+			}
+			w.send(ops...)
+			if r := w.want(readerOp(OpAcquire, "a", 1000), "denied"); r.Err != ErrTooManyReaders {
+				w.t.Errorf("got %v, want ErrTooManyReaders", r.Err)
+			}
+			w.want(readerOp(OpAcquire, "7", 1000), "granted")
+			w.want(readerOp(OpExtend, "7", 2000), "granted")
+			w.want(readerOp(OpRelease, "8", 0), "granted")
+			w.want(readerOp(OpAcquire, "a", 1000), "granted")
+		},
+		"MaxWaiters": func() {
+			ops := []Op{writerOp(OpAcquire, "a", 9000)}
+			for i := range node.MaxWaiters + 2 {
+				ops = append(ops, waiting(writerOp(OpAcquire, "w", 1000), fmt.Sprint("live.", i)))
+			}
+			flight, _ := w.send(ops...)
+			if n, r := len(w.model.Waiters("k", w.now)), flight[len(ops)-1].Reply; n != node.MaxWaiters || r.Ahead != node.MaxWaiters || r.Ticket != node.MaxWaiters+1 {
+				w.t.Errorf("the queue has %d waiters, and the last reply is %+v", n, r)
+			}
+			w.want(writerOp(OpRelease, "a", 0), "granted live.0")
+		},
+		"a flushed script is sent again": func() {
+			for _, op := range []Op{readerOp(OpAcquire, "a", 1000), readerOp(OpExtend, "a", 2000), readerOp(OpRelease, "a", 0)} {
+				w.server.do(w.t, "script", "flush")
+				w.want(op, "granted")
+			}
+		},
+		"a full node lets readers extend and release": func() {
+			w.want(readerOp(OpAcquire, "a", 1000), "granted")
+			w.want(readerOp(OpAcquire, "b", 1000), "granted")
+			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.1"), "denied")
+			w.server.do(w.t, "config", "set", "maxmemory", "1")
+			defer w.server.do(w.t, "config", "set", "maxmemory", "0")
+			w.refuse = errors.New("OOM")
+			w.want(restoring(readerOp(OpAcquire, "c", 1000)), "unknown")
+			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.2"), "unknown")
+			w.want(readerOp(OpExtend, "a", 2000), "granted")
+			w.want(readerOp(OpRelease, "b", 0), "granted")
+			w.wantReaders("a=2s")
+			w.want(readerOp(OpRelease, "a", 0), "granted live.1")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w.t, w.model, w.refuse, w.log = t, nodetest.Keys{}, nil, nil
+			w.server.do(t, "flushall")
+			rule()
+		})
+	}
+}
