@@ -32,6 +32,12 @@ func (s *Server) SetClockRate(rate float64) error {
 	return s.setClock(func(now *setting) { now.rate = rate })
 }
 
+// FreezeClock stops the server's wall clock at the given time. Only
+// [Server.StepClock] and [Server.SetClockRate] move it afterward.
+func (s *Server) FreezeClock(at time.Time) error {
+	return s.setClock(func(now *setting) { now.shown, now.rate = at.UnixNano(), 0 })
+}
+
 func (s *Server) setClock(change func(now *setting)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
