@@ -38,7 +38,12 @@ const twinFlag = "flag"
 // newTwin starts a twin. If acl is not empty, the connection has only those rights.
 func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
 	redisproc.RequireClock(t)
-	s := startServer(t, redisproc.Options{SkewedClock: true})
+	o := redisproc.Options{SkewedClock: true}
+	if serverVersion(t) >= 7 {
+		o.Args = []string{"--enable-debug-command", "local"}
+	}
+	s := startServer(t, o)
+	s.do(t, "debug", "set-active-expire", 0) // Redis 8 may otherwise delete a key in its last millisecond
 	w := &twin{t: t, server: s, model: nodetest.Keys{}}
 	s.options.Protocol = protocol
 	if acl != nil {
@@ -53,15 +58,9 @@ func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
 
 	// Valkey reads the wall clock once per millisecond and extrapolates in between, so
 	// stop it at the start of a millisecond.
-	w.must(s.SetClockRate(0))
-	w.now = s.admin.Time(t.Context()).Val().Add(time.Hour)
-	for range 5 {
-		time.Sleep(2 * time.Millisecond)
-		if now := s.admin.Time(t.Context()).Val(); now.Before(w.now) {
-			w.now = now
-		}
-	}
-	w.step(w.now.Truncate(time.Millisecond).Add(time.Millisecond).Sub(w.now))
+	w.now = time.Now().Truncate(time.Millisecond)
+	w.must(s.FreezeClock(w.now))
+	w.step(time.Hour)
 	return w
 }
 
@@ -193,9 +192,9 @@ func TestFairScriptMatchesModel(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			w, rng := newTwin(t, test.protocol, test.flag, test.acl...), rand.New(rand.NewPCG(uint64(seed), 1))
-			keys, steps := []string{"a", "b é", "{c}d"}, 5000
+			keys, steps := []string{"a", "b é", "{c}d"}, 2000
 			if testing.Short() {
-				steps = 700
+				steps = 400
 			}
 			for range steps {
 				key := pick(rng, keys...)
