@@ -485,3 +485,18 @@ func TestFairScriptRules(t *testing.T) {
 		})
 	}
 }
+
+// With a running clock, rounding errors could add up over many rewrites.
+func TestRewritesNeverShortenReader(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, redisproc.Options{})
+	c := dialConn(t, s.node(), hangTimeout)
+	mustSend(t, c, readerOp(OpAcquire, "a", 3_600_000))
+	// The order of the two readings makes the first a lower bound, and the second an upper one.
+	const sum = " return now[1] * 1000 + math.floor(now[2] / 1000) + ttl"
+	before := s.do(t, "eval", "local now = redis.call('TIME') local ttl = redis.call('PTTL', 'k')"+sum, 0).(int64)
+	mustSend(t, c, slices.Repeat([]Op{readerOp(OpAcquire, "b", 60_000), readerOp(OpExtend, "b", 60_000), readerOp(OpRelease, "b", 0)}, 1000)...)
+	if after := s.do(t, "eval", "local ttl = redis.call('PTTL', 'k') local now = redis.call('TIME')"+sum, 0).(int64); after < before {
+		t.Errorf("the reader expires %d ms earlier", before-after)
+	}
+}

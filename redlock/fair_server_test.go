@@ -12,11 +12,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/respfake"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -439,4 +442,28 @@ func TestSemaphoreOnServersAdmitsAtMostN(t *testing.T) {
 		}
 	}
 	all.Wait()
+}
+
+// TestOnlyTheDocumentedCommandsAreSent covers the arguments, but not a call that waits.
+func TestWaitWithoutFairSendsNoQueueCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 1, respfake.Options{})
+		held := acquire(t, newLocker(t, nodes, Config{}), "k")
+		time.AfterFunc(time.Second, func() { held.Release(t.Context()) })
+		mustLease(t)(newLocker(t, nodes, Config{}).Acquire(t.Context(), "k"))
+		for _, e := range servers[0].Log() {
+			switch e.Name {
+			case "client|id", "client|setinfo", "hello", "info", "set":
+			case "eval", "evalsha":
+				if script := redisnode.Scripts[OpRelease]; e.Args[0] != script.Sum && e.Args[0] != script.Source {
+					t.Errorf("unexpected script %q", e.Args[0])
+				}
+			default:
+				t.Errorf("unexpected command %s", e.Name)
+			}
+		}
+		if n := commandCount(servers[0], "client|id"); n != 2 {
+			t.Errorf("two Lockers opened %d connections", n)
+		}
+	})
 }
