@@ -129,7 +129,7 @@ type NodeState struct {
 	Keys   []string // lock keys under the inspected prefix
 	Err    error    // why the inspection failed
 
-	counters []string // keys of fencing token counters, which outlive their locks
+	auxiliary []string // keys that may outlive their locks; see Keys
 }
 
 // Inspect queries all nodes directly and concurrently for their server version and
@@ -152,7 +152,7 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 		if s.Server, err = d.Name(connectCtx); err != nil {
 			return redisaddr.ExplainTLS(err, d.Options())
 		}
-		s.Keys, s.counters, err = d.Keys(ctx, prefix)
+		s.Keys, s.auxiliary, err = Keys(ctx, d, prefix)
 		return err
 	})
 	for i, err := range errs {
@@ -161,18 +161,18 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	return found
 }
 
-// DeleteCounters deletes the fencing token counters that Inspect found. It ignores
-// errors, because the counters expire anyway.
-func (c *Cluster) DeleteCounters(ctx context.Context, found []NodeState) {
+// DeleteAuxiliary deletes the auxiliary keys that Inspect found; see [Keys]. It ignores
+// errors, because those keys expire anyway.
+func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 	for i, s := range found {
-		if len(s.counters) == 0 {
+		if len(s.auxiliary) == 0 {
 			continue
 		}
-		d, err := newMasterClient(ctx, c.URLs[i], s.counters[0])
+		d, err := newMasterClient(ctx, c.URLs[i], s.auxiliary[0])
 		if err != nil {
 			continue
 		}
-		for some := range slices.Chunk(s.counters, 1000) {
+		for some := range slices.Chunk(s.auxiliary, 1000) {
 			d.Unlink(ctx, some...)
 		}
 		d.Close()

@@ -124,7 +124,7 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 	if c.nodes.Kind == cli.KindRemote {
 		defer func() {
 			after := context.WithoutCancel(ctx)
-			on.DeleteCounters(after, on.Inspect(after, prefix))
+			on.DeleteAuxiliary(after, on.Inspect(after, prefix))
 		}()
 	}
 	if sc.Mode == modeLimit {

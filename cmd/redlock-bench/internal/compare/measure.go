@@ -130,7 +130,7 @@ func (t task) left(ctx context.Context, m meter) *int {
 		if t.Act == nodes.Kill && i < t.Nodes {
 			continue
 		}
-		locks, _, err := d.Keys(ctx, t.Site.Prefix)
+		locks, _, err := cluster.Keys(ctx, d, t.Site.Prefix)
 		if err != nil {
 			return nil
 		}

@@ -15,8 +15,8 @@ import (
 )
 
 // BenchmarkCycle measures an uncontended acquire and release on five nodes,
-// with one goroutine and with 64 per CPU, by default, with fencing tokens and,
-// on real servers, with Config.Strict.
+// with one goroutine and with 64 per CPU, by default, with fencing tokens, with
+// Config.Fair and, on real servers, with Config.Strict.
 // Embedded servers run in this process, so their allocations are included.
 func BenchmarkCycle(b *testing.B) {
 	for _, kind := range []string{cli.KindEmbedded, cli.KindSpawn} {
@@ -24,8 +24,8 @@ func BenchmarkCycle(b *testing.B) {
 			if kind == cli.KindSpawn {
 				redisproc.Require(b)
 			}
-			for _, name := range []string{"", " fenced", " strict"} {
-				s := settings{ttl: 10 * time.Second, fenced: name == " fenced", strict: name == " strict"}
+			for _, name := range []string{"", " fenced", " strict", " fair"} {
+				s := settings{ttl: 10 * time.Second, fenced: name == " fenced", strict: name == " strict", fair: name == " fair"}
 				if s.strict && kind == cli.KindEmbedded {
 					continue
 				}

@@ -26,6 +26,7 @@ type settings struct {
 	seed    uint64
 	fenced  bool
 	strict  bool
+	fair    bool
 	durable bool   // nodes keep every key across a restart
 	json    string // a file name, "-" for stdout, "" for none
 
@@ -59,6 +60,7 @@ func (s *settings) define(fs *flag.FlagSet, leastTTL time.Duration) (nodes *[]st
 	})
 	fs.BoolVar(&s.fenced, "fenced", false, "")
 	fs.BoolVar(&s.strict, "strict", false, "")
+	fs.BoolVar(&s.fair, "fair", false, "")
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	return redisaddr.Flag(fs, "nodes")

@@ -47,6 +47,7 @@ type reportSettings struct {
 	Seed          uint64    `json:"seed"`
 	Fenced        bool      `json:"fenced"`
 	Strict        bool      `json:"strict"`
+	Fair          bool      `json:"fair"`
 	Durable       bool      `json:"durable"` // nodes are assumed not to lose data
 	Proxied       bool      `json:"proxied"` // connections go through in-process proxies
 	RTTMS         []float64 `json:"rtt_ms,omitempty"`
@@ -126,7 +127,7 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 	r := report{Heading: output.NewHeading(), Settings: reportSettings{
 		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: cli.Millis(s.ttl),
 		NodeTimeoutMS: cli.Millis(s.nodeTimeout), Keys: s.keys, HoldMS: cli.Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
-		Strict: s.strict, Proxied: s.proxied(), Rate: s.rate,
+		Strict: s.strict, Fair: s.fair, Proxied: s.proxied(), Rate: s.rate,
 	}}
 	switch {
 	case s.isDrill():

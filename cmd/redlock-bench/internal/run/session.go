@@ -101,7 +101,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	}
 	after, cancel := context.WithTimeout(after, cli.CloseTimeout)
 	defer cancel()
-	c.DeleteCounters(after, found)
+	c.DeleteAuxiliary(after, found)
 	render(s.text, "foot", r)
 	return r, writeHistory(written, run.Holds)
 }
@@ -146,7 +146,7 @@ func (s settings) maxTTL() time.Duration {
 
 func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
 	return redlock.Config{
-		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced, Strict: s.strict,
+		TTL: s.ttl, MaxTTL: s.maxTTL(), NodeTimeout: s.nodeTimeout, Fenced: s.fenced, Strict: s.strict, Fair: s.fair,
 		FenceTTL:     max(10*s.maxTTL(), time.Minute), // the minimum allowed; counters are not needed after the run
 		DurableNodes: c.Durable,
 		Drift:        peer.Drift(c.ClockLead),

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// flagName follows the prefix in the name of the key that Config.Fair sets while any
+// lock has waiters.
+const flagName = "quorumlock:waiting"
+
+// Keys returns the keys on d that start with prefix, split into locks and the auxiliary
+// keys that may outlive a lock: fence counters, and the queues, flag and reservations
+// of Config.Fair. One of the last three counts as a lock if it never expires. Marker
+// keys are omitted.
+func Keys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary []string, err error) {
+	found, auxiliary, err := d.Keys(ctx, prefix)
+	if err != nil {
+		return found, auxiliary, err
+	}
+	for keys := range slices.Chunk(found, 1000) {
+		pipe := d.Pipeline()
+		values, ttls := make([]*redis.StringCmd, len(keys)), make([]*redis.DurationCmd, len(keys))
+		for i, key := range keys {
+			values[i], ttls[i] = pipe.Get(ctx, key), pipe.PTTL(ctx, key)
+		}
+		pipe.Exec(ctx) // each command has its own error
+		for i, key := range keys {
+			value, err := values[i].Result()
+			if errors.Is(err, redis.Nil) {
+				continue // expired since the scan
+			}
+			// A key that cannot be read may be a lock.
+			expires := err == nil && ttls[i].Err() == nil && ttls[i].Val() != -1
+			if expires && (key == prefix+flagName || isQueue(key) || value == string(node.Reserved)) {
+				auxiliary = append(auxiliary, key)
+			} else {
+				locks = append(locks, key)
+			}
+		}
+	}
+	return locks, auxiliary, nil
+}
+
+// isQueue reports whether key is the name of some lock's queue.
+func isQueue(key string) bool {
+	for i := 1; i < len(key); i++ {
+		if strings.HasPrefix(key[i:], ":queue") && node.QueueKey(key[:i]) == key {
+			return true
+		}
+	}
+	return false
+}
