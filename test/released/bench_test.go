@@ -50,6 +50,7 @@ var jsonCommands = map[string]string{
 	"drill":   "drill -durable -fenced -fault kill:1@500ms,heal@1500ms -d 2s -c 4 -json -",
 	"init":    "init -prefix p: -json - -nodes ",
 	"flush":   "drill -strict -durable -nodes spawn:3 -fault flush:1@100ms -d 2s -c 4 -json -",
+	"waiting": "compare -quick -modes waiting,wakeup -with quorumlock-fair -d 300ms -json -",
 	"compare": "compare -quick -modes limit,uncontended,contended,fault -with quorumlock,redsync -c 2 -d 200ms -json -",
 }
 

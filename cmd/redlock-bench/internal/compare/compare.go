@@ -28,6 +28,7 @@ type compareSettings struct {
 	json    string // a file name, "-" for stdout, "" for none
 	modes   []string
 	peers   []peer.Lock
+	named   bool  // peers were chosen with -with
 	workers []int // worker counts for the uncontended and rtt scenarios
 	reps    int
 	leases  []int // lease counts; the "alive" mode runs one scenario for each
@@ -70,8 +71,9 @@ func parseCompare(args []string) (compareSettings, error) {
 			}
 		}
 	}
+	s.named = given["with"]
 	for _, l := range peer.All {
-		if slices.Contains(names, l.Name) && (given["with"] || !l.Optional) {
+		if slices.Contains(names, l.Name) && (s.named || !l.Optional) {
 			s.peers = append(s.peers, l)
 		}
 	}

@@ -215,11 +215,11 @@ func TestParseCompareAcceptsValidFlags(t *testing.T) {
 		}},
 		{"-nodes embedded:3", func(s *compareSettings) {
 			s.nodes = cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}
-			s.modes = []string{"limit", "uncontended", "busy", "contended", "alive"}
+			s.modes = []string{"limit", "uncontended", "busy", "contended", "waiting", "wakeup", "alive"}
 		}},
 		{"-nodes redis://h -durable", func(s *compareSettings) {
 			s.nodes, s.durable = cli.NodeSet{Kind: cli.KindRemote, Count: 1, URLs: []string{"redis://h"}}, true
-			s.modes = []string{"limit", "uncontended", "busy", "contended", "alive"}
+			s.modes = []string{"limit", "uncontended", "busy", "contended", "waiting", "wakeup", "alive"}
 		}},
 	} {
 		want := defaults
@@ -244,9 +244,9 @@ func TestParseCompareAcceptsValidFlags(t *testing.T) {
 
 func TestParseCompareExplainsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
-		"-modes speed":                          `"speed" for flag -modes: unknown name "speed": want a comma-separated list of limit, uncontended, rtt, busy, contended, fault, alive`,
+		"-modes speed":                          `"speed" for flag -modes: unknown name "speed": want a comma-separated list of limit, uncontended, rtt, busy, contended, waiting, wakeup, fault, alive`,
 		"-modes limit,":                         `"limit," for flag -modes: unknown name ""`,
-		"-with redlock":                         `"redlock" for flag -with: unknown name "redlock": want a comma-separated list of quorumlock, quorumlock-fenced, quorumlock-strict, redsync, redsync-failfast, redislock, rueidislock, rueidislock-default`,
+		"-with redlock":                         `"redlock" for flag -with: unknown name "redlock": want a comma-separated list of quorumlock, quorumlock-fenced, quorumlock-strict, quorumlock-fair, redsync, redsync-failfast, redislock, rueidislock, rueidislock-default`,
 		"-c 0":                                  `"0" for flag -c: want whole numbers from 1 to 4096, separated by commas`,
 		"-c 1,x":                                `"1,x" for flag -c: want whole numbers`,
 		"-leases 2000000":                       `"2000000" for flag -leases: want whole numbers from 1 to 1000000`,

@@ -106,8 +106,11 @@ func headline(f *figures) string {
 	if during, is := all["faulty_cycles_per_s"]; is {
 		return fmt.Sprintf("%.0f cycles/s, %.0f during the fault", f.Rate, during)
 	}
+	if lag, is := all["lag_p50_ms"]; is {
+		return formatMetric("lag_p50_ms", &lag) + " lag"
+	}
 	if handovers, is := all["handovers_per_s"]; is {
-		return fmt.Sprintf("%.0f handovers/s", handovers)
+		return fmt.Sprintf("%.0f handovers/s, held %.0f%%", handovers, 100*all["utilization"])
 	}
 	return fmt.Sprintf("%.0f cycles/s", f.Rate)
 }

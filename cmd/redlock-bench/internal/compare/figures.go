@@ -28,6 +28,7 @@ type figures struct {
 	Cost      part `json:"cost_per_cycle,omitempty"`
 	Others    part `json:"others,omitempty"` // CPU use of other programs
 	Contended part `json:"contended,omitempty"`
+	WakeUp    part `json:"wakeup,omitempty"`
 	Fault     part `json:"fault,omitempty"`
 	Alive     part `json:"alive,omitempty"`
 }
@@ -61,7 +62,7 @@ func (f *figures) metrics() map[string]float64 {
 				}
 				found[under+name] = v
 			case map[string]any:
-				if strings.Contains(" cost_per_cycle others contended fault alive ", " "+name+" ") {
+				if strings.Contains(" cost_per_cycle others contended wakeup fault alive ", " "+name+" ") {
 					collect("", v)
 				} else {
 					collect(under+name+"_", v)

@@ -101,7 +101,11 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 			}
 			lockers = append(lockers, l)
 		}
-		f, err = t.underLoad(ctx, lockers, m)
+		if t.Mode == modeWakeUp {
+			f, err = t.measureWakeUp(ctx, lockers)
+		} else {
+			f, err = t.underLoad(ctx, lockers, m)
+		}
 	}
 	if err == nil {
 		time.Sleep(settleTime)
@@ -143,9 +147,9 @@ func (t task) left(ctx context.Context, m meter) *int {
 // end within the measured period. It also injects the task's fault, if any.
 func (t task) underLoad(ctx context.Context, lockers []peer.Locker, m meter) (f figures, err error) {
 	l := load.Config{Name: t.Mode, Lockers: lockers, Workers: t.Workers, Seed: 1, Hold: t.Hold, Keys: load.DistinctKeys}
-	shared := func(int) []string { return []string{"shared"} }
-	if t.Mode == modeContended {
-		l.Keys = shared
+	oneKey := t.Mode == modeContended || t.Mode == modeWaiting
+	if oneKey {
+		l.Keys = func(int) []string { return []string{"shared"} }
 	}
 	epoch := time.Now()
 	if t.Beside > 0 {
@@ -158,7 +162,18 @@ func (t task) underLoad(ctx context.Context, lockers []peer.Locker, m meter) (f 
 		defer end()
 	}
 	c := l.Start(ctx, epoch)
+	if t.Mode == modeWaiting {
+		awaitFirstRound(ctx, c)
+	}
 	c.Sleep(t.WarmUp)
+	resume := func() error { return nil }
+	if t.Stopped > 0 {
+		if m, resume, err = t.suspendNodes(ctx, m); err != nil {
+			err = errors.Join(err, resume())
+			c.Stop(stopTimeout)
+			return f, err
+		}
+	}
 	from := m.read(ctx, c, true)
 	c.Sleep(t.Length)
 	to := m.read(ctx, c, false)
@@ -166,6 +181,7 @@ func (t task) underLoad(ctx context.Context, lockers []peer.Locker, m meter) (f 
 	if t.Act != "" {
 		f.Fault, err = t.throughFault(c, from.at, to.at)
 	}
+	err = errors.Join(err, resume())
 	f.Cut = c.Stop(stopTimeout)
 
 	took := to.at - from.at
@@ -179,10 +195,12 @@ func (t task) underLoad(ctx context.Context, lockers []peer.Locker, m meter) (f 
 	for _, e := range c.FirstErrors() {
 		f.FirstError = cmp.Or(f.FirstError, e)
 	}
-	if t.Mode == modeContended {
+	if oneKey {
 		var handovers int64
 		f.Contended, handovers = fairness(c, waiting, from.at, to.at)
-		if commands, is := costOf(from, to, handovers)["server_commands"]; is {
+		f.Contended["utilization"] = utilization(c, from.at, to.at)
+		f.Contended["max_overtaken"] = maxOvertaken(c, c.InFlight(), from.at, to.at)
+		if commands, is := costOf(from, to, handovers)["server_commands"]; is && t.Workers > 1 {
 			f.Contended["commands_per_handover"] = commands
 		}
 	}

@@ -64,8 +64,8 @@ func (r comparison) html(w io.Writer) error {
 		}
 		parts = append(parts, p)
 	}
-	if tables := r.strictTables(); tables != nil {
-		parts = append(parts, chapterPage{Title: tables[0].Title, Tables: tables})
+	for _, t := range slices.Concat(r.strictTables(), r.fairTables()) {
+		parts = append(parts, chapterPage{Title: t.Title, Tables: []output.Table{t}})
 	}
 	return htmlPage.Execute(w, map[string]any{
 		"Title": "Locks compared: " + strings.Join(names, ", "), "Where": r.where(), "Warnings": r.Warnings(), "About": r.About(),

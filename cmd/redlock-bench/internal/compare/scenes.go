@@ -17,11 +17,13 @@ const (
 	modeRTT         = "rtt"
 	modeBusy        = "busy"
 	modeContended   = "contended"
+	modeWaiting     = "waiting"
+	modeWakeUp      = "wakeup"
 	modeFault       = "fault"
 	modeAlive       = "alive"
 )
 
-var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContended, modeFault, modeAlive}
+var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContended, modeWaiting, modeWakeUp, modeFault, modeAlive}
 
 // A scenario is a workload that is run identically for each library.
 type scenario struct {
@@ -34,6 +36,8 @@ type scenario struct {
 	Act           nodes.Fault   // fault to inject after Length
 	Nodes         int           // number of nodes to fault or, in limit mode, to benchmark
 	Faulty, After time.Duration // duration of the fault, and of the load after the nodes resume
+
+	Stopped int // number of nodes that are suspended throughout the measured period
 
 	Leases int           // number of leases that one locker renews
 	TTL    time.Duration // TTL of the renewed leases
@@ -51,7 +55,7 @@ func (s compareSettings) scenarios() (all []scenario) {
 	for _, mode := range s.modes {
 		some := map[string]func() []scenario{
 			modeLimit: s.limits, modeUncontended: s.uncontended, modeRTT: s.distant, modeBusy: s.busy,
-			modeContended: s.contended, modeFault: s.faults, modeAlive: s.alive,
+			modeContended: s.contended, modeWaiting: s.waiting, modeWakeUp: s.wakeUp, modeFault: s.faults, modeAlive: s.alive,
 		}[mode]()
 		for _, sc := range some {
 			sc.Mode = mode
@@ -62,7 +66,7 @@ func (s compareSettings) scenarios() (all []scenario) {
 				sc.Length = s.length
 			}
 			if sc.subjects == nil {
-				sc.subjects = s.who(func(peer.Lock) bool { return true })
+				sc.subjects = s.who(mode, func(peer.Lock) bool { return true })
 			}
 			all = append(all, sc)
 		}
@@ -70,15 +74,27 @@ func (s compareSettings) scenarios() (all []scenario) {
 	return all
 }
 
-// who returns the names of the selected libraries that satisfy the predicate.
-func (s compareSettings) who(can func(peer.Lock) bool) []string {
+// who returns the names of the selected libraries that run in mode and satisfy the
+// predicate.
+func (s compareSettings) who(mode string, can func(peer.Lock) bool) []string {
 	names := []string{}
 	for _, l := range s.peers {
-		if can(l) {
+		if can(l) && (s.named || s.runsByDefault(l, mode)) {
 			names = append(names, l.Name)
 		}
 	}
 	return names
+}
+
+// runsByDefault reports whether l is measured in mode if there is no -with flag.
+func (s compareSettings) runsByDefault(l peer.Lock, mode string) bool {
+	switch mode {
+	case modeRTT, modeFault, modeAlive: // nobody waits, so the uncontended mode shows the cost of Fair
+		return l.Name != peer.FairName
+	case modeWaiting, modeWakeUp:
+		return l.Name == peer.FairName || !s.quick
+	}
+	return true
 }
 
 // limits returns the scenarios that measure the servers' throughput limit with
@@ -166,7 +182,7 @@ func (s compareSettings) faults() (all []scenario) {
 		}
 		all = append(all, scenario{
 			Name: fmt.Sprintf("fault %s %d", f.act, f.down), Title: f.title, Workers: standardWorkers,
-			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.who(func(l peer.Lock) bool { return !l.Single }),
+			Act: f.act, Nodes: f.down, Faulty: 2 * s.length, After: s.length, subjects: s.who(modeFault, func(l peer.Lock) bool { return !l.Single }),
 		})
 	}
 	return all
@@ -184,7 +200,7 @@ func (s compareSettings) alive() (all []scenario) {
 			Name: fmt.Sprintf("alive %d", n), Title: cli.Plural(n, "lease") + " kept alive", Leases: n, TTL: ttl,
 			// Wait for the first renewal of the last lease, then measure two
 			// renewals of each.
-			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(func(l peer.Lock) bool { return l.Renews }),
+			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(modeAlive, func(l peer.Lock) bool { return l.Renews }),
 		})
 	}
 	return all

@@ -1,7 +1,6 @@
 package compare
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -232,36 +231,4 @@ func (r comparison) overlaps() (n int) {
 		}
 	}
 	return n
-}
-
-// An aim is a performance target and its measured value. Targets are reported
-// but not enforced, because results depend on the hardware and its load. The
-// JSON field names are stable; fields may be added.
-type aim struct {
-	What    string   `json:"what"`
-	Scene   string   `json:"scene"`
-	Who     string   `json:"who,omitempty"`     // library name; if empty, quorumlock
-	Against string   `json:"against,omitempty"` // if set, Value is a ratio to this library's result
-	Metric  string   `json:"metric"`
-	Value   *float64 `json:"value"`
-	Unit    string   `json:"unit"`
-	AtLeast bool     `json:"at_least"` // whether Goal is a minimum rather than a maximum
-	Goal    float64  `json:"goal"`
-	Stretch *float64 `json:"stretch,omitempty"`
-}
-
-// aims returns the targets in pages/aims.json for which a value was measured.
-func (all measurements) aims() (found []aim) {
-	for _, a := range fromPages[[]aim]("aims.json") {
-		mine := all.of(a.Scene, cmp.Or(a.Who, "quorumlock"))
-		a.Value = median(mine, a.Metric)
-		if a.Against != "" {
-			a.What, a.Unit = a.What+", against "+titleOf(a.Against), "×"
-			a.Value = ratio(mine, all.of(a.Scene, a.Against), a.Metric)
-		}
-		if a.Value != nil {
-			found = append(found, a)
-		}
-	}
-	return found
 }

@@ -92,7 +92,8 @@ func TestColumnsAndTargetsUseKnownMetrics(t *testing.T) {
 	f := figures{
 		Rate: 1, Left: &one, Acquire: l, Release: l, Cycle: l, Others: part{"cores": 1},
 		Cost:      part{"client_cpu_us": 1, "server_cpu_us": 1, "allocations": 1, "allocated_bytes": 1, "server_commands": 1, "wire_bytes": 1},
-		Contended: part{"handovers_per_s": 1, "jain": 1, "wait_p50_us": 1, "wait_p99_us": 1, "longest_wait_us": 1, "commands_per_handover": 1},
+		Contended: part{"handovers_per_s": 1, "jain": 1, "wait_p50_us": 1, "wait_p99_us": 1, "longest_wait_us": 1, "commands_per_handover": 1, "utilization": 1, "max_overtaken": 1},
+		WakeUp:    part{"lag_p50_ms": 1, "lag_max_ms": 1, "uncontended_cycle_ms": 1},
 		Fault: part{
 			"healthy": interval{Acquire: l}, "faulty": interval{Acquire: l}, "faulty_over_healthy_rate": 1, "faulty_over_healthy_acquire_p99": 1,
 			"longest_call_ms": 1, "unfinished": 1, "goroutines_more": 1,
@@ -112,7 +113,7 @@ func TestColumnsAndTargetsUseKnownMetrics(t *testing.T) {
 	for _, ch := range fromPages[[]chapter]("tables.json") {
 		for _, columns := range ch.Tables {
 			for _, c := range columns {
-				if got := row.cell(c[1], scored{Title: "x"}, comparison{}); got == cli.NoValue && c[1] != "limit" && c[1] != "alone" {
+				if got := row.cell(c[1], scored{Title: "x"}, comparison{}); got == cli.NoValue && c[1] != "limit" && c[1] != "alone" && c[1] != "lone" {
 					t.Errorf("%s: column %q (metric %s) has no value", ch.Title, c[0], c[1])
 				}
 			}

@@ -74,8 +74,8 @@ func (ch chapter) tables(r comparison) (all []output.Table) {
 }
 
 // cell returns the row's text for column, which names a metric (shown as its
-// median), a ratio to redsync ("× " and a metric), or a special column such as
-// "lock".
+// median), a ratio to redsync ("× " and a metric), a maximum over the repetitions
+// ("max " and a metric), or a special column such as "lock".
 func (r row) cell(column string, sc scored, c comparison) string {
 	switch column {
 	case "lock":
@@ -94,6 +94,12 @@ func (r row) cell(column string, sc scored, c comparison) string {
 		return formatMetric("_rate", r.OfLimit)
 	case "alone": // uncontended throughput, for comparison with the "busy" scenario
 		return formatMetric("", median(c.Taken.of(uncontendedName(standardWorkers), r.Who), "cycles_per_s"))
+	case "lone": // utilization relative to one client with the same latency
+		lone := waitingName(1, 1, 0, time.Duration(sc.RTTMS*float64(time.Millisecond)))
+		if q := ratio(c.Taken.of(sc.Name, r.Who), c.Taken.of(lone, r.Who), "utilization"); q != nil {
+			return cli.FormatNumber(*q) + "×"
+		}
+		return cli.NoValue
 	case "range":
 		if s, ok := r.Figures["cycles_per_s"]; ok && r.Runs > 1 {
 			return cli.FormatNumber(s.Min) + "–" + cli.FormatNumber(s.Max)
@@ -106,7 +112,11 @@ func (r row) cell(column string, sc scored, c comparison) string {
 		}
 		return cli.NoValue
 	}
-	if s, ok := r.Figures[column]; ok {
+	metric, largest := strings.CutPrefix(column, "max ")
+	if s, ok := r.Figures[metric]; ok {
+		if largest {
+			return formatMetric(metric, &s.Max)
+		}
 		return formatMetric(column, &s.Median)
 	}
 	if r.Hung > 0 {
@@ -116,7 +126,7 @@ func (r row) cell(column string, sc scored, c comparison) string {
 }
 
 // counts lists the metrics that are whole numbers in each run.
-var counts = []string{"faulty_failed", "unfinished_calls", "goroutines_before", "goroutines_at_end_of_fault", "lost_leases"}
+var counts = []string{"faulty_failed", "unfinished_calls", "goroutines_before", "goroutines_at_end_of_fault", "lost_leases", "max_overtaken"}
 
 // formatMetric formats v in the unit implied by the metric's name. It returns
 // cli.NoValue if v is nil.
@@ -125,7 +135,7 @@ func formatMetric(metric string, v *float64) string {
 	switch {
 	case v == nil:
 		return cli.NoValue
-	case ends("_rate"):
+	case ends("_rate") || metric == "utilization":
 		return fmt.Sprintf("%.0f%%", 100**v)
 	case ends("_us"):
 		return cli.FormatMicros(*v)
@@ -168,7 +178,7 @@ func (r comparison) Tables() (all []output.Table) {
 	for _, ch := range r.chapters() {
 		all = append(all, ch.tables(r)...)
 	}
-	return append(append(all, r.strictTables()...), r.contestants())
+	return append(slices.Concat(all, r.strictTables(), r.fairTables()), r.contestants())
 }
 
 // chapters returns the report sections that have results.

@@ -66,6 +66,21 @@ var strictLock = Lock{
 	},
 }
 
+// FairName is the name of quorumlock with Config.Fair.
+const FairName = "quorumlock-fair"
+
+var fairLock = Lock{
+	Name: FairName, Title: "quorumlock, fair", Module: quorumLock.Module, Renews: true,
+	Setup:   "quorumlock's settings, plus Fair",
+	Does:    append([]string{"clients served in order of arrival", "notification of the next waiter"}, quorumLock.Does...),
+	DoesNot: []string{"order during faults", "a turn for clients without Fair"},
+	open: func(s Site) (Locker, error) {
+		cfg := s.quorumConfig()
+		cfg.Fair = true
+		return Dial(s.URLs, cfg)
+	},
+}
+
 // quorumConfig returns the settings that all variants of quorumlock share.
 func (s Site) quorumConfig() redlock.Config {
 	return redlock.Config{
