@@ -29,7 +29,8 @@ import (
 //
 // Audit may be called every few seconds. If a Redis node rejects a command that
 // locking does not need, such as CONFIG GET, Audit reports that result for five
-// minutes, or until the node restarts, before it sends the command again.
+// minutes, or until the node restarts, before it sends the command again. That
+// includes the permissions for [Config.Fair], which it tests on an unused channel.
 //
 // If ctx is done or the Locker is closed, Audit returns no report and an error
 // that wraps ctx's error or [ErrClosed].
@@ -80,7 +81,7 @@ type auditor struct {
 func (l *Locker) auditor() auditor { return auditor{&l.cfg, l.ttl, l.nodeTimeout} }
 
 func (a auditor) rules() audit.Rules {
-	return audit.Rules{Rules: a.cfg.votingRules(), NodeTimeout: a.nodeTimeout, Prefixed: a.cfg.KeyPrefix != "", TTL: a.ttl}
+	return audit.Rules{Rules: a.cfg.votingRules(), NodeTimeout: a.nodeTimeout, Prefixed: a.cfg.KeyPrefix != "", TTL: a.ttl, FlagKey: a.cfg.flagKey()}
 }
 
 // queryAll queries the nodes concurrently. It returns an error if ctx is done or

@@ -24,6 +24,7 @@ func (r Rules) checkNode(n NodeReport, add func(s Severity, format string, args 
 		add(Problem, "runs %s %s, which is not supported: upgrade to Redis 7 or Valkey (the minimum is Redis 6)", f.Server, f.Version)
 	}
 	r.checkPermissions(f, add)
+	r.checkFair(f, add)
 	r.checkFailover(f, add)
 	if evictionPolicy(f) != "" && !r.Strict { // with Strict, the node cannot vote
 		add(Warning, "evicts keys when its memory is full (maxmemory %s, maxmemory-policy %s), so two clients could hold the same lock: "+

@@ -61,6 +61,8 @@ type Rules struct {
 	Prefixed bool
 	// TTL is the Locker's TTL.
 	TTL time.Duration
+	// FlagKey is the name of the flag key of Config.Fair, or empty without Fair.
+	FlagKey string
 }
 
 // Judge checks the answers, one per node, against r. It returns a report of

@@ -67,6 +67,11 @@ type Facts struct {
 	RefusedWrites string `json:"refused_writes,omitempty"`
 	// RefusedInfo is the node's error message if it rejects INFO.
 	RefusedInfo string `json:"refused_info,omitempty"`
+	// RefusedChannel and RefusedFlag report that the node denies access to the
+	// notification channels or to the flag key of Config.Fair. They are tested only
+	// with that setting, and the channels only if PUBLISH or SUBSCRIBE is allowed.
+	RefusedChannel bool `json:"refused_channel,omitempty"`
+	RefusedFlag    bool `json:"refused_flag,omitempty"`
 }
 
 // Persistence holds the settings and status of a node's snapshots and

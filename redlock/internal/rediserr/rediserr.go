@@ -35,7 +35,7 @@ const (
 	Other   Kind = iota // not an error reply, or an error caused by the arguments
 	Command             // the ACL denies the command
 	Unknown             // the command was renamed, or a proxy does not support it
-	Key                 // the ACL denies access to the key
+	Key                 // the ACL denies access to the key or channel
 	State               // the node currently rejects the command for all users
 )
 
@@ -49,6 +49,7 @@ func Of(err error) Kind {
 	case "NOPERM":
 		// Before Redis 7.2: "this user has no permissions to access one of the
 		// keys used as arguments". Since 7.2: "No permissions to access a key".
+		// The texts for channels differ only in that word.
 		if strings.Contains(text, " to access ") {
 			return Key
 		}

@@ -73,6 +73,9 @@ func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*nod
 	n.mu.Unlock()
 
 	f, err := c.queryFacts(ctx, key, clk, known)
+	if err == nil && c.flagKey != "" && f.RefusedWrites == "" { // see queryFacts
+		err = c.probeFair(known, f)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +88,7 @@ func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*nod
 // optionalRejections returns the rejected commands in f that locking does not
 // need.
 func optionalRejections(f *node.Facts, fenced bool) rejections {
-	optional := []string{"config|get", "client|id", "client|kill"}
+	optional := []string{"config|get", "client|id", "client|kill", "publish", "subscribe"}
 	if f.RunID != "" {
 		optional = append(optional, "ping") // health checks use INFO
 	}
@@ -93,6 +96,12 @@ func optionalRejections(f *node.Facts, fenced bool) rejections {
 		optional = append(optional, "exists", "time")
 	}
 	r := make(rejections)
+	if f.RefusedFlag {
+		r[flagTarget] = rediserr.Key
+	}
+	if f.RefusedChannel {
+		r[channelTarget] = rediserr.Key
+	}
 	for _, command := range optional {
 		if slices.Contains(f.Unknown, command) {
 			r[command] = rediserr.Unknown

@@ -1,7 +1,9 @@
 package redisnode
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"math"
 
@@ -66,6 +68,48 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, known reje
 	}
 	return nil
 }
+
+// probeFair is like probePermissions, for what Config.Fair uses in addition. It leaves
+// the connection subscribed. go-redis is bypassed, because with RESP3 it would discard
+// the reply to SUBSCRIBE.
+func (c *redisConn) probeFair(known rejections, f *node.Facts) error {
+	channel := "quorumlock:" + rand.Text()
+	for _, t := range []struct {
+		args    []string
+		target  string
+		refused *bool
+	}{
+		{[]string{"eval", probeScript, "1", c.flagKey}, flagTarget, &f.RefusedFlag}, // needs read and write access
+		{[]string{"publish", channel, ""}, channelTarget, &f.RefusedChannel},
+		{[]string{"subscribe", channel}, channelTarget, &f.RefusedChannel},
+	} {
+		kind := cmp.Or(known[t.args[0]], known[t.target])
+		if kind == rediserr.Other {
+			err := c.roundTrip(func(b []byte) []byte {
+				b = appendArrayHeader(b, len(t.args))
+				for _, arg := range t.args {
+					b = appendBulkString(b, arg)
+				}
+				return b
+			}, func() error {
+				_, err := c.socket.values.readMessage()
+				if kind = rediserr.Of(err); rediserr.Is(err) {
+					return nil
+				}
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+		recordRejection(f, t.args[0], kind)
+		*t.refused = *t.refused || kind == rediserr.Key
+	}
+	return nil
+}
+
+// The entries of rejections that are not commands. Their reason is [rediserr.Key].
+const flagTarget, channelTarget = "~flag", "&channel"
 
 // rejections maps commands, in ACL notation, to the reason why a server rejects
 // them: [rediserr.Command] or [rediserr.Unknown].
