@@ -43,6 +43,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	cli.DurationFlag(fs, &cfg.TTL, "ttl", minTTL, 24*time.Hour)
 	cli.DurationFlag(fs, &cfg.MaxTTL, "max-ttl", minTTL, 24*time.Hour)
 	fs.StringVar(&cfg.KeyPrefix, "prefix", "", "")
+	fs.BoolVar(&cfg.Fair, "fair", false, "")
 	fs.BoolVar(&cfg.Fenced, "fenced", false, "")
 	fs.BoolVar(&cfg.Strict, "strict", false, "")
 	fs.BoolVar(&cfg.DurableNodes, "durable", false, "")

@@ -12,14 +12,14 @@ import (
 func TestParseExec(t *testing.T) {
 	t.Setenv(cli.NodesEnv, "unix:///missing")
 	for _, args := range []string{
-		"-wait 1m -at-least 2s -max-ttl 5s -prefix p: -fenced -strict -durable k -- ls -wait -- x",
-		"--wait=1m --at-least=2s k --max-ttl 5s -prefix p: -fenced -strict -durable -- ls -wait -- x",
+		"-wait 1m -at-least 2s -max-ttl 5s -prefix p: -fair -fenced -strict -durable k -- ls -wait -- x",
+		"--wait=1m --at-least=2s k --max-ttl 5s -prefix p: -fair -fenced -strict -durable -- ls -wait -- x",
 	} {
 		s, err := parseExec(strings.Fields(args))
 		c := s.config
 		if err != nil || s.key != "k" || !slices.Equal(s.command, []string{"ls", "-wait", "--", "x"}) ||
 			s.wait != time.Minute || s.atLeast != 2*time.Second || c.TTL != 5*time.Second || c.MaxTTL != 5*time.Second ||
-			c.KeyPrefix != "p:" || !c.Fenced || !c.Strict || !c.DurableNodes {
+			c.KeyPrefix != "p:" || !c.Fair || !c.Fenced || !c.Strict || !c.DurableNodes {
 			t.Errorf("%q: got %+v, %v", args, s, err)
 		}
 	}

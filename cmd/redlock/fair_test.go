@@ -1,0 +1,93 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+)
+
+// enqueue starts a redlock that waits for the key k, and waits until all nodes list it.
+func (h *host) enqueue(flags, command string) *script {
+	h.Helper()
+	s := h.start(`exec redlock exec -durable -fair -wait 80s ` + flags + ` k -- sh -c '` + command + `'`)
+	for i := range h.servers {
+		c := h.client(i)
+		h.await("a waiter to join the queue", func() bool {
+			return strings.Contains(c.Get(h.Context(), "k:queue:{k}").Val(), fmt.Sprintf("[%d]\n", s.Process.Pid))
+		})
+	}
+	return s
+}
+
+func TestExecFairRunsInOrderOfArrival(t *testing.T) {
+	for _, flags := range []string{"-fenced", "-fenced -strict -max-ttl 2m"} {
+		t.Run(flags, func(t *testing.T) {
+			h := newHost(t)
+			if strings.Contains(flags, "-strict") {
+				clitest.RequireStrict(t)
+				h.check(`redlock init -durable -fenced -max-ttl 2m`, 0, "locks can be acquired\n")
+			}
+			// A waiter that the machine stalls during its turn is overtaken.
+			for range 5 {
+				order := h.runQueue(flags)
+				if order == "1 3 4 5" {
+					return
+				}
+				t.Logf("the waiters ran in the order %s", order)
+			}
+			t.Error("the waiters never ran in order")
+		})
+	}
+}
+
+// runQueue starts six waiters, kills number 0 and interrupts number 2. It returns the
+// order in which the others ran.
+func (h *host) runQueue(flags string) string {
+	h.check(`rm -f go held order fences`, 0, "")
+	holder, _ := h.hold("-fair " + flags)
+	var waiters []*script
+	for i := range 6 {
+		waiters = append(waiters, h.enqueue(flags, fmt.Sprintf("echo %d >>order; echo $REDLOCK_FENCE >>fences", i)))
+	}
+	h.check(`redlock locks`, 0, "waiter 6")
+	h.check(`redlock exec -durable -fair `+flags+` k -- echo ran`, exitHeld, "held by")
+	waiters[0].signal(syscall.SIGKILL)
+	waiters[0].check(-1, "")
+	waiters[2].signal(syscall.SIGTERM)
+	waiters[2].check(143, "")
+	h.write("go", "")
+	for _, s := range []*script{holder, waiters[1], waiters[3], waiters[4], waiters[5]} {
+		s.check(0, "")
+	}
+	h.check(`sort -c -n -u fences`, 0, "")
+	return strings.Join(strings.Fields(h.read("order")), " ")
+}
+
+func TestExecFairWithAtLeastRunsTickOnce(t *testing.T) {
+	h := newHost(t)
+	holder, _ := h.hold("-fair")
+	queued := h.enqueue("", "true")
+	ticks := h.start(`for i in 1 2 3; do { redlock exec -durable -fair -wait 80s -at-least 30s k -- true; echo $?; } & done | sort | xargs`)
+	h.write("go", "")
+	holder.check(0, "")
+	queued.check(0, "")
+	ticks.check(0, "0 75 75\n")
+}
+
+func TestExecFairRejectsReservedNames(t *testing.T) {
+	h := newHost(t)
+	for _, flags := range []string{"", "-wait 1h", "-wait 1h -at-least 20s"} {
+		for key, want := range map[string]string{
+			"quorumlock:waiting": "is reserved by",
+			"k:queue:{k}":        `is reserved for the queue of key "k"`,
+			"a{b":                "no valid hash tag",
+		} {
+			h.check(`redlock exec -durable -fair `+flags+` '`+key+`' -- echo ran`, 2, want)
+		}
+	}
+}
