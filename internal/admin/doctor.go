@@ -48,6 +48,7 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	cli.DurationFlag(fs, &s.ttl, "ttl", 20*time.Millisecond, 24*time.Hour)
 	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
 	fs.BoolVar(&s.strict, "strict", false, "")
+	fs.BoolVar(&s.fair, "fair", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err

@@ -219,6 +219,7 @@ func TestDoctorParsesFlags(t *testing.T) {
 		{"", func(*doctorSettings) {}},
 		{"-durable", func(s *doctorSettings) { s.durable = true }},
 		{"-fenced", func(s *doctorSettings) { s.fenced = true }},
+		{"-fair", func(s *doctorSettings) { s.fair = true }},
 		{"-prefix lock:", func(s *doctorSettings) { s.prefix = "lock:" }},
 		{"-max-ttl 1m", func(s *doctorSettings) { s.maxTTL = time.Minute }},
 		{"-node-timeout 7.5s", func(s *doctorSettings) { s.nodeTimeout = 7500 * time.Millisecond }},

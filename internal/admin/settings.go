@@ -18,6 +18,7 @@ type clientSettings struct {
 	fenced      bool
 	durable     bool
 	strict      bool
+	fair        bool
 }
 
 // define registers the flags that doctor and init share.
@@ -42,7 +43,7 @@ func (s clientSettings) leaseTTL() time.Duration {
 func (s clientSettings) config() redlock.Config {
 	return redlock.Config{
 		TTL: s.leaseTTL(), MaxTTL: s.maxTTL, NodeTimeout: s.nodeTimeout, KeyPrefix: s.prefix,
-		Fenced: s.fenced, DurableNodes: s.durable, Strict: s.strict,
+		Fenced: s.fenced, DurableNodes: s.durable, Strict: s.strict, Fair: s.fair,
 	}
 }
 
@@ -56,13 +57,14 @@ type reportSettings struct {
 	Fenced        bool    `json:"fenced"`
 	Durable       bool    `json:"durable"`
 	Strict        bool    `json:"strict"`
+	Fair          bool    `json:"fair,omitempty"` // doctor only
 }
 
 // reported returns the settings for a report on the given kind of nodes.
 func (s clientSettings) reported(kind string) reportSettings {
 	return reportSettings{
 		Nodes: kind, MaxTTLMS: cli.Millis(s.maxTTL), NodeTimeoutMS: cli.Millis(s.nodeTimeout),
-		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable, Strict: s.strict,
+		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable, Strict: s.strict, Fair: s.fair,
 	}
 }
 
@@ -74,6 +76,9 @@ func (s reportSettings) text() string {
 	}
 	if s.Strict {
 		text += ", strict"
+	}
+	if s.Fair {
+		text += ", fair"
 	}
 	if s.Fenced {
 		text += ", fencing tokens enabled"
