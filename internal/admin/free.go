@@ -3,6 +3,7 @@ package admin
 import (
 	"bufio"
 	"context"
+	_ "embed" // for the script
 	"errors"
 	"fmt"
 	"io"
@@ -14,11 +15,15 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/roster"
 )
 
 // deleteIf is a script that deletes a key if the key still holds the given
 // token and has a TTL.
 const deleteIf = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('PTTL', KEYS[1]) >= 0 and redis.call('DEL', KEYS[1]) or 0`
+
+//go:embed freereaders.lua
+var freeReaders string
 
 const risk = `The holder may still be running. It notices the loss only when it renews the lock, after
 a third of the TTL, or releases it; until then two processes may do the same work. If
@@ -32,6 +37,8 @@ var (
 	errNoExactKey = errors.New("key not found: give its full name, or set -prefix to the clients' KeyPrefix")
 	errForeign    = errors.New("nothing was freed: the value is not a quorumlock lease and may be application data")
 	errMarker     = errors.New("nothing was freed: the key is the marker of Config.Strict, not a lock; deleting it would quarantine the nodes")
+	errReserved   = errors.New("nothing was freed: the lock is not held, but reserved for a waiting client; the reservation expires by itself")
+	errFairKey    = errors.New("nothing was freed: the key is a queue or the flag of Config.Fair, not a lock; it expires once no client waits")
 	errStillHeld  = errors.New("the lock may still be held")
 )
 
@@ -87,18 +94,20 @@ func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	return l
 }
 
-// chooseLease returns the quorumlock lease that is stored on the most nodes. It
-// returns an error if there is none, or if a quorum stores a value that is not
-// a quorumlock lease.
+// chooseLease returns the quorumlock lease, or the set of readers, that is stored on
+// the most nodes. It returns an error if there is none, or if a quorum stores a
+// foreign value.
 func (l lockList) chooseLease() (foundLock, error) {
-	i := slices.IndexFunc(l.Locks, func(f foundLock) bool { return !f.Foreign || f.Held })
+	i := slices.IndexFunc(l.Locks, func(f foundLock) bool { return f.kind == keyLease || f.kind == keyReaders || f.Held })
 	switch {
 	case i >= 0 && !l.Locks[i].Foreign:
 		return l.Locks[i], nil
-	case len(l.Locks) > 0:
+	case slices.ContainsFunc(l.Locks, func(f foundLock) bool { return f.Foreign }):
 		return foundLock{}, errForeign
 	case l.lacksQuorum():
 		return foundLock{}, errNoQuorum
+	case slices.ContainsFunc(l.Locks, func(f foundLock) bool { return f.Reserved }):
+		return foundLock{}, errReserved
 	case !l.empty():
 		return foundLock{}, errNoExactKey
 	}
@@ -115,7 +124,7 @@ func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
 		}
 	}
 	return remaining >= l.Quorum || slices.ContainsFunc(l.Locks, func(f foundLock) bool {
-		return f.token != lease.token && f.Uncertain
+		return (f.token != lease.token || f.kind != lease.kind) && f.Uncertain
 	})
 }
 
@@ -124,6 +133,11 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return errMarker
 	}
 	l := s.findKey(ctx)
+	// A client without Config.Fair may use such a name for a lock.
+	exists := slices.ContainsFunc(l.Locks, func(f foundLock) bool { return f.kind != keyQueue })
+	if !exists && !l.lacksQuorum() && slices.ContainsFunc(s.fullKeys(), isFairKey) {
+		return errFairKey
+	}
 	fmt.Fprint(text, l.text())
 	lock, err := l.chooseLease()
 	if err != nil {
@@ -138,7 +152,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	var freed atomic.Int32
 	errs := cli.FanOut(len(s.nodes.URLs), func(i int) error {
 		err := onMasters(ctx, s.nodes.URLs[i], lock.Key, func(c *redis.Client) error {
-			n, err := c.Eval(ctx, deleteIf, []string{lock.Key}, lock.token).Int()
+			n, err := lock.release(ctx, c).Int()
 			freed.Add(int32(n))
 			return err
 		})
@@ -157,6 +171,19 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return errors.Join(errors.New("the lease no longer holds the lock; another client may have acquired it"), err)
 	}
 	return nil
+}
+
+// release removes the lease or the readers of f from one server. The result is 1 if
+// the server had any, and 0 otherwise.
+func (f foundLock) release(ctx context.Context, c *redis.Client) *redis.Cmd {
+	if f.kind != keyReaders {
+		return c.Eval(ctx, deleteIf, []string{f.Key}, f.token)
+	}
+	args := []any{roster.ReadersHeader}
+	for _, r := range f.Readers {
+		args = append(args, r.token)
+	}
+	return c.Eval(ctx, freeReaders, []string{f.Key}, args...)
 }
 
 // readConfirmation reads a line from stdin and reports whether it is "y" or "yes". It

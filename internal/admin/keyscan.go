@@ -14,6 +14,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/roster"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 var (
@@ -40,16 +42,28 @@ type storedKey struct {
 type keyKind int
 
 const (
-	keyOther   keyKind = iota // application data, or a lock in an unknown format
-	keyLease                  // a quorumlock lease
-	keyForeign                // probably another library's lock
-	keyCounter                // a fencing token counter
+	keyOther    keyKind = iota // application data, or a lock in an unknown format
+	keyLease                   // a quorumlock lease
+	keyForeign                 // probably another library's lock
+	keyCounter                 // a fencing token counter
+	keyReaders                 // shared leases
+	keyReserved                // a free lock that is reserved for a waiter
+	keyQueue                   // the waiters for another key
+	keyFlag                    // the flag of Config.Fair
 )
 
 func (k storedKey) kind() keyKind {
 	switch {
 	case k.ttl == noTTL:
 		return keyOther
+	case k.value == string(node.Reserved):
+		return keyReserved
+	case k.isRoster(roster.ReadersHeader):
+		return keyReaders
+	case k.isRoster(roster.QueueHeader) && queueOwner(k.key) != "":
+		return keyQueue
+	case isFlagKey(k.key) && k.value == "1":
+		return keyFlag
 	case leaseToken.MatchString(k.value):
 		return keyLease
 	case foreignToken.MatchString(k.value):
@@ -79,7 +93,7 @@ func matchingKeys(patterns ...string) keySource {
 					return err
 				}
 				err = readKeys(ctx, c, slices.DeleteFunc(keys, isMarkerKey), visit)
-				if err != nil && !errors.As(err, new(redis.Error)) {
+				if isConnectionError(err) {
 					return err
 				}
 				denied, cursor, more = cmp.Or(denied, err), next, next != 0
@@ -107,7 +121,7 @@ func readKeys(ctx context.Context, c *redis.Client, keys []string, visit func(st
 	for _, key := range keys {
 		gets, ttls = append(gets, p.Get(ctx, key)), append(ttls, p.PTTL(ctx, key))
 	}
-	if _, err := p.Exec(ctx); err != nil && !errors.As(err, new(redis.Error)) {
+	if _, err := p.Exec(ctx); isConnectionError(err) {
 		return err
 	}
 	for i, key := range keys {

@@ -37,22 +37,33 @@ type askedNode struct {
 	Error string `json:"error,omitempty"`
 }
 
-// A foundLock combines all nodes' copies of a key that have the same value.
+// A foundLock combines all nodes' copies of a key that have the same value, or that
+// have readers. If the key has only waiters, there are no copies.
 type foundLock struct {
-	Key    string  `json:"key"`
-	Holder string  `json:"holder"`         // the token's digest
-	Name   string  `json:"name,omitempty"` // the holder's Config.Name
-	LeftMS float64 `json:"left_ms"`        // time until fewer than a quorum of copies remain, or shortest TTL if !Held; -1 for no TTL
-	Votes  int     `json:"votes"`          // number of nodes that store this value
-	Held   bool    `json:"held"`           // Votes reaches the quorum
+	Key    string `json:"key"`
+	Holder string `json:"holder"`         // the token's digest; empty for readers
+	Name   string `json:"name,omitempty"` // the holder's Config.Name
+	tally
 
-	QuotedKey string `json:"quoted_key"`          // unlike Key, preserves invalid UTF-8 in JSON
-	Foreign   bool   `json:"foreign,omitempty"`   // not a quorumlock lease
-	Uncertain bool   `json:"uncertain,omitempty"` // not Held, but would be if the unreadable nodes stored this value
+	QuotedKey string `json:"quoted_key"`         // unlike Key, preserves invalid UTF-8 in JSON
+	Foreign   bool   `json:"foreign,omitempty"`  // not written by quorumlock
+	Reserved  bool   `json:"reserved,omitempty"` // not Held, but kept for the first waiter
 
-	kind  keyKind
-	token string                // empty for keyOther and keyCounter
-	left  map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
+	Readers []foundReader `json:"readers,omitempty"`
+	Waiters []foundWaiter `json:"waiters,omitempty"` // first to last; only in the first entry for Key
+
+	kind    keyKind
+	token   string                // set for keyLease and keyForeign
+	left    map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
+	readers readerSet
+}
+
+// A tally summarizes the nodes' copies of a value.
+type tally struct {
+	LeftMS    float64 `json:"left_ms"`             // time until fewer than a quorum of copies remain, or shortest TTL if !Held; -1 for no TTL
+	Votes     int     `json:"votes"`               // number of nodes that store this value
+	Held      bool    `json:"held"`                // Votes reaches the quorum
+	Uncertain bool    `json:"uncertain,omitempty"` // not Held, but would be if the unreadable nodes stored this value
 }
 
 // Locks implements the locks command, which lists the locks that the nodes hold.
@@ -62,7 +73,7 @@ func Locks(args []string, c cli.Console) (int, error) {
 		return 0, err
 	}
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
-		keys := matchingKeys(escapeGlob(s.prefix) + s.match)
+		keys := matchingLocks(s.prefix, s.match)
 		if cli.HasHashTag(s.prefix) {
 			keys.route = s.prefix
 		}
@@ -98,22 +109,36 @@ func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockLi
 		sum  [sha256.Size]byte // of the value, which may be large
 	}
 	found := map[lockID]*foundLock{}
+	queues := map[string]waiterSet{} // by lock
 	others := make([]int, len(set.URLs))
-	var mu sync.Mutex // guards found
+	var mu sync.Mutex // guards found and queues
 	errs := cli.FanOut(len(set.URLs), func(i int) error {
 		l.Nodes[i].Node = cli.RedactURL(set.URLs[i])
 		visit := func(k storedKey) {
-			switch kind := k.kind(); {
-			case all || kind == keyLease || kind == keyForeign:
-				id := lockID{k.key, kind, sha256.Sum256([]byte(k.value))}
-				mu.Lock()
-				defer mu.Unlock()
+			id := lockID{key: k.key, kind: k.kind()}
+			if id.kind != keyReaders && (all || id.kind != keyOther) { // each node has its own roster
+				id.sum = sha256.Sum256([]byte(k.value))
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case id.kind == keyFlag, id.kind == keyCounter && !all:
+			case id.kind == keyOther && !all:
+				others[i]++
+			case id.kind == keyQueue:
+				lock := queueOwner(k.key)
+				if queues[lock] == nil {
+					queues[lock] = waiterSet{}
+				}
+				queues[lock].add(i, k)
+			default:
 				if found[id] == nil {
 					found[id] = newFoundLock(k)
 				}
 				found[id].left[i] = k.ttl
-			case kind == keyOther:
-				others[i]++
+				if id.kind == keyReaders {
+					found[id].readers.add(i, k)
+				}
 			}
 		}
 		return onMasters(ctx, set.URLs[i], keys.route, func(c *redis.Client) error { return keys.read(ctx, c, visit) })
@@ -128,39 +153,64 @@ func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockLi
 		l.addLock(*f)
 	}
 	slices.SortFunc(l.Locks, func(a, b foundLock) int {
-		return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder))
+		return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder), int(a.kind-b.kind))
 	})
+	for key, waiters := range queues {
+		l.addWaiters(key, waiters)
+	}
 	return l
 }
 
 func newFoundLock(k storedKey) *foundLock {
-	f := &foundLock{Key: k.key, QuotedKey: quoteKey(k.key), Foreign: true, kind: k.kind(), left: map[int]time.Duration{}}
-	if f.kind == keyLease || f.kind == keyForeign {
-		f.token, f.Holder = k.value, redlock.Token(k.value).Digest()
-	}
-	if f.kind == keyLease {
-		f.Foreign, f.Name = false, leaseToken.FindStringSubmatch(k.value)[1]
+	f := &foundLock{Key: k.key, QuotedKey: quoteKey(k.key), kind: k.kind(), left: map[int]time.Duration{}}
+	switch f.kind {
+	case keyLease, keyForeign:
+		f.token, f.Foreign = k.value, f.kind == keyForeign
+		f.Holder, f.Name = describeToken(k.value)
+	case keyReaders:
+		f.readers = readerSet{}
+	case keyReserved:
+		f.Reserved = true
+	default:
+		f.Foreign = true
 	}
 	return f
 }
 
+// describeToken returns the digest of token, and the holder's name if it has one.
+func describeToken(token string) (digest, name string) {
+	if match := leaseToken.FindStringSubmatch(token); match != nil {
+		name = match[1]
+	}
+	return redlock.Token(token).Digest(), name
+}
+
 // addLock counts the votes of f and appends it to the list.
 func (l *lockList) addLock(f foundLock) {
-	ttls := slices.Sorted(maps.Values(f.left))
-	f.Votes = len(ttls)
-	f.Held = f.Votes >= l.Quorum
-	f.LeftMS = -1
-	if ttl := ttls[max(0, f.Votes-l.Quorum)]; ttl != noTTL { // after ttl, fewer than a quorum of copies remain
-		f.LeftMS = cli.Millis(ttl)
+	switch f.tally = l.count(f.left); f.kind {
+	case keyReaders:
+		f.Readers, f.tally = l.countReaders(f.readers)
+	case keyReserved:
+		f.Held, f.Uncertain = false, false
+	}
+	l.Locks = append(l.Locks, f)
+}
+
+// count returns the tally of a value, given its TTL on each node that has it.
+func (l lockList) count(left map[int]time.Duration) tally {
+	ttls := slices.Sorted(maps.Values(left))
+	t := tally{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
+	if ttl := ttls[max(0, t.Votes-l.Quorum)]; ttl != noTTL { // after ttl, fewer than a quorum of copies remain
+		t.LeftMS = cli.Millis(ttl)
 	}
 	possible := 0
 	for i, n := range l.Nodes {
-		if _, ok := f.left[i]; ok || n.Error != "" {
+		if _, ok := left[i]; ok || n.Error != "" {
 			possible++
 		}
 	}
-	f.Uncertain = !f.Held && possible >= l.Quorum
-	l.Locks = append(l.Locks, f)
+	t.Uncertain = !t.Held && possible >= l.Quorum
+	return t
 }
 
 // maxSimilar limits the number of suggested keys.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -16,13 +17,7 @@ func (l lockList) text() string {
 		w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "key\theld by\tfor\tvotes")
 		for _, f := range l.Locks {
-			votes := fmt.Sprintf("%d of %d", f.Votes, len(l.Nodes))
-			if f.Uncertain {
-				votes += ", may be held"
-			} else if !f.Held {
-				votes += ", no majority"
-			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", f.QuotedKey, f.who(), f.remaining(), votes)
+			l.writeRows(w, f)
 		}
 		w.Flush()
 	}
@@ -44,6 +39,34 @@ func (l lockList) text() string {
 	return b.String()
 }
 
+// writeRows writes the table's row for f, and one for each reader and waiter.
+func (l lockList) writeRows(w io.Writer, f foundLock) {
+	row := func(key, who, left string, votes int, remark string) {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d%s\n", key, who, left, votes, len(l.Nodes), remark)
+	}
+	switch f.kind {
+	case keyQueue:
+		fmt.Fprintf(w, "%s\t%s\t%s\t%[3]s\n", f.QuotedKey, f.who(), cli.NoValue)
+	case keyReserved:
+		row(f.QuotedKey, f.who(), f.remaining(), f.Votes, "")
+	default:
+		row(f.QuotedKey, f.who(), f.remaining(), f.Votes, f.remark())
+	}
+	for _, r := range f.Readers {
+		row("", "  reader "+describeHolder(r.Name, r.Holder), r.remaining(), r.Votes, r.remark())
+	}
+	for i, waiter := range f.Waiters {
+		who := fmt.Sprintf("  waiter %d, to write", i+1)
+		if waiter.Shared {
+			who = fmt.Sprintf("  waiter %d, to read", i+1)
+		}
+		if waiter.Name != "" {
+			who += ": " + cli.Printable(waiter.Name)
+		}
+		row("", who, cli.NoValue, waiter.Votes, "")
+	}
+}
+
 // who describes the holder.
 func (f foundLock) who() string {
 	switch {
@@ -51,15 +74,37 @@ func (f foundLock) who() string {
 		return fmt.Sprintf("another library (%s)", f.Holder)
 	case f.Foreign:
 		return "not a recognized lock"
-	case f.Name != "":
-		return fmt.Sprintf("%s (%s)", cli.Printable(f.Name), f.Holder)
+	case f.kind == keyReaders:
+		return cli.Plural(len(f.Readers), "reader")
+	case f.kind == keyReserved:
+		return "nobody; reserved for a waiter"
+	case f.kind == keyQueue:
+		return "nobody"
 	}
-	return f.Holder
+	return describeHolder(f.Name, f.Holder)
 }
 
-func (f foundLock) remaining() string {
-	if f.LeftMS < 0 {
+func describeHolder(name, digest string) string {
+	if name == "" {
+		return digest
+	}
+	return fmt.Sprintf("%s (%s)", cli.Printable(name), digest)
+}
+
+// remark returns the text that follows the number of votes.
+func (t tally) remark() string {
+	switch {
+	case t.Uncertain:
+		return ", may be held"
+	case !t.Held:
+		return ", no majority"
+	}
+	return ""
+}
+
+func (t tally) remaining() string {
+	if t.LeftMS < 0 {
 		return "no TTL"
 	}
-	return time.Duration(f.LeftMS * float64(time.Millisecond)).Round(100 * time.Millisecond).String()
+	return time.Duration(t.LeftMS * float64(time.Millisecond)).Round(100 * time.Millisecond).String()
 }

@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/roster"
+)
+
+// A foundReader combines all nodes' copies of a shared lease. Its fields are as in
+// foundLock.
+type foundReader struct {
+	Holder string `json:"holder"`
+	Name   string `json:"name,omitempty"`
+	tally
+
+	token string
+}
+
+// A foundWaiter combines all nodes' copies of an entry in a queue.
+type foundWaiter struct {
+	Name   string `json:"name,omitempty"` // the waiter's Config.Name
+	Shared bool   `json:"shared"`         // it waits for a shared lease
+	Votes  int    `json:"votes"`          // number of nodes that list it
+
+	ticket int64
+	id     string
+	nodes  map[int]bool
+}
+
+// readerSet holds the readers of a key: the remaining time by token and node index.
+type readerSet map[string]map[int]time.Duration
+
+// add records the readers in k, as read from the given node.
+func (s readerSet) add(node int, k storedKey) {
+	r, _ := k.roster(roster.ReadersHeader)
+	for _, e := range r.Entries {
+		if s[e.Text] == nil {
+			s[e.Text] = map[int]time.Duration{}
+		}
+		s[e.Text][node] = time.Duration(e.Deadline-r.Now) * time.Millisecond
+	}
+}
+
+// countReaders returns the readers in s, sorted by name, and the tally of the lock.
+// That is the tally of one reader, because readers on different nodes do not add up to
+// a majority.
+func (l lockList) countReaders(s readerSet) (readers []foundReader, lock tally) {
+	for token, left := range s {
+		r := foundReader{tally: l.count(left), token: token}
+		r.Holder, r.Name = describeToken(token)
+		readers = append(readers, r)
+		lock.Votes = max(lock.Votes, r.Votes)
+		lock.Uncertain = lock.Uncertain || r.Uncertain
+		lock.Held = lock.Held || r.Held
+	}
+	lock.Uncertain = lock.Uncertain && !lock.Held
+	for _, r := range readers {
+		if r.Held == lock.Held {
+			lock.LeftMS = max(lock.LeftMS, r.LeftMS)
+		}
+	}
+	slices.SortFunc(readers, func(a, b foundReader) int {
+		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Holder, b.Holder))
+	})
+	return readers, lock
+}
+
+// waiterSet holds the waiters for a key, by ID.
+type waiterSet map[string]foundWaiter
+
+// add records the waiters in the queue k, as read from the given node.
+func (s waiterSet) add(node int, k storedKey) {
+	r, _ := k.roster(roster.QueueHeader)
+	for _, e := range r.Entries {
+		entry := roster.ParseWaiter(e.Text)
+		w, ok := s[entry.ID]
+		if !ok {
+			w = foundWaiter{Name: entry.Name, Shared: entry.Reads, id: entry.ID, nodes: map[int]bool{}}
+		}
+		w.nodes[node] = true
+		w.Votes = len(w.nodes)
+		w.ticket = max(w.ticket, entry.Ticket) // a new waiter adopts the largest
+		s[entry.ID] = w
+	}
+}
+
+// addWaiters adds the waiters to the first entry for key in the sorted list. It inserts
+// an entry if there is none.
+func (l *lockList) addWaiters(key string, s waiterSet) {
+	if len(s) == 0 {
+		return
+	}
+	i, found := slices.BinarySearchFunc(l.Locks, key, func(f foundLock, key string) int { return strings.Compare(f.Key, key) })
+	if !found {
+		l.Locks = slices.Insert(l.Locks, i, foundLock{Key: key, QuotedKey: quoteKey(key), kind: keyQueue})
+	}
+	l.Locks[i].Waiters = slices.SortedFunc(maps.Values(s), func(a, b foundWaiter) int {
+		return cmp.Or(cmp.Compare(a.ticket, b.ticket), strings.Compare(a.id, b.id))
+	})
+}
