@@ -178,7 +178,7 @@ func TestHelpListsExactlyTheSupportedFlags(t *testing.T) {
 		help("run"):     "nodes c d n ttl keys hold seed fenced strict durable json history rtt rate busy",
 		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced strict durable seed json rtt rate",
 		help("compare"): "nodes durable modes with c leases d reps quick json html write",
-		help("doctor"):  "nodes durable fenced strict max-ttl ttl node-timeout prefix json",
+		help("doctor"):  "nodes durable fair fenced strict max-ttl ttl node-timeout prefix json",
 		help("init"):    "nodes max-ttl prefix fenced durable json",
 	} {
 		for name := range strings.FieldsSeq(flags) {
