@@ -18,6 +18,8 @@ func TestOfClassifiesErrorReplies(t *testing.T) {
 		"ERR unknown subcommand 'kill'. Try CLIENT HELP.":                                      Unknown,
 		"ERR Unknown subcommand or wrong number of arguments for 'kill'. Try CLIENT HELP.":     Unknown,
 		"NOPERM this user has no permissions to access one of the keys used as arguments":      Key,
+		"NOPERM this user has no permissions to access one of the channels used as arguments":  Key,
+		"NOPERM No permissions to access a channel":                                            Key,
 		"NOPERM No permissions to access a key":                                                Key,
 		"ERR syntax error":                                                                     Other,
 		"ERR value is not an integer or out of range":                                          Other,
