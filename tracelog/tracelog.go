@@ -102,6 +102,9 @@ func Idempotency(log *slog.Logger) *idempotency.Trace {
 // level returns Debug for routine results (success, contention, shutdown and
 // cancellation) and Warn for any other error.
 func level(err error) slog.Level {
+	if errors.Is(err, redlock.ErrTooManyReaders) { // wraps ErrHeld, but fails even a call that waits
+		return slog.LevelWarn
+	}
 	for _, usual := range []error{nil, redlock.ErrHeld, redlock.ErrClosed, context.Canceled} {
 		if errors.Is(err, usual) {
 			return slog.LevelDebug

@@ -47,6 +47,9 @@ func TestEventLevelsAndAttributes(t *testing.T) {
 			lock.Acquired(redlock.AcquireEvent{Key: "stock:42", Token: "ab12", Attempts: 2, Elapsed: time.Second, Fence: 7, Context: ctx})
 		}, "level=DEBUG msg=acquire key=stock:42 token=ab12 fence=7 attempts=2 took=1s request=r1"},
 		{func() { lock.Acquired(redlock.AcquireEvent{Key: "a\nb", Err: redlock.ErrHeld, Context: ctx}) }, `level=DEBUG msg=acquire key="a\nb"`},
+		{func() {
+			lock.Acquired(redlock.AcquireEvent{Err: errors.Join(redlock.ErrTooManyReaders, redlock.ErrHeld), Context: ctx})
+		}, "level=WARN msg=acquire"},
 		{func() { lock.Acquired(redlock.AcquireEvent{Err: redlock.ErrNoQuorum, Context: ctx}) }, "level=WARN msg=acquire"},
 		{func() { lock.Extended(redlock.ExtendEvent{Renewal: true, Err: redlock.ErrTooSlow, Context: ctx}) }, "level=WARN msg=extend"},
 		{func() { lock.Lost(redlock.LostEvent{Err: redlock.ErrLost, Context: ctx}) }, "level=WARN msg=lost"},
