@@ -15,10 +15,11 @@ COUNT = 10
 # The commit that make bench compares with; empty means main.
 BASE =
 
-# The number of seeds for make soak, and the first seed. Each runs both
-# workloads; a million take about 45 minutes on two CPUs.
+# The number of seeds for make soak, and the first seed. Each seed runs all four
+# workloads, at about 4ms each on one CPU. SWARM=Fair runs only TestSwarmFair.
 SEEDS = 1000000
 START = 1
+SWARM =
 
 .PHONY: help test test-all images bench soak mutants tidy lint imports
 
@@ -39,8 +40,8 @@ images: ## Build Redis and Valkey images for the container tests; requires Debia
 bench: ## Compare benchmarks of this tree with main or another commit: make bench BASE=… BENCH=… COUNT=…
 	@BASE='$(BASE)' sh .ci/bench $(COUNT) '$(BENCH)' $(ARGS)
 
-soak: ## Run many simulator schedules: make soak SEEDS=… START=…
-	@sh .ci/soak $(SEEDS) $(START)
+soak: ## Run many simulator schedules: make soak SEEDS=… START=… SWARM=…
+	@sh .ci/soak $(SEEDS) $(START) $(SWARM)
 
 mutants: ## Check that the tests detect known bugs
 	go run ./test/mutants $(MUTANTS)

@@ -88,6 +88,7 @@ func (n *node) execute(c *conn, op *redlock.Op) {
 	if w.plan.needsUndoLog() {
 		n.logUndo(op)
 	}
+	w.judge.checkReader(op)
 	if refusesReads(refuse) {
 		op.Reply = unread(op, refuse)
 	} else {
@@ -104,4 +105,5 @@ func (n *node) execute(c *conn, op *redlock.Op) {
 	}
 	w.trace.op(n, c.link.client, op)
 	w.judge.checkOp(n, c, op)
+	w.judge.countOp(n, op)
 }

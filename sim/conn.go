@@ -67,6 +67,7 @@ const (
 	asksKill
 	asksMarker
 	asksSubscribe
+	asksPing // tests a subscribed connection
 	asksEnd // the client has closed the connection
 )
 
@@ -163,11 +164,17 @@ func (c *conn) ask(r *request, limit time.Duration) error {
 	w := c.link.client.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	return c.askLocked(r, limit)
+}
+
+// askLocked is like ask, but world.mu must be held.
+func (c *conn) askLocked(r *request, limit time.Duration) error {
+	w := c.link.client.world
 	if c.link.client.gone {
 		return errHungUp
 	}
 	r.sent, r.result = w.now, make(chan error, 1)
-	if w.plan.Strict && r.kind != asksSubscribe {
+	if w.plan.Strict && c.subscription == nil {
 		w.judge.observeRequest(r)
 	}
 	if len(c.inFlight) > 0 && c.ended == nil {

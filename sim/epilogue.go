@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
+	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // heal ends all faults.
@@ -36,6 +37,10 @@ func (w *world) epilogue() {
 	w.checkLeftovers("after all leases were released")
 	if d := w.dice.on(forPlan, 1); p.Callers {
 		w.checkOutcomes(&d)
+	} else if p.Mixed {
+		if d.chance(0.3) {
+			w.checkWaiting(&d)
+		}
 	} else if d.chance(0.3) || p.Strict {
 		w.checkLiveness(d.chance(0.4))
 	}
@@ -43,6 +48,10 @@ func (w *world) epilogue() {
 	w.pass(w.maxTransit())
 	w.checkLeftovers("after all Lockers were closed")
 	w.checkClosed()
+	if p.Fair {
+		w.pass(backend.WaitTime + time.Millisecond)
+		w.checkQueuesExpired("after all Lockers were closed")
+	}
 }
 
 // maxTransit returns the longest time that a message can be in transit after

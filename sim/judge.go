@@ -51,6 +51,10 @@ type hold struct {
 	kept    bool          // the lease is renewed automatically
 	long    bool          // the holder intends to keep the lease for longer than a TTL
 
+	shared    bool
+	semaphore string // if slots is positive, name is a slot of this semaphore
+	slots     int
+
 	began time.Duration // when acquire was called
 	from  time.Duration // when acquire returned
 	left  time.Duration // validity remaining when acquire returned
@@ -110,29 +114,35 @@ func (j *judge) granted(h *hold) {
 	if h.left <= 0 {
 		w.violates("%s acquired %s with no validity left", h.client.name, h.name)
 	}
-	if h.fence.Valid() != p.Fenced && !p.Callers {
+	if h.fence.Valid() != (p.Fenced && !h.shared) && !p.Callers {
 		w.violates("%s holds %s with fencing token %d, but Fenced is %t", h.client.name, h.name, h.fence, p.Fenced)
 	}
+	j.countGrant(r, h)
 	if p.exclusive() {
 		j.excuse(h)
 		j.checkExclusive(r, h)
+		j.checkSemaphore(h)
 		j.checkQuorum(h)
 		j.watch(h)
 	}
 	r.holds = append(r.holds, h)
 	j.holds = append(j.holds, h)
 	h.number = len(j.holds)
-	if p.Fenced && p.ordered() && p.Script == nil && !p.Callers {
+	if p.Fenced && p.ordered() && p.Script == nil && !p.Callers && !h.shared {
 		j.scheduleWrites(h)
 	}
 }
 
-// checkExclusive checks that no other lease on h's key is valid (I1), and that
-// the contexts of earlier leases are canceled unless their process was halted.
+// checkExclusive checks that no conflicting lease on h's key is valid (I1), and that
+// the contexts of such leases are canceled unless their process was halted.
 func (j *judge) checkExclusive(r *record, h *hold) {
 	w := j.world
 	still := r.holds[:0]
 	for _, o := range r.holds {
+		if h.shared && o.shared {
+			still = append(still, o)
+			continue
+		}
 		excused := h.excused || o.excused
 		if o.open(w.now) && !excused {
 			w.violates("two holders of %s: %s acquired it while %s's lease was valid for another %v", h.name, h.client.name, o.client.name, o.until-w.now)
@@ -277,6 +287,7 @@ func (j *judge) checkEndedLeases() {
 func (j *judge) releasing(h *hold) {
 	if h.released == 0 {
 		j.checkStillHeld(h)
+		j.countSurvivor(h)
 		h.released = max(j.world.now, 1)
 	}
 }

@@ -81,6 +81,7 @@ func TestEveryFaultHappensAndEnds(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.Timely, p.Keeping, p.Durable = k.breaks != timing, k.breaks != memory, k.breaks != durable
+			p.Fair = k.fairOnly
 			f := Fault{Kind: name, At: 15e6, For: 50e6, Node: -1, Client: -1}
 			if k.target&aNode != 0 {
 				f.Node = 1

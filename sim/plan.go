@@ -92,6 +92,17 @@ type Plan struct {
 	// older releases.
 	Fair   bool
 	Unfair int
+
+	// Mixed replaces the default workload with the one that Mix describes, and
+	// adds checks of waiting after the faults.
+	Mixed bool
+	Mix   Mix
+
+	// Slots is the size of every semaphore. Zero means one.
+	Slots int
+
+	// ReadFor, if positive, is the time before which readers keep their leases.
+	ReadFor time.Duration
 }
 
 // Weather specifies random network delays and failures that can affect any
@@ -149,7 +160,7 @@ func (p *Plan) config(client int) redlock.Config {
 	return redlock.Config{
 		TTL: p.TTL, MaxTTL: p.maxTTL(client), MaxHold: p.MaxHold, NodeTimeout: p.Timeout,
 		Fenced: p.Fenced, FenceTTL: max(61*time.Second, 10*p.maxTTL(0)), DurableNodes: p.Durable, KeyPrefix: prefix,
-		AllowUnidentified: p.Unidentified > 0, Strict: p.Strict,
+		AllowUnidentified: p.Unidentified > 0, Strict: p.Strict, Fair: p.isFair(client),
 	}
 }
 

@@ -19,7 +19,10 @@ func (j *judge) recorded() (events []history.Event) {
 			events = append(events, more)
 		}
 		add(h.began, history.OpAcquire, history.Event{})
-		add(h.from, history.OpAcquire, history.Event{Outcome: history.OK, Token: h.digest, Fence: h.fence, Until: max(h.until, 1)})
+		add(h.from, history.OpAcquire, history.Event{
+			Outcome: history.OK, Token: h.digest, Fence: h.fence, Until: max(h.until, 1),
+			Shared: h.shared, Semaphore: h.semaphore, Slots: h.slots,
+		})
 		add(h.lost, history.OpLost, history.Event{})
 		add(h.released, history.OpRelease, history.Event{})
 	}

@@ -24,6 +24,9 @@ func (p Plan) String() string {
 	if p.Unidentified > 0 {
 		line("unidentified %d", p.Unidentified)
 	}
+	if p.Slots > 0 {
+		line("slots %d", p.Slots)
+	}
 	if p.Unfair > 0 {
 		line("unfair %d", p.Unfair)
 	}
@@ -62,7 +65,7 @@ func (p *Plan) flags() []setting[bool] {
 		{"timely", &p.Timely}, {"keeping", &p.Keeping}, {"fenced", &p.Fenced}, {"durable", &p.Durable}, {"apart", &p.Apart}, {"terse", &p.Terse},
 		{"zones", &p.Zones}, {"callers", &p.Callers},
 		{"strict", &p.Strict}, {"marked", &p.Marked}, {"initialized", &p.Initialized}, {"sentinel", &p.Sentinel},
-		{"fair", &p.Fair},
+		{"fair", &p.Fair}, {"mixed", &p.Mixed},
 	}
 }
 
@@ -70,19 +73,21 @@ func (p *Plan) durations() []setting[time.Duration] {
 	return []setting[time.Duration]{
 		{"ttl", &p.TTL}, {"maxttl", &p.MaxTTL}, {"firstmaxttl", &p.FirstMaxTTL}, {"maxhold", &p.MaxHold}, {"timeout", &p.Timeout}, {"skew", &p.Skew},
 		{"think", &p.Think}, {"length", &p.Length}, {"near", &p.Near}, {"far", &p.Far}, {"delay", &p.Weather.Delay}, {"slowest", &p.Weather.Slowest},
+		{"readfor", &p.ReadFor},
 	}
 }
 
 func (p *Plan) shares() []setting[float64] {
 	return []setting[float64]{
 		{"long", &p.Long}, {"slow", &p.Weather.Slow}, {"lost", &p.Weather.Lost}, {"mute", &p.Weather.Mute}, {"twice", &p.Weather.Twice},
+		{"reads", &p.Mix.Reads}, {"semaphore", &p.Mix.Semaphore}, {"patient", &p.Mix.Patient}, {"closes", &p.Mix.Closes},
 	}
 }
 
 func (p *Plan) numbers() []setting[int] {
 	return []setting[int]{
 		{"nodes", &p.Nodes}, {"clients", &p.Clients}, {"keys", &p.Keys}, {"workers", &p.Workers}, {"acts", &p.Acts},
-		{"unidentified", &p.Unidentified}, {"unfair", &p.Unfair},
+		{"unidentified", &p.Unidentified}, {"unfair", &p.Unfair}, {"slots", &p.Slots},
 	}
 }
 

@@ -68,6 +68,9 @@ func TestPlanRoundTripsThroughParse(t *testing.T) {
 		if seed%2 == 1 {
 			p = DrawStrict(seed)
 		}
+		if seed%3 == 2 {
+			p = DrawFair(seed)
+		}
 		q, err := Parse(p.String())
 		if err != nil {
 			t.Fatalf("%v\n%s", err, p)

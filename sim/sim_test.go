@@ -49,6 +49,17 @@ func TestSwarmStrict(t *testing.T) {
 		"quarantine restart", "quarantine failover", "quarantine data_loss", "quarantine clock_jump", "quarantine new_marker")
 }
 
+func TestSwarmFair(t *testing.T) {
+	runSwarm(t, DrawFair,
+		"config[]", "config[fenced]", "config[strict]", "config[strict+fenced]",
+		"config[fair]", "config[fair+fenced]", "config[fair+strict]", "config[fair+strict+fenced]",
+		"notification", "notification lost", "no subscriber", "subscription denied",
+		"waiter leaves", "waiter served after faults", "writer behind a waiter", "writer without Fair", "close during wait",
+		"readers overlap", "readers overlap in a process", "reader behind a writer",
+		"reader restored", "reader granted in quarantine", "reader outlives rolling restart",
+		"semaphore full", "semaphore checked", "arrival order checked", "close checked")
+}
+
 // runSwarm runs the plans of draw. A long run must include every kind of fault
 // that draw can pick, and the given events.
 func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
@@ -68,13 +79,10 @@ func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 	}
 	t.Log(sum.String())
 	if sum.schedules >= 1000 {
-		strict := draw(*start).Strict
+		strict, mixed := draw(*start).Strict, draw(*start).Mixed
 		for name, k := range kinds {
 			wrongRate := name == "race" || name == "raced"
-			if k.fairOnly {
-				continue
-			}
-			if strict && !wrongRate || !strict && !k.strictOnly {
+			if mixed || !k.fairOnly && (strict && !wrongRate || !strict && !k.strictOnly) {
 				events = append(events, name)
 			}
 		}
@@ -156,15 +164,18 @@ func (s *summary) String() string {
 func TestSameSeedSameTrace(t *testing.T) {
 	n := uint64(max(1, min(*seeds, 400/slower)))
 	for seed := *start; seed < *start+n; seed++ {
-		for _, p := range []Plan{Draw(seed), DrawCallers(seed), DrawStrict(seed)} {
+		for _, p := range []Plan{Draw(seed), DrawCallers(seed), DrawStrict(seed), DrawFair(seed)} {
 			if p.Callers && p.Workers == 1 {
 				continue // it has calls with several keys, whose goroutines the Go scheduler orders
+			}
+			if p.Mixed && (p.Mix.Semaphore > 0 || seed%2 != 0) {
+				continue // the same applies to the slots of a semaphore
 			}
 			if p.Strict && seed%4 != 0 {
 				continue // keep the test short
 			}
 			if a, b := Run(t, p), Run(t, p); a.Trace != b.Trace {
-				t.Errorf("seed %d, callers %t, strict %t: %x, then %x", seed, p.Callers, p.Strict, a.Trace, b.Trace)
+				t.Errorf("seed %d, callers %t, strict %t, mixed %t: %x, then %x", seed, p.Callers, p.Strict, p.Mixed, a.Trace, b.Trace)
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 // The verbs are:
 //
 //   - try, acquire: call TryAcquire or Acquire
+//   - tryshare, share: call TryAcquireShared or AcquireShared
+//   - tryslot, slot: call TryAcquireSlot or AcquireSlot with Plan.Slots
 //   - keep, extend, release: call KeepAlive, Extend or Release
 //   - handover, takeover: call HandOver, or TakeOver with the newest token
 //   - write: write to a store that checks fencing tokens
@@ -24,19 +27,13 @@ type Step struct {
 	Client int           // zero-based client index
 	Verb   string        // action to perform
 	Key    string        // lock key
-	For    time.Duration // timeout for acquire or takeover, TTL for extend, or duration of work
+	For    time.Duration // timeout of a waiting call, TTL for extend, or duration of work
 }
 
 // verbs maps each Step.Verb to its implementation.
 var verbs = map[string]func(c *worker, s Step, h *hold){
-	"try": func(c *worker, s Step, _ *hold) {
-		c.acquireStep(s, func() (*redlock.Lease, error) { return c.locker.TryAcquire(context.Background(), s.Key) })
-	},
-	"acquire": func(c *worker, s Step, _ *hold) {
-		ctx, cancel := c.within(s.For)
-		defer cancel()
-		c.acquireStep(s, func() (*redlock.Lease, error) { return c.locker.Acquire(ctx, s.Key) })
-	},
+	"try": tryStep, "tryshare": tryStep, "tryslot": tryStep,
+	"acquire": waitStep, "share": waitStep, "slot": waitStep,
 	"keep": func(_ *worker, _ Step, h *hold) { h.kept = true; h.lease.KeepAlive() },
 	"extend": func(c *worker, s Step, h *hold) {
 		c.reportStep(s, h.lease.Extend(context.Background(), s.For))
@@ -80,6 +77,30 @@ var verbs = map[string]func(c *worker, s Step, h *hold){
 	},
 }
 
+// needsLease reports whether s acts on a lease from an earlier step.
+func (s Step) needsLease() bool {
+	return !slices.Contains([]string{"try", "tryshare", "tryslot", "acquire", "share", "slot", "takeover"}, s.Verb)
+}
+
+// claim returns what the step s asks for.
+func (c *worker) claim(s Step) claim {
+	cl := claim{key: s.Key, shared: strings.HasSuffix(s.Verb, "share")}
+	if strings.HasSuffix(s.Verb, "slot") {
+		cl.slots = c.world.plan.slots()
+	}
+	return cl
+}
+
+func tryStep(c *worker, s Step, _ *hold) {
+	c.acquireStep(s, func() (*redlock.Lease, error) { return c.claim(s).try(context.Background(), c.locker) })
+}
+
+func waitStep(c *worker, s Step, _ *hold) {
+	ctx, cancel := c.within(s.For)
+	defer cancel()
+	c.acquireStep(s, func() (*redlock.Lease, error) { return c.claim(s).acquire(ctx, c.locker) })
+}
+
 // busy simulates work that takes d, excluding time during which the process is
 // halted.
 func (c *worker) busy(d time.Duration) {
@@ -112,7 +133,7 @@ func (c *worker) runScript() {
 		switch {
 		case c.isGone():
 			return
-		case h == nil && s.Verb != "try" && s.Verb != "acquire" && s.Verb != "takeover":
+		case h == nil && s.needsLease():
 			c.reportStep(s, errors.New("no lease held"))
 		default:
 			verbs[s.Verb](c, s, h)
@@ -125,7 +146,7 @@ func (c *worker) acquireStep(s Step, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	lease, err := get()
 	if err == nil {
-		c.has[s.Key] = c.registerLease(lease, s.Key, began, 0)
+		c.has[s.Key] = c.registerClaim(lease, c.claim(s), began, 0)
 		c.doing.Fence = lease.Fence()
 	}
 	c.reportStep(s, err)

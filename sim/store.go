@@ -36,10 +36,10 @@ func (j *judge) scheduleWrites(h *hold) {
 }
 
 // append writes one element to the store with h's fencing token, and checks
-// that a valid lease is not rejected. It does nothing if fencing is disabled.
+// that a valid lease is not rejected. It does nothing if h has no fencing token.
 func (j *judge) append(h *hold) error {
 	w := j.world
-	if !w.plan.Fenced {
+	if !w.plan.Fenced || h.shared {
 		return nil
 	}
 	h.writes++
@@ -71,6 +71,7 @@ func (j *judge) checkHistory() {
 		run.TimingBroken = run.TimingBroken || h.excused
 		record := history.Hold{
 			Key: h.name, Holder: h.client.id, Called: h.began, Acquired: h.from, Until: h.until, Released: h.released, Lost: h.lost,
+			Shared: h.shared, Semaphore: h.semaphore, Slots: h.slots,
 		}
 		if ordered && !h.inherited {
 			record.Fence = h.fence

@@ -13,8 +13,14 @@ func DrawStrict(seed uint64) Plan {
 	if d.chance(0.25) {
 		p = DrawCallers(seed)
 	}
+	p.makeStrict(&d)
+	return p
+}
+
+// makeStrict sets p.Strict, adjusts the other settings to it, and replaces the faults.
+func (p *Plan) makeStrict(d *dice) {
 	p.Strict, p.Timely, p.Keeping, p.Unidentified = true, true, true, 0
-	p.Nodes = pick(&d, 1, 1, 1, 2, 3, 3, 3, 3, 3, 4, 5)
+	p.Nodes = pick(d, 1, 1, 1, 2, 3, 3, 3, 3, 3, 4, 5)
 	p.Clients, p.Workers = min(p.Clients, 4), min(p.Workers, 3)
 	p.Fenced, p.Sentinel = d.chance(0.5), d.chance(0.2)
 	switch d.below(5) {
@@ -26,7 +32,7 @@ func DrawStrict(seed uint64) Plan {
 	if d.chance(0.15) {
 		p.FirstMaxTTL = p.MaxTTL + d.between(time.Second, 4*time.Second)
 	}
-	p.Skew = pick(&d, 0, d.about(time.Microsecond, firstTolerance/2), d.about(time.Microsecond, firstTolerance/2), p.clockError()/2)
+	p.Skew = pick(d, 0, d.about(time.Microsecond, firstTolerance/2), d.about(time.Microsecond, firstTolerance/2), p.clockError()/2)
 	if d.chance(0.25) {
 		p.Weather.Lost, p.Weather.Mute = 0.2*d.share(), 0.2*d.share()
 	}
@@ -42,14 +48,13 @@ func DrawStrict(seed uint64) Plan {
 		p.Think = p.Length / time.Duration(p.Acts)
 		busy = p.Length
 	}
-	p.Faults = drawFaults(&p)
-	for range pick(&d, 0, 1, 1, 1, 2, 2, 3, 4) {
-		p.Faults = append(p.Faults, drawIncident(&d, &p, d.about(time.Millisecond, min(busy, p.Length)))...)
+	p.Faults = drawFaults(p)
+	for range pick(d, 0, 1, 1, 1, 2, 2, 3, 4) {
+		p.Faults = append(p.Faults, drawIncident(d, p, d.about(time.Millisecond, min(busy, p.Length)))...)
 	}
 	if p.Durable && !p.Sentinel {
 		p.Faults = withoutRestartsOfCopies(p.Faults)
 	}
-	return p
 }
 
 // drawIncident returns faults that make one node, a majority or all nodes lose

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	backend "github.com/quorumlock/quorumlock/redlock/node"
@@ -19,6 +20,9 @@ var (
 // maxUnread limits the notifications that a client has not read. Like Redis, a
 // node disconnects a subscriber that falls further behind.
 const maxUnread = 64
+
+// pingInterval is the time between tests of a subscribed connection.
+const pingInterval = 5 * time.Second
 
 // A subscription is the state of a connection on which Subscribe was called.
 type subscription struct {
@@ -40,7 +44,22 @@ func (c *conn) Subscribe(_ context.Context, channel string) error {
 	if err := c.call(r); err != nil {
 		return err
 	}
+	if r.err == nil {
+		c.link.client.world.locked(c.schedulePing)
+	}
 	return r.err
+}
+
+// schedulePing tests the connection periodically until it ends, as Receive does on
+// a real node. world.mu must be held.
+func (c *conn) schedulePing() {
+	w := c.link.client.world
+	w.agenda.set(&event{at: w.now + pingInterval, rank: c.link.rank(rankLimit), whose: c.link.client, quiet: true, do: func() {
+		if c.ended == nil {
+			c.askLocked(&request{conn: c, kind: asksPing}, c.limit) // a failure ends the connection
+			c.schedulePing()
+		}
+	}})
 }
 
 // Receive implements node.FairConn.

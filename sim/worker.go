@@ -20,6 +20,7 @@ type worker struct {
 	woken      chan struct{}    // capacity 1
 	has        map[string]*hold // leases acquired by script steps, by key
 	doing      Done             // the current script step
+	giveUp     func()           // if non-nil, cancels the current call of acquirePatiently
 }
 
 func newWorker(c *client, number int) *worker {
@@ -54,13 +55,17 @@ func (c *worker) work() {
 		c.runTicks(&d)
 		return
 	}
+	if w.plan.Mixed {
+		c.runMixed(&d)
+		return
+	}
 	acts, think := w.plan.Acts, w.plan.Think
 	if c.contends() {
 		acts, think = 3*acts, think/8
 	}
 	c.sleep(d.between(0, 2*think))
 	for ; acts > 0 && !c.done(); acts-- {
-		c.act(&d)
+		c.act(&d, claim{key: c.nextKey(&d)})
 		c.sleep(d.between(time.Microsecond, 2*think))
 	}
 }
@@ -123,11 +128,10 @@ func (c *client) done() bool {
 	return c.gone || c.closing || c.world.now > c.world.plan.Length
 }
 
-// act tries to acquire a lease with a random method and, on success, holds it
+// act tries to acquire cl with a random method and, on success, holds it
 // for a while.
-func (c *worker) act(d *dice) {
+func (c *worker) act(d *dice, cl claim) {
 	p := &c.world.plan
-	name := c.nextKey(d)
 	locker, timeout := c.locker, p.nodeTimeout(p.TTL)
 	if d.chance(0.12) {
 		ttl := max(d.between(p.TTL/4, p.longestTTL()), 4*p.Timeout)
@@ -150,9 +154,10 @@ func (c *worker) act(d *dice) {
 			// long the function runs.
 			began, stop := c.world.clockNow(), c.startTimer("Do's acquire", patience+timeout)
 			defer func() { stop() }()
-			return locker.Do(ctx, name, func(_ context.Context, lease *redlock.Lease) error {
+			return cl.do(ctx, locker, func(_ context.Context, lease *redlock.Lease) error {
 				stop()
-				h := c.registerLease(lease, name, began, timeout)
+				h := c.registerClaim(lease, cl, began, timeout)
+				c.world.locked(func() { h.running = true })
 				h.kept, h.long = true, d.chance(p.Long)
 				c.hold(d, h)
 				if d.chance(0.1) {
@@ -164,18 +169,19 @@ func (c *worker) act(d *dice) {
 			})
 		})
 	case 1, 2:
-		c.acquireAndHold(d, name, timeout, patience+timeout, func() (*redlock.Lease, error) { return locker.Acquire(ctx, name) })
+		c.acquireAndHold(d, cl, timeout, patience+timeout, func() (*redlock.Lease, error) { return cl.acquire(ctx, locker) })
 	default:
-		c.acquireAndHold(d, name, timeout, min(patience, timeout), func() (*redlock.Lease, error) { return locker.TryAcquire(ctx, name) })
+		limit := min(patience, timeout*time.Duration(max(1, cl.slots))) // slots are tried one after another
+		c.acquireAndHold(d, cl, timeout, limit, func() (*redlock.Lease, error) { return cl.try(ctx, locker) })
 	}
 }
 
 // acquireAndHold acquires a lease with get, holds it for a while, and then
 // releases it or lets it expire.
-func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Duration, get func() (*redlock.Lease, error)) {
+func (c *worker) acquireAndHold(d *dice, cl claim, timeout, limit time.Duration, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	var lease *redlock.Lease
-	if connect := c.world.plan.connectLimit(); began-c.born < connect { // the call may wait for the initial connections
+	if connect := c.world.plan.connectLimit(); began-c.born < connect && limit >= 0 { // the call may wait for the initial connections
 		limit += connect
 	}
 	err := c.timed("acquire", limit, func() (err error) {
@@ -187,8 +193,8 @@ func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Durati
 	if err != nil {
 		return
 	}
-	h := c.registerLease(lease, name, began, timeout)
-	h.long = d.chance(c.world.plan.Long)
+	h := c.registerClaim(lease, cl, began, timeout)
+	h.long = d.chance(c.world.plan.Long) || cl.shared && c.world.plan.ReadFor > 0
 	c.pause(d)
 	if d.chance(0.25) || h.long {
 		h.kept = true
@@ -210,6 +216,9 @@ func (c *worker) acquireAndHold(d *dice, name string, timeout, limit time.Durati
 // hold keeps h for a random time and extends it up to twice.
 func (c *worker) hold(d *dice, h *hold) {
 	p := &c.world.plan
+	if h.shared && p.ReadFor > 0 {
+		c.sleepUnlessLost(p.ReadFor-c.world.clockNow(), h)
+	}
 	span := d.about(50*time.Microsecond, p.beat()/4)
 	switch {
 	case d.chance(0.15) && !h.long:
@@ -291,24 +300,6 @@ func (c *worker) startTimer(what string, limit time.Duration) (stop func() time.
 		}
 		return took
 	}
-}
-
-// registerLease reports a newly acquired lease to the judge and returns its
-// hold.
-func (c *worker) registerLease(lease *redlock.Lease, name string, began, timeout time.Duration) *hold {
-	left := lease.Remaining()
-	token, digest, fence := lease.Token(), lease.Token().Digest(), lease.Fence()
-	w := c.world
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	h := &hold{
-		client: c.client, lease: lease, name: name, token: token, digest: digest, fence: fence,
-		began: began, from: w.now, left: left, timeout: timeout,
-	}
-	if !c.gone {
-		w.judge.granted(h)
-	}
-	return h
 }
 
 // releasing records that h is about to be released.

@@ -32,6 +32,7 @@ const (
 	forUnidentified
 	forStrict
 	forMarker
+	forFair
 )
 
 // Ranks order events that are due in the same nanosecond.
@@ -67,6 +68,7 @@ type world struct {
 	nodes   []*node
 	clients []*client // indexed by client.place; a replacement takes a crashed client's slot
 	workers int       // number of workers still running
+	patient int       // number of those workers that are in acquirePatiently
 
 	faultEnds []*func()     // functions that end the started faults; set to nil once called
 	over      time.Duration // latest end time of any started fault
@@ -136,6 +138,9 @@ func Run(t *testing.T, p Plan) (r Result) {
 func newWorld(p Plan) *world {
 	w := &world{plan: p, dice: dice(mix(p.Seed)), start: time.Now(), counts: map[string]int{}, owners: map[redlock.Token]*client{}, copies: map[Fault]data{}}
 	w.judge = newJudge(w)
+	if p.Mixed {
+		w.count(p.options())
+	}
 	for i := range p.Nodes {
 		n := newNode(w, i)
 		n.wallThen += w.skew(uint64(i))
@@ -162,12 +167,13 @@ func (w *world) play() {
 	for _, c := range w.clients {
 		c.start()
 	}
-	w.drive(func() bool { return w.workers == 0 && (w.plan.Script == nil || w.pending == 0) })
+	w.drive(func() bool { return w.workloadDone() && (w.plan.Script == nil || w.pending == 0) })
 	if d := w.dice.on(forPlan, 2); d.chance(0.5) { // let active faults run for their full duration
 		w.pass(max(0, w.over-w.now))
-		w.drive(func() bool { return w.workers == 0 })
+		w.drive(w.workloadDone)
 	}
 	w.heal()
+	w.awaitPatientCalls()
 	w.epilogue()
 }
 

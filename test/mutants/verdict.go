@@ -79,6 +79,9 @@ var invariants = []invariant{
 	{"I1", "two clients hold a key", regexp.MustCompile(`^two holders`)},
 	{"I1", "a context outlives its lease", regexp.MustCompile(`before \S+ context was canceled$`)},
 	{"I1", "an ended lease is valid again", regexp.MustCompile(`ended lease on`)},
+	{"I12", "a waiter never acquires", regexp.MustCompile(`a waiter never acquired`)},
+	{"I13", "a semaphore has too many holders", regexp.MustCompile(`^too many holders of semaphore`)},
+	{"I14", "a fair waiter is overtaken", regexp.MustCompile(`^\S+ overtook `)},
 	{"I2", "a lease is on too few nodes", regexp.MustCompile(`token is (on only|still on) \d+ of \d+ nodes$|^\S+ acquired \S+ with no validity left$`)},
 	{"I10", "a quorum depends on a quarantined node", regexp.MustCompile(`of them in quarantine`)},
 	{"I11", "a node is quarantined without reason", regexp.MustCompile(`quarantined \S+ without reason`)},
@@ -87,6 +90,7 @@ var invariants = []invariant{
 	{"I4", "an append is lost or out of order", regexp.MustCompile(`^element `)},
 	{"I5", "a client alters a held key, an ended lease or another client's connection", regexp.MustCompile(`^\S+ deleted \S+ on|extended after it had ended|killed a connection to`)},
 	{"I6", "a token is left on a node", regexp.MustCompile(`with token`)},
+	{"I6", "a key, queue or reservation outlasts its use", regexp.MustCompile(`after its last use|still has a (queue|reservation) for`)},
 	{"I7", "an operation fails on healthy nodes or takes too long", regexp.MustCompile(`failed on healthy nodes|took .*, want|did not terminate`)},
 	{"I8", "Release or Extend returns the wrong result", regexp.MustCompile(`a second Release|Extend returned ErrLost`)},
 	{"Conn", "two batches in flight share a key", regexp.MustCompile(`two batches in flight to`)}, // the contract of redlock.Conn
