@@ -68,7 +68,7 @@ const (
 	asksMarker
 	asksSubscribe
 	asksPing // tests a subscribed connection
-	asksEnd // the client has closed the connection
+	asksEnd  // the client has closed the connection
 )
 
 // Peer implements redlock.Conn.

@@ -19,6 +19,7 @@ import (
 //   - tryslot, slot: call TryAcquireSlot or AcquireSlot with Plan.Slots
 //   - keep, extend, release: call KeepAlive, Extend or Release
 //   - handover, takeover: call HandOver, or TakeOver with the newest token
+//   - close: call Close in the background after the delay For, then exit
 //   - write: write to a store that checks fencing tokens
 //   - work: stay busy, not counting time spent paused or suspended
 //   - check: stop using the lease if its context is canceled
@@ -27,14 +28,15 @@ type Step struct {
 	Client int           // zero-based client index
 	Verb   string        // action to perform
 	Key    string        // lock key
-	For    time.Duration // timeout of a waiting call, TTL for extend, or duration of work
+	For    time.Duration // timeout of a waiting call, TTL for extend, duration of work, or delay of close
 }
 
 // verbs maps each Step.Verb to its implementation.
 var verbs = map[string]func(c *worker, s Step, h *hold){
 	"try": tryStep, "tryshare": tryStep, "tryslot": tryStep,
 	"acquire": waitStep, "share": waitStep, "slot": waitStep,
-	"keep": func(_ *worker, _ Step, h *hold) { h.kept = true; h.lease.KeepAlive() },
+	"close": closeStep,
+	"keep":  func(_ *worker, _ Step, h *hold) { h.kept = true; h.lease.KeepAlive() },
 	"extend": func(c *worker, s Step, h *hold) {
 		c.reportStep(s, h.lease.Extend(context.Background(), s.For))
 	},
@@ -79,7 +81,7 @@ var verbs = map[string]func(c *worker, s Step, h *hold){
 
 // needsLease reports whether s acts on a lease from an earlier step.
 func (s Step) needsLease() bool {
-	return !slices.Contains([]string{"try", "tryshare", "tryslot", "acquire", "share", "slot", "takeover"}, s.Verb)
+	return !slices.Contains([]string{"try", "tryshare", "tryslot", "acquire", "share", "slot", "takeover", "close"}, s.Verb)
 }
 
 // claim returns what the step s asks for.
@@ -99,6 +101,29 @@ func waitStep(c *worker, s Step, _ *hold) {
 	ctx, cancel := c.within(s.For)
 	defer cancel()
 	c.acquireStep(s, func() (*redlock.Lease, error) { return c.claim(s).acquire(ctx, c.locker) })
+}
+
+func closeStep(c *worker, s Step, _ *hold) {
+	w := c.world
+	due, cancel := c.within(s.For)
+	w.locked(func() { w.workers++ })
+	go func() {
+		defer cancel()
+		<-due.Done()
+		w.locked(func() {
+			c.closing = true
+			w.judge.closing(c.client)
+		})
+		err := c.close(20 * time.Second)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.after(time.Microsecond, c.rank(rankFault), false, func() { // let interrupted steps report first
+			if w.workers--; !c.gone {
+				w.narrate("%s: closed: %v", c.name, err)
+				c.crash()
+			}
+		})
+	}()
 }
 
 // busy simulates work that takes d, excluding time during which the process is
