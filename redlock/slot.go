@@ -118,7 +118,11 @@ func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (
 	defer cancel()
 	failures := make([]*AttemptError, len(slots))
 	forEach(slots, func(i int, slot string) error {
-		defer cancel()
+		defer func() {
+			if !l.isClosing() { // the other calls must report ErrClosed, not the cancellation
+				cancel()
+			}
+		}()
 		leases[i], failures[i] = l.tryInTurn(racing, slot, l.clock.Now())
 		return nil
 	})
