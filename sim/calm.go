@@ -66,6 +66,9 @@ func (w *world) checkArrivalOrder(d *dice, workers []*worker) {
 	serve := func(c *worker, i int, span time.Duration) {
 		if holds[i] = c.mustAcquire(claims[i]); holds[i] != nil {
 			c.sleep(span)
+			if err := holds[i].lease.Extend(context.Background(), w.plan.TTL); err != nil {
+				c.violates("extend failed on healthy nodes: %v", err)
+			}
 			c.release(holds[i])
 		}
 	}

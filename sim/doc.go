@@ -4,7 +4,7 @@
 //
 // A seed determines the cluster, the workload and the faults. The same seed
 // produces the same run, except in the rare cases where the Go scheduler orders
-// goroutines of one process, as in calls with several keys.
+// goroutines of one process, as in calls with several keys or slots.
 //
 //	go test ./sim                                                  # 1,500 seeds per workload
 //	go test ./sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # another range
@@ -28,9 +28,11 @@
 //	strict                      # set Config.Strict; see below
 //	marked                      # start with old markers; initialized starts as after Init on new nodes
 //	sentinel                    # nodes report Peer.Failover
-//	nodes 5                     # also clients, keys, workers, acts; must precede lines that refer to them
+//	fair                        # set Config.Fair, except in the first N clients after "unfair N"
+//	mixed                       # the workload of DrawFair; reads, semaphore, patient and closes set its Mix
+//	nodes 5                     # also clients, keys, workers, acts, slots; must precede lines that refer to them
 //	unidentified 2              # n1 and n2 report no IDs or uptime; sets AllowUnidentified
-//	ttl 1s                      # also maxttl, firstmaxttl, timeout, skew, near, far, delay
+//	ttl 1s                      # also maxttl, firstmaxttl, timeout, skew, near, far, delay, readfor
 //	slow 0.1                    # a probability (see Weather); also lost, mute, twice
 //	at 10ms c1 acquire stock    # also try, keep, extend, release and others (see Step)
 //	at 100ms for 2s pause c1    # a fault and its target
@@ -41,7 +43,7 @@
 //
 // # Workloads
 //
-// Each seed runs three workloads. The [Draw] workload checks leases. The
+// Each seed runs four workloads. The [Draw] workload checks leases. The
 // [DrawCallers] workload adds zones, simultaneous callers, redelivered
 // handovers and Close during work. It checks that a token is taken over at most
 // once, that errors name causes that occurred, and that functions which return
@@ -50,6 +52,8 @@
 // that each other caller gets the correct error.
 //
 // The [DrawStrict] workload runs either of the others with Config.Strict.
+//
+// The [DrawFair] workload mixes writers, readers and semaphores; see Waiting.
 //
 // IDs such as I1 in comments refer to the invariants in
 // test/mutants/verdict.go, which classifies violations by their text.
@@ -88,6 +92,28 @@
 // Every quarantine that a client reports must name a fault that occurred on that
 // node, so delays, partitions and faults of clients must never cause one. After
 // the faults and one quarantine, every client must be able to acquire a free key.
+//
+// # Waiting
+//
+// [DrawFair] covers all eight combinations of Fair, Strict and Fenced, and adds
+// clients without Fair, rolling restarts under long shared leases, and Close during
+// waits. Its summary counts the schedules of each combination, as in
+// "config[fair+strict] 250". To run only this workload:
+//
+//	make soak SEEDS=500000 SWARM=Fair
+//
+// Notifications travel like replies, so they are delayed, held by partitions and lost
+// with their connection. Two faults affect only them:
+//
+//	at 1s for 2s nopublish n1  # deny PUBLISH and SUBSCRIBE
+//	at 1s unsubscribe c1 n*    # close the subscribed connections
+//
+// The judge checks that a writer overlaps no other lease, that each reader's entry is
+// on a quorum while its lease is valid, and that a semaphore has no more holders than
+// slots. After the faults, every call without a deadline must succeed, and queues and
+// reservations must be gone five seconds after the last attempt. Some runs then check,
+// on healthy nodes, that waiters are served in order of arrival, that all slots are
+// usable, or that Close ends all waits. These calls must leave nothing on the nodes.
 //
 // # Use from Go
 //

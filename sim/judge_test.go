@@ -37,6 +37,40 @@ func TestJudgeDetectsViolations(t *testing.T) {
 			at 20ms for 10ms wipe n1
 			at 20ms for 10ms wipe n2
 			at 60ms c2 acquire k`, "two holders of k"},
+		"writer beside a reader": {`
+			timely
+			keeping
+			fair
+			at 10ms c1 tryshare k
+			at 20ms flush n1
+			at 20ms flush n2
+			at 30ms c2 try k`, "two holders of k"},
+		"reader beside a writer": {`
+			timely
+			keeping
+			fair
+			at 10ms c1 try k
+			at 20ms flush n1
+			at 20ms flush n2
+			at 30ms c2 tryshare k`, "two holders of k"},
+		"one reader's entry is lost": {`
+			timely
+			keeping
+			fair
+			at 10ms c1 tryshare k
+			at 20ms flush n1
+			at 20ms flush n2
+			at 30ms c2 tryshare k`, "c1 holds k for another 1ns, but the token is on only 1 of 3 nodes"},
+		"semaphore overflows": {`
+			timely
+			keeping
+			clients 3
+			slots 2
+			at 10ms c1 tryslot s
+			at 20ms c2 tryslot s
+			at 30ms flush n1
+			at 30ms flush n2
+			at 40ms c3 tryslot s`, "too many holders of semaphore s"},
 		"fencing token decreases": {`
 			keeping
 			fenced
