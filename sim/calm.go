@@ -16,6 +16,7 @@ import (
 // checkWaiting runs after the faults of a Mixed plan have ended. It checks what
 // waiters can expect from healthy nodes. It may close the Lockers.
 func (w *world) checkWaiting(d *dice) {
+	w.pass(w.maxTransit()) // a crashed client's attempt may still be on its way
 	w.checkLiveness(false)
 	w.checkQueuesExpired("after all calls had returned")
 	all := w.liveWorkers(1)
