@@ -87,6 +87,22 @@ type Plan struct {
 	// FirstMaxTTL is the first client's Config.MaxTTL, if it exceeds MaxTTL. Only
 	// scripts use TTLs above MaxTTL.
 	FirstMaxTTL time.Duration
+
+	// Fair sets Config.Fair, except in the first Unfair clients, which stand for
+	// older releases.
+	Fair   bool
+	Unfair int
+
+	// Mixed replaces the default workload with the one that Mix describes, and
+	// adds checks of waiting after the faults.
+	Mixed bool
+	Mix   Mix
+
+	// Slots is the size of every semaphore. Zero means one.
+	Slots int
+
+	// ReadFor, if positive, is the time before which readers keep their leases.
+	ReadFor time.Duration
 }
 
 // Weather specifies random network delays and failures that can affect any
@@ -144,7 +160,7 @@ func (p *Plan) config(client int) redlock.Config {
 	return redlock.Config{
 		TTL: p.TTL, MaxTTL: p.maxTTL(client), MaxHold: p.MaxHold, NodeTimeout: p.Timeout,
 		Fenced: p.Fenced, FenceTTL: max(61*time.Second, 10*p.maxTTL(0)), DurableNodes: p.Durable, KeyPrefix: prefix,
-		AllowUnidentified: p.Unidentified > 0, Strict: p.Strict,
+		AllowUnidentified: p.Unidentified > 0, Strict: p.Strict, Fair: p.isFair(client),
 	}
 }
 
