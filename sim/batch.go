@@ -88,10 +88,11 @@ func (n *node) execute(c *conn, op *redlock.Op) {
 	if w.plan.needsUndoLog() {
 		n.logUndo(op)
 	}
+	w.judge.checkReader(op)
 	if refusesReads(refuse) {
 		op.Reply = unread(op, refuse)
 	} else {
-		op.Reply = n.data.carryOut(op, n.time(), !n.inQuarantine(), refuse)
+		op.Reply = n.data.execute(op, n.time(), !n.inQuarantine(), refuse, n.publisher())
 		if n.world.plan.Terse && op.Kind == redlock.OpAcquire {
 			op.Reply.Holder = ""
 		}
@@ -104,4 +105,5 @@ func (n *node) execute(c *conn, op *redlock.Op) {
 	}
 	w.trace.op(n, c.link.client, op)
 	w.judge.checkOp(n, c, op)
+	w.judge.countOp(n, op)
 }

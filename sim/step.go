@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,8 +15,11 @@ import (
 // The verbs are:
 //
 //   - try, acquire: call TryAcquire or Acquire
+//   - tryshare, share: call TryAcquireShared or AcquireShared
+//   - tryslot, slot: call TryAcquireSlot or AcquireSlot with Plan.Slots
 //   - keep, extend, release: call KeepAlive, Extend or Release
 //   - handover, takeover: call HandOver, or TakeOver with the newest token
+//   - close: call Close in the background after the delay For, then exit
 //   - write: write to a store that checks fencing tokens
 //   - work: stay busy, not counting time spent paused or suspended
 //   - check: stop using the lease if its context is canceled
@@ -24,20 +28,15 @@ type Step struct {
 	Client int           // zero-based client index
 	Verb   string        // action to perform
 	Key    string        // lock key
-	For    time.Duration // timeout for acquire or takeover, TTL for extend, or duration of work
+	For    time.Duration // timeout of a waiting call, TTL for extend, duration of work, or delay of close
 }
 
 // verbs maps each Step.Verb to its implementation.
 var verbs = map[string]func(c *worker, s Step, h *hold){
-	"try": func(c *worker, s Step, _ *hold) {
-		c.acquireStep(s, func() (*redlock.Lease, error) { return c.locker.TryAcquire(context.Background(), s.Key) })
-	},
-	"acquire": func(c *worker, s Step, _ *hold) {
-		ctx, cancel := c.within(s.For)
-		defer cancel()
-		c.acquireStep(s, func() (*redlock.Lease, error) { return c.locker.Acquire(ctx, s.Key) })
-	},
-	"keep": func(_ *worker, _ Step, h *hold) { h.kept = true; h.lease.KeepAlive() },
+	"try": tryStep, "tryshare": tryStep, "tryslot": tryStep,
+	"acquire": waitStep, "share": waitStep, "slot": waitStep,
+	"close": closeStep,
+	"keep":  func(_ *worker, _ Step, h *hold) { h.kept = true; h.lease.KeepAlive() },
 	"extend": func(c *worker, s Step, h *hold) {
 		c.reportStep(s, h.lease.Extend(context.Background(), s.For))
 	},
@@ -80,6 +79,53 @@ var verbs = map[string]func(c *worker, s Step, h *hold){
 	},
 }
 
+// needsLease reports whether s acts on a lease from an earlier step.
+func (s Step) needsLease() bool {
+	return !slices.Contains([]string{"try", "tryshare", "tryslot", "acquire", "share", "slot", "takeover", "close"}, s.Verb)
+}
+
+// claim returns what the step s asks for.
+func (c *worker) claim(s Step) claim {
+	cl := claim{key: s.Key, shared: strings.HasSuffix(s.Verb, "share")}
+	if strings.HasSuffix(s.Verb, "slot") {
+		cl.slots = c.world.plan.slots()
+	}
+	return cl
+}
+
+func tryStep(c *worker, s Step, _ *hold) {
+	c.acquireStep(s, func() (*redlock.Lease, error) { return c.claim(s).try(context.Background(), c.locker) })
+}
+
+func waitStep(c *worker, s Step, _ *hold) {
+	ctx, cancel := c.within(s.For)
+	defer cancel()
+	c.acquireStep(s, func() (*redlock.Lease, error) { return c.claim(s).acquire(ctx, c.locker) })
+}
+
+func closeStep(c *worker, s Step, _ *hold) {
+	w := c.world
+	due, cancel := c.within(s.For)
+	w.locked(func() { w.workers++ })
+	go func() {
+		defer cancel()
+		<-due.Done()
+		w.locked(func() {
+			c.closing = true
+			w.judge.closing(c.client)
+		})
+		err := c.close(20 * time.Second)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.after(time.Microsecond, c.rank(rankFault), false, func() { // let interrupted steps report first
+			if w.workers--; !c.gone {
+				w.narrate("%s: closed: %v", c.name, err)
+				c.crash()
+			}
+		})
+	}()
+}
+
 // busy simulates work that takes d, excluding time during which the process is
 // halted.
 func (c *worker) busy(d time.Duration) {
@@ -112,7 +158,7 @@ func (c *worker) runScript() {
 		switch {
 		case c.isGone():
 			return
-		case h == nil && s.Verb != "try" && s.Verb != "acquire" && s.Verb != "takeover":
+		case h == nil && s.needsLease():
 			c.reportStep(s, errors.New("no lease held"))
 		default:
 			verbs[s.Verb](c, s, h)
@@ -125,7 +171,7 @@ func (c *worker) acquireStep(s Step, get func() (*redlock.Lease, error)) {
 	began := c.world.clockNow()
 	lease, err := get()
 	if err == nil {
-		c.has[s.Key] = c.registerLease(lease, s.Key, began, 0)
+		c.has[s.Key] = c.registerClaim(lease, c.claim(s), began, 0)
 		c.doing.Fence = lease.Fence()
 	}
 	c.reportStep(s, err)
