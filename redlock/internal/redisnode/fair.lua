@@ -50,14 +50,14 @@ if verb == 'restore' then
   cancelReservation({lock = lock, held = call('MGET', lock)[1]})
 else
   local w = {id = ARGV[3], name = ARGV[4], flags = ARGV[5], ticket = ARGV[6], fixed = ARGV[7] == 'true'}
-  if w.id ~= '' and flag ~= '' then
+  local ok, ticket, ahead, ownTurn = pcall(enter, lock, w, shared)
+  reply = ok and {ticket, ahead} or reply
+  if w.id ~= '' and flag ~= '' and not ownTurn then -- a waiter whose turn it is will leave soon
     local value = redis.pcall('GET', flag)
     if not value or value == '1' then -- a client without Fair may lock this name
       redis.pcall('SET', flag, '1', 'PX', waitTime)
     end
   end
-  local ok, ticket, ahead = pcall(enter, lock, w, shared)
-  reply = ok and {ticket, ahead} or reply
 end
 if shared then
   reply[3] = updateReader('acquire', lock, token, ttl, reply[2] > 0)

@@ -122,8 +122,8 @@ local function advance(queue)
   end
 end
 
--- enter precedes an acquire. It returns the ticket of w, and the number of waiters
--- that go first.
+-- enter precedes an acquire. It returns the ticket of w, the number of waiters that go
+-- first, and whether the key was reserved for the caller.
 local function enter(lock, w, shared)
   local queue = loadQueue(lock)
   if not queue then
@@ -136,11 +136,12 @@ local function enter(lock, w, shared)
     advance(queue)
     ahead = #queue == before and ahead or countAhead(queue, w.id, shared)
   end
-  if ahead == 0 then
+  local ownTurn = ahead == 0 and queue.held == reserved
+  if ownTurn then
     cancelReservation(queue)
   end
   storeRoster(queue)
-  return ticket, ahead
+  return ticket, ahead, ownTurn
 end
 
 -- leave removes the waiter id, unless that is empty, and advances the queue.
