@@ -83,15 +83,19 @@ func (l *Locker) waitForSlot(ctx context.Context, gate string, slots []string) (
 	}
 	for {
 		lease, failure := l.passGate(ctx, gate, slots)
-		if failure != nil || lease.Remaining() > 0 {
-			return lease, failure
+		if failure != nil {
+			return nil, failure
+		}
+		if lease.Remaining() > 0 {
+			lease.untraced.Store(false)
+			return lease, nil
 		}
 		lease.Release(ctx) // it ended while the gate was being released
 	}
 }
 
 // passGate acquires the gate and a slot, and releases everything but that slot. The
-// gate only orders the callers, so losing it is harmless.
+// gate only orders the callers, so losing it is harmless. All its leases are untraced.
 func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (*Lease, *AttemptError) {
 	gate, failure := l.gateLocker().tryInTurn(ctx, gateKey, l.clock.Now())
 	if failure != nil {
@@ -102,16 +106,13 @@ func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (
 	gate.KeepAlive()
 	leases := make([]*Lease, len(slots))
 	defer func() { // also if Config.Backoff panics
-		surplus := append(slices.DeleteFunc(leases, (*Lease).isZero), gate)
-		for _, lease := range surplus {
-			lease.untraced.Store(true)
-		}
-		releaseAll(ctx, surplus)
+		releaseAll(ctx, append(slices.DeleteFunc(leases, (*Lease).isZero), gate))
 	}()
 
 	// While many slots are free, one try avoids acquiring them all.
 	lease, tried := l.tryUnlessAwaited(ctx, slots[0], l.clock.Now())
 	if tried == nil {
+		lease.untraced.Store(true)
 		return lease, nil
 	}
 	racing, cancel := context.WithCancel(ctx)
@@ -119,7 +120,9 @@ func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (
 	failures := make([]*AttemptError, len(slots))
 	forEach(slots, func(i int, slot string) error {
 		defer cancel()
-		leases[i], failures[i] = l.tryInTurn(racing, slot, l.clock.Now())
+		if leases[i], failures[i] = l.tryInTurn(racing, slot, l.clock.Now()); leases[i] != nil {
+			leases[i].untraced.Store(true)
+		}
 		return nil
 	})
 	if i := slices.Index(failures, nil); i >= 0 {
