@@ -1,0 +1,903 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+const (
+	fairRTT  = 200 * time.Microsecond // round trip to a node of a fairSet
+	fairHold = 5 * time.Millisecond   // how long contend holds each lease
+)
+
+// A fairSet is a set of in-memory nodes for Lockers with Config.Fair.
+type fairSet struct {
+	*testing.T
+	mem   []*nodetest.Node
+	nodes []Node
+}
+
+// withFairSet calls f in a synctest bubble with five nodes.
+func withFairSet(t *testing.T, f func(s *fairSet)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		s := &fairSet{T: t}
+		s.mem, s.nodes = memNodes(5)
+		for _, n := range s.mem {
+			n.KeepNoLog()
+		}
+		s.set(func(b *nodetest.Behaviour) { b.Late, b.Lag = fairRTT/2, fairRTT/2 })
+		f(s)
+	})
+}
+
+// runFairSets runs a subtest on a new fairSet for each case.
+func runFairSets[T any](t *testing.T, cases map[string]T, f func(s *fairSet, c T)) {
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) { withFairSet(t, func(s *fairSet) { f(s, c) }) })
+	}
+}
+
+// set changes the behavior of the given nodes, or of all.
+func (s *fairSet) set(change func(*nodetest.Behaviour), only ...int) {
+	for i, n := range s.mem {
+		if only == nil || slices.Contains(only, i) {
+			n.Set(change)
+		}
+	}
+}
+
+func (s *fairSet) down(nodes ...int) {
+	for _, i := range nodes {
+		s.mem[i].Set(func(b *nodetest.Behaviour) { b.Refuse = errors.New("down") })
+		s.mem[i].Cut()
+	}
+	s.Cleanup(func() { s.set(func(b *nodetest.Behaviour) { b.Refuse = nil }) })
+}
+
+// locker returns a connected Locker with cfg and Fair set.
+func (s *fairSet) locker(cfg Config) *Locker {
+	cfg.Fair = true
+	return s.lockerOn(s.nodes, cfg)
+}
+
+func (s *fairSet) lockerOn(nodes []Node, cfg Config) *Locker {
+	l := newLocker(s.T, nodes, cfg)
+	s.Cleanup(func() { s.set(func(b *nodetest.Behaviour) { b.Refuse = nil }) }) // runs before Close
+	time.Sleep(2 * fairRTT)
+	return l
+}
+
+// crashing returns a Locker with Fair set that loses all nodes after the given time.
+func (s *fairSet) crashing(cfg Config, after time.Duration) *Locker {
+	ways, nodes := clientPaths(s.mem)
+	cfg.Fair = true
+	time.AfterFunc(after, func() {
+		for _, way := range ways {
+			way.Set(0, true)
+		}
+	})
+	return s.lockerOn(nodes, cfg)
+}
+
+// lockers returns n Lockers with Fair set, named "0", "1" and so on.
+func (s *fairSet) lockers(n int) (all []*Locker) {
+	for i := range n {
+		all = append(all, s.locker(Config{Name: fmt.Sprint(i)}))
+	}
+	return all
+}
+
+// rarely is a Config.Backoff that leaves a waiter to its notifications, after the
+// short delays that let it subscribe.
+func rarely() func(int) time.Duration {
+	begun := time.Now()
+	return func(int) time.Duration {
+		if time.Since(begun) < 20*time.Millisecond {
+			return 10 * time.Millisecond
+		}
+		return 4 * time.Second
+	}
+}
+
+// must returns lease, and stops the test if err is not nil.
+func (s *fairSet) must(lease *Lease, err error) *Lease {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+	return lease
+}
+
+// hold acquires "k" with a new Locker and keeps it alive.
+func (s *fairSet) hold() *Lease {
+	s.Helper()
+	lease := s.must(s.locker(Config{}).Acquire(s.Context(), "k"))
+	lease.KeepAlive()
+	return lease
+}
+
+func (s *fairSet) release(lease *Lease) {
+	s.Helper()
+	if err := lease.Release(s.Context()); err != nil {
+		s.Error(err)
+	}
+}
+
+type acquireFunc = func(context.Context, string) (*Lease, error)
+
+// A waitingCall is an acquire that runs in the background.
+type waitingCall struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	lease  *Lease
+	err    error
+	at     time.Time // when it returned
+}
+
+// wait starts to acquire "k", and gives the call 50 ms to enter the queues.
+func (s *fairSet) wait(acquire acquireFunc) *waitingCall {
+	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+	c := &waitingCall{cancel: cancel, done: make(chan struct{})}
+	go func() {
+		defer cancel()
+		c.lease, c.err = acquire(ctx, "k")
+		c.at = time.Now()
+		close(c.done)
+	}()
+	time.Sleep(50 * time.Millisecond)
+	return c
+}
+
+// wantServed requires that c gets a lease within limit.
+func (s *fairSet) wantServed(c *waitingCall, limit time.Duration) *Lease {
+	s.Helper()
+	begun := time.Now()
+	<-c.done
+	if lag := c.at.Sub(begun); lag > limit {
+		s.Errorf("waiter returned after %v, want at most %v", lag, limit)
+	}
+	return s.must(c.lease, c.err)
+}
+
+func (s *fairSet) wantWaiting(c *waitingCall) {
+	s.Helper()
+	select {
+	case <-c.done:
+		s.Fatalf("call returned %v, %v; want it to wait", c.lease, c.err)
+	default:
+	}
+}
+
+// wantQueue requires that the given nodes, or all, queue the named waiters for "k".
+func (s *fairSet) wantQueue(want string, only ...int) {
+	s.Helper()
+	for i, n := range s.mem {
+		var names []string
+		for _, w := range n.Waiters("k") {
+			names = append(names, w.Name)
+		}
+		if got := strings.Join(names, " "); got != want && (only == nil || slices.Contains(only, i)) {
+			s.Errorf("queue on %s = %q, want %q", n, got, want)
+		}
+	}
+}
+
+// wantKeys requires that every node has exactly the given keys, once requests have arrived.
+func (s *fairSet) wantKeys(want ...string) {
+	s.Helper()
+	time.Sleep(10 * fairRTT)
+	for _, n := range s.mem {
+		if got := lockKeysOn(n); !slices.Equal(got, want) {
+			s.Errorf("keys on %s = %q, want %q", n, got, want)
+		}
+	}
+}
+
+// enqueue adds a waiter for "k" that never makes another attempt to the given nodes,
+// or to all. A paused waiter stays subscribed; a dead one does not.
+func (s *fairSet) enqueue(name string, ticket int64, paused bool, only ...int) {
+	s.Helper()
+	for i, n := range s.mem {
+		if only != nil && !slices.Contains(only, i) {
+			continue
+		}
+		conn, err := n.Connect(s.Context(), time.Second)
+		if err != nil {
+			s.Fatal(err)
+		}
+		waiter := &node.Waiter{ID: name + ".1", Name: name, Ticket: ticket, Fixed: true, Listens: true}
+		conn.Send(s.Context(), []*Op{{Kind: OpAcquire, Key: "k", Token: newToken(), TTL: time.Millisecond, Fair: true, Waiter: waiter}})
+		if paused {
+			conn.(node.FairConn).Subscribe(s.Context(), name)
+		}
+	}
+}
+
+// asked returns the number of operations sent to all nodes.
+func (s *fairSet) asked() (n int) {
+	for _, m := range s.mem {
+		n += m.Asked()
+	}
+	return n
+}
+
+// A contest is the result of contend.
+type contest struct {
+	grants    []int         // for each worker
+	overtaken int           // most leases that went to later calls while one call waited
+	idle      time.Duration // longest time between two leases
+	busy      float64       // fraction of the time for which the key was held
+}
+
+// contend lets each worker acquire "k" in a loop until there have been total grants.
+// A call counts as later than another if it began more than margin after it.
+func (s *fairSet) contend(workers []*Locker, total int, margin time.Duration) contest {
+	s.Helper()
+	var (
+		mu    sync.Mutex
+		wg    sync.WaitGroup
+		calls []time.Time // when each served call began, in order of service
+		freed time.Time   // zero while the key is held
+	)
+	c, begun := contest{grants: make([]int, len(workers))}, time.Now()
+	freed = begun
+	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+	defer cancel()
+	serve := func(i int, asked time.Time) {
+		mu.Lock()
+		defer mu.Unlock()
+		if freed.IsZero() {
+			s.Error("two holders")
+		}
+		c.grants[i]++
+		c.idle, freed, calls = max(c.idle, time.Since(freed)), time.Time{}, append(calls, asked)
+	}
+	countLater := func(asked time.Time) {
+		mu.Lock()
+		defer mu.Unlock()
+		later := slices.DeleteFunc(slices.Clone(calls), func(at time.Time) bool { return at.Sub(asked) <= margin })
+		c.overtaken = max(c.overtaken, len(later))
+	}
+	for i, l := range workers {
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				asked := time.Now()
+				lease, err := l.Acquire(ctx, "k")
+				if countLater(asked); err != nil {
+					return
+				}
+				serve(i, asked)
+				time.Sleep(fairHold)
+				mu.Lock()
+				if freed = time.Now(); len(calls) == total {
+					c.busy = float64(total) * float64(fairHold) / float64(time.Since(begun))
+					cancel()
+				}
+				mu.Unlock()
+				lease.Release(ctx)
+			}
+		})
+	}
+	wg.Wait()
+	if len(calls) < total {
+		s.Fatalf("got %d grants in a minute, want %d", len(calls), total)
+	}
+	return c
+}
+
+func (s *fairSet) wantOrderly(c contest, overtaken int, idle time.Duration) {
+	s.Helper()
+	if c.overtaken > overtaken || c.idle > idle || slices.Min(c.grants) == 0 {
+		s.Errorf("got %+v, want a grant for everybody, overtaken at most %d times, and idle for at most %v", c, overtaken, idle)
+	}
+}
+
+func TestFairServesInArrivalOrder(t *testing.T) {
+	type test struct {
+		lockers, goroutines int
+		fault               func(*fairSet)
+	}
+	runFairSets(t, map[string]test{
+		"8 Lockers":            {8, 1, func(*fairSet) {}},
+		"32 Lockers":           {32, 1, func(*fairSet) {}},
+		"4 goroutines each":    {4, 4, func(*fairSet) {}},
+		"two nodes down":       {8, 1, func(s *fairSet) { s.down(0, 3) }},
+		"one node quarantined": {8, 1, func(s *fairSet) { s.mem[0].Restart(false) }},
+	}, func(s *fairSet, test test) {
+		test.fault(s)
+		workers := slices.Repeat(s.lockers(test.lockers), test.goroutines)
+		c := s.contend(workers, 3*len(workers), fairHold)
+		s.wantOrderly(c, 0, 50*time.Millisecond)
+		if lone := float64(fairHold) / float64(fairHold+2*fairRTT); c.busy < 0.8*lone {
+			s.Errorf("key was held %.2f of the time, want at least 0.8 × %.2f", c.busy, lone)
+		}
+	})
+}
+
+func TestFairServesInArrivalOrderAcrossZones(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		var workers []*Locker
+		for i := range 6 {
+			ways, nodes := clientPaths(s.mem)
+			for j, way := range ways {
+				way.Set(time.Duration((i+j)%3)*1500*time.Microsecond, false)
+			}
+			workers = append(workers, s.lockerOn(nodes, Config{Fair: true}))
+		}
+		s.wantOrderly(s.contend(workers, 36, 2*fairHold), 1, 100*time.Millisecond)
+	})
+}
+
+func TestFairGreedyClientCannotOvertake(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		greedy := s.locker(Config{})
+		lease := s.must(greedy.Acquire(s.Context(), "k"))
+		waiter := s.wait(s.locker(Config{}).Acquire)
+		s.release(lease)
+		again := s.wait(greedy.Acquire)
+		s.wantWaiting(again)
+		s.release(s.wantServed(waiter, 0))
+		s.release(s.wantServed(again, 2*fairRTT))
+		s.wantKeys()
+	})
+}
+
+func TestFairTryAcquireDoesNotJumpQueue(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		lease, l := s.hold(), s.locker(Config{})
+		s.enqueue("first", 1, true)
+		s.release(lease)
+		for _, try := range []acquireFunc{l.TryAcquire, l.TryAcquireShared, s.lockerOn(s.nodes, Config{}).TryAcquire} {
+			_, err := try(s.Context(), "k")
+			v := s.wantDenial(err, `redlock: acquire "k": reserved for a waiting client`)
+			if !v.Reserved || v.Readers || v.Foreign || v.Holder == "" || v.HolderName != "" {
+				s.Errorf("got vote %#v, want a reservation", v)
+			}
+		}
+		if seen, err := l.Inspect(s.Context(), "k"); err != nil || seen.Held || seen.String() != "not held by a majority; 1 waiting" {
+			s.Errorf("Inspect = %v, %v; want one waiter and no holder", seen, err)
+		}
+		for _, inherit := range []func(context.Context, string, string) (*Lease, error){l.TakeOver, l.Resume} {
+			for _, value := range []Token{node.Reserved, node.Readers} {
+				if _, err := inherit(s.Context(), "k", string(value)); !errors.Is(err, ErrInvalid) {
+					s.Errorf("inheriting %q: got %v, want ErrInvalid", value, err)
+				}
+			}
+		}
+		s.wantQueue("first")
+	})
+}
+
+// wantDenial requires that err wraps ErrHeld and has the given text. It returns a vote
+// that names a holder.
+func (s *fairSet) wantDenial(err error, text string) Vote {
+	s.Helper()
+	var failure *AttemptError
+	if !errors.Is(err, ErrHeld) || !errors.As(err, &failure) || err.Error() != text {
+		s.Fatalf("got error %v, want ErrHeld with the text %s", err, text)
+	}
+	if i := slices.IndexFunc(failure.Votes, func(v Vote) bool { return v.Holder != "" }); i >= 0 {
+		return failure.Votes[i]
+	}
+	return Vote{}
+}
+
+// The first waiter makes 8 attempts a second, the next ones 4, 2 and 1.3, and the rest one.
+func TestFairIdleWaitersAreQuiet(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		const waiters, seconds = 8, 30
+		s.hold()
+		for _, l := range s.lockers(waiters) {
+			s.wait(l.Acquire)
+		}
+		time.Sleep(2 * time.Second)
+		before := s.asked()
+		time.Sleep(seconds * time.Second)
+		rate := float64(s.asked()-before) / (5 * waiters * seconds)
+		if rate > 2.8 {
+			s.Errorf("each waiter makes %.1f attempts a second, want at most 2.8", rate)
+		}
+		s.wantQueue("0 1 2 3 4 5 6 7")
+	})
+}
+
+func TestFairPassesStoppedWaiters(t *testing.T) {
+	type test struct {
+		waiters  int
+		paused   bool
+		min, max time.Duration
+	}
+	runFairSets(t, map[string]test{
+		"dead":        {3, false, 0, 2 * fairRTT},
+		"paused":      {1, true, node.TurnTime - fairRTT, node.TurnTime + pausePerWaiter + 5*time.Millisecond},
+		"many paused": {30, true, node.TurnTime, node.WaitTime + maxQueuedPause},
+	}, func(s *fairSet, test test) {
+		lease := s.hold()
+		for i := range test.waiters {
+			s.enqueue(fmt.Sprint(i), 1, test.paused)
+		}
+		waiter := s.wait(s.locker(Config{Backoff: func(int) time.Duration { return 20 * time.Millisecond }}).Acquire)
+		s.release(lease)
+		time.Sleep(max(test.min, 1))
+		s.wantWaiting(waiter)
+		s.release(s.wantServed(waiter, test.max-test.min))
+	})
+}
+
+func TestFairFirstWaiterPollsBehindSilentHolder(t *testing.T) {
+	runFairSets(t, map[string]func(*fairSet, *Lease){
+		"crashed":      func(_ *fairSet, lease *Lease) { time.Sleep(lease.Remaining() + 150*time.Millisecond) },
+		"without Fair": (*fairSet).release,
+	}, func(s *fairSet, end func(*fairSet, *Lease)) {
+		lease := s.must(s.lockerOn(s.nodes, Config{TTL: 2 * time.Second}).Acquire(s.Context(), "k"))
+		first, second := s.wait(s.locker(Config{}).Acquire), s.wait(s.locker(Config{}).Acquire)
+		time.Sleep(time.Second)
+		end(s, lease)
+		lease = s.wantServed(first, 250*time.Millisecond+2*fairRTT)
+		s.wantWaiting(second)
+		s.release(lease)
+		s.wantServed(second, 2*fairRTT)
+	})
+}
+
+func TestFairStarvesOtherClientsOnlyWhileKeyHasWaiters(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		lease, workers := s.hold(), s.lockers(4)
+		old := s.wait(s.lockerOn(s.nodes, Config{}).Acquire)
+		time.AfterFunc(10*time.Millisecond, func() { s.release(lease) })
+		s.contend(workers, 60, fairHold)
+		ended := time.Now().Add(-2 * fairRTT)
+		if s.wantServed(old, 300*time.Millisecond); old.at.Before(ended) {
+			s.Errorf("client without Fair was served %v before the queue was empty", ended.Sub(old.at))
+		}
+	})
+}
+
+func TestFairKeepsOrderWithoutNotifications(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		s.set(func(b *nodetest.Behaviour) { b.NoPublish = true })
+		c := s.contend(s.lockers(8), 40, fairHold)
+		s.wantOrderly(c, 0, node.TurnTime)
+
+		// Without a subscription to check, a dead waiter counts as paused.
+		lease := s.hold()
+		s.wait(s.crashing(Config{}, 50*time.Millisecond).Acquire)
+		waiter := s.wait(s.locker(Config{}).Acquire)
+		s.release(lease)
+		time.Sleep(node.TurnTime - 2*fairRTT)
+		s.wantWaiting(waiter)
+		s.wantServed(waiter, 255*time.Millisecond)
+	})
+}
+
+// queuelessNode is a node.FairNode that cannot queue.
+type queuelessNode struct{ Node }
+
+func (queuelessNode) CanQueue() bool { return false }
+
+func TestFairRejectsNodeWithoutQueues(t *testing.T) {
+	n := nodetest.New("n1")
+	for _, custom := range []Node{struct{ Node }{n}, queuelessNode{n}} {
+		_, err := New([]Node{custom}, Config{Fair: true})
+		if want := "redlock: node n1 does not support Config.Fair: implement node.FairNode, or unset Fair"; !errors.Is(err, ErrInvalid) || err.Error() != want {
+			t.Errorf("New with %T: got %v, want %s", custom, err, want)
+		}
+	}
+}
+
+func TestFairRestoresLostQueues(t *testing.T) {
+	runFairSets(t, map[string]int{"minority": 2, "all": 5}, func(s *fairSet, lost int) {
+		lease := s.hold()
+		var calls []*waitingCall
+		for _, l := range s.lockers(4) {
+			calls = append(calls, s.wait(l.Acquire))
+		}
+		for i := range lost {
+			s.mem[i].Delete(node.QueueKey("k"))
+		}
+		s.wantQueue("", 0)
+		time.Sleep(maxQueuedPause + fairRTT)
+		s.wantQueue("0 1 2 3")
+		for _, c := range calls {
+			s.release(lease)
+			lease = s.wantServed(c, 50*time.Millisecond)
+		}
+	})
+}
+
+func TestFairIgnoresHungMinority(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		workers := s.lockers(6)
+		defer s.mem[0].Stop()()
+		defer s.mem[1].Stop()()
+		timeout := workers[0].nodeTimeout
+		s.wantOrderly(s.contend(workers, 18, 3*timeout), 0, 3*timeout)
+		time.Sleep(time.Second)
+		for _, l := range workers {
+			if l.nodeError(0, l.clock.Now()) == nil {
+				s.Fatal("a lane has not given up")
+			}
+		}
+		s.wantOrderly(s.contend(workers, 18, fairHold), 0, 50*time.Millisecond)
+	})
+}
+
+func TestFairServesMoreWaitersThanQueueHolds(t *testing.T) {
+	const waiters = node.MaxWaiters + 32
+	runFairSets(t, map[string]time.Duration{"together": 1, "one by one": 4 * fairRTT}, func(s *fairSet, gap time.Duration) {
+		if testing.Short() && gap == 1 {
+			s.Skip("slow")
+		}
+		s.mem, s.nodes = s.mem[:3], s.nodes[:3]
+		lease, served := s.hold(), make(chan int, waiters)
+		var wg sync.WaitGroup
+		for i, l := range s.lockers(waiters) {
+			wg.Go(func() {
+				if err := l.Do(s.Context(), "k", func(context.Context, *Lease) error { served <- i; time.Sleep(4 * fairHold); return nil }); err != nil {
+					s.Error(err)
+				}
+			})
+			time.Sleep(gap)
+		}
+		time.Sleep(10 * fairRTT)
+		if n := len(s.mem[0].Waiters("k")); n != node.MaxWaiters {
+			s.Errorf("queue has %d entries, want %d", n, node.MaxWaiters)
+		}
+		begun := time.Now()
+		s.release(lease)
+		wg.Wait()
+		var order []int
+		for range len(served) {
+			order = append(order, <-served)
+		}
+		if took := time.Since(begun); gap > 1 && !slices.IsSorted(order) || took > waiters*5*fairHold {
+			s.Errorf("served in %v, in the order %v", took, order)
+		}
+	})
+}
+
+func TestFairQueueMayOutliveMaxTTL(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		for _, n := range s.mem {
+			n.Put("k", string(newToken()), time.Second)
+		}
+		s.wait(s.crashing(Config{TTL: time.Second, MaxTTL: time.Second}, 10*time.Millisecond).Acquire)
+		time.Sleep(2 * time.Second)
+		s.wantKeys(node.QueueKey("k"))
+		time.Sleep(node.WaitTime - 2*time.Second)
+		s.wantKeys()
+	})
+}
+
+// With one node down, a waiter that is first on two more would block everybody.
+func TestFairWaiterWithoutMajorityLeavesQueues(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		s.down(0)
+		lease := s.hold()
+		ways, nodes := clientPaths(s.mem)
+		cutOff := s.wait(s.lockerOn(nodes, Config{Fair: true, Name: "a"}).Acquire)
+		waiter := s.wait(s.locker(Config{Name: "b"}).Acquire)
+		s.wantQueue("a b", 1, 2, 3, 4)
+		ways[3].Set(0, true)
+		ways[4].Set(0, true)
+		time.Sleep(node.WaitTime + time.Second)
+		s.wantQueue("b", 1, 2, 3, 4)
+		s.release(lease)
+		lease = s.wantServed(waiter, 50*time.Millisecond)
+
+		ways[3].Set(0, false)
+		time.Sleep(2 * time.Second)
+		s.wantQueue("a", 1, 2, 3)
+		s.release(lease)
+		s.wantServed(cutOff, 50*time.Millisecond)
+	})
+}
+
+func TestFairOrderDoesNotDependOnClocks(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		var workers []*Locker
+		for _, off := range []time.Duration{-time.Hour, -time.Hour, -time.Hour, 0, 0, time.Hour, -40 * 365 * 24 * time.Hour, 200 * 365 * 24 * time.Hour} {
+			c := clock.NewSkewed(1)
+			c.Step(off)
+			workers = append(workers, s.locker(Config{Clock: c}))
+		}
+		s.wantOrderly(s.contend(workers, 40, fairHold), 0, 50*time.Millisecond)
+	})
+}
+
+// A lease that missed two nodes finds reservations there, which the waiters renew.
+func TestFairExtendReplacesReservations(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		lease := s.hold()
+		s.enqueue("first", 1, true)
+		s.mem[0].Delete("k")
+		s.mem[1].Delete("k")
+		s.wait(s.locker(Config{}).Acquire)
+		if n := heldOn(s.mem, "k", node.Reserved); n != 2 {
+			s.Fatalf("%d nodes have a reservation, want 2", n)
+		}
+		if err := lease.Extend(s.Context(), time.Second); err != nil {
+			s.Fatal(err)
+		}
+		time.Sleep(4 * fairRTT)
+		if n := heldOn(s.mem, "k", lease.Token()); n != 5 {
+			s.Errorf("lease is on %d nodes, want 5", n)
+		}
+	})
+}
+
+// If the next goroutine's acquire followed the release in one batch, the key would never
+// be free, and a client that polls would never get it.
+func TestFairNextGoroutineWaitsForRelease(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		l := s.locker(Config{})
+		lease := s.must(l.Acquire(s.Context(), "k"))
+		next := s.wait(l.Acquire)
+		before := s.asked()
+		go s.release(lease)
+		time.Sleep(fairRTT * 3 / 4)
+		if sent, free := s.asked()-before, heldOn(s.mem, "k", ""); sent != 5 || free != 5 {
+			s.Errorf("before the release is answered, %d operations were sent and %d nodes are free, want 5 and 5", sent, free)
+		}
+		s.wantServed(next, 2*fairRTT)
+	})
+}
+
+// The next three tests each cover one way in which simultaneous callers could leave the
+// queues with different first waiters, so that all sleep until the reservations expire.
+
+func TestFairAttemptReachesBusyNodes(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		s.hold()
+		ways, nodes := clientPaths(s.mem)
+		l := s.lockerOn(nodes, Config{Fair: true, Name: "a", Backoff: func(int) time.Duration { return time.Second }})
+		ways[3].Set(5*time.Millisecond, false) // still busy with the first attempt when the second is decided
+		ways[4].Set(5*time.Millisecond, false)
+		s.wait(l.Acquire)
+		s.wantQueue("a")
+	})
+}
+
+func TestFairAdoptsTicketRaisedBySlowNode(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		s.hold()
+		s.enqueue("a", maxTicket, true, 4)
+		l := s.locker(Config{Name: "b", Backoff: func(int) time.Duration { return time.Second }})
+		s.set(func(b *nodetest.Behaviour) { b.Lag = 5 * time.Millisecond }, 4)
+		s.wait(l.Acquire)
+		s.enqueue("a", maxTicket, true)
+		s.wantQueue("a b")
+	})
+}
+
+func TestFairMinorityOfNotificationsPromptsAttempt(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		backoff := func(int) time.Duration { return 10 * time.Millisecond }
+		lease := s.hold()
+		for i := range 8 { // lengthens the waiter's timer
+			s.enqueue(fmt.Sprint(i), 1, false)
+		}
+		waiter := s.wait(s.locker(Config{Backoff: backoff}).Acquire)
+		for _, n := range s.mem[2:] {
+			n.Delete(node.QueueKey("k"))
+		}
+		s.release(lease)
+		s.wantServed(waiter, 10*time.Millisecond+2*fairRTT)
+	})
+}
+
+// A node that has lost an entry must not raise its ticket again.
+func TestFairTicketIsFixedAfterJoining(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		s.hold()
+		s.wait(s.locker(Config{Name: "a"}).Acquire)
+		for _, n := range s.mem {
+			n.Delete(node.QueueKey("k"))
+		}
+		s.enqueue("b", maxTicket, true)
+		time.Sleep(300 * time.Millisecond)
+		s.wantQueue("a b")
+	})
+}
+
+func TestFairWaiterLeavesQueues(t *testing.T) {
+	runFairSets(t, map[string]error{"canceled": context.Canceled, "closed": ErrClosed, "served": nil}, func(s *fairSet, want error) {
+		lease, l := s.hold(), s.locker(Config{Name: "a"})
+		first, second := s.wait(l.Acquire), s.wait(s.locker(Config{Name: "b"}).Acquire)
+		switch want {
+		case nil:
+			s.release(lease)
+			lease = s.wantServed(first, 2*fairRTT)
+		case ErrClosed:
+			mustCloseLocker(s, l)
+		default:
+			first.cancel()
+		}
+		if <-first.done; !errors.Is(first.err, want) || want != nil && !errors.Is(first.err, ErrHeld) {
+			s.Errorf("got %v, want %v and ErrHeld", first.err, want)
+		}
+		time.Sleep(3 * fairRTT)
+		s.wantQueue("b")
+		s.release(lease)
+		s.release(s.wantServed(second, 3*fairRTT))
+		s.wantKeys()
+	})
+}
+
+// Each kind of wait is interrupted at each stage of entering the queues and being served.
+func TestFairInterruptionLeavesNothing(t *testing.T) {
+	runFairSets(t, map[string]bool{"canceled": false, "closed": true}, func(s *fairSet, closes bool) {
+		holder := s.locker(Config{})
+		for _, kind := range []string{"Acquire", "AcquireShared", "AcquireSlot"} {
+			for at := fairRTT / 4; at < 10*fairRTT; at += fairRTT / 2 {
+				l := s.locker(Config{})
+				acquire := map[string]acquireFunc{"Acquire": l.Acquire, "AcquireShared": l.AcquireShared, "AcquireSlot": slotsOf(l, 2)}[kind]
+				held, err := holder.AcquireAll(s.Context(), []string{"k", "k:slot:0", "k:slot:1"})
+				if err != nil {
+					s.Fatal(err)
+				}
+				ctx, cancel := context.WithCancel(s.Context())
+				var wg sync.WaitGroup
+				wg.Go(func() { time.Sleep(4 * fairRTT); held.Release(ctx) })
+				wg.Go(func() {
+					if lease, err := acquire(ctx, "k"); err == nil {
+						lease.Release(ctx)
+					}
+				})
+				if time.Sleep(at); closes {
+					mustCloseLocker(s, l)
+				}
+				cancel()
+				wg.Wait()
+				if s.wantKeys(); s.Failed() {
+					s.Fatalf("%s was interrupted after %v", kind, at)
+				}
+				mustCloseLocker(s, l)
+			}
+		}
+	})
+}
+
+// wantPanic requires that f panics with "boom".
+func (s *fairSet) wantPanic(f func()) {
+	s.Helper()
+	defer func() {
+		if p := recover(); p != "boom" {
+			s.Errorf("recovered %v, want boom", p)
+		}
+	}()
+	f()
+}
+
+func TestFairPanicLeavesNothing(t *testing.T) {
+	runFairSets(t, map[string]Config{
+		"Backoff":        {Backoff: func(int) time.Duration { panic("boom") }},
+		"Trace.Acquired": {Trace: &Trace{Acquired: func(AcquireEvent) { panic("boom") }}},
+	}, func(s *fairSet, cfg Config) {
+		l, holder := s.locker(cfg), s.locker(Config{})
+		for _, acquire := range []acquireFunc{l.Acquire, l.AcquireShared, slotsOf(l, 2), l.Acquire} {
+			held, err := holder.AcquireAll(s.Context(), []string{"k", "k:slot:0", "k:slot:1"})
+			if err != nil {
+				s.Fatal(err)
+			}
+			var wg sync.WaitGroup
+			wg.Go(func() { time.Sleep(fairHold); held.Release(s.Context()) })
+			s.wantPanic(func() { acquire(s.Context(), "k") })
+			wg.Wait()
+			s.wantKeys()
+		}
+	})
+}
+
+func TestFairRejectsReservedKeys(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		for _, test := range []struct{ prefix, key, want string }{
+			{"", "quorumlock:waiting", "is reserved by Config.Fair"},
+			{"quorumlock:", "waiting", "is reserved by Config.Fair"},
+			{"", "k:queue:{k}", `is reserved for the queue of key "k"`},
+			{"{p}", "k:queue", `is reserved for the queue of key "{p}k"`},
+			{"", "a{}b", "no valid hash tag"},
+		} {
+			l := s.locker(Config{KeyPrefix: test.prefix})
+			for _, acquire := range []acquireFunc{l.Acquire, l.TryAcquire, l.AcquireShared, l.TryAcquireShared, slotsOf(l, 2)} {
+				if _, err := acquire(s.Context(), test.key); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), test.want) {
+					s.Errorf("key %q: got %v, want ErrInvalid with %q", test.key, err, test.want)
+				}
+			}
+			s.release(s.must(s.lockerOn(s.nodes, Config{KeyPrefix: test.prefix}).Acquire(s.Context(), test.key)))
+		}
+		s.release(s.must(s.locker(Config{}).Acquire(s.Context(), "k:queue")))
+	})
+}
+
+func TestFairCombinesWithOtherSettings(t *testing.T) {
+	runFairSets(t, map[string]Config{
+		"Fenced": {Fenced: true},
+		"Strict": {Fenced: true, Strict: true, TTL: time.Second, MaxTTL: time.Second},
+	}, func(s *fairSet, cfg Config) {
+		a, b, c, d := s.locker(cfg), s.locker(cfg), s.locker(cfg), s.locker(cfg)
+		time.Sleep(5 * time.Second) // the quarantine of new markers
+		short, err := b.WithTTL(500 * time.Millisecond)
+		if err != nil {
+			s.Fatal(err)
+		}
+		first := s.must(a.Acquire(s.Context(), "k"))
+		second, unfenced, last := s.wait(short.Acquire), s.wait(c.WithoutFencing().Acquire), s.wait(a.Acquire)
+
+		// The waiters keep waiting while the lease moves to another process.
+		token, err := first.HandOver()
+		if err != nil {
+			s.Fatal(err)
+		}
+		time.Sleep(50 * time.Millisecond)
+		s.release(s.must(d.TakeOver(s.Context(), "k", token)))
+		lease := s.wantServed(second, 4*fairRTT)
+		if lease.Fence() <= first.Fence() || lease.Remaining() > 500*time.Millisecond {
+			s.Errorf("got fence %v after %v, and %v remaining", lease.Fence(), first.Fence(), lease.Remaining())
+		}
+		s.release(lease)
+		if lease = s.wantServed(unfenced, 4*fairRTT); lease.Fence() != 0 {
+			s.Errorf("WithoutFencing: got fence %v", lease.Fence())
+		}
+		s.release(lease)
+		if lease = s.wantServed(last, 4*fairRTT); lease.Fence() <= second.lease.Fence() {
+			s.Errorf("got fence %v after %v", lease.Fence(), second.lease.Fence())
+		}
+	})
+}
+
+func TestFairDoAllServesOverlappingSets(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		var wg sync.WaitGroup
+		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
+		defer cancel()
+		for i, l := range s.lockers(6) {
+			keys := []string{fmt.Sprint(i % 3), fmt.Sprint((i + 1) % 3)}
+			wg.Go(func() {
+				for range 5 {
+					if err := l.DoAll(ctx, keys, func(context.Context, Leases) error { time.Sleep(fairHold); return nil }); err != nil {
+						s.Error(err)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		s.wantKeys()
+	})
+}
+
+// MaxHold counts from the grant, however long the wait was, and does not apply to a gate.
+func TestFairMaxHoldExcludesWait(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		cfg := Config{TTL: 300 * time.Millisecond, MaxHold: time.Second}
+		l := s.locker(cfg)
+		for key, acquire := range map[string]acquireFunc{"k": l.AcquireShared, "k:slot:0": slotsOf(l, 1)} {
+			held := s.must(s.locker(Config{}).Acquire(s.Context(), key))
+			waiter := s.wait(acquire)
+			time.Sleep(2 * time.Second)
+			if key != "k" && heldOn(s.mem, "k:gate", "") > 0 {
+				s.Error("gate expired during the wait")
+			}
+			s.release(held)
+			lease := s.wantServed(waiter, 4*fairRTT)
+			lease.KeepAlive()
+			<-lease.Context().Done()
+			if took := time.Since(waiter.at); took < cfg.MaxHold || took > cfg.MaxHold+cfg.TTL {
+				s.Errorf("lease on %s lasted %v, want MaxHold and up to a TTL", key, took)
+			}
+			time.Sleep(cfg.TTL)
+		}
+	})
+}

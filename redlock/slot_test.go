@@ -1,0 +1,264 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// slotsOf returns l.AcquireSlot for a semaphore with n slots.
+func slotsOf(l *Locker, n int) acquireFunc {
+	return func(ctx context.Context, key string) (*Lease, error) { return l.AcquireSlot(ctx, key, n) }
+}
+
+var withAndWithoutFair = map[string]Config{"Fair": {Fair: true}, "polling": {}}
+
+func TestSlotRejectsInvalidArguments(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		l := s.locker(Config{})
+		for _, test := range []struct {
+			key  string
+			n    int
+			want string
+		}{
+			{"k", 0, `semaphore "k" has 0 slots: must be between 1 and 64`},
+			{"k", -1, "has -1 slots"},
+			{"k", MaxSlots + 1, "has 65 slots"},
+			{"", 1, "key is empty"},
+			{strings.Repeat("k", maxKeyLen-len(":slot:9")), 11, "the limit is 1024"},
+		} {
+			_, waited := l.AcquireSlot(s.Context(), test.key, test.n)
+			_, tried := l.TryAcquireSlot(s.Context(), test.key, test.n)
+			done := l.DoSlot(s.Context(), test.key, test.n, func(context.Context, *Lease) error { return nil })
+			for _, err := range []error{waited, tried, done} {
+				if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), test.want) || s.asked() != 0 {
+					s.Errorf("got %v after %d operations, want ErrInvalid with %q after none", err, s.asked(), test.want)
+				}
+			}
+		}
+	})
+}
+
+func TestSlotsAreOrdinaryLocks(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		cfg.Fenced = true
+		l := s.lockerOn(s.nodes, cfg)
+		var keys []string
+		for i := range MaxSlots {
+			acquire := []func(context.Context, string, int) (*Lease, error){l.TryAcquireSlot, l.AcquireSlot}[i/(MaxSlots-4)]
+			if lease := s.must(acquire(s.Context(), "k", MaxSlots)); lease.Fence() == 0 || lease.Shared() || !strings.HasPrefix(lease.Key(), "k:slot:") {
+				s.Errorf("got %v, want an exclusive, fenced lease on a slot", lease)
+			}
+			keys = append(keys, fmt.Sprint("k:slot:", i))
+		}
+		slices.Sort(keys)
+		s.wantKeys(keys...)
+		if slices.Contains(s.mem[0].Keys(), counterKey("k:gate")) {
+			s.Error("gate has a fence counter")
+		}
+		for _, l := range []*Locker{l, s.lockerOn(s.nodes, cfg)} {
+			begun := time.Now()
+			_, err := l.TryAcquireSlot(s.Context(), "k", 3)
+			if s.wantDenial(err, `redlock: acquire "k": no free slot (3 in total)`); time.Since(begun) > 3*fairRTT {
+				s.Errorf("TryAcquireSlot took %v, want at most a round trip for each slot", time.Since(begun))
+			}
+			first, second := s.wait(slotsOf(l, 3)), s.wait(slotsOf(l, 3))
+			for _, c := range []*waitingCall{second, first} {
+				c.cancel()
+				<-c.done
+				s.wantDenial(c.err, `redlock: acquire "k": context canceled: no free slot (3 in total)`)
+			}
+			s.wantKeys(keys...)
+		}
+	})
+}
+
+func TestSlotReportsOutage(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		s.down(0, 1, 2)
+		l := s.lockerOn(s.nodes, cfg)
+		ctx, cancel := context.WithTimeout(s.Context(), time.Second)
+		defer cancel()
+		_, tried := l.TryAcquireSlot(ctx, "k", 3)
+		_, waited := l.AcquireSlot(ctx, "k", 3)
+		for _, err := range []error{tried, waited} {
+			if !errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrHeld) {
+				s.Errorf("got %v, want ErrNoQuorum", err)
+			}
+		}
+	})
+}
+
+func TestSlotAdmitsLargestLimit(t *testing.T) {
+	for name, limits := range map[string][]int{"same": {3}, "different": {1, 4, 2, 4}} {
+		t.Run(name, func(t *testing.T) {
+			runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+				var (
+					mu           sync.Mutex
+					wg           sync.WaitGroup
+					inside, most int
+					traced       slotEvents
+				)
+				count := func(n int) {
+					mu.Lock()
+					defer mu.Unlock()
+					inside += n
+					most = max(most, inside)
+				}
+				cfg.Trace = traced.trace()
+				lockers := []*Locker{s.lockerOn(s.nodes, cfg), s.lockerOn(s.nodes, cfg), s.lockerOn(s.nodes, cfg)}
+				for i := range 8 {
+					wg.Go(func() {
+						for range 3 {
+							err := lockers[i%3].DoSlot(s.Context(), "k", limits[i%len(limits)], func(context.Context, *Lease) error {
+								count(1)
+								time.Sleep(time.Second)
+								count(-1)
+								return nil
+							})
+							if err != nil {
+								s.Error(err)
+							}
+						}
+					})
+				}
+				wg.Wait()
+				if limit := slices.Max(limits); most > limit || most < 3 {
+					s.Errorf("got %d holders at once, want 3 to %d", most, limit)
+				}
+				traced.want(s, 24, 0)
+				s.wantKeys()
+			})
+		})
+	}
+}
+
+// slotEvents counts Trace events about leases.
+type slotEvents struct{ traceRecorder }
+
+// want requires the given numbers of leases and failures, and no other events but renewals
+// of those leases.
+func (r *slotEvents) want(s *fairSet, leases, failures int) {
+	s.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var acquired, ended []string
+	failed := 0
+	for _, e := range r.events {
+		switch e := e.(type) {
+		case AcquireEvent:
+			if e.Err != nil {
+				failed++
+			} else {
+				acquired = append(acquired, e.Key+e.Token)
+			}
+		case ExtendEvent:
+			if !slices.Contains(acquired, e.Key+e.Token) {
+				s.Errorf("got %+v for a lease that no caller has", e)
+			}
+		case ReleaseEvent:
+			ended = append(ended, e.Key+e.Token)
+		case LostEvent:
+			ended = append(ended, e.Key+e.Token)
+		}
+	}
+	slices.Sort(acquired)
+	slices.Sort(ended)
+	if len(acquired) != leases || failed != failures || !slices.Equal(acquired, ended) {
+		s.Errorf("traced %d failures, the leases %q and the ends %q; want %d failures and %d leases", failed, acquired, ended, failures, leases)
+	}
+}
+
+func TestSlotServesInArrivalOrder(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		l := s.lockers(5)
+		held := []*Lease{s.must(l[0].AcquireSlot(s.Context(), "k", 2)), s.must(l[0].AcquireSlot(s.Context(), "k", 2))}
+		var calls []*waitingCall
+		for _, l := range l[1:] {
+			calls = append(calls, s.wait(slotsOf(l, 2)))
+		}
+		time.Sleep(2 * gateTTL)
+		for i, c := range calls {
+			s.wantWaiting(c)
+			s.release(held[i%2])
+			held[i%2] = s.wantServed(c, 5*fairRTT)
+			time.Sleep(100 * time.Millisecond)
+		}
+		s.wantKeys("k:slot:0", "k:slot:1")
+	})
+}
+
+func TestSlotReleasesSurplus(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		var traced slotEvents
+		held, err := s.locker(Config{}).AcquireAll(s.Context(), []string{"k:slot:0", "k:slot:1", "k:slot:2"})
+		if err != nil {
+			s.Fatal(err)
+		}
+		waiter := s.wait(slotsOf(s.locker(Config{Trace: traced.trace()}), 3))
+		time.Sleep(gateTTL)
+		held.Release(s.Context())
+		lease := s.wantServed(waiter, 5*fairRTT)
+		s.wantKeys(lease.Key())
+		s.release(lease)
+		traced.want(s, 1, 0)
+	})
+}
+
+// Close or expiry can end the slot's lease while the gate is being released.
+func TestSlotThatEndsBeforeReturnIsNotTraced(t *testing.T) {
+	runFairSets(t, map[string]bool{"closed": true, "expired": false}, func(s *fairSet, closes bool) {
+		var traced slotEvents
+		l := s.locker(Config{Trace: traced.trace(), TTL: time.Second})
+		time.AfterFunc(2*fairRTT+fairRTT/4, func() {
+			if closes {
+				l.Close(context.Background())
+			} else {
+				l.clock.(interface{ Suspend(time.Duration) }).Suspend(time.Second)
+			}
+		})
+		lease, err := l.AcquireSlot(s.Context(), "k", 1)
+		if closes {
+			if mustCloseLocker(s, l); !errors.Is(err, ErrClosed) {
+				s.Errorf("got %v, want ErrClosed", err)
+			}
+			traced.want(s, 0, 1)
+		} else {
+			s.release(s.must(lease, err))
+			traced.want(s, 1, 0)
+		}
+	})
+}
+
+func TestSlotPassesCrashedWaiter(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		held := s.must(s.locker(Config{}).AcquireSlot(s.Context(), "k", 1))
+		s.wait(slotsOf(s.crashing(Config{}, 50*time.Millisecond), 1))
+		waiter := s.wait(slotsOf(s.locker(Config{}), 1))
+		s.release(held)
+		s.wantServed(waiter, gateTTL+250*time.Millisecond)
+	})
+}
+
+func TestSlotIsReentrantUpToLimit(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		l := s.locker(Config{})
+		err := l.DoSlot(s.Context(), "k", 2, func(ctx context.Context, _ *Lease) error {
+			return l.DoSlot(ctx, "k", 2, func(ctx context.Context, _ *Lease) error {
+				for _, acquire := range []func(context.Context, string, int) (*Lease, error){l.AcquireSlot, l.TryAcquireSlot} {
+					_, err := acquire(ctx, "k", 2)
+					s.wantDenial(err, `redlock: acquire "k": already held by the caller (locks are not re-entrant)`)
+				}
+				return nil
+			})
+		})
+		if err != nil {
+			s.Error(err)
+		}
+	})
+}
