@@ -901,3 +901,21 @@ func TestFairMaxHoldExcludesWait(t *testing.T) {
 		}
 	})
 }
+
+// A flight has one acquire for a key, so a distant node cannot keep up with a busy one.
+func TestSlowNodeDoesNotFallBehindOnBusyKey(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		const lag = 40 * time.Millisecond
+		s.set(func(b *nodetest.Behaviour) { b.Lag = lag }, 4)
+		workers := []*Locker{s.lockerOn(s.nodes, cfg), s.lockerOn(s.nodes, cfg)}
+		time.Sleep(2 * lag)
+		s.contend(workers, 200, fairHold)
+		begun := time.Now()
+		for _, l := range workers {
+			mustCloseLocker(s, l)
+		}
+		if took := time.Since(begun); took > 25*lag {
+			s.Errorf("the slow node was %v behind, want at most %v", took, 25*lag)
+		}
+	})
+}

@@ -143,7 +143,7 @@ func (l *Lane) disown(g *Grant) (done bool) {
 // misses it would order its queue differently from the others.
 func (l *Lane) Undo(g *Grant) {
 	l.mu.Lock()
-	if c := g.acquire; c != nil && c.state == queued && c.Op.Waiter != nil && !l.isLate(l.Clock.Now()) {
+	if c := g.acquire; c != nil && c.state == queued && c.Op.Waiter != nil && !l.isLate(c.Op.Key, l.Clock.Now()) {
 		c.over, g.unwanted = true, true // as if it were in flight
 	} else if !l.disown(g) {
 		l.scheduleCleanup(g, l.sinceStart(l.Clock.Now()))

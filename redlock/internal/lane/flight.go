@@ -107,6 +107,7 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	defer l.mu.Unlock()
 	l.builder.reset(l.flights[:])
 	l.filling = l.fillCleanup(l.filling[:0], at)
+	clear(l.backlog)
 	rest := l.queue[:0]
 	for i, c := range l.queue {
 		if len(l.filling) == MaxFlight {
@@ -120,6 +121,9 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 			l.finishCall(c, &node.Reply{Vote: quorum.Unknown, Err: errGivenUp}, true, at)
 		case !l.builder.fits(c.Op):
 			rest = append(rest, c)
+			if c.Op.Kind == node.OpAcquire && !c.Op.Shared {
+				l.backlog[c.Op.Key]++
+			}
 		default:
 			c.state = sent
 			if c.Grant != nil {

@@ -39,6 +39,7 @@ var (
 	ErrTakenBack = errors.New("acquire was withdrawn before it was sent")
 
 	errNeverHeld = errors.New("node never held the key")
+	errBacklog   = errors.New("node has fallen behind on the key")
 	errGivenUp   = errors.New("no reply before the request was abandoned")
 )
 
@@ -55,7 +56,8 @@ type Lane struct {
 	minTimeout time.Duration // shortest node timeout of any caller
 	cannotKill bool          // old connections cannot be killed, so their calls are not resent
 	queue      []*Call
-	dead       int // number of withdrawn calls still in queue
+	dead       int            // number of withdrawn calls still in queue
+	backlog    map[string]int // for each key, the exclusive acquires that did not fit in the last flight
 	state      state
 	reason     error // why the lane is rejecting calls
 	flights    [MaxFlights]flight
@@ -123,6 +125,7 @@ func New(n node.Node, c Config) *Lane {
 		Node:       n,
 		born:       c.Clock.Now(),
 		minTimeout: c.Late,
+		backlog:    make(map[string]int),
 		wake:       make(chan struct{}, 1),
 		begun:      make(chan struct{}, 1),
 		sendLock:   make(chan struct{}, 1),
@@ -153,8 +156,10 @@ func (l *Lane) Submit(c *Call, now clock.Instant) error {
 	switch {
 	case release && g.state == never && g.acquire.state != queued:
 		c.state, err = unsent, errNeverHeld
-	case release && l.isLate(now) && l.dequeue(g.acquire):
+	case release && l.isLate(c.Op.Key, now) && l.dequeue(g.acquire):
 		c.state, err = unsent, ErrTakenBack
+	case c.Op.Kind == node.OpRelease && c.Op.Waiter != nil && l.backlog[c.Op.Key] > maxBacklog:
+		c.state, err = unsent, errBacklog // the waiter's entry expires instead
 	case err == nil:
 		if l.dead > MaxFlight && l.dead > len(l.queue)/2 {
 			l.queue = slices.DeleteFunc(l.queue, func(c *Call) bool { return c.state == unsent })
@@ -200,13 +205,18 @@ func (l *Lane) WasMet() bool {
 	return l.state != connecting
 }
 
-// isLate reports whether a call queued now would be delayed. l.mu must be held.
+// maxBacklog is the number of delayed acquires of one key above which a lane is late
+// for that key. A flight takes only one, so a node that is slower than the majority
+// would otherwise fall behind on a busy key without limit.
+const maxBacklog = 4
+
+// isLate reports whether a call for key would be delayed. l.mu must be held.
 //
 // Submit uses it for a release whose acquire is still queued. If the lane is
 // late, neither is sent. Otherwise both are about to be sent together, which
 // costs little and obtains the node's vote on the release.
-func (l *Lane) isLate(now clock.Instant) bool {
-	return l.state != working || l.oldestFlightAge(now) > l.Late
+func (l *Lane) isLate(key string, now clock.Instant) bool {
+	return l.state != working || l.oldestFlightAge(now) > l.Late || l.backlog[key] > maxBacklog
 }
 
 // rejectReason returns the reason why the lane is rejecting calls, or nil. l.mu
