@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"unicode"
 
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -160,5 +161,34 @@ func BenchmarkFlight(b *testing.B) {
 			c.fits(q.Op)
 		}
 		flight = c.appendInOrder(flight[:0], queue)
+	}
+}
+
+// In a queue, capitals are exclusive operations and small letters shared ones.
+func TestFlightBatchesOnlySharedOperationsFreely(t *testing.T) {
+	kinds := map[rune]node.OpKind{'a': node.OpAcquire, 'e': node.OpExtend, 'r': node.OpRelease}
+	for queue, want := range map[string]string{
+		"aaeraer": "aaaeerr",
+		"aAa":     "a A a",
+		"rRr":     "r R r",
+		"ARa":     "AR a",
+		"Ar":      "Ar",
+		"Ra":      "Ra",
+		"Aa":      "A a",
+	} {
+		var calls []*Call
+		for _, c := range queue {
+			calls = append(calls, &Call{Node: c, Op: &node.Op{Kind: kinds[unicode.ToLower(c)], Key: "k", Shared: unicode.IsLower(c)}})
+		}
+		got := ""
+		for _, flight := range fly(calls) {
+			got += " "
+			for _, c := range flight.calls {
+				got += string(c.Node)
+			}
+		}
+		if got[1:] != want {
+			t.Errorf("queue %q: got flights %q, want %q", queue, got[1:], want)
+		}
 	}
 }

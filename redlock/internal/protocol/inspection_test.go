@@ -39,3 +39,34 @@ func TestInspectedSummarizesReplies(t *testing.T) {
 		}
 	}
 }
+
+func TestListedReportsWhatQuorumLists(t *testing.T) {
+	// Each letter is both a waiter and a reader with the given time left.
+	list := func(letters string, left time.Duration) *node.Reply {
+		l := &node.Listing{}
+		for _, c := range letters {
+			l.Readers = append(l.Readers, node.ListedReader{Token: node.Token(c), Remaining: left})
+			l.Waiters = append(l.Waiters, node.ListedWaiter{ID: string(c)})
+		}
+		return &node.Reply{Listing: l}
+	}
+	for name, test := range map[string]struct {
+		replies []*node.Reply
+		want    string
+		left    time.Duration
+	}{
+		"empty":         {[]*node.Reply{{}, {}, {}}, "", 0},
+		"same":          {[]*node.Reply{list("ab", 3), list("ab", 5), list("ab", 4)}, "ab", 4},
+		"bare majority": {[]*node.Reply{list("ab", 3), {}, list("ab", 4)}, "ab", 3},
+		"minorities":    {[]*node.Reply{list("a", 3), list("b", 3), {}}, "", 0},
+		"lost entries":  {[]*node.Reply{list("bc", 3), list("ac", 3), list("abc", 3)}, "abc", 3},
+	} {
+		l, waiters := Listed(test.replies), ""
+		for _, w := range l.Waiters {
+			waiters += w.ID
+		}
+		if waiters != test.want || len(l.Readers) != len(test.want) || len(l.Readers) > 0 && l.Readers[0].Remaining != test.left {
+			t.Errorf("%s: got %+v, want %q with %v left", name, l, test.want, test.left)
+		}
+	}
+}

@@ -91,3 +91,23 @@ func TestQueueRemembersContention(t *testing.T) {
 		}
 	})
 }
+
+func TestFairQueueAwaitsReleaseAndNeverYields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clk, q := clock.NewSkewed(1), NewFairQueue()
+		for range 2 * maxStreakLeases {
+			if turn := q.Enter(t.Context(), nil, "k", clk, clk.Now()); !turn.Mine || turn.Yield != 0 {
+				t.Fatalf("Enter = %+v, want the turn without a yield", turn)
+			}
+			q.Hold("k", ended{}, clk.Now(), 2)
+			q.Count("k", ended{}, clk.Now(), 2)
+			time.Sleep(maxQuietStreak)
+			if q.Free("k", ended{}, clk.Now(), true, false) || !q.Free("k", ended{}, clk.Now(), true, true) {
+				t.Fatal("Free did not wait for the release to finish")
+			}
+		}
+		if len(q.entries) != 0 || len(q.streaks) != 0 {
+			t.Errorf("got %d entries and %d streaks, want none", len(q.entries), len(q.streaks))
+		}
+	})
+}

@@ -1,0 +1,34 @@
+package lane
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+func TestUndoKeepsOnlyTimelyAcquireOfWaiter(t *testing.T) {
+	waiter := &node.Waiter{ID: "c.1"}
+	for name, test := range map[string]struct {
+		waiter  *node.Waiter
+		state   state
+		backlog int
+		want    callState
+	}{
+		"waiter":     {waiter, working, maxBacklog, queued},
+		"no waiter":  {nil, working, 0, unsent},
+		"connecting": {waiter, connecting, 0, unsent},
+		"behind":     {waiter, working, maxBacklog + 1, unsent},
+	} {
+		l := New(nil, Config{Clock: clock.System{}, Late: time.Hour, Stall: time.Hour})
+		l.state, l.backlog["k"] = test.state, test.backlog
+		c := &Call{Op: &node.Op{Kind: node.OpAcquire, Key: "k", Waiter: test.waiter}, Grant: &Grant{}}
+		if err := l.Submit(c, l.Clock.Now()); err != nil {
+			t.Fatal(err)
+		}
+		if l.Undo(c.Grant); c.state != test.want || c.Grant.unwanted != (test.want == queued) {
+			t.Errorf("%s: got state %d and unwanted %t, want state %d", name, c.state, c.Grant.unwanted, test.want)
+		}
+	}
+}
