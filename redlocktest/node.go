@@ -35,8 +35,8 @@ func (n *Node) Up() {
 	n.mem.Set(func(b *nodetest.Behaviour) { b.Refuse, b.Lag = nil, 0 })
 }
 
-// Slow delays every reply from the node by the given duration. Zero removes the
-// delay.
+// Slow delays every reply and notification from the node by the given duration.
+// Zero removes the delay.
 func (n *Node) Slow(by time.Duration) {
 	n.mem.Set(func(b *nodetest.Behaviour) { b.Lag = by })
 }
@@ -53,8 +53,8 @@ func (n *Node) Wipe() { n.loseData(func() { n.mem.Restart(false) }) }
 func (n *Node) Flush() { n.loseData(n.mem.Flush) }
 
 // Failover replaces the node with a replica that has missed the writes of all
-// locks and fence counters. Lockers that were connected to the node quarantine it
-// as after [Node.Wipe]. Later ones do so only with [redlock.Config.Strict].
+// locks, queues and fence counters. Lockers that were connected to the node quarantine
+// it as after [Node.Wipe]. Later ones do so only with [redlock.Config.Strict].
 func (n *Node) Failover() {
 	n.loseData(func() {
 		replica := n.mem.Snapshot()

@@ -10,6 +10,10 @@
 //	nodes := redlocktest.NewNodes(3)
 //	mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 //	nodes[0].Down()
+//
+// The nodes also support semaphores, and [redlock.Config.Fair], which shared locks need:
+//
+//	locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{Fair: true})
 package redlocktest
 
 import (
@@ -91,6 +95,10 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 // must include any [redlock.Config.KeyPrefix]. Other clients can acquire the
 // lock immediately. The holder detects the loss when it next extends or
 // releases the lease. [redlock.Lease.KeepAlive] renews every third of the TTL.
+//
+// All shared leases on key are lost together. For a semaphore, pass the key of one
+// slot, as [redlock.Lease.Key] returns it. Waiters keep their order, but are not
+// notified, so the first one acquires the lock at its next attempt.
 func (n Nodes) Lose(key string) {
 	for _, node := range n {
 		node.mem.Delete(key)
