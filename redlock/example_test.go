@@ -223,3 +223,37 @@ func ExampleLocker_DoAll() {
 		fmt.Println(err)
 	}
 }
+
+// This example reads the catalog at the same time as other readers, but never
+// while a process rebuilds it under Do with the same key.
+func ExampleLocker_DoShared() {
+	locker, err := redlock.Dial(urls, redlock.Config{Fair: true})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close(context.Background())
+
+	err = locker.DoShared(context.Background(), "catalog", func(ctx context.Context, _ *redlock.Lease) error {
+		return placeOrder(ctx) // ctx is canceled if the lock is lost
+	})
+	if err != nil {
+		fmt.Println(err)
+	}
+}
+
+// This example limits the calls to a supplier to three at a time, over all processes.
+func ExampleLocker_DoSlot() {
+	locker, err := redlock.Dial(urls, redlock.Config{Fair: true}) // Fair is optional
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer locker.Close(context.Background())
+
+	err = locker.DoSlot(context.Background(), "supplier", 3, func(ctx context.Context, lease *redlock.Lease) error {
+		fmt.Println(lease.Key()) // "supplier:slot:0", "supplier:slot:1" or "supplier:slot:2"
+		return placeOrder(ctx)
+	})
+	if err != nil {
+		fmt.Println(err)
+	}
+}
