@@ -238,7 +238,7 @@ type contest struct {
 	grants    []int         // for each worker
 	overtaken int           // most leases that went to later calls while one call waited
 	idle      time.Duration // longest time between two leases
-	busy      float64       // fraction of the time for which the key was held
+	busy      float64       // fraction of the time for which the key was held, after the first round
 }
 
 // contend lets each worker acquire "k" in a loop until there have been total grants.
@@ -281,8 +281,11 @@ func (s *fairSet) contend(workers []*Locker, total int, margin time.Duration) co
 				serve(i, asked)
 				time.Sleep(fairHold)
 				mu.Lock()
-				if freed = time.Now(); len(calls) == total {
-					c.busy = float64(total) * float64(fairHold) / float64(time.Since(begun))
+				switch freed = time.Now(); len(calls) {
+				case len(workers):
+					begun = freed
+				case total:
+					c.busy = float64(total-len(workers)) * float64(fairHold) / float64(time.Since(begun))
 					cancel()
 				}
 				mu.Unlock()
@@ -534,10 +537,19 @@ func TestFairIgnoresHungMinority(t *testing.T) {
 	})
 }
 
+// A waiter that does not fit enters at a later attempt. It keeps its order only if serving
+// a full queue takes longer than maxQueuedPause.
 func TestFairServesMoreWaitersThanQueueHolds(t *testing.T) {
 	const waiters = node.MaxWaiters + 32
-	runFairSets(t, map[string]time.Duration{"together": 1, "one by one": 4 * fairRTT}, func(s *fairSet, gap time.Duration) {
-		if testing.Short() && gap == 1 {
+	type test struct {
+		gap, hold, delay time.Duration
+		ordered          bool
+	}
+	runFairSets(t, map[string]test{
+		"together":   {1, fairHold, maxQueuedPause, false},
+		"one by one": {4 * fairRTT, 4 * fairHold, 0, true},
+	}, func(s *fairSet, test test) {
+		if testing.Short() && !test.ordered {
 			s.Skip("slow")
 		}
 		s.mem, s.nodes = s.mem[:3], s.nodes[:3]
@@ -545,11 +557,11 @@ func TestFairServesMoreWaitersThanQueueHolds(t *testing.T) {
 		var wg sync.WaitGroup
 		for i, l := range s.lockers(waiters) {
 			wg.Go(func() {
-				if err := l.Do(s.Context(), "k", func(context.Context, *Lease) error { served <- i; time.Sleep(4 * fairHold); return nil }); err != nil {
+				if err := l.Do(s.Context(), "k", func(context.Context, *Lease) error { served <- i; time.Sleep(test.hold); return nil }); err != nil {
 					s.Error(err)
 				}
 			})
-			time.Sleep(gap)
+			time.Sleep(test.gap)
 		}
 		time.Sleep(10 * fairRTT)
 		if n := len(s.mem[0].Waiters("k")); n != node.MaxWaiters {
@@ -562,7 +574,7 @@ func TestFairServesMoreWaitersThanQueueHolds(t *testing.T) {
 		for range len(served) {
 			order = append(order, <-served)
 		}
-		if took := time.Since(begun); gap > 1 && !slices.IsSorted(order) || took > waiters*5*fairHold {
+		if took := time.Since(begun); test.ordered && !slices.IsSorted(order) || took > waiters*test.hold*5/4+test.delay {
 			s.Errorf("served in %v, in the order %v", took, order)
 		}
 	})

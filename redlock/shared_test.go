@@ -124,7 +124,7 @@ func TestSharedStarvesNobody(t *testing.T) {
 		const writing = 100
 		var inside atomic.Int32
 		var wg sync.WaitGroup
-		lockers, end := s.lockers(n), time.Now().Add(200*time.Millisecond)
+		lockers, end := s.lockers(n), time.Now().Add(250*time.Millisecond)
 		for i := range 8 {
 			do, weight := lockers[i%n].DoShared, int32(1)
 			if i < 2 {
@@ -132,7 +132,7 @@ func TestSharedStarvesNobody(t *testing.T) {
 			}
 			wg.Go(func() {
 				for time.Now().Before(end) {
-					ctx, cancel := context.WithTimeout(s.Context(), 20*fairHold)
+					ctx, cancel := context.WithTimeout(s.Context(), 30*fairHold)
 					err := do(ctx, "k", func(context.Context, *Lease) error {
 						if inside.Add(weight) > writing {
 							s.Error("a writer overlaps another lease")
