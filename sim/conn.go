@@ -33,6 +33,8 @@ type conn struct {
 	run    int
 	open   bool
 	unread []*request
+
+	subscription *subscription // nil unless Subscribe was called
 }
 
 // A request is a message from a client to a node.
@@ -64,7 +66,9 @@ const (
 	asksFlight
 	asksKill
 	asksMarker
-	asksEnd // the client has closed the connection
+	asksSubscribe
+	asksPing // tests a subscribed connection
+	asksEnd  // the client has closed the connection
 )
 
 // Peer implements redlock.Conn.
@@ -95,6 +99,9 @@ func (c *conn) newBatch(flight []*redlock.Op) *request {
 	r := &request{conn: c, kind: asksFlight, into: flight, ops: make([]redlock.Op, 0, len(flight))}
 	for _, op := range flight {
 		r.ops = append(r.ops, *op)
+		if op.Waiter != nil {
+			r.ops[len(r.ops)-1].Waiter = c.link.client.aliasWaiter(*op.Waiter)
+		}
 	}
 	return r
 }
@@ -157,11 +164,17 @@ func (c *conn) ask(r *request, limit time.Duration) error {
 	w := c.link.client.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	return c.askLocked(r, limit)
+}
+
+// askLocked is like ask, but world.mu must be held.
+func (c *conn) askLocked(r *request, limit time.Duration) error {
+	w := c.link.client.world
 	if c.link.client.gone {
 		return errHungUp
 	}
 	r.sent, r.result = w.now, make(chan error, 1)
-	if w.plan.Strict {
+	if w.plan.Strict && c.subscription == nil {
 		w.judge.observeRequest(r)
 	}
 	if len(c.inFlight) > 0 && c.ended == nil {
