@@ -106,7 +106,8 @@ func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (
 	gate.KeepAlive()
 	leases := make([]*Lease, len(slots))
 	defer func() { // also if Config.Backoff panics
-		releaseAll(ctx, append(slices.DeleteFunc(leases, (*Lease).isZero), gate))
+		surplus := append(slices.DeleteFunc(leases, (*Lease).isZero), gate)
+		releaseAll(ctx, surplus)
 	}()
 
 	// While many slots are free, one try avoids acquiring them all.
