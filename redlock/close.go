@@ -9,7 +9,7 @@ import (
 // Close shuts the Locker down. New and waiting calls return ErrClosed, renewals
 // stop, and the contexts of all leases are canceled with ErrClosed as the cause.
 //
-// A lease held by Do, TryDo or DoAll is released when its function returns. Close
+// A lease held by Do or its variants is released when its function returns. Close
 // waits for that until ctx is done or the lease's validity ends, so calling Close
 // inside the function does not deadlock. If Close stops waiting, it leaves the
 // key to expire and returns an error. All other leases are released at once.
@@ -38,6 +38,7 @@ func (l *Locker) Close(ctx context.Context) error {
 	abandoned := l.closeLeases(ctx)
 	l.endCall()
 	<-l.idle
+	l.listener.close()
 	for _, lane := range l.lanes {
 		lane.Close()
 	}
