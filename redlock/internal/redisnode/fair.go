@@ -5,6 +5,7 @@ import (
 	_ "embed" // for the scripts
 	"regexp"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,7 +28,10 @@ var (
 // fairScript returns the script for queues and readers. It omits comment lines,
 // because each connection sends the source once.
 var fairScript = sync.OnceValue(func() Script {
-	source := rosterSource + readersSource + queueSource + "local function releaseLocks()\n" + releaseSource + "end\n" + fairSource
+	source := strings.NewReplacer(
+		"--#include release.lua", releaseSource, "--#include roster.lua", rosterSource,
+		"--#include readers.lua", readersSource, "--#include queue.lua", queueSource,
+	).Replace(fairSource)
 	return newScript(regexp.MustCompile(`(?m)^--.*\n`).ReplaceAllString(source, ""))
 })
 

@@ -1,6 +1,6 @@
--- Runs an operation that involves a queue or readers. It follows roster.lua,
--- readers.lua, queue.lua, and release.lua as the function releaseLocks. Every action is
--- safe to run twice. A failure of the queue does not fail the operation.
+-- Runs an operation that involves a queue or readers. Every action is safe to run twice.
+-- A failure of the queue does not fail the operation. The client replaces each
+-- "#include" comment with that file.
 --
 -- The last ARGV is the action. The one before it names the flag, a key that exists
 -- while any lock of the Locker's prefix has waiters, or is empty. Queues and the flag
@@ -18,18 +18,31 @@
 local action = table.remove(ARGV)
 local flag = table.remove(ARGV)
 
-local function advanceQueues()
-  if flag == '' or redis.pcall('GET', flag) then -- an error counts as set
-    for _, lock in ipairs(KEYS) do
-      pcall(leave, lock, '')
-    end
+local function mayHaveWaiters()
+  return flag == '' or redis.pcall('GET', flag) -- an error counts as set
+end
+
+-- Most calls are uncontended releases, which end before the functions below are created.
+local released
+if action == 'release' then
+  local function releaseLocks()
+--#include release.lua
+  end
+  released = releaseLocks()
+  if not mayHaveWaiters() then
+    return released
   end
 end
 
-if action == 'release' then
-  local result = releaseLocks()
-  advanceQueues()
-  return result
+--#include roster.lua
+--#include readers.lua
+--#include queue.lua
+
+if released then
+  for _, lock in ipairs(KEYS) do
+    pcall(leave, lock, '')
+  end
+  return released
 end
 
 local verb, shared = match(action, '^%a+'), string.find(action, 'shared')
@@ -39,8 +52,8 @@ if verb == 'leave' then
   return {1}
 elseif verb == 'extend' or verb == 'release' then
   local result = updateReader(verb, lock, token, ttl)
-  if verb == 'release' then
-    advanceQueues()
+  if verb == 'release' and mayHaveWaiters() then
+    pcall(leave, lock, '')
   end
   return {result}
 end
