@@ -819,7 +819,7 @@ func TestFairRejectsReservedKeys(t *testing.T) {
 			{"", "quorumlock:waiting", "is reserved by Config.Fair"},
 			{"quorumlock:", "waiting", "is reserved by Config.Fair"},
 			{"", "k:queue:{k}", `is reserved for the queue of key "k"`},
-			{"{p}", "k:queue", `is reserved for the queue of key "{p}k"`},
+			{"{p}", "k:queue:{}", `is reserved for the queue of key "{p}k"`},
 			{"", "a{}b", "no valid hash tag"},
 		} {
 			l := s.locker(Config{KeyPrefix: test.prefix})
@@ -831,6 +831,7 @@ func TestFairRejectsReservedKeys(t *testing.T) {
 			s.release(s.must(s.lockerOn(s.nodes, Config{KeyPrefix: test.prefix}).Acquire(s.Context(), test.key)))
 		}
 		s.release(s.must(s.locker(Config{}).Acquire(s.Context(), "k:queue")))
+		s.release(s.must(s.locker(Config{KeyPrefix: "{p}"}).Acquire(s.Context(), "k:queue")))
 	})
 }
 

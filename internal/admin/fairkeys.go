@@ -16,7 +16,7 @@ func isFlagKey(key string) bool { return strings.HasSuffix(key, "quorumlock:wait
 
 // queueOwner returns the lock whose queue is named key, or "" if there is none.
 func queueOwner(key string) string {
-	tagged, plain := strings.TrimSuffix(key, ":queue"), key[:max(0, len(key)-len(":queue:{}"))/2]
+	tagged, plain := strings.TrimSuffix(key, ":queue:{}"), key[:max(0, len(key)-len(":queue:{}"))/2]
 	for _, lock := range []string{tagged, plain} {
 		if node.QueueKey(lock) == key {
 			return lock
@@ -52,7 +52,7 @@ func matchingLocks(prefix, glob string) keySource {
 		if glob == "*" || isConnectionError(err) {
 			return err
 		}
-		queueErr := matchingKeys(pattern+":queue", pattern+":queue:{"+pattern+"}").read(ctx, c, func(k storedKey) {
+		queueErr := matchingKeys(pattern+":queue:{}", pattern+":queue:{"+pattern+"}").read(ctx, c, func(k storedKey) {
 			if k.kind() == keyQueue {
 				visit(k)
 			}

@@ -95,7 +95,7 @@ type ListedWaiter struct {
 // key and hashes to the same cluster slot.
 func QueueKey(key string) string {
 	if strings.ContainsAny(key, "{}") {
-		return key + ":queue"
+		return key + ":queue:{}" // a bare ":queue" is common in applications' own keys
 	}
 	return key + ":queue:{" + key + "}"
 }

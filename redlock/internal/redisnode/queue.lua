@@ -8,7 +8,7 @@ local unnotifiedTurn = 2300 -- covers the longest pause of a waiter that listens
 -- loadQueue returns the queue of lock, or nil if its key holds other data. The field
 -- held is the value of the lock.
 local function loadQueue(lock)
-  local key = lock .. (string.find(lock, '[{}]') and ':queue' or ':queue:{' .. lock .. '}')
+  local key = lock .. ':queue:{' .. (string.find(lock, '[{}]') and '' or lock) .. '}'
   local values = call('MGET', key, lock)
   local queue = loadRoster(key, values[1], queueHeader)
   if queue then
