@@ -62,8 +62,8 @@ func (l *Locker) hasValidity(start, now clock.Instant) bool {
 // It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
 // prefix, or is reserved by Config.Fenced, Strict or Fair. Any other error is an
 // *AttemptError that wraps
-//   - ErrHeld if another lease holds the key. If that lease belongs to this
-//     Locker, no node is queried. A key that is reserved for a waiter (see
+//   - ErrHeld if another lease holds the key. If it is an exclusive lease of
+//     this Locker, no node is queried. A key that is reserved for a waiter (see
 //     [Config.Fair]) counts as held.
 //   - ErrNoQuorum if too few nodes voted. Each Vote gives the reason.
 //   - ErrTooSlow if the replies came after the validity had ended.
@@ -165,9 +165,10 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		if pacer == nil {
 			pacer = l.newPacer(l, key, t.Yield > 0)
 		}
-		if err := pacer.pause(ctx, failure, &plan); err != nil {
+		if err := pacer.pause(ctx, failure); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
+		plan = pacer.plan()
 	}
 }
 
@@ -239,7 +240,7 @@ func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outc
 	failure.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
 	failure.split = !outage && r.isSplit()
 	failure.valueSize = r.longestValue()
-	if l.shared && !failure.interrupted && hasTooManyReaders(votes) {
+	if l.shared && !failure.interrupted && l.hasTooManyReaders(votes) {
 		failure.causes, failure.split = []error{errReadersFull}, false
 	}
 	return failure

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -40,19 +41,17 @@ type queuePacer struct {
 
 func newQueuePacer(l *Locker, key string, _ bool) pacer { return &queuePacer{locker: l, key: key} }
 
-func (p *queuePacer) pause(ctx context.Context, failure *AttemptError, plan *pollPlan) error {
+func (p *queuePacer) pause(ctx context.Context, failure *AttemptError) error {
 	l := p.locker
 	voters := l.contendingVoters(failure.Votes)
 	switch {
 	case voters == 0:
 		// A waiter that cannot get a majority would block everybody behind it.
 		p.stop()
-		plan.place = nil
 		p.outages++
 		return l.sleep(ctx, l.cfg.Backoff(p.outages-1))
 	case p.place == nil:
 		p.place = l.listener.newPlace(min(max(l.clock.Now().Wall().UnixMicro(), 1), maxTicket))
-		plan.place = p.place
 		return l.interruption(ctx)
 	}
 	if d := l.readDelay(failure.valueSize); d > 0 {
@@ -61,6 +60,10 @@ func (p *queuePacer) pause(ctx context.Context, failure *AttemptError, plan *pol
 		}
 	}
 	return p.awaitTurn(ctx, voters, mostCommonHolder(failure.Votes))
+}
+
+func (p *queuePacer) plan() pollPlan {
+	return pollPlan{limit: p.locker.nodeTimeout, first: turn.AllNodes, place: p.place}
 }
 
 // awaitTurn waits until the next attempt is due. voters are the nodes that could grant it.

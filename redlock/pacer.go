@@ -10,8 +10,10 @@ import (
 // A pacer decides when and how a waiting call makes its next attempt. It affects only
 // waiting times and order, never safety.
 type pacer interface {
-	// pause returns when the attempt after failure is due, and updates its plan.
-	pause(ctx context.Context, failure *AttemptError, plan *pollPlan) error
+	// pause returns when the attempt after failure is due.
+	pause(ctx context.Context, failure *AttemptError) error
+	// plan returns the plan for that attempt.
+	plan() pollPlan
 	// stop ends the wait, whether or not the call has acquired the key.
 	stop()
 }
@@ -35,11 +37,14 @@ func newPollingPacer(l *Locker, key string, yielded bool) pacer {
 	return p
 }
 
-func (p *pollingPacer) pause(ctx context.Context, failure *AttemptError, plan *pollPlan) error {
+func (p *pollingPacer) pause(ctx context.Context, failure *AttemptError) error {
 	l, votes := p.locker, failure.Votes
 	p.contenders.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
-	plan.first = p.contenders.First
 	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failure.valueSize)))
+}
+
+func (p *pollingPacer) plan() pollPlan {
+	return pollPlan{limit: p.locker.nodeTimeout, first: p.contenders.First}
 }
 
 func (*pollingPacer) stop() {}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -55,7 +56,8 @@ func (l *Locker) asReader(ctx context.Context, key string, acquire func(*Locker,
 
 var errReadersFull = fmt.Errorf("%w%.0w", ErrTooManyReaders, ErrHeld)
 
-// hasTooManyReaders reports whether a node denied an attempt because of MaxReaders.
-func hasTooManyReaders(votes []Vote) bool {
-	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Err == ErrTooManyReaders })
+// hasTooManyReaders reports whether an attempt failed only because of MaxReaders.
+func (l *Locker) hasTooManyReaders(votes []Vote) bool {
+	other := slices.ContainsFunc(votes, func(v Vote) bool { return v.Vote == quorum.Denied && v.Err != ErrTooManyReaders })
+	return !other && l.contendingVoters(votes) != 0
 }

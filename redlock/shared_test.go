@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/nodetest"
+
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -47,9 +49,9 @@ func TestSharedExcludesOnlyWriters(t *testing.T) {
 		if writer.Shared() || writer.Fence() == 0 || (*Lease)(nil).Shared() {
 			s.Error("exclusive lease is shared or has no fence")
 		}
-		for _, reader := range []*Locker{a, b} {
+		for reader, holder := range map[*Locker]string{a: "this process (locks are not re-entrant)", b: "a"} {
 			_, err := reader.TryAcquireShared(s.Context(), "k")
-			s.wantDenial(err, `redlock: acquire "k": held by a`)
+			s.wantDenial(err, `redlock: acquire "k": held by `+holder)
 		}
 		s.release(writer)
 		s.wantKeys()
@@ -183,6 +185,21 @@ func TestSharedAdmitsMaxReaders(t *testing.T) {
 		}
 		mustCloseLocker(s, l)
 		s.wantKeys()
+	})
+}
+
+func TestSharedReportsOutageBeforeReaderLimit(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		l := s.locker(Config{})
+		for range MaxReaders {
+			s.must(l.TryAcquireShared(s.Context(), "k"))
+		}
+		s.set(func(b *nodetest.Behaviour) { b.Lag = time.Second }, 0, 1, 2) // beyond NodeTimeout
+		ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
+		defer cancel()
+		if _, err := l.AcquireShared(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrTooManyReaders) {
+			s.Errorf("got %v, want a wait until the deadline", err)
+		}
 	})
 }
 

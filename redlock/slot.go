@@ -16,12 +16,14 @@ import (
 // MaxSlots is the largest n for [Locker.AcquireSlot].
 const MaxSlots = 64
 
-// gateTTL limits how long a waiter that has crashed blocks those behind it.
+// gateTTL limits how long a waiter that has crashed blocks those behind it, unless
+// NodeTimeout needs a longer TTL.
 const gateTTL = 2 * time.Second
 
 // AcquireSlot waits for one of n slots of the semaphore key, so that at most n callers
 // have a lease at a time. It returns ErrInvalid unless n is between 1 and [MaxSlots].
-// Other errors are as for [Locker.Acquire]. If callers disagree on n, the largest applies.
+// Other errors are as for [Locker.Acquire]. If callers disagree on n, the largest is the
+// limit, but a waiter with a smaller n holds up those behind it.
 //
 // The slots are the ordinary locks key+":slot:0" to key+":slot:" and n-1, and
 // [Lease.Key] names the one acquired. A fencing token orders the leases of that slot
@@ -70,7 +72,11 @@ func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire slo
 func (l *Locker) trySlots(ctx context.Context, _ string, slots []string) (lease *Lease, failure *AttemptError) {
 	for _, slot := range slots {
 		lease, failure = l.tryNow(ctx, slot, l.clock.Now(), tryOptions{limit: l.nodeTimeout, retrySplit: true})
-		if failure == nil || failure.interrupted || !errors.Is(failure, ErrHeld) {
+		if failure == nil || failure.interrupted {
+			break
+		}
+		// While a node is down, a slot that is held on a minority gives ErrNoQuorum.
+		if !errors.Is(failure, ErrHeld) && l.contendingVoters(failure.Votes) == 0 {
 			break
 		}
 	}

@@ -262,3 +262,19 @@ func TestSlotIsReentrantUpToLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestTrySlotPassesSlotsThatAreHeldOnMinority(t *testing.T) {
+	for free := range 3 {
+		withFairSet(t, func(s *fairSet) {
+			l := s.locker(Config{})
+			s.down(3, 4)
+			time.Sleep(time.Second)
+			for _, taken := range []int{(free + 1) % 3, (free + 2) % 3} {
+				s.mem[0].Put(fmt.Sprint("k:slot:", taken), string(newToken()), time.Minute)
+			}
+			if got, want := s.must(l.TryAcquireSlot(s.Context(), "k", 3)).Key(), fmt.Sprint("k:slot:", free); got != want {
+				s.Errorf("got %s, want %s", got, want)
+			}
+		})
+	}
+}

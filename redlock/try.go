@@ -24,6 +24,9 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 	}
 	defer l.endCall()
 	if l.shared {
+		if l.queue.IsHeld(key, now) {
+			return nil, heldLocally.clone()
+		}
 		return l.tryWithin(ctx, key, o.limit, o)
 	}
 	limit, shared, ok := l.beginTry(ctx, key, now, o.limit)

@@ -211,6 +211,14 @@ func (q *Queue) Awaited(key string) bool {
 	return e != nil && (e.trying || e.waiting.Len() > 0)
 }
 
+// IsHeld reports whether this process has a valid exclusive lease on key.
+func (q *Queue) IsHeld(key string, now clock.Instant) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.entries[key]
+	return e != nil && e.isHeld(now)
+}
+
 func (e *entry) isHeld(now clock.Instant) bool { return e.holder != nil && e.holder.HeldAt(now) }
 
 // yieldLeft returns how much longer the key should stay free for other processes.
