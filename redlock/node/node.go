@@ -178,9 +178,22 @@ func (k OpKind) String() string {
 	return "op"
 }
 
-// An Op is an operation on one key, as sent to one node.
+// An Op is an operation on one key, as sent to one node. Fair, Shared, Restore and
+// Waiter are set only for a [FairNode].
 type Op struct {
-	Kind  OpKind        // action to perform
+	Kind OpKind // action to perform
+
+	// Fair makes OpRelease advance Key's queue, and OpInspect list it.
+	Fair bool
+	// Shared makes OpAcquire, OpExtend and OpRelease act on Token's entry in a list
+	// of readers in Key. Each entry has its own TTL, which nothing may shorten.
+	// OpAcquire adds one only if Key is missing, reserved or such a list, and no
+	// writer is ahead in the queue.
+	Shared bool
+	// Restore marks an OpAcquire for a lease that is already held. It ignores the
+	// queue and deletes a reservation.
+	Restore bool
+
 	Key   string        // key on the node, including any prefix
 	Token Token         // lock token; unused by OpInspect
 	TTL   time.Duration // for OpAcquire, OpExtend and OpSwap; rounded up to the node's resolution
@@ -197,18 +210,6 @@ type Op struct {
 
 	Previous Token // the token that OpSwap replaces
 
-	// The fields below are set only for a [FairNode].
-
-	// Fair makes OpRelease advance Key's queue, and OpInspect list it.
-	Fair bool
-	// Shared makes OpAcquire, OpExtend and OpRelease act on Token's entry in a list
-	// of readers in Key. Each entry has its own TTL, which nothing may shorten.
-	// OpAcquire adds one only if Key is missing, reserved or such a list, and no
-	// writer is ahead in the queue.
-	Shared bool
-	// Restore marks an OpAcquire for a lease that is already held. It ignores the
-	// queue and deletes a reservation.
-	Restore bool
 	// Waiter, if not nil, makes OpAcquire first insert or refresh the waiter's entry
 	// in the queue. If no waiter goes first, the node deletes a reservation;
 	// otherwise it advances the queue. An OpRelease with a Waiter only removes the
@@ -225,6 +226,8 @@ type Reply struct {
 	// Nothing reports that the operation certainly had no effect although Vote
 	// is Unknown, because the node rejected it with an error.
 	Nothing bool
+	// Ahead is the number of waiters that must go first, if Ticket is set.
+	Ahead int32
 	// Holder is the value that the node found in the key, if reported. When
 	// Vote is Denied, an empty Holder means that the key does not exist
 	// (OpExtend, OpRelease, OpSwap) or that its value is unknown (OpAcquire).
@@ -239,10 +242,9 @@ type Reply struct {
 	// means that the key holds data that is not a lock, or is [ErrTooManyReaders].
 	Err error
 
-	// Ticket is the waiter's ticket after an OpAcquire with a Waiter, and Ahead is
-	// the number of waiters that must go first. Both are zero if the queue failed.
+	// Ticket is the waiter's ticket after an OpAcquire with a Waiter, or zero if the
+	// queue failed.
 	Ticket int64
-	Ahead  int32
 	// Listing is set by OpInspect if the key has readers or waiters.
 	Listing *Listing
 }
