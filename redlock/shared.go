@@ -24,8 +24,9 @@ var ErrTooManyReaders = node.ErrTooManyReaders
 // It requires [Config.Fair], and otherwise returns ErrInvalid. If key has [MaxReaders]
 // readers, it returns [ErrTooManyReaders] without waiting. Other errors are as for Acquire.
 //
-// A shared lease has no fencing token, and cannot be upgraded or handed over. Like other
-// locks, it is not re-entrant.
+// A shared lease has no fencing token, and cannot be upgraded or handed over. As with
+// sync.RWMutex, a reader that locks key again can wait for itself. That call fails at once
+// if it uses the lease's context or that of DoShared.
 func (l *Locker) AcquireShared(ctx context.Context, key string) (*Lease, error) {
 	return l.asReader(ctx, key, (*Locker).Acquire)
 }

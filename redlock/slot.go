@@ -29,7 +29,8 @@ const gateTTL = 2 * time.Second
 // [Lease.Key] names the one acquired. A fencing token orders the leases of that slot
 // only. Callers wait in turn for the lock key+":gate", in order of arrival if
 // [Config.Fair] is set. The first waits for all slots at once, and releases any surplus
-// before it returns. That suits work that takes 100 ms or more.
+// before it returns. That suits work that takes 100 ms or more. A nested call takes
+// another slot, so callers that nest can deadlock.
 func (l *Locker) AcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
 	return l.acquireSlot(ctx, key, n, l.waitForSlot)
 }
@@ -50,7 +51,7 @@ type slotFunc func(ctx context.Context, gate string, slots []string) (*Lease, *A
 
 func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire slotFunc) (*Lease, error) {
 	if n < 1 || n > MaxSlots {
-		return nil, invalidf("semaphore %q has %d slots: must be between 1 and %d", key, n, MaxSlots)
+		return nil, invalidf("semaphore %q: n is %d: must be between 1 and %d", key, n, MaxSlots)
 	}
 	begun, slots := l.clock.Now(), make([]string, n)
 	first := int(uint64(begun.Wall().UnixMicro()) % uint64(n)) // spreads callers over the slots

@@ -26,9 +26,9 @@ func TestSlotRejectsInvalidArguments(t *testing.T) {
 			n    int
 			want string
 		}{
-			{"k", 0, `semaphore "k" has 0 slots: must be between 1 and 64`},
-			{"k", -1, "has -1 slots"},
-			{"k", MaxSlots + 1, "has 65 slots"},
+			{"k", 0, `semaphore "k": n is 0: must be between 1 and 64`},
+			{"k", -1, "n is -1"},
+			{"k", MaxSlots + 1, "n is 65"},
 			{"", 1, "key is empty"},
 			{strings.Repeat("k", maxKeyLen-len(":slot:9")), 11, "the limit is 1024"},
 		} {

@@ -203,6 +203,9 @@ func TestFreeKeepsKeysOfWaiters(t *testing.T) {
 	for _, key := range []string{"k", "k:queue:{k}", "quorumlock:waiting"} {
 		clitest.SetKey(t, clients[0], key, mine, time.Hour)
 		clitest.SetKey(t, clients[1], key, mine, time.Hour)
+		if l := listLocks(t, urls).Locks; key == "k" && (len(l) != 1 || !l[0].Held) {
+			t.Errorf("got %+v, want only the lease", l)
+		}
 		prog.Check(t, cli.ExitOK, "freed on 2 of 3", "free", "-yes", "-nodes", nodes, key)
 		clitest.CheckCopies(t, clients, key, 1)
 	}

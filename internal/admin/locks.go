@@ -152,6 +152,7 @@ func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockLi
 	for _, f := range found {
 		l.addLock(*f)
 	}
+	l.hideSpareReservations()
 	slices.SortFunc(l.Locks, func(a, b foundLock) int {
 		return cmp.Or(strings.Compare(a.Key, b.Key), b.Votes-a.Votes, strings.Compare(a.Holder, b.Holder), int(a.kind-b.kind))
 	})
@@ -183,6 +184,16 @@ func describeToken(token string) (digest, name string) {
 		name = match[1]
 	}
 	return redlock.Token(token).Digest(), name
+}
+
+// hideSpareReservations removes the reservations of held keys. They are on nodes that
+// the holder did not win, and do not mean that the lock is free.
+func (l *lockList) hideSpareReservations() {
+	held := make(map[string]bool)
+	for _, f := range l.Locks {
+		held[f.Key] = held[f.Key] || f.Held
+	}
+	l.Locks = slices.DeleteFunc(l.Locks, func(f foundLock) bool { return f.Reserved && held[f.Key] })
 }
 
 // addLock counts the votes of f and appends it to the list.

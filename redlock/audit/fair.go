@@ -30,7 +30,7 @@ func (r Rules) checkFair(f *node.Facts, add func(Severity, string, ...any)) {
 		rules = append(rules, "&quorumlock:*")
 	} else if len(commands) == 2 && rules != nil && !strings.HasPrefix(f.RedisVersion, "6.0.") { // 6.0 has no channel rules
 		// A server checks the command first, and rejects a channel rule that is redundant.
-		rules, caveat = append(rules, "&quorumlock:*"), " (omit the channel rule if the user has allchannels; it could not be tested)"
+		rules, caveat = append(rules, "&quorumlock:*"), " (channel access could not be tested; omit the channel rule if the user has allchannels)"
 	}
 	if f.RefusedFlag {
 		rules, costs = append(rules, "~"+keyPattern(r.FlagKey)), append(costs, "releases do extra work")
