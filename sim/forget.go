@@ -33,7 +33,7 @@ func (n *node) wipe() { n.replace(newData()) }
 // restore rolls the node's data back to the given time.
 func (n *node) restore(then time.Duration) {
 	old := n.data.clone()
-	n.restored = true
+	n.restored, n.restoredAt = true, n.world.now
 	for len(n.past) > 0 && n.past[len(n.past)-1].at > then {
 		p := n.past[len(n.past)-1]
 		n.past = n.past[:len(n.past)-1]

@@ -307,8 +307,8 @@ func (j *judge) closing(c *client) {
 func (j *judge) released(h *hold) {
 	on := 0
 	for _, n := range j.world.nodes {
-		if n.restored && j.world.plan.Strict {
-			continue // a stale copy can bring the token back at any moment
+		if n.restored && (j.world.plan.Strict || n.restoredAt >= h.released) {
+			continue // a stale copy can bring the token back after the node has deleted it
 		}
 		if _, there := n.data.find(prefix+h.name, h.token, n.time()); there {
 			on++

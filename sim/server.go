@@ -49,13 +49,14 @@ type node struct {
 	overdue []redlock.Token
 
 	// Data loss.
-	lost     time.Duration // time of the last loss of data that clients must detect
-	forgot   bool
-	restored bool
-	setBack  bool                      // the wall clock was stepped backward
-	past     []change                  // undo log for restore
-	ghosts   map[redlock.Token]phantom // locks lost in such a way
-	flushes  int                       // number of flushes that wait for a request
+	lost       time.Duration // time of the last loss of data that clients must detect
+	forgot     bool
+	restored   bool
+	restoredAt time.Duration             // when the node last started from an old snapshot
+	setBack    bool                      // the wall clock was stepped backward
+	past       []change                  // undo log for restore
+	ghosts     map[redlock.Token]phantom // locks lost in such a way
+	flushes    int                       // number of flushes that wait for a request
 
 	incidents []incident // in chronological order
 }
