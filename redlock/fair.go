@@ -18,8 +18,9 @@ const (
 	pausePerWaiter = 500 * time.Millisecond
 	maxQueuedPause = 2 * time.Second
 
-	// partialBackoff is added to the argument of Config.Backoff for a waiter that only a
-	// minority has notified. Usually the other notifications are about to arrive.
+	// partialBackoff is added to the argument of Config.Backoff for a waiter that has lost a
+	// subscription, or that only a minority has notified. Usually the other notifications
+	// are about to arrive.
 	partialBackoff = 4
 
 	maxTicket = 1 << 52 // leaves room below 2^53, where Lua's numbers lose precision
@@ -87,9 +88,10 @@ func (p *queuePacer) awaitTurn(ctx context.Context, voters nodeSet, holder strin
 		switch notified := (s.notified & voters).len(); {
 		case s.outdated || notified >= majority:
 			return l.interruption(ctx)
-		case notified > 0 && !shortened:
+		case (notified > 0 || s.unsubscribed) && !shortened:
 			// If the queues differ, no waiter may be first on a majority. Attempts repair
-			// them; without one, everybody would wait for the reservations to expire.
+			// them; without one, everybody would wait for the reservations to expire. The
+			// delay prevents a busy loop if attempts keep breaking connections.
 			shortened = true
 			if d := l.cfg.Backoff(p.repeats + partialBackoff); d < delay-l.clock.Now().Lower(begun) {
 				timer.Reset(max(d, 1))

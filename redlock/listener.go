@@ -64,8 +64,8 @@ func (s *listener) removePlace(p *place) {
 	delete(s.places, p.id)
 }
 
-// restart subscribes on node i again, because its lane has lost or opened a connection.
-// The node may have a new master, while the old one keeps the subscription open.
+// restart subscribes on node i again, because its lane has opened a connection. The node
+// may have a new master, while the old one keeps the subscription open.
 func (s *listener) restart(i int) {
 	if s == nil {
 		return
@@ -150,7 +150,7 @@ func (s *listener) setSubscribed(i int, up bool) {
 	s.subscribed &^= nodeSet(0).with(i)
 	for _, p := range s.places {
 		if p.listening.has(i) {
-			p.outdated = true
+			p.unsubscribed = true
 			p.signal()
 		}
 	}

@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,9 +82,17 @@ func TestListenerIgnoresQuarantinedNodes(t *testing.T) {
 // A node drops a waiter that claims to listen but has no subscription.
 func TestListenerLossKeepsWaitersPlace(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
-		lease, l := s.hold(), s.locker(Config{Name: "a", Backoff: rarely()})
+		var lost atomic.Bool
+		rare := rarely()
+		lease, l := s.hold(), s.locker(Config{Name: "a", Backoff: func(n int) time.Duration {
+			if lost.CompareAndSwap(true, false) {
+				return fairRTT
+			}
+			return rare(n)
+		}})
 		s.wait(l.Acquire)
 		s.wait(s.locker(Config{Name: "b"}).Acquire)
+		lost.Store(true)
 		l.listener.close()
 		time.Sleep(10 * fairRTT)
 		s.release(lease)

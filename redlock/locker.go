@@ -116,7 +116,9 @@ func (c *core) newLane(i int, n Node, nodeTimeout time.Duration) *lane.Lane {
 		Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
 		Changed: func(up bool, why error) {
 			c.recordFirstConnect(i, up)
-			c.listener.restart(i)
+			if up {
+				c.listener.restart(i)
+			}
 			started := c.voters.NewQuarantine(i, c.clock.Now()) // only a new connection starts one
 			hooks.submit(func() {
 				c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why})

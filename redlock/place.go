@@ -16,12 +16,13 @@ type place struct {
 
 // A placeStatus is what a waiter has learned since its latest attempt began.
 type placeStatus struct {
-	ticket    int64   // the ticket that the attempt sent
-	listening nodeSet // nodes on which the Locker was subscribed before the attempt
-	ahead     int     // the smallest number of waiters that a node puts first
-	replied   bool    // ahead is known
-	notified  nodeSet
-	outdated  bool // an entry has the wrong ticket, or relies on a lost subscription
+	ticket       int64   // the ticket that the attempt sent
+	listening    nodeSet // nodes on which the Locker was subscribed before the attempt
+	ahead        int     // the smallest number of waiters that a node puts first
+	replied      bool    // ahead is known
+	notified     nodeSet
+	outdated     bool // an entry has the wrong ticket
+	unsubscribed bool // one of the subscriptions in listening has ended
 }
 
 func (p *place) status() placeStatus {
