@@ -175,11 +175,17 @@ func (w *world) checkContended() {
 
 // close closes all Lockers.
 func (w *world) close() {
+	patience := 20 * time.Second
+	if w.plan.Unidentified > 0 {
+		// A lease can outlast the faults by MaxTTL. If its requests went unanswered on a
+		// connection that cannot be killed, the repeated releases start only then.
+		patience += w.plan.MaxTTL
+	}
 	w.all(func(c *worker) {
 		w.mu.Lock()
 		w.judge.closing(c.client)
 		w.mu.Unlock()
-		if err := c.close(20 * time.Second); err != nil {
+		if err := c.close(patience); err != nil {
 			c.violates("Close: %v", err)
 		}
 		if _, err := c.locker.TryAcquire(context.Background(), keyName(9)); !errors.Is(err, redlock.ErrClosed) {
