@@ -38,8 +38,12 @@ func newPollingPacer(l *Locker, key string, yielded bool) pacer {
 }
 
 func (p *pollingPacer) pause(ctx context.Context, failure *AttemptError) error {
-	l, votes := p.locker, failure.Votes
-	p.contenders.Learn(len(votes), func(node int) string { return votes[node].Holder }, enoughVoted(votes))
+	holders := make([]string, len(failure.Votes))
+	for i, v := range failure.Votes {
+		holders[i] = v.Holder
+	}
+	p.contenders.Learn(holders, enoughVoted(failure.Votes))
+	l := p.locker
 	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failure.valueSize)))
 }
 

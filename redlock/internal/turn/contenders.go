@@ -16,11 +16,10 @@ type Contenders struct {
 	First    int // index of the node to try first, or AllNodes
 	Failures int // argument for the next call to Config.Backoff
 
-	key    string // the key as stored on the nodes
-	seen   int    // index of the node that last reported a holder
-	holder string // digest of that holder's token
-	passed int    // number of holder changes observed
-	same   int    // attempts that have seen the current holder again
+	key     string   // the key as stored on the nodes
+	holders []string // from the latest attempt that reported a holder
+	passed  int      // number of holder changes observed
+	same    int      // attempts that have seen the current holder again
 }
 
 // Limits on Failures while the lock keeps changing holders. With the default
@@ -53,26 +52,25 @@ func FirstNode(key string, nodes int) int {
 	return int(h.Sum32() % uint32(nodes))
 }
 
-// Learn updates r after a failed attempt. holderOn returns the token digest
-// that a node reported, or "" if unknown. enough indicates that enough nodes
-// voted. If not, the next attempt contacts all nodes, because a single node
+// Learn updates r after a failed attempt. holders has the token digest that each
+// node reported, or "" if unknown; Learn retains it. enough indicates that enough
+// nodes voted. If not, the next attempt contacts all nodes, because a single node
 // cannot reveal a missing quorum.
 //
 // Each call increments Failures. While the lock keeps changing holders,
 // Failures is capped, and the cap drops with each change so that long-time
 // waiters do not starve.
-func (r *Contenders) Learn(nodes int, holderOn func(node int) string, enough bool) {
+func (r *Contenders) Learn(holders []string, enough bool) {
 	r.Failures++
 	r.First = AllNodes
-	first := FirstNode(r.key, nodes)
-	for i := range nodes {
-		n := (first + i) % nodes
-		holder := holderOn(n)
-		if holder == "" {
+	first := FirstNode(r.key, len(holders))
+	for i := range holders {
+		n := (first + i) % len(holders)
+		if holders[n] == "" {
 			continue
 		}
 		switch {
-		case r.holder != "" && r.seen == n && r.holder != holder:
+		case holderChanged(r.holders, holders, first):
 			r.passed, r.same = r.passed+1, 0
 			r.Failures = min(r.Failures, max(eager, patient-r.passed))
 			if r.passed%8 != 0 && enough { // periodically contact all nodes to check the quorum
@@ -89,7 +87,22 @@ func (r *Contenders) Learn(nodes int, holderOn func(node int) string, enough boo
 				r.First = n
 			}
 		}
-		r.seen, r.holder = n, holder
+		r.holders = holders
 		return
 	}
+}
+
+// holderChanged reports whether the holder differs between two attempts, according
+// to the first node, counting from index first, that reported one to both.
+//
+// Two nodes are never compared, because one may have a stale token. Nor can the node
+// be fixed in advance: an attempt ends once a majority has denied it, so the nodes
+// that report vary.
+func holderChanged(before, after []string, first int) bool {
+	for i := range before {
+		if n := (first + i) % len(before); before[n] != "" && after[n] != "" {
+			return before[n] != after[n]
+		}
+	}
+	return false
 }
