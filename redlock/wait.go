@@ -160,10 +160,10 @@ func (l *Locker) awaitRoundOrStop(r *round, limit time.Duration, wakeOnClose boo
 // sleep waits for d. It returns an error if ctx is done or the Locker is closed
 // first.
 func (l *Locker) sleep(ctx context.Context, d time.Duration) error {
-	if ctx.Err() != nil {
-		return contextError(ctx)
+	if err := l.interruption(ctx); err != nil || d <= 0 {
+		return err
 	}
-	timer := l.clock.NewTimer(max(d, 0))
+	timer := l.clock.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C():

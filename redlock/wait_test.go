@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
@@ -130,5 +131,39 @@ func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
 	}
 	if len(signal) > 0 {
 		t.Error("finish signaled a waiter that was not registered")
+	}
+}
+
+// A positiveClock fails a test that sets a timer for zero or less.
+type positiveClock struct {
+	clock.Clock
+	t *testing.T
+}
+
+func (c positiveClock) NewTimer(d time.Duration) clock.Timer {
+	if d <= 0 {
+		c.t.Errorf("NewTimer(%v)", d)
+	}
+	return c.Clock.NewTimer(d)
+}
+
+// In a synctest bubble, Go 1.26's race detector crashes if two goroutines receive
+// from expired timers at the same time. Users' tests run the Locker in bubbles.
+func TestLockerCreatesNoExpiredTimers(t *testing.T) {
+	for _, fair := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			for _, n := range mem {
+				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
+			}
+			c := positiveClock{clock.NewSkewed(1), t}
+			cfg := Config{Clock: c, Fair: fair, Backoff: func(int) time.Duration { return 0 }}
+			held := mustWaitForLock(t, newLocker(t, nodes, cfg))
+			time.AfterFunc(20*time.Millisecond, func() { held.Release(context.Background()) })
+			mustWaitForLock(t, newLocker(t, nodes, cfg))
+			if err := clock.Sleep(t.Context(), c, 0); err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }

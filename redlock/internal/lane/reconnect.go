@@ -133,34 +133,32 @@ var errOverdue = errors.New("reply overdue; switching to a new connection")
 // connects before the reply arrives, watchForStall saves it as l.successor,
 // calls end with errOverdue and closes conn.
 func (l *Lane) watchForStall(ctx context.Context, conn node.Conn, end context.CancelCauseFunc) {
-	timer := l.Clock.NewTimer(0)
+	timer := l.Clock.NewTimer(IdlePing)
+	timer.Stop() // until a flight is outstanding
 	defer timer.Stop()
-	for {
+	for ctx.Err() == nil {
+		oldest, left := l.untilOverdue(2 * conn.Peer().RoundTrip)
+		if left > 0 {
+			timer.Reset(left)
+		} else if !oldest.IsZero() {
+			next, err := l.Node.Connect(ctx, l.Limit)
+			switch {
+			case err != nil:
+				timer.Reset(LaterPause)
+			case l.hasFlightSentBy(oldest):
+				l.successor = next
+				end(errOverdue)
+				conn.Close()
+				return
+			default:
+				next.Close()
+				timer.Reset(BarredPause)
+			}
+		}
 		select {
 		case <-timer.C():
 		case <-l.begun:
 		case <-ctx.Done():
-			return
-		}
-		oldest, left := l.untilOverdue(2 * conn.Peer().RoundTrip)
-		if left > 0 {
-			timer.Reset(left)
-		}
-		if oldest.IsZero() || left > 0 {
-			continue
-		}
-		next, err := l.Node.Connect(ctx, l.Limit)
-		switch {
-		case err != nil:
-			timer.Reset(LaterPause)
-		case l.hasFlightSentBy(oldest):
-			l.successor = next
-			end(errOverdue)
-			conn.Close()
-			return
-		default:
-			next.Close()
-			timer.Reset(BarredPause)
 		}
 	}
 }
