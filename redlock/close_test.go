@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
@@ -440,6 +441,23 @@ func TestInterruptedWaitsLeakNothing(t *testing.T) {
 		}
 		if n := queuedKeyCount(l); n > 0 {
 			t.Errorf("got %d queue entries, want 0", n)
+		}
+	})
+}
+
+// The lanes reuse their buffers, which must not keep a finished acquire alive.
+func TestReleasedLeaseIsCollected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		lease := acquire(t, newLocker(t, nodes, Config{}), "k")
+		round := weak.Make(lease.acquire)
+		synctest.Wait()
+		if err := lease.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if runtime.GC(); round.Value() != nil {
+			t.Error("the released lease's acquire round is still reachable")
 		}
 	})
 }

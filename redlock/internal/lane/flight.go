@@ -135,6 +135,7 @@ func (l *Lane) fillFlight(conn node.Conn, f *flight) {
 	clear(l.queue[len(rest):])
 	l.queue = rest
 	f.calls = l.builder.appendInOrder(f.calls[:0], l.filling)
+	clear(l.filling)
 	if len(f.calls) > 0 {
 		l.underway += len(f.calls)
 		l.beginFlight(f, now)
