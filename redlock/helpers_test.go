@@ -52,7 +52,7 @@ func clientPaths(mem []*nodetest.Node) (ways []*nodetest.Way, nodes []Node) {
 func newLocker(t testing.TB, nodes []Node, cfg Config) *Locker {
 	t.Helper()
 	if cfg.Clock == nil {
-		cfg.Clock = clock.NewSkewed(1)
+		cfg.Clock = positiveClock{clock.NewSkewed(1), t}
 	}
 	l, err := New(nodes, cfg)
 	if err != nil {
@@ -64,6 +64,36 @@ func newLocker(t testing.TB, nodes []Node, cfg Config) *Locker {
 		l.Close(ctx)
 	})
 	return l
+}
+
+// A positiveClock fails a test that sets a timer for zero or less. In a synctest
+// bubble, Go 1.26's race detector can crash if two goroutines receive from expired
+// timers at the same time, and users' tests run the Locker in bubbles.
+type positiveClock struct {
+	*clock.Skewed
+	t testing.TB
+}
+
+type positiveTimer struct {
+	clock.Timer
+	t testing.TB
+}
+
+func (c positiveClock) NewTimer(d time.Duration) clock.Timer {
+	checkPositive(c.t, d)
+	return positiveTimer{c.Skewed.NewTimer(d), c.t}
+}
+
+func (p positiveTimer) Reset(d time.Duration) {
+	checkPositive(p.t, d)
+	p.Timer.Reset(d)
+}
+
+func checkPositive(t testing.TB, d time.Duration) {
+	if d <= 0 {
+		_, file, line, _ := runtime.Caller(2)
+		t.Errorf("%s:%d sets a timer for %v", file, line, d)
+	}
 }
 
 // holders returns the digest of key's token on each node, or "-" if the node

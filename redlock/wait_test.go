@@ -134,22 +134,7 @@ func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
 	}
 }
 
-// A positiveClock fails a test that sets a timer for zero or less.
-type positiveClock struct {
-	clock.Clock
-	t *testing.T
-}
-
-func (c positiveClock) NewTimer(d time.Duration) clock.Timer {
-	if d <= 0 {
-		c.t.Errorf("NewTimer(%v)", d)
-	}
-	return c.Clock.NewTimer(d)
-}
-
-// In a synctest bubble, Go 1.26's race detector crashes if two goroutines receive
-// from expired timers at the same time. Users' tests run the Locker in bubbles.
-func TestLockerCreatesNoExpiredTimers(t *testing.T) {
+func TestZeroBackoffSetsNoExpiredTimer(t *testing.T) {
 	for _, fair := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)

@@ -73,6 +73,9 @@ const idleWatchDelay = 20 * time.Millisecond
 // it was. It returns an error if the connection fails or ctx is done.
 // l.sendLock must be held.
 func (l *Lane) waitForWork(ctx context.Context, conn node.Conn, timer clock.Timer, limit time.Duration) (woken bool, _ error) {
+	if limit <= 0 {
+		return false, context.Cause(ctx)
+	}
 	idle, watches := conn.(idler)
 	watches = watches && limit > idleWatchDelay && l.isQuiet()
 	if watches {
