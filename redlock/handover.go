@@ -96,7 +96,7 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 			break
 		}
 		if other == nil {
-			if l.watchdog.findLease(token) == nil { // a different local lease now holds the key
+			if !l.watchdog.isWatching(token) { // a different local lease now holds the key
 				return nil, newAttemptError(fmt.Errorf("%w: %w", ErrLost, errNotHeld))
 			}
 			return nil, heldLocally.clone()
@@ -107,7 +107,7 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 		now = l.clock.Now()
 	}
 	defer func() { l.endTry(key, lease, nil) }() // a failure does not show whether key is free
-	if l.watchdog.findLease(token) != nil {
+	if l.watchdog.isWatching(token) {
 		// This Locker has reported the lease as lost and is about to delete its
 		// key.
 		return nil, newAttemptError(fmt.Errorf("%w: the lease with this token has already ended in this process", ErrLost))

@@ -15,7 +15,8 @@ import (
 const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
 
 // KeepAlive renews the lease in the background each time a third of its TTL has
-// elapsed. It returns immediately, and further calls have no effect.
+// elapsed, or up to a thirtieth of the TTL sooner to share a round trip with the
+// renewals of other leases. It returns immediately, and further calls have no effect.
 //
 // Renewal stops when the lease ends, or when [Config.MaxHold] has passed since
 // it was acquired. In the latter case the lease expires with an error that
@@ -43,6 +44,12 @@ func (l *Lease) renewAfter(now clock.Instant) time.Duration {
 	// far ahead. The lower bound prevents a busy loop if drift takes most of
 	// the TTL.
 	return max(l.validity/3, l.validity-2*l.locker.ttl/3)
+}
+
+// earlyRenewal returns how much sooner a renewal may start in order to join
+// others. after is the result of renewAfter.
+func (l *Lease) earlyRenewal(after time.Duration) time.Duration {
+	return min(after, l.locker.ttl/3) / 10
 }
 
 // setHoldStart sets the time from which Config.MaxHold counts. The zero Instant

@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"container/heap"
 	"sync"
 	"time"
@@ -13,21 +14,30 @@ import (
 // each lease just before its validity runs out.
 //
 // It sleeps on the monotonic clock, but validity also accounts for system
-// suspends and wall-clock steps. It therefore recomputes all deadlines on every
-// tick, so that after such an event a lease ends at most one tick late.
+// suspends and wall-clock steps. It therefore compares the clocks on every tick,
+// and recomputes all deadlines if one has jumped. After such an event a lease
+// ends at most one tick late.
 type watchdog struct {
 	clock clock.Clock
 	epoch clock.Instant
 	wake  chan struct{} // capacity 1
 
-	mu         sync.Mutex // guards the fields below and each Lease.watched
-	due        dueHeap
-	tick       time.Duration
-	next       time.Duration // next scheduled wakeup, relative to epoch
-	nextReplan time.Duration // next recomputation of all deadlines, relative to epoch
+	mu sync.Mutex // guards the fields below and each Lease.watched
+	watchlist
+	ticked  time.Duration // latest wakeup, relative to epoch
+	next    time.Duration // next scheduled wakeup, relative to epoch; zero if none
+	recent  time.Duration // checkInterval of the last lease watched since the latest wakeup, or zero
+	planned clock.Instant // when all deadlines were last computed
+	stale   bool          // a clock has jumped since then
 }
 
-const maxTick = 100 * time.Millisecond
+const (
+	maxTick = 100 * time.Millisecond
+
+	// minJump is the smallest difference between clocks that counts as a jump. They
+	// are not read at the same moment, so they always differ a little.
+	minJump = 500 * time.Microsecond
+)
 
 // watched is the watchdog's state for one lease.
 type watched struct {
@@ -40,7 +50,8 @@ type watched struct {
 }
 
 func newWatchdog(c clock.Clock) *watchdog {
-	return &watchdog{clock: c, epoch: c.Now(), wake: make(chan struct{}, 1), tick: maxTick}
+	now := c.Now()
+	return &watchdog{clock: c, epoch: now, planned: now, wake: make(chan struct{}, 1)}
 }
 
 // watch starts tracking l, or reschedules it after its expiry or renewal state
@@ -55,23 +66,34 @@ func (k *watchdog) watch(l *Lease, now clock.Instant) {
 	if ended {
 		return
 	}
-	k.tick = min(k.tick, l.checkInterval())
+	k.detectJump(now) // the clock may jump back before the next tick
 	w.index = l.watched.index
 	l.watched = w
 	k.schedule(l, now)
 	if w.index == 0 {
-		heap.Push(&k.due, l)
+		k.insert(l)
 	} else {
-		heap.Fix(&k.due, w.index-1)
+		k.reorder(l)
 	}
-	if l.watched.due < k.next || k.next == 0 {
+	k.recent = l.checkInterval()
+	if min(l.watched.due, k.ticked+k.recent) < k.next || k.next == 0 {
 		k.wakeUp()
 	}
 }
 
 // checkInterval returns the longest acceptable delay in detecting the lease's
 // expiry after a system suspend.
-func (l *Lease) checkInterval() time.Duration { return max(time.Millisecond, l.locker.ttl/20) }
+func (l *Lease) checkInterval() time.Duration {
+	return min(max(time.Millisecond, l.locker.ttl/20), maxTick)
+}
+
+// detectJump sets k.stale if the wall or boot clock has moved against the
+// monotonic clock since all deadlines were computed. k.mu must be held.
+func (k *watchdog) detectJump(now clock.Instant) {
+	elapsed := now.Lower(k.planned)
+	ahead, behind := now.Upper(k.planned)-elapsed, elapsed-now.Wall().Sub(k.planned.Wall())
+	k.stale = k.stale || max(ahead, behind) >= minJump
+}
 
 // schedule computes l's next deadline. It measures the time that l has used up
 // with Instant.Upper, and expresses the deadline on the monotonic clock
@@ -102,7 +124,7 @@ func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 	left := l.promised - now.Lower(l.acquiredAt)
 	l.mu.Unlock()
 	l.watched = watched{index: l.watched.index, due: now.Lower(k.epoch) + max(0, left), lost: true}
-	heap.Fix(&k.due, l.watched.index-1)
+	k.reorder(l)
 	k.wakeUp()
 }
 
@@ -118,22 +140,15 @@ func (l *Lease) mayUndo(now clock.Instant) bool {
 func (k *watchdog) remove(l *Lease) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if i := l.watched.index; i > 0 {
-		heap.Remove(&k.due, i-1)
-	}
+	k.delete(l)
 }
 
-// findLease returns the watched lease that has token, or nil. The lease may be
-// lost and awaiting cleanup.
-func (k *watchdog) findLease(token Token) *Lease {
+// isWatching reports whether a watched lease has token. The lease may be lost
+// and awaiting cleanup.
+func (k *watchdog) isWatching(token Token) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, l := range k.due {
-		if l.token == token {
-			return l
-		}
-	}
-	return nil
+	return k.hasToken(token)
 }
 
 // leases returns all watched leases.
@@ -176,32 +191,34 @@ func (k *watchdog) run(stop <-chan struct{}) {
 }
 
 // collectDue returns the leases that are due and the time until the next check.
-// wait is zero if no leases are watched.
+// wait is zero if the watchdog is idle.
 func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if len(k.due) == 0 {
-		k.next = 0
-		return nil, 0
-	}
+	// Keep ticking for a lease that is already released. Otherwise each of a series
+	// of brief leases would wake the watchdog.
 	at := now.Lower(k.epoch)
-	if at >= k.nextReplan {
-		k.tick = maxTick
-		for _, l := range k.due {
-			k.schedule(l, now)
-			k.tick = min(k.tick, l.checkInterval())
+	wait, k.recent = k.recent, 0
+	if len(k.due) > 0 {
+		if k.detectJump(now); k.stale {
+			k.replan(now)
 		}
-		heap.Init(&k.due)
-		k.nextReplan = at + k.tick
+		due = k.takeDue(at)
+		wait = min(cmp.Or(wait, maxTick), k.tick(), k.due[0].watched.due-at)
 	}
-	for k.due[0].watched.due <= at {
-		due = append(due, k.due[0])
-		k.due[0].watched.due = at + k.tick // provisional, until handleDue reschedules it
-		heap.Fix(&k.due, 0)
+	if k.ticked, k.next = at, at+wait; wait == 0 {
+		k.next = 0
 	}
-	wait = max(1, min(k.due[0].watched.due, k.nextReplan)-at)
-	k.next = at + wait
 	return due, wait
+}
+
+// replan recomputes all deadlines. k.mu must be held.
+func (k *watchdog) replan(now clock.Instant) {
+	for _, l := range k.due {
+		k.schedule(l, now)
+	}
+	heap.Init(&k.due)
+	k.planned, k.stale = now, false
 }
 
 // handleDue expires, renews or cleans up a lease whose deadline has passed.
@@ -220,7 +237,7 @@ func (l *Lease) handleDue(now clock.Instant) {
 	}
 	l.mu.Lock()
 	after := l.renewAfter(now)
-	renew := after > 0 && now.Upper(l.start) >= after && l.locker.beginCall()
+	renew := after > 0 && now.Upper(l.start) >= after-l.earlyRenewal(after) && l.locker.beginCall()
 	l.renewing = l.renewing || renew
 	l.mu.Unlock()
 	l.locker.watchdog.watch(l, now)
@@ -230,28 +247,4 @@ func (l *Lease) handleDue(now clock.Instant) {
 			l.renew()
 		})
 	}
-}
-
-// dueHeap orders leases by when they are due.
-type dueHeap []*Lease
-
-func (h dueHeap) Len() int           { return len(h) }
-func (h dueHeap) Less(i, j int) bool { return h[i].watched.due < h[j].watched.due }
-func (h dueHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].watched.index, h[j].watched.index = i+1, j+1
-}
-func (h *dueHeap) Push(x any) {
-	l := x.(*Lease)
-	*h = append(*h, l)
-	l.watched.index = len(*h)
-}
-func (h *dueHeap) Pop() any {
-	old := *h
-	n := len(old) - 1
-	l := old[n]
-	old[n] = nil
-	*h = old[:n]
-	l.watched.index = 0
-	return l
 }
