@@ -35,7 +35,7 @@ type Site struct {
 	URLs   []string      // one URL per node
 	Prefix string        // prepended to every key
 	Lead   time.Duration // how far a node's timers may run ahead
-	TTL    time.Duration // lock TTL; if zero, the default listed in Lock.Setup
+	TTL    time.Duration // lock TTL; if zero, the default listed in Lock.Setup. quorumlock's MaxTTL is raised to it if necessary
 	Fresh  bool          // assume, without checking, that no node loses keys, so restarted nodes can vote at once
 	Trace  Trace         `json:"-"` // used only if Lock.Renews is true
 }

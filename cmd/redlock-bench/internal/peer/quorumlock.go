@@ -14,6 +14,7 @@ import (
 // settings are the ones in use.
 const (
 	quorumTTL         = 10 * time.Second
+	quorumMaxTTL      = 30 * time.Second
 	quorumNodeTimeout = 500 * time.Millisecond
 )
 
@@ -85,6 +86,7 @@ var fairLock = Lock{
 func (s Site) quorumConfig() redlock.Config {
 	return redlock.Config{
 		TTL:          cmp.Or(s.TTL, quorumTTL),
+		MaxTTL:       max(s.TTL, quorumMaxTTL),
 		NodeTimeout:  quorumNodeTimeout,
 		KeyPrefix:    s.Prefix,
 		DurableNodes: s.Fresh,
