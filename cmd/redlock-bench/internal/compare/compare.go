@@ -31,7 +31,7 @@ type compareSettings struct {
 	named   bool  // peers were chosen with -with
 	workers []int // worker counts for the uncontended and rtt scenarios
 	reps    int
-	leases  []int // lease counts; the "alive" mode runs one scenario for each
+	leases  []int // lease counts; the "alive" and "idle" modes run one scenario for each
 	quick   bool
 	html    string // a file name, "" for none
 	write   string // a file name, "" for none

@@ -215,11 +215,11 @@ func TestParseCompareAcceptsValidFlags(t *testing.T) {
 		}},
 		{"-nodes embedded:3", func(s *compareSettings) {
 			s.nodes = cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}
-			s.modes = []string{"limit", "uncontended", "busy", "contended", "waiting", "wakeup", "alive"}
+			s.modes = []string{"limit", "uncontended", "busy", "contended", "waiting", "wakeup", "alive", "idle"}
 		}},
 		{"-nodes redis://h -durable", func(s *compareSettings) {
 			s.nodes, s.durable = cli.NodeSet{Kind: cli.KindRemote, Count: 1, URLs: []string{"redis://h"}}, true
-			s.modes = []string{"limit", "uncontended", "busy", "contended", "waiting", "wakeup", "alive"}
+			s.modes = []string{"limit", "uncontended", "busy", "contended", "waiting", "wakeup", "alive", "idle"}
 		}},
 	} {
 		want := defaults
@@ -244,7 +244,7 @@ func TestParseCompareAcceptsValidFlags(t *testing.T) {
 
 func TestParseCompareExplainsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
-		"-modes speed":                          `"speed" for flag -modes: unknown name "speed": want a comma-separated list of limit, uncontended, rtt, busy, contended, waiting, wakeup, fault, alive`,
+		"-modes speed":                          `"speed" for flag -modes: unknown name "speed": want a comma-separated list of limit, uncontended, rtt, busy, contended, waiting, wakeup, fault, alive, idle`,
 		"-modes limit,":                         `"limit," for flag -modes: unknown name ""`,
 		"-with redlock":                         `"redlock" for flag -with: unknown name "redlock": want a comma-separated list of quorumlock, quorumlock-fenced, quorumlock-strict, quorumlock-fair, redsync, redsync-failfast, redislock, rueidislock, rueidislock-default`,
 		"-c 0":                                  `"0" for flag -c: want whole numbers from 1 to 4096, separated by commas`,

@@ -61,7 +61,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 func (c contest) run(ctx context.Context) (all measurements) {
 	scenarios := c.scenarios()
 	reps := func(sc scenario) int {
-		if sc.Mode == modeAlive { // slow, and one run shows whether renewals keep up
+		if sc.Mode == modeAlive || sc.Mode == modeIdle { // slow, and one run shows whether the client keeps up
 			return 1
 		}
 		return c.reps
@@ -105,6 +105,9 @@ func headline(f *figures) string {
 	all := f.metrics()
 	if during, is := all["faulty_cycles_per_s"]; is {
 		return fmt.Sprintf("%.0f cycles/s, %.0f during the fault", f.Rate, during)
+	}
+	if cores, is := all["idle_cores"]; is {
+		return fmt.Sprintf("%s cores, %.0f lost", formatMetric("idle_cores", &cores), all["lost_leases"])
 	}
 	if lag, is := all["lag_p50_ms"]; is {
 		return formatMetric("lag_p50_ms", &lag) + " lag"

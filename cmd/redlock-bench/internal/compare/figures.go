@@ -31,6 +31,7 @@ type figures struct {
 	WakeUp    part `json:"wakeup,omitempty"`
 	Fault     part `json:"fault,omitempty"`
 	Alive     part `json:"alive,omitempty"`
+	Idle      part `json:"idle,omitempty"`
 }
 
 // A part is a group of related results, keyed by JSON name.
@@ -62,7 +63,7 @@ func (f *figures) metrics() map[string]float64 {
 				}
 				found[under+name] = v
 			case map[string]any:
-				if strings.Contains(" cost_per_cycle others contended wakeup fault alive ", " "+name+" ") {
+				if strings.Contains(" cost_per_cycle others contended wakeup fault alive idle ", " "+name+" ") {
 					collect("", v)
 				} else {
 					collect(under+name+"_", v)
@@ -76,8 +77,8 @@ func (f *figures) metrics() map[string]float64 {
 
 // hung reports whether no call returned during the measurement. Such a run is
 // not counted as zero throughput, because the cause may be the machine or this
-// program rather than the library. hung always returns false in the "fault" and
-// "alive" modes.
+// program rather than the library. hung always returns false in the "fault",
+// "alive" and "idle" modes.
 func (f *figures) hung() bool {
-	return f != nil && f.Fault == nil && f.Alive == nil && f.Rate == 0 && f.Failed == 0 && f.metrics()["handovers"] == 0
+	return f != nil && f.Fault == nil && f.Alive == nil && f.Idle == nil && f.Rate == 0 && f.Failed == 0 && f.metrics()["handovers"] == 0
 }

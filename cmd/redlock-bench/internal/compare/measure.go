@@ -91,9 +91,12 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 		m.servers = append(m.servers, d)
 	}
 	var lockers []peer.Locker
-	if t.Leases > 0 {
+	switch t.Mode {
+	case modeAlive:
 		lockers, f, err = t.keepAlive(ctx, lock, m)
-	} else {
+	case modeIdle:
+		lockers, f, err = t.holdIdle(ctx, lock)
+	default:
 		for range max(1, t.Lockers) + min(1, t.Beside) { // an extra locker holds the key that the t.Beside workers wait for
 			l, err := lock.Open(t.Site)
 			if err != nil {

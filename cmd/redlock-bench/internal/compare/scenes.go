@@ -21,9 +21,10 @@ const (
 	modeWakeUp      = "wakeup"
 	modeFault       = "fault"
 	modeAlive       = "alive"
+	modeIdle        = "idle"
 )
 
-var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContended, modeWaiting, modeWakeUp, modeFault, modeAlive}
+var modes = []string{modeLimit, modeUncontended, modeRTT, modeBusy, modeContended, modeWaiting, modeWakeUp, modeFault, modeAlive, modeIdle}
 
 // A scenario is a workload that is run identically for each library.
 type scenario struct {
@@ -39,8 +40,8 @@ type scenario struct {
 
 	Stopped int // number of nodes that are suspended throughout the measured period
 
-	Leases int           // number of leases that one locker renews
-	TTL    time.Duration // TTL of the renewed leases
+	Leases int           // number of leases that one locker renews or holds idle
+	TTL    time.Duration // TTL of those leases
 
 	subjects []string      // names of the libraries or tool to measure
 	rtt      time.Duration // latency added to each round trip
@@ -55,7 +56,7 @@ func (s compareSettings) scenarios() (all []scenario) {
 	for _, mode := range s.modes {
 		some := map[string]func() []scenario{
 			modeLimit: s.limits, modeUncontended: s.uncontended, modeRTT: s.distant, modeBusy: s.busy,
-			modeContended: s.contended, modeWaiting: s.waiting, modeWakeUp: s.wakeUp, modeFault: s.faults, modeAlive: s.alive,
+			modeContended: s.contended, modeWaiting: s.waiting, modeWakeUp: s.wakeUp, modeFault: s.faults, modeAlive: s.alive, modeIdle: s.idle,
 		}[mode]()
 		for _, sc := range some {
 			sc.Mode = mode
@@ -89,7 +90,7 @@ func (s compareSettings) who(mode string, can func(peer.Lock) bool) []string {
 // runsByDefault reports whether l is measured in mode if there is no -with flag.
 func (s compareSettings) runsByDefault(l peer.Lock, mode string) bool {
 	switch mode {
-	case modeRTT, modeFault, modeAlive: // nobody waits, so the uncontended mode shows the cost of Fair
+	case modeRTT, modeFault, modeAlive, modeIdle: // nobody waits, so the uncontended mode shows the cost of Fair
 		return l.Name != peer.FairName
 	case modeWaiting, modeWakeUp:
 		return l.Name == peer.FairName || !s.quick
@@ -201,6 +202,22 @@ func (s compareSettings) alive() (all []scenario) {
 			// Wait for the first renewal of the last lease, then measure two
 			// renewals of each.
 			WarmUp: ttl/3 + ttl/30, Length: 2*ttl/3 + ttl/30, subjects: s.who(modeAlive, func(l peer.Lock) bool { return l.Renews }),
+		})
+	}
+	return all
+}
+
+// idle returns one scenario per lease count in which the leases are only held,
+// for the same libraries as alive.
+func (s compareSettings) idle() (all []scenario) {
+	for _, n := range s.leases {
+		// The first lease must outlast the other acquires, the measurement and
+		// the releases. Allow a millisecond per lease, many times what they
+		// need, and a tenth of the measurement for clock drift.
+		ttl := 20*time.Second + time.Duration(n)*time.Millisecond + s.length + s.length/10
+		all = append(all, scenario{
+			Name: fmt.Sprintf("idle %d", n), Title: cli.Plural(n, "idle lease"), Leases: n, TTL: ttl.Round(time.Second),
+			subjects: s.who(modeIdle, func(l peer.Lock) bool { return l.Renews }),
 		})
 	}
 	return all

@@ -99,6 +99,7 @@ func TestColumnsAndTargetsUseKnownMetrics(t *testing.T) {
 			"longest_call_ms": 1, "unfinished": 1, "goroutines_more": 1,
 			"after": interval{}, "goroutines_before": 1, "goroutines_at_end_of_fault": 1,
 		},
+		Idle:  part{"idle_cores": 1},
 		Alive: part{"ttl_s": 1, "planned_interval_s": 1, "interval_longest_s": 1, "lost": 1, "client_cores": 1, "heap_bytes_per_lease": 1},
 	}
 	known := f.metrics()

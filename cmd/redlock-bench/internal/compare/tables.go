@@ -137,6 +137,8 @@ func formatMetric(metric string, v *float64) string {
 		return cli.NoValue
 	case ends("_rate") || metric == "utilization":
 		return fmt.Sprintf("%.0f%%", 100**v)
+	case metric == "idle_cores":
+		return fmt.Sprintf("%.4f", *v)
 	case ends("_us"):
 		return cli.FormatMicros(*v)
 	case ends("_ms"):
