@@ -88,6 +88,7 @@ func TestCommands(t *testing.T) {
 		{"compare -reps 0", 2, "", "\"redlock-bench help compare\" for usage"},
 		{"compare -nodes redis://u:hunter2@ADDR", 1, "", "0 of 1 nodes reachable, need 1\nredis://u:xxxxx@ADDR: "},
 		{"compare -nodes redis://ADDR -html /no/such/dir/x", 2, "", "flag -html: open /no/such/dir/x: "},
+		{"compare -nodes redis://ADDR -svg /no/such/dir/x", 2, "", "flag -svg: open /no/such/dir/x: "},
 		{"compare -nodes redis://ADDR -json /no/such/dir/x", 2, "", "flag -json: open /no/such/dir/x: "},
 		{"compare -nodes redis://ADDR -write /no/such/dir/x", 2, "", "flag -write: open /no/such/dir/x: "},
 		{"compare -nodes redis://ADDR -write main_test.go", 2, "", "flag -write: want a line <!-- redlock-bench compare: from here -->"},
@@ -177,7 +178,7 @@ func TestHelpListsExactlyTheSupportedFlags(t *testing.T) {
 	for usage, flags := range map[string]string{
 		help("run"):     "nodes c d n ttl keys hold seed fenced strict fair durable json history rtt rate busy",
 		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced strict fair durable seed json rtt rate",
-		help("compare"): "nodes durable modes with c leases d reps quick json html write",
+		help("compare"): "nodes durable modes with c leases d reps quick json html svg write",
 		help("doctor"):  "nodes durable fair fenced strict max-ttl ttl node-timeout prefix json",
 		help("init"):    "nodes max-ttl prefix fenced durable json",
 	} {

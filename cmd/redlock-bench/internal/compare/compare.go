@@ -1,6 +1,6 @@
 // Package compare implements the compare command, which benchmarks several lock
-// libraries in the same scenarios and reports the results as text, JSON, Markdown or
-// HTML.
+// libraries in the same scenarios and reports the results as text, JSON, Markdown,
+// HTML or an SVG chart.
 package compare
 
 import (
@@ -34,6 +34,7 @@ type compareSettings struct {
 	leases  []int // lease counts; the "alive" and "idle" modes run one scenario for each
 	quick   bool
 	html    string // a file name, "" for none
+	svg     string // a file name, "" for none
 	write   string // a file name, "" for none
 }
 
@@ -56,6 +57,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	fs.BoolVar(&s.durable, "durable", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	fs.StringVar(&s.html, "html", "", "")
+	fs.StringVar(&s.svg, "svg", "", "")
 	fs.StringVar(&s.write, "write", "", "")
 	given, err := cli.ParseFlags(fs, args)
 	if err != nil {
@@ -70,6 +72,9 @@ func parseCompare(args []string) (compareSettings, error) {
 				hurry()
 			}
 		}
+	}
+	if s.svg != "" && !slices.Contains(s.modes, modeUncontended) {
+		return s, errors.New("flag -svg: the chart shows the uncontended mode: add uncontended to -modes")
 	}
 	s.named = given["with"]
 	for _, l := range peer.All {
@@ -87,10 +92,10 @@ func parseCompare(args []string) (compareSettings, error) {
 }
 
 // distinctFiles returns an error if two output flags name the same file, or if
-// -html or -write is "-".
+// -html, -svg or -write is "-".
 func (s *compareSettings) distinctFiles() error {
 	written := map[string]bool{s.json: true}
-	for _, f := range [][2]string{{"html", s.html}, {"write", s.write}} {
+	for _, f := range [][2]string{{"html", s.html}, {"svg", s.svg}, {"write", s.write}} {
 		switch name := f[1]; {
 		case name == "-":
 			return fmt.Errorf("flag -%s: want a file name: only -json writes to standard output", f[0])
@@ -139,12 +144,18 @@ func Command(args []string, c cli.Console) (int, error) {
 		if err := checkDocument(s.write); err != nil {
 			return r, err
 		}
-		var page *os.File
+		var page, image *os.File
 		if s.html != "" {
 			if page, err = cli.CreateFile("html", s.html); err != nil {
 				return r, err
 			}
 			defer page.Close()
+		}
+		if s.svg != "" {
+			if image, err = cli.CreateFile("svg", s.svg); err != nil {
+				return r, err
+			}
+			defer image.Close()
 		}
 		if r, err = (contest{compareSettings: s, say: c.Stderr, measure: measureInChild}).report(ctx); err != nil {
 			return r, err
@@ -152,6 +163,9 @@ func Command(args []string, c cli.Console) (int, error) {
 		r.writeText(text)
 		if page != nil {
 			err = r.html(page)
+		}
+		if image != nil {
+			err = errors.Join(err, r.svg(image))
 		}
 		return r, errors.Join(err, r.document(s.write))
 	}, comparison.status), nil

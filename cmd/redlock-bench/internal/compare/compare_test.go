@@ -207,6 +207,7 @@ func TestParseCompareAcceptsValidFlags(t *testing.T) {
 		{"-leases 5", func(s *compareSettings) { s.leases = []int{5} }},
 		{"-reps 1 -d 200ms", func(s *compareSettings) { s.reps, s.length = 1, 200*time.Millisecond }},
 		{"-html a -json b -write c", func(s *compareSettings) { s.html, s.json, s.write = "a", "b", "c" }},
+		{"-svg a", func(s *compareSettings) { s.svg = "a" }},
 		{"-quick", func(s *compareSettings) {
 			s.quick, s.reps, s.length, s.workers, s.leases = true, 1, 500*time.Millisecond, []int{1, 64}, []int{1000}
 		}},
@@ -258,6 +259,9 @@ func TestParseCompareExplainsInvalidFlags(t *testing.T) {
 		"-nodes redis://h -modes rtt":           `flag -modes: rtt requires servers`,
 		"-nodes embedded:3 -write perf.md":      `flag -write: results from embedded servers are not representative`,
 		"-html -":                               `flag -html: want a file name: only -json writes to standard output`,
+		"-svg -":                                `flag -svg: want a file name`,
+		"-svg a -html a":                        `flag -svg: file a is already used by another flag`,
+		"-svg a -modes rtt,idle":                `flag -svg: the chart shows the uncontended mode: add uncontended to -modes`,
 		"-write -":                              `flag -write: want a file name`,
 		"-html a -json a":                       `flag -html: file a is already used by another flag: choose a different file`,
 		"-write a -json a":                      `flag -write: file a is already used by another flag: choose a different file`,

@@ -198,12 +198,17 @@ func (r comparison) contestants() output.Table {
 	return t
 }
 
+// method returns sentences that describe the servers and the repetitions.
+func (r comparison) method() string {
+	s := r.Settings
+	return fmt.Sprintf("%d × %s (%s). %s of %v per measurement, each in a separate process.",
+		s.Count, r.Server, s.Nodes, cli.Plural(s.Repetitions, "repetition"), time.Duration(s.LengthS*float64(time.Second)))
+}
+
 // About returns lines that describe the servers, the method and the machine's
 // background load.
 func (r comparison) About() []string {
-	s := r.Settings
-	lines := []string{fmt.Sprintf("%d × %s (%s). %s of %v per measurement, each in a separate process. Values are medians; × is the median of the per-repetition ratios.",
-		s.Count, r.Server, s.Nodes, cli.Plural(s.Repetitions, "repetition"), time.Duration(s.LengthS*float64(time.Second)))}
+	lines := []string{r.method() + " Values are medians; × is the median of the per-repetition ratios."}
 	var cores []float64
 	for _, t := range r.Taken {
 		if t.Figures != nil && t.Figures.Others != nil {
@@ -212,7 +217,7 @@ func (r comparison) About() []string {
 	}
 	if m := medianOf(cores); m != nil {
 		who := "Other programs"
-		if s.Nodes == cli.KindRemote {
+		if r.Settings.Nodes == cli.KindRemote {
 			who += ", including any local Redis servers,"
 		}
 		lines = append(lines, fmt.Sprintf("%s used %.2f of %d CPUs during the measurements (median; maximum %.2f).", who, *m, r.Machine.CPUs, slices.Max(cores)))
