@@ -1,7 +1,6 @@
 package redisnode
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +24,7 @@ import (
 // flight before the previous one has completed.
 type redisConn struct {
 	socket      *handshakeConn
+	raw         *rawSocket // nil if requests must go through socket
 	peer        node.Peer
 	limit       time.Duration
 	strict      bool        // the Locker has Config.Strict
@@ -141,82 +141,6 @@ func (c *redisConn) ping(last *probe) error {
 		}
 		return last.read(&c.socket.values)
 	})
-}
-
-// roundTrip sends the request that write appends, waits until the replies to
-// all earlier requests have been read, and calls read. Any error closes the
-// connection.
-func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) error {
-	mine := make(chan struct{})
-	defer close(mine)
-	c.writing.Lock()
-	before := c.last
-	c.last = mine
-	sent := time.Now()
-	err := cmp.Or(c.torn, c.closeReason())
-	login, torn := c.credentials.take(), false
-	if err == nil {
-		c.request = c.request[:0]
-		if login != nil {
-			c.request = appendLogin(c.request, login)
-		}
-		c.request = write(c.request)
-		c.socket.SetWriteDeadline(sent.Add(c.limit))
-		// Send nothing after a partial write: the node would parse it as the
-		// rest of this request.
-		_, c.torn = c.socket.Conn.Write(c.request)
-		err = c.torn
-		torn = err != nil
-		if cap(c.request) > largestRequest {
-			c.request = nil
-		}
-	}
-	c.writing.Unlock()
-	if before != nil {
-		<-before
-	}
-	if torn {
-		c.socket.readPendingError(err)
-		err = c.socket.annotateError(err)
-	}
-	if err == nil {
-		err = c.closeReason()
-	}
-	if err == nil {
-		c.socket.SetReadDeadline(sent.Add(c.limit))
-		if login != nil {
-			err = c.socket.values.readAuthReply()
-		}
-		if err == nil {
-			err = read()
-		}
-	}
-	if err != nil {
-		c.closeWithError(err)
-	}
-	return err
-}
-
-// closeReason returns the error that closed the connection, or nil.
-func (c *redisConn) closeReason() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.ended
-}
-
-// largestRequest is the largest request buffer kept for reuse, in bytes. It
-// fits a full flight with keys of typical length.
-const largestRequest = 1 << 18
-
-// closeWithError closes the socket and records why. Only the first call has an
-// effect.
-func (c *redisConn) closeWithError(why error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ended == nil {
-		c.ended = fmt.Errorf("connection closed: %w", why)
-		c.socket.Close()
-	}
 }
 
 // exec sends a flight as one pipeline and fills in the replies. If the node

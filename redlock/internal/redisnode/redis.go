@@ -146,6 +146,9 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.markerKey != "", flagKey: n.flagKey, discovery: n.discovery}
+	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
+		c.useRawSocket()
+	}
 	if err = c.open(ctx, *opts); err == nil {
 		err = c.socket.annotateError(c.identify(ctx))
 		if _, plain := socket.(*net.TCPConn); plain && !c.socket.replied {

@@ -1,0 +1,108 @@
+//go:build linux && !race
+
+package redisnode
+
+import (
+	"io"
+	"net"
+	"os"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// A rawSocket exchanges requests and replies with less work than net.Conn needs.
+// After a write, Conn.Read makes a system call that fails because the reply has not
+// arrived yet. Conn also tells the scheduler that each call may block, so the runtime
+// often moves the processor to another thread, although these calls never wait.
+//
+// The race detector learns from package syscall that a write precedes its read, so
+// builds with the detector use net.Conn.
+type rawSocket struct {
+	conn net.Conn
+	raw  syscall.RawConn
+	sent func()
+
+	write, read func(fd uintptr) bool // the methods tryWrite and tryRead, bound once
+
+	buf []byte // the part of the current call's buffer that remains to be transferred
+	err error  // the current call's error
+}
+
+// newRawSocket returns nil unless conn is a plain TCP or Unix connection. sent is
+// called whenever writeAndWait has written a whole request, before it waits.
+//
+// The socket's methods must not be called concurrently.
+func newRawSocket(conn net.Conn, sent func()) *rawSocket {
+	switch conn.(type) {
+	case *net.TCPConn, *net.UnixConn: // not a wrapper, whose Read and Write must be called
+	default:
+		return nil
+	}
+	raw, err := conn.(syscall.Conn).SyscallConn()
+	if err != nil {
+		return nil
+	}
+	s := &rawSocket{conn: conn, raw: raw, sent: sent}
+	s.write, s.read = s.tryWrite, s.tryRead
+	return s
+}
+
+// writeAndWait writes as much of request as it can without blocking, and returns
+// the rest. If there is none, it waits until data arrives, the read deadline
+// passes or the connection is closed; the next Read reports which. It does not
+// notice data that arrived before the call, so no earlier reply may be outstanding.
+func (s *rawSocket) writeAndWait(request []byte) (unsent []byte, err error) {
+	s.buf, s.err = request, nil
+	s.raw.Read(s.write) // the poller is armed before the write, so the reply cannot be missed
+	unsent, s.buf = s.buf, nil
+	return unsent, s.err
+}
+
+// Read implements io.Reader. b must not be empty.
+func (s *rawSocket) Read(b []byte) (n int, err error) {
+	s.buf, s.err = b, nil
+	if s.raw.Read(s.read) != nil {
+		return s.conn.Read(b) // reports the deadline or Close in the usual form
+	}
+	if n = len(b) - len(s.buf); n == 0 && s.err == nil {
+		return 0, io.EOF
+	}
+	return n, s.err
+}
+
+// tryWrite is a callback for RawConn.Read. It returns false to wait for data.
+func (s *rawSocket) tryWrite(fd uintptr) (done bool) {
+	if len(s.buf) == 0 { // called again after the wait
+		return true
+	}
+	if s.transfer("write", unix.SYS_SENDTO, fd); len(s.buf) > 0 {
+		return true
+	}
+	s.sent()
+	return false
+}
+
+// tryRead is a callback for RawConn.Read. It returns false to wait for data.
+func (s *rawSocket) tryRead(fd uintptr) (done bool) {
+	return s.transfer("read", unix.SYS_RECVFROM, fd)
+}
+
+// transfer makes one system call that cannot block, and advances s.buf or sets s.err.
+// It returns false if the socket is not ready.
+func (s *rawSocket) transfer(op string, call, fd uintptr) (ready bool) {
+	n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(&s.buf[0])), uintptr(len(s.buf)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
+	switch errno {
+	case 0:
+		s.buf = s.buf[n:]
+	case unix.EINTR:
+		return s.transfer(op, call, fd)
+	case unix.EAGAIN:
+		return false
+	default:
+		local := s.conn.LocalAddr()
+		s.err = &net.OpError{Op: op, Net: local.Network(), Source: local, Addr: s.conn.RemoteAddr(), Err: os.NewSyscallError(op, errno)}
+	}
+	return true
+}

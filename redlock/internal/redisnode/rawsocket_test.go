@@ -1,0 +1,54 @@
+//go:build linux && !race
+
+package redisnode
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+func TestRawSocketIsUsedOnlyForPlainConnections(t *testing.T) {
+	redisproc.Require(t)
+	server, err := redisproc.Start(t.Context(), redisproc.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	wrap := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return struct{ *net.TCPConn }{conn.(*net.TCPConn)}, nil
+	}
+	for name, test := range map[string]struct {
+		opts redis.Options
+		raw  bool
+	}{
+		"default":   {raw: true},
+		"dialer":    {opts: redis.Options{Dialer: new(net.Dialer).DialContext}, raw: true},
+		"wrapper":   {opts: redis.Options{Dialer: wrap}},
+		"OnConnect": {opts: redis.Options{OnConnect: func(context.Context, *redis.Conn) error { return nil }}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			test.opts.Addr = server.Addr()
+			c, err := newNode(&test.opts).connect(t.Context(), time.Minute)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if got := c.raw != nil; got != test.raw {
+				t.Errorf("uses a rawSocket: %t, want %t", got, test.raw)
+			}
+			if err := c.Send(t.Context(), nil); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
