@@ -59,6 +59,9 @@ func newWatchdog(c clock.Clock) *watchdog {
 func (k *watchdog) watch(l *Lease, now clock.Instant) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if now.Lower(k.planned) <= 0 { // now may predate a jump that has already been handled
+		now = k.clock.Now()
+	}
 	l.mu.Lock() // under k.mu, so that stale state cannot overwrite newer state
 	w := watched{start: l.start, validity: l.validity - protocol.Notice(l.locker.ttl), renew: l.renewAfter(now)}
 	ended := l.ended != nil
@@ -77,7 +80,7 @@ func (k *watchdog) watch(l *Lease, now clock.Instant) {
 	}
 	k.recent = l.checkInterval()
 	if min(l.watched.due, k.ticked+k.recent) < k.next || k.next == 0 {
-		k.wakeUp()
+		k.wakeUp() // l is due, or needs a tick, before the next wakeup
 	}
 }
 
@@ -171,12 +174,11 @@ func (k *watchdog) run(stop <-chan struct{}) {
 	timer := k.clock.NewTimer(maxTick)
 	defer timer.Stop()
 	for {
-		now := k.clock.Now()
-		due, wait := k.collectDue(now)
+		due, now, wait := k.collectDue()
 		for _, l := range due {
 			l.handleDue(now)
 		}
-		var fired <-chan time.Time // nil while there are no leases
+		var fired <-chan time.Time // nil while idle
 		if wait > 0 {
 			timer.Reset(wait)
 			fired = timer.C()
@@ -190,26 +192,28 @@ func (k *watchdog) run(stop <-chan struct{}) {
 	}
 }
 
-// collectDue returns the leases that are due and the time until the next check.
-// wait is zero if the watchdog is idle.
-func (k *watchdog) collectDue(now clock.Instant) (due []*Lease, wait time.Duration) {
+// collectDue returns the leases that are due, the current time and the time until
+// the next check. wait is zero if the watchdog is idle.
+func (k *watchdog) collectDue() (due []*Lease, now clock.Instant, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	// Keep ticking for a lease that is already released. Otherwise each of a series
-	// of brief leases would wake the watchdog.
-	at := now.Lower(k.epoch)
+	now = k.clock.Now() // under k.mu, so that no lease starts later
+	k.ticked, k.next = now.Lower(k.epoch), 0
+	// Tick once more for a lease that is already released. Otherwise each of a
+	// series of brief leases would wake the watchdog.
 	wait, k.recent = k.recent, 0
 	if len(k.due) > 0 {
-		if k.detectJump(now); k.stale {
+		k.detectJump(now)
+		if k.stale {
 			k.replan(now)
 		}
-		due = k.takeDue(at)
-		wait = min(cmp.Or(wait, maxTick), k.tick(), k.due[0].watched.due-at)
+		due = k.takeDue(k.ticked)
+		wait = min(cmp.Or(wait, maxTick), k.tick(), k.due[0].watched.due-k.ticked)
 	}
-	if k.ticked, k.next = at, at+wait; wait == 0 {
-		k.next = 0
+	if wait > 0 {
+		k.next = k.ticked + wait
 	}
-	return due, wait
+	return due, now, wait
 }
 
 // replan recomputes all deadlines. k.mu must be held.

@@ -167,9 +167,30 @@ func TestWatchdogDetectsHiddenClockJumps(t *testing.T) {
 	}
 }
 
+// A goroutine can read the clock before a suspend, and pass the reading to the
+// watchdog after the watchdog has handled the suspend.
+func TestWatchdogIgnoresReadingFromBeforeSuspend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		skewed := clock.NewSkewed(1)
+		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: skewed})
+		lease := acquire(t, l, "k")
+		done, old := lease.Context().Done(), skewed.Now()
+		skewed.Suspend(20 * time.Second)
+		skewed.Step(-20 * time.Second)
+		time.Sleep(2 * maxTick)
+		l.watchdog.watch(lease, old)
+		left, began := lease.Remaining(), time.Now()
+		<-done
+		if took := time.Since(began); took > left {
+			t.Errorf("the lease had %v left, but its context was canceled after %v", left, took)
+		}
+	})
+}
+
 // A short lease needs a short tick at once, and for as long as it is held.
 func TestWatchdogTicksForShortestLease(t *testing.T) {
-	for _, wait := range []time.Duration{time.Millisecond, 101 * time.Millisecond} {
+	for _, wait := range []time.Duration{time.Millisecond, 55 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			_, nodes := memNodes(3)
 			skewed := clock.NewSkewed(1)

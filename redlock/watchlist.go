@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A watchlist holds a watchdog's leases, ordered by when they are due. It answers
-// the watchdog's queries without visiting every lease. watchdog.mu guards it.
+// A watchlist holds a watchdog's leases, ordered by when they are due. It keeps
+// counts so that the watchdog need not scan them. watchdog.mu guards it.
 type watchlist struct {
 	due dueHeap
 
@@ -45,7 +45,7 @@ func (w *watchlist) count(l *Lease, delta int) {
 	}
 }
 
-// maxGroup limits how many renewals start early in order to join one that is due.
+// maxGroup is the number of simultaneous renewals at which no early ones are added.
 // Larger groups save little, and delay other operations.
 const maxGroup = 128
 
@@ -66,7 +66,9 @@ func (w *watchlist) takeDue(at time.Duration) (due []*Lease) {
 			renewals++
 		}
 		due = append(due, l)
-		l.watched.renew, l.watched.due = 0, at+l.locker.ttl // provisional, until handleDue reschedules it
+		// Move l past the rest of the group. handleDue reschedules it or, if it
+		// has ended, undoLater or remove does.
+		l.watched.renew, l.watched.due = 0, at+l.locker.ttl
 		w.reorder(l)
 	}
 }
