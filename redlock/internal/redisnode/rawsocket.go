@@ -28,12 +28,15 @@ type rawSocket struct {
 
 	buf []byte // the part of the current call's buffer that remains to be transferred
 	err error  // the current call's error
+
+	readable bool // writeAndWait has seen data arrive, which has not been read yet
 }
 
 // newRawSocket returns nil unless conn is a plain TCP or Unix connection. sent is
 // called whenever writeAndWait has written a whole request, before it waits.
+// From then on, other goroutines may write to conn.
 //
-// The socket's methods must not be called concurrently.
+// The rawSocket's own methods must not be called concurrently.
 func newRawSocket(conn net.Conn, sent func()) *rawSocket {
 	switch conn.(type) {
 	case *net.TCPConn, *net.UnixConn: // not a wrapper, whose Read and Write must be called
@@ -51,25 +54,40 @@ func newRawSocket(conn net.Conn, sent func()) *rawSocket {
 
 // writeAndWait writes as much of request as it can without blocking, and returns
 // the rest. If there is none, it waits until data arrives, the read deadline
-// passes or the connection is closed; the next Read reports which. It does not
-// notice data that arrived before the call, so no earlier reply may be outstanding.
+// passes or the connection is closed; the next Read reports which. request must
+// not be empty.
+//
+// It does not notice data that arrived before the call, so no earlier reply may be
+// outstanding. For the same reason, a peer that has closed the connection and
+// ignores the request, instead of resetting the connection, looks like one that hangs.
 func (s *rawSocket) writeAndWait(request []byte) (unsent []byte, err error) {
 	s.buf, s.err = request, nil
-	s.raw.Read(s.write) // the poller is armed before the write, so the reply cannot be missed
+	failed := s.raw.Read(s.write) // the poller is armed before the write, so the reply cannot be missed
 	unsent, s.buf = s.buf, nil
+	s.readable = failed == nil && len(unsent) == 0
 	return unsent, s.err
 }
 
 // Read implements io.Reader. b must not be empty.
 func (s *rawSocket) Read(b []byte) (n int, err error) {
 	s.buf, s.err = b, nil
-	if s.raw.Read(s.read) != nil {
+	done := s.raw.Read(s.read) == nil
+	if !done && s.readable { // the reply came in time, but this goroutine ran late
+		done = s.readPastDeadline()
+	}
+	s.readable = false
+	if !done {
 		return s.conn.Read(b) // reports the deadline or Close in the usual form
 	}
 	if n = len(b) - len(s.buf); n == 0 && s.err == nil {
 		return 0, io.EOF
 	}
 	return n, s.err
+}
+
+func (s *rawSocket) readPastDeadline() (done bool) {
+	s.raw.Control(func(fd uintptr) { done = s.tryRead(fd) })
+	return done
 }
 
 // tryWrite is a callback for RawConn.Read. It returns false to wait for data.

@@ -4,7 +4,10 @@ package redisnode
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -50,5 +53,23 @@ func TestRawSocketIsUsedOnlyForPlainConnections(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// The deadline can pass between the arrival of a reply and the read, for example
+// while the process is throttled.
+func TestRawSocketReadsTimelyReplyAfterDeadline(t *testing.T) {
+	client, server := dialPair(t, "tcp")
+	s := newRawSocket(client, func() { io.WriteString(server, "ok") })
+	if unsent, err := s.writeAndWait([]byte("request")); len(unsent) > 0 || err != nil {
+		t.Fatalf("%d bytes unsent, %v", len(unsent), err)
+	}
+	client.SetReadDeadline(time.Unix(1, 0))
+	b := make([]byte, 1)
+	if n, err := s.Read(b); string(b[:n]) != "o" || err != nil {
+		t.Errorf("first read: got %q, %v; want the start of the reply", b[:n], err)
+	}
+	if _, err := s.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("second read: got %v, want a timeout", err)
 	}
 }

@@ -75,7 +75,7 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 // means that the replies to all earlier requests have been read. In that case it
 // may go on to wait for the reply, until the read deadline.
 func (c *redisConn) writeAndUnlock(request []byte, deadline time.Time, alone bool) (err error) {
-	if alone && c.raw != nil && c.socket.values.Buffered() == 0 {
+	if alone && c.raw != nil && len(request) > 0 {
 		if request, err = c.raw.writeAndWait(request); len(request) == 0 {
 			return nil // c.raw has unlocked c.writing
 		}

@@ -186,3 +186,16 @@ func TestRoundTripNoticesEarlierDisconnect(t *testing.T) {
 		}
 	})
 }
+
+func TestRoundTripEndsIfPeerOnlyStoppedWriting(t *testing.T) {
+	onSockets(t, func(t *testing.T, p socketPair) {
+		p.limit = 50 * time.Millisecond
+		p.server.(interface{ CloseWrite() error }).CloseWrite()
+		if _, err := p.socket.Conn.Read(make([]byte, 1)); err != io.EOF {
+			t.Fatalf("got %v, want %v", err, io.EOF)
+		}
+		if err := <-p.start("request", ""); err != io.EOF && !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("got %v, want %v or a timeout", err, io.EOF)
+		}
+	})
+}
