@@ -1,4 +1,4 @@
-//go:build linux && !race
+//go:build linux
 
 package redisnode
 
@@ -16,9 +16,6 @@ import (
 // After a write, Conn.Read makes a system call that fails because the reply has not
 // arrived yet. Conn also tells the scheduler that each call may block, so the runtime
 // often moves the processor to another thread, although these calls never wait.
-//
-// The race detector learns from package syscall that a write precedes its read, so
-// builds with the detector use net.Conn.
 type rawSocket struct {
 	conn net.Conn
 	raw  syscall.RawConn
@@ -110,9 +107,9 @@ func (s *rawSocket) tryRead(fd uintptr) (done bool) {
 // transfer makes one system call that cannot block, and advances s.buf or sets s.err.
 // It returns false if the socket is not ready.
 func (s *rawSocket) transfer(op string, call, fd uintptr) (ready bool) {
-	n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(&s.buf[0])), uintptr(len(s.buf)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
-	switch errno {
-	case 0:
+	n, err := sendOrReceive(call, fd, s.buf)
+	switch err {
+	case nil:
 		s.buf = s.buf[n:]
 	case unix.EINTR:
 		return s.transfer(op, call, fd)
@@ -120,7 +117,24 @@ func (s *rawSocket) transfer(op string, call, fd uintptr) (ready bool) {
 		return false
 	default:
 		local := s.conn.LocalAddr()
-		s.err = &net.OpError{Op: op, Net: local.Network(), Source: local, Addr: s.conn.RemoteAddr(), Err: os.NewSyscallError(op, errno)}
+		s.err = &net.OpError{Op: op, Net: local.Network(), Source: local, Addr: s.conn.RemoteAddr(), Err: os.NewSyscallError(op, err)}
 	}
 	return true
+}
+
+// sendOrReceive makes the system call SYS_SENDTO or SYS_RECVFROM. With the race
+// detector, it uses package syscall, which tells the detector that a write precedes
+// its read. Data guarded by a lock that two Lockers take would otherwise seem to race.
+func sendOrReceive(call, fd uintptr, b []byte) (int, error) {
+	switch {
+	case raceEnabled && call == unix.SYS_SENDTO:
+		return syscall.Write(int(fd), b)
+	case raceEnabled:
+		return syscall.Read(int(fd), b)
+	}
+	n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)), unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL, 0, 0)
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
 }

@@ -1,4 +1,4 @@
-//go:build !linux || race
+//go:build !linux
 
 package redisnode
 
@@ -7,7 +7,7 @@ import (
 	"net"
 )
 
-// A rawSocket is an optimization that this build does not use; see rawsocket.go.
+// A rawSocket is an optimization for Linux. Other systems use net.Conn.
 type rawSocket struct{ io.Reader }
 
 func newRawSocket(net.Conn, func()) *rawSocket { return nil }

@@ -1,4 +1,4 @@
-//go:build linux && !race
+//go:build linux
 
 package redisnode
 
@@ -72,4 +72,22 @@ func TestRawSocketReadsTimelyReplyAfterDeadline(t *testing.T) {
 	if _, err := s.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("second read: got %v, want a timeout", err)
 	}
+}
+
+// This test can fail only with the race detector.
+func TestRawSocketOrdersWriteBeforeRead(t *testing.T) {
+	client, server := dialPair(t, "tcp")
+	sender, receiver := newRawSocket(client, func() {}), newRawSocket(server, nil)
+	shared := 0
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		shared++
+		sender.writeAndWait([]byte("x"))
+	}()
+	if _, err := receiver.Read(make([]byte, 1)); err != nil || shared != 1 {
+		t.Errorf("got %d, %v; want 1, nil", shared, err)
+	}
+	client.Close()
+	<-done
 }
