@@ -56,17 +56,23 @@ func (r *renewals) failures() (int64, string) {
 	return r.failed, r.firstError
 }
 
+// openHolder returns one warmed-up locker for leases of t.TTL. The caller must
+// close the returned lockers, even on error.
+func (t task) openHolder(ctx context.Context, lock peer.Lock, trace peer.Trace) ([]peer.Locker, error) {
+	t.Site.TTL, t.Site.Trace = t.TTL, trace
+	l, err := lock.Open(t.Site)
+	if err != nil {
+		return nil, err
+	}
+	lockers := []peer.Locker{l}
+	return lockers, load.WarmUp(ctx, lockers, cluster.ConnectTimeout)
+}
+
 // keepAlive acquires t.Leases leases, one per worker, and measures their
 // renewal. The caller must close the returned lockers, even on error.
 func (t task) keepAlive(ctx context.Context, lock peer.Lock, m meter) (lockers []peer.Locker, f figures, err error) {
 	r := &renewals{last: make(map[string]time.Time, t.Leases)}
-	t.Site.TTL, t.Site.Trace = t.TTL, peer.Trace{Renewed: r.renewed, Lost: func() { r.lost.Add(1) }}
-	l, err := lock.Open(t.Site)
-	if err != nil {
-		return nil, f, err
-	}
-	lockers = []peer.Locker{l}
-	if err := load.WarmUp(ctx, lockers, cluster.ConnectTimeout); err != nil {
+	if lockers, err = t.openHolder(ctx, lock, peer.Trace{Renewed: r.renewed, Lost: func() { r.lost.Add(1) }}); err != nil {
 		return lockers, f, err
 	}
 	due := t.TTL / 3 // renewal interval

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 )
@@ -20,29 +20,23 @@ const idleWorkers = 256
 // lockers, even on error.
 func (t task) holdIdle(ctx context.Context, lock peer.Lock) (lockers []peer.Locker, f figures, err error) {
 	var lost atomic.Int64
-	t.Site.TTL, t.Site.Trace = t.TTL, peer.Trace{Lost: func() { lost.Add(1) }}
-	l, err := lock.Open(t.Site)
-	if err != nil {
-		return nil, f, err
-	}
-	lockers = []peer.Locker{l}
-	if err := load.WarmUp(ctx, lockers, cluster.ConnectTimeout); err != nil {
+	if lockers, err = t.openHolder(ctx, lock, peer.Trace{Lost: func() { lost.Add(1) }}); err != nil {
 		return lockers, f, err
 	}
 	leases := make([]peer.Lease, t.Leases)
 	err = forEachLease(len(leases), func(i int) (err error) {
-		leases[i], err = l.Acquire(ctx, fmt.Sprint("idle:", i))
+		leases[i], err = lockers[0].Acquire(ctx, fmt.Sprint("idle:", i))
 		return err
 	})
 	if err != nil {
 		return lockers, f, err
 	}
-	sleep(ctx, t.WarmUp) // nodes outside the quorum may still be replying
+	clock.Sleep(ctx, clock.System{}, t.WarmUp) // nodes outside the quorum may still be replying
 	// Unlike runtime.GC, this also leaves no work for the background scavenger.
 	debug.FreeOSMemory()
 
 	began, from := time.Now(), ownCPUTime()
-	sleep(ctx, t.Length)
+	clock.Sleep(ctx, clock.System{}, t.Length)
 	to, took := ownCPUTime(), time.Since(began).Seconds()
 	if err := ctx.Err(); err != nil {
 		return lockers, f, err
@@ -76,12 +70,4 @@ func forEachLease(n int, do func(i int) error) error {
 		return *err
 	}
 	return nil
-}
-
-// sleep blocks for d, or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
