@@ -22,9 +22,13 @@ func skewed(t *testing.T) (*Server, *client) {
 	return s, dial(t, "tcp", s.Addr())
 }
 
-// awaitClockRefresh makes the server's next command read the wall clock. Valkey 9
-// can extrapolate from a recent reading, and so misses a change for a short time.
-func awaitClockRefresh() { time.Sleep(5 * time.Millisecond) }
+// clockRefresh is how long Valkey 9 extrapolates from one reading of the wall clock.
+// During that time it misses a step, and its clock runs at the real rate. The reading
+// may be that of a periodic task, so any command can see an extrapolated time.
+const clockRefresh = time.Millisecond
+
+// awaitClockRefresh waits until the server has seen the last change to its clock.
+func awaitClockRefresh() { time.Sleep(5 * clockRefresh) }
 
 // clock returns the server's time and the local times before and after the
 // query.
@@ -43,8 +47,7 @@ func (c *client) clock() (shown, before, after time.Time) {
 func (c *client) ahead(want time.Duration) {
 	c.t.Helper()
 	shown, before, after := c.clock()
-	const unit = time.Microsecond // resolution of TIME
-	if shown.Before(before.Add(want-unit)) || shown.After(after.Add(want+unit)) {
+	if shown.Before(before.Add(want-clockRefresh)) || shown.After(after.Add(want+clockRefresh)) {
 		c.t.Errorf("server time %v at local time %v to %v, want an offset of %v", shown, before, after, want)
 	}
 }
@@ -103,8 +106,8 @@ func TestClockRunsAtItsRate(t *testing.T) {
 		time.Sleep(50 * time.Millisecond) // enough to tell the rates apart
 		shown2, before2, after2 := c.clock()
 		passed := float64(shown2.Sub(shown1))
-		const unit = float64(time.Microsecond)
-		least, most := float64(before2.Sub(after1))*rate-unit, float64(after2.Sub(before1))*rate+unit
+		margin := 2 * float64(clockRefresh) * max(rate, 1) // either reading may be extrapolated
+		least, most := float64(before2.Sub(after1))*rate-margin, float64(after2.Sub(before1))*rate+margin
 		if passed < least || passed > most {
 			t.Errorf("rate %v: %v elapsed, want %v to %v", rate, time.Duration(passed), time.Duration(least), time.Duration(most))
 		}
