@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -26,8 +27,12 @@ type rawSocket struct {
 	buf []byte // the part of the current call's buffer that remains to be transferred
 	err error  // the current call's error
 
-	readable bool // writeAndWait has seen data arrive, which has not been read yet
+	waited bool // writeAndWait has waited for a reply, which has not been read yet
 }
+
+// maxFirstWait limits the wait in writeAndWait. The poller reports only new events,
+// so that wait misses data, or the end of the stream, that arrived before the write.
+const maxFirstWait = 10 * time.Millisecond
 
 // newRawSocket returns nil unless conn is a plain TCP or Unix connection. sent is
 // called whenever writeAndWait has written a whole request, before it waits.
@@ -50,18 +55,17 @@ func newRawSocket(conn net.Conn, sent func()) *rawSocket {
 }
 
 // writeAndWait writes as much of request as it can without blocking, and returns
-// the rest. If there is none, it waits until data arrives, the read deadline
-// passes or the connection is closed; the next Read reports which. request must
-// not be empty.
-//
-// It does not notice data that arrived before the call, so no earlier reply may be
-// outstanding. For the same reason, a peer that has closed the connection and
-// ignores the request, instead of resetting the connection, looks like one that hangs.
+// the rest. If there is none, it waits until data arrives, the connection is closed
+// or maxFirstWait has passed. It overwrites the read deadline. request must not be
+// empty, and no earlier reply may be outstanding.
 func (s *rawSocket) writeAndWait(request []byte) (unsent []byte, err error) {
+	s.conn.SetReadDeadline(time.Now().Add(maxFirstWait))
 	s.buf, s.err = request, nil
-	failed := s.raw.Read(s.write) // the poller is armed before the write, so the reply cannot be missed
+	// The poller is armed before the write, so the reply cannot be missed. If the
+	// connection is closed, the next Read or Write reports it.
+	s.raw.Read(s.write)
 	unsent, s.buf = s.buf, nil
-	s.readable = failed == nil && len(unsent) == 0
+	s.waited = len(unsent) == 0
 	return unsent, s.err
 }
 
@@ -69,10 +73,10 @@ func (s *rawSocket) writeAndWait(request []byte) (unsent []byte, err error) {
 func (s *rawSocket) Read(b []byte) (n int, err error) {
 	s.buf, s.err = b, nil
 	done := s.raw.Read(s.read) == nil
-	if !done && s.readable { // the reply came in time, but this goroutine ran late
+	if !done && s.waited { // the reply may have come in time, and this goroutine run late
 		done = s.readPastDeadline()
 	}
-	s.readable = false
+	s.waited = false
 	if !done {
 		return s.conn.Read(b) // reports the deadline or Close in the usual form
 	}

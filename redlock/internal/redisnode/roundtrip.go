@@ -31,9 +31,6 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 	err := cmp.Or(c.torn, c.closeReason())
 	login, torn := c.credentials.take(), false
 	alone := isClosed(before)
-	if alone {
-		c.socket.SetReadDeadline(deadline)
-	}
 	if err != nil {
 		c.writing.Unlock()
 	} else {
@@ -50,8 +47,8 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 	}
 	if !alone {
 		<-before
-		c.socket.SetReadDeadline(deadline)
 	}
+	c.socket.SetReadDeadline(deadline)
 	if torn {
 		c.socket.readPendingError(err)
 		err = c.socket.annotateError(err)
@@ -73,7 +70,7 @@ func (c *redisConn) roundTrip(write func([]byte) []byte, read func() error) erro
 
 // writeAndUnlock writes request and unlocks c.writing, which must be held. alone
 // means that the replies to all earlier requests have been read. In that case it
-// may go on to wait for the reply, until the read deadline.
+// may go on to wait for the reply, and overwrite the read deadline.
 func (c *redisConn) writeAndUnlock(request []byte, deadline time.Time, alone bool) (err error) {
 	if alone && c.raw != nil && len(request) > 0 {
 		if request, err = c.raw.writeAndWait(request); len(request) == 0 {

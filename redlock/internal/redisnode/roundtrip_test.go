@@ -187,15 +187,33 @@ func TestRoundTripNoticesEarlierDisconnect(t *testing.T) {
 	})
 }
 
-func TestRoundTripEndsIfPeerOnlyStoppedWriting(t *testing.T) {
+// A proxy that has lost its server may close only one direction. The request then
+// causes no reset.
+func TestRoundTripNoticesEarlierHalfClose(t *testing.T) {
 	onSockets(t, func(t *testing.T, p socketPair) {
-		p.limit = 50 * time.Millisecond
+		p.limit = 10 * time.Second
 		p.server.(interface{ CloseWrite() error }).CloseWrite()
 		if _, err := p.socket.Conn.Read(make([]byte, 1)); err != io.EOF {
 			t.Fatalf("got %v, want %v", err, io.EOF)
 		}
-		if err := <-p.start("request", ""); err != io.EOF && !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("got %v, want %v or a timeout", err, io.EOF)
+		time.Sleep(10 * time.Millisecond) // let the poller consume the event
+		start := time.Now()
+		if err := <-p.start("request", ""); err != io.EOF || time.Since(start) >= p.limit {
+			t.Errorf("got %v after %v, want %v before the deadline", err, time.Since(start), io.EOF)
+		}
+	})
+}
+
+func TestRoundTripWaitsForSlowReply(t *testing.T) {
+	onSockets(t, func(t *testing.T, p socketPair) {
+		result := p.start("request", "ok")
+		p.expect(t, "request")
+		for _, part := range []string{"+o", "k\r\n"} {
+			time.Sleep(50 * time.Millisecond) // longer than a rawSocket's first wait
+			io.WriteString(p.server, part)
+		}
+		if err := <-result; err != nil {
+			t.Error(err)
 		}
 	})
 }
