@@ -34,6 +34,9 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 	if !retry || failure.interrupted {
 		return failure.orPrevious(r.previous)
 	}
+	if r.previous != nil && r.previous.Key != failure.Key && errors.Is(r.previous, ErrNoQuorum) {
+		r.previous = nil // that key has been acquired since, and its failure would hide this one
+	}
 	if r.previous != nil && r.previous.Key == failure.Key && hasNewHolder(failure.Votes, r.previous) {
 		failure.causes = []error{ErrHeld} // competitors are the cause, even if a minority is down
 	}
