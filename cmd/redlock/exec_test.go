@@ -187,13 +187,18 @@ func TestExecStopsGroupBeforeNextHolderStarts(t *testing.T) {
 		proxies, nodes = append(proxies, p), append(nodes, p.Addr())
 	}
 	h.write("worker", `trap 'echo TERM >>log' TERM; echo $$ >pid; while [ -e redlock ]; do echo old >>log; sleep 0.01; done`)
-	old := h.start(`redlock exec -durable -ttl 5s -nodes ` + strings.Join(nodes, ",") + ` k -- sh -c 'sh worker 2>/dev/null; true'`)
+	old := h.start(`redlock exec -durable -ttl 10s -nodes ` + strings.Join(nodes, ",") + ` k -- sh -c 'sh worker 2>/dev/null; true'`)
 	h.awaitNumber("pid")
 	next := h.start(`redlock exec -durable -wait 1m k -- sh -c 'echo new >>log; sleep 0.3'`)
 	for _, p := range proxies {
 		p.Hole(redisproc.Both)
 	}
-	old.check(exitLost, `redlock: terminated the command: extend "k": no quorum`)
+	// On a busy host, the lease can expire between SIGKILL and the release. The message
+	// then reports the expiry before the failed renewal.
+	old.check(exitLost, `extend "k": no quorum`)
+	if got := old.output.String(); !strings.HasPrefix(got, "redlock: terminated the command: ") {
+		t.Errorf("output is %q, want it to report that the command was terminated", got)
+	}
 	next.check(0, "")
 	if got := slices.Compact(strings.Fields(h.read("log"))); !slices.Equal(got, []string{"old", "TERM", "old", "new"}) {
 		t.Errorf("log is %q, want the old worker to get SIGTERM and end before the new one starts", got)
