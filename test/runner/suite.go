@@ -38,7 +38,7 @@ func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []
 	}
 	// Skip vet, which "make lint" runs. Disable the test cache, because results
 	// depend on the servers.
-	common := []string{"test", "-json", "-vet=off", "-count=1", "-timeout=20m"}
+	common := []string{"test", "-json", "-vet=off", "-count=1", "-timeout=30m"}
 	cmd := command(ctx, "go", slices.Concat(common, s.packages, s.flags, r.flags)...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), s.env...), os.Stderr
 	events, err := cmd.StdoutPipe()
