@@ -139,19 +139,26 @@ func (s *listener) notify(i int, id string) {
 	}
 }
 
-// setSubscribed records the state of the subscription on node i. If it has ended, the
-// waiters must tell the node, which would otherwise drop them as dead.
+// setSubscribed records the state of the subscription on node i, and informs the waiters
+// whose latest attempt assumed the opposite.
 func (s *listener) setSubscribed(i int, up bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.subscribed = s.subscribed.with(i); up {
-		return
+	if s.subscribed = s.subscribed.with(i); !up {
+		s.subscribed &^= nodeSet(0).with(i)
 	}
-	s.subscribed &^= nodeSet(0).with(i)
 	for _, p := range s.places {
-		if p.listening.has(i) {
+		switch {
+		case p.listening.has(i) == up:
+			continue
+		case up:
+			// A node notifies a waiter only once, and may have done so before the
+			// subscription began.
+			p.notified = p.notified.with(i)
+		default:
+			// The waiter must tell the node, which would otherwise drop it as dead.
 			p.unsubscribed = true
-			p.signal()
 		}
+		p.signal()
 	}
 }

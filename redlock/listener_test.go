@@ -57,6 +57,22 @@ func TestListenerWakesWaiter(t *testing.T) {
 	})
 }
 
+// A Locker subscribes during its first wait, so the key may be released before it listens.
+func TestListenerMissesNoReleaseWhileSubscribing(t *testing.T) {
+	for at := fairRTT / 8; at < 5*fairRTT; at += fairRTT / 4 {
+		withFairSet(t, func(s *fairSet) {
+			lease := s.hold()
+			l := s.locker(Config{Backoff: func(int) time.Duration { return time.Second }})
+			time.AfterFunc(at, func() { lease.Release(s.Context()) })
+			begun := time.Now()
+			s.must(l.Acquire(s.Context(), "k"))
+			if lag := time.Since(begun) - at; lag > 3*fairRTT {
+				s.Errorf("key released %v into the wait was acquired %v later, want at most %v", at, lag, 3*fairRTT)
+			}
+		})
+	}
+}
+
 func TestListenerIgnoresQuarantinedNodes(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
 		s.mem[0].Restart(false)

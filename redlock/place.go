@@ -20,9 +20,9 @@ type placeStatus struct {
 	listening    nodeSet // nodes on which the Locker was subscribed before the attempt
 	ahead        int     // the smallest number of waiters that a node puts first
 	replied      bool    // ahead is known
-	notified     nodeSet
-	outdated     bool // an entry has the wrong ticket
-	unsubscribed bool // one of the subscriptions in listening has ended
+	notified     nodeSet // nodes that have notified the waiter, or may have before it subscribed
+	outdated     bool    // an entry has the wrong ticket
+	unsubscribed bool    // one of the subscriptions in listening has ended
 }
 
 func (p *place) status() placeStatus {
