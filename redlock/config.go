@@ -1,10 +1,10 @@
 package redlock
 
 import (
-	"math/rand/v2"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
@@ -155,7 +155,7 @@ func FullJitter(first, limit time.Duration) func(n int) time.Duration {
 		if n < 62 && first <= limit>>n {
 			ceiling = first << n
 		}
-		return rand.N(ceiling) + 1
+		return random.N(ceiling) + 1
 	}
 }
 

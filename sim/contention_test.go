@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -197,6 +198,7 @@ func lockStep(t *testing.T, nodes string, backoff func(n int) time.Duration) Res
 // library's jitter instead of the simulator's seeded backoff.
 func TestClientsInLockstepAllAcquire(t *testing.T) {
 	first, limit := 2*time.Millisecond, 250*time.Millisecond
+	cryptotest.SetGlobalRandom(t, 1) // seeds FullJitter
 	if r := lockStep(t, "terse\n", redlock.FullJitter(first, limit)); r.Grants != 3 {
 		t.Errorf("with jitter: got %d grants, want 3:\n%q", r.Grants, r.Story)
 	}

@@ -3,10 +3,10 @@ package protocol
 import (
 	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -40,7 +40,7 @@ const (
 
 // newMarker returns a marker with a new ID for the server p.
 func newMarker(p node.Peer, wait time.Duration, nodes int) node.Marker {
-	id := minMarkerID + rand.Int64N(maxMarkerID-minMarkerID)
+	id := minMarkerID + random.N(maxMarkerID-minMarkerID)
 	m := marker{id, markerField(p.RunID), markerField(p.ReplicationID), wait, nodes}
 	return node.Marker{Value: m.String(), TTL: id}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -134,7 +134,7 @@ func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Dur
 	d.mu.Lock()
 	addrs := slices.Compact(slices.Sorted(slices.Values(slices.Concat(d.seeds, d.members))))
 	d.mu.Unlock()
-	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	random.Shuffle(addrs)
 
 	type answer struct {
 		master string
