@@ -4,7 +4,7 @@
 //
 //	go run ./test/mutants           # all mutants
 //	go run ./test/mutants M03 M26   # mutants with these name prefixes
-//	go run ./test/mutants -quick    # mutants that are detected quickly, as in CI
+//	go run ./test/mutants -quick    # mutants that are detected quickly
 //
 // A mutant must be detected by an independent check, such as the simulator, the
 // model checker or tests on real servers. Unit tests of the rule that the

@@ -18,23 +18,10 @@ type suite struct {
 	packages, flags, env []string
 }
 
-// test runs s and adds its results to the report.
-//
-// The race detector of Go 1.26 can crash when two threads run timers of one
-// synctest bubble. A package that fails in only that way is rerun on one CPU.
+// test runs s once and adds its results to the report.
 func (r *runner) test(ctx context.Context, s suite) {
-	if crashed := r.goTest(ctx, s, slices.Contains(s.flags, "-race")); len(crashed) > 0 {
-		r.logf("the race detector crashed in %s; rerunning on one CPU", strings.Join(crashed, ", "))
-		s.name, s.packages, s.flags = s.name+", one CPU", crashed, append(slices.Clone(s.flags), "-cpu=1")
-		r.goTest(ctx, s, false)
-	}
-}
-
-// goTest runs s once. If mayRerun is set, it returns the packages that crashed
-// instead of reporting them.
-func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []string) {
 	if ctx.Err() != nil {
-		return nil
+		return
 	}
 	// Skip vet, which "make lint" runs. Disable the test cache, because results
 	// depend on the servers.
@@ -49,10 +36,7 @@ func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []
 	if err == nil {
 		r.readEvents(events, func(p *packageResult) {
 			explained = explained || p.failed
-			if mayRerun && p.crashed() {
-				r.print(p.failureOutput())
-				crashed = append(crashed, p.dir)
-			} else if ctx.Err() == nil {
+			if ctx.Err() == nil {
 				r.add(s.name, p)
 			}
 		})
@@ -61,7 +45,6 @@ func (r *runner) goTest(ctx context.Context, s suite, mayRerun bool) (crashed []
 	if err != nil && ctx.Err() == nil && (!explained || cmd.ProcessState.ExitCode() != 1) {
 		r.fail(fmt.Sprintf("%s: go test: %v", s.name, err))
 	}
-	return crashed
 }
 
 // An event is a line of output from go test -json.
@@ -113,11 +96,7 @@ type packageResult struct {
 	lines    []event           // all output
 }
 
-var (
-	logLine     = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
-	crashLine   = regexp.MustCompile(`ThreadSanitizer: CHECK failed|^SIG(SEGV|BUS|ILL|ABRT|TRAP): |^fatal error: (unexpected signal|fault)`)
-	failureLine = regexp.MustCompile(`^\s*--- FAIL|^panic: |DATA RACE|^fatal error: `)
-)
+var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
 
 // record adds e and reports whether the package has finished.
 func (p *packageResult) record(e event) (finished bool) {
@@ -148,19 +127,6 @@ func (p *packageResult) lastMessage(test string) string {
 		}
 	}
 	return "no reason given"
-}
-
-// crashed reports whether the test binary crashed although no test had failed.
-func (p *packageResult) crashed() bool {
-	crash := false
-	for _, e := range p.lines {
-		if crashLine.MatchString(e.Output) {
-			crash = true
-		} else if failureLine.MatchString(e.Output) {
-			return false
-		}
-	}
-	return p.failed && crash
 }
 
 // failureOutput returns the package's output without that of tests that passed or

@@ -28,15 +28,12 @@ func wantOutput(t *testing.T, out *strings.Builder, want string) {
 }
 
 const sampleTests = `package sample
-import ("flag"; "os"; "testing")
+import ("os"; "testing")
 func TestPass(t *testing.T)  { t.Log("noise") }
 func TestSkip(t *testing.T)  { t.Log("noise"); t.Skip("no database\nmore detail") }
 func TestFail(t *testing.T)  { t.Run("sub", func(t *testing.T) { t.Error("wrong total") }) }
 func TestPanic(t *testing.T) { go panic("boom"); select {} }
 func TestCrash(t *testing.T) { println("SIGSEGV: segmentation violation"); os.Exit(2) }
-func TestCrashOnce(t *testing.T) {
-	if flag.Lookup("test.cpu").Value.String() != "1" { TestCrash(t) }
-}
 `
 
 func TestSuiteResults(t *testing.T) {
@@ -45,7 +42,6 @@ func TestSuiteResults(t *testing.T) {
 	writeFile(t, "go.mod", "module "+strings.TrimSuffix(modulePrefix, "/")+"\n")
 	writeFile(t, "sample/sample_test.go", sampleTests)
 	writeFile(t, "broken/broken_test.go", "package broken\nvar _ = missing\n")
-	const race = " -race -race=false" // enables the rerun without building the race runtime
 	for _, tt := range []struct {
 		name, args string
 		pass       bool
@@ -53,14 +49,11 @@ func TestSuiteResults(t *testing.T) {
 	}{
 		{"skip", "./sample -run Pass|Skip", true, "1 in ./sample: no database\n"},
 		{"failure", "./sample -run Pass|Fail", false, "wrong total"},
-		{"panic", "./sample -run Pass|Panic" + race, false, "panic: boom"},
+		{"panic", "./sample -run Pass|Panic", false, "panic: boom"},
 		{"compile error", "./broken", false, "undefined: missing"},
 		{"bad flag", "./sample -count=x", false, "go test: exit status 2"},
 		{"no match", "./sample -run None", false, "no tests ran"},
-		{"race detector crash", "./sample -run CrashOnce" + race, true, "rerunning on one CPU"},
-		{"repeated crash", "./sample -run Crash$" + race, false, "SIGSEGV"},
-		{"crash after failure", "./sample -run Fail|CrashOnce" + race, false, "s: ./sample TestFail/sub"},
-		{"crash without race detector", "./sample -run CrashOnce", false, "SIGSEGV"},
+		{"crash", "./sample -run Pass|Crash", false, "SIGSEGV"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r, out := newRunner()
