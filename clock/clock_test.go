@@ -5,8 +5,9 @@ import (
 	"errors"
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestElapsedTimeBounds(t *testing.T) {
@@ -25,7 +26,7 @@ func TestElapsedTimeBounds(t *testing.T) {
 		{"slow", 0.5, func(*Skewed) {}, 5 * time.Second, 5 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				skewed := NewSkewed(c.rate)
 				before := skewed.Now()
 				time.Sleep(4 * time.Second)
@@ -44,7 +45,7 @@ func TestElapsedTimeBounds(t *testing.T) {
 }
 
 func TestSteadyCountsSuspendsButNotSteps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		skewed := NewSkewed(1)
 		before := skewed.Now()
 		time.Sleep(time.Second)
@@ -70,7 +71,7 @@ func TestUpperIsNeverBelowLower(t *testing.T) {
 }
 
 func TestWallFollowsSteps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := NewSkewed(1)
 		before := c.Now().Wall()
 		c.Step(-time.Hour)
@@ -82,7 +83,7 @@ func TestWallFollowsSteps(t *testing.T) {
 }
 
 func TestTimersFollowTheRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := NewSkewed(2)
 		began := time.Now()
 		timer := c.NewTimer(10 * time.Second)
@@ -125,7 +126,7 @@ func TestSkewedPanicsOnNonPositiveRate(t *testing.T) {
 }
 
 func TestSleepReturnsWhenContextIsDone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := NewSkewed(1)
 		began := time.Now()
 		if err := Sleep(t.Context(), c, time.Second); err != nil || time.Since(began) != time.Second {

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -24,7 +24,7 @@ func TestBurstAcrossInstancesRunsOnce(t *testing.T) {
 			t.Run(fmt.Sprint(roundTrip, begun), func(t *testing.T) {
 				var wrong int
 				for range tries {
-					synctest.Test(t, func(t *testing.T) {
+					bubble.Test(t, func(t *testing.T) {
 						if runs, decided := burst(t, roundTrip, begun); runs != 1 {
 							wrong++
 							t.Logf("%d runs, %v", runs, decided)
@@ -74,7 +74,7 @@ func burst(t *testing.T, roundTrip time.Duration, begun bool) (runs int64, decid
 
 // During a lock outage, each instance still rejects local duplicates.
 func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
 		lock.fails = redlock.ErrNoQuorum
 		var told decisions
@@ -111,7 +111,7 @@ func TestLocalDuplicatesAreRejectedDuringOutage(t *testing.T) {
 // With Renew, an instance rejects local duplicates even after the distributed
 // lease is lost.
 func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
 		h := submitOnceOn(t, lock, SubmitConfig{Renew: true}, slow(time.Minute))
 		go status(h)
@@ -134,7 +134,7 @@ func TestRenewRejectsLocalDuplicatesAfterLeaseLoss(t *testing.T) {
 // If the browser cancels the first click during lock acquisition, the second
 // click must run.
 func TestDuplicateRunsAfterFirstClientDisconnects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newMemoryNodes()
 		locker := lockerOn(t, nodes, nil)
 		time.Sleep(time.Second)

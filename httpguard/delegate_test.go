@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 type middleware = func(http.Handler) http.Handler
@@ -70,7 +71,7 @@ func TestKeyedDuplicateIsRejectedByOneMiddleware(t *testing.T) {
 	} {
 		for order, stack := range orders {
 			t.Run(tt.name+", "+order, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					once, idempotent := bothMiddlewares(t, tt.cfg)
 					wrap := func(h http.Handler) http.Handler { return stack(once, idempotent, h) }
 					status, runs := sendConcurrently(t, wrap, keyedRequest(tt.method, "/orders/1"), keyedRequest(tt.method, "/orders/1"))
@@ -94,7 +95,7 @@ func TestDelegatedRequestLocksOriginalURL(t *testing.T) {
 		{"other URL", keyedRequest("PUT", "/lists/1"), 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				once, idempotent := bothMiddlewares(t, IdempotentConfig{})
 				wrap := func(h http.Handler) http.Handler {
 					mux := http.NewServeMux()
@@ -112,7 +113,7 @@ func TestDelegatedRequestLocksOriginalURL(t *testing.T) {
 
 // A request that passes Idempotent twice must not be taken for its own duplicate.
 func TestDelegatedRequestIsLockedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		once, idempotent := bothMiddlewares(t, IdempotentConfig{})
 		wrap := func(h http.Handler) http.Handler { return once(idempotent(idempotent(h))) }
 		if _, runs := sendConcurrently(t, wrap, keyedRequest("PUT", "/orders/1"), keyedRequest("PUT", "/orders/1")); runs != 1 {
@@ -122,7 +123,7 @@ func TestDelegatedRequestIsLockedOnce(t *testing.T) {
 }
 
 func TestSubmitOnceGuardsKeyInHeaderThatIdempotentIgnores(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		once, idempotent := bothMiddlewares(t, IdempotentConfig{KeyHeader: "X-Request-Id"})
 		wrap := func(h http.Handler) http.Handler { return once(idempotent(h)) }
 		if _, runs := sendConcurrently(t, wrap, keyedRequest("POST", "/orders"), keyedRequest("POST", "/orders")); runs != 1 {

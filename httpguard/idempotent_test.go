@@ -13,11 +13,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestKeysAreScopedToPrincipal(t *testing.T) {
@@ -343,7 +343,7 @@ func TestStoreFailureNeverRepeatsEffect(t *testing.T) {
 	} {
 		for _, f := range c.faults {
 			t.Run(fmt.Sprint(c.call, f), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					s := newService(t, IdempotentConfig{}, idempotency.Config{})
 					s.create = c.handler
 					s.store.set(f, c.call)

@@ -8,10 +8,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // situation is a row of the table in docs/http.md.
@@ -339,7 +339,7 @@ func TestResponsesMatchDocumentedTable(t *testing.T) {
 		for _, c := range situations() {
 			seen[c.row] = true
 			t.Run(fmt.Sprintf("%d/%02d %s", statuses, c.row, c.name), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					c.cfg.Statuses = statuses
 					s := newService(t, c.cfg, c.guard)
 					a := c.run(s)

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // The lease is released at the end of the window and is not reported as lost.
 func TestWindowOnTheQuorumLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var lost, released atomic.Int64
 		locker := lockerOn(t, newMemoryNodes(), &redlock.Trace{
 			Lost: func(redlock.LostEvent) { lost.Add(1) },
@@ -52,7 +53,7 @@ func TestWindowOnTheQuorumLock(t *testing.T) {
 // until the handler returns.
 func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 	for _, renewed := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			locker := lockerOn(t, newMemoryNodes(), nil)
 			h := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Renew: renewed}, slow(8*time.Second))
 			want := map[bool]int{false: http.StatusOK, true: http.StatusTooManyRequests}[renewed]
@@ -76,7 +77,7 @@ func TestLongHandlerOnTheQuorumLock(t *testing.T) {
 // Concurrent instances may each win one node. If all were rejected, the
 // submission would never be processed.
 func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newMemoryNodes()
 		locker := lockerOn(t, nodes, nil)
 		for i, n := range nodes[:2] {
@@ -90,7 +91,7 @@ func TestSplitVoteDoesNotRejectRequest(t *testing.T) {
 
 // A brief stall of the nodes or of this process is not treated as an outage.
 func TestQuorumToleratesBriefStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newMemoryNodes()
 		var instances []http.Handler
 		for range 2 {
@@ -114,7 +115,7 @@ func TestQuorumToleratesBriefStall(t *testing.T) {
 
 // Once an outage is detected, requests fail fast until the quorum returns.
 func TestQuorumFailsFastDuringOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newMemoryNodes()
 		locker := lockerOn(t, nodes, nil)
 		time.Sleep(time.Second)
@@ -144,7 +145,7 @@ func TestQuorumFailsFastDuringOutage(t *testing.T) {
 }
 
 func TestSubmitOnceLeavesNoKeysOnFencedLocker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		node := nodetest.New("n1")
 		locker, err := redlock.New([]redlock.Node{node}, redlock.Config{Fenced: true, Clock: clock.NewSkewed(1)})
 		if err != nil {

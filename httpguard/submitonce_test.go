@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -340,7 +341,7 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 		{true, 7900 * time.Millisecond, 429},
 		{true, 8100 * time.Millisecond, 200},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			h := submitOnceOn(t, newMemoryLock(), SubmitConfig{Renew: c.renew}, slow(8*time.Second))
 			go status(h)
 			time.Sleep(c.at)
@@ -355,7 +356,7 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 // Retry-After is the remaining window rounded up to whole seconds, and at least
 // 1.
 func TestWindowOutlastsResponse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		lock := newMemoryLock()
 		h := submitOnceOn(t, lock, SubmitConfig{Window: true}, slow(100*time.Millisecond))
 		begun := time.Now()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // blockingStore is a store whose calls block until it is unblocked.
@@ -104,7 +105,7 @@ func TestCallsHonorContextWhenStoreHangs(t *testing.T) {
 	for name, call := range calls {
 		for _, ignoreContext := range []bool{false, true} {
 			for _, patience := range []time.Duration{0, time.Millisecond, 300 * time.Millisecond, 1900 * time.Millisecond} {
-				bubble(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					s := blockingStore{memory(), make(chan struct{}), ignoreContext}
 					g := guard(t, s, idempotency.Config{Reconciler: (&table{}).truthful})
 					ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -129,7 +130,7 @@ func TestCallsHonorContextWhenStoreHangs(t *testing.T) {
 // The store applies a claim, but the caller times out before the reply.
 // Background cleanup must free the key long before the lease expires.
 func TestCanceledClaimIsAbandonedInBackground(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		silentUntil := time.Now().Add(time.Second)
 		g := guard(t, &faultyStore{Store: s, fails: func(int, string) fault {
@@ -169,7 +170,7 @@ func TestCanceledClaimIsAbandonedInBackground(t *testing.T) {
 // A store that hangs and ignores contexts must not delay the cancellation of an
 // execution whose lease may expire, or prevent Do from returning.
 func TestHungStoreDoesNotBlockExecution(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := blockingStore{memory(), make(chan struct{}), true}
 		g := guard(t, blockingAfterClaim{s}, idempotency.Config{})
 		begun := time.Now()
@@ -213,7 +214,7 @@ func (panicking) Claim(context.Context, idempotency.ClaimRequest) (idempotency.C
 
 // Wait blocks during an execution even if no store call is in flight.
 func TestWaitBlocksDuringExecution(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		var run counter
 		go g.Do(t.Context(), asked, run.answering("o1001", 4*time.Second))

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // Errors include the retry delay. Neither errors nor Execution.String reveal
 // the key.
 func TestErrorsAndExecutionsOmitKey(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		var seen []string
 		g.Do(t.Context(), asked, func(ctx context.Context, ex *idempotency.Execution) (idempotency.Result, error) {

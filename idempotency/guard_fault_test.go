@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // table is the source of truth. It counts the orders actually placed.
@@ -62,7 +63,7 @@ func TestStoreFaultsNeverDuplicateEffect(t *testing.T) {
 				for at := 1; at <= calls; at++ {
 					for _, asks := range []bool{true, false} {
 						name := fmt.Sprintf("%s, %v at call %d, persistent %v, reconciler %v", ending, f, at, onwards, asks)
-						bubble(t, func(t *testing.T) { failing(t, name, end, f, at, onwards, asks) })
+						bubble.Test(t, func(t *testing.T) { failing(t, name, end, f, at, onwards, asks) })
 					}
 				}
 			}
@@ -121,7 +122,7 @@ func TestCrashesNeverDuplicateEffect(t *testing.T) {
 		for at := 1; at <= 5; at++ {
 			for _, after := range []bool{false, true} {
 				name := fmt.Sprintf("%s, crash at call %d, call applied %v", ending, at, after)
-				bubble(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					f := requestLost
 					if after {
 						f = replyLost
@@ -174,7 +175,7 @@ func dying(t *testing.T, name string, end func(*table) (idempotency.Result, erro
 }
 
 func TestDoFailsWhenStoreHangs(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &faultyStore{Store: memory(), fails: func(int, string) fault { return hanging }}
 		begun := time.Now()
 		var c counter
@@ -189,7 +190,7 @@ func TestDoFailsWhenStoreHangs(t *testing.T) {
 }
 
 func TestLostClaimReplyDoesNotBlockKey(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := memory()
 		s := &faultyStore{Store: m, fails: func(_ int, step string) fault {
 			if step == "claim" {
@@ -222,7 +223,7 @@ func TestLostClaimReplyDoesNotBlockKey(t *testing.T) {
 // A try that gets no reply uses only half of the remaining StoreTimeout.
 func TestStoreCallIsRetriedAfterTimeout(t *testing.T) {
 	for _, f := range []fault{hanging, hangingAfter} {
-		bubble(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			s := &faultyStore{Store: memory(), fails: func(call int, _ string) fault {
 				if call%3 != 0 { // two of three tries
 					return f
@@ -250,7 +251,7 @@ func TestDegradedExecutionStoresResultIfPossible(t *testing.T) {
 		"claim replies lost": {func(call int, _ string) fault { return []fault{fine, replyLost}[max(0, min(1, 4-call))] }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := memory()
 				g := guard(t, &faultyStore{Store: s, fails: c.fails}, idempotency.Config{})
 				r := asked
@@ -276,7 +277,7 @@ func TestDegradedExecutionStoresResultIfPossible(t *testing.T) {
 
 // Cancellation by the caller must not be mistaken for a store outage.
 func TestCanceledRequestDoesNotRunDegraded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &faultyStore{Store: memory(), fails: func(int, string) fault { return hanging }}
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
@@ -299,7 +300,7 @@ var (
 // duplicates, so the Guards alone must ensure that the effect happens once.
 func TestRandomWorldsHaveOneEffect(t *testing.T) {
 	for seed := *firstWorld; seed < *firstWorld+*worlds; seed++ {
-		bubble(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := &world{T: t, seed: seed, store: memstore.New(clock.NewSkewed(1))}
 			w.live()
 			if t.Failed() {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestRetryReplaysFirstResult(t *testing.T) {
@@ -37,7 +38,7 @@ func TestRetryReplaysFirstResult(t *testing.T) {
 // Reusing a key returns ErrMismatch whether the first request is running,
 // interrupted or complete.
 func TestDoRejectsMismatchInEveryState(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{})
 		var c counter
@@ -83,7 +84,7 @@ func TestAlternatesMatchOlderFingerprint(t *testing.T) {
 }
 
 func TestConcurrentCallsExecuteOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		var c counter
 		var busy, ran atomic.Int32
@@ -108,7 +109,7 @@ func TestConcurrentCallsExecuteOnce(t *testing.T) {
 }
 
 func TestRetentionDefaultsToOneDay(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		var c counter
 		for _, step := range []struct {
@@ -125,7 +126,7 @@ func TestRetentionDefaultsToOneDay(t *testing.T) {
 
 // If the client disconnects, the execution continues and its result is stored.
 func TestExecutionSurvivesCallerCancellation(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{})
 		ctx, hangUp := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer hangUp()
@@ -167,7 +168,7 @@ func TestCanceledCallDoesNotClaim(t *testing.T) {
 }
 
 func TestDoLeavesNoGoroutine(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{ExecTimeout: time.Minute})
 		var c counter
@@ -232,7 +233,7 @@ func TestPrincipalsAreIsolated(t *testing.T) {
 }
 
 func TestInProgressErrorReportsRetryAfter(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := guard(t, memory(), idempotency.Config{Lease: 9 * time.Second})
 		var c counter
 		began := time.Now()

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -32,9 +31,6 @@ func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency
 }
 
 func memory() *memstore.Store { return memstore.New(clock.NewSkewed(1)) }
-
-// bubble runs f in a synctest bubble, with virtual time.
-func bubble(t *testing.T, f func(t *testing.T)) { t.Helper(); synctest.Test(t, f) }
 
 // counter counts executions.
 type counter struct{ n atomic.Int32 }

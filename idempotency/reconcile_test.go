@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // A retry arrives after the lease of an interrupted execution has expired. The
@@ -28,7 +29,7 @@ func TestTakeoverReconcilesBeforeExecuting(t *testing.T) {
 		"zero verdict":            {idempotency.Verdict{}, nil, "", 0, idempotency.StateUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := memory()
 				interrupted(t, s)
 				var questions []idempotency.Record
@@ -71,7 +72,7 @@ func TestTakeoverReconcilesBeforeExecuting(t *testing.T) {
 // Without a Reconciler the operation is never executed again, and retries keep
 // its record from expiring.
 func TestRecordStaysUnknownWithoutReconciler(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		interrupted(t, s)
 		g := guard(t, s, idempotency.Config{})
@@ -91,7 +92,7 @@ func TestRecordStaysUnknownWithoutReconciler(t *testing.T) {
 // With a Reconciler, the first retry after a failure does not wait for
 // UnknownRetry.
 func TestRetryReconcilesFailureImmediately(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		var questions []idempotency.Record
 		g := guard(t, s, idempotency.Config{
@@ -110,7 +111,7 @@ func TestRetryReconcilesFailureImmediately(t *testing.T) {
 }
 
 func TestReconcilerPanicLeavesRecordUnknown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		interrupted(t, s)
 		g := guard(t, s, idempotency.Config{Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
@@ -134,7 +135,7 @@ func TestSlowReconcilerKeepsLeaseUntilExecTimeout(t *testing.T) {
 		runs  int
 	}{"several leases": {20 * time.Second, 1}, "too long": {31 * time.Second, 0}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := memory()
 				interrupted(t, s)
 				var run counter
@@ -165,7 +166,7 @@ func TestSlowReconcilerKeepsLeaseUntilExecTimeout(t *testing.T) {
 // Once the lease may have expired, DidNotHappen must not start an execution:
 // another owner may have taken over and executed the operation.
 func TestLateVerdictDoesNotExecute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &faultyStore{Store: memory(), fails: func(_ int, step string) fault {
 			if step == "renew" {
 				return requestLost
@@ -187,7 +188,7 @@ func TestLateVerdictDoesNotExecute(t *testing.T) {
 // After a takeover, NoEffect frees the key only because the Reconciler
 // confirmed that earlier attempts also had no effect.
 func TestNoEffectAfterATakeoverFreesTheKey(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		interrupted(t, s)
 		var questions []idempotency.Record

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // waitForCancel returns a Func that waits for cancellation and records the elapsed
@@ -32,7 +33,7 @@ func TestStaleExecutionIsCanceledAndCannotOverwrite(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := memory()
 				var lost []idempotency.LostEvent
 				stopped := guard(t, s, idempotency.Config{Clock: clock.NewSkewed(1.0 / 60), Trace: &idempotency.Trace{
@@ -87,7 +88,7 @@ func TestExecutionIsCanceledBeforeLeaseExpiry(t *testing.T) {
 		"replies lost":       {0, time.Hour, replyLost, 13500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				begun := time.Now()
 				s := &faultyStore{Store: memory(), fails: func(_ int, step string) fault {
 					if since := time.Since(begun); step == "renew" && since >= c.from && since < c.to {
@@ -123,7 +124,7 @@ func TestLeaseIsMeasuredFromSendTime(t *testing.T) {
 		"renew": 13500*time.Millisecond + 5*time.Second, // sent at 5 s
 	} {
 		t.Run(slow, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				renewals := 0
 				s := &faultyStore{Store: memory(),
 					takes: func(step string) time.Duration {
@@ -156,7 +157,7 @@ func TestLeaseIsMeasuredFromSendTime(t *testing.T) {
 // If the machine is suspended past the lease expiry, the execution is canceled
 // after it resumes.
 func TestSuspendCancelsExecution(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := clock.NewSkewed(1)
 		g := guard(t, memory(), idempotency.Config{Clock: c})
 		var at time.Duration
@@ -173,7 +174,7 @@ func TestSuspendCancelsExecution(t *testing.T) {
 // an hour and drift by 5%.
 func TestOwnershipIgnoresClientClocks(t *testing.T) {
 	for _, wrong := range []time.Duration{-time.Hour, time.Hour} {
-		bubble(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			s := memory()
 			a, b := clock.NewSkewed(1.05), clock.NewSkewed(0.95)
 			a.Step(wrong)
@@ -205,7 +206,7 @@ func TestOwnershipIgnoresClientClocks(t *testing.T) {
 }
 
 func TestExecTimeoutCancelsExecution(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{Lease: 3 * time.Second, ExecTimeout: 10 * time.Second})
 		began := time.Now()
@@ -225,7 +226,7 @@ func TestExecTimeoutCancelsExecution(t *testing.T) {
 // An execution that ignores cancellation holds its key for at most one more
 // lease.
 func TestRenewalStopsAfterExecTimeout(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{Lease: 3 * time.Second, ExecTimeout: 10 * time.Second})
 		var c counter
@@ -251,7 +252,7 @@ func TestRenewalStopsAfterExecTimeout(t *testing.T) {
 }
 
 func TestLongExecutionKeepsLease(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		g := guard(t, s, idempotency.Config{Lease: time.Second})
 		var c counter

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // Only an error marked with NoEffect frees the key.
@@ -23,7 +24,7 @@ func TestFailureNeverFreesKey(t *testing.T) {
 		"Goexit":            func() error { runtime.Goexit(); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := memory()
 				g := guard(t, s, idempotency.Config{})
 				effects := 0
@@ -144,7 +145,7 @@ func TestReasonAndHolderAreSanitized(t *testing.T) {
 // If the store loses the record during an execution whose outcome is unknown,
 // the record is recreated as UNKNOWN.
 func TestUnknownOutcomeRecreatesLostRecord(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &bare{memory()}
 		g := guard(t, s, idempotency.Config{})
 		var run counter

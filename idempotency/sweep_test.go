@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestSweepReconcilesDueRecords(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		verdicts := map[string]idempotency.Verdict{
 			"happened":     idempotency.Happened(idempotency.Result{Response: []byte("o1001")}),
@@ -69,7 +70,7 @@ func TestSweepReconcilesDueRecords(t *testing.T) {
 
 // Records that stay UNKNOWN must not starve the others.
 func TestSweepDoesNotStarveRecords(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		asked := map[string]int{}
 		g := guard(t, s, idempotency.Config{Reconciler: func(_ context.Context, r idempotency.Record) (idempotency.Verdict, error) {
@@ -98,7 +99,7 @@ func TestSweepDoesNotStarveRecords(t *testing.T) {
 }
 
 func TestSweepStopsOnError(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := memory()
 		interrupted(t, m)
 		s := struct {
@@ -128,7 +129,7 @@ func TestSweepCountsLostRecordAsBusy(t *testing.T) {
 		idempotency.Happened(idempotency.Result{}), idempotency.Happened(idempotency.Result{Tombstone: true}),
 		idempotency.DidNotHappen(), idempotency.CannotTell("two match"),
 	} {
-		bubble(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			m := memory()
 			interrupted(t, m)
 			s := struct {
@@ -159,7 +160,7 @@ func TestSweepCountsLostRecordAsBusy(t *testing.T) {
 
 func TestSweepReportsCancellationAsContextError(t *testing.T) {
 	for _, when := range []string{"before the sweep", "after a rejected claim"} {
-		bubble(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			m := memory()
 			interrupted(t, m)
 			time.Sleep(time.Second)

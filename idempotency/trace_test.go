@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // traceRecorder records trace events as lines of text.
@@ -47,7 +48,7 @@ func (d *traceRecorder) trace() *idempotency.Trace {
 
 // Events are reported in order and do not reveal the key.
 func TestTraceReportsEventsInOrder(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var d traceRecorder
 		s := &faultyStore{Store: memory(), fails: func(call int, _ string) fault {
 			if call == 2 { // the completion's first try
@@ -92,7 +93,7 @@ func TestTraceReportsEventsInOrder(t *testing.T) {
 }
 
 func TestTraceReportsFailures(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var d traceRecorder
 		var down atomic.Bool
 		s := &faultyStore{Store: memory(), fails: func(int, string) fault {
@@ -154,7 +155,7 @@ type request struct{}
 // Every event carries its request's context values, even after the request is
 // canceled.
 func TestEventsCarryCallContext(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var d traceRecorder
 		note := func(what string, ctx context.Context) { d.write("%s %v", what, ctx.Value(request{})) }
 		var questions []idempotency.Record

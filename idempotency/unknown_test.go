@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // claimKey makes "other" the owner of the record for the given key value.
@@ -71,7 +72,7 @@ func countingSweep(t *testing.T, s idempotency.Store, r idempotency.Reconciler) 
 }
 
 func TestSweptCountsRecordsThatRemainUnknown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &repeatingStore{Store: memory()}
 		claimKey(t, s, "crashed")
 		time.Sleep(time.Hour)
@@ -96,7 +97,7 @@ func TestSweptCountsRecordsThatRemainUnknown(t *testing.T) {
 }
 
 func TestSweptCountsRecordThatChangesStateBetweenListings(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &repeatingStore{Store: memory()}
 		addUnknown(t, s, "a", time.Minute)
 		sweep := countingSweep(t, s, (&table{}).truthful)
@@ -118,7 +119,7 @@ func TestSweptCountsRecordThatChangesStateBetweenListings(t *testing.T) {
 }
 
 func TestSweptIsCalledWhenReconcilerUsesUpDeadline(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := memory()
 		addUnknown(t, s, "a", 0)
 		addUnknown(t, s, "b", 0)

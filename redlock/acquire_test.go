@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -24,7 +25,7 @@ import (
 
 func TestLeaseIsHeldOnAllNodesAndGoneAfterRelease(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 4, 5, 7, 15} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(n)
 			l := newLocker(t, nodes, Config{KeyPrefix: "lock:"})
 			lease, err := l.TryAcquire(t.Context(), "k")
@@ -62,7 +63,7 @@ func TestValiditySubtractsElapsedTimeAndDrift(t *testing.T) {
 }
 
 func TestRemainingCountsFromBeforeTheFirstRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond})
 		synctest.Wait()
@@ -86,7 +87,7 @@ func TestRemainingCountsFromBeforeTheFirstRequest(t *testing.T) {
 // lease. The test needs a clock jump, because NodeTimeout would otherwise end
 // the attempt first.
 func TestAttemptThatUsesUpItsValidityIsTooSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		c := clock.NewSkewed(1)
 		l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, Clock: c})
@@ -131,7 +132,7 @@ func TestTryAcquireDistinguishesHeldFromNoQuorum(t *testing.T) {
 		}, ErrNoQuorum, ErrHeld},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				l := newLocker(t, nodes, Config{})
 				synctest.Wait()
@@ -171,7 +172,7 @@ func takeDown(mem []*nodetest.Node, err error) {
 
 // The error reports why each node failed, without revealing lock tokens.
 func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()
@@ -206,7 +207,7 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 // A failed attempt releases every key that it may have set, and preserves the
 // keys of other clients.
 func TestFailedAttemptLeavesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond})
 		synctest.Wait()
@@ -232,7 +233,7 @@ func TestFailedAttemptLeavesNothing(t *testing.T) {
 }
 
 func TestLateGrantOfAFailedAttemptIsReleased(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond})
 		synctest.Wait()
@@ -261,7 +262,7 @@ func TestTokensIgnoreUUIDSource(t *testing.T) {
 }
 
 func TestEveryAttemptHasItsOwnToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		putForeignLock(mem)
@@ -289,7 +290,7 @@ func TestEveryAttemptHasItsOwnToken(t *testing.T) {
 }
 
 func TestValidityCountsFromTheWinningAttempt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		for _, n := range mem {
@@ -316,7 +317,7 @@ func TestFaultyMinorityDoesNotAffectCallers(t *testing.T) {
 			{0}, {1}, {2}, {3}, {4}, {0, 1}, {0, 2}, {0, 3}, {0, 4}, {1, 2}, {1, 3}, {1, 4}, {2, 3}, {2, 4}, {3, 4},
 		} {
 			t.Run(name, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					mem, nodes := memNodes(5)
 					l := newLocker(t, nodes, Config{TTL: 10 * time.Second})
 					synctest.Wait()
@@ -362,7 +363,7 @@ func TestCallsHonorDeadlineDespiteFaultyNodes(t *testing.T) {
 	for name, spoil := range badNodes() {
 		for bad := 0; bad <= 5; bad++ {
 			t.Run(name, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					mem, nodes := memNodes(5)
 					l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 					synctest.Wait()
@@ -402,7 +403,7 @@ func TestCallsHonorDeadlineDespiteFaultyNodes(t *testing.T) {
 }
 
 func TestCanceledAcquireReturnsCauseAndKeepsForeignKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { return 5 * time.Second }})
 		putForeignLock(mem)
@@ -426,7 +427,7 @@ func TestCanceledAcquireReturnsCauseAndKeepsForeignKey(t *testing.T) {
 }
 
 func TestNothingIsSentForADoneContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()
@@ -448,7 +449,7 @@ func TestNothingIsSentForADoneContext(t *testing.T) {
 
 // A quorum is a majority of the configured nodes, not of the reachable ones.
 func TestQuorumSizeIncludesUnreachableNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		toNodes, all := clientPaths(mem)
 		for _, w := range toNodes[2:] {
@@ -476,7 +477,7 @@ func TestQuorumSizeIncludesUnreachableNodes(t *testing.T) {
 }
 
 func TestLockerCreatedDuringOutageRecovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		takeDown(mem, errors.New("connection refused"))
 		l := newLocker(t, nodes, Config{DurableNodes: true})
@@ -494,7 +495,7 @@ func TestLockerCreatedDuringOutageRecovers(t *testing.T) {
 }
 
 func TestFirstAttemptWaitsForTheFirstConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		var resume []func()
 		for _, n := range mem {
@@ -521,7 +522,7 @@ func TestFirstAttemptWaitsForTheFirstConnections(t *testing.T) {
 }
 
 func TestInspectReportsMajorityHolder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
 		seen, err := l.Inspect(t.Context(), "k")
@@ -574,7 +575,7 @@ func TestAcquireCanceledAtRandomTimesLeaksNothing(t *testing.T) {
 	for _, ttl := range []time.Duration{600 * time.Millisecond, 30 * time.Second} {
 		for name, fenced := range map[string]bool{"plain": false, "fenced": true} {
 			t.Run(fmt.Sprint(name, " ", ttl), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					draw := rand.New(rand.NewPCG(uint64(ttl), 52))
 					mem, nodes := memNodes(5)
 					l := newLocker(t, nodes, Config{TTL: ttl, Fenced: fenced})
@@ -644,7 +645,7 @@ func TestBackoffPanicDoesNotBlockQueue(t *testing.T) {
 		"goexit": runtime.Goexit,
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { fall(); return 0 }})
 				putForeignLock(mem)
@@ -669,7 +670,7 @@ func TestBackoffPanicDoesNotBlockQueue(t *testing.T) {
 // If the Acquired hook panics, the lock must be released so that it does not
 // block other clients.
 func TestAcquiredHookPanicReleasesLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Trace: &Trace{Acquired: func(AcquireEvent) { panic("hook") }}})
 		func() {
@@ -704,7 +705,7 @@ func TestDoFunctionCanCallItsLocker(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{})
 				began := time.Now()
@@ -738,7 +739,7 @@ func TestAttemptDurationReducesValidity(t *testing.T) {
 	} {
 		took, want = took*time.Millisecond, want*time.Millisecond
 		t.Run(took.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				c := clock.NewSkewed(1)
 				l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, Clock: c})
@@ -769,7 +770,7 @@ func TestAttemptDurationReducesValidity(t *testing.T) {
 func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
 	for name, late := range map[string]int{"no slow nodes": 0, "one slow node": 1, "all nodes slow": 5} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond})
 				lease := acquire(t, l, "k")
@@ -806,7 +807,7 @@ func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
 		})
 	}
 	t.Run("key lost on a majority", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(5)
 			l := newLocker(t, nodes, Config{TTL: time.Second})
 			lease := acquire(t, l, "k")
@@ -824,7 +825,7 @@ func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
 // a system suspend, so it ends that lease. It does not affect later leases.
 func TestWallClockStepDoesNotChangeTiming(t *testing.T) {
 	live := func(waiting, holding time.Duration) (times []time.Duration) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(5)
 			for _, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
@@ -876,7 +877,7 @@ func TestWallClockStepDoesNotChangeTiming(t *testing.T) {
 // client can acquire the lock meanwhile, and the holder gets ErrLost. If the
 // holder crashes, other clients are blocked for the TTL, but no longer.
 func TestShortTTLsOverlapAndLongOnesBlock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		a, b := newLocker(t, nodes, Config{TTL: 100 * time.Millisecond}), newLocker(t, nodes, Config{})
 		lease := acquire(t, a, "k")
@@ -889,7 +890,7 @@ func TestShortTTLsOverlapAndLongOnesBlock(t *testing.T) {
 		}
 	})
 	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, 10 * time.Minute} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			b := newLocker(t, nodes, Config{})
 			for _, n := range mem { // keys left by a crashed holder
@@ -909,7 +910,7 @@ func TestShortTTLsOverlapAndLongOnesBlock(t *testing.T) {
 // A caller that retries Do on every error must not repeat its work just because
 // the nodes are slow during the release.
 func TestDoRetryDoesNotRepeatWorkAfterSlowRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
 		const orders = 10
@@ -952,7 +953,7 @@ func TestCallLatencyEqualsFastestQuorumRoundTrip(t *testing.T) {
 		"three nodes, one hung": {[]int{-1, 90, 60}, 90},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(len(c.lags))
 				l := newLocker(t, nodes, Config{NodeTimeout: time.Second})
 				synctest.Wait()
@@ -1019,7 +1020,7 @@ func TestTTLIsRejectedOrRoundedUp(t *testing.T) {
 			"Extend":  func(_ *Locker, lease *Lease, _ []Node) error { return lease.Extend(t.Context(), ttl) },
 		} {
 			t.Run(what+" "+ttl.String(), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					mem, nodes := memNodes(3)
 					l := newLocker(t, nodes, Config{TTL: 60 * time.Second, MaxTTL: 60 * time.Second})
 					lease := acquire(t, l, "k")
@@ -1044,7 +1045,7 @@ func TestTTLIsRejectedOrRoundedUp(t *testing.T) {
 		}
 	}
 	for _, ttl := range []time.Duration{20*time.Millisecond + 1, 25*time.Millisecond + 500*time.Microsecond, 29999*time.Millisecond + 999999} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{TTL: ttl})
 			lease := acquire(t, l, "k")
@@ -1068,7 +1069,7 @@ func TestTTLIsRejectedOrRoundedUp(t *testing.T) {
 
 // Each attempt reads the key's value, on a connection that all callers share.
 func TestAcquireBacksOffFromLargeValue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, m := range mem {
 			m.Put("report", strings.Repeat("x", 5<<20), 4*time.Second)

@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 )
@@ -44,7 +45,7 @@ func findingsFor(r *Report, node string) string {
 }
 
 func TestAuditOfHealthyNodesHasNoFindings(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		lease := acquire(t, l, "k")
@@ -88,7 +89,7 @@ func TestAuditOfDeadNodeIsBoundedByDialTimeout(t *testing.T) {
 		"password required": {func(s *respfake.Server) { s.Reply("*", "NOAUTH Authentication required.") }, "NOAUTH", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, respfake.Options{})
 				l := newLocker(t, nodes, Config{})
 				acquire(t, l, "k")
@@ -114,7 +115,7 @@ func TestAuditOfDeadNodeIsBoundedByDialTimeout(t *testing.T) {
 // If the context is done, Audit returns an error instead of a partial report.
 func TestAuditHonorsContext(t *testing.T) {
 	own := errors.New("custom cause")
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "k")
@@ -151,7 +152,7 @@ func TestAuditHonorsContext(t *testing.T) {
 }
 
 func TestCloseInterruptsAudit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		before := goroutines()
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
@@ -186,7 +187,7 @@ func TestCloseInterruptsAudit(t *testing.T) {
 // Audit returns when its context is done, even if a custom Dialer ignores the
 // context.
 func TestAuditDoesNotWaitForBlockedDialer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		o := respOptions(servers[2], 2)
 		dials, dial, stuck := 0, o.Dialer, make(chan struct{})
@@ -212,7 +213,7 @@ func TestAuditDoesNotWaitForBlockedDialer(t *testing.T) {
 // A Dialer or CredentialsProvider that never returns must not block Close or
 // prevent locking on the other nodes.
 func TestCloseDoesNotWaitForBlockedDialerOrProvider(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		o, other, stuck := respOptions(servers[3], 3), respOptions(servers[4], 4), make(chan struct{})
 		o.Dialer = func(context.Context, string, string) (net.Conn, error) {
@@ -241,7 +242,7 @@ func TestCloseDoesNotWaitForBlockedDialerOrProvider(t *testing.T) {
 }
 
 func TestConcurrentAuditsDoNotAffectLocking(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "k")
@@ -274,7 +275,7 @@ func TestConcurrentAuditsDoNotAffectLocking(t *testing.T) {
 // Audit reports a restart that the Locker observed, even if the node claims a
 // long uptime, as it would after a step of its wall clock.
 func TestAuditReportsRestartObservedByLocker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		time.Sleep(time.Hour)
 		l := newLocker(t, nodes, Config{})
@@ -301,7 +302,7 @@ func TestAuditReportsRestartObservedByLocker(t *testing.T) {
 }
 
 func TestAuditFindingsDependOnConfig(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{"default": {Deny: []string{"info", "exists"}}}})
 		for _, test := range []struct {
 			cfg    Config
@@ -323,7 +324,7 @@ func TestAuditFindingsDependOnConfig(t *testing.T) {
 
 // Nodes whose ACL denies all diagnostic commands still appear in the report.
 func TestAuditReportsNodesThatDenyDiagnostics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{
 			"default": {Deny: []string{"info", "client", "config", "cluster", "time", "exists"}},
 		}})
@@ -350,7 +351,7 @@ func TestAuditReportsNodesThatDenyDiagnostics(t *testing.T) {
 }
 
 func TestAuditFindsAReplicaAndAnEvictingNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		servers[1].SetInfo("role", "slave")
 		servers[1].Reply("set", "READONLY You can't write against a read only replica.")
@@ -370,7 +371,7 @@ func TestAuditFindsAReplicaAndAnEvictingNode(t *testing.T) {
 // Audit blames the local wall clock if the nodes agree with each other but not
 // with it.
 func TestAuditComparesClocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := respNodes(t, 3, respfake.Options{})
 		clk := clock.NewSkewed(1)
 		time.Sleep(time.Hour)
@@ -391,7 +392,7 @@ func TestAuditComparesClocks(t *testing.T) {
 
 // The report includes authentication errors, but never a password.
 func TestAuditReportOmitsPasswords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, passwordProtected)
 		for i, password := range []string{secret, "wrong-" + secret, ""} {
 			o := respOptions(servers[i], i)
@@ -610,7 +611,7 @@ func TestAuditFollowsACLChanges(t *testing.T) {
 
 // A restarted server may have a new configuration.
 func TestAuditProbesAgainAfterRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 1, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
 		servers[0].Reply("config", "ERR unknown command 'config'")
@@ -733,7 +734,7 @@ func TestAuditDoesNotHangOnPausedServer(t *testing.T) {
 
 // The round-trip time limits the accuracy of a node's measured clock offset.
 func TestFactsReportClockOffsetWithUncertainty(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		s.Lag(30 * time.Millisecond)
@@ -758,7 +759,7 @@ func TestFactsHasNoSideEffects(t *testing.T) {
 		"7.0": {}, "6.0": {Version: "6.0.16"}, "6.2": {Version: "6.2.14"}, "Valkey": {Valkey: "9.1.2"}, "8.0": {Version: "8.0.0"}, "cluster": {Cluster: true}, "RESP2": {NoHello: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, o)
 				s.Do(0, func(tx *respfake.Tx) { tx.Push("theirs", "v") })
 				dialConn(t, Redis(respOptions(s, 0)), connLimit) // another client's connection

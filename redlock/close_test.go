@@ -15,12 +15,13 @@ import (
 	"weak"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
 func TestCloseReleasesEverythingAndLeavesNothingRunning(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		before := goroutines()
 		mem, nodes := memNodes(5)
 		l, err := New(nodes, Config{Clock: clock.NewSkewed(1)})
@@ -96,7 +97,7 @@ func TestCloseReleasesEverythingAndLeavesNothingRunning(t *testing.T) {
 }
 
 func TestCloseWaitsForUnreachableNodeAndReportsLeftoverKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l, err := New(nodes, Config{Clock: clock.NewSkewed(1), TTL: 10 * time.Second})
 		if err != nil {
@@ -126,7 +127,7 @@ func TestCloseWaitsForUnreachableNodeAndReportsLeftoverKeys(t *testing.T) {
 }
 
 func TestCloseReleasesKeyOnRecoveredNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l, err := New(nodes, Config{Clock: clock.NewSkewed(1), TTL: 20 * time.Second})
 		if err != nil {
@@ -149,7 +150,7 @@ func TestCloseReleasesKeyOnRecoveredNode(t *testing.T) {
 func TestCloseWithoutDeadlineReturns(t *testing.T) {
 	for name, spoil := range badNodes() {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l, err := New(nodes, Config{Clock: clock.NewSkewed(1), TTL: 10 * time.Second})
 				if err != nil {
@@ -176,7 +177,7 @@ func TestCloseReturnsQuicklyIfNeverConnected(t *testing.T) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				for _, n := range mem {
 					spoil(n)
@@ -199,7 +200,7 @@ func TestCloseReturnsQuicklyIfNeverConnected(t *testing.T) {
 }
 
 func TestWithTTLSharesLockerState(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		short, err := l.WithTTL(time.Second)
@@ -233,7 +234,7 @@ func TestWithTTLSharesLockerState(t *testing.T) {
 // Close reports leftover keys even if its context is canceled before it can try
 // to release them.
 func TestCloseWithCanceledContextReportsLeftoverKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		for i := range 3 {
@@ -288,7 +289,7 @@ func TestCloseWaitsForFunction(t *testing.T) {
 
 func TestFunctionDoesNotStartAfterClose(t *testing.T) {
 	for name, do := range doForms {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			_, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{Trace: &Trace{Acquired: func(AcquireEvent) { time.Sleep(time.Second) }}})
 			time.AfterFunc(time.Millisecond, func() { l.Close(t.Context()) })
@@ -307,7 +308,7 @@ func TestCloseInsideFunctionLeavesKeyToExpire(t *testing.T) {
 	const validity = 9898 * time.Millisecond
 	for name, do := range doForms {
 		for _, timeout := range []time.Duration{time.Second, time.Hour} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				var open atomic.Int32
 				l := newLocker(t, nodes, Config{Trace: &Trace{
@@ -406,7 +407,7 @@ func clearNodeLogs(mem []*nodetest.Node) {
 // An Acquire that times out or is canceled leaks no timers, memory or queue
 // entries.
 func TestInterruptedWaitsLeakNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		c := &timerClock{Clock: clock.NewSkewed(1), due: map[*trackedTimer]time.Time{}}
 		l := newLocker(t, nodes, Config{Clock: c, Backoff: func(int) time.Duration { return time.Millisecond }})
@@ -447,7 +448,7 @@ func TestInterruptedWaitsLeakNothing(t *testing.T) {
 
 // The lanes reuse their buffers, which must not keep a finished acquire alive.
 func TestReleasedLeaseIsCollected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		lease := acquire(t, newLocker(t, nodes, Config{}), "k")
 		round := weak.Make(lease.acquire)
@@ -464,7 +465,7 @@ func TestReleasedLeaseIsCollected(t *testing.T) {
 
 // A Locker frees all state for a key when the last lease on it ends.
 func TestNoStateIsKeptPerKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		name := 0
@@ -498,7 +499,7 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 // One connection per node is enough to renew 2,000 leases on time, even with a
 // latency of 200 ms.
 func TestManyLeasesOnSlowNodesAreKeptAlive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 3 * time.Second, NodeTimeout: 750 * time.Millisecond})
 		synctest.Wait()

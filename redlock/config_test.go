@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestNewRejectsInvalidSettingsByName(t *testing.T) {
@@ -55,7 +56,7 @@ func TestNewRejectsInvalidSettingsByName(t *testing.T) {
 }
 
 func TestInvalidKeysAreRejectedBeforeSending(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{KeyPrefix: "lock:"})
 		for _, key := range []string{"", strings.Repeat("k", 1020)} {

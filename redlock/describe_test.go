@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/quorum"
 )
 
@@ -57,7 +58,7 @@ func TestAttemptErrorMessage(t *testing.T) {
 }
 
 func TestErrorsHavePrefixOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		check := func(err error, wants ...error) {
 			t.Helper()
 			if slices.ContainsFunc(wants, func(want error) bool { return !errors.Is(err, want) }) {

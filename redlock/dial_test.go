@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/auth"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -132,7 +133,7 @@ func TestDialFillsInPortAndDatabase(t *testing.T) {
 }
 
 func TestDialReadsEncodedPasswords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, passwordProtected)
 		encoded := "s3cret%2Fp%3Fss%23w%40rd%3A%2541"
 		for _, url := range []string{"redis://:" + encoded + "@127.0.0.1:7001", "redis://locker:" + encoded + "@127.0.0.1:7001/3"} {
@@ -189,7 +190,7 @@ func TestConnNeverReconnects(t *testing.T) {
 		"moved":    func(s *respfake.Server) { s.Reply("*", "MOVED 1 127.0.0.1:7001") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{})
 				n := Redis(respOptions(s, 0))
 				c := dialConn(t, n, connLimit)
@@ -226,7 +227,7 @@ func TestConnNeverReconnects(t *testing.T) {
 }
 
 func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		n := Redis(respOptions(s, 0))
 		old := dialConn(t, n, connLimit)
@@ -264,7 +265,7 @@ func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
 // Pool, retry and command timeout options are meant for the application's own
 // client, and must not affect the node.
 func TestRedisNodeUsesOnlyConnectionOptions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		for i, s := range servers {
 			o := respOptions(s, i)
@@ -296,7 +297,7 @@ func (rejectingLimiter) Allow() error { return errors.New("refused by the applic
 func (rejectingLimiter) ReportResult(error) {}
 
 func TestOneConnectionPerNodeWhileOpenNoneAfterClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		l := newLocker(t, nodes, Config{})
 		var wg sync.WaitGroup
@@ -349,7 +350,7 @@ func TestRedisNodeStringReturnsAddress(t *testing.T) {
 // The timeout applies to each flight separately, and starts when the flight is
 // sent.
 func TestConnTimeoutAppliesPerFlight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const limit = 300 * time.Millisecond
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), limit)
@@ -412,7 +413,7 @@ func TestRejectedCredentialsAreReported(t *testing.T) {
 		"unexpected password":        {respfake.Options{NoHello: true}, "", secret, "without any password"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, test.server)
 				o := respOptions(s, 0)
 				o.Username, o.Password = test.user, test.password
@@ -462,7 +463,7 @@ func TestRejectedCredentialsAreReported(t *testing.T) {
 
 // Three of five nodes reject the password.
 func TestWrongPasswordOnMajorityIsReportedImmediately(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var servers []*respfake.Server
 		var nodes []Node
 		for i := range 5 {
@@ -499,7 +500,7 @@ func TestWrongPasswordOnMajorityIsReportedImmediately(t *testing.T) {
 
 // The cleanup after a failed attempt must not overwrite the nodes' errors.
 func TestVotesReportEachRedisNodeFailure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		servers[1] = newRespServer(t, passwordProtected)
 		nodes[1] = Redis(respOptions(servers[1], 1))
@@ -539,7 +540,7 @@ func TestVotesReportEachRedisNodeFailure(t *testing.T) {
 // Lock tokens prove ownership, so they must not appear in errors or trace
 // events.
 func TestTokensAreNotPrinted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		var d, rivals traceRecorder
 		l := newLocker(t, nodes, Config{TTL: time.Second, Trace: d.trace()})
@@ -612,7 +613,7 @@ func (i *issuer) count() int {
 // Rotated credentials are sent on the existing connection, before the next
 // request or idle PING. If the node rejects them, the connection is closed.
 func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, passwordProtected)
 		tokens := &issuer{now: auth.NewBasicCredentials("locker", secret)}
 		o := respOptions(s, 0)
@@ -666,7 +667,7 @@ func TestProviderWithoutCredentialsIsReported(t *testing.T) {
 		"nil credentials": {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{})
 				o := respOptions(s, 0)
 				o.StreamingCredentialsProvider = tokens
@@ -737,7 +738,7 @@ func TestFailedHandshakeClosesConnection(t *testing.T) {
 		}, own.Error()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, test.server)
 				s.Do(0, func(tx *respfake.Tx) { tx.Push("list", "item") })
 				o := respOptions(s, 0)
@@ -775,7 +776,7 @@ func TestFailedHandshakeClosesConnection(t *testing.T) {
 
 // OnConnect runs before the library's own commands, which may depend on it.
 func TestOnConnectRunsBeforeLockCommands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
 		o.DB, o.ClientName = 3, "me"
@@ -814,7 +815,7 @@ func TestConnPeerReportsPermittedIDs(t *testing.T) {
 		"no INFO or CLIENT": {[]string{"info", "client"}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
 				n := Redis(respOptions(s, 0))
 				first, second := dialConn(t, n, connLimit), dialConn(t, n, connLimit)
@@ -847,7 +848,7 @@ func TestCloseDoesNotWaitForAHandshake(t *testing.T) {
 	} {
 		for _, wait := range []time.Duration{0, 100 * time.Millisecond, 450 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, " after ", wait), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					servers, nodes := respNodes(t, 3, respfake.Options{})
 					for _, s := range servers {
 						fault(s)
@@ -883,7 +884,7 @@ func TestConnectHonorsDialTimeout(t *testing.T) {
 	} {
 		for timeout, want := range map[time.Duration]time.Duration{0: redisnode.DialTimeout, 300 * time.Millisecond: 300 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, " ", timeout), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					s := newRespServer(t, respfake.Options{})
 					fault(s)
 					o := respOptions(s, 0)
@@ -1011,7 +1012,7 @@ func TestEveryGoRedisOptionIsClassified(t *testing.T) {
 func TestConnectionOptionsTakeEffect(t *testing.T) {
 	for name, trial := range redisOptionCases {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				for _, with := range []bool{true, false} {
 					s := newRespServer(t, trial.server)
 					o := respOptions(s, 0)
@@ -1047,7 +1048,7 @@ func TestConnectionOptionsTakeEffect(t *testing.T) {
 // Options that only concern the application's own commands have no effect on a
 // node.
 func TestNonConnectionOptionsAreIgnored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
 		v := reflect.ValueOf(o).Elem()

@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"log"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 func TestTryDoRunsImmediatelyOrFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		broken := errors.New("broken")
 		runs := 0

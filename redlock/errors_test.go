@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -25,7 +26,7 @@ import (
 // A node's dial timeout must not match the context errors, which callers take
 // to refer to their own context.
 func TestNodeTimeoutDoesNotMatchContextErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem[:2] {
 			n.Set(func(b *nodetest.Behaviour) { b.Silent = true }) // every dial times out
@@ -42,7 +43,7 @@ func TestNodeTimeoutDoesNotMatchContextErrors(t *testing.T) {
 }
 
 func TestErrorWrapsContextErrorAndCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "k")
@@ -61,7 +62,7 @@ func TestErrorWrapsContextErrorAndCause(t *testing.T) {
 }
 
 func TestTryAcquireUnderLostLeaseReturnsCanceled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		outer := acquire(t, l, "outer")
@@ -77,7 +78,7 @@ func TestTryAcquireUnderLostLeaseReturnsCanceled(t *testing.T) {
 // In an errgroup, the first failure becomes the shared context's cause. The
 // other callers' errors must match context.Canceled, but not that failure.
 func TestErrorDoesNotWrapOtherCallersFailure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "held")
@@ -96,7 +97,7 @@ func TestErrorDoesNotWrapOtherCallersFailure(t *testing.T) {
 }
 
 func TestFormattedLeaseOmitsToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		lease := acquire(t, l, "k")
@@ -245,7 +246,7 @@ func TestQueuedCallersGetCauseOfWait(t *testing.T) {
 
 // The deadlines fall at every point of the hand-off between local holders.
 func TestCallersBehindLocalHoldersGetErrHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		delayReplies(mem, 5*time.Millisecond)
 		l := newLocker(t, nodes, Config{})
@@ -282,7 +283,7 @@ func TestDoSucceedsDespiteFailedRelease(t *testing.T) {
 		"nodes reject commands": func(mem []*nodetest.Node, _ *clock.Skewed) { failCommands(mem, errors.New("OOM")) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				clk := clock.NewSkewed(1)
 				var released error
@@ -324,7 +325,7 @@ func TestDoReturnsErrLostForLostLease(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: time.Second})
 				err := l.Do(t.Context(), "k", func(_ context.Context, lease *Lease) error { fn(mem, lease); return nil })
@@ -348,7 +349,7 @@ func TestLossReasonReachesErrorTraceAndContext(t *testing.T) {
 		"flush":    {Config{}, func(mem []*nodetest.Node, _ *clock.Skewed) { deleteAllKeys(mem) }, "a majority of nodes no longer holds the lock"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				clk := clock.NewSkewed(1)
 				var traced, cause error
@@ -396,7 +397,7 @@ func TestSignalContextDoesNotOutliveLease(t *testing.T) {
 }
 
 func TestReentrantAcquireFailsImmediately(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{KeyPrefix: "p:"})
 		view, err := l.WithTTL(time.Second)
@@ -469,7 +470,7 @@ func TestReentrantAcquireFailsImmediately(t *testing.T) {
 
 // Listing a healthy node whose reply was not needed would make it look slow.
 func TestErrorOmitsNodeWhoseReplyWasNotNeeded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "other")
@@ -579,7 +580,7 @@ func TestAttemptErrorIncludesAllVotes(t *testing.T) {
 			t.Errorf("got %d votes and %d attempts, want 3 and at least 1: %v", len(failure.Votes), failure.Attempts, err)
 		}
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		c := clock.NewSkewed(1)
 		l := newLocker(t, nodes, Config{Clock: c})
@@ -603,7 +604,7 @@ func TestAttemptErrorIncludesAllVotes(t *testing.T) {
 
 func TestCloseCleansUpConcurrentAcquires(t *testing.T) {
 	for i := range 100 {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			for j, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Duration(j) * time.Millisecond })

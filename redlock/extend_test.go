@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 )
 
@@ -26,7 +27,7 @@ func acquireKeptAlive(t testing.TB, l *Locker) *Lease {
 func TestRenewalRestoresKeyOnWipedNode(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "not durable": false} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second, DurableNodes: durable})
 				lease := acquireKeptAlive(t, l)
@@ -65,7 +66,7 @@ func TestRenewedLeaseSurvivesRollingRestarts(t *testing.T) {
 		"not durable": {false, 13 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second, DurableNodes: c.durable})
 				rival := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second, DurableNodes: c.durable})
@@ -114,7 +115,7 @@ func TestExtendRestoresMissingKey(t *testing.T) {
 	} {
 		for _, durable := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, durable %v", name, durable), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					mem, nodes := memNodes(3)
 					c.before(mem[0])
 					l := newLocker(t, nodes, Config{TTL: 10 * time.Second, DurableNodes: durable})
@@ -154,7 +155,7 @@ func TestExtendRestoresMissingKey(t *testing.T) {
 
 // A node that lacks the key cannot count in the round that finds it missing.
 func TestRenewalDoesNotRestoreKeyLostByMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: time.Second, DurableNodes: true})
 		lease := acquireKeptAlive(t, l)
@@ -187,7 +188,7 @@ func countAcquires(n *nodetest.Node, key string) (count int) {
 
 // Without a quorum, it is unknown whether a majority still holds the key.
 func TestExtendDoesNotRestoreKeyWithoutQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 10 * time.Second, DurableNodes: true})
 		lease := acquire(t, l, "k")
@@ -220,7 +221,7 @@ func TestRestoreKeepsForeignKey(t *testing.T) {
 		"between extension and restore": 30 * time.Millisecond,
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: 10 * time.Second, DurableNodes: true})
 				lease := acquire(t, l, "k")
@@ -259,7 +260,7 @@ func TestRestoreKeepsForeignKey(t *testing.T) {
 func TestRestoreSetsFenceCounterDespiteClockSkew(t *testing.T) {
 	for _, step := range []time.Duration{-time.Minute, 0, time.Minute} {
 		t.Run(step.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: time.Second, Fenced: true})
 				lease := acquireKeptAlive(t, l)
@@ -324,7 +325,7 @@ var endings = map[string]func(h *restoreFixture){
 func eachEnding(t *testing.T, test func(t *testing.T, end func(h *restoreFixture))) {
 	for name, end := range endings {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, end) })
+			bubble.Test(t, func(t *testing.T) { test(t, end) })
 		})
 	}
 }
@@ -379,7 +380,7 @@ func TestLateReplyDoesNotRestoreKeyAfterLeaseEnds(t *testing.T) {
 }
 
 func TestLateReplyRestoresKeyOfHeldLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		h := newRestoreFixture(t)
 		<-h.round
 		synctest.Wait()
@@ -476,7 +477,7 @@ func TestRestorePendingOnPausedNodeIsReleased(t *testing.T) {
 // Cleanup of a lost lease that is never released must include a node that
 // received only the restore, and not the original acquire.
 func TestLostLeaseIsReleasedOnRestoredNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		makeUnreachable(mem[0])
 		c := clock.NewSkewed(1)

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9/auth"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
@@ -446,7 +446,7 @@ func TestSemaphoreOnServersAdmitsAtMostN(t *testing.T) {
 
 // TestOnlyTheDocumentedCommandsAreSent covers the arguments, but not a call that waits.
 func TestWaitWithoutFairSendsNoQueueCommands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 1, respfake.Options{})
 		held := acquire(t, newLocker(t, nodes, Config{}), "k")
 		time.AfterFunc(time.Second, func() { held.Release(t.Context()) })

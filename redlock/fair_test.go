@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -31,7 +31,7 @@ type fairSet struct {
 // withFairSet calls f in a synctest bubble with five nodes.
 func withFairSet(t *testing.T, f func(s *fairSet)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &fairSet{T: t}
 		s.mem, s.nodes = memNodes(5)
 		for _, n := range s.mem {
@@ -158,6 +158,13 @@ func (s *fairSet) wait(acquire acquireFunc) *waitingCall {
 	}()
 	time.Sleep(50 * time.Millisecond)
 	return c
+}
+
+// subscribe lets l wait once for "k", which must be held. Its next wait then makes no
+// extra attempt for the sake of new subscriptions.
+func (s *fairSet) subscribe(l *Locker) {
+	s.wait(l.Acquire).cancel()
+	time.Sleep(10 * fairRTT)
 }
 
 // wantServed requires that c gets a lease within limit.
@@ -675,6 +682,7 @@ func TestFairAttemptReachesBusyNodes(t *testing.T) {
 		s.hold()
 		ways, nodes := clientPaths(s.mem)
 		l := s.lockerOn(nodes, Config{Fair: true, Name: "a", Backoff: func(int) time.Duration { return time.Second }})
+		s.subscribe(l)
 		ways[3].Set(5*time.Millisecond, false) // still busy with the first attempt when the second is decided
 		ways[4].Set(5*time.Millisecond, false)
 		s.wait(l.Acquire)
@@ -685,8 +693,9 @@ func TestFairAttemptReachesBusyNodes(t *testing.T) {
 func TestFairAdoptsTicketRaisedBySlowNode(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
 		s.hold()
-		s.enqueue("a", maxTicket, true, 4)
 		l := s.locker(Config{Name: "b", Backoff: func(int) time.Duration { return time.Second }})
+		s.subscribe(l)
+		s.enqueue("a", maxTicket, true, 4)
 		s.set(func(b *nodetest.Behaviour) { b.Lag = 5 * time.Millisecond }, 4)
 		s.wait(l.Acquire)
 		s.enqueue("a", maxTicket, true)

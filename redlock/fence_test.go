@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -22,7 +23,7 @@ import (
 )
 
 func TestFencingTokenRequiresFencedConfig(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		plain, fenced := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{Fenced: true})
 		lease := acquire(t, plain, "plain")
@@ -57,7 +58,7 @@ func TestFenceCounterTTLFollowsConfig(t *testing.T) {
 		{0, 300 * time.Second, 300 * time.Second},
 		{time.Second, time.Minute, time.Minute},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{Fenced: true, TTL: time.Second, MaxTTL: test.maxTTL, FenceTTL: test.fenceTTL})
 			acquire(t, l, "k")
@@ -71,7 +72,7 @@ func TestFenceCounterTTLFollowsConfig(t *testing.T) {
 
 // An extension refreshes the counters' TTL, but does not change their values.
 func TestExtendKeepsFencingToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		var d traceRecorder
 		cfg := Config{Fenced: true, TTL: 3 * time.Second, FenceTTL: 1234 * time.Hour, Trace: d.trace()}
@@ -134,7 +135,7 @@ func TestFencingTokensIncreaseDespiteClientClockSkew(t *testing.T) {
 	}
 	for _, n := range []int{1, 3, 5} {
 		t.Run(fmt.Sprint("N=", n), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(n)
 				var last fence.Token
 				var grants fence.Token
@@ -169,7 +170,7 @@ func TestFencingTokensIncreaseDespiteClientClockSkew(t *testing.T) {
 }
 
 func TestFencingTokensIncreaseDespiteNodeClockSkew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{Fenced: true})
 		other := newLocker(t, nodes, Config{Fenced: true})
@@ -202,7 +203,7 @@ func TestFencingTokensIncreaseDespiteNodeClockSkew(t *testing.T) {
 }
 
 func TestGrantWithLostReplyRaisesCounterOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true})
 		synctest.Wait()
@@ -236,7 +237,7 @@ func TestGrantWithLostReplyRaisesCounterOnce(t *testing.T) {
 }
 
 func TestRepeatedAcquireReturnsSameFencingToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true})
 		lease := acquire(t, l, "k")
@@ -258,7 +259,7 @@ func TestRepeatedAcquireReturnsSameFencingToken(t *testing.T) {
 // A Locker from WithTTL has its own TTL and NodeTimeout, but the same fence
 // counters and FenceTTL.
 func TestWithTTLSharesFenceCounters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, l, _ := fencedNodes(t, Config{FenceTTL: 77 * time.Hour}, []int{1, 2, 3}, []int{40, 40, 40})
 		view, err := l.WithTTL(time.Second)
 		if err != nil {
@@ -293,7 +294,7 @@ func TestWithTTLSharesFenceCounters(t *testing.T) {
 }
 
 func TestDoProvidesIncreasingFencingTokens(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true})
 		var last fence.Token
@@ -317,7 +318,7 @@ func TestDoProvidesIncreasingFencingTokens(t *testing.T) {
 // fencing token than the previous one.
 func TestFencingTokensIncreaseUnderContention(t *testing.T) {
 	const clients, each = 50, 40
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for i, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Duration(200+100*i) * time.Microsecond })
@@ -428,7 +429,7 @@ func fencedNodes(t *testing.T, cfg Config, ahead, lags []int) ([]*nodetest.Node,
 
 func TestFenceTakesOneRoundTripWhenAQuorumAgrees(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 4, 5, 7} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(n)
 			l := newLocker(t, nodes, Config{Fenced: true})
 			synctest.Wait()
@@ -476,7 +477,7 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 		{[]int{3, 2, 0, 0, 0}, []int{5, 14, 14, 14, 14}, 3, 2, 28},  // the highest node replies early
 	} {
 		t.Run(fmt.Sprint(test.ahead), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, l, base := fencedNodes(t, Config{}, test.ahead, test.lags)
 				began := time.Now()
 				lease := acquire(t, l, "k")
@@ -511,7 +512,7 @@ func TestFenceTakesTwoRoundTripsWhenNoQuorumAgrees(t *testing.T) {
 // Once a quorum has recorded the fencing token, the other nodes are updated in
 // the background, so that the next attempt finds all counters equal.
 func TestLowFenceCountersAreRaisedInBackground(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{Fenced: true})
 		synctest.Wait()
@@ -552,7 +553,7 @@ func TestStampOfLostKeyDoesNotCount(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, l, base := fencedNodes(t, Config{}, []int{1, 2, 0}, []int{10, 10, 0})
 				takeDown(mem[2:], errors.New("connection refused"))
 				time.Sleep(time.Second)
@@ -593,7 +594,7 @@ func TestStampOfLostKeyDoesNotCount(t *testing.T) {
 // A late grant from a node whose counter exceeds the chosen fencing token sets
 // the key, but does not count toward the token's quorum.
 func TestGrantAboveFencingTokenDoesNotCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, l, base := fencedNodes(t, Config{}, []int{1, 2, 3}, []int{10, 10, 30})
 		time.AfterFunc(5*time.Millisecond, func() { mem[0].Delete("k") })
 		lease, err := l.TryAcquire(t.Context(), "k")
@@ -611,7 +612,7 @@ func TestGrantAboveFencingTokenDoesNotCount(t *testing.T) {
 }
 
 func TestFencingRoundsShareOneNodeTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, l, base := fencedNodes(t, Config{NodeTimeout: 50 * time.Millisecond}, []int{1, 2, 3}, []int{30, 30, 30})
 		began := time.Now()
 		lease, err := l.TryAcquire(t.Context(), "k")
@@ -628,7 +629,7 @@ func TestFencingRoundsShareOneNodeTimeout(t *testing.T) {
 // An attempt fails if two round trips exceed NodeTimeout, but its stamps still
 // align the counters, so a later attempt needs only one.
 func TestFenceCountersConvergeOnSlowNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		cfg := Config{NodeTimeout: 50 * time.Millisecond, Backoff: func(int) time.Duration { return 200 * time.Millisecond }}
 		_, l, _ := fencedNodes(t, cfg, []int{1, 2, 3}, []int{30, 30, 30})
 		lease, err := l.Acquire(t.Context(), "k")
@@ -642,14 +643,14 @@ func TestFenceCountersConvergeOnSlowNodes(t *testing.T) {
 }
 
 func TestValidityAccountsForStampRound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, l, _ := fencedNodes(t, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond}, []int{1, 2, 3}, []int{100, 100, 100})
 		lease := acquire(t, l, "k")
 		if got, want := lease.Remaining(), 788*time.Millisecond; got != want {
 			t.Errorf("%v left, want %v", got, want)
 		}
 	})
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := clock.NewSkewed(1)
 		mem, l, _ := fencedNodes(t, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, Clock: c}, []int{1, 2, 3}, []int{100, 100, 100})
 		time.AfterFunc(150*time.Millisecond, func() { c.Suspend(time.Hour) })
@@ -664,7 +665,7 @@ func TestValidityAccountsForStampRound(t *testing.T) {
 }
 
 func TestAcquireRetriesAfterFailedStampRound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, l, base := fencedNodes(t, Config{Backoff: func(int) time.Duration { return time.Millisecond }}, []int{1, 2, 3}, []int{10, 10, 10})
 		time.AfterFunc(5*time.Millisecond, func() {
 			for _, n := range mem {
@@ -691,7 +692,7 @@ func TestAcquireRetriesAfterFailedStampRound(t *testing.T) {
 func TestInterruptedStampRoundLeavesNoKeys(t *testing.T) {
 	for name, want := range map[string]error{"canceled": context.Canceled, "closed": ErrClosed} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, l, _ := fencedNodes(t, Config{}, []int{1, 2, 3}, []int{10, 10, 10})
 				ctx, cancel := context.WithCancel(t.Context())
 				closed := make(chan error, 1)
@@ -736,7 +737,7 @@ func TestKeyLostBeforeStampIsErrHeldOnlyIfTaken(t *testing.T) {
 		"foreign key": {func(n *nodetest.Node) { n.Put("k", "somebody-else", time.Minute) }, ErrHeld, ErrNoQuorum},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, l, _ := fencedNodes(t, Config{}, []int{1, 2, 3, 0, 0}, []int{10, 10, 10, 15, 15})
 				time.AfterFunc(5*time.Millisecond, func() {
 					for _, n := range mem {
@@ -777,7 +778,7 @@ func (c unfencedConn) Send(ctx context.Context, flight []*Op) error {
 // granted without one must still be released.
 func TestGrantWithoutFencingTokenDoesNotCount(t *testing.T) {
 	for bare := range 4 {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			for i := range bare {
 				nodes[i] = unfencedNode{nodes[i]}
@@ -811,7 +812,7 @@ func wipeAndSetCounter(n *nodetest.Node, key string, f fence.Token) {
 
 // A node's counter affects the fencing token only after its quarantine ends.
 func TestFencingTokenIgnoresQuarantinedCounter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true, MaxTTL: 20 * time.Second})
 		synctest.Wait()
@@ -844,7 +845,7 @@ func TestQuarantinedNodeIsStamped(t *testing.T) {
 		"counters disagree":          {1, 2, 3, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, l, _ := fencedNodes(t, Config{}, ahead, []int{10, 10, 10, 10, 30})
 				for _, n := range mem[3:] {
 					n.Set(func(b *nodetest.Behaviour) { b.Step = -time.Hour }) // makes the node cap the proposal
@@ -868,7 +869,7 @@ func TestQuarantinedNodeIsStamped(t *testing.T) {
 func TestQuarantinedNodeDoesNotCountForFencingToken(t *testing.T) {
 	for name, fourth := range map[string]fence.Token{"equal counter": 3 * minute, "lower counter": minute, "no counter": 0} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, l, base := fencedNodes(t, Config{}, []int{3, 2, 1, 0, 0}, []int{10, 10, 12, 10, 0})
 				takeDown(mem[4:], errors.New("connection refused"))
 				if fourth > 0 {
@@ -900,7 +901,7 @@ func TestQuarantinedNodeDoesNotCountForFencingToken(t *testing.T) {
 
 // When all counters are lost at once, the clock keeps the tokens increasing.
 func TestFencingTokensIncreaseAfterTotalDataLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{Fenced: true, TTL: time.Second, MaxTTL: 2 * time.Second})
 		var last fence.Token
@@ -941,7 +942,7 @@ func TestRestorePreservesFencingTokenOrder(t *testing.T) {
 		"wiped, clock ahead":  {func(n *nodetest.Node) { n.Restart(false); n.Set(func(b *nodetest.Behaviour) { b.Step = time.Hour }) }, "+0 +0 +0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{Fenced: true, TTL: 20 * time.Second})
 				lease := acquire(t, l, "k")

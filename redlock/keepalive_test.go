@@ -17,12 +17,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
 func TestKeptAliveLeaseOutlivesItsTTL(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		a, b := newLocker(t, nodes, Config{TTL: 3 * time.Second}), newLocker(t, nodes, Config{})
 		lease := acquire(t, a, "k")
@@ -52,7 +53,7 @@ func TestKeptAliveLeaseOutlivesItsTTL(t *testing.T) {
 }
 
 func TestRenewalRetriesThroughAnOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
 		lease := acquire(t, l, "k")
@@ -77,7 +78,7 @@ func TestRenewalRetriesThroughAnOutage(t *testing.T) {
 }
 
 func TestDoCancelsContextWithinOneRenewalOfLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: 900 * time.Millisecond})
 		var took time.Duration
@@ -102,7 +103,7 @@ func TestDoCancelsContextWithinOneRenewalOfLoss(t *testing.T) {
 }
 
 func TestMaxHoldEndsRenewals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second, MaxHold: 10 * time.Second})
 		began := time.Now()
@@ -120,7 +121,7 @@ func TestMaxHoldEndsRenewals(t *testing.T) {
 // However a release and a renewal interleave, renewal of that lease stops, and
 // a new lease on the same key is still renewed.
 func TestReleaseStopsOnlyItsOwnRenewal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(3, 4))
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 600 * time.Millisecond})
@@ -159,7 +160,7 @@ func TestReleaseStopsOnlyItsOwnRenewal(t *testing.T) {
 // Renewals are scheduled on the same clock as the validity, so a suspend or
 // clock step brings both forward.
 func TestRenewalScheduleAccountsForSuspend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		skewed := clock.NewSkewed(1)
 		l := newLocker(t, nodes, Config{TTL: 9 * time.Second, Clock: skewed})
@@ -175,7 +176,7 @@ func TestRenewalScheduleAccountsForSuspend(t *testing.T) {
 }
 
 func TestManyLeasesAreKeptAlive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
 		var leases []*Lease
@@ -195,7 +196,7 @@ func TestManyLeasesAreKeptAlive(t *testing.T) {
 
 func TestDoReturnsFunctionError(t *testing.T) {
 	errBiz := errors.New("business")
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		if err := l.Do(t.Context(), "k", func(context.Context, *Lease) error { return nil }); err != nil {
@@ -246,7 +247,7 @@ func TestDoReturnsFunctionError(t *testing.T) {
 }
 
 func TestDoReleasesWhenFnPanics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		func() {
@@ -286,7 +287,7 @@ func TestDoReleasesWhenFnPanics(t *testing.T) {
 }
 
 func TestRenewalsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{})
 		before := runtime.NumGoroutine()
@@ -326,7 +327,7 @@ func (c *countingClock) Now() clock.Instant {
 // Do waits for its function even after cancellation, and must not use CPU while
 // it does.
 func TestDoDoesNotSpinAfterCancel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		spinning := make(chan struct{})
 		c := &countingClock{Clock: clock.NewSkewed(1), limit: 20_000, enough: func() { close(spinning) }}
@@ -347,7 +348,7 @@ func TestDoDoesNotSpinAfterCancel(t *testing.T) {
 // Renewal continues after cancellation, because the function may still be using
 // the protected resource.
 func TestDoHoldsTheLockUntilFnReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		stop := make(chan struct{})
 		c := &countingClock{Clock: clock.NewSkewed(1), limit: 20_000, enough: func() { close(stop) }}
@@ -375,7 +376,7 @@ func TestDoHoldsTheLockUntilFnReturns(t *testing.T) {
 
 // A function may need more time to clean up after cancellation.
 func TestExtendSucceedsAfterDoIsCanceled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
@@ -393,7 +394,7 @@ func TestExtendSucceedsAfterDoIsCanceled(t *testing.T) {
 }
 
 func TestLongExtendDoesNotCauseExtraRenewals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond }) // lets time advance even if renewals loop
@@ -414,7 +415,7 @@ func TestLongExtendDoesNotCauseExtraRenewals(t *testing.T) {
 // Extend and KeepAlive both update the watchdog. State that Extend read before
 // KeepAlive was called must not overwrite the newer state.
 func TestConcurrentExtendDoesNotUndoKeepAlive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		for range 20 {
@@ -458,7 +459,7 @@ func TestEveryAcceptedTTLCanBeKeptAlive(t *testing.T) {
 		"drift 0.7": {TTL: time.Second, Drift: clock.Drift{Rate: 0.7}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
 				l := newLocker(t, nodes, cfg)
 				lease := acquire(t, l, "k")
@@ -479,7 +480,7 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 		"drift 0.99": {TTL: 400 * time.Millisecond, Drift: clock.Drift{Rate: 0.99}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
 				cfg.Clock = clock.NewSkewed(1)
 				l, err := New(nodes, cfg)
@@ -500,7 +501,7 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 
 // No internal limit may cut short a NodeTimeout that New accepts.
 func TestReplyWithinLongNodeTimeoutCounts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second})
 		synctest.Wait()
@@ -514,7 +515,7 @@ func TestReplyWithinLongNodeTimeoutCounts(t *testing.T) {
 // The watchdog ticks every millisecond for a very short lease, and must slow
 // down again when that lease ends.
 func TestWatchdogSlowsDownAfterShortLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		c := &countingClock{Clock: clock.NewSkewed(1)}
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: c})
@@ -536,7 +537,7 @@ func TestWatchdogSlowsDownAfterShortLease(t *testing.T) {
 // A Locker from WithTTL derives its NodeTimeout from its own TTL, even when
 // several callers share a lane.
 func TestWithTTLUsesOwnNodeTimeoutOnSharedLane(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 25 * time.Millisecond})
 		long, err := l.WithTTL(10 * time.Second) // NodeTimeout is 500 ms
@@ -567,7 +568,7 @@ func TestLockerHasNoExportedFields(t *testing.T) {
 // A fast clock must not round a timer's duration down to zero. The timer would
 // fire early and be reset for the remainder forever.
 func TestFastClockTimerRoundsUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := clock.NewSkewed(1.003)
 		began := time.Now()
 		timer := c.NewTimer(time.Nanosecond)
@@ -583,7 +584,7 @@ func TestFastClockTimerRoundsUp(t *testing.T) {
 // A renewal waits beyond NodeTimeout for overloaded nodes instead of sending
 // them retries, and the lease stays valid.
 func TestRenewalToleratesSlowReplies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: 10 * time.Second, NodeTimeout: 50 * time.Millisecond})
 		lease := acquire(t, l, "k")
@@ -611,7 +612,7 @@ func TestRenewalToleratesSlowReplies(t *testing.T) {
 func TestRenewalDetectsEvictedLock(t *testing.T) {
 	for _, at := range []time.Duration{0, 300 * time.Millisecond, 999 * time.Millisecond} {
 		t.Run(at.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				cfg := Config{TTL: 3 * time.Second, Fenced: true}
 				a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
@@ -711,7 +712,7 @@ func TestTraceOmitsRenewalInterruptedByHolder(t *testing.T) {
 		"Close":    func(l *Lease) { l.locker.Close(context.Background()) },
 	} {
 		for endAt, timeouts := range map[time.Duration]int{1100 * time.Millisecond: 0, 1400 * time.Millisecond: 1} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				var recorder traceRecorder
 				mem, nodes := memNodes(1)
 				l := newLocker(t, nodes, Config{TTL: ttl, Trace: &Trace{Extended: recorder.trace().Extended}})

@@ -7,10 +7,10 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 )
 
@@ -63,7 +63,7 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 // With Config.Fenced, a key that cannot have a fence counter is rejected before
 // anything is sent. Without it, the same key is valid.
 func TestFencedLockerRejectsKeyWithoutValidCounter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		plain, fenced := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{Fenced: true})
 		tagged := newLocker(t, nodes, Config{Fenced: true, KeyPrefix: "{app}:"})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -52,7 +53,7 @@ func runLane(t testing.TB, n Node, c clock.Clock, patience time.Duration) *lane.
 }
 
 func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
 		for _, n := range mem {
@@ -98,7 +99,7 @@ func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
 // effect, and such keys remain for their full TTL.
 func TestPausedNodeLeavesNoPhantomKey(t *testing.T) {
 	phantoms := func(t *testing.T, prepare func(b *nodetest.Behaviour)) (left int) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			mem[0].Set(prepare)
 			l := newLocker(t, nodes, Config{TTL: 10 * time.Second, MaxTTL: 20 * time.Second})
@@ -138,7 +139,7 @@ func TestPausedNodeLeavesNoPhantomKey(t *testing.T) {
 // Client IDs are reused after a restart, so killing the old ID could close an
 // unrelated connection.
 func TestLaneDoesNotKillClientAfterRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		// visit queries every node so that lanes detect broken connections,
@@ -163,7 +164,7 @@ func TestLaneDoesNotKillClientAfterRestart(t *testing.T) {
 }
 
 func TestReleaseIsSentAfterCallerTimesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 		lease := acquire(t, l, "k")
@@ -198,7 +199,7 @@ func TestUnsentReleaseIsRetriedAfterOutage(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
 				var leases []*Lease
@@ -233,7 +234,7 @@ func TestUnsentReleaseIsRetriedAfterOutage(t *testing.T) {
 // A pending release is dropped once its key has expired, so that an unreachable
 // node does not tie up memory indefinitely.
 func TestPendingReleasesExpireWithKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 5 * time.Second})
 		var leases []*Lease
@@ -267,7 +268,7 @@ func TestPendingReleasesExpireWithKeys(t *testing.T) {
 // A lane queues calls until its first connection is ready. Withdrawn calls must
 // not accumulate in that queue.
 func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Silent = true })
 		l := newLocker(t, nodes, Config{})
@@ -285,7 +286,7 @@ func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 
 // An acquire queued for a hung node is not sent once its lease is released.
 func TestQueuedAcquireIsDroppedAfterRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 		synctest.Wait()
@@ -314,7 +315,7 @@ func TestQueuedAcquireIsDroppedAfterRelease(t *testing.T) {
 }
 
 func TestCanceledCallsDoNotMarkNodesDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
 		for _, n := range mem {
@@ -355,7 +356,7 @@ func (n noIdleNode) Connect(ctx context.Context, limit time.Duration) (Conn, err
 func TestLaneKeepsIdleConnectionAndDetectsClose(t *testing.T) {
 	for name, within := range map[string]time.Duration{"via Idle": lane.LaterPause, "via PING": lane.IdlePing + time.Second} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(1)
 				if name == "via PING" {
 					nodes[0] = noIdleNode{nodes[0]}
@@ -392,7 +393,7 @@ func TestFlightsOverlapOnHighLatencyNode(t *testing.T) {
 		{"near", false, []time.Duration{way, 2*way - time.Millisecond, 2*way - 2*time.Millisecond, 2*way - 3*time.Millisecond, 2*way - 4*time.Millisecond}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 1, respfake.Options{})
 				if c.far {
 					servers[0].Lag(way)
@@ -480,7 +481,7 @@ func flightGoroutines() int {
 // fast reply, the lane returns to one flight at a time and one sending
 // goroutine.
 func TestNoKeyIsInTwoFlights(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		draw, drawLatency := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 		s := &overlapNode{t: t, takes: func() time.Duration { return time.Millisecond + time.Duration(drawLatency.IntN(5000))*time.Microsecond }}
 		l := runLane(t, s, clock.NewSkewed(1), time.Second)
@@ -534,7 +535,7 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 // When a connection is abandoned, all its outstanding flights fail, and any
 // keys that they set are released.
 func TestAbandonedFlightsAreCleanedUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		for _, s := range servers {
 			s.Lag(10 * time.Millisecond)
@@ -571,7 +572,7 @@ func TestAbandonedFlightsAreCleanedUp(t *testing.T) {
 // Concurrent flights on one connection each receive their own replies, even if
 // one of them must be resent.
 func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		mustSend(t, c, acquireOp("mine", "t", time.Hour), acquireOp("his", "h", time.Hour), releaseOp("w", "t"))
@@ -607,7 +608,7 @@ func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
 // If a request is resent after NOSCRIPT and the second reply is lost, its
 // outcome is unknown: the node may have executed it.
 func TestLostReplyAfterNOSCRIPTIsUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		fenced := func(key string) Op {
@@ -635,7 +636,7 @@ func TestLostReplyAfterNOSCRIPTIsUnknown(t *testing.T) {
 // detects the closed connection.
 func TestAnyFailedFlightTriggersReconnect(t *testing.T) {
 	for before := range lane.MaxFlights {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 1, respfake.Options{})
 			servers[0].Lag(10 * time.Millisecond)
 			l := newLocker(t, nodes, Config{DurableNodes: true})
@@ -660,7 +661,7 @@ func TestAnyFailedFlightTriggersReconnect(t *testing.T) {
 // Repeated outages of all nodes cause no panic, hang or leak, and locking works
 // again once the nodes stay up.
 func TestLockerRecoversFromFlappingNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		before := goroutines()
 		mem, nodes := memNodes(5)
 		for _, n := range mem {
@@ -792,7 +793,7 @@ func TestFaultyMinorityDoesNotDelayCalls(t *testing.T) {
 	for name, outage := range outages {
 		for _, known := range []bool{true, false} { // whether the Locker connects before the outage
 			t.Run(fmt.Sprintf("%s, connected first %v", name, known), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					servers, nodes := respNodes(t, 5, respfake.Options{})
 					for _, s := range servers {
 						s.Lag(time.Millisecond)
@@ -843,7 +844,7 @@ func TestFaultyMinorityDoesNotDelayCalls(t *testing.T) {
 func TestCallsReturnPromptlyWhenAllNodesFail(t *testing.T) {
 	for name, outage := range outages {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 5, respfake.Options{})
 				cfg := Config{TTL: 20 * time.Second, NodeTimeout: 100 * time.Millisecond}
 				l := newLocker(t, nodes, cfg)
@@ -909,7 +910,7 @@ func TestAcquireWithLostReplyIsReleased(t *testing.T) {
 		"muted": func(s *respfake.Server) { s.Mute(2, "set") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 5, respfake.Options{})
 				l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
 				time.Sleep(time.Second)
@@ -955,7 +956,7 @@ func TestErrorRepliesCountAsMissingReplies(t *testing.T) {
 		word, _, _ := strings.Cut(text, " ")
 		for _, command := range []string{"set", "evalsha", "*"} {
 			t.Run(word+" to "+command, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					servers, nodes := respNodes(t, 5, respfake.Options{})
 					l := newLocker(t, nodes, Config{TTL: 20 * time.Second})
 					cycle(t, l, "scripts")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -30,7 +31,7 @@ func acquire(t testing.TB, l *Locker, key string) *Lease {
 }
 
 func TestExpiredLeaseReleaseKeepsNextHoldersKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		a := newLocker(t, nodes, Config{TTL: 300 * time.Millisecond})
 		b := newLocker(t, nodes, Config{TTL: 5 * time.Second})
@@ -73,7 +74,7 @@ func TestReleaseReportsOutcomeAndVotes(t *testing.T) {
 		{"majority down", func(_ *testing.T, m []*nodetest.Node) { takeDown(m[:3], errors.New("refused")) }, ErrNoQuorum},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				l := newLocker(t, nodes, Config{})
 				lease := acquire(t, l, "k")
@@ -159,7 +160,7 @@ func TestReleaseIsSentWithDoneContext(t *testing.T) {
 	} {
 		for _, hung := range []int{0, 2} {
 			t.Run(fmt.Sprint(name, ", hung ", hung), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					mem, nodes := memNodes(5)
 					l := newLocker(t, nodes, Config{TTL: time.Minute, MaxTTL: time.Minute})
 					for _, n := range mem[5-hung:] {
@@ -205,7 +206,7 @@ func TestNilAndZeroLeasesAreNotHeld(t *testing.T) {
 			}
 		})
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		putForeignLock(mem)
@@ -217,7 +218,7 @@ func TestNilAndZeroLeasesAreNotHeld(t *testing.T) {
 }
 
 func TestExtendLengthensAndNeverShortens(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		lease := acquire(t, l, "k")
@@ -266,7 +267,7 @@ func TestExtendRequiresKeyOnMajority(t *testing.T) {
 		{"the largest duration", func(*Locker, []*nodetest.Node) {}, 1<<63 - 1, ErrInvalid, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				l := newLocker(t, nodes, Config{})
 				lease := acquire(t, l, "k")
@@ -302,7 +303,7 @@ func TestExtendRequiresKeyOnMajority(t *testing.T) {
 // An extension that completes after the lease was reported lost does not revive
 // it.
 func TestLostLeaseIsNotRevived(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 300 * time.Millisecond, NodeTimeout: 75 * time.Millisecond})
 		lease := acquire(t, l, "k")
@@ -322,7 +323,7 @@ func TestLostLeaseIsNotRevived(t *testing.T) {
 }
 
 func TestLeaseContextIsCanceledBeforeExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		var lost []LostEvent
 		l := newLocker(t, nodes, Config{TTL: time.Second, Trace: &Trace{Lost: func(e LostEvent) { lost = append(lost, e) }}})
@@ -360,7 +361,7 @@ func TestLeaseValidityAfterSuspendOrClockStep(t *testing.T) {
 		{"wall clock an hour back", func(c *clock.Skewed) { c.Step(-time.Hour) }, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				skewed := clock.NewSkewed(1)
 				l := newLocker(t, nodes, Config{Clock: skewed})
@@ -396,7 +397,7 @@ func TestLeaseValidityAfterSuspendOrClockStep(t *testing.T) {
 // Receiving from Done does not read the clock, so the watchdog must detect the
 // suspend.
 func TestWatchdogDetectsSuspendWithinOneTick(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		skewed := clock.NewSkewed(1)
 		l := newLocker(t, nodes, Config{Clock: skewed})
@@ -412,7 +413,7 @@ func TestWatchdogDetectsSuspendWithinOneTick(t *testing.T) {
 }
 
 func TestLeaseContextInheritsValuesButNotCancellation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		type key struct{}
@@ -456,7 +457,7 @@ func TestTokensDoNotLeak(t *testing.T) {
 func TestExtendFailsOnExpiredLease(t *testing.T) {
 	for name, between := range map[string]bool{"no other holder": false, "other holder in between": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				cfg := Config{TTL: 300 * time.Millisecond, Fenced: true}
 				a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
@@ -518,7 +519,7 @@ func TestPreviousLeaseDoesNotAffectRenewal(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				toNodes, all := clientPaths(mem)
 				a, b := newLocker(t, all, Config{TTL: 600 * time.Millisecond}), newLocker(t, nodes, Config{})
@@ -549,7 +550,7 @@ func TestPreviousLeaseDoesNotAffectRenewal(t *testing.T) {
 // An acquire whose replies are lost still sets the key. No function may run
 // until that acquire is undone and a quorum confirms a new one.
 func TestDoRequiresConfirmedGrants(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		cfg := Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond}
 		a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
@@ -602,7 +603,7 @@ func TestDoRequiresConfirmedGrants(t *testing.T) {
 // After Release returns nil, another client acquires the lock in one attempt.
 // Releases still pending on slow nodes do not affect the new holder.
 func TestLockIsFreeWhenReleaseReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		a, b := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
 		for _, n := range mem[3:] {
@@ -639,7 +640,7 @@ func TestLockIsFreeWhenReleaseReturns(t *testing.T) {
 // A holder that calls Remaining can detect a loss just before the watchdog
 // does. The key must still stay on the nodes for the validity reported earlier.
 func TestLossDetectedByHolderKeepsKeyForReportedValidity(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		c := clock.NewSkewed(1)
 		leases := map[string]*Lease{}
@@ -755,7 +756,7 @@ func TestCloseDeletesKeyOfConcurrentlyReleasedLease(t *testing.T) {
 // the lease is reported lost earlier.
 func TestLockIsExclusiveForReportedValidity(t *testing.T) {
 	t.Run("expires", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			_, nodes := memNodes(3)
 			a := newLocker(t, nodes, Config{TTL: time.Second})
 			b := newLocker(t, nodes, Config{TTL: time.Second})
@@ -784,7 +785,7 @@ func TestLockIsExclusiveForReportedValidity(t *testing.T) {
 		"wall clock stepped before a short extension": {after: 3 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
 				c := clock.NewSkewed(1)
 				a := newLocker(t, nodes, Config{TTL: 10 * time.Second, Clock: c})
@@ -825,7 +826,7 @@ func TestAcquireReportsDeadlineAtRoundTimeout(t *testing.T) {
 		t.Skip("crashes the race detector of Go 1.26; make test runs it")
 	}
 	for range 300 {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{})
 			synctest.Wait()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func numberedKeys(n int) []string {
@@ -54,7 +55,7 @@ func TestDoAllBoundsConcurrency(t *testing.T) {
 
 // The nodes need longer than NodeTimeout for all keys together.
 func TestManyKeysDoNotTimeOutOnOwnBacklog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 		synctest.Wait()
@@ -70,7 +71,7 @@ func TestManyKeysDoNotTimeOutOnOwnBacklog(t *testing.T) {
 }
 
 func TestDoAllCostIsLinear(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		keys := numberedKeys(1000)
 		for i := range 20 {
@@ -98,7 +99,7 @@ func TestDoAllCostIsLinear(t *testing.T) {
 }
 
 func TestAcquireAllNamesKeyItWaitedForLast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		mem[0].Put("a", "busy", 10*time.Millisecond)
 		l := newLocker(t, nodes, Config{Trace: &Trace{Acquired: func(e AcquireEvent) {
@@ -116,7 +117,7 @@ func TestAcquireAllNamesKeyItWaitedForLast(t *testing.T) {
 }
 
 func TestLeasesEndBeforeTheirReleasesAreSent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		keys := numberedKeys(4 * batchSize)

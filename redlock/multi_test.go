@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -27,7 +28,7 @@ func timeoutContext(t *testing.T, d time.Duration) context.Context {
 }
 
 func TestAcquireAllTakesOneRoundTripForFreeKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		const trip = 50 * time.Millisecond
 		for _, n := range nodes {
@@ -62,7 +63,7 @@ func TestAcquireAllTakesOneRoundTripForFreeKeys(t *testing.T) {
 }
 
 func TestAcquireAllIsAllOrNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 		taken, err := theirs.TryAcquire(t.Context(), "lamp")
@@ -101,7 +102,7 @@ func TestAcquireAllIsAllOrNothing(t *testing.T) {
 // All must finish, and no key may have two holders.
 func TestDoAllWithOverlappingKeysDoesNotDeadlock(t *testing.T) {
 	for seed := range uint64(20) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			dice := rand.New(rand.NewPCG(seed, 0))
 			nodes := redlocktest.NewNodes(3)
 			ctx := timeoutContext(t, 10*time.Minute)
@@ -148,7 +149,7 @@ func TestDoAllWithOverlappingKeysDoesNotDeadlock(t *testing.T) {
 }
 
 func TestDoAllCancelsContextWhenOneLeaseIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		locker := nodes.Locker(t, redlock.Config{})
 		err := locker.DoAll(t.Context(), items, func(ctx context.Context, leases redlock.Leases) error {
@@ -193,7 +194,7 @@ func TestContextErrDetectsExpiredOuterLease(t *testing.T) {
 			return l.Do(ctx, "a", func(ctx context.Context, _ *redlock.Lease) error { return l.Do(ctx, "b", then) })
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			clk := clock.NewSkewed(1)
 			l := redlocktest.NewNodes(3).Locker(t, redlock.Config{MaxTTL: time.Hour, Clock: clk})
 			err := do(t.Context(), l, func(ctx context.Context, inner *redlock.Lease) error {
@@ -214,7 +215,7 @@ func TestContextErrDetectsExpiredOuterLease(t *testing.T) {
 }
 
 func TestAcquireAllReacquiresKeyLostWhileWaiting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 		taken, err := theirs.TryAcquire(t.Context(), "pen")
@@ -235,7 +236,7 @@ func TestAcquireAllReacquiresKeyLostWhileWaiting(t *testing.T) {
 }
 
 func TestMultiKeyCallsRejectInvalidUse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		for _, keys := range [][]string{nil, {}, {"pen", ""}, {"pen", strings.Repeat("x", 2000)}} {
 			_, tried := locker.TryAcquireAll(t.Context(), keys)
@@ -273,7 +274,7 @@ func TestAcquireAllReleasesKeysWhenHookPanics(t *testing.T) {
 		"TryAcquireAll": (*redlock.Locker).TryAcquireAll, "AcquireAll": (*redlock.Locker).AcquireAll,
 	} {
 		for _, held := range []bool{false, true} { // whether another client holds the last key in sorted order
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				other := nodes.Locker(t, redlock.Config{})
 				if held {
@@ -310,7 +311,7 @@ func TestAcquireAllReleasesKeysWhenHookPanics(t *testing.T) {
 
 // Time spent waiting for keys does not count toward MaxHold.
 func TestMaxHoldStartsWhenAllKeysAreHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		l, other := nodes.Locker(t, redlock.Config{MaxHold: 10 * time.Second, TTL: 3 * time.Second}), nodes.Locker(t, redlock.Config{})
 		busy, err := other.TryAcquire(t.Context(), "pen") // sorts last, so DoAll holds the other keys while it waits
@@ -338,7 +339,7 @@ func TestMaxHoldStartsWhenAllKeysAreHeld(t *testing.T) {
 }
 
 func TestAcquireAllTimeoutReportsOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		l := nodes.Locker(t, redlock.Config{})
 		nodes[0].Slow(time.Hour)
@@ -355,7 +356,7 @@ func TestAcquireAllTimeoutReportsOutage(t *testing.T) {
 
 // The panic must occur on the caller's goroutine, where it can be recovered.
 func TestLeasesReleasePropagatesHookPanic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := redlocktest.NewNodes(3).Locker(t, redlock.Config{Trace: &redlock.Trace{Released: func(redlock.ReleaseEvent) { panic("broken") }}})
 		leases, err := l.TryAcquireAll(t.Context(), items)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -67,7 +68,7 @@ func mustWaitForLock(t *testing.T, l *Locker) *Lease {
 // While a lock keeps changing holders, all waiters mostly poll the same single
 // node. They query the other nodes as soon as that one grants.
 func TestContendedWaitersPollOneNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		end := rotateHolders(mem, "k")
 		var waiting sync.WaitGroup
@@ -101,7 +102,7 @@ func TestContendedWaitersPollOneNode(t *testing.T) {
 // A long-term holder may have lost its quorum, which polling a single node
 // would not reveal.
 func TestWaiterPollsAllNodesIfHolderIsUnchanged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		putForeignLock(mem)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -125,7 +126,7 @@ func TestWaiterPollsAllNodesIfHolderIsUnchanged(t *testing.T) {
 // The key expires earliest on the node that was polled first, so validity must
 // count from before that request.
 func TestValidityStartsBeforeFirstNodeIsPolled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond })
@@ -163,7 +164,7 @@ func TestValidityStartsBeforeFirstNodeIsPolled(t *testing.T) {
 }
 
 func TestWaiterBypassesHungFirstNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		end := rotateHolders(mem, "k")
 		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
@@ -188,7 +189,7 @@ func TestWaiterBypassesHungFirstNode(t *testing.T) {
 // If too few nodes can vote, a denial from the first node must not turn
 // ErrNoQuorum into ErrHeld.
 func TestPollingOneNodeDoesNotHideOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		end := rotateHolders(mem, "k")
 		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
@@ -216,7 +217,7 @@ func TestPollingOneNodeDoesNotHideOutage(t *testing.T) {
 // queried. One attempt in eight polls all nodes, so the test tries several
 // deadlines.
 func TestWaitErrorMarksUnpolledNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		defer rotateHolders(mem, "k")()
 		l := newLocker(t, nodes, Config{Backoff: fixedPollBackoff})
@@ -247,7 +248,7 @@ func TestWaitErrorMarksUnpolledNodes(t *testing.T) {
 
 func TestPollingFirstNodeDoesNotConsumeNodeTimeout(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond, Fenced: fenced})
 			lag := 30 * time.Millisecond
@@ -267,7 +268,7 @@ func TestPollingFirstNodeDoesNotConsumeNodeTimeout(t *testing.T) {
 }
 
 func TestLocalWaitersAcquireInFIFOOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
 		first := acquire(t, l, "k")
@@ -322,7 +323,7 @@ func (gatheringConn) Gather() { time.Sleep(time.Nanosecond) }
 // passing the lock takes one round trip. Every fourth time there is a gap, in
 // which other processes can find the key free.
 func TestNextWaitersAcquireIsBatchedWithRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		const roundTrip = 10 * time.Millisecond
 		for _, n := range mem {
@@ -369,7 +370,7 @@ func TestNextWaitersAcquireIsBatchedWithRelease(t *testing.T) {
 }
 
 func TestTryAcquireSkipsNodesForLocallyHeldKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		acquire(t, l, "k")
@@ -391,7 +392,7 @@ func TestTryAcquireSkipsNodesForLocallyHeldKey(t *testing.T) {
 }
 
 func TestLocalWaiterProceedsWhenLeaseExpires(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		acquire(t, l, "k")
@@ -407,7 +408,7 @@ func TestLocalWaiterProceedsWhenLeaseExpires(t *testing.T) {
 
 // Whenever waiters time out, the queue must stay usable and end up empty.
 func TestTimedOutWaitersDoNotBlockQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		rng := rand.New(rand.NewPCG(5, 6))
@@ -443,7 +444,7 @@ func TestTimedOutWaitersDoNotBlockQueue(t *testing.T) {
 }
 
 func TestTimeoutInLocalQueueWrapsErrHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		acquire(t, l, "k")
@@ -459,7 +460,7 @@ func TestTimeoutInLocalQueueWrapsErrHeld(t *testing.T) {
 // A process with constant demand for a key must yield it periodically, even if
 // no reply has revealed a competitor.
 func TestBusyProcessYieldsToOtherProcesses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(5)
 		busy, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -498,7 +499,7 @@ func TestBusyProcessYieldsToOtherProcesses(t *testing.T) {
 func TestCompetitorAcquiresDuringStreakGap(t *testing.T) {
 	late := 0
 	for range 3 {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(5)
 			for i, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
@@ -571,7 +572,7 @@ func TestLoopYields(t *testing.T) {
 	for _, form := range []string{"Do", "DoAll"} {
 		for item, limit := range map[time.Duration]int{5 * time.Millisecond: 210, 100 * time.Millisecond: 13, 5 * time.Second: 12} {
 			for range 5 {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					_, nodes := memNodes(3)
 					if itemsUntilYield(t, newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{}), form, item, limit) == limit {
 						t.Errorf("%s: the waiter starved for %d items of %v", form, limit, item)
@@ -593,7 +594,7 @@ func TestYieldCostWithoutContention(t *testing.T) {
 			{10 * time.Millisecond, 0, 12 * time.Millisecond, 0.02}, // shorter than the yield
 			{10 * time.Millisecond, 20 * time.Millisecond, time.Hour, 0},
 		} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{})
 				start, ideal := time.Now(), time.Duration(0)

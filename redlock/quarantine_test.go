@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -19,7 +20,7 @@ import (
 
 func TestQuarantinedMajorityIsOutageDespiteDenials(t *testing.T) {
 	for restarted, want := range []error{ErrHeld, ErrHeld, ErrNoQuorum, ErrNoQuorum} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			for _, m := range mem[:restarted] {
 				m.Restart(false)
@@ -40,7 +41,7 @@ func TestQuarantinedMajorityIsOutageDespiteDenials(t *testing.T) {
 // A quarantined node stores keys, and its denials count. Its extensions of
 // those keys count only after the quarantine ends.
 func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		a := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second})
 		b := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second})
@@ -87,7 +88,7 @@ func TestQuarantinedNodeStoresKeysAndDenies(t *testing.T) {
 func TestExtendIgnoresRestartedNodes(t *testing.T) {
 	for name, until := range map[string]time.Duration{"released in time": 700 * time.Millisecond, "released after expiry": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				l := newLocker(t, nodes, Config{TTL: time.Second, MaxTTL: 10 * time.Second})
 				lease := acquire(t, l, "k")
@@ -124,7 +125,7 @@ func TestExtendIgnoresRestartedNodes(t *testing.T) {
 // of the reply is irrelevant, because the round chose its proposed fencing
 // token at the start.
 func TestRoundStartedDuringQuarantineDoesNotCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		mem[0].Restart(false)
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond })
@@ -158,7 +159,7 @@ func TestRoundStartedDuringQuarantineDoesNotCount(t *testing.T) {
 // Newly started nodes are quarantined for slightly longer than MaxTTL.
 // TryAcquire reports the quarantine, and Acquire waits for it to end.
 func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		for _, n := range mem {
 			n.Restart(false)
@@ -205,7 +206,7 @@ func TestAcquireWaitsUntilRestartedNodesVote(t *testing.T) {
 func TestRestartedMajorityBlocksLocksDuringQuarantine(t *testing.T) {
 	for _, restarted := range []int{2, 3, 5} {
 		t.Run(fmt.Sprint(restarted, " of 5"), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(5)
 				var lockers []*Locker
 				for range 3 {
@@ -257,7 +258,7 @@ func TestRestartedMajorityBlocksLocksDuringQuarantine(t *testing.T) {
 }
 
 func TestDurableNodesSkipRestartQuarantine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem {
 			n.Restart(false)
@@ -283,7 +284,7 @@ func TestDurableNodesSkipRestartQuarantine(t *testing.T) {
 func TestRenewalCannotRelyOnQuarantinedNode(t *testing.T) {
 	for name, healed := range map[string]bool{"key set by acquire": false, "key restored by renewal": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, _ := memNodes(3)
 				fromA, toA := clientPaths(mem)
 				fromB, toB := clientPaths(mem)
@@ -373,7 +374,7 @@ func TestLockStaysExclusiveAfterNodeWipe(t *testing.T) {
 					for _, after := range []time.Duration{0, 3 * time.Second, 9800 * time.Millisecond} {
 						w := wipeScenario{fresh, nodeStep, disturb, extended, after, false}
 						t.Run(w.String(), func(t *testing.T) {
-							synctest.Test(t, func(t *testing.T) {
+							bubble.Test(t, func(t *testing.T) {
 								if early := w.run(t); early > 0 {
 									t.Errorf("other client acquired the lock %v before the lease expired", early)
 								}
@@ -385,7 +386,7 @@ func TestLockStaysExclusiveAfterNodeWipe(t *testing.T) {
 		}
 	}
 	t.Run("control", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			if early := (wipeScenario{disturb: "accurate", durable: true}).run(t); early <= 0 {
 				t.Error("control: the lock stayed exclusive even without quarantine")
 			}
@@ -505,7 +506,7 @@ func TestIneligibleNodeGetsNoOperationsOrVote(t *testing.T) {
 		for _, durable := range []bool{false, true} {
 			for _, atFirst := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s, durable %v, at first %v", name, durable, atFirst), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
+					bubble.Test(t, func(t *testing.T) {
 						mem, nodes := memNodes(3)
 						if atFirst {
 							mem[0].Set(func(b *nodetest.Behaviour) { b.Is = c.is })
@@ -563,7 +564,7 @@ func TestIneligibleNodeGetsNoOperationsOrVote(t *testing.T) {
 
 // If a majority is ineligible, TryAcquire does not wait for the remaining node.
 func TestTryAcquireFailsFastWithIneligibleMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		for _, n := range mem[:2] {
 			n.Set(func(b *nodetest.Behaviour) { b.Is.Replica = true })
@@ -586,7 +587,7 @@ func TestTryAcquireFailsFastWithIneligibleMajority(t *testing.T) {
 func TestIneligibleNodeIsRecheckedEverySecond(t *testing.T) {
 	for name, away := range map[string]bool{"initially reachable": false, "initially unreachable": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				mem[0].Set(func(b *nodetest.Behaviour) { b.Is.Replica = true })
 				var d traceRecorder
@@ -621,7 +622,7 @@ func TestIneligibleNodeIsRecheckedEverySecond(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForIneligibleNodeRecheck(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Is.Replica = true })
 		l := newLocker(t, nodes, Config{})
@@ -665,7 +666,7 @@ func (p *redirectableNode) set(at *nodetest.Node) {
 func TestDuplicateAddressesShareOneVote(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "not durable": false} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				nodes[1] = &redirectableNode{name: "n1's other name", at: mem[0]}
 				l := newLocker(t, nodes, Config{TTL: time.Second, DurableNodes: durable})
@@ -699,7 +700,7 @@ func TestDuplicateAddressesShareOneVote(t *testing.T) {
 // A single server behind all three addresses, as in some test environments,
 // cannot form a quorum.
 func TestOneServerBehindThreeAddressesLacksQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem := nodetest.New("n1")
 		var nodes []Node
 		for i := range 3 {
@@ -720,7 +721,7 @@ func TestOneServerBehindThreeAddressesLacksQuorum(t *testing.T) {
 func TestServersCanSwapAddresses(t *testing.T) {
 	for name, durable := range map[string]bool{"durable": true, "not durable": false} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, _ := memNodes(3)
 				places := []*redirectableNode{{name: "x", at: mem[0]}, {name: "y", at: mem[1]}, {name: "z", at: mem[2]}}
 				l := newLocker(t, []Node{places[0], places[1], places[2]}, Config{TTL: time.Second, MaxTTL: time.Second, DurableNodes: durable})
@@ -775,7 +776,7 @@ func refreshConnections(l *Locker) {
 func TestUnidentifiedNodesVoteOnlyIfAllowed(t *testing.T) {
 	for name, allowed := range map[string]bool{"allowed": true, "not allowed": false} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				for _, n := range mem[:2] {
 					n.Set(func(b *nodetest.Behaviour) { b.Shy = true })
@@ -850,7 +851,7 @@ func TestINFODeterminesVotingEligibility(t *testing.T) {
 	} {
 		for allowed, want := range map[bool]string{false: c.want, true: c.allowed} {
 			t.Run(name+map[bool]string{true: ", allowed"}[allowed], func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					servers, nodes := respNodes(t, 1, c.server)
 					for field, text := range c.info {
 						servers[0].SetInfo(field, text)
@@ -875,7 +876,7 @@ func TestINFODeterminesVotingEligibility(t *testing.T) {
 }
 
 func TestDuplicateRunIDGetsNoSecondVote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		servers[0].SetInfo("run_id", "the same")
 		servers[1].SetInfo("run_id", "the same")
@@ -912,7 +913,7 @@ func TestLockerDetectsRestartAndReplacedData(t *testing.T) {
 	} {
 		for durable, want := range map[bool]string{false: c.want, true: c.durable} {
 			t.Run(name+map[bool]string{true: ", durable"}[durable], func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					servers, nodes := respNodes(t, 1, respfake.Options{})
 					l := newLocker(t, nodes, Config{DurableNodes: durable})
 					cycle(t, l, "k")
@@ -944,7 +945,7 @@ func TestReplicaForAMomentIsQuarantined(t *testing.T) {
 	for name, o := range everyVersion {
 		for _, fenced := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", fenced ", fenced), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					servers, nodes := respNodes(t, 1, o)
 					l := newLocker(t, nodes, Config{Fenced: fenced})
 					cycle(t, l, "k")

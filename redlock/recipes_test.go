@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -24,7 +25,7 @@ func (m *memory) Get(_ context.Context, key string) (string, bool) {
 func (m *memory) Set(_ context.Context, key, value string) { m.Store(key, value) }
 
 func TestCacheRecipeBuildsValueOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var c memory
 		var builds atomic.Int32
@@ -50,7 +51,7 @@ func TestCacheRecipeBuildsValueOnce(t *testing.T) {
 }
 
 func TestWaitLimitRecipeDoesNotLimitWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		work := func(ctx context.Context) error {
 			time.Sleep(time.Minute)
@@ -76,7 +77,7 @@ func TestWaitLimitRecipeDoesNotLimitWork(t *testing.T) {
 
 func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
 	for deliveries := 1; deliveries <= 4; deliveries++ {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			nodes, cfg := redlocktest.NewNodes(3), redlock.Config{Fenced: true}
 			first, err := nodes.Locker(t, cfg).Acquire(t.Context(), "job")
 			token := handOver(t, first, err)
@@ -116,7 +117,7 @@ func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
 // configurations run side by side.
 func TestShardingRecipeStaysExclusiveWhileAddingSet(t *testing.T) {
 	for name, kinds := range map[string][2]bool{"old and transitional": {true, false}, "transitional and new": {false, true}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			a, b, c := redlocktest.NewNodes(3), redlocktest.NewNodes(3), redlocktest.NewNodes(3)
 			var all sync.WaitGroup
 			var inside [20]atomic.Int32

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
@@ -96,7 +97,7 @@ func TestDroppedConnectionsDoNotFailCalls(t *testing.T) {
 		for _, version := range []string{"6.2.14", "8.0.2"} {
 			for _, fenced := range []bool{false, true} {
 				t.Run(fmt.Sprint(name, " ", version, " fenced=", fenced), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
+					bubble.Test(t, func(t *testing.T) {
 						servers, _ := respNodes(t, 3, respfake.Options{Version: version})
 						setRoundTrips(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
 						var f firewall
@@ -139,7 +140,7 @@ func TestDroppedConnectionsDoNotFailCalls(t *testing.T) {
 // them.
 func TestDroppedConnectionsDoNotFailDerivedLockers(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 5 * time.Second, 30 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			servers, _ := respNodes(t, 3, respfake.Options{})
 			setRoundTrips(servers, time.Millisecond, 2*time.Millisecond, 5*time.Millisecond)
 			var f firewall
@@ -166,7 +167,7 @@ func TestDroppedConnectionsDoNotFailDerivedLockers(t *testing.T) {
 // calls on other keys, at any node latency.
 func TestContendedKeyDoesNotDelayOtherKeys(t *testing.T) {
 	cycles := func(t *testing.T, roundTrip time.Duration, busy bool) (done int, longest time.Duration) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{})
 			setRoundTrips(servers, roundTrip)
 			l, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
@@ -217,7 +218,7 @@ func TestContendedKeyDoesNotDelayOtherKeys(t *testing.T) {
 // A Locker must not resume a lease that it reported lost, because its pending
 // cleanup would delete the resumed lease's key.
 func TestResumeRejectsOwnLostLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		lease := acquire(t, l, "k")
@@ -242,7 +243,7 @@ func TestResumeRejectsOwnLostLease(t *testing.T) {
 
 // Release still returns ErrLost after Close has cleaned up the lost lease.
 func TestReleaseReportsLossAfterClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
 		lease := acquire(t, l, "k")
@@ -262,7 +263,7 @@ func TestReleaseReportsLossAfterClose(t *testing.T) {
 // Restoring a lost key advances the node's fence counter. A resumed lease must
 // still have its original fencing token.
 func TestResumeKeepsFencingTokenAfterKeyRestore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l, other := newLocker(t, nodes, Config{Fenced: true}), newLocker(t, nodes, Config{Fenced: true})
 		lease := acquire(t, l, "k")
@@ -288,7 +289,7 @@ func TestResumeKeepsFencingTokenAfterKeyRestore(t *testing.T) {
 // prevents other clients from acquiring the lock.
 func TestDoSucceedsDespiteNodeRestarts(t *testing.T) {
 	for _, forgotten := range []int{1, 2, 3} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{})
 			err := l.Do(t.Context(), "k", func(ctx context.Context, _ *Lease) error {
@@ -308,7 +309,7 @@ func TestDoSucceedsDespiteNodeRestarts(t *testing.T) {
 // A script whose reply is lost on all nodes is resent once on the next
 // connection. Running it twice is harmless, and fencing tokens still increase.
 func TestScriptIsResentOnceAfterLostReply(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 5, respfake.Options{})
 		l := newLocker(t, nodes, Config{Fenced: true, TTL: 20 * time.Second})
 		synctest.Wait()
@@ -380,7 +381,7 @@ func TestScriptIsResentOnceAfterLostReply(t *testing.T) {
 // A release whose replies are lost is retried with the same token until the
 // node replies. The retries do not delete the next holder's key.
 func TestReleaseRetriesKeepNextHoldersKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		a, b := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
 		cycle(t, a, "scripts")

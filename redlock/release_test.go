@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -80,7 +81,7 @@ func TestCleanupWaitsOnlyForFlightsOnSameKey(t *testing.T) {
 // acquire of "slow" is in flight. The retry must be sent within roughly the
 // given duration.
 func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &farNode{}
 		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
 		var k lane.Grant
@@ -116,7 +117,7 @@ func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
 // A queued acquire is withdrawn when its lease expires, even if the holder
 // never calls Release.
 func TestQueuedAcquireIsDroppedAfterExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		synctest.Wait()
@@ -151,7 +152,7 @@ func TestQueuedAcquireIsDroppedAfterExpiry(t *testing.T) {
 // Close leaves no keys on reachable nodes, including the keys of lost leases.
 func TestCloseDeletesKeysOfLostLease(t *testing.T) {
 	t.Run("wall clock stepped", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			c := clock.NewSkewed(1)
 			l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: c})
@@ -172,7 +173,7 @@ func TestCloseDeletesKeysOfLostLease(t *testing.T) {
 		})
 	})
 	t.Run("majority gone", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(5)
 			l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
 			lease := acquire(t, l, "k")
@@ -195,7 +196,7 @@ func TestCloseDeletesKeysOfLostLease(t *testing.T) {
 // calls. Neither does a lane whose node hung while idle.
 func TestCloseSkipsNodeWithoutPendingReleases(t *testing.T) {
 	t.Run("never connected", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			mem[2].Set(func(b *nodetest.Behaviour) { b.Silent = true })
 			l := newLocker(t, nodes, Config{})
@@ -210,7 +211,7 @@ func TestCloseSkipsNodeWithoutPendingReleases(t *testing.T) {
 		})
 	})
 	t.Run("hung while idle", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{})
 			cycle(t, l, "k")
@@ -231,7 +232,7 @@ func TestCloseSkipsNodeWithoutPendingReleases(t *testing.T) {
 // A pending release is dropped once its key must have expired, even if it was
 // scheduled while the lane was stalled.
 func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: time.Second})
 		synctest.Wait()
@@ -251,7 +252,7 @@ func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
 // A node that rejects every command (MISCONF, NOPERM, OOM) must not cause its
 // lane's memory use or traffic to grow.
 func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		for _, n := range mem {
 			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
@@ -284,7 +285,7 @@ func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
 // Withdrawing a queued acquire leaves the key free on that node, just as
 // deleting it does. The node therefore counts toward the release's quorum.
 func TestWithdrawnAcquireCountsTowardReleaseQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()
@@ -338,7 +339,7 @@ func TestDelayedAcquireLeavesNoPhantomKey(t *testing.T) {
 		"control":           {control: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
 				if test.control {
 					nodes[0] = noopKillNode{nodes[0]}

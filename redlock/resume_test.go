@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -30,7 +31,7 @@ func handOver(t *testing.T, lease *redlock.Lease, err error) string {
 
 func TestResumeContinuesLeaseInAnotherLocker(t *testing.T) {
 	for _, fenced := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			cfg := redlock.Config{Fenced: fenced}
 			first, second, rival := nodes.Locker(t, cfg), nodes.Locker(t, cfg), nodes.Locker(t, cfg)
@@ -82,7 +83,7 @@ func TestResumeContinuesLeaseInAnotherLocker(t *testing.T) {
 // Releasing a resumed lease must also clean up a node that is unreachable at
 // the time, even though this Locker never set the key there.
 func TestResumedLeaseReleaseCleansUpUnreachableNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
 		var lockers []*redlock.Locker
 		for range 2 {
@@ -121,7 +122,7 @@ func TestResumedLeaseReleaseCleansUpUnreachableNode(t *testing.T) {
 // If only a minority has the key, Resume deletes the keys that it just
 // extended, and reports the failure to the Acquired hook.
 func TestFailedResumeLeavesNoKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := []*nodetest.Node{nodetest.New("n1"), nodetest.New("n2"), nodetest.New("n3")}
 		var told redlock.AcquireEvent
 		l, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{
@@ -147,7 +148,7 @@ func TestFailedResumeLeavesNoKeys(t *testing.T) {
 }
 
 func TestResumeAndHandOverRejectEndedLeases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 		lease, err := mine.TryAcquire(t.Context(), "job")
@@ -190,7 +191,7 @@ func TestResumeAndHandOverRejectEndedLeases(t *testing.T) {
 }
 
 func TestHandOverInsideDoCanBeResumed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		var token string
 		err := locker.Do(t.Context(), "job", func(_ context.Context, lease *redlock.Lease) (err error) {
@@ -207,7 +208,7 @@ func TestHandOverInsideDoCanBeResumed(t *testing.T) {
 }
 
 func TestResumeRejectsMalformedTokenWithHint(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		locker := redlocktest.New(t)
 		lease, err := locker.TryAcquire(t.Context(), "job")
 		if err != nil {

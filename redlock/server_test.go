@@ -23,11 +23,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -813,7 +813,7 @@ func TestRejectedConnectionReportsServerError(t *testing.T) {
 		for _, late := range []time.Duration{0, time.Millisecond} {
 			for _, password := range []string{"", secret} {
 				t.Run(fmt.Sprintf("%.10s, late %v, password %v", text, late, password != ""), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
+					bubble.Test(t, func(t *testing.T) {
 						s := newRespServer(t, respfake.Options{})
 						s.TurnAway(text)
 						s.Late(late)
@@ -836,7 +836,7 @@ func TestRejectedConnectionReportsServerError(t *testing.T) {
 // so the node must be identified later instead of voting unidentified.
 func TestBusyNodeIsIdentifiedLater(t *testing.T) {
 	for _, unidentified := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			s := newRespServer(t, respfake.Options{})
 			s.SetInfo("uptime_in_seconds", "1")
 			for _, command := range []string{"info", "client", "set"} {

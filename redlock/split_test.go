@@ -14,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 )
 
@@ -133,7 +134,7 @@ func TestSimultaneousCallersHaveOneWinner(t *testing.T) {
 
 func TestTryAcquireDoesNotRetryHeldKey(t *testing.T) {
 	for n := 1; n <= 5; n++ {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(n)
 			l := newLocker(t, nodes, Config{})
 			synctest.Wait()
@@ -165,7 +166,7 @@ func TestTryAcquireWithPartlyHeldKey(t *testing.T) {
 		{"stale key with a slow node", []string{"a"}, time.Minute, timeout * 2 / 5, nil},
 		{"stale key with a hung node", []string{"a"}, time.Minute, 2 * timeout, ErrNoQuorum},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			// Backoff is for Acquire, and must not keep TryAcquire from retrying.
 			l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { return time.Hour }})
@@ -185,7 +186,7 @@ func TestTryAcquireWithPartlyHeldKey(t *testing.T) {
 func TestStaleTokenDoesNotOutvoteDistantNode(t *testing.T) {
 	for _, lag := range []time.Duration{60 * time.Millisecond, 450 * time.Millisecond} {
 		for _, keys := range [][]string{{"a"}, {"a", "b", "c"}} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
 				delayReplies(mem[2:], lag)
 				l := newLocker(t, nodes, Config{})
@@ -203,7 +204,7 @@ func TestStaleTokenDoesNotOutvoteDistantNode(t *testing.T) {
 }
 
 func TestOverlappingTriesDoNotShareStaleResult(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		synctest.Wait()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -49,7 +50,7 @@ func quarantineLog() (*Trace, func() string) {
 }
 
 func TestStrictErrorGivesEachCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 5)
 		trace, events := quarantineLog()
 		l := newLocker(t, nodes, Config{Strict: true, Trace: trace})
@@ -74,7 +75,7 @@ func TestStrictErrorGivesEachCause(t *testing.T) {
 }
 
 func TestQuarantineIsTracedOnceWithoutStrict(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		trace, events := quarantineLog()
 		newLocker(t, nodes, Config{Trace: trace})
@@ -90,7 +91,7 @@ func TestQuarantineIsTracedOnceWithoutStrict(t *testing.T) {
 }
 
 func TestStrictLeaseSurvivesRollingFlush(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 3)
 		l := newLocker(t, nodes, Config{Strict: true, Fenced: true})
 		err := l.Do(t.Context(), "k", func(ctx context.Context, _ *Lease) error {
@@ -108,7 +109,7 @@ func TestStrictLeaseSurvivesRollingFlush(t *testing.T) {
 
 func TestStrictReportsOutageDespiteDenials(t *testing.T) {
 	for flushed, want := range []error{ErrHeld, ErrHeld, ErrNoQuorum, ErrNoQuorum} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := initializedNodes(t, 3)
 			for _, m := range mem[:flushed] {
 				m.Flush()
@@ -127,7 +128,7 @@ func TestStrictReportsOutageDespiteDenials(t *testing.T) {
 }
 
 func TestStrictResendsAfterBrokenConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 1)
 		trace, events := quarantineLog()
 		l := newLocker(t, nodes, Config{Strict: true, Trace: trace})
@@ -140,7 +141,7 @@ func TestStrictResendsAfterBrokenConnection(t *testing.T) {
 }
 
 func TestStrictQuarantinesNodeThatStopsEvicting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 1)
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Is.Eviction = "allkeys-lru" })
 		trace, events := quarantineLog()
@@ -165,7 +166,7 @@ func (n unmarkedConnNode) Connect(ctx context.Context, limit time.Duration) (Con
 }
 
 func TestStrictRejectsUnsupportedUse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 1)
 		wantError := func(err, sentinel error, text string) {
 			t.Helper()
@@ -192,7 +193,7 @@ func TestStrictRejectsUnsupportedUse(t *testing.T) {
 }
 
 func TestAuditReadsMarkersWithoutWriting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 3)
 		cfg := Config{Strict: true, Clock: clock.NewSkewed(1)}
 		l := newLocker(t, nodes, cfg)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 )
 
@@ -142,7 +143,7 @@ func TestConcurrentTakeOversHaveAtMostOneWinner(t *testing.T) {
 // first has acquired "k" for 30 s and has been handed over; l is a second
 // Locker that uses cfg.
 func withHandedOverKey(t *testing.T, cfg Config, test func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		first := acquire(t, newLocker(t, nodes, Config{TTL: 30 * time.Second, Fenced: cfg.Fenced}), "k")
 		l := newLocker(t, nodes, cfg)
@@ -263,7 +264,7 @@ func TestTakeOverRequiresSwapper(t *testing.T) {
 // sent again. That copy must not bring the token back after it has been used.
 func TestResentAcquireDoesNotReviveToken(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			routes, routed := clientPaths(mem)
 			producer, second := newLocker(t, routed, Config{}), newLocker(t, nodes, Config{})

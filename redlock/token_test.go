@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -18,7 +19,7 @@ import (
 )
 
 func TestHolderNameIsVisibleToOtherClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		orders := nodes.Locker(t, redlock.Config{Name: "orders 7f9c4, Köln", Fenced: true})
 		unnamed := nodes.Locker(t, redlock.Config{})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 )
 
@@ -21,7 +22,7 @@ type request struct{}
 // such as renewals, carry the values of the acquiring call's context, but not
 // its cancellation.
 func TestTraceEventCarriesCallContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards events
 		var events []string
 		note := func(what string, ctx context.Context, ended bool) {
@@ -111,7 +112,7 @@ func TestFormattedTraceEventOmitsContext(t *testing.T) {
 
 // A slow hook may delay its own lease or later node events, but nothing else.
 func TestSlowTraceHookDoesNotBlockOtherLeases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		stuck := make(chan struct{})
 		wait := false
 		servers, nodes := respNodes(t, 3, respfake.Options{})
@@ -198,7 +199,7 @@ func callAllTraceHooks(t *Trace) {
 }
 
 func TestTraceEventCarriesFencingToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var won, lost, released fence.Token
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true, Trace: &Trace{

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 )
@@ -17,7 +18,7 @@ import (
 // succeed. It must not share the result of an earlier call on the same Locker
 // whose denials are still in flight.
 func TestTryAcquireAfterReleaseIgnoresEarlierDenial(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l, other := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
 		cycle(t, l, "connected")
@@ -63,7 +64,7 @@ func TestTryAcquireAfterReleaseIgnoresEarlierDenial(t *testing.T) {
 // have too little time for their own round. They must return the first call's
 // ErrHeld instead of ErrNoQuorum.
 func TestTryAcquireOnSlowNodesSharesErrHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 		putForeignLock(mem)
@@ -89,7 +90,7 @@ func TestTryAcquireOnSlowNodesSharesErrHeld(t *testing.T) {
 // Resume takes several rounds, but a TryAcquire that waits for it must still
 // return within NodeTimeout.
 func TestTryAcquireLimitsWaitForResume(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{Fenced: true, NodeTimeout: 50 * time.Millisecond})
 		lease := acquire(t, l, "k")
@@ -119,7 +120,7 @@ func TestTryAcquireLimitsWaitForResume(t *testing.T) {
 // ErrHeld.
 func TestConcurrentTriesOnHungNodesReturnErrNoQuorum(t *testing.T) {
 	for range 20 {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
 			synctest.Wait()
@@ -155,7 +156,7 @@ func longAndShortViews(t *testing.T) (mem []*nodetest.Node, long, short *Locker)
 // A TryAcquire returns within its own NodeTimeout, even while it waits for a
 // call with a longer one.
 func TestTryAcquireKeepsItsOwnNodeTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, long, short := longAndShortViews(t)
 		synctest.Wait()
 		for _, n := range mem {
@@ -175,7 +176,7 @@ func TestTryAcquireKeepsItsOwnNodeTimeout(t *testing.T) {
 // A TryAcquire must not share the failure of a call that timed out with a
 // shorter NodeTimeout.
 func TestTryAcquireIgnoresShorterTimeoutOfOtherCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem, long, short := longAndShortViews(t)
 		cycle(t, long, "k")
 		for _, n := range mem {
@@ -224,7 +225,7 @@ func (c stallingClock) NewTimer(d time.Duration) clock.Timer {
 // A TryAcquire that waits for two other calls, and times out during the second,
 // returns the result of the first instead of ErrNoQuorum.
 func TestTryAcquireTimeoutReturnsEarlierResult(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const timeout = 50 * time.Millisecond
 		mem, nodes := memNodes(3)
 		c := stallingClock{clock.NewSkewed(1), make(chan time.Duration, 1)}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -61,7 +62,7 @@ func TestReusedWaiterHasNoStaleSignal(t *testing.T) {
 // Each wait has its own deadline. Closing the Locker ends a wait early only if
 // wakeOnClose is set, which is not the case for releases.
 func TestWaitersHaveIndependentDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := waitingLocker(t)
 		begun := l.clock.Now()
 		took := func(limit time.Duration, wakeOnClose bool) chan time.Duration {
@@ -136,7 +137,7 @@ func TestCompletedRoundDoesNotSignalWaiter(t *testing.T) {
 
 func TestZeroBackoffSetsNoExpiredTimer(t *testing.T) {
 	for _, fair := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
 			for _, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })

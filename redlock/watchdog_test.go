@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
@@ -53,7 +54,7 @@ func groupSizes(times map[string][]time.Time) map[time.Time]int {
 }
 
 func TestRenewalsAreGroupedAndNeverLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const ttl = 6 * time.Second
 		times := keepSpreadLeases(t, 200, ttl, ttl/3)
 		latest := protocol.Validity(ttl, 0, Config{}.withDefaults().Drift) / 3
@@ -75,7 +76,7 @@ func TestRenewalsAreGroupedAndNeverLate(t *testing.T) {
 }
 
 func TestEarlyRenewalsAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const ttl = 6 * time.Second
 		largest := 0
 		for _, n := range groupSizes(keepSpreadLeases(t, 4*maxGroup, ttl, ttl/60)) {
@@ -95,7 +96,7 @@ func lastReplan(l *Locker) clock.Instant {
 }
 
 func TestWatchdogReplansOnlyAfterClockJump(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		skewed := clock.NewSkewed(1.001)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: skewed})
@@ -140,7 +141,7 @@ func TestWatchdogDetectsHiddenClockJumps(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				_, nodes := memNodes(3)
 				skewed := clock.NewSkewed(1)
 				l := newLocker(t, nodes, Config{TTL: ttl, Clock: skewed})
@@ -170,7 +171,7 @@ func TestWatchdogDetectsHiddenClockJumps(t *testing.T) {
 // A goroutine can read the clock before a suspend, and pass the reading to the
 // watchdog after the watchdog has handled the suspend.
 func TestWatchdogIgnoresReadingFromBeforeSuspend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		skewed := clock.NewSkewed(1)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: skewed})
@@ -191,7 +192,7 @@ func TestWatchdogIgnoresReadingFromBeforeSuspend(t *testing.T) {
 // A short lease needs a short tick at once, and for as long as it is held.
 func TestWatchdogTicksForShortestLease(t *testing.T) {
 	for _, wait := range []time.Duration{time.Millisecond, 55 * time.Millisecond} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			_, nodes := memNodes(3)
 			skewed := clock.NewSkewed(1)
 			l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: skewed})
@@ -214,7 +215,7 @@ func TestWatchdogTicksForShortestLease(t *testing.T) {
 }
 
 func TestBriefLeasesDoNotWakeWatchdog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
 		ticks := make(map[time.Duration]bool)
@@ -238,7 +239,7 @@ func TestBriefLeasesDoNotWakeWatchdog(t *testing.T) {
 }
 
 func TestWatchdogKnowsTokensOfItsLeases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{})
 		before := acquire(t, l, "before")

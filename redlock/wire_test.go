@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/internal/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
@@ -27,7 +28,7 @@ import (
 // In particular, the lock never sends SETNX followed by EXPIRE. A crash between
 // the two would leave a key that never expires.
 func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		cfg := Config{TTL: 1500 * time.Millisecond, KeyPrefix: "lock:"}
 		l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
@@ -90,7 +91,7 @@ func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
 // Redis takes TTLs in whole milliseconds. Rounding down could expire a key
 // earlier than the client expects, and a TTL of 0 would delete it.
 func TestSendRoundsTTLUpToMilliseconds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		for i, test := range []struct {
@@ -135,7 +136,7 @@ func TestFlightRepliesMatchModelNode(t *testing.T) {
 		"no HELLO":       {server: respfake.Options{NoHello: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, test.server)
 				o := respOptions(s, 0)
 				o.Protocol = test.proto
@@ -205,7 +206,7 @@ func randomFlight(rng *rand.Rand, size int) []*Op {
 // received remain valid. The rest must be Unknown, and must not be left over
 // from the previous flight.
 func TestMissingFlightRepliesAreUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
 		var socket *shortConn
@@ -253,7 +254,7 @@ func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 	} {
 		for _, op := range []Op{acquireOp("k", "t", time.Minute), extendOp("k", "t", time.Minute), inspectOp("k"), releaseOp("k", "t")} {
 			t.Run(fmt.Sprintf("%s %s", op.Kind, name), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					s := newRespServer(t, respfake.Options{})
 					n := Redis(respOptions(s, 0))
 					warm := dialConn(t, n, connLimit)
@@ -294,7 +295,7 @@ func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
 // A flight uses one script call for all its releases and one for all its
 // extensions.
 func TestFlightHasOneCallPerScript(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		mustSend(t, c, extendOp("w", "t", time.Minute), releaseOp("w", "t"))
@@ -313,7 +314,7 @@ func TestFlightHasOneCallPerScript(t *testing.T) {
 }
 
 func TestFlightRunsOperationsOnOneKeyInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		mustSend(t, c, extendOp("w", "t", time.Second), releaseOp("w", "t")) // loads the scripts
@@ -339,7 +340,7 @@ func TestFlightRunsOperationsOnOneKeyInOrder(t *testing.T) {
 func TestFlushedScriptsAreReloaded(t *testing.T) {
 	for name, o := range map[string]respfake.Options{"Redis 7": {}, "cluster": {Cluster: true}, "Redis 6.2": {Version: "6.2.14"}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, o)
 				var d traceRecorder
 				l := newLocker(t, nodes, Config{TTL: 3 * time.Second, Trace: d.trace()})
@@ -386,7 +387,7 @@ func TestFlushedScriptsAreReloaded(t *testing.T) {
 func TestRedis62Works(t *testing.T) {
 	for name, user := range map[string]respfake.User{"detected by INFO": {}, "detected by error reply": {Deny: []string{"info"}}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, respfake.Options{Version: "6.2.14", Users: map[string]respfake.User{"default": user}})
 				l, rival := newLocker(t, nodes, Config{AllowUnidentified: true, TTL: 2 * time.Second}), newLocker(t, nodes, Config{AllowUnidentified: true})
 				for range 3 {
@@ -458,7 +459,7 @@ func checkLeaseLifecycle(t testing.TB, l, rival *Locker, key string) {
 // of its flight. If the flight also contains its release, resending it would
 // leave the key set.
 func TestRejectedAcquireIsNotResentAfterItsRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		infoDenied := map[string]respfake.User{"default": {Deny: []string{"info"}}}
 		s := newRespServer(t, respfake.Options{Version: "6.2.14", Users: infoDenied})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
@@ -489,7 +490,7 @@ func TestReleaseResentAfterNoScriptDeletesOnlyOldToken(t *testing.T) {
 		"flushed, fenced": {true, counted, "granted granted", "new"}, // both are sent again
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{})
 				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 				mustSend(t, c, test.acquire("older"))
@@ -514,7 +515,7 @@ func TestClusterMemberWorks(t *testing.T) {
 	keys := []string{"k", "{a}b", "a}b{", "{}", "}{x", "{a}c", "x{a}", "{a}{b}"}
 	for name, user := range map[string]respfake.User{"detected by INFO": {}, "detected by error reply": {Deny: []string{"info"}}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{Cluster: true, Users: map[string]respfake.User{"default": user}})
 				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 				for range 3 {
@@ -546,7 +547,7 @@ func TestClusterMemberWorks(t *testing.T) {
 		})
 	}
 	t.Run("whole cycle", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{Cluster: true})
 			l, rival := newLocker(t, nodes, Config{TTL: 2 * time.Second}), newLocker(t, nodes, Config{})
 			for _, key := range keys {
@@ -569,7 +570,7 @@ var unusualKeys = []string{
 }
 
 func TestKeysAreNotInterpreted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l, rival := newLocker(t, nodes, Config{TTL: 2 * time.Second}), newLocker(t, nodes, Config{})
 		for _, key := range unusualKeys {
@@ -608,7 +609,7 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 
 // A key's value is an opaque lock token, even if it resembles a Redis reply.
 func TestKeyValuesAreNotInterpreted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, respfake.Options{})
 		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 		for _, held := range []string{"1", "0", "OK", "nil", "-1", "", " t", "t ", "T", "t\x00", "\r\n+OK\r\n", "-ERR no\r\n", "{}", strings.Repeat("x", 1<<20)} {
@@ -638,7 +639,7 @@ const wrongType = "WRONGTYPE Operation against a key holding the wrong kind of v
 func TestWrongTypeKeyCountsAsHeld(t *testing.T) {
 	for _, version := range []string{"7.0.15", "6.2.14"} {
 		t.Run(version, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, respfake.Options{Version: version})
 				for _, s := range servers {
 					s.Do(0, func(tx *respfake.Tx) { tx.Push("list", "item") })
@@ -712,7 +713,7 @@ func TestInspectReportsWrongTypeKey(t *testing.T) {
 
 // Keys are not hierarchical or normalized, so similar keys are separate locks.
 func TestSimilarKeysAreSeparateLocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		l, rival := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
 		acquire(t, l, "stock:42")
@@ -762,7 +763,7 @@ func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
 			"*":       {OpAcquire, OpExtend, OpInspect, OpRelease},
 		} {
 			t.Run(word+" to "+command, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					s := newRespServer(t, respfake.Options{})
 					c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
 					mustSend(t, c, acquireOp("held", "t", time.Hour), extendOp("held", "t", time.Hour), releaseOp("w", "t"))
@@ -817,7 +818,7 @@ func TestMalformedScriptReplyIsUnknown(t *testing.T) {
 		"array of errors": []any{errors.New("ERR no"), errors.New("ERR no")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, respfake.Options{})
 				malformed := func(*respfake.Tx, []string, []string) any { return reply }
 				s.Script(redisnode.Scripts[OpRelease].Source, malformed)
@@ -861,7 +862,7 @@ func stampOp(key string, token Token, f fence.Token) Op {
 func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 	for name, kind := range respKinds {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				var servers []*respfake.Server
 				var nodes []Node
 				for i := range 3 {
@@ -906,7 +907,7 @@ func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 func TestFencedFlightBatchesScriptCalls(t *testing.T) {
 	for name, kind := range respKinds {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, kind.server)
 				o := respOptions(s, 0)
 				o.Protocol = kind.proto
@@ -968,7 +969,7 @@ func checkFencedFlights(t *testing.T, c Conn, held func(key string) string) {
 func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
 	for name, kind := range respKinds {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, kind.server)
 				s.Do(0, func(tx *respfake.Tx) {
 					tx.Push(counterKey("list"), "item")
@@ -1005,7 +1006,7 @@ func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
 		})
 	}
 	t.Run("on a majority", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{})
 			l := newLocker(t, nodes, Config{Fenced: true})
 			for i, s := range servers {
@@ -1032,7 +1033,7 @@ func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
 }
 
 func TestFencedCommandsAreAsDocumented(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		var token, first string
 		for range 2 {
@@ -1090,7 +1091,7 @@ func TestFencedCommandsAreAsDocumented(t *testing.T) {
 func TestFencingTokensIncreaseAcrossScriptFlushes(t *testing.T) {
 	for name, o := range map[string]respfake.Options{"Redis 7": {}, "cluster": {Cluster: true}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				servers, nodes := respNodes(t, 3, o)
 				l := newLocker(t, nodes, Config{Fenced: true})
 				for _, s := range servers {

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -109,7 +109,7 @@ func TestFaultsWithReadersWaitersAndSlots(t *testing.T) {
 			}
 			name := fmt.Sprintf("%s, slots %t", name, slots)
 			t.Run(name, func(t *testing.T) { test(t, false) })
-			t.Run(name+" in a bubble", func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, true) }) })
+			t.Run(name+" in a bubble", func(t *testing.T) { bubble.Test(t, func(t *testing.T) { test(t, true) }) })
 		}
 	}
 }

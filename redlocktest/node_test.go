@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -62,12 +63,12 @@ func TestNewNodesVoteImmediatelyWithStrict(t *testing.T) {
 		},
 	} {
 		t.Run(name, test)
-		t.Run(name+" in a bubble", func(t *testing.T) { synctest.Test(t, test) })
+		t.Run(name+" in a bubble", func(t *testing.T) { bubble.Test(t, test) })
 	}
 }
 
 func TestNodeVotesAfterUpWithStrict(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		nodes[0].Down()
 		locker := nodes.Locker(t, redlock.Config{Strict: true})
@@ -80,7 +81,7 @@ func TestNodeVotesAfterUpWithStrict(t *testing.T) {
 }
 
 func TestStrictRefusesIncompatibleSubset(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes, cfg := redlocktest.NewNodes(3), redlock.Config{Strict: true}
 		wantVoters(t, nodes.Locker(t, cfg), 3)
 		if _, err := nodes[:1].Locker(t, cfg).TryAcquire(t.Context(), "k"); !errors.Is(err, redlock.ErrNoQuorum) {
@@ -114,7 +115,7 @@ func TestFaultsAdmitSecondHolderOnlyWithoutStrict(t *testing.T) {
 	} {
 		for created, want := range map[string]redlock.QuarantineCause{"before": test.before, "after": test.after} {
 			t.Run(fmt.Sprintf("%s, Strict %t, created %s", test.name, test.cfg.Strict, created), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					nodes := redlocktest.NewNodes(3)
 					holder := nodes.Locker(t, test.cfg)
 					first, err := holder.TryAcquire(t.Context(), "k")
@@ -169,7 +170,7 @@ func TestFirstStrictLockerSeesEarlierLoss(t *testing.T) {
 		"Wipe": (*redlocktest.Node).Wipe, "Flush": (*redlocktest.Node).Flush, "Failover": (*redlocktest.Node).Failover,
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(1)
 				fault(nodes[0])
 				locker := nodes.Locker(t, redlock.Config{Strict: true, DurableNodes: true})

@@ -5,9 +5,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -40,7 +40,7 @@ func TestLockerWorksWithoutSynctest(t *testing.T) {
 }
 
 func TestLockersOnTheSameNodesExcludeEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 		lease, err := mine.TryAcquire(t.Context(), "k")
@@ -88,7 +88,7 @@ func TestTryAcquireWithNodeFaults(t *testing.T) {
 		{"DurableNodes skips quarantine", redlock.Config{DurableNodes: true}, []step{on(wipe, 0, 1), wait(time.Second)}, nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				locker := nodes.Locker(t, test.cfg)
 				if _, err := locker.TryAcquire(t.Context(), "before"); err != nil {

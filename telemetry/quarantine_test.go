@@ -8,12 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 func TestQuarantinesAreCountedByNodeAndCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, nodes := newFixture(t, shop), redlocktest.NewNodes(3)
 		locker := nodes.Locker(t, redlock.Config{Strict: true, Trace: w.Lock()})
 		expect := func(node, cause string, count int) {

@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/memstore"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // A sweeper is a Guard that reports to a fixture. Its Reconciler takes delay to
@@ -79,7 +80,7 @@ func (w *fixture) wantUnknown(t *testing.T, class string, want int) {
 }
 
 func TestUnknownGaugeCountsRecordThatClientRetries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newInstance(t, newStore())
 		s.request("orders", "a")
 		for range 16 {
@@ -98,7 +99,7 @@ func TestUnknownGaugeCountsRecordThatClientRetries(t *testing.T) {
 }
 
 func TestUnknownGaugeCountsRecordDuringTakeover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		store := newStore()
 		slow, s := newInstance(t, store), newInstance(t, store)
 		slow.delay = 10 * time.Second
@@ -115,7 +116,7 @@ func TestUnknownGaugeCountsRecordDuringTakeover(t *testing.T) {
 }
 
 func TestUnknownGaugeIsCompleteOnEveryInstance(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		store := newStore()
 		instances := []*sweeper{newInstance(t, store), newInstance(t, store), newInstance(t, store)}
 		for n := range 3 {
@@ -129,7 +130,7 @@ func TestUnknownGaugeIsCompleteOnEveryInstance(t *testing.T) {
 }
 
 func TestUnknownGaugeUsesClassOfEachRecord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := newInstance(t, newStore())
 		for _, operation := range []string{"orders.create", "orders.cancel", "refunds", "exports"} {
 			s.request(operation, "a")
@@ -142,7 +143,7 @@ func TestUnknownGaugeUsesClassOfEachRecord(t *testing.T) {
 }
 
 func TestUnknownGaugeCombinesGuards(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w, store := newFixture(t, shop), newStore()
 		trace := w.Idempotency()
 		first, sameStore := newSweeper(t, w, store, trace), newSweeper(t, w, store, trace)

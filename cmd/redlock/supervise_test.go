@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/cmd/redlock/internal/child"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -124,7 +125,7 @@ func TestSupervise(t *testing.T) {
 		}, []string{"killed at 1s", "returned at 1s"}, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				s := &scene{
 					nodes: redlocktest.NewNodes(3), clock: clock.NewSkewed(1), start: time.Now(), busy: test.busy,
 					signals: make(chan os.Signal, 1), exited: make(chan child.Status, 1),

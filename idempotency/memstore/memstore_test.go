@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/storetest"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // subject returns a Subject for tested, which must keep its records in s.
@@ -50,7 +50,7 @@ func request(value string, lease, retention time.Duration) idempotency.ClaimRequ
 }
 
 func TestClaimEvictsExpiredRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := New(clock.NewSkewed(1))
 		const many = 20_000
 		claim := func(round, i int) {
@@ -75,7 +75,7 @@ func TestClaimEvictsExpiredRecords(t *testing.T) {
 }
 
 func TestWallClockStepsDoNotExpireLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := clock.NewSkewed(1)
 		s := New(c)
 		first := request("req-001", time.Minute, time.Hour)

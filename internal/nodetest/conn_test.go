@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -17,7 +18,7 @@ import (
 // even if later batches have shorter delays. When the connection times out, all
 // pending batches fail.
 func TestConnPreservesBatchOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := New("n1")
 		way := n.Way()
 		for name, to := range map[string]node.Node{"Node": n, "Way": way} {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -26,7 +27,7 @@ func acquire(token redlock.Token) []*redlock.Op {
 
 func TestResumedNodeExecutesQueuedBatchesUnlessKilled(t *testing.T) {
 	for _, c := range []struct{ goesOnFirst, kill bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			n := New("n1")
 			old := connect(t, n)
 			resume := n.Stop()
@@ -57,7 +58,7 @@ func TestResumedNodeExecutesQueuedBatchesUnlessKilled(t *testing.T) {
 }
 
 func TestRestartChangesRunIDAndOptionallyKeepsKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := New("n1")
 		c := connect(t, n)
 		if err := c.Send(context.Background(), acquire("t")); err != nil {
@@ -82,7 +83,7 @@ func TestRestartChangesRunIDAndOptionallyKeepsKeys(t *testing.T) {
 }
 
 func TestLockerRunsUnderSynctest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := []*Node{New("n1"), New("n2"), New("n3")}
 		locker, err := redlock.New([]redlock.Node{nodes[0], nodes[1], nodes[2]}, redlock.Config{Fenced: true})
 		if err != nil {

@@ -11,11 +11,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
-func bubble(t *testing.T, opt Options, f func(t *testing.T, s *Server)) {
+func withServer(t *testing.T, opt Options, f func(t *testing.T, s *Server)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := New(opt)
 		defer s.Close()
 		f(t, s)
@@ -23,7 +25,7 @@ func bubble(t *testing.T, opt Options, f func(t *testing.T, s *Server)) {
 }
 
 func TestWriteDoesNotBlockDuringHang(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Hang()
 		big := strings.Repeat("x", 1<<20)
@@ -44,7 +46,7 @@ func TestWriteDoesNotBlockDuringHang(t *testing.T) {
 }
 
 func TestReadTimesOutAtDeadline(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		start := time.Now()
 		w.SetReadDeadline(start.Add(time.Second))
@@ -69,7 +71,7 @@ func TestReadTimesOutAtDeadline(t *testing.T) {
 }
 
 func TestBlockedReadHonorsNewDeadline(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.SetReadDeadline(time.Now().Add(time.Hour))
 		start := time.Now()
@@ -87,7 +89,7 @@ func TestBlockedReadHonorsNewDeadline(t *testing.T) {
 }
 
 func TestConnCloseUnblocksRead(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		failed := make(chan error)
 		go func() {
@@ -116,7 +118,7 @@ func TestConnCloseUnblocksRead(t *testing.T) {
 }
 
 func TestServerCloseUnblocksRead(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		failed := make(chan error)
 		go func() {
@@ -141,7 +143,7 @@ func TestServerCloseUnblocksRead(t *testing.T) {
 }
 
 func TestCutResetsAConnectionWithUnreadRequests(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.send(t, "SET a 1")
 		synctest.Wait()
@@ -165,7 +167,7 @@ func TestCutResetsAConnectionWithUnreadRequests(t *testing.T) {
 }
 
 func TestAddresses(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		a, b := connect(t, s), connect(t, s)
 		if got := a.RemoteAddr(); got.Network() != "tcp" || got.String() != "127.0.0.1:6379" {
 			t.Errorf("RemoteAddr = %v, want the dialed address", got)
@@ -177,7 +179,7 @@ func TestAddresses(t *testing.T) {
 }
 
 func TestDialHonorsContext(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		if _, err := s.Dialer()(ended, "tcp", "127.0.0.1:1"); !errors.Is(err, context.Canceled) {

@@ -11,7 +11,7 @@ import (
 )
 
 func TestContinueRunsRequestsFromClosedConnections(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		old := connect(t, s)
 		s.Hang()
 		old.send(t, "SET phantom x")
@@ -39,7 +39,7 @@ func TestContinueRunsRequestsFromClosedConnections(t *testing.T) {
 // connection, unless CLIENT KILL discards it.
 func TestKillDiscardsRequestsInFlight(t *testing.T) {
 	for _, kill := range []bool{false, true} {
-		bubble(t, Options{}, func(t *testing.T, s *Server) {
+		withServer(t, Options{}, func(t *testing.T, s *Server) {
 			old := connect(t, s)
 			id := old.ask(t, "CLIENT ID")[1:]
 			s.Late(10 * time.Second)
@@ -65,7 +65,7 @@ func TestKillDiscardsRequestsInFlight(t *testing.T) {
 }
 
 func TestKillDoesNotAffectRequestsServedFirst(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		old, young := connect(t, s), connect(t, s)
 		id := old.ask(t, "CLIENT ID")[1:]
 		s.Hang()
@@ -88,7 +88,7 @@ func TestKillDoesNotAffectRequestsServedFirst(t *testing.T) {
 }
 
 func TestKillDiscardsUnreadRequests(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		old, young := connect(t, s), connect(t, s)
 		id := old.ask(t, "CLIENT ID")[1:]
 		s.Hang()
@@ -106,7 +106,7 @@ func TestKillDiscardsUnreadRequests(t *testing.T) {
 }
 
 func TestKillOwnConnectionRequiresSkipMeNo(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		id := w.ask(t, "CLIENT ID")[1:]
 		w.want(t, "CLIENT KILL ID "+id, ":0")

@@ -26,7 +26,7 @@ func names(log []Entry) (out []string) {
 }
 
 func TestRefuseKeepsExistingConnections(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Refuse(true)
 		_, err := s.Dialer()(t.Context(), "tcp", "127.0.0.1:1")
@@ -44,7 +44,7 @@ func TestRefuseKeepsExistingConnections(t *testing.T) {
 }
 
 func TestBlackholeBlocksDialUntilDeadlineOrClose(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		s.Blackhole(true)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
@@ -71,7 +71,7 @@ func TestBlackholeBlocksDialUntilDeadlineOrClose(t *testing.T) {
 }
 
 func TestLagDelaysRepliesNotRequests(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Lag(time.Second)
 		start := time.Now()
@@ -93,7 +93,7 @@ func TestLagDelaysRepliesNotRequests(t *testing.T) {
 }
 
 func TestLateLetsOtherConnectionsOvertake(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		a, b := connect(t, s), connect(t, s)
 		start := time.Now()
 		s.Late(time.Second)
@@ -111,7 +111,7 @@ func TestLateLetsOtherConnectionsOvertake(t *testing.T) {
 }
 
 func TestLoseRunsRequestAndClosesConnection(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Lose(1)
 		w.send(t, "SET a 1", "SET b 1")
@@ -126,7 +126,7 @@ func TestLoseRunsRequestAndClosesConnection(t *testing.T) {
 }
 
 func TestLoseDropsPipelinedReplies(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Lose(2, "set")
 		w.send(t, "PING", "SET a 1", "SET b 1")
@@ -144,7 +144,7 @@ func TestLoseDropsPipelinedReplies(t *testing.T) {
 }
 
 func TestMuteRunsRequestAndKeepsConnection(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Mute(1, "client")
 		w.want(t, "PING", "+PONG")
@@ -156,7 +156,7 @@ func TestMuteRunsRequestAndKeepsConnection(t *testing.T) {
 }
 
 func TestReplyRejectsCommandWithoutRunningIt(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		s.Reply("*", "LOADING Redis is loading the dataset in memory")
 		s.Reply("set", "OOM command not allowed when used memory > 'maxmemory'.")
@@ -179,7 +179,7 @@ func TestReplyRejectsCommandWithoutRunningIt(t *testing.T) {
 
 func TestRestartResetsProcessState(t *testing.T) {
 	for _, keep := range []bool{false, true} {
-		bubble(t, Options{}, func(t *testing.T, s *Server) {
+		withServer(t, Options{}, func(t *testing.T, s *Server) {
 			s.Script("return 1", func(*Tx, []string, []string) any { return 1 })
 			connect(t, s)
 			w := connect(t, s)
@@ -218,7 +218,7 @@ func TestRestartResetsProcessState(t *testing.T) {
 }
 
 func TestSetInfoPersistsAcrossRestart(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		s.SetInfo("role", "slave")
 		s.SetInfo("maxmemory_policy", "allkeys-lru")
 		s.Restart(false)

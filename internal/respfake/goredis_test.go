@@ -14,6 +14,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // newClient returns a client with one connection and no retries. To work in a
@@ -55,7 +57,7 @@ func TestGoRedisConnects(t *testing.T) {
 		"cluster":            {Options{Cluster: true}, nil, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, c.server, func(t *testing.T, s *Server) {
+			withServer(t, c.server, func(t *testing.T, s *Server) {
 				rdb := newClient(s, c.client)
 				defer rdb.Close()
 				ctx := t.Context()
@@ -84,7 +86,7 @@ func TestGoRedisConnects(t *testing.T) {
 }
 
 func TestGoRedisErrors(t *testing.T) {
-	bubble(t, Options{Cluster: true, Users: map[string]User{"default": {Password: "sec"}, "bob": {Password: "pw", Deny: []string{"info", "client|kill"}}}}, func(t *testing.T, s *Server) {
+	withServer(t, Options{Cluster: true, Users: map[string]User{"default": {Password: "sec"}, "bob": {Password: "pw", Deny: []string{"info", "client|kill"}}}}, func(t *testing.T, s *Server) {
 		ctx := t.Context()
 		bob := newClient(s, func(o *redis.Options) { o.Username, o.Password = "bob", "pw" })
 		defer bob.Close()
@@ -106,7 +108,7 @@ func TestGoRedisErrors(t *testing.T) {
 }
 
 func TestGoRedisPipelinesAndScripts(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		const lua = "return {KEYS[1], ARGV[1]}"
 		s.Script(lua, func(_ *Tx, keys, argv []string) any { return []any{keys[0], argv[0]} })
 		rdb := newClient(s, nil)
@@ -129,7 +131,7 @@ func TestGoRedisPipelinesAndScripts(t *testing.T) {
 }
 
 func TestGoRedisReportsLostReplies(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		rdb := newClient(s, nil)
 		defer rdb.Close()
 		setNX := func(key string, timeout time.Duration) error {
@@ -173,7 +175,7 @@ func TestGoRedisReportsLostReplies(t *testing.T) {
 // go-redis peeks at an idle socket before reusing it, so an orderly close by
 // the server causes no error. The same must hold for the fake's connections.
 func TestGoRedisNoticesAClosedIdleConnection(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		rdb := newClient(s, nil)
 		defer rdb.Close()
 		for i := range 3 {
@@ -192,7 +194,7 @@ func TestGoRedisNoticesAClosedIdleConnection(t *testing.T) {
 func TestCloseLeaksNoGoroutinesOrConnections(t *testing.T) {
 	for _, faulty := range []bool{false, true} {
 		// synctest.Test fails if a goroutine leaks.
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			s := New(Options{})
 			clients := []*redis.Client{newClient(s, nil), newClient(s, nil), newClient(s, nil)}
 			ask := func(want error) {

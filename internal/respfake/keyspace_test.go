@@ -7,7 +7,7 @@ import (
 )
 
 func TestKeyExpiresAfterItsLastMillisecond(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		time.Sleep(700 * time.Microsecond) // expiry times are truncated to milliseconds
 		w.want(t, "SET k v PX 1000", "+OK")
@@ -27,7 +27,7 @@ func TestKeyExpiresAfterItsLastMillisecond(t *testing.T) {
 }
 
 func TestTxSharesKeyspaceWithCommands(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		s.Do(3, func(tx *Tx) {
 			if !tx.Set("a", "1", SetOptions{NX: true, TTL: time.Second}) || tx.Set("a", "2", SetOptions{NX: true}) || tx.Set("x", "2", SetOptions{XX: true}) {
 				t.Error("Set did not honor NX or XX")

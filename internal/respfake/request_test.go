@@ -26,7 +26,7 @@ func TestProtocolErrorClosesTheConnection(t *testing.T) {
 		"*1\r\n$-1\r\n":           "invalid bulk length",
 		"*99999999999999999999\r": "",
 	} {
-		bubble(t, Options{}, func(t *testing.T, s *Server) {
+		withServer(t, Options{}, func(t *testing.T, s *Server) {
 			w := connect(t, s)
 			w.Write([]byte(sent))
 			if want == "" {
@@ -43,7 +43,7 @@ func TestProtocolErrorClosesTheConnection(t *testing.T) {
 }
 
 func TestEmptyRequestsAreSkipped(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.Write([]byte("*0\r\n*-1\r\n*1\r\n$4\r\nPING\r\n"))
 		if got := w.receive(t); got != "+PONG" || len(s.Log()) != 1 {
@@ -101,7 +101,7 @@ func TestSlots(t *testing.T) {
 }
 
 func TestLogCanBeFiltered(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.ask(t, "set Key v")
 		w.ask(t, "Client ID")

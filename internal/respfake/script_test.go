@@ -8,7 +8,7 @@ import (
 )
 
 func TestScriptsRunAsRegistered(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		const release = "-- deletes KEYS[1] if it is ARGV[1]\nreturn 0"
 		s.Script(release, func(tx *Tx, keys, argv []string) any {
 			text, found, err := tx.Get(keys[0])
@@ -41,7 +41,7 @@ func TestScriptsRunAsRegistered(t *testing.T) {
 }
 
 func TestUnregisteredScriptFails(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		for _, line := range []string{"EVAL nobody_knows 0", "EVALSHA " + digest("x") + " 0"} {
 			w.ask(t, "SCRIPT LOAD x")
@@ -53,7 +53,7 @@ func TestUnregisteredScriptFails(t *testing.T) {
 }
 
 func TestScriptReturnsEveryKindOfReply(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		s.Script("kinds", func(*Tx, []string, []string) any {
 			return []any{1, int64(2), "three", nil, true, false, []any{"4", errors.New("FIVE is\r\nan error")}}
 		})
@@ -65,7 +65,7 @@ func TestScriptReturnsEveryKindOfReply(t *testing.T) {
 }
 
 func TestScriptRunsAtOneInstant(t *testing.T) {
-	bubble(t, Options{}, func(t *testing.T, s *Server) {
+	withServer(t, Options{}, func(t *testing.T, s *Server) {
 		s.Script("hold", func(tx *Tx, keys, _ []string) any {
 			tx.Set(keys[0], "x", SetOptions{TTL: 50 * time.Millisecond})
 			return int(tx.PTTL(keys[0]))

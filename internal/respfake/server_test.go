@@ -5,7 +5,7 @@ import "testing"
 // The expected replies come from the Redis 6.2 source, because no 6.2 server is
 // available for comparison.
 func TestRedis6RejectsRedis7Features(t *testing.T) {
-	bubble(t, Options{Version: "6.2.14", Users: map[string]User{"default": {Deny: []string{"client|kill"}}}}, func(t *testing.T, s *Server) {
+	withServer(t, Options{Version: "6.2.14", Users: map[string]User{"default": {Deny: []string{"client|kill"}}}}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.want(t, "SET k v NX GET PX 1000", "-ERR syntax error")
 		w.want(t, "SET k v NX PX 1000", "+OK")
@@ -23,7 +23,7 @@ func TestRedis6RejectsRedis7Features(t *testing.T) {
 
 // The expected replies come from Redis 8.0.
 func TestRedis8SupportsClientSetInfo(t *testing.T) {
-	bubble(t, Options{Version: "8.0.2", Users: map[string]User{"default": {Password: "sec"}, "bob": {Deny: []string{"INFO"}}}}, func(t *testing.T, s *Server) {
+	withServer(t, Options{Version: "8.0.2", Users: map[string]User{"default": {Password: "sec"}, "bob": {Deny: []string{"INFO"}}}}, func(t *testing.T, s *Server) {
 		w := connect(t, s)
 		w.want(t, "HELLO 3", "-NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> "+
 			"option can be used to authenticate the client and select the RESP protocol version at the same time")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -41,7 +42,7 @@ func wantLeader(t *testing.T, e *jobs.Elector, leads bool) {
 }
 
 func TestElectorsLeadOneAtATimeThroughOutages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var leaders, terms atomic.Int32
 		var last atomic.Int64
@@ -78,7 +79,7 @@ func TestElectorsLeadOneAtATimeThroughOutages(t *testing.T) {
 }
 
 func TestElectorStartsDuringOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(1)
 		nodes[0].Down()
 		e := startElector(t, nodes.Locker(t, redlock.Config{}), nil)
@@ -98,7 +99,7 @@ func TestElectorResignsAfterWorkHasReturned(t *testing.T) {
 	}
 	for _, via := range []string{"lead", "Do"} {
 		t.Run(via, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				a := startElector(t, nodes.Locker(t, redlock.Config{}), func(ctx context.Context, lease *redlock.Lease) {
 					if <-ctx.Done(); via == "lead" {
@@ -135,7 +136,7 @@ func TestElectorResignsAfterWorkHasReturned(t *testing.T) {
 }
 
 func TestElectorYieldsWhenLeadReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var terms atomic.Int32
 		startElector(t, nodes.Locker(t, redlock.Config{}), func(context.Context, *redlock.Lease) { terms.Add(1) })
@@ -149,7 +150,7 @@ func TestElectorYieldsWhenLeadReturns(t *testing.T) {
 }
 
 func TestElectorDoReportsLostTerm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		e := startElector(t, nodes.Locker(t, redlock.Config{}), nil)
 		failed := errors.New("failed")
@@ -171,7 +172,7 @@ func TestElectorDoReportsLostTerm(t *testing.T) {
 }
 
 func TestIsLeaderFailsRightAfterSuspend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := clock.NewSkewed(1)
 		e := startElector(t, redlocktest.NewNodes(3).Locker(t, redlock.Config{Clock: c}), nil)
 		wantLeader(t, e, true)
@@ -183,7 +184,7 @@ func TestIsLeaderFailsRightAfterSuspend(t *testing.T) {
 
 func TestElectorStopsWithContextOrLocker(t *testing.T) {
 	for _, want := range []error{context.Canceled, redlock.ErrClosed} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			l := nodes.Locker(t, redlock.Config{})
 			ctx, cancel := context.WithCancel(t.Context())

@@ -3,16 +3,16 @@ package jobs_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 func TestFairElectorsLeadInArrivalOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var electors []*jobs.Elector
 		for range 4 {
@@ -29,7 +29,7 @@ func TestFairElectorsLeadInArrivalOrder(t *testing.T) {
 }
 
 func TestFairOnceRunsEachTickOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes, cfg := redlocktest.NewNodes(3), redlock.Config{Fair: true}
 		a, b := nodes.Locker(t, cfg), nodes.Locker(t, cfg)
 		for range 2 {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -47,7 +48,7 @@ func wantOutcome(t *testing.T, l *redlock.Locker, want string) {
 
 func TestOnceRunsEachTickOnceDespiteClockSkew(t *testing.T) {
 	for _, cfg := range []redlock.Config{{}, {Fenced: true}, {Strict: true}, {Fenced: true, Strict: true, KeyPrefix: "{a}:"}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			var runs [5]atomic.Int32
 			var hosts sync.WaitGroup
@@ -81,7 +82,7 @@ func TestOnceRunsEachTickOnceDespiteClockSkew(t *testing.T) {
 func TestOnceLeavesHoldToNodes(t *testing.T) {
 	failed := errors.New("failed")
 	for _, result := range []error{nil, failed} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			nodes := redlocktest.NewNodes(3)
 			a, b, start := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{}), time.Now()
 			err := jobs.Once(t.Context(), a, "job", hold, func(context.Context, *redlock.Lease) error {
@@ -107,7 +108,7 @@ func TestOnceLeavesHoldToNodes(t *testing.T) {
 }
 
 func TestOnceSkipsWhileEarlierRunContinues(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		a, b := nodes.Locker(t, redlock.Config{Name: "host-a"}), nodes.Locker(t, redlock.Config{})
 		err := jobs.Once(t.Context(), a, "job", hold, func(context.Context, *redlock.Lease) error {
@@ -131,7 +132,7 @@ func TestOnceDistinguishesOutageFromSkip(t *testing.T) {
 		"hang":    func(n *redlocktest.Node) { n.Slow(time.Minute) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				a, b := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 				synctest.Wait()
@@ -149,7 +150,7 @@ func TestOnceDistinguishesOutageFromSkip(t *testing.T) {
 }
 
 func TestOnceGivesUpTickIfLockIsUnavailable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		a := nodes.Locker(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
 			if e.Key == "job:hold" {
@@ -166,7 +167,7 @@ func TestOnceGivesUpTickIfLockIsUnavailable(t *testing.T) {
 }
 
 func TestOnceDoesNotRunAfterLosingItsClaim(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		b := nodes.Locker(t, redlock.Config{})
 		paused := nodes.Locker(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
@@ -186,7 +187,7 @@ func TestOnceDoesNotRunAfterLosingItsClaim(t *testing.T) {
 }
 
 func TestOnceReportsLostLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		err := jobs.Once(t.Context(), nodes.Locker(t, redlock.Config{}), "job", hold, func(ctx context.Context, _ *redlock.Lease) error {
 			nodes.Lose("job")
@@ -213,7 +214,7 @@ func splitTick(t *testing.T, nodes redlocktest.Nodes, ttl time.Duration) (leases
 }
 
 func TestOnceRetriesUnresolvedSplitVote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		competitors := splitTick(t, nodes, hold)
 		l := nodes.Locker(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
@@ -228,7 +229,7 @@ func TestOnceRetriesUnresolvedSplitVote(t *testing.T) {
 }
 
 func TestOnceDoesNotWaitForKeysWithoutMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		splitTick(t, nodes, 3*time.Second)
 		wantOutcome(t, nodes.Locker(t, redlock.Config{}), "outage")
@@ -236,7 +237,7 @@ func TestOnceDoesNotWaitForKeysWithoutMajority(t *testing.T) {
 }
 
 func TestOnceRejectsInvalidCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := redlocktest.New(t)
 		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -265,7 +266,7 @@ func TestOnceRejectsInvalidCalls(t *testing.T) {
 }
 
 func TestOnceDoesNotTakeFailedAttemptForClaim(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		var attempt *redlock.Lease
 		l := nodes.Locker(t, redlock.Config{Trace: &redlock.Trace{Acquired: func(redlock.AcquireEvent) { attempt.Release(t.Context()) }}})

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -38,7 +38,7 @@ func schedule(ctx context.Context, locker *redlock.Locker, job func(context.Cont
 }
 
 func TestGocronRunsIntervalJobOncePerPeriod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes, start := redlocktest.NewNodes(3), time.Now()
 		var mu sync.Mutex // guards runs
 		var runs []time.Duration
@@ -87,7 +87,7 @@ func TestGocronRunsIntervalJobOncePerPeriod(t *testing.T) {
 }
 
 func TestGocronJobKeepsLeadershipDuringShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(3)
 		other := nodes.Locker(t, redlock.Config{})
 		ctx, stop := context.WithCancel(t.Context())

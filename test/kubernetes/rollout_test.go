@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -74,7 +74,7 @@ func reconnectDelay(t *testing.T, host string) time.Duration {
 // 250 ms. It returns the number of acquires that found no quorum, and whether
 // the lease was lost.
 func replacePods(t *testing.T, hosts []string, spacing time.Duration) (failed int, lost bool) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var nodes []redlock.Node
 		for _, host := range hosts {
 			nodes = append(nodes, nodetest.New(host))

@@ -5,11 +5,12 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestSupervisorStartReturnsIfAlreadyCanceled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		c := &supervisor{running: make([]*Instance, instances), out: io.Discard}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/httpguard"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
@@ -170,7 +171,7 @@ func TestDoubleClickDuringQuarantine(t *testing.T) {
 		{"two instances that require the lock", 2, true, []int{503, 503}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes := redlocktest.NewNodes(3)
 				var handlers []http.Handler
 				for range test.instances {

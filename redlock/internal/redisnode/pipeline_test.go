@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -32,7 +33,7 @@ func (s *tornSocket) Write(b []byte) (int, error) {
 // After a partial write, nothing more is sent, even while an earlier request is
 // pending. The earlier request still gets its reply.
 func TestSendStopsAfterPartialWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
 		socket := &tornSocket{Conn: here}
@@ -98,7 +99,7 @@ func TestSendReadsRepliesDuringWrite(t *testing.T) {
 
 // After a protocol error, later data must not be treated as replies.
 func TestSendStopsReadingAfterProtocolError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
 		go io.Copy(io.Discard, there)

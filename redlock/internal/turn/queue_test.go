@@ -3,16 +3,16 @@ package turn
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // Under contention, a streak is limited to the length of the queue at its
 // start.
 func TestStreakIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		var r streak
 		if r.shouldYield(clk.Now()) {
@@ -63,7 +63,7 @@ func (ended) HasEnded() bool            { return false }
 
 // A Queue remembers contention for a bounded number of idle keys.
 func TestQueueRemembersContention(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		clk := clock.NewSkewed(1)
 		q := NewQueue()
 		cycle := func(key string, attempts int, met bool) {
@@ -93,7 +93,7 @@ func TestQueueRemembersContention(t *testing.T) {
 }
 
 func TestFairQueueAwaitsReleaseAndNeverYields(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		clk, q := clock.NewSkewed(1), NewFairQueue()
 		for range 2 * maxStreakLeases {
 			if turn := q.Enter(t.Context(), nil, "k", clk, clk.Now()); !turn.Mine || turn.Yield != 0 {

@@ -3,10 +3,10 @@ package compare
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 // A timedLocker grants a key after a fixed delay, even if it is held.
@@ -31,7 +31,7 @@ func TestWakeUpLagCountsFromTheCallOfRelease(t *testing.T) {
 		lagMS    float64
 		overlaps int
 	}{{1007 * ms, 7, 0}, {900 * ms, -100, 3}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			in := task{scenario: scenario{Hold: time.Second, Length: 3 * time.Second}}
 			f, err := in.measureWakeUp(t.Context(), []peer.Locker{timedLocker{ms, 3 * ms}, timedLocker{test.wait, ms}})
 			got := f.metrics()

@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -138,7 +139,7 @@ func (slowLocker) Close(context.Context) error   { return nil }
 
 // Stop lets slow calls finish but does not wait forever for hung calls.
 func TestStopAbandonsAndCountsHungCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		unblock := make(chan struct{})
 		l := Config{Workers: 4, Keys: DistinctKeys, Lockers: []peer.Locker{slowLocker{delay: 9 * time.Millisecond}, slowLocker{unblock: unblock}}}
 		c := l.Start(t.Context(), time.Now())

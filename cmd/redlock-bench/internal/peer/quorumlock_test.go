@@ -3,9 +3,9 @@ package peer
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
@@ -13,7 +13,7 @@ import (
 // The report presents the benchmark's TTL and node timeout as the library's
 // defaults.
 func TestQuorumlockSettingsAreLibraryDefaults(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := redlocktest.NewNodes(1)
 		l := nodes.Locker(t, redlock.Config{})
 		lease, err := l.Acquire(t.Context(), "a")

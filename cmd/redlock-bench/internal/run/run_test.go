@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9/logging"
@@ -13,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer/peertest"
+	"github.com/quorumlock/quorumlock/internal/bubble"
 )
 
 func TestMain(m *testing.M) {
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 // With -rate, a one-second stall adds latency to every cycle scheduled during
 // it.
 func TestFixedRateLatencyIncludesStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		began := time.Now()
 		l := settings{workers: 2, ttl: 10 * time.Second, rate: 100}.phases()[0]
 		l.Lockers = []peer.Locker{stalled{began.Add(time.Second), began.Add(2 * time.Second)}}
