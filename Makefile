@@ -29,7 +29,7 @@ help: ## List the targets
 test: ## Run the quick tests, including those that kill Redis masters; obtains a server if needed
 	@go run ./test/runner -- $(ARGS)
 
-test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix and the large models
+test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix, the large models and earlier releases
 	@go run ./test/runner -all -- $(ARGS)
 
 images: ## Build Redis and Valkey images for the container tests; requires Debian
@@ -49,8 +49,9 @@ mutants: ## Check that the tests detect known bugs
 tidy: ## Tidy every module
 	@sh .ci/tidy
 
-lint: imports ## Run gofmt, vet and staticcheck; check imports and the documentation's links and snippets
+lint: imports ## Run gofmt, vet and staticcheck; check imports, seeding and the documentation's links and snippets
 	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "gofmt would change:" $$files; exit 1; fi
+	@sh .ci/seeds
 	go vet work
 	go run $(STATICCHECK) work
 	go test -count=1 ./.ci
