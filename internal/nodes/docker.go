@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 	"time"
 
@@ -177,16 +176,16 @@ type Wanted struct {
 
 // Start implements [Backend].
 func (c Containers) Start(ctx context.Context, durable bool) (Server, error) {
-	port, err := port()
+	port, err := proc.ReservePort()
 	if err != nil {
 		return nil, err
 	}
-	m := &ownedContainer{run: c.Run, durable: durable}
+	m := &ownedContainer{run: c.Run, durable: durable, port: port}
 	m.wanted = Wanted{
 		Image: c.Image, Command: append([]string{"redis-server", "--dir", "/data", "--protected-mode", "no"}, arguments(durable)...),
-		Volume: "/data", Port: "6379", Publish: port, Network: c.Engine.network, Label: Label,
+		Volume: "/data", Port: "6379", Publish: port.Number, Network: c.Engine.network, Label: Label,
 	}
-	m.addr, m.networks = net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), []string{c.Engine.network}
+	m.addr, m.networks = port.Addr(), []string{c.Engine.network}
 	return m, m.create(ctx)
 }
 
@@ -195,6 +194,7 @@ type ownedContainer struct {
 	container
 	run     func(context.Context, Wanted) (string, error)
 	wanted  Wanted
+	port    *proc.Port
 	durable bool
 }
 
@@ -216,13 +216,18 @@ func (m *ownedContainer) Restart(ctx context.Context, data redisproc.Data) error
 	if data == redisproc.Keep || !m.durable {
 		return m.container.Restart(ctx, redisproc.Keep)
 	}
-	if err := m.Close(ctx); err != nil {
+	if err := m.remove(ctx); err != nil {
 		return err
 	}
 	return m.create(ctx)
 }
 
 func (m *ownedContainer) Close(ctx context.Context) error {
+	defer m.port.Release()
+	return m.remove(ctx)
+}
+
+func (m *ownedContainer) remove(ctx context.Context) error {
 	if m.id == "" {
 		return nil
 	}

@@ -7,11 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -203,26 +200,4 @@ func arguments(durable bool) []string {
 		return append(args, "--appendonly", "no")
 	}
 	return append(args, "--appendonly", "yes", "--appendfsync", "always", "--no-appendfsync-on-rewrite", "no")
-}
-
-var ports sync.Map // set of ports already chosen by this process
-
-// port returns a free port below the ephemeral range. An ephemeral port would
-// be unsafe: while the server is down, the kernel could assign it to another
-// listener or to an outgoing connection, and a client dialing it could even
-// connect to itself. No port is returned twice, because the server that
-// received it first may not be listening yet.
-func port() (port int, err error) {
-	const first, many = 20000, 10000
-	for range 100 {
-		port = first + rand.IntN(many)
-		if _, taken := ports.LoadOrStore(port, true); taken {
-			continue
-		}
-		var l net.Listener
-		if l, err = net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port))); err == nil {
-			return port, l.Close()
-		}
-	}
-	return 0, err
 }

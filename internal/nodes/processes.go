@@ -14,11 +14,7 @@ type Processes struct {
 
 // Start implements [Backend].
 func (p Processes) Start(ctx context.Context, durable bool) (Server, error) {
-	at, err := port()
-	if err != nil {
-		return nil, err
-	}
-	s, err := redisproc.Start(ctx, redisproc.Options{Port: at, Args: arguments(durable), SkewedClock: p.Clocks})
+	s, err := redisproc.Start(ctx, redisproc.Options{Args: arguments(durable), SkewedClock: p.Clocks})
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ func (p *Process) Kill() error {
 }
 
 // FreePort returns an unused TCP port on 127.0.0.1. Another process may take it
-// before the caller does.
+// before the caller does; [ReservePort] avoids that.
 func FreePort() (int, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -29,7 +29,8 @@ import (
 // Options configures [Start]. The zero value selects a free port and no
 // persistence.
 type Options struct {
-	// Port is the TCP port to listen on. If zero, a free port is chosen.
+	// Port is the TCP port to listen on. If zero, a free port is chosen and
+	// reserved until Close, so that no other server takes it while this one is down.
 	Port int
 
 	// UnixSocket makes the server listen on a Unix socket as well; see
@@ -60,11 +61,12 @@ type Options struct {
 // A Server manages a server process across kills and restarts. It is safe for
 // concurrent use; operations on the process are serialized.
 type Server struct {
-	binary string
-	args   []string
-	port   int
-	dir    string
-	socket string
+	binary   string
+	args     []string
+	port     int
+	reserved *proc.Port // nil if Options.Port is set
+	dir      string
+	socket   string
 	memberOptions
 
 	mu     sync.Mutex // guards the fields below
@@ -81,8 +83,8 @@ var ErrClosed = errors.New("redisproc: server closed")
 // errPortTaken reports that the server exited because its port was in use.
 var errPortTaken = errors.New("port in use")
 
-// portTries limits how many ports Start tries. Another process may take a free
-// port before the server binds to it.
+// portTries limits how many ports Start tries. An unrelated program may take a
+// reserved port before the server binds to it, or use the port of the cluster bus.
 const portTries = 20
 
 // Find returns the path of the server executable. It uses the environment
@@ -121,7 +123,7 @@ func startServer(ctx context.Context, o Options, m memberOptions) (*Server, erro
 		return nil, err
 	}
 	s := &Server{binary: binary, args: o.Args, port: o.Port, dir: dir, memberOptions: m}
-	maxPort := 65535
+	maxPort := 32767 // the bus, too, must stay below the ephemeral range
 	if o.Cluster {
 		s.args = append([]string{"--cluster-enabled", "yes"}, o.Args...)
 		maxPort -= busPortOffset
@@ -136,9 +138,13 @@ func startServer(ctx context.Context, o Options, m memberOptions) (*Server, erro
 	}
 	for try := 1; ; try++ {
 		if o.Port == 0 {
-			if s.port, err = freePortUpTo(maxPort); err != nil {
+			taken := s.reserved
+			s.reserved, err = proc.ReservePortUpTo(maxPort)
+			taken.Release()
+			if err != nil {
 				break
 			}
+			s.port = s.reserved.Number
 		}
 		if err = s.launch(ctx); err == nil {
 			return s, nil
@@ -243,8 +249,8 @@ func (s *Server) Restart(ctx context.Context, data Data) error {
 		if !errors.Is(err, errPortTaken) {
 			return err
 		}
-		// The kernel may have assigned the port to an outgoing connection while
-		// the server was down. Retry until that connection closes.
+		// Something else may have taken the port while the server was down, such
+		// as an outgoing connection if the port is ephemeral. Wait until it is free.
 		select {
 		case <-ctx.Done():
 			return errors.Join(err, ctx.Err())
@@ -265,8 +271,9 @@ func (s *Server) Close() error {
 	return errors.Join(s.child.Kill(), s.remove())
 }
 
-// remove deletes the server's files.
+// remove deletes the server's files and releases its port.
 func (s *Server) remove() error {
+	s.reserved.Release()
 	err := os.RemoveAll(s.dir)
 	if s.clock != nil {
 		err = errors.Join(err, s.clock.close())
@@ -318,16 +325,6 @@ func (s *Server) waitReady(ctx context.Context) error {
 		return errPortTaken
 	}
 	return err
-}
-
-// freePortUpTo returns an unused port that does not exceed limit.
-func freePortUpTo(limit int) (int, error) {
-	for range 1 << 16 { // some systems assign ports in sequence
-		if port, err := proc.FreePort(); err != nil || port <= limit {
-			return port, err
-		}
-	}
-	return 0, fmt.Errorf("no free port up to %d", limit)
 }
 
 // empty removes the contents of dir.

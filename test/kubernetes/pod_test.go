@@ -56,14 +56,15 @@ func newPod(t *testing.T) *pod {
 			t.Skip(err)
 		}
 	}
-	port, err := proc.FreePort()
+	port, err := proc.ReservePort()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &pod{container: redisContainer(t), addr: fmt.Sprint("127.0.0.1:", port), dir: t.TempDir()}
+	t.Cleanup(port.Release)
+	p := &pod{container: redisContainer(t), addr: port.Addr(), dir: t.TempDir()}
 	for name, command := range map[string]string{
-		"redis-server": fmt.Sprintf(`%q "$@" --bind 127.0.0.1 --port %d`, server, port),
-		"redis-cli":    fmt.Sprintf(`%q -h 127.0.0.1 -p %d "$@"`, cli, port),
+		"redis-server": fmt.Sprintf(`%q "$@" --bind 127.0.0.1 --port %d`, server, port.Number),
+		"redis-cli":    fmt.Sprintf(`%q -h 127.0.0.1 -p %d "$@"`, cli, port.Number),
 	} {
 		// The wrapper records its arguments, because Redis overwrites them.
 		script := fmt.Sprintf("#!/bin/sh\necho \"$@\" >>arguments\nexec %s\n", command)
@@ -105,16 +106,11 @@ func (p *pod) start(t *testing.T, env map[string]string) (err error) {
 // startPod returns a running pod whose Secret holds password.
 func startPod(t *testing.T) *pod {
 	t.Helper()
-	for {
-		p := newPod(t)
-		err := p.start(t, resolveEnv(t, p.Env, password))
-		if err == nil {
-			return p
-		}
-		if !strings.Contains(err.Error(), "Address already in use") { // another test took the port
-			t.Fatal(err)
-		}
+	p := newPod(t)
+	if err := p.start(t, resolveEnv(t, p.Env, password)); err != nil {
+		t.Fatal(err)
 	}
+	return p
 }
 
 func (p *pod) client(t *testing.T, password string) *redis.Client {

@@ -88,11 +88,12 @@ func startContainer(ctx context.Context) (*Database, error) {
 	if name == "" {
 		name = image
 	}
-	port, err := proc.FreePort()
+	port, err := proc.ReservePort()
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command("docker", "run", "--rm", "-i", "--user", "postgres", "-p", fmt.Sprintf("127.0.0.1:%d:5432", port), "--entrypoint", "sh", name, "-c", script)
+	defer port.Release() // by then, Docker listens on the port or has failed
+	cmd := exec.Command("docker", "run", "--rm", "-i", "--user", "postgres", "-p", port.Addr()+":5432", "--entrypoint", "sh", name, "-c", script)
 	var said bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &said, &said
 	stdin, err := cmd.StdinPipe()
@@ -104,7 +105,7 @@ func startContainer(ctx context.Context) (*Database, error) {
 		return nil, err
 	}
 	d := &Database{
-		DSN:  fmt.Sprintf("postgres://postgres@127.0.0.1:%d/postgres", port),
+		DSN:  "postgres://postgres@" + port.Addr() + "/postgres",
 		From: name + " in Docker", client: cmd.Process,
 		close: func() error {
 			stdin.Close()

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
 	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/proc"
 )
 
 // server is the PostgreSQL server that all tests share, or nil if PostgreSQL is
@@ -144,18 +144,16 @@ func startWithLocks(t *testing.T, n int, dsn, locks string, parts func(*Parts), 
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Reserve the port until the instance is about to listen.
-		reserved, err := net.Listen("tcp", "127.0.0.1:0")
+		port, err := proc.ReservePort()
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { reserved.Close() })
-		s.Listen = reserved.Addr().String()
+		t.Cleanup(port.Release)
+		s.Listen = port.Addr()
 		i := &instance{url: "http://" + s.Listen}
 		all = append(all, i)
 		running.Go(func() {
 			ended <- Run(t.Context(), s, Hooks{Parts: parts, Shop: func(c *shop.Config) {
-				reserved.Close()
 				i.config = *c
 				configured <- struct{}{}
 			}})
