@@ -212,6 +212,7 @@ func TestSecondInterruptTerminatesProcess(t *testing.T) {
 }
 
 func TestUsageErrors(t *testing.T) {
+	t.Setenv("PGHOST", t.TempDir()) // a command that connects by mistake finds no server
 	for args, want := range map[string]string{
 		"shop":              `unknown command "shop"`,
 		"-port 1":           "-port",

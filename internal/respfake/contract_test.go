@@ -207,7 +207,8 @@ func TestContractScriptErrors(t *testing.T) {
 		steps      []string
 	}{
 		{"LPUSH list v", "DEL list", func(bool) {}, []string{"EVAL " + read + " 1 list", "EVALSHA " + digest(read) + " 1 list"}},
-		{"REPLICAOF 127.0.0.1 1", "REPLICAOF NO ONE", func(on bool) {
+		// A replica of itself never synchronizes, and contacts no other server.
+		{"REPLICAOF " + strings.Replace(addr, ":", " ", 1), "REPLICAOF NO ONE", func(on bool) {
 			fake.SetInfo("role", map[bool]string{true: "slave", false: "master"}[on])
 		}, []string{"EVAL " + write + " 1 k", "EVALSHA " + digest(write) + " 1 k", "SET k v", "GET k"}},
 		{"CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0", func(on bool) {

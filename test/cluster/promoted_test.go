@@ -52,7 +52,7 @@ func promoted(s *scenario) {
 		}
 		var d net.Dialer
 		all[2] = redlock.Redis(&redis.Options{
-			Addr: "node3:6379",
+			Addr: own[2].Addr(),
 			Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
 				to := own[2]
 				if led.Load() {
@@ -83,7 +83,7 @@ func promoted(s *scenario) {
 	})
 
 	// Break replication without promoting the replica yet.
-	s.must(replica.Admin.Do(s.ctx, "REPLICAOF", "127.0.0.1", "1").Err())
+	promote := followSelf(s, replica)
 	for _, l := range links["holder"][3:5] {
 		l.Cut()
 	}
@@ -91,7 +91,7 @@ func promoted(s *scenario) {
 	first, err := holder.Acquire(s.ctx, "stock:0")
 	s.must(err)
 	a := history.Hold{Key: "stock:0", Holder: 1, Fence: first.Fence(), Called: called, Acquired: client.Now(), Until: client.Now() + first.Remaining()}
-	s.must(replica.Admin.Do(s.ctx, "REPLICAOF", "NO", "ONE").Err())
+	promote()
 	if n, err := replica.Admin.Exists(s.ctx, "stock:0").Result(); err != nil || n != 0 {
 		s.Fatalf("EXISTS on the promoted replica = %d, %v; want 0, nil", n, err)
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -16,8 +17,7 @@ type refusal struct {
 }
 
 var (
-	readOnly = refusal{code: "READONLY", begin: commands(
-		[]any{"REPLICAOF", "127.0.0.1", "1"}, []any{"REPLICAOF", "NO", "ONE"})}
+	readOnly    = refusal{code: "READONLY", begin: followSelf}
 	outOfMemory = refusal{code: "OOM", begin: commands(
 		[]any{"CONFIG", "SET", "maxmemory", "1"}, []any{"CONFIG", "SET", "maxmemory", "0"})}
 	password = refusal{code: "NOAUTH", begin: changePassword}
@@ -32,6 +32,15 @@ func commands(first, last []any) func(*scenario, *nodes.Node) func() {
 		s.must(n.Admin.Do(s.ctx, first...).Err())
 		return func() { s.must(n.Admin.Do(s.ctx, last...).Err()) }
 	}
+}
+
+// followSelf makes n a replica of itself, which keeps its data, never synchronizes
+// and contacts no other server.
+func followSelf(s *scenario, n *nodes.Node) func() {
+	s.Helper()
+	host, port, err := net.SplitHostPort(n.Peer())
+	s.must(err)
+	return commands([]any{"REPLICAOF", host, port}, []any{"REPLICAOF", "NO", "ONE"})(s, n)
 }
 
 // changePassword sets a password that the clients do not have. It also

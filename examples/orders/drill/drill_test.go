@@ -90,6 +90,7 @@ func TestDrillFailsIfCrashPointIsNotReached(t *testing.T) {
 }
 
 func TestMainRejectsInvalidArguments(t *testing.T) {
+	t.Setenv("DATABASE_URL", "") // never use the developer's database
 	for _, args := range [][]string{{"nothing"}, {"layers", "-without", "luck"}, {"-nonsense"}} {
 		if err := Main(t.Context(), args, t.Output()); err == nil {
 			t.Errorf("Main(%v) succeeded, want a usage error", args)
