@@ -50,14 +50,14 @@ func (s *Server) setClock(change func(now *setting)) error {
 	return s.clock.set(change)
 }
 
-// RequireClock skips the test if [Options.SkewedClock] is unavailable. If the
-// environment variable CI is "true", it fails the test instead.
+// RequireClock skips the test if [Options.SkewedClock] is unavailable. On Linux,
+// it fails the test instead if the environment variable CI is "true".
 func RequireClock(tb TB) {
 	tb.Helper()
 	_, err := shim()
 	switch {
 	case err == nil:
-	case os.Getenv("CI") == "true":
+	case os.Getenv("CI") == "true" && runtime.GOOS == "linux":
 		tb.Fatalf("clock skew support is required in CI: %v", err)
 	default:
 		tb.Skipf("clock skew is unavailable: %v", err)

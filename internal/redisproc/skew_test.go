@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -243,6 +244,9 @@ func TestMissingCompilerIsASkipAndInCIAFailure(t *testing.T) {
 		_, err := Start(t.Context(), Options{SkewedClock: true})
 		fmt.Println(tb.ended, err)
 		return
+	}
+	if runtime.GOOS != "linux" {
+		t.Skip("the clock shim requires Linux")
 	}
 	Require(t)
 	for ci, want := range map[string]string{"": "skipped", "true": "failed"} {
