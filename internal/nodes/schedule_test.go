@@ -149,12 +149,13 @@ func TestPresetsAreValidSchedules(t *testing.T) {
 				t.Fatal(err)
 			}
 			cues, err := Schedule(text, nodes)
+			seed := rand.Uint64()
 			if err == nil {
-				err = Choose(cues, nodes, rand.Uint64())
+				err = Choose(cues, nodes, seed)
 			}
 			none := nodes == quorum.Majority(nodes) && strings.Contains(text, "minority")
 			if (err != nil) != none {
-				t.Errorf("%s on %d nodes, %q: %v", name, nodes, text, err)
+				t.Errorf("%s on %d nodes, %q, seed %d: %v", name, nodes, text, seed, err)
 			}
 		}
 	}

@@ -39,13 +39,15 @@ func TestRedsyncNeverOverlapsReaders(t *testing.T) {
 		time.Sleep(2 * time.Millisecond)
 	}
 	var all sync.WaitGroup
+	seeds := rand.New(rand.NewPCG(1, 1))
 	repeat := func(cycle func() error) {
+		random := rand.New(rand.NewPCG(seeds.Uint64(), 1))
 		all.Go(func() {
 			for round := 0; (round < 30 || turns.Load() < 20) && !t.Failed(); round++ {
 				if err := cycle(); err != nil {
 					t.Error(err)
 				}
-				time.Sleep(rand.N(15 * time.Millisecond))
+				time.Sleep(time.Duration(random.Int64N(int64(15 * time.Millisecond))))
 			}
 		})
 	}

@@ -62,6 +62,7 @@ func (r *room) visit(_ context.Context, lease *redlock.Lease) error {
 	r.mu.Lock()
 	r.leases[lease] = true
 	r.visits++
+	random := rand.New(rand.NewPCG(uint64(r.visits), 1))
 	// A lease never becomes valid again, so all that count were valid at the start.
 	var readers, writers int
 	for l := range r.leases {
@@ -75,7 +76,7 @@ func (r *room) visit(_ context.Context, lease *redlock.Lease) error {
 	if writers > r.slots || writers > 0 && readers > 0 {
 		r.t.Errorf("%s has %d writers and %d readers", lease.Key(), writers, readers)
 	}
-	time.Sleep(rand.N(40 * time.Millisecond))
+	time.Sleep(time.Duration(random.Int64N(int64(40 * time.Millisecond))))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.leases, lease)
