@@ -13,10 +13,9 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// fairConfig tolerates a busy machine.
-var fairConfig = redlock.Config{Fair: true, TTL: 30 * time.Second, NodeTimeout: 5 * time.Second}
+var fairConfig = redlock.Config{Fair: true}
 
-func patientMutex(locks *redsync.Redsync) *redsync.Mutex {
+func patientMutex(locks patientRedsync) *redsync.Mutex {
 	return locks.NewMutex("stock:42", redsync.WithExpiry(time.Minute), redsync.WithTries(1e6), redsync.WithRetryDelay(time.Millisecond))
 }
 

@@ -15,7 +15,9 @@ import (
 // only on FastForward.
 func TestLocksWorkOnMiniredis(t *testing.T) {
 	server := miniredis.RunT(t)
-	locker, err := redlock.Dial([]string{"redis://" + server.Addr()}, redlock.Config{AllowUnidentified: true, Fenced: true})
+	locker, err := redlock.Dial([]string{"redis://" + server.Addr()}, redlock.Config{
+		AllowUnidentified: true, Fenced: true, TTL: ttl, NodeTimeout: nodeTimeout,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +26,7 @@ func TestLocksWorkOnMiniredis(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(lease.Extend(t.Context(), 20*time.Second), lease.Release(t.Context())); err != nil {
+	if err := errors.Join(lease.Extend(t.Context(), ttl), lease.Release(t.Context())); err != nil {
 		t.Error(err)
 	}
 

@@ -39,8 +39,16 @@ func startNodes(t *testing.T, n int) (urls []string) {
 	return urls
 }
 
+// These settings replace the libraries' default timeouts of 400 and 500 ms, which a
+// busy machine exceeds.
+const (
+	ttl         = 30 * time.Second
+	nodeTimeout = ttl / 4
+)
+
 func dial(t *testing.T, urls []string, cfg redlock.Config) *redlock.Locker {
 	t.Helper()
+	cfg.TTL, cfg.NodeTimeout = ttl, nodeTimeout
 	cfg.DurableNodes = true // skip the quarantine: new servers cannot have lost locks
 	locker, err := redlock.Dial(urls, cfg)
 	if err != nil {
@@ -54,7 +62,15 @@ func dial(t *testing.T, urls []string, cfg redlock.Config) *redlock.Locker {
 	return locker
 }
 
-func newRedsync(t *testing.T, urls []string) *redsync.Redsync {
+// A patientRedsync creates mutexes that tolerate a busy machine.
+type patientRedsync struct{ *redsync.Redsync }
+
+func (r patientRedsync) NewMutex(name string, options ...redsync.Option) *redsync.Mutex {
+	patient := []redsync.Option{redsync.WithExpiry(ttl), redsync.WithTimeoutFactor(float64(nodeTimeout) / float64(ttl))}
+	return r.Redsync.NewMutex(name, append(patient, options...)...)
+}
+
+func newRedsync(t *testing.T, urls []string) patientRedsync {
 	t.Helper()
 	var pools []redsyncredis.Pool
 	for _, u := range urls {
@@ -62,11 +78,12 @@ func newRedsync(t *testing.T, urls []string) *redsync.Redsync {
 		if err != nil {
 			t.Fatal(err)
 		}
+		options.ReadTimeout = nodeTimeout
 		client := redis.NewClient(options)
 		t.Cleanup(func() { client.Close() })
 		pools = append(pools, goredis.NewPool(client))
 	}
-	return redsync.New(pools...)
+	return patientRedsync{redsync.New(pools...)}
 }
 
 // During a migration from redsync, both libraries lock the same keys.
@@ -94,11 +111,13 @@ func TestRedsyncAndRedlockExcludeEachOther(t *testing.T) {
 				time.Sleep(100 * time.Microsecond) // give other clients time to contend
 				inside.Add(-1)
 			}
+			// One library could finish its rounds before the other has started.
+			unfinished := func(round int) bool { return (round < rounds || turns.Load() < 3) && !t.Failed() }
 			var all sync.WaitGroup
 			for range 2 {
 				locks := newRedsync(t, urls)
 				all.Go(func() {
-					for range rounds {
+					for round := 0; unfinished(round); round++ {
 						m := locks.NewMutex("stock:42", redsync.WithTries(1e6), redsync.WithRetryDelay(time.Millisecond))
 						if err := m.LockContext(ctx); err != nil {
 							t.Error(err)
@@ -113,7 +132,7 @@ func TestRedsyncAndRedlockExcludeEachOther(t *testing.T) {
 				})
 				locker := dial(t, urls, redlock.Config{Fenced: fenced})
 				all.Go(func() {
-					for range rounds {
+					for round := 0; unfinished(round); round++ {
 						err := locker.Do(ctx, "stock:42", func(_ context.Context, lease *redlock.Lease) error {
 							visit("redlock", lease.Fence())
 							return nil
