@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/idempotency"
@@ -17,7 +16,7 @@ import (
 // retries receive the stored response, even if the handler then panics.
 func TestHandlerCompletesRecordInTransaction(t *testing.T) {
 	db, store := newStore(t, "CREATE TABLE orders (id serial PRIMARY KEY)")
-	idempotent, err := httpguard.Idempotent(guard(t, store, idempotency.Config{StoreTimeout: 14 * time.Second}), httpguard.IdempotentConfig{
+	idempotent, err := httpguard.Idempotent(guard(t, store, idempotency.Config{}), httpguard.IdempotentConfig{
 		Principal: func(*http.Request) string { return "u1001" },
 	})
 	must(t, err)

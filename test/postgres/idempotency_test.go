@@ -60,8 +60,13 @@ func respondWith(runs *atomic.Int32, text string) idempotency.Func {
 	}
 }
 
+// guard returns a Guard for s. Unless c sets Lease or StoreTimeout, it replaces the
+// default StoreTimeout, which leaves a first attempt only half a second.
 func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency.Guard {
 	t.Helper()
+	if c.Lease == 0 && c.StoreTimeout == 0 {
+		c.StoreTimeout = 14 * time.Second // just below the default Lease
+	}
 	g, err := idempotency.New(s, c)
 	if err != nil {
 		t.Fatal(err)

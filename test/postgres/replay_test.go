@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/quorumlock/quorumlock/idempotency"
 )
@@ -15,7 +14,7 @@ const lastLocker = "SELECT xmax::text::bigint FROM idempotency_record"
 
 func TestReplayUsesNoTransactionID(t *testing.T) {
 	db, s := newStore(t, "")
-	g := guard(t, s, idempotency.Config{StoreTimeout: 10 * time.Second})
+	g := guard(t, s, idempotency.Config{})
 	var runs atomic.Int32
 	_, _, err := g.Do(t.Context(), orderRequest, respondWith(&runs, "o1001"))
 	must(t, err)
@@ -39,7 +38,7 @@ func TestReplayUsesNoTransactionID(t *testing.T) {
 
 func TestClaimOfCompletedRecordIgnoresRowLock(t *testing.T) {
 	db, s := newStore(t, "")
-	g := guard(t, s, idempotency.Config{StoreTimeout: 10 * time.Second})
+	g := guard(t, s, idempotency.Config{})
 	var runs atomic.Int32
 	_, _, err := g.Do(t.Context(), orderRequest, respondWith(&runs, "o1001"))
 	must(t, err)
