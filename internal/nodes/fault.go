@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,9 +44,8 @@ func (f Fault) Silences() bool { return f != Lag && f != Flush && f != Heal }
 func (f Fault) OnTheWay() bool { return f == Cut || f == Hole || f == Mute || f == Lag }
 
 const (
-	// probeTimeout is how long a PING must go unanswered to confirm a fault. It is
-	// long enough for a healthy node on a busy machine to reply.
-	probeTimeout = 300 * time.Millisecond
+	// defaultProbeTimeout is long enough for a healthy node on a busy machine to reply.
+	defaultProbeTimeout = 300 * time.Millisecond
 	// canary is a key written before a Wipe or Flush to verify that the data is lost.
 	canary = "quorumlock:to-be-forgotten"
 )
@@ -139,7 +139,7 @@ func (n *Node) proof(ctx context.Context, f Fault, lag time.Duration) (proof str
 		})
 		return proof, err
 	case f.Lasts():
-		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, cmp.Or(n.ProbeTimeout, defaultProbeTimeout))
 		defer cancel()
 		if n.Answers(ctx) {
 			return "", errors.New("node still replies to PING")

@@ -74,6 +74,10 @@ type Node struct {
 	Proxy *redisproc.Proxy // proxy in front of the server, or nil
 	Far   time.Duration    // round-trip latency that Proxy adds when there is no fault
 
+	// ProbeTimeout is how long a PING must go unanswered to confirm a fault. If
+	// zero, it is 300ms.
+	ProbeTimeout time.Duration
+
 	fault     Fault  // current fault, or ""
 	run       string // run ID before the last restart or flush
 	hasCanary bool   // the canary key was written before the fault

@@ -67,6 +67,7 @@ func TestHappenVerifiesFaults(t *testing.T) {
 		}
 	}
 	n.Server = noopServer{n.Server}
+	n.ProbeTimeout = time.Minute // a late reply must not pass for a fault
 	for fault, want := range map[Fault]string{Stop: "node still replies to PING", Restart: "node did not restart: run_id is unchanged", Wipe: "node did not restart: run_id is unchanged"} {
 		if _, err := happen(fault, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s without effect: got error %v", fault, err)

@@ -295,6 +295,7 @@ func TestIneffectiveFaultFailsTheDrill(t *testing.T) {
 		d.start = func(ctx context.Context, _ cli.NodeSet, _ bool) (*cluster.Cluster, error) {
 			c, err := cluster.Start(ctx, cli.NodeSet{Kind: cli.KindEmbedded, Count: 1}, false)
 			c.Nodes = []*nodes.Node{nodes.Of(immuneServer{addr: strings.TrimPrefix(c.URLs[0], "redis://"), err: test.err})}
+			c.Nodes[0].ProbeTimeout = time.Minute // a late reply must not pass for a fault
 			return c, err
 		}
 		r, err := d.run(ctx)
