@@ -23,7 +23,7 @@ const (
 func acquireWith(t *testing.T, name string, urls []string, key string) peer.Lease {
 	t.Helper()
 	lock, _ := peer.Named(name)
-	l, err := lock.Open(peer.Site{URLs: urls, TTL: 30 * time.Second, Fresh: true})
+	l, err := lock.Open(peer.Site{URLs: urls, TTL: 30 * time.Second, NodeTimeout: 7 * time.Second, Fresh: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -82,7 +83,8 @@ func TestSIGPIPEDoesNotInterruptRun(t *testing.T) {
 func TestInterruptEndsARunCleanly(t *testing.T) {
 	c := program(t, "-nodes", "embedded:3", "-c", "8", "-d", "1h")
 	out := bufio.NewReader(begin(t, c))
-	for line := ""; !strings.HasPrefix(line, "    1."); { // the first timeline row
+	timelineRow := regexp.MustCompile(`^ +\d+\.\d`) // the first is at 1.0 s, or later on a busy machine
+	for line := ""; !timelineRow.MatchString(line); {
 		var err error
 		if line, err = out.ReadString('\n'); err != nil {
 			t.Fatal(err)

@@ -69,26 +69,28 @@ func TestFailedReleaseIsAFailedCycle(t *testing.T) {
 // In the history, a renewed lease is valid until its last renewal expires, and
 // a lost lease until the holder is notified.
 func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
-	for _, renew := range []bool{false, true} {
-		l := short(4)
-		l.Hold, l.Renew = time.Hour, renew
-		c := runLoad(t, t.Context(), l, &peertest.FakeLocker{Lifetime: time.Millisecond})
-		if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 4 {
-			t.Errorf("%+v", all)
+	synctest.Test(t, func(t *testing.T) {
+		for _, renew := range []bool{false, true} {
+			l := short(4)
+			l.Hold, l.Renew = time.Hour, renew
+			c := runLoad(t, t.Context(), l, &peertest.FakeLocker{Lifetime: time.Millisecond})
+			if all := Summarize(c.Between(0, Forever)); all.OK != 0 || all.Failures["lost"] != 4 {
+				t.Errorf("%+v", all)
+			}
+			for _, h := range c.History().Holds {
+				if h.Lost == 0 || h.Until > h.Lost || renew && h.Until != 0 {
+					t.Errorf("hold %+v", h)
+				}
+			}
 		}
-		for _, h := range c.History().Holds {
-			if h.Lost == 0 || h.Until > h.Lost || renew && h.Until != 0 {
+		l := short(4)
+		l.Hold, l.Renew = time.Millisecond, true
+		for _, h := range runLoad(t, t.Context(), l, &peertest.FakeLocker{}).History().Holds {
+			if h.Lost != 0 || h.Until < h.Released {
 				t.Errorf("hold %+v", h)
 			}
 		}
-	}
-	l := short(4)
-	l.Hold, l.Renew = time.Millisecond, true
-	for _, h := range runLoad(t, t.Context(), l, &peertest.FakeLocker{}).History().Holds {
-		if h.Lost != 0 || h.Until < h.Released {
-			t.Errorf("hold %+v", h)
-		}
-	}
+	})
 }
 
 func TestWaitIsBounded(t *testing.T) {

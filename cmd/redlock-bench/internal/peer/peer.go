@@ -38,6 +38,8 @@ type Site struct {
 	TTL    time.Duration // lock TTL; if zero, the default listed in Lock.Setup. quorumlock's MaxTTL is raised to it if necessary
 	Fresh  bool          // assume, without checking, that no node loses keys, so restarted nodes can vote at once
 	Trace  Trace         `json:"-"` // used only if Lock.Renews is true
+
+	NodeTimeout time.Duration // used only by quorumlock; if zero, the default listed in Lock.Setup
 }
 
 // A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be

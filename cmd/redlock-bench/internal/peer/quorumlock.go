@@ -87,7 +87,7 @@ func (s Site) quorumConfig() redlock.Config {
 	return redlock.Config{
 		TTL:          cmp.Or(s.TTL, quorumTTL),
 		MaxTTL:       max(s.TTL, quorumMaxTTL),
-		NodeTimeout:  quorumNodeTimeout,
+		NodeTimeout:  cmp.Or(s.NodeTimeout, quorumNodeTimeout),
 		KeyPrefix:    s.Prefix,
 		DurableNodes: s.Fresh,
 		Drift:        Drift(s.Lead),

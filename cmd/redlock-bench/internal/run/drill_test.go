@@ -37,8 +37,8 @@ func testDrill(t *testing.T, args ...string) (session, *bytes.Buffer) {
 }
 
 // stopAfter instruments d and returns a context that simulates Ctrl-C. Once d
-// has printed words, the first new TryAcquire that succeeds cancels the
-// context.
+// has printed words and a lease from a new TryAcquire has been released, the next
+// TryAcquire cancels the context. The results then include a complete cycle.
 func stopAfter(t *testing.T, d *session, text io.Writer, words string) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -47,7 +47,7 @@ func stopAfter(t *testing.T, d *session, text io.Writer, words string) context.C
 			t.Errorf("timed out waiting for output %q followed by a grant", words)
 		}
 	})
-	var printed atomic.Bool
+	var printed, cycled atomic.Bool
 	dial := d.open
 	*d = newDrill(d.settings, writerFunc(func(b []byte) (int, error) {
 		if bytes.Contains(b, []byte(words)) {
@@ -57,7 +57,7 @@ func stopAfter(t *testing.T, d *session, text io.Writer, words string) context.C
 	}))
 	d.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		l, err := dial(urls, cfg)
-		return &endingLocker{Locker: l, printed: &printed, end: cancel}, err
+		return &endingLocker{Locker: l, printed: &printed, cycled: &cycled, end: cancel}, err
 	}
 	return ctx
 }
@@ -68,17 +68,33 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 type endingLocker struct {
 	peer.Locker
-	printed *atomic.Bool
-	end     func()
+	printed, cycled *atomic.Bool
+	end             func()
 }
 
 func (e *endingLocker) TryAcquire(ctx context.Context, key string) (peer.Lease, error) {
+	if e.cycled.Load() {
+		e.end()
+	}
 	printed := e.printed.Load()
 	l, err := e.Locker.(peer.Trier).TryAcquire(ctx, key)
 	if printed && err == nil {
-		e.end()
+		l = endingLease{l.(peer.Known), e.cycled}
 	}
 	return l, err
+}
+
+type endingLease struct {
+	peer.Known
+	cycled *atomic.Bool
+}
+
+func (l endingLease) Release(ctx context.Context) error {
+	err := l.Known.Release(ctx)
+	if err == nil {
+		l.cycled.Store(true)
+	}
+	return err
 }
 
 func wantCleanDrill(t *testing.T, r report, err error, text string) {
@@ -117,8 +133,26 @@ func TestGrantsContinueDuringMinorityOutage(t *testing.T) {
 
 func TestGrantsResumeAfterMajorityOutage(t *testing.T) {
 	redisproc.Require(t)
-	d, text := testDrill(t, "-nodes", "spawn:3", "-durable", "-ttl", "1s", "-d", "1h", "-fault", "kill:majority@100ms,heal@1s")
-	r, err := d.run(stopAfter(t, &d, text, ": PING is answered"))
+	d, text := testDrill(t, "-nodes", "spawn:3", "-durable", "-ttl", "1s", "-d", "1h", "-fault", "kill:majority@100ms,heal@200ms")
+	// The outage lasts until a worker has run into it.
+	var killed atomic.Int32
+	outage, endOutage := context.WithTimeout(t.Context(), 30*time.Second)
+	defer endOutage()
+	d.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
+		l, err := patientLocker(urls, cfg)
+		return outageSpy{l, &killed, endOutage}, err
+	}
+	ctx := stopAfter(t, &d, text, ": PING is answered")
+	d.start = func(ctx context.Context, set cli.NodeSet, onDisk bool) (*cluster.Cluster, error) {
+		c, err := cluster.Start(ctx, set, onDisk)
+		if err == nil {
+			for _, n := range c.Nodes {
+				n.Server = gatedServer{n.Server, &killed, outage.Done()}
+			}
+		}
+		return c, err
+	}
+	r, err := d.run(ctx)
 	wantCleanDrill(t, r, err, text.String())
 	if len(r.Outcome.Recoveries) != 1 || r.Outcome.Recoveries[0].FirstGrantS == nil {
 		t.Fatalf("outcome %+v", r.Outcome)
@@ -129,6 +163,39 @@ func TestGrantsResumeAfterMajorityOutage(t *testing.T) {
 	if p := r.Phases[0]; p.LongestGapS == 0 || p.FailedTook["acquire"] == nil {
 		t.Errorf("the outage is missing from the summary of the first workload:\n%s", text)
 	}
+}
+
+// A gatedServer counts kills, and does not restart until gate is closed.
+type gatedServer struct {
+	nodes.Server
+	killed *atomic.Int32
+	gate   <-chan struct{}
+}
+
+func (s gatedServer) Kill(ctx context.Context) error {
+	defer s.killed.Add(1)
+	return s.Server.Kill(ctx)
+}
+
+func (s gatedServer) Restart(ctx context.Context, data redisproc.Data) error {
+	<-s.gate
+	return s.Server.Restart(ctx, data)
+}
+
+// An outageSpy calls noticed when TryAcquire finds no quorum after two kills.
+type outageSpy struct {
+	peer.Locker
+	killed  *atomic.Int32
+	noticed func()
+}
+
+func (s outageSpy) TryAcquire(ctx context.Context, key string) (peer.Lease, error) {
+	down := s.killed.Load() >= 2
+	l, err := s.Locker.(peer.Trier).TryAcquire(ctx, key)
+	if down && errors.Is(err, redlock.ErrNoQuorum) {
+		s.noticed()
+	}
+	return l, err
 }
 
 func TestDrillWithOneWorkerRunsItsSchedule(t *testing.T) {
