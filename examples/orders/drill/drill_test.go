@@ -71,6 +71,9 @@ func TestLayersDetectsDuplicateOrders(t *testing.T) {
 		if c.Error != "" {
 			t.Errorf("%s without %v: %s", c.Experiment, c.Without, c.Error)
 		}
+		if c.Tries != 1 { // no result in these rows depends on a race
+			t.Errorf("%s without %v took %d tries, want 1", c.Experiment, c.Without, c.Tries)
+		}
 		if c.Experiment == "100 times the same" && c.Harm != slices.Contains(c.Without, "constraint") {
 			t.Errorf("without %v: %d orders", c.Without, c.Counted)
 		}

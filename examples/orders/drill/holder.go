@@ -72,14 +72,15 @@ func lostRelease(s *stage) {
 		proxies = append(proxies, p)
 		urls += ",redis://" + p.Addr()
 	}
-	first := s.start("-locks", urls[1:], "-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "1s")
-	second := s.start("-lock-ttl", "5s", "-at", "committed", "-do", "wait", "-for", "2s")
+	first, releaseFirst := s.startBlocking("committed", "-locks", urls[1:], "-lock-ttl", "5s")
+	second, releaseSecond := s.startBlocking("committed", "-lock-ttl", "5s")
 	answered := s.async(func() response { return s.orderWithRetry(first, "u1001", "req-001", one) })
 	s.reached(first) // the first instance holds the lock and is about to release it
 	for _, p := range proxies[:2] {
 		p.Lose(1, "evalsha", "eval")
 	}
 	next := s.async(func() response { return s.orderWithRetry(second, "u1002", "req-002", one) })
+	releaseFirst()
 	s.reached(second)
 	holder := func() string { // returns the token stored on a quorum, or ""
 		count := map[string]int{}
@@ -94,12 +95,10 @@ func lostRelease(s *stage) {
 		return ""
 	}
 	before := holder()
+	s.until("two replies are lost", func() bool { return proxies[0].Tally().Lost+proxies[1].Tally().Lost == 2 })
 	s.pause(400 * time.Millisecond) // lets the first instance reconnect and resend the release
 	after := holder()
-	lost := proxies[0].Tally().Lost + proxies[1].Tally().Lost
-	if lost != 2 {
-		failf("%d replies were lost, want 2", lost)
-	}
+	releaseSecond()
 	if before == "" || before != after {
 		failf("second instance acquired the lock: %t, kept it: %t; want both true", before != "", after == before)
 	}

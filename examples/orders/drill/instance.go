@@ -33,8 +33,8 @@ func parseLayers(text string) ([]string, error) {
 
 // Instance runs the service like "orders serve", with extra flags for fault
 // injection. The -without flag disables layers. When the process first reaches
-// the point named by -at, it performs the -do action: kill, stop, or wait for
-// the -for duration.
+// the point named by -at, it performs the -do action: kill, stop, block while
+// the -gate file exists, or wait for the -for duration.
 func Instance(ctx context.Context, args []string) error {
 	var at trap
 	var without string
@@ -42,6 +42,7 @@ func Instance(ctx context.Context, args []string) error {
 		fs.StringVar(&without, "without", "", "")
 		fs.StringVar(&at.point, "at", "", "")
 		fs.StringVar(&at.do, "do", "kill", "")
+		fs.StringVar(&at.gate, "gate", "", "")
 		fs.DurationVar(&at.pause, "for", time.Second, "")
 	})
 	if err != nil {

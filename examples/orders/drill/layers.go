@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/internal/proc"
@@ -125,10 +126,19 @@ func twoClicks(s *stage, without string) int {
 	s.stock(42, 5)
 	s.Partner.Away.Store(true) // keep the first order unpaid; after payment, a second order is legitimate
 	s.flags = append(s.flags, "-without", without, "-lock-ttl", "4s", "-lease", "15s")
-	slow, other := s.start("-at", "inserted", "-do", "wait", "-for", "1s"), s.start()
+	slow, proceed := s.startBlocking("inserted")
+	other := s.start()
 	answered := s.async(func() response { return s.orderWithRetry(slow, "u1001", "", one) })
 	s.reached(slow)
-	s.orderWithRetry(other, "u1001", "", one)
+	second := s.async(func() response { return s.orderWithRetry(other, "u1001", "", one) })
+	if slices.Contains(strings.Split(without, ","), "guard") {
+		s.pause(time.Second) // the second click may wait for the first
+		proceed()
+		must((<-second).err)
+	} else {
+		must((<-second).err)
+		proceed()
+	}
 	<-answered
 	return s.orders()
 }

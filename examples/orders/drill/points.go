@@ -43,8 +43,9 @@ var points = []point{
 // A trap injects a fault the first time that the process reaches a given point.
 type trap struct {
 	point string
-	do    string // kill, stop or wait
-	pause time.Duration
+	do    string        // kill, stop, block or wait
+	pause time.Duration // for wait
+	gate  string        // for block: a file whose removal ends the fault
 	shut  atomic.Bool
 }
 
@@ -64,6 +65,10 @@ func (t *trap) reach(point string) {
 		select {} // block until the signal is delivered
 	case "stop":
 		stopSelf()
+	case "block":
+		for _, err := os.Stat(t.gate); err == nil; _, err = os.Stat(t.gate) {
+			time.Sleep(10 * time.Millisecond)
+		}
 	default:
 		time.Sleep(t.pause)
 	}

@@ -118,10 +118,12 @@ func scenario(s *stage) {
 func doubleClick(s *stage) {
 	s.strict()
 	s.stock(42, 5)
-	slow, other := s.start("-at", "inserted", "-do", "wait", "-for", "2s"), s.start()
+	slow, proceed := s.startBlocking("inserted")
+	other := s.start()
 	answered := s.async(func() response { return s.orderWithRetry(slow, "u1001", "", one) })
 	s.reached(slow)
 	second := s.orderWithRetry(other, "u1001", "", one)
+	proceed()
 	first := <-answered
 	s.settled(1, 1)
 	third := s.orderWithRetry(other, "u1001", "", one)

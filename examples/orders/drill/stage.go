@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -35,6 +36,7 @@ type stage struct {
 	db        *pgx.Conn
 	schema    string
 	instances []*local.Instance
+	gates     []string // files created by startBlocking
 	turn      atomic.Uint32
 	said      []string // lines for the report
 }
@@ -145,6 +147,9 @@ func (s *stage) close() error {
 		i.Kill()
 	}
 	var errs []error
+	for _, gate := range s.gates {
+		errs = append(errs, os.RemoveAll(gate))
+	}
 	if s.World != nil {
 		errs = append(errs, s.World.Close())
 	}
@@ -191,6 +196,17 @@ func (s *stage) start(flags ...string) *local.Instance {
 	must(err)
 	s.instances = append(s.instances, i)
 	return i
+}
+
+// startBlocking starts an instance whose first request to reach point blocks there
+// until proceed is called. Unlike a stopped instance, it keeps renewing its leases.
+func (s *stage) startBlocking(point string, flags ...string) (i *local.Instance, proceed func()) {
+	gate, err := os.CreateTemp("", "orders-gate-")
+	must(err)
+	s.gates = append(s.gates, gate.Name())
+	must(gate.Close())
+	i = s.start(append([]string{"-at", point, "-do", "block", "-gate", gate.Name()}, flags...)...)
+	return i, func() { must(os.Remove(gate.Name())) }
 }
 
 func (s *stage) exec(statements string, args ...any) {
