@@ -88,6 +88,14 @@ func (g sentinelGroup) master(ctx context.Context, t *testing.T, old *redisproc.
 	return s
 }
 
+// setDownAfter changes how long the sentinels wait before they replace a master.
+func (g sentinelGroup) setDownAfter(ctx context.Context, t *testing.T, d time.Duration) {
+	t.Helper()
+	for _, s := range g.Sentinels() {
+		must(t, connect(t, s).Do(ctx, "sentinel", "set", g.MasterName(), "down-after-milliseconds", d.Milliseconds()).Err())
+	}
+}
+
 type cluster struct{ *redisproc.Cluster }
 
 func startCluster(ctx context.Context, t *testing.T, o redisproc.ClusterOptions) cluster {

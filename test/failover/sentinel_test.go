@@ -21,7 +21,7 @@ func TestSentinelMasterKilled(t *testing.T) {
 	requireStrict(t)
 	t.Parallel()
 	ctx := testContext(t)
-	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: time.Second})
+	g := startSentinels(ctx, t, redisproc.SentinelOptions{DownAfter: never})
 	l := startLoad(ctx, t, g, strictConfig())
 	l.add("failover cluster client", fromClient(t, redis.NewFailoverClusterClient(g.options())))
 	l.addProcess("process 1", g.url())
@@ -30,7 +30,10 @@ func TestSentinelMasterKilled(t *testing.T) {
 	old := g.master(ctx, t, nil)
 	l.survive("kill", func() {
 		must(t, old.Kill())
+		// At any other time, a master that stalls for a second must not be replaced.
+		g.setDownAfter(ctx, t, time.Second)
 		g.master(ctx, t, old)
+		g.setDownAfter(ctx, t, never)
 		l.addBothWays("new", g)
 	})
 }
