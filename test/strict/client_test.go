@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	shortTTL         = 1900 * time.Millisecond
-	shortQuarantine  = 3 * time.Second // with a MaxTTL of shortTTL
-	fencedQuarantine = 5 * time.Second
+	shortTTL        = 1900 * time.Millisecond
+	shortQuarantine = 3 * time.Second // with a MaxTTL of shortTTL
 )
 
 // withTTL returns a Strict configuration whose TTL and MaxTTL are ttl.

@@ -22,7 +22,7 @@ func (b byClient[T]) of(v variant) T {
 
 // No quarantine is shorter than two seconds, so A's TTL must be well above that.
 const (
-	largerTTL  = 3900 * time.Millisecond
+	largerTTL  = 14800 * time.Millisecond
 	smallerTTL = 950 * time.Millisecond
 )
 
@@ -55,7 +55,11 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 		// With Strict, A could not have used the victim.
 		{scenario: scenario{name: "eviction", laxA: true, setup: enableEviction, fault: evictLock, refusal: "set maxmemory-policy to noeviction"}, holders: two},
 		{scenario{name: "clock jumps 60s", skewed: true, fault: stepClock(time.Minute)}, two, clockJump, true},
-		{scenario{name: "clock jumps 2s", skewed: true, fault: stepClock(2 * time.Second)}, two, clockJump, false},
+		// The step must expire the lock, and a longer delay could hide it.
+		{scenario{
+			name: "clock jumps 2s", skewed: true, ttlA: shortTTL, ttlB: shortTTL, window: 900 * time.Millisecond,
+			fault: stepClock(2 * time.Second),
+		}, two, clockJump, false},
 		{scenario{name: "restart and clock jump", skewed: true, fault: func(w *world) {
 			restartEmpty(w)
 			if w.running {
@@ -84,16 +88,19 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 			if tc.fenced {
 				variants = append(variants, variant{strict: true, fenced: true, running: true}, variant{strict: true, fenced: true})
 			}
-			for i, v := range variants {
+			if tc.fenced && tc.spares == 0 { // -short keeps the main faults
+				variants = append(variants, variant{strict: true, running: true, lasting: true})
+			}
+			for _, v := range variants {
 				t.Run(v.String(), func(t *testing.T) {
-					if i > 0 || !tc.fenced || tc.spares > 0 { // -short keeps the main faults
+					if !v.lasting {
 						slow(t)
 					}
 					t.Parallel()
 					switch holders := tc.holders.of(v); {
 					case v.strict:
 						tc.run(t, v, 1, tc.causes.of(v)...)
-					case holders == 1 && !tc.keepsKey || tc.ttlB != 0:
+					case holders == 1 && !tc.keepsKey || tc.ttlB == smallerTTL:
 						tc.run(t, v, holders, node.CauseRestart)
 					default:
 						tc.run(t, v, holders)
@@ -138,7 +145,7 @@ func TestUndetectedFaultGivesTwoHolders(t *testing.T) {
 		{scenario{name: "database swapped out and back", setup: command("swapdb", 0, 1), fault: command("swapdb", 0, 1)}, []variant{fresh}, nil},
 		{scenario{name: "smaller MaxTTL alone", ttlA: largerTTL, ttlB: smallerTTL, fault: restartEmpty}, []variant{running, fresh}, causes{node.CauseRestart, node.CauseNewMarker}},
 		{scenario{name: "different members", listB: []int{1, 2, 3}, keepsKey: true, setup: func(w *world) {
-			provision(w.t, short, w.servers[1:]...)
+			provision(w.t, w.config(0), w.servers[1:]...)
 		}}, []variant{running}, nil},
 		{scenario{name: "1 to 3", listA: []int{0}, listB: []int{0, 1, 2}, keepsKey: true}, []variant{running}, nil},
 	} {

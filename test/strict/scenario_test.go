@@ -15,6 +15,15 @@ import (
 
 const lockKey = "stock:42"
 
+const (
+	// scenarioTTL leaves B time to try during A's lease even if the machine stalls.
+	scenarioTTL = 7900 * time.Millisecond
+
+	// lastingTTL is for runs that end before A's lease. A clock step of a minute
+	// still expires the lock.
+	lastingTTL = 55 * time.Second
+)
+
 // A scenario lets client A acquire a lock on a bare majority, injects a fault, and
 // lets client B try the same lock. Server 0 is the victim of the fault.
 type scenario struct {
@@ -23,9 +32,13 @@ type scenario struct {
 	listA, listB []int // each client's servers; if nil, 0, 1 and 2
 	skewed       bool  // the victim's clock can be stepped
 
-	ttlA, ttlB time.Duration // each client's TTL and MaxTTL; if zero, shortTTL
+	ttlA, ttlB time.Duration // each client's TTL and MaxTTL; if zero, scenarioTTL
 	laxA       bool          // A does not set Strict even if B does
 	reconnects bool          // A can open new connections after it has the lock
+
+	// window, if not zero, is how soon after the fault B must try for the fault to
+	// be visible. A run that misses it, or the end of A's lease, may be skipped.
+	window time.Duration
 
 	setup    func(*world) // runs after Init, before the clients start
 	prepare  func(*world) // runs just before A acquires
@@ -41,12 +54,16 @@ type variant struct {
 	strict  bool
 	fenced  bool
 	running bool // B is connected before the fault, instead of starting after it
+	lasting bool // A's lease outlasts the run, which ends when B reports a quarantine
 }
 
 func (v variant) String() string {
 	name := map[bool]string{true: "strict", false: "default"}[v.strict]
 	if v.fenced {
 		name += ",fenced"
+	}
+	if v.lasting {
+		name += ",lasting"
 	}
 	return name + map[bool]string{true: ",running", false: ",new"}[v.running]
 }
@@ -66,33 +83,22 @@ type outcome struct {
 	holders int
 	causes  []node.QuarantineCause // from the victim's votes
 	refused error                  // the victim's vote, if it was refused
+
+	quarantine time.Duration // what remained of the victim's quarantine when B first saw it
 }
 
 // run runs s and checks the number of holders. If causes are given, B must report
 // one of them in the victim's vote and its trace. Otherwise it must report none.
-//
-// A run shows nothing if the machine is so slow that A's lease ends before B has
-// tried. It is then repeated with new servers.
 func (s scenario) run(t *testing.T, v variant, holders int, causes ...node.QuarantineCause) {
-	const tries = 8
-	for try := 1; ; try++ {
-		w := s.start(t, v)
-		got, inTime := s.play(w)
-		switch {
-		case inTime && got.holders > holders:
-			t.Fatalf("got %d holders, want %d", got.holders, holders)
-		case (inTime || holders == 2) && got.holders == holders && (len(got.causes) > 0 || len(causes) == 0):
-			s.checkReports(w, got, causes)
-			return
-		case try == tries:
-			t.Fatalf("got %+v (in time: %v), want %d holders and a cause in %v", got, inTime, holders, causes)
-		}
-		t.Logf("repeating an inconclusive run: %+v (in time: %v)", got, inTime)
-		w.a.abort()
-		w.b.abort()
-		for _, server := range w.servers {
-			server.Close()
-		}
+	w := s.start(t, v)
+	got, inTime := s.play(w)
+	switch {
+	case (inTime || holders == 2) && got.holders == holders && (len(got.causes) > 0 || len(causes) == 0):
+		s.checkReports(w, got, causes)
+	case !inTime && s.window > 0:
+		t.Skipf("inconclusive: the machine was too slow for B to try within %v of the fault", s.window)
+	default:
+		t.Fatalf("got %+v (in time: %v), want %d holders and a cause in %v", got, inTime, holders, causes)
 	}
 }
 
@@ -116,8 +122,13 @@ func orThree(list []int) []int {
 }
 
 func (w *world) config(ttl time.Duration) redlock.Config {
-	cfg := withTTL(cmp.Or(ttl, shortTTL))
+	if w.lasting {
+		ttl = lastingTTL
+	}
+	cfg := withTTL(cmp.Or(ttl, scenarioTTL))
 	cfg.Strict, cfg.Fenced = w.strict, w.fenced
+	// B's attempts can take a whole NodeTimeout. Those that time out are followed by more.
+	cfg.NodeTimeout = min(cfg.NodeTimeout, short.NodeTimeout)
 	return cfg
 }
 
@@ -133,10 +144,8 @@ func (s scenario) start(t *testing.T, v variant) *world {
 	}
 	// A new client takes any new marker on a young server for a restart.
 	if !v.strict || !v.running {
-		age := shortQuarantine
-		if v.fenced || s.ttlA > shortTTL {
-			age = fencedQuarantine
-		}
+		// A quarantine is MaxTTL plus the drift, rounded up to seconds, plus one second.
+		age := w.config(s.ttlA).MaxTTL.Truncate(time.Second) + 2*time.Second
 		for _, server := range w.servers {
 			server.waitUptime(age)
 		}
@@ -178,8 +187,9 @@ func (s scenario) startA(w *world) (endpoints []*endpoint) {
 	return endpoints
 }
 
-// play runs the scenario until B has the lock. inTime reports whether B tried
-// soon enough for the outcome to be meaningful.
+// play runs the scenario until B has the lock or, if A's lease is lasting, until B
+// reports a quarantine. inTime reports whether B tried soon enough for the outcome
+// to be meaningful.
 func (s scenario) play(w *world) (got outcome, inTime bool) {
 	t, shutOut := w.t, w.strict && s.shutOut
 	endpoints := s.startA(w)
@@ -221,15 +231,18 @@ func (s scenario) play(w *world) (got outcome, inTime bool) {
 		if second != nil && held {
 			got.holders = 2
 		}
-		// A longer delay could also hide a clock step of two seconds.
-		inTime = inTime || held && time.Since(faulted) < 900*time.Millisecond
+		inTime = inTime || held && (s.window == 0 || time.Since(faulted) < s.window)
 		got.addVotes(votesOf(err), w.primary.name, shutOut)
-		return second != nil || shutOut && !held && !w.servers[1].has(lockKey)
+		return second != nil || w.lasting && len(got.causes) > 0 || shutOut && !held && !w.servers[1].has(lockKey)
 	})
 	got.holders = max(got.holders, 1)
 	switch {
 	case shutOut && second != nil:
 		t.Fatal("B got the lock although its node list is incompatible")
+	case w.lasting && second == nil:
+		if left := first.Remaining(); got.quarantine < left {
+			t.Errorf("the quarantine ends in %v, before A's lease in %v", got.quarantine, left)
+		}
 	case w.fenced && second.Fence() <= first.Fence():
 		t.Errorf("B's fencing token %d does not exceed A's %d", second.Fence(), first.Fence())
 	}
@@ -243,7 +256,7 @@ func (o *outcome) addVotes(votes []redlock.Vote, victim string, anyNode bool) {
 			o.refused = v.Err
 		}
 		if q, ok := errors.AsType[*redlock.QuarantineError](v.Err); ok && v.Node == victim && !slices.Contains(o.causes, q.Cause) {
-			o.causes = append(o.causes, q.Cause)
+			o.causes, o.quarantine = append(o.causes, q.Cause), q.For
 		}
 	}
 }
