@@ -14,6 +14,7 @@ import (
 )
 
 const (
+	shortestTTL     = 950 * time.Millisecond // has the shortest quarantine, two seconds
 	shortTTL        = 1900 * time.Millisecond
 	shortQuarantine = 3 * time.Second // with a MaxTTL of shortTTL
 )

@@ -20,10 +20,11 @@ func (b byClient[T]) of(v variant) T {
 	return b.fresh
 }
 
-// No quarantine is shorter than two seconds, so A's TTL must be well above that.
+// The quarantine for smallerTTL, five seconds, is long enough for B to see it after a
+// stall, and ends long before a lease of largerTTL.
 const (
 	largerTTL  = 14800 * time.Millisecond
-	smallerTTL = 950 * time.Millisecond
+	smallerTTL = 3900 * time.Millisecond
 )
 
 // With Strict, each fault leaves one holder. The runs without Strict show that the

@@ -51,7 +51,7 @@ func TestInitQuarantinesUnlessAllNodesAreNew(t *testing.T) {
 		use    func(*testing.T, *server)
 	}{
 		{"marker", long, false, func(t *testing.T, s *server) { initServers(t, long, s, startServer(t, redisproc.Options{})) }},
-		{"uptime", withTTL(smallerTTL), false, func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
+		{"uptime", withTTL(shortestTTL), false, func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
 		{"negative uptime", long, true, func(t *testing.T, s *server) {
 			s.stepClock(-time.Hour)
 			eventually(t, "a negative uptime", func() bool { return strings.HasPrefix(s.info("server", "uptime_in_seconds"), "-") })

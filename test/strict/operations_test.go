@@ -209,7 +209,7 @@ func TestRaisingMaxTTLCausesNoOutage(t *testing.T) {
 	slow(t)
 	parallel(t)
 	s := startServer(t, redisproc.Options{})
-	old := newClient(t, nodesOf(s), withTTL(smallerTTL))
+	old := newClient(t, nodesOf(s), withTTL(shortestTTL))
 	old.cycle(lockKey)
 	s.waitMarkerAge(shortQuarantine)
 	before := s.marker()
