@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -18,7 +19,12 @@ import (
 func TestNewRejectsInvalidSettingsByName(t *testing.T) {
 	_, three := memNodes(3)
 	_, sixteen := memNodes(16)
-	twice := []Node{Redis(&redis.Options{Addr: "LOCALHOST:6379"}), Redis(&redis.Options{Addr: "a:1"}), Redis(&redis.Options{})}
+	var twice []Node
+	for _, addr := range []string{"LOCALHOST:6379", "a:1", ""} {
+		twice = append(twice, Redis(&redis.Options{Addr: addr, Dialer: func(context.Context, string, string) (net.Conn, error) {
+			return nil, net.ErrClosed // stay off the network even if New accepts the nodes
+		}}))
+	}
 	for _, c := range []struct {
 		nodes []Node
 		cfg   Config
@@ -95,7 +101,7 @@ func TestDialRejectsMalformedURLsWithoutLeakingPassword(t *testing.T) {
 		"", "host", "http://host", "redis://:s3cret@host:port", "redis://u:s3cret/x@host:1", "redis://u:s3cret#@host",
 		"redis://u:s3cret@host:1/db", "redis://u:s3cret%zz@host", "unix://u:s3cret@", "redis://u:s3cret@host?db=s3cret",
 	} {
-		_, err := Dial([]string{"redis://ok:6379", url}, Config{})
+		err := dialError(t, "redis://ok:6379", url)
 		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "URL 2 of 2") {
 			t.Errorf("%q: %v", url, err)
 		} else if strings.Contains(err.Error(), "s3cret") {

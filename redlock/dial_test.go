@@ -87,12 +87,7 @@ func TestDialErrorsDoNotLeakURL(t *testing.T) {
 		"",
 	} {
 		for i, urls := range [][]string{{url}, {"redis://127.0.0.1:1", url}} {
-			l, err := Dial(urls, Config{})
-			if err == nil {
-				l.Close(t.Context())
-				t.Errorf("Dial(%q) succeeded, want an error", url)
-				continue
-			}
+			err := dialError(t, urls...)
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), fmt.Sprintf("URL %d of %d", i+1, len(urls))) {
 				t.Errorf("%q: got %v, want ErrInvalid with the URL's position", url, err)
 			}
@@ -103,7 +98,19 @@ func TestDialErrorsDoNotLeakURL(t *testing.T) {
 	}
 }
 
-// The defaults for omitted URL components are the same on every machine.
+// dialError returns Dial's error for malformed urls. If they are accepted, it ends
+// the test before Dial can connect to them.
+func dialError(t *testing.T, urls ...string) error {
+	t.Helper()
+	if _, err := ParseNodes(urls...); err == nil {
+		t.Fatalf("%q was accepted, want an error", urls)
+	}
+	_, err := Dial(urls, Config{})
+	return err
+}
+
+// The defaults for omitted URL components are the same on every machine. The test
+// stops short of Dial, which would connect to whatever listens on those ports.
 func TestDialFillsInPortAndDatabase(t *testing.T) {
 	for url, want := range map[string]string{
 		"redis://127.0.0.1":                  "127.0.0.1:6379",
@@ -118,16 +125,13 @@ func TestDialFillsInPortAndDatabase(t *testing.T) {
 		"unix:/nowhere/redis.sock":           "/nowhere/redis.sock",
 		"unix://u:p@/nowhere/r%23.sock?db=1": "/nowhere/r#.sock",
 	} {
-		l, err := Dial([]string{url}, Config{})
+		nodes, err := ParseNodes(url)
 		if err != nil {
 			t.Errorf("%s: %v", url, err)
 			continue
 		}
-		if got := l.lanes[0].Node.String(); got != want {
+		if got := nodes[0].String(); got != want {
 			t.Errorf("%s: got node %s, want %s", url, got, want)
-		}
-		if err := l.Close(t.Context()); err != nil {
-			t.Error(err)
 		}
 	}
 }

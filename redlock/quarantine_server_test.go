@@ -185,8 +185,7 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{UnixSocket: true})
 	other := startServer(t, redisproc.Options{})
-	_, port, _ := net.SplitHostPort(s.Addr())
-	second := map[string]string{"a Unix socket": s.Socket(), "another name": net.JoinHostPort("localhost", port)}
+	second := map[string]string{"a Unix socket": s.Socket(), "another port": proxyTo(t, s).Addr()}
 	for name, addr := range second {
 		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, realServerConfig())
 		lease, _ := untilGranted(t, l, name, 0)

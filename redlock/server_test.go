@@ -621,7 +621,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 		extends bool
 	}{
 		"replica": {
-			begin:   func(t *testing.T, s *realServer) { s.do(t, "replicaof", "127.0.0.1", 1) },
+			begin:   followSilentMaster,
 			end:     func(t *testing.T, s *realServer) { s.do(t, "replicaof", "no", "one") },
 			want:    "READONLY",
 			extends: true,
@@ -629,7 +629,7 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 		"replica without its master": {
 			begin: func(t *testing.T, s *realServer) {
 				s.do(t, "config", "set", "replica-serve-stale-data", "no")
-				s.do(t, "replicaof", "127.0.0.1", 1)
+				followSilentMaster(t, s)
 			},
 			end:     func(t *testing.T, s *realServer) { s.do(t, "replicaof", "no", "one") },
 			want:    "MASTERDOWN",
@@ -760,6 +760,17 @@ func TestRejectedScriptHasNoEffect(t *testing.T) {
 			}
 		})
 	}
+}
+
+// followSilentMaster makes s the replica of a master that never replies.
+func followSilentMaster(t *testing.T, s *realServer) {
+	t.Helper()
+	master, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { master.Close() })
+	s.do(t, "replicaof", "127.0.0.1", master.Addr().(*net.TCPAddr).Port)
 }
 
 // storedKey holds a key's value and remaining TTL.
@@ -1072,7 +1083,7 @@ func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
 		failing []OpKind
 	}{
 		"replica": {
-			begin:   func(t *testing.T, s *realServer) { s.do(t, "replicaof", "127.0.0.1", 1) },
+			begin:   followSilentMaster,
 			end:     func(t *testing.T, s *realServer) { s.do(t, "replicaof", "no", "one") },
 			want:    "READONLY",
 			failing: writes,

@@ -2,6 +2,7 @@ package redisstore
 
 import (
 	"context"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -45,6 +46,12 @@ func TestCheckQueriesServer(t *testing.T) {
 	redisproc.Require(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	master, err := net.Listen("tcp", "127.0.0.1:0") // never replies
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer master.Close()
+	host, port, _ := net.SplitHostPort(master.Addr().String())
 	for _, c := range []struct {
 		args     []string
 		outlasts bool
@@ -53,7 +60,7 @@ func TestCheckQueriesServer(t *testing.T) {
 		{args: []string{"--appendonly", "yes"}},
 		{want: []string{"appendonly"}},
 		{args: []string{"--appendonly", "yes", "--maxmemory", "100mb", "--maxmemory-policy", "volatile-ttl"}, want: []string{"maxmemory-policy"}},
-		{args: []string{"--appendonly", "yes", "--replicaof", "127.0.0.1", "1"}, want: []string{"role"}},
+		{args: []string{"--appendonly", "yes", "--replicaof", host, port}, want: []string{"role"}},
 		{args: []string{"--appendonly", "yes"}, outlasts: true, want: []string{"ContextTimeoutEnabled"}},
 	} {
 		server, err := redisproc.Start(ctx, redisproc.Options{Args: c.args})
