@@ -18,9 +18,46 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 )
 
-// shortQuarantineConfig returns a Config with a quarantine of 3 s.
-func shortQuarantineConfig() Config {
-	return Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, MaxTTL: time.Second, Clock: clock.System{}}
+// quarantineConfig returns a Config whose quarantine outlasts any stall of the test.
+// Use skipQuarantines to end it.
+func quarantineConfig() Config {
+	cfg := nonDurableServerConfig()
+	cfg.MaxTTL, cfg.Clock = 30*time.Second, clock.NewSkewed(1)
+	return cfg
+}
+
+// skipQuarantines speeds up the clock of l until none of its nodes is quarantined.
+func skipQuarantines(t testing.TB, l *Locker) {
+	t.Helper()
+	clk := l.clock.(*clock.Skewed)
+	for i, lane := range l.lanes {
+		eventually(t, "the node is connected", true, func() bool { return lane.WasMet() && lane.Standing(clk.Now()) == nil })
+		clk.SetRate(1000)
+		eventually(t, "the quarantine is over", true, func() bool { return l.voters.Quarantined(i, clk.Now(), clk.Now()) == nil })
+		clk.SetRate(1)
+	}
+}
+
+// awaitVoters waits until all nodes of l are connected and may vote.
+func awaitVoters(t testing.TB, l *Locker) {
+	t.Helper()
+	for i, lane := range l.lanes {
+		eventually(t, "the node may vote", true, func() bool { return lane.WasMet() && l.nodeError(i, l.clock.Now()) == nil })
+	}
+}
+
+// untilQuarantined retries TryAcquire until node i reports a quarantine whose reason
+// has the given prefix. No attempt may succeed.
+func untilQuarantined(t testing.TB, l *Locker, key string, i int, prefix string) {
+	t.Helper()
+	eventually(t, "a vote reports that the node "+prefix, true, func() bool {
+		_, err := l.TryAcquire(context.Background(), key)
+		var failure *AttemptError
+		if !errors.As(err, &failure) {
+			t.Fatalf("got %v, want a failed attempt because the node %s", err, prefix)
+		}
+		return len(failure.Votes) > 0 && countQuarantinedVotes(failure.Votes[i:i+1], prefix) > 0
+	})
 }
 
 // untilGranted retries TryAcquire until it succeeds. It returns the lease and
@@ -85,11 +122,10 @@ func awaitVoteError(t testing.TB, l *Locker, key string, i int, why string) {
 func TestRestartedServerIsInQuarantine(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 2) // a quorum requires both
-	l := newServerLocker(t, nodes, shortQuarantineConfig())
-	lease, before := untilGranted(t, l, "k", 0)
-	if countQuarantinedVotes(before, "restarted") == 0 {
-		t.Errorf("no vote reported a quarantine after the first start: %v", before)
-	}
+	l := newServerLocker(t, nodes, quarantineConfig())
+	untilQuarantined(t, l, "k", 0, "restarted")
+	skipQuarantines(t, l)
+	lease, _ := untilGranted(t, l, "k", 0)
 	lease.Release(context.Background())
 
 	if err := servers[0].Kill(); err != nil {
@@ -101,17 +137,18 @@ func TestRestartedServerIsInQuarantine(t *testing.T) {
 	if err := servers[0].Restart(ctx, redisproc.Wipe); err != nil {
 		t.Fatal(err)
 	}
-	fresh := newServerLocker(t, nodes, shortQuarantineConfig())
-	lease, before = untilGranted(t, l, "k", 0)
-	checkAcquiredAfterQuarantine(t, lease, 0)
-	if countQuarantinedVotes(before, "restarted") == 0 {
-		t.Errorf("no vote reported a quarantine after the restart: %v", before)
+	fresh := newServerLocker(t, nodes, quarantineConfig())
+	for _, l := range []*Locker{l, fresh} {
+		untilQuarantined(t, l, "k", 0, "restarted")
 	}
-	if why := l.voters.Quarantined(0, killed, killed); why == nil || why.For < 3*time.Second {
-		t.Errorf("got %v, want a quarantine lasting at least 3s after the kill", why)
+	if why, want := l.voters.Quarantined(0, killed, killed), l.cfg.MaxTTL+2*time.Second; why == nil || why.For < want {
+		t.Errorf("got %v, want a quarantine lasting at least %v after the kill", why, want)
 	}
-	lease, _ = untilGranted(t, fresh, "k", 0)
-	checkAcquiredAfterQuarantine(t, lease, 0)
+	for _, l := range []*Locker{l, fresh} {
+		skipQuarantines(t, l)
+		lease, _ = untilGranted(t, l, "k", 0)
+		checkAcquiredAfterQuarantine(t, lease, 0)
+	}
 }
 
 // A server loses its vote when it becomes a replica. After promotion it is
@@ -126,8 +163,11 @@ func TestReplicaCannotVoteAndIsQuarantinedAfterPromotion(t *testing.T) {
 	fresh := newServerLocker(t, []Node{s.node()}, l.cfg) // has never seen the server as a master
 	awaitVoteError(t, fresh, "k", 0, "it is a replica, and only masters vote")
 	s.do(t, "replicaof", "no", "one")
-	awaitVoteError(t, l, "k", 0, "became a voter")
 	for _, l := range []*Locker{l, fresh} {
+		untilQuarantined(t, l, "k", 0, "became a voter")
+	}
+	for _, l := range []*Locker{l, fresh} {
+		skipQuarantines(t, l)
 		lease, _ := untilGranted(t, l, "k", 0)
 		checkAcquiredAfterQuarantine(t, lease, 0)
 	}
@@ -158,11 +198,10 @@ func TestServerWithReplacedDataIsQuarantined(t *testing.T) {
 	lease.Release(context.Background())
 
 	copies(s, master)
-	lease, before = untilGranted(t, l, "k", 0)
+	untilQuarantined(t, l, "k", 0, "had its data replaced")
+	skipQuarantines(t, l)
+	lease, _ = untilGranted(t, l, "k", 0)
 	checkAcquiredAfterQuarantine(t, lease, 0)
-	if countQuarantinedVotes(before, "had its data replaced") == 0 {
-		t.Errorf("no vote reported the replaced data: %v", before)
-	}
 }
 
 // lockerAndMaster starts two servers, so that s can replicate from master. It
@@ -173,7 +212,7 @@ func lockerAndMaster(t *testing.T) (l *Locker, master, s *realServer) {
 	for _, s := range servers {
 		s.do(t, "config", "set", "repl-diskless-sync-delay", 0)
 	}
-	cfg := shortQuarantineConfig()
+	cfg := quarantineConfig()
 	cfg.DurableNodes = true
 	l = newServerLocker(t, nodes[1:], cfg)
 	lease, _ := untilGranted(t, l, "k", 0)
@@ -187,7 +226,7 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 	other := startServer(t, redisproc.Options{})
 	second := map[string]string{"a Unix socket": s.Socket(), "another port": proxyTo(t, s).Addr()}
 	for name, addr := range second {
-		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, realServerConfig())
+		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr, DialTimeout: hangTimeout}), other.node()}, realServerConfig())
 		lease, _ := untilGranted(t, l, name, 0)
 		if s.do(t, "get", name) != string(lease.Token()) || other.do(t, "get", name) != string(lease.Token()) {
 			t.Errorf("%s: the lease's key is not on both servers", name)
@@ -200,17 +239,16 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, addr := range second {
-		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr}), other.node()}, realServerConfig())
-		var failure *AttemptError
-		for range 20 {
+		l := newServerLocker(t, []Node{s.node(), Redis(&redis.Options{Addr: addr, DialTimeout: hangTimeout}), other.node()}, realServerConfig())
+		attempts := 0
+		eventually(t, name+": the error names the duplicate", true, func() bool {
 			lease, err := l.TryAcquire(context.Background(), name)
-			if !errors.Is(err, ErrNoQuorum) || !errors.As(err, &failure) {
+			if !errors.Is(err, ErrNoQuorum) {
 				t.Fatalf("%s: with one of two servers up: got %v, %v; want ErrNoQuorum", name, lease, err)
 			}
-		}
-		if text := failure.Error(); !strings.Contains(text, "not a voter: it is the same server as") {
-			t.Errorf("%s: %s", name, text)
-		}
+			attempts++
+			return attempts >= 20 && strings.Contains(err.Error(), "not a voter: it is the same server as")
+		})
 	}
 }
 
@@ -232,34 +270,39 @@ func TestWipedServerStaysQuarantinedDespiteClockStep(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			redisproc.RequireClock(t)
-			for range 3 { // on a loaded machine, A's lease may expire before other clients try
-				if wipedAndStepped(t, c.step, c.running) {
-					return
-				}
-			}
-			t.Error("setup: no attempt depended on the wiped node while A held the lock")
+			checkWipedAndStepped(t, c.step, c.running)
 		})
 	}
 }
 
-// wipedAndStepped runs the scenario once. It reports whether the wiped node's
-// quarantine blocked an attempt while A held the lock.
-func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool) {
-	servers, nodes := startServers(t, 2)
-	wiped := startServer(t, redisproc.Options{SkewedClock: true})
-	nodes = append(nodes, wiped.node())
-	cfg := Config{TTL: 2 * time.Second, NodeTimeout: 500 * time.Millisecond, MaxTTL: 2 * time.Second, Clock: clock.System{}}
+// checkWipedAndStepped checks that the wiped node's quarantine blocks other clients,
+// and that it outlasts A's lease.
+func checkWipedAndStepped(t *testing.T, step time.Duration, running bool) {
+	const age = time.Minute // makes the servers seem too old for a first quarantine
+	var servers []*realServer
+	var nodes []Node
+	for range 3 {
+		s := startServer(t, redisproc.Options{SkewedClock: true})
+		if err := s.StepClock(age); err != nil {
+			t.Fatal(err)
+		}
+		awaitStep(t, s)
+		servers, nodes = append(servers, s), append(nodes, s.node())
+	}
+	wiped := servers[2]
+	cfg := nonDurableServerConfig()
+	cfg.TTL, cfg.MaxTTL = 30*time.Second, 30*time.Second
+	cfg.NodeTimeout = 250 * time.Millisecond // ends a split vote; attempts that time out prove nothing and do no harm
 
 	link := proxyTo(t, servers[0])
 	link.Cut()
 	a := newServerLocker(t, []Node{Redis(&redis.Options{Addr: link.Addr()}), nodes[1], nodes[2]}, cfg)
 	known := newServerLocker(t, nodes, cfg)
-	holder, _ := untilGranted(t, a, "other", 2)
-	holder.Release(context.Background())
-	refreshConnections(known)
+	awaitVoters(t, known)
+	eventually(t, "A has failed to reach the first node", true, func() bool { return link.Tally().Refused > 0 })
 
-	holder, _ = untilGranted(t, a, "k", 2)
-	if held := wiped.do(t, "get", "k"); holder.Remaining() > 0 && held != string(holder.Token()) || link.Tally().Refused == 0 {
+	holder, _ := untilGranted(t, a, "k", 2)
+	if wiped.do(t, "get", "k") != string(holder.Token()) {
 		t.Fatal("setup: A does not hold exactly two of three nodes")
 	}
 	if err := wiped.Kill(); err != nil {
@@ -282,7 +325,7 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 		set()
 		awaitStep(t, wiped)
 	}
-	if off := serverClockOffset(t, wiped) - step; off.Abs() > 30*time.Second || len(wiped.keys(t)) > 0 {
+	if off := serverClockOffset(t, wiped) - age - step; off.Abs() > 30*time.Second || len(wiped.keys(t)) > 0 {
 		t.Fatalf("setup: wiped server has clock offset %v and keys %q", off+step, wiped.keys(t))
 	}
 
@@ -290,26 +333,22 @@ func wipedAndStepped(t *testing.T, step time.Duration, running bool) (shown bool
 	if step < 0 || !running { // otherwise, see TestForwardClockStepHidesRestartFromNewClient
 		rivals = append(rivals, newServerLocker(t, nodes, cfg))
 	}
-	for holder.Remaining() > 0 {
-		for _, b := range rivals {
+	for _, b := range rivals {
+		eventually(t, "an attempt depends on the wiped node", true, func() bool {
 			_, err := b.TryAcquire(context.Background(), "k")
-			left := holder.Remaining()
-			if left == 0 {
-				break
-			}
-			if err == nil {
-				t.Fatalf("other client acquired the lock while A had %v remaining", left)
+			var failure *AttemptError
+			if !errors.As(err, &failure) {
+				t.Fatalf("other client got %v while A had %v remaining, want a failed attempt", err, holder.Remaining())
 			}
 			// If the node that A cannot reach grants the key, the wiped node's
 			// vote is decisive.
-			var failure *AttemptError
-			if errors.As(err, &failure) && len(failure.Votes) > 0 && failure.Votes[0].Vote == quorum.Granted && failure.Votes[2].Quarantined > 0 {
-				shown = true
-			}
-			time.Sleep(5 * time.Millisecond) // let the failed attempt release its keys
+			return len(failure.Votes) > 0 && failure.Votes[0].Vote == quorum.Granted && failure.Votes[2].Quarantined > 0
+		})
+		now := b.clock.Now()
+		if why, left := b.voters.Quarantined(2, now, now), holder.Remaining(); why == nil || left == 0 || why.For < left {
+			t.Errorf("got %v, want a quarantine that outlasts A's remaining %v", why, left)
 		}
 	}
-	return shown
 }
 
 // This test documents a limitation. Redis derives its uptime from the wall
@@ -320,8 +359,8 @@ func TestForwardClockStepHidesRestartFromNewClient(t *testing.T) {
 	t.Parallel()
 	for step, deceived := range map[time.Duration]bool{time.Minute: true, -time.Minute: false} {
 		redisproc.RequireClock(t)
-		cfg := shortQuarantineConfig()
-		cfg.MaxTTL = 40 * time.Second // the quarantine must outlast the setup
+		cfg := quarantineConfig()
+		cfg.MaxTTL = 40 * time.Second
 		s := startServer(t, redisproc.Options{SkewedClock: true})
 		if err := s.StepClock(step); err != nil {
 			t.Fatal(err)
