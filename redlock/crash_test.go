@@ -177,14 +177,10 @@ func TestPausedServerKeepsNoPhantomKeys(t *testing.T) {
 	if total.cycles < cycles || total.stops < cycles/4 || total.conns < cycles/4 || total.kills < cycles/4 {
 		t.Errorf("test setup: too few faults: %v", total)
 	}
-	for range 5 {
-		control := runPausedServerCycles(t, cycles/5, true)
-		t.Logf("control: %v", control)
-		if control.phantoms > 0 {
-			return
-		}
+	control := runPausedServerCycles(t, cycles, true)
+	if t.Logf("control: %v", control); control.phantoms == 0 {
+		t.Error("test setup: the control run without CLIENT KILL produced no phantoms")
 	}
-	t.Error("test setup: the control run without CLIENT KILL produced no phantoms")
 }
 
 // A phantomStats holds the results of runPausedServerCycles.
@@ -196,7 +192,7 @@ func (n phantomStats) String() string {
 
 // runPausedServerCycles runs the given number of lock cycles on servers that
 // are paused and resumed at random. If control is true, old connections are not
-// killed.
+// killed, and each server stops at its first phantom.
 func runPausedServerCycles(t *testing.T, cycles int, control bool) (total phantomStats) {
 	t.Helper()
 	const teams = 4 // run in parallel, because cycles mostly sleep
@@ -272,6 +268,9 @@ func (s *pausingServer) run(t *testing.T, cycles int, control bool) (n phantomSt
 		}
 		n.phantoms += int(found)
 		n.cycles++
+		if control && found > 0 {
+			break
+		}
 	}
 	n.conns = int(conns.Load())
 	n.kills = int(kills.Load())

@@ -83,28 +83,27 @@ func newNotifiedPair(t *testing.T, s *realServer) notifiedPair {
 	return notifiedPair{s, newServerLocker(t, []Node{s.node()}, fairServerConfig("holder")), newServerLocker(t, []Node{s.node()}, cfg)}
 }
 
-// wantNotification checks that a release of key wakes the waiter. It tries several times,
-// because the waiter does not refresh its entry, which can expire on a slow machine.
+// wantNotification checks that a release of key wakes the waiter.
 func (p notifiedPair) wantNotification(t *testing.T, key string, hold, wait func(*Locker, context.Context, string) (*Lease, error)) {
 	t.Helper()
-	eventually(t, "the waiter is notified", true, func() bool {
-		held, err := hold(p.holder, t.Context(), key)
-		if err != nil {
-			return false
+	held := mustLease(t)(hold(p.holder, t.Context(), key))
+	ctx, cancel := context.WithTimeout(t.Context(), p.holder.ttl/2) // too soon for the key to expire
+	var releasing sync.WaitGroup
+	defer releasing.Wait()
+	defer cancel()
+	releasing.Go(func() {
+		for ctx.Err() == nil && !(p.server.hasWaiter(t, key, p.waiter.cfg.Name) && p.server.subscribers(t) != "") {
+			time.Sleep(time.Millisecond)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), node.WaitTime)
-		defer cancel()
-		var releasing sync.WaitGroup
-		releasing.Go(func() {
-			for ctx.Err() == nil && !(p.server.hasWaiter(t, key, p.waiter.cfg.Name) && p.server.subscribers(t) != "") {
-				time.Sleep(time.Millisecond)
-			}
-			held.Release(t.Context())
-		})
-		defer releasing.Wait()
-		lease, err := wait(p.waiter, ctx, key)
-		return err == nil && lease.Release(t.Context()) == nil
+		held.Release(t.Context())
 	})
+	lease, err := wait(p.waiter, ctx, key)
+	if err != nil {
+		t.Fatalf("the waiter was not notified: %v", err)
+	}
+	if err := lease.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func (p notifiedPair) wantNotifications(t *testing.T, key string) {
