@@ -561,7 +561,7 @@ func TestAcquireReleaseAllocations(t *testing.T) {
 		for i := range 5 {
 			nodes = append(nodes, grantingNode(fmt.Sprint("node ", i)))
 		}
-		l := newLocker(t, nodes, Config{Fenced: fenced, DurableNodes: true})
+		l := newLocker(t, nodes, Config{Fenced: fenced, DurableNodes: true, TTL: 30 * time.Second, NodeTimeout: 7 * time.Second})
 		cycle(t, l, "k")
 		if got := testing.AllocsPerRun(500, func() { cycle(t, l, "k") }); got > most {
 			t.Errorf("fenced %v: got %v allocations per cycle, want at most %v", fenced, got, most)

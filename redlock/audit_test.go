@@ -441,7 +441,7 @@ func wantFindings(t *testing.T, r *Report, node string, want ...string) {
 func TestAuditFindsOneServerUnderTwoAddresses(t *testing.T) {
 	t.Parallel()
 	twice, once := startServer(t, redisproc.Options{UnixSocket: true}), startServer(t, redisproc.Options{})
-	l := newServerLocker(t, []Node{twice.node(), Redis(&redis.Options{Addr: twice.Socket()}), once.node()}, realServerConfig())
+	l := newServerLocker(t, []Node{twice.node(), Redis(&redis.Options{Addr: twice.Socket(), DialTimeout: hangTimeout}), once.node()}, realServerConfig())
 	r := mustAudit(t, l)
 	var twins []string
 	for i, n := range r.Nodes[:2] {
@@ -716,6 +716,7 @@ func TestAuditDoesNotHangOnPausedServer(t *testing.T) {
 	if err := servers[1].Stop(); err != nil {
 		t.Fatal(err)
 	}
+	nodes[1] = Redis(&redis.Options{Addr: servers[1].Addr()}) // with the default dial timeout
 	l := newServerLocker(t, nodes, realServerConfig())
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 	defer cancel()

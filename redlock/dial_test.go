@@ -176,6 +176,7 @@ func TestDialAcceptsCommonAddressForms(t *testing.T) {
 		if len(l.lanes) != 3 {
 			t.Errorf("Dial(%q) has %d nodes, want 3", urls, len(l.lanes))
 		}
+		awaitVoters(t, l) // host:port cannot raise the dial timeout
 		cycle(t, l, fmt.Sprint("k", i))
 		mustCloseLocker(t, l)
 	}
@@ -376,7 +377,7 @@ func TestPingWorksInRESP2AndRESP3(t *testing.T) {
 	for _, proto := range []int{2, 3} {
 		s := newRespServer(t, respfake.Options{})
 		o := respOptions(s, 0)
-		o.Protocol = proto
+		o.Protocol, o.DialTimeout = proto, hangTimeout
 		c := dialConn(t, Redis(o), connLimit)
 		if err := c.Send(t.Context(), nil); err != nil {
 			t.Errorf("RESP%d: %v", proto, err)

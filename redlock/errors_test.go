@@ -120,7 +120,7 @@ func TestUnknownCommandErrorOmitsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { server.Close() })
-	l, err := New([]Node{Redis(&redis.Options{Addr: server.Addr()})}, Config{DurableNodes: true, NodeTimeout: time.Second})
+	l, err := New([]Node{Redis(&redis.Options{Addr: server.Addr(), DialTimeout: hangTimeout})}, realServerConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,18 +214,20 @@ func TestQueuedCallersGetCauseOfWait(t *testing.T) {
 	check := func(form string, want, unwanted error) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		var failures atomic.Int32
+		const n = 20
+		var started, failures atomic.Int32
 		cfg := realServerConfig()
 		cfg.Backoff = func(int) time.Duration {
-			if failures.Add(1) == 20 {
+			if started.Load() == n && failures.Add(1) == 20 {
 				cancel()
 			}
 			return 10 * time.Millisecond
 		}
 		l := newServerLocker(t, nodes, cfg)
 		var callers sync.WaitGroup
-		for range 20 {
+		for range n {
 			callers.Go(func() {
+				started.Add(1)
 				if err := doForms[form](ctx, l, noWork); !errors.Is(err, want) || errors.Is(err, unwanted) || !errors.Is(err, context.Canceled) {
 					t.Errorf("%s: wrong cause: got %v, want %v", form, err, want)
 				}
@@ -509,7 +511,7 @@ func failCommands(mem []*nodetest.Node, err error) {
 // Inspect must point out that the value is not a lock.
 func TestApplicationKeyIsReportedAsNotALock(t *testing.T) {
 	urls, clients := realNodes(t)
-	l, err := Dial(urls, Config{DurableNodes: true, NodeTimeout: time.Second})
+	l, err := Dial(urls, realServerConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -562,7 +564,7 @@ func realNodes(t *testing.T) (urls []string, clients []*redis.Client) {
 		t.Cleanup(func() { server.Close() })
 		client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 		t.Cleanup(func() { client.Close() })
-		urls, clients = append(urls, "redis://"+server.Addr()), append(clients, client)
+		urls, clients = append(urls, "redis://"+server.Addr()+"?dial_timeout=2m"), append(clients, client)
 	}
 	return urls, clients
 }

@@ -32,6 +32,7 @@ func TestDoAllBoundsConcurrency(t *testing.T) {
 	var unbounded atomic.Bool
 	cfg := realServerConfig()
 	cfg.TTL, cfg.MaxTTL = time.Hour, time.Hour // renewals have their own goroutines
+	cfg.NodeTimeout = time.Minute
 	cfg.Trace = &Trace{Released: func(ReleaseEvent) {
 		if runtime.NumGoroutine() > before+2000 {
 			unbounded.Store(true)

@@ -27,6 +27,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/internal/respfake"
@@ -116,7 +117,8 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 		}
 	}}
 	l, rival := newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig())
-	cfg.TTL, cfg.NodeTimeout = 4*time.Second, time.Second
+	clk := clock.NewSkewed(1)
+	cfg.Clock = clk
 	renewing := newServerLocker(t, nodes, cfg)
 	for _, key := range []string{"k", "{a}b", unusualKeys[3], "a\r\nb"} {
 		checkLeaseLifecycle(t, l, rival, key)
@@ -134,6 +136,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 		t.Fatal(err)
 	}
 	lease.KeepAlive()
+	clk.Suspend(cfg.TTL / 3) // makes the first renewal due
 	select {
 	case err := <-renewed:
 		if err != nil {
@@ -295,6 +298,7 @@ func startTLSServer(t testing.TB) *realServer {
 	known.AddCert(authority)
 	s.options.Addr = net.JoinHostPort("127.0.0.1", port)
 	s.options.TLSConfig = &tls.Config{RootCAs: known, MinVersion: tls.VersionTLS12}
+	s.options.DialTimeout = hangTimeout
 	return s
 }
 
@@ -354,7 +358,7 @@ func TestUntrustedCertificateIsRejected(t *testing.T) {
 	if l, err := newServerLocker(t, []Node{s.node()}, realServerConfig()).TryAcquire(context.Background(), "k"); err == nil {
 		t.Errorf("acquired %v without TLS, want an error", l.Key())
 	}
-	l, err := Dial([]string{"rediss://" + s.options.Addr + "?skip_verify=true"}, realServerConfig())
+	l, err := Dial([]string{"rediss://" + s.options.Addr + "?skip_verify=true&dial_timeout=2m"}, realServerConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -366,8 +370,8 @@ func TestTLSMismatchSuggestsScheme(t *testing.T) {
 	t.Parallel()
 	s := startTLSServer(t)
 	for url, want := range map[string]string{
-		"redis://" + s.options.Addr: "use rediss://",
-		"rediss://" + s.Addr():      "use redis://",
+		"redis://" + s.options.Addr + "?dial_timeout=2m": "use rediss://",
+		"rediss://" + s.Addr():                           "use redis://", // usually ends in the dial timeout
 	} {
 		l, err := Dial([]string{url}, realServerConfig())
 		if err != nil {
@@ -463,7 +467,7 @@ func TestNodeOptionsRequireExtraACLCommands(t *testing.T) {
 		"+client|setname": func(o *redis.Options) { o.ClientName = "me" },
 	} {
 		for _, others := range [][]string{append(slices.Clone(aclRequired), aclPing), slices.Concat(aclRequired, aclOptional)} {
-			s.options = redis.Options{Addr: s.Addr()}
+			s.options = redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}
 			set(&s.options)
 			if errs := errorsWithACL(t, s, others); len(errs) != 1 || !isACLError(errs[0]) {
 				t.Errorf("without %s: got %v, want one permission error from Connect", command, errs)
@@ -594,14 +598,14 @@ func TestClusterMemberNeedsClusterInfoToVote(t *testing.T) {
 	s := startClusterMember(t)
 	all := slices.Concat(aclRequired, aclOptional)
 	s.useACLUser(t, all...)
-	l := newServerLocker(t, []Node{s.node()}, Config{})
+	cfg := realServerConfig()
+	cfg.AllowUnidentified = false
+	l := newServerLocker(t, []Node{s.node()}, cfg)
 	if _, err := l.TryAcquire(context.Background(), "k"); !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "CLUSTER INFO") {
 		t.Errorf("without +cluster|info: %v", err)
 	}
 	cycle(t, newServerLocker(t, []Node{s.node()}, realServerConfig()), "k") // this configuration sets AllowUnidentified
 	s.useACLUser(t, append(all, "+cluster|info")...)
-	cfg := realServerConfig()
-	cfg.AllowUnidentified = false
 	cycle(t, newServerLocker(t, []Node{s.node()}, cfg), "k")
 }
 
@@ -1038,7 +1042,7 @@ func TestAuditSuggestsTLSRemedies(t *testing.T) {
 	}{
 		"unknown authority":       {func(_ *testing.T, s *realServer) { s.options.TLSConfig.RootCAs = x509.NewCertPool() }, "TLSConfig.RootCAs"},
 		"wrong server name":       {func(_ *testing.T, s *realServer) { s.options.TLSConfig.ServerName = "other.example" }, "set TLSConfig.ServerName to one"},
-		"TLS to a plaintext port": {func(_ *testing.T, s *realServer) { s.options.Addr = s.Addr() }, "whether this port uses TLS"},
+		"TLS to a plaintext port": {func(_ *testing.T, s *realServer) { s.options.Addr, s.options.DialTimeout = s.Addr(), time.Second }, "whether this port uses TLS"},
 		"plaintext to a TLS port": {func(_ *testing.T, s *realServer) { s.options.TLSConfig = nil }, ""},
 		"no client certificate": {func(t *testing.T, s *realServer) {
 			s.do(t, "config", "set", "tls-auth-clients", "yes")

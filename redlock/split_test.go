@@ -27,7 +27,7 @@ func zonedLockers(t *testing.T, servers []*realServer, hosts int, cfg Config) []
 	for _, s := range servers {
 		proxy := proxyTo(t, s)
 		proxy.Away(2 * time.Millisecond)
-		remote = append(remote, Redis(&redis.Options{Addr: proxy.Addr()}))
+		remote = append(remote, Redis(&redis.Options{Addr: proxy.Addr(), DialTimeout: hangTimeout}))
 	}
 	var lockers []*Locker
 	for host := range hosts {

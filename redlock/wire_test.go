@@ -679,6 +679,7 @@ func TestInspectReportsWrongTypeKey(t *testing.T) {
 	t.Parallel()
 	servers, nodes := startServers(t, 3)
 	l := newServerLocker(t, nodes, realServerConfig())
+	awaitVoters(t, l)
 	for _, put := range [][]any{
 		{"rpush", "k", "v"}, {"sadd", "k", "v"}, {"zadd", "k", 1, "v"}, {"hset", "k", "f", "v"}, {"xadd", "k", "*", "f", "v"},
 	} {

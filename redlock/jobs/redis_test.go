@@ -24,7 +24,7 @@ func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
 			t.Parallel()
 			var splits atomic.Int32
 			servers, hosts := startZones(t, redlock.Config{
-				DurableNodes: true, NodeTimeout: 2 * time.Second, // a busy test machine is not an outage
+				DurableNodes: true,
 				Trace: &redlock.Trace{Acquired: func(e redlock.AcquireEvent) {
 					if e.Attempts > 1 {
 						splits.Add(1)
@@ -34,7 +34,8 @@ func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
 			for _, s := range servers[:down] {
 				s.Kill()
 			}
-			for tick := range 200 {
+			// On a busy machine the calls overlap less often, so continue until a vote has split.
+			for tick := 0; tick < 200 || splits.Load() == 0 && tick < 2000; tick++ {
 				key := fmt.Sprint("job", tick) // so that the test need not wait out the hold
 				var runs atomic.Int32
 				var all sync.WaitGroup
@@ -63,6 +64,7 @@ func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
 // startZones starts three servers and returns a Locker in the zone of each. Zones
 // are 2 ms apart.
 func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, hosts []*redlock.Locker) {
+	cfg.TTL, cfg.NodeTimeout = hold, hold/4 // a busy test machine is not an outage
 	for range 3 {
 		s, err := redisproc.Start(t.Context(), redisproc.Options{})
 		if err != nil {
@@ -82,7 +84,7 @@ func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, 
 			if s != near {
 				p.Away(2 * time.Millisecond)
 			}
-			addrs = append(addrs, p.Addr())
+			addrs = append(addrs, "redis://"+p.Addr()+"?dial_timeout=1m")
 		}
 		l, err := redlock.Dial(addrs, cfg)
 		if err != nil {

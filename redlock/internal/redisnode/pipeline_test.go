@@ -67,7 +67,7 @@ func TestSendStopsAfterPartialWrite(t *testing.T) {
 func TestSendReadsRepliesDuringWrite(t *testing.T) {
 	here, there := net.Pipe() // unbuffered
 	defer there.Close()
-	c := &redisConn{socket: newHandshakeConn(here), limit: 5 * time.Second}
+	c := &redisConn{socket: newHandshakeConn(here), limit: time.Minute}
 	read := func(n int) {
 		if _, err := io.ReadFull(there, make([]byte, n)); err != nil {
 			t.Error(err)

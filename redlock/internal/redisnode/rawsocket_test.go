@@ -40,7 +40,7 @@ func TestRawSocketIsUsedOnlyForPlainConnections(t *testing.T) {
 		"OnConnect": {opts: redis.Options{OnConnect: func(context.Context, *redis.Conn) error { return nil }}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			test.opts.Addr = server.Addr()
+			test.opts.Addr, test.opts.DialTimeout = server.Addr(), time.Minute
 			c, err := newNode(&test.opts).connect(t.Context(), time.Minute)
 			if err != nil {
 				t.Fatal(err)
