@@ -94,7 +94,7 @@ func TestInheritedChildrenAreLeftAlone(t *testing.T) {
 	h := newHost(t)
 	h.write("sidecar", `echo $$ >pid; `+linger)
 	h.check(`timeout 80 sh sidecar >/dev/null 2>&1 & until [ -e pid ]; do sleep 0.02; done
-		exec redlock exec -durable -ttl 5s k -- false`, 1, "")
+		exec redlock exec -durable -ttl 20s k -- false`, 1, "")
 	if state(h.awaitNumber("pid")) == 'Z' {
 		t.Error("a process that the command did not start was killed")
 	}

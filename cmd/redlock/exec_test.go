@@ -184,10 +184,10 @@ func TestExecStopsGroupBeforeNextHolderStarts(t *testing.T) {
 		p, err := redisproc.NewProxy(s.Addr())
 		h.must(err)
 		t.Cleanup(p.Close)
-		proxies, nodes = append(proxies, p), append(nodes, p.Addr())
+		proxies, nodes = append(proxies, p), append(nodes, nodeURL(p.Addr()))
 	}
 	h.write("worker", `trap 'echo TERM >>log' TERM; echo $$ >pid; while [ -e redlock ]; do echo old >>log; sleep 0.01; done`)
-	old := h.start(`redlock exec -durable -ttl 10s -nodes ` + strings.Join(nodes, ",") + ` k -- sh -c 'sh worker 2>/dev/null; true'`)
+	old := h.start(`redlock exec -durable -ttl 10s -nodes '` + strings.Join(nodes, ",") + `' k -- sh -c 'sh worker 2>/dev/null; true'`)
 	h.awaitNumber("pid")
 	next := h.start(`redlock exec -durable -wait 1m k -- sh -c 'echo new >>log; sleep 0.3'`)
 	for _, p := range proxies {

@@ -4,22 +4,24 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
-// enqueue starts a redlock that waits for the key k, and waits until all nodes list it.
+// enqueue starts a redlock that waits for the key k, and waits until all nodes list it
+// as listening for its turn.
 func (h *host) enqueue(flags, command string) *script {
 	h.Helper()
 	s := h.start(`exec redlock exec -durable -fair -wait 80s ` + flags + ` k -- sh -c '` + command + `'`)
+	entry := regexp.MustCompile(fmt.Sprintf(` -l. .*\[%d\]\n`, s.Process.Pid))
 	for i := range h.servers {
 		c := h.client(i)
-		h.await("a waiter to join the queue", func() bool {
-			return strings.Contains(c.Get(h.Context(), "k:queue:{k}").Val(), fmt.Sprintf("[%d]\n", s.Process.Pid))
-		})
+		h.await("a waiter to join the queue", func() bool { return entry.MatchString(c.Get(h.Context(), "k:queue:{k}").Val()) })
 	}
 	return s
 }
@@ -27,20 +29,20 @@ func (h *host) enqueue(flags, command string) *script {
 func TestExecFairRunsInOrderOfArrival(t *testing.T) {
 	for _, flags := range []string{"-fenced", "-fenced -strict -max-ttl 2m"} {
 		t.Run(flags, func(t *testing.T) {
-			h := newHost(t)
+			// A waiter that misses its turn is overtaken. Slow clocks on the servers
+			// stretch a turn from 300 ms to 15 s.
+			redisproc.RequireClock(t)
+			h := newHostWith(t, redisproc.Options{SkewedClock: true})
+			for _, s := range h.servers {
+				h.must(s.SetClockRate(0.02))
+			}
 			if strings.Contains(flags, "-strict") {
 				clitest.RequireStrict(t)
 				h.check(`redlock init -durable -fenced -max-ttl 2m`, 0, "locks can be acquired\n")
 			}
-			// A waiter that the machine stalls during its turn is overtaken.
-			for range 5 {
-				order := h.runQueue(flags)
-				if order == "1 3 4 5" {
-					return
-				}
-				t.Logf("the waiters ran in the order %s", order)
+			if got, want := h.runQueue(flags), "1 3 4 5"; got != want {
+				t.Errorf("the waiters ran in the order %s, want %s", got, want)
 			}
-			t.Error("the waiters never ran in order")
 		})
 	}
 }
@@ -48,7 +50,6 @@ func TestExecFairRunsInOrderOfArrival(t *testing.T) {
 // runQueue starts six waiters, kills number 0 and interrupts number 2. It returns the
 // order in which the others ran.
 func (h *host) runQueue(flags string) string {
-	h.check(`rm -f go held order fences`, 0, "")
 	holder, _ := h.hold("-fair " + flags)
 	var waiters []*script
 	for i := range 6 {
@@ -60,6 +61,13 @@ func (h *host) runQueue(flags string) string {
 	waiters[0].check(-1, "")
 	waiters[2].signal(syscall.SIGTERM)
 	waiters[2].check(143, "")
+	for i := range h.servers { // otherwise a server could give a turn to a dead waiter
+		c := h.client(i)
+		h.await("the subscriptions of two waiters to end", func() bool {
+			list, _ := c.Do(h.Context(), "client", "list", "type", "pubsub").Text()
+			return strings.Count(list, "\n") == len(waiters)-2
+		})
+	}
 	h.write("go", "")
 	for _, s := range []*script{holder, waiters[1], waiters[3], waiters[4], waiters[5]} {
 		s.check(0, "")

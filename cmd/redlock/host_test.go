@@ -48,17 +48,19 @@ type host struct {
 
 // newHost starts the servers, and makes the test parallel. The servers are new, so
 // exec needs -durable or init to avoid their quarantine.
-func newHost(t *testing.T) *host {
+func newHost(t *testing.T) *host { return newHostWith(t, redisproc.Options{}) }
+
+func newHostWith(t *testing.T, o redisproc.Options) *host {
 	t.Parallel()
 	redisproc.Require(t)
 	restoreSignals()
 	h := &host{T: t, dir: t.TempDir()}
 	var addrs []string
 	for range 3 {
-		s, err := redisproc.Start(t.Context(), redisproc.Options{})
+		s, err := redisproc.Start(t.Context(), o)
 		h.must(err)
 		t.Cleanup(func() { s.Close() })
-		h.servers, addrs = append(h.servers, s), append(addrs, s.Addr())
+		h.servers, addrs = append(h.servers, s), append(addrs, nodeURL(s.Addr()))
 	}
 	self, err := os.Executable()
 	h.must(err)
@@ -69,6 +71,9 @@ func newHost(t *testing.T) *host {
 	}
 	return h
 }
+
+// nodeURL returns a URL for addr with a dial timeout that allows for a busy machine.
+func nodeURL(addr string) string { return "redis://" + addr + "?dial_timeout=1m" }
 
 func (h *host) must(err error) {
 	h.Helper()
@@ -82,7 +87,7 @@ func (h *host) command(name string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(h.Context(), hang)
 	h.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.Env, cmd.WaitDelay = h.dir, h.env, time.Second
+	cmd.Dir, cmd.Env, cmd.WaitDelay = h.dir, h.env, 10*time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return cmd
 }

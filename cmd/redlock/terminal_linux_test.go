@@ -116,7 +116,7 @@ func TestScriptGetsTerminalBack(t *testing.T) {
 	s.write("invalid", "\x00")
 	s.write("monitor", `set -m; sh -c 'kill -KILL $PPID; exec sleep 1'; true`) // dies while another group has the terminal
 	for _, command := range []string{"true", "./invalid", "sh -c 'kill -KILL $$'", "bash monitor"} {
-		s.write("script", "chmod +x invalid; $X -ttl 3s k -- "+command+"; sh ask")
+		s.write("script", "chmod +x invalid; $X k -- "+command+"; sh ask")
 		s.press("sh script\n", "ready 1")
 		s.press("bye\n", "got bye", "[5]$")
 	}
