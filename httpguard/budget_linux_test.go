@@ -3,13 +3,13 @@ package httpguard
 import (
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -17,6 +17,9 @@ import (
 )
 
 const burstSize = 32
+
+// bursts numbers the bursts, so that each has its own users.
+var bursts atomic.Int64
 
 // A burstServer is a running testdata/burstserver.
 type burstServer struct {
@@ -64,7 +67,7 @@ func startBurstServer(t *testing.T, program string, schemes int) burstServer {
 // rejection names a problem.
 func (s burstServer) burst(t *testing.T, p encodedBody, keyed int, rejection string) {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	round := rand.Uint64()
+	round := bursts.Add(1)
 	var wg sync.WaitGroup
 	for i := range burstSize {
 		wg.Go(func() {

@@ -15,6 +15,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
+// serverTTL replaces SubmitConfig's default TTL, which is too short for a NodeTimeout
+// that allows for a busy machine.
+const serverTTL = 20 * time.Second
+
+// serverConfig sets DurableNodes to skip the quarantine of newly started servers.
+// These tests never restart them.
+var serverConfig = redlock.Config{TTL: 30 * time.Second, NodeTimeout: serverTTL / 4, DurableNodes: true}
+
 // quorumOf starts three Redis servers and returns them with a Locker that uses
 // them.
 func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
@@ -29,11 +37,9 @@ func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 		}
 		t.Cleanup(func() { s.Close() })
 		servers = append(servers, s)
-		nodes = append(nodes, redlock.Redis(&redis.Options{Addr: s.Addr()}))
+		nodes = append(nodes, redlock.Redis(&redis.Options{Addr: s.Addr(), DialTimeout: time.Minute}))
 	}
-	// DurableNodes skips the quarantine of newly started servers. These tests
-	// never restart them.
-	locker, err := redlock.New(nodes, redlock.Config{TTL: 20 * time.Second, NodeTimeout: time.Second, DurableNodes: true})
+	locker, err := redlock.New(nodes, serverConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +54,7 @@ func quorumOf(t *testing.T) ([]*redisproc.Server, *redlock.Locker) {
 func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	servers, locker := quorumOf(t)
 	o := newOrder()
-	s := serve(t, submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true}, o), false)
+	s := serve(t, submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, RequireLock: true}, o), false)
 	first := make(chan answer, 1)
 	go func() { first <- send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`) }()
 	await(t, o.begun)
@@ -58,8 +64,8 @@ func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	for _, server := range servers {
 		client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 		ttl, err := client.PTTL(t.Context(), key).Result()
-		if err != nil || ttl > 5*time.Second {
-			t.Errorf("%s: PTTL %v, %v; want up to 5s", server.Addr(), ttl, err)
+		if err != nil || ttl > serverTTL {
+			t.Errorf("%s: PTTL %v, %v; want up to %v", server.Addr(), ttl, err, serverTTL)
 		}
 		if ttl > 0 {
 			holding++
@@ -71,15 +77,17 @@ func TestSubmitOnceOnTheQuorumLock(t *testing.T) {
 	}
 	again := send(t, s, "POST", "/orders", `{"skuId":1,"count":2}`)
 	wantProblem(t, again, http.StatusTooManyRequests, "submitted-twice")
-	if after := again.header.Get("Retry-After"); len(after) != 1 || after < "1" || after > "5" {
-		t.Errorf("Retry-After %q, want 1 to 5", after)
+	if after, _ := strconv.Atoi(again.header.Get("Retry-After")); after < 1 || after > int(serverTTL.Seconds()) {
+		t.Errorf("Retry-After %q, want 1s to %v", again.header.Get("Retry-After"), serverTTL)
 	}
 	close(o.end)
 	if a := await(t, first); a.status != http.StatusCreated {
 		t.Errorf("first: %d %s", a.status, a.body)
 	}
 	// Acquire waits for the release, which occurs well before the TTL expires.
-	lease, err := locker.Acquire(t.Context(), key)
+	ctx, cancel := context.WithTimeout(t.Context(), serverTTL/2)
+	defer cancel()
+	lease, err := locker.Acquire(ctx, key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,8 +101,8 @@ func TestNoQuorumIsNotTreatedAsDuplicate(t *testing.T) {
 	close(o.end)
 	var last error
 	decided := func(_ *http.Request, _ Decision, err error) { last = err }
-	strict := submitOnceOn(t, Quorum(locker), SubmitConfig{RequireLock: true, Decided: decided}, o)
-	lenient := submitOnceOn(t, Quorum(locker), SubmitConfig{Decided: decided}, o)
+	strict := submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, RequireLock: true, Decided: decided}, o)
+	lenient := submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, Decided: decided}, o)
 	const key = "submit:u1:POST:/orders:44136fa355b3678a"
 	steal := func(server *redisproc.Server) {
 		t.Helper()
@@ -158,14 +166,14 @@ func TestBurstWithNetworkLatencyRunsOnce(t *testing.T) {
 				t.Cleanup(p.Close)
 				p.Late(roundTrip / 2)
 				p.Lag(roundTrip / 2)
-				nodes = append(nodes, redlock.Redis(&redis.Options{Addr: p.Addr()}))
+				nodes = append(nodes, redlock.Redis(&redis.Options{Addr: p.Addr(), DialTimeout: time.Minute}))
 			}
-			locker, err := redlock.New(nodes, redlock.Config{DurableNodes: true})
+			locker, err := redlock.New(nodes, serverConfig)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer locker.Close(context.Background())
-			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{Renew: true, Decided: told.count}, handler))
+			instances = append(instances, submitOnceOn(t, Quorum(locker), SubmitConfig{TTL: serverTTL, Renew: true, Decided: told.count}, handler))
 		}
 		answered := make(chan int, 200)
 		for n := range 200 {
