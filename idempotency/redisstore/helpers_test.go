@@ -60,8 +60,11 @@ func claim(owner idempotency.Token) idempotency.ClaimRequest {
 	}
 }
 
+// guard returns a Guard whose StoreTimeout allows for a busy machine. The first try of
+// a call gets half of it, and the pauses between tries grow with it.
 func guard(t testing.TB, s idempotency.Store, c idempotency.Config) *idempotency.Guard {
 	t.Helper()
+	c.StoreTimeout = 6 * time.Second
 	g, err := idempotency.New(s, c)
 	if err != nil {
 		t.Fatal(err)

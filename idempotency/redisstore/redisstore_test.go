@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -261,6 +263,23 @@ func TestCallIsRetriedAfterLostReply(t *testing.T) {
 	}
 }
 
+// An impatientConn times out as soon as the proxy withholds a reply, so that a test
+// needs no timeout that a healthy call could miss.
+type impatientConn struct {
+	net.Conn
+	proxy *redisproc.Proxy
+	muted int // replies withheld before the connection was made
+}
+
+func (c impatientConn) Read(b []byte) (int, error) {
+	for {
+		c.SetReadDeadline(time.Now().Add(5 * time.Millisecond))
+		if n, err := c.Conn.Read(b); !errors.Is(err, os.ErrDeadlineExceeded) || c.proxy.Tally().Muted > c.muted {
+			return n, err
+		}
+	}
+}
+
 // A claim that never gets a reply is abandoned, so the key is usable as soon as
 // the server is reachable again.
 func TestClaimWithoutReplyDoesNotBlockKey(t *testing.T) {
@@ -268,9 +287,18 @@ func TestClaimWithoutReplyDoesNotBlockKey(t *testing.T) {
 	proxy, err := redisproc.NewProxy(server.Addr())
 	must(t, err)
 	t.Cleanup(proxy.Close)
-	client := redis.NewClient(&redis.Options{Addr: proxy.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
+	client := redis.NewClient(&redis.Options{
+		Addr: proxy.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1,
+		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := new(net.Dialer).DialContext(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			return impatientConn{c, proxy, proxy.Tally().Muted}, nil
+		},
+	})
 	t.Cleanup(func() { client.Close() })
-	g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{Lease: time.Hour, Retention: 3 * time.Hour, StoreTimeout: 500 * time.Millisecond})
+	g := guard(t, redisstore.New(client, redisstore.Config{}), idempotency.Config{Lease: time.Hour, Retention: 3 * time.Hour})
 	warm := asked
 	warm.Key.Operation = "warm up" // loads the scripts into the server's cache
 	_, _, err = g.Do(t.Context(), warm, answers(nil, ""))
@@ -318,10 +346,12 @@ func TestRecordIsRestoredAfterDataLoss(t *testing.T) {
 // again.
 func TestRetryReconcilesAfterServerCrash(t *testing.T) {
 	server := serve(t, "--appendonly", "yes", "--appendfsync", "always")
-	client := dial(t, server.Addr())
+	// Without retries in the client, calls to the dead server fail long before the timeout.
+	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1, DialerRetries: 1, PoolSize: 100})
+	t.Cleanup(func() { client.Close() })
 	s := redisstore.New(client, redisstore.Config{})
 	orders := 0
-	g := guard(t, s, idempotency.Config{StoreTimeout: 200 * time.Millisecond, Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
+	g := guard(t, s, idempotency.Config{Reconciler: func(context.Context, idempotency.Record) (idempotency.Verdict, error) {
 		if orders > 0 {
 			return idempotency.Happened(idempotency.Result{Response: []byte("o1001")}), nil
 		}
