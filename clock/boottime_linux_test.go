@@ -28,14 +28,17 @@ func TestBootSampleIsReusedOnlyWhileAwake(t *testing.T) {
 
 func TestBootClockTracksMonotonicClock(t *testing.T) {
 	var last Instant
+	var beforeLast time.Time
 	for range 100000 { // long enough to span several samples
+		before := time.Now()
 		now := System{}.Now()
 		if now.boot == 0 {
 			t.Fatal("no CLOCK_BOOTTIME")
 		}
-		if !last.IsZero() && now.Upper(last)-now.Lower(last) > time.Second {
-			t.Fatalf("Upper = %v, Lower = %v; want them within 1s without a suspend", now.Upper(last), now.Lower(last))
+		// Now reads its clocks in turn, so a stall can separate Upper from Lower.
+		if elapsed := time.Since(beforeLast); !last.IsZero() && now.Upper(last) > elapsed+time.Second {
+			t.Fatalf("Upper = %v after at most %v; want them within 1s without a suspend", now.Upper(last), elapsed)
 		}
-		last = now
+		last, beforeLast = now, before
 	}
 }

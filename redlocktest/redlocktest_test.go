@@ -23,7 +23,7 @@ func TestExamplesPass(tt *testing.T) {
 }
 
 func TestLockerWorksWithoutSynctest(t *testing.T) {
-	locker := redlocktest.New(t)
+	locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second})
 	lease, err := locker.TryAcquire(t.Context(), "stock:42")
 	if err != nil {
 		t.Fatal(err)

@@ -306,7 +306,7 @@ func startReal(t *testing.T, protocol int) *real {
 	if err != nil {
 		t.Fatal(err)
 	}
-	options := &redis.Options{Addr: server.Addr(), Protocol: protocol, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}}
+	options := &redis.Options{Addr: server.Addr(), Protocol: protocol, DialTimeout: hang, MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}}
 	admin := redis.NewClient(options)
 	conn, err := redlock.Redis(options).Connect(ctx, hang)
 	if err != nil {

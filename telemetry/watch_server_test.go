@@ -25,7 +25,7 @@ func expectExcluded(t *testing.T, n redlock.Node, reason string) {
 	w := newFixture(t, shop)
 	connected := make(chan struct{}, 1)
 	l, err := redlock.New([]redlock.Node{n}, redlock.Config{
-		Strict: true, NodeTimeout: 2 * time.Second,
+		Strict: true, TTL: 20 * time.Second, NodeTimeout: 5 * time.Second,
 		Trace: redlock.Join(w.Lock(), &redlock.Trace{Node: func(redlock.NodeEvent) {
 			select {
 			case connected <- struct{}{}:
@@ -72,7 +72,7 @@ func TestWatchReportsOutdatedServer(t *testing.T) {
 	s := respfake.New(respfake.Options{})
 	t.Cleanup(s.Close)
 	s.SetInfo("redis_version", "6.0.16")
-	expectExcluded(t, redlock.Redis(&redis.Options{Addr: "127.0.0.1:6379", Dialer: s.Dialer()}), "6.2.7 or later")
+	expectExcluded(t, redlock.Redis(&redis.Options{Addr: "127.0.0.1:6379", Dialer: s.Dialer(), DialTimeout: time.Minute}), "6.2.7 or later")
 }
 
 func TestWatchReportsStrictExclusions(t *testing.T) {
@@ -102,7 +102,7 @@ func TestWatchReportsStrictExclusions(t *testing.T) {
 			if err := admin.Do(t.Context(), test.setup...).Err(); err != nil {
 				t.Fatal(err)
 			}
-			expectExcluded(t, redlock.Redis(&redis.Options{Addr: s.Addr()}), test.reason)
+			expectExcluded(t, redlock.Redis(&redis.Options{Addr: s.Addr(), DialTimeout: time.Minute}), test.reason)
 		})
 	}
 }

@@ -30,6 +30,13 @@ func execute(args []string, c cli.Console) int {
 	return status
 }
 
+// patientNodes returns a list of urls with a dial timeout that allows for a busy
+// machine. The default for a Locker, an audit and init is one second.
+func patientNodes(urls ...string) string {
+	const option = "?dial_timeout=1m"
+	return strings.Join(urls, option+",") + option
+}
+
 func TestOutputUsesProgramName(t *testing.T) {
 	for _, command := range []string{"doctor", "init", "locks", "free"} {
 		if text := Help("prog", command); !strings.HasPrefix(text, "Usage: prog "+command) || strings.Contains(text, "bench") {

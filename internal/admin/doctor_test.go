@@ -169,7 +169,7 @@ func TestDoctorOnRealServers(t *testing.T) {
 	file := t.TempDir() + "/out.json"
 	// The long node timeout allows for a busy machine.
 	args := []string{"doctor", "-durable", "-fenced", "-node-timeout", "7s", "-prefix", "p:", "-json", file, "-nodes"}
-	text, errs, status := prog.Run(append(args, strings.Join(urls, ","))...)
+	text, errs, status := prog.Run(append(args, patientNodes(urls...))...)
 	object, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -181,7 +181,7 @@ func TestDoctorOnRealServers(t *testing.T) {
 	if len(d.Findings) != 3 || !strings.Contains(text, "notes:\n  each node has no memory limit") {
 		t.Errorf("want only a note about maxmemory:\n%s", text)
 	}
-	wrong := strings.ReplaceAll(strings.Join(urls, ","), "hunter2", "hunter3")
+	wrong := strings.ReplaceAll(patientNodes(urls...), "hunter2", "hunter3")
 	if text, errs, status := prog.Run("doctor", "-nodes", wrong); status != cli.ExitProblems || strings.Contains(text+errs, "hunter") || !strings.Contains(text, "WRONGPASS") {
 		t.Errorf("exit status %d\n%s%s", status, text, errs)
 	}
@@ -190,7 +190,7 @@ func TestDoctorOnRealServers(t *testing.T) {
 		_, addr, _ := strings.Cut(u, "@")
 		open = append(open, "redis://"+addr)
 	}
-	report, _, status := prog.Run("doctor", "-nodes", strings.Join(open, ","))
+	report, _, status := prog.Run("doctor", "-nodes", patientNodes(open...))
 	if text := strings.Join(strings.Fields(report), " "); status != cli.ExitProblems || strings.Contains(text, "node is running") || !strings.Contains(text, "configure the node's password") {
 		t.Errorf("exit status %d\n%s", status, text)
 	}

@@ -55,7 +55,7 @@ func listLocks(t *testing.T, urls []string, flags ...string) (l lockList) {
 
 func fairLocker(t *testing.T, urls []string, name string) *redlock.Locker {
 	t.Helper()
-	l, err := redlock.Dial(urls, redlock.Config{Fair: true, Name: name, DurableNodes: true, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: 30 * time.Second})
+	l, err := redlock.Dial([]string{patientNodes(urls...)}, redlock.Config{Fair: true, Name: name, DurableNodes: true, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: 30 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,7 +273,7 @@ func TestInitIgnoresKeysOfFair(t *testing.T) {
 	for _, c := range clients {
 		setWaiters(t, c, "k", "w")
 	}
-	prog.Check(t, cli.ExitOK, "3 of 3 nodes vote now", "init", "-max-ttl", "1h", "-nodes", strings.Join(urls, ","))
+	prog.Check(t, cli.ExitOK, "3 of 3 nodes vote now", "init", "-max-ttl", "1h", "-nodes", patientNodes(urls...))
 	clitest.CheckCopies(t, clients, "k:queue:{k}", 3)
 }
 
@@ -293,8 +293,8 @@ func TestDoctorChecksFairOnGroups(t *testing.T) {
 	}
 	defer cluster.Close()
 	for url, members := range map[string][]*redisproc.Server{
-		"redis+sentinel://" + sentinel.SentinelAddrs()[0] + "?username=u&password=p&master_name=" + sentinel.MasterName(): sentinel.Members(),
-		"redis+cluster://u:p@" + cluster.Addrs()[0]: cluster.Members(),
+		"redis+sentinel://" + sentinel.SentinelAddrs()[0] + "?dial_timeout=1m&username=u&password=p&master_name=" + sentinel.MasterName(): sentinel.Members(),
+		"redis+cluster://u:p@" + cluster.Addrs()[0] + "?dial_timeout=1m":                                                                  cluster.Members(),
 	} {
 		setUser := func(rules ...any) {
 			for _, s := range members {
@@ -307,7 +307,7 @@ func TestDoctorChecksFairOnGroups(t *testing.T) {
 		}
 		flags := []string{"-nodes", url, "-prefix", "{l}:", "-max-ttl", "1h"}
 		doctor := func() string {
-			out, _, _ := prog.Run(append([]string{"doctor", "-strict", "-fair"}, flags...)...)
+			out, _, _ := prog.Run(append([]string{"doctor", "-strict", "-fair", "-ttl", "20s", "-node-timeout", "5s"}, flags...)...)
 			return strings.Join(strings.Fields(out), " ")
 		}
 		setUser("on", ">p", "~*", "resetchannels", "+@all", "-publish")

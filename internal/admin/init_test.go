@@ -18,9 +18,10 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 	clients, urls := clitest.StartRedis(t)
 	const key = "app:" + cli.MarkerName
 	with := func(args ...string) []string {
-		return append(args, "-nodes", strings.Join(urls, ","), "-prefix", "app:", "-max-ttl", "1h")
+		return append(args, "-nodes", patientNodes(urls...), "-prefix", "app:", "-max-ttl", "1h")
 	}
-	text := prog.Check(t, cli.ExitProblems, "no (no marker)", with("doctor", "-strict")...)
+	doctor := with("doctor", "-strict", "-ttl", "20s", "-node-timeout", "5s")
+	text := prog.Check(t, cli.ExitProblems, "no (no marker)", doctor...)
 	if strings.Contains(text, "there are enough") {
 		t.Errorf("the doctor expects a quarantine to end that has not started: %s", text)
 	}
@@ -32,7 +33,7 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 	if got := clients[0].Get(t.Context(), key).Val(); got != marker || got == "" {
 		t.Errorf("marker changed from %q to %q", marker, got)
 	}
-	prog.Check(t, cli.ExitOK, "3 of 3 nodes may vote", with("doctor", "-strict")...)
+	prog.Check(t, cli.ExitOK, "3 of 3 nodes may vote", doctor...)
 
 	// The other markers show that the set is not new.
 	clients[1].FlushAll(t.Context())
@@ -46,7 +47,7 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 		r.Voters != 1 || r.QuorumInS < 3000 || !strings.Contains(text, "locks can be acquired in ") {
 		t.Errorf("want two quarantined nodes:\n%s%s", text, out)
 	}
-	prog.Check(t, cli.ExitProblems, "("+strings.ReplaceAll(string(r.Nodes[2].QuarantineCause), "_", " ")+")", with("doctor", "-strict")...)
+	prog.Check(t, cli.ExitProblems, "("+strings.ReplaceAll(string(r.Nodes[2].QuarantineCause), "_", " ")+")", doctor...)
 
 	// A marker that names another server process was restored or replicated.
 	clitest.SetKey(t, clients[1], key, marker, time.Hour)
@@ -58,7 +59,7 @@ func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
 	missing := filepath.Join(t.TempDir(), "missing")
-	prog.Check(t, cli.ExitProblems, missing, "init", "-nodes", strings.Join(append(urls, "unix://"+missing), ","))
+	prog.Check(t, cli.ExitProblems, missing, "init", "-nodes", patientNodes(append(urls, "unix://"+missing)...))
 	clitest.CheckCopies(t, clients, cli.MarkerName, 0)
 	prog.Check(t, cli.ExitUsage, "flag -nodes", "init")
 	prog.Check(t, cli.ExitUsage, "flag -nodes", "init", "-nodes", "spawn:3")
