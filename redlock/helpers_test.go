@@ -262,7 +262,7 @@ func startServer(t testing.TB, o redisproc.Options) *realServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &realServer{Server: s, options: redis.Options{Addr: s.Addr()}}
+	r := &realServer{Server: s, options: redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}}
 	r.admin = redis.NewClient(&redis.Options{
 		Addr: s.Addr(), PoolSize: 1, PipelinePoolSize: -1, ReadTimeout: hangTimeout, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
