@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/random"
 )
 
 // Config describes a workload in which each worker repeatedly acquires, holds and
@@ -271,7 +272,7 @@ func (w *worker) record(c Cycle, err error) {
 	}
 	w.mu.Unlock()
 	if c.Result >= Held {
-		w.pause(rand.N(w.Backoff))
+		w.pause(random.N(w.Backoff))
 	}
 }
 

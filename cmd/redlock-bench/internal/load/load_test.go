@@ -69,7 +69,7 @@ func TestFailedReleaseIsAFailedCycle(t *testing.T) {
 // In the history, a renewed lease is valid until its last renewal expires, and
 // a lost lease until the holder is notified.
 func TestLeaseThatEndsWhileHeldIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		for _, renew := range []bool{false, true} {
 			l := short(4)
 			l.Hold, l.Renew = time.Hour, renew
