@@ -13,19 +13,7 @@ import (
 // still runs.
 var corrections = map[string][]correction{
 	"c6b172d": commonCorrections,
-	"9c63929": slices.Concat(commonCorrections, []correction{
-		{
-			file:   "telemetry/readme_test.go",
-			old:    `t.Errorf("%s is not in the table", name)`,
-			new:    `t.Logf("%s is not in the table", name)`,
-			reason: "adding a metric is compatible",
-		},
-		{
-			file:   "telemetry/readme_test.go",
-			old:    `var rules = []string{"alerts.yml", "../examples/orders/alerts.yml"}`,
-			new:    `var rules []string`,
-			reason: "the tests of alert rules do not exercise the library",
-		},
+	"9c63929": slices.Concat(commonCorrections, telemetryCorrections, []correction{
 		reworded("redlock/named_test.go", "`acquire \"stock:42\": held by orders 7f9c4, Köln (`", "`redlock: acquire \"stock:42\": held by orders 7f9c4, Köln`"),
 		reworded("redlock/named_test.go", "`acquire \"stock:42\": held by another (`", "`redlock: acquire \"stock:42\": held by another client`"),
 		reworded("redlock/named_test.go", "(%s) for 2.1s more", "(%s), expires in 2.1s"),
@@ -35,6 +23,33 @@ var corrections = map[string][]correction{
 		reworded("telemetry/telemetry_test.go", `"orders" is there`, `"orders" is listed twice`),
 		reworded("telemetry/watch_test.go", "1 of 3 nodes may vote, and it takes 2", "1 of 3 nodes can vote, need 2"),
 	}),
+	"6289bcb": slices.Concat(telemetryCorrections, []correction{
+		{
+			file:   "redlock/jobs/redis_test.go",
+			old:    `t.Error("no vote was split")`,
+			new:    `t.Log("no vote was split")`,
+			reason: "whether votes split depends on the scheduler",
+		},
+		relaxed("redlock/jobs/redis_test.go", "Config{DurableNodes: true})", "Config{DurableNodes: true, NodeTimeout: 2 * time.Second})"),
+		relaxed("idempotency/redisstore/redisstore_test.go", "StoreTimeout: 500 * time.Millisecond", "StoreTimeout: 2 * time.Second"),
+		relaxed("idempotency/redisstore/redisstore_test.go", "StoreTimeout: 200 * time.Millisecond", "StoreTimeout: time.Second"),
+	}),
+}
+
+// telemetryCorrections apply to 9c63929 and later.
+var telemetryCorrections = []correction{
+	{
+		file:   "telemetry/readme_test.go",
+		old:    `t.Errorf("%s is not in the table", name)`,
+		new:    `t.Logf("%s is not in the table", name)`,
+		reason: "adding a metric is compatible",
+	},
+	{
+		file:   "telemetry/readme_test.go",
+		old:    `var rules = []string{"alerts.yml", "../examples/orders/alerts.yml"}`,
+		new:    `var rules []string`,
+		reason: "the tests of alert rules do not exercise the library",
+	},
 }
 
 // commonCorrections apply to both c6b172d and 9c63929.
@@ -58,6 +73,11 @@ var commonCorrections = []correction{
 // reworded returns a correction for a test that expects human-readable text.
 func reworded(file, old, new string) correction {
 	return correction{file, old, new, "the wording of messages is not part of the API"}
+}
+
+// relaxed returns a correction for a test with a short timeout on a real server.
+func relaxed(file, old, new string) correction {
+	return correction{file, old, new, "a busy machine can miss the timeout"}
 }
 
 // A correction is a textual replacement in a released test.

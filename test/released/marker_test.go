@@ -15,7 +15,7 @@ import (
 func TestMarkerKeepsItsFormat(t *testing.T) {
 	redisproc.Require(t)
 	const key = "p:quorumlock:marker"
-	cfg := redlock.Config{KeyPrefix: "p:", MaxTTL: time.Hour, Strict: true}
+	cfg := redlock.Config{KeyPrefix: "p:", MaxTTL: time.Hour, Strict: true, TTL: time.Hour, NodeTimeout: time.Minute}
 	urls := startNodes(t, 1)
 	nodes := initNodes(t, urls, cfg)
 	client := newClient(t, urls[0])

@@ -11,12 +11,15 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
+// durable holds the server arguments that Config.DurableNodes requires.
+var durable = []string{"--appendonly", "yes", "--appendfsync", "always"}
+
 // startNodes starts n Redis servers and returns their URLs. The servers stop
-// when the test ends.
-func startNodes(t *testing.T, n int) (urls []string) {
+// when the test ends. args are added to their command lines.
+func startNodes(t *testing.T, n int, args ...string) (urls []string) {
 	t.Helper()
 	for range n {
-		server, err := redisproc.Start(t.Context(), redisproc.Options{})
+		server, err := redisproc.Start(t.Context(), redisproc.Options{Args: args})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -35,16 +35,17 @@ func storedFile(release past.Release, name string) string {
 // returns their URLs. The locks do not expire during the test.
 func restoreNodes(t *testing.T, release past.Release) []string {
 	t.Helper()
-	urls := startNodes(t, 3)
+	return restoreKind(t, release, "node", startNodes(t, 3))
+}
+
+// restoreKind loads the fixtures KIND1.redis to KIND3.redis into the nodes at urls, and
+// returns urls. The keys, and the readers and waiters in them, last at least an hour.
+func restoreKind(t *testing.T, release past.Release, kind string, urls []string) []string {
+	t.Helper()
 	for i, url := range urls {
-		node := newClient(t, url)
-		if err := scene.Restore(t.Context(), node, storedFile(release, fmt.Sprintf("node%d.redis", i+1))); err != nil {
+		file := storedFile(release, fmt.Sprintf("%s%d.redis", kind, i+1))
+		if err := scene.Restore(t.Context(), newClient(t, url), file, time.Hour); err != nil {
 			t.Fatal(err)
-		}
-		for _, key := range []string{scene.Locked, scene.Plain} {
-			if ok, err := node.PExpire(t.Context(), key, time.Hour).Result(); err != nil || !ok {
-				t.Fatalf("PEXPIRE %s = %v, %v", key, ok, err)
-			}
 		}
 	}
 	return urls
@@ -54,7 +55,7 @@ func TestStoredRedisDataRemainsUsable(t *testing.T) {
 	redisproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
 		server := newClient(t, startNodes(t, 1)[0])
-		if err := scene.Restore(t.Context(), server, storedFile(release, "records.redis")); err != nil {
+		if err := scene.Restore(t.Context(), server, storedFile(release, "records.redis"), 0); err != nil {
 			t.Fatal(err)
 		}
 		checkRecords(t, release, redisstore.New(server, redisstore.Config{}))
@@ -156,7 +157,9 @@ func TestStoredLocksAndFenceCountersAreHonored(t *testing.T) {
 		late := clock.NewSkewed(1)
 		late.Step(-50 * 365 * 24 * time.Hour)
 		locker := func(fenced bool) *redlock.Locker {
-			l, err := redlock.Dial(urls, redlock.Config{Fenced: fenced, DurableNodes: true, Clock: late})
+			l, err := redlock.Dial(urls, redlock.Config{
+				Fenced: fenced, DurableNodes: true, Clock: late, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -222,7 +225,7 @@ func TestStoredLeasesResume(t *testing.T) {
 func testResume(t *testing.T, release past.Release, key, token string, want scene.Lease) {
 	ctx := t.Context()
 	locker, err := redlock.Dial(restoreNodes(t, release), redlock.Config{
-		Fenced: want.Fence != 0, DurableNodes: true, NodeTimeout: time.Second,
+		Fenced: want.Fence != 0, DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
 package released
 
 import (
+	"cmp"
 	"flag"
 	"io/fs"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -63,11 +65,51 @@ func moduleOf(file string) string {
 	return "."
 }
 
+// frozenPackages lists the support packages that released tests take from their own
+// release. They do not depend on the library, so the working tree may move or change
+// them freely. The paths are those in the releases, and must not follow a move.
+var frozenPackages = []string{"internal/redisproc", "internal/proc"}
+
+// movedPackages maps the path of an internal package in the releases to its path in
+// the working tree. Fakes such as internal/nodetest and internal/respfake must match
+// the library's current scripts, so released tests use their current versions.
+var movedPackages = map[string]string{}
+
 // isTestSupport reports whether tests need the released version of file. The
 // telemetry README lists the metrics and attributes that the tests expect.
 func isTestSupport(file string) bool {
-	return strings.HasPrefix(file, "internal/redisproc/") || strings.Contains(file, "/testdata/") ||
+	return slices.Contains(frozenPackages, path.Dir(file)) || strings.Contains(file, "/testdata/") ||
 		path.Base(file) == "export_test.go" || file == "telemetry/README.md"
+}
+
+var libraryImport = regexp.MustCompile(`(?m)^(\t|import )(\S+ )?"` + regexp.QuoteMeta(library) + `/(\S+)"`)
+
+// redirectImports returns source with its imports changed according to moved. Each
+// package keeps its old name in the file.
+func redirectImports(source string, moved map[string]string) string {
+	return libraryImport.ReplaceAllStringFunc(source, func(line string) string {
+		m := libraryImport.FindStringSubmatch(line)
+		lead, name, old := m[1], m[2], m[3]
+		if moved[old] == "" {
+			return line
+		}
+		return lead + cmp.Or(name, path.Base(old)+" ") + strconv.Quote(path.Join(library, moved[old]))
+	})
+}
+
+func TestRedirectImportsKeepsPackageNames(t *testing.T) {
+	moved := map[string]string{"internal/old": "internal/testing/new"}
+	expand := strings.NewReplacer("LIB", library).Replace
+	for source, want := range map[string]string{
+		`import "LIB/internal/old"`:   `import old "LIB/internal/testing/new"`,
+		"\t" + `"LIB/internal/old"`:   "\t" + `old "LIB/internal/testing/new"`,
+		"\t" + `o "LIB/internal/old"`: "\t" + `o "LIB/internal/testing/new"`,
+		`import "LIB/internal/older"`: `import "LIB/internal/older"`,
+	} {
+		if got := redirectImports(expand(source), moved); got != expand(want) {
+			t.Errorf("redirectImports(%q) = %q, want %q", source, got, want)
+		}
+	}
 }
 
 var externalTestPackage = regexp.MustCompile(`(?m)^package \w+_test$`)
@@ -85,6 +127,9 @@ func copyReleasedTests(t *testing.T, src, dst string) map[string][]string {
 		text := readFile(t, filepath.Join(src, file))
 		isTest := strings.HasSuffix(file, "_test.go") && externalTestPackage.MatchString(text)
 		if isTest || isTestSupport(file) {
+			if path.Ext(file) == ".go" {
+				text = redirectImports(text, movedPackages)
+			}
 			writeFile(t, filepath.Join(dst, file), text)
 		}
 		if pkg := path.Join(library, path.Dir(file)); isTest && !slices.Contains(packages[module], pkg) {

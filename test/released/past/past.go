@@ -19,6 +19,7 @@ type Release struct {
 
 	// Format is the version of the stored data. Format 2 adds holder names,
 	// handover tokens, and content fingerprints of forms and compressed bodies.
+	// Format 3 adds markers, reader lists, queues, semaphore slots and holds.
 	Format int
 
 	// Modules lists the directories of the modules whose black-box tests must pass.
@@ -29,6 +30,7 @@ type Release struct {
 var Releases = []Release{
 	{Commit: "c6b172d1dac515f47bb8ac45be18eea4058045bd", Format: 1, Modules: []string{"."}},
 	{Commit: "9c6392959d76e704ed45abf5049344cfd8f10692", Format: 2, Modules: []string{".", "telemetry"}},
+	{Commit: "6289bcbc4438bdbc96be33ccdeb7735dafb7975b", Format: 3, Modules: []string{".", "telemetry"}},
 }
 
 // Latest returns the most recent release.

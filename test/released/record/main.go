@@ -28,7 +28,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: record DIRECTORY")
 		os.Exit(2)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	if err := record(ctx, os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -42,6 +42,11 @@ func record(ctx context.Context, dir string) error {
 	}
 	if err := recordLocks(ctx, dir); err != nil {
 		return fmt.Errorf("nodes: %w", err)
+	}
+	for kind, fill := range kinds {
+		if err := recordKind(ctx, dir, kind, fill); err != nil {
+			return fmt.Errorf("%s: %w", kind, err)
+		}
 	}
 	if err := recordRedis(ctx, filepath.Join(dir, "records.redis")); err != nil {
 		return fmt.Errorf("records in Redis: %w", err)
@@ -68,7 +73,7 @@ func recordLocks(ctx context.Context, dir string) error {
 	}
 	leases := map[string]*redlock.Lease{}
 	for key, fenced := range map[string]bool{scene.Locked: true, scene.Plain: false} {
-		locker, err := redlock.Dial(urls, redlock.Config{Name: scene.Holder, TTL: 5 * time.Second, Fenced: fenced, DurableNodes: true})
+		locker, err := redlock.Dial(urls, redlock.Config{Name: scene.Holder, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout, Fenced: fenced, DurableNodes: true})
 		if err != nil {
 			return err
 		}

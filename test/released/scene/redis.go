@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -63,8 +64,8 @@ func Save(ctx context.Context, client *redis.Client, file string) error {
 }
 
 // Restore runs the commands in a file written by [Save]. Each key gets the TTL
-// that remained when it was saved.
-func Restore(ctx context.Context, client *redis.Client, file string) error {
+// that remained when it was saved, or minTTL if that is longer.
+func Restore(ctx context.Context, client *redis.Client, file string, minTTL time.Duration) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
@@ -81,6 +82,13 @@ func Restore(ctx context.Context, client *redis.Client, file string) error {
 				return err
 			}
 			words, line = append(words, word), line[len(quoted):]
+		}
+		if words[0] == "PEXPIRE" {
+			ttl, err := strconv.ParseInt(words[2].(string), 10, 64)
+			if err != nil {
+				return fmt.Errorf("%s: %w", file, err)
+			}
+			words[2] = max(ttl, minTTL.Milliseconds())
 		}
 		if err := client.Do(ctx, words...).Err(); err != nil {
 			return fmt.Errorf("%s: %v: %w", file, words[0], err)

@@ -1,0 +1,264 @@
+package released
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
+	"github.com/quorumlock/quorumlock/test/released/past"
+	"github.com/quorumlock/quorumlock/test/released/scene"
+)
+
+// forEachStored runs f as a subtest for each release of format 3 or later, on three
+// nodes that hold its fixture of the given kind. args are the servers' arguments.
+func forEachStored(t *testing.T, kind string, f func(t *testing.T, release past.Release, urls []string), args ...string) {
+	redisproc.Require(t)
+	for _, release := range past.Releases {
+		if release.Format >= 3 {
+			t.Run(release.Name(), func(t *testing.T) { f(t, release, restoreKind(t, release, kind, startNodes(t, 3, args...))) })
+		}
+	}
+}
+
+// dial returns a Locker that is open until the test ends.
+func dial(t *testing.T, urls []string, cfg redlock.Config) *redlock.Locker {
+	t.Helper()
+	locker, err := redlock.Dial(urls, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { locker.Close(context.WithoutCancel(t.Context())) })
+	return locker
+}
+
+// expireKeys deletes the keys that match scene.Prefix+pattern, as their expiry would.
+// Every node must have one.
+func expireKeys(t *testing.T, urls []string, pattern string) {
+	t.Helper()
+	for _, url := range urls {
+		node := newClient(t, url)
+		if err := node.Del(t.Context(), node.Keys(t.Context(), scene.Prefix+pattern).Val()...).Err(); err != nil {
+			t.Fatalf("deleting %s: %v", pattern, err)
+		}
+	}
+}
+
+// guarded returns a context that ends a wait that would otherwise hang.
+func guarded(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// checkHeld checks that try, a Try method of a Locker, finds key held.
+func checkHeld(t *testing.T, caller string, try func(context.Context, string) (*redlock.Lease, error), key string) {
+	t.Helper()
+	if _, err := try(t.Context(), key); !errors.Is(err, redlock.ErrHeld) {
+		t.Fatalf("%s tried %q: got %v, want %v", caller, key, err, redlock.ErrHeld)
+	}
+}
+
+// The markers name other server processes, as they do after a restart of durable nodes.
+func TestStoredMarkersLetNodesVote(t *testing.T) {
+	clitest.RequireStrict(t)
+	forEachStored(t, "marker", func(t *testing.T, _ past.Release, urls []string) {
+		cfg := scene.LockConfig("current")
+		cfg.Strict = true
+		if _, err := dial(t, urls, cfg).TryAcquire(t.Context(), "a"); err != nil {
+			t.Errorf("TryAcquire with the stored markers: %v", err)
+		}
+		if _, err := dial(t, urls[:1], cfg).TryAcquire(t.Context(), "b"); !errors.Is(err, redlock.ErrNoQuorum) {
+			t.Errorf("TryAcquire on one of the three nodes = %v, want %v", err, redlock.ErrNoQuorum)
+		}
+		cfg.KeyPrefix = "other:"
+		if _, err := dial(t, urls, cfg).TryAcquire(t.Context(), "c"); !errors.Is(err, redlock.ErrNoQuorum) {
+			t.Errorf("TryAcquire without markers = %v, want %v", err, redlock.ErrNoQuorum)
+		}
+	}, durable...)
+}
+
+func TestStoredReadersExcludeOnlyWriters(t *testing.T) {
+	forEachStored(t, "readers", func(t *testing.T, _ past.Release, urls []string) {
+		cfg := scene.LockConfig("current")
+		fair := dial(t, urls, cfg)
+		cfg.Fair = false
+		checkHeld(t, "a writer without Fair", dial(t, urls, cfg).TryAcquire, scene.Read)
+		checkHeld(t, "a writer", fair.TryAcquire, scene.Read)
+		lease, err := fair.TryAcquireShared(t.Context(), scene.Read)
+		if err != nil {
+			t.Fatalf("joining the stored readers: %v", err)
+		}
+		if err := lease.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		checkHeld(t, "a writer after the new reader", fair.TryAcquire, scene.Read)
+		expireKeys(t, urls, scene.Read)
+		if _, err := fair.Acquire(guarded(t), scene.Read); err != nil {
+			t.Errorf("Acquire after the readers expired: %v", err)
+		}
+	})
+}
+
+func TestStoredWriterHoldsUpLaterReaders(t *testing.T) {
+	forEachStored(t, "queue", func(t *testing.T, _ past.Release, urls []string) {
+		locker := dial(t, urls, scene.LockConfig("current"))
+		checkHeld(t, "a reader", locker.TryAcquireShared, scene.Read)
+		expireKeys(t, urls, scene.Read+":queue:*")
+		if _, err := locker.TryAcquireShared(t.Context(), scene.Read); err != nil {
+			t.Errorf("TryAcquireShared after the queue expired: %v", err)
+		}
+	})
+}
+
+// A storedWaiter stands in for the process that waits for scene.Queued in the fixtures.
+type storedWaiter struct {
+	id            string
+	subscriptions []*redis.PubSub
+}
+
+// queueKey is the key of the queue of scene.Queued.
+const queueKey = scene.Prefix + scene.Queued + ":queue:{" + scene.Prefix + scene.Queued + "}"
+
+// subscribeAsWaiter subscribes to the stored waiter's channel on each node.
+func subscribeAsWaiter(t *testing.T, urls []string) (w storedWaiter) {
+	t.Helper()
+	for _, url := range urls {
+		node := newClient(t, url)
+		queue := node.Get(t.Context(), queueKey).Val()
+		m := regexp.MustCompile(`((quorumlock:\w+)\.\d+) ` + scene.Waiter).FindStringSubmatch(queue)
+		if m == nil {
+			t.Fatalf("no waiter in the stored queue %q", queue)
+		}
+		subscription := node.Subscribe(t.Context(), m[2])
+		t.Cleanup(func() { subscription.Close() })
+		if _, err := subscription.Receive(guarded(t)); err != nil {
+			t.Fatal(err)
+		}
+		w.id, w.subscriptions = m[1], append(w.subscriptions, subscription)
+	}
+	return w
+}
+
+// checkNotified checks that every node tells w that it is its turn.
+func (w storedWaiter) checkNotified(t *testing.T) {
+	t.Helper()
+	for i, subscription := range w.subscriptions {
+		if m, err := subscription.ReceiveMessage(guarded(t)); err != nil || m.Payload != w.id {
+			t.Fatalf("node %d sent the stored waiter %v, %v, want %q", i+1, m, err, w.id)
+		}
+	}
+}
+
+// The new waiter's clock is 50 years behind, so only the stored queue puts it second.
+// It keeps the lock, so the stored waiter is notified before that or never.
+func TestStoredWaiterStaysFirst(t *testing.T) {
+	forEachStored(t, "queue", func(t *testing.T, _ past.Release, urls []string) {
+		first := subscribeAsWaiter(t, urls)
+		late := clock.NewSkewed(1)
+		late.Step(-50 * 365 * 24 * time.Hour)
+		cfg := scene.LockConfig("latecomer")
+		cfg.Clock = late
+		locker := dial(t, urls, cfg)
+		acquired := make(chan error, 1)
+		go func() {
+			_, err := locker.Acquire(t.Context(), scene.Queued)
+			acquired <- err
+		}()
+		for _, url := range urls {
+			node, queue := newClient(t, url), ""
+			if !eventually(func() bool {
+				queue = node.Get(t.Context(), queueKey).Val()
+				return strings.Contains(queue, cfg.Name)
+			}) || !regexp.MustCompile("(?s)"+scene.Waiter+".*"+cfg.Name).MatchString(queue) {
+				t.Fatalf("queue = %q, want the new waiter behind the stored one", queue)
+			}
+		}
+		expireKeys(t, urls, scene.Queued)
+		first.checkNotified(t)
+		select {
+		case err := <-acquired:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-guarded(t).Done():
+			t.Error("the new waiter got no turn after the stored one missed its own")
+		}
+	})
+}
+
+// A release looks at the queue only if the stored flag key says that there are waiters.
+func TestReleaseNotifiesStoredWaiter(t *testing.T) {
+	forEachStored(t, "queue", func(t *testing.T, release past.Release, urls []string) {
+		first := subscribeAsWaiter(t, urls)
+		var leases map[string]scene.Lease
+		if err := json.Unmarshal([]byte(readFile(t, storedFile(release, "queue.json"))), &leases); err != nil {
+			t.Fatal(err)
+		}
+		lease, err := dial(t, urls, scene.LockConfig("current")).TakeOver(t.Context(), scene.Queued, leases[scene.Queued].HandOver)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := lease.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		first.checkNotified(t)
+	})
+}
+
+func TestStoredReservationLastsAsLongAsItsWaiter(t *testing.T) {
+	forEachStored(t, "reservation", func(t *testing.T, _ past.Release, urls []string) {
+		cfg := scene.LockConfig("current")
+		fair := dial(t, urls, cfg)
+		cfg.Fair = false
+		checkHeld(t, "a writer without Fair", dial(t, urls, cfg).TryAcquire, scene.Queued)
+		checkHeld(t, "a writer", fair.TryAcquire, scene.Queued)
+		checkHeld(t, "a reader", fair.TryAcquireShared, scene.Queued)
+		// The reservation stays for an hour, unless the client recognizes it.
+		expireKeys(t, urls, scene.Queued+":queue:*")
+		if _, err := fair.Acquire(guarded(t), scene.Queued); err != nil {
+			t.Errorf("Acquire after the waiter expired: %v", err)
+		}
+	})
+}
+
+func TestStoredSlotsCount(t *testing.T) {
+	forEachStored(t, "slots", func(t *testing.T, _ past.Release, urls []string) {
+		locker := dial(t, urls, scene.LockConfig("current"))
+		if _, err := locker.TryAcquireSlot(t.Context(), scene.Semaphore, scene.Slots); err != nil {
+			t.Fatalf("acquiring the last slot: %v", err)
+		}
+		if _, err := locker.TryAcquireSlot(t.Context(), scene.Semaphore, scene.Slots); !errors.Is(err, redlock.ErrHeld) {
+			t.Errorf("TryAcquireSlot on the full semaphore = %v, want %v", err, redlock.ErrHeld)
+		}
+	})
+}
+
+func TestOnceSkipsStoredHold(t *testing.T) {
+	forEachStored(t, "hold", func(t *testing.T, _ past.Release, urls []string) {
+		locker, runs := dial(t, urls, scene.LockConfig("current")), 0
+		once := func() error {
+			return jobs.Once(t.Context(), locker, scene.Job, scene.TTL, func(context.Context, *redlock.Lease) error {
+				runs++
+				return nil
+			})
+		}
+		if err := once(); !errors.Is(err, jobs.ErrSkipped) || runs != 0 {
+			t.Fatalf("Once = %v after %d runs, want %v and none", err, runs, jobs.ErrSkipped)
+		}
+		expireKeys(t, urls, "*")
+		if err := once(); err != nil || runs != 1 {
+			t.Errorf("Once after the hold expired = %v after %d runs, want nil and one", err, runs)
+		}
+	})
+}

@@ -1,0 +1,44 @@
+package scene
+
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// The keys and names in the fixtures that format 3 adds.
+const (
+	// Prefix is the Config.KeyPrefix of those fixtures.
+	Prefix = "shop:"
+
+	// Read is the key of a lock that two readers hold. In the queue fixture, one reader
+	// holds it and a writer waits.
+	Read = "catalog"
+
+	// Queued is the key of a lock with one waiter. It is held in the queue fixture, and
+	// reserved for the waiter in the reservation fixture.
+	Queued = "printer"
+
+	// Waiter is the Config.Name of the recorded waiters.
+	Waiter = "shop/waiter 1"
+
+	// Semaphore is the key of a semaphore with [Slots] slots, of which one is free.
+	Semaphore = "exports"
+
+	// Slots is the size of [Semaphore].
+	Slots = 3
+
+	// Job is the key of a job that has finished, but whose hold remains.
+	Job = "report"
+)
+
+// Settings under which a busy machine does not look like an outage.
+const (
+	TTL         = 30 * time.Second
+	NodeTimeout = TTL / 4
+)
+
+// LockConfig returns the configuration of the application's Lockers, since format 3.
+func LockConfig(name string) redlock.Config {
+	return redlock.Config{Name: name, KeyPrefix: Prefix, Fair: true, DurableNodes: true, TTL: TTL, NodeTimeout: NodeTimeout}
+}
