@@ -1,6 +1,7 @@
 package released
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/past"
+	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
 // During a rolling upgrade, released and current processes compete for a lock.
@@ -27,35 +29,53 @@ func TestMixedVersionsExcludeEachOther(t *testing.T) {
 		if err := os.CopyFS(dir, os.DirFS("client")); err != nil {
 			t.Fatal(err)
 		}
-		testExclusion(t, map[string]string{"released": build(t, dir, "GOWORK=off"), "current": current})
+		testExclusion(t, release, map[string]string{"released": build(t, dir, "GOWORK=off"), "current": current})
 	})
 }
 
-func testExclusion(t *testing.T, programs map[string]string) {
-	for _, mode := range []struct{ fenced, strict bool }{{false, false}, {true, false}, {true, true}} {
-		fenced := mode.fenced
-		t.Run(fmt.Sprintf("fenced=%v,strict=%v", fenced, mode.strict), func(t *testing.T) {
+func testExclusion(t *testing.T, release past.Release, programs map[string]string) {
+	for _, mode := range []struct {
+		name                 string
+		format               int // the first that supports the mode
+		fenced, strict, fair bool
+		roles                [2]string // of each version's two processes
+	}{
+		{name: "plain"},
+		{name: "fenced", fenced: true},
+		{name: "strict", fenced: true, strict: true},
+		{name: "fair", format: 3, fenced: true, fair: true},
+		{name: "readers", format: 3, fair: true, roles: [2]string{"reader", ""}},
+		{name: "semaphore", format: 3, fenced: true, fair: true, roles: [2]string{"slot", "slot"}},
+	} {
+		if release.Format < mode.format {
+			continue
+		}
+		t.Run(mode.name, func(t *testing.T) {
 			const rounds = 100
 			urls := startNodes(t, 3)
 			if mode.strict {
-				initNodes(t, urls, redlock.Config{Fenced: fenced, DurableNodes: true})
+				initNodes(t, urls, redlock.Config{Fenced: mode.fenced, DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout})
 			}
 			dir := t.TempDir()
+			// The processes wait for each other, so a failure must stop them all.
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
 			var all sync.WaitGroup
 			for name, program := range programs {
-				for range 2 {
+				for _, role := range mode.roles {
 					all.Go(func() {
-						args := append([]string{dir, name, fmt.Sprint(fenced), fmt.Sprint(rounds)}, urls...)
-						cmd := exec.CommandContext(t.Context(), program, args...)
-						cmd.Env = append(cmd.Environ(), fmt.Sprint("STRICT=", mode.strict))
+						args := append([]string{dir, name, fmt.Sprint(mode.fenced), fmt.Sprint(rounds)}, urls...)
+						cmd := exec.CommandContext(ctx, program, args...)
+						cmd.Env = append(cmd.Environ(), fmt.Sprint("STRICT=", mode.strict), fmt.Sprint("FAIR=", mode.fair), "ROLE="+role)
 						if out, err := cmd.CombinedOutput(); err != nil {
 							t.Errorf("%v: %s", err, out)
+							cancel()
 						}
 					})
 				}
 			}
 			all.Wait()
-			checkGrantLog(t, filepath.Join(dir, "log"), fenced, rounds*2)
+			checkGrantLog(t, filepath.Join(dir, "log"), mode.fenced, rounds*2)
 		})
 	}
 }

@@ -2,6 +2,7 @@ package released
 
 import (
 	"context"
+	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -15,7 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/past"
 )
 
-// Released versions know nothing about readers, but must not write beside one.
+// Versions before format 3 know nothing about readers, but must not write beside one.
 func TestReleasedWritersNeverOverlapReaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -40,16 +41,18 @@ func TestReleasedWritersNeverOverlapReaders(t *testing.T) {
 				for writing.Err() == nil && !t.Failed() {
 					if err := locker.DoShared(t.Context(), "stock:42", room.visit); err != nil {
 						t.Error(err)
+						stop()
 					}
-					time.Sleep(rand.N(30 * time.Millisecond)) // the writers cannot queue
+					time.Sleep(rand.N(30 * time.Millisecond)) // simulated work, which leaves gaps for writers that do not queue
 				}
 			})
 		}
 		for _, fenced := range []string{"false", "true"} {
 			writers.Go(func() {
-				cmd := exec.CommandContext(t.Context(), program, append([]string{room.dir, "released", fenced, "100"}, urls...)...)
+				cmd := exec.CommandContext(writing, program, append([]string{room.dir, "released", fenced, "100"}, urls...)...)
 				if out, err := cmd.CombinedOutput(); err != nil {
 					t.Errorf("%v: %s", err, out)
+					stop()
 				}
 			})
 		}
@@ -83,15 +86,31 @@ func (r *readingRoom) visit(context.Context, *redlock.Lease) error {
 		}
 	}
 	if log, err := os.Stat(filepath.Join(r.dir, "log")); err == nil && log.Size() > r.logSize {
-		r.logSize = log.Size()
+		if r.logSize, err = logTurn(filepath.Join(r.dir, "log")); err != nil {
+			return err
+		}
 		r.turns++
 	}
 	r.readers++
 	r.mu.Unlock()
-	time.Sleep(3 * time.Millisecond)
+	time.Sleep(3 * time.Millisecond) // simulated work, which widens any overlap
 	r.mu.Lock()
 	if r.readers--; r.readers > 0 {
 		return nil
 	}
 	return os.Remove(inside)
+}
+
+// logTurn appends a line, for which the writers wait, to their log. It returns the
+// log's new size.
+func logTurn(name string) (int64, error) {
+	log, err := os.OpenFile(name, os.O_APPEND|os.O_WRONLY, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer log.Close()
+	if _, err := log.WriteString("reader 0\n"); err != nil {
+		return 0, err
+	}
+	return log.Seek(0, io.SeekCurrent)
 }

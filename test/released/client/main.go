@@ -5,23 +5,30 @@
 //
 //	client DIRECTORY NAME FENCED ROUNDS URL...
 //
-// If the environment has STRICT=true, it sets Config.Strict in versions that have it.
+// If the environment has STRICT=true or FAIR=true, it sets Config.Strict or Config.Fair
+// in versions that have them. With ROLE=slot it acquires the only slot of a semaphore,
+// and with ROLE=reader a shared lease; both fail in versions that lack the method.
+//
+// Before every tenth round, it waits until the log has one more line under another
+// name. That makes the processes interleave however they are scheduled.
 package main
 
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
 func main() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	if err := compete(ctx, os.Args[1], os.Args[2], os.Args[3] == "true", os.Args[4], os.Args[5:]); err != nil {
 		fmt.Fprintln(os.Stderr, os.Args[2]+":", err)
@@ -34,12 +41,14 @@ func compete(ctx context.Context, dir, name string, fenced bool, rounds string, 
 	if err != nil {
 		return err
 	}
-	cfg := redlock.Config{TTL: 20 * time.Second, Fenced: fenced, DurableNodes: true}
+	cfg := redlock.Config{TTL: 20 * time.Second, NodeTimeout: 5 * time.Second, Fenced: fenced, DurableNodes: true}
 	if own := reflect.ValueOf(&cfg).Elem().FieldByName("Name"); own.IsValid() { // the first release has no Config.Name
 		own.SetString(name)
 	}
-	if strict := reflect.ValueOf(&cfg).Elem().FieldByName("Strict"); strict.IsValid() {
-		strict.SetBool(os.Getenv("STRICT") == "true")
+	for _, option := range []string{"Strict", "Fair"} {
+		if field := reflect.ValueOf(&cfg).Elem().FieldByName(option); field.IsValid() {
+			field.SetBool(os.Getenv(strings.ToUpper(option)) == "true")
+		}
 	}
 	locker, err := redlock.Dial(urls, cfg)
 	if err != nil {
@@ -51,24 +60,76 @@ func compete(ctx context.Context, dir, name string, fenced bool, rounds string, 
 		return err
 	}
 	defer log.Close()
-	for range n {
-		lease, err := locker.Acquire(ctx, "stock:42")
+	role := os.Getenv("ROLE")
+	for round := range n {
+		if round%10 == 0 {
+			if err := awaitOthers(ctx, log.Name(), name, round/10); err != nil {
+				return err
+			}
+		}
+		lease, err := acquire(ctx, locker, role)
 		if err != nil {
 			return err
 		}
-		inside := filepath.Join(dir, "inside")
-		if err := os.Mkdir(inside, 0o755); err != nil {
+		inside, err := enter(dir, role)
+		if err != nil {
 			return fmt.Errorf("another process is in the critical section: %w", err)
 		}
 		fmt.Fprintln(log, name, int64(lease.Fence()))
-		time.Sleep(time.Millisecond) // let other processes contend for the lock
+		time.Sleep(time.Millisecond) // simulated work, which widens any overlap
 		if err := os.Remove(inside); err != nil {
 			return err
 		}
 		if err := lease.Release(ctx); err != nil {
 			return err
 		}
-		time.Sleep(time.Millisecond) // let another process acquire the lock
+		time.Sleep(time.Millisecond) // simulated work outside the lock
 	}
 	return nil
+}
+
+// acquire acquires the lease for role. It asserts the newer methods, so that the
+// command compiles against every release.
+func acquire(ctx context.Context, locker *redlock.Locker, role string) (*redlock.Lease, error) {
+	const key = "stock:42"
+	switch role {
+	case "slot":
+		return any(locker).(interface {
+			AcquireSlot(context.Context, string, int) (*redlock.Lease, error)
+		}).AcquireSlot(ctx, key, 1)
+	case "reader":
+		return any(locker).(interface {
+			AcquireShared(context.Context, string) (*redlock.Lease, error)
+		}).AcquireShared(ctx, key)
+	}
+	return locker.Acquire(ctx, key)
+}
+
+// enter creates the directory that marks this process as inside the critical section,
+// and returns its path. It fails if a process that role excludes is inside.
+func enter(dir, role string) (string, error) {
+	own, excluded := "inside", "reader*"
+	if role == "reader" {
+		own, excluded = fmt.Sprint("reader", os.Getpid()), "inside"
+	}
+	own = filepath.Join(dir, own)
+	if err := os.Mkdir(own, 0o755); err != nil {
+		return "", err
+	}
+	found, err := fs.Glob(os.DirFS(dir), excluded)
+	if len(found) > 0 {
+		return "", fmt.Errorf("found %q", found)
+	}
+	return own, err
+}
+
+// awaitOthers waits until log has at least n lines that do not belong to name.
+func awaitOthers(ctx context.Context, log, name string, n int) error {
+	for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+		text, err := os.ReadFile(log)
+		if err != nil || strings.Count(string(text), "\n")-strings.Count(string(text), name+" ") >= n {
+			return err
+		}
+	}
+	return fmt.Errorf("waiting for %d leases of other processes: %w", n, ctx.Err())
 }
