@@ -55,8 +55,9 @@ var jsonCommands = map[string]string{
 }
 
 // optionalField matches fields that are not recorded because a run may omit them:
-// the commit, and ratios whose divisor can be zero.
-var optionalField = regexp.MustCompile(`^\.software\.commit |\.vs_redsync\.(faulty_|after_|cores )`)
+// the commit, ratios whose divisor can be zero, and fields that depend on timing.
+var optionalField = regexp.MustCompile(`^\.software\.commit |\.vs_redsync\.(faulty_|after_|cores |max_overtaken )|` +
+	`\.failed_latency\.|\.hung |\.p99_shared_us `)
 
 func TestBenchWritesReleasedFields(t *testing.T) {
 	if testing.Short() {
@@ -83,30 +84,37 @@ func TestBenchWritesReleasedFields(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
-			var stderr bytes.Buffer
-			cmd := exec.CommandContext(ctx, program, args...)
-			cmd.Stderr = &stderr
-			out, err := cmd.Output()
-			// Ignore the exit status: only the JSON fields matter here.
-			var all any
-			if decodeErr := json.Unmarshal(out, &all); decodeErr != nil {
-				t.Fatalf("decoding output: %v (command error: %v)\n%s%s", decodeErr, err, out, stderr.Bytes())
-			}
-			fields := map[string]bool{}
-			collectFields(fields, "", all)
-			file := name + ".json.txt"
-			if *recordJSON != "" {
-				maps.DeleteFunc(fields, func(field string, _ bool) bool { return optionalField.MatchString(field) })
-				text := strings.Join(slices.Sorted(maps.Keys(fields)), "\n") + "\n"
-				writeFile(t, filepath.Join("testdata/bench", past.Latest().Name(), file), text)
-				return
-			}
-			for _, field := range releasedLines(t, "bench", file) {
-				if !fields[field] {
-					t.Errorf("redlock-bench %s: missing field %s", command, field)
-				}
-			}
+			checkFields(t, exec.CommandContext(ctx, program, args...), "bench", name, *recordJSON != "")
 		})
+	}
+}
+
+// checkFields runs cmd and checks that its output has the JSON fields listed in
+// testdata/program/*/name.json.txt. If record is set, it writes the latest release's
+// list instead.
+func checkFields(t *testing.T, cmd *exec.Cmd, program, name string, record bool) {
+	t.Helper()
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	// Ignore the exit status: only the JSON fields matter here.
+	var all any
+	if decodeErr := json.Unmarshal(out, &all); decodeErr != nil {
+		t.Fatalf("decoding the output of %q: %v (command error: %v)\n%s%s", cmd.Args[1:], decodeErr, err, out, stderr.Bytes())
+	}
+	fields := map[string]bool{}
+	collectFields(fields, "", all)
+	file := name + ".json.txt"
+	if record {
+		maps.DeleteFunc(fields, func(field string, _ bool) bool { return optionalField.MatchString(field) })
+		text := strings.Join(slices.Sorted(maps.Keys(fields)), "\n") + "\n"
+		writeFile(t, filepath.Join("testdata", program, past.Latest().Name(), file), text)
+		return
+	}
+	for _, field := range releasedLines(t, program, file) {
+		if !fields[field] {
+			t.Errorf("%s %q: missing field %s", program, cmd.Args[1:], field)
+		}
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 // nodes that hold its fixture of the given kind. args are the servers' arguments.
 func forEachStored(t *testing.T, kind string, f func(t *testing.T, release past.Release, urls []string), args ...string) {
 	redisproc.Require(t)
+	t.Parallel()
 	for _, release := range past.Releases {
 		if release.Format >= 3 {
 			t.Run(release.Name(), func(t *testing.T) { f(t, release, restoreKind(t, release, kind, startNodes(t, 3, args...))) })

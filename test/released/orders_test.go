@@ -47,12 +47,18 @@ func TestOrdersIsCompatible(t *testing.T) {
 		missing := releasedLines(t, "orders", "metrics.txt")
 		if !eventually(func() bool {
 			_, body := sendRequest(t, "GET", url+"/metrics", "")
-			missing = slices.DeleteFunc(missing, func(series string) bool { return strings.Contains(body, "\n"+series+" ") })
+			missing = slices.DeleteFunc(missing, func(series string) bool { return hasSeries(body, series) })
 			return len(missing) == 0
 		}) {
 			t.Errorf("missing metrics: %q", missing)
 		}
 	})
+}
+
+// hasSeries reports whether metrics has a sample of series. A * in series stands for
+// any other labels.
+func hasSeries(metrics, series string) bool {
+	return regexp.MustCompile("(?m)^" + strings.ReplaceAll(regexp.QuoteMeta(series), `\*`, ".*") + " ").MatchString(metrics)
 }
 
 // startOrders starts the example service on a new database and returns its URL.

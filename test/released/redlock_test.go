@@ -1,0 +1,321 @@
+package released
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/test/released/past"
+	"github.com/quorumlock/quorumlock/test/released/scene"
+)
+
+var (
+	redlockProgram = flag.String("redlock.program", "", "test this redlock executable instead of the working tree's")
+	redlockRecord  = flag.Bool("redlock.record", false, "record the JSON fields of redlock as those of the latest release")
+)
+
+func TestRedlockIsCompatible(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	program := *redlockProgram
+	if program == "" {
+		program = build(t, "../../cmd/redlock")
+	}
+	t.Setenv("REDLOCK_NODES", "")
+	if signal.Ignored(os.Interrupt) { // as in a background job; the commands would inherit that
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+		defer signal.Ignore(os.Interrupt)
+	}
+	r := redlockCommand{program: program}
+	t.Run("flags", func(t *testing.T) {
+		for _, line := range releasedLines(t, "redlock", "flags.txt") {
+			r.check(t, 0, line)
+		}
+		// The final -h of a line must not hide an unknown flag.
+		for _, command := range []string{"exec", "doctor", "init", "locks", "free", "version"} {
+			r.check(t, 2, command+" -unknown -h")
+		}
+		r.check(t, 2, "")
+		r.check(t, 2, "unknown")
+	})
+	for name, test := range map[string]func(*testing.T, redlockCommand){
+		"exec": testExecStatuses, "signals": testExecSignals, "environment": testExecEnvironment,
+		"admin": testAdminStatuses, "interrupts": testAdminInterrupts, "json": testRedlockFields,
+	} {
+		t.Run(name, func(t *testing.T) {
+			clitest.RequireStrict(t)
+			test(t, r)
+		})
+	}
+}
+
+// A redlockCommand runs the redlock executable, with its nodes in REDLOCK_NODES.
+type redlockCommand struct {
+	program string
+	nodes   []string
+}
+
+func (r redlockCommand) on(nodes ...string) redlockCommand { return redlockCommand{r.program, nodes} }
+
+// command returns a command whose arguments are the words of line, and then args.
+func (r redlockCommand) command(ctx context.Context, line string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, r.program, append(strings.Fields(line), args...)...)
+	cmd.Env = append(cmd.Environ(), "REDLOCK_NODES="+strings.Join(r.nodes, ","))
+	cmd.WaitDelay = 10 * time.Second
+	return cmd
+}
+
+// check runs the command, checks its exit status, and returns its standard output.
+// It retries after the status of exec for an outage, because exec limits the wait for
+// replies to a second.
+func (r redlockCommand) check(t *testing.T, want int, line string, args ...string) string {
+	t.Helper()
+	var stdout, stderr bytes.Buffer
+	var got int
+	eventually(func() bool {
+		stdout.Reset()
+		cmd := r.command(guarded(t), line, args...)
+		cmd.Stdout, cmd.Stderr = &stdout, &stderr
+		got = exitStatus(t, cmd, cmd.Run())
+		return got == want || got != 69
+	})
+	if got != want {
+		t.Errorf("redlock %s %q: status %d, want %d\n%s%s", line, args, got, want, &stdout, &stderr)
+	}
+	return stdout.String()
+}
+
+// exitStatus returns the status that a shell reports for cmd, which ended with err.
+func exitStatus(t *testing.T, cmd *exec.Cmd, err error) int {
+	t.Helper()
+	if cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
+	if status := cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
+		return 128 + int(status.Signal())
+	}
+	return cmd.ProcessState.ExitCode()
+}
+
+// A process is a running redlock command.
+type process struct {
+	cmd *exec.Cmd
+	log string // file that receives the output
+}
+
+// start starts the command, with a standard input that stays open.
+func (r redlockCommand) start(t *testing.T, line string, args ...string) process {
+	t.Helper()
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := r.command(guarded(t), line, args...)
+	cmd.Stdout, cmd.Stderr = log, log
+	if _, err := cmd.StdinPipe(); err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cmd.Wait() })
+	return process{cmd, log.Name()}
+}
+
+func (p process) awaitOutput(t *testing.T, text string) {
+	t.Helper()
+	if !eventually(func() bool { return strings.Contains(readFile(t, p.log), text) }) {
+		t.Fatalf("%q did not print %q:\n%s", p.cmd.Args[1:], text, readFile(t, p.log))
+	}
+}
+
+// checkExit sends sig, unless it is nil, and checks the exit status.
+func (p process) checkExit(t *testing.T, sig os.Signal, want int) {
+	t.Helper()
+	if sig != nil {
+		if err := p.cmd.Process.Signal(sig); err != nil {
+			t.Error(err)
+		}
+	}
+	if got := exitStatus(t, p.cmd, p.cmd.Wait()); got != want {
+		t.Errorf("%q, signal %v: status %d, want %d\n%s", p.cmd.Args[1:], sig, got, want, readFile(t, p.log))
+	}
+}
+
+// absentNode returns the URL of a socket that does not exist.
+func absentNode(t *testing.T) string { return "unix://" + filepath.Join(t.TempDir(), "s") }
+
+// Scripts for sh. runUntilStopped ends with its standard input.
+const (
+	mustNotRun      = "exit 99"
+	runUntilStopped = "echo started; exec cat"
+)
+
+func testExecStatuses(t *testing.T, r redlockCommand) {
+	urls := restoreKind(t, past.Latest(), "hold", restoreNodes(t, past.Latest()))
+	r = r.on(urls...)
+	r.check(t, 0, "exec -durable -wait 1m free -- true")
+	r.check(t, 0, "exec free -durable -wait 1m -- true") // flags may follow the key
+	r.check(t, 7, "exec -durable -wait 1m free -- sh -c", "exit 7")
+	r.check(t, 128+9, "exec -durable -wait 1m free -- sh -c", "kill -KILL $$")
+
+	r.check(t, 75, "exec -durable "+scene.Locked+" -- sh -c", mustNotRun)
+	r.check(t, 75, "exec -durable -wait 100ms "+scene.Locked+" -- sh -c", mustNotRun)
+	r.check(t, 75, "exec -durable -wait 1h -at-least 30s -prefix "+scene.Prefix+" "+scene.Job+" -- sh -c", mustNotRun)
+	r.check(t, 0, "exec -durable -wait 1m -max-ttl 1h -at-least 1h tick -- true")
+	r.check(t, 75, "exec -durable -max-ttl 1h -at-least 1h tick -- sh -c", mustNotRun)
+
+	r.check(t, 69, "exec -max-ttl 1h free -- sh -c", mustNotRun) // new nodes are quarantined
+	r.check(t, 69, "exec -max-ttl 1h -durable -strict free -- sh -c", mustNotRun)
+	r.on(urls[0], absentNode(t), absentNode(t)).check(t, 69, "exec -durable other -- sh -c", mustNotRun)
+
+	p := r.start(t, "exec -durable -wait 1m -prefix "+scene.Prefix+" lost -- sh -c", runUntilStopped)
+	p.awaitOutput(t, "started")
+	for _, url := range urls {
+		newClient(t, url).Del(t.Context(), scene.Prefix+"lost")
+	}
+	p.checkExit(t, nil, 70)
+
+	file := filepath.Join(t.TempDir(), "script")
+	r.check(t, 127, "exec -durable free --", file)
+	writeFile(t, file, "#!/bin/sh\n")
+	r.check(t, 126, "exec -durable free --", file)
+
+	r.check(t, 2, "exec -durable free true")
+	r.check(t, 2, "exec -durable -ttl 1h free -- true")
+	r.on().check(t, 2, "exec -durable free -- true")
+}
+
+func testExecSignals(t *testing.T, r redlockCommand) {
+	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
+		urls := startNodes(t, 1)
+		r, node := r.on(urls...), newClient(t, urls[0])
+		holder := r.start(t, "exec -durable -wait 1m -fair job -- sh -c", runUntilStopped)
+		holder.awaitOutput(t, "started")
+		waiter := r.start(t, "exec -durable -wait 1m -fair job -- sh -c", mustNotRun)
+		if !eventually(func() bool { return node.Exists(t.Context(), "job:queue:{job}").Val() == 1 }) {
+			t.Fatal("exec -fair did not join the queue")
+		}
+		waiter.checkExit(t, sig, 128+int(sig))
+		holder.checkExit(t, sig, 128+int(sig))
+	}
+}
+
+func testExecEnvironment(t *testing.T, r redlockCommand) {
+	const show = `echo "$REDLOCK_KEY $REDLOCK_FENCE $INHERITED"`
+	t.Setenv("INHERITED", "yes")
+	urls := startNodes(t, 3)
+	if got, want := r.on(urls...).check(t, 0, "exec -durable -wait 1m -prefix p: job -- sh -c", show), "job 0 yes\n"; got != want {
+		t.Errorf("the command printed %q, want %q", got, want)
+	}
+	// The flag overrides REDLOCK_NODES, and accumulates.
+	line := fmt.Sprintf("exec -durable -wait 1m -fenced -nodes %s,%s -nodes %s job -- sh -c", urls[0], urls[1], absentNode(t))
+	var last int64
+	for range 2 {
+		var fence int64
+		got := r.on("invalid://").check(t, 0, line, show)
+		if _, err := fmt.Sscanf(got, "job %d yes\n", &fence); err != nil || fence <= last {
+			t.Errorf("the command printed %q, want a fencing token above %d", got, last)
+		}
+		last = fence
+	}
+}
+
+func testAdminStatuses(t *testing.T, r redlockCommand) {
+	urls := restoreKind(t, past.Latest(), "node", startNodes(t, 3, durable...))
+	all := r.on(urls...)
+	majority := r.on(urls[0], urls[1], absentNode(t))
+	minority := r.on(urls[0], absentNode(t), absentNode(t))
+
+	const doctor = "doctor -durable -max-ttl 1m -node-timeout 15s"
+	all.check(t, 0, doctor)
+	r.on(startNodes(t, 3, append([]string{"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"}, durable...)...)...).check(t, 1, doctor)
+	all.check(t, 2, "doctor -ttl 1h")
+	majority.check(t, 3, doctor)
+
+	majority.check(t, 3, "init -max-ttl 1h")
+	all.check(t, 0, "init -max-ttl 1h")
+	// Without -durable, the markers of other server processes are outdated.
+	restoreKind(t, past.Latest(), "marker", urls)
+	all.check(t, 1, "init -prefix "+scene.Prefix)
+	all.check(t, 0, "init -durable -prefix "+scene.Prefix)
+
+	all.check(t, 0, "locks")
+	majority.check(t, 1, "locks")
+	minority.check(t, 3, "locks")
+
+	all.check(t, 1, "free -yes missing")
+	all.check(t, 1, "free "+scene.Locked) // declined by the end of the input
+	all.check(t, 1, "free -yes quorumlock:marker")
+	for _, url := range urls {
+		clitest.SetKey(t, newClient(t, url), "data", "not a token", time.Hour)
+	}
+	all.check(t, 1, "free -yes data")
+	minority.check(t, 1, "free -yes "+scene.Plain) // possibly still held
+	all.check(t, 2, "free -yes")
+	locker := dial(t, urls, redlock.Config{DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout})
+	checkHeld(t, "a client", locker.TryAcquire, scene.Locked)
+	all.check(t, 0, "free -yes "+scene.Locked)
+	if _, err := locker.Acquire(guarded(t), scene.Locked); err != nil {
+		t.Errorf("Acquire after free: %v", err)
+	}
+}
+
+// Each command is interrupted while it waits for a node that never replies.
+func testAdminInterrupts(t *testing.T, r redlockCommand) {
+	for _, line := range []string{"doctor -max-ttl 1h -node-timeout 1m", "init -max-ttl 1h", "locks", "free -yes key"} {
+		mute, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer mute.Close()
+		mute.SetDeadline(time.Now().Add(time.Minute))
+		p := r.on(mute.Addr().String()).start(t, line)
+		conn, err := mute.Accept()
+		if err != nil {
+			t.Fatalf("redlock %s did not connect: %v", line, err)
+		}
+		defer conn.Close()
+		p.checkExit(t, os.Interrupt, 130)
+	}
+}
+
+func testRedlockFields(t *testing.T, r redlockCommand) {
+	const doctor = "doctor -strict -fair -fenced -max-ttl 1h -ttl 1m -node-timeout 15s -prefix "
+	urls := startNodes(t, 3)
+	clitest.SetKey(t, newClient(t, urls[0]), "data", "not a token", 0)
+	check := func(name, line string, nodes ...string) {
+		t.Helper()
+		checkFields(t, r.on(nodes...).command(guarded(t), line, "-json", "-"), "redlock", name, *redlockRecord)
+	}
+	restore := func(kind string) []string { return restoreKind(t, past.Latest(), kind, urls) }
+
+	check("init", "init -max-ttl 1h -fenced -durable -prefix p:", urls...)
+	check("doctor", doctor+"p:", urls...)
+	check("doctor-unmarked", doctor+"q:", urls[0], urls[1], absentNode(t))
+	check("init-outdated", "init -prefix "+scene.Prefix, restore("marker")...)
+	for _, url := range urls[1:] {
+		newClient(t, url).Del(t.Context(), "p:quorumlock:marker")
+	}
+	check("init-quarantined", "init -max-ttl 1h -prefix p:", urls...)
+
+	check("locks", "locks", restore("node")...)
+	check("locks-all", "locks -all", urls[0], urls[1], absentNode(t))
+	check("locks-similar", "locks -match 42", urls...)
+	check("locks-queue", "locks -prefix "+scene.Prefix, restore("queue")...)
+	check("locks-reserved", "locks -prefix "+scene.Prefix, restore("reservation")...)
+}
