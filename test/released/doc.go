@@ -1,6 +1,6 @@
 // Package released tests the working tree for compatibility with earlier
-// releases: exported API, behavior, stored data, command-line flags, JSON output,
-// HTTP routes, metrics, and mutual exclusion between versions.
+// releases: exported API, behavior, stored data, command-line flags, exit statuses,
+// JSON output, HTTP routes, metrics, and mutual exclusion between versions.
 //
 // The releases are listed in past/past.go. The tests require the full history
 // (git fetch --unshallow), Redis, PostgreSQL, and a module proxy from which to
@@ -11,13 +11,19 @@
 //   - Each release's black-box tests and examples pass against the working
 //     tree. This covers behavior and the library's metrics.
 //   - Released and current processes that compete for a lock exclude each other,
-//     also if those that support Config.Strict set it.
+//     also if those that support Config.Strict set it. Since format 3, that
+//     includes Config.Fair, readers and semaphores.
 //   - The marker key of Config.Strict keeps its name and format.
 //   - The locks, handover tokens and idempotency records in testdata/stored
-//     remain usable.
+//     remain usable, and its markers, reader lists, queues, reservations,
+//     semaphore slots and holds keep their effect.
+//   - redlock still has the flags and JSON fields in testdata/redlock, and the
+//     exit statuses and environment variables in redlock_test.go.
 //   - redlock-bench still has the flags and JSON fields in testdata/bench.
-//     Its directory "next" lists those added since the latest release.
 //   - examples/orders still has the flags, routes and metrics in testdata/orders.
+//
+// To protect a flag, JSON field, route or metric before its release, list it in a
+// directory "next" beside those of the program's releases.
 //
 // # Intentional changes
 //
@@ -28,6 +34,13 @@
 // tests of one release:
 //
 //	go test ./test/released -run ReleasedTests/9c63929 -released.run TestDo
+//
+// A released test that is flaky needs a correction too, because its source cannot
+// change.
+//
+// Released tests import internal packages by their old paths. If you move
+// internal/nodetest or internal/respfake, add it to movedPackages in tests_test.go.
+// The frozenPackages there come from the release, and need no entry.
 //
 // apidiff also reports some compatible changes, such as moving a type to another
 // package and leaving an alias. Add the reported line and the reason to
@@ -41,10 +54,15 @@
 //  1. Append the commit to Releases in past/past.go and clear allowedAPIChanges.
 //  2. Record stored data with
 //     "go run ./test/released/record test/released/testdata/stored/NAME".
+//     If the release stores a new kind of data, first raise Format and add the
+//     kind to record/kinds.go, with a test in kinds_test.go.
 //  3. Build the bench and record its JSON fields with
 //     "go test ./test/released -run Fields -bench.record PROGRAM".
-//  4. List new flags, routes and metrics in testdata/bench/NAME and
-//     testdata/orders/NAME. Move testdata/bench/next/flags.txt there, and delete
-//     the rest of that directory.
-//  5. Copy the entries of corrections that also apply to the new release.
+//  4. Build redlock and record its JSON fields with
+//     "go test ./test/released -run RedlockIs -redlock.program PROGRAM -redlock.record".
+//     Add new exit statuses and environment variables to redlock_test.go.
+//  5. List new flags, routes and metrics in testdata/redlock/NAME,
+//     testdata/bench/NAME and testdata/orders/NAME. Move those in the "next"
+//     directories there, and delete the rest of those directories.
+//  6. Copy the entries of corrections that also apply to the new release.
 package released
