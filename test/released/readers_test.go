@@ -3,7 +3,6 @@ package released
 import (
 	"context"
 	"io"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/past"
@@ -43,7 +43,7 @@ func TestReleasedWritersNeverOverlapReaders(t *testing.T) {
 						t.Error(err)
 						stop()
 					}
-					time.Sleep(rand.N(30 * time.Millisecond)) // simulated work, which leaves gaps for writers that do not queue
+					time.Sleep(random.N(30 * time.Millisecond)) // simulated work, which leaves gaps for writers that do not queue
 				}
 			})
 		}
