@@ -1,0 +1,36 @@
+version: 2
+updates:
+  # The modules share a workspace. If CI finds an update untidy, run make tidy on its branch.
+  - package-ecosystem: gomod
+    directories:
+      - /
+      - /cmd/redlock-bench
+      - /examples/orders
+      - /telemetry
+      - /telemetry/internal/dashboard
+      - /test
+    schedule:
+      interval: weekly
+    commit-message:
+      prefix: deps
+    groups:
+      go:
+        patterns: ["*"]
+      go-security:
+        applies-to: security-updates
+        patterns: ["*"]
+    ignore:
+      # .ci/pin sets the library's version in cmd/redlock-bench and telemetry.
+      # The other modules replace this repository's modules with directories.
+      - dependency-name: github.com/quorumlock/quorumlock
+      - dependency-name: github.com/quorumlock/quorumlock/*
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: weekly
+    commit-message:
+      prefix: ci
+    groups:
+      actions:
+        patterns: ["*"]
