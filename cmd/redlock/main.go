@@ -55,12 +55,17 @@ func help(topic string) string {
 	return cmp.Or(string(text), admin.Help(programName, topic))
 }
 
+// releaseVersion is set by the linker in packaged binaries; see .goreleaser.yaml.
+// It overrides the version that the go command records, which may be "(devel)".
+var releaseVersion string
+
 // version returns the program's version, and the "software" object of JSON reports.
 func version() (string, any) {
 	v := "unknown"
 	if info, ok := debug.ReadBuildInfo(); ok {
 		v = cmp.Or(info.Main.Version, v)
 	}
+	v = cmp.Or(releaseVersion, v)
 	return v, map[string]string{"quorumlock": v, "go_redis": "v" + redis.Version()}
 }
 

@@ -52,6 +52,15 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+func TestVersionReportsRelease(t *testing.T) {
+	t.Cleanup(func() { releaseVersion = "" })
+	releaseVersion = "v1.2.3"
+	inProcess.Check(t, 0, "redlock v1.2.3 go-redis", "version")
+	if _, software := version(); software.(map[string]string)["quorumlock"] != "v1.2.3" {
+		t.Errorf("JSON reports name %v, want quorumlock v1.2.3", software)
+	}
+}
+
 func TestHelpNamesOnlyThisProgram(t *testing.T) {
 	for name := range program.Commands {
 		if text := help(name); text == "" || strings.Contains(text, "bench") || strings.Contains(text, "embedded") {
