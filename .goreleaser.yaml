@@ -1,5 +1,5 @@
 # Packages cmd/redlock. Run it through .ci/package, which selects the root module's tag
-# and writes the license files in $LICENSES.
+# and writes the license files in .licenses/.
 version: 2
 project_name: redlock
 
@@ -29,7 +29,7 @@ archives:
     files:
       - src: LICENSE
         info: *root
-      - src: "{{ .Env.LICENSES }}/NOTICES"
+      - src: .licenses/NOTICES
         strip_parent: true
         info: *root
 
@@ -49,7 +49,7 @@ nfpms:
     recommends: [ca-certificates] # for rediss:// nodes
     mtime: "{{ .CommitDate }}"
     contents:
-      - src: "{{ .Env.LICENSES }}/copyright"
+      - src: .licenses/copyright
         dst: /usr/share/doc/redlock/copyright
         file_info:
           mode: 0644
