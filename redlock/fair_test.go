@@ -160,8 +160,8 @@ func (s *fairSet) wait(acquire acquireFunc) *waitingCall {
 	return c
 }
 
-// subscribe lets l wait once for "k", which must be held. Its next wait then makes no
-// extra attempt for the sake of new subscriptions.
+// subscribe lets l wait once for "k", which must be held. Its next wait then has no new
+// subscriptions, which count as notifications.
 func (s *fairSet) subscribe(l *Locker) {
 	s.wait(l.Acquire).cancel()
 	time.Sleep(10 * fairRTT)
@@ -705,12 +705,12 @@ func TestFairAdoptsTicketRaisedBySlowNode(t *testing.T) {
 
 func TestFairMinorityOfNotificationsPromptsAttempt(t *testing.T) {
 	withFairSet(t, func(s *fairSet) {
-		backoff := func(int) time.Duration { return 10 * time.Millisecond }
-		lease := s.hold()
+		lease, l := s.hold(), s.locker(Config{Backoff: func(int) time.Duration { return 10 * time.Millisecond }})
+		s.subscribe(l)
 		for i := range 8 { // lengthens the waiter's timer
 			s.enqueue(fmt.Sprint(i), 1, false)
 		}
-		waiter := s.wait(s.locker(Config{Backoff: backoff}).Acquire)
+		waiter := s.wait(l.Acquire)
 		for _, n := range s.mem[2:] {
 			n.Delete(node.QueueKey("k"))
 		}
