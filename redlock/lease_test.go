@@ -822,9 +822,6 @@ func TestLockIsExclusiveForReportedValidity(t *testing.T) {
 // Acquire's error wraps the context's error even if the deadline coincides with
 // the round's timeout.
 func TestAcquireReportsDeadlineAtRoundTimeout(t *testing.T) {
-	if raceEnabled() {
-		t.Skip("crashes the race detector of Go 1.26; make test runs it")
-	}
 	for range 300 {
 		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
