@@ -3,7 +3,6 @@ package proc
 
 import (
 	"errors"
-	"net"
 	"os"
 	"os/exec"
 	"runtime"
@@ -77,14 +76,4 @@ func (p *Process) Kill() error {
 	}
 	<-p.done
 	return nil
-}
-
-// FreePort returns an unused TCP port on 127.0.0.1. Another process may take it
-// before the caller does; [ReservePort] avoids that.
-func FreePort() (int, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return 0, err
-	}
-	return l.Addr().(*net.TCPAddr).Port, l.Close()
 }

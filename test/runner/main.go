@@ -5,7 +5,7 @@
 //
 //	go run ./test/runner [-all | -stage NAME] [-- go test flags]
 //
-// The stages are those of .ci/run that run tests, and -all runs the last three:
+// CI runs the first stage in its gate, and -all runs the other three:
 //
 //	race     the short tests of the lock, with the race detector
 //	faults   all tests but those of release, with the race detector, and the large models
