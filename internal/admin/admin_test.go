@@ -2,10 +2,14 @@ package admin
 
 import (
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
@@ -47,4 +51,41 @@ func TestOutputUsesProgramName(t *testing.T) {
 	prog.Check(t, cli.ExitUsage, `"prog locks"`, "free")
 	prog.Check(t, cli.ExitFailure, "prog: too few nodes", "free", "-nodes", node, "k")
 	prog.Check(t, cli.ExitProblems, "prog v1 doctor:", "doctor", "-nodes", node)
+}
+
+// The timeouts are an hour, so only the interrupt can end a command.
+func TestInterruptEndsWaitForReply(t *testing.T) {
+	for _, line := range []string{"doctor -max-ttl 4h -node-timeout 1h", "init", "locks", "free -yes k"} {
+		t.Run(strings.Fields(line)[0], func(t *testing.T) {
+			t.Parallel()
+			mute, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer mute.Close()
+			args := slices.Insert(strings.Fields(line), 1, "-nodes", "redis://"+mute.Addr().String()+"?dial_timeout=1h&read_timeout=1h")
+			signals, status := make(chan os.Signal, 1), make(chan int, 1)
+			go func() {
+				status <- execute(args, cli.Console{Program: "prog", Stdout: io.Discard, Stderr: io.Discard, Signals: signals})
+			}()
+			mute.SetDeadline(time.Now().Add(time.Minute))
+			conn, err := mute.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			if _, err := conn.Read(make([]byte, 1)); err != nil {
+				t.Fatal(err)
+			}
+			signals <- os.Interrupt
+			select {
+			case got := <-status:
+				if got != cli.ExitInterrupted {
+					t.Errorf("status %d, want %d", got, cli.ExitInterrupted)
+				}
+			case <-time.After(time.Minute):
+				t.Error("the command still waits for the node")
+			}
+		})
+	}
 }

@@ -143,13 +143,19 @@ func readKeys(ctx context.Context, c *redis.Client, keys []string, visit func(st
 }
 
 // onMasters calls do for each server that [cli.FindMasters] returns, and returns the
-// first error.
+// first error. Canceling ctx interrupts do.
 func onMasters(ctx context.Context, nodeURL, route string, do func(*redis.Client) error) error {
 	masters, err := cli.FindMasters(ctx, nodeURL, route)
 	for _, opts := range masters {
 		c := cli.NewClient(opts)
+		// go-redis obeys a context's deadline during a read, but not its cancellation.
+		stop := context.AfterFunc(ctx, func() { c.Close() })
 		failure := redisaddr.ExplainTLS(do(c), c.Options())
+		stop()
 		c.Close()
+		if failure != nil {
+			failure = cmp.Or(ctx.Err(), failure)
+		}
 		if failure != nil && len(masters) > 1 {
 			failure = fmt.Errorf("%s: %w", opts.Addr, failure)
 		}
