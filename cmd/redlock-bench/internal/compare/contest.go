@@ -41,7 +41,11 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 		return r, err
 	}
 	found := on.Inspect(ctx, load.NewKeyPrefix())
-	if err := errors.Join(cluster.CheckUsable(found), on.Close()); err != nil {
+	err = cluster.CheckUsable(found)
+	if ctx.Err() != nil {
+		err = fmt.Errorf("interrupted during setup: %w", ctx.Err())
+	}
+	if err := errors.Join(err, on.Close()); err != nil {
 		return r, err
 	}
 	r.Server = found[0].Server
