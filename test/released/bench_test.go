@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -39,6 +40,34 @@ func TestBenchTakesReleasedFlags(t *testing.T) {
 			t.Errorf("redlock-bench %s: %v\n%s", strings.Join(args, " "), err, out)
 		}
 	}
+}
+
+func TestBenchKeepsExitStatuses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	clitest.RequireStrict(t)
+	r := newExecutable(t, build(t, benchDir))
+	t.Run("run and compare", func(t *testing.T) {
+		for _, line := range []string{"run -n 20 -c 2 -ttl 30s", "compare -quick -modes uncontended -with quorumlock -c 1 -d 2s"} {
+			r.check(t, 0, line)
+			r.check(t, 1, line+" -nodes", absentNode(t))
+			r.check(t, 2, line+" -unknown")
+			checkInterrupt(t, func(addr string) process { return r.start(t, line+" -nodes", "redis://"+addr) })
+		}
+	})
+	t.Run("drill", func(t *testing.T) {
+		const line = "drill -nodes spawn:3 -durable -c 2 -fault kill:1@100ms"
+		r.check(t, 0, line+" -d 3s")
+		r.check(t, 2, line+" -unknown")
+		p := r.start(t, line+" -d 1m")
+		p.awaitOutput(t, "PING is not answered")
+		p.checkExit(t, os.Interrupt, 130)
+		t.Setenv("REDIS_SERVER", filepath.Join(t.TempDir(), "missing"))
+		r.check(t, 1, line)
+	})
+	t.Run("admin", func(t *testing.T) { testAdminStatuses(t, r) })
+	t.Run("interrupts", func(t *testing.T) { testAdminInterrupts(t, r) })
 }
 
 // jsonCommands maps a fixture name to the command whose JSON fields it lists.

@@ -19,8 +19,10 @@
 //     semaphore slots and holds keep their effect.
 //   - redlock still has the flags and JSON fields in testdata/redlock, and the
 //     exit statuses and environment variables in redlock_test.go.
-//   - redlock-bench still has the flags and JSON fields in testdata/bench.
-//   - examples/orders still has the flags, routes and metrics in testdata/orders.
+//   - redlock-bench still has the flags and JSON fields in testdata/bench, and the
+//     exit statuses in bench_test.go.
+//   - examples/orders still has the flags, routes and metrics in testdata/orders,
+//     and the exit statuses in orders_test.go.
 //
 // To protect a flag, JSON field, route or metric before its release, list it in a
 // directory "next" beside those of the program's releases.

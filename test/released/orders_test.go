@@ -28,6 +28,16 @@ func TestOrdersIsCompatible(t *testing.T) {
 			}
 		}
 	})
+	t.Run("exit statuses", func(t *testing.T) {
+		r := newExecutable(t, program)
+		r.check(t, 0, "version")
+		r.check(t, 2, "unknown")
+		for _, command := range []string{"check", "drill"} {
+			r.check(t, 1, command+" -db", "host="+t.TempDir()) // no socket is there
+			r.check(t, 2, command+" -unknown")
+			checkInterrupt(t, func(addr string) process { return r.start(t, command+" -db", "postgres://"+addr) })
+		}
+	})
 	t.Run("routes and metrics", func(t *testing.T) {
 		url := startOrders(t, program)
 		for _, line := range releasedLines(t, "orders", "routes.txt") {

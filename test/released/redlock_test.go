@@ -1,16 +1,9 @@
 package released
 
 import (
-	"bytes"
-	"context"
 	"flag"
 	"fmt"
-	"net"
-	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -34,12 +27,7 @@ func TestRedlockIsCompatible(t *testing.T) {
 	if program == "" {
 		program = build(t, "../../cmd/redlock")
 	}
-	t.Setenv("REDLOCK_NODES", "")
-	if signal.Ignored(os.Interrupt) { // as in a background job; the commands would inherit that
-		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
-		defer signal.Ignore(os.Interrupt)
-	}
-	r := redlockCommand{program: program}
+	r := newExecutable(t, program)
 	t.Run("flags", func(t *testing.T) {
 		for _, line := range releasedLines(t, "redlock", "flags.txt") {
 			r.check(t, 0, line)
@@ -51,7 +39,7 @@ func TestRedlockIsCompatible(t *testing.T) {
 		r.check(t, 2, "")
 		r.check(t, 2, "unknown")
 	})
-	for name, test := range map[string]func(*testing.T, redlockCommand){
+	for name, test := range map[string]func(*testing.T, executable){
 		"exec": testExecStatuses, "signals": testExecSignals, "environment": testExecEnvironment,
 		"admin": testAdminStatuses, "interrupts": testAdminInterrupts, "json": testRedlockFields,
 	} {
@@ -62,110 +50,13 @@ func TestRedlockIsCompatible(t *testing.T) {
 	}
 }
 
-// A redlockCommand runs the redlock executable, with its nodes in REDLOCK_NODES.
-type redlockCommand struct {
-	program string
-	nodes   []string
-}
-
-func (r redlockCommand) on(nodes ...string) redlockCommand { return redlockCommand{r.program, nodes} }
-
-// command returns a command whose arguments are the words of line, and then args.
-func (r redlockCommand) command(ctx context.Context, line string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, r.program, append(strings.Fields(line), args...)...)
-	cmd.Env = append(cmd.Environ(), "REDLOCK_NODES="+strings.Join(r.nodes, ","))
-	cmd.WaitDelay = 10 * time.Second
-	return cmd
-}
-
-// check runs the command, checks its exit status, and returns its standard output.
-// It retries after the status of exec for an outage, because exec limits the wait for
-// replies to a second.
-func (r redlockCommand) check(t *testing.T, want int, line string, args ...string) string {
-	t.Helper()
-	var stdout, stderr bytes.Buffer
-	var got int
-	eventually(func() bool {
-		stdout.Reset()
-		cmd := r.command(guarded(t), line, args...)
-		cmd.Stdout, cmd.Stderr = &stdout, &stderr
-		got = exitStatus(t, cmd, cmd.Run())
-		return got == want || got != 69
-	})
-	if got != want {
-		t.Errorf("redlock %s %q: status %d, want %d\n%s%s", line, args, got, want, &stdout, &stderr)
-	}
-	return stdout.String()
-}
-
-// exitStatus returns the status that a shell reports for cmd, which ended with err.
-func exitStatus(t *testing.T, cmd *exec.Cmd, err error) int {
-	t.Helper()
-	if cmd.ProcessState == nil {
-		t.Fatal(err)
-	}
-	if status := cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
-		return 128 + int(status.Signal())
-	}
-	return cmd.ProcessState.ExitCode()
-}
-
-// A process is a running redlock command.
-type process struct {
-	cmd *exec.Cmd
-	log string // file that receives the output
-}
-
-// start starts the command, with a standard input that stays open.
-func (r redlockCommand) start(t *testing.T, line string, args ...string) process {
-	t.Helper()
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	cmd := r.command(guarded(t), line, args...)
-	cmd.Stdout, cmd.Stderr = log, log
-	if _, err := cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { cmd.Wait() })
-	return process{cmd, log.Name()}
-}
-
-func (p process) awaitOutput(t *testing.T, text string) {
-	t.Helper()
-	if !eventually(func() bool { return strings.Contains(readFile(t, p.log), text) }) {
-		t.Fatalf("%q did not print %q:\n%s", p.cmd.Args[1:], text, readFile(t, p.log))
-	}
-}
-
-// checkExit sends sig, unless it is nil, and checks the exit status.
-func (p process) checkExit(t *testing.T, sig os.Signal, want int) {
-	t.Helper()
-	if sig != nil {
-		if err := p.cmd.Process.Signal(sig); err != nil {
-			t.Error(err)
-		}
-	}
-	if got := exitStatus(t, p.cmd, p.cmd.Wait()); got != want {
-		t.Errorf("%q, signal %v: status %d, want %d\n%s", p.cmd.Args[1:], sig, got, want, readFile(t, p.log))
-	}
-}
-
-// absentNode returns the URL of a socket that does not exist.
-func absentNode(t *testing.T) string { return "unix://" + filepath.Join(t.TempDir(), "s") }
-
 // Scripts for sh. runUntilStopped ends with its standard input.
 const (
 	mustNotRun      = "exit 99"
 	runUntilStopped = "echo started; exec cat"
 )
 
-func testExecStatuses(t *testing.T, r redlockCommand) {
+func testExecStatuses(t *testing.T, r executable) {
 	urls := restoreKind(t, past.Latest(), "hold", restoreNodes(t, past.Latest()))
 	r = r.on(urls...)
 	r.check(t, 0, "exec -durable -wait 1m free -- true")
@@ -200,7 +91,7 @@ func testExecStatuses(t *testing.T, r redlockCommand) {
 	r.on().check(t, 2, "exec -durable free -- true")
 }
 
-func testExecSignals(t *testing.T, r redlockCommand) {
+func testExecSignals(t *testing.T, r executable) {
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		urls := startNodes(t, 1)
 		r, node := r.on(urls...), newClient(t, urls[0])
@@ -215,7 +106,7 @@ func testExecSignals(t *testing.T, r redlockCommand) {
 	}
 }
 
-func testExecEnvironment(t *testing.T, r redlockCommand) {
+func testExecEnvironment(t *testing.T, r executable) {
 	const show = `echo "$REDLOCK_KEY $REDLOCK_FENCE $INHERITED"`
 	t.Setenv("INHERITED", "yes")
 	urls := startNodes(t, 3)
@@ -235,7 +126,7 @@ func testExecEnvironment(t *testing.T, r redlockCommand) {
 	}
 }
 
-func testAdminStatuses(t *testing.T, r redlockCommand) {
+func testAdminStatuses(t *testing.T, r executable) {
 	urls := restoreKind(t, past.Latest(), "node", startNodes(t, 3, durable...))
 	all := r.on(urls...)
 	majority := r.on(urls[0], urls[1], absentNode(t))
@@ -275,26 +166,13 @@ func testAdminStatuses(t *testing.T, r redlockCommand) {
 	}
 }
 
-// Each command is interrupted while it waits for a node that never replies.
-func testAdminInterrupts(t *testing.T, r redlockCommand) {
+func testAdminInterrupts(t *testing.T, r executable) {
 	for _, line := range []string{"doctor -max-ttl 1h -node-timeout 1m", "init -max-ttl 1h", "locks", "free -yes key"} {
-		mute, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer mute.Close()
-		mute.SetDeadline(time.Now().Add(time.Minute))
-		p := r.on(mute.Addr().String()).start(t, line)
-		conn, err := mute.Accept()
-		if err != nil {
-			t.Fatalf("redlock %s did not connect: %v", line, err)
-		}
-		defer conn.Close()
-		p.checkExit(t, os.Interrupt, 130)
+		checkInterrupt(t, func(addr string) process { return r.on(addr).start(t, line) })
 	}
 }
 
-func testRedlockFields(t *testing.T, r redlockCommand) {
+func testRedlockFields(t *testing.T, r executable) {
 	const doctor = "doctor -strict -fair -fenced -max-ttl 1h -ttl 1m -node-timeout 15s -prefix "
 	urls := startNodes(t, 3)
 	clitest.SetKey(t, newClient(t, urls[0]), "data", "not a token", 0)
