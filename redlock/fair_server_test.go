@@ -268,6 +268,38 @@ func (c *mutableConn) Read(b []byte) (int, error) {
 	}
 }
 
+// The server's only notification is sent while the waiter's SUBSCRIBE is held back.
+func TestWaiterLearnsOfReleaseBeforeItsSubscription(t *testing.T) {
+	t.Parallel()
+	s := startFrozenServer(t)
+	held := mustLease(t)(newServerLocker(t, []Node{s.node()}, fairServerConfig("holder")).Acquire(t.Context(), "k"))
+	ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
+	defer cancel()
+	released := make(chan struct{})
+	s.options.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return &mutableConn{Conn: c, subscribed: func(*mutableConn) { <-released }}, err
+	}
+	release := sync.OnceFunc(func() {
+		defer close(released)
+		if err := held.Release(ctx); err != nil {
+			t.Error(err)
+		}
+		if value := s.admin.Get(ctx, "k").Val(); value != string(node.Reserved) {
+			t.Errorf("after the release, the key has %q, want a reservation for the waiter", value)
+		}
+	})
+	defer release()
+	cfg := fairServerConfig("waiter")
+	cfg.Backoff = func(int) time.Duration { // called once the waiter has joined the queue
+		release()
+		return time.Hour
+	}
+	if _, err := newServerLocker(t, []Node{s.node()}, cfg).Acquire(ctx, "k"); err != nil {
+		t.Errorf("the waiter slept through its turn: %v", err)
+	}
+}
+
 func TestEndedSubscriptionIsReplaced(t *testing.T) {
 	for _, fault := range []string{"killed", "credentials rotated", "silent"} {
 		t.Run(fault, func(t *testing.T) {
