@@ -62,6 +62,9 @@ func checkClientTimeouts(client redis.UniversalClient) error {
 // checkServerInfo returns an error if the INFO fields show that the server is
 // unsuitable for storing records.
 func checkServerInfo(fact map[string]string) error {
+	if fact["loading"] == "1" { // aof_enabled is 0 until the append-only file has been read
+		return errors.New("redisstore: server is loading its data: check again when it has finished")
+	}
 	var errs []error
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	major, _, _ := strings.Cut(fact["redis_version"], ".")
