@@ -22,9 +22,9 @@ import (
 // monitoring, or when troubleshooting.
 //
 // Audit does not interfere with locking. It opens a separate connection to each
-// node and tests permissions with harmless commands on an unused key. Each node
-// has its dial timeout to connect, and then the longer of 1 s and twice
-// [Config.NodeTimeout] to reply. An unresponsive node is a finding, not an
+// node, and tries the lock's commands and scripts on an unused key without writing
+// it. Each node has its dial timeout to connect, and then the longer of 1 s and
+// twice [Config.NodeTimeout] to reply. An unresponsive node is a finding, not an
 // error.
 //
 // Audit may be called every few seconds. If a Redis node rejects a command that
@@ -126,10 +126,10 @@ func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 	patience := max(redisnode.DialTimeout, 2*a.nodeTimeout)
 	conn, err := n.Connect(ctx, 2*patience) // doubled so that the timeout below fires first
 	if err != nil {
-		answer.Err = err
-		return answer
+		return failedAnswer(answer, err)
 	}
 	defer conn.Close()
+	answer.Peer, answer.Connected = new(conn.Peer()), a.cfg.Clock.Now()
 	inTime, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	// Only closing the socket interrupts a call on conn.
@@ -137,13 +137,22 @@ func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 	if a.cfg.Strict {
 		answer.Marker, answer.MarkerErr = swapMarker(inTime, conn, a.cfg.markerKey(), "", node.Marker{})
 	}
-	answer.Facts, err = conn.Facts(inTime, key, a.cfg.Clock)
+	if answer.Facts, err = conn.Facts(inTime, key, a.cfg.Clock); err == nil {
+		return answer
+	}
 	var slow net.Error
-	if err != nil && (inTime.Err() != nil || errors.As(err, &slow) && slow.Timeout()) {
+	if inTime.Err() != nil || errors.As(err, &slow) && slow.Timeout() {
 		err = fmt.Errorf("no reply within %v: %w", patience, err)
 	}
-	answer.Err = err
-	return answer
+	return failedAnswer(answer, err)
+}
+
+// failedAnswer completes the answer of a node whose query has ended with err.
+func failedAnswer(a audit.Answer, err error) audit.Answer {
+	if a.Facts = redisnode.LoadingFacts(err); a.Facts == nil {
+		a.Err = err
+	}
+	return a
 }
 
 // addOwnView adds to a the state that the Locker has observed for node i.

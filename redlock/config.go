@@ -97,11 +97,18 @@ type Config struct {
 	// AllowUnidentified lets nodes vote even if they do not identify
 	// themselves, for example because an ACL or a proxy blocks INFO. For such
 	// nodes, the Locker cannot detect restarts, replicas, or two addresses of
-	// one server.
+	// one server. ElastiCache Serverless, which reports no uptime, then votes at
+	// once instead of one quarantine period after each client's first contact.
+	//
+	// With Strict, it also admits nodes that do not report their eviction policy,
+	// and nodes behind a provider's proxy, such as ElastiCache Serverless and Redis
+	// Enterprise. Strict then detects a flush, but not eviction or a failover, either
+	// of which can give a lock two holders.
 	AllowUnidentified bool
 
-	// KeyPrefix is prepended to every key stored on the nodes. For a Redis Cluster,
-	// it must contain a hash tag, as in "{locks}:".
+	// KeyPrefix is prepended to every key stored on the nodes. It must contain a
+	// hash tag, as in "{locks}:", for a Redis Cluster, and with Strict for a node
+	// that may hide several shards; see AllowUnidentified.
 	KeyPrefix string
 
 	// Name identifies this process as the holder of its locks; the host name is
@@ -119,9 +126,10 @@ type Config struct {
 
 	// Strict quarantines a node after a flush, a failover or a forward jump of its
 	// clock, and not only after a restart. It excludes nodes that can evict keys,
-	// that run a version before Redis 6.2.7, or that other clients use in a set of
-	// an incompatible size. It is recommended for production, and required for
-	// Sentinel and Cluster; see [FromClient].
+	// that run a version before Redis 6.2.7, that shorten long TTLs, or that other
+	// clients use in a set of an incompatible size; see also AllowUnidentified. It
+	// is recommended for production, and required for Sentinel and Cluster; see
+	// [FromClient].
 	//
 	// Each node then stores one marker key, KeyPrefix + "quorumlock:marker", which
 	// the Locker reads with every batch of requests. A node without a marker is
@@ -202,9 +210,6 @@ func (c Config) validate() error {
 	}
 	if len(c.KeyPrefix) >= maxKeyLen {
 		errs = append(errs, invalidf("Config.KeyPrefix has %d bytes: the limit is %d, to leave room for a key", len(c.KeyPrefix), maxKeyLen-1))
-	}
-	if c.Strict && c.AllowUnidentified {
-		errs = append(errs, invalidf("Config.Strict needs the identity of every node: unset Config.AllowUnidentified and permit INFO"))
 	}
 	if err := checkName(c.Name); err != nil {
 		errs = append(errs, err)

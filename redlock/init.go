@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -17,9 +18,9 @@ const initTimeout = 5 * time.Second
 // never replaces a marker. nodes and cfg must match those of the clients, except
 // that Strict is implied.
 //
-// If no node has a marker, and all started within one quarantine period and were
-// never replicas, they vote at once. Otherwise each node that gets a marker is
-// quarantined from now, instead of from the first contact by a client.
+// If no node has a marker, and all report that they started within one quarantine
+// period and were never replicas, they vote at once. Otherwise each node that gets
+// a marker is quarantined from now, instead of from the first contact by a client.
 //
 // Call Init when you provision nodes, never at program start. It cannot tell new
 // nodes from nodes that have all just lost their data, and locks may still be held
@@ -69,7 +70,7 @@ func Init(ctx context.Context, nodes []Node, cfg Config) error {
 	}
 	err = initEach(ctx, nodes, func(i int) (err error) {
 		found[i], err = swapMarker(ctx, conns[i], key, "", next[i])
-		return err
+		return cmp.Or(err, protocol.CheckWritten(next[i], found[i]))
 	})
 	if err != nil {
 		return err

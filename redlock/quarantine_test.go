@@ -814,6 +814,7 @@ func TestINFODeterminesVotingEligibility(t *testing.T) {
 		unidentified = no + "it does not report its identity"
 		forbidden    = unidentified + ", so restarts cannot be detected: permit INFO, and in cluster mode CLUSTER INFO, or set Config.AllowUnidentified"
 		fresh        = "quarantined for 12s more: restarted 0s ago, MaxTTL 10s"
+		ageless      = "quarantined for 12s more: does not report its uptime, and was first contacted 0s ago"
 	)
 	for name, c := range map[string]struct {
 		server  respfake.Options
@@ -836,11 +837,13 @@ func TestINFODeterminesVotingEligibility(t *testing.T) {
 		"a replica with role:replica":     {respfake.Options{}, info{"role": "replica"}, no + "it is a replica", no + "it is a replica"},
 		"no role":                         {respfake.Options{}, info{"role": ""}, votes, votes},
 		"no run_id":                       {respfake.Options{}, info{"run_id": ""}, unidentified, votes},
-		"a replica without run_id":        {respfake.Options{}, info{"run_id": "", "role": "slave"}, unidentified, no + "it is a replica"},
+		"a replica without run_id":        {respfake.Options{}, info{"run_id": "", "role": "slave"}, no + "it is a replica", no + "it is a replica"},
 		"no master_replid":                {respfake.Options{}, info{"master_replid": ""}, votes, votes},
-		"no uptime":                       {respfake.Options{}, info{"uptime_in_seconds": ""}, fresh, fresh},
-		"non-numeric uptime":              {respfake.Options{}, info{"uptime_in_seconds": "a month"}, fresh, fresh},
-		"overflowing uptime":              {respfake.Options{}, info{"uptime_in_seconds": "99999999999999999999"}, fresh, fresh},
+		"no uptime":                       {respfake.Options{}, info{"uptime_in_seconds": ""}, ageless, ageless},
+		"non-numeric uptime":              {respfake.Options{}, info{"uptime_in_seconds": "a month"}, ageless, ageless},
+		"overflowing uptime":              {respfake.Options{}, info{"uptime_in_seconds": "99999999999999999999"}, ageless, ageless},
+		"a proxy without uptime":          {respfake.Options{}, info{"run_id": "0", "uptime_in_seconds": ""}, ageless, votes},
+		"a proxy with uptime":             {respfake.Options{}, info{"master_replid": "", "maxmemory": ""}, votes, votes},
 		"just started":                    {respfake.Options{}, info{"uptime_in_seconds": "0"}, fresh, fresh},
 		"started in the future":           {respfake.Options{}, info{"uptime_in_seconds": "-60"}, fresh, fresh},
 		"up for 11 s":                     {respfake.Options{}, info{"uptime_in_seconds": "11"}, "quarantined for 1s more: restarted 11s ago, MaxTTL 10s", "quarantined for 1s more"},

@@ -67,6 +67,9 @@ func (c *core) verifyMarker(ctx context.Context, i int, conn Conn) (Conn, error)
 		if found, err = swapMarker(ctx, conn, key, found.Value, next); err != nil {
 			return nil, withRemedy(err)
 		}
+		if err := protocol.CheckWritten(next, found); err != nil {
+			return nil, lane.Reject(err)
+		}
 		if try == 0 {
 			first = found
 		}

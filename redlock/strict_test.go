@@ -176,8 +176,6 @@ func TestStrictRejectsUnsupportedUse(t *testing.T) {
 		}
 		_, err := New([]Node{struct{ node.Node }{mem[0]}}, Config{Strict: true})
 		wantError(err, ErrInvalid, "implement node.MarkerNode")
-		_, err = New(nodes, Config{Strict: true, AllowUnidentified: true})
-		wantError(err, ErrInvalid, "unset Config.AllowUnidentified")
 		_, err = newLocker(t, []Node{unmarkedConnNode{mem[0]}}, Config{Strict: true}).TryAcquire(t.Context(), "k")
 		wantError(err, ErrNoQuorum, "node.MarkerConn")
 

@@ -55,7 +55,9 @@ func nodeRow(n redlock.NodeReport) []string {
 		return []string{n.Node, says, cli.NoValue, "no", cli.NoValue, cli.NoValue, cli.NoValue, cli.NoValue, cli.NoValue}
 	}
 	role, votes, up, memory, clock := cmp.Or(f.Role, unknown), "no", unknown, cmp.Or(f.MaxMemoryPolicy, unknown), unknown
-	if f.Cluster {
+	if f.Cluster && f.ClusterNodes < 1 {
+		role += ", cluster"
+	} else if f.Cluster {
 		role += fmt.Sprintf(", cluster of %d", f.ClusterNodes)
 	}
 	switch {
@@ -69,10 +71,10 @@ func nodeRow(n redlock.NodeReport) []string {
 			votes += " (" + strings.ReplaceAll(string(n.QuarantineCause), "_", " ") + ")"
 		}
 	}
-	if f.RedisVersion != "" {
+	if f.RedisVersion != "" && !slices.Contains(f.Unreported, "uptime_in_seconds") {
 		up = uptime(f.UptimeS)
 	}
-	if f.MaxMemory == 0 && f.MaxMemoryPolicy != "" {
+	if f.MaxMemory == 0 && f.MaxMemoryPolicy != "" && !slices.Contains(f.Unreported, "maxmemory") {
 		memory = "no limit"
 	}
 	if c := n.ClockOffset; c != nil {

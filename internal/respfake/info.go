@@ -25,7 +25,7 @@ var sections = []struct {
 }{
 	{"Server", []string{"redis_version", "server_name", "valkey_version", "redis_mode", "server_mode", "process_id", "run_id", "uptime_in_seconds"}},
 	{"Memory", []string{"maxmemory", "maxmemory_policy"}},
-	{"Replication", []string{"role", "master_replid"}},
+	{"Replication", []string{"role", "connected_slaves", "master_replid"}},
 	{"Cluster", []string{"cluster_enabled"}},
 }
 
@@ -44,6 +44,7 @@ func (i *info) boot(opt Options) {
 		"maxmemory":        "0",
 		"maxmemory_policy": "noeviction",
 		"role":             "master",
+		"connected_slaves": "0",
 		"master_replid":    randomID(),
 		"cluster_enabled":  enabled,
 

@@ -14,7 +14,8 @@ type Script func(tx *Tx, keys, argv []string) any
 
 // Script registers fn as the implementation of the script whose source is lua.
 // EVALSHA fails with NOSCRIPT until a client loads the script with EVAL or
-// SCRIPT LOAD. An unregistered script can be loaded, but running it fails.
+// SCRIPT LOAD. An unregistered script can be loaded, but running it fails, unless
+// its first line is "-- dry run": such a script changes nothing and returns 0.
 func (s *Server) Script(lua string, fn Script) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -27,6 +28,9 @@ func digest(lua string) string {
 }
 
 func eval(x *call) any {
+	if strings.HasPrefix(x.args[0], "-- dry run\n") {
+		x.srv.scripts[digest(x.args[0])] = func(*Tx, []string, []string) any { return 0 }
+	}
 	return x.runScript(digest(x.args[0]), true)
 }
 

@@ -3,16 +3,14 @@ package audit
 import (
 	"slices"
 	"strings"
-
-	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
-	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // checkFair adds one warning for all permissions that Config.Fair lacks on a node.
-func (r Rules) checkFair(f *node.Facts, add func(Severity, string, ...any)) {
+func (r Rules) checkFair(a Answer, add addFunc) {
 	if r.FlagKey == "" {
 		return
 	}
+	f := a.Facts
 	commands := slices.DeleteFunc([]string{"publish", "subscribe"}, func(c string) bool { return !slices.Contains(f.Refused, c) })
 	var rules, renamed, costs, fixes []string
 	for _, c := range commands {
@@ -39,7 +37,7 @@ func (r Rules) checkFair(f *node.Facts, add func(Severity, string, ...any)) {
 		fixes = append(fixes, "ACL SETUSER … "+strings.Join(rules, " ")+caveat)
 	}
 	if renamed != nil {
-		fixes = append(fixes, rediserr.Restore(renamed...))
+		fixes = append(fixes, a.restoreFix(renamed...))
 	}
 	if fixes != nil {
 		add(Warning, "lacks permissions for Config.Fair; order holds, but %s: %s", strings.Join(costs, " and "), strings.Join(fixes, "; "))

@@ -15,33 +15,35 @@ import (
 // the amount by which a proposed fencing token may be ahead of a node's clock.
 const largestOffset = 500 * time.Millisecond
 
+// An addFunc adds a finding, whose text is formatted as by [fmt.Sprintf].
+type addFunc func(s Severity, format string, args ...any)
+
 // checkNode adds the findings for a reachable node, except those that prevent it
 // from voting.
-func (r Rules) checkNode(n NodeReport, add func(s Severity, format string, args ...any)) {
+func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
 	f := n.Facts
 	major, _, _ := strings.Cut(f.RedisVersion, ".")
-	if v, err := strconv.Atoi(major); err == nil && v < 6 {
+	// Without a run_id, the server is not Redis, and its version is only a claim.
+	if v, err := strconv.Atoi(major); err == nil && v < 6 && f.RunID != "" && f.Server == "redis" {
 		add(Problem, "runs %s %s, which is not supported: upgrade to Redis 7 or Valkey (the minimum is Redis 6)", f.Server, f.Version)
 	}
-	r.checkPermissions(f, add)
-	r.checkFair(f, add)
-	r.checkFailover(f, add)
-	if evictionPolicy(f) != "" && !r.Strict { // with Strict, the node cannot vote
-		add(Warning, "evicts keys when its memory is full (maxmemory %s, maxmemory-policy %s), so two clients could hold the same lock: "+
-			"run CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE", formatBytes(f.MaxMemory), f.MaxMemoryPolicy)
-	}
-	// Without fencing, memory use is bounded by the locks that are held. An
-	// empty policy means that the node does not report its limit.
-	if r.Fenced && f.MaxMemory == 0 && f.MaxMemoryPolicy != "" {
+	r.checkPermissions(a, add)
+	r.checkScripts(a, add)
+	r.checkFair(a, add)
+	r.checkIdentity(a, add)
+	r.checkFailover(a, add)
+	r.checkEviction(a, add)
+	// Without fencing, memory use is bounded by the locks that are held.
+	if r.Fenced && f.MaxMemory == 0 && f.MaxMemoryPolicy != "" && !slices.Contains(f.Unreported, "maxmemory") {
 		add(Note, "has no memory limit, and each fenced key leaves a counter for Config.FenceTTL: "+
 			"if you lock many distinct keys, set maxmemory to half of the memory available to the server, with maxmemory-policy noeviction")
 	}
 	if n.Votes || n.QuarantinedS > 0 { // persistence is irrelevant on nodes that will not vote
-		r.checkPersistence(f, add)
+		r.checkPersistence(a, add)
 	}
-	if rtt := fromMillis(f.RoundTripMS); rtt > r.NodeTimeout/2 {
-		add(Warning, "has a round-trip time of at least %v, more than half of Config.NodeTimeout (%v), so many requests will time out: "+
-			"raise NodeTimeout, up to a quarter of the TTL, or move the node closer", rtt, r.NodeTimeout)
+	if rtt := fromMillis(f.RoundTripMS); rtt > r.NodeTimeout/2 && rtt <= r.NodeTimeout {
+		add(Warning, "has a round-trip time of at least %v, more than half of Config.NodeTimeout (%v), so many requests will time out: %s",
+			rtt, r.NodeTimeout, latencyFix)
 	}
 	if c := n.ClockOffset; c != nil {
 		if off := certainOffset(*c); off > largestOffset {
@@ -70,13 +72,10 @@ func (r Rules) neededToVote(command string) bool {
 	return command == "set" || r.Strict && slices.Contains(strict, command) || r.Fenced && slices.Contains(fenced, command)
 }
 
-func (r Rules) checkPermissions(f *node.Facts, add func(Severity, string, ...any)) {
+func (r Rules) checkPermissions(a Answer, add addFunc) {
+	f := a.Facts
 	if missing := r.missingCommands(f); len(missing) > 0 && !slices.ContainsFunc(missing, r.neededToVote) {
-		add(Problem, "does not allow this user to run %s, which the lock needs: %s", strings.Join(missing, ", "), permissionFix(f, missing...))
-	}
-	if f.RunID == "" && r.Anonymous {
-		add(Warning, "does not report its identity, but votes because Config.AllowUnidentified is set; "+
-			"restarts, replicas and duplicate addresses cannot be detected: %s", r.identityFix(f))
+		add(Problem, "does not allow this user to run %s, which the lock needs: %s", strings.Join(missing, ", "), a.permissionFix(missing...))
 	}
 	if f.RefusedKey != "" && !r.Prefixed {
 		add(Warning, "restricts this user to certain keys (%s): set Config.KeyPrefix, allow that prefix in the ACL, and audit again", f.RefusedKey)
@@ -86,9 +85,16 @@ func (r Rules) checkPermissions(f *node.Facts, add func(Severity, string, ...any
 		{"client|kill", "dropped connections cause extra cleanup traffic"},
 		{"time", "its clock cannot be checked"},
 	} {
-		if slices.Contains(f.Refused, o.command) && !(o.command == "time" && r.Fenced) {
-			add(Note, "does not allow this user to run %s, so %s: %s", o.command, o.without, permissionFix(f, o.command))
+		severity := Note
+		switch {
+		case !slices.Contains(f.Refused, o.command), o.command == "time" && r.Fenced:
+			continue
+		case o.command != "time" && a.hidesProcess(): // the Locker does not rely on a proxy's client IDs
+			continue
+		case o.command == "time" && r.Strict && a.Peer != nil && a.Peer.Time.IsZero():
+			severity, o.without = Warning, "Config.Strict misses a jump of its clock before a client's first contact"
 		}
+		add(severity, "does not allow this user to run %s, so %s: %s", o.command, o.without, a.permissionFix(o.command))
 	}
 }
 
@@ -109,15 +115,18 @@ func durability(p node.Persistence) (durable, why string) {
 	return "yes", ""
 }
 
-func (r Rules) checkPersistence(f *node.Facts, add func(Severity, string, ...any)) {
-	p := f.Persistence
+func (r Rules) checkPersistence(a Answer, add addFunc) {
+	p := a.Facts.Persistence
 	durable, why := durability(p)
 	switch {
+	case r.Durable && durable == "no" && !a.isConfigurable():
+		add(Problem, "can lose locks on restart (%s), but Config.DurableNodes is set: unset DurableNodes", why)
 	case r.Durable && durable == "no":
 		add(Problem, "can lose locks on restart (%s), but Config.DurableNodes is set: set appendonly yes, appendfsync always and "+
 			"no-appendfsync-on-rewrite no, then run CONFIG REWRITE; or unset DurableNodes", why)
 	case r.Durable && durable == "unknown":
-		add(Warning, "may lose locks on restart (%s), but Config.DurableNodes is set: %s, and audit again", why, permissionFix(f, "config|get"))
+		add(Warning, "may lose locks on restart (%s), but Config.DurableNodes is set: "+
+			"unset DurableNodes or, if you run the server, let this user run CONFIG GET (+config|get) and audit again", why)
 	case !r.Durable && durable == "no":
 		add(Note, "may lose locks on restart (%s), so it cannot vote for %v after restarting: no action is needed if the other nodes form a quorum", why, r.Quarantine())
 	}

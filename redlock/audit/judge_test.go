@@ -70,7 +70,9 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"unknown cluster size": {func(a []Answer, _ *Rules) { a[1].Facts.Cluster = true }, "13", []string{
 			"problem n2: is in cluster mode but does not report the cluster size: ACL SETUSER … +cluster|info",
 		}},
-		"unknown cluster size, AllowUnidentified": {func(a []Answer, r *Rules) { a[1].Facts.Cluster, r.Anonymous = true, true }, "123", nil},
+		"unknown cluster size, AllowUnidentified": {func(a []Answer, r *Rules) { a[1].Facts.Cluster, r.Anonymous = true, true }, "123", []string{
+			"warning n2: is in cluster mode but does not report the cluster size, so it may serve only some keys",
+		}},
 		"two names, one server": {func(a []Answer, _ *Rules) { a[2].Facts.RunID = a[0].Facts.RunID }, "12", []string{
 			"problem n3: is the same server as n1: replace one of the two addresses",
 		}},
@@ -92,7 +94,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 			"problem n2: does not report its identity (INFO: NOPERM no): ACL SETUSER … +info; the run_id is needed to detect restarts that lose locks",
 		}},
 		"INFO without run_id": {func(a []Answer, _ *Rules) { a[1].Facts.RunID = "" }, "13", []string{
-			"problem n2: does not report its identity (INFO has no run_id, possibly because of a proxy): connect to the server directly",
+			"problem n2: does not report its identity (INFO has no run_id): bypass any proxy that filters INFO",
 		}},
 		"INFO refused, AllowUnidentified": {func(a []Answer, r *Rules) {
 			a[1].Facts.RunID, a[1].Facts.Refused, a[1].Facts.RefusedInfo, r.Anonymous = "", []string{"info"}, "NOPERM no", true
@@ -127,6 +129,12 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"loading": {func(a []Answer, _ *Rules) { a[1].Facts.Loading = true }, "13", []string{"problem n2: is loading its data: wait"}},
 		"read-only": {func(a []Answer, _ *Rules) { a[1].Facts.RefusedWrites = "MISCONF no space" }, "13", []string{
 			"problem n2: rejects writes (MISCONF no space): check the node's log",
+		}},
+		"read-only and quarantined": {func(a []Answer, _ *Rules) { a[1].Facts.RefusedWrites, a[1].Facts.UptimeS = "MISCONF no space", 1 }, "13", []string{
+			"problem n2: rejects writes",
+		}},
+		"TakeOver fails": {func(a []Answer, _ *Rules) { a[1].Facts.RefusedScripts = map[string]string{"swap": "ERR syntax error"} }, "123", []string{
+			"warning n2: cannot run the script of Locker.TakeOver (ERR syntax error)",
 		}},
 		"no quorum": {func(a []Answer, _ *Rules) { a[1].Facts.Role, a[2].Facts, a[2].Err = "replica", nil, refused }, "1", []string{
 			"problem n2: is a replica",
@@ -189,13 +197,19 @@ func TestJudgeReportsFindings(t *testing.T) {
 		"durable: confirmed":      {func(_ []Answer, r *Rules) { r.Durable = true }, "123", []string{}},
 		"durable: just restarted": {func(a []Answer, r *Rules) { a[1].Facts.UptimeS, r.Durable = 1, true }, "123", []string{}},
 		"durable: memory only": {func(a []Answer, r *Rules) {
-			a[1].Facts.Persistence, r.Durable = node.Persistence{AppendOnly: "no"}, true
+			a[1].Facts.Persistence.AppendOnly, r.Durable = "no", true
 		}, "123", []string{"problem n2: can lose locks on restart (appendonly is no), but Config.DurableNodes is set: set"}},
+		"durable: memory only, no CONFIG": {func(a []Answer, r *Rules) {
+			a[1].Facts.Persistence, r.Durable = node.Persistence{AppendOnly: "no"}, true
+		}, "123", []string{"problem n2: can lose locks on restart (appendonly is no), but Config.DurableNodes is set: unset"}},
+		"durable: restarted without its file": {func(a []Answer, r *Rules) {
+			a[1].Met, a[1].Run, a[1].Facts.Persistence.AppendOnly, r.Durable = true, "another run id", "no", true
+		}, "13", []string{"problem n2: is quarantined for 32s more: restarted since", "problem n2: can lose locks on restart"}},
 		"durable: synced every second": {func(a []Answer, r *Rules) { a[1].Facts.Persistence.AppendFsync, r.Durable = "everysec", true }, "123", []string{"problem n2: can lose locks on restart (appendfsync is everysec)"}},
 		"durable: no fsync on rewrite": {func(a []Answer, r *Rules) { a[1].Facts.Persistence.NoFsyncOnRewrite, r.Durable = "yes", true }, "123", []string{"problem n2: can lose locks on restart (no-appendfsync-on-rewrite is yes)"}},
 		"durable: unknown persistence": {func(a []Answer, r *Rules) {
 			a[1].Facts.Persistence, r.Durable = node.Persistence{AppendOnly: "yes"}, true
-		}, "123", []string{"warning n2: may lose locks on restart (its configuration cannot be read), but Config.DurableNodes is set: ACL SETUSER … +config|get, and"}},
+		}, "123", []string{"warning n2: may lose locks on restart (its configuration cannot be read), but Config.DurableNodes is set: unset DurableNodes or, if"}},
 		"disk full": {func(a []Answer, _ *Rules) {
 			p := &a[1].Facts.Persistence
 			p.LastSave, p.LastAppend, p.LastRewrite = "err", "err", "err"
@@ -214,6 +228,7 @@ func TestJudgeReportsFindings(t *testing.T) {
 		}, "123", nil},
 		"no version":       {func(a []Answer, _ *Rules) { a[1].Facts.RedisVersion = "" }, "123", nil},
 		"high latency":     {func(a []Answer, _ *Rules) { a[1].Facts.RoundTripMS = 25.1 }, "123", []string{"warning n2: has a round-trip time of at least 25.1ms, more than half of Config.NodeTimeout (50ms), so many"}},
+		"too far":          {func(a []Answer, _ *Rules) { a[1].Facts.RoundTripMS = 51 }, "13", []string{"problem n2: has a round-trip time of at least 51ms, so no reply arrives within"}},
 		"latency at limit": {func(a []Answer, _ *Rules) { a[1].Facts.RoundTripMS = 25 }, "123", nil},
 		"clock ahead":      {func(a []Answer, _ *Rules) { a[1].Facts.Clock.AheadMS = 1200 }, "123", []string{"warning n2: has a clock that is 1.2s ahead of the others: synchronize it (ntpd, chrony); locks expire early"}},
 		"clock behind, fenced": {func(a []Answer, r *Rules) { a[1].Facts.Clock.AheadMS, r.Fenced = -1200, true }, "123", []string{

@@ -52,8 +52,8 @@ type NodeReport struct {
 	// NeedsMarker reports that the node has no valid marker key for Config.Strict.
 	// Its quarantine starts, and QuarantinedS counts down, only once it gets one.
 	NeedsMarker bool `json:"needs_marker,omitempty"`
-	// Run is the first eight characters of the node's run_id. Two nodes with
-	// the same non-empty Run are the same server.
+	// Run is the first eight characters of the node's run_id, if that is its own.
+	// Two nodes with the same non-empty Run are the same server.
 	Run string `json:"run,omitempty"`
 	// Durable states whether the node keeps every key across a restart: "yes",
 	// "no" or "unknown". It is empty if Facts is nil.

@@ -37,8 +37,12 @@ type Facts struct {
 	// is queried only with Config.Strict.
 	IsolationS float64 `json:"isolation_s,omitempty"`
 	// Loading reports that the node is loading its data set and rejects most
-	// commands.
+	// commands. Only its product, version and uptime are known then.
 	Loading bool `json:"loading,omitempty"`
+	// Unreported lists the fields that are missing from the node's reply to INFO,
+	// among uptime_in_seconds, connected_slaves and maxmemory. For these, zero is
+	// a meaningful value too.
+	Unreported []string `json:"unreported,omitempty"`
 
 	// MaxMemory is the node's memory limit in bytes, or zero for no limit.
 	MaxMemory int64 `json:"maxmemory_bytes"`
@@ -65,6 +69,11 @@ type Facts struct {
 	RefusedKey string `json:"refused_key,omitempty"`
 	// RefusedWrites is the node's error message if it currently rejects writes.
 	RefusedWrites string `json:"refused_writes,omitempty"`
+	// RefusedScripts holds the node's error message for each script that failed in
+	// a dry run: "acquire" with Config.Fenced, "extend", "release" and "swap", and
+	// "queue" and "notify" with Config.Fair. No script is tried if the node rejects
+	// writes, the test key, or a command that scripts need.
+	RefusedScripts map[string]string `json:"refused_scripts,omitempty"`
 	// RefusedInfo is the node's error message if it rejects INFO.
 	RefusedInfo string `json:"refused_info,omitempty"`
 	// RefusedChannel and RefusedFlag report that the node denies access to the

@@ -87,8 +87,8 @@ type Peer struct {
 	// are reused after a restart.
 	ID int64
 	// RunID identifies the server process and changes with each restart. If it
-	// is empty, the server did not identify itself and the properties below are
-	// unknown.
+	// is empty, the server did not identify itself. If it is "0", it does not
+	// distinguish the server from others.
 	RunID string
 	// Untold is the server's error message, if any, from refusing to identify
 	// itself.
@@ -123,6 +123,13 @@ type Peer struct {
 	// Failover reports that the node follows a master that Sentinel or a cluster
 	// may replace.
 	Failover bool
+	// Proxied reports that the server does not describe a process, as is the case
+	// behind a provider's proxy. RunID and Uptime may then outlast a restart or a
+	// failover, and the address may hide several shards.
+	Proxied bool
+	// UptimeUnknown and EvictionUnknown report that the server did not give the
+	// information for Uptime or Eviction, which are then zero.
+	UptimeUnknown, EvictionUnknown bool
 }
 
 // An OpKind selects the action of an [Op]. A batch passed to [Conn.Send]

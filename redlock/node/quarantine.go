@@ -35,7 +35,8 @@ const (
 	// CauseNewMarker means that the node's marker key was new on first contact. The
 	// node either had not been used with Config.Strict, or lost its data earlier.
 	CauseNewMarker QuarantineCause = "new_marker"
-	// CauseNewVoter means that the node was not eligible to vote until recently.
+	// CauseNewVoter means that the node was not eligible to vote until recently, or
+	// that it does not report its uptime and the client has just reached it.
 	CauseNewVoter QuarantineCause = "new_voter"
 )
 

@@ -287,12 +287,11 @@ func TestInitRejectsInvalidArguments(t *testing.T) {
 		nodes []redlock.Node
 		cfg   redlock.Config
 	}{
-		"no nodes":          {},
-		"nil node":          {nodes: append(nodesOf(s), nil)},
-		"duplicate node":    {nodes: nodesOf(s, s)},
-		"custom node":       {nodes: []redlock.Node{basicNode{nodeAt(s.Addr())}}},
-		"TTL above MaxTTL":  {nodesOf(s), redlock.Config{TTL: time.Hour}},
-		"AllowUnidentified": {nodesOf(s), redlock.Config{AllowUnidentified: true}},
+		"no nodes":         {},
+		"nil node":         {nodes: append(nodesOf(s), nil)},
+		"duplicate node":   {nodes: nodesOf(s, s)},
+		"custom node":      {nodes: []redlock.Node{basicNode{nodeAt(s.Addr())}}},
+		"TTL above MaxTTL": {nodesOf(s), redlock.Config{TTL: time.Hour}},
 	} {
 		if err := redlock.Init(t.Context(), tc.nodes, tc.cfg); !errors.Is(err, redlock.ErrInvalid) {
 			t.Errorf("%s: got %v, want ErrInvalid", name, err)

@@ -137,6 +137,11 @@ evalsha _ 1 audit:_
 ping
 client id
 client kill id 9223372036854775807
+eval _ 1 audit:_ token 1 token
+eval _ 2 audit:_ audit:_:queue:{audit:_} "" "" 4 token 1000 1 1000
+eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1 1000
+eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1000 1000
+eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 4 next 1000 token 1000
 `
 	idleCommands = `# idle, then inspect
 info replication

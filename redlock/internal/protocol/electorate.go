@@ -39,7 +39,7 @@ type Rules struct {
 	Drift     clock.Drift   // allowance for clock drift
 	Fenced    bool          // leases have fencing tokens
 	Durable   bool          // nodes keep all keys across a restart
-	Anonymous bool          // nodes may vote without reporting their identity
+	Anonymous bool          // nodes may vote without reporting their identity or eviction policy
 	Strict    bool          // a marker key on each node decides its quarantine
 	OneSlot   bool          // all keys share a cluster slot
 }
@@ -88,9 +88,10 @@ type member struct {
 	since  time.Duration // time of the event that caused the quarantine
 	what   string        // description of that event
 
-	cause  node.QuarantineCause // kind of that event
-	news   bool                 // NewQuarantine has not returned this quarantine yet
-	marker markerWatch          // used only with Rules.Strict
+	proxied bool                 // Peer.Proxied when last admitted
+	cause   node.QuarantineCause // kind of that event
+	news    bool                 // NewQuarantine has not returned this quarantine yet
+	marker  markerWatch          // used only with Rules.Strict
 }
 
 // quarantine starts a quarantine that lasts until the given time, unless the
@@ -124,11 +125,12 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 		n.barred = n.barred || p.Replica || p.ClusterNodes > 1 || e.rules.Strict && p.Eviction != ""
 		return err
 	}
-	if p.RunID == "" {
-		return nil // allowed by Rules.Anonymous; restarts cannot be detected
+	if p.RunID == "" { // allowed by Rules.Anonymous; restarts cannot be detected
+		n.endBar(at, e.need)
+		return nil
 	}
 	for j := range e.nodes {
-		if e.nodes[j].server == p.RunID {
+		if e.nodes[j].server == p.RunID && IsDistinctive(p.RunID) {
 			n.barred = true
 			return &BarredError{SameServer, e.names[j], "it is the same server as " + e.names[j] + ", which already votes"}
 		}
@@ -136,6 +138,21 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 	n.server = p.RunID
 	n.observePeer(p, at, e.need, e.rules)
 	return nil
+}
+
+// IsDistinctive reports whether only one server can have the given run_id. Every cache
+// of ElastiCache Serverless has the run_id 0.
+func IsDistinctive(runID string) bool { return runID != "" && runID != "0" }
+
+// knowsUptime reports whether p.Uptime is that of the process that holds the keys.
+func knowsUptime(p node.Peer) bool { return p.RunID != "" && !p.UptimeUnknown && !p.Proxied }
+
+// endBar quarantines the node if it was barred until now, and reports whether it was.
+func (n *member) endBar(at, need time.Duration) (wasBarred bool) {
+	if wasBarred, n.barred = n.barred, false; wasBarred {
+		n.quarantine(at+need, at, node.CauseNewVoter, "became a voter")
+	}
+	return wasBarred
 }
 
 // observePeer records the server process that a new connection has reached, and
@@ -151,19 +168,20 @@ func (n *member) observePeer(p node.Peer, at, need time.Duration, r Rules) {
 	restarted := p.RunID != n.run
 	replaced := p.ReplicationID != "" && p.ReplicationID != n.data
 	switch {
-	case n.barred:
-		quarantine(at, node.CauseNewVoter, "became a voter")
+	case n.endBar(at, need):
 	case r.Strict: // AcceptMarker decides
 	case n.run != "" && !restarted && replaced:
 		quarantine(at, node.CauseDataLoss, "had its data replaced")
 	case restarted && r.Durable && !(p.Volatile && n.run != ""): // no quarantine, unless AOF is now off: a restart reverts an unsaved CONFIG SET appendonly
+	case n.run == "" && p.UptimeUnknown && p.Proxied && r.Anonymous: // like a node without a run_id
+	case n.run == "" && p.UptimeUnknown:
+		quarantine(at, node.CauseNewVoter, "does not report its uptime, and was first contacted")
 	case n.run == "":
 		quarantine(at-max(0, p.Uptime), node.CauseRestart, "restarted")
 	case restarted:
 		quarantine(at, node.CauseRestart, "restarted")
 	}
-	n.barred = false
-	n.run, n.data = p.RunID, p.ReplicationID
+	n.run, n.data, n.proxied = p.RunID, p.ReplicationID, p.Proxied
 }
 
 // Quarantined returns an error if node i was quarantined when a round began, or
@@ -181,12 +199,12 @@ func (e *Electorate) Quarantined(i int, began, now clock.Instant) *node.Quaranti
 }
 
 // Forgotten is like [Electorate.Quarantined], but reports only quarantines that
-// every client observes: those caused by a restart, when neither Rules.Durable
-// nor Rules.Anonymous is set. A missing key on such a node does not show that
-// the lease is lost.
+// every client observes: those caused by a restart that no proxy can hide, when
+// neither Rules.Durable nor Rules.Anonymous is set. A missing key on such a node
+// does not show that the lease is lost.
 func (e *Electorate) Forgotten(i int, began, now clock.Instant) *node.QuarantineError {
 	e.mu.Lock()
-	restarted := e.nodes[i].cause == node.CauseRestart
+	restarted := e.nodes[i].cause == node.CauseRestart && !e.nodes[i].proxied
 	e.mu.Unlock()
 	if !restarted || e.rules.Durable || e.rules.Anonymous {
 		return nil

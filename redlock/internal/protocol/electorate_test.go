@@ -223,7 +223,7 @@ func TestAdmitRejectsIneligibleNodes(t *testing.T) {
 		{"replica in a cluster", node.Peer{RunID: "a", Replica: true, ClusterNodes: 6}, "it is a replica", "it is a replica"},
 		{"unidentified", node.Peer{ID: 7}, "INFO", ""},
 		{"unknown cluster size", node.Peer{RunID: "a", ClusterNodes: -1}, "CLUSTER INFO", ""},
-		{"unidentified replica", node.Peer{Replica: true}, "INFO", "it is a replica"},
+		{"unidentified replica", node.Peer{Replica: true}, "it is a replica", "it is a replica"},
 	} {
 		for allowed, want := range map[bool]string{false: c.why, true: c.anonymous} {
 			err := one(Rules{MaxTTL: time.Second, Anonymous: allowed}).admit(0, c.peer, 0)
@@ -294,5 +294,28 @@ func TestBarredNodeReleasesServerClaim(t *testing.T) {
 	}
 	if err := e.admit(1, master("a", "", month), 0); err != nil {
 		t.Errorf("admitting the server's other address: got %v, want nil", err)
+	}
+}
+
+func TestUnidentifiedNodeIsQuarantinedAfterBeingAReplica(t *testing.T) {
+	e := one(Rules{MaxTTL: time.Second, Anonymous: true})
+	if e.admit(0, node.Peer{Replica: true}, 0) == nil || e.admit(0, node.Peer{}, time.Hour) != nil {
+		t.Fatal("want the replica barred and the master admitted")
+	}
+	if q := e.quarantined(0, time.Hour, time.Hour); q == nil || q.Cause != node.CauseNewVoter {
+		t.Errorf("got %v, want a quarantine for a new voter", q)
+	}
+}
+
+// A client that starts later may see an uptime of years, and count the node at once.
+func TestMissingKeyCountsAfterRestartBehindProxy(t *testing.T) {
+	for _, proxied := range []bool{false, true} {
+		e := one(Rules{MaxTTL: time.Second})
+		for _, run := range []string{"a", "b"} {
+			e.admit(0, node.Peer{RunID: run, Uptime: time.Hour, Proxied: proxied}, 0)
+		}
+		if q := e.Forgotten(0, e.born, e.born); (q == nil) != proxied {
+			t.Errorf("proxied %v: got %v", proxied, q)
+		}
 	}
 }

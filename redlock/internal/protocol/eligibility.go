@@ -32,6 +32,9 @@ const (
 	Outdated                 // with Strict: the server is too old
 	NodeCount                // with Strict: other clients list an incompatible number of nodes
 	UnknownMarker            // with Strict: the marker key has an unknown format
+	Unverifiable             // with Strict: the node may fail over or evict without reporting it
+	Sharded                  // with Strict: one marker may not cover all keys
+	ShortMarker              // with Strict: the node shortens the marker's TTL
 )
 
 // Error returns "not a voter" followed by the reason.
@@ -40,33 +43,66 @@ func (e *BarredError) Error() string { return ErrNoVoter.Error() + ": " + e.why 
 // Is reports whether target is ErrNoVoter.
 func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
 
-// checkVoter returns a *BarredError if p is not eligible to vote, or nil.
+// checkVoter returns a [*BarredError] if p is not eligible to vote, or nil. Lockers,
+// Init and audits all decide by this rule. Reasons that no setting of the client can
+// remove come first.
 func (r Rules) checkVoter(p node.Peer) error {
 	switch {
-	case r.Strict && (p.RunID == "" || p.ClusterNodes < 0):
-		return &BarredError{Bar: Unidentified, why: "it does not report its identity, which Config.Strict needs: " + infoFix(p) + unidentifiedReason(p)}
-	case p.RunID == "" && !r.Anonymous, p.ClusterNodes < 0 && !r.Anonymous:
-		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
-			infoFix(p) + ", or set Config.AllowUnidentified" + unidentifiedReason(p)}
 	case p.Replica:
 		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote"}
 	case p.ClusterNodes > 1 && !(r.Strict && r.OneSlot):
 		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix)}
-	case r.Strict && isOutdated(p.Version):
-		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: upgrade the server"}
+	case r.Strict && IsOutdated(p.Version):
+		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
+			"use a newer server, or unset Strict and use independent masters without replicas"}
 	case r.Strict && p.Eviction != "":
 		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): set maxmemory-policy to noeviction"}
+	case (p.RunID == "" || p.ClusterNodes < 0) && !r.Anonymous:
+		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
+			infoFix(p) + ", or " + AllowFix(r, p) + unidentifiedReason(p)}
+	case r.Strict && !r.Anonymous && (p.Proxied || p.EvictionUnknown):
+		return &BarredError{Bar: Unverifiable, why: "it " + describeUnreported(p) + ", and two clients could hold the same lock: " +
+			"use another server or, to accept that, " + AllowFix(r, p)}
+	case r.needsHashTag(p):
+		return &BarredError{Bar: Sharded, why: "it may spread keys over several shards, and the marker of Config.Strict covers only one: " + hashTagFix}
 	}
 	return nil
 }
 
+// needsHashTag reports whether p may store locks apart from their marker.
+func (r Rules) needsHashTag(p node.Peer) bool {
+	return r.Strict && !r.OneSlot && (p.Proxied || p.ClusterNodes < 0)
+}
+
+// describeUnreported says which faults Rules.Strict cannot detect on p, and why.
+func describeUnreported(p node.Peer) string {
+	switch {
+	case !p.Proxied:
+		return "does not report its eviction policy, so Config.Strict cannot detect eviction"
+	case !p.EvictionUnknown:
+		return "is behind a proxy that hides its process, so Config.Strict cannot detect a failover"
+	}
+	return "is behind a proxy that hides its process and eviction policy, so Config.Strict cannot detect a failover or eviction"
+}
+
+// AllowFix explains how to let p vote although it leaves facts unreported.
+func AllowFix(r Rules, p node.Peer) string {
+	const allow = "set Config.AllowUnidentified (-allow-unidentified in the commands)"
+	if r.needsHashTag(p) {
+		return allow + " and " + hashTagFix
+	}
+	return allow
+}
+
+const hashTagFix = "put a hash tag in Config.KeyPrefix, such as {locks}:"
+
 // ClusterFix explains how to use a cluster as a node.
 const ClusterFix = "use a redis+cluster:// URL or FromClient, with Config.Strict and a hash tag in Config.KeyPrefix, such as {locks}:"
 
-// isOutdated reports whether a server is too old for Rules.Strict. Earlier versions
+// IsOutdated reports whether a server is too old for Rules.Strict. Earlier versions
 // do not report their time in INFO, or ignore min-replicas-to-write in scripts, so
 // that an isolated master keeps renewing leases.
-func isOutdated(version string) bool {
+func IsOutdated(version string) bool {
 	v := make([]int, 3)
 	n, _ := fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2])
 	return n > 0 && slices.Compare(v, []int{6, 2, 7}) < 0

@@ -80,6 +80,30 @@ func markerAge(id, ttl int64) time.Duration {
 	return time.Duration(min(max(id-ttl, -maxMarkerAge), maxMarkerAge)) * time.Millisecond
 }
 
+// isShortened reports whether ttl is too small to be what time has left of m's TTL. The
+// marker's age is then unknown. Dragonfly caps every TTL at 8.5 years, so that a new
+// marker would seem to be a century old.
+func (m marker) isShortened(ttl int64) bool { return ttl >= 0 && m.id-ttl >= maxMarkerAge }
+
+// IsShortened reports whether found is a marker that has lost most of its TTL.
+func IsShortened(found node.Marker) bool {
+	m, _ := parseMarker(found.Value)
+	return m.isShortened(found.TTL)
+}
+
+// ErrShortMarker excludes a node that does not keep the TTL of a marker.
+var ErrShortMarker = &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + MarkerName + ", as Dragonfly does, " +
+	"so Config.Strict cannot detect a loss of data: use another server, or unset Strict"}
+
+// CheckWritten returns [ErrShortMarker] if a node has stored the new marker next
+// without its TTL. found is the marker that the node reported right after the write.
+func CheckWritten(next, found node.Marker) error {
+	if next.TTL != 0 && found.Value == next.Value && markerAge(next.TTL, found.TTL) > uptimeTolerance {
+		return ErrShortMarker
+	}
+	return nil
+}
+
 // readMarker parses found for a client with the given number of nodes. It returns
 // a *BarredError if that client must not use the node.
 func readMarker(found node.Marker, nodes int) (marker, error) {
@@ -98,7 +122,7 @@ func readMarker(found node.Marker, nodes int) (marker, error) {
 func (r Rules) vouchesFor(m marker, ttl int64, p node.Peer) bool {
 	keepsKeys := r.Durable && !p.Volatile && !p.Failover
 	switch {
-	case m.id == 0 || ttl < 0:
+	case m.id == 0 || ttl < 0 || m.isShortened(ttl):
 		return false
 	case m.run != markerField(p.RunID) && !keepsKeys:
 		return false
@@ -140,6 +164,7 @@ func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Mar
 	var wait time.Duration
 	for i, p := range peers {
 		started := p.Uptime >= 0 && p.Uptime < r.Quarantine()
+		started = started && knowsUptime(p)
 		if found[i].Value != "" || !started || p.ReplicationID != "" {
 			wait = r.Quarantine()
 		}

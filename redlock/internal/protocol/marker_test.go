@@ -132,21 +132,31 @@ func TestStrictEligibility(t *testing.T) {
 	for _, test := range []struct {
 		peer    node.Peer
 		oneSlot bool
+		allow   bool
 		want    string // part of the error, or "" for none
 	}{
 		{peer: node.Peer{RunID: "a"}},
 		{peer: node.Peer{RunID: "a", Version: "6.2.7"}},
 		{peer: node.Peer{RunID: "a", Version: "10.0"}},
-		{peer: node.Peer{RunID: "a", Version: "6.2.6"}, want: "upgrade the server"},
-		{peer: node.Peer{RunID: "a", Version: "6.0.16"}, want: "upgrade the server"},
+		{peer: node.Peer{RunID: "a", Version: "6.2.6"}, want: "use a newer server"},
+		{peer: node.Peer{RunID: "a", Version: "6.0.16"}, want: "use a newer server"},
 		{peer: node.Peer{RunID: "a", Eviction: "volatile-lru"}, want: "set maxmemory-policy to noeviction"},
 		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, want: "hash tag"},
 		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, oneSlot: true},
 		{peer: node.Peer{RunID: "a", ClusterNodes: 6, Replica: true}, oneSlot: true, want: "replica"},
-		{want: "which Config.Strict needs"},
+		{want: "does not report its identity"},
+		{allow: true},
+		{peer: node.Peer{RunID: "a", EvictionUnknown: true}, want: "cannot detect eviction"},
+		{peer: node.Peer{RunID: "a", EvictionUnknown: true}, allow: true},
+		{peer: node.Peer{RunID: "a", Eviction: "allkeys-lru"}, allow: true, want: "can evict"},
+		{peer: node.Peer{RunID: "0", Proxied: true}, oneSlot: true, want: "cannot detect a failover"},
+		{peer: node.Peer{RunID: "0", Proxied: true}, want: "in the commands) and put a hash tag"},
+		{peer: node.Peer{RunID: "0", Proxied: true}, allow: true, want: "several shards"},
+		{peer: node.Peer{RunID: "a", ClusterNodes: -1}, allow: true, want: "several shards"},
+		{peer: node.Peer{RunID: "0", Proxied: true}, allow: true, oneSlot: true},
 	} {
 		r := strictRules
-		r.OneSlot = test.oneSlot
+		r.OneSlot, r.Anonymous = test.oneSlot, test.allow
 		if err := r.checkVoter(test.peer); (err == nil) != (test.want == "") || !strings.Contains(fmt.Sprint(err), test.want) {
 			t.Errorf("%+v: got %v, want %q", test.peer, err, test.want)
 		}

@@ -143,7 +143,7 @@ func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marke
 	case w.id == 0:
 		written := at - max(0, age)
 		switch old := MarkerID(replaced); {
-		case p.Uptime >= 0 && p.Uptime < wait && p.ReplicationID == "":
+		case knowsUptime(p) && p.Uptime >= 0 && p.Uptime < wait && p.ReplicationID == "":
 			n.quarantine(written+wait, at-p.Uptime, node.CauseRestart, "restarted")
 		case old != 0 && old != m.id && p.ReplicationID != "":
 			n.quarantine(written+wait, written, node.CauseFailover, "failed over")
@@ -151,7 +151,7 @@ func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marke
 			n.quarantine(written+wait, written, node.CauseNewMarker, "got a new marker key")
 		}
 	case w.id != m.id && w.run != p.RunID:
-		if p.ReplicationID == "" && p.Uptime <= received-w.latest+uptimeTolerance {
+		if p.ReplicationID == "" && knowsUptime(p) && p.Uptime <= received-w.latest+uptimeTolerance {
 			n.quarantine(at+wait, at, node.CauseRestart, "restarted")
 		} else {
 			n.quarantine(at+wait, at, node.CauseFailover, "failed over")

@@ -36,6 +36,25 @@ var remedies = []struct{ says, remedy string }{
 	{"OOM", "raise the limit with CONFIG SET maxmemory, or delete keys"},
 	{"NOREPLICAS", "restore the node's replicas; if it never fails over, run CONFIG SET min-replicas-to-write 0"},
 	{"MOVED", "give the cluster as one node, with a redis+cluster:// URL or FromClient"},
+	{"ERR This instance has Lua scripting support disabled", "start Garnet with --lua"},
+}
+
+// managedRemedies replaces the remedies that need CONFIG or the server's machine.
+var managedRemedies = []struct{ says, remedy string }{
+	{"OOM", "give the node more memory, or delete keys"},
+	{"MISCONF", "check the node's persistence and disk space, or ask its provider to"},
+	{"NOREPLICAS", "restore the node's replicas; if it never fails over, set min-replicas-to-write to 0"},
+}
+
+// ManagedRemedy is like [Remedy] for an error reply from a server that the user may
+// not be able to reconfigure directly.
+func ManagedRemedy(reply Error) string {
+	for _, r := range managedRemedies {
+		if strings.HasPrefix(reason.Of(reply.Error()), r.says) {
+			return r.remedy
+		}
+	}
+	return Remedy(reply)
 }
 
 // BusyPasses is the suggested fix for a BUSY reply.
@@ -101,6 +120,15 @@ func Permit(commands ...string) string {
 // Restore returns the suggested fix for commands that a node does not recognize
 // because they were renamed or a proxy blocks them.
 func Restore(commands ...string) string {
-	names := strings.ToUpper(strings.ReplaceAll(strings.Join(commands, ", "), "|", " "))
-	return "to enable " + names + ", remove rename-command from the node's configuration and restart it, or bypass the proxy"
+	return "to enable " + commandNames(commands) + ", remove rename-command from the node's configuration and restart it, or bypass the proxy"
+}
+
+// Unblock is like [Restore] for a server that the user may not be able to reconfigure.
+func Unblock(commands ...string) string {
+	return "the server or its provider blocks " + commandNames(commands) + "; lift that if you can, or use another server"
+}
+
+// commandNames turns commands in ACL notation into a list such as "GET, CLIENT ID".
+func commandNames(commands []string) string {
+	return strings.ToUpper(strings.ReplaceAll(strings.Join(commands, ", "), "|", " "))
 }

@@ -19,7 +19,8 @@ const reprobeInterval = 5 * time.Minute
 // repeated calls of [node.Conn.Facts]. It remembers which optional commands the
 // server rejects, so that they do not fill its ACL log, and tries them again
 // after reprobeInterval or a restart. Commands that locking needs are tested
-// every time; fenced says whether they include those for fencing tokens.
+// every time, and so are the scripts; fenced says whether they include those for
+// fencing tokens.
 //
 // If n was not created by [New], ForAudits returns n.
 func ForAudits(n node.Node, fenced bool) node.Node {
@@ -73,6 +74,9 @@ func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*nod
 	n.mu.Unlock()
 
 	f, err := c.queryFacts(ctx, key, clk, known)
+	if err == nil && canTryScripts(f, n.fenced) {
+		err = c.tryScripts(ctx, key, n.fenced, known, f)
+	}
 	if err == nil && c.flagKey != "" && f.RefusedWrites == "" { // see queryFacts
 		err = c.probeFair(known, f)
 	}

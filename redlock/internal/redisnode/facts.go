@@ -29,10 +29,14 @@ func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock,
 	if err == nil {
 		err = c.queryTime(ctx, key, clk, known, f)
 	}
-	if err == nil { // must be last: go-redis drops the connection after a rejected write
-		err = c.probePermissions(ctx, key, known, f)
-	}
 	if err != nil {
+		return nil, err
+	}
+	// This must be last: go-redis drops the connection after a rejected write.
+	switch err := c.probePermissions(ctx, key, known, f); {
+	case err != nil && c.peer.Replica: // ElastiCache disconnects a client that writes to a replica
+		f.RefusedWrites = err.Error()
+	case err != nil:
 		return nil, err
 	}
 	return f, nil
@@ -76,7 +80,11 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 		f.RefusedInfo = err.Error()
 		recordRejection(f, "info", rediserr.Of(err))
 	}
-	readInfo(f, parseInfo(info.Val()))
+	about := parseInfo(info.Val())
+	if isLoading(about) {
+		return loadingError{about}
+	}
+	readInfo(f, about)
 	if cluster != nil {
 		recordRejection(f, "cluster|info", rediserr.Of(cluster.Err()))
 		f.ClusterNodes, _ = strconv.Atoi(parseInfo(cluster.Val())["cluster_known_nodes"])
@@ -93,41 +101,6 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 	}
 	readConfig(f, set)
 	return nil
-}
-
-// readInfo fills in f from the fields of INFO.
-func readInfo(f *node.Facts, info map[string]string) {
-	f.Server, f.RedisVersion = "redis", info["redis_version"]
-	f.Version = f.RedisVersion
-	if name := info["server_name"]; name != "" && name != "redis" {
-		f.Server, f.Version = name, info[name+"_version"]
-	}
-	if f.Version == "" {
-		f.Server = ""
-	}
-	f.RunID, f.ReplicationID = info["run_id"], peerFromInfo(info).ReplicationID
-	f.UptimeS, _ = strconv.ParseInt(info["uptime_in_seconds"], 10, 64)
-	if f.Role = info["role"]; f.Role == "slave" {
-		f.Role = "replica"
-	}
-	if isSentinel(info) {
-		f.Role = "sentinel"
-	}
-	f.Cluster = isClusterMode(info)
-	f.Replicas, _ = strconv.Atoi(info["connected_slaves"])
-	f.NeedsReplicas = info["min_slaves_good_slaves"] != ""
-	f.Loading = info["loading"] == "1"
-	f.MaxMemory, _ = strconv.ParseInt(info["maxmemory"], 10, 64)
-	f.MaxMemoryPolicy = info["maxmemory_policy"]
-	f.Persistence.LastSave = info["rdb_last_bgsave_status"]
-	switch info["aof_enabled"] {
-	case "0":
-		f.Persistence.AppendOnly = "no"
-	case "1":
-		f.Persistence.AppendOnly = "yes"
-		f.Persistence.LastAppend = info["aof_last_write_status"]
-		f.Persistence.LastRewrite = info["aof_last_bgrewrite_status"]
-	}
 }
 
 // readConfig fills in f from the results of CONFIG GET. For appendonly, INFO

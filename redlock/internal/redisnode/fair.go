@@ -3,7 +3,6 @@ package redisnode
 import (
 	"bytes"
 	_ "embed" // for the scripts
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,7 +31,7 @@ var fairScript = sync.OnceValue(func() Script {
 		"--#include release.lua", releaseSource, "--#include roster.lua", rosterSource,
 		"--#include readers.lua", readersSource, "--#include queue.lua", queueSource,
 	).Replace(fairSource)
-	return newScript(regexp.MustCompile(`(?m)^--.*\n`).ReplaceAllString(source, ""))
+	return newScript(withoutComments(source))
 })
 
 // CanQueue implements [node.FairNode].

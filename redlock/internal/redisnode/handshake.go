@@ -9,12 +9,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
-	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // open creates a go-redis client that uses c.socket and cannot reconnect.
@@ -83,7 +81,7 @@ func notReadyError(err error) error {
 }
 
 // identify sets c.peer and c.dialect from CLIENT ID, INFO and CLUSTER INFO, as
-// far as the ACL allows them.
+// far as the ACL allows them. With Config.Strict, it uses TIME if INFO has no time.
 func (c *redisConn) identify(ctx context.Context) error {
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -101,6 +99,9 @@ func (c *redisConn) identify(ctx context.Context) error {
 		return err
 	}
 	about := parseInfo(info.Val())
+	if isLoading(about) {
+		return loadingError{about}
+	}
 	c.peer = peerFromInfo(about)
 	c.sentinel = isSentinel(about)
 	c.peer.Failover = c.discovery != ""
@@ -108,8 +109,15 @@ func (c *redisConn) identify(ctx context.Context) error {
 		c.peer.Untold = info.Err().Error()
 	}
 	c.peer.RoundTrip = max(1, c.socket.roundTrip)
-	if id.Err() == nil {
+	// A proxy may give the same client ID to another connection, while its run_id
+	// stays the same.
+	if id.Err() == nil && !(c.peer.Proxied && c.peer.RunID != "") {
 		c.peer.ID = id.Val()
+	}
+	if c.strict && c.peer.Time.IsZero() && !c.sentinel {
+		if c.peer.Time, err = c.conn.Time(ctx).Result(); err != nil && !rediserr.Is(err) {
+			return err
+		}
 	}
 	major, _, _ := strings.Cut(about["redis_version"], ".")
 	v, err := strconv.Atoi(major)
@@ -131,53 +139,4 @@ func (c *redisConn) identify(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// peerFromInfo builds a Peer from the fields of INFO.
-func peerFromInfo(info map[string]string) node.Peer {
-	up, err := strconv.ParseInt(info["uptime_in_seconds"], 10, 32)
-	if err != nil {
-		up = 0 // to be safe, assume that the node has just started
-	}
-	data := info["master_replid"]
-	if before := info["master_replid2"]; before != "" && strings.Trim(before, "0") == "" {
-		data = "" // the node was never a replica; ignore master_replid, which also changes when a first replica attaches
-	}
-	p := node.Peer{
-		RunID:         info["run_id"],
-		Uptime:        time.Duration(up) * time.Second,
-		ReplicationID: data,
-		Replica:       info["role"] != "" && info["role"] != "master",
-		Volatile:      info["aof_enabled"] == "0",
-		Version:       info["redis_version"],
-	}
-	if policy := info["maxmemory_policy"]; policy != "noeviction" && info["maxmemory"] != "0" {
-		p.Eviction = policy
-	}
-	if micros, err := strconv.ParseInt(info["server_time_usec"], 10, 64); err == nil {
-		p.Time = time.UnixMicro(micros)
-	}
-	return p
-}
-
-// isClusterMode reports whether info comes from a node in cluster mode. Redis
-// sets both fields checked here; Valkey renames redis_mode to server_mode.
-func isClusterMode(info map[string]string) bool {
-	return info["cluster_enabled"] == "1" || info["redis_mode"] == "cluster"
-}
-
-// isSentinel reports whether info comes from a sentinel.
-func isSentinel(info map[string]string) bool {
-	return cmp.Or(info["redis_mode"], info["server_mode"]) == "sentinel"
-}
-
-// parseInfo reads the name:value lines of INFO.
-func parseInfo(info string) map[string]string {
-	m := make(map[string]string)
-	for line := range strings.Lines(info) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
-			m[name] = value
-		}
-	}
-	return m
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"math"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
@@ -50,20 +51,26 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, known reje
 	if _, err := pipe.Exec(ctx); err != nil && !rediserr.Is(err) && !errors.Is(err, redis.Nil) {
 		return err
 	}
+	scripting := true
 	for i, t := range trials {
 		if cmds[i] == nil {
 			recordRejection(f, t.command, known[t.command])
 			continue
 		}
 		err := cmds[i].Err()
-		recordRejection(f, t.command, rediserr.Of(err))
-		switch rediserr.Of(err) {
-		case rediserr.Key:
+		switch kind := rediserr.Of(err); {
+		case err == nil, errors.Is(err, redis.Nil):
+		case kind == rediserr.Command, kind == rediserr.Unknown:
+			recordRejection(f, t.command, kind)
+		case kind == rediserr.Key:
 			f.RefusedKey = err.Error()
-		case rediserr.State:
-			if t.command == "set" {
-				f.RefusedWrites = err.Error()
-			}
+		case t.command == "set":
+			f.RefusedWrites = err.Error()
+		case t.command == "eval": // a dry run reports the reason
+			scripting = false
+		case strings.HasPrefix(err.Error(), "ERR ") && (scripting || t.command != "evalsha"):
+			// The arguments are valid, so the server blocks the command in its own words.
+			recordRejection(f, t.command, rediserr.Unknown)
 		}
 	}
 	return nil
@@ -93,10 +100,13 @@ func (c *redisConn) probeFair(known rejections, f *node.Facts) error {
 				return b
 			}, func() error {
 				_, err := c.socket.values.readMessage()
-				if kind = rediserr.Of(err); rediserr.Is(err) {
-					return nil
+				if !rediserr.Is(err) {
+					return err
 				}
-				return err
+				if kind = rediserr.Of(err); kind == rediserr.Other && t.target == channelTarget {
+					kind = rediserr.Unknown // blocked in the server's own words
+				}
+				return nil
 			})
 			if err != nil {
 				return err

@@ -2,6 +2,7 @@ package redisnode
 
 import (
 	_ "embed" // for the scripts
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
@@ -39,6 +40,17 @@ type Script struct{ Source, Sum string }
 
 func newScript(source string) Script {
 	return Script{source, redis.NewScript(source).Hash()}
+}
+
+// withoutComments returns a script without its unindented comment lines.
+func withoutComments(source string) string {
+	var b strings.Builder
+	for line := range strings.Lines(source) {
+		if !strings.HasPrefix(line, "--") {
+			b.WriteString(line)
+		}
+	}
+	return b.String()
 }
 
 // appendCall appends one script call for ops, which must all have the same

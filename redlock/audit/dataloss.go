@@ -1,0 +1,86 @@
+package audit
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+)
+
+// checkIdentity adds a warning for a node whose restarts or failovers go undetected.
+// Without Config.AllowUnidentified, such a node may be excluded instead.
+func (r Rules) checkIdentity(a Answer, add addFunc) {
+	switch p := a.peer(); {
+	case p.RunID == "" && r.Anonymous:
+		add(Warning, "does not report its identity, but votes because Config.AllowUnidentified is set; "+
+			"restarts, replicas and duplicate addresses cannot be detected: %s", a.identityFix())
+	case a.hidesProcess() && (r.Anonymous || !r.Strict):
+		add(Warning, "is behind a proxy that hides its restarts and failovers, so two clients could hold the same lock after one: %s", lastResort)
+	case p.ClusterNodes < 0 && r.Anonymous && !r.OneSlot && !r.Strict:
+		add(Warning, "is in cluster mode but does not report the cluster size, so it may serve only some keys: %s", a.permissionFix("cluster|info"))
+	}
+}
+
+// checkEviction adds a warning for a node that may evict keys, unless that excludes it.
+func (r Rules) checkEviction(a Answer, add addFunc) {
+	switch f, p := a.Facts, a.peer(); {
+	case p.Eviction != "" && !r.Strict:
+		settings := "maxmemory-policy " + p.Eviction
+		if f.MaxMemory > 0 {
+			settings = "maxmemory " + formatBytes(f.MaxMemory) + ", " + settings
+		}
+		add(Warning, "evicts keys when its memory is full (%s), so two clients could hold the same lock: %s", settings, a.evictionFix())
+	case p.EvictionUnknown && f.RefusedInfo == "" && f.Role == "master" && (r.Anonymous || !r.Strict):
+		add(Warning, "does not report its eviction policy; if it evicts keys, as ElastiCache Serverless and Garnet do, "+
+			"two clients could hold the same lock: keep its memory well below the limit, or use another server")
+	}
+}
+
+// checkFailover adds the findings for a master that a replica may replace.
+func (r Rules) checkFailover(a Answer, add addFunc) {
+	f := a.Facts
+	if f.Role != "master" || a.hidesProcess() { // see checkIdentity
+		return
+	}
+	const noReplicas = "use three independent masters without replicas"
+	strictFix := "set Config.Strict on all clients"
+	if protocol.IsOutdated(f.RedisVersion) {
+		strictFix = "make sure that no replica is promoted, or move to Redis 6.2.7 or later and set Config.Strict"
+	}
+	isolation := time.Duration(f.IsolationS * float64(time.Second))
+	switch {
+	case f.Discovery == "" && slices.Contains(f.Unreported, "connected_slaves"):
+		if r.Strict {
+			strictFix = "make sure that an old master stops accepting writes, or " + noReplicas
+		}
+		add(Warning, "does not report whether it has replicas; if one is ever promoted, two clients could hold the same lock: %s", strictFix)
+	case f.Discovery == "" && f.Replicas == 0:
+	case !r.Strict && f.Discovery != "":
+		add(Warning, "fails over to replicas, so two clients could hold the same lock: %s", strictFix)
+	case !r.Strict:
+		add(Warning, "has replicas; if one is ever promoted, two clients could hold the same lock: %s", strictFix)
+	case f.Server == "keydb" && !f.Cluster:
+		add(Warning, "runs KeyDB, whose scripts ignore min-replicas-to-write, so a failover during a partition could give a lock two holders: %s", noReplicas)
+	case !f.Cluster && !f.NeedsReplicas:
+		add(Warning, "keeps accepting writes if a partition separates it from its replicas, so a failover could give a lock two holders: "+
+			"set min-replicas-to-write 1 on the master and all replicas, unless the old master is always stopped before a promotion; or %s", noReplicas)
+	case isolation == 0:
+		add(Warning, "does not report %s, so the audit cannot tell how long it accepts writes in a partition: "+
+			"let this user run CONFIG GET, or check that the setting is at most %v", isolationSetting(f.Cluster), max(0, r.MaxTTL-r.TTL-replicaCheckDelay))
+	case isolation+r.TTL > r.MaxTTL:
+		add(Warning, "can accept writes for %v in a partition, so a failover could give a lock with a TTL of %v two holders: "+
+			"raise Config.MaxTTL to %v, or lower the TTL or %s", isolation, r.TTL, isolation+r.TTL, isolationSetting(f.Cluster))
+	}
+}
+
+// replicaCheckDelay is how much longer than its setting a master may accept writes.
+const replicaCheckDelay = 2 * time.Second
+
+// isolationSetting returns the setting that limits how long a master accepts writes in
+// a partition.
+func isolationSetting(cluster bool) string {
+	if cluster {
+		return "cluster-node-timeout"
+	}
+	return "min-replicas-max-lag"
+}

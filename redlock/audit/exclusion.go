@@ -1,0 +1,200 @@
+package audit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// An exclusion is the reason why a node cannot vote, with a suggested fix.
+type exclusion struct {
+	why, fix    string        // fix is empty if none is known
+	quarantine  time.Duration // remaining quarantine; 0 for other reasons
+	cause       node.QuarantineCause
+	needsMarker bool // the quarantine has not started yet
+}
+
+func (b *exclusion) text() string {
+	if b.fix == "" || strings.Contains(b.why, b.fix) {
+		return b.why
+	}
+	return b.why + ": " + b.fix
+}
+
+// now is the time at which all answers are judged.
+var now clock.Instant
+
+// admitAll applies the voting rules to the reported facts and returns, for each
+// node, why it cannot vote, or nil. If two nodes are the same server, only one
+// may vote: the one that the Locker has already accepted, or else the first.
+func (r Rules) admitAll(answers []Answer) []error {
+	names, why := make([]string, len(answers)), make([]error, len(answers))
+	for i, a := range answers {
+		names[i] = a.Node
+	}
+	voters := protocol.NewElectorate(names, r.Rules, now)
+	for _, admitted := range []bool{true, false} {
+		for i, a := range answers {
+			if a.Facts == nil || a.Facts.Loading || (a.Met && !a.Barred) != admitted {
+				continue
+			}
+			if why[i] = voters.Admit(i, a.peer(), now); why[i] == nil && r.Strict && a.MarkerErr == nil {
+				why[i] = admitMarker(voters, i, a)
+			}
+			if why[i] == nil && !a.Met {
+				if q := voters.Quarantined(i, now, now); q != nil {
+					why[i] = q
+				}
+			}
+		}
+	}
+	return why
+}
+
+// peer returns the Peer that a new connection to the node would report now.
+func (a Answer) peer() node.Peer {
+	if a.Peer != nil {
+		p := *a.Peer
+		if !p.Time.IsZero() {
+			p.Time = now.Wall().Add(p.Time.Sub(a.Connected.Wall()))
+		}
+		return p
+	}
+	f := a.Facts
+	p := node.Peer{
+		RunID: f.RunID, Uptime: time.Duration(f.UptimeS) * time.Second, Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
+		ReplicationID: f.ReplicationID, Volatile: f.Persistence.AppendOnly == "no", Failover: f.Discovery != "", Version: f.RedisVersion,
+	}
+	if f.MaxMemory > 0 && f.MaxMemoryPolicy != "noeviction" {
+		p.Eviction = f.MaxMemoryPolicy
+	}
+	if f.Clock != nil {
+		p.Time = now.Wall().Add(fromMillis(f.Clock.AheadMS - f.Clock.WithinMS))
+	}
+	if f.Cluster && f.ClusterNodes < 1 {
+		p.ClusterNodes = -1
+	}
+	return p
+}
+
+// findExclusion returns the reason why a node cannot vote, or nil. elected is
+// the node's result from admitAll. Reasons that time does not remove come first, so
+// that nobody waits for the end of a quarantine in vain.
+func (r Rules) findExclusion(a Answer, elected error) *exclusion {
+	f := a.Facts
+	if f == nil {
+		why := "does not answer" // the doctor command matches this prefix
+		if rediserr.Is(a.Err) {
+			why = "rejects this client"
+		}
+		return &exclusion{why: fmt.Sprintf("%s: %v", why, a.Err), fix: rediserr.Remedy(a.Err)}
+	}
+	var barred *protocol.BarredError
+	switch {
+	case f.Loading:
+		return &exclusion{why: "is loading its data", fix: "wait; it rejects lock commands until loading finishes"}
+	case f.Role == "sentinel":
+		return &exclusion{why: "is a sentinel", fix: "use a redis+sentinel:// URL with Config.Strict, or the address of an independent master"}
+	case errors.As(elected, &barred):
+		return r.barExclusion(a, barred)
+	}
+	return cmp.Or(r.failureExclusion(a), r.temporaryExclusion(a, elected))
+}
+
+// failureExclusion returns the exclusion for a node on which every acquire fails, or
+// nil.
+func (r Rules) failureExclusion(a Answer) *exclusion {
+	f := a.Facts
+	switch missing := r.missingCommands(f); {
+	case f.RefusedWrites != "":
+		return &exclusion{why: "rejects writes (" + f.RefusedWrites + ")", fix: a.remedy(f.RefusedWrites)}
+	case f.RefusedKey != "" && r.Prefixed:
+		return &exclusion{
+			why: "denies this user access to the lock keys (" + f.RefusedKey + ")",
+			fix: "permit all keys that begin with Config.KeyPrefix: ACL SETUSER … ~PREFIX*",
+		}
+	case slices.ContainsFunc(missing, r.neededToVote):
+		return &exclusion{why: "does not allow this user to run " + strings.Join(missing, ", "), fix: a.permissionFix(missing...)}
+	case fromMillis(f.RoundTripMS) > r.NodeTimeout && r.NodeTimeout > 0:
+		return &exclusion{
+			why: fmt.Sprintf("has a round-trip time of at least %v, so no reply arrives within Config.NodeTimeout (%v)", fromMillis(f.RoundTripMS), r.NodeTimeout),
+			fix: latencyFix,
+		}
+	case a.MarkerErr != nil:
+		return &exclusion{why: "cannot be checked by Config.Strict (" + a.MarkerErr.Error() + ")", fix: cmp.Or(rediserr.Remedy(a.MarkerErr), scriptFix)}
+	}
+	return a.fencingExclusion()
+}
+
+// temporaryExclusion returns the exclusion for a node that is going to vote, or nil
+// if it already does.
+func (r Rules) temporaryExclusion(a Answer, elected error) *exclusion {
+	var quarantined *node.QuarantineError
+	switch marker := r.markerExclusion(a, elected); {
+	case errors.As(a.Standing, &quarantined):
+	case marker != nil:
+		return marker
+	case a.Run != "" && a.Run != a.Facts.RunID && (!r.Durable || a.peer().Volatile):
+		quarantined = &node.QuarantineError{For: r.Quarantine(), Why: "restarted since it was last contacted", MaxTTL: r.MaxTTL, Cause: node.CauseRestart}
+	case a.Hung:
+		return &exclusion{why: a.Standing.Error(), fix: "audit again shortly"}
+	case a.Standing != nil: // disconnected, or ineligible when last connected
+		return &exclusion{why: "is " + a.Standing.Error(), fix: "audit again shortly"}
+	case !errors.As(elected, &quarantined):
+		return nil
+	}
+	b := quarantineExclusion(quarantined)
+	if p := a.peer(); p.UptimeUnknown && !r.Strict {
+		b.fix = "every new client waits this long, in case the node has just lost locks"
+		if p.Proxied {
+			b.fix += "; to skip that, " + protocol.AllowFix(r.Rules, p)
+		}
+	}
+	return b
+}
+
+// barExclusion returns the exclusion for a node that cannot vote until it is
+// reconfigured or replaced.
+func (r Rules) barExclusion(a Answer, e *protocol.BarredError) *exclusion {
+	f := a.Facts
+	switch {
+	case e.Bar == protocol.SameServer:
+		return &exclusion{
+			why: "is the same server as " + e.Twin,
+			fix: "replace one of the two addresses with an independent server on every client; a server has only one vote",
+		}
+	case e.Bar == protocol.Member:
+		return &exclusion{why: fmt.Sprintf("is one of %d nodes of a cluster", f.ClusterNodes), fix: protocol.ClusterFix}
+	case e.Bar == protocol.Replica:
+		return &exclusion{why: "is a replica", fix: "replace it with an independent master; a replica lags behind and can miss locks"}
+	case e.Bar != protocol.Unidentified:
+		return &exclusion{why: "is " + e.Error()}
+	case f.RunID != "":
+		return &exclusion{why: "is in cluster mode but does not report the cluster size", fix: a.permissionFix("cluster|info") + ", or " + protocol.AllowFix(r.Rules, a.peer())}
+	}
+	reason := "INFO has no run_id"
+	if f.RefusedInfo != "" {
+		reason = "INFO: " + f.RefusedInfo
+	}
+	return &exclusion{
+		why: "does not report its identity (" + reason + ")",
+		fix: a.identityFix() + "; the run_id is needed to detect restarts that lose locks. To vote without it, " + protocol.AllowFix(r.Rules, a.peer()),
+	}
+}
+
+func quarantineExclusion(q *node.QuarantineError) *exclusion {
+	return &exclusion{
+		why:        "is " + q.Error(),
+		fix:        "wait; clients may still hold locks that the node has lost",
+		quarantine: q.For,
+		cause:      q.Cause,
+	}
+}

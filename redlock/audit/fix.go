@@ -1,0 +1,74 @@
+package audit
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+)
+
+// isConfigurable reports whether the node seems to be a server that the user can
+// reconfigure directly. Providers block CONFIG, or answer it from a proxy.
+func (a Answer) isConfigurable() bool {
+	return a.Facts.Persistence.AppendFsync != "" && !a.hidesProcess()
+}
+
+// hidesProcess reports whether the node has a run_id that is not that of a process.
+func (a Answer) hidesProcess() bool { return a.Facts.RunID != "" && a.peer().Proxied }
+
+// remedy returns the fix for an error reply of the node, or "" if none is known.
+func (a Answer) remedy(reply string) string {
+	if a.isConfigurable() {
+		return rediserr.Remedy(rediserr.Error(reply))
+	}
+	return rediserr.ManagedRemedy(rediserr.Error(reply))
+}
+
+// restoreFix returns advice on enabling commands that the node rejects for all users.
+func (a Answer) restoreFix(commands ...string) string {
+	if a.isConfigurable() {
+		return rediserr.Restore(commands...)
+	}
+	return rediserr.Unblock(commands...)
+}
+
+// permissionFix returns advice on enabling commands that the node rejected.
+func (a Answer) permissionFix(commands ...string) string {
+	var ways, denied, unknown []string
+	for _, c := range commands {
+		if slices.Contains(a.Facts.Unknown, c) {
+			unknown = append(unknown, c)
+		} else {
+			denied = append(denied, c)
+		}
+	}
+	if denied != nil {
+		ways = append(ways, rediserr.Permit(denied...))
+	}
+	if unknown != nil {
+		ways = append(ways, a.restoreFix(unknown...))
+	}
+	return strings.Join(ways, "; ")
+}
+
+// identityFix returns advice on making the node report its run_id.
+func (a Answer) identityFix() string {
+	if slices.Contains(a.Facts.Refused, "info") {
+		return a.permissionFix("info")
+	}
+	return "bypass any proxy that filters INFO, or use a server that reports a run_id"
+}
+
+// evictionFix returns advice on turning eviction off.
+func (a Answer) evictionFix() string {
+	if a.isConfigurable() {
+		return "run CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE"
+	}
+	return "set maxmemory-policy to noeviction in the server's or the provider's settings"
+}
+
+// lastResort is the fix for a risk that no setting removes.
+const lastResort = "if that matters, use another server, or protect the data with a database constraint"
+
+// latencyFix is the fix for a node that replies too slowly.
+const latencyFix = "raise NodeTimeout, up to a quarter of the TTL, or move the node closer"
