@@ -1,0 +1,208 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// behindProxy holds the services whose INFO does not describe a process.
+var behindProxy = map[string]profile{"Serverless": serverless, "Enterprise": enterprise}
+
+// wantQuarantine checks that err is due to a quarantine with the given cause.
+func wantQuarantine(t *testing.T, err error, cause node.QuarantineCause) {
+	t.Helper()
+	if attempt, ok := errors.AsType[*redlock.AttemptError](err); ok {
+		if q, ok := errors.AsType[*redlock.QuarantineError](attempt.Votes[0].Err); ok && q.Cause == cause {
+			return
+		}
+	}
+	t.Errorf("got %v, want a quarantine with cause %s", err, cause)
+}
+
+// A replica that has the marker but missed the lock takes over behind the proxy. Only a
+// client that has accepted that risk becomes a second holder.
+func TestHiddenFailoverGivesTwoHoldersOnlyIfAllowed(t *testing.T) {
+	t.Parallel()
+	for name, p := range behindProxy {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, replica, allowed := startService(t, p), startServer(t), config(allowedStrict)
+			check(t, s.provision(t, allowed))
+			replica.follow(s.shard(0))
+			replica.do("replicaof", "no", "one")
+			first, err := tryAcquire(t, s.nodes(), allowed, "key")
+			check(t, err)
+			s.replace(0, replica)
+
+			strict := allowed
+			strict.AllowUnidentified = false
+			_, err = tryAcquire(t, s.nodes(), strict, "key")
+			wantText(t, err, "Config.Strict cannot detect a failover", "set Config.AllowUnidentified")
+			if _, err = tryAcquire(t, s.nodes(), allowed, "key"); err != nil || first.Remaining() <= 0 {
+				t.Errorf("with AllowUnidentified: got %v, want a second holder", err)
+			}
+		})
+	}
+}
+
+func TestMarkerDetectsFlushOfUnidentifiedServer(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"ElastiCache Serverless", "Enterprise", "Garnet", "INFO denied"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, cfg := startService(t, services[name].profile), config(allowedStrict)
+			check(t, s.provision(t, cfg))
+			running := newLocker(t, s.nodes(), cfg)
+			_, err := running.TryAcquire(t.Context(), "other")
+			check(t, err)
+			_, err = tryAcquire(t, s.nodes(), cfg, "key")
+			check(t, err)
+			s.shard(0).do("flushall")
+			_, err = tryAcquire(t, s.nodes(), cfg, "key")
+			wantQuarantine(t, err, node.CauseNewMarker)
+			if _, err = running.TryAcquire(t.Context(), "free"); !errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("running client: got %v, want ErrNoQuorum", err)
+			}
+		})
+	}
+}
+
+func TestReplacedShardLeavesOneHolder(t *testing.T) {
+	t.Parallel()
+	for _, features := range []string{"Strict AllowUnidentified", allowedStrict} {
+		t.Run(features, func(t *testing.T) {
+			t.Parallel()
+			s, cfg := startService(t, enterprise, startServer(t), startServer(t)), config(features)
+			key := "key"
+			for i := 0; i < 100 && shardOf(cfg.KeyPrefix+key, 2) == shardOf(cfg.KeyPrefix+markerKey, 2); i++ {
+				key = fmt.Sprint("key", i)
+			}
+			if err := s.provision(t, cfg); err != nil {
+				if features == allowedStrict {
+					t.Fatal(err)
+				}
+				wantText(t, err, "put a hash tag in Config.KeyPrefix")
+				_, err = tryAcquire(t, s.nodes(), cfg, key)
+				wantText(t, err, "put a hash tag in Config.KeyPrefix")
+				return
+			}
+			_, err := tryAcquire(t, s.nodes(), cfg, key)
+			check(t, err)
+			s.replace(shardOf(cfg.KeyPrefix+key, 2), startServer(t))
+			_, err = tryAcquire(t, s.nodes(), cfg, key)
+			wantQuarantine(t, err, node.CauseNewMarker)
+		})
+	}
+}
+
+// With its TTL capped, a new marker would seem to be a century old.
+func TestShortenedMarkerNeverCounts(t *testing.T) {
+	t.Parallel()
+	p := dragonfly
+	p.info = fields(likeRedis) // only the cap gives this server away
+	s, cfg := startService(t, p), config("Strict")
+	wantText(t, redlock.Init(t.Context(), s.nodes(), cfg), "it shortens the TTL")
+	for range 2 { // each client finds the marker of the one before
+		_, err := tryAcquire(t, s.nodes(), cfg, "key")
+		wantText(t, err, "it shortens the TTL")
+		wantText(t, findings(audit(t, s.nodes(), cfg)), "problem: has no valid marker key", "if the server shortens the TTL")
+	}
+	cfg = config(allowedStrict)
+	wantText(t, findings(audit(t, startService(t, dragonfly).nodes(), cfg)), barShortTTL) // before any marker exists
+}
+
+func TestInitQuarantinesServerWithoutUptime(t *testing.T) {
+	t.Parallel()
+	s, cfg := startService(t, serverless), config(allowedStrict)
+	check(t, redlock.Init(t.Context(), s.nodes(), cfg))
+	_, err := tryAcquire(t, s.nodes(), cfg, "key")
+	wantQuarantine(t, err, node.CauseNewMarker)
+}
+
+func TestThreeServerlessCachesVoteAfterFirstQuarantine(t *testing.T) {
+	t.Parallel()
+	var nodes []redlock.Node
+	for range 3 {
+		nodes = append(nodes, startService(t, serverless).nodes()...)
+	}
+	_, err := tryAcquire(t, nodes, config(""), "key")
+	wantText(t, err, "does not report its uptime")
+	if strings.Contains(fmt.Sprint(err, audit(t, nodes, config(""))), "restarted") {
+		t.Errorf("a restart is reported: %v", err)
+	}
+
+	l := newLocker(t, nodes, redlock.Config{TTL: 950 * time.Millisecond, MaxTTL: 950 * time.Millisecond})
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	_, err = l.Acquire(ctx, "other")
+	check(t, err)
+	eventually(t, "three voters", func() bool {
+		report, err := l.Audit(t.Context())
+		check(t, err)
+		return report.Voters == 3 && report.Nodes[0].Run == ""
+	})
+}
+
+// After a failover, the client ID of a closed connection may belong to another client.
+func TestNoConnectionIsKilledBehindProxy(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		profile
+		kills int64
+	}{"Enterprise": {enterprise, 0}, "Redis": {plainRedis, 1}} {
+		t.Run(name, func(t *testing.T) {
+			s := startService(t, test.profile)
+			l := newLocker(t, s.nodes(), config(""))
+			_, err := l.TryAcquire(t.Context(), "before")
+			check(t, err)
+			s.disconnect()
+			eventually(t, "a new connection", func() bool {
+				_, err := l.Inspect(t.Context(), "after")
+				return err == nil
+			})
+			if got := s.kills.Load(); got != test.kills {
+				t.Errorf("got %d CLIENT KILL commands, want %d", got, test.kills)
+			}
+		})
+	}
+}
+
+func TestStrictChecksClockOfServerWithoutTimeInInfo(t *testing.T) {
+	t.Parallel()
+	redisproc.RequireClock(t)
+	server := startServerWith(t, redisproc.Options{SkewedClock: true})
+	p, cfg := profile{info: fields(likeRedis + "-server_time_usec")}, config("Strict")
+	s := startService(t, p, server)
+	check(t, s.provision(t, cfg))
+	check(t, server.StepClock(time.Hour))
+	eventually(t, "the clock step", func() bool { return time.Until(server.admin.Time(t.Context()).Val()) > time.Hour/2 })
+	_, err := tryAcquire(t, s.nodes(), cfg, "key")
+	wantQuarantine(t, err, node.CauseClockJump)
+	if n := audit(t, s.nodes(), cfg).Nodes[0]; n.QuarantineCause != node.CauseClockJump {
+		t.Errorf("got %+v, want a quarantine for the clock", n)
+	}
+
+	p.blocked = unknown("TIME")
+	wantText(t, findings(audit(t, startService(t, p, server).nodes(), cfg)), "warning: does not allow this user to run time, so Config.Strict misses a jump")
+}
+
+func TestAuditRecognizesReplicaThatDisconnectsWriters(t *testing.T) {
+	t.Parallel()
+	replica := startServer(t)
+	replica.follow(startServer(t))
+	wantText(t, findings(audit(t, startService(t, elastiCache(""), replica).nodes(), config(""))), barReplica)
+}
+
+func TestAdviceForFullServerNeedsNoCONFIG(t *testing.T) {
+	t.Parallel()
+	s := startService(t, elastiCache(""), startServer(t, "--maxmemory", "1"))
+	wantText(t, checkAgreement(t, s, config("")), "problem: rejects writes (OOM", "give the node more memory")
+}

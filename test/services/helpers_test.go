@@ -1,0 +1,179 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// patience limits waits for something that must happen.
+const patience = time.Minute
+
+const markerKey = "quorumlock:marker"
+
+// eventually polls until done returns true.
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline, pause := time.Now().Add(patience), time.Millisecond; !done(); pause = min(2*pause, 100*time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+		time.Sleep(pause)
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantText checks that got, formatted with %v, contains each text.
+func wantText(t *testing.T, got any, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(fmt.Sprint(got), text) {
+			t.Errorf("%q is missing from: %v", text, got)
+		}
+	}
+}
+
+// A server is a server process with a connection for the test's own commands.
+type server struct {
+	*redisproc.Server
+	t     *testing.T
+	admin *redis.Client
+}
+
+func startServer(t *testing.T, args ...string) *server {
+	t.Helper()
+	return startServerWith(t, redisproc.Options{Args: args})
+}
+
+func startServerWith(t *testing.T, o redisproc.Options) *server {
+	t.Helper()
+	redisproc.Require(t)
+	o.Args = append(o.Args, "--repl-diskless-sync-delay", "0")
+	process, err := redisproc.Start(t.Context(), o)
+	check(t, err)
+	admin := redis.NewClient(&redis.Options{Addr: process.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: patience})
+	t.Cleanup(func() {
+		admin.Close()
+		process.Close()
+	})
+	return &server{process, t, admin}
+}
+
+// do runs a command and returns its reply as text, which is empty for nil.
+func (s *server) do(args ...any) string {
+	s.t.Helper()
+	reply, err := s.admin.Do(context.Background(), args...).Result()
+	if err != nil {
+		if !errors.Is(err, redis.Nil) {
+			s.t.Errorf("%v: %v", args[0], err)
+		}
+		return ""
+	}
+	return fmt.Sprint(reply)
+}
+
+func (s *server) has(key string) bool { return s.do("exists", key) == "1" }
+
+func (s *server) info(section, name string) string {
+	value, _ := infoField(s.do("info", section), name)
+	return value
+}
+
+// calls returns how often the server has run a command, including from scripts.
+func (s *server) calls(command string) (n int) {
+	fmt.Sscanf(s.info("commandstats", "cmdstat_"+command), "calls=%d", &n)
+	return n
+}
+
+// follow makes s a replica of master and waits until it has master's data.
+func (s *server) follow(master *server) {
+	s.t.Helper()
+	host, port, _ := net.SplitHostPort(master.Addr())
+	s.do("replicaof", host, port)
+	eventually(s.t, "replication", func() bool { return s.info("replication", "master_link_status") == "up" })
+}
+
+// config returns a configuration with the given features, such as "Strict Fair". Its
+// leases and quarantines outlast a test. "tag" puts a hash tag in the key prefix.
+func config(features string) redlock.Config {
+	has := func(feature string) bool { return strings.Contains(features, feature) }
+	cfg := redlock.Config{
+		TTL: 10 * time.Minute, MaxTTL: time.Hour, NodeTimeout: patience, KeyPrefix: strings.ReplaceAll(features, " ", "") + ":",
+		Strict: has("Strict"), Fenced: has("Fenced"), Fair: has("Fair"), AllowUnidentified: has("AllowUnidentified"),
+	}
+	if has("tag") {
+		cfg.KeyPrefix = "{" + cfg.KeyPrefix + "}"
+	}
+	return cfg
+}
+
+// provision runs Init if cfg needs it, and then ages the marker past its quarantine.
+func (s *service) provision(t *testing.T, cfg redlock.Config) error {
+	t.Helper()
+	if !cfg.Strict {
+		return nil
+	}
+	if err := redlock.Init(t.Context(), s.nodes(), cfg); err != nil {
+		return err
+	}
+	key := cfg.KeyPrefix + markerKey
+	shard := s.shard(shardOf(key, len(s.shards)))
+	ttl, err := strconv.ParseInt(shard.do("pttl", key), 10, 64)
+	check(t, err)
+	shard.do("pexpire", key, ttl-2*cfg.MaxTTL.Milliseconds())
+	return nil
+}
+
+func newLocker(t *testing.T, nodes []redlock.Node, cfg redlock.Config) *redlock.Locker {
+	t.Helper()
+	l, err := redlock.New(nodes, cfg)
+	check(t, err)
+	t.Cleanup(func() { abort(l) })
+	return l
+}
+
+// abort closes l without waiting for its nodes.
+func abort(l *redlock.Locker) {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	l.Close(ctx)
+}
+
+// tryAcquire makes one attempt with a new Locker.
+func tryAcquire(t *testing.T, nodes []redlock.Node, cfg redlock.Config, key string) (*redlock.Lease, error) {
+	t.Helper()
+	return newLocker(t, nodes, cfg).TryAcquire(t.Context(), key)
+}
+
+func audit(t *testing.T, nodes []redlock.Node, cfg redlock.Config) *redlock.Report {
+	t.Helper()
+	report, err := redlock.Audit(t.Context(), nodes, cfg)
+	check(t, err)
+	return report
+}
+
+// findings returns the problems and warnings about nodes, one per line.
+func findings(r *redlock.Report) (text string) {
+	for _, f := range r.Findings {
+		if f.Node != "" && f.Severity != redlock.Note {
+			text += fmt.Sprintf("%s: %s\n", f.Severity, f.Text)
+		}
+	}
+	return text
+}

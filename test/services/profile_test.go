@@ -1,0 +1,125 @@
+package services
+
+import (
+	"strings"
+	"time"
+)
+
+// A profile describes how a service differs from a plain Redis server.
+type profile struct {
+	info             map[string]string // all fields of INFO
+	blocked          map[string]string // error replies, by command or "COMMAND SUBCOMMAND"
+	blockedInScripts map[string]string // the same for commands that a script calls
+
+	needsKeys          bool          // scripts without keys are rejected
+	declaredKeysOnly   bool          // scripts may access only their KEYS
+	longestTTL         time.Duration // if not zero, scripts cannot set a longer TTL
+	dropsReplicaWrites bool          // a write to a replica closes the connection
+}
+
+// Special values in profile.info.
+const (
+	asReal     = "\x00real"  // the field of the real server, if it has one
+	fixedRunID = "\x00fixed" // a run_id that differs between services and never changes
+)
+
+// fields parses a list of INFO fields. "name" is taken from the real server,
+// "name:value" is fixed, and "-name" removes an earlier field.
+func fields(list string) map[string]string {
+	info := map[string]string{}
+	for _, field := range strings.Fields(list) {
+		if name, value, fixed := strings.Cut(field, ":"); fixed {
+			info[name] = value
+		} else if field[0] == '-' {
+			delete(info, field[1:])
+		} else {
+			info[name] = asReal
+		}
+	}
+	return info
+}
+
+// unknown returns the replies of a server that does not know the given commands.
+func unknown(commands ...string) map[string]string {
+	blocked := map[string]string{}
+	for _, command := range commands {
+		blocked[command] = "ERR unknown command '" + command + "'"
+	}
+	return blocked
+}
+
+const (
+	// longUp keeps a new server out of quarantine.
+	longUp = " uptime_in_seconds:864000 "
+	// likeRedis has every field that the library reads.
+	likeRedis = longUp + `redis_version:7.2.4 redis_mode:standalone run_id server_time_usec maxmemory:1073741824
+		maxmemory_policy:noeviction loading aof_enabled role connected_slaves master_replid master_replid2 cluster_enabled:0 `
+	evicting  = " maxmemory_policy:volatile-lru "
+	inCluster = " redis_mode:cluster cluster_enabled:1 "
+	// likeEnterprise lacks master_replid and maxmemory.
+	likeEnterprise = `redis_version:7.4.0 run_id:` + fixedRunID + ` uptime_in_seconds:94608000 aof_enabled role connected_slaves:0
+		cluster_enabled:0 server_time_usec:1000000000000000 redis_build_id:0000000000000000000000000000000000000000 `
+)
+
+var (
+	plainRedis = profile{info: fields(likeRedis)}
+	serverless = profile{
+		info:             fields("redis_version:7.1 redis_mode:cluster run_id:0 role:master connected_slaves:1 cluster_enabled:1"),
+		blocked:          unknown("CONFIG"),
+		blockedInScripts: map[string]string{"TIME": "ERR This Redis command is not allowed from script"},
+		needsKeys:        true,
+	}
+	enterprise = enterpriseWith("maxmemory_policy:noeviction")
+	dragonfly  = profile{
+		info:             fields(longUp + "redis_version:7.4.0 dragonfly_version:df-v1.30.0 maxmemory:1073741824 maxmemory_policy:noeviction role connected_slaves master_replid"),
+		declaredKeysOnly: true,
+		longestTTL:       (1<<28 - 1) * time.Second,
+	}
+)
+
+func elastiCache(more string) profile {
+	return profile{info: fields(likeRedis + more), blocked: unknown("CONFIG", "CLIENT SETINFO"), dropsReplicaWrites: true}
+}
+
+func memorystore(more string) profile {
+	return profile{info: fields(likeRedis + more), blocked: map[string]string{"CONFIG": "ERR unknown command `CONFIG`"}}
+}
+
+func memorystoreCluster(more string) profile {
+	return profile{info: fields(likeRedis + inCluster + more), blocked: map[string]string{
+		"CONFIG GET":     "NOPERM User default has no permissions to run the 'config|get' command",
+		"CLIENT SETINFO": "NOPERM User default has no permissions to run the 'client|setinfo' command",
+	}}
+}
+
+func memoryDB(more string) profile {
+	return profile{info: fields(likeRedis + inCluster + "server_name:valkey " + more), blocked: unknown("CONFIG")}
+}
+
+func azureCache(more string) profile {
+	info := fields(longUp + "redis_version:6.0.14 run_id maxmemory:1073741824 maxmemory_policy:noeviction role cluster_enabled:0 " + more)
+	return profile{info: info, blocked: unknown("CONFIG")}
+}
+
+func enterpriseWith(more string) profile {
+	return profile{info: fields(likeEnterprise + more), blocked: map[string]string{
+		"CONFIG GET": "ERR Unsupported CONFIG parameter", "CLUSTER INFO": "ERR command is not allowed",
+	}}
+}
+
+func garnet(lua bool) profile {
+	p := profile{info: fields(longUp + "redis_version:7.4.3 server_name:garnet garnet_version:1.0.90 run_id role connected_slaves master_replid")}
+	if !lua {
+		const disabled = "ERR This instance has Lua scripting support disabled"
+		p.blocked = map[string]string{"EVAL": disabled, "EVALSHA": disabled}
+	}
+	return p
+}
+
+func keyDB(more string) profile {
+	return profile{info: fields(likeRedis + "redis_version:6.3.4 mvcc_depth:0 " + more)}
+}
+
+func kvrocks(more string) profile {
+	return profile{info: fields(longUp + "redis_version:4.0.0 role " + more)}
+}

@@ -1,0 +1,314 @@
+package services
+
+import (
+	"bufio"
+	"crypto/sha1"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// A service is an endpoint that imitates a profile in front of real servers.
+type service struct {
+	profile
+	listener net.Listener
+	runID    string       // replaces fixedRunID in INFO
+	scripts  sync.Map     // sources by digest
+	joins    atomic.Int64 // finished requests to join a queue of Config.Fair
+	kills    atomic.Int64 // CLIENT KILL commands
+
+	mu     sync.Mutex // guards the fields below
+	shards []*server
+	conns  []net.Conn // of clients
+}
+
+// startService starts a service with the given shards, or with one new server.
+func startService(t *testing.T, p profile, shards ...*server) *service {
+	t.Helper()
+	if shards == nil {
+		shards = append(shards, startServer(t))
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	s := &service{profile: p, listener: listener, runID: digest(listener.Addr().String()), shards: shards}
+	var work sync.WaitGroup
+	work.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			work.Go(func() { s.serve(conn) })
+		}
+	})
+	t.Cleanup(func() {
+		listener.Close()
+		s.mu.Lock()
+		s.shards = nil
+		s.mu.Unlock()
+		s.disconnect()
+		work.Wait()
+	})
+	return s
+}
+
+func (s *service) addr() string { return s.listener.Addr().String() }
+
+func (s *service) nodes() []redlock.Node {
+	return []redlock.Node{redlock.Redis(&redis.Options{Addr: s.addr(), DialTimeout: patience})}
+}
+
+func (s *service) shard(i int) *server {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shards[i]
+}
+
+// replace puts next in the place of a shard, and closes all connections.
+func (s *service) replace(i int, next *server) {
+	s.mu.Lock()
+	s.shards[i] = next
+	s.mu.Unlock()
+	s.disconnect()
+}
+
+func (s *service) disconnect() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, conn := range s.conns {
+		conn.Close()
+	}
+	s.conns = nil
+}
+
+// A link is a connection to a shard.
+type link struct {
+	net.Conn
+	replies *bufio.Reader
+}
+
+// do sends a command and returns the encoded reply.
+func (l link) do(args []string) (string, error) {
+	request := fmt.Sprintf("*%d\r\n", len(args))
+	for _, arg := range args {
+		request += bulk(arg)
+	}
+	if _, err := io.WriteString(l, request); err != nil {
+		return "", err
+	}
+	reply, _, err := readValue(l.replies)
+	return reply, err
+}
+
+// connect returns a link to each shard for client, or nil.
+func (s *service) connect(client net.Conn) (links []link) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.conns = append(s.conns, client)
+	for _, shard := range s.shards {
+		conn, err := net.Dial("tcp", shard.Addr())
+		if err != nil {
+			return nil
+		}
+		links = append(links, link{conn, bufio.NewReader(conn)})
+	}
+	return links
+}
+
+// serve answers the commands of client one at a time.
+func (s *service) serve(client net.Conn) {
+	links := s.connect(client)
+	var subscription sync.WaitGroup
+	defer subscription.Wait()
+	defer client.Close()
+	for _, l := range links {
+		defer l.Close()
+	}
+	for requests := bufio.NewReader(client); links != nil; {
+		_, args, err := readValue(requests)
+		if err != nil {
+			return
+		}
+		reply, err := s.answer(args, links)
+		if err != nil {
+			return
+		}
+		io.WriteString(client, reply)
+		if strings.EqualFold(args[0], "subscribe") && reply[0] != '-' {
+			subscription.Go(func() { io.Copy(client, links[0].replies) })
+			io.Copy(links[0], requests)
+			return
+		}
+	}
+}
+
+// answer returns the service's encoded reply to a command.
+func (s *service) answer(args []string, links []link) (reply string, err error) {
+	command := strings.ToUpper(args[0])
+	full := strings.ToUpper(strings.Join(args[:min(2, len(args))], " "))
+	for _, name := range []string{full, command} {
+		if text := s.blocked[name]; text != "" {
+			return "-" + text + "\r\n", nil
+		}
+	}
+	var keys []string
+	switch command {
+	case "HELLO":
+		for _, l := range links {
+			reply, err = l.do(args)
+		}
+		return reply, err
+	case "INFO":
+		reply, err = links[0].do([]string{"info"})
+		return bulk(s.rewriteInfo(reply)), err
+	case "CLUSTER":
+		return bulk("cluster_known_nodes:1\r\n"), nil
+	case "CLIENT":
+		if full == "CLIENT KILL" {
+			s.kills.Add(1)
+		}
+	case "EVALSHA":
+		source, known := s.scripts.Load(args[1])
+		if !known {
+			return "-NOSCRIPT No matching script. Please use EVAL.\r\n", nil
+		}
+		args[0], args[1] = "eval", source.(string)
+		fallthrough
+	case "EVAL":
+		s.scripts.Store(digest(args[1]), args[1])
+		n, _ := strconv.Atoi(args[2])
+		if keys = args[3 : 3+n]; n == 0 && s.needsKeys {
+			return "-ERR Lua scripts without any input keys are not supported.\r\n", nil
+		}
+		if args[len(args)-1] == "acquire" && !strings.HasPrefix(args[1], "-- dry run") {
+			defer s.joins.Add(1)
+		}
+		args[1] = s.scriptLimits() + args[1]
+	case "SET", "GET", "MGET", "DEL", "EXISTS", "PTTL", "PEXPIRE":
+		keys = args[1:2]
+	}
+	to := links[0]
+	for _, key := range keys {
+		if len(links) > 1 && hashed(key) != hashed(keys[0]) {
+			return "-CROSSSLOT Keys in request don't hash to the same slot (context='')\r\n", nil
+		}
+		to = links[shardOf(key, len(links))]
+	}
+	if reply, err = to.do(args); s.dropsReplicaWrites && strings.HasPrefix(reply, "-READONLY") {
+		return "", errors.New("write to a replica")
+	}
+	return reply, err
+}
+
+// rewriteInfo returns the profile's reply to INFO, given that of the real server.
+func (s *service) rewriteInfo(real string) (info string) {
+	for _, name := range slices.Sorted(maps.Keys(s.info)) {
+		switch value := s.info[name]; value {
+		case asReal:
+			if value, found := infoField(real, name); found {
+				info += name + ":" + value + "\r\n"
+			}
+		case fixedRunID:
+			info += name + ":" + s.runID + "\r\n"
+		default:
+			info += name + ":" + value + "\r\n"
+		}
+	}
+	return info
+}
+
+func infoField(info, name string) (value string, found bool) {
+	_, rest, found := strings.Cut(info, "\n"+name+":")
+	value, _, _ = strings.Cut(rest, "\r")
+	return value, found
+}
+
+// scriptLimits returns Lua code that applies the profile to the script that follows.
+func (p profile) scriptLimits() string {
+	var blocked string
+	for command, text := range p.blockedInScripts {
+		blocked += fmt.Sprintf("%s = %q, ", command, text)
+	}
+	return fmt.Sprintf(`local redis = (function(server, blocked, declaredOnly, longestTTL)
+  local function pcall(command, ...)
+    local args, declared = {...}, not declaredOnly or command == 'TIME' or command == 'PUBLISH'
+    for _, key in ipairs(KEYS) do declared = declared or key == args[1] end
+    if blocked[command] or not declared then
+      return {err = blocked[command] or 'ERR script tried accessing undeclared key'}
+    end
+    if longestTTL > 0 and args[3] == 'PX' and tonumber(args[4]) > longestTTL then
+      args[4] = string.format('%%.0f', longestTTL)
+    end
+    return server.pcall(command, unpack(args))
+  end
+  local function call(...)
+    local reply = pcall(...)
+    if type(reply) == 'table' and reply.err then error(reply.err, 0) end
+    return reply
+  end
+  return {call = call, pcall = pcall}
+end)(redis, {%s}, %t, %d)
+`, blocked, p.declaredKeysOnly, p.longestTTL.Milliseconds())
+}
+
+// hashed returns the part of key that selects its shard.
+func hashed(key string) string {
+	_, rest, _ := strings.Cut(key, "{")
+	if tag, _, closed := strings.Cut(rest, "}"); closed && tag != "" {
+		return tag
+	}
+	return key
+}
+
+func shardOf(key string, shards int) int {
+	return int(crc32.ChecksumIEEE([]byte(hashed(key)))) % shards
+}
+
+func digest(s string) string {
+	sum := sha1.Sum([]byte(s))
+	return hex.EncodeToString(sum[:])
+}
+
+func bulk(s string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(s), s) }
+
+// readValue reads one RESP value, and returns its encoding and the bulk strings in it.
+func readValue(r *bufio.Reader) (encoded string, texts []string, err error) {
+	if encoded, err = r.ReadString('\n'); err != nil {
+		return "", nil, err
+	}
+	n, _ := strconv.Atoi(strings.TrimSpace(encoded[1:]))
+	switch encoded[0] {
+	case '$', '=':
+		if n >= 0 {
+			text := make([]byte, n+len("\r\n"))
+			_, err = io.ReadFull(r, text)
+			return encoded + string(text), []string{string(text[:n])}, err
+		}
+	case '%':
+		n *= 2
+		fallthrough
+	case '*', '>':
+		for range n {
+			element, more, err := readValue(r)
+			if err != nil {
+				return "", nil, err
+			}
+			encoded, texts = encoded+element, append(texts, more...)
+		}
+	}
+	return encoded, texts, nil
+}

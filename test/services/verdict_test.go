@@ -1,0 +1,239 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// The start of each finding that a profile can cause.
+const (
+	evicts        = "warning: evicts keys when its memory is full"
+	mayEvict      = "warning: does not report its eviction policy"
+	proxied       = "warning: is behind a proxy that hides its restarts and failovers"
+	anonymous     = "warning: does not report its identity, but votes"
+	replicated    = "warning: has replicas"
+	mayReplicate  = "warning: does not report whether it has replicas"
+	notIsolated   = "warning: keeps accepting writes"
+	noIsolation   = "warning: does not report cluster-node-timeout"
+	isKeyDB       = "warning: runs KeyDB"
+	barEvicting   = "problem: is not a voter: it can evict locks"
+	barMayEvict   = "problem: is not a voter: it does not report its eviction policy"
+	barProxied    = "problem: is not a voter: it is behind a proxy"
+	barSharded    = "problem: is not a voter: it may spread keys over several shards"
+	barOutdated   = "problem: is not a voter: it runs Redis"
+	barShortTTL   = "problem: is not a voter: it shortens the TTL"
+	barAnonymous  = "problem: does not report its identity"
+	barReplica    = "problem: is a replica"
+	noUptime      = "problem: is quarantined for 1h0m38s more: does not report its uptime"
+	noFencing     = "problem: cannot run the script that issues fencing tokens"
+	noMarker      = "problem: cannot be checked by Config.Strict"
+	noScripts     = "problem: cannot run the lock's scripts"
+	noQueues      = "problem: cannot keep the queues of Config.Fair"
+	allowedStrict = "Strict AllowUnidentified tag"
+)
+
+// verdicts holds the findings for each configuration. The plain, Strict, Fenced and Fair
+// configurations are always checked, and default to the findings under "".
+type verdicts map[string][]string
+
+var services = map[string]struct {
+	profile
+	want verdicts
+}{
+	"ElastiCache 7.1, defaults":   {elastiCache("redis_version:7.1.0" + evicting), verdicts{"": {evicts}, "Strict": {barEvicting}, allowedStrict: {barEvicting}}},
+	"ElastiCache 7.1":             {elastiCache("redis_version:7.1.0"), nil},
+	"ElastiCache 7.1, replicated": {elastiCache("redis_version:7.1.0 connected_slaves:1"), verdicts{"": {replicated}, "Strict": {notIsolated}}},
+	"ElastiCache 6.2":             {elastiCache("redis_version:6.2.6"), verdicts{"Strict": {barOutdated}}},
+	"ElastiCache Serverless": {serverless, verdicts{
+		"":                         {noUptime, proxied, mayEvict},
+		"Fenced":                   {noFencing, proxied, mayEvict},
+		"Strict":                   {barProxied},
+		"AllowUnidentified":        {proxied, mayEvict},
+		"Strict AllowUnidentified": {barSharded, proxied, mayEvict},
+		allowedStrict:              {proxied, mayEvict},
+	}},
+	"MemoryDB":                      {memoryDB(""), nil},
+	"MemoryDB, replicated":          {memoryDB("connected_slaves:1"), verdicts{"": {replicated}, "Strict": {noIsolation}}},
+	"MemoryDB, blank run_id":        {memoryDB("run_id:"), verdicts{"": {barAnonymous}, allowedStrict: {anonymous}}},
+	"Memorystore, defaults":         {memorystore(evicting), verdicts{"": {evicts}, "Strict": {barEvicting}}},
+	"Memorystore":                   {memorystore(""), nil},
+	"Memorystore Cluster, defaults": {memorystoreCluster(evicting), verdicts{"": {evicts}, "Strict": {barEvicting}}},
+	"Memorystore Cluster":           {memorystoreCluster(""), nil},
+	"Azure Cache, defaults":         {azureCache(evicting), verdicts{"": {mayReplicate, evicts}, "Strict": {barOutdated, mayReplicate}}},
+	"Azure Cache":                   {azureCache(""), verdicts{"": {mayReplicate}, "Strict": {barOutdated, mayReplicate}}},
+	"Enterprise, no policy":         {enterpriseWith(""), verdicts{"": {proxied, mayEvict}, "Strict": {barProxied}, allowedStrict: {proxied, mayEvict}}},
+	"Enterprise, defaults":          {enterpriseWith(evicting), verdicts{"": {proxied, evicts}, "Strict": {barEvicting}, allowedStrict: {barEvicting, proxied}}},
+	"Enterprise": {enterprise, verdicts{
+		"": {proxied}, "Strict": {barProxied}, "Strict AllowUnidentified": {barSharded, proxied}, allowedStrict: {proxied},
+	}},
+	"Aiven, DigitalOcean": {profile{info: fields(likeRedis), blocked: unknown("CONFIG", "CLUSTER", "COMMAND", "ACL")}, nil},
+	"Heroku, Render":      {profile{info: fields(likeRedis + "-redis_mode server_name:valkey valkey_version:8.1.0 server_mode:standalone")}, nil},
+	"Dragonfly": {dragonfly, verdicts{
+		"":                       {barAnonymous},
+		"Fair":                   {barAnonymous, noQueues},
+		"AllowUnidentified":      {anonymous},
+		"Fair AllowUnidentified": {noQueues, anonymous},
+		allowedStrict:            {barShortTTL, anonymous},
+	}},
+	"Garnet, defaults": {garnet(false), verdicts{
+		"": {noScripts, mayEvict}, "Fenced": {noFencing, noScripts, mayEvict}, "Strict": {barMayEvict, noScripts}, allowedStrict: {noMarker, noScripts, mayEvict},
+	}},
+	"Garnet":                {garnet(true), verdicts{"": {mayEvict}, "Strict": {barMayEvict}, "Strict AllowUnidentified": {mayEvict}}},
+	"KeyDB":                 {keyDB(""), nil},
+	"KeyDB, replicated":     {keyDB("connected_slaves:1 min_slaves_good_slaves:1"), verdicts{"": {replicated}, "Strict": {isKeyDB}}},
+	"KeyDB, active replica": {keyDB("role:active-replica"), verdicts{"": {barReplica}, allowedStrict: {barReplica}}},
+	"Kvrocks": {kvrocks("kvrocks_version:2.10.0 connected_slaves"), verdicts{
+		"": {barAnonymous}, "Strict": {barOutdated}, "AllowUnidentified": {anonymous}, allowedStrict: {barOutdated, anonymous},
+	}},
+	"Kvrocks, unnamed": {kvrocks(""), verdicts{
+		"": {barAnonymous, mayReplicate, mayEvict}, "Strict": {barOutdated, mayReplicate}, "AllowUnidentified": {anonymous, mayReplicate, mayEvict},
+	}},
+	"INFO denied": {profile{blocked: map[string]string{"INFO": "NOPERM User app has no permissions to run the 'info' command"}}, verdicts{
+		"": {barAnonymous}, "AllowUnidentified": {anonymous}, "Strict AllowUnidentified": {barSharded, anonymous}, allowedStrict: {anonymous},
+	}},
+}
+
+// combinations returns every combination of features, as arguments for config.
+func combinations(features ...string) []string {
+	all := []string{""}
+	for _, feature := range features {
+		for _, others := range all {
+			all = append(all, strings.TrimSpace(others+" "+feature))
+		}
+	}
+	return all
+}
+
+func TestEachServiceGetsItsVerdict(t *testing.T) {
+	t.Parallel()
+	for name, service := range services {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := startServer(t)
+			want := verdicts{"": service.want[""], "Strict": service.want[""], "Fenced": service.want[""], "Fair": service.want[""]}
+			maps.Copy(want, service.want)
+			all := slices.Collect(maps.Keys(want))
+			if !testing.Short() {
+				all = append(all, combinations("Strict", "Fenced", "Fair", "AllowUnidentified", "tag")...)
+			}
+			for _, features := range slices.Compact(slices.Sorted(slices.Values(all))) {
+				t.Run(cmp.Or(features, "plain"), func(t *testing.T) {
+					got := checkAgreement(t, startService(t, service.profile, server), config(features))
+					if want, ok := want[features]; ok && !slices.EqualFunc(slices.Collect(strings.Lines(got)), want, strings.HasPrefix) {
+						t.Errorf("got findings\n%swant\n%s", got, strings.Join(want, "\n"))
+					}
+				})
+			}
+		})
+	}
+}
+
+// A server may block any command, in words of its own, or only in scripts.
+func TestAuditAgreesWithLockerIfCommandIsBlocked(t *testing.T) {
+	t.Parallel()
+	profiles := map[string]profile{}
+	for _, command := range []string{"SET", "MGET", "DEL", "PTTL", "PEXPIRE", "EXISTS", "TIME", "PUBLISH", "EVAL", "EVALSHA"} {
+		p := plainRedis
+		p.blockedInScripts = map[string]string{command: "ERR not on this plan"}
+		if !strings.HasPrefix(command, "EVAL") {
+			profiles[command+" in scripts"] = p
+		}
+		p.blocked = p.blockedInScripts
+		profiles[command] = p
+	}
+	for name, p := range profiles {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := startServer(t)
+			var all string
+			for _, features := range []string{"", "Strict", "Fenced", "Fair"} {
+				t.Run(cmp.Or(features, "plain"), func(t *testing.T) {
+					all += checkAgreement(t, startService(t, p, server), config(features))
+				})
+			}
+			if all == "" {
+				t.Error("no configuration has a finding")
+			}
+		})
+	}
+}
+
+// checkAgreement audits s, and checks the report against what a Locker can do there. It
+// returns the findings.
+func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
+	t.Helper()
+	server := s.shard(0)
+	initErr := s.provision(t, cfg)
+	writes := server.info("persistence", "rdb_changes_since_last_save")
+	report := audit(t, s.nodes(), cfg)
+	if now := server.info("persistence", "rdb_changes_since_last_save"); now != writes {
+		t.Errorf("the audit raised the count of writes from %s to %s", writes, now)
+	}
+	got := findings(report)
+	if initErr != nil && report.QuorumMayVote {
+		t.Errorf("the node may vote, but Init failed: %v", initErr)
+	}
+	if s.blocked["CONFIG"]+s.blocked["CONFIG GET"] != "" {
+		for _, f := range report.Findings {
+			if strings.Contains(f.Text, "CONFIG SET") || strings.Contains(f.Text, "rename-command") {
+				t.Errorf("this advice cannot be followed on the service: %v", f)
+			}
+		}
+	}
+
+	l := newLocker(t, s.nodes(), cfg)
+	l.TryAcquire(t.Context(), "first") // a connection's first script is sent in another way
+	lease, err := l.TryAcquire(t.Context(), "key")
+	if (err == nil) != report.QuorumMayVote {
+		t.Fatalf("TryAcquire returned %v, but the audit found\n%s", err, got)
+	}
+	if own, err := l.Audit(t.Context()); err != nil || own.QuorumMayVote != report.QuorumMayVote {
+		t.Errorf("Locker.Audit returned %+v, %v, but Audit found\n%s", own, err, got)
+	}
+	if err != nil {
+		return got
+	}
+	works := lease.Extend(t.Context(), 2*cfg.TTL) == nil
+	queued, notified := true, true
+	if cfg.Fair && works {
+		works, queued, notified = releaseToWaiter(t, s, cfg, lease)
+	} else {
+		works = lease.Release(t.Context()) == nil && works
+	}
+	if problem := strings.Contains(got, "problem: "); problem == (works && queued) {
+		t.Errorf("renewing and releasing work: %v; waiters are queued: %v; but the audit found\n%s", works, queued, got)
+	}
+	if works && queued && notified == strings.Contains(got, "waiters poll") {
+		t.Errorf("waiters are notified: %v; but the audit found\n%s", notified, got)
+	}
+	return got
+}
+
+// releaseToWaiter releases lease while another client waits for it, and reports which
+// of the steps took place.
+func releaseToWaiter(t *testing.T, s *service, cfg redlock.Config, lease *redlock.Lease) (released, queued, notified bool) {
+	t.Helper()
+	server, joins := s.shard(0), s.joins.Load()
+	waiter := newLocker(t, s.nodes(), cfg)
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		waiter.Acquire(ctx, "key")
+	}()
+	eventually(t, "a waiter", func() bool { return s.joins.Load() > joins })
+	queued = server.has(node.QueueKey(cfg.KeyPrefix + "key"))
+	published := server.calls("publish")
+	released = lease.Release(t.Context()) == nil
+	notified = server.calls("publish") > published
+	cancel()
+	<-done
+	return released, queued, notified
+}
