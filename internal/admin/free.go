@@ -151,7 +151,7 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 	}
 	var freed atomic.Int32
 	errs := cli.FanOut(len(s.nodes.URLs), func(i int) error {
-		err := onMasters(ctx, s.nodes.URLs[i], lock.Key, func(c *redis.Client) error {
+		err := s.nodes.onMasters(ctx, s.nodes.URLs[i], lock.Key, func(c *redis.Client) error {
 			n, err := lock.release(ctx, c).Int()
 			freed.Add(int32(n))
 			return err

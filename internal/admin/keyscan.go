@@ -13,7 +13,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -142,15 +141,21 @@ func readKeys(ctx context.Context, c *redis.Client, keys []string, visit func(st
 	return first
 }
 
-// onMasters calls do for each server that [cli.FindMasters] returns, and returns the
-// first error. Canceling ctx interrupts do.
-func onMasters(ctx context.Context, nodeURL, route string, do func(*redis.Client) error) error {
-	masters, err := cli.FindMasters(ctx, nodeURL, route)
+// directNodes holds the nodes of a command that reads or deletes keys without a Locker.
+type directNodes struct {
+	cli.NodeSet
+	connector *cli.Connector
+}
+
+// onMasters calls do for each server that [cli.Connector.FindMasters] returns, and
+// returns the first error. Canceling ctx interrupts do.
+func (n directNodes) onMasters(ctx context.Context, nodeURL, route string, do func(*redis.Client) error) error {
+	masters, err := n.connector.FindMasters(ctx, nodeURL, route)
 	for _, opts := range masters {
 		c := cli.NewClient(opts)
 		// go-redis obeys a context's deadline during a read, but not its cancellation.
 		stop := context.AfterFunc(ctx, func() { c.Close() })
-		failure := redisaddr.ExplainTLS(do(c), c.Options())
+		failure := n.connector.Explain(do(c), nodeURL, c.Options())
 		stop()
 		c.Close()
 		if failure != nil {

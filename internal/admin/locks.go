@@ -101,7 +101,7 @@ func Locks(args []string, c cli.Console) (int, error) {
 
 // find reads keys from all nodes concurrently and groups them by holder. Unless
 // all is set, it lists only the keys that it recognizes as locks.
-func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockList {
+func find(ctx context.Context, set directNodes, keys keySource, all bool) lockList {
 	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.URLs)), Quorum: len(set.URLs)/2 + 1, Locks: []foundLock{}}
 	type lockID struct {
 		key  string
@@ -141,7 +141,7 @@ func find(ctx context.Context, set cli.NodeSet, keys keySource, all bool) lockLi
 				}
 			}
 		}
-		return onMasters(ctx, set.URLs[i], keys.route, func(c *redis.Client) error { return keys.read(ctx, c, visit) })
+		return set.onMasters(ctx, set.URLs[i], keys.route, func(c *redis.Client) error { return keys.read(ctx, c, visit) })
 	})
 	for i, err := range errs {
 		if err != nil {
@@ -229,7 +229,7 @@ const maxSimilar = 10
 
 // findSimilar records keys that match patterns as suggestions. It prefers
 // recognized locks to other keys.
-func (l *lockList) findSimilar(ctx context.Context, set cli.NodeSet, patterns []string) {
+func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []string) {
 	keys := matchingKeys(slices.Compact(patterns)...)
 	similar := find(ctx, set, keys, false)
 	if len(similar.Locks) == 0 && similar.OtherKeys > 0 {

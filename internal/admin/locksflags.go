@@ -11,7 +11,7 @@ import (
 
 // lockSettings holds the arguments of the locks and free commands.
 type lockSettings struct {
-	nodes  cli.NodeSet
+	nodes  directNodes
 	prefix string
 	all    bool   // locks only
 	match  string // locks only
@@ -31,7 +31,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
-	s.nodes, err = cli.ParseRemoteNodes(*nodes)
+	s.nodes, err = parseDirectNodes(*nodes)
 	return s, err
 }
 
@@ -49,6 +49,12 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 		return s, fmt.Errorf("want one key after the flags, as \"%s locks\" shows it", program)
 	}
 	s.key = fs.Arg(0)
-	s.nodes, err = cli.ParseRemoteNodes(*nodes)
+	s.nodes, err = parseDirectNodes(*nodes)
 	return s, err
+}
+
+// parseDirectNodes parses the flags that describe the nodes.
+func parseDirectNodes(lists []string) (directNodes, error) {
+	set, err := cli.ParseRemoteNodes(lists)
+	return directNodes{set, new(cli.Connector)}, err
 }

@@ -62,10 +62,11 @@ func (s NodeSet) CheckPrefix(prefix string) error {
 // its URL from a NodeSet. For a single server, it does not connect. For a Sentinel
 // group, it returns the current master. For a Cluster, it returns the master of key,
 // or all masters if key is empty. Errors never contain a password.
-func FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, error) {
+func (c *Connector) FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, error) {
 	var master redis.Options // without an address
 	var addrs []string
 	var err error
+	answered := onConnect(c.contact(nodeURL).RecordMaster)
 	switch a := mustParse(nodeURL); {
 	case a.Sentinel != nil:
 		o := a.Sentinel
@@ -77,8 +78,8 @@ func FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, er
 			Username: o.SentinelUsername, Password: o.SentinelPassword, AuthEmptyPassword: o.SentinelAuthEmptyPassword,
 			TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout,
 		}
-		addrs, err = askAny(ctx, sentinel, o.SentinelAddrs, func(ctx context.Context, c *redis.Client) ([]string, error) {
-			return askSentinel(ctx, c, o.MasterName)
+		addrs, err = c.askAny(ctx, nodeURL, sentinel, o.SentinelAddrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
+			return askSentinel(ctx, client, o.MasterName)
 		})
 	case a.Cluster != nil:
 		o := a.Cluster
@@ -86,10 +87,11 @@ func FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, er
 			Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword,
 			ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout, ReadTimeout: o.ReadTimeout,
 		}
-		addrs, err = askAny(ctx, master, o.Addrs, func(ctx context.Context, c *redis.Client) ([]string, error) {
-			return askCluster(ctx, c, key)
+		addrs, err = c.askAny(ctx, nodeURL, master, o.Addrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
+			return askCluster(ctx, client, key)
 		})
 	default:
+		a.Options.OnConnect = answered
 		return []*redis.Options{a.Options}, nil
 	}
 	if err != nil {
@@ -98,7 +100,7 @@ func FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, er
 	masters := make([]*redis.Options, len(addrs))
 	for i, addr := range addrs {
 		masters[i] = new(master)
-		masters[i].Addr = addr
+		masters[i].Addr, masters[i].OnConnect = addr, answered
 	}
 	return masters, nil
 }
@@ -116,7 +118,7 @@ const lookupTimeout = 10 * time.Second
 
 // askAny calls ask for all addrs concurrently, so that a server that hangs causes no
 // delay, and returns the first successful result.
-func askAny(ctx context.Context, opts redis.Options, addrs []string, ask func(context.Context, *redis.Client) ([]string, error)) ([]string, error) {
+func (c *Connector) askAny(ctx context.Context, nodeURL string, opts redis.Options, addrs []string, ask func(context.Context, *redis.Client) ([]string, error)) ([]string, error) {
 	type answer struct {
 		masters []string
 		err     error
@@ -127,13 +129,13 @@ func askAny(ctx context.Context, opts redis.Options, addrs []string, ask func(co
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	for _, addr := range addrs {
-		opts.Addr = addr
-		c := NewClient(&opts)
-		defer c.Close() // interrupts ask
+		opts.Addr, opts.OnConnect = addr, onConnect(func() { c.contact(nodeURL).RecordAnswer(addr) })
+		client := NewClient(&opts)
+		defer client.Close() // interrupts ask
 		asking.Go(func() {
-			masters, err := ask(ctx, c)
+			masters, err := ask(ctx, client)
 			if err != nil {
-				err = fmt.Errorf("%s: %w", addr, redisaddr.ExplainTLS(err, c.Options()))
+				err = fmt.Errorf("%s: %w", addr, c.Explain(err, nodeURL, client.Options()))
 			}
 			answers <- answer{masters, err}
 		})

@@ -42,7 +42,7 @@ func New(opts *redis.Options) node.Node {
 }
 
 func newNode(opts *redis.Options) *redisNode {
-	n := &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, maxPendingConnects)}
+	n := &redisNode{opts: connOptions(opts), connecting: make(chan struct{}, maxPendingConnects), contact: new(redisaddr.Contact)}
 	if opts.Addr == failoverAddr {
 		n.discovery = viaSentinel
 	}
@@ -52,11 +52,12 @@ func newNode(opts *redis.Options) *redisNode {
 // redisNode is a Redis master.
 type redisNode struct {
 	opts       redis.Options
-	connecting chan struct{} // semaphore that limits unfinished attempts to connect
-	markerKey  string        // set by Bind; empty without Config.Strict
-	flagKey    string        // set by Bind
-	discovery  string        // see node.Facts.Discovery
-	group                    // zero for a node that New created
+	connecting chan struct{}      // semaphore that limits unfinished attempts to connect
+	contact    *redisaddr.Contact // shared with the node's copies
+	markerKey  string             // set by Bind; empty without Config.Strict
+	flagKey    string             // set by Bind
+	discovery  string             // see node.Facts.Discovery
+	group                         // zero for a node that New created
 }
 
 // String returns the name of the node's group, or else its address with the host
@@ -105,6 +106,9 @@ func (n *redisNode) connect(ctx context.Context, limit time.Duration) (*redisCon
 		return nil, err
 	}
 	c, err := n.connectToMaster(ctx, limit)
+	if err == nil {
+		n.contact.RecordMaster()
+	}
 	if err != nil || !c.peer.Replica || !n.needsStrict || n.discovery == "" {
 		return c, err
 	}
@@ -139,7 +143,7 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 
 // connectTo opens a connection to the server that opts describes.
 func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit time.Duration) (*redisConn, error) {
-	socket, err := dial(ctx, opts)
+	socket, err := n.dial(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -151,8 +155,10 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	}
 	if err = c.open(ctx, *opts); err == nil {
 		err = c.socket.annotateError(c.identify(ctx))
-		if _, plain := socket.(*net.TCPConn); plain && !c.socket.replied {
-			err = redisaddr.ExplainTLS(err, opts)
+		if c.socket.replied {
+			n.contact.RecordAnswer(opts.Addr)
+		} else if _, plain := socket.(*net.TCPConn); plain {
+			err = n.contact.ExplainTLS(err, opts)
 		}
 	}
 	if !stop() {
@@ -224,7 +230,7 @@ var errContextIgnored = errors.New("connect abandoned; Dialer, CredentialsProvid
 const maxPendingConnects = 128
 
 // dial opens the socket. It does not use go-redis, which would log failures.
-func dial(ctx context.Context, o *redis.Options) (net.Conn, error) {
+func (n *redisNode) dial(ctx context.Context, o *redis.Options) (net.Conn, error) {
 	if o.Dialer != nil {
 		return o.Dialer(ctx, o.Network, o.Addr)
 	}
@@ -242,10 +248,11 @@ func dial(ctx context.Context, o *redis.Options) (net.Conn, error) {
 	secure := tls.Client(socket, cfg)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		socket.Close()
-		if ctx.Err() != nil { // a server without TLS blocks, waiting for a newline
+		if ctx.Err() != nil && !n.contact.Answered(o.Addr) { // a server without TLS blocks, waiting for a newline
 			err = fmt.Errorf("%w: %w", rediserr.ErrNoTLS, err)
 		}
-		return nil, redisaddr.ExplainTLS(err, o)
+		return nil, n.contact.ExplainTLS(err, o)
 	}
+	n.contact.RecordAnswer(o.Addr)
 	return secure, nil
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/internal/nodes"
-	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -35,7 +34,8 @@ type Cluster struct {
 	ClockLead time.Duration // how far a node's timers may jump ahead in one step
 	Durable   bool          // no node loses data while the cluster is in use
 
-	stop []func() error // cleanup functions, called in reverse order
+	connector cli.Connector
+	stop      []func() error // cleanup functions, called in reverse order
 }
 
 // Start starts the nodes of set, or attaches to them if they already run. If onDisk is
@@ -144,13 +144,13 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 		s.URL = cli.RedactURL(c.URLs[i])
 		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 		defer cancel()
-		d, err := newMasterClient(connectCtx, c.URLs[i], prefix)
+		d, err := c.newMasterClient(connectCtx, c.URLs[i], prefix)
 		if err != nil {
 			return err
 		}
 		defer d.Close()
 		if s.Server, err = d.Name(connectCtx); err != nil {
-			return redisaddr.ExplainTLS(err, d.Options())
+			return c.connector.Explain(err, c.URLs[i], d.Options())
 		}
 		s.Keys, s.auxiliary, err = Keys(ctx, d, prefix)
 		return err
@@ -168,7 +168,7 @@ func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 		if len(s.auxiliary) == 0 {
 			continue
 		}
-		d, err := newMasterClient(ctx, c.URLs[i], s.auxiliary[0])
+		d, err := c.newMasterClient(ctx, c.URLs[i], s.auxiliary[0])
 		if err != nil {
 			continue
 		}
@@ -187,7 +187,7 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
 	errs := cli.FanOut(len(c.URLs), func(i int) error {
 		ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
 		defer cancel()
-		d, err := newMasterClient(ctx, c.URLs[i], key)
+		d, err := c.newMasterClient(ctx, c.URLs[i], key)
 		if err == nil {
 			defer d.Close()
 			err = d.Del(ctx, key).Err()
@@ -202,8 +202,8 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
 
 // newMasterClient is like NewClient, but also accepts a Sentinel group or a Redis
 // Cluster. The client connects to the current master of key.
-func newMasterClient(ctx context.Context, nodeURL, key string) (nodes.Direct, error) {
-	masters, err := cli.FindMasters(ctx, nodeURL, key)
+func (c *Cluster) newMasterClient(ctx context.Context, nodeURL, key string) (nodes.Direct, error) {
+	masters, err := c.connector.FindMasters(ctx, nodeURL, key)
 	if err != nil {
 		return nodes.Direct{}, err
 	}

@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+func TestCrashedNodeGetsNoTLSHint(t *testing.T) {
+	redisproc.Require(t)
+	server, err := redisproc.Start(t.Context(), redisproc.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	proxy, err := redisproc.NewProxy(server.Addr()) // accepts connections after the crash
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+	newCommand := func() func(do func(*redis.Client) error) error {
+		s, err := parseLocks([]string{"-nodes", proxy.Addr()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return func(do func(*redis.Client) error) error {
+			return s.nodes.onMasters(t.Context(), s.nodes.URLs[0], "", do)
+		}
+	}
+	check := func(when string, err error, want bool) {
+		t.Helper()
+		if !redisaddr.IsHangUp(err) || strings.Contains(err.Error(), "TLS") != want {
+			t.Errorf("%s: got %v, want a closed connection with TLS hint = %v", when, err, want)
+		}
+	}
+	ping := func(c *redis.Client) error { return c.Ping(t.Context()).Err() }
+
+	command := newCommand()
+	check("between two requests", command(func(c *redis.Client) error {
+		if err := ping(c); err != nil {
+			t.Fatal(err)
+		}
+		server.Kill()
+		return ping(c)
+	}), false)
+	check("on the next connection", command(ping), false)
+	check("on first contact", newCommand()(ping), true)
+}

@@ -1,0 +1,117 @@
+package redisnode
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+)
+
+// hangUp returns the address of a listener that closes every connection, as a load
+// balancer does for a server that has crashed.
+func hangUp(t *testing.T) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			c.Close()
+		}
+	}()
+	t.Cleanup(func() { l.Close(); <-done })
+	return l.Addr().String()
+}
+
+func startSentinelGroup(t *testing.T, secure bool) *redisproc.SentinelGroup {
+	t.Helper()
+	redisproc.Require(t)
+	g, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{TLS: secure, Replicas: -1, DownAfter: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { g.Close() })
+	return g
+}
+
+func checkHint(t *testing.T, when string, err error, want bool) {
+	t.Helper()
+	if err == nil {
+		t.Fatalf("%s: connected, want an error", when)
+	}
+	if text := err.Error() + "; " + rediserr.Remedy(err); strings.Contains(text, "this port") != want {
+		t.Errorf("%s: got %q, want TLS hint = %v", when, text, want)
+	}
+}
+
+func TestCrashedNodeGetsNoTLSHint(t *testing.T) {
+	t.Parallel()
+	g, dead := startSentinelGroup(t, false), hangUp(t)
+	var crashed atomic.Bool
+	opts := &redis.Options{Addr: g.Members()[0].Addr(), DialTimeout: time.Minute}
+	opts.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if crashed.Load() {
+			addr = dead
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	n := New(opts)
+	if err := connectBound(t, n); err != nil {
+		t.Fatal(err)
+	}
+	crashed.Store(true)
+	checkHint(t, "after an answer", connectBound(t, n), false)
+	checkHint(t, "on first contact", connectBound(t, New(opts)), true)
+}
+
+func TestPausedTLSNodeGetsNoTLSHint(t *testing.T) {
+	t.Parallel()
+	g := startSentinelGroup(t, true)
+	opts := &redis.Options{Addr: g.Members()[0].Addr(), TLSConfig: g.TLSConfig(), DialTimeout: time.Minute}
+	known, unknown := newNode(opts), newNode(opts)
+	if err := connectBound(t, known); err != nil {
+		t.Fatal(err)
+	}
+	if err := g.Members()[0].Stop(); err != nil {
+		t.Fatal(err)
+	}
+	for n, want := range map[*redisNode]bool{known: false, unknown: true} {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err := n.connect(ctx, time.Minute)
+		cancel()
+		checkHint(t, "while paused", err, want)
+	}
+}
+
+func TestGroupThatHasAnsweredGetsNoTLSHint(t *testing.T) {
+	t.Parallel()
+	g := startSentinelGroup(t, false)
+	d := &directory{seeds: g.SentinelAddrs()[:1]}
+	master := hangUp(t)
+	d.ask = func(context.Context, *redisConn, string, string) (string, []string, error) { return master, nil, nil }
+	n := newGroupNode(&redis.Options{DialTimeout: time.Minute}, viaSentinel, "group", d)
+
+	// A sentinel's answer does not show whether the master requires TLS.
+	checkHint(t, "if only a sentinel has answered", connectBound(t, n), true)
+	master = g.Members()[0].Addr()
+	if err := connectBound(t, n); err != nil {
+		t.Fatal(err)
+	}
+	d.seeds = []string{hangUp(t)}
+	err := connectBound(t, n)
+	checkHint(t, "from a sentinel that was not asked before", err, false)
+	if !redisaddr.IsHangUp(err) {
+		t.Errorf("got %v, want a closed connection", err)
+	}
+}
