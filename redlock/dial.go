@@ -27,6 +27,13 @@ import (
 // sentinels', and the options username and password are the master's. For TLS, use
 // rediss+sentinel:// or rediss+cluster://.
 //
+// With TLS, certificates are verified against the system's authorities. To trust a
+// private CA, name its PEM file in the environment variable SSL_CERT_FILE, which
+// affects the whole process and is ignored on macOS and Windows. The option
+// skip_verify=true, in any URL with TLS, accepts every certificate, so anyone who can
+// intercept the connection can read the password and grant locks. For other TLS
+// settings, such as a client certificate, use [Redis] or [FromClient].
+//
 // Dial returns [ErrInvalid] for a malformed or empty address. The error gives
 // the position and the cause, and never contains a password.
 func Dial(urls []string, cfg Config) (*Locker, error) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/cmd/redlock/internal/child"
+	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
@@ -60,7 +61,7 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	signals := child.NotifyTermination()
 	var lastRenewal atomic.Pointer[error]
 	s.config.Trace = &redlock.Trace{Extended: func(e redlock.ExtendEvent) { lastRenewal.Store(&e.Err) }}
-	locker, err := redlock.Dial(s.nodes.URLs, s.config)
+	locker, err := admin.Dial(s.nodes.URLs, s.nodes.Certificates, s.config)
 	if err != nil {
 		return status, err
 	}

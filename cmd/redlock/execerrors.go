@@ -74,11 +74,19 @@ func exitStatus(err error) int {
 	return exitNoQuorum
 }
 
-// message returns err's text for the user, without the names of packages.
+// message returns err's text for the user, without the names of packages and with any
+// advice about TLS.
 func message(err error) string {
 	text, fromJobs := strings.CutPrefix(err.Error(), "jobs: ")
 	if fromJobs {
 		text = strings.Replace(text, ": redlock: ", ": ", 1) // the wrapped error's, which precedes the key
+	}
+	if failure, ok := errors.AsType[*redlock.AttemptError](err); ok && errors.Is(err, redlock.ErrNoQuorum) {
+		for _, vote := range failure.Votes {
+			if advice := cli.TLSAdvice(vote.Err); advice != "" && !strings.Contains(text, advice) {
+				text += " (" + advice + ")"
+			}
+		}
 	}
 	return cli.Printable(strings.TrimPrefix(text, "redlock: "))
 }

@@ -38,6 +38,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	fs := flag.NewFlagSet("exec", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	nodes := redisaddr.Flag(fs, "nodes")
+	tlsFlags := cli.DefineTLSFlags(fs)
 	cli.DurationFlag(fs, &s.wait, "wait", 0, 365*24*time.Hour)
 	cli.DurationFlag(fs, &s.atLeast, "at-least", minTTL, 24*time.Hour)
 	cli.DurationFlag(fs, &cfg.TTL, "ttl", minTTL, 24*time.Hour)
@@ -81,6 +82,9 @@ func parseExec(args []string) (s execSettings, err error) {
 	cfg.Name = holderName()
 
 	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
+		return s, err
+	}
+	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
 	return s, cmp.Or(s.nodes.CheckStrict(cfg.Strict), s.nodes.CheckPrefix(cfg.KeyPrefix))

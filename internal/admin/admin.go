@@ -2,6 +2,8 @@
 // prepare nodes and force-release locks. Each command takes its arguments and a
 // console, and returns an exit status. It returns an error only for invalid arguments,
 // or flag.ErrHelp; the caller then prints the error or the text from [Help].
+//
+// [Dial] and [ParseNodes] apply the TLS flags for these and the programs' other commands.
 package admin
 
 import (

@@ -44,6 +44,7 @@ type diagnosis struct {
 func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
+	tlsFlags := cli.DefineTLSFlags(fs)
 	s.define(fs)
 	cli.DurationFlag(fs, &s.ttl, "ttl", 20*time.Millisecond, 24*time.Hour)
 	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
@@ -68,6 +69,9 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 		err = fmt.Errorf("flag -nodes: %w", err)
 	}
 	if err != nil {
+		return s, err
+	}
+	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
 	return s, errors.Join(s.nodes.CheckStrict(s.strict), s.nodes.CheckPrefix(s.prefix))
@@ -139,7 +143,7 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 
 // auditWithLocker audits the nodes through a new Locker.
 func (s doctorSettings) auditWithLocker(ctx context.Context, urls []string) (r *redlock.Report, err error) {
-	l, err := redlock.Dial(urls, s.config())
+	l, err := Dial(urls, s.nodes.Certificates, s.config())
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +158,7 @@ func (s doctorSettings) auditWithLocker(ctx context.Context, urls []string) (r *
 // auditStrict audits the nodes without a Locker, which would write marker keys. It
 // initializes only nodes that the command has just started.
 func (s doctorSettings) auditStrict(ctx context.Context, urls []string) (*redlock.Report, error) {
-	nodes, err := redlock.ParseNodes(urls...)
+	nodes, err := ParseNodes(urls, s.nodes.Certificates)
 	if err == nil && s.nodes.Kind != cli.KindRemote {
 		err = redlock.Init(ctx, nodes, s.config())
 	}

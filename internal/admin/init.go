@@ -55,6 +55,7 @@ const (
 func parseInit(args []string) (s initSettings, err error) {
 	fs := flag.NewFlagSet("init", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
+	tlsFlags := cli.DefineTLSFlags(fs)
 	s.define(fs)
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
@@ -62,6 +63,9 @@ func parseInit(args []string) (s initSettings, err error) {
 	}
 	s.strict = true
 	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
+		return s, err
+	}
+	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
 	return s, s.nodes.CheckPrefix(s.prefix)
@@ -85,7 +89,7 @@ func Init(args []string, c cli.Console) (int, error) {
 
 // initialize calls redlock.Init between two audits, which show what it changed.
 func (s initSettings) initialize(ctx context.Context) (r initResult, err error) {
-	nodes, err := redlock.ParseNodes(s.nodes.URLs...)
+	nodes, err := ParseNodes(s.nodes.URLs, s.nodes.Certificates)
 	if err != nil {
 		return r, err
 	}

@@ -24,6 +24,7 @@ type lockSettings struct {
 func parseLocks(args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("locks", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
+	tlsFlags := cli.DefineTLSFlags(fs)
 	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.StringVar(&s.match, "match", "*", "")
 	fs.BoolVar(&s.all, "all", false, "")
@@ -31,7 +32,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
-	s.nodes, err = parseDirectNodes(*nodes)
+	s.nodes, err = parseDirectNodes(*nodes, tlsFlags)
 	return s, err
 }
 
@@ -40,6 +41,7 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	nodes := redisaddr.Flag(fs, "nodes")
+	tlsFlags := cli.DefineTLSFlags(fs)
 	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.BoolVar(&s.yes, "yes", false, "")
 	if err = redisaddr.ParseFlags(fs, args); err != nil {
@@ -49,12 +51,15 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 		return s, fmt.Errorf("want one key after the flags, as \"%s locks\" shows it", program)
 	}
 	s.key = fs.Arg(0)
-	s.nodes, err = parseDirectNodes(*nodes)
+	s.nodes, err = parseDirectNodes(*nodes, tlsFlags)
 	return s, err
 }
 
 // parseDirectNodes parses the flags that describe the nodes.
-func parseDirectNodes(lists []string) (directNodes, error) {
+func parseDirectNodes(lists []string, tlsFlags *cli.TLSFlags) (directNodes, error) {
 	set, err := cli.ParseRemoteNodes(lists)
-	return directNodes{set, new(cli.Connector)}, err
+	if err == nil {
+		err = tlsFlags.Load(&set)
+	}
+	return directNodes{set, &cli.Connector{Certificates: set.Certificates}}, err
 }

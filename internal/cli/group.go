@@ -65,9 +65,13 @@ func (s NodeSet) CheckPrefix(prefix string) error {
 func (c *Connector) FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, error) {
 	var master redis.Options // without an address
 	var addrs []string
-	var err error
+	a := mustParse(nodeURL)
+	err := c.Certificates.Apply(a.TLSConfig())
+	if err != nil {
+		return nil, err
+	}
 	answered := onConnect(c.contact(nodeURL).RecordMaster)
-	switch a := mustParse(nodeURL); {
+	switch {
 	case a.Sentinel != nil:
 		o := a.Sentinel
 		master = redis.Options{
@@ -97,10 +101,11 @@ func (c *Connector) FindMasters(ctx context.Context, nodeURL, key string) ([]*re
 	if err != nil {
 		return nil, fmt.Errorf("find master: %w", err)
 	}
+	master.Dialer, master.OnConnect = memberDialer(master), answered
 	masters := make([]*redis.Options, len(addrs))
 	for i, addr := range addrs {
 		masters[i] = new(master)
-		masters[i].Addr, masters[i].OnConnect = addr, answered
+		masters[i].Addr = addr
 	}
 	return masters, nil
 }
@@ -128,6 +133,7 @@ func (c *Connector) askAny(ctx context.Context, nodeURL string, opts redis.Optio
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+	opts.Dialer = memberDialer(opts)
 	for _, addr := range addrs {
 		opts.Addr, opts.OnConnect = addr, onConnect(func() { c.contact(nodeURL).RecordAnswer(addr) })
 		client := NewClient(&opts)

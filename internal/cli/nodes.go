@@ -30,6 +30,8 @@ type NodeSet struct {
 	URLs    []string // remote nodes only; may contain passwords
 	Project string   // Docker Compose project
 	fromEnv bool     // the addresses came from NodesEnv
+
+	Certificates redisaddr.Certificates // for the URLs with TLS; set by TLSFlags.Load
 }
 
 // NodesEnv is the environment variable that ParseRemoteNodes reads if there is no

@@ -1,6 +1,7 @@
 package redisaddr
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
@@ -26,6 +27,17 @@ type Address struct {
 
 // IsGroup reports whether a identifies a Sentinel group or a Cluster.
 func (a Address) IsGroup() bool { return a.Sentinel != nil || a.Cluster != nil }
+
+// TLSConfig returns the TLS configuration for all servers of a, or nil without TLS.
+func (a Address) TLSConfig() *tls.Config {
+	switch {
+	case a.Sentinel != nil:
+		return a.Sentinel.TLSConfig
+	case a.Cluster != nil:
+		return a.Cluster.TLSConfig
+	}
+	return a.Options.TLSConfig
+}
 
 // ErrScheme reports an address that is neither host:port nor a URL with a
 // supported scheme.

@@ -79,6 +79,7 @@ func Remedy(err error) string {
 		}
 		return ""
 	}
+	const useClientCertificate = "set TLSConfig.Certificates (-cert and -key in the commands) to a client certificate that the node accepts"
 	var (
 		invalid x509.CertificateInvalidError
 		remote  *net.OpError
@@ -87,15 +88,19 @@ func Remedy(err error) string {
 	)
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return "add the CA that signed the node's certificate to TLSConfig.RootCAs"
+		return "add the CA that signed the node's certificate to TLSConfig.RootCAs (-cacert in the commands)"
 	case errors.As(err, new(x509.HostnameError)):
-		return "use a host name listed in the node's certificate, or set TLSConfig.ServerName to one"
+		return "use a host name listed in the node's certificate, or set TLSConfig.ServerName to one in Go code; " +
+			"the URL option skip_verify=true turns off all verification"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "renew the node's certificate, or correct this machine's clock"
 	case errors.As(err, new(tls.RecordHeaderError)), errors.Is(err, ErrNoTLS):
 		return "check that the node is responsive, and whether this port uses TLS (rediss://) or not (redis://)"
 	case errors.As(err, &remote) && remote.Op == "remote error" && strings.Contains(remote.Err.Error(), "certificate"):
-		return "set TLSConfig.Certificates to a client certificate that the node accepts"
+		return useClientCertificate
+	case errors.As(err, &remote) && remote.Op == "remote error" && strings.Contains(remote.Err.Error(), "handshake failure"):
+		// TLS 1.2 has no alert for a missing certificate.
+		return "if the node requires a client certificate, " + useClientCertificate
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return "check the host name and that the node is running; a stopped container or pod has no DNS record"
 	case errors.As(err, &dns) && dns.IsTimeout:

@@ -35,6 +35,12 @@ func FromAddress(a redisaddr.Address) node.Node {
 	return New(a.Options)
 }
 
+// UseCertificates implements [redisaddr.CertificateUser]. A node from FromAddress shares
+// one TLS configuration with its directory.
+func (n *redisNode) UseCertificates(c redisaddr.Certificates) error {
+	return c.Apply(n.opts.TLSConfig)
+}
+
 // newGroupNode returns a node that connects with opts to the master that d finds.
 func newGroupNode(opts *redis.Options, discovery, name string, d *directory) *redisNode {
 	if opts.DialTimeout <= 0 {

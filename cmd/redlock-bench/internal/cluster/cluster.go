@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -49,7 +50,7 @@ func Start(ctx context.Context, set cli.NodeSet, onDisk bool) (c *Cluster, err e
 	}()
 	switch set.Kind {
 	case cli.KindRemote:
-		c.URLs = set.URLs
+		c.URLs, c.connector.Certificates = set.URLs, set.Certificates
 	case cli.KindCompose:
 		composed, err := nodes.Composed(ctx, set.Project)
 		for _, n := range composed {
@@ -212,10 +213,13 @@ func (c *Cluster) newMasterClient(ctx context.Context, nodeURL, key string) (nod
 }
 
 // NewClient returns a client for one server that is independent of any locker.
-func NewClient(nodeURL string) (nodes.Direct, error) {
+func NewClient(nodeURL string, certs redisaddr.Certificates) (nodes.Direct, error) {
 	opts, err := redis.ParseURL(nodeURL)
 	if err != nil {
 		return nodes.Direct{}, fmt.Errorf("invalid node URL %s", cli.RedactURL(nodeURL))
+	}
+	if err := certs.Apply(opts.TLSConfig); err != nil {
+		return nodes.Direct{}, err
 	}
 	opts.DialTimeout = ConnectTimeout
 	return nodes.Reach(opts), nil

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
@@ -50,7 +51,7 @@ func TestFailedStartStopsEarlierNodes(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "node 2 of 2") {
 		t.Fatalf("error %v, want one about node 2 of 2", err)
 	}
-	first, err := NewClient("redis://" + c.Nodes[0].Addr())
+	first, err := NewClient("redis://"+c.Nodes[0].Addr(), redisaddr.Certificates{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -15,7 +16,7 @@ func TestKeysSeparatesLocksFromAuxiliaryKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	d, err := NewClient(c.URLs[0])
+	d, err := NewClient(c.URLs[0], redisaddr.Certificates{})
 	if err != nil {
 		t.Fatal(err)
 	}

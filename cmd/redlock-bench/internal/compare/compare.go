@@ -43,6 +43,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	s := compareSettings{workers: []int{1, 8, 64, 256}, leases: []int{10_000, 30_000, 100_000}, reps: 3, length: 3 * time.Second}
 	fs := flag.NewFlagSet("compare", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
+	tlsFlags := cli.DefineTLSFlags(fs)
 	fs.BoolVar(&s.quick, "quick", false, "")
 	listFlag(fs, &s.modes, "modes", modes)
 	var all, names []string
@@ -87,6 +88,9 @@ func parseCompare(args []string) (compareSettings, error) {
 	}
 	if s.nodes, err = cli.ParseNodes(*nodes...); err != nil {
 		return s, fmt.Errorf("flag -nodes: %w", err)
+	}
+	if err := tlsFlags.Load(&s.nodes); err != nil {
+		return s, err
 	}
 	return s, errors.Join(s.distinctFiles(), s.checkNodeKind(given["modes"]))
 }

@@ -150,6 +150,7 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 		}
 	}
 	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead}
+	t.Site.Certificates = c.nodes.Certificates
 	return c.measure(ctx, t)
 }
 

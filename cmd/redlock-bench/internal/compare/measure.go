@@ -83,7 +83,7 @@ func (t task) measure(ctx context.Context) (f figures, err error) {
 	}
 	m := meter{pids: t.PIDs}
 	for _, u := range t.Site.URLs {
-		d, err := cluster.NewClient(u)
+		d, err := cluster.NewClient(u, t.Site.Certificates)
 		if err != nil {
 			return f, err
 		}

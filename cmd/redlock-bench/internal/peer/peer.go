@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
 // A Lock describes a lock library and its configuration. Its JSON field names
@@ -38,6 +39,8 @@ type Site struct {
 	TTL    time.Duration // lock TTL; if zero, the default listed in Lock.Setup. quorumlock's MaxTTL is raised to it if necessary
 	Fresh  bool          // assume, without checking, that no node loses keys, so restarted nodes can vote at once
 	Trace  Trace         `json:"-"` // used only if Lock.Renews is true
+
+	Certificates redisaddr.Certificates // for the URLs with TLS
 
 	NodeTimeout time.Duration // used only by quorumlock; if zero, the default listed in Lock.Setup
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/admin"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -29,7 +31,7 @@ var quorumLock = Lock{
 		"quarantine of restarted nodes",
 	},
 	DoesNot: []string{"FIFO order across clients"},
-	open:    func(s Site) (Locker, error) { return Dial(s.URLs, s.quorumConfig()) },
+	open:    func(s Site) (Locker, error) { return Dialer(s.Certificates)(s.URLs, s.quorumConfig()) },
 }
 
 var fencedLock = Lock{
@@ -40,7 +42,7 @@ var fencedLock = Lock{
 	open: func(s Site) (Locker, error) {
 		cfg := s.quorumConfig()
 		cfg.Fenced = true
-		return Dial(s.URLs, cfg)
+		return Dialer(s.Certificates)(s.URLs, cfg)
 	},
 }
 
@@ -56,14 +58,14 @@ var strictLock = Lock{
 	open: func(s Site) (Locker, error) {
 		cfg := s.quorumConfig()
 		cfg.Strict = true
-		nodes, err := redlock.ParseNodes(s.URLs...)
+		nodes, err := admin.ParseNodes(s.URLs, s.Certificates)
 		if err == nil {
 			err = redlock.Init(context.Background(), nodes, cfg)
 		}
 		if err != nil {
 			return nil, err
 		}
-		return Dial(s.URLs, cfg)
+		return Dialer(s.Certificates)(s.URLs, cfg)
 	},
 }
 
@@ -78,7 +80,7 @@ var fairLock = Lock{
 	open: func(s Site) (Locker, error) {
 		cfg := s.quorumConfig()
 		cfg.Fair = true
-		return Dial(s.URLs, cfg)
+		return Dialer(s.Certificates)(s.URLs, cfg)
 	},
 }
 
@@ -105,11 +107,18 @@ type quorum struct{ *redlock.Locker }
 // Dial calls [redlock.Dial] and returns the result as a [Locker] that also
 // implements [Trier].
 func Dial(urls []string, c redlock.Config) (Locker, error) {
-	l, err := redlock.Dial(urls, c)
-	if err != nil {
-		return nil, err
+	return Dialer(redisaddr.Certificates{})(urls, c)
+}
+
+// Dialer returns a function like [Dial] whose nodes with TLS use certs.
+func Dialer(certs redisaddr.Certificates) func(urls []string, c redlock.Config) (Locker, error) {
+	return func(urls []string, c redlock.Config) (Locker, error) {
+		l, err := admin.Dial(urls, certs, c)
+		if err != nil {
+			return nil, err
+		}
+		return quorum{l}, nil
 	}
-	return quorum{l}, nil
 }
 
 func (q quorum) Acquire(ctx context.Context, key string) (Lease, error) {

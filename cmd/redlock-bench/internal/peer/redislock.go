@@ -37,6 +37,9 @@ type redislockLocker struct {
 
 func openRedislock(s Site) (Locker, error) {
 	opts, err := redis.ParseURL(s.URLs[0])
+	if err == nil {
+		err = s.Certificates.Apply(opts.TLSConfig)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -46,6 +46,9 @@ func openRedsync(s Site, options ...redsync.Option) (Locker, error) {
 	var pools []redis.Pool
 	for _, u := range s.URLs {
 		opts, err := goredis.ParseURL(u)
+		if err == nil {
+			err = s.Certificates.Apply(opts.TLSConfig)
+		}
 		if err != nil {
 			return nil, errors.Join(err, l.Close(context.Background()))
 		}

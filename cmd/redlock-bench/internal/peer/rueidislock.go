@@ -42,6 +42,9 @@ type rueidisLocker struct{ rueidislock.Locker }
 
 func openRueidis(s Site, o rueidislock.LockerOption) (Locker, error) {
 	client, err := rueidis.ParseURL(s.URLs[0])
+	if err == nil {
+		err = s.Certificates.Apply(client.TLSConfig)
+	}
 	if err != nil {
 		return nil, err
 	}

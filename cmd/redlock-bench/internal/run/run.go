@@ -22,6 +22,7 @@ func parseRun(args []string) (settings, error) {
 	s := settings{workers: 64, length: 5 * time.Second, ttl: 10 * time.Second, keys: 4, hold: time.Millisecond, seed: 1, lockers: 1}
 	fs := flag.NewFlagSet("run", flag.ContinueOnError)
 	nodes := s.define(fs, 20*time.Millisecond)
+	tlsFlags := cli.DefineTLSFlags(fs)
 	cli.IntFlag(fs, &s.cycles, "n", 1_000_000_000)
 	cli.IntFlag(fs, &s.busy, "busy", 100_000)
 	fs.StringVar(&s.history, "history", "", "")
@@ -44,6 +45,9 @@ func parseRun(args []string) (settings, error) {
 	if err := s.nodes.CheckStrict(s.strict); err != nil {
 		return s, err
 	}
+	if err := tlsFlags.Load(&s.nodes); err != nil {
+		return s, err
+	}
 	return s, cli.CheckFraction("hold", s.hold, "half", "ttl", s.ttl, s.ttl/2)
 }
 
@@ -58,7 +62,7 @@ func Command(args []string, c cli.Console) (int, error) {
 
 // newRun returns a session for the run command that prints its report to text.
 func newRun(s settings, text io.Writer) session {
-	return session{settings: s, text: text, start: cluster.Start, open: peer.Dial, load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
+	return session{settings: s, text: text, start: cluster.Start, open: peer.Dialer(s.nodes.Certificates), load: func(ctx context.Context, on testbed, r *report) (history.Run, error) {
 		return s.runPhases(ctx, on, r, text)
 	}}
 }

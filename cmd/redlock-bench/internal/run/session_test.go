@@ -22,6 +22,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/history"
 	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -174,7 +175,7 @@ func TestRunOnRemoteServersIsClean(t *testing.T) {
 		t.Cleanup(func() { p.Close() })
 		u := "redis://default:hunter2%20and%3A%20more%2F%40@" + p.Addr() + "/1"
 		urls = append(urls, u)
-		client, err := cluster.NewClient(u)
+		client, err := cluster.NewClient(u, redisaddr.Certificates{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -224,7 +225,7 @@ func TestKeyLeftOnANodeFailsTheRun(t *testing.T) {
 	s, text := testSession(t, "embedded:3")
 	s.open = func(urls []string, cfg redlock.Config) (peer.Locker, error) {
 		return &peertest.FakeLocker{OnRelease: func(ctx context.Context, key string) {
-			client, err := cluster.NewClient(urls[1])
+			client, err := cluster.NewClient(urls[1], redisaddr.Certificates{})
 			if err == nil {
 				err = client.Set(ctx, cfg.KeyPrefix+key, "token", time.Minute).Err()
 				client.Close()

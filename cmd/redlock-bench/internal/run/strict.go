@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
+	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/nodes"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -19,7 +20,7 @@ import (
 // an error if they will never have a quorum. It initializes all but remote nodes. That
 // is safe even on Compose nodes, because no lock was ever held under the session's prefix.
 func (s settings) prepareStrict(ctx context.Context, urls []string, cfg redlock.Config) (wait time.Duration, err error) {
-	all, err := redlock.ParseNodes(urls...)
+	all, err := admin.ParseNodes(urls, s.nodes.Certificates)
 	if err == nil && s.nodes.Kind != cli.KindRemote {
 		err = redlock.Init(ctx, all, cfg)
 	}

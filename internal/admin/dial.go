@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// ParseNodes is like [redlock.ParseNodes], but the nodes with TLS use certs.
+func ParseNodes(urls []string, certs redisaddr.Certificates) ([]redlock.Node, error) {
+	nodes, err := redlock.ParseNodes(urls...)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range nodes {
+		if err := n.(redisaddr.CertificateUser).UseCertificates(certs); err != nil {
+			return nil, err
+		}
+	}
+	return nodes, nil
+}
+
+// Dial is like [redlock.Dial], but the nodes with TLS use certs.
+func Dial(urls []string, certs redisaddr.Certificates, cfg redlock.Config) (*redlock.Locker, error) {
+	nodes, err := ParseNodes(urls, certs)
+	if err != nil {
+		return nil, err
+	}
+	return redlock.New(nodes, cfg)
+}

@@ -1,0 +1,159 @@
+package clitest
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+)
+
+// A TLSNode is a node of real servers that accept only TLS, with a private CA.
+type TLSNode struct {
+	URL               string // has a query, so options can be appended with &
+	CACert, Cert, Key string // files for the flags of those names
+
+	config  *tls.Config
+	members []*redisproc.Server
+}
+
+// TLSKinds lists the kinds of node that StartTLS can start.
+var TLSKinds = []string{"server", "sentinel", "cluster"}
+
+// StartTLS starts a node of the given kind. It does not require client certificates.
+func StartTLS(t *testing.T, kind string) TLSNode {
+	t.Helper()
+	RequireStrict(t)
+	const query = "?dial_timeout=1m" // allows for a busy machine
+	var n TLSNode
+	if kind == "cluster" {
+		c, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{TLS: true, Replicas: -1, NodeTimeout: time.Minute})
+		must(t, err)
+		t.Cleanup(func() { c.Close() })
+		n = TLSNode{URL: "rediss+cluster://" + c.Addrs()[0] + query, CACert: c.CAFile(), config: c.TLSConfig(), members: c.Members()}
+	} else {
+		g, err := redisproc.StartSentinelGroup(t.Context(), redisproc.SentinelOptions{TLS: true, Replicas: -1, DownAfter: time.Hour})
+		must(t, err)
+		t.Cleanup(func() { g.Close() })
+		n = TLSNode{URL: "rediss://" + g.Members()[0].Addr() + query, CACert: g.CAFile(), config: g.TLSConfig(), members: g.Members()}
+		if kind == "sentinel" {
+			n.URL = "rediss+sentinel://" + g.SentinelAddrs()[0] + query + "&master_name=" + g.MasterName()
+		}
+	}
+	// The servers' own certificate is valid for clients too.
+	n.Cert, n.Key = filepath.Join(filepath.Dir(n.CACert), "server.crt"), filepath.Join(filepath.Dir(n.CACert), "server.key")
+	return n
+}
+
+// Flags returns the TLS flags that n needs after RequireClientCertificates.
+func (n TLSNode) Flags() []string {
+	return []string{"-cacert", n.CACert, "-cert", n.Cert, "-key", n.Key}
+}
+
+// RequireClientCertificates makes the servers that hold keys reject clients without a
+// certificate. Sentinels cannot be reconfigured.
+func (n TLSNode) RequireClientCertificates(t *testing.T) {
+	t.Helper()
+	n.Configure(t, "tls-auth-clients", "yes")
+}
+
+// Configure changes a setting of the servers that hold keys. It must precede
+// RequireClientCertificates.
+func (n TLSNode) Configure(t *testing.T, name, value string) {
+	t.Helper()
+	for _, s := range n.members {
+		c := redis.NewClient(&redis.Options{Addr: s.Addr(), TLSConfig: n.config})
+		defer c.Close()
+		must(t, c.ConfigSet(t.Context(), name, value).Err())
+	}
+}
+
+// Front relays connections from a new port on the loopback address ip to addr, a server
+// of n. It requires a client certificate from n's CA, and presents the one in the given
+// files. It returns its address, or skips the test if the system lacks ip.
+func (n TLSNode) Front(t *testing.T, ip, addr, certFile, keyFile string) string {
+	t.Helper()
+	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+	must(t, err)
+	l, err := tls.Listen("tcp", ip+":0", &tls.Config{
+		Certificates: []tls.Certificate{cert}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: n.config.RootCAs,
+	})
+	if err != nil {
+		t.Skip(err)
+	}
+	var relays sync.WaitGroup
+	relay := func(to, from net.Conn) {
+		relays.Go(func() {
+			io.Copy(to, from)
+			to.Close()
+		})
+	}
+	relays.Go(func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			server, err := tls.Dial("tcp", addr, n.config)
+			if err != nil {
+				client.Close()
+				continue
+			}
+			relay(client, server)
+			relay(server, client)
+		}
+	})
+	t.Cleanup(func() { l.Close(); relays.Wait() })
+	return l.Addr().String()
+}
+
+// SelfSigned writes a self-signed certificate for ip and its key to new files.
+func SelfSigned(t *testing.T, ip string) (certFile, keyFile string) {
+	t.Helper()
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	must(t, err)
+	template := &x509.Certificate{
+		IPAddresses: []net.IP{net.ParseIP(ip)}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
+	}
+	template.Subject.CommonName = "clitest"
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	must(t, err)
+	key, err := x509.MarshalPKCS8PrivateKey(private)
+	must(t, err)
+	return TempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})),
+		TempFile(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+}
+
+// TempFile writes data to a new file and returns its name.
+func TempFile(t *testing.T, data []byte) string {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "file.pem")
+	must(t, os.WriteFile(name, data, 0o600))
+	return name
+}
+
+// Concat returns the name of a new file with the contents of all files.
+func Concat(t *testing.T, files ...string) string {
+	t.Helper()
+	var all []byte
+	for _, name := range files {
+		data, err := os.ReadFile(name)
+		must(t, err)
+		all = append(all, data...)
+	}
+	return TempFile(t, all)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
