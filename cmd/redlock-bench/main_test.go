@@ -176,14 +176,14 @@ func deadNode(t *testing.T) string {
 
 func TestHelpListsExactlyTheSupportedFlags(t *testing.T) {
 	for usage, flags := range map[string]string{
-		help("run"):     "nodes cacert c d n ttl keys hold seed fenced strict fair durable json history rtt rate busy",
+		help("run"):     "nodes cacert allow-unidentified c d n ttl keys hold seed fenced strict fair durable json history rtt rate busy",
 		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced strict fair durable seed json rtt rate",
-		help("compare"): "nodes cacert durable modes with c leases d reps quick json html svg write",
-		help("doctor"):  "nodes cacert durable fair fenced strict max-ttl ttl node-timeout prefix json",
-		help("init"):    "nodes cacert max-ttl prefix fenced durable json",
+		help("compare"): "nodes cacert allow-unidentified durable modes with c leases d reps quick json html svg write",
+		help("doctor"):  "nodes cacert allow-unidentified durable fair fenced strict max-ttl ttl node-timeout prefix json",
+		help("init"):    "nodes cacert allow-unidentified max-ttl prefix fenced durable json",
 	} {
 		for name := range strings.FieldsSeq(flags) {
-			if !strings.Contains(usage, "\n  -"+name+" ") {
+			if !strings.Contains(usage, "\n  -"+name+" ") && !strings.Contains(usage, "\n  -"+name+"\n") {
 				t.Errorf("-%s is not documented", name)
 			}
 		}

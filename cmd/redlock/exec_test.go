@@ -214,3 +214,12 @@ func TestExecReportsFreedLock(t *testing.T) {
 	// This command ends before the next renewal.
 	h.check(`redlock exec -durable -ttl 30s k -- redlock free -yes k`, exitLost, "lease lost")
 }
+
+func TestExecAllowsUnidentifiedNodes(t *testing.T) {
+	h := newHost(t)
+	for i := range h.servers {
+		h.must(h.client(i).Do(t.Context(), "acl", "setuser", "default", "-info").Err())
+	}
+	h.check(`redlock exec k -- echo ran`, exitNoQuorum, "AllowUnidentified")
+	h.check(`redlock exec -allow-unidentified k -- echo ran`, 0, "ran")
+}

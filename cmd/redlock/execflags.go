@@ -48,6 +48,7 @@ func parseExec(args []string) (s execSettings, err error) {
 	fs.BoolVar(&cfg.Fenced, "fenced", false, "")
 	fs.BoolVar(&cfg.Strict, "strict", false, "")
 	fs.BoolVar(&cfg.DurableNodes, "durable", false, "")
+	fs.BoolVar(&cfg.AllowUnidentified, "allow-unidentified", false, "")
 
 	// Requiring "--" keeps a forgotten key from turning the command's first argument
 	// into the command. It also lets flags follow the key.

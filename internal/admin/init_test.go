@@ -105,3 +105,14 @@ func TestDoctorDescribesReplication(t *testing.T) {
 		}
 	}
 }
+
+func TestInitPassesAndReportsAllowUnidentified(t *testing.T) {
+	s, err := parseInit([]string{"-nodes", "unix:///unused", "-allow-unidentified"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := initResult{Settings: s.reported(s.nodes.Kind)}
+	if !s.config().AllowUnidentified || !strings.Contains(r.text(), "unidentified nodes allowed") {
+		t.Errorf("got configuration %+v and report\n%s", s.config(), r.text())
+	}
+}

@@ -19,6 +19,8 @@ type clientSettings struct {
 	durable     bool
 	strict      bool
 	fair        bool
+
+	allowUnidentified bool
 }
 
 // define registers the flags that doctor and init share.
@@ -28,6 +30,7 @@ func (s *clientSettings) define(fs *flag.FlagSet) {
 	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.BoolVar(&s.fenced, "fenced", false, "")
 	fs.BoolVar(&s.durable, "durable", false, "")
+	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
 }
 
 // leaseTTL returns the value for Config.TTL. With -strict, the default is not MaxTTL,
@@ -43,7 +46,7 @@ func (s clientSettings) leaseTTL() time.Duration {
 func (s clientSettings) config() redlock.Config {
 	return redlock.Config{
 		TTL: s.leaseTTL(), MaxTTL: s.maxTTL, NodeTimeout: s.nodeTimeout, KeyPrefix: s.prefix,
-		Fenced: s.fenced, DurableNodes: s.durable, Strict: s.strict, Fair: s.fair,
+		Fenced: s.fenced, DurableNodes: s.durable, Strict: s.strict, Fair: s.fair, AllowUnidentified: s.allowUnidentified,
 	}
 }
 
@@ -58,13 +61,15 @@ type reportSettings struct {
 	Durable       bool    `json:"durable"`
 	Strict        bool    `json:"strict"`
 	Fair          bool    `json:"fair,omitempty"` // doctor only
+
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
 }
 
 // reported returns the settings for a report on the given kind of nodes.
 func (s clientSettings) reported(kind string) reportSettings {
 	return reportSettings{
 		Nodes: kind, MaxTTLMS: cli.Millis(s.maxTTL), NodeTimeoutMS: cli.Millis(s.nodeTimeout),
-		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable, Strict: s.strict, Fair: s.fair,
+		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable, Strict: s.strict, Fair: s.fair, AllowUnidentified: s.allowUnidentified,
 	}
 }
 
@@ -85,6 +90,9 @@ func (s reportSettings) text() string {
 	}
 	if s.Durable {
 		text += ", nodes declared durable"
+	}
+	if s.AllowUnidentified {
+		text += ", unidentified nodes allowed"
 	}
 	return text
 }

@@ -72,7 +72,7 @@ func TestBenchKeepsExitStatuses(t *testing.T) {
 
 // jsonCommands maps a fixture name to the command whose JSON fields it lists.
 var jsonCommands = map[string]string{
-	"run":     "run -d 200ms -c 4 -fenced -json -",
+	"run":     "run -d 200ms -c 4 -fenced -allow-unidentified -json -",
 	"rate":    "run -n 20 -c 2 -rate 100 -rtt 1ms -busy 1 -json -",
 	"locks":   "locks -json - -nodes ",
 	"doctor":  "doctor -durable -json - -nodes ",
@@ -80,7 +80,7 @@ var jsonCommands = map[string]string{
 	"init":    "init -prefix p: -json - -nodes ",
 	"flush":   "drill -strict -durable -nodes spawn:3 -fault flush:1@100ms -d 2s -c 4 -json -",
 	"waiting": "compare -quick -modes waiting,wakeup -with quorumlock-fair -d 300ms -json -",
-	"compare": "compare -quick -modes limit,uncontended,contended,fault -with quorumlock,redsync -c 2 -d 200ms -json -",
+	"compare": "compare -quick -modes limit,uncontended,contended,fault -with quorumlock,redsync -c 2 -d 200ms -allow-unidentified -json -",
 }
 
 // optionalField matches fields that are not recorded because a run may omit them:

@@ -185,6 +185,7 @@ func testRedlockFields(t *testing.T, r executable) {
 	check("init", "init -max-ttl 1h -fenced -durable -prefix p:", urls...)
 	check("doctor", doctor+"p:", urls...)
 	check("doctor-unmarked", doctor+"q:", urls[0], urls[1], absentNode(t))
+	check("doctor-unidentified", "doctor -allow-unidentified", urls...)
 	check("init-outdated", "init -prefix "+scene.Prefix, restore("marker")...)
 	for _, url := range urls[1:] {
 		newClient(t, url).Del(t.Context(), "p:quorumlock:marker")

@@ -35,6 +35,8 @@ type Cluster struct {
 	ClockLead time.Duration // how far a node's timers may jump ahead in one step
 	Durable   bool          // no node loses data while the cluster is in use
 
+	AllowUnidentified bool // Inspect accepts nodes that deny INFO
+
 	connector cli.Connector
 	stop      []func() error // cleanup functions, called in reverse order
 }
@@ -150,7 +152,13 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 			return err
 		}
 		defer d.Close()
-		if s.Server, err = d.Name(connectCtx); err != nil {
+		s.Server, err = d.Name(connectCtx)
+		switch denied := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"); {
+		case denied && c.AllowUnidentified:
+			s.Server = "unknown server"
+		case denied:
+			return fmt.Errorf("%w (permit INFO, or pass -allow-unidentified)", err)
+		case err != nil:
 			return c.connector.Explain(err, c.URLs[i], d.Options())
 		}
 		s.Keys, s.auxiliary, err = Keys(ctx, d, prefix)

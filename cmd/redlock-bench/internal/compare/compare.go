@@ -36,6 +36,8 @@ type compareSettings struct {
 	html    string // a file name, "" for none
 	svg     string // a file name, "" for none
 	write   string // a file name, "" for none
+
+	allowUnidentified bool
 }
 
 // parseCompare parses and validates the arguments of the compare command.
@@ -56,6 +58,7 @@ func parseCompare(args []string) (compareSettings, error) {
 	cli.IntFlag(fs, &s.reps, "reps", 100)
 	cli.DurationFlag(fs, &s.length, "d", 100*time.Millisecond, 10*time.Minute)
 	fs.BoolVar(&s.durable, "durable", false, "")
+	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	fs.StringVar(&s.html, "html", "", "")
 	fs.StringVar(&s.svg, "svg", "", "")

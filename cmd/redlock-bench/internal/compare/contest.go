@@ -32,6 +32,7 @@ type contest struct {
 func (c contest) report(ctx context.Context) (comparison, error) {
 	r := comparison{Heading: output.NewHeading(), Settings: comparisonSettings{
 		Nodes: c.nodes.Kind, Count: c.nodes.Count, Repetitions: c.reps, LengthS: c.length.Seconds(), Quick: c.quick,
+		AllowUnidentified: c.allowUnidentified,
 	}}
 	for _, l := range c.peers {
 		r.Rivals = append(r.Rivals, contestant{Lock: l, Version: peer.Version(l.Module)})
@@ -40,6 +41,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 	if err != nil {
 		return r, err
 	}
+	on.AllowUnidentified = c.allowUnidentified
 	found := on.Inspect(ctx, load.NewKeyPrefix())
 	err = cluster.CheckUsable(found)
 	if ctx.Err() != nil {
@@ -130,6 +132,7 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 		return f, err
 	}
 	defer func() { err = errors.Join(err, on.Close()) }()
+	on.AllowUnidentified = c.allowUnidentified
 	prefix := load.NewKeyPrefix()
 	if c.nodes.Kind == cli.KindRemote {
 		defer func() {
@@ -150,7 +153,7 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 		}
 	}
 	t.Site = peer.Site{URLs: on.URLs, Prefix: prefix, Fresh: on.Durable || c.durable, Lead: on.ClockLead}
-	t.Site.Certificates = c.nodes.Certificates
+	t.Site.Certificates, t.Site.AllowUnidentified = c.nodes.Certificates, c.allowUnidentified
 	return c.measure(ctx, t)
 }
 

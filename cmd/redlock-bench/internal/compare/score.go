@@ -33,6 +33,8 @@ type comparisonSettings struct {
 	Repetitions int     `json:"repetitions"`
 	LengthS     float64 `json:"length_s"` // duration of each measurement, in seconds
 	Quick       bool    `json:"quick"`
+
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
 }
 
 // A contestant is a benchmarked library and its version.

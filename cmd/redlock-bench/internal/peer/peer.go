@@ -42,7 +42,8 @@ type Site struct {
 
 	Certificates redisaddr.Certificates // for the URLs with TLS
 
-	NodeTimeout time.Duration // used only by quorumlock; if zero, the default listed in Lock.Setup
+	NodeTimeout       time.Duration // used only by quorumlock; if zero, the default listed in Lock.Setup
+	AllowUnidentified bool          // used only by quorumlock
 }
 
 // A Trace is a set of hooks for lease events. Any hook may be nil. Hooks may be

@@ -94,6 +94,8 @@ func (s Site) quorumConfig() redlock.Config {
 		DurableNodes: s.Fresh,
 		Drift:        Drift(s.Lead),
 		Trace:        s.Trace.redlock(),
+
+		AllowUnidentified: s.AllowUnidentified,
 	}
 }
 

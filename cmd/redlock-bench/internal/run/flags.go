@@ -35,6 +35,8 @@ type settings struct {
 	busy    int    // number of goroutines that keep trying a held key
 	history string // a file name, "" for none
 
+	allowUnidentified bool
+
 	// Flags of the drill command.
 	lockers     int
 	nodeTimeout time.Duration // 0 means the library's default

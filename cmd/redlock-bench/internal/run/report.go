@@ -52,6 +52,8 @@ type reportSettings struct {
 	Proxied       bool      `json:"proxied"` // connections go through in-process proxies
 	RTTMS         []float64 `json:"rtt_ms,omitempty"`
 	Rate          int       `json:"rate,omitempty"`
+
+	AllowUnidentified bool `json:"allow_unidentified,omitempty"`
 }
 
 // reportNode describes a node at the start of the session.
@@ -127,7 +129,7 @@ func (s settings) report(found []cluster.NodeState, durable bool) report {
 	r := report{Heading: output.NewHeading(), Settings: reportSettings{
 		Nodes: s.nodes.Kind, Schedule: s.schedule, Workers: s.workers, Lockers: s.lockers, Cycles: s.cycles, TTLMS: cli.Millis(s.ttl),
 		NodeTimeoutMS: cli.Millis(s.nodeTimeout), Keys: s.keys, HoldMS: cli.Millis(s.hold), Seed: s.seed, Fenced: s.fenced, Durable: durable,
-		Strict: s.strict, Fair: s.fair, Proxied: s.proxied(), Rate: s.rate,
+		Strict: s.strict, Fair: s.fair, Proxied: s.proxied(), Rate: s.rate, AllowUnidentified: s.allowUnidentified,
 	}}
 	switch {
 	case s.isDrill():

@@ -56,6 +56,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 	c.Durable = s.durable || c.Durable && !s.isDrill()
+	c.AllowUnidentified = s.allowUnidentified
 	if s.proxied() {
 		if err := c.AddProxies(s.rtt); err != nil {
 			return r, err
@@ -151,6 +152,8 @@ func (s settings) config(c *cluster.Cluster, prefix string) redlock.Config {
 		DurableNodes: c.Durable,
 		Drift:        peer.Drift(c.ClockLead),
 		KeyPrefix:    prefix,
+
+		AllowUnidentified: s.allowUnidentified,
 	}
 }
 
