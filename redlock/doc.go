@@ -80,9 +80,9 @@
 // A node is excluded from voting, and receives no lock commands, if it is a
 // replica, a second address of a server that already votes, a member of a
 // multi-node Redis Cluster, or a server that does not identify itself through
-// INFO. [Config.AllowUnidentified] lets unidentified servers vote, without any
-// of the protections in this section. With [FromClient], a whole Sentinel group
-// or cluster serves as one node.
+// INFO. [Config.AllowUnidentified] lets unidentified servers vote, although their
+// restarts and failovers may go undetected. With [FromClient], a whole Sentinel
+// group or cluster serves as one node.
 //
 // A restarted node may have lost the keys of locks that are still held. It is
 // therefore quarantined until those locks must have expired, 32 s by default. A
