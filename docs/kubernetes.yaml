@@ -27,7 +27,8 @@ spec:
           image: redis:8
           # The configuration goes to standard input, which keeps the password
           # out of the process list. This bypasses the image's entrypoint, and
-          # with it the modules that the lock does not need.
+          # with it the modules that the lock does not need. The rule &* allows
+          # the channels on which Config.Fair notifies waiters.
           command:
             - sh
             - -c
@@ -38,7 +39,7 @@ spec:
                 exit 1
               esac
               exec redis-server - <<END
-              user default on >$REDISCLI_AUTH ~* +@all -flushall -flushdb -debug -replicaof -slaveof
+              user default on >$REDISCLI_AUTH ~* &* +@all -flushall -flushdb -debug -replicaof -slaveof
               save ""
               maxmemory 128mb
               maxmemory-policy noeviction

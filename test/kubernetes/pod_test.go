@@ -48,6 +48,9 @@ func newPod(t *testing.T) *pod {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if version, _ := exec.Command(server, "--version").Output(); strings.Contains(string(version), " v=6.") {
+		t.Skip("the manifest's configuration needs Redis 7 or later")
+	}
 	cli := strings.TrimSuffix(server, "server") + "cli"
 	for _, program := range []string{"sh", cli} {
 		if _, err := exec.LookPath(program); err != nil && os.Getenv("CI") == "true" {
@@ -119,20 +122,29 @@ func (p *pod) client(t *testing.T, password string) *redis.Client {
 	return c
 }
 
-// dial returns a fenced Locker for pods, using the URLs from the manual with
-// only their hosts replaced.
-func dial(t *testing.T, pods ...*pod) *redlock.Locker {
+// nodeList returns the URLs from the manual, with their hosts replaced by pods.
+func nodeList(t *testing.T, pods ...*pod) string {
 	t.Helper()
 	var urls []string
 	for i, u := range clientURLs(t, password)[:len(pods)] {
 		u.Host = pods[i].addr
 		urls = append(urls, u.String())
 	}
-	// DurableNodes skips the quarantine of the new servers, and the long
-	// timeouts allow for a busy machine.
-	locker, err := redlock.Dial([]string{strings.Join(urls, ",")}, redlock.Config{
+	return strings.Join(urls, ",")
+}
+
+// patientConfig returns settings for fenced locks. DurableNodes skips the
+// quarantine of new servers, and the long timeouts allow for a busy machine.
+func patientConfig() redlock.Config {
+	return redlock.Config{
 		Fenced: true, DurableNodes: true, TTL: 10 * time.Minute, MaxTTL: 10 * time.Minute, NodeTimeout: 30 * time.Second,
-	})
+	}
+}
+
+// dial returns a Locker for pods, and closes it at the end of the test.
+func dial(t *testing.T, cfg redlock.Config, pods ...*pod) *redlock.Locker {
+	t.Helper()
+	locker, err := redlock.Dial([]string{nodeList(t, pods...)}, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +153,7 @@ func dial(t *testing.T, pods ...*pod) *redlock.Locker {
 }
 
 func TestLockerWorksWithDocumentedURLs(t *testing.T) {
-	locker := dial(t, startPod(t), startPod(t), startPod(t))
+	locker := dial(t, patientConfig(), startPod(t), startPod(t), startPod(t))
 	lease, err := locker.Acquire(t.Context(), "key")
 	if err != nil {
 		t.Fatal(err)
@@ -231,7 +243,7 @@ func TestCapacityMatchesManual(t *testing.T) {
 	capacity, keySize := parseInt(t, strings.ReplaceAll(stated[1], ",", "")), parseInt(t, stated[2])
 	limit := parseInt(t, strings.TrimSuffix(p.Resources.Limits.Memory, "Mi")) << 20
 
-	locker, admin := dial(t, p), p.client(t, password)
+	locker, admin := dial(t, patientConfig(), p), p.client(t, password)
 	held, err := locker.Acquire(ctx, "held")
 	if err != nil {
 		t.Fatal(err)
