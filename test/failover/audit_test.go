@@ -40,8 +40,8 @@ func checkFindings(ctx context.Context, t *testing.T, cfg redlock.Config, n redl
 	})
 }
 
-// testAudit expects an isolated master to accept writes for 12 s in g and for 15 s
-// in c.
+// testAudit expects an isolated master that is not paused to accept writes for 12 s
+// in g and for 15 s in c.
 func testAudit(ctx context.Context, t *testing.T, g sentinelGroup, c cluster) {
 	correct, tooLong, lax := patientConfig(), patientConfig(), patientConfig()
 	tooLong.TTL, lax.Strict = 20*time.Second, false

@@ -64,7 +64,7 @@ func startSentinels(ctx context.Context, t *testing.T, o redisproc.SentinelOptio
 }
 
 // minReplicas returns server arguments that limit how long an isolated master
-// accepts writes.
+// accepts writes, unless it is paused.
 func minReplicas(maxLagSeconds int) []string {
 	return []string{"--min-replicas-to-write", "1", "--min-replicas-max-lag", fmt.Sprint(maxLagSeconds)}
 }

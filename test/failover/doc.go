@@ -7,6 +7,8 @@
 //	go test ./test/failover -v       # also prints the duration of each outage
 //
 // In the output, S is how long the old master accepted writes after the promotion.
+// No setting limits S if the old master is paused. Tests whose names end in
+// GivesTwoHolders show the limits that docs/safety.md lists.
 //
 // The tests mostly wait, so -parallel defaults to more than the number of CPUs.
 // Servers older than Redis 6.2.7 skip all tests but the one for their refusal.

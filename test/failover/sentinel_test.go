@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,11 +123,7 @@ func TestSentinelReplicaMissesLock(t *testing.T) {
 		var lease *redlock.Lease
 		eventually(ctx, t, func() (err error) {
 			lease, err = c.contender.TryAcquire(ctx, "k")
-			if failed, ok := errors.AsType[*redlock.AttemptError](err); ok && len(failed.Votes) == 1 {
-				if q, ok := errors.AsType[*redlock.QuarantineError](failed.Votes[0].Err); ok {
-					cause = q.Cause
-				}
-			}
+			cause = cmp.Or(quarantineCause(err), cause)
 			return err
 		})
 		switch twoHolders := c.held.Remaining() > 0; {
