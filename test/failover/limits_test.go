@@ -92,7 +92,7 @@ func checkResumedMasterGrants(ctx context.Context, t *testing.T, d deployment, c
 	t.Helper()
 	master := d.master(ctx, t, old)
 	promoted := time.Now()
-	first := acquireOn(ctx, t, cfg, d, master)
+	first := acquireOn(ctx, t, cfg, master)
 
 	must(t, old.Cont())
 	resumed := time.Now()
@@ -162,7 +162,7 @@ func failOverAndBack(ctx context.Context, t *testing.T, beforeReturn func(old *r
 	// The sentinels would prefer the other replica, which has more data.
 	other := slices.DeleteFunc(g.Members(), func(s *redisproc.Server) bool { return s == old || s == master })[0]
 	must(t, connect(t, other).ConfigSet(ctx, "replica-priority", "0").Err())
-	lease := acquireOn(ctx, t, cfg, g, master)
+	lease := acquireOn(ctx, t, cfg, master)
 
 	beforeReturn(old)
 	must(t, lease.Extend(ctx, cfg.TTL))
@@ -183,16 +183,14 @@ func configCovering(overlap, ttl time.Duration) redlock.Config {
 	return cfg
 }
 
-// acquireOn waits out the quarantine of master, the newly promoted master of d, and
-// returns a lease on "k" that is kept alive.
-func acquireOn(ctx context.Context, t *testing.T, cfg redlock.Config, d deployment, master *redisproc.Server) *redlock.Lease {
+// acquireOn waits out the quarantine of a newly promoted master, and returns a lease on
+// "k" that is kept alive. The holder knows no other address: if it reached the old
+// master, it would replace the marker that Init wrote there, and start a quarantine.
+func acquireOn(ctx context.Context, t *testing.T, cfg redlock.Config, master *redisproc.Server) *redlock.Lease {
 	t.Helper()
-	lease, err := newLocker(t, cfg, fromURL(t, d.url())).Acquire(ctx, "k")
+	lease, err := newLocker(t, cfg, fromURL(t, master.Addr())).Acquire(ctx, "k")
 	must(t, err)
 	lease.KeepAlive()
-	if err := connect(t, master).Get(ctx, prefix+"k").Err(); err != nil {
-		t.Fatalf("reading the lock on the new master: %v", err)
-	}
 	return lease
 }
 
