@@ -36,7 +36,9 @@ func Redis(opts *redis.Options) Node {
 // if the old master stops accepting writes within S of the promotion, and S plus
 // the longest TTL in use is at most [Config.MaxTTL]. All clients must set Strict.
 // Sentinel's defaults do not limit S. The setting min-replicas-to-write does, unless
-// enough replicas are cut off together with the old master.
+// enough replicas are cut off together with the old master. Nothing limits S if the
+// old master is paused, because it accepts writes again when it resumes. A replaced
+// master must be demoted or restarted before it becomes the master again.
 //
 // After a failover the node is quarantined, so a Locker with no other nodes loses
 // all leases and grants none for about MaxTTL.

@@ -70,6 +70,9 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 	case isolation+r.TTL > r.MaxTTL:
 		add(Warning, "can accept writes for %v in a partition, so a failover could give a lock with a TTL of %v two holders: "+
 			"raise Config.MaxTTL to %v, or lower the TTL or %s", isolation, r.TTL, isolation+r.TTL, isolationSetting(f.Cluster))
+	default:
+		add(Note, "can give a lock two holders if it is replaced while paused, or becomes the master again without a demotion or restart: "+
+			"to rule that out, %s", noReplicas)
 	}
 }
 

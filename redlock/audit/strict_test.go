@@ -41,11 +41,11 @@ func TestJudgeChecksMarkersAndFailover(t *testing.T) {
 		"replicas without Strict": {func(a *Answer, r *Rules) { r.Strict, a.Facts.Replicas = false, 1 }, "warning n2: has replicas"},
 		"sentinel without Strict": {func(a *Answer, r *Rules) { r.Strict, a.Facts.Discovery = false, "sentinel" }, "warning n2: fails over to replicas"},
 		"sentinel defaults":       {func(a *Answer, _ *Rules) { sentinel(a, 0) }, "warning n2: keeps accepting writes"},
-		"sentinel at the limit":   {func(a *Answer, _ *Rules) { sentinel(a, 20) }, ""},
+		"sentinel at the limit":   {func(a *Answer, _ *Rules) { sentinel(a, 20) }, "note n2: can give a lock two holders if it is replaced while paused"},
 		"sentinel too lax":        {func(a *Answer, _ *Rules) { sentinel(a, 21) }, "warning n2: can accept writes for 21s in a partition, so a failover could give a lock with a TTL of 10s two holders: raise Config.MaxTTL to 31s"},
 		"cluster": {func(a *Answer, r *Rules) {
 			r.OneSlot, a.Facts.Cluster, a.Facts.ClusterNodes, a.Facts.Replicas, a.Facts.IsolationS = true, true, 6, 1, 15
-		}, ""},
+		}, "note n2: can give a lock two holders if it is replaced while paused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, r := goodNodes(3), defaultRules

@@ -33,8 +33,8 @@ type Facts struct {
 	// are connected (min-replicas-to-write).
 	NeedsReplicas bool `json:"needs_replicas,omitempty"`
 	// IsolationS is how many seconds the node keeps accepting writes after it is cut
-	// off from its replicas or its cluster. It is zero if unknown or unlimited, and
-	// is queried only with Config.Strict.
+	// off from its replicas or its cluster, not counting time for which it is paused.
+	// It is zero if unknown or unlimited, and is queried only with Config.Strict.
 	IsolationS float64 `json:"isolation_s,omitempty"`
 	// Loading reports that the node is loading its data set and rejects most
 	// commands. Only its product, version and uptime are known then.

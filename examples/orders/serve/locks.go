@@ -12,7 +12,7 @@ import (
 // groupMaxTTL replaces maxTTL if a lock node can fail over. It must also cover the
 // time for which a partitioned master keeps accepting writes; see
 // [redlock.FromClient]. The default min-replicas-max-lag and cluster-node-timeout
-// fit in the 24s that it adds.
+// fit in the 24s that it adds, unless the master is paused.
 const groupMaxTTL = 30 * time.Second
 
 // lockConfig returns the Locker's configuration, or an error if the lock nodes

@@ -54,7 +54,7 @@ func (r Rules) checkVoter(p node.Peer) error {
 		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix)}
 	case r.Strict && IsOutdated(p.Version):
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
-			"use a newer server, or unset Strict and use independent masters without replicas"}
+			"upgrade the server if you can, or unset Strict and use independent masters without replicas"}
 	case r.Strict && p.Eviction != "":
 		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): set maxmemory-policy to noeviction"}
 	case (p.RunID == "" || p.ClusterNodes < 0) && !r.Anonymous:
