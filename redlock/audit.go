@@ -24,8 +24,8 @@ import (
 // Audit does not interfere with locking. It opens a separate connection to each
 // node, and tries the lock's commands and scripts on an unused key without writing
 // it. Each node has its dial timeout to connect, and then the longer of 1 s and
-// twice [Config.NodeTimeout] to reply. An unresponsive node is a finding, not an
-// error.
+// twice [Config.NodeTimeout] to reply, plus a dozen round trips if it is distant.
+// An unresponsive node is a finding, not an error.
 //
 // Audit may be called every few seconds. If a Redis node rejects a command that
 // locking does not need, such as CONFIG GET, Audit reports that result for five
@@ -120,6 +120,9 @@ func (a auditor) queryAll(ctx context.Context, nodes []Node, group *errgroup.Gro
 	return answers, nil
 }
 
+// auditRoundTrips is the most round trips that a query of a Redis node takes.
+const auditRoundTrips = 12
+
 // query reads the facts and the marker of n on a new connection.
 func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 	answer := audit.Answer{Node: n.String()}
@@ -130,6 +133,7 @@ func (a auditor) query(ctx context.Context, n Node, key string) audit.Answer {
 	}
 	defer conn.Close()
 	answer.Peer, answer.Connected = new(conn.Peer()), a.cfg.Clock.Now()
+	patience += (auditRoundTrips * min(answer.Peer.RoundTrip, a.nodeTimeout)).Truncate(100 * time.Millisecond)
 	inTime, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	// Only closing the socket interrupts a call on conn.

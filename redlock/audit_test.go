@@ -112,6 +112,20 @@ func TestAuditOfDeadNodeIsBoundedByDialTimeout(t *testing.T) {
 	}
 }
 
+// A node that is close enough for locking is close enough for an audit.
+func TestAuditWaitsForDistantNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 1, respfake.Options{})
+		time.Sleep(time.Hour)
+		servers[0].Lag(200 * time.Millisecond)
+		l := newLocker(t, nodes, Config{})
+		cycle(t, l, "k")
+		if r := mustAudit(t, l); r.Voters != 1 {
+			t.Errorf("got %v, want one voter", r.Findings)
+		}
+	})
+}
+
 // If the context is done, Audit returns an error instead of a partial report.
 func TestAuditHonorsContext(t *testing.T) {
 	own := errors.New("custom cause")

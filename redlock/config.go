@@ -102,8 +102,9 @@ type Config struct {
 	//
 	// With Strict, it also admits nodes that do not report their eviction policy,
 	// and nodes behind a provider's proxy, such as ElastiCache Serverless and Redis
-	// Enterprise. Strict then detects a flush, but not eviction or a failover, either
-	// of which can give a lock two holders.
+	// Enterprise. Strict then detects a flush, but not eviction, a failover or a
+	// restart from a snapshot, each of which can give a lock two holders. A Sentinel
+	// group or cluster must still allow INFO.
 	AllowUnidentified bool
 
 	// KeyPrefix is prepended to every key stored on the nodes. It must contain a

@@ -13,9 +13,13 @@ func (r Rules) checkIdentity(a Answer, add addFunc) {
 	switch p := a.peer(); {
 	case p.RunID == "" && r.Anonymous:
 		add(Warning, "does not report its identity, but votes because Config.AllowUnidentified is set; "+
-			"restarts, replicas and duplicate addresses cannot be detected: %s", a.identityFix())
+			"restarts, failovers and duplicate addresses may go undetected, so two clients could hold the same lock: %s", a.identityFix())
 	case a.hidesProcess() && (r.Anonymous || !r.Strict):
-		add(Warning, "is behind a proxy that hides its restarts and failovers, so two clients could hold the same lock after one: %s", lastResort)
+		hidden := "its restarts and failovers"
+		if !protocol.IsDistinctive(p.RunID) {
+			hidden += ", and whether two addresses are the same server"
+		}
+		add(Warning, "is behind a proxy that hides %s, so two clients could hold the same lock: %s", hidden, lastResort)
 	case p.ClusterNodes < 0 && r.Anonymous && !r.OneSlot && !r.Strict:
 		add(Warning, "is in cluster mode but does not report the cluster size, so it may serve only some keys: %s", a.permissionFix("cluster|info"))
 	}
@@ -30,16 +34,16 @@ func (r Rules) checkEviction(a Answer, add addFunc) {
 			settings = "maxmemory " + formatBytes(f.MaxMemory) + ", " + settings
 		}
 		add(Warning, "evicts keys when its memory is full (%s), so two clients could hold the same lock: %s", settings, a.evictionFix())
-	case p.EvictionUnknown && f.RefusedInfo == "" && f.Role == "master" && (r.Anonymous || !r.Strict):
+	case p.EvictionUnknown && !p.Replica && (r.Anonymous || !r.Strict && f.RefusedInfo == ""):
 		add(Warning, "does not report its eviction policy; if it evicts keys, as ElastiCache Serverless and Garnet do, "+
-			"two clients could hold the same lock: keep its memory well below the limit, or use another server")
+			"two clients could hold the same lock: make sure that it does not, keep its memory well below the limit, or use another server")
 	}
 }
 
 // checkFailover adds the findings for a master that a replica may replace.
 func (r Rules) checkFailover(a Answer, add addFunc) {
 	f := a.Facts
-	if f.Role != "master" || a.hidesProcess() { // see checkIdentity
+	if f.Role != "" && f.Role != "master" || a.hidesProcess() || f.RefusedInfo != "" { // see checkIdentity
 		return
 	}
 	const noReplicas = "use three independent masters without replicas"
@@ -66,7 +70,8 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 			"set min-replicas-to-write 1 on the master and all replicas, unless the old master is always stopped before a promotion; or %s", noReplicas)
 	case isolation == 0:
 		add(Warning, "does not report %s, so the audit cannot tell how long it accepts writes in a partition: "+
-			"let this user run CONFIG GET, or check that the setting is at most %v", isolationSetting(f.Cluster), max(0, r.MaxTTL-r.TTL-replicaCheckDelay))
+			"make sure that the setting is at most %v; the audit checks it only where CONFIG GET is allowed",
+			isolationSetting(f.Cluster), max(0, r.MaxTTL-r.TTL-replicaCheckDelay))
 	case isolation+r.TTL > r.MaxTTL:
 		add(Warning, "can accept writes for %v in a partition, so a failover could give a lock with a TTL of %v two holders: "+
 			"raise Config.MaxTTL to %v, or lower the TTL or %s", isolation, r.TTL, isolation+r.TTL, isolationSetting(f.Cluster))

@@ -130,6 +130,8 @@ func (r Rules) failureExclusion(a Answer) *exclusion {
 		}
 	case a.MarkerErr != nil:
 		return &exclusion{why: "cannot be checked by Config.Strict (" + a.MarkerErr.Error() + ")", fix: cmp.Or(rediserr.Remedy(a.MarkerErr), scriptFix)}
+	case f.RefusedScripts["marker"] != "":
+		return &exclusion{why: "cannot store the marker of Config.Strict (" + f.RefusedScripts["marker"] + ")", fix: scriptFix}
 	}
 	return a.fencingExclusion()
 }
@@ -177,6 +179,8 @@ func (r Rules) barExclusion(a Answer, e *protocol.BarredError) *exclusion {
 		return &exclusion{why: "is a replica", fix: "replace it with an independent master; a replica lags behind and can miss locks"}
 	case e.Bar != protocol.Unidentified:
 		return &exclusion{why: "is " + e.Error()}
+	case r.Strict && shortensTTLs(f): // Config.AllowUnidentified would not help
+		return &exclusion{why: "is " + protocol.ErrShortMarker.Error()}
 	case f.RunID != "":
 		return &exclusion{why: "is in cluster mode but does not report the cluster size", fix: a.permissionFix("cluster|info") + ", or " + protocol.AllowFix(r.Rules, a.peer())}
 	}

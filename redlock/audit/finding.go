@@ -89,8 +89,6 @@ func (r Rules) checkPermissions(a Answer, add addFunc) {
 		switch {
 		case !slices.Contains(f.Refused, o.command), o.command == "time" && r.Fenced:
 			continue
-		case o.command != "time" && a.hidesProcess(): // the Locker does not rely on a proxy's client IDs
-			continue
 		case o.command == "time" && r.Strict && a.Peer != nil && a.Peer.Time.IsZero():
 			severity, o.without = Warning, "Config.Strict misses a jump of its clock before a client's first contact"
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
@@ -61,10 +62,10 @@ func (a Answer) identityFix() string {
 
 // evictionFix returns advice on turning eviction off.
 func (a Answer) evictionFix() string {
-	if a.isConfigurable() {
+	if a.isConfigurable() && a.Facts.RunID != "" {
 		return "run CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE"
 	}
-	return "set maxmemory-policy to noeviction in the server's or the provider's settings"
+	return protocol.EvictionFix(a.peer()) + ", in the server's or the provider's settings"
 }
 
 // lastResort is the fix for a risk that no setting removes.

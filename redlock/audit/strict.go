@@ -18,7 +18,7 @@ func admitMarker(voters *protocol.Electorate, i int, a Answer) error {
 	switch {
 	case err != nil:
 		return err
-	case next.TTL != 0 && a.Facts.Server == "dragonfly": // only a write could show this
+	case next.TTL != 0 && shortensTTLs(a.Facts):
 		return protocol.ErrShortMarker
 	case next.TTL != 0:
 		return errNeedsMarker
@@ -54,3 +54,7 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 	}
 	return &exclusion{why: elected.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
 }
+
+// shortensTTLs reports whether a node is known to cap the TTL of a marker. For other
+// nodes, only a write can show that.
+func shortensTTLs(f *node.Facts) bool { return f.Server == "dragonfly" }

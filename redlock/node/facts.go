@@ -70,9 +70,9 @@ type Facts struct {
 	// RefusedWrites is the node's error message if it currently rejects writes.
 	RefusedWrites string `json:"refused_writes,omitempty"`
 	// RefusedScripts holds the node's error message for each script that failed in
-	// a dry run: "acquire" with Config.Fenced, "extend", "release" and "swap", and
-	// "queue" and "notify" with Config.Fair. No script is tried if the node rejects
-	// writes, the test key, or a command that scripts need.
+	// a dry run: "extend", "release" and "swap", "acquire" with Config.Fenced, "marker"
+	// with Config.Strict, and "queue" and "notify" with Config.Fair. No script is tried
+	// if the node rejects writes, the test key, or a command that scripts need.
 	RefusedScripts map[string]string `json:"refused_scripts,omitempty"`
 	// RefusedInfo is the node's error message if it rejects INFO.
 	RefusedInfo string `json:"refused_info,omitempty"`

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -151,28 +154,18 @@ func TestThreeServerlessCachesVoteAfterFirstQuarantine(t *testing.T) {
 	})
 }
 
-// After a failover, the client ID of a closed connection may belong to another client.
-func TestNoConnectionIsKilledBehindProxy(t *testing.T) {
+// AllowUnidentified does not extend to a node that is known to fail over.
+func TestStrictRejectsSentinelGroupThatDeniesInfo(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct {
-		profile
-		kills int64
-	}{"Enterprise": {enterprise, 0}, "Redis": {plainRedis, 1}} {
-		t.Run(name, func(t *testing.T) {
-			s := startService(t, test.profile)
-			l := newLocker(t, s.nodes(), config(""))
-			_, err := l.TryAcquire(t.Context(), "before")
-			check(t, err)
-			s.disconnect()
-			eventually(t, "a new connection", func() bool {
-				_, err := l.Inspect(t.Context(), "after")
-				return err == nil
-			})
-			if got := s.kills.Load(); got != test.kills {
-				t.Errorf("got %d CLIENT KILL commands, want %d", got, test.kills)
-			}
-		})
+	s := startService(t, services["INFO denied"].profile)
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, s.addr())
 	}
+	// These are the options of a go-redis Sentinel client.
+	nodes := []redlock.Node{redlock.Redis(&redis.Options{Addr: "FailoverClient", Dialer: dial, DialTimeout: patience})}
+	_, err := tryAcquire(t, nodes, config(allowedStrict), "key")
+	wantText(t, err, "it fails over, and does not report its identity", "permit INFO")
+	wantText(t, findings(audit(t, nodes, config(allowedStrict))), "problem: is not a voter: it fails over")
 }
 
 func TestStrictChecksClockOfServerWithoutTimeInInfo(t *testing.T) {

@@ -29,7 +29,6 @@ type service struct {
 	runID    string       // replaces fixedRunID in INFO
 	scripts  sync.Map     // sources by digest
 	joins    atomic.Int64 // finished requests to join a queue of Config.Fair
-	kills    atomic.Int64 // CLIENT KILL commands
 
 	mu     sync.Mutex // guards the fields below
 	shards []*server
@@ -177,10 +176,6 @@ func (s *service) answer(args []string, links []link) (reply string, err error) 
 		return bulk(s.rewriteInfo(reply)), err
 	case "CLUSTER":
 		return bulk("cluster_known_nodes:1\r\n"), nil
-	case "CLIENT":
-		if full == "CLIENT KILL" {
-			s.kills.Add(1)
-		}
 	case "EVALSHA":
 		source, known := s.scripts.Load(args[1])
 		if !known {
@@ -237,7 +232,8 @@ func infoField(info, name string) (value string, found bool) {
 	return value, found
 }
 
-// scriptLimits returns Lua code that applies the profile to the script that follows.
+// scriptLimits returns Lua code that applies the profile to the script that follows. It
+// sends ECHO with each PUBLISH, so that tests can count those of scripts alone.
 func (p profile) scriptLimits() string {
 	var blocked string
 	for command, text := range p.blockedInScripts {
@@ -253,6 +249,7 @@ func (p profile) scriptLimits() string {
     if longestTTL > 0 and args[3] == 'PX' and tonumber(args[4]) > longestTTL then
       args[4] = string.format('%%.0f', longestTTL)
     end
+    if command == 'PUBLISH' then server.call('ECHO', '') end
     return server.pcall(command, unpack(args))
   end
   local function call(...)

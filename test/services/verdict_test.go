@@ -77,6 +77,7 @@ var services = map[string]struct {
 	"Heroku, Render":      {profile{info: fields(likeRedis + "-redis_mode server_name:valkey valkey_version:8.1.0 server_mode:standalone")}, nil},
 	"Dragonfly": {dragonfly, verdicts{
 		"":                       {barAnonymous},
+		"Strict":                 {barShortTTL},
 		"Fair":                   {barAnonymous, noQueues},
 		"AllowUnidentified":      {anonymous},
 		"Fair AllowUnidentified": {noQueues, anonymous},
@@ -96,7 +97,11 @@ var services = map[string]struct {
 		"": {barAnonymous, mayReplicate, mayEvict}, "Strict": {barOutdated, mayReplicate}, "AllowUnidentified": {anonymous, mayReplicate, mayEvict},
 	}},
 	"INFO denied": {profile{blocked: map[string]string{"INFO": "NOPERM User app has no permissions to run the 'info' command"}}, verdicts{
-		"": {barAnonymous}, "AllowUnidentified": {anonymous}, "Strict AllowUnidentified": {barSharded, anonymous}, allowedStrict: {anonymous},
+		"": {barAnonymous}, "AllowUnidentified": {anonymous, mayEvict},
+		"Strict AllowUnidentified": {barSharded, anonymous, mayEvict}, allowedStrict: {anonymous, mayEvict},
+	}},
+	"no role": {profile{info: fields(likeRedis + "-role -connected_slaves -maxmemory_policy")}, verdicts{
+		"": {mayReplicate, mayEvict}, "Strict": {barMayEvict, mayReplicate},
 	}},
 }
 
@@ -177,8 +182,8 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 		t.Errorf("the audit raised the count of writes from %s to %s", writes, now)
 	}
 	got := findings(report)
-	if initErr != nil && report.QuorumMayVote {
-		t.Errorf("the node may vote, but Init failed: %v", initErr)
+	if initErr != nil && (report.QuorumMayVote || report.Nodes[0].NeedsMarker) {
+		t.Errorf("Init returned %v, but the audit found\n%s", initErr, got)
 	}
 	if s.blocked["CONFIG"]+s.blocked["CONFIG GET"] != "" {
 		for _, f := range report.Findings {
@@ -230,9 +235,9 @@ func releaseToWaiter(t *testing.T, s *service, cfg redlock.Config, lease *redloc
 	}()
 	eventually(t, "a waiter", func() bool { return s.joins.Load() > joins })
 	queued = server.has(node.QueueKey(cfg.KeyPrefix + "key"))
-	published := server.calls("publish")
+	published := server.calls("echo")
 	released = lease.Release(t.Context()) == nil
-	notified = server.calls("publish") > published
+	notified = server.calls("echo") > published
 	cancel()
 	<-done
 	return released, queued, notified

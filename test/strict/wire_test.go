@@ -142,6 +142,7 @@ eval _ 2 audit:_ audit:_:queue:{audit:_} "" "" 4 token 1000 1 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 3 token 1000 1000
 eval _ 2 audit:_ audit:_:queue:{audit:_} token 1 4 next 1000 token 1000
++eval _ 1 audit:_ "" 3 "" token 1000
 `
 	idleCommands = `# idle, then inspect
 info replication

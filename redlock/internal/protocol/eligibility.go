@@ -56,7 +56,10 @@ func (r Rules) checkVoter(p node.Peer) error {
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
 			"upgrade the server if you can, or unset Strict and use independent masters without replicas"}
 	case r.Strict && p.Eviction != "":
-		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): set maxmemory-policy to noeviction"}
+		return &BarredError{Bar: Evicting, why: "it can evict locks (maxmemory-policy " + p.Eviction + "): " + EvictionFix(p)}
+	case r.Strict && p.Failover && p.Proxied && p.RunID == "":
+		return &BarredError{Bar: Unverifiable, why: "it fails over, and does not report its identity, which Config.Strict needs to detect that: " +
+			infoFix(p) + unidentifiedReason(p)}
 	case (p.RunID == "" || p.ClusterNodes < 0) && !r.Anonymous:
 		return &BarredError{Bar: Unidentified, why: "it does not report its identity, so restarts cannot be detected: " +
 			infoFix(p) + ", or " + AllowFix(r, p) + unidentifiedReason(p)}
@@ -95,6 +98,14 @@ func AllowFix(r Rules, p node.Peer) string {
 }
 
 const hashTagFix = "put a hash tag in Config.KeyPrefix, such as {locks}:"
+
+// EvictionFix explains how to stop p from evicting keys.
+func EvictionFix(p node.Peer) string {
+	if p.Eviction == "eviction" { // Dragonfly's only such policy
+		return "start Dragonfly without --cache_mode"
+	}
+	return "set maxmemory-policy to noeviction"
+}
 
 // ClusterFix explains how to use a cluster as a node.
 const ClusterFix = "use a redis+cluster:// URL or FromClient, with Config.Strict and a hash tag in Config.KeyPrefix, such as {locks}:"

@@ -146,6 +146,8 @@ func TestStrictEligibility(t *testing.T) {
 		{peer: node.Peer{RunID: "a", ClusterNodes: 6, Replica: true}, oneSlot: true, want: "replica"},
 		{want: "does not report its identity"},
 		{allow: true},
+		{peer: node.Peer{Proxied: true, Failover: true}, allow: true, oneSlot: true, want: "it fails over"},
+		{peer: node.Peer{Eviction: "eviction"}, want: "without --cache_mode"},
 		{peer: node.Peer{RunID: "a", EvictionUnknown: true}, want: "cannot detect eviction"},
 		{peer: node.Peer{RunID: "a", EvictionUnknown: true}, allow: true},
 		{peer: node.Peer{RunID: "a", Eviction: "allkeys-lru"}, allow: true, want: "can evict"},

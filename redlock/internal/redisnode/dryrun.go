@@ -100,6 +100,9 @@ func canTryScripts(f *node.Facts, fenced bool) bool {
 // key, and records failures in f.
 func (c *redisConn) tryScripts(ctx context.Context, key string, fenced bool, known rejections, f *node.Facts) error {
 	runs := lockDryRuns(key, fenced)
+	if c.strict {
+		runs = append(runs, dryRun{"marker", markerSource, []string{key}, []any{""}, [][]any{{"", dryToken, dryTTL}}})
+	}
 	if c.flagKey != "" {
 		queue, notify := fairDryRuns(key)
 		if runs = append(runs, queue); !known.has("publish") && !known.has(channelTarget) {

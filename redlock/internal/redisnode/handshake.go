@@ -109,9 +109,7 @@ func (c *redisConn) identify(ctx context.Context) error {
 		c.peer.Untold = info.Err().Error()
 	}
 	c.peer.RoundTrip = max(1, c.socket.roundTrip)
-	// A proxy may give the same client ID to another connection, while its run_id
-	// stays the same.
-	if id.Err() == nil && !(c.peer.Proxied && c.peer.RunID != "") {
+	if id.Err() == nil {
 		c.peer.ID = id.Val()
 	}
 	if c.strict && c.peer.Time.IsZero() && !c.sentinel {
