@@ -7,14 +7,15 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
 // Extend makes the lease last for ttl from the time of the call, less the
 // allowance for clock drift. It never shortens the lease. It needs a majority
-// of nodes that still hold the key and are not quarantined. After a success, it
-// restores the key in the background on nodes that lack it.
+// of nodes that still hold the key and are not quarantined. It restores the
+// key in the background on nodes that lack it. It also does so if it finds no
+// quorum, unless no node confirms the key or one shows that it was deleted. A
+// retry can therefore succeed although the same nodes are still unreachable.
 //
 // The error wraps
 //   - [ErrNoQuorum], [ErrTooSlow] or ctx's error if the lease is unchanged.
@@ -67,6 +68,7 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		return l.opError("extend", start, nil, contextError(ctx))
 	}
 	r := l.acquire.deriveRound(l.locker.core, OpExtend, ttl, start)
+	survey := l.beginSurvey(r)
 	held := l.Context() // stop waiting if the lease ends
 	r.send(l.locker.lanes)
 	l.locker.awaitRoundOrStop(r, patience, false, ctx.Done(), held.Done())
@@ -78,7 +80,7 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		l.markLost(now, errNotHeld, callNow)
 	case outcome != quorum.Won:
 	case protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0 && l.extendValidity(start, ttl, now):
-		l.restoreMissingKeys(r, ttl)
+		survey.restoreMissingKeys()
 		return nil
 	default:
 		votes = r.snapshot(l.locker.lanes)
@@ -86,6 +88,8 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 	if l.checkExpiry(now) == 0 {
 		return l.opError("extend", start, votes, l.endCause())
 	}
+	// The next quorum may need the nodes that lack the key.
+	survey.restoreMissingKeys()
 	return l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow if the round was won
 }
 
@@ -106,37 +110,4 @@ func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock
 	}
 	l.locker.watchdog.watch(l, now)
 	return true
-}
-
-// restoreMissingKeys sets the lease's key on the nodes that lacked it during a
-// successful extension, because they lost it or missed the acquire. Otherwise a
-// rolling restart would eventually cost the lease its majority.
-//
-// These nodes count in later rounds, so the lease's quorum can move to
-// different nodes. Having a quorum at all times is not enough to make that
-// safe: a node may have granted the key to another client and then lost it. The
-// quarantine keeps such a node from counting until that grant has expired.
-func (l *Lease) restoreMissingKeys(extended *round, ttl time.Duration) {
-	extended.onReply(func(i int, reply Reply) {
-		if reply.Holder == "" && (reply.Vote == quorum.Denied || reply.Nothing) { // reply.Nothing marks a quarantined node's denial
-			l.restoreKey(i, ttl)
-		}
-	})
-}
-
-// restoreKey sets the key again on node i, if the lease is still held.
-func (l *Lease) restoreKey(i int, ttl time.Duration) {
-	node := l.locker.lanes[i]
-	op := l.acquire.deriveOp(OpAcquire, ttl, l.fence)
-	op.Restore = op.Fair // reservations would otherwise keep the lease off this node
-	now := l.locker.clock.Now()
-	l.mu.Lock()
-	queued := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl) && node.Restore(&lane.Call{Op: &op, Grant: &l.acquire.grants[i]}, now)
-	l.mu.Unlock()
-	if queued && l.fence != 0 {
-		// OpAcquire raises the fence counter only to a limit based on the
-		// node's clock, so the counter may still be below the fencing token.
-		op := l.acquire.deriveOp(OpStamp, 0, l.fence)
-		node.Submit(&lane.Call{Op: &op}, now)
-	}
 }

@@ -186,8 +186,8 @@ func countAcquires(n *nodetest.Node, key string) (count int) {
 	return count
 }
 
-// Without a quorum, it is unknown whether a majority still holds the key.
-func TestExtendDoesNotRestoreKeyWithoutQuorum(t *testing.T) {
+// The restored key counts in the next extension, while n2 is still unreachable.
+func TestExtendRestoresKeyWithoutQuorum(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l := newLocker(t, nodes, Config{TTL: 10 * time.Second, DurableNodes: true})
@@ -196,21 +196,19 @@ func TestExtendDoesNotRestoreKeyWithoutQuorum(t *testing.T) {
 		mem[0].Restart(false)
 		makeUnreachable(mem[1])
 		refreshConnections(l)
+		before := lease.Remaining()
 		if err := lease.Extend(t.Context(), 10*time.Second); !errors.Is(err, ErrNoQuorum) {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
-		if len(mem[0].Keys()) > 0 {
-			t.Error("key was restored without a quorum")
-		}
-		mem[1].Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
-		time.Sleep(200 * time.Millisecond)
-		if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 		if mem[0].Holder("k") != lease.Token() {
 			t.Error("key was not restored on n1")
+		}
+		if left := lease.Remaining(); left > before {
+			t.Errorf("failed extension raised the validity from %v to %v", before, left)
+		}
+		if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -48,6 +48,8 @@ type Lease struct {
 	drained        chan struct{}   // made if Close waits for that function; closed on release
 	ctx            *leaseContext   // the result of Context, made on first use
 	contexts       []*leaseContext // canceled when the lease ends
+
+	placement *protocol.Placement // made by the first extension
 }
 
 // newLease returns the lease on a key that a majority set or extended after start.

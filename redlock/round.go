@@ -102,12 +102,15 @@ func (r *round) vote(i int) quorum.Vote {
 	return r.ballot.Vote(i)
 }
 
-// anyDenied reports whether any node has denied the operation.
-func (r *round) anyDenied() bool {
+// tally returns the current vote counts, including late votes.
+func (r *round) tally() quorum.Tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.ballot.Tally().Denied > 0
+	return r.ballot.Tally()
 }
+
+// anyDenied reports whether any node has denied the operation.
+func (r *round) anyDenied() bool { return r.tally().Denied > 0 }
 
 // deferVote postpones the vote of a node that has nothing to release until the
 // other nodes have voted. The key is free on that node, but counting it early

@@ -206,6 +206,9 @@ func (l *Lane) finishCall(c *Call, reply *node.Reply, ended bool, at time.Durati
 		return
 	}
 	g.recordReply(c.Op, reply, cutOff, at)
+	if reply.Vote == quorum.Granted && c.Op.Kind != node.OpRelease {
+		g.confirmed = l.link.server
+	}
 	switch {
 	case c.cleanup:
 		l.handleCleanupReply(g, reply.Vote, at)

@@ -23,6 +23,8 @@ type Grant struct {
 	// extended is the same for an unanswered extend.
 	set, extended *link
 
+	confirmed *server // the process that last confirmed the key, or nil if none has since the latest restore
+
 	ttl   time.Duration // longest TTL sent to the node
 	since time.Duration // latest time at which the TTL may have started, ignoring calls in flight
 
@@ -75,6 +77,12 @@ func (l *link) mayAct() bool { return l != nil && l.fate != killed && !l.server.
 // maySetLater reports whether the node may still execute the acquire. If so,
 // there is no bound on when the key expires.
 func (g *Grant) maySetLater() bool { return g.set.mayAct() }
+
+// isSettled reports whether no request that sets the key is queued, in flight or
+// may still be executed.
+func (g *Grant) isSettled() bool {
+	return g.acquire.state != queued && g.acquire.state != sent && !g.maySetLater()
+}
 
 // mayOutliveRelease reports whether the acquire could run after a release,
 // because it got no reply on a connection that could not be killed. The release

@@ -280,21 +280,37 @@ func (l *Lane) dequeue(c *Call) bool {
 	return c.state == unsent
 }
 
-// Restore queues c, an acquire that sets a key again on a node that has lost
-// the key, and reports whether c was queued. It returns false if the lane is
+// Restore queues c, an acquire or swap that sets a key on a node that lacks
+// it, and reports whether c was queued. It returns false if the lane is
 // rejecting calls, or if an earlier acquire may still run, since releasing c
 // would not undo the earlier acquire.
 func (l *Lane) Restore(c *Call, now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g := c.Grant
-	if before := g.acquire.state; before == queued || before == sent || g.maySetLater() || l.rejectReason(now) != nil {
+	if !g.isSettled() || l.rejectReason(now) != nil {
 		return false
 	}
-	g.acquire, c.state = c, queued
+	g.acquire, g.confirmed, c.state = c, nil, queued
 	l.queue = append(l.queue, c)
 	l.wakeUp()
 	return true
+}
+
+// IsSettled reports whether the node can get g's key only through a new call of
+// [Lane.Restore].
+func (l *Lane) IsSettled(g *Grant) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return g.isSettled()
+}
+
+// HasConfirmed reports whether the node has confirmed g's key since the latest
+// restore, and is not known to have restarted afterward.
+func (l *Lane) HasConfirmed(g *Grant) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return g.confirmed != nil && !g.confirmed.ended
 }
 
 // Leave stops g's acquire from being sent or resent, because the lease is

@@ -1,0 +1,143 @@
+package protocol
+
+import (
+	"slices"
+
+	"github.com/quorumlock/quorumlock/quorum"
+)
+
+// A Finding is what one node's reply to an extension says about the lease's key.
+type Finding uint8
+
+const (
+	// Silent means that there is no reply, or none that counts.
+	Silent Finding = iota
+	// Kept means that the node extended the key, and that no request to set the
+	// key was outstanding when the extension started.
+	Kept
+	// Gained means that the node extended the key, but may have received it only
+	// after the extension started.
+	Gained
+	// Missing means that the node lacks the key, and either has not confirmed it
+	// or has since restarted or been quarantined.
+	Missing
+	// Vanished means that the node lacks a key that it had confirmed. The key has
+	// expired or was deleted.
+	Vanished
+)
+
+func (f Finding) isGrant() bool { return f == Kept || f == Gained }
+
+// A Placement records what a lease knows about its key on each node, and decides
+// where the key may be restored. Extensions are numbered from 1, and the acquire
+// is 0. A Placement is not safe for concurrent use.
+//
+// A lease must survive the failure of a minority, so it restores its key even
+// after an extension that found no quorum. But it must end if an operator deletes
+// the key, so restores alone must never add up to a quorum. The nodes of the anchor,
+// the latest round that found the key on a quorum at one instant, therefore do not
+// get a vanished key back. PROOFS.md in package fencemodel has the proof.
+type Placement struct {
+	Latest int        // number of the latest extension that has started
+	Anchor int        // number of the anchor
+	Nodes  []Presence // one per node
+}
+
+// A Presence is one node's part of a [Placement]. Its fields are numbers of rounds.
+type Presence struct {
+	Extended int // latest extension that the node granted
+	Anchored int // latest anchor in which the node's finding was Kept
+	Restored int // latest extension that had started when a restore was queued
+	Vanished int // latest extension that found the key vanished
+}
+
+// set returns the latest round in which the key was set or extended.
+func (n Presence) set() int { return max(n.Extended, n.Restored) }
+
+// Begin returns the number of an extension that is about to start.
+func (p *Placement) Begin() int {
+	p.Latest++
+	return p.Latest
+}
+
+// Record updates p with what an extension has found so far, one Finding per node.
+// Call it again as more replies arrive.
+func (p *Placement) Record(extension int, found []Finding) {
+	kept := 0
+	for i, f := range found {
+		n := &p.Nodes[i]
+		if n.Restored >= extension {
+			continue // the reply may be from before or after that restore
+		}
+		switch f {
+		case Kept:
+			kept++
+			fallthrough
+		case Gained:
+			n.Extended = max(n.Extended, extension)
+		case Vanished:
+			n.Vanished = max(n.Vanished, extension)
+		case Missing:
+			if extension > n.Vanished {
+				n.Vanished = 0 // a quarantine may begin only after the reply that revealed the loss
+			}
+		}
+	}
+	if kept < quorum.Majority(len(found)) || extension < p.Anchor {
+		return
+	}
+	p.Anchor = extension
+	for i, f := range found {
+		if f == Kept {
+			p.Nodes[i].Anchored = extension
+		}
+	}
+}
+
+// MayRestore reports whether a lease that is still valid may set its key again on
+// node i. found must have been passed to Record, and votes is the extension's tally.
+func (p *Placement) MayRestore(extension int, found []Finding, votes quorum.Tally, i int) bool {
+	switch {
+	case found[i] != Missing && found[i] != Vanished, p.Nodes[i].Restored >= extension:
+		return false
+	case quorum.Decide(votes) == quorum.Refused:
+		return false
+	case !p.isConfirmed(found):
+		return false
+	case found[i] == Vanished && p.isRecent(p.Nodes[i]):
+		return false
+	}
+	// A deletion on one node may be all that the lease can see of a deletion on
+	// the majority.
+	return !slices.ContainsFunc(p.Nodes, func(n Presence) bool { return p.isRecent(n) && n.Vanished > n.set() })
+}
+
+// isConfirmed reports whether some node has extended a key that it has had since the
+// anchor. Otherwise the key may have been deleted on all nodes.
+func (p *Placement) isConfirmed(found []Finding) bool {
+	for i, f := range found {
+		if n := p.Nodes[i]; f.isGrant() && n.Anchored == p.Anchor && (n.Restored == 0 || n.Restored < p.Anchor) {
+			return true
+		}
+	}
+	return false
+}
+
+// IsInconclusive reports whether a quorum has extended the key, but not in a way
+// that allows a vanished key to be restored. Another extension can decide that.
+func (p *Placement) IsInconclusive(extension int, found []Finding) bool {
+	extended := 0
+	for _, f := range found {
+		if f.isGrant() {
+			extended++
+		}
+	}
+	return extended >= quorum.Majority(len(found)) && p.Anchor < extension && slices.Contains(found, Vanished)
+}
+
+// isRecent reports whether the key was set or extended on n in or after the
+// anchor. It is then not expected to expire before the anchor's validity ends.
+func (p *Placement) isRecent(n Presence) bool { return n.set() >= p.Anchor }
+
+// Restore records that a restore has been queued for node i.
+func (p *Placement) Restore(i int) { p.Nodes[i].Restored = p.Latest }

@@ -1,0 +1,75 @@
+package protocol
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/quorumlock/quorumlock/quorum"
+)
+
+func TestPlacementRestores(t *testing.T) {
+	findings := map[rune]Finding{'-': Silent, 'K': Kept, 'G': Gained, 'M': Missing, 'V': Vanished}
+	for name, test := range map[string]struct {
+		extensions string // the findings of each extension, one letter per node
+		want       string // the nodes that the last one restores
+	}{
+		"quorum and a vanished key":     {"KKV", "..x"},
+		"no quorum":                     {"K-M", "..x"},
+		"two of five":                   {"K--MM", "...xx"},
+		"refused":                       {"KMM", "..."},
+		"no grant":                      {"--M", "..."},
+		"only a restored node grants":   {"K-M M-K", "..."},
+		"deleted":                       {"K-V", "..."},
+		"deleted after a restore":       {"K-M K-V", "..."},
+		"deleted on another node":       {"KKV-M", "....."},
+		"deletion seen earlier":         {"KKV-- KK--M", "....."},
+		"loss explained later":          {"KKV-- KKM-M", "..x.x"},
+		"expired outside the anchor":    {"KK- K-V", "..x"},
+		"quorum needs a pending node":   {"KGV", "..."},
+		"pending node is not in a core": {"KKG M-K", "..."},
+		"new anchor":                    {"K-V KKV", "..x"},
+	} {
+		extensions := strings.Fields(test.extensions)
+		p := Placement{Nodes: make([]Presence, len(test.want))}
+		var got []byte
+		for _, letters := range extensions {
+			var found []Finding
+			var votes quorum.Tally
+			for _, letter := range letters {
+				switch found = append(found, findings[letter]); letter {
+				case '-':
+					votes.Unknown++
+				case 'K', 'G':
+					votes.Granted++
+				default:
+					votes.Denied++
+				}
+			}
+			number := p.Begin()
+			p.Record(number, found)
+			got = []byte(strings.Repeat(".", len(found)))
+			for i := range found {
+				if p.MayRestore(number, found, votes, i) {
+					p.Restore(i)
+					if got[i] = 'x'; p.MayRestore(number, found, votes, i) {
+						t.Errorf("%s: one reply restores node %d twice", name, i)
+					}
+				}
+			}
+		}
+		if string(got) != test.want {
+			t.Errorf("%s: restored %s, want %s", name, got, test.want)
+		}
+	}
+}
+
+// Overlapping extensions can reach a node in either order.
+func TestPlacementKeepsKeyDeletedBetweenReorderedExtensions(t *testing.T) {
+	p := Placement{Nodes: make([]Presence, 3)}
+	first, second := p.Begin(), p.Begin()
+	p.Record(second, []Finding{Kept, Kept, Silent})
+	found := []Finding{Kept, Vanished, Silent}
+	if p.Record(first, found); p.MayRestore(first, found, quorum.Tally{Granted: 1, Denied: 1, Unknown: 1}, 1) {
+		t.Error("a deleted key was restored on a node of the anchor")
+	}
+}
