@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -112,4 +113,32 @@ func TestErrorsHavePrefixOnce(t *testing.T) {
 		check(errOf(l.Audit(ctx)), ErrClosed)
 		check(errOf(l.Acquire(ctx, "k")), ErrClosed)
 	})
+}
+
+func TestErrorAfterFailedRenewalListsNodesOnce(t *testing.T) {
+	for name, result := range map[string]func(ctx context.Context) error{
+		"nil":           noWork,
+		"context error": context.Context.Err,
+		"context cause": func(ctx context.Context) error { return fmt.Errorf("export: %w", context.Cause(ctx)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				err := newLocker(t, nodes, Config{TTL: time.Second}).Do(t.Context(), "k", func(ctx context.Context, _ *Lease) error {
+					makeUnreachable(mem[0])
+					makeUnreachable(mem[1])
+					<-ctx.Done()
+					return result(ctx)
+				})
+				if failure, ok := errors.AsType[*AttemptError](err); !ok || !errors.Is(err, ErrLost) || len(failure.Votes) != 3 {
+					t.Fatalf("got %v, want ErrLost with the votes of the release", err)
+				}
+				for _, want := range []string{"failed renewal", "of 3 nodes", "n1: ", "n2: "} {
+					if n := strings.Count(err.Error(), want); n != 1 {
+						t.Errorf("%q occurs %d times in: %v", want, n, err)
+					}
+				}
+			})
+		})
+	}
 }

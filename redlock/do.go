@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"errors"
+	"strings"
 )
 
 // Do acquires key as Acquire does, calls fn while renewing the lease, and then
@@ -59,7 +60,11 @@ func withLeaseEnd(fn, ended error) error {
 func (e *leaseEndError) Unwrap() []error { return []error{e.fn, e.ended} }
 
 func (e *leaseEndError) Error() string {
-	return e.ended.Error() + "; function returned: " + unprefixed(e.fn)
+	ended, returned := e.ended.Error(), unprefixed(e.fn)
+	if why := quotedRenewal(e.fn); why != nil && strings.Contains(ended, why.Error()) {
+		returned = strings.Replace(returned, ": "+why.Error(), "", 1) // the function returned its context's cause
+	}
+	return ended + "; function returned: " + returned
 }
 
 // do calls fn under the lease that acquire returns.

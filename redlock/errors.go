@@ -69,6 +69,26 @@ type lockerError struct {
 func (e *lockerError) Error() string { return errorPrefix + e.op + ": " + unprefixed(e.cause) }
 func (e *lockerError) Unwrap() error { return e.cause }
 
+// A renewalError says that a lease expired after a failed renewal. It quotes the
+// renewal's error without wrapping it, so that the holder's error matches only
+// ErrLost.
+type renewalError struct{ renewal error }
+
+func (e *renewalError) Error() string {
+	return "expired after a failed renewal: " + unprefixed(e.renewal)
+}
+
+// quotedRenewal returns the failed renewal in err's tree if its message lists
+// the nodes, and otherwise nil.
+func quotedRenewal(err error) *renewalError {
+	if e, ok := errors.AsType[*renewalError](err); ok {
+		if renewal, ok := errors.AsType[*AttemptError](e.renewal); ok && len(renewal.Votes) > 0 {
+			return e
+		}
+	}
+	return nil
+}
+
 // An AttemptError describes a failed operation on a key. It wraps one of this
 // package's sentinel errors, the error of the context that interrupted the
 // operation, or both.
@@ -100,7 +120,8 @@ type AttemptError struct {
 // Error returns the operation, the key and the cause on one line. For [ErrHeld],
 // it names the holder if known, and mentions a node only if its key is not a
 // lock. For other causes, it lists the nodes that did not grant the operation,
-// except those whose reply was not needed. Votes has the full details.
+// except those whose reply was not needed. If the lease expired after a failed
+// renewal, it lists the nodes of that renewal instead. Votes has the full details.
 func (e *AttemptError) Error() string {
 	parts := []string{fmt.Sprintf("%s%s %q", errorPrefix, e.Op, e.Key)}
 	for _, cause := range e.causes {
@@ -111,7 +132,7 @@ func (e *AttemptError) Error() string {
 		}
 	}
 	text := strings.Join(parts, ": ")
-	if len(e.Votes) == 0 || errors.Is(e, ErrHeld) {
+	if len(e.Votes) == 0 || errors.Is(e, ErrHeld) || quotedRenewal(e) != nil {
 		return text
 	}
 	return text + " " + e.describeVotes()

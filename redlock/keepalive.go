@@ -73,14 +73,13 @@ func (l *Lease) pastMaxHoldLocked(now clock.Instant) bool {
 }
 
 // expiryError returns the reason why the lease expired instead of being
-// renewed. It quotes a renewal's error without wrapping it, so that the
-// holder's error matches only ErrLost.
+// renewed.
 func (l *Lease) expiryError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.keepAlive && l.renewErr != nil:
-		return fmt.Errorf("expired after a failed renewal: %s", unprefixed(l.renewErr))
+		return &renewalError{l.renewErr}
 	case l.maxHoldReached:
 		return fmt.Errorf("expired because renewal stopped after Config.MaxHold (%v)", l.locker.cfg.MaxHold)
 	case l.keepAlive:
