@@ -30,6 +30,10 @@ a third of the TTL, or releases it; until then two processes may do the same wor
 possible, stop the holder and let the lock expire instead.
 `
 
+const missedNodes = `Some nodes could not be freed. The holder may keep the lock if it reaches those nodes but
+not all others, so check that it has stopped.
+`
+
 var (
 	errNotFreed   = errors.New("nothing was freed")
 	errNotHeld    = errors.New("the lock is not held")
@@ -40,6 +44,8 @@ var (
 	errReserved   = errors.New("nothing was freed: the lock is not held, but reserved for a waiting client; the reservation expires by itself")
 	errFairKey    = errors.New("nothing was freed: the key is a queue or the flag of Config.Fair, not a lock; it expires once no client waits")
 	errStillHeld  = errors.New("the lock may still be held")
+	errKeyReturns = fmt.Errorf("%w: the key keeps coming back; stop the holder", errStillHeld)
+	errRestorable = fmt.Errorf("%w: a running holder can restore it from a node that was not freed; stop the holder, or retry when all nodes reply", errStillHeld)
 )
 
 // Free implements the free command, which force-releases a lock. Unless -yes is given,
@@ -114,18 +120,33 @@ func (l lockList) chooseLease() (foundLock, error) {
 	return foundLock{}, errNotHeld
 }
 
-// mayRemainHeld reports whether the key may still be held after the attempt to
-// delete lease. errs holds the result of the deletion on each node.
-func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
-	remaining := 0
+// countMissed returns the number of nodes that may still have lease after the attempt
+// to delete it. errs holds the result of the deletion on each node.
+func (l lockList) countMissed(lease foundLock, errs []error) (missed int) {
 	for i, err := range errs {
 		if _, had := lease.left[i]; err != nil && (had || l.Nodes[i].Error != "") {
-			remaining++
+			missed++
 		}
 	}
-	return remaining >= l.Quorum || slices.ContainsFunc(l.Locks, func(f foundLock) bool {
+	return missed
+}
+
+// mayRemainHeld reports whether the key may still be held after the attempt to
+// delete lease.
+func (l lockList) mayRemainHeld(lease foundLock, errs []error) bool {
+	return l.countMissed(lease, errs) >= l.Quorum || slices.ContainsFunc(l.Locks, func(f foundLock) bool {
 		return (f.token != lease.token || f.kind != lease.kind) && f.Uncertain
 	})
+}
+
+// mayBeRestored reports whether the holder of lease can regain a quorum without the
+// nodes on which it was freed. If a missed node confirms the key, the holder restores
+// it on the nodes that never had it, as it does after the failure of a minority.
+func (l lockList) mayBeRestored(lease foundLock, freed int, errs []error) bool {
+	for _, r := range lease.Readers {
+		freed = min(freed, r.Votes)
+	}
+	return l.countMissed(lease, errs) > 0 && len(l.Nodes)-freed >= l.Quorum
 }
 
 func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer) error {
@@ -149,28 +170,62 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 			return errNotFreed
 		}
 	}
-	var freed atomic.Int32
-	errs := cli.FanOut(len(s.nodes.URLs), func(i int) error {
-		err := s.nodes.onMasters(ctx, s.nodes.URLs[i], lock.Key, func(c *redis.Client) error {
-			n, err := lock.release(ctx, c).Int()
-			freed.Add(int32(n))
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("%s: %w", l.Nodes[i].Node, err)
-		}
-		return nil
-	})
-	if freed.Load() > 0 {
-		fmt.Fprintf(text, "freed on %d of %d nodes\n", freed.Load(), len(l.Nodes))
+	freed, settled, errs := s.deleteLease(ctx, l, lock)
+	if freed > 0 {
+		fmt.Fprintf(text, "freed on %d of %d nodes\n", freed, len(l.Nodes))
 	}
 	switch err := errors.Join(errs...); {
 	case l.mayRemainHeld(lock, errs):
 		return errors.Join(errStillHeld, err)
-	case freed.Load() == 0 || lock.Votes-int(freed.Load()) >= l.Quorum:
+	case freed == 0 || lock.Votes-freed >= l.Quorum:
 		return errors.Join(errors.New("the lease no longer holds the lock; another client may have acquired it"), err)
+	case !settled:
+		return errors.Join(errKeyReturns, err)
+	case l.mayBeRestored(lock, freed, errs):
+		return errors.Join(errRestorable, err)
+	case l.countMissed(lock, errs) > 0:
+		fmt.Fprint(text, missedNodes)
 	}
 	return nil
+}
+
+// maxPasses limits how often deleteLease deletes a key that keeps coming back.
+const maxPasses = 5
+
+// deleteLease deletes lease on all nodes. A renewal can restore the key on one node
+// before it is deleted on the next, so deleteLease repeats until a pass finds nothing.
+// It returns the number of nodes that had the lease, whether there was such a pass,
+// and each node's error. It does not try a node again after an error.
+func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLock) (freed int, settled bool, errs []error) {
+	had := make([]atomic.Bool, len(s.nodes.URLs))
+	errs = make([]error, len(had))
+	for pass := 0; pass < maxPasses && !settled; pass++ {
+		var found atomic.Bool
+		cli.FanOut(len(had), func(i int) error {
+			if errs[i] != nil {
+				return errs[i]
+			}
+			err := s.nodes.onMasters(ctx, s.nodes.URLs[i], lease.Key, func(c *redis.Client) error {
+				n, err := lease.release(ctx, c).Int()
+				if n > 0 {
+					had[i].Store(true)
+					found.Store(true)
+				}
+				return err
+			})
+			if err != nil {
+				errs[i] = fmt.Errorf("%s: %w", l.Nodes[i].Node, err)
+			}
+			return errs[i]
+		})
+		settled = !found.Load()
+	}
+	for i := range had {
+		if had[i].Load() {
+			freed++
+		}
+	}
+	return freed, settled, errs
 }
 
 // release removes the lease or the readers of f from one server. The result is 1 if

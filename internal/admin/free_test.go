@@ -3,13 +3,18 @@ package admin
 import (
 	"bytes"
 	"context"
+	"errors"
+	"io"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/redlock"
 )
 
 func TestMissingPrefixSuggestsKey(t *testing.T) {
@@ -140,4 +145,74 @@ func (a *hookReader) Read(p []byte) (int, error) {
 		a.meanwhile = nil
 	}
 	return a.Reader.Read(p)
+}
+
+// A renewal restores the key on n1 before the deletion has reached n3.
+func TestFreeDeletesKeyThatIsRestoredMeanwhile(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	slow, err := redisproc.NewProxy(clients[2].Options().Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer slow.Close()
+	for _, c := range clients {
+		clitest.SetKey(t, c, "k", mine, time.Hour)
+	}
+	s, err := parseFree("prog", []string{"-nodes", urls[0] + "," + urls[1] + ",redis://" + slow.Addr(), "k"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var renewal sync.WaitGroup
+	restored := false
+	ctx, cancel := context.WithCancel(t.Context())
+	err = s.free(ctx, &hookReader{func() {
+		slow.Hold(redisproc.Requests)
+		renewal.Go(func() {
+			defer slow.Heal()
+			for !restored && ctx.Err() == nil {
+				restored = clients[0].SetNX(t.Context(), "k", mine, time.Hour).Val()
+			}
+		})
+	}, strings.NewReader("y\n")}, io.Discard)
+	cancel()
+	if renewal.Wait(); err != nil || !restored {
+		t.Fatalf("got %v and restored = %t, want success after a restore", err, restored)
+	}
+	clitest.CheckCopies(t, clients, "k", 0)
+}
+
+// The holder reaches all nodes, but free cannot reach n1.
+func TestFreeWithoutOneNode(t *testing.T) {
+	for name, test := range map[string]struct {
+		lacking bool // the lease is not on n3
+		status  int
+		want    string
+	}{
+		"lease on all nodes": {false, cli.ExitOK, "Some nodes could not be freed"},
+		"bare majority":      {true, cli.ExitFailure, errRestorable.Error()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			clients, urls := clitest.StartRedis(t)
+			cut, err := redisproc.NewProxy(clients[0].Options().Addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer cut.Close()
+			cut.Cut()
+			lease := addReader(t, urls, "holder")
+			for _, c := range clients {
+				for c.Exists(t.Context(), "k").Val() == 0 { // the acquire returns at a quorum
+					time.Sleep(time.Millisecond)
+				}
+			}
+			if test.lacking {
+				clients[2].Del(t.Context(), "k")
+			}
+			prog.Check(t, test.status, test.want, "free", "-yes", "-nodes", "redis://"+cut.Addr()+","+urls[1]+","+urls[2], "k")
+			clitest.CheckCopies(t, clients, "k", 1)
+			if err := lease.Extend(t.Context(), time.Hour); !errors.Is(err, redlock.ErrLost) {
+				t.Errorf("Extend returned %v, want ErrLost", err)
+			}
+		})
+	}
 }
