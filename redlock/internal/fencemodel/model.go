@@ -11,6 +11,9 @@
 // protocols in variants.go, which each change one or two rules, show that this
 // size is enough to expose flaws: removing a necessary rule violates a property
 // within 13 steps.
+//
+// A [Renewal] is a second model, which follows one lease through extensions and
+// restores while another client competes for the lock or an operator frees it.
 package fencemodel
 
 // A Model is a protocol together with bounds that are small enough for an

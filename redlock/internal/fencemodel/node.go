@@ -40,6 +40,10 @@ func (n Node) Stamp(t Token, fence Counter) (Node, bool) {
 	return n, true
 }
 
+// Extend models extend.lua. It reports whether t owns the lock. The model has no
+// TTLs, so the state does not change.
+func (n Node) Extend(t Token) bool { return n.Owner == t }
+
 // Release models release.lua. It returns the new state and reports whether t
 // owned the lock.
 func (n Node) Release(t Token) (Node, bool) {

@@ -2,7 +2,7 @@ package fencemodel
 
 // A Property is a safety property of every execution. [Unique] and [Ordered]
 // are always required. [Successive] and [Exclusive] are required only if
-// Model.TimingHolds is set.
+// Model.TimingHolds is set. Only a [Renewal] checks [Final].
 type Property uint8
 
 // The properties that a search checks.
@@ -12,11 +12,12 @@ const (
 	Ordered                    // an attempt that begins after another has returned gets a larger fencing token
 	Successive                 // an attempt that returns after a lease has ended gets a larger fencing token
 	Exclusive                  // no attempt returns while another holds the lock
+	Final                      // no extension that starts after a lease was freed succeeds
 )
 
 // String returns the property's name in lower case.
 func (p Property) String() string {
-	return [...]string{"intact", "unique", "ordered", "successive", "exclusive"}[p]
+	return [...]string{"intact", "unique", "ordered", "successive", "exclusive", "final"}[p]
 }
 
 // violatedProperty returns the property that is violated if attempt a returns
