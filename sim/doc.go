@@ -24,6 +24,7 @@
 //	timely                      # assume clock rates within Drift; with keeping, check mutual exclusion
 //	keeping                     # assume no undetected data loss; check that fencing tokens increase
 //	callers                     # the workload of DrawCallers
+//	restores                    # end with the checks of DrawRestores
 //	zones                       # each client is near one node and far from the rest
 //	strict                      # set Config.Strict; see below
 //	marked                      # start with old markers; initialized starts as after Init on new nodes
@@ -43,7 +44,7 @@
 //
 // # Workloads
 //
-// Each seed runs four workloads. The [Draw] workload checks leases. The
+// Each seed runs five workloads. The [Draw] workload checks leases. The
 // [DrawCallers] workload adds zones, simultaneous callers, redelivered
 // handovers and Close during work. It checks that a token is taken over at most
 // once, that errors name causes that occurred, and that functions which return
@@ -54,6 +55,10 @@
 // The [DrawStrict] workload runs either of the others with Config.Strict.
 //
 // The [DrawFair] workload mixes writers, readers and semaphores; see Waiting.
+//
+// The [DrawRestores] workload runs any of the others. It then checks that a lease on
+// a bare majority survives the failure of a minority, or that a lease ends once its
+// key is deleted, whichever nodes its holder reaches.
 //
 // IDs such as I1 in comments refer to the invariants in
 // test/mutants/verdict.go, which classifies violations by their text.

@@ -35,7 +35,9 @@ func (w *world) epilogue() {
 	}
 	w.pass(wait)
 	w.checkLeftovers("after all leases were released")
-	if d := w.dice.on(forPlan, 1); p.Callers {
+	if d := w.dice.on(forPlan, 1); p.Restores {
+		w.checkRestores(&d)
+	} else if p.Callers {
 		w.checkOutcomes(&d)
 	} else if p.Mixed {
 		if d.chance(0.3) {

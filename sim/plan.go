@@ -65,6 +65,10 @@ type Plan struct {
 	// handovers and Close during work, and checks the results of those calls.
 	Callers bool
 
+	// Restores replaces the checks of calls after the faults with one of how
+	// extensions restore keys. With fewer than three nodes, there is no such check.
+	Restores bool
+
 	// Unidentified is the number of nodes, starting with the first, that report no
 	// connection ID, run ID or uptime. If it is positive, clients set
 	// Config.AllowUnidentified. They cannot detect restarts of these nodes, so

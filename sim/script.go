@@ -63,7 +63,7 @@ type setting[T any] struct {
 func (p *Plan) flags() []setting[bool] {
 	return []setting[bool]{
 		{"timely", &p.Timely}, {"keeping", &p.Keeping}, {"fenced", &p.Fenced}, {"durable", &p.Durable}, {"apart", &p.Apart}, {"terse", &p.Terse},
-		{"zones", &p.Zones}, {"callers", &p.Callers},
+		{"zones", &p.Zones}, {"callers", &p.Callers}, {"restores", &p.Restores},
 		{"strict", &p.Strict}, {"marked", &p.Marked}, {"initialized", &p.Initialized}, {"sentinel", &p.Sentinel},
 		{"fair", &p.Fair}, {"mixed", &p.Mixed},
 	}

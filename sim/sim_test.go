@@ -60,6 +60,10 @@ func TestSwarmFair(t *testing.T) {
 		"semaphore full", "semaphore checked", "arrival order checked", "close checked")
 }
 
+func TestSwarmRestores(t *testing.T) {
+	runSwarm(t, DrawRestores, "bare majority survived", "freed lease ended")
+}
+
 // runSwarm runs the plans of draw. A long run must include every kind of fault
 // that draw can pick, and the given events.
 func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {

@@ -33,6 +33,7 @@ const (
 	forStrict
 	forMarker
 	forFair
+	forRestores
 )
 
 // Ranks order events that are due in the same nanosecond.

@@ -82,6 +82,8 @@ var invariants = []invariant{
 	{"I12", "a waiter never acquires", regexp.MustCompile(`a waiter never acquired`)},
 	{"I13", "a semaphore has too many holders", regexp.MustCompile(`^too many holders of semaphore`)},
 	{"I14", "a fair waiter is overtaken", regexp.MustCompile(`^\S+ overtook `)},
+	{"I15", "a minority failure ends a lease", regexp.MustCompile(`did not survive the failure of a minority`)},
+	{"I16", "a freed lease lives on", regexp.MustCompile(`after it was freed`)},
 	{"I2", "a lease is on too few nodes", regexp.MustCompile(`token is (on only|still on) \d+ of \d+ nodes$|^\S+ acquired \S+ with no validity left$`)},
 	{"I10", "a quorum depends on a quarantined node", regexp.MustCompile(`of them in quarantine`)},
 	{"I11", "a node is quarantined without reason", regexp.MustCompile(`quarantined \S+ without reason`)},
