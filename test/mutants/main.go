@@ -35,8 +35,15 @@ type options struct {
 
 // want reports whether the options select m.
 func (o options) want(m mutant) bool {
-	named := len(o.names) == 0 || slices.ContainsFunc(o.names, func(name string) bool { return strings.HasPrefix(m.name, name) })
+	named := len(o.names) == 0 || slices.ContainsFunc(o.names, m.hasPrefix)
 	return named && !(o.quick && m.isSlow())
+}
+
+// hasPrefix reports whether m's name starts with prefix. A number of two or more
+// digits must match in full, so that M10 does not select M100.
+func (m mutant) hasPrefix(prefix string) bool {
+	number, _, _ := strings.Cut(m.name, "-")
+	return strings.HasPrefix(m.name, prefix) && (len(prefix) < len("M10") || len(prefix) >= len(number))
 }
 
 // isSlow reports whether -quick excludes m.

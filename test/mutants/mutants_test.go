@@ -50,6 +50,25 @@ func TestReadMutantParsesAndValidatesPatch(t *testing.T) {
 	}
 }
 
+func TestPrefixMatchesWholeNumber(t *testing.T) {
+	for _, test := range []struct {
+		name, prefix string
+		want         bool
+	}{
+		{"M10-own", "M10", true},
+		{"M10-own", "M1", true},
+		{"M10-own", "M100", false},
+		{"M100-free", "M", true},
+		{"M100-free", "M10", false},
+		{"M100-free", "M100", true},
+		{"M100-free", "M100-f", true},
+	} {
+		if got := (options{names: []string{test.prefix}}).want(mutant{name: test.name}); got != test.want {
+			t.Errorf("%s selects %s: got %t, want %t", test.prefix, test.name, got, test.want)
+		}
+	}
+}
+
 func (m mutant) file() string { return m.patch[0].file }
 
 func TestApplyRequiresUniqueMatch(t *testing.T) {
