@@ -10,8 +10,9 @@ import (
 )
 
 // A Renewal is a model of a lease, A, that is extended and restores its key. It
-// starts with A on any quorum. Each node executes A's requests in order, but may
-// skip any, and any reply may be lost. Extensions may overlap.
+// starts with A on any quorum. Each node executes A's requests in order, except that a
+// restore may overtake an extension, as in a batch. A node may skip any request, and
+// any reply may be lost. Extensions may overlap.
 //
 // If Freed is false, a second client, B, competes for the lock. Keys expire under the
 // timing assumption, and the search checks [Exclusive] and [Ordered]. If Freed is

@@ -15,13 +15,13 @@ func TestShippedRenewalHasNoViolation(t *testing.T) {
 		states int
 		deep   bool
 	}{
-		{Renewal{Nodes: 3, Extensions: 2, Overlap: 1}, 6_409, false},
+		{Renewal{Nodes: 3, Extensions: 2, Overlap: 1}, 6_802, false},
 		{Renewal{Nodes: 3, Extensions: 3}, 24_921, false},
-		{Renewal{Nodes: 3, Extensions: 3, Overlap: 1, Freed: true}, 211_593, false},
+		{Renewal{Nodes: 3, Extensions: 3, Overlap: 1, Freed: true}, 249_119, false},
 		{Renewal{Nodes: 3, Extensions: 4, Freed: true}, 383_148, false},
 
 		{Renewal{Nodes: 5, Extensions: 2}, 288_023, true},
-		{Renewal{Nodes: 3, Extensions: 4, Overlap: 1, Freed: true}, 1_713_601, true},
+		{Renewal{Nodes: 3, Extensions: 4, Overlap: 1, Freed: true}, 1_976_107, true},
 		{Renewal{Nodes: 4, Extensions: 3, Freed: true}, 320_566, true},
 		{Renewal{Nodes: 5, Extensions: 2, Freed: true}, 424_297, true},
 	} {

@@ -111,7 +111,7 @@ func (m *Renewal) restore(s renewalState, n uint8, yield yielder) {
 	}
 	var granted Counter
 	at.Node, granted = m.Restore(at.Node, tokenA, fenceA)
-	at.restoring, at.executed = false, max(at.executed, at.restored)
+	at.restoring = false
 	if m.Freed {
 		at.Counter = fenceA // nothing reads it
 	}
