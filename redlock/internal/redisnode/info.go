@@ -42,7 +42,7 @@ func peerFromInfo(info map[string]string) node.Peer {
 		p.UptimeUnknown = true
 	}
 	switch policy := info["maxmemory_policy"]; {
-	case policy == "noeviction", info["maxmemory"] == "0":
+	case policy == "noeviction", info["maxmemory"] == "0", isSentinel(info):
 	case policy != "":
 		p.Eviction = policy
 	default:
