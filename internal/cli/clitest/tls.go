@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -89,9 +90,10 @@ func (n TLSNode) Front(t *testing.T, ip, addr, certFile, keyFile string) string 
 	l, err := tls.Listen("tcp", ip+":0", &tls.Config{
 		Certificates: []tls.Certificate{cert}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: n.config.RootCAs,
 	})
-	if err != nil {
+	if err != nil && runtime.GOOS != "linux" { // other systems may lack this loopback address
 		t.Skip(err)
 	}
+	must(t, err)
 	var relays sync.WaitGroup
 	relay := func(to, from net.Conn) {
 		relays.Go(func() {
