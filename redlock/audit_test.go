@@ -18,8 +18,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
-	"github.com/quorumlock/quorumlock/internal/respfake"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 )
 
 // mustAudit returns the result of l.Audit and fails the test on error.

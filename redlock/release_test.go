@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/nodetest"
-	"github.com/quorumlock/quorumlock/internal/respfake"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )

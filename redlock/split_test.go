@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 )
 
 var ticks = flag.Int("zones.ticks", 20, "number of ticks in each case of TestSimultaneousCallersHaveOneWinner")

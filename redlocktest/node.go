@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 )
 
 // A Node is an in-memory substitute for a Redis master, with methods that

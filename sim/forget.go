@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
 	backend "github.com/quorumlock/quorumlock/redlock/node"
 )

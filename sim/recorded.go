@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
 
 // recorded returns the clients' history for external checkers. It omits failed

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // Closing the terminal or the output pipe, as "| head" does, must not leak

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestExecPassesArgumentsStreamsAndStatus(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // enqueue starts a redlock that waits for the key k, and waits until all nodes list it

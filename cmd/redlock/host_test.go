@@ -18,8 +18,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // hang is the time after which a process or a wait is considered hung.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 const ctrlC, ctrlZ = "\x03", "\x1a"

@@ -19,7 +19,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 )
 
 // TestMain runs the test binary as the orders command if ORDERS_MAIN is set.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fingerprint"
 	"github.com/quorumlock/quorumlock/idempotency"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // hang is the timeout after which a test is considered stuck.

@@ -17,7 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/redisstore"
 	"github.com/quorumlock/quorumlock/idempotency/storetest"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestStoreOnAServer(t *testing.T) {

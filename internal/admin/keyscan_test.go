@@ -6,8 +6,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
 func TestCrashedNodeGetsNoTLSHint(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/nodes"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // A backend provides the lock nodes and the resource server for a scenario.

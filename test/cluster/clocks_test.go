@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 

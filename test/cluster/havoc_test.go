@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/nodes"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 

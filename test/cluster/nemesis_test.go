@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
 // A refusal is a fault that makes a node reply with errors.

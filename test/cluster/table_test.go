@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/nodes"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // A row defines a scenario and the backends that it runs on.

@@ -1,8 +1,8 @@
 // Package linearizability checks recorded histories with porcupine, a generic
 // linearizability checker, and renders violations as HTML. It parses the events
-// itself, so that a bug in internal/history shows as a disagreement.
+// itself, so that a bug in internal/harness/history shows as a disagreement.
 //
-// internal/history is the primary checker: it is exact and fast, and names the
+// internal/harness/history is the primary checker: it is exact and fast, and names the
 // conflicting leases. porcupine suits only small histories, because each client
 // that waits for the same key doubles the time needed to prove a violation.
 //
@@ -27,7 +27,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
 
 // ErrIllegal indicates that a history is not linearizable.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
 )
 
 // A lease is an acquire and its subsequent events. Times that were not recorded

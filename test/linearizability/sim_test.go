@@ -10,7 +10,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/history"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/sim"
 )
 

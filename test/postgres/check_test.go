@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
-	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 )
 
 // wantCheck fails the test unless Check returns an error that contains want. If want

@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/idempotency"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
-	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 )
 
 // pooler starts PgBouncer in front of the shared server for the duration of the

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 
-	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 )
 
 // waitTimeout is how long a test waits for an operation before it fails.

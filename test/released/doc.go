@@ -40,8 +40,8 @@
 // A released test that is flaky needs a correction too, because its source cannot
 // change.
 //
-// Released tests import internal packages by their old paths. If you move
-// internal/nodetest or internal/respfake, add it to movedPackages in tests_test.go.
+// Released tests import internal packages by their old paths. If you move a package
+// of internal/harness, update movedPackages in tests_test.go.
 // The frozenPackages there come from the release, and need no entry.
 //
 // apidiff also reports some compatible changes, such as moving a type to another

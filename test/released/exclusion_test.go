@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/test/released/past"
 	"github.com/quorumlock/quorumlock/test/released/scene"

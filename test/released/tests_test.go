@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/test/released/past"
 )
 
@@ -71,9 +71,15 @@ func moduleOf(file string) string {
 var frozenPackages = []string{"internal/redisproc", "internal/proc"}
 
 // movedPackages maps the path of an internal package in the releases to its path in
-// the working tree. Fakes such as internal/nodetest and internal/respfake must match
-// the library's current scripts, so released tests use their current versions.
-var movedPackages = map[string]string{}
+// the working tree. Fakes such as nodetest and respfake must match the library's
+// current scripts, so released tests use their current versions.
+var movedPackages = map[string]string{
+	"internal/history":  "internal/harness/history",
+	"internal/nodes":    "internal/harness/nodes",
+	"internal/nodetest": "internal/harness/nodetest",
+	"internal/pgproc":   "internal/harness/pgproc",
+	"internal/respfake": "internal/harness/respfake",
+}
 
 // isTestSupport reports whether tests need the released version of file. The
 // telemetry README lists the metrics and attributes that the tests expect.

@@ -46,7 +46,7 @@ var (
 	// Those tests of matrixPackages that use a server run on each of matrixServers.
 	matrixPackages = []string{
 		"./redlock/...", "./fence", "./httpguard", "./idempotency/redisstore", "./sim",
-		"./internal/nodes", "./internal/redisproc", "./internal/respfake", "./test/strict", "./test/failover",
+		"./internal/harness/nodes", "./internal/harness/redisproc", "./internal/harness/respfake", "./test/strict", "./test/failover",
 	}
 
 	// Most packages spend their time waiting for servers, so test several in

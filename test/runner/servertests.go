@@ -14,7 +14,7 @@ import (
 )
 
 // serverPackage starts every server process that a test uses.
-const serverPackage = modulePrefix + "internal/redisproc"
+const serverPackage = modulePrefix + "internal/harness/redisproc"
 
 // listServerTests returns the tests that may start a server, and the directories of their
 // packages. It reads the source, because a list of names would miss new and renamed tests.

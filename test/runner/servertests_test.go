@@ -12,12 +12,12 @@ func TestListServerTests(t *testing.T) {
 	writeFile(t, "go.mod", "module "+strings.TrimSuffix(modulePrefix, "/")+"\n")
 	const redisproc = `import "` + serverPackage + `"` + "\n"
 	for name, text := range map[string]string{
-		"internal/redisproc/p.go": "package redisproc\nfunc Start() {}",
-		"wrapper/w.go":            "package wrapper\n" + redisproc + "func Start() { redisproc.Start() }",
-		"wrapper/w_test.go":       "package wrapper\nfunc TestOfStarter() {}",
-		"main/m_test.go":          "package main\n" + redisproc + "func TestMain() { redisproc.Start() }\nfunc TestSharesServer() {}",
-		"none/n_test.go":          "package none\nfunc TestPure() {}",
-		"unlisted/u_test.go":      "package unlisted\n" + redisproc + "func TestUnlisted() { redisproc.Start() }",
+		"internal/harness/redisproc/p.go": "package redisproc\nfunc Start() {}",
+		"wrapper/w.go":                    "package wrapper\n" + redisproc + "func Start() { redisproc.Start() }",
+		"wrapper/w_test.go":               "package wrapper\nfunc TestOfStarter() {}",
+		"main/m_test.go":                  "package main\n" + redisproc + "func TestMain() { redisproc.Start() }\nfunc TestSharesServer() {}",
+		"none/n_test.go":                  "package none\nfunc TestPure() {}",
+		"unlisted/u_test.go":              "package unlisted\n" + redisproc + "func TestUnlisted() { redisproc.Start() }",
 		"some/helpers_test.go": "package some\n" + redisproc + `func start() { redisproc.Start() }
 			var table, _ = []func(){start}, 0
 			type fixture[T any] struct{}

@@ -16,9 +16,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/pgproc"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // waitTimeout is how long the test waits for any one step.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
-	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 )
 
 // dsn identifies the server that all drills share. It is empty if PostgreSQL is

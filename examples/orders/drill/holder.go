@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // killedHolder checks that a crashed holder's lock becomes available when its

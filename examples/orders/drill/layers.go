@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // An experiment counts orders, items sold or charges with some layers disabled.

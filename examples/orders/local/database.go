@@ -15,8 +15,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/quorumlock/quorumlock/internal/pgproc"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // errNoPostgres explains how to install PostgreSQL.

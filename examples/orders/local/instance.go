@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // An Instance is a child process that runs the service.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/examples/orders/shop"
-	"github.com/quorumlock/quorumlock/internal/pgproc"
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // server is the PostgreSQL server that all tests share, or nil if PostgreSQL is

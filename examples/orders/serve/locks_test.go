@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/examples/orders/local"
 	"github.com/quorumlock/quorumlock/httpguard"
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/idempotency/pgstore"
-	"github.com/quorumlock/quorumlock/internal/pgproc"
+	"github.com/quorumlock/quorumlock/internal/harness/pgproc"
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 

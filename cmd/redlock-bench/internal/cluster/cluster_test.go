@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
 )
 
 func TestCheckUsableRejectsExistingKeys(t *testing.T) {

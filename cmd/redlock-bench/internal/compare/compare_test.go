@@ -21,7 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/peer"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 func TestMain(m *testing.M) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/cluster"
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
-	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 )
 
 // A meter reads the resource usage of this process, the servers and the

@@ -13,8 +13,8 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/output"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
-	"github.com/quorumlock/quorumlock/internal/history"
-	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/history"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/cmd/redlock-bench/internal/load"
 	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
-	"github.com/quorumlock/quorumlock/internal/nodes"
+	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/proc"
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // Label is the Docker label on test containers and networks. It identifies the

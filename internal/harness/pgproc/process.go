@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // startCommand starts cmd in its own process group. The kill signal is SIGQUIT,

@@ -14,7 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // A Server is a PostgreSQL process and its temporary directory.

@@ -23,7 +23,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorumlock/internal/proc"
+	"github.com/quorumlock/quorumlock/internal/harness/proc"
 )
 
 // Options configures [Start]. The zero value selects a free port and no

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/quorumlock/quorumlock/internal/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
 
 // Processes is a [Backend] that runs servers as local child processes.
