@@ -3,6 +3,7 @@ package redlock
 import (
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/split"
 )
 
 // A goal is the condition that ends the wait for a round. It does not affect
@@ -38,7 +39,7 @@ func (r *round) reachedGoal() bool {
 }
 
 // isSplit reports whether the votes so far may be divided among competing
-// attempts, none of which has a majority. See protocol.Split.
+// attempts, none of which has a majority. See split.Possible.
 func (r *round) isSplit() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -46,5 +47,5 @@ func (r *round) isSplit() bool {
 }
 
 func (r *round) isSplitLocked() bool {
-	return protocol.Split(&r.ballot, func(i int) Token { return r.votes[i].reply.Holder })
+	return split.Possible(&r.ballot, func(i int) Token { return r.votes[i].reply.Holder })
 }

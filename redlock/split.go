@@ -8,12 +8,8 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/turn"
+	"github.com/quorumlock/quorumlock/redlock/internal/split"
 )
-
-// When several processes try a free key at once, each may get a minority of the
-// nodes. All of them undo their attempts, so the key would have no winner unless
-// they retried.
 
 // A retrier paces the attempts of a call that must end within limit.
 type retrier struct {
@@ -37,15 +33,13 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 	if r.previous != nil && r.previous.Key != failure.Key && errors.Is(r.previous, ErrNoQuorum) {
 		r.previous = nil // that key has been acquired since, and its failure would hide this one
 	}
-	if r.previous != nil && r.previous.Key == failure.Key && hasNewHolder(failure.Votes, r.previous) {
+	if r.previous != nil && r.previous.Key == failure.Key && splitVotes(failure).HasNewHolder(splitVotes(r.previous)) {
 		failure.causes = []error{ErrHeld} // competitors are the cause, even if a minority is down
 	}
 	now := r.locker.clock.Now()
-	leads, granted := leadsRetry(failure.Votes, r.previous)
-	delay, ok := turn.Retry{
-		N: r.failures, Took: took, Left: r.timeLeft(now), Limit: r.limit, Leads: leads || !failure.split,
-		// The seed differs between competitors, and is reproducible under a simulated clock.
-		Seed: uint64(now.Wall().UnixNano())<<maxNodes | granted,
+	delay, ok := split.Retry{
+		Votes: splitVotes(failure), Previous: splitVotes(r.previous), Split: failure.split,
+		N: r.failures, Took: took, Left: r.timeLeft(now), Limit: r.limit, Now: now.Wall(),
 	}.Delay()
 	r.failures++
 	if r.previous = failure.orPrevious(r.previous); !ok {
@@ -63,48 +57,30 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 // awaitSplit waits for more votes on a round that is split so far, until limit
 // has passed since its start.
 func (l *Locker) awaitSplit(ctx context.Context, r *round, limit time.Duration, previous *AttemptError) {
-	// The nodes that have not voted may be hung, so wait only briefly and leave
-	// time for a retry. But if this is a retry and it found no new holder, only
-	// the missing votes can resolve the split, so wait for the full limit.
-	brief := max(2*l.clock.Now().Lower(r.start), l.nodeTimeout/16)
+	wait := split.Wait{
+		Votes: splitVotes(&AttemptError{Votes: r.snapshot(l.lanes)}), Previous: splitVotes(previous),
+		Elapsed: l.clock.Now().Lower(r.start), Timeout: limit, NodeTimeout: l.nodeTimeout,
+	}
 	for i, lane := range l.lanes {
-		if usual := lane.Latency(); usual < limit && r.vote(i) == quorum.Pending {
-			brief = max(brief, 2*usual) // a distant node is not hung
+		if r.vote(i) == quorum.Pending {
+			wait.Latencies = append(wait.Latencies, lane.Latency())
 		}
 	}
-	if brief < limit/2 && (previous == nil || hasNewHolder(r.snapshot(l.lanes), previous)) {
-		limit = brief
-	}
 	r.setGoal(splitResolved)
-	l.awaitRound(ctx, r, limit)
+	l.awaitRound(ctx, r, wait.Limit())
 	r.setGoal(decided)
 }
 
-// namesHolder reports whether one of e's votes names holder. e may be nil.
-func (e *AttemptError) namesHolder(holder string) bool {
-	return e != nil && slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Holder == holder })
-}
-
-// hasNewHolder reports whether votes name a holder that previous does not.
-func hasNewHolder(votes []Vote, previous *AttemptError) bool {
-	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Holder != "" && !previous.namesHolder(v.Holder) })
-}
-
-// leadsRetry reports whether this caller should retry before its competitors.
-// The leader is the caller that got the grant of the lowest-numbered node that
-// voted. A node is skipped if its token also appeared in the previous attempt:
-// competitors use a new token for each retry, so that token is not theirs.
-// leadsRetry also returns the granting nodes as a bit set.
-func leadsRetry(votes []Vote, previous *AttemptError) (leads bool, granted uint64) {
-	for i, v := range slices.Backward(votes) {
-		switch {
-		case v.Vote == quorum.Granted:
-			leads, granted = true, granted|1<<i
-		case v.Vote == quorum.Denied && !previous.namesHolder(v.Holder):
-			leads = false
-		}
+// splitVotes returns e's votes as package split needs them, or nil if e is nil.
+func splitVotes(e *AttemptError) split.Votes {
+	if e == nil {
+		return nil
 	}
-	return leads, granted
+	votes := make(split.Votes, len(e.Votes))
+	for i, v := range e.Votes {
+		votes[i] = split.Vote{Vote: v.Vote, Holder: v.Holder}
+	}
+	return votes
 }
 
 // orPrevious returns the failure to report for a retry that failed with e. If

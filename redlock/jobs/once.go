@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/internal/split"
 )
 
 // ErrSkipped means that [Once] did not call its function because another call has
@@ -79,11 +79,8 @@ func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Dur
 	return err
 }
 
-// The retries of claimTick.
-const (
-	maxClaims     = 8
-	minClaimDelay = 10 * time.Millisecond // lets a competitor undo a failed attempt
-)
+// minClaimDelay lets a competitor undo a failed attempt before claimTick retries.
+const minClaimDelay = 10 * time.Millisecond
 
 var claimJitter = redlock.FullJitter(20*time.Millisecond, 100*time.Millisecond)
 
@@ -94,31 +91,21 @@ var claimJitter = redlock.FullJitter(20*time.Millisecond, 100*time.Millisecond)
 // short hold. It may then return ErrHeld to every host, and all would skip the
 // tick without an error.
 func claimTick(ctx context.Context, locker *redlock.Locker, key string) (*redlock.Lease, error) {
-	var previous []string
+	var previous split.Votes
 	for n := 0; ; n++ {
 		lease, err := locker.TryAcquire(ctx, key)
 		failure, ok := errors.AsType[*redlock.AttemptError](err)
 		if !ok || ctx.Err() != nil || errors.Is(err, redlock.ErrClosed) {
 			return lease, err
 		}
-
-		// Competitors use a new token for each attempt, so a token that has been seen
-		// before belongs to an earlier claim. Retrying until its keys expire would
-		// repeat the tick.
-		holders := holdersOf(failure.Votes)
-		final := n == maxClaims-1 || !slices.ContainsFunc(holders, func(h string) bool { return !slices.Contains(previous, h) })
-
-		// If a node is down, a single quarantine defeats even a claim that has reached
-		// all the others. Check that the claim lasts.
-		degraded := slices.ContainsFunc(failure.Votes, func(v redlock.Vote) bool { return v.Vote == quorum.Unsent })
-		won := errors.Is(err, redlock.ErrHeld) && hasMajority(holders, len(failure.Votes))
-		switch {
-		case failure.Local, won && (final || !degraded):
+		votes := leaseVotes(failure.Votes)
+		switch verdict := split.Judge(n, errors.Is(err, redlock.ErrHeld), votes, previous); {
+		case failure.Local, verdict == split.Taken:
 			return nil, fmt.Errorf("%w: started recently: %w", ErrSkipped, err)
-		case final:
+		case verdict == split.Undecided:
 			return nil, undecided(err)
 		}
-		previous = holders
+		previous = votes
 		clock.Sleep(ctx, clock.System{}, minClaimDelay+claimJitter(n)) // the next attempt reports a cancellation
 	}
 }
@@ -132,23 +119,14 @@ func undecided(err error) error {
 	return fmt.Errorf("jobs: no claim of the tick has a majority%.0w: %v", redlock.ErrNoQuorum, err)
 }
 
-// holdersOf returns the token digest from each vote that names a lease.
-func holdersOf(votes []redlock.Vote) (holders []string) {
-	for _, v := range votes {
-		if v.Vote == quorum.Denied && v.Holder != "" && !v.Foreign {
-			holders = append(holders, v.Holder)
+// leaseVotes returns votes without the holders that are not leases.
+func leaseVotes(votes []redlock.Vote) split.Votes {
+	result := make(split.Votes, len(votes))
+	for i, v := range votes {
+		result[i].Vote = v.Vote
+		if v.Vote == quorum.Denied && !v.Foreign {
+			result[i].Holder = v.Holder
 		}
 	}
-	return holders
-}
-
-// hasMajority reports whether one of holders has the key on a majority of the nodes.
-func hasMajority(holders []string, nodes int) bool {
-	count := make(map[string]int)
-	for _, h := range holders {
-		if count[h]++; count[h] == quorum.Majority(nodes) {
-			return true
-		}
-	}
-	return false
+	return result
 }

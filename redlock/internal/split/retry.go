@@ -1,0 +1,95 @@
+package split
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/quorum"
+)
+
+// A Retry describes a failed attempt that its caller wants to repeat.
+type Retry struct {
+	Votes, Previous Votes         // of this attempt, and of the call's previous one
+	Split           bool          // the vote was split; otherwise no competitor is retrying
+	N               int           // number of earlier retries
+	Took            time.Duration // duration of the attempt
+	Left            time.Duration // time until the call's deadline
+	Limit           time.Duration // total time allowed for the call
+	Now             time.Time     // seeds the jitter
+}
+
+// grantBits is the number of bits of the seed that record which nodes granted. It is
+// the largest number of nodes.
+const grantBits = 15
+
+// Delay returns the pause before the next attempt. It reports false if too
+// little time would remain for that attempt.
+//
+// The unit of delay starts at the duration of an attempt and doubles with each
+// retry. The leading caller waits one to two units, so that the others'
+// releases reach the nodes before it retries. The others wait three to six
+// units, so that the leading caller finishes before they retry.
+func (r Retry) Delay() (time.Duration, bool) {
+	unit := min(max(r.Took, 500*time.Microsecond)<<min(r.N, 8), r.Left/8)
+	if unit <= 0 {
+		return 0, false
+	}
+	leads, granted := r.leads()
+	// The seed differs between competitors, and is reproducible under a simulated clock.
+	seed := uint64(r.Now.UnixNano())<<grantBits | granted
+	delay := unit + time.Duration(rand.New(rand.NewPCG(seed, 0)).Int64N(int64(unit)))
+	if r.Split && !leads {
+		delay *= 3
+	}
+	return delay, r.Left-delay >= min(max(r.Took, r.Limit/16), r.Limit/8)
+}
+
+// leads reports whether this caller should retry before its competitors. The leader
+// is the caller that got the grant of the lowest-numbered node that voted. A node is
+// skipped if its token also appeared in the previous attempt, because that token is
+// not a competitor's. leads also returns the granting nodes as a bit set.
+func (r Retry) leads() (leads bool, granted uint64) {
+	for i, v := range slices.Backward(r.Votes) {
+		switch {
+		case v.Vote == quorum.Granted:
+			leads, granted = true, granted|1<<i
+		case v.Vote == quorum.Denied && !r.Previous.names(v.Holder):
+			leads = false
+		}
+	}
+	return leads, granted
+}
+
+// A Verdict says what a failed call has shown about its key.
+type Verdict int
+
+const (
+	Again     Verdict = iota // another call may find the key free
+	Taken                    // one lease has the key on a majority
+	Undecided                // no lease is known to have a majority, and more calls would not help
+)
+
+// maxCalls limits the calls that Judge asks for.
+const maxCalls = 8
+
+// Judge returns the verdict on the nth failed call, counting from zero, of a caller
+// that continues after its node timeout. held reports whether the call found the key
+// held. The votes must name only holders that are leases.
+func Judge(n int, held bool, votes, previous Votes) Verdict {
+	// A token that has been seen before belongs to an earlier claim. Retrying until its
+	// keys expire would let this caller follow that one.
+	final := n == maxCalls-1 || !votes.HasNewHolder(previous)
+
+	// If a node is down, a single quarantine defeats even a claim that has reached
+	// all the others. Check that the claim lasts.
+	degraded := slices.ContainsFunc(votes, func(v Vote) bool { return v.Vote == quorum.Unsent })
+	won := held && hasMajority(len(votes), func(i int) (string, bool) { return votes[i].Holder, votes[i].Holder != "" })
+	switch {
+	case won && (final || !degraded):
+		return Taken
+	case final:
+		return Undecided
+	}
+	return Again
+}
