@@ -62,51 +62,6 @@ func TestValiditySubtractsElapsedTimeAndDrift(t *testing.T) {
 	}
 }
 
-func TestRemainingCountsFromBeforeTheFirstRequest(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond})
-		synctest.Wait()
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = 200 * time.Millisecond })
-		}
-		lease, err := l.TryAcquire(t.Context(), "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, want := lease.Remaining(), 788*time.Millisecond; got != want {
-			t.Errorf("remaining %v, want %v", got, want)
-		}
-		if got, want := lease.Until(), time.Now().Add(788*time.Millisecond); got.Sub(want).Abs() > time.Millisecond {
-			t.Errorf("until %v, want %v", got, want)
-		}
-	})
-}
-
-// A quorum that arrives after the validity has expired must not produce a
-// lease. The test needs a clock jump, because NodeTimeout would otherwise end
-// the attempt first.
-func TestAttemptThatUsesUpItsValidityIsTooSlow(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		c := clock.NewSkewed(1)
-		l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, Clock: c})
-		synctest.Wait()
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = 100 * time.Millisecond })
-		}
-		time.AfterFunc(50*time.Millisecond, func() { c.Suspend(time.Hour) })
-		_, err := l.TryAcquire(t.Context(), "k")
-		if !errors.Is(err, ErrTooSlow) {
-			t.Errorf("got %v, want ErrTooSlow", err)
-		}
-		time.Sleep(time.Second / 2)
-		if got := holders(mem, "k"); got != "- - -" {
-			t.Errorf("left behind: %s", got)
-		}
-	})
-}
-
 func TestTryAcquireDistinguishesHeldFromNoQuorum(t *testing.T) {
 	refused := errors.New("connection refused")
 	for _, c := range []struct {
@@ -207,50 +162,41 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 // A failed attempt releases every key that it may have set, and preserves the
 // keys of other clients.
 func TestFailedAttemptLeavesNothing(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(5)
-		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond})
-		synctest.Wait()
-		mem[3].Put("k", "somebody-else", time.Hour)
-		mem[4].Put("k", "somebody-else", time.Hour)
-		for _, n := range mem[:3] {
-			n.Set(func(b *nodetest.Behaviour) { b.Mute = 2 })
-		}
-		if _, err := l.TryAcquire(t.Context(), "k"); err == nil {
-			t.Fatal("TryAcquire succeeded, want an error")
-		}
-		for _, n := range mem[:3] {
-			if n.Carried(OpAcquire) != 2 {
-				t.Errorf("test setup: %s did not execute exactly 2 acquires", n)
-			}
-		}
-		time.Sleep(300 * time.Millisecond)
-		other := Token("somebody-else").Digest()
-		if got := holders(mem, "k"); got != "- - - "+other+" "+other {
-			t.Errorf("nodes hold %s", got)
-		}
-	})
-}
-
-func TestLateGrantOfAFailedAttemptIsReleased(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond})
-		synctest.Wait()
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Late = 80 * time.Millisecond }) // later than NodeTimeout
-		}
-		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
-			t.Fatalf("got %v, want ErrNoQuorum", err)
-		}
-		time.Sleep(time.Second)
-		if mem[0].Carried(OpAcquire) != 1 {
-			t.Fatal("test setup: the node did not execute exactly 1 acquire")
-		}
-		if got := holders(mem, "k"); got != "- - -" {
-			t.Errorf("nodes hold %s", got)
-		}
-	})
+	other := Token("somebody-else").Digest()
+	for name, test := range map[string]struct {
+		foreign  int // nodes that another client holds, in addition to three with the fault
+		fault    func(b *nodetest.Behaviour)
+		acquires int // executed by each node with the fault
+		within   time.Duration
+		want     string
+	}{
+		"lost replies":             {2, func(b *nodetest.Behaviour) { b.Mute = 2 }, 2, 300 * time.Millisecond, "- - - " + other + " " + other},
+		"grants after NodeTimeout": {0, func(b *nodetest.Behaviour) { b.Late = 80 * time.Millisecond }, 1, time.Second, "- - -"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3 + test.foreign)
+				l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond})
+				synctest.Wait()
+				putForeignLock(mem[3:])
+				for _, n := range mem[:3] {
+					n.Set(test.fault)
+				}
+				if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
+					t.Fatalf("got %v, want ErrNoQuorum", err)
+				}
+				time.Sleep(test.within)
+				for _, n := range mem[:3] {
+					if got := n.Carried(OpAcquire); got != test.acquires {
+						t.Errorf("test setup: %s executed %d acquires, want %d", n, got, test.acquires)
+					}
+				}
+				if got := holders(mem, "k"); got != test.want {
+					t.Errorf("nodes hold %s, want %s", got, test.want)
+				}
+			})
+		})
+	}
 }
 
 func TestTokensIgnoreUUIDSource(t *testing.T) {
@@ -400,30 +346,6 @@ func TestCallsHonorDeadlineDespiteFaultyNodes(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestCanceledAcquireReturnsCauseAndKeepsForeignKey(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { return 5 * time.Second }})
-		putForeignLock(mem)
-		boom := errors.New("boom")
-		ctx, cancel := context.WithCancelCause(t.Context())
-		time.AfterFunc(100*time.Millisecond, func() { cancel(boom) })
-		began := time.Now()
-		_, err := l.Acquire(ctx, "k")
-		if took := time.Since(began); took != 100*time.Millisecond {
-			t.Errorf("took %v, want cancellation to interrupt the backoff after 100ms", took)
-		}
-		if !errors.Is(err, boom) || !errors.Is(err, context.Canceled) || !errors.Is(err, ErrHeld) {
-			t.Errorf("got %v, want it to wrap boom, context.Canceled and ErrHeld", err)
-		}
-		for _, n := range mem {
-			if n.Holder("k") != "somebody-else" {
-				t.Errorf("%s holds %v", n, n.Holder("k"))
-			}
-		}
-	})
 }
 
 func TestNothingIsSentForADoneContext(t *testing.T) {
@@ -725,38 +647,46 @@ func TestDoFunctionCanCallItsLocker(t *testing.T) {
 	}
 }
 
-// The duration of an attempt is subtracted from the lease's validity. If too
-// little remains, the attempt fails and releases its keys.
+// The duration of an attempt, counted from before its first request, is
+// subtracted from the lease's validity. If too little remains, the attempt
+// fails and releases its keys. Long attempts need a system suspend, because
+// NodeTimeout would otherwise end them first.
 func TestAttemptDurationReducesValidity(t *testing.T) {
-	for took, want := range map[time.Duration]time.Duration{ // in ms, for a TTL of 1 s and a drift of 1% plus 2 ms
-		0:    988,
-		100:  888,
-		500:  488,
-		987:  0, // with only 1 ms left, the lease's context would be canceled immediately
-		988:  0,
-		1000: 0,
-		1500: 0,
+	const ms = time.Millisecond
+	for _, test := range []struct {
+		nodes        int
+		lag, suspend time.Duration
+		want         time.Duration // for a TTL of 1 s and a drift of 1% plus 2 ms
+	}{
+		{5, 0, 0, 988 * ms},
+		{5, 100 * ms, 0, 888 * ms},
+		{3, 200 * ms, 0, 788 * ms},
+		{5, 100 * ms, 400 * ms, 488 * ms},
+		{5, 100 * ms, 887 * ms, 0}, // with only 1 ms left, the lease's context would be canceled immediately
+		{5, 100 * ms, 888 * ms, 0},
+		{5, 100 * ms, 900 * ms, 0},
+		{5, 100 * ms, 1400 * ms, 0},
+		{3, 100 * ms, time.Hour, 0},
 	} {
-		took, want = took*time.Millisecond, want*time.Millisecond
-		t.Run(took.String(), func(t *testing.T) {
+		t.Run((test.lag + test.suspend).String(), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(5)
+				mem, nodes := memNodes(test.nodes)
 				c := clock.NewSkewed(1)
-				l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond, Clock: c})
+				l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * ms, Clock: positiveClock{c, t}})
 				synctest.Wait()
-				lag := min(took, 100*time.Millisecond)
-				for _, n := range mem {
-					n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
-				}
-				if took > lag { // simulate a system suspend for the remainder
-					time.AfterFunc(lag/2, func() { c.Suspend(took - lag) })
+				delayReplies(mem, test.lag)
+				if test.suspend > 0 {
+					time.AfterFunc(test.lag/2, func() { c.Suspend(test.suspend) })
 				}
 				lease, err := l.TryAcquire(t.Context(), "k")
-				if got := lease.Remaining(); got != want || (err == nil) != (want > 0) || err != nil && !errors.Is(err, ErrTooSlow) {
-					t.Errorf("got %v remaining and error %v, want %v remaining", got, err, want)
+				if got := lease.Remaining(); got != test.want || (err == nil) != (test.want > 0) || err != nil && !errors.Is(err, ErrTooSlow) {
+					t.Errorf("got %v remaining and error %v, want %v remaining", got, err, test.want)
 				}
-				time.Sleep(500 * time.Millisecond)
-				if got := heldOn(mem, "k", lease.Token()); want > 0 && got != 5 || want == 0 && holders(mem, "k") != "- - - - -" {
+				if got, want := lease.Until(), time.Now().Add(test.want); err == nil && test.suspend == 0 && got.Sub(want).Abs() > ms {
+					t.Errorf("until %v, want %v", got, want)
+				}
+				time.Sleep(500 * ms)
+				if heldOn(mem, "k", lease.Token()) != test.nodes { // a failed attempt's token is empty, like a free key
 					t.Errorf("nodes hold %s", holders(mem, "k"))
 				}
 			})
@@ -768,31 +698,37 @@ func TestAttemptDurationReducesValidity(t *testing.T) {
 // if an extension succeeds late, or after Extend finds that a majority of nodes
 // has lost the key.
 func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
-	for name, late := range map[string]int{"no slow nodes": 0, "one slow node": 1, "all nodes slow": 5} {
+	const ms = time.Millisecond
+	for name, test := range map[string]struct {
+		nodes, slow int
+		ttl, lag    time.Duration
+		at          time.Duration // time since the acquire, shortly before expiry
+		extend      time.Duration // if nonzero, the TTL of an extension that starts then
+	}{
+		"no slow nodes":        {5, 0, time.Second, 0, 900 * ms, 0},
+		"one slow node":        {5, 1, time.Second, 200 * ms, 910 * ms, 0},
+		"late extension":       {5, 5, time.Second, 200 * ms, 910 * ms, time.Second},
+		"late, long extension": {3, 3, 300 * ms, 60 * ms, 260 * ms, 5 * time.Second},
+	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(5)
-				l := newLocker(t, nodes, Config{TTL: time.Second, NodeTimeout: 250 * time.Millisecond})
+				mem, nodes := memNodes(test.nodes)
+				l := newLocker(t, nodes, Config{TTL: test.ttl, NodeTimeout: test.ttl / 4})
 				lease := acquire(t, l, "k")
 				end := time.Now().Add(lease.Remaining())
 				ctx := lease.Context()
-				time.Sleep(900 * time.Millisecond)
-				for _, n := range mem[:late] {
-					n.Set(func(b *nodetest.Behaviour) { b.Lag = 200 * time.Millisecond })
-				}
-				if late > 0 {
-					time.Sleep(10 * time.Millisecond)
-				}
+				time.Sleep(test.at)
+				delayReplies(mem[:test.slow], test.lag)
 				extended := make(chan error, 1)
-				if late == 5 { // the replies arrive after the lease expires
-					go func() { extended <- lease.Extend(context.Background(), time.Second) }()
+				if test.extend > 0 { // the replies arrive after the lease expires
+					go func() { extended <- lease.Extend(context.Background(), test.extend) }()
 				} else {
 					extended <- ErrLost
 				}
 				if lease.Remaining() == 0 || ctx.Err() != nil {
 					t.Error("lease expired early")
 				}
-				for ; time.Until(end) > -300*time.Millisecond; time.Sleep(time.Millisecond) {
+				for ; time.Until(end) > -1100*ms; time.Sleep(ms) {
 					if time.Until(end) <= 0 && (lease.Remaining() > 0 || ctx.Err() == nil || !lease.Until().IsZero()) {
 						t.Fatalf("lease reported as held %v after it expired", -time.Until(end))
 					}

@@ -171,22 +171,16 @@ func TestCloseWithoutDeadlineReturns(t *testing.T) {
 	}
 }
 
-func TestCloseReturnsQuicklyIfNeverConnected(t *testing.T) {
-	for name, spoil := range badNodes() {
-		if name == "errors" || name == "slow" {
-			continue
-		}
+// A lane that never connected has no keys to clean up, even if it once queued
+// calls. Neither does a lane whose node is ineligible, or hung while idle.
+func TestCloseSkipsNodeWithoutPendingReleases(t *testing.T) {
+	check := func(name string, beforeNew func(mem []*nodetest.Node), beforeClose func(t *testing.T, l *Locker, mem []*nodetest.Node)) {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				mem, nodes := memNodes(3)
-				for _, n := range mem {
-					spoil(n)
-				}
-				l, err := New(nodes, Config{Clock: clock.NewSkewed(1)})
-				if err != nil {
-					t.Fatal(err)
-				}
-				synctest.Wait()
+				beforeNew(mem)
+				l := newLocker(t, nodes, Config{})
+				beforeClose(t, l, mem)
 				began := time.Now()
 				if err := l.Close(t.Context()); err != nil {
 					t.Error(err)
@@ -197,6 +191,31 @@ func TestCloseReturnsQuicklyIfNeverConnected(t *testing.T) {
 			})
 		})
 	}
+	for name, spoil := range badNodes() {
+		if name == "errors" || name == "slow" {
+			continue
+		}
+		check("no node connected, "+name, func(mem []*nodetest.Node) {
+			for _, n := range mem {
+				spoil(n)
+			}
+		}, func(*testing.T, *Locker, []*nodetest.Node) { synctest.Wait() })
+	}
+	check("one node never connected", func(mem []*nodetest.Node) {
+		mem[2].Set(func(b *nodetest.Behaviour) { b.Silent = true })
+	}, func(t *testing.T, l *Locker, _ []*nodetest.Node) { cycle(t, l, "k") })
+	check("ineligible until the next check", func(mem []*nodetest.Node) {
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Is.Replica = true })
+	}, func(t *testing.T, l *Locker, _ []*nodetest.Node) {
+		cycle(t, l, "k")
+		time.Sleep(100 * time.Millisecond)
+	})
+	check("hung while idle", func([]*nodetest.Node) {}, func(t *testing.T, l *Locker, mem []*nodetest.Node) {
+		cycle(t, l, "k")
+		synctest.Wait()
+		mem[0].Stop()
+		time.Sleep(lane.IdlePing + 100*time.Millisecond) // the PING hangs
+	})
 }
 
 func TestWithTTLSharesLockerState(t *testing.T) {
@@ -492,37 +511,6 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 		queued, due, _ := laneBacklog(l.lanes[0])
 		if queuedKeyCount(l) != 0 || len(l.watchdog.due) != 0 || queued != 0 || due != 0 {
 			t.Errorf("%d in the queue, %d watched, %d calls queued, %d releases due", queuedKeyCount(l), len(l.watchdog.due), queued, due)
-		}
-	})
-}
-
-// One connection per node is enough to renew 2,000 leases on time, even with a
-// latency of 200 ms.
-func TestManyLeasesOnSlowNodesAreKeptAlive(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: 3 * time.Second, NodeTimeout: 750 * time.Millisecond})
-		synctest.Wait()
-		var leases []*Lease
-		for i := range 2000 {
-			lease := acquire(t, l, fmt.Sprint(i))
-			lease.KeepAlive()
-			leases = append(leases, lease)
-		}
-		synctest.Wait()
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = 200 * time.Millisecond })
-		}
-		time.Sleep(5 * time.Second)
-		for _, lease := range leases {
-			if lease.Remaining() == 0 {
-				t.Fatalf("%s: %v", lease.Key(), lease.endCause())
-			}
-		}
-		for _, n := range mem {
-			if n.Accepted() != 1 || n.Carried(OpExtend) < 2*len(leases) {
-				t.Errorf("%s: %d connections, %d extends", n, n.Accepted(), n.Carried(OpExtend))
-			}
 		}
 	})
 }

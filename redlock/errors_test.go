@@ -42,23 +42,46 @@ func TestNodeTimeoutDoesNotMatchContextErrors(t *testing.T) {
 	})
 }
 
+// Cancellation immediately ends a wait, whether in the local queue or in a
+// backoff, and leaves the holder's key in place.
 func TestErrorWrapsContextErrorAndCause(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{})
-		acquire(t, l, "k")
-		shutdown := errors.New("shutting down")
-		ctx, cancel := context.WithCancelCause(t.Context())
-		time.AfterFunc(time.Second, func() { cancel(shutdown) })
-		_, err := l.Acquire(ctx, "k")
-		if !errors.Is(err, shutdown) || !errors.Is(err, context.Canceled) {
-			t.Errorf("want the cause and context.Canceled, got %v", err)
-		}
-		_, err = l.TryAcquire(ctx, "other")
-		if !errors.Is(err, shutdown) || !errors.Is(err, context.Canceled) {
-			t.Errorf("want the cause and context.Canceled, got %v", err)
-		}
-	})
+	for name, test := range map[string]struct {
+		local bool
+		after time.Duration
+	}{
+		"held by this Locker":    {true, time.Second},
+		"held by another client": {false, 100 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { return 5 * time.Second }})
+				holder := Token("somebody-else")
+				if test.local {
+					holder = acquire(t, l, "k").Token()
+				} else {
+					putForeignLock(mem)
+				}
+				shutdown := errors.New("shutting down")
+				ctx, cancel := context.WithCancelCause(t.Context())
+				time.AfterFunc(test.after, func() { cancel(shutdown) })
+				began := time.Now()
+				_, err := l.Acquire(ctx, "k")
+				if took := time.Since(began); took != test.after {
+					t.Errorf("took %v, want cancellation to end the wait after %v", took, test.after)
+				}
+				if !errors.Is(err, shutdown) || !errors.Is(err, context.Canceled) || !errors.Is(err, ErrHeld) {
+					t.Errorf("Acquire: got %v, want the cause, context.Canceled and ErrHeld", err)
+				}
+				if _, err := l.TryAcquire(ctx, "other"); !errors.Is(err, shutdown) || !errors.Is(err, context.Canceled) {
+					t.Errorf("TryAcquire: got %v, want the cause and context.Canceled", err)
+				}
+				if heldOn(mem, "k", holder) != 3 {
+					t.Errorf("nodes hold %s", holders(mem, "k"))
+				}
+			})
+		})
+	}
 }
 
 func TestTryAcquireUnderLostLeaseReturnsCanceled(t *testing.T) {

@@ -175,23 +175,43 @@ func TestRenewalScheduleAccountsForSuspend(t *testing.T) {
 	})
 }
 
+// One connection per node is enough to renew 2,000 leases on time, even with a
+// latency of 200 ms.
 func TestManyLeasesAreKeptAlive(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
-		var leases []*Lease
-		for i := range 2000 {
-			lease := acquire(t, l, fmt.Sprint(i))
-			lease.KeepAlive()
-			leases = append(leases, lease)
-		}
-		time.Sleep(10 * time.Second)
-		for _, lease := range leases {
-			if lease.Remaining() < 1500*time.Millisecond {
-				t.Fatalf("%s: remaining %v", lease.Key(), lease.Remaining())
-			}
-		}
-	})
+	for name, test := range map[string]struct {
+		nodeTimeout, lag, hold time.Duration
+		left                   time.Duration // least validity at the end
+	}{
+		"fast nodes": {0, 0, 10 * time.Second, 1500 * time.Millisecond},
+		"slow nodes": {750 * time.Millisecond, 200 * time.Millisecond, 5 * time.Second, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				l := newLocker(t, nodes, Config{TTL: 3 * time.Second, NodeTimeout: test.nodeTimeout})
+				synctest.Wait()
+				var leases []*Lease
+				for i := range 2000 {
+					lease := acquire(t, l, fmt.Sprint(i))
+					lease.KeepAlive()
+					leases = append(leases, lease)
+				}
+				synctest.Wait()
+				delayReplies(mem, test.lag)
+				time.Sleep(test.hold)
+				for _, lease := range leases {
+					if left := lease.Remaining(); left < test.left {
+						t.Fatalf("%s: remaining %v, want at least %v (cause: %v)", lease.Key(), left, test.left, lease.endCause())
+					}
+				}
+				for _, n := range mem {
+					if n.Accepted() != 1 || n.Carried(OpExtend) < 2*len(leases) {
+						t.Errorf("%s: %d connections, %d extends", n, n.Accepted(), n.Carried(OpExtend))
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestDoReturnsFunctionError(t *testing.T) {

@@ -300,28 +300,6 @@ func TestExtendRequiresKeyOnMajority(t *testing.T) {
 	}
 }
 
-// An extension that completes after the lease was reported lost does not revive
-// it.
-func TestLostLeaseIsNotRevived(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: 300 * time.Millisecond, NodeTimeout: 75 * time.Millisecond})
-		lease := acquire(t, l, "k")
-		synctest.Wait()
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = 60 * time.Millisecond })
-		}
-		time.Sleep(260 * time.Millisecond) // validity ends at 295 ms
-		if err := lease.Extend(t.Context(), 5*time.Second); !errors.Is(err, ErrLost) {
-			t.Errorf("got %v, want ErrLost", err)
-		}
-		time.Sleep(time.Second)
-		if lease.Remaining() != 0 || lease.Context().Err() == nil {
-			t.Error("lost lease is valid again")
-		}
-	})
-}
-
 func TestLeaseContextIsCanceledBeforeExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)

@@ -19,22 +19,35 @@ import (
 )
 
 func TestQuarantinedMajorityIsOutageDespiteDenials(t *testing.T) {
-	for restarted, want := range []error{ErrHeld, ErrHeld, ErrNoQuorum, ErrNoQuorum} {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			for _, m := range mem[:restarted] {
-				m.Restart(false)
-			}
-			for _, m := range mem {
-				m.Put("k", "attempt", time.Second) // not yet undone
-			}
-			l := newLocker(t, nodes, Config{})
-			synctest.Wait()
-			_, err := l.TryAcquire(t.Context(), "k")
-			if !errors.Is(err, want) || errors.Is(err, ErrHeld) && errors.Is(err, ErrNoQuorum) {
-				t.Errorf("%d nodes quarantined: got %v, want %v", restarted, err, want)
-			}
-		})
+	for name, test := range map[string]struct {
+		strict bool
+		lose   func(n *nodetest.Node)
+	}{
+		"restart":           {false, func(n *nodetest.Node) { n.Restart(false) }},
+		"flush with Strict": {true, (*nodetest.Node).Flush},
+	} {
+		for quarantined, want := range []error{ErrHeld, ErrHeld, ErrNoQuorum, ErrNoQuorum} {
+			t.Run(fmt.Sprintf("%s, %d of 3", name, quarantined), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					mem, nodes := memNodes(3)
+					if test.strict {
+						mem, nodes = initializedNodes(t, 3)
+					}
+					for _, m := range mem[:quarantined] {
+						test.lose(m)
+					}
+					for _, m := range mem {
+						m.Put("k", "attempt", time.Second) // not yet undone
+					}
+					l := newLocker(t, nodes, Config{Strict: test.strict})
+					synctest.Wait()
+					_, err := l.TryAcquire(t.Context(), "k")
+					if !errors.Is(err, want) || errors.Is(err, ErrHeld) && errors.Is(err, ErrNoQuorum) {
+						t.Errorf("got %v, want %v", err, want)
+					}
+				})
+			})
+		}
 	}
 }
 
@@ -619,23 +632,6 @@ func TestIneligibleNodeIsRecheckedEverySecond(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestCloseDoesNotWaitForIneligibleNodeRecheck(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		mem[0].Set(func(b *nodetest.Behaviour) { b.Is.Replica = true })
-		l := newLocker(t, nodes, Config{})
-		cycle(t, l, "k")
-		time.Sleep(100 * time.Millisecond)
-		began := time.Now()
-		if err := l.Close(t.Context()); err != nil {
-			t.Error(err)
-		}
-		if took := time.Since(began); took > lane.LaterPause {
-			t.Errorf("took %v", took)
-		}
-	})
 }
 
 // A redirectableNode is an address that can be pointed at a different server.

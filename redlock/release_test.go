@@ -192,43 +192,6 @@ func TestCloseDeletesKeysOfLostLease(t *testing.T) {
 	})
 }
 
-// A lane that never connected has no keys to clean up, even if it once queued
-// calls. Neither does a lane whose node hung while idle.
-func TestCloseSkipsNodeWithoutPendingReleases(t *testing.T) {
-	t.Run("never connected", func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			mem[2].Set(func(b *nodetest.Behaviour) { b.Silent = true })
-			l := newLocker(t, nodes, Config{})
-			cycle(t, l, "k")
-			began := time.Now()
-			if err := l.Close(t.Context()); err != nil {
-				t.Error(err)
-			}
-			if took := time.Since(began); took > lane.LaterPause {
-				t.Errorf("took %v", took)
-			}
-		})
-	})
-	t.Run("hung while idle", func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			l := newLocker(t, nodes, Config{})
-			cycle(t, l, "k")
-			synctest.Wait()
-			mem[0].Stop()
-			time.Sleep(lane.IdlePing + 100*time.Millisecond) // the PING hangs
-			began := time.Now()
-			if err := l.Close(t.Context()); err != nil {
-				t.Error(err)
-			}
-			if took := time.Since(began); took > lane.LaterPause {
-				t.Errorf("took %v", took)
-			}
-		})
-	})
-}
-
 // A pending release is dropped once its key must have expired, even if it was
 // scheduled while the lane was stalled.
 func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {

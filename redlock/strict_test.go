@@ -107,26 +107,6 @@ func TestStrictLeaseSurvivesRollingFlush(t *testing.T) {
 	})
 }
 
-func TestStrictReportsOutageDespiteDenials(t *testing.T) {
-	for flushed, want := range []error{ErrHeld, ErrHeld, ErrNoQuorum, ErrNoQuorum} {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := initializedNodes(t, 3)
-			for _, m := range mem[:flushed] {
-				m.Flush()
-			}
-			for _, m := range mem {
-				m.Put("k", "attempt", time.Second) // not yet undone
-			}
-			l := newLocker(t, nodes, Config{Strict: true})
-			synctest.Wait()
-			_, err := l.TryAcquire(t.Context(), "k")
-			if !errors.Is(err, want) || errors.Is(err, ErrHeld) && errors.Is(err, ErrNoQuorum) {
-				t.Errorf("%d nodes quarantined: got %v, want %v", flushed, err, want)
-			}
-		})
-	}
-}
-
 func TestStrictResendsAfterBrokenConnection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 1)
