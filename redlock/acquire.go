@@ -3,50 +3,76 @@ package redlock
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
+// An attemptPlan specifies how an attempt queries the nodes.
+type attemptPlan struct {
+	timeout time.Duration // how long to wait for replies
+	first   int           // the node to query before the others, or turn.AllNodes
+	waiter  *fair.Waiter  // the caller's entry in the nodes' queues, or nil
+
+	goal     round.Goal    // Decided, or HeldOrSplit for a call that does not wait for a held key
+	previous *AttemptError // with HeldOrSplit, the call's previous failure or nil
+}
+
 // attempt runs Redlock once. start is the current time. Validity counts from
 // start, because every node sets the key later.
-func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, plan pollPlan) (*Lease, *AttemptError) {
+func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, plan attemptPlan) (*Lease, *AttemptError) {
 	// Token. Use a new one for each attempt. Otherwise a failed attempt's late
 	// release could delete the next attempt's key, or its late grant could
 	// count toward the next attempt's majority.
 	token := withHolderName(newToken(), l.cfg.Name)
-	r := l.newAcquireRound(key, token, l.ttl, start)
-	var afterFailure func(int, Reply)
-	if plan.place != nil { // with Config.Fair, also keep the caller's place in the queues
-		afterFailure = plan.place.attach(&r.round, l.cfg.Name)
-	}
 
-	// Fan-out. Send SET key token NX PX ttl to the nodes.
-	l.fanOut(ctx, &r.round, plan)
+	// Fan-out. Send SET key token NX PX ttl to the nodes. With Config.Fair, also keep
+	// the caller's place in the queues.
+	entries, afterFailure := plan.waiter.BeginAttempt()
+	r := l.nodes.Start(round.Spec{
+		Op: l.acquireOp(key, token, start), Waiters: entries,
+		Start: start, Timeout: plan.timeout, Goal: plan.goal,
+		Staged: plan.first != turn.AllNodes, First: plan.first,
+		NodeTimeout: l.nodeTimeout, Previous: splitVotes(plan.previous),
+	})
 
 	// Majority. A majority of nodes must grant the key and, with Config.Fenced,
 	// agree on a fencing token.
-	outcome, votes := l.awaitMajority(ctx, &r.round, plan)
+	outcome, votes := r.Wait(ctx)
 	var fencing fence.Token
 	if outcome == quorum.Won && l.fenced {
-		fencing, outcome, votes = l.agreeOnFence(ctx, r, plan.limit)
+		fencing, outcome, votes = r.AgreeOnFence(ctx)
 	}
 
 	// Validity. Subtract the time of all steps above, and drift, from the TTL.
 	now := l.clock.Now()
 	if outcome == quorum.Won && l.hasValidity(start, now) {
-		return l.newLease(ctx, key, r, fencing, start, now), nil
+		return l.newLease(ctx, key, r.Claim(), fencing, start, now), nil
 	}
 
 	// Undo. Release the key on every node that may have set it. The release is
 	// sent before any later operation on the key.
-	failure := l.attemptError(ctx, &r.round, outcome, votes, now)
-	r.onReply(afterFailure) // also stop sending the fencing token to nodes that grant late
-	r.undo(l.lanes)
+	failure := l.attemptError(ctx, r, outcome, votes, now)
+	r.OnReply(afterFailure) // also stop sending the fencing token to nodes that grant late
+	r.Claim().Undo()
 	return nil, failure
+}
+
+// acquireOp returns the operation that sets key to token, for an attempt that begins
+// at start.
+func (l *Locker) acquireOp(key string, token Token, start clock.Instant) Op {
+	op := Op{Kind: OpAcquire, Key: l.prefixedKey(key), Token: token, TTL: l.ttl, Fair: l.cfg.Fair, Shared: l.shared}
+	if l.fenced {
+		op.Counter, op.CounterTTL = counterKey(op.Key), l.cfg.FenceTTL
+		op.Fence = fence.Token(start.Wall().UnixMicro())
+	}
+	return op
 }
 
 // hasValidity reports whether a lease whose TTL counts from start is still
@@ -139,12 +165,12 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		}
 	}()
 
-	plan := pollPlan{limit: l.nodeTimeout, first: turn.AllNodes}
+	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
 	if t.Yield > 0 { // this process has kept the key for long, so let others go first
 		if err := l.yield(ctx, t.Yield); err != nil {
 			return nil, latest.interruptedBy(err)
 		}
-		plan.first = turn.FirstNode(l.prefixedKey(key), len(l.lanes))
+		plan.first = turn.FirstNode(l.prefixedKey(key), l.nodes.Len())
 	}
 	for tries := 1; ; tries++ {
 		lease, failure := l.attempt(ctx, key, l.clock.Now(), plan)
@@ -163,7 +189,7 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 		latest = failure
 		l.queue.Fail(key, latest)
 		if pacer == nil {
-			pacer = l.newPacer(l, key, t.Yield > 0)
+			pacer = l.newPacer(key, t.Yield > 0)
 		}
 		if err := pacer.pause(ctx, failure); err != nil {
 			return nil, latest.interruptedBy(err)
@@ -226,10 +252,11 @@ func (l *Locker) traceAcquired(ctx context.Context, lease *Lease, begun clock.In
 }
 
 // attemptError describes an attempt that produced no lease.
-func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outcome, votes []Vote, now clock.Instant) *AttemptError {
-	if votes == nil {
-		votes = r.snapshot(l.lanes)
+func (l *Locker) attemptError(ctx context.Context, r *round.Round, outcome quorum.Outcome, cast []round.Vote, now clock.Instant) *AttemptError {
+	if cast == nil {
+		cast = r.Votes()
 	}
+	votes := l.exportVotes(cast)
 	l.markQuarantined(votes, now)
 	outage := outcome != quorum.Won && l.discountDenials(votes, now)
 	if outage {
@@ -238,8 +265,8 @@ func (l *Locker) attemptError(ctx context.Context, r *round, outcome quorum.Outc
 	cause := l.outcomeError(ctx, outcome)
 	failure := &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
 	failure.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
-	failure.split = !outage && r.isSplit()
-	failure.valueSize = r.longestValue()
+	failure.split = !outage && r.IsSplit()
+	failure.valueSize = longestValue(cast)
 	if l.shared && !failure.interrupted && l.hasTooManyReaders(votes) {
 		failure.causes, failure.split = []error{errReadersFull}, false
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 func TestLeaseIsHeldOnAllNodesAndGoneAfterRelease(t *testing.T) {
@@ -150,7 +151,7 @@ func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
 				t.Errorf("%q is missing from votes: %s", want, votes)
 			}
 		}
-		if strings.Contains(err.Error(), "n3") || err.(*AttemptError).Votes[2].Err != errNotAwaited {
+		if strings.Contains(err.Error(), "n3") || err.(*AttemptError).Votes[2].Err != round.ErrNotAwaited {
 			t.Errorf("got %v, want the unneeded node n3 only in Votes", err)
 		}
 		if strings.Contains(err.Error(), "somebody-else") {

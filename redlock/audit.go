@@ -163,5 +163,5 @@ func failedAnswer(a audit.Answer, err error) audit.Answer {
 func (l *Locker) addOwnView(i int, a *audit.Answer) {
 	a.Standing = l.nodeError(i, l.clock.Now())
 	a.Hung, a.Barred = errors.Is(a.Standing, lane.ErrStalled), errors.Is(a.Standing, protocol.ErrNoVoter)
-	a.Met, a.Run, a.MarkerID = l.lanes[i].WasMet(), l.voters.Met(i), l.voters.MarkerID(i)
+	a.Met, a.Run, a.MarkerID = l.nodes.WasMet(i), l.voters.Met(i), l.voters.MarkerID(i)
 }

@@ -83,6 +83,11 @@ func BenchmarkAttempt(b *testing.B) {
 	}
 }
 
+// A replySignal receives a value for each reply of a lane.
+type replySignal chan struct{}
+
+func (s replySignal) Deliver(int, *Reply, clock.Instant) { s <- struct{}{} }
+
 // BenchmarkLane measures one operation in a lane, from enqueuing to the reply.
 func BenchmarkLane(b *testing.B) {
 	l := runLane(b, grantingNode("node"), clock.System{}, time.Second)
@@ -90,11 +95,12 @@ func BenchmarkLane(b *testing.B) {
 	b.SetParallelism(64)
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			r := newRound(1, Op{Kind: OpAcquire, Key: "k", Token: "t"}, clock.System{}.Now())
-			decided := make(chan struct{}, 1)
-			r.setWaiter(decided)
-			r.send([]*lane.Lane{l})
-			<-decided
+			replied := make(replySignal, 1)
+			if err := l.Submit(&lane.Call{Op: &Op{Kind: OpAcquire, Key: "k", Token: "t"}, Receiver: replied}, clock.System{}.Now()); err != nil {
+				b.Error(err)
+				return
+			}
+			<-replied
 		}
 	})
 }

@@ -32,16 +32,14 @@ func (l *Locker) Close(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
-	l.waiters.close()
+	l.nodes.Interrupt()
 	stop := context.AfterFunc(ctx, func() { l.cancel(context.Cause(ctx)) })
 
 	abandoned := l.closeLeases(ctx)
 	l.endCall()
 	<-l.idle
-	l.listener.close()
-	for _, lane := range l.lanes {
-		lane.Close()
-	}
+	l.listener.Close()
+	l.nodes.Close()
 	l.group.Wait()
 
 	var left []error
@@ -49,9 +47,7 @@ func (l *Locker) Close(ctx context.Context) error {
 		left = append(left, context.Cause(ctx))
 	}
 	left = append(left, abandoned)
-	for _, lane := range l.lanes {
-		left = append(left, lane.Leftover())
-	}
+	left = append(left, l.nodes.Leftovers()...)
 	if err := joinErrors(left...); err != nil {
 		l.result = &lockerError{"close", err}
 	}
@@ -71,7 +67,7 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 			idle = append(idle, lease)
 		}
 	}
-	// Ignore the error: Close learns of failed releases from Lane.Leftover.
+	// Ignore the error: Close learns of failed releases from Nodes.Leftovers.
 	releaseEach(idle, ErrClosed, func(p pendingRelease) error { return p.send(p.lease.detachedContext()) })
 	for _, lease := range running {
 		if lease.awaitRelease(ctx); lease.abandon() {
@@ -130,7 +126,7 @@ func (l *Lease) abandon() bool {
 	now := l.locker.clock.Now()
 	left, first := l.markReleased(now)
 	if first {
-		l.leaveKey()
+		l.claim.Leave()
 		l.traceRelease(l.detachedContext(), now, left, l.opError("release", now, nil, joinErrors(l.endCause(), errAbandoned)))
 	}
 	return first

@@ -470,14 +470,14 @@ func TestReleasedLeaseIsCollected(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		_, nodes := memNodes(3)
 		lease := acquire(t, newLocker(t, nodes, Config{}), "k")
-		round := weak.Make(lease.acquire)
+		claim := weak.Make(lease.claim)
 		synctest.Wait()
 		if err := lease.Release(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if runtime.GC(); round.Value() != nil {
-			t.Error("the released lease's acquire round is still reachable")
+		if runtime.GC(); claim.Value() != nil {
+			t.Error("the released lease's claim is still reachable")
 		}
 	})
 }
@@ -508,7 +508,7 @@ func TestNoStateIsKeptPerKey(t *testing.T) {
 		}
 		l.watchdog.mu.Lock()
 		defer l.watchdog.mu.Unlock()
-		queued, due, _ := laneBacklog(l.lanes[0])
+		queued, due, _ := laneBacklog(laneOf(l, 0))
 		if queuedKeyCount(l) != 0 || len(l.watchdog.due) != 0 || queued != 0 || due != 0 {
 			t.Errorf("%d in the queue, %d watched, %d calls queued, %d releases due", queuedKeyCount(l), len(l.watchdog.due), queued, due)
 		}
@@ -527,6 +527,11 @@ func laneBacklog(l *lane.Lane) (queued, due, open int) {
 	defer laneMutex(l).Unlock()
 	v := reflect.ValueOf(l).Elem()
 	return v.FieldByName("queue").Len(), v.FieldByName("cleanup").Len(), int(v.FieldByName("underway").Int()) + v.FieldByName("unanswered").Len()
+}
+
+// laneOf returns the lane of node i, which package round hides.
+func laneOf(l *Locker, i int) *lane.Lane {
+	return (*lane.Lane)(reflect.ValueOf(l.nodes).Elem().FieldByName("lanes").Index(i).UnsafePointer())
 }
 
 // laneMutex returns the lane's unexported mutex. Holding it blocks the lane.

@@ -244,7 +244,7 @@ func (s *pausingServer) run(t *testing.T, cycles int, control bool) (n phantomSt
 		return n
 	}
 	defer mustCloseLocker(t, l)
-	s.lane = l.lanes[0]
+	s.lane = laneOf(l, 0)
 
 	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()

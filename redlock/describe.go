@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // The functions in this file format votes. Only Error and String methods call
@@ -75,8 +76,8 @@ func (e *AttemptError) describeVotes() string {
 		switch {
 		case v.Vote == quorum.Granted:
 			granted++
-		case v.Err == errNotAwaited, v.Err == errNotAsked:
-		case v.Err == errSilent && noQuorum: // with other causes, the wait may have ended before the timeout
+		case v.Err == round.ErrNotAwaited, v.Err == round.ErrNotAsked:
+		case v.Err == round.ErrSilent && noQuorum: // with other causes, the wait may have ended before the timeout
 			reasons = append(reasons, v.Node+": timeout")
 		case errors.As(v.Err, new(*QuarantineError)):
 		case v.Vote == quorum.Denied && e.Op != "acquire":

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 func TestAttemptErrorMessage(t *testing.T) {
@@ -26,7 +27,7 @@ func TestAttemptErrorMessage(t *testing.T) {
 		wrongType = Vote{Vote: quorum.Denied, Err: errors.New("WRONGTYPE")}
 		orders    = held("a", "orders")
 		refused   = failed(errors.New("connection refused"))
-		unneeded  = failed(errNotAwaited)
+		unneeded  = failed(round.ErrNotAwaited)
 	)
 	for _, test := range []struct {
 		op    string
@@ -41,9 +42,9 @@ func TestAttemptErrorMessage(t *testing.T) {
 		{"acquire", ErrHeld, []Vote{orders, orders, unneeded}, "held by orders"},
 		{"acquire", ErrHeld, []Vote{foreign, foreign, wrongType}, "held by another client; n1: " + errForeign.Error() + "; n3: WRONGTYPE"},
 		{"acquire", errReentrant, nil, "already held by the caller (locks are not re-entrant)"},
-		{"acquire", ErrNoQuorum, []Vote{granted, refused, failed(errSilent)}, "no quorum (1 of 3 nodes): n2: connection refused; n3: timeout"},
-		{"acquire", ErrNoQuorum, []Vote{refused, failed(errNotAsked), unneeded}, "no quorum (0 of 3 nodes): n1: connection refused"},
-		{"acquire", context.Canceled, []Vote{granted, denied, failed(errSilent)}, "context canceled (1 of 3 nodes succeeded): n2: denied; n3: no reply yet"},
+		{"acquire", ErrNoQuorum, []Vote{granted, refused, failed(round.ErrSilent)}, "no quorum (1 of 3 nodes): n2: connection refused; n3: timeout"},
+		{"acquire", ErrNoQuorum, []Vote{refused, failed(round.ErrNotAsked), unneeded}, "no quorum (0 of 3 nodes): n1: connection refused"},
+		{"acquire", context.Canceled, []Vote{granted, denied, failed(round.ErrSilent)}, "context canceled (1 of 3 nodes succeeded): n2: denied; n3: no reply yet"},
 		{"acquire", ErrTooSlow, []Vote{granted, granted, unneeded}, "too slow: TTL ran out before a quorum was reached (2 of 3 nodes succeeded)"},
 		{"extend", ErrLost, []Vote{denied, orders, unneeded}, "lease lost (0 of 3 nodes succeeded): n1: key not found; n2: held by orders (a)"},
 	} {

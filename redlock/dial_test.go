@@ -23,6 +23,7 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // An unescaped password can end up in any component of a parsed URL, so errors
@@ -173,8 +174,8 @@ func TestDialAcceptsCommonAddressForms(t *testing.T) {
 			t.Errorf("Dial(%q): %v", urls, err)
 			continue
 		}
-		if len(l.lanes) != 3 {
-			t.Errorf("Dial(%q) has %d nodes, want 3", urls, len(l.lanes))
+		if l.nodes.Len() != 3 {
+			t.Errorf("Dial(%q) has %d nodes, want 3", urls, l.nodes.Len())
 		}
 		awaitVoters(t, l) // host:port cannot raise the dial timeout
 		cycle(t, l, fmt.Sprint("k", i))
@@ -532,7 +533,7 @@ func TestVotesReportEachRedisNodeFailure(t *testing.T) {
 			if v.Node != nodes[i].String() || v.Vote != want.vote || (v.Err == nil) != (want.text == "") || v.Err != nil && !strings.Contains(v.Err.Error(), want.text) {
 				t.Errorf("vote %d: %v, want %v %s", i+1, v, want.vote, want.text)
 			}
-			if listed := v.Err != errNotAwaited; v.Err != nil && strings.Contains(err.Error(), v.Err.Error()) != listed {
+			if listed := v.Err != round.ErrNotAwaited; v.Err != nil && strings.Contains(err.Error(), v.Err.Error()) != listed {
 				t.Errorf("got %v, want node %d listed: %t", err, i+1, listed)
 			}
 		}

@@ -67,12 +67,9 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 	if ctx.Err() != nil {
 		return l.opError("extend", start, nil, contextError(ctx))
 	}
-	r := l.acquire.deriveRound(l.locker.core, OpExtend, ttl, start)
-	survey := l.beginSurvey(r)
 	held := l.Context() // stop waiting if the lease ends
-	r.send(l.locker.lanes)
-	l.locker.awaitRoundOrStop(r, patience, false, ctx.Done(), held.Done())
-	outcome, votes := r.finish(l.locker.lanes)
+	survey := l.startExtension(start, ttl, patience, held.Done())
+	outcome, votes := survey.round.Wait(ctx)
 
 	now := l.locker.clock.Now()
 	switch {
@@ -83,7 +80,7 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		survey.restoreMissingKeys()
 		return nil
 	default:
-		votes = r.snapshot(l.locker.lanes)
+		votes = survey.round.Votes()
 	}
 	if l.checkExpiry(now) == 0 {
 		return l.opError("extend", start, votes, l.endCause())

@@ -136,7 +136,7 @@ func checkContendedLeasesSurvive(t *testing.T, n int, kill bool) {
 		for i := range minority {
 			eventually(t, "client has noticed the fault", true, func() bool {
 				refreshConnections(l)
-				return l.lanes[i].Standing(l.clock.Now()) != nil
+				return l.nodes.Standing(i, l.clock.Now()) != nil
 			})
 		}
 	}

@@ -402,7 +402,7 @@ func TestQueuedRestoreIsDroppedWhenLeaseEnds(t *testing.T) {
 		if err := <-h.round; err != nil {
 			t.Fatal(err)
 		}
-		if waits, _, _ := laneBacklog(h.l.lanes[0]); waits != 1 {
+		if waits, _, _ := laneBacklog(laneOf(h.l, 0)); waits != 1 {
 			t.Fatal("setup: want exactly one operation, the restore, queued for n1")
 		}
 		time.Sleep(50 * time.Millisecond)

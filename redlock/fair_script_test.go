@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -241,7 +242,7 @@ func (w *twin) randomFlight(rng *rand.Rand, keys []string) (ops []Op) {
 			} else if op.Kind == OpAcquire && rng.IntN(4) > 0 || op.Kind == OpRelease && op.Fair && rng.IntN(3) == 0 {
 				op.Waiter = &node.Waiter{
 					ID: pick(rng, "live.1", "live.2", "live.3", "live.11", "dead.1", "dead.2"), Name: pick(rng, "", "a b", "é%s"),
-					Ticket: pick[int64](rng, 1, 5, 6, maxTicket), Fixed: rng.IntN(2) == 0, Listens: rng.IntN(3) > 0,
+					Ticket: pick[int64](rng, 1, 5, 6, fair.MaxTicket), Fixed: rng.IntN(2) == 0, Listens: rng.IntN(3) > 0,
 				}
 			}
 			// A connection reports the last millisecond of a key as 1 ms.

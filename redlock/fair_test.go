@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -431,8 +432,8 @@ func TestFairPassesStoppedWaiters(t *testing.T) {
 	}
 	runFairSets(t, map[string]test{
 		"dead":        {3, false, 0, 2 * fairRTT},
-		"paused":      {1, true, node.TurnTime - fairRTT, node.TurnTime + pausePerWaiter + 5*time.Millisecond},
-		"many paused": {30, true, node.TurnTime, node.WaitTime + maxQueuedPause},
+		"paused":      {1, true, node.TurnTime - fairRTT, node.TurnTime + fair.PausePerWaiter + 5*time.Millisecond},
+		"many paused": {30, true, node.TurnTime, node.WaitTime + fair.MaxPause},
 	}, func(s *fairSet, test test) {
 		lease := s.hold()
 		for i := range test.waiters {
@@ -518,7 +519,7 @@ func TestFairRestoresLostQueues(t *testing.T) {
 			s.mem[i].Delete(node.QueueKey("k"))
 		}
 		s.wantQueue("", 0)
-		time.Sleep(maxQueuedPause + fairRTT)
+		time.Sleep(fair.MaxPause + fairRTT)
 		s.wantQueue("0 1 2 3")
 		for _, c := range calls {
 			s.release(lease)
@@ -545,7 +546,7 @@ func TestFairIgnoresHungMinority(t *testing.T) {
 }
 
 // A waiter that does not fit enters at a later attempt. It keeps its order only if serving
-// a full queue takes longer than maxQueuedPause.
+// a full queue takes longer than fair.MaxPause.
 func TestFairServesMoreWaitersThanQueueHolds(t *testing.T) {
 	const waiters = node.MaxWaiters + 32
 	type test struct {
@@ -553,7 +554,7 @@ func TestFairServesMoreWaitersThanQueueHolds(t *testing.T) {
 		ordered          bool
 	}
 	runFairSets(t, map[string]test{
-		"together":   {1, fairHold, maxQueuedPause, false},
+		"together":   {1, fairHold, fair.MaxPause, false},
 		"one by one": {4 * fairRTT, 4 * fairHold, 0, true},
 	}, func(s *fairSet, test test) {
 		if testing.Short() && !test.ordered {
@@ -695,10 +696,10 @@ func TestFairAdoptsTicketRaisedBySlowNode(t *testing.T) {
 		s.hold()
 		l := s.locker(Config{Name: "b", Backoff: func(int) time.Duration { return time.Second }})
 		s.subscribe(l)
-		s.enqueue("a", maxTicket, true, 4)
+		s.enqueue("a", fair.MaxTicket, true, 4)
 		s.set(func(b *nodetest.Behaviour) { b.Lag = 5 * time.Millisecond }, 4)
 		s.wait(l.Acquire)
-		s.enqueue("a", maxTicket, true)
+		s.enqueue("a", fair.MaxTicket, true)
 		s.wantQueue("a b")
 	})
 }
@@ -727,7 +728,7 @@ func TestFairTicketIsFixedAfterJoining(t *testing.T) {
 		for _, n := range s.mem {
 			n.Delete(node.QueueKey("k"))
 		}
-		s.enqueue("b", maxTicket, true)
+		s.enqueue("b", fair.MaxTicket, true)
 		time.Sleep(300 * time.Millisecond)
 		s.wantQueue("a b")
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 func TestFencingTokenRequiresFencedConfig(t *testing.T) {
@@ -245,7 +246,8 @@ func TestRepeatedAcquireReturnsSameFencingToken(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, n := range mem {
 			c := dialConn(t, n, connLimit)
-			again := lease.acquire.deriveOp(OpAcquire, time.Hour, nowAsFencingToken())
+			again := lease.claim.Op(OpAcquire, time.Hour)
+			again.Fence = nowAsFencingToken()
 			if got := mustSend(t, c, again)[0].Reply; got != (Reply{Vote: quorum.Granted, Fence: lease.Fence()}) {
 				t.Errorf("got %+v, want a grant with fencing token %d", got, lease.Fence())
 			}
@@ -601,8 +603,8 @@ func TestGrantAboveFencingTokenDoesNotCount(t *testing.T) {
 		if !errors.Is(err, ErrNoQuorum) {
 			t.Fatalf("got %v with fencing token offset %+d, want ErrNoQuorum", err, lease.Fence()-base)
 		}
-		if !strings.Contains(err.Error(), errAbove.Error()) {
-			t.Errorf("got %v, want a message that includes errAbove", err)
+		if !strings.Contains(err.Error(), round.ErrAbove.Error()) {
+			t.Errorf("got %v, want a message that includes round.ErrAbove", err)
 		}
 		time.Sleep(time.Second)
 		if got := holders(mem, "k"); got != "- - -" {

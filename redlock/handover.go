@@ -2,13 +2,13 @@ package redlock
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 var errHandedOver = fmt.Errorf("%w by HandOver", ErrReleased)
@@ -36,7 +36,7 @@ func (l *Lease) HandOver() (token string, err error) {
 		return "", l.opError("hand over", now, nil, l.endCause())
 	}
 	l.locker.watchdog.remove(l)
-	l.leaveKey()
+	l.claim.Leave()
 	if l.awaitResends(now) {
 		token = formatHandOver(l.token, l.fence)
 	} else {
@@ -55,8 +55,8 @@ var errMayRepeat = fmt.Errorf("%w: a node did not reply to a resent acquire, so 
 // the old token again on a node where TakeOver has already replaced it.
 func (l *Lease) awaitResends(start clock.Instant) bool {
 	timeout := l.locker.nodeTimeout
-	for i, lane := range l.locker.lanes {
-		for lane.MayRepeat(&l.acquire.grants[i]) {
+	for i := range l.locker.nodes.Len() {
+		for l.claim.MayRepeat(i) {
 			if l.locker.clock.Now().Lower(start) >= timeout || l.locker.sleep(context.Background(), timeout/32) != nil {
 				return false
 			}
@@ -118,9 +118,9 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 	return l.registerLease(lease)
 }
 
-// inheritedLease returns the lease won by a round of TakeOver or Resume that
+// inheritedLease returns the lease won by r, a round of TakeOver or Resume that
 // began at start, or the reason why there is none.
-func (l *Locker) inheritedLease(ctx context.Context, key string, c *acquireRound, start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) (*Lease, *AttemptError) {
+func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, start clock.Instant, number fence.Token, outcome quorum.Outcome) (*Lease, *AttemptError) {
 	now := l.clock.Now()
 	cause := l.outcomeError(ctx, outcome)
 	switch {
@@ -132,54 +132,9 @@ func (l *Locker) inheritedLease(ctx context.Context, key string, c *acquireRound
 			cause = fmt.Errorf("%w on the fencing token", ErrNoQuorum)
 		}
 	case l.hasValidity(start, now):
-		return l.newLease(ctx, key, c, number, start, now), nil
+		return l.newLease(ctx, key, r.Claim(), number, start, now), nil
 	}
+	votes := l.exportVotes(r.Votes())
 	l.markQuarantined(votes, now)
 	return nil, &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
-}
-
-// readFence recovers an inherited lease's fencing token from the nodes' fence
-// counters. It returns zero if no quorum has the same value.
-//
-// It reads a counter by repeating the acquire, which changes nothing on a node
-// that already holds the token. It skips nodes that did not extend the lease,
-// because they would set the key and raise the counter. A counter can exceed
-// the fencing token if another client briefly held the key there, or if the key
-// was restored. Once that has happened on a majority, only the string from
-// HandOver has the correct value.
-func (l *Locker) readFence(ctx context.Context, extended *round, op Op) fence.Token {
-	r := l.newRound(op, extended.start)
-	r.until = allVoted
-	for i := range l.lanes {
-		if extended.vote(i) == quorum.Granted {
-			r.sendOne(l.lanes, i)
-		} else {
-			r.Deliver(i, &Reply{Vote: quorum.Unsent, Err: errNotExtended}, r.start)
-		}
-	}
-	l.awaitRound(ctx, r, 2*l.nodeTimeout) // counted from the start of the extension
-	r.finish(l.lanes)
-	at := make(map[fence.Token]int)
-	for _, reply := range r.replies() {
-		if reply.Vote != quorum.Granted {
-			continue
-		}
-		if at[reply.Fence]++; at[reply.Fence] >= quorum.Majority(len(r.calls)) {
-			return reply.Fence
-		}
-	}
-	return 0
-}
-
-var errNotExtended = errors.New("fence counter not read because the node did not extend the lease")
-
-// newInheritedRound returns a placeholder for an acquire that another process
-// made. It assumes that any node may hold the key for up to MaxTTL.
-func (l *Locker) newInheritedRound(key string, token Token) *acquireRound {
-	start := l.clock.Now()
-	acquire := l.newAcquireRound(key, token, l.cfg.MaxTTL, start)
-	for i, lane := range l.lanes {
-		lane.Adopt(&acquire.calls[i], start)
-	}
-	return acquire
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -78,13 +79,16 @@ func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
 	if err := l.awaitSignal(ctx, l.ready); err != nil {
 		return nil, failure(nil, err)
 	}
-	r := l.newRound(Op{Kind: OpInspect, Key: l.prefixedKey(key), Fair: l.cfg.Fair}, l.clock.Now())
-	r.until = allVoted
-	_, votes := l.pollAll(ctx, r)
+	op := Op{Kind: OpInspect, Key: l.prefixedKey(key), Fair: l.cfg.Fair}
+	_, cast := l.nodes.Start(round.Spec{Op: op, Start: l.clock.Now(), Timeout: l.nodeTimeout, Goal: round.AllVoted}).Wait(ctx)
+	votes, replies := l.exportVotes(cast), make([]*Reply, len(cast))
+	for i, v := range cast {
+		replies[i] = v.Reply
+	}
 
-	has := protocol.Inspected(r.replies())
+	has := protocol.Inspected(replies)
 	seen := &Inspection{Key: key, Votes: votes, NoLock: has.NoLock}
-	seen.addListing(protocol.Listed(r.replies()))
+	seen.addListing(protocol.Listed(replies))
 	if has.Held && has.Token != node.Readers && has.Token != node.Reserved {
 		seen.Held, seen.Remaining = true, has.Left
 		seen.Holder, seen.HolderName = has.Token.Digest(), holderName(has.Token)

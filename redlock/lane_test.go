@@ -87,7 +87,7 @@ func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
 		if hung > healthy {
 			t.Errorf("%d goroutines with a hung node, %d without", hung, healthy)
 		}
-		if queued, due, _ := laneBacklog(l.lanes[0]); queued > 0 || due > lane.MaxFlight {
+		if queued, due, _ := laneBacklog(laneOf(l, 0)); queued > 0 || due > lane.MaxFlight {
 			t.Errorf("%d calls queued and %d releases pending on the hung node", queued, due)
 		}
 	})
@@ -251,7 +251,7 @@ func TestPendingReleasesExpireWithKeys(t *testing.T) {
 			lease.Release(t.Context())
 		}
 		pending := func() int {
-			_, due, _ := laneBacklog(l.lanes[0])
+			_, due, _ := laneBacklog(laneOf(l, 0))
 			return due
 		}
 		time.Sleep(time.Second)
@@ -275,10 +275,10 @@ func TestQueueOfAConnectingLaneStaysShort(t *testing.T) {
 		for i := range 5000 {
 			cycle(t, l, fmt.Sprint(i))
 		}
-		if l.lanes[0].WasMet() {
+		if l.nodes.WasMet(0) {
 			t.Fatal("setup: the lane is no longer connecting")
 		}
-		if queued, _, _ := laneBacklog(l.lanes[0]); queued > 4*lane.MaxFlight {
+		if queued, _, _ := laneBacklog(laneOf(l, 0)); queued > 4*lane.MaxFlight {
 			t.Errorf("%d calls queued, all of them withdrawn", queued)
 		}
 	})
@@ -488,8 +488,7 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 		ask := func() {
 			for range 1000 {
 				kind := []OpKind{OpAcquire, OpExtend, OpInspect, OpRelease}[draw.IntN(4)]
-				r := newRound(1, Op{Kind: kind, Key: fmt.Sprint("k", draw.IntN(30)), Token: "t"}, l.Clock.Now())
-				r.send([]*lane.Lane{l})
+				l.Submit(&lane.Call{Op: &Op{Kind: kind, Key: fmt.Sprint("k", draw.IntN(30)), Token: "t"}}, l.Clock.Now())
 				time.Sleep(time.Duration(draw.IntN(300)) * time.Microsecond)
 			}
 			time.Sleep(time.Second)
@@ -518,8 +517,7 @@ func TestNoKeyIsInTwoFlights(t *testing.T) {
 			return slow()
 		}
 		s.mu.Unlock()
-		r := newRound(1, Op{Kind: OpInspect, Key: "k"}, l.Clock.Now())
-		r.send([]*lane.Lane{l})
+		l.Submit(&lane.Call{Op: &Op{Kind: OpInspect, Key: "k"}}, l.Clock.Now())
 		time.Sleep(time.Second)
 		most()
 		ask()

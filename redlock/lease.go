@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // A Lease is a lock held for a limited time. It ends when it is released or
@@ -27,7 +28,7 @@ type Lease struct {
 	fence      fence.Token
 	attempts   int             // attempts needed to acquire the lease
 	acquiredAt clock.Instant   // when it was acquired
-	acquire    *acquireRound   // the round that set the key
+	claim      *round.Claim    // the nodes that may have the key
 	parent     context.Context // the acquiring call's context; only its values are used
 	resumed    bool            // it came from Resume, so other processes may share its token
 	untraced   atomic.Bool     // no caller receives the lease, so Trace does not report it
@@ -53,11 +54,11 @@ type Lease struct {
 }
 
 // newLease returns the lease on a key that a majority set or extended after start.
-func (l *Locker) newLease(ctx context.Context, key string, acquire *acquireRound, fencing fence.Token, start, now clock.Instant) *Lease {
+func (l *Locker) newLease(ctx context.Context, key string, claim *round.Claim, fencing fence.Token, start, now clock.Instant) *Lease {
 	span := protocol.Validity(l.ttl, 0, l.cfg.Drift)
 	return &Lease{
-		locker: l, key: key, token: acquire.op.Token, fence: fencing, attempts: 1,
-		acquiredAt: now, holdStart: now, acquire: acquire, parent: ctx,
+		locker: l, key: key, token: claim.Token(), fence: fencing, attempts: 1,
+		acquiredAt: now, holdStart: now, claim: claim, parent: ctx,
 		start: start, validity: span, promised: start.Lower(now) + span,
 	}
 }
@@ -206,11 +207,9 @@ func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())
 		return
 	}
 	if l.resumed {
-		l.leaveKey() // not Disown, which could delete a key that another process has resumed
+		l.claim.Leave() // not Disown, which could delete a key that another process has resumed
 	} else {
-		for i, lane := range l.locker.lanes {
-			lane.Disown(&l.acquire.grants[i])
-		}
+		l.claim.Disown()
 	}
 	l.locker.watchdog.undoLater(l, now)
 	l.endTurn(now, true)
@@ -222,7 +221,7 @@ func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())
 // finished is false, the queue may refuse. endTurn then returns false and must
 // be called again with finished set.
 func (l *Lease) endTurn(now clock.Instant, finished bool) bool {
-	return l.locker.queue.Free(l.key, (*holder)(l), now, l.acquire.anyDenied(), finished)
+	return l.locker.queue.Free(l.key, (*holder)(l), now, l.claim.WasContended(), finished)
 }
 
 // undo deletes the keys of a lost lease, whose holder may never call Release.
@@ -230,8 +229,8 @@ func (l *Lease) undo() {
 	if l.resumed { // see mayBeResumedElsewhere
 		return
 	}
-	l.acquire.undo(l.locker.lanes)
-	l.releasePrevious()
+	l.claim.Undo()
+	l.claim.UndoPrevious()
 }
 
 // end ends the lease with cause and cancels its contexts. It returns false if
@@ -259,9 +258,10 @@ func (l *Lease) endCause() error {
 	return l.ended
 }
 
-func (l *Lease) opError(op string, start clock.Instant, votes []Vote, cause error) error {
+// opError returns the error of an operation on the lease that began at start.
+func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, cause error) error {
 	return &AttemptError{
-		Op: op, Key: l.key, Attempts: min(1, len(votes)), Votes: votes,
+		Op: op, Key: l.key, Attempts: min(1, len(votes)), Votes: l.locker.exportVotes(votes),
 		Elapsed: l.locker.clock.Now().Lower(start), causes: []error{cause},
 	}
 }

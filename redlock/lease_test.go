@@ -682,7 +682,7 @@ func TestCloseDeletesKeyOfConcurrentlyLostLease(t *testing.T) {
 			t.Fatal("key did not reach all nodes")
 		}
 	}
-	last := l.lanes[2]
+	last := laneOf(l, 2)
 	laneMutex(last).Lock() // block the goroutine that handles the loss partway through
 	told := make(chan struct{})
 	c.Step(time.Hour)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 )
 
 func (s *fairSet) wantConns(want int) {
@@ -109,7 +110,7 @@ func TestListenerLossKeepsWaitersPlace(t *testing.T) {
 		s.wait(l.Acquire)
 		s.wait(s.locker(Config{Name: "b"}).Acquire)
 		lost.Store(true)
-		l.listener.close()
+		l.listener.Close()
 		time.Sleep(10 * fairRTT)
 		s.release(lease)
 		s.wantQueue("a b")
@@ -121,7 +122,7 @@ func TestListenerRarelyRetriesRefusedSubscription(t *testing.T) {
 		s.set(func(b *nodetest.Behaviour) { b.NoPublish = true })
 		s.hold()
 		s.wait(s.locker(Config{}).Acquire).cancel()
-		time.Sleep(refusedPause - time.Second)
+		time.Sleep(fair.RefusedPause - time.Second)
 		if n := s.mem[0].Accepted(); n != 3 {
 			s.Errorf("node accepted %d connections, want 2 and one for the refused subscription", n)
 		}

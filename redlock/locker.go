@@ -9,9 +9,11 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
@@ -36,13 +38,11 @@ type core struct {
 	cfg      Config
 	clock    clock.Clock
 	trace    *Trace
-	lanes    []*lane.Lane
-	audited  []Node // the nodes as Audit queries them, in the order of lanes
+	nodes    *round.Nodes
+	audited  []Node // the nodes as Audit queries them, in the same order
 	queue    *turn.Queue
-	newPacer pacerFunc
-	listener *listener // nil without Config.Fair
+	listener *fair.Listener // nil without Config.Fair
 	watchdog *watchdog
-	waiters  *waiters
 	voters   *protocol.Electorate
 
 	group    errgroup.Group // every goroutine of the Locker; Close waits for it
@@ -76,36 +76,38 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		clock:         cfg.Clock,
 		trace:         cfg.Trace,
 		queue:         turn.NewQueue(),
-		newPacer:      newPollingPacer,
 		watchdog:      newWatchdog(cfg.Clock),
-		waiters:       newWaiters(cfg.Clock),
+		voters:        protocol.NewElectorate(nodeNames(nodes), cfg.votingRules(), cfg.Clock.Now()),
 		cancel:        cut,
 		ready:         make(chan struct{}),
 		lifetime:      newLifetime(),
 		firstConnects: quorum.NewBallot(len(nodes)),
 	}
-	if cfg.Fair {
-		c.queue, c.newPacer, c.listener = turn.NewFairQueue(), newQueuePacer, newListener(ctx, c)
-	}
 	c.hooks = pool{group: &c.group, limit: 1}
 	c.renewals = pool{group: &c.group, limit: maxRenewals}
 	nodeTimeout, _ := cfg.nodeTimeout(cfg.TTL) // validated above
-	for i, n := range nodes {
+	for _, n := range nodes {
 		c.audited = append(c.audited, redisnode.ForAudits(n, cfg.Fenced))
-		c.lanes = append(c.lanes, c.newLane(i, n, nodeTimeout))
 	}
-	c.voters = protocol.NewElectorate(nodeNames(nodes), cfg.votingRules(), c.clock.Now())
-	for _, l := range c.lanes {
-		c.group.Go(func() error { l.Run(ctx); return nil })
+	c.nodes = round.NewNodes(nodes, round.Config{
+		Clock: c.clock, Voters: c.voters, MaxTTL: cfg.MaxTTL,
+		Lane: func(i int) lane.Config { return c.laneConfig(i, nodes[i].String(), nodeTimeout) },
+	})
+	if cfg.Fair {
+		c.queue = turn.NewFairQueue()
+		c.listener = fair.NewListener(ctx, fair.Config{
+			Nodes: c.nodes, Clock: c.clock, Name: cfg.Name, Backoff: cfg.Backoff, NewToken: newToken,
+			Group: &c.group, Closing: c.closing,
+		})
 	}
+	c.nodes.Run(ctx, &c.group, c.idle)
 	c.group.Go(func() error { c.watchdog.run(c.idle); return nil })
-	c.group.Go(func() error { c.waiters.run(c.idle); return nil })
 	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout, fenced: cfg.Fenced}, nil
 }
 
-// newLane returns the lane for n, the node with index i.
-func (c *core) newLane(i int, n Node, nodeTimeout time.Duration) *lane.Lane {
-	cfg, name, hooks := c.cfg, n.String(), &pool{group: &c.group, limit: 1}
+// laneConfig returns the settings for the lane of node i.
+func (c *core) laneConfig(i int, name string, nodeTimeout time.Duration) lane.Config {
+	cfg, hooks := c.cfg, &pool{group: &c.group, limit: 1}
 	config := lane.Config{
 		Clock: c.clock,
 		Drift: cfg.Drift,
@@ -117,7 +119,7 @@ func (c *core) newLane(i int, n Node, nodeTimeout time.Duration) *lane.Lane {
 		Changed: func(up bool, why error) {
 			c.recordFirstConnect(i, up)
 			if up {
-				c.listener.restart(i)
+				c.listener.Restart(i)
 			}
 			started := c.voters.NewQuarantine(i, c.clock.Now()) // only a new connection starts one
 			hooks.submit(func() {
@@ -129,7 +131,7 @@ func (c *core) newLane(i int, n Node, nodeTimeout time.Duration) *lane.Lane {
 	if cfg.Strict {
 		config.Verify = func(ctx context.Context, conn Conn) (Conn, error) { return c.verifyMarker(ctx, i, conn) }
 	}
-	return lane.New(n, config)
+	return config
 }
 
 // WithTTL returns a Locker that uses ttl for its leases and shares all other
@@ -144,9 +146,7 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, lane := range l.lanes {
-		lane.Expect(nodeTimeout)
-	}
+	l.nodes.Expect(nodeTimeout)
 	derived := *l
 	derived.ttl, derived.nodeTimeout = ttl, nodeTimeout
 	return &derived, nil
@@ -187,7 +187,7 @@ func (c *core) prefixedKey(key string) string { return c.cfg.KeyPrefix + key }
 // nodeError returns the reason why node i does not currently count toward the
 // quorum, or nil if it counts.
 func (c *core) nodeError(i int, now clock.Instant) error {
-	if err := c.lanes[i].Standing(now); err != nil {
+	if err := c.nodes.Standing(i, now); err != nil {
 		return err
 	}
 	if why := c.voters.Quarantined(i, now, now); why != nil {

@@ -13,28 +13,29 @@ type pacer interface {
 	// pause returns when the attempt after failure is due.
 	pause(ctx context.Context, failure *AttemptError) error
 	// plan returns the plan for that attempt.
-	plan() pollPlan
+	plan() attemptPlan
 	// stop ends the wait, whether or not the call has acquired the key.
 	stop()
 }
 
-// A pacerFunc returns the pacer for a call whose first attempt on key has failed.
+// newPacer returns the pacer for a call whose first attempt on key has failed.
 // yielded reports that the call first paused for other processes.
-type pacerFunc func(l *Locker, key string, yielded bool) pacer
+func (l *Locker) newPacer(key string, yielded bool) pacer {
+	if l.cfg.Fair {
+		return &queuePacer{locker: l, waiter: l.listener.NewWaiter(l.prefixedKey(key), l.shared)}
+	}
+	p := &pollingPacer{l, turn.NewContenders(l.prefixedKey(key))}
+	if yielded {
+		p.contenders.Expect(l.nodes.Len())
+	}
+	return p
+}
 
 // A pollingPacer is the pacer without Config.Fair. It tracks competing processes, to
 // choose the backoff and the node to query first.
 type pollingPacer struct {
 	locker     *Locker
 	contenders turn.Contenders
-}
-
-func newPollingPacer(l *Locker, key string, yielded bool) pacer {
-	p := &pollingPacer{l, turn.NewContenders(l.prefixedKey(key))}
-	if yielded {
-		p.contenders.Expect(len(l.lanes))
-	}
-	return p
 }
 
 func (p *pollingPacer) pause(ctx context.Context, failure *AttemptError) error {
@@ -47,8 +48,8 @@ func (p *pollingPacer) pause(ctx context.Context, failure *AttemptError) error {
 	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failure.valueSize)))
 }
 
-func (p *pollingPacer) plan() pollPlan {
-	return pollPlan{limit: p.locker.nodeTimeout, first: p.contenders.First}
+func (p *pollingPacer) plan() attemptPlan {
+	return attemptPlan{timeout: p.locker.nodeTimeout, first: p.contenders.First}
 }
 
 func (*pollingPacer) stop() {}

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // rotateHolders simulates contention by giving key a new holder every 10 ms.
@@ -234,7 +235,7 @@ func TestWaitErrorMarksUnpolledNodes(t *testing.T) {
 				switch {
 				case v.Vote == quorum.Denied && v.Holder != "":
 					denied++
-				case v.Vote == quorum.Unsent && errors.Is(v.Err, errNotAsked):
+				case v.Vote == quorum.Unsent && errors.Is(v.Err, round.ErrNotAsked):
 					notAsked++
 				}
 			}
@@ -260,7 +261,7 @@ func TestPollingFirstNodeDoesNotConsumeNodeTimeout(t *testing.T) {
 			for _, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
 			}
-			if _, failure := l.attempt(t.Context(), "k", l.clock.Now(), pollPlan{limit: l.nodeTimeout, first: 1}); failure != nil {
+			if _, failure := l.attempt(t.Context(), "k", l.clock.Now(), attemptPlan{timeout: l.nodeTimeout, first: 1}); failure != nil {
 				t.Errorf("fenced %t: %v", fenced, failure)
 			}
 		})

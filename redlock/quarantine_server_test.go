@@ -30,8 +30,8 @@ func quarantineConfig() Config {
 func skipQuarantines(t testing.TB, l *Locker) {
 	t.Helper()
 	clk := l.clock.(*clock.Skewed)
-	for i, lane := range l.lanes {
-		eventually(t, "the node is connected", true, func() bool { return lane.WasMet() && lane.Standing(clk.Now()) == nil })
+	for i := range l.nodes.Len() {
+		eventually(t, "the node is connected", true, func() bool { return l.nodes.WasMet(i) && l.nodes.Standing(i, clk.Now()) == nil })
 		clk.SetRate(1000)
 		eventually(t, "the quarantine is over", true, func() bool { return l.voters.Quarantined(i, clk.Now(), clk.Now()) == nil })
 		clk.SetRate(1)
@@ -41,8 +41,8 @@ func skipQuarantines(t testing.TB, l *Locker) {
 // awaitVoters waits until all nodes of l are connected and may vote.
 func awaitVoters(t testing.TB, l *Locker) {
 	t.Helper()
-	for i, lane := range l.lanes {
-		eventually(t, "the node may vote", true, func() bool { return lane.WasMet() && l.nodeError(i, l.clock.Now()) == nil })
+	for i := range l.nodes.Len() {
+		eventually(t, "the node may vote", true, func() bool { return l.nodes.WasMet(i) && l.nodeError(i, l.clock.Now()) == nil })
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // Release ends the lease and deletes its key on every node where the key still
@@ -97,22 +98,23 @@ func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time
 // deleteKey sends the release to the nodes and waits for the outcome. lost is
 // why the lease was lost, or nil.
 func (l *Lease) deleteKey(start clock.Instant, lost error) error {
-	r := l.acquire.deriveRound(l.locker.core, OpRelease, 0, start)
-	r.send(l.locker.lanes)
+	r := l.locker.nodes.Start(round.Spec{
+		Op: l.claim.Op(OpRelease, 0), Claim: l.claim,
+		Start: start, Timeout: l.locker.nodeTimeout, Uninterrupted: true,
+	})
 	// The next waiter in this process can start now, because each node receives
 	// its acquire after this release.
 	freed := l.endTurn(start, false)
-	l.locker.awaitRoundOrStop(r, l.locker.nodeTimeout, false, nil, nil)
+	outcome, votes := r.Wait(context.Background())
 	if !freed {
 		l.endTurn(l.locker.clock.Now(), true)
 	}
-	outcome, votes := r.finish(l.locker.lanes)
-	l.releasePrevious()
+	l.claim.UndoPrevious()
 
 	var err error
 	switch {
 	case lost != nil:
-		err = l.opError("release", start, r.snapshot(l.locker.lanes), lost)
+		err = l.opError("release", start, r.Votes(), lost)
 	case outcome == quorum.Refused && l.isExpired(l.locker.clock.Now()):
 		// The keys may have expired while the release was in flight.
 	case outcome == quorum.Refused:
@@ -142,14 +144,6 @@ func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool)
 }
 
 var errExpiredInClose = joinErrors(fmt.Errorf("%w: expired before the function returned", ErrLost), ErrClosed)
-
-// leaveKey stops the lease's acquire from being sent or resent to any node. It
-// does not delete the key.
-func (l *Lease) leaveKey() {
-	for i, lane := range l.locker.lanes {
-		lane.Leave(&l.acquire.grants[i])
-	}
-}
 
 // isExpired reports whether the lease's validity has run out, even if the lease
 // ended earlier for another reason.

@@ -205,7 +205,7 @@ func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
 		lease.Release(t.Context())
 		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOPERM evalsha") })
 		time.Sleep(time.Minute)
-		_, pending, _ := laneBacklog(l.lanes[0])
+		_, pending, _ := laneBacklog(laneOf(l, 0))
 		if pending != 0 {
 			t.Errorf("%d pending releases for a key that expired a minute ago; %d releases sent", pending, mem[0].Carried(OpRelease))
 		}
@@ -233,7 +233,7 @@ func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		_, pending, _ := laneBacklog(l.lanes[0])
+		_, pending, _ := laneBacklog(laneOf(l, 0))
 		if pending > 10*lane.MaxFlight {
 			t.Errorf("%d pending releases after 5s", pending)
 		}

@@ -1,10 +1,12 @@
 package redlock
 
 import (
+	"time"
+
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // A survey collects what one extension finds out about the lease's key, and
@@ -18,7 +20,9 @@ import (
 // quarantine keeps such a node from counting until that grant has expired.
 type survey struct {
 	lease   *Lease
-	round   *round
+	round   *round.Round
+	start   clock.Instant  // of the round
+	ttl     time.Duration  // of the extension
 	number  int            // see protocol.Placement
 	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
 
@@ -29,18 +33,23 @@ type survey struct {
 	repeated bool            // the round has been repeated, or is itself a repeat
 }
 
-// beginSurvey starts the survey of an extension. Call it before sending r.
-func (l *Lease) beginSurvey(r *round) *survey {
-	s := &survey{lease: l, round: r}
+// startExtension sends an extension of the lease and returns its survey. A wait for the
+// round lasts until timeout has passed or stop is closed, even during Close.
+func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, stop <-chan struct{}) *survey {
+	s, nodes := &survey{lease: l, start: start, ttl: ttl}, l.locker.nodes
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	if l.placement == nil {
-		l.placement = &protocol.Placement{Nodes: make([]protocol.Presence, len(l.locker.lanes))}
+		l.placement = &protocol.Placement{Nodes: make([]protocol.Presence, nodes.Len())}
 	}
 	s.number = l.placement.Begin()
-	for i, lane := range l.locker.lanes {
-		s.settled[i] = lane.IsSettled(&l.acquire.grants[i])
+	for i := range nodes.Len() {
+		s.settled[i] = l.claim.IsSettled(i)
 	}
+	l.mu.Unlock()
+	s.round = nodes.Start(round.Spec{
+		Op: l.claim.Op(OpExtend, ttl), Claim: l.claim,
+		Start: start, Timeout: timeout, Stop: stop, Uninterrupted: true,
+	})
 	return s
 }
 
@@ -48,7 +57,7 @@ func (l *Lease) beginSurvey(r *round) *survey {
 // and as late replies arrive. Call it after the round has finished.
 func (s *survey) restoreMissingKeys() {
 	l := s.lease
-	s.round.onReply(func(i int, reply Reply) {
+	s.round.OnReply(func(i int, reply Reply) {
 		found := s.classify(i, reply)
 		l.mu.Lock()
 		s.found[i], s.holders[i] = found, reply.Holder
@@ -70,13 +79,13 @@ func (s *survey) classify(i int, reply Reply) protocol.Finding {
 		return protocol.Kept
 	case reply.Vote == quorum.Granted:
 		return protocol.Gained
-	case quarantined && reply.Nothing: // a denial that Deliver has discounted
+	case quarantined && reply.Nothing: // a denial that the round has discounted
 		return protocol.Missing
 	case reply.Vote != quorum.Denied:
 		return protocol.Silent
-	case l.locker.voters.Quarantined(i, s.round.start, l.locker.clock.Now()) != nil:
+	case l.locker.voters.Quarantined(i, s.start, l.locker.clock.Now()) != nil:
 		return protocol.Missing
-	case l.locker.lanes[i].HasConfirmed(&l.acquire.grants[i]):
+	case l.claim.HasConfirmed(i):
 		return protocol.Vanished
 	}
 	return protocol.Missing
@@ -85,29 +94,30 @@ func (s *survey) classify(i int, reply Reply) protocol.Finding {
 // restoreKeys records the findings so far, and queues the restores that they
 // allow if the lease is still held.
 func (s *survey) restoreKeys() {
-	l, lanes := s.lease, s.lease.locker.lanes
-	votes, now := s.round.tally(), l.locker.clock.Now()
-	var unstamped []*lane.Lane
+	l := s.lease
+	votes, now := s.round.Tally(), l.locker.clock.Now()
+	var unstamped []int
 	l.mu.Lock()
 	s.complete = true
-	found := s.found[:len(lanes)]
+	found := s.found[:votes.Voters()]
 	l.placement.Record(s.number, found)
 	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
-	for i := range lanes {
-		if held && l.placement.MayRestore(s.number, found, votes, i) && s.queueRestore(i, now) {
+	ttl := max(s.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
+	for i := range found {
+		// Queue the restore under l.mu, so that the lease cannot end first.
+		if held && l.placement.MayRestore(s.number, found, votes, i) && l.claim.Restore(i, s.holders[i], ttl, l.fence, now) {
 			if l.placement.Restore(i); l.fence != 0 {
-				unstamped = append(unstamped, lanes[i])
+				unstamped = append(unstamped, i)
 			}
 		}
 	}
 	repeat := held && !s.repeated && l.placement.IsInconclusive(s.number, found)
 	s.repeated = s.repeated || repeat
 	l.mu.Unlock()
-	for _, node := range unstamped {
+	for _, i := range unstamped {
 		// OpAcquire raises the fence counter only to a limit based on the
 		// node's clock, so the counter may still be below the fencing token.
-		op := l.acquire.deriveOp(OpStamp, 0, l.fence)
-		node.Submit(&lane.Call{Op: &op}, now)
+		l.claim.Stamp(i, l.fence, now)
 	}
 	if repeat {
 		s.repeat(now)
@@ -117,30 +127,7 @@ func (s *survey) restoreKeys() {
 // repeat sends the extension again, only to survey the nodes. It does not wait for
 // the replies, which do not affect the lease's validity.
 func (s *survey) repeat(now clock.Instant) {
-	l := s.lease
-	next := l.beginSurvey(l.acquire.deriveRound(l.locker.core, OpExtend, s.round.op.TTL, now))
+	next := s.lease.startExtension(now, s.ttl, 0, nil)
 	next.repeated = true
-	next.round.send(l.locker.lanes)
 	next.restoreMissingKeys()
-}
-
-// queueRestore queues the restore for node i, unless another client holds the key
-// there, and reports whether it did. Lease.mu must be held, so that the lease cannot
-// end first.
-func (s *survey) queueRestore(i int, now clock.Instant) bool {
-	l := s.lease
-	// A key that expired before the lease would be taken for a deleted one.
-	ttl := max(s.round.op.TTL, l.validityLeft(now))
-	var op Op
-	switch s.holders[i] {
-	case "":
-		op = l.acquire.deriveOp(OpAcquire, ttl, l.fence)
-		op.Restore = op.Fair // reservations would otherwise keep the lease off this node
-	case l.acquire.op.Previous: // the node missed the swap of TakeOver
-		op = l.acquire.deriveOp(OpSwap, ttl, 0)
-		op.Previous = s.holders[i]
-	default:
-		return false
-	}
-	return l.locker.lanes[i].Restore(&lane.Call{Op: &op, Grant: &l.acquire.grants[i]}, now)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // Resume continues a lease on key that another process handed over, or held when
@@ -33,17 +34,17 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 // resume makes one attempt to continue the lease that has token. known is its
 // fencing token, or zero if unknown.
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) (lease *Lease, failure *AttemptError) {
-	acquire := l.newInheritedRound(key, token)
-	start, number, outcome, votes := l.extendInherited(ctx, acquire, known, false)
+	claim := l.nodes.Adopt(l.acquireOp(key, token, l.clock.Now()))
+	r, start, number, outcome := l.extendInherited(ctx, claim, known, round.Decided)
 	if outcome == quorum.Won && l.fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
-		start, number, outcome, votes = l.extendInherited(ctx, acquire, known, true)
+		r, start, number, outcome = l.extendInherited(ctx, claim, known, round.AllVoted)
 	}
-	lease, failure = l.inheritedLease(ctx, key, acquire, start, number, outcome, votes)
+	lease, failure = l.inheritedLease(ctx, key, r, start, number, outcome)
 	switch {
 	case lease != nil:
 		lease.resumed = true
 	case outcome == quorum.Refused:
-		acquire.undo(l.lanes) // delete the key on any nodes that have just extended it
+		claim.Undo() // delete the key on any nodes that have just extended it
 	}
 	return lease, failure
 }
@@ -58,22 +59,24 @@ func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
 	return l.isExpired(now) || errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
 }
 
-// extendInherited extends another process's lease and, if known is zero, reads
-// its fencing token. number is zero if no quorum agrees on one. If all is true,
-// it waits for every node instead of a quorum.
-func (l *Locker) extendInherited(ctx context.Context, acquire *acquireRound, known fence.Token, all bool) (start clock.Instant, number fence.Token, outcome quorum.Outcome, votes []Vote) {
+// extendInherited extends another process's lease in a round that begins at start and
+// waits for goal. number is the result of inheritedFence.
+func (l *Locker) extendInherited(ctx context.Context, claim *round.Claim, known fence.Token, goal round.Goal) (r *round.Round, start clock.Instant, number fence.Token, outcome quorum.Outcome) {
 	start = l.clock.Now()
-	extended := acquire.deriveRound(l.core, OpExtend, l.ttl, start)
-	if all {
-		extended.until = allVoted
-	}
-	outcome, _ = l.pollAll(ctx, extended)
+	r = l.nodes.Start(round.Spec{Op: claim.Op(OpExtend, l.ttl), Claim: claim, Start: start, Timeout: l.nodeTimeout, Goal: goal})
+	outcome, _ = r.Wait(ctx)
+	return r, start, l.inheritedFence(ctx, r, outcome, known), outcome
+}
+
+// inheritedFence returns the fencing token of a lease that r has extended or swapped.
+// Unless it is known, it is read from the nodes. The result is zero without fencing, if
+// r has not won, or if no quorum agrees on a value.
+func (l *Locker) inheritedFence(ctx context.Context, r *round.Round, outcome quorum.Outcome, known fence.Token) fence.Token {
 	switch {
 	case outcome != quorum.Won || !l.fenced:
+		return 0
 	case known != 0:
-		number = known
-	default:
-		number = l.readFence(ctx, extended, acquire.deriveOp(OpAcquire, l.ttl, 0))
+		return known
 	}
-	return start, number, outcome, extended.snapshot(l.lanes)
+	return r.ReadFence(ctx)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 
+	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -107,7 +108,7 @@ func TestSharedWaitsInOrderWithWriters(t *testing.T) {
 func TestSharedProceedsWhenWriterGivesUp(t *testing.T) {
 	runFairSets(t, map[string]bool{"canceled": false, "paused": true}, func(s *fairSet, paused bool) {
 		s.must(s.locker(Config{}).AcquireShared(s.Context(), "k")).KeepAlive()
-		limit, giveUp := node.WaitTime+pausePerWaiter, func() {}
+		limit, giveUp := node.WaitTime+fair.PausePerWaiter, func() {}
 		if paused {
 			s.enqueue("writer", 1, true)
 		} else {

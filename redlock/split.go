@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/split"
 )
 
@@ -54,23 +54,6 @@ func (r *retrier) backOff(ctx context.Context, failure *AttemptError, retry bool
 	return nil
 }
 
-// awaitSplit waits for more votes on a round that is split so far, until limit
-// has passed since its start.
-func (l *Locker) awaitSplit(ctx context.Context, r *round, limit time.Duration, previous *AttemptError) {
-	wait := split.Wait{
-		Votes: splitVotes(&AttemptError{Votes: r.snapshot(l.lanes)}), Previous: splitVotes(previous),
-		Elapsed: l.clock.Now().Lower(r.start), Timeout: limit, NodeTimeout: l.nodeTimeout,
-	}
-	for i, lane := range l.lanes {
-		if r.vote(i) == quorum.Pending {
-			wait.Latencies = append(wait.Latencies, lane.Latency())
-		}
-	}
-	r.setGoal(splitResolved)
-	l.awaitRound(ctx, r, wait.Limit())
-	r.setGoal(decided)
-}
-
 // splitVotes returns e's votes as package split needs them, or nil if e is nil.
 func splitVotes(e *AttemptError) split.Votes {
 	if e == nil {
@@ -104,5 +87,5 @@ func (e *AttemptError) orPrevious(previous *AttemptError) *AttemptError {
 
 // timedOut reports whether the round ended while it was waiting for a node.
 func (e *AttemptError) timedOut() bool {
-	return slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Err == errSilent })
+	return slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Err == round.ErrSilent })
 }

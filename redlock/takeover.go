@@ -5,8 +5,7 @@ import (
 	"errors"
 
 	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -33,9 +32,10 @@ import (
 //     errors.ErrUnsupported if a node is not a [node.Swapper].
 //   - ErrClosed.
 func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error) {
-	for _, lane := range l.lanes {
-		if s, ok := lane.Node.(node.Swapper); !ok || !s.CanSwap() {
-			return nil, invalidf("take over %q: %w: node %s must implement node.Swapper", key, errors.ErrUnsupported, lane.Node)
+	for i := range l.nodes.Len() {
+		n := l.nodes.Node(i)
+		if s, ok := n.(node.Swapper); !ok || !s.CanSwap() {
+			return nil, invalidf("take over %q: %w: node %s must implement node.Swapper", key, errors.ErrUnsupported, n)
 		}
 	}
 	return l.inherit(ctx, "take over", key, token, l.swapToken)
@@ -43,51 +43,16 @@ func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error
 
 // swapToken replaces previous with a new token on all nodes. Each node replaces
 // it once, so only one caller can win a majority.
-func (l *Locker) swapToken(ctx context.Context, key string, previous Token, number fence.Token) (*Lease, *AttemptError) {
+func (l *Locker) swapToken(ctx context.Context, key string, previous Token, known fence.Token) (*Lease, *AttemptError) {
 	start := l.clock.Now()
-	swap := l.newAcquireRound(key, withHolderName(newToken(), l.cfg.Name), l.ttl, start)
-	swap.op.Kind, swap.op.Previous, swap.op.Fence = OpSwap, previous, 0
-	for i := range swap.grants {
-		swap.grants[i] = lane.Inherited(l.cfg.MaxTTL)
-	}
-	outcome, _ := l.pollAll(ctx, &swap.round)
-	switch {
-	case !l.fenced:
-		number = 0
-	case outcome == quorum.Won && number == 0:
-		number = l.readSwappedFence(ctx, swap)
-	}
-	lease, failure := l.inheritedLease(ctx, key, swap, start, number, outcome, swap.snapshot(l.lanes))
+	op := l.acquireOp(key, withHolderName(newToken(), l.cfg.Name), start)
+	op.Kind, op.Previous, op.Fence = OpSwap, previous, 0
+	swap := l.nodes.Start(round.Spec{Op: op, Start: start, Timeout: l.nodeTimeout})
+	outcome, _ := swap.Wait(ctx)
+	number := l.inheritedFence(ctx, swap, outcome, known)
+	lease, failure := l.inheritedLease(ctx, key, swap, start, number, outcome)
 	if failure != nil {
-		swap.undo(l.lanes)
+		swap.Claim().Undo()
 	}
 	return lease, failure
-}
-
-// readSwappedFence returns the fencing token of a swap that has won, or zero if
-// no majority agrees on it.
-func (l *Locker) readSwappedFence(ctx context.Context, swap *acquireRound) fence.Token {
-	read := swap.deriveOp(OpAcquire, l.ttl, 0)
-	if number := l.readFence(ctx, &swap.round, read); number != 0 {
-		return number
-	}
-	// The nodes that replied first have no quorum on the fencing token, so
-	// include the slower nodes.
-	swap.setGoal(allVoted)
-	l.awaitRound(ctx, &swap.round, l.nodeTimeout)
-	return l.readFence(ctx, &swap.round, read)
-}
-
-// releasePrevious deletes the token that TakeOver replaced from the nodes that
-// missed the swap. It does nothing for other leases.
-func (l *Lease) releasePrevious() {
-	if l.acquire.op.Kind != OpSwap {
-		return
-	}
-	previous := l.locker.newInheritedRound(l.key, l.acquire.op.Previous)
-	for i, lane := range l.locker.lanes {
-		if l.acquire.vote(i) != quorum.Granted {
-			lane.Undo(&previous.grants[i])
-		}
-	}
 }

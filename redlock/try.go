@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
@@ -46,7 +47,7 @@ func (l *Locker) tryNow(ctx context.Context, key string, now clock.Instant, o tr
 func (l *Locker) tryWithin(ctx context.Context, key string, limit time.Duration, o tryOptions) (lease *Lease, failure *AttemptError) {
 	r := retrier{locker: l, begun: l.clock.Now(), limit: limit, previous: o.previous}
 	for start := r.begun; ; start = l.clock.Now() {
-		plan := pollPlan{limit: r.timeLeft(start), first: turn.AllNodes, detectSplit: true, previous: r.previous}
+		plan := attemptPlan{timeout: r.timeLeft(start), first: turn.AllNodes, goal: round.HeldOrSplit, previous: r.previous}
 		if lease, failure = l.attempt(ctx, key, start, plan); failure == nil {
 			lease.attempts += r.failures
 			return l.registerLease(lease)
@@ -134,7 +135,7 @@ func (l *Locker) tryTimeoutError(other *turn.Try) *AttemptError {
 		return heldLocally.clone()
 	}
 	failure := newAttemptError(ErrNoQuorum)
-	_, failure.Votes = l.newRound(Op{Kind: OpAcquire}, l.clock.Now()).finish(l.lanes)
+	failure.Votes = l.silentVotes()
 	return failure
 }
 

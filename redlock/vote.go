@@ -3,11 +3,12 @@ package redlock
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -55,42 +56,36 @@ func (v Vote) String() string {
 	return fmt.Sprintf("%s %s", v.Node, v.Vote)
 }
 
-// snapshot returns the current vote of each node.
-func (r *round) snapshot(lanes []*lane.Lane) []Vote {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.snapshotLocked(lanes)
-}
-
-// snapshotLocked is like snapshot, but r.mu must be held.
-func (r *round) snapshotLocked(lanes []*lane.Lane) []Vote {
-	votes := make([]Vote, len(r.votes))
-	for i, v := range r.votes {
-		votes[i] = Vote{Node: lanes[i].Node.String(), Vote: r.ballot.Vote(i), RTT: v.rtt}
-		if v.reply != nil {
-			votes[i].Holder, votes[i].Err = v.reply.Holder.Digest(), v.reply.Err
-			votes[i].HolderName, votes[i].Foreign = holderName(v.reply.Holder), isForeign(v.reply.Holder)
-			votes[i].Remaining = v.reply.Remaining
-			votes[i].Readers, votes[i].Reserved = v.reply.Holder == node.Readers, v.reply.Holder == node.Reserved
+// exportVotes returns the votes of a round as callers see them, or nil if there are none.
+func (l *Locker) exportVotes(cast []round.Vote) []Vote {
+	if cast == nil {
+		return nil
+	}
+	votes := make([]Vote, len(cast))
+	for i, v := range cast {
+		holder := v.Reply.Holder
+		votes[i] = Vote{
+			Node: l.nodes.Node(i).String(), Vote: v.Vote, RTT: v.RTT, Remaining: v.Reply.Remaining, Err: v.Reply.Err,
+			Holder: holder.Digest(), HolderName: holderName(holder), Foreign: isForeign(holder),
+			Readers: holder == node.Readers, Reserved: holder == node.Reserved,
 		}
-		if why, ok := votes[i].Err.(*QuarantineError); ok {
+		if why, ok := v.Reply.Err.(*QuarantineError); ok {
 			votes[i].Quarantined = why.For
-		}
-		if votes[i].Vote == quorum.Pending {
-			votes[i].Vote, votes[i].Err = quorum.Unknown, errNotAwaited
 		}
 	}
 	return votes
 }
 
+// silentVotes returns the votes of a call that no node has replied to.
+func (l *Locker) silentVotes() []Vote {
+	silent := round.Vote{Vote: quorum.Unknown, Reply: &Reply{Err: round.ErrSilent}}
+	return l.exportVotes(slices.Repeat([]round.Vote{silent}, l.nodes.Len()))
+}
+
 // longestValue returns the length of the longest value that a node has reported.
-func (r *round) longestValue() (n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, v := range r.votes {
-		if v.reply != nil {
-			n = max(n, len(v.reply.Holder))
-		}
+func longestValue(votes []round.Vote) (n int) {
+	for _, v := range votes {
+		n = max(n, len(v.Reply.Holder))
 	}
 	return n
 }
@@ -100,7 +95,7 @@ func (r *round) longestValue() (n int) {
 func (l *Locker) markQuarantined(votes []Vote, now clock.Instant) {
 	for i := range votes {
 		var why *QuarantineError
-		if (votes[i].Err == errSilent || votes[i].Err == errNotAwaited) && errors.As(l.nodeError(i, now), &why) {
+		if (votes[i].Err == round.ErrSilent || votes[i].Err == round.ErrNotAwaited) && errors.As(l.nodeError(i, now), &why) {
 			votes[i].Err, votes[i].Quarantined = why, why.For
 		}
 	}

@@ -1,10 +1,14 @@
-package redlock
+package fair
 
-import "github.com/quorumlock/quorumlock/redlock/node"
+import (
+	"math/bits"
+
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
 
 // A place is a waiting call's entry in the nodes' queues, as far as the call knows it.
 type place struct {
-	listener *listener
+	listener *Listener
 	id       string
 	changed  chan struct{} // capacity 1; signals a change of the status
 
@@ -17,10 +21,10 @@ type place struct {
 // A placeStatus is what a waiter has learned since its latest attempt began.
 type placeStatus struct {
 	ticket       int64   // the ticket that the attempt sent
-	listening    nodeSet // nodes on which the Locker was subscribed before the attempt
+	listening    NodeSet // nodes on which the Locker was subscribed before the attempt
 	ahead        int     // the smallest number of waiters that a node puts first
 	replied      bool    // ahead is known
-	notified     nodeSet // nodes that have notified the waiter, or may have before it subscribed
+	notified     NodeSet // nodes that have notified the waiter, or may have before it subscribed
 	outdated     bool    // an entry has the wrong ticket
 	unsubscribed bool    // one of the subscriptions in listening has ended
 }
@@ -38,27 +42,22 @@ func (p *place) signal() {
 	}
 }
 
-// attach makes r, an acquire that has not been sent, insert or refresh the entries. It
-// returns the function that must receive r's replies, including late ones.
+// beginAttempt implements [Waiter.BeginAttempt].
 //
 // The first attempt proposes a ticket, and each node raises it above those in its
 // queue. Later attempts send the largest result as final, so that all nodes sort alike
 // and the order does not depend on the clients' clocks.
-func (p *place) attach(r *round, name string) (onReply func(int, Reply)) {
+func (p *place) beginAttempt() (entries []node.Waiter, onReply func(int, node.Reply)) {
 	p.listener.mu.Lock()
 	defer p.listener.mu.Unlock()
 	p.attempts++
 	p.placeStatus = placeStatus{ticket: p.highest, listening: p.listener.subscribed}
-	attempt, ops := p.attempts, make(map[bool]*Op)
-	for _, listens := range []bool{false, true} {
-		op := r.op
-		op.Waiter = &node.Waiter{ID: p.id, Name: name, Ticket: p.ticket, Fixed: attempt > 1, Listens: listens}
-		ops[listens] = &op
+	attempt, cfg := p.attempts, &p.listener.cfg
+	entries = make([]node.Waiter, cfg.Nodes.Len())
+	for i := range entries {
+		entries[i] = node.Waiter{ID: p.id, Name: cfg.Name, Ticket: p.ticket, Fixed: attempt > 1, Listens: p.listening.has(i)}
 	}
-	for i := range r.calls {
-		r.calls[i].Op = ops[p.listening.has(i)]
-	}
-	return func(_ int, reply Reply) {
+	return entries, func(_ int, reply node.Reply) {
 		p.listener.mu.Lock()
 		defer p.listener.mu.Unlock()
 		if attempt != p.attempts || reply.Ticket == 0 {
@@ -73,3 +72,14 @@ func (p *place) attach(r *round, name string) (onReply func(int, Reply)) {
 		}
 	}
 }
+
+// A NodeSet has one bit for each node.
+type NodeSet uint16
+
+// With returns s with node i added.
+func (s NodeSet) With(i int) NodeSet { return s | 1<<i }
+
+// Len returns the number of nodes in s.
+func (s NodeSet) Len() int { return bits.OnesCount16(uint16(s)) }
+
+func (s NodeSet) has(i int) bool { return s&(1<<i) != 0 }

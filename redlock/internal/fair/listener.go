@@ -1,0 +1,183 @@
+// Package fair keeps waiting calls in the nodes' queues and tells each when it is its
+// turn. It is the client side of Config.Fair; [node.FairNode] describes the queues.
+//
+// A Locker has one [Listener], which subscribes to the nodes' notifications, and a
+// [Waiter] for each waiting call. The package decides only when a call makes an
+// attempt, so it affects waiting times and order, never safety.
+package fair
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// channelPrefix starts the name of each Locker's notification channel.
+const channelPrefix = "quorumlock:"
+
+// The delays before subscribing again. Meanwhile, waiters poll.
+const (
+	resubscribePause = time.Second
+	RefusedPause     = 5 * time.Minute // keeps the node's ACL log readable
+)
+
+// A Config configures a [Listener] and its waiters.
+type Config struct {
+	Nodes    *round.Nodes
+	Clock    clock.Clock
+	Name     string                    // the Locker's Config.Name
+	Backoff  func(n int) time.Duration // the Locker's Config.Backoff
+	NewToken func() node.Token         // returns a lock token that no lease has
+	Group    *errgroup.Group           // owns the goroutines
+	Closing  <-chan struct{}           // ends all waits when it is closed
+}
+
+// A Listener passes the nodes' notifications to a Locker's waiting calls. It opens
+// one connection to each node when the first call has to wait. It is safe for
+// concurrent use. Restart and Close do nothing if it is nil.
+type Listener struct {
+	cfg     Config
+	channel string
+	ctx     context.Context // canceled by Close
+	cancel  context.CancelFunc
+
+	mu         sync.Mutex // guards the fields below and the places
+	places     map[string]*place
+	lastID     int64
+	subscribed NodeSet
+	restarts   []context.CancelFunc // each ends a node's subscription, or the pause after it
+}
+
+// NewListener returns a Listener that runs until ctx is done or it is closed.
+func NewListener(ctx context.Context, cfg Config) *Listener {
+	s := &Listener{
+		cfg: cfg, channel: channelPrefix + rand.Text(),
+		places: make(map[string]*place), restarts: make([]context.CancelFunc, cfg.Nodes.Len()),
+	}
+	s.ctx, s.cancel = context.WithCancel(ctx)
+	return s
+}
+
+// newPlace returns a place that proposes ticket. It must be followed by removePlace.
+func (s *Listener) newPlace(ticket int64) *place {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lastID++; s.lastID == 1 {
+		for i := range s.cfg.Nodes.Len() {
+			s.cfg.Group.Go(func() error { s.run(i); return nil })
+		}
+	}
+	p := &place{listener: s, id: s.channel + "." + strconv.FormatInt(s.lastID, 10), changed: make(chan struct{}, 1), highest: ticket}
+	s.places[p.id] = p
+	return p
+}
+
+func (s *Listener) removePlace(p *place) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.places, p.id)
+}
+
+// Restart subscribes on node i again, because its lane has opened a connection. The node
+// may have a new master, while the old one keeps the subscription open.
+func (s *Listener) Restart(i int) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if restart := s.restarts[i]; restart != nil {
+		restart()
+	}
+}
+
+// Close ends all subscriptions. It does not wait.
+func (s *Listener) Close() {
+	if s != nil {
+		s.cancel()
+	}
+}
+
+// run keeps a subscription on node i until Close is called.
+func (s *Listener) run(i int) {
+	for s.ctx.Err() == nil {
+		ctx, cancel := context.WithCancel(s.ctx)
+		s.mu.Lock()
+		s.restarts[i] = cancel
+		s.mu.Unlock()
+		pause := resubscribePause
+		if errors.Is(s.listen(ctx, i), errors.ErrUnsupported) {
+			pause = RefusedPause
+		}
+		clock.Sleep(ctx, s.cfg.Clock, pause)
+		cancel()
+	}
+}
+
+// listen receives the notifications of node i until the connection fails or ctx is done.
+func (s *Listener) listen(ctx context.Context, i int) error {
+	conn, err := s.cfg.Nodes.Connect(ctx, i)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	subscriber, ok := conn.(node.FairConn)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	if err := subscriber.Subscribe(ctx, s.channel); err != nil {
+		return err
+	}
+	s.setSubscribed(i, true)
+	defer s.setSubscribed(i, false)
+	for {
+		id, err := subscriber.Receive()
+		if err != nil {
+			return err
+		}
+		s.notify(i, id)
+	}
+}
+
+func (s *Listener) notify(i int, id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p := s.places[id]; p != nil {
+		p.notified = p.notified.With(i)
+		p.signal()
+	}
+}
+
+// setSubscribed records the state of the subscription on node i, and informs the waiters
+// whose latest attempt assumed the opposite.
+func (s *Listener) setSubscribed(i int, up bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.subscribed = s.subscribed.With(i); !up {
+		s.subscribed &^= NodeSet(0).With(i)
+	}
+	for _, p := range s.places {
+		switch {
+		case p.listening.has(i) == up:
+			continue
+		case up:
+			// A node notifies a waiter only once, and may have done so before the
+			// subscription began.
+			p.notified = p.notified.With(i)
+		default:
+			// The waiter must tell the node, which would otherwise drop it as dead.
+			p.unsubscribed = true
+		}
+		p.signal()
+	}
+}

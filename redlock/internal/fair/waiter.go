@@ -1,0 +1,125 @@
+package fair
+
+import (
+	"context"
+	"math/bits"
+	"math/rand/v2"
+	"time"
+
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A waiter that will be notified still makes an attempt now and then, to keep its
+// entry and to get past holders and waiters that have stopped. These are the longest
+// pauses between such attempts.
+const (
+	PausePerWaiter = 500 * time.Millisecond // for each waiter ahead
+	MaxPause       = 2 * time.Second
+)
+
+// MaxTicket leaves room below 2^53, where Lua's numbers lose precision.
+const MaxTicket = 1 << 52
+
+// partialBackoff is added to the argument of Config.Backoff for a waiter that has lost a
+// subscription, or that only a minority has notified. Usually the other notifications
+// are about to arrive.
+const partialBackoff = 4
+
+// A Waiter is a call that waits for one key. Only one goroutine may use it.
+type Waiter struct {
+	listener *Listener
+	key      string
+	shared   bool
+	place    *place // nil while the call is not in the queues
+
+	// repeats counts the attempts since ahead or holder last changed.
+	repeats int
+	ahead   int
+	holder  string
+}
+
+// NewWaiter returns a waiter that is not in the queues yet. key includes the prefix, and
+// shared means that the call wants a shared lease.
+func (s *Listener) NewWaiter(key string, shared bool) *Waiter {
+	return &Waiter{listener: s, key: key, shared: shared}
+}
+
+// Join makes the waiter's next attempt enter the queues, and reports whether the waiter
+// was outside them. It must not be called once [Config.Group] may have finished, and
+// must be followed by [Waiter.Leave].
+func (w *Waiter) Join() bool {
+	if w.place != nil {
+		return false
+	}
+	w.place = w.listener.newPlace(min(max(w.listener.cfg.Clock.Now().Wall().UnixMicro(), 1), MaxTicket))
+	return true
+}
+
+// BeginAttempt returns the entry that the next acquire must insert or refresh on each
+// node. If that acquire fails, onReply must receive its replies, including late ones.
+// Both results are nil if w is nil or has not joined.
+func (w *Waiter) BeginAttempt() (entries []node.Waiter, onReply func(int, node.Reply)) {
+	if w == nil || w.place == nil {
+		return nil, nil
+	}
+	return w.place.beginAttempt()
+}
+
+// AwaitTurn waits until the next attempt is due, ctx is done or [Config.Closing] is
+// closed. voters are the nodes that could grant the attempt, and holder identifies
+// the key's holder, if known. The waiter must have joined.
+func (w *Waiter) AwaitTurn(ctx context.Context, voters NodeSet, holder string) {
+	cfg := &w.listener.cfg
+	begun, s := cfg.Clock.Now(), w.place.status()
+	if w.repeats++; s.ahead != w.ahead || holder != "" && holder != w.holder {
+		w.repeats, w.ahead, w.holder = 0, s.ahead, holder
+	}
+	majority := quorum.Majority(cfg.Nodes.Len())
+	var delay time.Duration
+	if s.ahead > 0 && (s.listening&voters).Len() >= majority {
+		// The seed differs between waiters, and is reproducible under a simulated clock.
+		random := rand.New(rand.NewPCG(uint64(begun.Wall().UnixNano()), uint64(s.ticket)))
+		delay = time.Duration(random.Int64N(int64(min(time.Duration(s.ahead)*PausePerWaiter, MaxPause))))
+	} else {
+		delay = cfg.Backoff(w.repeats + bits.Len(uint(s.ahead)))
+	}
+	timer := cfg.Clock.NewTimer(max(delay, 1))
+	defer timer.Stop()
+	for shortened := false; ; s = w.place.status() {
+		switch notified := (s.notified & voters).Len(); {
+		case s.outdated || notified >= majority:
+			return
+		case (notified > 0 || s.unsubscribed) && !shortened:
+			// If the queues differ, no waiter may be first on a majority. Attempts repair
+			// them; without one, everybody would wait for the reservations to expire. The
+			// delay prevents a busy loop if attempts keep breaking connections.
+			shortened = true
+			if d := cfg.Backoff(w.repeats + partialBackoff); d < delay-cfg.Clock.Now().Lower(begun) {
+				timer.Reset(max(d, 1))
+			}
+		}
+		select {
+		case <-w.place.changed:
+			continue
+		case <-timer.C():
+		case <-ctx.Done():
+		case <-cfg.Closing:
+		}
+		return
+	}
+}
+
+// Leave leaves the queues, if the waiter has joined, without waiting for the replies. An
+// entry that it misses delays the next waiter, as that of a paused process does.
+func (w *Waiter) Leave() {
+	if w.place == nil {
+		return
+	}
+	cfg := &w.listener.cfg
+	op := node.Op{Kind: node.OpRelease, Key: w.key, Token: cfg.NewToken(), Fair: true, Shared: w.shared, Waiter: &node.Waiter{ID: w.place.id}}
+	w.listener.removePlace(w.place)
+	w.place = nil
+	cfg.Nodes.Start(round.Spec{Op: op, Start: cfg.Clock.Now()})
+}

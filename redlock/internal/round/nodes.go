@@ -1,0 +1,98 @@
+package round
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A Config configures [Nodes].
+type Config struct {
+	Clock  clock.Clock
+	Voters *protocol.Electorate    // decides whose replies count
+	MaxTTL time.Duration           // the longest TTL that another process may have set
+	Lane   func(i int) lane.Config // returns the settings of node i's lane
+}
+
+// Nodes is a Locker's fixed set of nodes. It owns their lanes, so that operations
+// reach a node only through this package. It is safe for concurrent use.
+type Nodes struct {
+	clock   clock.Clock
+	voters  *protocol.Electorate
+	maxTTL  time.Duration
+	lanes   []*lane.Lane
+	waiters *waiters
+}
+
+// NewNodes returns a set that connects to nodes once [Nodes.Run] is called.
+func NewNodes(nodes []node.Node, cfg Config) *Nodes {
+	n := &Nodes{clock: cfg.Clock, voters: cfg.Voters, maxTTL: cfg.MaxTTL, waiters: newWaiters(cfg.Clock)}
+	for i := range nodes {
+		n.lanes = append(n.lanes, lane.New(nodes[i], cfg.Lane(i)))
+	}
+	return n
+}
+
+// Run starts the set's goroutines in group. The lanes run until [Nodes.Close] has
+// drained them or ctx is done. Rounds time out until idle is closed.
+func (n *Nodes) Run(ctx context.Context, group *errgroup.Group, idle <-chan struct{}) {
+	for _, l := range n.lanes {
+		group.Go(func() error { l.Run(ctx); return nil })
+	}
+	group.Go(func() error { n.waiters.run(idle); return nil })
+}
+
+// Len returns the number of nodes.
+func (n *Nodes) Len() int { return len(n.lanes) }
+
+// Node returns node i.
+func (n *Nodes) Node(i int) node.Node { return n.lanes[i].Node }
+
+// Standing returns the reason why node i is not being sent operations, or nil.
+func (n *Nodes) Standing(i int, now clock.Instant) error { return n.lanes[i].Standing(now) }
+
+// WasMet reports whether the first attempt to connect to node i has finished.
+func (n *Nodes) WasMet(i int) bool { return n.lanes[i].WasMet() }
+
+// Connect opens an additional connection to node i, unless its lane is failing.
+func (n *Nodes) Connect(ctx context.Context, i int) (node.Conn, error) {
+	if err := n.Standing(i, n.clock.Now()); err != nil {
+		return nil, err
+	}
+	return n.Node(i).Connect(ctx, n.lanes[i].Limit)
+}
+
+// Expect adjusts the lanes for callers that wait up to nodeTimeout for a reply.
+func (n *Nodes) Expect(nodeTimeout time.Duration) {
+	for _, l := range n.lanes {
+		l.Expect(nodeTimeout)
+	}
+}
+
+// Interrupt ends all current and future waits for rounds, except those with
+// [Spec.Uninterrupted]. Call it at most once.
+func (n *Nodes) Interrupt() { n.waiters.interrupt() }
+
+// Close makes the lanes stop once they have sent their releases. It does not wait.
+func (n *Nodes) Close() {
+	for _, l := range n.lanes {
+		l.Close()
+	}
+}
+
+// Leftovers returns an error for each node that may still have keys. Call it after
+// the goroutines of [Nodes.Run] have ended.
+func (n *Nodes) Leftovers() (errs []error) {
+	for _, l := range n.lanes {
+		if err := l.Leftover(); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	return errs
+}

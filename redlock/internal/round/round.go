@@ -1,0 +1,307 @@
+// Package round sends one operation to all nodes and counts their votes.
+//
+// A caller describes a round in a [Spec], sends it with [Nodes.Start], and gets its
+// outcome from [Round.Wait]. A round that sets a lock token creates a [Claim], which
+// follows that token on every node until it is released or undone.
+//
+// The package makes no safety decision of its own: package protocol decides which
+// replies count, and package quorum tallies them.
+package round
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/split"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// These errors explain why a node has no reply in a [Vote].
+var (
+	// ErrSilent means that the reply was still needed when the round timed out or
+	// was interrupted.
+	ErrSilent = errors.New("no reply yet")
+	// ErrNotAwaited means that the other nodes decided the round first. It does not
+	// indicate a fault.
+	ErrNotAwaited = errors.New("reply not needed")
+	// ErrNotAsked means that a staged round ended at its first node.
+	ErrNotAsked = errors.New("not queried because the first node did not grant the lock")
+)
+
+// A Spec describes a round.
+type Spec struct {
+	// Op is the operation to send. An OpAcquire or OpSwap creates a [Claim].
+	Op node.Op
+	// Claim is the claim that an OpExtend or OpRelease applies to, if any.
+	Claim *Claim
+	// Waiters holds Op.Waiter for each node, or is nil.
+	Waiters []node.Waiter
+
+	// Start is a time that was read before the call of [Nodes.Start].
+	Start clock.Instant
+	// Timeout is how long Wait waits for replies, counted from Start.
+	Timeout time.Duration
+	// Goal is the condition that Wait waits for.
+	Goal Goal
+	// Stop ends the wait when it is closed. It may be nil.
+	Stop <-chan struct{}
+	// Uninterrupted makes the wait continue after [Nodes.Interrupt].
+	Uninterrupted bool
+
+	// Staged makes the round query node First, and the others only if that node grants
+	// or is slow. If it denies, the outcome is Refused. The time spent on it is added
+	// to Timeout.
+	Staged bool
+	First  int
+
+	// NodeTimeout and Previous are passed to [split.Wait] if Goal is HeldOrSplit.
+	NodeTimeout time.Duration
+	Previous    split.Votes
+}
+
+// A Round is one operation that has been sent to the nodes. It is decided as early
+// as possible, but keeps recording late replies. It is safe for concurrent use,
+// except that only one goroutine may wait for it.
+type Round struct {
+	nodes *Nodes
+	op    node.Op
+	start clock.Instant
+	claim *Claim
+	calls []lane.Call // one per node, owned by that node's lane
+
+	// Only the waiting goroutine uses these fields.
+	timeout       time.Duration
+	stop          <-chan struct{}
+	uninterrupted bool
+	staged        bool
+	first         uint8
+
+	goal      Goal       // guarded by mu; placed here to keep the struct small
+	mu        sync.Mutex // guards the fields below
+	slots     []slot     // one per node
+	deferred  int        // number of votes deferred by deferVote
+	ballot    quorum.Ballot
+	waiter    chan<- struct{}               // signaled when the round reaches its goal; may be nil
+	replyHook func(i int, reply node.Reply) // called for each reply, without mu held
+
+	inline struct {
+		calls [inlineNodes]lane.Call
+		slots [inlineNodes]slot
+	}
+}
+
+// inlineNodes is the number of nodes for which a round needs only one allocation.
+const inlineNodes = 5
+
+// A slot records one node's reply in a round.
+type slot struct {
+	reply    *node.Reply // nil until the vote is counted
+	rtt      time.Duration
+	received bool // reply was passed to deliver, not filled in by finish
+	deferred bool // deferred because the node has nothing to release
+}
+
+// Start queues the round that s describes. It does not block. The caller need not
+// wait for the round unless it is staged.
+func (n *Nodes) Start(s Spec) *Round {
+	r := n.newRound(&s)
+	if s.Staged {
+		r.send(s.First)
+		return r
+	}
+	for i := range r.calls {
+		r.send(i)
+	}
+	return r
+}
+
+// newRound returns the round that s describes, without sending it.
+func (n *Nodes) newRound(s *Spec) (r *Round) {
+	claim := s.Claim
+	if s.Op.Kind == node.OpAcquire || s.Op.Kind == node.OpSwap {
+		claim = n.newClaim(s)
+		r = &claim.round
+	} else {
+		r = new(Round)
+	}
+	r.init(n, s, claim)
+	return r
+}
+
+// init prepares a call for each node. The lanes track them in claim, unless it is nil.
+func (r *Round) init(n *Nodes, s *Spec, claim *Claim) {
+	r.nodes, r.op, r.start, r.claim, r.ballot = n, s.Op, s.Start, claim, quorum.NewBallot(n.Len())
+	r.timeout, r.goal, r.stop, r.uninterrupted = s.Timeout, s.Goal, s.Stop, s.Uninterrupted
+	r.staged, r.first = s.Staged, uint8(s.First)
+	r.calls, r.slots = perNode(n, &r.inline.calls), perNode(n, &r.inline.slots)
+	for i := range r.calls {
+		r.calls[i] = lane.Call{Op: &r.op, Receiver: (*receiver)(r), Node: int32(i)}
+		if claim != nil {
+			r.calls[i].Grant = &claim.grants[i]
+		}
+	}
+	ops := make([]node.Op, len(s.Waiters))
+	for i := range ops {
+		ops[i] = s.Op
+		ops[i].Waiter, r.calls[i].Op = &s.Waiters[i], &ops[i]
+	}
+}
+
+// perNode returns a slice with an element for each node, stored in inline if it fits.
+func perNode[T any](n *Nodes, inline *[inlineNodes]T) []T {
+	if n.Len() > len(inline) {
+		return make([]T, n.Len())
+	}
+	return inline[:n.Len()]
+}
+
+// send queues the call for node i.
+func (r *Round) send(i int) {
+	switch err := r.nodes.lanes[i].Submit(&r.calls[i], r.start); {
+	case err == lane.ErrTakenBack:
+		r.deferVote(i)
+	case err != nil:
+		r.skip(i, err)
+	}
+}
+
+// skip records why node i is not sent the operation.
+func (r *Round) skip(i int, why error) {
+	r.deliver(i, &node.Reply{Vote: quorum.Unsent, Err: why}, r.start)
+}
+
+// deferVote postpones the vote of a node that has nothing to release until the
+// other nodes have voted. The key is free on that node, but counting it early
+// could end the round before the nodes that do hold the key have replied.
+func (r *Round) deferVote(i int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before := r.reachedGoal()
+	r.slots[i].deferred = true
+	r.deferred++
+	if !before && r.reachedGoal() {
+		r.wakeWaiter()
+	}
+}
+
+// receiver adapts a Round to [lane.Receiver], so that only lanes can cast votes.
+type receiver Round
+
+func (r *receiver) Deliver(i int, reply *node.Reply, now clock.Instant) {
+	(*Round)(r).deliver(i, reply, now)
+}
+
+// deliver counts node i's reply. It may be called after the round has finished, in
+// which case the reply is a late vote.
+func (r *Round) deliver(i int, reply *node.Reply, now clock.Instant) {
+	var quarantined *node.QuarantineError
+	switch reply.Vote {
+	case quorum.Granted:
+		quarantined = r.nodes.voters.Quarantined(i, r.start, now)
+	case quorum.Denied:
+		quarantined = r.nodes.voters.Forgotten(i, r.start, now)
+	}
+	if vote, err := protocol.Count(&r.op, reply, quarantined); vote != reply.Vote || err != nil && reply.Err == nil {
+		counted := *reply
+		counted.Vote, counted.Err, counted.Nothing = vote, err, reply.Vote == quorum.Denied
+		reply = &counted
+	}
+	r.mu.Lock()
+	r.slots[i].received = true
+	r.countVote(i, reply, now.Lower(r.start))
+	follow := r.replyHook
+	r.mu.Unlock()
+	if follow != nil {
+		follow(i, *reply)
+	}
+}
+
+// countVote records node i's reply and wakes the waiter if the round has reached
+// its goal. r.mu must be held.
+func (r *Round) countVote(i int, reply *node.Reply, rtt time.Duration) {
+	before := r.reachedGoal()
+	r.ballot.Cast(i, reply.Vote)
+	r.slots[i].reply, r.slots[i].rtt = reply, rtt
+	if !before && r.reachedGoal() {
+		r.wakeWaiter()
+	}
+}
+
+// OnReply calls f once for each node's reply: immediately for replies already
+// received, and on arrival for the rest. f replaces any earlier function, including
+// that of [Round.AgreeOnFence]. A nil f stops further calls.
+func (r *Round) OnReply(f func(i int, reply node.Reply)) {
+	var came []int
+	r.mu.Lock()
+	r.replyHook = f
+	for i := range r.calls {
+		if f != nil && r.slots[i].received {
+			came = append(came, i)
+		}
+	}
+	r.mu.Unlock()
+	for _, i := range came {
+		f(i, *r.slots[i].reply) // a received reply never changes, so mu is not needed
+	}
+}
+
+// Claim returns the claim that the round has created or applies to, or nil.
+func (r *Round) Claim() *Claim { return r.claim }
+
+// A Vote is one node's result in a round.
+type Vote struct {
+	Vote  quorum.Vote   // how the node counts; never Pending
+	Reply *node.Reply   // not nil, and read-only
+	RTT   time.Duration // time from the round's start to the reply; zero if there was none
+}
+
+var notAwaited = node.Reply{Vote: quorum.Unknown, Err: ErrNotAwaited}
+
+// Votes returns the current vote of each node, including late votes.
+func (r *Round) Votes() []Vote {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.votesLocked()
+}
+
+func (r *Round) votesLocked() []Vote {
+	votes := make([]Vote, len(r.slots))
+	for i, s := range r.slots {
+		votes[i] = Vote{r.ballot.Vote(i), s.reply, s.rtt}
+		if votes[i].Vote == quorum.Pending {
+			votes[i] = Vote{Vote: quorum.Unknown, Reply: &notAwaited}
+		}
+	}
+	return votes
+}
+
+// vote returns node i's current vote.
+func (r *Round) vote(i int) quorum.Vote {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ballot.Vote(i)
+}
+
+// Tally returns the current vote counts, including late votes.
+func (r *Round) Tally() quorum.Tally {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ballot.Tally()
+}
+
+// IsSplit reports whether the votes so far may be divided among competing
+// attempts, none of which has a majority. See [split.Possible].
+func (r *Round) IsSplit() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.isSplitLocked()
+}
+
+func (r *Round) isSplitLocked() bool {
+	return split.Possible(&r.ballot, func(i int) node.Token { return r.slots[i].reply.Holder })
+}

@@ -1,0 +1,127 @@
+package round
+
+import (
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
+
+// A waiter wakes a call that is waiting for a round. Waiters are pooled,
+// because they would otherwise be a large part of a round's allocations.
+type waiter struct {
+	woken chan struct{} // capacity 1
+
+	// The fields below are guarded by waiters.mu.
+	due           time.Duration
+	interruptible bool // also wake the call in waiters.interrupt
+	prev, next    *waiter
+}
+
+func (w *waiter) wake() {
+	select {
+	case w.woken <- struct{}{}:
+	default: // already signaled
+	}
+}
+
+// waiters times out the calls that are waiting for rounds. They share one
+// timer, set to the earliest deadline, because most finish long before it
+// fires.
+type waiters struct {
+	clock  clock.Clock
+	epoch  clock.Instant
+	wake   chan struct{} // capacity 1
+	unused sync.Pool     // of *waiter
+
+	interrupted chan struct{} // closed by interrupt
+
+	mu      sync.Mutex    // guards the fields below and the waiters in ring
+	ring    waiter        // sentinel of a circular list sorted by deadline
+	next    time.Duration // when the timer fires, relative to epoch; zero if idle
+	closing bool          // interrupt has been called
+}
+
+func newWaiters(c clock.Clock) *waiters {
+	s := &waiters{clock: c, epoch: c.Now(), wake: make(chan struct{}, 1), interrupted: make(chan struct{})}
+	s.ring.prev, s.ring.next = &s.ring, &s.ring
+	s.unused.New = func() any { return &waiter{woken: make(chan struct{}, 1)} }
+	return s
+}
+
+// add registers w to be woken no later than due, which is relative to s.epoch.
+func (s *waiters) add(w *waiter, due time.Duration, interruptible bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.ring.prev
+	for before != &s.ring && before.due > due { // rare, because most calls have the same timeout
+		before = before.prev
+	}
+	*w = waiter{woken: w.woken, due: due, interruptible: interruptible, prev: before, next: before.next}
+	w.prev.next, w.next.prev = w, w
+	if interruptible && s.closing {
+		w.wake()
+	}
+	if s.next == 0 || due < s.next {
+		s.next = due
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// remove unregisters w.
+func (s *waiters) remove(w *waiter) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w.prev.next, w.next.prev = w.next, w.prev
+	w.prev, w.next = nil, nil
+}
+
+// interrupt wakes all current and future waiters that have interruptible set.
+func (s *waiters) interrupt() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closing = true
+	close(s.interrupted)
+	for w := s.ring.next; w != &s.ring; w = w.next {
+		if w.interruptible {
+			w.wake()
+		}
+	}
+}
+
+// run wakes waiters at their deadlines until stop is closed.
+func (s *waiters) run(stop <-chan struct{}) {
+	timer := s.clock.NewTimer(time.Hour)
+	defer timer.Stop()
+	for {
+		var fired <-chan time.Time // nil while there is no deadline
+		if left := s.wakeDue(s.clock.Now().Lower(s.epoch)); left > 0 {
+			timer.Reset(left)
+			fired = timer.C()
+		}
+		select {
+		case <-fired:
+		case <-s.wake:
+		case <-stop:
+			return
+		}
+	}
+}
+
+// wakeDue wakes the waiters whose deadlines have passed. It returns the time
+// until the next deadline, or zero if there is none.
+func (s *waiters) wakeDue(at time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.ring.next
+	for ; w != &s.ring && w.due <= at; w = w.next {
+		w.wake()
+	}
+	if s.next = w.due; w == &s.ring {
+		return 0
+	}
+	return w.due - at
+}

@@ -1,0 +1,201 @@
+package round
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/split"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A Goal is the condition that ends the wait for a round. It does not affect
+// how votes are counted.
+type Goal uint8
+
+const (
+	Decided       Goal = iota // the ballot has an outcome
+	AllVoted                  // every node has voted
+	HeldOrSplit               // an acquire has won, or a held key can be told from a split vote
+	splitResolved             // every node has voted, or the vote is not split
+)
+
+// Wait waits until the round reaches its goal or times out, ctx is done, [Spec.Stop]
+// is closed, or [Nodes.Interrupt] is called. If the round is undecided, Wait withdraws
+// unsent operations other than releases, and counts missing replies as unknown.
+//
+// It returns the final outcome and the votes. The votes of a round that has won are
+// nil, unless the goal is AllVoted.
+func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
+	firstDenied := r.staged && r.awaitFirst(ctx) == quorum.Denied
+	r.await(ctx, r.timeout)
+	if r.goal == HeldOrSplit && r.IsSplit() {
+		r.awaitSplit(ctx)
+	}
+	outcome, votes := r.finish()
+	if firstDenied {
+		outcome = quorum.Refused
+	}
+	return outcome, votes
+}
+
+// firstTimeout limits how long a staged round waits for its first node, so that one
+// hung node adds little delay.
+const firstTimeout = 50 * time.Millisecond
+
+// awaitFirst waits for the first node of a staged round, and then sends the round to
+// the other nodes if that node grants or is slow. It returns the first node's vote.
+func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
+	clock, first := r.nodes.clock, int(r.first)
+	answered := make(chan struct{})
+	r.OnReply(func(int, node.Reply) { close(answered) })
+	timer := clock.NewTimer(min(r.timeout, firstTimeout))
+	select {
+	case <-answered:
+	case <-timer.C():
+	case <-ctx.Done():
+	case <-r.nodes.waiters.interrupted:
+	}
+	timer.Stop()
+	r.timeout += clock.Now().Lower(r.start)
+	r.OnReply(nil)
+	vote := r.vote(first)
+	for i := range r.calls {
+		switch {
+		case i == first:
+		case vote == quorum.Granted, vote == quorum.Pending:
+			r.send(i)
+		default:
+			r.skip(i, ErrNotAsked)
+		}
+	}
+	return vote
+}
+
+// awaitSplit waits for more votes on an acquire that is split so far.
+func (r *Round) awaitSplit(ctx context.Context) {
+	wait := split.Wait{
+		Previous: r.claim.previous, NodeTimeout: r.claim.nodeTimeout,
+		Elapsed: r.nodes.clock.Now().Lower(r.start), Timeout: r.timeout,
+	}
+	for i, v := range r.Votes() {
+		wait.Votes = append(wait.Votes, split.Vote{Vote: v.Vote, Holder: v.Reply.Holder.Digest()})
+		if v.Reply.Err == ErrNotAwaited {
+			wait.Latencies = append(wait.Latencies, r.nodes.lanes[i].Latency())
+		}
+	}
+	r.setGoal(splitResolved)
+	r.await(ctx, wait.Limit())
+	r.setGoal(Decided)
+}
+
+// await waits until r reaches its goal, limit has passed since it started, or the
+// wait is interrupted.
+func (r *Round) await(ctx context.Context, limit time.Duration) {
+	waiters := r.nodes.waiters
+	w := waiters.unused.Get().(*waiter)
+	defer waiters.unused.Put(w)
+	if !r.setWaiter(w.woken) {
+		return
+	}
+	waiters.add(w, r.start.Lower(waiters.epoch)+limit, !r.uninterrupted)
+	if done := ctx.Done(); done == nil && r.stop == nil { // common case; a receive costs half as much as a select
+		<-w.woken
+	} else {
+		select {
+		case <-w.woken:
+		case <-done:
+		case <-r.stop:
+		}
+	}
+	waiters.remove(w)
+	r.setWaiter(nil)
+	select {
+	case <-w.woken: // drain a concurrent signal before w is reused
+	default:
+	}
+}
+
+func (r *Round) setGoal(g Goal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.goal = g
+}
+
+// reachedGoal reports whether the round has reached its goal. r.mu must be held.
+func (r *Round) reachedGoal() bool {
+	switch r.goal {
+	case AllVoted:
+		return r.ballot.Tally().Pending == 0
+	case splitResolved:
+		return r.ballot.Tally().Pending == 0 || !r.isSplitLocked()
+	case HeldOrSplit: // if the vote is split by then, awaitSplit continues
+		if t := r.ballot.Tally(); t.Granted+t.Denied >= quorum.Majority(len(r.slots)) {
+			return true
+		}
+	}
+	return protocol.Over(&r.ballot, r.deferred)
+}
+
+// setWaiter arranges for one send on wake when the round reaches its goal. A
+// nil channel cancels that. If the goal has already been reached, setWaiter
+// returns false and nothing is sent.
+func (r *Round) setWaiter(wake chan<- struct{}) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.reachedGoal() {
+		r.waiter = nil // votes counted later must not wake a stale waiter
+		return false
+	}
+	r.waiter = wake
+	return true
+}
+
+// wakeWaiter signals the waiting call, if any. r.mu must be held.
+func (r *Round) wakeWaiter() {
+	if r.waiter != nil {
+		select {
+		case r.waiter <- struct{}{}:
+		default: // already woken by its timeout
+		}
+		r.waiter = nil
+	}
+}
+
+// finish ends the wait for the round, and returns the results of Wait.
+func (r *Round) finish() (quorum.Outcome, []Vote) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.reachedGoal() || r.deferred > 0 && r.ballot.Outcome() == quorum.Open {
+		r.mu.Unlock() // a lane's mutex comes first
+		r.countMissingVotes()
+		r.mu.Lock()
+	}
+	if r.ballot.Outcome() == quorum.Won && r.goal != AllVoted {
+		return quorum.Won, nil
+	}
+	return r.ballot.Outcome(), r.votesLocked()
+}
+
+// countMissingVotes casts a vote for each node that has not replied.
+func (r *Round) countMissingVotes() {
+	for i := range r.calls {
+		if r.vote(i) != quorum.Pending {
+			continue
+		}
+		reply := &node.Reply{Vote: quorum.Unknown, Err: ErrSilent}
+		if r.nodes.lanes[i].Withdraw(&r.calls[i]) {
+			reply.Vote = quorum.Unsent
+		}
+		r.mu.Lock()
+		if r.slots[i].deferred {
+			reply = &node.Reply{Vote: quorum.Granted}
+			r.deferred--
+		}
+		if r.ballot.Vote(i) == quorum.Pending {
+			r.countVote(i, reply, 0)
+		}
+		r.mu.Unlock()
+	}
+}
