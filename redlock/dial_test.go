@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -21,6 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
@@ -183,91 +182,6 @@ func TestDialAcceptsCommonAddressForms(t *testing.T) {
 	}
 }
 
-// A failed Conn must not reconnect by itself. Its client ID would change, and
-// the Conn that replaces it would not know which connection to kill.
-func TestConnNeverReconnects(t *testing.T) {
-	for name, end := range map[string]func(s *respfake.Server){
-		"cut":      func(s *respfake.Server) { s.Cut() },
-		"restart":  func(s *respfake.Server) { s.Restart(true) },
-		"lost":     func(s *respfake.Server) { s.Lose(1) },
-		"muted":    func(s *respfake.Server) { s.Mute(1) },
-		"hung":     func(s *respfake.Server) { s.Hang() },
-		"readonly": func(s *respfake.Server) { s.Reply("*", "READONLY You can't write against a read only replica.") },
-		"moved":    func(s *respfake.Server) { s.Reply("*", "MOVED 1 127.0.0.1:7001") },
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, respfake.Options{})
-				n := Redis(respOptions(s, 0))
-				c := dialConn(t, n, connLimit)
-				mustSend(t, c, acquireOp("before", "t", time.Hour))
-				end(s)
-				for i := range 3 {
-					flight := flightOf(acquireOp("after", "t", time.Hour))
-					if err := c.Send(t.Context(), flight); err == nil {
-						t.Errorf("flight %d succeeded on a failed connection", i)
-					}
-					if flight[0].Reply.Vote != quorum.Unknown {
-						t.Errorf("flight %d on a failed connection: got %s, want unknown", i, formatReplies(flight))
-					}
-					// Remove the fault. Later flights must still fail.
-					s.Continue()
-					s.Reply("*", "")
-				}
-				if err := c.Kill(t.Context(), 77); err == nil {
-					t.Error("Kill succeeded on a failed connection")
-				}
-				if err := c.Send(t.Context(), nil); err == nil {
-					t.Error("PING succeeded on a failed connection")
-				}
-				c.Close()
-				c.Close()
-				time.Sleep(10 * time.Second)
-				if s.Accepted() != 1 || s.Conns() != 0 {
-					t.Errorf("%d connections were made, %d are open", s.Accepted(), s.Conns())
-				}
-				mustSend(t, dialConn(t, n, connLimit), acquireOp("anew", "t", time.Hour))
-			})
-		})
-	}
-}
-
-func TestKillClosesConnectionAndDropsPendingRequests(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		n := Redis(respOptions(s, 0))
-		old := dialConn(t, n, connLimit)
-		s.Late(time.Minute)
-		go old.Send(context.Background(), flightOf(acquireOp("late", "t", time.Hour)))
-		synctest.Wait()
-		s.Late(0)
-		c := dialConn(t, n, connLimit)
-		if c.Peer().RunID == "" || c.Peer().RunID != old.Peer().RunID || c.Peer().ID == old.Peer().ID {
-			t.Errorf("peers %+v and %+v", old.Peer(), c.Peer())
-		}
-		for range 2 { // killing a closed connection is not an error
-			if err := c.Kill(t.Context(), old.Peer().ID); err != nil {
-				t.Error(err)
-			}
-		}
-		time.Sleep(2 * time.Minute)
-		if left := keysOn(s); left != nil {
-			t.Errorf("leftover keys: %q", left)
-		}
-		if s.Conns() != 1 {
-			t.Errorf("%d connections", s.Conns())
-		}
-		s.Reply("client|kill", "NOPERM no")
-		if err := c.Kill(t.Context(), 77); !errors.Is(err, errors.ErrUnsupported) || !strings.Contains(err.Error(), "NOPERM") {
-			t.Errorf("got %v", err)
-		}
-		s.Cut()
-		if err := c.Kill(t.Context(), 77); err == nil || errors.Is(err, errors.ErrUnsupported) {
-			t.Errorf("got %v, want a connection error", err)
-		}
-	})
-}
-
 // Pool, retry and command timeout options are meant for the application's own
 // client, and must not affect the node.
 func TestRedisNodeUsesOnlyConnectionOptions(t *testing.T) {
@@ -333,57 +247,9 @@ func TestOneConnectionPerNodeWhileOpenNoneAfterClose(t *testing.T) {
 	})
 }
 
-func TestRedisNodeStringReturnsAddress(t *testing.T) {
-	for _, test := range []struct {
-		options redis.Options
-		want    string
-	}{
-		{redis.Options{}, "localhost:6379"},
-		{redis.Options{Addr: "Redis-1.Example:6379", Username: "u", Password: secret}, "redis-1.example:6379"},
-		{redis.Options{Addr: "[::1]:6379"}, "[::1]:6379"},
-		{redis.Options{Addr: "/run/Redis.sock", Password: secret}, "/run/Redis.sock"},
-		{redis.Options{Network: "unix", Addr: "@Abstract:1"}, "@Abstract:1"},
-	} {
-		if got := Redis(&test.options).String(); got != test.want {
-			t.Errorf("%+v: %q, want %q", test.options, got, test.want)
-		}
-	}
+func TestRedisReturnsNilForNilOptions(t *testing.T) {
 	if Redis(nil) != nil {
 		t.Error("Redis(nil) returned a node, want nil")
-	}
-}
-
-// The timeout applies to each flight separately, and starts when the flight is
-// sent.
-func TestConnTimeoutAppliesPerFlight(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		const limit = 300 * time.Millisecond
-		s := newRespServer(t, respfake.Options{})
-		c := dialConn(t, Redis(respOptions(s, 0)), limit)
-		for i := range 3 {
-			time.Sleep(2 * limit)
-			mustSend(t, c, acquireOp(fmt.Sprint(i), "t", time.Hour))
-		}
-		s.Hang()
-		time.Sleep(2 * limit)
-		began := time.Now()
-		if err := c.Send(t.Context(), flightOf(acquireOp("k", "t", time.Hour))); err == nil || time.Since(began) != limit {
-			t.Errorf("got %v after %v, want an error after %v", err, time.Since(began), limit)
-		}
-	})
-}
-
-// A connection remains usable after an idle PING in both protocol versions.
-func TestPingWorksInRESP2AndRESP3(t *testing.T) {
-	for _, proto := range []int{2, 3} {
-		s := newRespServer(t, respfake.Options{})
-		o := respOptions(s, 0)
-		o.Protocol, o.DialTimeout = proto, hangTimeout
-		c := dialConn(t, Redis(o), connLimit)
-		if err := c.Send(t.Context(), nil); err != nil {
-			t.Errorf("RESP%d: %v", proto, err)
-		}
-		mustSend(t, c, acquireOp("k", "t", time.Minute))
 	}
 }
 
@@ -574,63 +440,21 @@ func TestTokensAreNotPrinted(t *testing.T) {
 	})
 }
 
-// An issuer is an auth.StreamingCredentialsProvider whose credentials a test
-// can rotate.
-type issuer struct {
-	mu        sync.Mutex
-	now       auth.Credentials
-	err       error
-	listeners map[auth.CredentialsListener]bool
-}
-
-func (i *issuer) Subscribe(l auth.CredentialsListener) (auth.Credentials, auth.UnsubscribeFunc, error) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if i.err != nil {
-		return nil, nil, i.err
-	}
-	if i.listeners == nil {
-		i.listeners = make(map[auth.CredentialsListener]bool)
-	}
-	i.listeners[l] = true
-	return i.now, func() error {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		delete(i.listeners, l)
-		return nil
-	}, nil
-}
-
-func (i *issuer) issue(user, password string) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.now = auth.NewBasicCredentials(user, password)
-	for l := range i.listeners {
-		l.OnNext(i.now)
-	}
-}
-
-func (i *issuer) count() int {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return len(i.listeners)
-}
-
 // Rotated credentials are sent on the existing connection, before the next
 // request or idle PING. If the node rejects them, the connection is closed.
 func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newRespServer(t, passwordProtected)
-		tokens := &issuer{now: auth.NewBasicCredentials("locker", secret)}
+		tokens := &flighttest.Issuer{Current: auth.NewBasicCredentials("locker", secret)}
 		o := respOptions(s, 0)
 		o.StreamingCredentialsProvider = tokens
 		var d traceRecorder
 		l := newLocker(t, []Node{Redis(o)}, Config{Trace: d.trace()})
 		cycle(t, l, "k")
 
-		tokens.issue("default", secret)
+		tokens.Issue("default", secret)
 		cycle(t, l, "k")
-		tokens.issue("", secret)
+		tokens.Issue("", secret)
 		time.Sleep(2 * lane.IdlePing)
 		var told []string
 		for _, e := range s.Log("auth") {
@@ -639,11 +463,11 @@ func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 		if want := []string{"default " + secret, secret}; strings.Join(told, ",") != strings.Join(want, ",") {
 			t.Errorf("got AUTH arguments %q, want %q", told, want)
 		}
-		if s.Accepted() != 1 || tokens.count() != 1 {
-			t.Errorf("%d connections, %d listeners", s.Accepted(), tokens.count())
+		if s.Accepted() != 1 || tokens.Listeners() != 1 {
+			t.Errorf("%d connections, %d listeners", s.Accepted(), tokens.Listeners())
 		}
 
-		tokens.issue("locker", "expired-"+secret)
+		tokens.Issue("locker", "expired-"+secret)
 		_, err := l.TryAcquire(t.Context(), "k")
 		if err == nil {
 			_, err = l.TryAcquire(t.Context(), "k2")
@@ -651,13 +475,13 @@ func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
 			t.Errorf("with expired credentials: got %v, want WRONGPASS", err)
 		}
-		tokens.issue("locker", secret)
+		tokens.Issue("locker", secret)
 		time.Sleep(time.Second)
 		cycle(t, l, "k3")
 		l.Close(t.Context())
 		synctest.Wait()
-		if tokens.count() != 0 {
-			t.Errorf("got %d listeners after Close, want 0", tokens.count())
+		if tokens.Listeners() != 0 {
+			t.Errorf("got %d listeners after Close, want 0", tokens.Listeners())
 		}
 		if strings.Contains(formatErrorTree(err)+d.text(), secret) {
 			t.Error("an error or trace event contains the password")
@@ -668,8 +492,8 @@ func TestRotatedCredentialsAreSentOnExistingConnection(t *testing.T) {
 // If the provider returns no credentials, acquiring fails with an error that
 // names the provider.
 func TestProviderWithoutCredentialsIsReported(t *testing.T) {
-	for name, tokens := range map[string]*issuer{
-		"error":           {err: errors.New("no identity is assigned")},
+	for name, tokens := range map[string]*flighttest.Issuer{
+		"error":           {Err: errors.New("no identity is assigned")},
 		"nil credentials": {},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -679,32 +503,11 @@ func TestProviderWithoutCredentialsIsReported(t *testing.T) {
 				o.StreamingCredentialsProvider = tokens
 				l := newLocker(t, []Node{Redis(o)}, Config{AllowUnidentified: true})
 				_, err := l.TryAcquire(t.Context(), "k")
-				if !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "StreamingCredentialsProvider") || tokens.err != nil && !strings.Contains(err.Error(), tokens.err.Error()) {
+				if !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "StreamingCredentialsProvider") || tokens.Err != nil && !strings.Contains(err.Error(), tokens.Err.Error()) {
 					t.Errorf("got %v", err)
 				}
 			})
 		})
-	}
-}
-
-// After a password change, a real server accepts the new password on the
-// existing connection.
-func TestRealServerAcceptsRotatedCredentials(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, redisproc.Options{})
-	s.do(t, "acl", "setuser", "locker", "on", ">first", "~*", "+@all")
-	tokens := &issuer{now: auth.NewBasicCredentials("locker", "first")}
-	s.options.StreamingCredentialsProvider = tokens
-	c := dialConn(t, s.node(), hangTimeout)
-	s.do(t, "acl", "setuser", "locker", "resetpass", ">second")
-	tokens.issue("locker", "second")
-	if got := formatReplies(mustSend(t, c, acquireOp("k", "t", time.Minute))); got != "granted" {
-		t.Error(got)
-	}
-	s.do(t, "acl", "setuser", "locker", "resetpass", ">third")
-	tokens.issue("locker", "wrong")
-	if err := c.Send(context.Background(), nil); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
-		t.Errorf("got %v", err)
 	}
 }
 
@@ -780,70 +583,6 @@ func TestFailedHandshakeClosesConnection(t *testing.T) {
 	}
 }
 
-// OnConnect runs before the library's own commands, which may depend on it.
-func TestOnConnectRunsBeforeLockCommands(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		o := respOptions(s, 0)
-		o.DB, o.ClientName = 3, "me"
-		o.OnConnect = func(ctx context.Context, c *redis.Conn) error {
-			return c.SetNX(ctx, "mine", "x", time.Minute).Err()
-		}
-		c := dialConn(t, Redis(o), connLimit)
-		mustSend(t, c, acquireOp("k", "t", time.Minute))
-		var order []string
-		for _, e := range s.Log() {
-			order = append(order, e.Name)
-		}
-		want := []string{"hello", "select", "client|setname", "client|setinfo", "client|setinfo", "set", "client|id", "info", "set"}
-		if !slices.Equal(order, want) {
-			t.Errorf("sent %q, want %q", order, want)
-		}
-		s.Do(3, func(tx *respfake.Tx) {
-			if got := tx.Keys(); !slices.Equal(got, []string{"k", "mine"}) {
-				t.Errorf("the database holds %q", got)
-			}
-		})
-	})
-}
-
-// Peer reports the client ID and run ID if the ACL allows reading them. The
-// connection works either way.
-func TestConnPeerReportsPermittedIDs(t *testing.T) {
-	for name, test := range map[string]struct {
-		deny      []string
-		id, runID bool
-	}{
-		"all allowed":       {nil, true, true},
-		"no INFO":           {[]string{"info"}, true, false},
-		"no CLIENT ID":      {[]string{"client|id"}, false, true},
-		"no CLIENT":         {[]string{"client"}, false, true},
-		"no INFO or CLIENT": {[]string{"info", "client"}, false, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
-				n := Redis(respOptions(s, 0))
-				first, second := dialConn(t, n, connLimit), dialConn(t, n, connLimit)
-				for i, c := range []Conn{first, second} {
-					p := c.Peer()
-					if (p.ID == int64(i+1)) != test.id || (p.ID == 0) == test.id || (p.RunID != "") != test.runID {
-						t.Errorf("connection %d: %+v", i+1, p)
-					}
-					if got := formatReplies(mustSend(t, c, acquireOp(fmt.Sprint(i), "t", time.Minute))); got != "granted" {
-						t.Errorf("connection %d: %s", i+1, got)
-					}
-				}
-				s.Restart(false)
-				third := dialConn(t, n, connLimit)
-				if p := third.Peer(); test.id && p.ID != 1 || test.runID && p.RunID == first.Peer().RunID {
-					t.Errorf("after a restart: %+v, before: %+v", p, first.Peer())
-				}
-			})
-		})
-	}
-}
-
 // A handshake with an unreachable or unresponsive node does not delay Close.
 func TestCloseDoesNotWaitForAHandshake(t *testing.T) {
 	for name, fault := range map[string]func(s *respfake.Server){
@@ -875,179 +614,6 @@ func TestCloseDoesNotWaitForAHandshake(t *testing.T) {
 				})
 			})
 		}
-	}
-}
-
-// DialTimeout, which defaults to one second, limits dialing and the handshake
-// together.
-func TestConnectHonorsDialTimeout(t *testing.T) {
-	for name, fault := range map[string]func(s *respfake.Server){
-		"blackhole":    func(s *respfake.Server) { s.Blackhole(true) },
-		"hung":         func(s *respfake.Server) { s.Hang() },
-		"slow replies": func(s *respfake.Server) { s.Lag(400 * time.Millisecond) },
-		"no HELLO":     func(s *respfake.Server) { s.Mute(1, "hello") },
-		"no identity":  func(s *respfake.Server) { s.Mute(1, "info") },
-	} {
-		for timeout, want := range map[time.Duration]time.Duration{0: redisnode.DialTimeout, 300 * time.Millisecond: 300 * time.Millisecond} {
-			t.Run(fmt.Sprint(name, " ", timeout), func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					s := newRespServer(t, respfake.Options{})
-					fault(s)
-					o := respOptions(s, 0)
-					o.DialTimeout = timeout
-					start := time.Now()
-					_, err := Redis(o).Connect(t.Context(), connLimit)
-					// The socket has the same deadline as the dial context, so
-					// either may fire first.
-					if took := time.Since(start); err == nil || took != want ||
-						!strings.Contains(err.Error(), fmt.Sprint("within ", want)) && !errors.Is(err, os.ErrDeadlineExceeded) {
-						t.Errorf("after %v: %v", took, err)
-					}
-					if errors.Is(err, context.DeadlineExceeded) {
-						t.Errorf("%v matches context.DeadlineExceeded, but the caller's context is not done", err)
-					}
-					s.Continue()
-					time.Sleep(2 * time.Second)
-					if s.Conns() != 0 {
-						t.Errorf("%d connections leaked", s.Conns())
-					}
-				})
-			})
-		}
-	}
-}
-
-// restricted allows only bob, who has no password, and carol to acquire locks.
-var restricted = respfake.Options{Users: map[string]respfake.User{
-	"default": {Deny: []string{"set"}},
-	"bob":     {},
-	"carol":   {Password: secret},
-}}
-
-// redisOptionCases holds test cases for the redis.Options fields that a node
-// uses. In each, wanted must report true if and only if the option is set.
-var redisOptionCases = map[string]struct {
-	server respfake.Options
-	set    func(o *redis.Options)
-	wanted func(s *respfake.Server, c Conn, network, addr string) bool
-}{
-	"Network": {set: func(o *redis.Options) { o.Network = "tcp4" }, wanted: func(_ *respfake.Server, _ Conn, network, _ string) bool { return network == "tcp4" }},
-	"Addr":    {set: func(o *redis.Options) { o.Addr = "127.0.0.1:7777" }, wanted: func(_ *respfake.Server, _ Conn, _, addr string) bool { return addr == "127.0.0.1:7777" }},
-
-	"Username": {restricted, func(o *redis.Options) { o.Username, o.Password = "carol", secret }, maySet},
-	"AuthEmptyPassword": {restricted, func(o *redis.Options) {
-		o.Username = "bob"
-		enableRedisOption("AuthEmptyPassword")(o)
-	}, maySet},
-	"Password": {restricted, func(o *redis.Options) { o.Username, o.Password = "carol", secret }, maySet},
-	"CredentialsProvider": {restricted, func(o *redis.Options) {
-		o.CredentialsProvider = func() (string, string) { return "carol", secret }
-	}, maySet},
-	"CredentialsProviderContext": {restricted, func(o *redis.Options) {
-		o.CredentialsProviderContext = func(context.Context) (string, string, error) { return "carol", secret, nil }
-	}, maySet},
-	"StreamingCredentialsProvider": {restricted, func(o *redis.Options) {
-		o.StreamingCredentialsProvider = &issuer{now: auth.NewBasicCredentials("carol", secret)}
-	}, maySet},
-
-	"DB": {set: func(o *redis.Options) { o.DB = 3 }, wanted: func(s *respfake.Server, c Conn, _, _ string) (there bool) {
-		c.Send(context.Background(), flightOf(acquireOp("k", "t", connLimit)))
-		s.Do(3, func(tx *respfake.Tx) { there = len(tx.Keys()) == 1 })
-		return there
-	}},
-	"ClientName": {set: func(o *redis.Options) { o.ClientName = "me" }, wanted: sent("client|setname", "me")},
-	"Protocol":   {set: func(o *redis.Options) { o.Protocol = 3 }, wanted: sent("hello", "3")},
-	"OnConnect": {set: func(o *redis.Options) {
-		o.OnConnect = func(ctx context.Context, c *redis.Conn) error { return c.Ping(ctx).Err() }
-	}, wanted: sent("ping", "")},
-	"IdentitySuffix":   {set: func(o *redis.Options) { o.IdentitySuffix = "mine" }, wanted: sent("client|setinfo", "(mine,")},
-	"DisableIdentity":  {set: enableRedisOption("DisableIdentity"), wanted: notSent("client|setinfo")},
-	"DisableIndentity": {set: enableRedisOption("DisableIndentity"), wanted: notSent("client|setinfo")},
-}
-
-// optionsTestedElsewhere maps options that have their own tests to those tests.
-var optionsTestedElsewhere = map[string]func(t *testing.T){
-	"Dialer":      TestOnConnectRunsBeforeLockCommands, // every test with an in-memory server uses Dialer
-	"DialTimeout": TestConnectHonorsDialTimeout,
-	"TLSConfig":   TestUntrustedCertificateIsRejected,
-}
-
-// enableRedisOption returns a function that enables a boolean option. It uses
-// reflection because the option may be missing or deprecated in some go-redis
-// versions.
-func enableRedisOption(name string) func(o *redis.Options) {
-	return func(o *redis.Options) {
-		if f := reflect.ValueOf(o).Elem().FieldByName(name); f.IsValid() {
-			f.SetBool(true)
-		}
-	}
-}
-
-func maySet(_ *respfake.Server, c Conn, _, _ string) bool {
-	flight := flightOf(acquireOp("k", "t", connLimit))
-	c.Send(context.Background(), flight)
-	return formatReplies(flight) == "granted"
-}
-
-func sent(command, text string) func(*respfake.Server, Conn, string, string) bool {
-	return func(s *respfake.Server, _ Conn, _, _ string) bool {
-		return slices.ContainsFunc(s.Log(command), func(e respfake.Entry) bool { return strings.Contains(strings.Join(e.Args, " "), text) })
-	}
-}
-
-func notSent(command string) func(*respfake.Server, Conn, string, string) bool {
-	return func(s *respfake.Server, _ Conn, _, _ string) bool { return len(s.Log(command)) == 0 }
-}
-
-// Each new field of redis.Options must be listed in redisnode.Taken, and tested
-// if nodes use it.
-func TestEveryGoRedisOptionIsClassified(t *testing.T) {
-	for _, f := range reflect.VisibleFields(reflect.TypeFor[redis.Options]()) {
-		takes, known := redisnode.Taken[f.Name]
-		_, tried := redisOptionCases[f.Name]
-		switch {
-		case !f.IsExported():
-		case !known:
-			t.Errorf("redis.Options.%s is unknown: decide whether nodes use it and add it to redisnode.Taken", f.Name)
-		case takes && !tried && optionsTestedElsewhere[f.Name] == nil:
-			t.Errorf("redis.Options.%s is used by nodes but has no test", f.Name)
-		}
-	}
-}
-
-func TestConnectionOptionsTakeEffect(t *testing.T) {
-	for name, trial := range redisOptionCases {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				for _, with := range []bool{true, false} {
-					s := newRespServer(t, trial.server)
-					o := respOptions(s, 0)
-					trial.set(o)
-					var network, addr string
-					o.Dialer = func(ctx context.Context, n, a string) (net.Conn, error) {
-						network, addr = n, a
-						return s.Dialer()(ctx, n, a)
-					}
-					field := reflect.ValueOf(o).Elem().FieldByName(name)
-					if !field.IsValid() {
-						t.Skip("this version of go-redis does not have the option")
-					}
-					if !with {
-						field.SetZero()
-					}
-					c, err := Redis(o).Connect(t.Context(), connLimit)
-					if err != nil && with {
-						t.Fatal(err)
-					}
-					if got := err == nil && trial.wanted(s, c, network, addr); got != with {
-						t.Errorf("option set: %v, but in effect: %v", with, got)
-					}
-					if err == nil {
-						c.Close()
-					}
-				}
-			})
-		})
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -315,7 +316,7 @@ func TestEndedSubscriptionIsReplaced(t *testing.T) {
 				}
 				s.do(t, args...)
 			}
-			tokens, user := &issuer{now: auth.NewBasicCredentials("first", "pw")}, "first"
+			tokens, user := &flighttest.Issuer{Current: auth.NewBasicCredentials("first", "pw")}, "first"
 			var subscription atomic.Pointer[mutableConn]
 			s.options.StreamingCredentialsProvider = tokens
 			s.options.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -332,7 +333,7 @@ func TestEndedSubscriptionIsReplaced(t *testing.T) {
 				old.muted.Store(true)
 			default:
 				user = "second"
-				tokens.issue(user, "pw")
+				tokens.Issue(user, "pw")
 				s.do(t, "publish", p.waiter.listener.channel, "") // sooner than the next health check
 			}
 			eventually(t, "a new subscription", true, func() bool {
@@ -341,7 +342,7 @@ func TestEndedSubscriptionIsReplaced(t *testing.T) {
 			p.wantNotifications(t, "k")
 			mustCloseLocker(t, p.holder)
 			mustCloseLocker(t, p.waiter)
-			eventually(t, "subscriptions to credentials after Close", 0, tokens.count)
+			eventually(t, "subscriptions to credentials after Close", 0, tokens.Listeners)
 		})
 	}
 }

@@ -3,19 +3,15 @@ package redlock
 import (
 	"context"
 	"fmt"
-	"net"
-	"os/exec"
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
@@ -232,11 +228,21 @@ var (
 	releaseOp     = flighttest.Release
 )
 
+// Helpers for in-memory Redis servers, also shared with those tests.
+var (
+	respOptions   = flighttest.FakeOptions
+	newRespClient = flighttest.FakeClient
+	flushScripts  = flighttest.FlushScripts
+	keysOn        = flighttest.KeysOn
+	tokenOn       = flighttest.TokenOn
+	errorReplies  = respfake.ErrorReplies
+)
+
 const connLimit = flighttest.Limit
 
 // hangTimeout is the timeout for operations on real servers. It is only meant to
 // detect hangs, not to test latency.
-const hangTimeout = 2 * time.Minute
+const hangTimeout = flighttest.HangTimeout
 
 // realServerConfig returns a Config for real servers, with timeouts long enough for a
 // heavily loaded machine.
@@ -255,25 +261,8 @@ type realServer struct {
 // if no server can be started on this machine.
 func startServer(t testing.TB, o redisproc.Options) *realServer {
 	t.Helper()
-	redisproc.Require(t)
-	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
-	defer cancel()
-	s, err := redisproc.Start(ctx, o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &realServer{Server: s, options: redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}}
-	r.admin = redis.NewClient(&redis.Options{
-		Addr: s.Addr(), PoolSize: 1, PipelinePoolSize: -1, ReadTimeout: hangTimeout, DisableIdentity: true,
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
-	t.Cleanup(func() {
-		r.admin.Close()
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return r
+	s := redisproc.StartForTest(t, o)
+	return &realServer{s, redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}, flighttest.Admin(t, s.Addr())}
 }
 
 // startServers starts n servers with default options.
@@ -303,28 +292,13 @@ func proxyTo(t testing.TB, s *realServer) *redisproc.Proxy {
 // do runs a command on the admin client and fails the test on error.
 func (s *realServer) do(t testing.TB, args ...any) any {
 	t.Helper()
-	got, err := s.admin.Do(context.Background(), args...).Result()
-	if err != nil && err != redis.Nil {
-		t.Fatalf("%v: %v", args, err)
-	}
-	return got
+	return flighttest.Do(t, s.admin, args...)
 }
 
-// keys returns all keys in the database that the Locker uses.
-func (s *realServer) keys(t testing.TB) (keys []string) {
+// keys returns all keys in the database that s.options selects.
+func (s *realServer) keys(t testing.TB) []string {
 	t.Helper()
-	_, err := s.admin.Pipelined(context.Background(), func(p redis.Pipeliner) error {
-		p.Do(context.Background(), "select", s.options.DB)
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	keys, err = s.admin.Keys(context.Background(), "*").Result()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return keys
+	return flighttest.Keys(t, s.admin, s.options.DB)
 }
 
 // conns counts the server's connections, excluding the admin client's.
@@ -361,100 +335,19 @@ func mustCloseLocker(t testing.TB, l *Locker) {
 // eventually polls report until it returns want, and fails the test on timeout.
 func eventually[T comparable](t testing.TB, what string, want T, report func() T) {
 	t.Helper()
-	deadline := time.Now().Add(hangTimeout)
-	for {
-		got := report()
-		if got == want {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Errorf("%s: got %v, want %v", what, got, want)
-			return
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
-// freePort returns a currently unused TCP port on host. It does not reserve the
-// port.
-func freePort(t testing.TB, host string) (port string, ok bool) {
-	t.Helper()
-	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
-	if err != nil {
-		return "", false
-	}
-	defer l.Close()
-	_, port, err = net.SplitHostPort(l.Addr().String())
-	return port, err == nil
+	flighttest.Eventually(t, what, want, report)
 }
 
 // serverVersion returns the major version of the server binary that tests use.
-// It returns 7 for Valkey, which is compatible with Redis 7.2.
 func serverVersion(t testing.TB) int {
 	t.Helper()
-	redisproc.Require(t)
-	binary, err := redisproc.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := exec.Command(binary, "--version").Output() // Redis server v=6.0.16 sha=…
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.HasPrefix(string(out), "Redis") {
-		return 7
-	}
-	_, version, _ := strings.Cut(string(out), "v=")
-	major, _, _ := strings.Cut(version, ".")
-	n, err := strconv.Atoi(major)
-	if err != nil {
-		t.Fatalf("cannot parse the version of %s: %s", binary, out)
-	}
-	return n
-}
-
-// clusterModeOptions returns options for a server in cluster mode. The cluster bus port
-// defaults to the client port plus 10,000, which may be out of range. It is not
-// configurable before Redis 7, so older servers get a low enough client port.
-func clusterModeOptions(t testing.TB) redisproc.Options {
-	t.Helper()
-	o := redisproc.Options{Args: []string{"--cluster-enabled", "yes"}}
-	for range 1000 {
-		port, ok := freePort(t, "127.0.0.1")
-		n, err := strconv.Atoi(port)
-		switch {
-		case !ok || err != nil:
-			t.Fatal("no free port")
-		case serverVersion(t) >= 7:
-			o.Args = append(o.Args, "--cluster-port", port)
-			return o
-		case n <= 55535:
-			o.Port = n
-			return o
-		}
-	}
-	t.Fatal("no free port is low enough to allow a cluster bus port")
-	return o
+	return redisproc.MajorVersion(t)
 }
 
 // newRespServer returns an in-memory Redis server with Go versions of the lock
 // scripts, for use in a synctest bubble. It is closed when the test ends.
 func newRespServer(t testing.TB, o respfake.Options) *respfake.Server {
-	t.Helper()
-	s := respfake.New(o)
-	t.Cleanup(s.Close)
-	s.SetInfo("uptime_in_seconds", "1000000") // long enough not to be quarantined
-	s.Script(redisnode.Scripts[OpAcquire].Source, acquireInGo)
-	s.Script(redisnode.Scripts[OpStamp].Source, stampInGo)
-	s.Script(redisnode.Scripts[OpRelease].Source, releaseInGo)
-	s.Script(redisnode.Scripts[OpExtend].Source, extendInGo)
-	return s
-}
-
-// respOptions returns client options for s. The index i gives each server in a
-// test a distinct address.
-func respOptions(s *respfake.Server, i int) *redis.Options {
-	return &redis.Options{Addr: fmt.Sprint("127.0.0.1:", 7001+i), Dialer: s.Dialer()}
+	return flighttest.FakeServer(t, o, func(kind OpKind) string { return redisnode.Scripts[kind].Source })
 }
 
 // respNodes returns n in-memory Redis servers and a Node for each.
@@ -468,172 +361,6 @@ func respNodes(t testing.TB, n int, o respfake.Options) ([]*respfake.Server, []N
 		nodes = append(nodes, Redis(respOptions(s, i)))
 	}
 	return servers, nodes
-}
-
-// releaseInGo implements release.lua.
-func releaseInGo(tx *respfake.Tx, keys, argv []string) any {
-	ours, reply := compareFakeTokens(tx, keys, argv)
-	tx.Del(ours...)
-	if len(ours) == len(keys) {
-		return len(ours)
-	}
-	return reply
-}
-
-// acquireInGo implements acquire.lua.
-func acquireInGo(tx *respfake.Tx, keys, argv []string) any {
-	counterTTL, _ := strconv.Atoi(argv[len(argv)-1])
-	var reply []any
-	n, asProposed := len(keys)/2, 0
-	for i := range n {
-		lock, counter, argv := keys[i], keys[n+i], argv[3*i:]
-		held := tx.MGet(lock)[0]
-		count, ok := readFakeCounter(tx, counter)
-		ttl, _ := strconv.Atoi(argv[1])
-		proposed, _ := strconv.ParseInt(argv[2], 10, 64)
-		switch {
-		case held != nil && held != argv[0]:
-			reply = append(reply, held)
-		case !ok, held != nil && count == 0:
-			reply = append(reply, -1)
-		case held != nil:
-			reply = append(reply, count)
-		case tx.Set(lock, argv[0], respfake.SetOptions{NX: true, TTL: time.Duration(ttl) * time.Millisecond}):
-			count = max(count+1, min(proposed, time.Now().Add(time.Second).UnixMicro()))
-			tx.Set(counter, strconv.FormatInt(count, 10), respfake.SetOptions{TTL: time.Duration(counterTTL) * time.Millisecond})
-			reply = append(reply, count)
-			if count == proposed {
-				asProposed++
-			}
-		default:
-			reply = append(reply, 0)
-		}
-	}
-	if asProposed == n {
-		return n
-	}
-	return reply
-}
-
-// stampInGo implements stamp.lua.
-func stampInGo(tx *respfake.Tx, keys, argv []string) any {
-	counterTTL, _ := strconv.Atoi(argv[len(argv)-1])
-	var reply []any
-	n := len(keys) / 2
-	for i := range n {
-		lock, counter, argv := keys[i], keys[n+i], argv[2*i:]
-		held := tx.MGet(lock)[0]
-		count, small := readFakeCounter(tx, counter)
-		text, _ := tx.MGet(counter)[0].(string)
-		fence, _ := strconv.ParseInt(argv[1], 10, 64)
-		switch {
-		case held == nil:
-			reply = append(reply, 0)
-		case held != argv[0]:
-			reply = append(reply, held)
-		case text == "", strings.Trim(text, "0123456789") != "":
-			reply = append(reply, -1)
-		case !small, count > fence:
-			reply = append(reply, 0)
-		default:
-			tx.Set(counter, argv[1], respfake.SetOptions{TTL: time.Duration(counterTTL) * time.Millisecond})
-			reply = append(reply, 1)
-		}
-	}
-	return reply
-}
-
-// readFakeCounter returns the value of a fence counter, or 0 if it does not
-// exist. It reports false if the value is not a number or is too large.
-func readFakeCounter(tx *respfake.Tx, counter string) (int64, bool) {
-	text, isText := tx.MGet(counter)[0].(string)
-	if !isText {
-		return 0, tx.Type(counter) == "none"
-	}
-	n, err := strconv.ParseUint(text, 10, 53)
-	return int64(n), err == nil && n < 1<<53-1
-}
-
-// extendInGo implements extend.lua.
-func extendInGo(tx *respfake.Tx, keys, argv []string) any {
-	n := len(argv) / 2
-	locks, counters := keys[:n], keys[n:]
-	ours, reply := compareFakeTokens(tx, locks, argv)
-	for i, key := range locks {
-		ttl, err := strconv.ParseInt(argv[n+i], 10, 64)
-		if err != nil {
-			return err
-		}
-		if reply[i] == 1 && tx.PTTL(key) < ttl {
-			tx.PExpire(key, ttl)
-		}
-		if reply[i] == 1 && len(counters) > 0 {
-			text, _ := tx.MGet(counters[i])[0].(string)
-			if _, err := strconv.ParseUint(text, 10, 53); err == nil {
-				ms, _ := strconv.ParseInt(argv[2*n], 10, 64)
-				tx.PExpire(counters[i], ms)
-			}
-		}
-	}
-	if len(ours) == n {
-		return n
-	}
-	return reply
-}
-
-// compareFakeTokens implements the token check of release.lua and extend.lua.
-// It returns the keys whose tokens match, and the script's reply for each key.
-func compareFakeTokens(tx *respfake.Tx, keys, tokens []string) (ours []string, reply []any) {
-	for i, held := range tx.MGet(keys...) {
-		switch held {
-		case tokens[i]:
-			ours = append(ours, keys[i])
-			reply = append(reply, 1)
-		case nil:
-			reply = append(reply, 0)
-		default:
-			reply = append(reply, held)
-		}
-	}
-	return ours, reply
-}
-
-// newRespClient returns a go-redis client for s that is independent of any Locker.
-func newRespClient(t testing.TB, s *respfake.Server) *redis.Client {
-	t.Helper()
-	rdb := redis.NewClient(&redis.Options{
-		Addr: "127.0.0.1:6379", Dialer: s.Dialer(), PoolSize: 1, PipelinePoolSize: -1, DisableIdentity: true,
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
-	t.Cleanup(func() { rdb.Close() })
-	return rdb
-}
-
-// flushScripts flushes the script cache of each server.
-func flushScripts(t testing.TB, servers ...*respfake.Server) {
-	t.Helper()
-	for _, s := range servers {
-		rdb := newRespClient(t, s)
-		if err := rdb.ScriptFlush(context.Background()).Err(); err != nil {
-			t.Fatal(err)
-		}
-		rdb.Close()
-	}
-}
-
-// keysOn returns the keys in database 0 of s.
-func keysOn(s *respfake.Server) (keys []string) {
-	s.Do(0, func(tx *respfake.Tx) { keys = tx.Keys() })
-	return keys
-}
-
-// tokenOn returns the value of key on s, or "" if there is none.
-func tokenOn(s *respfake.Server, key string) (token Token) {
-	s.Do(0, func(tx *respfake.Tx) {
-		text, _, _ := tx.Get(key)
-		token = Token(text)
-	})
-	return token
 }
 
 // leftoverKeys returns all keys on the servers, each labeled with its node number.
@@ -657,24 +384,4 @@ func commandsIn(entries []respfake.Entry) []string {
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
-}
-
-// A shortConn closes after a set number of bytes has been read from it, even in
-// the middle of a reply.
-type shortConn struct {
-	net.Conn
-	left int // bytes until it closes; negative means no limit
-}
-
-func (c *shortConn) Read(b []byte) (int, error) {
-	if c.left < 0 {
-		return c.Conn.Read(b)
-	}
-	if c.left == 0 {
-		c.Conn.Close()
-		return 0, net.ErrClosed
-	}
-	n, err := c.Conn.Read(b[:min(len(b), c.left)])
-	c.left -= n
-	return n, err
 }

@@ -3,7 +3,6 @@ package redlock
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"strconv"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 )
 
 // quarantineConfig returns a Config whose quarantine outlasts any stall of the test.
@@ -411,30 +409,4 @@ func uptimeOf(t testing.TB, s *realServer) time.Duration {
 		t.Fatal(err)
 	}
 	return time.Duration(n) * time.Second
-}
-
-// A promoted master discards its previous replication ID along with its backlog,
-// an hour later by default. Its data stays the same.
-func TestPromotedNodeStaysUpWhenItDropsReplicationHistory(t *testing.T) {
-	s := startServer(t, redisproc.Options{})
-	master := startServer(t, redisproc.Options{})
-	host, port, _ := net.SplitHostPort(master.Addr())
-	hasHistory := func() bool {
-		return !strings.Contains(fmt.Sprint(s.do(t, "info", "replication")), "master_replid2:00000000")
-	}
-	master.do(t, "config", "set", "repl-diskless-sync", "no")
-	s.do(t, "replicaof", host, port)
-	eventually(t, "replica is in sync", true, func() bool {
-		return strings.Contains(fmt.Sprint(s.do(t, "info", "replication")), "master_link_status:up")
-	})
-	s.do(t, "replicaof", "no", "one")
-	conn := flighttest.Connect(t, s.node(), hangTimeout)
-	if conn.Peer().ReplicationID == "" {
-		t.Fatal("the node does not report that it was promoted")
-	}
-	s.do(t, "config", "set", "repl-backlog-ttl", "1")
-	eventually(t, "node has its replication history", false, hasHistory)
-	if err := conn.Send(t.Context(), nil); err != nil {
-		t.Errorf("health check: %v", err)
-	}
 }

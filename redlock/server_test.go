@@ -16,7 +16,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"runtime"
 	"slices"
@@ -31,9 +30,8 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
-	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
 
 // serverVariants maps each supported server configuration to a function that
@@ -41,7 +39,7 @@ import (
 var serverVariants = map[string]func(t testing.TB) *realServer{
 	"TCP": func(t testing.TB) *realServer { return startServer(t, redisproc.Options{}) },
 	"IPv6": func(t testing.TB) *realServer {
-		if _, ok := freePort(t, "::1"); !ok {
+		if _, ok := redisproc.FreePort("::1"); !ok {
 			t.Skip("this machine has no IPv6")
 		}
 		s := startServer(t, redisproc.Options{Args: []string{"--bind", "127.0.0.1", "::1"}})
@@ -164,7 +162,7 @@ func checkLockOnServers(t *testing.T, servers ...*realServer) {
 
 // startClusterMember starts a single-node cluster that owns all slots.
 func startClusterMember(t testing.TB) *realServer {
-	s := startServer(t, clusterModeOptions(t))
+	s := startServer(t, redisproc.ClusterModeOptions(t))
 	slots := []any{"cluster", "addslots"}
 	for slot := range 16384 {
 		slots = append(slots, slot)
@@ -285,7 +283,7 @@ func startTLSServer(t testing.TB) *realServer {
 	dir := t.TempDir()
 	authority, authorityKey := writeCertificate(t, dir, "ca", nil, nil)
 	writeCertificate(t, dir, "server", authority, authorityKey)
-	port, ok := freePort(t, "127.0.0.1")
+	port, ok := redisproc.FreePort("127.0.0.1")
 	if !ok {
 		t.Fatal("no free port")
 	}
@@ -386,209 +384,16 @@ func TestTLSMismatchSuggestsScheme(t *testing.T) {
 
 // ACL rules for the user that a Locker connects as.
 var (
-	// Always required.
-	aclRequired = []string{"+set", "+get", "+mget", "+pttl", "+pexpire", "+del", "+eval", "+evalsha"}
-	// Also required with Config.Fenced.
-	aclFenced = []string{"+time", "+exists"}
-	// Optional. INFO lets the node vote without Config.AllowUnidentified. The
-	// CLIENT commands reduce cleanup traffic after a dropped connection.
-	aclOptional = []string{"+info", "+client|id", "+client|kill"}
-	// Required if INFO is denied.
-	aclPing = "+ping"
+	aclRequired = flighttest.ACLRequired
+	aclFenced   = flighttest.ACLFenced
+	aclOptional = flighttest.ACLOptional
+	aclPing     = flighttest.ACLPing
 )
 
-// useACLUser creates an ACL user that may run only the given commands, and makes
-// s.options log in as that user. It also sets a password for the default user,
-// so only the existing admin connection keeps full access.
+// useACLUser makes s.options log in as a user that may run only commands.
 func (s *realServer) useACLUser(t testing.TB, commands ...string) {
 	t.Helper()
-	s.options.Username, s.options.Password = "locker", "pw"
-	args := []any{"acl", "setuser", "locker", "reset", "on", ">pw", "~*"}
-	for _, c := range commands {
-		args = append(args, c)
-	}
-	s.do(t, args...)
-	s.do(t, "config", "set", "requirepass", "nobody-knows")
-}
-
-// The documented list of required commands is sufficient and minimal.
-func TestRequiredACLIsMinimal(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, redisproc.Options{})
-	checkMinimalACL(t, aclRequired, func(t *testing.T, commands []string) []error { return errorsWithACL(t, s, commands) })
-}
-
-// Fencing tokens require two commands in addition to all the usual ones.
-func TestFencedACLIsMinimal(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, redisproc.Options{})
-	checkMinimalACL(t, slices.Concat(aclRequired, aclFenced), func(t *testing.T, commands []string) []error {
-		return append(errorsWithACL(t, s, commands), fencedErrorsWithACL(t, s, commands)...)
-	})
-}
-
-// checkMinimalACL checks that commands are sufficient, with or without the
-// optional commands, and that omitting any of them causes a permission error.
-func checkMinimalACL(t *testing.T, commands []string, run func(t *testing.T, commands []string) []error) {
-	t.Helper()
-	all := slices.Concat(commands, aclOptional)
-	if errs := run(t, all); errs != nil {
-		t.Errorf("with required and optional commands: got %v, want no errors", errs)
-	}
-	if errs := run(t, append(slices.Clone(commands), aclPing)); errs != nil {
-		t.Errorf("without optional commands: got %v, want no errors", errs)
-	}
-	for _, command := range commands {
-		without := slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command })
-		errs := run(t, without)
-		name := strings.TrimPrefix(command, "+")
-		if !slices.ContainsFunc(errs, isACLError) {
-			t.Errorf("without %s: got %v, want a permission error", name, errs)
-		}
-	}
-	for _, command := range aclOptional {
-		without := append(slices.DeleteFunc(slices.Clone(all), func(c string) bool { return c == command }), aclPing)
-		if errs := run(t, without); errs != nil {
-			t.Errorf("without %s: %v", command, errs)
-		}
-	}
-	if errs := run(t, commands); !slices.ContainsFunc(errs, isACLError) {
-		t.Errorf("without INFO and PING: got %v, want a permission error", errs)
-	}
-}
-
-// The DB and ClientName options each require one more command. If it is denied,
-// Connect returns a permission error.
-func TestNodeOptionsRequireExtraACLCommands(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, redisproc.Options{})
-	for command, set := range map[string]func(o *redis.Options){
-		"+select":         func(o *redis.Options) { o.DB = 3 },
-		"+client|setname": func(o *redis.Options) { o.ClientName = "me" },
-	} {
-		for _, others := range [][]string{append(slices.Clone(aclRequired), aclPing), slices.Concat(aclRequired, aclOptional)} {
-			s.options = redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}
-			set(&s.options)
-			if errs := errorsWithACL(t, s, others); len(errs) != 1 || !isACLError(errs[0]) {
-				t.Errorf("without %s: got %v, want one permission error from Connect", command, errs)
-			}
-			if errs := errorsWithACL(t, s, append(slices.Clone(others), command)); errs != nil {
-				t.Errorf("with %s: got %v, want no errors", command, errs)
-			}
-		}
-	}
-}
-
-// isACLError reports whether err is a permission error. The message depends on the
-// Redis version and on whether a script ran the command.
-func isACLError(err error) bool {
-	return slices.ContainsFunc([]string{"NOPERM", "ACL failure in script", "can't run this command"}, func(words string) bool {
-		return strings.Contains(err.Error(), words)
-	})
-}
-
-// errorsWithACL exercises a connection as a user restricted to commands, and returns
-// the errors. It does not use fencing tokens.
-func errorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error) {
-	t.Helper()
-	s.useACLUser(t, commands...)
-	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
-	defer cancel()
-	old, err := s.node().Connect(ctx, hangTimeout)
-	if err != nil {
-		return []error{err}
-	}
-	defer old.Close()
-	c, err := s.node().Connect(ctx, hangTimeout)
-	if err != nil {
-		return []error{err}
-	}
-	defer c.Close()
-	may := func(command string) bool { return slices.Contains(commands, command) }
-	if p := c.Peer(); (p.ID != 0) != may("+client|id") || (p.RunID != "") != may("+info") {
-		t.Errorf("with %v the peer is %+v", commands, p)
-	}
-	if old.Peer().ID != 0 {
-		if err := c.Kill(ctx, old.Peer().ID); (err == nil) != may("+client|kill") || err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			t.Errorf("with %v: kill: %v", commands, err)
-		}
-	}
-	s.do(t, "flushall")
-	for range 2 {
-		s.do(t, "script", "flush")
-		for _, flight := range [][]*Op{
-			nil,
-			flightOf(acquireOp("a", "t", time.Minute), acquireOp("b", "t", time.Minute)),
-			flightOf(extendOp("a", "t", time.Hour), extendOp("b", "t", time.Hour), inspectOp("a")),
-			flightOf(extendOp("a", "t", time.Hour), releaseOp("a", "t"), releaseOp("b", "t")),
-		} {
-			if err := c.Send(ctx, flight); err != nil {
-				errs = append(errs, fmt.Errorf("flight: %w", err))
-			}
-			for _, op := range flight {
-				if op.Reply.Vote != quorum.Granted {
-					errs = append(errs, fmt.Errorf("%v: %v: %w", op.Kind, op.Reply.Vote, op.Reply.Err))
-				}
-			}
-		}
-	}
-	return errs
-}
-
-// Redis checks all of a script's keys against the ACL before running it. A
-// denied key must not fail the other operations in its flight.
-func TestACLDeniedKeyDoesNotFailFlight(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, redisproc.Options{})
-	s.useACLUser(t, slices.Concat(aclRequired, aclOptional, []string{"resetkeys", "~ours:*"})...)
-	c := dialConn(t, s.node(), hangTimeout)
-	for _, scripted := range []string{"unknown", "known"} { // whether the node has cached the scripts
-		s.do(t, "set", "theirs", "t")
-		for _, step := range []struct {
-			what   string
-			flight []*Op
-			want   string // expected reply for each permitted key
-		}{
-			{"acquire", mustSend(t, c, acquireOp("ours:1", "t", time.Minute), acquireOp("theirs", "t", time.Minute), acquireOp("ours:2", "t", time.Minute)), "granted"},
-			{"extend", mustSend(t, c, extendOp("ours:1", "t", time.Hour), extendOp("theirs", "t", time.Hour), extendOp("ours:2", "t", time.Hour)), "granted"},
-			{"inspect", mustSend(t, c, inspectOp("ours:1"), inspectOp("theirs"), inspectOp("ours:2")), "granted(t)"},
-			{"release", mustSend(t, c, releaseOp("ours:1", "t"), releaseOp("theirs", "t"), releaseOp("ours:2", "t")), "granted"},
-		} {
-			for i, op := range step.flight {
-				got := formatReplies(flightOf(*op))
-				if theirs := i == 1; !theirs && got != step.want || theirs && !strings.Contains(got, "NOPERM") {
-					t.Errorf("scripts %s: %s of %q: %s", scripted, step.what, op.Key, got)
-				}
-			}
-		}
-		if left := s.keys(t); !slices.Equal(left, []string{"theirs"}) {
-			t.Errorf("scripts %s: the server holds %q", scripted, left)
-		}
-	}
-}
-
-// fencedErrorsWithACL runs the fenced operations as a user restricted to commands,
-// and returns the errors.
-func fencedErrorsWithACL(t *testing.T, s *realServer, commands []string) (errs []error) {
-	t.Helper()
-	s.useACLUser(t, commands...)
-	s.do(t, "flushall")
-	s.do(t, "script", "flush")
-	c, err := s.node().Connect(context.Background(), hangTimeout)
-	if err != nil {
-		return []error{err}
-	}
-	defer c.Close()
-	now := nowAsFencingToken()
-	for _, op := range []Op{
-		fencedOp(acquireOp("f", "t", time.Minute), now), stampOp("f", "t", now+1), fencedOp(extendOp("f", "t", time.Hour), 0), releaseOp("f", "t"),
-		fencedOp(acquireOp("f", "t", time.Minute), now),
-	} {
-		if got := mustSend(t, c, op)[0].Reply; got.Vote != quorum.Granted {
-			errs = append(errs, fmt.Errorf("fenced %v: %v: %w", op.Kind, got.Vote, got.Err))
-		}
-	}
-	return errs
+	flighttest.UseACLUser(t, s.admin, &s.options, commands...)
 }
 
 // Without CLUSTER INFO the cluster's size is unknown, so the node can vote only
@@ -607,214 +412,6 @@ func TestClusterMemberNeedsClusterInfoToVote(t *testing.T) {
 	cycle(t, newServerLocker(t, []Node{s.node()}, realServerConfig()), "k") // this configuration sets AllowUnidentified
 	s.useACLUser(t, append(all, "+cluster|info")...)
 	cycle(t, newServerLocker(t, []Node{s.node()}, cfg), "k")
-}
-
-// No release is sent for an acquire whose script was rejected outright, so such
-// a script must have no effect. This test covers each rejection that can be
-// provoked on a real server.
-func TestRejectedScriptHasNoEffect(t *testing.T) {
-	t.Parallel()
-	for name, test := range map[string]struct {
-		cluster    bool
-		begin      func(t *testing.T, s *realServer)
-		end        func(t *testing.T, s *realServer)
-		want       string
-		minVersion int // minimum major version of Redis
-		// extends is set if extensions are also rejected, although they need no
-		// memory.
-		extends bool
-	}{
-		"replica": {
-			begin:   followSilentMaster,
-			end:     func(t *testing.T, s *realServer) { s.do(t, "replicaof", "no", "one") },
-			want:    "READONLY",
-			extends: true,
-		},
-		"replica without its master": {
-			begin: func(t *testing.T, s *realServer) {
-				s.do(t, "config", "set", "replica-serve-stale-data", "no")
-				followSilentMaster(t, s)
-			},
-			end:     func(t *testing.T, s *realServer) { s.do(t, "replicaof", "no", "one") },
-			want:    "MASTERDOWN",
-			extends: true,
-		},
-		"too few replicas": {
-			begin:      func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 1) },
-			end:        func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 0) },
-			want:       "NOREPLICAS",
-			minVersion: 7,
-			extends:    true,
-		},
-		"out of memory": {
-			begin: func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 1) },
-			end:   func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 0) },
-			want:  "OOM",
-		},
-		"failed snapshot": {
-			begin: func(t *testing.T, s *realServer) {
-				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
-				// BGSAVE fails because it cannot rename a file over a nonempty
-				// directory.
-				if err := os.MkdirAll(filepath.Join(dir, "dump.rdb", "x"), 0o700); err != nil {
-					t.Fatal(err)
-				}
-				s.do(t, "config", "set", "save", "3600 1")
-				s.do(t, "bgsave")
-				eventually(t, "the snapshot has failed", true, func() bool {
-					info, _ := s.do(t, "info", "persistence").(string)
-					return strings.Contains(info, "rdb_last_bgsave_status:err")
-				})
-			},
-			end:     func(t *testing.T, s *realServer) { s.do(t, "config", "set", "stop-writes-on-bgsave-error", "no") },
-			want:    "MISCONF",
-			extends: true,
-		},
-		"busy with another script": {
-			begin: func(t *testing.T, s *realServer) {
-				s.do(t, "config", "set", "lua-time-limit", 1)
-				endless := redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1, ReadTimeout: hangTimeout})
-				ended := make(chan struct{})
-				go func() {
-					defer close(ended)
-					endless.Eval(context.Background(), "while true do end", nil)
-				}()
-				t.Cleanup(func() {
-					<-ended
-					endless.Close()
-				})
-				eventually(t, "server is busy", true, func() bool {
-					return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY")
-				})
-			},
-			end: func(t *testing.T, s *realServer) {
-				s.do(t, "script", "kill")
-				eventually(t, "PING after SCRIPT KILL", nil, func() error { return s.admin.Ping(context.Background()).Err() })
-			},
-			want:    "BUSY",
-			extends: true,
-		},
-		"cluster without slots": { // the setup below stores no keys either
-			cluster: true,
-			begin:   func(t *testing.T, s *realServer) {},
-			end:     func(t *testing.T, s *realServer) {},
-			want:    "CLUSTERDOWN",
-			extends: true,
-		},
-		"key denied by ACL": {
-			begin: func(t *testing.T, s *realServer) {
-				s.do(t, "acl", "setuser", "default", "resetkeys", "~free", "~held", "~own")
-			},
-			end:     func(t *testing.T, s *realServer) { s.do(t, "acl", "setuser", "default", "~*") },
-			want:    "NOPERM", // may apply to only one key, so Reply.Nothing is false
-			extends: true,
-		},
-	} {
-		if test.minVersion > serverVersion(t) {
-			continue // older versions run the script anyway
-		}
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var o redisproc.Options
-			if test.cluster {
-				o = clusterModeOptions(t)
-			}
-			s := startServer(t, o)
-			ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
-			defer cancel()
-			c, err := s.node().Connect(ctx, hangTimeout)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-			now := nowAsFencingToken()
-			// Load the scripts and create the initial keys.
-			mustSend(t, c, fencedOp(acquireOp("own", "t", time.Hour), now), stampOp("own", "t", now), fencedOp(extendOp("own", "t", time.Minute), 0))
-			mustSend(t, c, fencedOp(acquireOp("held", "other", time.Hour), now))
-			before := dumpServerKeys(t, s)
-
-			test.begin(t, s)
-			longer := fencedOp(extendOp("own", "t", 100*time.Hour), 0)
-			longer.CounterTTL = 100 * time.Hour
-			flight := flightOf(
-				fencedOp(acquireOp("free", "t", time.Hour), now+7), fencedOp(acquireOp("own", "t", time.Hour), now+7),
-				fencedOp(acquireOp("held", "t", time.Hour), now+7), fencedOp(acquireOp("free too", "t", time.Hour), now+7),
-				stampOp("own", "t", now+8), longer)
-			c.Send(ctx, flight) // Send closes the connection after some of these errors
-			test.end(t, s)
-			for _, op := range flight {
-				r := op.Reply
-				fails := op.Kind != OpExtend || test.extends
-				if got := fmt.Sprint(r.Err); fails && (r.Vote != quorum.Unknown || !strings.Contains(got, test.want)) || !fails && r.Vote != quorum.Granted {
-					t.Errorf("%v of %q: %+v, want %s", op.Kind, op.Key, r, test.want)
-				}
-				if sure := op.Kind == OpAcquire && test.want != "NOPERM"; r.Nothing != sure {
-					t.Errorf("%v of %q: got Reply.Nothing %v, want %v", op.Kind, op.Key, r.Nothing, sure)
-				}
-			}
-			after := dumpServerKeys(t, s)
-			for key, was := range before {
-				extended := !test.extends && strings.HasPrefix(key, "own")
-				if is := after[key]; is == nil || is.value != was.value || is.left > was.left != extended {
-					t.Errorf("%q was %+v and is %+v", key, was, is)
-				}
-			}
-			if len(after) != len(before) {
-				t.Errorf("got %d keys, want %d", len(after), len(before))
-			}
-		})
-	}
-}
-
-// followSilentMaster makes s the replica of a master that never replies.
-func followSilentMaster(t *testing.T, s *realServer) {
-	t.Helper()
-	master, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { master.Close() })
-	s.do(t, "replicaof", "127.0.0.1", master.Addr().(*net.TCPAddr).Port)
-}
-
-// storedKey holds a key's value and remaining TTL.
-type storedKey struct {
-	value string
-	left  time.Duration
-}
-
-// dumpServerKeys returns the value and TTL of every key on s.
-func dumpServerKeys(t *testing.T, s *realServer) map[string]*storedKey {
-	t.Helper()
-	all := map[string]*storedKey{}
-	for _, key := range s.keys(t) {
-		value, _ := s.do(t, "get", key).(string)
-		left, _ := s.do(t, "pttl", key).(int64)
-		all[key] = &storedKey{value, time.Duration(left) * time.Millisecond}
-	}
-	return all
-}
-
-// A script that fails partway may have written some keys, so Reply.Nothing must
-// be false.
-func TestPartialScriptFailureHasUnknownOutcome(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, redisproc.Options{})
-	// Deny EXISTS. The script calls it only if a fence counter is missing or is
-	// not a string, so it fails at the second key.
-	s.useACLUser(t, slices.Concat(aclRequired, aclOptional, []string{"+time"})...)
-	now := nowAsFencingToken()
-	s.do(t, "set", counterKey("first"), now.String())
-	c := dialConn(t, s.node(), hangTimeout)
-	flight := mustSend(t, c, fencedOp(acquireOp("first", "t", time.Hour), now), fencedOp(acquireOp("second", "t", time.Hour), now))
-	if s.do(t, "get", "first") != "t" {
-		t.Error("test is ineffective: the script did not set the first key")
-	}
-	for _, op := range flight {
-		if r := op.Reply; r.Vote != quorum.Unknown || r.Nothing || !isACLError(r.Err) {
-			t.Errorf("%q: %+v", op.Key, r)
-		}
-	}
 }
 
 // A server that rejects a connection sends an error and closes the socket. The
@@ -1025,14 +622,6 @@ func TestUnknownCauseHasNoRemedy(t *testing.T) {
 	}
 }
 
-func TestAuditKeepsOtherConnectionsOpen(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, redisproc.Options{})
-	bystander := dialConn(t, s.node(), hangTimeout)
-	factsOf(t, s)
-	mustSend(t, bystander, acquireOp("k", "t", time.Minute))
-}
-
 // Audit also suggests remedies for TLS errors, which are not Redis replies.
 func TestAuditSuggestsTLSRemedies(t *testing.T) {
 	t.Parallel()
@@ -1066,243 +655,6 @@ func TestAuditSuggestsTLSRemedies(t *testing.T) {
 			r = mustAudit(t, newServerLocker(t, []Node{s.node()}, realServerConfig()))
 			if !r.QuorumMayVote {
 				t.Errorf("no quorum after the remedy:\n%s", findingsFor(r, r.Nodes[0].Node))
-			}
-		})
-	}
-}
-
-// Real servers send the error replies that other tests inject into fake ones.
-func TestUnhealthyServersSendExpectedErrors(t *testing.T) {
-	t.Parallel()
-	writes := []OpKind{OpAcquire, OpExtend, OpRelease}
-	scripted := writes
-	if serverVersion(t) < 7 {
-		scripted = writes[:1] // before Redis 7, scripts ignore min-replicas-to-write
-	}
-	for name, test := range map[string]struct {
-		cluster bool
-		begin   func(t *testing.T, s *realServer)
-		end     func(t *testing.T, s *realServer)
-		want    string
-		failing []OpKind
-	}{
-		"replica": {
-			begin:   followSilentMaster,
-			end:     func(t *testing.T, s *realServer) { s.do(t, "replicaof", "no", "one") },
-			want:    "READONLY",
-			failing: writes,
-		},
-		"too few replicas": {
-			begin:   func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 1) },
-			end:     func(t *testing.T, s *realServer) { s.do(t, "config", "set", "min-replicas-to-write", 0) },
-			want:    "NOREPLICAS",
-			failing: scripted,
-		},
-		"out of memory": {
-			begin:   func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 1) },
-			end:     func(t *testing.T, s *realServer) { s.do(t, "config", "set", "maxmemory", 0) },
-			want:    "OOM",
-			failing: []OpKind{OpAcquire}, // held locks can still be released
-		},
-		"no permission": {
-			begin: func(t *testing.T, s *realServer) {
-				s.do(t, "acl", "setuser", "default", "-@all", "+acl", "+ping", "+flushall")
-			},
-			end:     func(t *testing.T, s *realServer) { s.do(t, "acl", "setuser", "default", "+@all") },
-			want:    "NOPERM",
-			failing: []OpKind{OpAcquire, OpExtend, OpInspect, OpRelease},
-		},
-		"cluster without slots": {
-			cluster: true,
-			begin:   func(t *testing.T, s *realServer) {},
-			want:    "CLUSTERDOWN",
-			failing: []OpKind{OpAcquire, OpExtend, OpInspect, OpRelease},
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var o redisproc.Options
-			if test.cluster {
-				o = clusterModeOptions(t)
-			}
-			s := startServer(t, o)
-			ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
-			defer cancel()
-			// Extend beyond the key's original TTL. Otherwise the script would
-			// skip the write if it ran in the same millisecond, and a replica
-			// would accept it.
-			send := func(c Conn) ([]*Op, error) {
-				flight := flightOf(acquireOp("a", "t", time.Hour), acquireOp("b", "t", time.Hour),
-					extendOp("held", "t", 2*time.Hour), inspectOp("held"), releaseOp("held", "t"), releaseOp("none", "t"))
-				return flight, c.Send(ctx, flight)
-			}
-			c, err := s.node().Connect(ctx, hangTimeout)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-			if test.end != nil {
-				if _, err := send(c); err != nil { // loads the scripts
-					t.Fatal(err)
-				}
-				mustSend(t, c, releaseOp("a", "t"), releaseOp("b", "t"), acquireOp("held", "t", time.Hour))
-			}
-			test.begin(t, s)
-			flight, _ := send(c)
-			for _, op := range flight {
-				r := op.Reply
-				if fails := slices.Contains(test.failing, op.Kind); fails && (r.Vote != quorum.Unknown || r.Err == nil || !strings.Contains(r.Err.Error(), test.want)) ||
-					!fails && (r.Vote == quorum.Unknown || r.Err != nil) {
-					t.Errorf("%v: %s", op.Kind, formatReplies(flightOf(*op)))
-				}
-			}
-			if test.end == nil {
-				return
-			}
-			test.end(t, s)
-			again, err := s.node().Connect(ctx, hangTimeout)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer again.Close()
-			if flight, err := send(again); err != nil || strings.Contains(formatReplies(flight), "unknown") {
-				t.Errorf("after recovery: %s, %v", formatReplies(flight), err)
-			}
-		})
-	}
-}
-
-// The Lua scripts and their Go equivalents on the fake server must pass the
-// same tests.
-func TestScripts(t *testing.T) {
-	t.Run("real server", func(t *testing.T) {
-		t.Parallel()
-		checkLockScripts(t, startServer(t, redisproc.Options{}).admin)
-	})
-	t.Run("in memory", func(t *testing.T) {
-		checkLockScripts(t, newRespClient(t, newRespServer(t, respfake.Options{})))
-	})
-}
-
-// checkLockScripts checks the release and extend scripts on rdb. The TTLs are
-// hundreds of seconds apart, so the machine's speed does not matter.
-func checkLockScripts(t *testing.T, rdb *redis.Client) {
-	ctx := context.Background()
-	const short, long, longer = "100000", "500000", "900000" // ms
-	// prepare resets the server before each case. The caller's lock token is
-	// "t".
-	prepare := func(t *testing.T) {
-		t.Helper()
-		_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
-			p.FlushAll(ctx)
-			for _, key := range []string{"a", "b"} {
-				p.Do(ctx, "set", key, "t", "px", short)
-			}
-			p.Do(ctx, "set", "foreign", "other", "px", short)
-			p.LPush(ctx, "list", "t")
-			p.Do(ctx, "set", "eternal", "t")
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	// state lists each existing key with its value or type, and its TTL in
-	// units of 100 s.
-	state := func(t *testing.T) string {
-		t.Helper()
-		var all []string
-		for _, key := range []string{"a", "b", "foreign", "list", "eternal", "missing"} {
-			kind, err := rdb.Type(ctx, key).Result()
-			if err != nil {
-				t.Fatal(err)
-			}
-			left, err := rdb.PTTL(ctx, key).Result()
-			if err != nil {
-				t.Fatal(err)
-			}
-			held := ""
-			if kind == "string" {
-				held = rdb.Get(ctx, key).Val() + " "
-			}
-			if kind != "none" {
-				n := int64(left) // negative: no expiry
-				if left > 0 {
-					n = int64((left + 50*time.Second) / (100 * time.Second))
-				}
-				all = append(all, fmt.Sprintf("%s %s%s%d", key, strings.TrimPrefix(kind, "string"), held, n))
-			}
-		}
-		return strings.Join(all, ", ")
-	}
-	const untouched = "a t 1, b t 1, foreign other 1, list list-1, eternal t -1"
-	seventy := func(s string) []string { return slices.Repeat([]string{s}, 70) }
-	for _, test := range []struct {
-		script OpKind
-		name   string
-		keys   []string
-		args   []string
-		want   any
-		after  string
-		again  any // expected reply to a second, identical call; nil means want
-	}{
-		{OpRelease, "own", []string{"a"}, []string{"t"}, int64(1),
-			"b t 1, foreign other 1, list list-1, eternal t -1", []any{int64(0)}},
-		{OpRelease, "all own", []string{"a", "b"}, []string{"t", "t"}, int64(2),
-			"foreign other 1, list list-1, eternal t -1", []any{int64(0), int64(0)}},
-		{OpRelease, "foreign token", []string{"foreign"}, []string{"t"}, []any{"other"}, untouched, nil},
-		{OpRelease, "missing", []string{"missing"}, []string{"t"}, []any{int64(0)}, untouched, nil},
-		{OpRelease, "list", []string{"list"}, []string{"t"}, []any{int64(0)}, untouched, nil},
-		{OpRelease, "empty token", []string{"a", "missing"}, []string{"", ""}, []any{"t", int64(0)}, untouched, nil},
-		{OpRelease, "similar tokens", []string{"a", "a", "a"}, []string{"t ", "T", "t\x00"}, []any{"t", "t", "t"}, untouched, nil},
-		{OpRelease, "no TTL", []string{"eternal"}, []string{"t"}, int64(1),
-			"a t 1, b t 1, foreign other 1, list list-1", []any{int64(0)}},
-		{OpRelease, "mixed", []string{"foreign", "a", "missing", "list", "b"}, []string{"t", "t", "t", "t", "x"},
-			[]any{"other", int64(1), int64(0), int64(0), "t"}, "b t 1, foreign other 1, list list-1, eternal t -1",
-			[]any{"other", int64(0), int64(0), int64(0), "t"}},
-		{OpRelease, "one key twice", []string{"a", "a"}, []string{"x", "t"}, []any{"t", int64(1)},
-			"b t 1, foreign other 1, list list-1, eternal t -1", []any{int64(0), int64(0)}},
-		{OpRelease, "one key many times", seventy("a"), seventy("t"), int64(70),
-			"b t 1, foreign other 1, list list-1, eternal t -1", slices.Repeat([]any{int64(0)}, 70)},
-
-		{OpExtend, "own", []string{"a"}, []string{"t", long}, int64(1),
-			"a t 5, b t 1, foreign other 1, list list-1, eternal t -1", nil},
-		{OpExtend, "all own", []string{"a", "b"}, []string{"t", "t", long, longer}, int64(2),
-			"a t 5, b t 9, foreign other 1, list list-1, eternal t -1", nil},
-		{OpExtend, "shorter TTL", []string{"a"}, []string{"t", "1"}, int64(1), untouched, nil},
-		{OpExtend, "shorter and longer TTLs", []string{"a", "b"}, []string{"t", "t", "1", long}, int64(2),
-			"a t 1, b t 5, foreign other 1, list list-1, eternal t -1", nil},
-		{OpExtend, "foreign token", []string{"foreign"}, []string{"t", long}, []any{"other"}, untouched, nil},
-		{OpExtend, "missing", []string{"missing"}, []string{"t", long}, []any{int64(0)}, untouched, nil},
-		{OpExtend, "list", []string{"list"}, []string{"t", long}, []any{int64(0)}, untouched, nil},
-		{OpExtend, "empty token", []string{"missing"}, []string{"", long}, []any{int64(0)}, untouched, nil},
-		{OpExtend, "no TTL", []string{"eternal"}, []string{"t", long}, int64(1),
-			"a t 1, b t 1, foreign other 1, list list-1, eternal t 5", nil},
-		{OpExtend, "mixed", []string{"foreign", "a", "missing", "list", "b"}, []string{"t", "t", "t", "t", "x", long, long, long, long, long},
-			[]any{"other", int64(1), int64(0), int64(0), "t"}, "a t 5, b t 1, foreign other 1, list list-1, eternal t -1", nil},
-		{OpExtend, "one key twice", []string{"a", "a"}, []string{"t", "t", longer, long}, int64(2),
-			"a t 9, b t 1, foreign other 1, list list-1, eternal t -1", nil},
-	} {
-		t.Run(test.script.String()+" "+test.name, func(t *testing.T) {
-			prepare(t)
-			var args []any
-			for _, a := range test.args {
-				args = append(args, a)
-			}
-			want := test.want
-			for range 2 {
-				got, err := rdb.Eval(ctx, redisnode.Scripts[test.script].Source, test.keys, args...).Result()
-				if err != nil {
-					t.Fatal(err)
-				}
-				if !reflect.DeepEqual(got, want) {
-					t.Errorf("got reply %#v, want %#v", got, want)
-				}
-				if got := state(t); got != test.after {
-					t.Errorf("got keys %s\nwant %s", got, test.after)
-				}
-				if test.again != nil {
-					want = test.again
-				}
 			}
 		})
 	}

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,9 +15,9 @@ import (
 
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/bubble"
-	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
@@ -84,254 +81,6 @@ func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
 					t.Errorf("EVALSHA %q, want %q", e.Args[1:], want)
 				}
 			}
-		}
-	})
-}
-
-// Redis takes TTLs in whole milliseconds. Rounding down could expire a key
-// earlier than the client expects, and a TTL of 0 would delete it.
-func TestSendRoundsTTLUpToMilliseconds(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-		for i, test := range []struct {
-			ttl  time.Duration
-			want string
-		}{
-			{1, "1"},
-			{999 * time.Microsecond, "1"},
-			{time.Millisecond, "1"},
-			{time.Millisecond + 1, "2"},
-			{1500 * time.Microsecond, "2"},
-			{10*time.Second - 1, "10000"},
-			{10 * time.Second, "10000"},
-			{maxTTLLimit, "31536000000"},
-		} {
-			key := fmt.Sprint(i)
-			mustSend(t, c, acquireOp(key, "a", test.ttl), extendOp(key, "a", test.ttl))
-			sets, calls := s.Log("set"), s.Log("evalsha")
-			if args := sets[len(sets)-1].Args; !slices.Equal(args, []string{key, "a", "nx", "px", test.want, "get"}) {
-				t.Errorf("%v: SET %q", test.ttl, args)
-			}
-			if args := calls[len(calls)-1].Args; args[len(args)-1] != test.want {
-				t.Errorf("%v: extended by %s", test.ttl, args[len(args)-1])
-			}
-		}
-	})
-}
-
-// A Redis connection must return the same replies as nodetest.Node, which
-// replaces Redis in other tests. Sending many flights also checks that reused
-// buffers carry no state from one flight to the next.
-func TestFlightRepliesMatchModelNode(t *testing.T) {
-	for name, test := range map[string]struct {
-		server respfake.Options
-		proto  int
-	}{
-		"Redis 7":        {},
-		"Redis 7, RESP3": {proto: 3},
-		"Redis 8":        {server: respfake.Options{Version: "8.0.2"}},
-		"Redis 6.2":      {server: respfake.Options{Version: "6.2.14"}},
-		"cluster":        {server: respfake.Options{Cluster: true}},
-		"no HELLO":       {server: respfake.Options{NoHello: true}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, test.server)
-				o := respOptions(s, 0)
-				o.Protocol = test.proto
-				c := dialConn(t, Redis(o), connLimit)
-				// Load the scripts first, because a resend after NOSCRIPT runs
-				// out of order.
-				mustSend(t, c, extendOp("scripts", "t", time.Hour), releaseOp("scripts", "t"))
-				mustSend(t, c, fencedOp(acquireOp("scripts", "t", time.Hour), 1), stampOp("scripts", "t", 2))
-				mustSend(t, c, releaseOp("scripts", "t"))
-				model := dialConn(t, nodetest.New("model"), connLimit)
-				rng := rand.New(rand.NewPCG(1, 2))
-				sizes := []int{1, 1, 2, 3, 40, lane.MaxFlight}
-				for n := range 150 {
-					flight := randomFlight(rng, sizes[rng.IntN(len(sizes))])
-					same := make([]Op, len(flight))
-					for i, op := range flight {
-						same[i] = *op
-					}
-					want := mustSend(t, model, same...)
-					if err := c.Send(t.Context(), flight); err != nil {
-						t.Fatal(err)
-					}
-					for i, op := range flight {
-						if op.Reply != want[i].Reply {
-							t.Fatalf("flight %d, %v of %q by %q: %+v, want %+v", n, op.Kind, op.Key, string(op.Token), op.Reply, want[i].Reply)
-						}
-					}
-					time.Sleep(time.Duration(rng.IntN(1500)) * time.Millisecond)
-				}
-			})
-		})
-	}
-}
-
-// randomFlight returns a random flight that a lane could send. It uses only
-// three lock tokens, so that some operations match the key's holder.
-func randomFlight(rng *rand.Rand, size int) []*Op {
-	acquired, released := make(map[string]bool), make(map[string]bool)
-	flight := make([]*Op, 0, size)
-	fenced := rng.IntN(2) == 0
-	for len(flight) < size {
-		op := Op{
-			Kind:  OpKind(rng.IntN(5)),
-			Key:   fmt.Sprint("k", rng.IntN(2*size)),
-			Token: Token(fmt.Sprint("t", rng.IntN(3))),
-			TTL:   time.Duration(1 + rng.Int64N(int64(4*time.Second))),
-		}
-		if fenced {
-			op.Key = "f" + op.Key
-			op.Counter, op.CounterTTL = counterKey(op.Key), time.Hour
-			op.Fence = fence.Token(time.Now().UnixMicro() + rng.Int64N(4e6) - 2e6)
-		} else if op.Kind == OpStamp {
-			continue
-		}
-		if released[op.Key] || op.Kind == OpAcquire && acquired[op.Key] {
-			continue
-		}
-		acquired[op.Key] = acquired[op.Key] || op.Kind == OpAcquire
-		released[op.Key] = op.Kind == OpRelease
-		flight = append(flight, &op)
-	}
-	slices.SortStableFunc(flight, func(a, b *Op) int { return int(a.Kind) - int(b.Kind) })
-	return flight
-}
-
-// If the connection fails partway through a flight, the replies already
-// received remain valid. The rest must be Unknown, and must not be left over
-// from the previous flight.
-func TestMissingFlightRepliesAreUnknown(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		o := respOptions(s, 0)
-		var socket *shortConn
-		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			c, err := s.Dialer()(ctx, network, addr)
-			socket = &shortConn{c, -1}
-			return socket, err
-		}
-		for received := range 10 {
-			c := dialConn(t, Redis(o), connLimit)
-			var before, after []Op
-			for i := range 10 {
-				before = append(before, acquireOp(fmt.Sprint("a", received, "/", i), "t", time.Hour))
-				after = append(after, acquireOp(fmt.Sprint("b", received, "/", i), "t", time.Hour))
-			}
-			mustSend(t, c, before...)
-			socket.left = received*len("$-1\r\n") + 2
-			flight := flightOf(after...)
-			err := c.Send(t.Context(), flight)
-			if !errors.Is(err, net.ErrClosed) {
-				t.Fatalf("got %v, want net.ErrClosed", err)
-			}
-			for i, op := range flight {
-				switch r := op.Reply; {
-				case i < received && r != Reply{Vote: quorum.Granted}:
-					t.Errorf("connection closed after %d replies: reply %d is %+v, want Granted", received, i, r)
-				case i >= received && (r.Vote != quorum.Unknown || !errors.Is(r.Err, net.ErrClosed)):
-					t.Errorf("connection closed after %d replies: reply %d is %+v, want Unknown with net.ErrClosed", received, i, r)
-				}
-				if tokenOn(s, op.Key) != "t" {
-					t.Errorf("test is ineffective: the node did not set %q", op.Key)
-				}
-			}
-		}
-	})
-}
-
-// A request whose reply is lost may have been executed, so only the lane may
-// decide to resend it. The connection must not retry as go-redis does by
-// default.
-func TestSendDoesNotRetryAfterLostReply(t *testing.T) {
-	for name, fault := range map[string]func(s *respfake.Server, command string){
-		"lost":  func(s *respfake.Server, command string) { s.Lose(1, command) },
-		"muted": func(s *respfake.Server, command string) { s.Mute(1, command) },
-	} {
-		for _, op := range []Op{acquireOp("k", "t", time.Minute), extendOp("k", "t", time.Minute), inspectOp("k"), releaseOp("k", "t")} {
-			t.Run(fmt.Sprintf("%s %s", op.Kind, name), func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					s := newRespServer(t, respfake.Options{})
-					n := Redis(respOptions(s, 0))
-					warm := dialConn(t, n, connLimit)
-					mustSend(t, warm, acquireOp("k", "t", time.Minute), extendOp("w", "t", time.Minute), releaseOp("w", "t")) // loads the scripts
-					warm.Close()
-
-					command := map[OpKind]string{OpAcquire: "set", OpInspect: "pttl"}[op.Kind]
-					if command == "" {
-						command = "evalsha"
-					}
-					c := dialConn(t, n, 300*time.Millisecond)
-					before := commandCount(s, command)
-					fault(s, command)
-					flight := flightOf(op)
-					start := time.Now()
-					if err := c.Send(t.Context(), flight); err == nil {
-						t.Error("Send returned nil, want a connection error")
-					}
-					if took := time.Since(start); took > 300*time.Millisecond {
-						t.Errorf("Send took %v, want at most 300ms", took)
-					}
-					if r := flight[0].Reply; r.Vote != quorum.Unknown || r.Err == nil {
-						t.Errorf("got reply %+v, want Unknown with an error", r)
-					}
-					time.Sleep(time.Minute)
-					if n := commandCount(s, command) - before; n != 1 {
-						t.Errorf("%s was sent %d times, want 1", command, n)
-					}
-					if s.Accepted() != 2 {
-						t.Errorf("%d connections, want 2", s.Accepted())
-					}
-				})
-			})
-		}
-	}
-}
-
-// A flight uses one script call for all its releases and one for all its
-// extensions.
-func TestFlightHasOneCallPerScript(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-		mustSend(t, c, extendOp("w", "t", time.Minute), releaseOp("w", "t"))
-		var ops []Op
-		for _, kind := range []OpKind{OpAcquire, OpExtend, OpRelease} {
-			for i := range lane.MaxFlight / 3 {
-				ops = append(ops, Op{Kind: kind, Key: fmt.Sprint(kind, i), Token: "t", TTL: time.Minute})
-			}
-		}
-		before := len(s.Log())
-		mustSend(t, c, ops...)
-		if got := len(s.Log()) - before; got != lane.MaxFlight/3+2 {
-			t.Errorf("got %d requests, want one per acquire plus two script calls", got)
-		}
-	})
-}
-
-func TestFlightRunsOperationsOnOneKeyInOrder(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-		mustSend(t, c, extendOp("w", "t", time.Second), releaseOp("w", "t")) // loads the scripts
-		flight := mustSend(t, c,
-			acquireOp("k", "a", time.Second), acquireOp("k", "b", time.Second), acquireOp("k", "a", time.Second),
-			extendOp("k", "a", 2*time.Second), extendOp("k", "b", time.Hour), extendOp("k", "a", 5*time.Second), extendOp("k", "a", time.Second),
-			inspectOp("k"),
-			releaseOp("k", "b"), releaseOp("k", "a"))
-		want := "granted denied(a) granted" + " granted denied(a) granted granted" + " granted(a)" + " denied(a) granted"
-		if got := formatReplies(flight); got != want {
-			t.Errorf("got replies %s, want %s", got, want)
-		}
-		if left := flight[7].Reply.Remaining; left != 5*time.Second {
-			t.Errorf("got TTL %v after the extensions, want 5s", left)
-		}
-		if left := keysOn(s); left != nil {
-			t.Errorf("keys left: %q", left)
 		}
 	})
 }
@@ -455,109 +204,17 @@ func checkLeaseLifecycle(t testing.TB, l, rival *Locker, key string) {
 	}
 }
 
-// An acquire that is rejected for its syntax is normally resent after the rest
-// of its flight. If the flight also contains its release, resending it would
-// leave the key set.
-func TestRejectedAcquireIsNotResentAfterItsRelease(t *testing.T) {
+func TestLockWorksOnClusterMembers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		infoDenied := map[string]respfake.User{"default": {Deny: []string{"info"}}}
-		s := newRespServer(t, respfake.Options{Version: "6.2.14", Users: infoDenied})
-		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-		flight := mustSend(t, c, acquireOp("gone", "t", time.Hour), acquireOp("stays", "t", time.Hour), releaseOp("gone", "t"))
-		if flight[0].Reply.Vote != quorum.Unknown || flight[1].Reply.Vote != quorum.Granted {
-			t.Errorf("got replies %s, want the first unknown and the second granted", formatReplies(flight))
+		servers, nodes := respNodes(t, 3, respfake.Options{Cluster: true})
+		l, rival := newLocker(t, nodes, Config{TTL: 2 * time.Second}), newLocker(t, nodes, Config{})
+		for _, key := range []string{"k", "{a}b", "a}b{", "{}", "}{x", "{a}c", "x{a}", "{a}{b}"} {
+			checkLeaseLifecycle(t, l, rival, key)
 		}
-		if got := keysOn(s); !slices.Equal(got, []string{"stays"}) {
-			t.Errorf("the node holds %q", got)
+		synctest.Wait()
+		if left := leftoverKeys(servers); left != nil {
+			t.Errorf("keys left: %v", left)
 		}
-	})
-}
-
-// A release that is resent after NOSCRIPT can run after the next acquire of its
-// key. That must neither leave the old token behind nor delete the new one.
-func TestReleaseResentAfterNoScriptDeletesOnlyOldToken(t *testing.T) {
-	plain := func(token Token) Op { return acquireOp("k", token, time.Hour) }
-	counted := func(token Token) Op { return fencedOp(plain(token), 0) }
-	for name, test := range map[string]struct {
-		forget  bool
-		acquire func(Token) Op
-		want    string
-		holder  Token
-	}{
-		"cached":          {false, plain, "granted granted", "new"},
-		"cached, fenced":  {false, counted, "granted granted", "new"},
-		"flushed":         {true, plain, "granted denied(old)", ""},
-		"flushed, fenced": {true, counted, "granted granted", "new"}, // both are sent again
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, respfake.Options{})
-				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-				mustSend(t, c, test.acquire("older"))
-				mustSend(t, c, releaseOp("k", "older"))
-				mustSend(t, c, test.acquire("old"))
-				if test.forget {
-					flushScripts(t, s)
-				}
-				if got := formatReplies(mustSend(t, c, releaseOp("k", "old"), test.acquire("new"))); got != test.want {
-					t.Errorf("got replies %s, want %s", got, test.want)
-				}
-				if got := tokenOn(s, "k"); got != test.holder {
-					t.Errorf("the node holds %q, want %q", got, test.holder)
-				}
-			})
-		})
-	}
-}
-
-// In cluster mode, each script call covers only one lock.
-func TestClusterMemberWorks(t *testing.T) {
-	keys := []string{"k", "{a}b", "a}b{", "{}", "}{x", "{a}c", "x{a}", "{a}{b}"}
-	for name, user := range map[string]respfake.User{"detected by INFO": {}, "detected by error reply": {Deny: []string{"info"}}} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, respfake.Options{Cluster: true, Users: map[string]respfake.User{"default": user}})
-				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-				for range 3 {
-					var acquires, extends, releases []Op
-					for _, key := range keys {
-						acquires = append(acquires, acquireOp(key, "t", time.Second))
-						extends = append(extends, extendOp(key, "t", time.Minute))
-						releases = append(releases, releaseOp(key, "t"))
-					}
-					all := mustSend(t, c, slices.Concat(acquires, extends)...)
-					all = append(all, mustSend(t, c, releases...)...)
-					for _, op := range all {
-						if op.Reply.Vote != quorum.Granted {
-							t.Errorf("%v of %q: %s", op.Kind, op.Key, formatReplies(flightOf(*op)))
-						}
-					}
-				}
-				if left := keysOn(s); left != nil {
-					t.Errorf("keys left: %q", left)
-				}
-				crossed := slices.DeleteFunc(s.Log(), func(e respfake.Entry) bool { return !strings.HasPrefix(e.Err, "CROSSSLOT") })
-				// Without INFO, the first batch of extensions fails with
-				// CROSSSLOT. The connection must then switch to one call per
-				// key.
-				if want := min(1, len(user.Deny)); len(crossed) != want {
-					t.Errorf("got %d CROSSSLOT errors, want %d: %v", len(crossed), want, crossed)
-				}
-			})
-		})
-	}
-	t.Run("whole cycle", func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) {
-			servers, nodes := respNodes(t, 3, respfake.Options{Cluster: true})
-			l, rival := newLocker(t, nodes, Config{TTL: 2 * time.Second}), newLocker(t, nodes, Config{})
-			for _, key := range keys {
-				checkLeaseLifecycle(t, l, rival, key)
-			}
-			synctest.Wait()
-			if left := leftoverKeys(servers); left != nil {
-				t.Errorf("keys left: %v", left)
-			}
-		})
 	})
 }
 
@@ -603,31 +260,6 @@ func TestKeysAreNotInterpreted(t *testing.T) {
 		synctest.Wait()
 		if left := leftoverKeys(servers); left != nil {
 			t.Errorf("keys left: %v", left)
-		}
-	})
-}
-
-// A key's value is an opaque lock token, even if it resembles a Redis reply.
-func TestKeyValuesAreNotInterpreted(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-		for _, held := range []string{"1", "0", "OK", "nil", "-1", "", " t", "t ", "T", "t\x00", "\r\n+OK\r\n", "-ERR no\r\n", "{}", strings.Repeat("x", 1<<20)} {
-			s.Do(0, func(tx *respfake.Tx) { tx.Set("k", held, respfake.SetOptions{}) })
-			flight := mustSend(t, c,
-				acquireOp("k", "t", time.Second), extendOp("k", "t", time.Second), inspectOp("k"), releaseOp("k", "t"))
-			for _, op := range flight {
-				want := Reply{Vote: quorum.Denied, Holder: Token(held)}
-				if op.Kind == OpInspect {
-					want.Vote = quorum.Granted
-				}
-				if op.Reply != want {
-					t.Errorf("%v of a key that holds %.40q: %s", op.Kind, held, formatReplies(flightOf(*op)))
-				}
-			}
-			if tokenOn(s, "k") != Token(held) {
-				t.Errorf("%.40q was overwritten", held)
-			}
 		}
 	})
 }
@@ -731,145 +363,16 @@ func TestSimilarKeysAreSeparateLocks(t *testing.T) {
 	})
 }
 
-// errorReplies are errors that a node may return instead of running a command.
-var errorReplies = []string{
-	"READONLY You can't write against a read only replica.",
-	"OOM command not allowed when used memory > 'maxmemory'.",
-	"LOADING Redis is loading the dataset in memory",
-	"BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
-	"NOREPLICAS Not enough good replicas to write.",
-	"NOAUTH Authentication required.",
-	"NOPERM this user has no permissions to run the command",
-	"MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk.",
-	"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
-	"MOVED 3999 127.0.0.1:7009",
-	"ASK 3999 127.0.0.1:7009",
-	"TRYAGAIN Multiple keys request during rehashing of slot",
-	"CLUSTERDOWN Hash slot not served",
-	"EXECABORT Transaction discarded because of previous errors.",
-	"ERR max number of clients reached",
-	"ERR unrecognized error",
-}
-
-// An error reply leaves the key's state unknown and does not affect the
-// flight's other operations. The command is not resent, except that a batch
-// rejected with NOPERM is retried one key at a time.
-func TestErrorReplyIsUnknownAndKeepsMessage(t *testing.T) {
-	for _, text := range errorReplies {
-		word, _, _ := strings.Cut(text, " ")
-		for command, failing := range map[string][]OpKind{
-			"set":     {OpAcquire},
-			"evalsha": {OpExtend, OpRelease},
-			"get":     {OpInspect},
-			"*":       {OpAcquire, OpExtend, OpInspect, OpRelease},
-		} {
-			t.Run(word+" to "+command, func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					s := newRespServer(t, respfake.Options{})
-					c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-					mustSend(t, c, acquireOp("held", "t", time.Hour), extendOp("held", "t", time.Hour), releaseOp("w", "t"))
-					s.Reply(command, text)
-					before := len(s.Log())
-					flight := flightOf(acquireOp("a", "t", time.Hour), acquireOp("b", "t", time.Hour),
-						extendOp("held", "t", time.Hour), inspectOp("held"), releaseOp("c", "t"), releaseOp("d", "t"))
-					err := c.Send(t.Context(), flight)
-					// Send closes the connection after these errors.
-					ends := slices.Contains([]string{"READONLY", "MOVED"}, word)
-					if !ends && err != nil {
-						t.Errorf("Send returned %v, want the connection to stay open", err)
-					}
-					for _, op := range flight {
-						r := op.Reply
-						if fails := slices.Contains(failing, op.Kind); fails && (r.Vote != quorum.Unknown || r.Err == nil || !strings.Contains(r.Err.Error(), text)) ||
-							!fails && (r.Vote == quorum.Unknown || r.Err != nil) {
-							t.Errorf("%v: %s", op.Kind, formatReplies(flightOf(*op)))
-						}
-					}
-					want := 6 // GET and PTTL for one inspect, one script for two releases
-					if word == "NOPERM" && slices.Contains(failing, OpRelease) {
-						want = 8 // each release is retried alone, since the ACL may deny only one key
-					}
-					if n := len(s.Log()) - before; n != want {
-						t.Errorf("got %d requests, want %d", n, want)
-					}
-					s.Reply(command, "")
-					if err == nil {
-						mustSend(t, c, acquireOp("after", "t", time.Hour))
-					}
-					if s.Accepted() != 1 {
-						t.Errorf("got %d connections, want 1", s.Accepted())
-					}
-				})
-			})
-		}
-	}
-}
-
-func TestMalformedScriptReplyIsUnknown(t *testing.T) {
-	for name, reply := range map[string]any{
-		"too many":        []any{1, 1, 1},
-		"too few":         []any{1},
-		"empty array":     []any{},
-		"wrong count":     3,
-		"null":            nil,
-		"negative":        []any{-1, -1},
-		"array of nulls":  []any{nil, nil},
-		"nested arrays":   []any{[]any{1}, []any{1}},
-		"error":           errors.New("ERR no"),
-		"array of errors": []any{errors.New("ERR no"), errors.New("ERR no")},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, respfake.Options{})
-				malformed := func(*respfake.Tx, []string, []string) any { return reply }
-				s.Script(redisnode.Scripts[OpRelease].Source, malformed)
-				s.Script(redisnode.Scripts[OpExtend].Source, malformed)
-				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-				flight := mustSend(t, c, extendOp("a", "t", time.Hour), extendOp("b", "t", time.Hour), releaseOp("a", "t"), releaseOp("b", "t"))
-				for _, op := range flight {
-					if r := op.Reply; r.Vote != quorum.Unknown || r.Err == nil {
-						t.Errorf("%v: got %+v, want Unknown with an error", op.Kind, r)
-					}
-				}
-			})
-		})
-	}
-}
-
-// respKinds lists fake server configurations that differ in how commands or
-// replies are encoded.
-var respKinds = map[string]struct {
-	server respfake.Options
-	proto  int
-}{
-	"Redis 7":                {},
-	"Redis 7, RESP3":         {proto: 3},
-	"Redis 6.2":              {server: respfake.Options{Version: "6.2.14"}},
-	"cluster":                {server: respfake.Options{Cluster: true}},
-	"cluster, INFO denied":   {server: respfake.Options{Cluster: true, Users: map[string]respfake.User{"default": {Deny: []string{"info"}}}}},
-	"Redis 6.2, INFO denied": {server: respfake.Options{Version: "6.2.14", Users: map[string]respfake.User{"default": {Deny: []string{"info"}}}}},
-}
-
-// fencedOp returns op with a fence counter and the fencing token f.
-func fencedOp(op Op, f fence.Token) Op {
-	op.Counter, op.CounterTTL, op.Fence = counterKey(op.Key), time.Hour, f
-	return op
-}
-
-func stampOp(key string, token Token, f fence.Token) Op {
-	return fencedOp(Op{Kind: OpStamp, Key: key, Token: token}, f)
-}
-
 func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
-	for name, kind := range respKinds {
+	for name, kind := range flighttest.FakeKinds {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				var servers []*respfake.Server
 				var nodes []Node
 				for i := range 3 {
-					s := newRespServer(t, kind.server)
+					s := newRespServer(t, kind.Server)
 					o := respOptions(s, i)
-					o.Protocol = kind.proto
+					o.Protocol = kind.Protocol
 					servers, nodes = append(servers, s), append(nodes, Redis(o))
 				}
 				cfg := Config{Fenced: true, AllowUnidentified: true, TTL: 2 * time.Second}
@@ -903,133 +406,29 @@ func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 	}
 }
 
-// Except in cluster mode, a flight uses one call per script for any number of
-// locks.
-func TestFencedFlightBatchesScriptCalls(t *testing.T) {
-	for name, kind := range respKinds {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, kind.server)
-				o := respOptions(s, 0)
-				o.Protocol = kind.proto
-				checkFencedFlights(t, dialConn(t, Redis(o), connLimit), func(key string) string { return string(tokenOn(s, key)) })
-				n := commandCount(s, "eval", "evalsha")
-				switch {
-				case !kind.server.Cluster && n != 2*4+3: // three scripts are resent after NOSCRIPT
-					t.Errorf("got %d script calls, want one per flight plus three resends", n)
-				case kind.server.Cluster && n < 2*4*lane.MaxFlight:
-					t.Errorf("got %d script calls, want at least one per operation", n)
-				}
-			})
-		})
-	}
-}
-
-// checkFencedFlights sends full flights of fenced acquires, stamps, extensions and
-// releases on c, and checks the replies and fence counters. held returns a
-// key's value on the server.
-func checkFencedFlights(t *testing.T, c Conn, held func(key string) string) {
-	t.Helper()
-	now := nowAsFencingToken()
-	for round := range 2 {
-		var acquires, stamps, extends, releases []Op
-		for i := range lane.MaxFlight {
-			key := fmt.Sprint("many", i)
-			f := now + fence.Token(i*10+round)
-			acquires = append(acquires, fencedOp(acquireOp(key, "t", time.Minute), f))
-			stamps = append(stamps, stampOp(key, "t", f+5))
-			extends = append(extends, fencedOp(extendOp(key, "t", time.Hour), 0))
-			releases = append(releases, releaseOp(key, "t"))
+func TestInvalidFenceCounterOnMajorityFailsAcquire(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 3, respfake.Options{})
+		l := newLocker(t, nodes, Config{Fenced: true})
+		for i, s := range servers {
+			s.Do(0, func(tx *respfake.Tx) { tx.Set(counterKey("k"), "five", respfake.SetOptions{}) })
+			lease, err := l.TryAcquire(t.Context(), "k")
+			switch {
+			case i == 0 && err != nil:
+				t.Errorf("invalid counter on 1 of 3 nodes: got %v, want nil", err)
+			case i > 0 && (!errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), `invalid fence counter "k:fence:{k}": missing, not a number`)):
+				t.Errorf("invalid counter on %d of 3 nodes: got %v, want ErrNoQuorum naming the counter", i+1, err)
+			}
+			if err == nil {
+				lease.Release(t.Context())
+			}
+			synctest.Wait()
 		}
-		if round == 1 { // the counters now exceed the proposed fencing tokens
-			for i := range acquires {
-				stamps[i].Fence = now + fence.Token(i*10+6)
+		for i, s := range servers {
+			if tokenOn(s, "k") != "" || tokenOn(s, counterKey("k")) != "five" {
+				t.Errorf("node %d: lock %q, counter %q", i+1, tokenOn(s, "k"), tokenOn(s, counterKey("k")))
 			}
 		}
-		for _, flight := range [][]Op{acquires, stamps, extends, releases} {
-			for i, op := range mustSend(t, c, flight...) {
-				want := Reply{Vote: quorum.Granted}
-				if op.Kind == OpAcquire {
-					want.Fence = now + fence.Token(i*10+6*round)
-				}
-				if op.Reply != want {
-					t.Fatalf("round %d, %v of %q: %+v, want %+v", round, op.Kind, op.Key, op.Reply, want)
-				}
-				if op.Kind == OpStamp {
-					if got := held(op.Counter); got != op.Fence.String() {
-						t.Errorf("round %d: %q is %s, want %s", round, op.Counter, got, op.Fence)
-					}
-				}
-			}
-		}
-	}
-}
-
-// An invalid fence counter fails only the acquire of its own lock, and leaves
-// that lock's key unset.
-func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
-	for name, kind := range respKinds {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, kind.server)
-				s.Do(0, func(tx *respfake.Tx) {
-					tx.Push(counterKey("list"), "item")
-					tx.Set(counterKey("text"), "five", respfake.SetOptions{})
-					tx.Set(counterKey("large"), strconv.FormatInt(1<<53-1, 10), respfake.SetOptions{})
-				})
-				o := respOptions(s, 0)
-				o.Protocol = kind.proto
-				c := dialConn(t, Redis(o), connLimit)
-				keys := []string{"list", "a", "text", "b", "large", "c"}
-				var acquires, stamps []Op
-				for _, key := range keys {
-					acquires = append(acquires, fencedOp(acquireOp(key, "t", time.Minute), 41))
-					stamps = append(stamps, stampOp(key, "t", 42))
-				}
-				for range 2 {
-					for i, op := range mustSend(t, c, acquires...) {
-						r := op.Reply
-						if broken := i%2 == 0; !broken && r != (Reply{Vote: quorum.Granted, Fence: 41}) ||
-							broken && (r.Vote != quorum.Unknown || !strings.Contains(fmt.Sprint(r.Err), op.Counter)) {
-							t.Errorf("acquire of %q: %+v", op.Key, r)
-						}
-						if broken := i%2 == 0; broken && tokenOn(s, op.Key) != "" {
-							t.Errorf("%q was set despite its invalid fence counter", op.Key)
-						}
-					}
-				}
-				for i, op := range mustSend(t, c, stamps...) {
-					if broken := i%2 == 0; broken == (op.Reply.Vote == quorum.Granted) {
-						t.Errorf("stamp of %q: %+v", op.Key, op.Reply)
-					}
-				}
-			})
-		})
-	}
-	t.Run("on a majority", func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) {
-			servers, nodes := respNodes(t, 3, respfake.Options{})
-			l := newLocker(t, nodes, Config{Fenced: true})
-			for i, s := range servers {
-				s.Do(0, func(tx *respfake.Tx) { tx.Set(counterKey("k"), "five", respfake.SetOptions{}) })
-				lease, err := l.TryAcquire(t.Context(), "k")
-				switch {
-				case i == 0 && err != nil:
-					t.Errorf("invalid counter on 1 of 3 nodes: got %v, want nil", err)
-				case i > 0 && (!errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), `invalid fence counter "k:fence:{k}": missing, not a number`)):
-					t.Errorf("invalid counter on %d of 3 nodes: got %v, want ErrNoQuorum naming the counter", i+1, err)
-				}
-				if err == nil {
-					lease.Release(t.Context())
-				}
-				synctest.Wait()
-			}
-			for i, s := range servers {
-				if tokenOn(s, "k") != "" || tokenOn(s, counterKey("k")) != "five" {
-					t.Errorf("node %d: lock %q, counter %q", i+1, tokenOn(s, "k"), tokenOn(s, counterKey("k")))
-				}
-			}
-		})
 	})
 }
 

@@ -1,5 +1,6 @@
 // Package flighttest helps tests build a flight (a batch of operations), send
-// it to one node and format the replies.
+// it to one node and format the replies. It also holds the server fixtures that
+// the tests of packages redlock and redisnode share.
 package flighttest
 
 import (

@@ -3,7 +3,6 @@ package redisnode
 import (
 	"reflect"
 	"testing"
-	"time"
 
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -51,16 +50,6 @@ func TestInfoIsRead(t *testing.T) {
 		readConfig(&got, parseInfo(test.config))
 		if !reflect.DeepEqual(got, test.want) {
 			t.Errorf("%s: got %+v\nwant %+v", name, got, test.want)
-		}
-	}
-}
-
-func TestCeilMillisRoundsUp(t *testing.T) {
-	for d, want := range map[time.Duration]int64{
-		time.Millisecond: 1, 1500 * time.Microsecond: 2, time.Second: 1000, time.Second + 1: 1001, 1: 1,
-	} {
-		if got := ceilMillis(d); got != want {
-			t.Errorf("%v is %d ms, want %d", d, got, want)
 		}
 	}
 }

@@ -2,7 +2,10 @@ package redisnode
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,8 +13,11 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 )
 
@@ -113,5 +119,61 @@ func TestGroupThatHasAnsweredGetsNoTLSHint(t *testing.T) {
 	checkHint(t, "from a sentinel that was not asked before", err, false)
 	if !redisaddr.IsHangUp(err) {
 		t.Errorf("got %v, want a closed connection", err)
+	}
+}
+
+func TestRedisNodeStringReturnsAddress(t *testing.T) {
+	for _, test := range []struct {
+		options redis.Options
+		want    string
+	}{
+		{redis.Options{}, "localhost:6379"},
+		{redis.Options{Addr: "Redis-1.Example:6379", Username: "u", Password: secret}, "redis-1.example:6379"},
+		{redis.Options{Addr: "[::1]:6379"}, "[::1]:6379"},
+		{redis.Options{Addr: "/run/Redis.sock", Password: secret}, "/run/Redis.sock"},
+		{redis.Options{Network: "unix", Addr: "@Abstract:1"}, "@Abstract:1"},
+	} {
+		if got := New(&test.options).String(); got != test.want {
+			t.Errorf("%+v: %q, want %q", test.options, got, test.want)
+		}
+	}
+}
+
+// DialTimeout, which defaults to one second, limits dialing and the handshake
+// together.
+func TestConnectHonorsDialTimeout(t *testing.T) {
+	for name, fault := range map[string]func(s *respfake.Server){
+		"blackhole":    func(s *respfake.Server) { s.Blackhole(true) },
+		"hung":         func(s *respfake.Server) { s.Hang() },
+		"slow replies": func(s *respfake.Server) { s.Lag(400 * time.Millisecond) },
+		"no HELLO":     func(s *respfake.Server) { s.Mute(1, "hello") },
+		"no identity":  func(s *respfake.Server) { s.Mute(1, "info") },
+	} {
+		for timeout, want := range map[time.Duration]time.Duration{0: DialTimeout, 300 * time.Millisecond: 300 * time.Millisecond} {
+			t.Run(fmt.Sprint(name, " ", timeout), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					s := newRespServer(t, respfake.Options{})
+					fault(s)
+					o := flighttest.FakeOptions(s, 0)
+					o.DialTimeout = timeout
+					start := time.Now()
+					_, err := New(o).Connect(t.Context(), flighttest.Limit)
+					// The socket has the same deadline as the dial context, so
+					// either may fire first.
+					if took := time.Since(start); err == nil || took != want ||
+						!strings.Contains(err.Error(), fmt.Sprint("within ", want)) && !errors.Is(err, os.ErrDeadlineExceeded) {
+						t.Errorf("after %v: %v", took, err)
+					}
+					if errors.Is(err, context.DeadlineExceeded) {
+						t.Errorf("%v matches context.DeadlineExceeded, but the caller's context is not done", err)
+					}
+					s.Continue()
+					time.Sleep(2 * time.Second)
+					if s.Conns() != 0 {
+						t.Errorf("%d connections leaked", s.Conns())
+					}
+				})
+			})
+		}
 	}
 }

@@ -201,55 +201,6 @@ func TestReadInterpretsSETReplies(t *testing.T) {
 	}
 }
 
-// A script must return one result per operation, or the count that means that
-// all succeeded. Any other reply makes every vote Unknown.
-func TestUnexpectedScriptRepliesAreUnknown(t *testing.T) {
-	fenced := node.Op{Kind: node.OpAcquire, Key: "k", Counter: "c", Token: "t", TTL: time.Minute, Fence: 7}
-	stamp := node.Op{Kind: node.OpStamp, Key: "k", Counter: "c", Token: "t", Fence: 7}
-	for _, c := range []struct {
-		op     node.Op
-		n      int
-		answer string
-		want   quorum.Vote
-	}{
-		{flighttest.Release("k", "t"), 2, ":2\r\n", quorum.Granted},
-		{flighttest.Release("k", "t"), 2, "*2\r\n:1\r\n:1\r\n", quorum.Granted},
-		{flighttest.Release("k", "t"), 2, ":1\r\n", quorum.Unknown},
-		{flighttest.Release("k", "t"), 2, ":0\r\n", quorum.Unknown},
-		{flighttest.Extend("k", "t", time.Minute), 3, ":1\r\n", quorum.Unknown},
-		{flighttest.Extend("k", "t", time.Minute), 1, "*2\r\n:1\r\n:1\r\n", quorum.Unknown},
-		{fenced, 2, "*2\r\n:7\r\n:7\r\n", quorum.Granted},
-		{fenced, 2, ":2\r\n", quorum.Granted},
-		{fenced, 2, ":1\r\n", quorum.Unknown},
-		{fenced, 1, ":7\r\n", quorum.Unknown},
-		{stamp, 2, ":2\r\n", quorum.Unknown},
-		{fenced, 1, "+OK\r\n", quorum.Unknown},
-		{fenced, 1, "$-1\r\n", quorum.Unknown},
-	} {
-		conn := redisConn{socket: &handshakeConn{}}
-		conn.socket.values.Reset(strings.NewReader(c.answer + ":7\r\n"))
-		var ops []node.Op
-		for range c.n {
-			ops = append(ops, c.op)
-		}
-		flight := flighttest.Of(ops...)
-		if _, err := conn.read(flight, dialect{}); err != nil {
-			t.Errorf("%q: %v", c.answer, err)
-		}
-		for _, op := range flight {
-			if op.Reply.Vote != c.want {
-				t.Errorf("%q to %v of %d: got %v, want %v", c.answer, c.op.Kind, c.n, op.Reply.Vote, c.want)
-			}
-			if f := op.Reply.Fence; (f == 7) != (op.Kind == node.OpAcquire && c.want == quorum.Granted) {
-				t.Errorf("%q to %v of %d: unexpected fencing token %v", c.answer, c.op.Kind, c.n, f)
-			}
-		}
-		if next, err := conn.socket.values.readReply(); err != nil || next.n != 7 {
-			t.Errorf("%q: next reply: got %v, %v; want 7", c.answer, next, err)
-		}
-	}
-}
-
 // An inspection consumes exactly two replies, whatever their types, and its
 // errors do not reveal the holder's token.
 func TestReadInterpretsGETAndPTTLReplies(t *testing.T) {

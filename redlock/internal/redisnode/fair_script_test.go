@@ -1,4 +1,4 @@
-package redlock
+package redisnode
 
 import (
 	"errors"
@@ -14,8 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/fair"
-	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -25,7 +24,7 @@ import (
 type twin struct {
 	t          *testing.T
 	server     *realServer
-	conn       Conn
+	conn       node.Conn
 	subscriber node.FairConn // listens on the channel "live"; nil if the user may not publish
 
 	model  nodetest.Keys
@@ -36,11 +35,14 @@ type twin struct {
 
 const twinFlag = "flag"
 
+// maxTicket is the largest ticket that a Locker sends.
+const maxTicket = 1 << 52
+
 // newTwin starts a twin. If acl is not empty, the connection has only those rights.
 func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
 	redisproc.RequireClock(t)
 	o := redisproc.Options{SkewedClock: true}
-	if serverVersion(t) >= 7 {
+	if redisproc.MajorVersion(t) >= 7 {
 		o.Args = []string{"--enable-debug-command", "local"}
 	}
 	s := startServer(t, o)
@@ -50,12 +52,12 @@ func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
 	if acl != nil {
 		s.useACLUser(t, acl...)
 	} else {
-		w.subscriber = dialConn(t, s.node(), hangTimeout).(node.FairConn)
+		w.subscriber = flighttest.Connect(t, s.node(), hangTimeout).(node.FairConn)
 		w.must(w.subscriber.Subscribe(t.Context(), "live"))
 	}
-	n, err := redisnode.Bind(s.node(), redisnode.Binding{FlagKey: flagKey})
+	n, err := Bind(s.node(), Binding{FlagKey: flagKey})
 	w.must(err)
-	w.conn = dialConn(t, n, hangTimeout)
+	w.conn = flighttest.Connect(t, n, hangTimeout)
 
 	// Valkey reads the wall clock once per millisecond and extrapolates in between, so
 	// stop it at the start of a millisecond.
@@ -77,7 +79,7 @@ func (w *twin) step(d time.Duration) {
 	w.t.Helper()
 	w.now = w.now.Add(d)
 	w.must(w.server.StepClock(d))
-	eventually(w.t, "the server's clock", w.now.UnixMilli(), func() int64 { return w.server.admin.Time(w.t.Context()).Val().UnixMilli() })
+	flighttest.Eventually(w.t, "the server's clock", w.now.UnixMilli(), func() int64 { return w.server.admin.Time(w.t.Context()).Val().UnixMilli() })
 	w.compareKeys(fmt.Sprint("step ", d))
 }
 
@@ -101,7 +103,7 @@ func (w *twin) put(key string, v nodetest.Value) {
 }
 
 // send executes ops as one flight, and returns them with the IDs that were notified.
-func (w *twin) send(ops ...Op) (flight []*Op, notified []string) {
+func (w *twin) send(ops ...node.Op) (flight []*node.Op, notified []string) {
 	w.t.Helper()
 	var publish nodetest.Publisher
 	var want []string
@@ -113,7 +115,7 @@ func (w *twin) send(ops ...Op) (flight []*Op, notified []string) {
 			return channel == "live"
 		}
 	}
-	flight = mustSend(w.t, w.conn, slices.Clone(ops)...)
+	flight = flighttest.Send(w.t, w.conn, slices.Clone(ops)...)
 	for i, op := range ops {
 		w.log = append(w.log, fmt.Sprintf("%d/%d: %v %q %s ttl=%v counter=%q fair=%v shared=%v restore=%v %+v",
 			i+1, len(ops), op.Kind, op.Key, string(op.Token), op.TTL, op.Counter, op.Fair, op.Shared, op.Restore, op.Waiter))
@@ -135,7 +137,7 @@ func (w *twin) send(ops ...Op) (flight []*Op, notified []string) {
 	return flight, notified
 }
 
-func describeReply(r Reply) string {
+func describeReply(r node.Reply) string {
 	return fmt.Sprintf("%v nothing=%v holder=%q fence=%d remaining=%v err=%v ticket=%d ahead=%d listing=%#v",
 		r.Vote, r.Nothing, string(r.Holder), int64(r.Fence), r.Remaining, r.Err != nil, r.Ticket, r.Ahead, r.Listing)
 }
@@ -188,7 +190,7 @@ func TestFairScriptMatchesModel(t *testing.T) {
 	}{
 		{"RESP2", 2, "", nil},
 		{"RESP3 with flag", 3, twinFlag, nil},
-		{"no right to publish", 2, "", slices.Concat(aclRequired, aclFenced, aclOptional)},
+		{"no right to publish", 2, "", slices.Concat(flighttest.ACLRequired, flighttest.ACLFenced, flighttest.ACLOptional)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -221,7 +223,7 @@ func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))]
 
 // randomFlight returns a flight that a lane could send: it is sorted by kind, and has
 // either one exclusive operation or several shared ones for each key.
-func (w *twin) randomFlight(rng *rand.Rand, keys []string) (ops []Op) {
+func (w *twin) randomFlight(rng *rand.Rand, keys []string) (ops []node.Op) {
 	fenced := rng.IntN(3) == 0
 	for _, key := range keys {
 		shared, n := !fenced && rng.IntN(2) == 0, rng.IntN(2)
@@ -229,55 +231,55 @@ func (w *twin) randomFlight(rng *rand.Rand, keys []string) (ops []Op) {
 			n = rng.IntN(4)
 		}
 		for range n {
-			op := Op{
-				Kind: pick(rng, OpAcquire, OpAcquire, OpAcquire, OpExtend, OpRelease, OpRelease, OpInspect), Key: key,
-				Token: pick[Token](rng, "t1", "t2 a name", "t3 naïve 名"), TTL: pick[time.Duration](rng, 100, 1000, 3000) * time.Millisecond,
+			op := node.Op{
+				Kind: pick(rng, node.OpAcquire, node.OpAcquire, node.OpAcquire, node.OpExtend, node.OpRelease, node.OpRelease, node.OpInspect), Key: key,
+				Token: pick[node.Token](rng, "t1", "t2 a name", "t3 naïve 名"), TTL: pick[time.Duration](rng, 100, 1000, 3000) * time.Millisecond,
 				Fair: shared || rng.IntN(8) > 0, Shared: shared,
 			}
-			if fenced && op.Kind != OpInspect {
-				op.Counter, op.CounterTTL, op.Fence = counterKey(key), time.Minute, 7
+			if fenced && op.Kind != node.OpInspect {
+				op.Counter, op.CounterTTL, op.Fence = flighttest.CounterKey(key), time.Minute, 7
 			}
-			if op.Kind == OpAcquire && rng.IntN(8) == 0 {
+			if op.Kind == node.OpAcquire && rng.IntN(8) == 0 {
 				op.Restore = true
-			} else if op.Kind == OpAcquire && rng.IntN(4) > 0 || op.Kind == OpRelease && op.Fair && rng.IntN(3) == 0 {
+			} else if op.Kind == node.OpAcquire && rng.IntN(4) > 0 || op.Kind == node.OpRelease && op.Fair && rng.IntN(3) == 0 {
 				op.Waiter = &node.Waiter{
 					ID: pick(rng, "live.1", "live.2", "live.3", "live.11", "dead.1", "dead.2"), Name: pick(rng, "", "a b", "é%s"),
-					Ticket: pick[int64](rng, 1, 5, 6, fair.MaxTicket), Fixed: rng.IntN(2) == 0, Listens: rng.IntN(3) > 0,
+					Ticket: pick[int64](rng, 1, 5, 6, maxTicket), Fixed: rng.IntN(2) == 0, Listens: rng.IntN(3) > 0,
 				}
 			}
 			// A connection reports the last millisecond of a key as 1 ms.
-			if now := w.now.UnixMilli(); op.Kind != OpInspect || w.model[key].Until != now && w.model[node.QueueKey(key)].Until != now {
+			if now := w.now.UnixMilli(); op.Kind != node.OpInspect || w.model[key].Until != now && w.model[node.QueueKey(key)].Until != now {
 				ops = append(ops, op)
 			}
 		}
 	}
-	slices.SortStableFunc(ops, func(a, b Op) int { return int(a.Kind) - int(b.Kind) })
+	slices.SortStableFunc(ops, func(a, b node.Op) int { return int(a.Kind) - int(b.Kind) })
 	return ops
 }
 
 // The operations below act on the key "k". TTLs are in milliseconds.
 
-func readerOp(kind OpKind, token Token, ttl time.Duration) Op {
-	return Op{Kind: kind, Key: "k", Token: token, TTL: ttl * time.Millisecond, Fair: true, Shared: true}
+func readerOp(kind node.OpKind, token node.Token, ttl time.Duration) node.Op {
+	return node.Op{Kind: kind, Key: "k", Token: token, TTL: ttl * time.Millisecond, Fair: true, Shared: true}
 }
 
-func writerOp(kind OpKind, token Token, ttl time.Duration) Op {
-	return Op{Kind: kind, Key: "k", Token: token, TTL: ttl * time.Millisecond, Fair: true}
+func writerOp(kind node.OpKind, token node.Token, ttl time.Duration) node.Op {
+	return node.Op{Kind: kind, Key: "k", Token: token, TTL: ttl * time.Millisecond, Fair: true}
 }
 
 // waiting adds a listening waiter to op.
-func waiting(op Op, id string) Op {
+func waiting(op node.Op, id string) node.Op {
 	op.Waiter = &node.Waiter{ID: id, Ticket: 1, Listens: true}
 	return op
 }
 
-func restoring(op Op) Op {
+func restoring(op node.Op) node.Op {
 	op.Restore = true
 	return op
 }
 
 // want sends op and checks its vote, followed by the IDs that it notified.
-func (w *twin) want(op Op, want string) Reply {
+func (w *twin) want(op node.Op, want string) node.Reply {
 	w.t.Helper()
 	flight, notified := w.send(op)
 	if got := strings.Join(append([]string{flight[0].Reply.Vote.String()}, notified...), " "); got != want {
@@ -299,11 +301,11 @@ func (w *twin) wantReaders(want string) {
 }
 
 // everyFairOp returns one operation for each action of the script.
-func everyFairOp() (ops []Op) {
-	for _, op := range []func(OpKind, Token, time.Duration) Op{readerOp, writerOp} {
-		acquire := op(OpAcquire, "x", 9000)
-		ops = append(ops, acquire, waiting(acquire, "live.1"), waiting(acquire, "live.2"), restoring(acquire), op(OpExtend, "x", 9000),
-			op(OpRelease, "x", 0), waiting(op(OpRelease, "x", 0), "live.2"), waiting(op(OpRelease, "x", 0), "live.1"))
+func everyFairOp() (ops []node.Op) {
+	for _, op := range []func(node.OpKind, node.Token, time.Duration) node.Op{readerOp, writerOp} {
+		acquire := op(node.OpAcquire, "x", 9000)
+		ops = append(ops, acquire, waiting(acquire, "live.1"), waiting(acquire, "live.2"), restoring(acquire), op(node.OpExtend, "x", 9000),
+			op(node.OpRelease, "x", 0), waiting(op(node.OpRelease, "x", 0), "live.2"), waiting(op(node.OpRelease, "x", 0), "live.1"))
 	}
 	return ops
 }
@@ -314,70 +316,70 @@ func TestFairScriptRules(t *testing.T) {
 	w := newTwin(t, 2, twinFlag)
 	for name, rule := range map[string]func(){
 		"rewriting keeps every deadline": func() {
-			w.want(readerOp(OpAcquire, "a", 9000), "granted")
+			w.want(readerOp(node.OpAcquire, "a", 9000), "granted")
 			w.step(1000 * ms)
-			w.want(readerOp(OpAcquire, "b c é", 100), "granted")
-			w.want(readerOp(OpExtend, "b c é", 200), "granted")
+			w.want(readerOp(node.OpAcquire, "b c é", 100), "granted")
+			w.want(readerOp(node.OpExtend, "b c é", 200), "granted")
 			w.wantReaders("a=8s b c é=200ms")
-			w.want(readerOp(OpRelease, "b c é", 0), "granted")
+			w.want(readerOp(node.OpRelease, "b c é", 0), "granted")
 			w.step(8000 * ms)
-			w.want(writerOp(OpAcquire, "w", 1000), "denied")
+			w.want(writerOp(node.OpAcquire, "w", 1000), "denied")
 		},
 		"a reader lasts through its last millisecond": func() {
-			op := readerOp(OpAcquire, "a", 100)
+			op := readerOp(node.OpAcquire, "a", 100)
 			op.TTL -= ms / 2
 			w.want(op, "granted")
 			w.step(100 * ms)
-			w.want(readerOp(OpAcquire, "b", 5), "granted")
+			w.want(readerOp(node.OpAcquire, "b", 5), "granted")
 			w.wantReaders("a=0s b=5ms")
 		},
 		"the longest TTL is exact": func() {
-			w.want(readerOp(OpAcquire, "a", maxTTLLimit/ms), "granted")
+			w.want(readerOp(node.OpAcquire, "a", maxTTLLimit/ms), "granted")
 			for range 5 {
 				w.step(maxTTLLimit - ms)
-				w.want(readerOp(OpExtend, "a", maxTTLLimit/ms), "granted")
+				w.want(readerOp(node.OpExtend, "a", maxTTLLimit/ms), "granted")
 			}
 			w.wantReaders(fmt.Sprint("a=", maxTTLLimit))
 		},
 		"extend never shortens": func() {
-			w.want(readerOp(OpAcquire, "a", 9000), "granted")
-			w.want(readerOp(OpExtend, "a", 100), "granted")
+			w.want(readerOp(node.OpAcquire, "a", 9000), "granted")
+			w.want(readerOp(node.OpExtend, "a", 100), "granted")
 			w.wantReaders("a=9s")
 		},
 		"extend never revives": func() {
-			w.want(readerOp(OpExtend, "a", 100), "denied")
-			w.want(readerOp(OpAcquire, "a", 100), "granted")
-			w.want(readerOp(OpAcquire, "b", 9000), "granted")
+			w.want(readerOp(node.OpExtend, "a", 100), "denied")
+			w.want(readerOp(node.OpAcquire, "a", 100), "granted")
+			w.want(readerOp(node.OpAcquire, "b", 9000), "granted")
 			w.step(101 * ms)
-			w.want(readerOp(OpExtend, "a", 9000), "denied")
+			w.want(readerOp(node.OpExtend, "a", 9000), "denied")
 			w.wantReaders("b=8.899s")
 		},
 		"release removes only its entry": func() {
-			for _, token := range []Token{"a", "ab", "b", "ab"} {
-				w.want(readerOp(OpAcquire, token, 1000), "granted")
+			for _, token := range []node.Token{"a", "ab", "b", "ab"} {
+				w.want(readerOp(node.OpAcquire, token, 1000), "granted")
 			}
-			w.want(readerOp(OpRelease, "a", 0), "granted")
-			w.want(readerOp(OpRelease, "a", 0), "denied")
-			w.want(writerOp(OpRelease, "b", 0), "denied")
+			w.want(readerOp(node.OpRelease, "a", 0), "granted")
+			w.want(readerOp(node.OpRelease, "a", 0), "denied")
+			w.want(writerOp(node.OpRelease, "b", 0), "denied")
 			w.wantReaders("ab=1s b=1s")
 		},
 		"the key ends with its last reader": func() {
-			w.want(readerOp(OpAcquire, "a", 1000), "granted")
-			w.want(readerOp(OpAcquire, "b", 9000), "granted")
-			w.want(readerOp(OpRelease, "b", 0), "granted")
+			w.want(readerOp(node.OpAcquire, "a", 1000), "granted")
+			w.want(readerOp(node.OpAcquire, "b", 9000), "granted")
+			w.want(readerOp(node.OpRelease, "b", 0), "granted")
 			w.step(1000 * ms)
-			w.want(writerOp(OpAcquire, "w", 1000), "denied")
+			w.want(writerOp(node.OpAcquire, "w", 1000), "denied")
 			w.step(ms)
-			w.want(writerOp(OpAcquire, "w", 1000), "granted")
+			w.want(writerOp(node.OpAcquire, "w", 1000), "granted")
 		},
 		"clock steps affect readers like other keys": func() {
-			w.want(readerOp(OpAcquire, "a", 1000), "granted")
+			w.want(readerOp(node.OpAcquire, "a", 1000), "granted")
 			w.step(-time.Hour)
-			w.want(readerOp(OpAcquire, "b", 1000), "granted")
+			w.want(readerOp(node.OpAcquire, "b", 1000), "granted")
 			w.wantReaders("a=1h0m1s b=1s")
 			w.step(time.Hour)
-			w.want(readerOp(OpExtend, "b", 1000), "denied")
-			w.want(readerOp(OpAcquire, "c", 2000), "granted")
+			w.want(readerOp(node.OpExtend, "b", 1000), "denied")
+			w.want(readerOp(node.OpAcquire, "c", 2000), "granted")
 			w.wantReaders("a=1s c=2s")
 		},
 		"other values in the lock key are kept": func() {
@@ -389,7 +391,7 @@ func TestFairScriptRules(t *testing.T) {
 				w.put("k", v)
 				for _, op := range everyFairOp() {
 					flight, _ := w.send(op)
-					leaves := op.Kind == OpRelease && op.Waiter != nil
+					leaves := op.Kind == node.OpRelease && op.Waiter != nil
 					if w.model["k"] != v || !leaves && flight[0].Reply.Vote != quorum.Denied {
 						w.fail("lock key", w.model["k"], v)
 					}
@@ -405,78 +407,78 @@ func TestFairScriptRules(t *testing.T) {
 							w.fail(key, w.model[key], v)
 						}
 					}
-					w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.1"), "granted")
-					w.want(waiting(writerOp(OpRelease, "w", 0), "live.1"), "granted")
-					w.want(writerOp(OpRelease, "w", 0), "granted")
+					w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.1"), "granted")
+					w.want(waiting(writerOp(node.OpRelease, "w", 0), "live.1"), "granted")
+					w.want(writerOp(node.OpRelease, "w", 0), "granted")
 				}
 				w.put(key, nodetest.Value{})
 			}
 		},
 		"the queue leaves readers alone": func() {
-			w.want(readerOp(OpAcquire, "a", 9000), "granted")
-			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.1"), "denied")
-			w.want(waiting(readerOp(OpAcquire, "b", 1000), "live.2"), "denied")
-			w.want(restoring(writerOp(OpAcquire, "w", 1000)), "denied")
-			w.want(restoring(readerOp(OpAcquire, "c", 1000)), "granted")
-			w.want(waiting(writerOp(OpRelease, "w", 0), "live.1"), "granted live.2")
+			w.want(readerOp(node.OpAcquire, "a", 9000), "granted")
+			w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.1"), "denied")
+			w.want(waiting(readerOp(node.OpAcquire, "b", 1000), "live.2"), "denied")
+			w.want(restoring(writerOp(node.OpAcquire, "w", 1000)), "denied")
+			w.want(restoring(readerOp(node.OpAcquire, "c", 1000)), "granted")
+			w.want(waiting(writerOp(node.OpRelease, "w", 0), "live.1"), "granted live.2")
 			w.wantReaders("a=9s c=1s")
 		},
 		"a release reserves the key for the first live waiter": func() {
-			w.want(writerOp(OpAcquire, "a", 9000), "granted")
+			w.want(writerOp(node.OpAcquire, "a", 9000), "granted")
 			for _, id := range []string{"dead.1", "live.1", "live.2"} {
-				w.want(waiting(writerOp(OpAcquire, "w", 1000), id), "denied")
+				w.want(waiting(writerOp(node.OpAcquire, "w", 1000), id), "denied")
 			}
-			w.want(writerOp(OpRelease, "a", 0), "granted live.1")
+			w.want(writerOp(node.OpRelease, "a", 0), "granted live.1")
 			w.step(node.TurnTime)
-			w.want(writerOp(OpAcquire, "b", 1000), "denied")
-			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.2"), "denied")
+			w.want(writerOp(node.OpAcquire, "b", 1000), "denied")
+			w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.2"), "denied")
 			w.step(2 * ms)
-			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.2"), "granted")
+			w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.2"), "granted")
 		},
 		"MaxReaders": func() {
-			var ops []Op
-			for i := range MaxReaders {
-				ops = append(ops, readerOp(OpAcquire, Token(fmt.Sprint(i)), 1000))
+			var ops []node.Op
+			for i := range node.MaxReaders {
+				ops = append(ops, readerOp(node.OpAcquire, node.Token(fmt.Sprint(i)), 1000))
 			}
 			w.send(ops...)
-			if r := w.want(readerOp(OpAcquire, "a", 1000), "denied"); r.Err != ErrTooManyReaders {
+			if r := w.want(readerOp(node.OpAcquire, "a", 1000), "denied"); r.Err != node.ErrTooManyReaders {
 				w.t.Errorf("got %v, want ErrTooManyReaders", r.Err)
 			}
-			w.want(readerOp(OpAcquire, "7", 1000), "granted")
-			w.want(readerOp(OpExtend, "7", 2000), "granted")
-			w.want(readerOp(OpRelease, "8", 0), "granted")
-			w.want(readerOp(OpAcquire, "a", 1000), "granted")
+			w.want(readerOp(node.OpAcquire, "7", 1000), "granted")
+			w.want(readerOp(node.OpExtend, "7", 2000), "granted")
+			w.want(readerOp(node.OpRelease, "8", 0), "granted")
+			w.want(readerOp(node.OpAcquire, "a", 1000), "granted")
 		},
 		"MaxWaiters": func() {
-			ops := []Op{writerOp(OpAcquire, "a", 9000)}
+			ops := []node.Op{writerOp(node.OpAcquire, "a", 9000)}
 			for i := range node.MaxWaiters + 2 {
-				ops = append(ops, waiting(writerOp(OpAcquire, "w", 1000), fmt.Sprint("live.", i)))
+				ops = append(ops, waiting(writerOp(node.OpAcquire, "w", 1000), fmt.Sprint("live.", i)))
 			}
 			flight, _ := w.send(ops...)
 			if n, r := len(w.model.Waiters("k", w.now)), flight[len(ops)-1].Reply; n != node.MaxWaiters || r.Ahead != node.MaxWaiters || r.Ticket != node.MaxWaiters+1 {
 				w.t.Errorf("the queue has %d waiters, and the last reply is %+v", n, r)
 			}
-			w.want(writerOp(OpRelease, "a", 0), "granted live.0")
+			w.want(writerOp(node.OpRelease, "a", 0), "granted live.0")
 		},
 		"a flushed script is sent again": func() {
-			for _, op := range []Op{readerOp(OpAcquire, "a", 1000), readerOp(OpExtend, "a", 2000), readerOp(OpRelease, "a", 0)} {
+			for _, op := range []node.Op{readerOp(node.OpAcquire, "a", 1000), readerOp(node.OpExtend, "a", 2000), readerOp(node.OpRelease, "a", 0)} {
 				w.server.do(w.t, "script", "flush")
 				w.want(op, "granted")
 			}
 		},
 		"a full node lets readers extend and release": func() {
-			w.want(readerOp(OpAcquire, "a", 1000), "granted")
-			w.want(readerOp(OpAcquire, "b", 1000), "granted")
-			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.1"), "denied")
+			w.want(readerOp(node.OpAcquire, "a", 1000), "granted")
+			w.want(readerOp(node.OpAcquire, "b", 1000), "granted")
+			w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.1"), "denied")
 			w.server.do(w.t, "config", "set", "maxmemory", "1")
 			defer w.server.do(w.t, "config", "set", "maxmemory", "0")
 			w.refuse = errors.New("OOM")
-			w.want(restoring(readerOp(OpAcquire, "c", 1000)), "unknown")
-			w.want(waiting(writerOp(OpAcquire, "w", 1000), "live.2"), "unknown")
-			w.want(readerOp(OpExtend, "a", 2000), "granted")
-			w.want(readerOp(OpRelease, "b", 0), "granted")
+			w.want(restoring(readerOp(node.OpAcquire, "c", 1000)), "unknown")
+			w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.2"), "unknown")
+			w.want(readerOp(node.OpExtend, "a", 2000), "granted")
+			w.want(readerOp(node.OpRelease, "b", 0), "granted")
 			w.wantReaders("a=2s")
-			w.want(readerOp(OpRelease, "a", 0), "granted live.1")
+			w.want(readerOp(node.OpRelease, "a", 0), "granted live.1")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -491,12 +493,12 @@ func TestFairScriptRules(t *testing.T) {
 func TestRewritesNeverShortenReader(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	c := dialConn(t, s.node(), hangTimeout)
-	mustSend(t, c, readerOp(OpAcquire, "a", 3_600_000))
+	c := flighttest.Connect(t, s.node(), hangTimeout)
+	flighttest.Send(t, c, readerOp(node.OpAcquire, "a", 3_600_000))
 	// The order of the two readings makes the first a lower bound, and the second an upper one.
 	const sum = " return now[1] * 1000 + math.floor(now[2] / 1000) + ttl"
 	before := s.do(t, "eval", "local now = redis.call('TIME') local ttl = redis.call('PTTL', 'k')"+sum, 0).(int64)
-	mustSend(t, c, slices.Repeat([]Op{readerOp(OpAcquire, "b", 60_000), readerOp(OpExtend, "b", 60_000), readerOp(OpRelease, "b", 0)}, 1000)...)
+	flighttest.Send(t, c, slices.Repeat([]node.Op{readerOp(node.OpAcquire, "b", 60_000), readerOp(node.OpExtend, "b", 60_000), readerOp(node.OpRelease, "b", 0)}, 1000)...)
 	if after := s.do(t, "eval", "local ttl = redis.call('PTTL', 'k') local now = redis.call('TIME')"+sum, 0).(int64); after < before {
 		t.Errorf("the reader expires %d ms earlier", before-after)
 	}

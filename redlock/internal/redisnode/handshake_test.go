@@ -1,0 +1,80 @@
+package redisnode
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// OnConnect runs before the library's own commands, which may depend on it.
+func TestOnConnectRunsBeforeLockCommands(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newRespServer(t, respfake.Options{})
+		o := flighttest.FakeOptions(s, 0)
+		o.DB, o.ClientName = 3, "me"
+		o.OnConnect = func(ctx context.Context, c *redis.Conn) error {
+			return c.SetNX(ctx, "mine", "x", time.Minute).Err()
+		}
+		c := flighttest.Connect(t, New(o), flighttest.Limit)
+		flighttest.Send(t, c, flighttest.Acquire("k", "t", time.Minute))
+		var order []string
+		for _, e := range s.Log() {
+			order = append(order, e.Name)
+		}
+		want := []string{"hello", "select", "client|setname", "client|setinfo", "client|setinfo", "set", "client|id", "info", "set"}
+		if !slices.Equal(order, want) {
+			t.Errorf("sent %q, want %q", order, want)
+		}
+		s.Do(3, func(tx *respfake.Tx) {
+			if got := tx.Keys(); !slices.Equal(got, []string{"k", "mine"}) {
+				t.Errorf("the database holds %q", got)
+			}
+		})
+	})
+}
+
+// Peer reports the client ID and run ID if the ACL allows reading them. The
+// connection works either way.
+func TestConnPeerReportsPermittedIDs(t *testing.T) {
+	for name, test := range map[string]struct {
+		deny      []string
+		id, runID bool
+	}{
+		"all allowed":       {nil, true, true},
+		"no INFO":           {[]string{"info"}, true, false},
+		"no CLIENT ID":      {[]string{"client|id"}, false, true},
+		"no CLIENT":         {[]string{"client"}, false, true},
+		"no INFO or CLIENT": {[]string{"info", "client"}, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				s := newRespServer(t, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
+				n := New(flighttest.FakeOptions(s, 0))
+				first, second := flighttest.Connect(t, n, flighttest.Limit), flighttest.Connect(t, n, flighttest.Limit)
+				for i, c := range []node.Conn{first, second} {
+					p := c.Peer()
+					if (p.ID == int64(i+1)) != test.id || (p.ID == 0) == test.id || (p.RunID != "") != test.runID {
+						t.Errorf("connection %d: %+v", i+1, p)
+					}
+					if got := flighttest.FormatReplies(flighttest.Send(t, c, flighttest.Acquire(fmt.Sprint(i), "t", time.Minute))); got != "granted" {
+						t.Errorf("connection %d: %s", i+1, got)
+					}
+				}
+				s.Restart(false)
+				third := flighttest.Connect(t, n, flighttest.Limit)
+				if p := third.Peer(); test.id && p.ID != 1 || test.runID && p.RunID == first.Peer().RunID {
+					t.Errorf("after a restart: %+v, before: %+v", p, first.Peer())
+				}
+			})
+		})
+	}
+}
