@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
@@ -269,9 +270,9 @@ func (c Config) checkKey(key string) error {
 		return invalidf("key is empty")
 	case n > maxKeyLen:
 		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
-	case c.Strict && hasJoinedSuffix(c.KeyPrefix, key, protocol.MarkerName):
+	case c.Strict && hasJoinedSuffix(c.KeyPrefix, key, keyname.Marker):
 		return invalidf("key %q is reserved for the marker of Config.Strict: use another name", key)
-	case c.Fair && hasJoinedSuffix(c.KeyPrefix, key, flagName):
+	case c.Fair && hasJoinedSuffix(c.KeyPrefix, key, keyname.Flag):
 		return invalidf("key %q is reserved by Config.Fair: use another name", key)
 	}
 	if c.Fenced {
@@ -289,6 +290,6 @@ func (c Config) checkKey(key string) error {
 func (c Config) votingRules() protocol.Rules {
 	return protocol.Rules{
 		MaxTTL: c.MaxTTL, Drift: c.Drift, Fenced: c.Fenced, Durable: c.DurableNodes, Anonymous: c.AllowUnidentified,
-		Strict: c.Strict, OneSlot: hashTag(c.KeyPrefix) != "",
+		Strict: c.Strict, OneSlot: keyname.HasHashTag(c.KeyPrefix),
 	}
 }

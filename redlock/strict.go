@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
@@ -16,7 +17,7 @@ func (c Config) markerKey() string {
 	if !c.Strict {
 		return ""
 	}
-	return c.KeyPrefix + protocol.MarkerName
+	return c.KeyPrefix + keyname.Marker
 }
 
 // canMark reports whether n supports Config.Strict.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // A Node is an in-memory substitute for a Redis master, with methods that
@@ -58,7 +59,7 @@ func (n *Node) Flush() { n.loseData(n.mem.Flush) }
 func (n *Node) Failover() {
 	n.loseData(func() {
 		replica := n.mem.Snapshot()
-		maps.DeleteFunc(replica, func(key string, _ nodetest.Value) bool { return !strings.HasSuffix(key, markerName) })
+		maps.DeleteFunc(replica, func(key string, _ nodetest.Value) bool { return !strings.HasSuffix(key, keyname.Marker) })
 		n.mem.Promote(replica)
 	})
 }
@@ -79,16 +80,13 @@ func (n *Node) loseData(lose func()) {
 	lose()
 }
 
-// markerName is the name of the marker key of Config.Strict, without the prefix.
-const markerName = "quorumlock:marker"
-
 // provision writes the marker that [redlock.Init] writes on a new set of the given
 // size, unless the node has a marker or has lost data. Init itself cannot be used:
 // it needs every node to be reachable, recently started and without a marker.
 func (n *Node) provision(prefix string, nodes int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	key := prefix + markerName
+	key := prefix + keyname.Marker
 	if value, _ := n.mem.Get(key); value != "" || n.lost {
 		return
 	}

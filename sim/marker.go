@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 	backend "github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // markerKey is the name of the key that clients with Config.Strict keep on each node.
-const markerKey = prefix + "quorumlock:marker"
+const markerKey = prefix + keyname.Marker
 
 // A markerRequest is the part of a request that concerns the marker: the probe
 // that ends a batch, or a swap.

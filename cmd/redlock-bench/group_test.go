@@ -10,6 +10,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 const groupPassword = "hunter2"
@@ -53,7 +54,7 @@ func testGroup(t *testing.T, url, facts string, master *redisproc.Server, master
 	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", with("locks")...)
 	checkProcess(t, cli.ExitOK, "'{locks}:k' orders-7f9c4", "locks", "-nodes", url)
 	checkProcess(t, cli.ExitOK, "freed on 1 of 1", with("free", "-yes", "k")...)
-	if keys := c.Keys(t.Context(), "*").Val(); len(keys) != 1 || keys[0] != "{locks}:"+cli.MarkerName {
+	if keys := c.Keys(t.Context(), "*").Val(); len(keys) != 1 || keys[0] != "{locks}:"+keyname.Marker {
 		t.Errorf("got keys %q, want only the marker", keys)
 	}
 

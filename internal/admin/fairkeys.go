@@ -7,26 +7,15 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
-	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // isFlagKey reports whether key is named like the flag of Config.Fair under some prefix.
-func isFlagKey(key string) bool { return strings.HasSuffix(key, "quorumlock:waiting") }
-
-// queueOwner returns the lock whose queue is named key, or "" if there is none.
-func queueOwner(key string) string {
-	tagged, plain := strings.TrimSuffix(key, ":queue:{}"), key[:max(0, len(key)-len(":queue:{}"))/2]
-	for _, lock := range []string{tagged, plain} {
-		if node.QueueKey(lock) == key {
-			return lock
-		}
-	}
-	return ""
-}
+func isFlagKey(key string) bool { return strings.HasSuffix(key, keyname.Flag) }
 
 // isFairKey reports whether key is named like a queue or the flag.
-func isFairKey(key string) bool { return isFlagKey(key) || queueOwner(key) != "" }
+func isFairKey(key string) bool { return isFlagKey(key) || keyname.QueueOwner(key) != "" }
 
 // roster decodes the value of k, which must have a TTL.
 func (k storedKey) roster(header string) (roster.Roster, bool) {
@@ -45,14 +34,14 @@ func matchingLocks(prefix, glob string) keySource {
 	pattern := escapeGlob(prefix) + glob
 	return keySource{read: func(ctx context.Context, c *redis.Client, visit func(storedKey)) error {
 		err := matchingKeys(pattern).read(ctx, c, func(k storedKey) {
-			if k.kind() != keyQueue || glob == "*" && strings.HasPrefix(queueOwner(k.key), prefix) {
+			if k.kind() != keyQueue || glob == "*" && strings.HasPrefix(keyname.QueueOwner(k.key), prefix) {
 				visit(k)
 			}
 		})
 		if glob == "*" || isConnectionError(err) {
 			return err
 		}
-		queueErr := matchingKeys(pattern+":queue:{}", pattern+":queue:{"+pattern+"}").read(ctx, c, func(k storedKey) {
+		queueErr := matchingKeys(keyname.QueuePatterns(pattern)...).read(ctx, c, func(k storedKey) {
 			if k.kind() == keyQueue {
 				visit(k)
 			}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -177,7 +178,7 @@ func (r initResult) status(err error, interrupted bool) int {
 // text formats r for a terminal.
 func (r initResult) text() string {
 	var b, reasons strings.Builder
-	fmt.Fprintf(&b, "marker key %s, %s\n\n", quoteKey(r.Settings.Prefix+cli.MarkerName), r.Settings.text())
+	fmt.Fprintf(&b, "marker key %s, %s\n\n", quoteKey(r.Settings.Prefix+keyname.Marker), r.Settings.text())
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "  node\tmarker\tvotes")
 	for _, n := range r.Nodes {

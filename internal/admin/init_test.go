@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -16,7 +17,7 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 	t.Parallel()
 	clitest.RequireStrict(t)
 	clients, urls := clitest.StartRedis(t)
-	const key = "app:" + cli.MarkerName
+	const key = "app:" + keyname.Marker
 	with := func(args ...string) []string {
 		return append(args, "-nodes", patientNodes(urls...), "-prefix", "app:", "-max-ttl", "1h")
 	}
@@ -60,7 +61,7 @@ func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 	clients, urls := clitest.StartRedis(t)
 	missing := filepath.Join(t.TempDir(), "missing")
 	prog.Check(t, cli.ExitProblems, missing, "init", "-nodes", patientNodes(append(urls, "unix://"+missing)...))
-	clitest.CheckCopies(t, clients, cli.MarkerName, 0)
+	clitest.CheckCopies(t, clients, keyname.Marker, 0)
 	prog.Check(t, cli.ExitUsage, "flag -nodes", "init")
 	prog.Check(t, cli.ExitUsage, "flag -nodes", "init", "-nodes", "spawn:3")
 }
@@ -68,7 +69,7 @@ func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {
 func TestLocksAndFreeSkipMarker(t *testing.T) {
 	t.Parallel()
 	clients, urls := clitest.StartRedis(t)
-	const key = "app:" + cli.MarkerName
+	const key = "app:" + keyname.Marker
 	clitest.SetKey(t, clients[0], key, mine, time.Hour) // only its name tells it from a lock
 	for _, flags := range [][]string{{}, {"-all"}, {"-match", key}, {"-match", "marker"}} {
 		if text := prog.Check(t, cli.ExitOK, "", append([]string{"locks", "-nodes", urls[0]}, flags...)...); text != "no locks" {

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -21,9 +22,10 @@ var (
 	// leaseToken matches a quorumlock token and captures the holder's name.
 	leaseToken = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?: (.+))?$`)
 	// foreignToken matches the default tokens of redsync and redislock, which
-	// are 16 bytes in base64.
+	// are 16 bytes in base64. It guesses from the value alone, so unlike
+	// Locker.TakeOver it also requires the unused bits to be zero.
 	foreignToken = regexp.MustCompile(`^(?:[A-Za-z0-9+/]{21}[AQgw]==|[\w-]{21}[AQgw])$`)
-	counterKey   = regexp.MustCompile(`(?s)\}.*:fence$|:fence:\{.*\}$`)
+	counterKey   = regexp.MustCompile(`(?s)\}.*` + keyname.CounterMark + `$|` + keyname.CounterMark + `:\{.*\}$`)
 	counterValue = regexp.MustCompile(`^\d+$`)
 )
 
@@ -59,7 +61,7 @@ func (k storedKey) kind() keyKind {
 		return keyReserved
 	case k.isRoster(roster.ReadersHeader):
 		return keyReaders
-	case k.isRoster(roster.QueueHeader) && queueOwner(k.key) != "":
+	case k.isRoster(roster.QueueHeader) && keyname.QueueOwner(k.key) != "":
 		return keyQueue
 	case isFlagKey(k.key) && k.value == "1":
 		return keyFlag
@@ -110,7 +112,7 @@ func namedKey(key string) keySource {
 }
 
 // isMarkerKey reports whether key is the marker of Config.Strict under some prefix.
-func isMarkerKey(key string) bool { return strings.HasSuffix(key, cli.MarkerName) }
+func isMarkerKey(key string) bool { return strings.HasSuffix(key, keyname.Marker) }
 
 // readKeys visits all keys that exist and are readable, and returns the first error.
 func readKeys(ctx context.Context, c *redis.Client, keys []string, visit func(storedKey)) (first error) {

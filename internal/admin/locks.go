@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -74,7 +75,7 @@ func Locks(args []string, c cli.Console) (int, error) {
 	}
 	return cli.Run(s.json, c, func(ctx context.Context, text io.Writer) (lockList, error) {
 		keys := matchingLocks(s.prefix, s.match)
-		if cli.HasHashTag(s.prefix) {
+		if keyname.HasHashTag(s.prefix) {
 			keys.route = s.prefix
 		}
 		l := find(ctx, s.nodes, keys, s.all || !strings.ContainsAny(s.match, "*?["))
@@ -126,7 +127,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 			case id.kind == keyOther && !all:
 				others[i]++
 			case id.kind == keyQueue:
-				lock := queueOwner(k.key)
+				lock := keyname.QueueOwner(k.key)
 				if queues[lock] == nil {
 					queues[lock] = waiterSet{}
 				}

@@ -15,17 +15,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
-
-// MarkerName is the name of the marker key of Config.Strict, without the key prefix.
-const MarkerName = "quorumlock:marker"
-
-// HasHashTag reports whether all keys that start with prefix share a Cluster slot.
-func HasHashTag(prefix string) bool {
-	_, rest, _ := strings.Cut(prefix, "{")
-	return strings.Index(rest, "}") > 0
-}
 
 // RejectGroups returns an error if s has a Sentinel group or a Cluster. why completes
 // the sentence "node N is a Cluster, which".
@@ -52,7 +44,7 @@ func (s NodeSet) CheckStrict(strict bool) error {
 // CheckPrefix returns an error if s cannot be used with this value of the -prefix flag.
 func (s NodeSet) CheckPrefix(prefix string) error {
 	i := slices.IndexFunc(s.URLs, func(u string) bool { return mustParse(u).Cluster != nil })
-	if i < 0 || HasHashTag(prefix) {
+	if i < 0 || keyname.HasHashTag(prefix) {
 		return nil
 	}
 	return fmt.Errorf("flag -prefix: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in -prefix '{locks}:'", i+1)

@@ -52,14 +52,6 @@ func TestParseRemoteNodesRejectsDuplicateGroups(t *testing.T) {
 	}
 }
 
-func TestHasHashTag(t *testing.T) {
-	for prefix, want := range map[string]bool{"": false, "a:": false, "{a}": true, "x:{a}:": true, "{}{a}": false, "{a": false, "}a{": false} {
-		if got := HasHashTag(prefix); got != want {
-			t.Errorf("HasHashTag(%q) = %v, want %v", prefix, got, want)
-		}
-	}
-}
-
 func TestParseRemoteNodesReadsEnvironment(t *testing.T) {
 	for _, test := range []struct {
 		env   string

@@ -3,6 +3,8 @@ package audit
 import (
 	"slices"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // checkFair adds one warning for all permissions that Config.Fair lacks on a node.
@@ -25,10 +27,10 @@ func (r Rules) checkFair(a Answer, add addFunc) {
 	}
 	var caveat string
 	if f.RefusedChannel {
-		rules = append(rules, "&quorumlock:*")
+		rules = append(rules, "&"+keyname.ChannelPrefix+"*")
 	} else if len(commands) == 2 && rules != nil && !strings.HasPrefix(f.RedisVersion, "6.0.") { // 6.0 has no channel rules
 		// A server checks the command first, and rejects a channel rule that is redundant.
-		rules, caveat = append(rules, "&quorumlock:*"), " (channel access could not be tested; omit the channel rule if the user has allchannels)"
+		rules, caveat = append(rules, "&"+keyname.ChannelPrefix+"*"), " (channel access could not be tested; omit the channel rule if the user has allchannels)"
 	}
 	if f.RefusedFlag {
 		rules, costs = append(rules, "~"+keyPattern(r.FlagKey)), append(costs, "releases do extra work")

@@ -3,8 +3,9 @@ package node
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // FairNode is an optional interface of a [Node]. Config.Fair requires it.
@@ -94,8 +95,5 @@ type ListedWaiter struct {
 // QueueKey returns the name of the key that stores key's queue. The name starts with
 // key and hashes to the same cluster slot.
 func QueueKey(key string) string {
-	if strings.ContainsAny(key, "{}") {
-		return key + ":queue:{}" // a bare ":queue" is common in applications' own keys
-	}
-	return key + ":queue:{" + key + "}"
+	return keyname.Queue(key)
 }

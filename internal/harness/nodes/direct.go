@@ -7,6 +7,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // Direct is a Redis client for inspecting a server without going through a
@@ -47,17 +49,14 @@ func (d Direct) Name(ctx context.Context) (string, error) {
 	return "redis " + fields["redis_version"], err
 }
 
-// markerName ends the name of every marker key of redlock.Config.Strict.
-const markerName = "quorumlock:marker"
-
 // Keys returns the keys that start with prefix, split into lock keys and fence
 // counters. A counter outlives its lock. Marker keys are omitted.
 func (d Direct) Keys(ctx context.Context, prefix string) (locks, counters []string, err error) {
 	keys := d.Scan(ctx, 0, prefix+"*", 1000).Iterator()
 	for key := range keys.Vals(ctx) {
 		switch {
-		case strings.HasSuffix(key, markerName):
-		case strings.Contains(key, ":fence"):
+		case strings.HasSuffix(key, keyname.Marker):
+		case strings.Contains(key, keyname.CounterMark):
 			counters = append(counters, key)
 		default:
 			locks = append(locks, key)

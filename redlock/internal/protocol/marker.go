@@ -6,13 +6,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/random"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // MarkerName is the name of the marker key, without the key prefix.
-const MarkerName = "quorumlock:marker"
+const MarkerName = keyname.Marker
 
 // A marker is the parsed value of a node's marker key:
 //

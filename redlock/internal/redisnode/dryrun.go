@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/reason"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
@@ -78,7 +79,7 @@ func fairDryRuns(key string) (queue, notify dryRun) {
 	call := func(action, waiter string) []any {
 		return []any{dryToken, dryTTL, waiter, "", roster.Waiter{}.Flags(), 1, "false", "", action}
 	}
-	join := call("acquire", "quorumlock:"+rand.Text()+".1")
+	join := call("acquire", keyname.ChannelPrefix+rand.Text()+".1")
 	reader := [][]any{call("acquire shared", ""), call("extend shared", ""), call("release shared", "")}
 	source, keys := fairScript().Source, []string{key}
 	return dryRun{"queue", source, keys, []any{""}, append(reader, join)},

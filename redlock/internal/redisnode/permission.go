@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -80,7 +81,7 @@ func (c *redisConn) probePermissions(ctx context.Context, key string, known reje
 // the connection subscribed. go-redis is bypassed, because with RESP3 it would discard
 // the reply to SUBSCRIBE.
 func (c *redisConn) probeFair(known rejections, f *node.Facts) error {
-	channel := "quorumlock:" + rand.Text()
+	channel := keyname.ChannelPrefix + rand.Text()
 	for _, t := range []struct {
 		args    []string
 		target  string

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/history"
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/quorum"
 )
@@ -192,7 +193,7 @@ func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 // where it would otherwise stay for over a century. All lockers with that prefix must
 // be closed. It returns an error for each node that may still have the key.
 func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
-	key := prefix + cli.MarkerName
+	key := prefix + keyname.Marker
 	errs := cli.FanOut(len(c.URLs), func(i int) error {
 		ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
 		defer cancel()

@@ -4,17 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodes"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
-
-// flagName follows the prefix in the name of the key that Config.Fair sets while any
-// lock has waiters.
-const flagName = "quorumlock:waiting"
 
 // Keys returns the keys on d that start with prefix, split into locks and the auxiliary
 // keys that may outlive a lock: fence counters, and the queues, flag and reservations
@@ -39,7 +35,7 @@ func Keys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary 
 			}
 			// A key that cannot be read may be a lock.
 			expires := err == nil && ttls[i].Err() == nil && ttls[i].Val() != -1
-			if expires && (key == prefix+flagName || isQueue(key) || value == string(node.Reserved)) {
+			if expires && (key == prefix+keyname.Flag || keyname.QueueOwner(key) != "" || value == string(node.Reserved)) {
 				auxiliary = append(auxiliary, key)
 			} else {
 				locks = append(locks, key)
@@ -47,14 +43,4 @@ func Keys(ctx context.Context, d nodes.Direct, prefix string) (locks, auxiliary 
 		}
 	}
 	return locks, auxiliary, nil
-}
-
-// isQueue reports whether key is the name of some lock's queue.
-func isQueue(key string) bool {
-	for i := 1; i < len(key); i++ {
-		if strings.HasPrefix(key[i:], ":queue") && node.QueueKey(key[:i]) == key {
-			return true
-		}
-	}
-	return false
 }

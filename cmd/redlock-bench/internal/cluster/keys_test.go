@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -33,7 +34,7 @@ func TestKeysSeparatesLocksFromAuxiliaryKeys(t *testing.T) {
 			{prefix + "stuck", string(node.Reserved), 0, true},
 			{node.QueueKey(prefix + "held"), "waiters", time.Hour, false},
 			{node.QueueKey(prefix + "stuck"), "waiters", 0, true},
-			{prefix + flagName, "1", time.Hour, false},
+			{prefix + keyname.Flag, "1", time.Hour, false},
 			{prefix + "held:fence", "1", time.Hour, false},
 		}
 		for _, test := range tests {
