@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -26,7 +27,7 @@ type attemptPlan struct {
 
 // attempt runs Redlock once. start is the current time. Validity counts from
 // start, because every node sets the key later.
-func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, plan attemptPlan) (*Lease, *AttemptError) {
+func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, plan attemptPlan) result {
 	// Token. Use a new one for each attempt. Otherwise a failed attempt's late
 	// release could delete the next attempt's key, or its late grant could
 	// count toward the next attempt's majority.
@@ -53,15 +54,15 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	// Validity. Subtract the time of all steps above, and drift, from the TTL.
 	now := l.clock.Now()
 	if outcome == quorum.Won && l.hasValidity(start, now) {
-		return l.newLease(ctx, key, r.Claim(), fencing, start, now), nil
+		return result{lease: l.newLease(ctx, key, r.Claim(), fencing, start, now)}
 	}
 
 	// Undo. Release the key on every node that may have set it. The release is
 	// sent before any later operation on the key.
-	failure := l.attemptError(ctx, r, outcome, votes, now)
+	failed := l.failedAttempt(ctx, r, outcome, votes, now)
 	r.OnReply(afterFailure) // also stop sending the fencing token to nodes that grant late
 	r.Claim().Undo()
-	return nil, failure
+	return failed
 }
 
 // acquireOp returns the operation that sets key to token, for an attempt that begins
@@ -69,7 +70,7 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 func (l *Locker) acquireOp(key string, token Token, start clock.Instant) Op {
 	op := Op{Kind: OpAcquire, Key: l.prefixedKey(key), Token: token, TTL: l.ttl, Fair: l.cfg.Fair, Shared: l.shared}
 	if l.fenced {
-		op.Counter, op.CounterTTL = counterKey(op.Key), l.cfg.FenceTTL
+		op.Counter, op.CounterTTL = keyname.Counter(op.Key), l.cfg.FenceTTL
 		op.Fence = fence.Token(start.Wall().UnixMicro())
 	}
 	return op
@@ -104,8 +105,7 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 		return nil, err
 	}
 	begun := l.clock.Now()
-	lease, failure := l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true})
-	return l.reportResult(ctx, "acquire", key, begun, lease, failure)
+	return l.reportResult(ctx, "acquire", key, begun, l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
 }
 
 // Acquire waits until it has acquired key or ctx is done. Goroutines that share
@@ -130,27 +130,27 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 		return nil, err
 	}
 	begun := l.clock.Now()
-	lease, failure := l.tryInTurn(ctx, key, begun)
-	return l.reportResult(ctx, "acquire", key, begun, lease, failure)
+	return l.reportResult(ctx, "acquire", key, begun, l.waitForKey(ctx, key, begun))
 }
 
-// tryInTurn waits in the Locker's queue for key, and then retries until it
+// waitForKey waits in the Locker's queue for key, and then retries until it
 // acquires the key or ctx is done.
-func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-	if failure := l.beginAcquire(ctx, key); failure != nil {
-		return nil, failure
+func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) result {
+	if err := l.beginAcquire(ctx, key); err != nil {
+		return failedResult(err)
 	}
 	defer l.endCall()
 
 	// Wait for the goroutines of this process that came first. If ctx is done
 	// during the wait, the error includes their latest failure.
 	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
-	latest, _ := t.Latest.(*AttemptError) // shared with other callers
+	r := retrier{locker: l}
+	r.previous, _ = t.Latest.(*AttemptError) // shared with other callers
 	if t.Latest == turn.ErrHeldLocally {
-		latest = &heldLocally
+		r.previous = &heldLocally
 	}
 	if !t.Mine {
-		return nil, latest.interruptedBy(l.outcomeError(ctx, quorum.Short))
+		return interruptedResult(l.outcomeError(ctx, quorum.Short), r.previous)
 	}
 	var won *Lease
 	var pacer pacer
@@ -168,74 +168,71 @@ func (l *Locker) tryInTurn(ctx context.Context, key string, now clock.Instant) (
 	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
 	if t.Yield > 0 { // this process has kept the key for long, so let others go first
 		if err := l.yield(ctx, t.Yield); err != nil {
-			return nil, latest.interruptedBy(err)
+			return interruptedResult(err, r.previous)
 		}
 		plan.first = turn.FirstNode(l.prefixedKey(key), l.nodes.Len())
 	}
-	for tries := 1; ; tries++ {
-		lease, failure := l.attempt(ctx, key, l.clock.Now(), plan)
-		if failure == nil {
-			lease.attempts = tries
-			won = lease
-			return l.registerLease(lease)
+	try := func() result {
+		res := l.attempt(ctx, key, l.clock.Now(), plan)
+		won = res.lease
+		return res
+	}
+	return r.run(try, func(failed result) (err error) {
+		if r.previous = failed.err; errors.Is(failed.err, ErrTooManyReaders) {
+			return errStopRetrying
 		}
-		failure.Attempts = tries
-		if failure.interrupted {
-			return nil, failure.orPrevious(latest)
-		}
-		if errors.Is(failure, ErrTooManyReaders) {
-			return nil, failure
-		}
-		latest = failure
-		l.queue.Fail(key, latest)
+		l.queue.Fail(key, failed.err)
 		if pacer == nil {
 			pacer = l.newPacer(key, t.Yield > 0)
 		}
-		if err := pacer.pause(ctx, failure); err != nil {
-			return nil, latest.interruptedBy(err)
-		}
+		err = pacer.pause(ctx, failed)
 		plan = pacer.plan()
-	}
+		return err
+	})
 }
 
 // beginAcquire waits for the Locker's first connections and rejects a call that
 // cannot succeed. If it returns nil, the caller must call endCall.
-func (l *Locker) beginAcquire(ctx context.Context, key string) *AttemptError {
+func (l *Locker) beginAcquire(ctx context.Context, key string) error {
 	if l.isClosing() {
-		return newAttemptError(ErrClosed)
+		return ErrClosed
 	}
 	if err := l.awaitSignal(ctx, l.ready); err != nil {
-		return newAttemptError(err)
+		return err
 	}
 	if l.isReentrant(ctx, key) {
-		return &AttemptError{Local: true, causes: []error{errReentrant}}
+		return errReentrant
 	}
 	if !l.beginCall() {
-		return newAttemptError(ErrClosed)
+		return ErrClosed
 	}
 	return nil
 }
 
-// registerLease starts watching a new lease. If the Locker has been closed, it
-// releases the lease instead.
-func (l *Locker) registerLease(lease *Lease) (*Lease, *AttemptError) {
+// registerLease starts watching the new lease in res, if there is one, and returns res.
+// If the Locker has been closed, it releases the lease and returns a failure instead.
+func (l *Locker) registerLease(res result) result {
+	lease := res.lease
+	if lease == nil {
+		return res
+	}
 	l.watchdog.watch(lease, lease.acquiredAt)
 	if l.isClosing() { // Close may have listed the leases before this one was added
 		lease.release(lease.detachedContext(), ErrClosed)
-		return nil, newAttemptError(ErrClosed)
+		return failedResult(ErrClosed)
 	}
-	return lease, nil
+	return res
 }
 
 // reportResult passes the result of a call to Trace.Acquired and returns it.
-func (l *Locker) reportResult(ctx context.Context, op, key string, begun clock.Instant, lease *Lease, failure *AttemptError) (*Lease, error) {
-	if failure != nil {
-		failure.Op, failure.Key, failure.Elapsed = op, key, l.clock.Now().Lower(begun)
-		l.trace.acquireFailed(ctx, failure)
-		return nil, failure
+func (l *Locker) reportResult(ctx context.Context, op, key string, begun clock.Instant, res result) (*Lease, error) {
+	if err := res.err; err != nil {
+		err.Op, err.Key, err.Elapsed = op, key, l.clock.Now().Lower(begun)
+		l.trace.acquireFailed(ctx, err)
+		return nil, err
 	}
-	l.traceAcquired(ctx, lease, begun)
-	return lease, nil
+	l.traceAcquired(ctx, res.lease, begun)
+	return res.lease, nil
 }
 
 // traceAcquired calls Trace.Acquired. If the hook panics, the caller never gets
@@ -251,8 +248,8 @@ func (l *Locker) traceAcquired(ctx context.Context, lease *Lease, begun clock.In
 	returned = true
 }
 
-// attemptError describes an attempt that produced no lease.
-func (l *Locker) attemptError(ctx context.Context, r *round.Round, outcome quorum.Outcome, cast []round.Vote, now clock.Instant) *AttemptError {
+// failedAttempt returns the result of an attempt that produced no lease.
+func (l *Locker) failedAttempt(ctx context.Context, r *round.Round, outcome quorum.Outcome, cast []round.Vote, now clock.Instant) result {
 	if cast == nil {
 		cast = r.Votes()
 	}
@@ -263,12 +260,11 @@ func (l *Locker) attemptError(ctx context.Context, r *round.Round, outcome quoru
 		outcome = quorum.Short
 	}
 	cause := l.outcomeError(ctx, outcome)
-	failure := &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
-	failure.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
-	failure.split = !outage && r.IsSplit()
-	failure.valueSize = longestValue(cast)
-	if l.shared && !failure.interrupted && l.hasTooManyReaders(votes) {
-		failure.causes, failure.split = []error{errReadersFull}, false
+	res := result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}, valueSize: longestValue(cast)}
+	res.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
+	res.split = !outage && r.IsSplit()
+	if l.shared && !res.interrupted && l.hasTooManyReaders(votes) {
+		res.err.causes, res.split = []error{errReadersFull}, false
 	}
-	return failure
+	return res
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // fairWarning returns the only finding about Config.Fair, or "" if there is none. It
@@ -122,7 +123,7 @@ func TestAuditReportsRenamedPublish(t *testing.T) {
 func TestAuditUsesPubSubOnlyWithFairAndKeepsFlag(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, redisproc.Options{})
-	s.do(t, "set", flagName, "1", "ex", 3600)
+	s.do(t, "set", keyname.Flag, "1", "ex", 3600)
 	changes := func() string {
 		return s.admin.InfoMap(t.Context(), "persistence").Item("Persistence", "rdb_changes_since_last_save")
 	}

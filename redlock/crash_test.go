@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
@@ -47,7 +48,7 @@ func TestKilledProcessLeavesNoKeyWithoutTTL(t *testing.T) {
 				if ttl := s.do(t, "pttl", key).(int64); ttl == -1 {
 					t.Errorf("node %d: key %q has no TTL", i+1, key)
 				}
-				if !strings.Contains(key, fenceMark) {
+				if !strings.Contains(key, keyname.CounterMark) {
 					names[key] = true
 					locks++
 				}

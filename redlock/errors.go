@@ -109,12 +109,8 @@ type AttemptError struct {
 	// Votes holds each node's result in the last attempt.
 	Votes []Vote
 
-	causes      []error
-	interrupted bool          // the context was done or the Locker was closed
-	split       bool          // the vote was split, so a retry may find the key free
-	slots       int           // the size of the semaphore, or zero for a lock
-	valueSize   int           // length of the longest value that a node found in the key
-	timeout     time.Duration // the attempt's time limit, for callers that share its result
+	causes []error
+	slots  int // the size of the semaphore, or zero for a lock
 }
 
 // Error returns the operation, the key and the cause on one line. For [ErrHeld],
@@ -142,18 +138,6 @@ func (e *AttemptError) Error() string {
 // errors in Votes, so that a node's timeout is not mistaken for the caller's
 // deadline.
 func (e *AttemptError) Unwrap() []error { return e.causes }
-
-// interruptedBy returns the failure of a call that was interrupted by err,
-// which is a context's error or ErrClosed. e is the latest failure for the key,
-// and may be nil.
-func (e *AttemptError) interruptedBy(err error) *AttemptError {
-	c := &AttemptError{}
-	if e != nil {
-		c = e.clone()
-	}
-	c.causes, c.interrupted = append([]error{err}, c.causes...), true
-	return c
-}
 
 // contextError returns an error that wraps both ctx.Err and ctx's cause. A
 // cause that comes from this package is quoted instead of wrapped: it belongs
@@ -205,9 +189,6 @@ func (e *joinedError) Error() string {
 	}
 	return errorPrefix + strings.Join(texts, "; ")
 }
-
-// newAttemptError returns an AttemptError with the given causes.
-func newAttemptError(causes ...error) *AttemptError { return &AttemptError{causes: causes} }
 
 // outcomeError returns the error for a failed operation whose round ended with
 // outcome. If the round was won, the failure is ErrTooSlow.

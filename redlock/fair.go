@@ -17,9 +17,9 @@ type queuePacer struct {
 	outages int // failures that were not contention
 }
 
-func (p *queuePacer) pause(ctx context.Context, failure *AttemptError) error {
+func (p *queuePacer) pause(ctx context.Context, failed result) error {
 	l := p.locker
-	voters := l.contendingVoters(failure.Votes)
+	voters := l.contendingVoters(failed.err.Votes)
 	switch {
 	case voters == 0:
 		// A waiter that cannot get a majority would block everybody behind it.
@@ -29,12 +29,12 @@ func (p *queuePacer) pause(ctx context.Context, failure *AttemptError) error {
 	case p.waiter.Join():
 		return l.interruption(ctx)
 	}
-	if d := l.readDelay(failure.valueSize); d > 0 {
+	if d := l.readDelay(failed.valueSize); d > 0 {
 		if err := l.sleep(ctx, d); err != nil {
 			return err
 		}
 	}
-	p.waiter.AwaitTurn(ctx, voters, mostCommonHolder(failure.Votes))
+	p.waiter.AwaitTurn(ctx, voters, mostCommonHolder(failed.err.Votes))
 	return l.interruption(ctx)
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -129,7 +130,7 @@ func TestWaitersAreNotifiedOnEveryKindOfServer(t *testing.T) {
 			mustCloseLocker(t, p.holder)
 			mustCloseLocker(t, p.waiter)
 			eventually(t, "connections after Close", 0, func() int { return s.conns(t) })
-			if left := slices.DeleteFunc(s.keys(t), func(key string) bool { return key == flagName }); len(left) > 0 {
+			if left := slices.DeleteFunc(s.keys(t), func(key string) bool { return key == keyname.Flag }); len(left) > 0 {
 				t.Errorf("keys left: %q", left)
 			}
 			// The handshake tries CLIENT SETINFO, with or without Fair.
@@ -210,7 +211,7 @@ func TestLocksWorkWithoutAccessToQueue(t *testing.T) {
 	held := mustLease(t)(reader.AcquireShared(t.Context(), "k"))
 	done := make(chan error)
 	go func() { done <- writer.Do(t.Context(), "k", func(context.Context, *Lease) error { return nil }) }()
-	eventually(t, "the writer has tried to join", true, func() bool { return strings.Contains(fmt.Sprint(s.do(t, "acl", "log")), flagName) })
+	eventually(t, "the writer has tried to join", true, func() bool { return strings.Contains(fmt.Sprint(s.do(t, "acl", "log")), keyname.Flag) })
 	if in, err := reader.Inspect(t.Context(), "k"); err != nil || len(in.Readers) != 1 || len(in.Waiters) != 0 {
 		t.Errorf("Inspect: got %+v, %v; want one reader", in, err)
 	}
@@ -334,7 +335,9 @@ func TestEndedSubscriptionIsReplaced(t *testing.T) {
 			default:
 				user = "second"
 				tokens.Issue(user, "pw")
-				s.do(t, "publish", p.waiter.listener.channel, "") // sooner than the next health check
+				for _, channel := range s.do(t, "pubsub", "channels").([]any) {
+					s.do(t, "publish", channel, "") // sooner than the next health check
+				}
 			}
 			eventually(t, "a new subscription", true, func() bool {
 				return subscription.Load() != old && strings.Contains(s.subscribers(t), "user="+user)

@@ -19,6 +19,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
@@ -45,7 +46,7 @@ func TestFencingWorksOnAllServerKinds(t *testing.T) {
 			wg.Wait()
 			for _, key := range s.keys(t) {
 				f, err := strconv.ParseInt(s.do(t, "get", key).(string), 10, 64)
-				if !strings.Contains(key, fenceMark) || err != nil || !fence.Token(f).Valid() {
+				if !strings.Contains(key, keyname.CounterMark) || err != nil || !fence.Token(f).Valid() {
 					t.Errorf("remaining key %q is not a valid fence counter: %d, %v", key, f, err)
 				}
 			}
@@ -388,7 +389,7 @@ func TestFencedAndUnfencedLeasesShareNodes(t *testing.T) {
 	for i := range 32 {
 		l, key, wantFence := unfenced, fmt.Sprint("k", i), i%2 == 0
 		if wantFence {
-			l, counters = fenced, append(counters, counterKey(key))
+			l, counters = fenced, append(counters, keyname.Counter(key))
 		}
 		workers.Go(func() error {
 			var last fence.Token

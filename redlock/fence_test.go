@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -102,7 +103,7 @@ func TestExtendKeepsFencingToken(t *testing.T) {
 		}
 		for i, n := range mem {
 			for _, op := range n.Log() {
-				if op.Kind == OpExtend && (op.Counter != counterKey("k") || op.CounterTTL != 1234*time.Hour) {
+				if op.Kind == OpExtend && (op.Counter != keyname.Counter("k") || op.CounterTTL != 1234*time.Hour) {
 					t.Errorf("node %d: extend has counter %q with TTL %v, want the key's counter with FenceTTL", i+1, op.Counter, op.CounterTTL)
 				}
 			}
@@ -375,14 +376,14 @@ func TestFencingTokensIncreaseUnderContention(t *testing.T) {
 
 // fenceCounterOn returns n's fence counter for key, or 0 if there is none.
 func fenceCounterOn(n *nodetest.Node, key string) fence.Token {
-	text, _ := n.Get(counterKey(key))
+	text, _ := n.Get(keyname.Counter(key))
 	count, _ := strconv.ParseInt(text, 10, 64)
 	return fence.Token(count)
 }
 
 // setFenceCounter sets n's fence counter for key to f.
 func setFenceCounter(n *nodetest.Node, key string, f fence.Token) {
-	n.Put(counterKey(key), fmt.Sprint(int64(f)), time.Hour)
+	n.Put(keyname.Counter(key), fmt.Sprint(int64(f)), time.Hour)
 }
 
 // fenceCounterOffsets formats each node's fence counter for key as an offset from f.

@@ -67,7 +67,7 @@ func (l *Lease) awaitResends(start clock.Instant) bool {
 
 // An inheritFunc gets a lease from the token of another process. known is the
 // fencing token, or zero if it must be read from the nodes.
-type inheritFunc func(ctx context.Context, key string, token Token, known fence.Token) (*Lease, *AttemptError)
+type inheritFunc func(ctx context.Context, key string, token Token, known fence.Token) result
 
 // inherit implements the steps that TakeOver and Resume share.
 func (l *Locker) inherit(ctx context.Context, op, key, token string, get inheritFunc) (*Lease, error) {
@@ -79,15 +79,14 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 		return nil, err
 	}
 	begun := l.clock.Now()
-	lease, failure := l.tryInherit(ctx, key, Token(token), number, begun, get)
-	return l.reportResult(ctx, op, key, begun, lease, failure)
+	return l.reportResult(ctx, op, key, begun, l.tryInherit(ctx, key, Token(token), number, begun, get))
 }
 
 // tryInherit waits for any other attempt on key that bypasses the Locker's
 // queue, such as a TryAcquire, and then calls get.
-func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (lease *Lease, failure *AttemptError) {
-	if failure := l.beginAcquire(ctx, key); failure != nil {
-		return nil, failure
+func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known fence.Token, now clock.Instant, get inheritFunc) (res result) {
+	if err := l.beginAcquire(ctx, key); err != nil {
+		return failedResult(err)
 	}
 	defer l.endCall()
 	for {
@@ -97,30 +96,27 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 		}
 		if other == nil {
 			if !l.watchdog.isWatching(token) { // a different local lease now holds the key
-				return nil, newAttemptError(fmt.Errorf("%w: %w", ErrLost, errNotHeld))
+				return failedResult(fmt.Errorf("%w: %w", ErrLost, errNotHeld))
 			}
-			return nil, heldLocally.clone()
+			return heldLocallyResult()
 		}
 		if err := l.awaitSignal(ctx, other.Over); err != nil {
-			return nil, newAttemptError(err)
+			return failedResult(err)
 		}
 		now = l.clock.Now()
 	}
-	defer func() { l.endTry(key, lease, nil) }() // a failure does not show whether key is free
+	defer func() { l.endTry(key, result{lease: res.lease}, 0) }() // a failure does not show whether key is free
 	if l.watchdog.isWatching(token) {
 		// This Locker has reported the lease as lost and is about to delete its
 		// key.
-		return nil, newAttemptError(fmt.Errorf("%w: the lease with this token has already ended in this process", ErrLost))
+		return failedResult(fmt.Errorf("%w: the lease with this token has already ended in this process", ErrLost))
 	}
-	if lease, failure = get(ctx, key, token, known); failure != nil {
-		return nil, failure
-	}
-	return l.registerLease(lease)
+	return l.registerLease(get(ctx, key, token, known))
 }
 
 // inheritedLease returns the lease won by r, a round of TakeOver or Resume that
 // began at start, or the reason why there is none.
-func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, start clock.Instant, number fence.Token, outcome quorum.Outcome) (*Lease, *AttemptError) {
+func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, start clock.Instant, number fence.Token, outcome quorum.Outcome) result {
 	now := l.clock.Now()
 	cause := l.outcomeError(ctx, outcome)
 	switch {
@@ -132,9 +128,9 @@ func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round,
 			cause = fmt.Errorf("%w on the fencing token", ErrNoQuorum)
 		}
 	case l.hasValidity(start, now):
-		return l.newLease(ctx, key, r.Claim(), number, start, now), nil
+		return result{lease: l.newLease(ctx, key, r.Claim(), number, start, now)}
 	}
 	votes := l.exportVotes(r.Votes())
 	l.markQuarantined(votes, now)
-	return nil, &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}
+	return result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 )
@@ -119,7 +120,7 @@ func heldOn(mem []*nodetest.Node, key string, token Token) int {
 
 // lockKeysOn returns the keys on n, excluding fence counters.
 func lockKeysOn(n *nodetest.Node) []string {
-	return slices.DeleteFunc(n.Keys(), func(key string) bool { return strings.Contains(key, fenceMark) })
+	return slices.DeleteFunc(n.Keys(), func(key string) bool { return strings.Contains(key, keyname.CounterMark) })
 }
 
 // goroutines counts the goroutines that Lockers have started.

@@ -6,15 +6,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
-const (
-	fenceMark = keyname.CounterMark
-	flagName  = keyname.Flag
-)
-
-// counterKey returns the name of key's fence counter. key must have passed
-// fenceCounter.check.
-func counterKey(key string) string { return keyname.Counter(key) }
-
 // A companion is a kind of key that the nodes store beside a lock.
 type companion struct {
 	what  string                   // for messages
@@ -44,7 +35,7 @@ func (c Config) flagKey() string {
 	if !c.Fair {
 		return ""
 	}
-	return c.KeyPrefix + flagName
+	return c.KeyPrefix + keyname.Flag
 }
 
 // hasJoinedSuffix reports whether prefix+key ends with suffix. It does not allocate.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 func TestCounterIsNamedAfterItsLock(t *testing.T) {
@@ -54,8 +55,8 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 			t.Errorf("%q: %v, want ErrInvalid", test.key, err)
 		case test.want == "" && !strings.Contains(err.Error(), fmt.Sprintf("%q", test.key)):
 			t.Errorf("the error does not name %q: %v", test.key, err)
-		case test.want != "" && (err != nil || counterKey(test.key) != test.want):
-			t.Errorf("%q: %q, %v, want %q", test.key, counterKey(test.key), err, test.want)
+		case test.want != "" && (err != nil || keyname.Counter(test.key) != test.want):
+			t.Errorf("%q: %q, %v, want %q", test.key, keyname.Counter(test.key), err, test.want)
 		}
 	}
 }
@@ -78,7 +79,7 @@ func TestFencedLockerRejectsKeyWithoutValidCounter(t *testing.T) {
 				}
 			}
 			err := tagged.Do(t.Context(), key, do)
-			if counter := strings.HasSuffix(key, fenceMark); err != nil && !counter || err == nil && counter {
+			if counter := strings.HasSuffix(key, keyname.CounterMark); err != nil && !counter || err == nil && counter {
 				t.Errorf("%q with a hash tag in KeyPrefix: %v", key, err)
 			}
 		}
@@ -129,7 +130,7 @@ func randomKey(draw *rand.Rand) string {
 	}
 	key := b.String()
 	if draw.IntN(4) == 0 {
-		key = counterKey(key)
+		key = keyname.Counter(key)
 	}
 	return key
 }
@@ -143,7 +144,7 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 		if fenceCounter.check(key) != nil {
 			continue
 		}
-		counter := counterKey(key)
+		counter := keyname.Counter(key)
 		if other, taken := of[counter]; taken && other != key {
 			t.Errorf("counter %q is shared by %q and %q", counter, other, key)
 		}
@@ -182,7 +183,7 @@ func checkCounterSlots(t *testing.T, rdb *redis.Client) {
 			for len(keys) < 100 {
 				if key := randomKey(draw); fenceCounter.check(key) == nil {
 					keys = append(keys, key)
-					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, counterKey(key)))
+					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, keyname.Counter(key)))
 				}
 			}
 			return nil
@@ -193,7 +194,7 @@ func checkCounterSlots(t *testing.T, rdb *redis.Client) {
 		for i, key := range keys {
 			lock, counter := answers[2*i].Val(), answers[2*i+1].Val()
 			if lock != counter {
-				t.Errorf("%q is in slot %d, its counter %q in %d", key, lock, counterKey(key), counter)
+				t.Errorf("%q is in slot %d, its counter %q in %d", key, lock, keyname.Counter(key), counter)
 			}
 			slots[lock] = true
 		}
@@ -213,7 +214,7 @@ func FuzzCounter(f *testing.F) {
 		}
 		refused := strings.ContainsAny(key, "{}") && slotHashInput(key) == key
 		for i := range key {
-			refused = refused || i > 0 && counterKey(key[:i]) == key
+			refused = refused || i > 0 && keyname.Counter(key[:i]) == key
 		}
 		err := fenceCounter.check(key)
 		if (err != nil) != refused {
@@ -225,7 +226,7 @@ func FuzzCounter(f *testing.F) {
 			}
 			return
 		}
-		counter := counterKey(key)
+		counter := keyname.Counter(key)
 		if !strings.HasPrefix(counter, key) {
 			t.Errorf("key %q is not a prefix of its counter %q, so a prefix ACL may deny the counter", key, counter)
 		}
@@ -235,7 +236,7 @@ func FuzzCounter(f *testing.F) {
 		if fenceCounter.check(counter) == nil {
 			t.Errorf("%q is accepted as a key, but is the counter of %q", counter, key)
 		}
-		if fenceCounter.check(other) == nil && other != key && counterKey(other) == counter {
+		if fenceCounter.check(other) == nil && other != key && keyname.Counter(other) == counter {
 			t.Errorf("%q and %q share the counter %q", key, other, counter)
 		}
 	})

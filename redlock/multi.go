@@ -104,12 +104,11 @@ func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 		}
 	}
 	if i := s.firstEnded(); i < len(s.keys) {
-		failure := newAttemptError(ErrTooSlow)
+		cause := ErrTooSlow
 		if s.locker.isClosing() {
-			failure = newAttemptError(ErrClosed)
+			cause = ErrClosed
 		}
-		failure.Op, failure.Key = "acquire", s.keys[i]
-		return failure
+		return &AttemptError{Op: "acquire", Key: s.keys[i], causes: []error{cause}}
 	}
 	return nil
 }
@@ -118,24 +117,24 @@ func (s *keySet) tryAll(ctx context.Context) *AttemptError {
 func (s *keySet) tryUpTo(ctx context.Context, end int) *AttemptError {
 	l := s.locker
 	l.awaitSignal(ctx, l.ready) // connect before the timeout starts; tryBatch reports an interruption
-	r := retrier{locker: l, begun: l.clock.Now(), limit: l.nodeTimeout}
-	try := func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
-		return l.tryNow(ctx, key, now, tryOptions{limit: r.timeLeft(now), previous: r.previous})
+	r, budget := retrier{locker: l}, retryBudget{l.clock.Now(), l.nodeTimeout}
+	tryKey := func(ctx context.Context, key string, now clock.Instant) result {
+		return l.tryNow(ctx, key, now, tryOptions{limit: budget.left(now), previous: r.previous})
 	}
-	for s.window = batchSize; len(s.held) < end; {
-		failure := s.tryBatch(ctx, end, try)
-		if failure == nil {
-			continue
+	s.window = batchSize
+	try := func() (res result) {
+		for len(s.held) < end && res.err == nil {
+			res = s.tryBatch(ctx, end, tryKey)
 		}
+		return res
+	}
+	return r.run(try, func(failed result) error {
 		// Once this call has its first key, retry later keys that are held. The
 		// holder may be a competitor that failed to get the first key and is
 		// about to release the rest.
-		retry := failure.split || len(s.held) > 0 && errors.Is(failure, ErrHeld) && !errors.Is(failure, errReentrant)
-		if final := r.backOff(ctx, failure, retry, failure.Elapsed); final != nil {
-			return final
-		}
-	}
-	return nil
+		retry := failed.split || len(s.held) > 0 && errors.Is(failed.err, ErrHeld) && !errors.Is(failed.err, errReentrant)
+		return r.backOff(ctx, budget, failed, retry, failed.err.Elapsed)
+	}).err
 }
 
 // waitForAll implements AcquireAll.
@@ -146,18 +145,18 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	}
 	var latest *AttemptError // why the call last had to wait
 	for len(s.held) < len(s.keys) {
-		failure := s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
-		if failure != nil && !failure.interrupted {
-			if hasAttemptResult(failure) {
-				latest = failure
+		res := s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
+		if res.err != nil && !res.interrupted {
+			if hasAttemptResult(res.err) {
+				latest = res.err
 			}
-			failure = s.tryBatch(ctx, len(s.held)+1, l.tryInTurn)
+			res = s.tryBatch(ctx, len(s.held)+1, l.waitForKey)
 		}
-		switch {
-		case failure != nil && !hasAttemptResult(failure) && latest != nil && latest.Key == failure.Key:
-			return latest.interruptedBy(failure.causes[0])
-		case failure != nil:
-			return failure
+		switch err := res.err; {
+		case err != nil && !hasAttemptResult(err) && latest != nil && latest.Key == err.Key:
+			return interruptedResult(err.causes[0], latest).err
+		case err != nil:
+			return err
 		case len(s.held) == len(s.keys):
 			s.releaseFrom(ctx, s.firstEnded()) // a lease may have been lost during a wait
 		}
@@ -172,22 +171,24 @@ func hasAttemptResult(err error) bool {
 }
 
 // A tryFunc tries to acquire key, once or until it succeeds.
-type tryFunc func(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError)
+type tryFunc func(ctx context.Context, key string, now clock.Instant) result
 
 // tryBatch concurrently tries the next window of keys before index end. It keeps
-// the leases up to the first unavailable key, and returns that key's failure.
-func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) *AttemptError {
+// the leases up to the first unavailable key, and returns that key's result. If all
+// are available, the result is zero.
+func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) result {
 	l, from := s.locker, len(s.held)
 	keys := s.keys[from:min(from+s.window, end)]
 	s.held = append(s.held, make([]*Lease, len(keys))...)
-	leases, failures := s.held[from:], make([]*AttemptError, len(keys))
+	leases, results := s.held[from:], make([]result, len(keys))
 	begun := l.clock.Now()
 	forEach(keys, func(i int, key string) error {
-		leases[i], failures[i] = try(ctx, key, begun)
-		if f := failures[i]; f != nil {
-			f.Op, f.Key, f.Elapsed = "acquire", key, l.clock.Now().Lower(begun)
+		results[i] = try(ctx, key, begun)
+		if err := results[i].err; err != nil {
+			err.Op, err.Key, err.Elapsed = "acquire", key, l.clock.Now().Lower(begun)
 			return nil
 		}
+		leases[i] = results[i].lease
 		leases[i].setHoldStart(clock.Instant{})
 		leases[i].KeepAlive()
 		return nil
@@ -200,10 +201,10 @@ func (s *keySet) tryBatch(ctx context.Context, end int, try tryFunc) *AttemptErr
 	if i := slices.Index(leases, nil); i >= 0 {
 		s.window = 1
 		s.releaseFrom(ctx, from+i)
-		return failures[i]
+		return results[i]
 	}
 	s.window = min(max(2*s.window, minWindow), batchSize)
-	return nil
+	return result{}
 }
 
 // firstEnded returns the index of the first lease that has ended, or len(s.held).
@@ -224,13 +225,13 @@ func (s *keySet) releaseFrom(ctx context.Context, i int) {
 }
 
 // tryUnlessAwaited makes one attempt, unless that would overtake queued callers.
-func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Instant) (*Lease, *AttemptError) {
+func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Instant) result {
 	if l.queue.Awaited(key) {
-		return nil, newAttemptError() // no cause needed: the caller falls back to tryInTurn
+		return result{err: &AttemptError{}} // no cause needed: the caller falls back to waitForKey
 	}
-	lease, failure := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
-	if lease != nil {
+	res := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
+	if lease := res.lease; lease != nil {
 		l.queue.Count(key, (*holder)(lease), lease.acquiredAt, lease.attempts)
 	}
-	return lease, failure
+	return res
 }

@@ -10,8 +10,8 @@ import (
 // A pacer decides when and how a waiting call makes its next attempt. It affects only
 // waiting times and order, never safety.
 type pacer interface {
-	// pause returns when the attempt after failure is due.
-	pause(ctx context.Context, failure *AttemptError) error
+	// pause returns when the attempt after failed is due.
+	pause(ctx context.Context, failed result) error
 	// plan returns the plan for that attempt.
 	plan() attemptPlan
 	// stop ends the wait, whether or not the call has acquired the key.
@@ -38,14 +38,14 @@ type pollingPacer struct {
 	contenders turn.Contenders
 }
 
-func (p *pollingPacer) pause(ctx context.Context, failure *AttemptError) error {
-	holders := make([]string, len(failure.Votes))
-	for i, v := range failure.Votes {
+func (p *pollingPacer) pause(ctx context.Context, failed result) error {
+	holders := make([]string, len(failed.err.Votes))
+	for i, v := range failed.err.Votes {
 		holders[i] = v.Holder
 	}
-	p.contenders.Learn(holders, enoughVoted(failure.Votes))
+	p.contenders.Learn(holders, enoughVoted(failed.err.Votes))
 	l := p.locker
-	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failure.valueSize)))
+	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failed.valueSize)))
 }
 
 func (p *pollingPacer) plan() attemptPlan {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
@@ -255,14 +256,14 @@ func TestPollingFirstNodeDoesNotConsumeNodeTimeout(t *testing.T) {
 			lag := 30 * time.Millisecond
 			if fenced { // the first node's higher counter forces a second round on the others
 				lag = 20 * time.Millisecond
-				mem[1].Put(counterKey("k"), fmt.Sprint(time.Now().Add(500*time.Millisecond).UnixMicro()), time.Hour)
+				mem[1].Put(keyname.Counter("k"), fmt.Sprint(time.Now().Add(500*time.Millisecond).UnixMicro()), time.Hour)
 			}
 			cycle(t, l, "other")
 			for _, n := range mem {
 				n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
 			}
-			if _, failure := l.attempt(t.Context(), "k", l.clock.Now(), attemptPlan{timeout: l.nodeTimeout, first: 1}); failure != nil {
-				t.Errorf("fenced %t: %v", fenced, failure)
+			if res := l.attempt(t.Context(), "k", l.clock.Now(), attemptPlan{timeout: l.nodeTimeout, first: 1}); res.err != nil {
+				t.Errorf("fenced %t: %v", fenced, res.err)
 			}
 		})
 	}

@@ -33,20 +33,20 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 
 // resume makes one attempt to continue the lease that has token. known is its
 // fencing token, or zero if unknown.
-func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) (lease *Lease, failure *AttemptError) {
+func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) result {
 	claim := l.nodes.Adopt(l.acquireOp(key, token, l.clock.Now()))
 	r, start, number, outcome := l.extendInherited(ctx, claim, known, round.Decided)
 	if outcome == quorum.Won && l.fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
 		r, start, number, outcome = l.extendInherited(ctx, claim, known, round.AllVoted)
 	}
-	lease, failure = l.inheritedLease(ctx, key, r, start, number, outcome)
+	res := l.inheritedLease(ctx, key, r, start, number, outcome)
 	switch {
-	case lease != nil:
-		lease.resumed = true
+	case res.lease != nil:
+		res.lease.resumed = true
 	case outcome == quorum.Refused:
 		claim.Undo() // delete the key on any nodes that have just extended it
 	}
-	return lease, failure
+	return res
 }
 
 // mayBeResumedElsewhere reports whether l came from Resume and has expired. Its

@@ -47,7 +47,7 @@ func (l *Locker) DoSlot(ctx context.Context, key string, n int, fn func(ctx cont
 }
 
 // A slotFunc acquires one of slots, which it tries in the given order.
-type slotFunc func(ctx context.Context, gate string, slots []string) (*Lease, *AttemptError)
+type slotFunc func(ctx context.Context, gate string, slots []string) result
 
 func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire slotFunc) (*Lease, error) {
 	if n < 1 || n > MaxSlots {
@@ -63,51 +63,52 @@ func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire slo
 			return nil, err
 		}
 	}
-	lease, failure := acquire(ctx, key+":gate", slots)
-	if failure != nil {
-		failure.slots, failure.Local = n, false
+	res := acquire(ctx, key+":gate", slots)
+	if res.err != nil {
+		res.err.slots, res.err.Local = n, false
 	}
-	return l.reportResult(ctx, "acquire", key, begun, lease, failure)
+	return l.reportResult(ctx, "acquire", key, begun, res)
 }
 
-func (l *Locker) trySlots(ctx context.Context, _ string, slots []string) (lease *Lease, failure *AttemptError) {
+func (l *Locker) trySlots(ctx context.Context, _ string, slots []string) (res result) {
 	for _, slot := range slots {
-		lease, failure = l.tryNow(ctx, slot, l.clock.Now(), tryOptions{limit: l.nodeTimeout, retrySplit: true})
-		if failure == nil || failure.interrupted {
+		res = l.tryNow(ctx, slot, l.clock.Now(), tryOptions{limit: l.nodeTimeout, retrySplit: true})
+		if res.err == nil || res.interrupted {
 			break
 		}
 		// While a node is down, a slot that is held on a minority gives ErrNoQuorum.
-		if !errors.Is(failure, ErrHeld) && l.contendingVoters(failure.Votes) == 0 {
+		if !errors.Is(res.err, ErrHeld) && l.contendingVoters(res.err.Votes) == 0 {
 			break
 		}
 	}
-	return lease, failure
+	return res
 }
 
-func (l *Locker) waitForSlot(ctx context.Context, gate string, slots []string) (*Lease, *AttemptError) {
+func (l *Locker) waitForSlot(ctx context.Context, gate string, slots []string) result {
 	if slots = slices.DeleteFunc(slots, func(slot string) bool { return l.isReentrant(ctx, slot) }); len(slots) == 0 {
-		return nil, newAttemptError(errReentrant)
+		return failedResult(errReentrant)
 	}
 	for {
-		lease, failure := l.passGate(ctx, gate, slots)
-		if failure != nil {
-			return nil, failure
+		res := l.passGate(ctx, gate, slots)
+		if res.err != nil {
+			return res
 		}
-		if lease.Remaining() > 0 {
-			lease.untraced.Store(false)
-			return lease, nil
+		if res.lease.Remaining() > 0 {
+			res.lease.untraced.Store(false)
+			return res
 		}
-		lease.Release(ctx) // it ended while the gate was being released
+		res.lease.Release(ctx) // it ended while the gate was being released
 	}
 }
 
 // passGate acquires the gate and a slot, and releases everything but that slot. The
 // gate only orders the callers, so losing it is harmless. All its leases are untraced.
-func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (*Lease, *AttemptError) {
-	gate, failure := l.gateLocker().tryInTurn(ctx, gateKey, l.clock.Now())
-	if failure != nil {
-		return nil, failure
+func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) result {
+	res := l.gateLocker().waitForKey(ctx, gateKey, l.clock.Now())
+	if res.err != nil {
+		return res
 	}
+	gate := res.lease
 	gate.untraced.Store(true)
 	gate.setHoldStart(clock.Instant{})
 	gate.KeepAlive()
@@ -118,33 +119,36 @@ func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) (
 	}()
 
 	// While many slots are free, one try avoids acquiring them all.
-	lease, tried := l.tryUnlessAwaited(ctx, slots[0], l.clock.Now())
-	if tried == nil {
-		lease.untraced.Store(true)
-		return lease, nil
+	tried := l.tryUnlessAwaited(ctx, slots[0], l.clock.Now())
+	if tried.err == nil {
+		tried.lease.untraced.Store(true)
+		return tried
 	}
 	racing, cancel := context.WithCancel(ctx)
 	defer cancel()
-	failures := make([]*AttemptError, len(slots))
+	results := make([]result, len(slots))
 	forEach(slots, func(i int, slot string) error {
 		defer func() {
 			if !l.isClosing() { // the other calls must report ErrClosed, not the cancellation
 				cancel()
 			}
 		}()
-		if leases[i], failures[i] = l.tryInTurn(racing, slot, l.clock.Now()); leases[i] != nil {
+		results[i] = l.waitForKey(racing, slot, l.clock.Now())
+		if leases[i] = results[i].lease; leases[i] != nil {
 			leases[i].untraced.Store(true)
 		}
 		return nil
 	})
-	if i := slices.Index(failures, nil); i >= 0 {
-		lease, leases[i] = leases[i], nil
-		return lease, nil
+	for i, res := range results {
+		if res.lease != nil {
+			leases[i] = nil
+			return res
+		}
 	}
-	if err := l.interruption(ctx); err != nil && hasAttemptResult(tried) && !hasAttemptResult(failures[0]) && !tried.interrupted {
-		return nil, tried.interruptedBy(err)
+	if err := l.interruption(ctx); err != nil && hasAttemptResult(tried.err) && !hasAttemptResult(results[0].err) && !tried.interrupted {
+		return interruptedResult(err, tried.err)
 	}
-	return nil, failures[0]
+	return results[0]
 }
 
 // gateLocker returns the Locker for a semaphore's gate.

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // slotsOf returns l.AcquireSlot for a semaphore with n slots.
@@ -58,7 +60,7 @@ func TestSlotsAreOrdinaryLocks(t *testing.T) {
 		}
 		slices.Sort(keys)
 		s.wantKeys(keys...)
-		if slices.Contains(s.mem[0].Keys(), counterKey("k:gate")) {
+		if slices.Contains(s.mem[0].Keys(), keyname.Counter("k:gate")) {
 			s.Error("gate has a fence counter")
 		}
 		for _, l := range []*Locker{l, s.lockerOn(s.nodes, cfg)} {

@@ -43,16 +43,16 @@ func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error
 
 // swapToken replaces previous with a new token on all nodes. Each node replaces
 // it once, so only one caller can win a majority.
-func (l *Locker) swapToken(ctx context.Context, key string, previous Token, known fence.Token) (*Lease, *AttemptError) {
+func (l *Locker) swapToken(ctx context.Context, key string, previous Token, known fence.Token) result {
 	start := l.clock.Now()
 	op := l.acquireOp(key, withHolderName(newToken(), l.cfg.Name), start)
 	op.Kind, op.Previous, op.Fence = OpSwap, previous, 0
 	swap := l.nodes.Start(round.Spec{Op: op, Start: start, Timeout: l.nodeTimeout})
 	outcome, _ := swap.Wait(ctx)
 	number := l.inheritedFence(ctx, swap, outcome, known)
-	lease, failure := l.inheritedLease(ctx, key, swap, start, number, outcome)
-	if failure != nil {
+	res := l.inheritedLease(ctx, key, swap, start, number, outcome)
+	if res.err != nil {
 		swap.Claim().Undo()
 	}
-	return lease, failure
+	return res
 }

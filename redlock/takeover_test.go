@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 func mustHandOver(t *testing.T, lease *Lease) string {
@@ -242,7 +243,7 @@ func TestReleaseDoesNotOvertakeSwap(t *testing.T) {
 
 func TestTakeOverReadsFenceFromMajority(t *testing.T) {
 	withHandedOverKey(t, Config{Fenced: true}, func(t *testing.T, mem []*nodetest.Node, l *Locker, first *Lease) {
-		mem[0].Put(counterKey("k"), fmt.Sprint(int64(first.Fence())+1), time.Hour)
+		mem[0].Put(keyname.Counter("k"), fmt.Sprint(int64(first.Fence())+1), time.Hour)
 		delayReplies(mem[2:], 20*time.Millisecond)
 		if lease, err := l.TakeOver(t.Context(), "k", string(first.Token())); err != nil || lease.Fence() != first.Fence() {
 			t.Errorf("got fencing token %d and error %v, want %d and nil", lease.Fence(), err, first.Fence())

@@ -16,6 +16,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -393,7 +394,7 @@ func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 				synctest.Wait()
 				for i, s := range servers {
 					for _, key := range keysOn(s) {
-						if !strings.Contains(key, fenceMark) {
+						if !strings.Contains(key, keyname.CounterMark) {
 							t.Errorf("key left on node %d: %.40q", i+1, key)
 						}
 					}
@@ -411,7 +412,7 @@ func TestInvalidFenceCounterOnMajorityFailsAcquire(t *testing.T) {
 		servers, nodes := respNodes(t, 3, respfake.Options{})
 		l := newLocker(t, nodes, Config{Fenced: true})
 		for i, s := range servers {
-			s.Do(0, func(tx *respfake.Tx) { tx.Set(counterKey("k"), "five", respfake.SetOptions{}) })
+			s.Do(0, func(tx *respfake.Tx) { tx.Set(keyname.Counter("k"), "five", respfake.SetOptions{}) })
 			lease, err := l.TryAcquire(t.Context(), "k")
 			switch {
 			case i == 0 && err != nil:
@@ -425,8 +426,8 @@ func TestInvalidFenceCounterOnMajorityFailsAcquire(t *testing.T) {
 			synctest.Wait()
 		}
 		for i, s := range servers {
-			if tokenOn(s, "k") != "" || tokenOn(s, counterKey("k")) != "five" {
-				t.Errorf("node %d: lock %q, counter %q", i+1, tokenOn(s, "k"), tokenOn(s, counterKey("k")))
+			if tokenOn(s, "k") != "" || tokenOn(s, keyname.Counter("k")) != "five" {
+				t.Errorf("node %d: lock %q, counter %q", i+1, tokenOn(s, "k"), tokenOn(s, keyname.Counter("k")))
 			}
 		}
 	})

@@ -17,12 +17,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
-
-// channelPrefix starts the name of each Locker's notification channel.
-const channelPrefix = "quorumlock:"
 
 // The delays before subscribing again. Meanwhile, waiters poll.
 const (
@@ -60,7 +58,7 @@ type Listener struct {
 // NewListener returns a Listener that runs until ctx is done or it is closed.
 func NewListener(ctx context.Context, cfg Config) *Listener {
 	s := &Listener{
-		cfg: cfg, channel: channelPrefix + rand.Text(),
+		cfg: cfg, channel: keyname.ChannelPrefix + rand.Text(),
 		places: make(map[string]*place), restarts: make([]context.CancelFunc, cfg.Nodes.Len()),
 	}
 	s.ctx, s.cancel = context.WithCancel(ctx)

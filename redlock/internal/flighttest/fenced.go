@@ -6,20 +6,17 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
-
-// CounterKey returns a name for the fence counter of key. If key has no braces,
-// both are in the same cluster slot.
-func CounterKey(key string) string { return key + ":fence:{" + key + "}" }
 
 // FenceNow returns the fencing token that a client would propose now.
 func FenceNow() fence.Token { return fence.Token(time.Now().UnixMicro()) }
 
 // Fenced returns op with a fence counter and the fencing token f.
 func Fenced(op node.Op, f fence.Token) node.Op {
-	op.Counter, op.CounterTTL, op.Fence = CounterKey(op.Key), time.Hour, f
+	op.Counter, op.CounterTTL, op.Fence = keyname.Counter(op.Key), time.Hour, f
 	return op
 }
 

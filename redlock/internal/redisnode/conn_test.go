@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -234,7 +235,7 @@ func randomFlight(rng *rand.Rand, size int) []*node.Op {
 		}
 		if fenced {
 			op.Key = "f" + op.Key
-			op.Counter, op.CounterTTL = flighttest.CounterKey(op.Key), time.Hour
+			op.Counter, op.CounterTTL = keyname.Counter(op.Key), time.Hour
 			op.Fence = fence.Token(time.Now().UnixMicro() + rng.Int64N(4e6) - 2e6)
 		} else if op.Kind == node.OpStamp {
 			continue

@@ -12,8 +12,10 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -34,9 +36,6 @@ type twin struct {
 }
 
 const twinFlag = "flag"
-
-// maxTicket is the largest ticket that a Locker sends.
-const maxTicket = 1 << 52
 
 // newTwin starts a twin. If acl is not empty, the connection has only those rights.
 func newTwin(t *testing.T, protocol int, flagKey string, acl ...string) *twin {
@@ -237,14 +236,14 @@ func (w *twin) randomFlight(rng *rand.Rand, keys []string) (ops []node.Op) {
 				Fair: shared || rng.IntN(8) > 0, Shared: shared,
 			}
 			if fenced && op.Kind != node.OpInspect {
-				op.Counter, op.CounterTTL, op.Fence = flighttest.CounterKey(key), time.Minute, 7
+				op.Counter, op.CounterTTL, op.Fence = keyname.Counter(key), time.Minute, 7
 			}
 			if op.Kind == node.OpAcquire && rng.IntN(8) == 0 {
 				op.Restore = true
 			} else if op.Kind == node.OpAcquire && rng.IntN(4) > 0 || op.Kind == node.OpRelease && op.Fair && rng.IntN(3) == 0 {
 				op.Waiter = &node.Waiter{
 					ID: pick(rng, "live.1", "live.2", "live.3", "live.11", "dead.1", "dead.2"), Name: pick(rng, "", "a b", "é%s"),
-					Ticket: pick[int64](rng, 1, 5, 6, maxTicket), Fixed: rng.IntN(2) == 0, Listens: rng.IntN(3) > 0,
+					Ticket: pick[int64](rng, 1, 5, 6, fair.MaxTicket), Fixed: rng.IntN(2) == 0, Listens: rng.IntN(3) > 0,
 				}
 			}
 			// A connection reports the last millisecond of a key as 1 ms.

@@ -17,6 +17,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -178,9 +179,9 @@ func TestInvalidFenceCounterDoesNotFailFlight(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				s := newRespServer(t, kind.Server)
 				s.Do(0, func(tx *respfake.Tx) {
-					tx.Push(flighttest.CounterKey("list"), "item")
-					tx.Set(flighttest.CounterKey("text"), "five", respfake.SetOptions{})
-					tx.Set(flighttest.CounterKey("large"), strconv.FormatInt(1<<53-1, 10), respfake.SetOptions{})
+					tx.Push(keyname.Counter("list"), "item")
+					tx.Set(keyname.Counter("text"), "five", respfake.SetOptions{})
+					tx.Set(keyname.Counter("large"), strconv.FormatInt(1<<53-1, 10), respfake.SetOptions{})
 				})
 				o := flighttest.FakeOptions(s, 0)
 				o.Protocol = kind.Protocol
@@ -508,7 +509,7 @@ func TestPartialScriptFailureHasUnknownOutcome(t *testing.T) {
 	// not a string, so it fails at the second key.
 	s.useACLUser(t, slices.Concat(flighttest.ACLRequired, flighttest.ACLOptional, []string{"+time"})...)
 	now := flighttest.FenceNow()
-	s.do(t, "set", flighttest.CounterKey("first"), now.String())
+	s.do(t, "set", keyname.Counter("first"), now.String())
 	c := flighttest.Connect(t, s.node(), hangTimeout)
 	flight := flighttest.Send(t, c, flighttest.Fenced(flighttest.Acquire("first", "t", time.Hour), now), flighttest.Fenced(flighttest.Acquire("second", "t", time.Hour), now))
 	if s.do(t, "get", "first") != "t" {

@@ -1,6 +1,10 @@
 package turn
 
-import "github.com/quorumlock/quorumlock/clock"
+import (
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
 
 // A Try is an attempt that bypasses the queue. Callers that arrived before it
 // began share its result.
@@ -8,6 +12,7 @@ type Try struct {
 	Over    chan struct{} // closed when the attempt ends
 	Resumes bool          // the attempt is for an existing lease
 	Failure error         // error for the waiting callers; nil if the result does not apply to them
+	Timeout time.Duration // how long the attempt was allowed to take
 }
 
 // Begin starts an attempt on key that bypasses the queue, and reports whether
@@ -31,8 +36,8 @@ func (q *Queue) Begin(key string, now clock.Instant, resumes bool) (mine bool, o
 }
 
 // End finishes the attempt started by [Queue.Begin]. h is the acquired lease,
-// or nil. Callers waiting for the attempt receive failure in [Try.Failure].
-func (q *Queue) End(key string, h Holder, failure error) {
+// or nil. Callers waiting for the attempt receive failure and timeout in their [Try].
+func (q *Queue) End(key string, h Holder, failure error, timeout time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[key]
@@ -40,7 +45,7 @@ func (q *Queue) End(key string, h Holder, failure error) {
 		e.setHolder(h)
 	}
 	if e.try != nil {
-		e.try.Failure = failure
+		e.try.Failure, e.try.Timeout = failure, timeout
 		close(e.try.Over)
 	}
 	e.outOfTurn, e.try = false, nil

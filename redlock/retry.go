@@ -1,0 +1,149 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
+	"github.com/quorumlock/quorumlock/redlock/internal/split"
+)
+
+// A result is the outcome of one or more attempts: a lease, or the error for the caller
+// and what is needed to schedule a retry.
+type result struct {
+	lease *Lease
+	err   *AttemptError
+
+	interrupted bool // the context was done or the Locker was closed
+	split       bool // the vote was split, so a retry may find the key free
+	valueSize   int  // length of the longest value that a node found in the key
+}
+
+// failedResult returns the result of a call that failed without querying the nodes.
+func failedResult(cause error) result {
+	return result{err: &AttemptError{Local: cause == errReentrant, causes: []error{cause}}}
+}
+
+// interruptedResult returns the result of a call that was interrupted by cause, which
+// is a context's error or ErrClosed. previous is the latest failure for the key, or nil.
+func interruptedResult(cause error, previous *AttemptError) result {
+	err := &AttemptError{}
+	if previous != nil {
+		err = previous.clone()
+	}
+	err.causes = append([]error{cause}, err.causes...)
+	return result{err: err, interrupted: true}
+}
+
+// orPrevious returns the result to report for a retry that failed with res. If the retry
+// timed out or was interrupted, it prefers previous, unless that is nil. A retry gets
+// only part of NodeTimeout, so missing replies do not prove an outage.
+func (res result) orPrevious(previous *AttemptError) result {
+	attempts := res.err.Attempts
+	switch {
+	case previous == nil:
+		return res
+	case res.interrupted:
+		res = interruptedResult(res.err.causes[0], previous)
+	case errors.Is(res.err, ErrNoQuorum) && anySilent(res.err.Votes):
+		res = result{err: previous.clone()}
+	}
+	res.err.Attempts = attempts
+	return res
+}
+
+// A retrier runs the attempts of one call.
+type retrier struct {
+	locker   *Locker
+	failures int
+	previous *AttemptError // the failure to report if the call ends now, or nil
+}
+
+// errStopRetrying ends the loop of retrier.run. Callers never see it.
+var errStopRetrying = errors.New("no further attempts")
+
+// run calls try until it succeeds or is interrupted, and registers any lease that it
+// returns. After each other failure it calls pause, which must update r.previous and
+// return nil when the next attempt is due, errStopRetrying, or an interruption.
+func (r *retrier) run(try func() result, pause func(failed result) error) result {
+	for ; ; r.failures++ {
+		res := try()
+		if res.lease != nil {
+			res.lease.attempts += r.failures
+		}
+		if res.err == nil {
+			return r.locker.registerLease(res)
+		}
+		res.err.Attempts += r.failures
+		if res.interrupted {
+			return res.orPrevious(r.previous)
+		}
+		switch err := pause(res); {
+		case err == errStopRetrying:
+			return result{err: r.previous}
+		case err != nil:
+			return interruptedResult(err, r.previous)
+		}
+	}
+}
+
+// A retryBudget is the time in which a call that does not wait for a held key may retry.
+type retryBudget struct {
+	begun clock.Instant
+	limit time.Duration
+}
+
+func (b retryBudget) left(now clock.Instant) time.Duration { return b.limit - now.Lower(b.begun) }
+
+// backOff is the pause of a call that does not wait for a held key. It stops the retries
+// unless retry is set and budget allows another attempt. took is the duration of the
+// attempt that failed.
+func (r *retrier) backOff(ctx context.Context, budget retryBudget, failed result, retry bool, took time.Duration) error {
+	l, err := r.locker, failed.err
+	if !retry {
+		r.previous = failed.orPrevious(r.previous).err
+		return errStopRetrying
+	}
+	if r.previous != nil && r.previous.Key != err.Key && errors.Is(r.previous, ErrNoQuorum) {
+		r.previous = nil // that key has been acquired since, and its failure would hide this one
+	}
+	votes, previous := splitVotes(err), splitVotes(r.previous)
+	if r.previous != nil && r.previous.Key == err.Key && votes.HasNewHolder(previous) {
+		err.causes = []error{ErrHeld} // competitors are the cause, even if a minority is down
+	}
+	now := l.clock.Now()
+	delay, ok := split.Retry{
+		Votes: votes, Previous: previous, Split: failed.split,
+		N: r.failures, Took: took, Left: budget.left(now), Limit: budget.limit, Now: now.Wall(),
+	}.Delay()
+	if r.previous = failed.orPrevious(r.previous).err; !ok {
+		return errStopRetrying
+	}
+	if err := l.sleep(ctx, delay); err != nil {
+		return err
+	}
+	if budget.left(l.clock.Now()) <= 0 { // the process was paused
+		return errStopRetrying
+	}
+	return nil
+}
+
+// splitVotes returns e's votes as package split needs them, or nil if e is nil.
+func splitVotes(e *AttemptError) split.Votes {
+	if e == nil {
+		return nil
+	}
+	votes := make(split.Votes, len(e.Votes))
+	for i, v := range e.Votes {
+		votes[i] = split.Vote{Vote: v.Vote, Holder: v.Holder}
+	}
+	return votes
+}
+
+// anySilent reports whether a round ended while it was waiting for a node.
+func anySilent(votes []Vote) bool {
+	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Err == round.ErrSilent })
+}
