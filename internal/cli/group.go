@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,23 +64,17 @@ func (c *Connector) FindMasters(ctx context.Context, nodeURL, key string) ([]*re
 	switch {
 	case a.Sentinel != nil:
 		o := a.Sentinel
-		master = redis.Options{
-			Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword, DB: o.DB,
-			ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout, ReadTimeout: o.ReadTimeout,
-		}
-		sentinel := redis.Options{
-			Username: o.SentinelUsername, Password: o.SentinelPassword, AuthEmptyPassword: o.SentinelAuthEmptyPassword,
-			TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout,
-		}
+		var sentinel redis.Options
+		sentinel, master = redisaddr.SentinelOptions(o)
+		sentinel.DialTimeout, master.ReadTimeout = o.DialTimeout, o.ReadTimeout
 		addrs, err = c.askAny(ctx, nodeURL, sentinel, o.SentinelAddrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
-			return askSentinel(ctx, client, o.MasterName)
+			addr, err := redisaddr.AskSentinel(ctx, client, o.MasterName)
+			return []string{addr}, err
 		})
 	case a.Cluster != nil:
 		o := a.Cluster
-		master = redis.Options{
-			Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword,
-			ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout, ReadTimeout: o.ReadTimeout,
-		}
+		master = redisaddr.MemberOptions(o)
+		master.ReadTimeout = o.ReadTimeout
 		addrs, err = c.askAny(ctx, nodeURL, master, o.Addrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
 			return askCluster(ctx, client, key)
 		})
@@ -147,25 +139,10 @@ func (c *Connector) askAny(ctx context.Context, nodeURL string, opts redis.Optio
 			if a.err == nil {
 				return a.masters, nil
 			}
-			// Prefer the error of a server that replied, such as a wrong password.
-			if failure == nil || errors.As(failure, new(net.Error)) || errors.Is(failure, io.EOF) {
-				failure = a.err
-			}
+			failure = redisaddr.ChooseFailure(failure, a.err)
 		}
 	}
 	return nil, failure
-}
-
-// askSentinel returns the address of the named master.
-func askSentinel(ctx context.Context, c *redis.Client, name string) ([]string, error) {
-	reply, err := c.Do(ctx, "sentinel", "get-master-addr-by-name", name).StringSlice()
-	switch {
-	case errors.Is(err, redis.Nil) || err == nil && len(reply) != 2:
-		return nil, fmt.Errorf("no master is named %q: check master_name", name)
-	case err != nil:
-		return nil, err
-	}
-	return []string{net.JoinHostPort(reply[0], reply[1])}, nil
 }
 
 // askCluster returns the address of the master of key, or of all masters if key is
@@ -173,12 +150,8 @@ func askSentinel(ctx context.Context, c *redis.Client, name string) ([]string, e
 func askCluster(ctx context.Context, c *redis.Client, key string) (masters []string, err error) {
 	own := c.Options().Addr
 	if key != "" {
-		// Unlike CLUSTER SLOTS, a redirection needs no permission beyond those for locking.
-		err := c.PTTL(ctx, key).Err()
-		if other, moved := redis.IsMovedError(err); moved {
-			return []string{redisaddr.ResolveMember(other, own)}, nil
-		}
-		return []string{own}, err
+		master, err := redisaddr.AskMember(ctx, c, own, key)
+		return []string{master}, err
 	}
 	//lint:ignore SA1019 Redis 6 has no CLUSTER SHARDS.
 	slots, err := c.ClusterSlots(ctx).Result()

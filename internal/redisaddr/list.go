@@ -1,4 +1,5 @@
-// Package redisaddr parses Redis addresses and address lists.
+// Package redisaddr parses Redis addresses and address lists, and asks the servers of a
+// group for the address of its master.
 //
 // Parse errors never quote the input: if a password is not percent-encoded,
 // parts of it can end up in any component of the URL.

@@ -5,8 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -53,30 +51,18 @@ func newGroupNode(opts *redis.Options, discovery, name string, d *directory) *re
 }
 
 func fromSentinels(o *redis.FailoverOptions) *redisNode {
-	master := &redis.Options{
-		Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword, DB: o.DB,
-		ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout,
-		DisableIdentity: o.DisableIdentity, IdentitySuffix: o.IdentitySuffix,
-	}
-	sentinel := redis.Options{
-		Username: o.SentinelUsername, Password: o.SentinelPassword, AuthEmptyPassword: o.SentinelAuthEmptyPassword,
-		TLSConfig: o.TLSConfig, DisableIdentity: true,
-	}
+	sentinel, master := redisaddr.SentinelOptions(o)
+	sentinel.DisableIdentity = true
+	master.DisableIdentity, master.IdentitySuffix = o.DisableIdentity, o.IdentitySuffix
 	ask := func(ctx context.Context, c *redisConn, _, _ string) (string, []string, error) {
-		reply, err := c.conn.Do(ctx, "sentinel", "get-master-addr-by-name", o.MasterName).StringSlice()
-		switch {
-		case errors.Is(err, redis.Nil) || err == nil && len(reply) != 2:
-			err = fmt.Errorf("no master is named %q: check master_name", o.MasterName)
-		case rediserr.Of(err) == rediserr.Unknown:
+		addr, err := redisaddr.AskSentinel(ctx, c.conn, o.MasterName)
+		if rediserr.Of(err) == rediserr.Unknown {
 			err = errors.New("server is not a sentinel: list the sentinels, usually on port 26379, or use redis://")
 		}
-		if err != nil {
-			return "", nil, err
-		}
-		return net.JoinHostPort(reply[0], reply[1]), nil, nil
+		return addr, nil, err
 	}
 	name := o.MasterName + "@" + strings.ToLower(o.SentinelAddrs[0])
-	n := newGroupNode(master, viaSentinel, name, &directory{
+	n := newGroupNode(&master, viaSentinel, name, &directory{
 		opts: sentinel, seeds: o.SentinelAddrs, ask: ask,
 		loginFix: "the sentinels' credentials go before the host in the URL",
 	})
@@ -85,11 +71,8 @@ func fromSentinels(o *redis.FailoverOptions) *redisNode {
 }
 
 func fromCluster(o *redis.ClusterOptions) *redisNode {
-	member := redis.Options{
-		Username: o.Username, Password: o.Password, AuthEmptyPassword: o.AuthEmptyPassword,
-		ClientName: o.ClientName, Protocol: o.Protocol, TLSConfig: o.TLSConfig, DialTimeout: o.DialTimeout,
-		DisableIdentity: o.DisableIdentity, IdentitySuffix: o.IdentitySuffix,
-	}
+	member := redisaddr.MemberOptions(o)
+	member.DisableIdentity, member.IdentitySuffix = o.DisableIdentity, o.IdentitySuffix
 	name := viaCluster + ":" + strings.ToLower(o.Addrs[0])
 	n := newGroupNode(&member, viaCluster, name, &directory{opts: member, seeds: o.Addrs, ask: askClusterMember})
 	n.needsTag = true
@@ -110,11 +93,8 @@ func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (mast
 			members = append(members, redisaddr.ResolveMember(member.Addr, addr))
 		}
 	}
-	err := c.conn.PTTL(ctx, key).Err()
-	if other, moved := redis.IsMovedError(err); moved {
-		return redisaddr.ResolveMember(other, addr), members, nil
-	}
-	return addr, members, err
+	master, err := redisaddr.AskMember(ctx, c.conn, addr, key)
+	return master, members, err
 }
 
 // A directory is a set of servers that know the address of a master.
@@ -170,10 +150,8 @@ func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Dur
 				opts.Addr = a.master
 				return &opts, nil
 			}
-			// Prefer the error of a server that replied, such as a wrong password.
-			if failed++; failure == nil || errors.As(failure, new(net.Error)) || errors.Is(failure, io.EOF) {
-				failure = a.err
-			}
+			failed++
+			failure = redisaddr.ChooseFailure(failure, a.err)
 		}
 	}
 	return nil, fmt.Errorf("find master: %w", failure)
