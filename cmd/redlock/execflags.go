@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -34,21 +35,13 @@ var errExecSyntax = errors.New("want one KEY, then --, then the command, as in: 
 // parseExec parses the arguments of the exec command.
 func parseExec(args []string) (s execSettings, err error) {
 	cfg := &s.config
-	cfg.MaxTTL = cli.DefaultMaxTTL
 	fs := flag.NewFlagSet("exec", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	cli.DurationFlag(fs, &s.wait, "wait", 0, 365*24*time.Hour)
 	cli.DurationFlag(fs, &s.atLeast, "at-least", minTTL, 24*time.Hour)
-	cli.DurationFlag(fs, &cfg.TTL, "ttl", minTTL, 24*time.Hour)
-	cli.DurationFlag(fs, &cfg.MaxTTL, "max-ttl", minTTL, 24*time.Hour)
-	fs.StringVar(&cfg.KeyPrefix, "prefix", "", "")
-	fs.BoolVar(&cfg.Fair, "fair", false, "")
-	fs.BoolVar(&cfg.Fenced, "fenced", false, "")
-	fs.BoolVar(&cfg.Strict, "strict", false, "")
-	fs.BoolVar(&cfg.DurableNodes, "durable", false, "")
-	fs.BoolVar(&cfg.AllowUnidentified, "allow-unidentified", false, "")
+	configflag.Define(fs, cfg, minTTL)
 
 	// Requiring "--" keeps a forgotten key from turning the command's first argument
 	// into the command. It also lets flags follow the key.
@@ -72,9 +65,11 @@ func parseExec(args []string) (s execSettings, err error) {
 		return s, errExecSyntax
 	case s.key == "":
 		return s, errors.New("KEY is empty")
-	case cfg.TTL > cfg.MaxTTL:
-		return s, fmt.Errorf("invalid value %v for flag -ttl: want at most -max-ttl (%v)", cfg.TTL, cfg.MaxTTL)
-	case s.atLeast > cfg.MaxTTL:
+	}
+	if err := configflag.CheckTTL(*cfg); err != nil {
+		return s, err
+	}
+	if s.atLeast > cfg.MaxTTL {
 		return s, fmt.Errorf("invalid value %v for flag -at-least: want at most -max-ttl (%v), which must be equal on all clients", s.atLeast, cfg.MaxTTL)
 	}
 	// Wait longer for replies than the library's default: cron starts many processes

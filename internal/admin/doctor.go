@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -45,22 +46,20 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	fs := flag.NewFlagSet("doctor", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
-	s.define(fs)
-	cli.DurationFlag(fs, &s.ttl, "ttl", 20*time.Millisecond, 24*time.Hour)
-	cli.DurationFlag(fs, &s.nodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
-	fs.BoolVar(&s.strict, "strict", false, "")
-	fs.BoolVar(&s.fair, "fair", false, "")
+	configflag.Define(fs, &s.Config, minTTL)
+	cli.DurationFlag(fs, &s.NodeTimeout, "node-timeout", time.Millisecond, 6*time.Hour)
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
+	if err := configflag.CheckTTL(s.Config); err != nil {
+		return s, err
+	}
 	ttl, ttlFlag := s.leaseTTL(), "ttl"
-	if ttl > s.maxTTL {
-		return s, fmt.Errorf("invalid value %v for flag -ttl: want at most -max-ttl (%v)", ttl, s.maxTTL)
-	} else if s.ttl == 0 && ttl == s.maxTTL {
+	if s.TTL == 0 && ttl == s.MaxTTL {
 		ttlFlag = "max-ttl"
 	}
-	if err := cli.CheckFraction("node-timeout", s.nodeTimeout, "a quarter", ttlFlag, ttl, ttl/4); err != nil {
+	if err := cli.CheckFraction("node-timeout", s.NodeTimeout, "a quarter", ttlFlag, ttl, ttl/4); err != nil {
 		return s, err
 	}
 	if doc.StartNodes == nil || len(*nodes) == 0 {
@@ -74,7 +73,7 @@ func (doc Doctor) parseFlags(args []string) (s doctorSettings, err error) {
 	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
-	return s, errors.Join(s.nodes.CheckStrict(s.strict), s.nodes.CheckPrefix(s.prefix))
+	return s, errors.Join(s.nodes.CheckStrict(s.Strict), s.nodes.CheckPrefix(s.KeyPrefix))
 }
 
 // Run audits the nodes named in args, prints a report and returns the exit
@@ -131,7 +130,7 @@ func (doc Doctor) examine(ctx context.Context, s doctorSettings) (d diagnosis, e
 		defer func() { err = errors.Join(err, stop()) }()
 	}
 	audit := s.auditWithLocker
-	if s.strict {
+	if s.Strict {
 		audit = s.auditStrict
 	}
 	r, err := audit(ctx, urls)

@@ -32,9 +32,9 @@ func sampleDiagnosis() diagnosis {
 	return diagnosis{
 		Checked:  time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 		Software: json.RawMessage(`{"redlock_bench": "v0.1.0", "quorumlock": "v0.1.0", "go_redis": "v9.23.0"}`),
-		Settings: doctorSettings{nodes: cli.NodeSet{Kind: cli.KindRemote}, clientSettings: clientSettings{
-			maxTTL: 30 * time.Second, nodeTimeout: 20 * time.Millisecond, prefix: "lock:", fenced: true, durable: true,
-		}}.reported(),
+		Settings: doctorSettings{nodes: cli.NodeSet{Kind: cli.KindRemote}, clientSettings: clientSettings{redlock.Config{
+			MaxTTL: 30 * time.Second, NodeTimeout: 20 * time.Millisecond, KeyPrefix: "lock:", Fenced: true, DurableNodes: true,
+		}}}.reported(),
 		Report: redlock.Report{
 			Voters: 2, Quorum: 4,
 			Nodes: []redlock.NodeReport{
@@ -211,18 +211,18 @@ var localDoctor = Doctor{StartNodes: func(context.Context, cli.NodeSet) ([]strin
 }}
 
 func TestDoctorParsesFlags(t *testing.T) {
-	defaults := doctorSettings{nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, clientSettings: clientSettings{maxTTL: 30 * time.Second}}
+	defaults := doctorSettings{nodes: cli.NodeSet{Kind: cli.KindEmbedded, Count: 3}, clientSettings: clientSettings{redlock.Config{MaxTTL: 30 * time.Second}}}
 	for _, test := range []struct {
 		args string
 		want func(*doctorSettings)
 	}{
 		{"", func(*doctorSettings) {}},
-		{"-durable", func(s *doctorSettings) { s.durable = true }},
-		{"-fenced", func(s *doctorSettings) { s.fenced = true }},
-		{"-fair", func(s *doctorSettings) { s.fair = true }},
-		{"-prefix lock:", func(s *doctorSettings) { s.prefix = "lock:" }},
-		{"-max-ttl 1m", func(s *doctorSettings) { s.maxTTL = time.Minute }},
-		{"-node-timeout 7.5s", func(s *doctorSettings) { s.nodeTimeout = 7500 * time.Millisecond }},
+		{"-durable", func(s *doctorSettings) { s.DurableNodes = true }},
+		{"-fenced", func(s *doctorSettings) { s.Fenced = true }},
+		{"-fair", func(s *doctorSettings) { s.Fair = true }},
+		{"-prefix lock:", func(s *doctorSettings) { s.KeyPrefix = "lock:" }},
+		{"-max-ttl 1m", func(s *doctorSettings) { s.MaxTTL = time.Minute }},
+		{"-node-timeout 7.5s", func(s *doctorSettings) { s.NodeTimeout = 7500 * time.Millisecond }},
 		{"-json x", func(s *doctorSettings) { s.json = "x" }},
 		{"-nodes redis://h", func(s *doctorSettings) {
 			s.nodes = cli.NodeSet{Kind: cli.KindRemote, Count: 1, URLs: []string{"redis://h"}}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/configflag"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -57,19 +58,19 @@ func parseInit(args []string) (s initSettings, err error) {
 	fs := flag.NewFlagSet("init", flag.ContinueOnError)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
-	s.define(fs)
+	configflag.DefineVoting(fs, &s.Config, minTTL)
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
-	s.strict = true
+	s.Strict = true
 	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
 		return s, err
 	}
 	if err := tlsFlags.Load(&s.nodes); err != nil {
 		return s, err
 	}
-	return s, s.nodes.CheckPrefix(s.prefix)
+	return s, s.nodes.CheckPrefix(s.KeyPrefix)
 }
 
 // Init implements the init command, which writes the marker keys of Config.Strict and

@@ -2,52 +2,33 @@ package admin
 
 import (
 	"cmp"
-	"flag"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// clientSettings holds the flags that describe the clients' redlock.Config.
-type clientSettings struct {
-	maxTTL      time.Duration
-	ttl         time.Duration // if zero, see leaseTTL
-	nodeTimeout time.Duration // if zero, the library's default
-	prefix      string
-	fenced      bool
-	durable     bool
-	strict      bool
-	fair        bool
+// minTTL is the least value of -ttl and -max-ttl.
+const minTTL = 20 * time.Millisecond
 
-	allowUnidentified bool
-}
-
-// define registers the flags that doctor and init share.
-func (s *clientSettings) define(fs *flag.FlagSet) {
-	s.maxTTL = cli.DefaultMaxTTL
-	cli.DurationFlag(fs, &s.maxTTL, "max-ttl", 20*time.Millisecond, 24*time.Hour)
-	fs.StringVar(&s.prefix, "prefix", "", "")
-	fs.BoolVar(&s.fenced, "fenced", false, "")
-	fs.BoolVar(&s.durable, "durable", false, "")
-	fs.BoolVar(&s.allowUnidentified, "allow-unidentified", false, "")
-}
+// clientSettings holds the flags that describe the clients' configuration. If TTL is
+// zero, leaseTTL supplies the default.
+type clientSettings struct{ redlock.Config }
 
 // leaseTTL returns the value for Config.TTL. With -strict, the default is not MaxTTL,
 // because a failover is safe only with a margin between the two.
 func (s clientSettings) leaseTTL() time.Duration {
-	if s.strict {
-		return cmp.Or(s.ttl, min(cli.DefaultTTL, s.maxTTL))
+	if s.Strict {
+		return cmp.Or(s.TTL, min(cli.DefaultTTL, s.MaxTTL))
 	}
-	return cmp.Or(s.ttl, s.maxTTL)
+	return cmp.Or(s.TTL, s.MaxTTL)
 }
 
 // config returns the Locker configuration that the flags describe.
 func (s clientSettings) config() redlock.Config {
-	return redlock.Config{
-		TTL: s.leaseTTL(), MaxTTL: s.maxTTL, NodeTimeout: s.nodeTimeout, KeyPrefix: s.prefix,
-		Fenced: s.fenced, DurableNodes: s.durable, Strict: s.strict, Fair: s.fair, AllowUnidentified: s.allowUnidentified,
-	}
+	cfg := s.Config
+	cfg.TTL = s.leaseTTL()
+	return cfg
 }
 
 // reportSettings records in a JSON report which flags were used.
@@ -68,8 +49,8 @@ type reportSettings struct {
 // reported returns the settings for a report on the given kind of nodes.
 func (s clientSettings) reported(kind string) reportSettings {
 	return reportSettings{
-		Nodes: kind, MaxTTLMS: cli.Millis(s.maxTTL), NodeTimeoutMS: cli.Millis(s.nodeTimeout),
-		Prefix: s.prefix, Fenced: s.fenced, Durable: s.durable, Strict: s.strict, Fair: s.fair, AllowUnidentified: s.allowUnidentified,
+		Nodes: kind, MaxTTLMS: cli.Millis(s.MaxTTL), NodeTimeoutMS: cli.Millis(s.NodeTimeout),
+		Prefix: s.KeyPrefix, Fenced: s.Fenced, Durable: s.DurableNodes, Strict: s.Strict, Fair: s.Fair, AllowUnidentified: s.AllowUnidentified,
 	}
 }
 

@@ -1,0 +1,43 @@
+// Package configflag defines the flags with which commands describe a [redlock.Config].
+package configflag
+
+import (
+	"flag"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// longestTTL limits -ttl and -max-ttl.
+const longestTTL = 24 * time.Hour
+
+// DefineVoting defines the flags that decide which nodes may vote, except -strict:
+// -max-ttl, -prefix, -fenced, -durable and -allow-unidentified. It sets their fields in
+// cfg to the defaults. -max-ttl must be at least minTTL.
+func DefineVoting(fs *flag.FlagSet, cfg *redlock.Config, minTTL time.Duration) {
+	cfg.MaxTTL = cli.DefaultMaxTTL
+	cli.DurationFlag(fs, &cfg.MaxTTL, "max-ttl", minTTL, longestTTL)
+	fs.StringVar(&cfg.KeyPrefix, "prefix", "", "")
+	fs.BoolVar(&cfg.Fenced, "fenced", false, "")
+	fs.BoolVar(&cfg.DurableNodes, "durable", false, "")
+	fs.BoolVar(&cfg.AllowUnidentified, "allow-unidentified", false, "")
+}
+
+// Define is like [DefineVoting], and also defines -ttl, -strict and -fair. It leaves the
+// default of -ttl to the caller.
+func Define(fs *flag.FlagSet, cfg *redlock.Config, minTTL time.Duration) {
+	DefineVoting(fs, cfg, minTTL)
+	cli.DurationFlag(fs, &cfg.TTL, "ttl", minTTL, longestTTL)
+	fs.BoolVar(&cfg.Strict, "strict", false, "")
+	fs.BoolVar(&cfg.Fair, "fair", false, "")
+}
+
+// CheckTTL returns an error if -ttl exceeds -max-ttl.
+func CheckTTL(cfg redlock.Config) error {
+	if cfg.TTL > cfg.MaxTTL {
+		return fmt.Errorf("invalid value %v for flag -ttl: want at most -max-ttl (%v)", cfg.TTL, cfg.MaxTTL)
+	}
+	return nil
+}
