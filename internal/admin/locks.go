@@ -15,7 +15,9 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/expiry"
 	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -103,7 +105,7 @@ func Locks(args []string, c cli.Console) (int, error) {
 // find reads keys from all nodes concurrently and groups them by holder. Unless
 // all is set, it lists only the keys that it recognizes as locks.
 func find(ctx context.Context, set directNodes, keys keySource, all bool) lockList {
-	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.URLs)), Quorum: len(set.URLs)/2 + 1, Locks: []foundLock{}}
+	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.URLs)), Quorum: quorum.Majority(len(set.URLs)), Locks: []foundLock{}}
 	type lockID struct {
 		key  string
 		kind keyKind
@@ -210,9 +212,9 @@ func (l *lockList) addLock(f foundLock) {
 
 // count returns the tally of a value, given its TTL on each node that has it.
 func (l lockList) count(left map[int]time.Duration) tally {
-	ttls := slices.Sorted(maps.Values(left))
+	ttls := slices.Collect(maps.Values(left))
 	t := tally{LeftMS: -1, Votes: len(ttls), Held: len(ttls) >= l.Quorum}
-	if ttl := ttls[max(0, t.Votes-l.Quorum)]; ttl != noTTL { // after ttl, fewer than a quorum of copies remain
+	if ttl := expiry.OfQuorum(ttls, l.Quorum); ttl != noTTL {
 		t.LeftMS = cli.Millis(ttl)
 	}
 	possible := 0

@@ -10,6 +10,10 @@ import (
 	"github.com/quorumlock/quorumlock/internal/roster"
 )
 
+// Unlike Locker.Inspect, the locks command also shows the readers and waiters that only
+// a minority of nodes lists. It orders waiters by ticket, because positions in queues
+// with different members cannot be compared.
+
 // A foundReader combines all nodes' copies of a shared lease. Its fields are as in
 // foundLock.
 type foundReader struct {

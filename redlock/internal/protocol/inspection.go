@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/expiry"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -44,8 +45,7 @@ func Inspected(replies []*node.Reply) Holding {
 	for token, left := range left {
 		most = max(most, len(left))
 		if len(left) >= majority {
-			slices.Sort(left)
-			return Holding{Held: true, Token: token, Left: left[len(left)-majority], Certain: true} // the expiry that breaks the quorum
+			return Holding{Held: true, Token: token, Left: expiry.OfQuorum(left, majority), Certain: true}
 		}
 	}
 	return Holding{Certain: most+silent < majority}
@@ -73,8 +73,7 @@ func Listed(replies []*node.Reply) (l node.Listing) {
 		}
 	}
 	for i, reader := range l.Readers {
-		left := slices.Sorted(slices.Values(left[reader.Token]))
-		l.Readers[i].Remaining = left[len(left)-majority]
+		l.Readers[i].Remaining = expiry.OfQuorum(left[reader.Token], majority)
 	}
 	slices.SortStableFunc(l.Waiters, func(a, b node.ListedWaiter) int { return slices.Max(positions[a.ID]) - slices.Max(positions[b.ID]) })
 	return l
