@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 )
 
 // checkIdentity adds a warning for a node whose restarts or failovers go undetected.
@@ -71,7 +72,7 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 	case isolation == 0:
 		add(Warning, "does not report %s, so the audit cannot tell how long it accepts writes in a partition: "+
 			"make sure that the setting is at most %v; the audit checks it only where CONFIG GET is allowed",
-			isolationSetting(f.Cluster), max(0, r.MaxTTL-r.TTL-replicaCheckDelay))
+			isolationSetting(f.Cluster), max(0, r.MaxTTL-r.TTL-redisfacts.ReplicaCheckDelay))
 	case isolation+r.TTL > r.MaxTTL:
 		add(Warning, "can accept writes for %v in a partition, so a failover could give a lock with a TTL of %v two holders: "+
 			"raise Config.MaxTTL to %v, or lower the TTL or %s", isolation, r.TTL, isolation+r.TTL, isolationSetting(f.Cluster))
@@ -80,9 +81,6 @@ func (r Rules) checkFailover(a Answer, add addFunc) {
 			"to rule that out, %s", noReplicas)
 	}
 }
-
-// replicaCheckDelay is how much longer than its setting a master may accept writes.
-const replicaCheckDelay = 2 * time.Second
 
 // isolationSetting returns the setting that limits how long a master accepts writes in
 // a partition.

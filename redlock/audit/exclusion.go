@@ -11,6 +11,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -113,7 +114,7 @@ func (r Rules) findExclusion(a Answer, elected error) *exclusion {
 // nil.
 func (r Rules) failureExclusion(a Answer) *exclusion {
 	f := a.Facts
-	switch missing := r.missingCommands(f); {
+	switch missing := redisfacts.MissingCommands(f, r.Fenced); {
 	case f.RefusedWrites != "":
 		return &exclusion{why: "rejects writes (" + f.RefusedWrites + ")", fix: a.remedy(f.RefusedWrites)}
 	case f.RefusedKey != "" && r.Prefixed:

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -52,18 +53,6 @@ func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
 	}
 }
 
-// missingCommands returns the commands that the lock needs and the node rejects.
-func (r Rules) missingCommands(f *node.Facts) []string {
-	needed := []string{"set", "get", "mget", "del", "pttl", "pexpire", "eval", "evalsha"}
-	if f.RunID == "" {
-		needed = append(needed, "ping") // health checks fall back from INFO to PING
-	}
-	if r.Fenced {
-		needed = append(needed, "exists", "time")
-	}
-	return slices.DeleteFunc(needed, func(c string) bool { return !slices.Contains(f.Refused, c) })
-}
-
 // neededToVote reports whether a node needs command to grant a lock, rather
 // than only to extend, release or inspect one.
 func (r Rules) neededToVote(command string) bool {
@@ -74,7 +63,7 @@ func (r Rules) neededToVote(command string) bool {
 
 func (r Rules) checkPermissions(a Answer, add addFunc) {
 	f := a.Facts
-	if missing := r.missingCommands(f); len(missing) > 0 && !slices.ContainsFunc(missing, r.neededToVote) {
+	if missing := redisfacts.MissingCommands(f, r.Fenced); len(missing) > 0 && !slices.ContainsFunc(missing, r.neededToVote) {
 		add(Problem, "does not allow this user to run %s, which the lock needs: %s", strings.Join(missing, ", "), a.permissionFix(missing...))
 	}
 	if f.RefusedKey != "" && !r.Prefixed {

@@ -14,6 +14,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/reason"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -89,12 +90,9 @@ func fairDryRuns(key string) (queue, notify dryRun) {
 // canTryScripts reports whether f leaves open if the scripts work. Otherwise dry runs
 // would only fill the server's ACL log.
 func canTryScripts(f *node.Facts, fenced bool) bool {
-	needed := []string{"eval", "set", "mget", "del", "pttl", "pexpire"}
-	if fenced {
-		needed = append(needed, "exists", "time")
-	}
-	refused := func(command string) bool { return slices.Contains(f.Refused, command) }
-	return f.RefusedWrites == "" && f.RefusedKey == "" && !slices.ContainsFunc(needed, refused)
+	// A dry run is sent with EVAL, and needs neither GET nor PING.
+	needed := func(command string) bool { return command != "evalsha" && command != "get" && command != "ping" }
+	return f.RefusedWrites == "" && f.RefusedKey == "" && !slices.ContainsFunc(redisfacts.MissingCommands(f, fenced), needed)
 }
 
 // tryScripts makes a dry run of each script that the Locker may send, on an unused

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -47,10 +48,6 @@ var settings = []string{"appendonly", "appendfsync", "no-appendfsync-on-rewrite"
 
 // strictSettings lists the parameters to read in addition with Config.Strict.
 var strictSettings = []string{"min-replicas-max-lag", "cluster-node-timeout"}
-
-// replicaCheckDelay is how long a master may take to notice that its replicas lag.
-// They report, and it checks, once a second.
-const replicaCheckDelay = 2 * time.Second
 
 // queryInfo fills in f from INFO, CLUSTER INFO and CONFIG GET.
 func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Facts) error {
@@ -117,7 +114,7 @@ func readConfig(f *node.Facts, set map[string]string) {
 	if ms, err := strconv.Atoi(set["cluster-node-timeout"]); err == nil && f.ClusterNodes > 1 {
 		f.IsolationS = float64(ms) / 1000
 	} else if lag, err := strconv.Atoi(set["min-replicas-max-lag"]); err == nil && f.NeedsReplicas {
-		f.IsolationS = float64(lag) + replicaCheckDelay.Seconds()
+		f.IsolationS = float64(lag) + redisfacts.ReplicaCheckDelay.Seconds()
 	}
 }
 
