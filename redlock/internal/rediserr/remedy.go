@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/quorumlock/quorumlock/internal/reason"
+	"github.com/quorumlock/quorumlock/internal/tlserr"
 )
 
 // remedies maps prefixes of error replies to suggested fixes. The first match
@@ -85,21 +86,24 @@ func Remedy(err error) string {
 		remote  *net.OpError
 		dns     *net.DNSError
 		slow    net.Error
+		alert   tlserr.Kind // set only if the node is known to have sent it
 	)
-	switch {
-	case errors.As(err, new(x509.UnknownAuthorityError)):
+	if errors.As(err, &remote) && remote.Op == "remote error" {
+		alert = tlserr.Of(remote.Err)
+	}
+	switch kind := tlserr.Of(err); {
+	case kind == tlserr.UnknownAuthority:
 		return "add the CA that signed the node's certificate to TLSConfig.RootCAs (-cacert in the commands)"
-	case errors.As(err, new(x509.HostnameError)):
+	case kind == tlserr.WrongHost:
 		return "use a host name listed in the node's certificate, or set TLSConfig.ServerName to one in Go code; " +
 			"the URL option skip_verify=true turns off all verification"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "renew the node's certificate, or correct this machine's clock"
 	case errors.As(err, new(tls.RecordHeaderError)), errors.Is(err, ErrNoTLS):
 		return "check that the node is responsive, and whether this port uses TLS (rediss://) or not (redis://)"
-	case errors.As(err, &remote) && remote.Op == "remote error" && strings.Contains(remote.Err.Error(), "certificate"):
+	case alert == tlserr.ClientRejected, alert == tlserr.ClientUnobtainable:
 		return useClientCertificate
-	case errors.As(err, &remote) && remote.Op == "remote error" && strings.Contains(remote.Err.Error(), "handshake failure"):
-		// TLS 1.2 has no alert for a missing certificate.
+	case alert == tlserr.HandshakeFailure:
 		return "if the node requires a client certificate, " + useClientCertificate
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return "check the host name and that the node is running; a stopped container or pod has no DNS record"
