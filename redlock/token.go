@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/foreign"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -82,13 +83,10 @@ func checkToken(text string) error {
 	return nil
 }
 
-// redsyncValue matches the values that redsync generates: 16 bytes in base64.
-var redsyncValue = regexp.MustCompile(`^[A-Za-z0-9+/]{22}==$`)
-
 // parseInherited returns the lock token and the fencing token, or zero, in a
 // string passed to TakeOver or Resume.
 func (l *Locker) parseInherited(text string) (token string, number fence.Token, err error) {
-	if !redsyncValue.MatchString(text) {
+	if !foreign.IsRedsync(text) {
 		token, number = parseHandOver(text)
 		return token, number, checkToken(token)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/foreign"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -20,11 +21,7 @@ import (
 
 var (
 	// leaseToken matches a quorumlock token and captures the holder's name.
-	leaseToken = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?: (.+))?$`)
-	// foreignToken matches the default tokens of redsync and redislock, which
-	// are 16 bytes in base64. It guesses from the value alone, so unlike
-	// Locker.TakeOver it also requires the unused bits to be zero.
-	foreignToken = regexp.MustCompile(`^(?:[A-Za-z0-9+/]{21}[AQgw]==|[\w-]{21}[AQgw])$`)
+	leaseToken   = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?: (.+))?$`)
 	counterKey   = regexp.MustCompile(`(?s)\}.*` + keyname.CounterMark + `$|` + keyname.CounterMark + `:\{.*\}$`)
 	counterValue = regexp.MustCompile(`^\d+$`)
 )
@@ -67,7 +64,7 @@ func (k storedKey) kind() keyKind {
 		return keyFlag
 	case leaseToken.MatchString(k.value):
 		return keyLease
-	case foreignToken.MatchString(k.value):
+	case foreign.IsLock(k.value):
 		return keyForeign
 	case counterKey.MatchString(k.key) && counterValue.MatchString(k.value):
 		return keyCounter
