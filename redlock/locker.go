@@ -100,8 +100,11 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 			Group: &c.group, Closing: c.closing,
 		})
 	}
-	c.nodes.Run(ctx, &c.group, c.idle)
+	for i := range nodes {
+		c.group.Go(func() error { c.nodes.RunLane(ctx, i); return nil })
+	}
 	c.group.Go(func() error { c.watchdog.run(c.idle); return nil })
+	c.group.Go(func() error { c.nodes.RunTimeouts(c.idle); return nil })
 	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout, fenced: cfg.Fenced}, nil
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
-	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -164,7 +164,7 @@ func TestStrictRejectsUnsupportedUse(t *testing.T) {
 			_, err = l.TryAcquire(t.Context(), key)
 			wantError(err, ErrInvalid, "reserved")
 		}
-		if !hasJoinedSuffix("quorumlock:", "marker", protocol.MarkerName) || hasJoinedSuffix("lock:", "marker", protocol.MarkerName) {
+		if !hasJoinedSuffix("quorumlock:", "marker", keyname.Marker) || hasJoinedSuffix("lock:", "marker", keyname.Marker) {
 			t.Error("isMarkerKey ignores the prefix")
 		}
 	})

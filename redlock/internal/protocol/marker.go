@@ -12,9 +12,6 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// MarkerName is the name of the marker key, without the key prefix.
-const MarkerName = keyname.Marker
-
 // A marker is the parsed value of a node's marker key:
 //
 //	1 <id> <run_id> <replication ID or -> <wait in ms> <node count>
@@ -63,7 +60,7 @@ func parseMarker(value string) (m marker, err error) {
 	_, err = fmt.Sscanf(value, markerFormat, &m.id, &m.run, &m.data, &wait, &m.nodes)
 	m.wait = time.Duration(min(max(wait, 0), maxMarkerAge)) * time.Millisecond
 	if err != nil || m.String() != value || m.id < minMarkerID || m.id >= maxMarkerID || m.nodes < 1 {
-		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + MarkerName + " has an unknown format: " +
+		return marker{}, &BarredError{Bar: UnknownMarker, why: "its key " + keyname.Marker + " has an unknown format: " +
 			"upgrade this client if a newer version wrote the key, and otherwise delete it or change Config.KeyPrefix"}
 	}
 	return m, nil
@@ -93,7 +90,7 @@ func IsShortened(found node.Marker) bool {
 }
 
 // ErrShortMarker excludes a node that does not keep the TTL of a marker.
-var ErrShortMarker = &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + MarkerName + ", as Dragonfly does, " +
+var ErrShortMarker = &BarredError{Bar: ShortMarker, why: "it shortens the TTL of the key " + keyname.Marker + ", as Dragonfly does, " +
 	"so Config.Strict cannot detect a loss of data: use another server, or unset Strict"}
 
 // CheckWritten returns [ErrShortMarker] if a node has stored the new marker next
@@ -112,7 +109,7 @@ func readMarker(found node.Marker, nodes int) (marker, error) {
 	if m.id != 0 && quorum.Majority(nodes)+quorum.Majority(m.nodes) <= max(nodes, m.nodes) {
 		return m, &BarredError{Bar: NodeCount, why: fmt.Sprintf("other clients use it in a set of %d nodes, and this client lists %d, "+
 			"so their majorities may not overlap: use the same list, or change it one node at a time; "+
-			"to start over, stop all clients and delete the key %s", m.nodes, nodes, MarkerName)}
+			"to start over, stop all clients and delete the key %s", m.nodes, nodes, keyname.Marker)}
 	}
 	return m, err
 }

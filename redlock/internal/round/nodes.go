@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
@@ -30,7 +28,8 @@ type Nodes struct {
 	waiters *waiters
 }
 
-// NewNodes returns a set that connects to nodes once [Nodes.Run] is called.
+// NewNodes returns a set of nodes. The caller must start a goroutine for
+// [Nodes.RunTimeouts], and one for [Nodes.RunLane] with each node.
 func NewNodes(nodes []node.Node, cfg Config) *Nodes {
 	n := &Nodes{clock: cfg.Clock, voters: cfg.Voters, maxTTL: cfg.MaxTTL, waiters: newWaiters(cfg.Clock)}
 	for i := range nodes {
@@ -39,14 +38,12 @@ func NewNodes(nodes []node.Node, cfg Config) *Nodes {
 	return n
 }
 
-// Run starts the set's goroutines in group. The lanes run until [Nodes.Close] has
-// drained them or ctx is done. Rounds time out until idle is closed.
-func (n *Nodes) Run(ctx context.Context, group *errgroup.Group, idle <-chan struct{}) {
-	for _, l := range n.lanes {
-		group.Go(func() error { l.Run(ctx); return nil })
-	}
-	group.Go(func() error { n.waiters.run(idle); return nil })
-}
+// RunLane connects to node i and sends it operations, until [Nodes.Close] has drained
+// the lane or ctx is done.
+func (n *Nodes) RunLane(ctx context.Context, i int) { n.lanes[i].Run(ctx) }
+
+// RunTimeouts ends the waits for rounds that time out, until stop is closed.
+func (n *Nodes) RunTimeouts(stop <-chan struct{}) { n.waiters.run(stop) }
 
 // Len returns the number of nodes.
 func (n *Nodes) Len() int { return len(n.lanes) }
@@ -87,7 +84,7 @@ func (n *Nodes) Close() {
 }
 
 // Leftovers returns an error for each node that may still have keys. Call it after
-// the goroutines of [Nodes.Run] have ended.
+// all calls of [Nodes.RunLane] have returned.
 func (n *Nodes) Leftovers() (errs []error) {
 	for _, l := range n.lanes {
 		if err := l.Leftover(); err != nil {

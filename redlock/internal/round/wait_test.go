@@ -23,7 +23,7 @@ func idleNodes(t *testing.T, count int) *Nodes {
 	n := NewNodes(nodes, Config{Clock: c, Voters: voters, Lane: func(int) lane.Config { return lane.Config{Clock: c} }})
 	stop := make(chan struct{})
 	var timeouts sync.WaitGroup
-	timeouts.Go(func() { n.waiters.run(stop) })
+	timeouts.Go(func() { n.RunTimeouts(stop) })
 	t.Cleanup(func() { close(stop); timeouts.Wait() })
 	return n
 }
