@@ -192,3 +192,19 @@ func BenchmarkSystemNow(b *testing.B) {
 		System{}.Now()
 	}
 }
+
+// A fast clock must not round a timer's duration down to zero. The timer would
+// fire early and be reset for the remainder forever.
+func TestFastClockTimerRoundsUp(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := NewSkewed(1.003)
+		began := time.Now()
+		timer := c.NewTimer(time.Nanosecond)
+		<-timer.C()
+		timer.Reset(time.Nanosecond)
+		<-timer.C()
+		if took := time.Since(began); took != 2*time.Nanosecond {
+			t.Errorf("took %v", took)
+		}
+	})
+}

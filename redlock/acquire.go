@@ -15,6 +15,31 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
+// Acquire waits until it has acquired key or ctx is done. Goroutines that share
+// the Locker are served in order. Config.Backoff sets the delay between attempts.
+//
+// With [Config.Fair], processes are served in order too, and are notified of their
+// turn. Without it, they poll. While the lock keeps changing holders, an attempt
+// then queries one node first, and the rest only if that node grants.
+//
+// Without Fair, a process that keeps reacquiring a key also pauses so that others
+// can get it. If it has seen them compete for the key, it pauses after serving its
+// own queued goroutines. Otherwise it pauses once a second. The pause lasts 16 ms
+// for each second that the process held the key, with a minimum of 16 ms and a
+// maximum of 250 ms.
+//
+// If ctx is done or the Locker is closed, the error wraps that cause and the
+// result of the latest attempt on key, even if another goroutine made it:
+// ErrHeld, ErrNoQuorum or ErrTooSlow. There is no such result if no attempt had
+// finished. An invalid key returns ErrInvalid.
+func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
+	if err := l.cfg.checkKey(key); err != nil {
+		return nil, err
+	}
+	begun := l.clock.Now()
+	return l.reportResult(ctx, "acquire", key, begun, l.waitForKey(ctx, key, begun))
+}
+
 // An attemptPlan specifies how an attempt queries the nodes.
 type attemptPlan struct {
 	timeout time.Duration // how long to wait for replies
@@ -82,113 +107,25 @@ func (l *Locker) hasValidity(start, now clock.Instant) bool {
 	return protocol.Validity(l.ttl, now.Upper(start), l.cfg.Drift) > protocol.Notice(l.ttl)
 }
 
-// TryAcquire acquires key if it is free, without waiting for a holder. If
-// several processes try a free key at once and split the vote, each retries
-// after a random delay, so that one of them wins.
-//
-// It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
-// prefix, or is reserved by Config.Fenced, Strict or Fair. Any other error is an
-// *AttemptError that wraps
-//   - ErrHeld if another lease holds the key. If it is an exclusive lease of
-//     this Locker, no node is queried. A key that is reserved for a waiter (see
-//     [Config.Fair]) counts as held.
-//   - ErrNoQuorum if too few nodes voted. Each Vote gives the reason.
-//   - ErrTooSlow if the replies came after the validity had ended.
-//   - ctx's error or ErrClosed if the call was interrupted.
-//
-// TryAcquire takes at most Config.NodeTimeout, except that it waits for a
-// Locker's first connections up to their dial timeout and, with Config.Strict,
-// for the marker keys. A failed attempt is undone on each node as soon as the node
-// is reachable.
-func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
-	if err := l.cfg.checkKey(key); err != nil {
-		return nil, err
+// failedAttempt returns the result of an attempt that produced no lease.
+func (l *Locker) failedAttempt(ctx context.Context, r *round.Round, outcome quorum.Outcome, cast []round.Vote, now clock.Instant) result {
+	if cast == nil {
+		cast = r.Votes()
 	}
-	begun := l.clock.Now()
-	return l.reportResult(ctx, "acquire", key, begun, l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
-}
-
-// Acquire waits until it has acquired key or ctx is done. Goroutines that share
-// the Locker are served in order. Config.Backoff sets the delay between attempts.
-//
-// With [Config.Fair], processes are served in order too, and are notified of their
-// turn. Without it, they poll. While the lock keeps changing holders, an attempt
-// then queries one node first, and the rest only if that node grants.
-//
-// Without Fair, a process that keeps reacquiring a key also pauses so that others
-// can get it. If it has seen them compete for the key, it pauses after serving its
-// own queued goroutines. Otherwise it pauses once a second. The pause lasts 16 ms
-// for each second that the process held the key, with a minimum of 16 ms and a
-// maximum of 250 ms.
-//
-// If ctx is done or the Locker is closed, the error wraps that cause and the
-// result of the latest attempt on key, even if another goroutine made it:
-// ErrHeld, ErrNoQuorum or ErrTooSlow. There is no such result if no attempt had
-// finished. An invalid key returns ErrInvalid.
-func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
-	if err := l.cfg.checkKey(key); err != nil {
-		return nil, err
+	votes := l.exportVotes(cast)
+	l.markQuarantined(votes, now)
+	outage := outcome != quorum.Won && l.discountDenials(votes, now)
+	if outage {
+		outcome = quorum.Short
 	}
-	begun := l.clock.Now()
-	return l.reportResult(ctx, "acquire", key, begun, l.waitForKey(ctx, key, begun))
-}
-
-// waitForKey waits in the Locker's queue for key, and then retries until it
-// acquires the key or ctx is done.
-func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) result {
-	if err := l.beginAcquire(ctx, key); err != nil {
-		return failedResult(err)
+	cause := l.outcomeError(ctx, outcome)
+	res := result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}, valueSize: longestValue(cast)}
+	res.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
+	res.split = !outage && r.IsSplit()
+	if l.shared && !res.interrupted && l.hasTooManyReaders(votes) {
+		res.err.causes, res.split = []error{errReadersFull}, false
 	}
-	defer l.endCall()
-
-	// Wait for the goroutines of this process that came first. If ctx is done
-	// during the wait, the error includes their latest failure.
-	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
-	r := retrier{locker: l}
-	r.previous, _ = t.Latest.(*AttemptError) // shared with other callers
-	if t.Latest == turn.ErrHeldLocally {
-		r.previous = &heldLocally
-	}
-	if !t.Mine {
-		return interruptedResult(l.outcomeError(ctx, quorum.Short), r.previous)
-	}
-	var won *Lease
-	var pacer pacer
-	defer func() { // also if Backoff panics
-		if pacer != nil {
-			pacer.stop()
-		}
-		if won == nil || l.shared { // a reader does not hold up the next goroutine
-			l.queue.Leave(key)
-		} else {
-			l.queue.Hold(key, (*holder)(won), won.acquiredAt, won.attempts)
-		}
-	}()
-
-	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
-	if t.Yield > 0 { // this process has kept the key for long, so let others go first
-		if err := l.yield(ctx, t.Yield); err != nil {
-			return interruptedResult(err, r.previous)
-		}
-		plan.first = turn.FirstNode(l.prefixedKey(key), l.nodes.Len())
-	}
-	try := func() result {
-		res := l.attempt(ctx, key, l.clock.Now(), plan)
-		won = res.lease
-		return res
-	}
-	return r.run(try, func(failed result) (err error) {
-		if r.previous = failed.err; errors.Is(failed.err, ErrTooManyReaders) {
-			return errStopRetrying
-		}
-		l.queue.Fail(key, failed.err)
-		if pacer == nil {
-			pacer = l.newPacer(key, t.Yield > 0)
-		}
-		err = pacer.pause(ctx, failed)
-		plan = pacer.plan()
-		return err
-	})
+	return res
 }
 
 // beginAcquire waits for the Locker's first connections and rejects a call that
@@ -233,38 +170,4 @@ func (l *Locker) reportResult(ctx context.Context, op, key string, begun clock.I
 	}
 	l.traceAcquired(ctx, res.lease, begun)
 	return res.lease, nil
-}
-
-// traceAcquired calls Trace.Acquired. If the hook panics, the caller never gets
-// the lease, so it is released.
-func (l *Locker) traceAcquired(ctx context.Context, lease *Lease, begun clock.Instant) {
-	returned := false
-	defer func() {
-		if !returned {
-			lease.release(ctx, ErrReleased)
-		}
-	}()
-	l.trace.acquired(lease, begun)
-	returned = true
-}
-
-// failedAttempt returns the result of an attempt that produced no lease.
-func (l *Locker) failedAttempt(ctx context.Context, r *round.Round, outcome quorum.Outcome, cast []round.Vote, now clock.Instant) result {
-	if cast == nil {
-		cast = r.Votes()
-	}
-	votes := l.exportVotes(cast)
-	l.markQuarantined(votes, now)
-	outage := outcome != quorum.Won && l.discountDenials(votes, now)
-	if outage {
-		outcome = quorum.Short
-	}
-	cause := l.outcomeError(ctx, outcome)
-	res := result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}, valueSize: longestValue(cast)}
-	res.interrupted = outcome == quorum.Short && !errors.Is(cause, ErrNoQuorum)
-	res.split = !outage && r.IsSplit()
-	if l.shared && !res.interrupted && l.hasTooManyReaders(votes) {
-		res.err.causes, res.split = []error{errReadersFull}, false
-	}
-	return res
 }

@@ -6,14 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"runtime"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
@@ -21,7 +17,6 @@ import (
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 func TestLeaseIsHeldOnAllNodesAndGoneAfterRelease(t *testing.T) {
@@ -126,40 +121,6 @@ func takeDown(mem []*nodetest.Node, err error) {
 	}
 }
 
-// The error reports why each node failed, without revealing lock tokens.
-func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(5)
-		l := newLocker(t, nodes, Config{})
-		synctest.Wait()
-		takeDown(mem[4:], errors.New("connection refused"))
-		if _, err := l.TryAcquire(t.Context(), "notice"); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(100 * time.Millisecond)
-		mem[1].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOAUTH Authentication required.") })
-		mem[2].Stop()
-		mem[3].Put("k", "somebody-else", time.Hour)
-		_, err := l.TryAcquire(t.Context(), "k")
-		for _, want := range []string{"n2: NOAUTH", "n4: held by " + Token("somebody-else").Digest(), "n5: not connected: connection refused", "no quorum (1 of 5 nodes)"} {
-			if !strings.Contains(err.Error(), want) {
-				t.Errorf("%q is missing from error: %v", want, err)
-			}
-		}
-		for _, want := range []string{"n2 unknown: NOAUTH", "n4 denied: held by ", "n5 unsent: not connected"} {
-			if votes := fmt.Sprint(err.(*AttemptError).Votes); !strings.Contains(votes, want) {
-				t.Errorf("%q is missing from votes: %s", want, votes)
-			}
-		}
-		if strings.Contains(err.Error(), "n3") || err.(*AttemptError).Votes[2].Err != round.ErrNotAwaited {
-			t.Errorf("got %v, want the unneeded node n3 only in Votes", err)
-		}
-		if strings.Contains(err.Error(), "somebody-else") {
-			t.Errorf("error contains a lock token: %v", err)
-		}
-	})
-}
-
 // A failed attempt releases every key that it may have set, and preserves the
 // keys of other clients.
 func TestFailedAttemptLeavesNothing(t *testing.T) {
@@ -197,14 +158,6 @@ func TestFailedAttemptLeavesNothing(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-func TestTokensIgnoreUUIDSource(t *testing.T) {
-	uuid.SetRand(strings.NewReader(strings.Repeat("x", 1024)))
-	defer uuid.SetRand(nil)
-	if a, b := newToken(), newToken(); a == b {
-		t.Errorf("token %s was generated twice", a)
 	}
 }
 
@@ -399,24 +352,6 @@ func TestQuorumSizeIncludesUnreachableNodes(t *testing.T) {
 	})
 }
 
-func TestLockerCreatedDuringOutageRecovers(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		takeDown(mem, errors.New("connection refused"))
-		l := newLocker(t, nodes, Config{DurableNodes: true})
-		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
-			t.Fatalf("got %v, want ErrNoQuorum", err)
-		}
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
-		}
-		time.Sleep(time.Second)
-		if _, err := l.TryAcquire(t.Context(), "k"); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 func TestFirstAttemptWaitsForTheFirstConnections(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
@@ -440,35 +375,6 @@ func TestFirstAttemptWaitsForTheFirstConnections(t *testing.T) {
 		synctest.Wait()
 		if got := heldOn(mem, "k", lease.Token()); got != 5 {
 			t.Errorf("%d of 5 nodes hold the key", got)
-		}
-	})
-}
-
-func TestInspectReportsMajorityHolder(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(5)
-		l := newLocker(t, nodes, Config{})
-		seen, err := l.Inspect(t.Context(), "k")
-		if err != nil || seen.Held || len(seen.Votes) != 5 {
-			t.Fatalf("free: %+v, %v", seen, err)
-		}
-		lease, err := l.TryAcquire(t.Context(), "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
-		mem[4].Put("k", "somebody-else", time.Hour)
-		seen, err = l.Inspect(t.Context(), "k")
-		if err != nil || !seen.Held || seen.Holder != lease.Token().Digest() || seen.Remaining != 9*time.Second {
-			t.Errorf("held: %+v, %v", seen, err)
-		}
-		if v := seen.Votes[4]; v.Vote != quorum.Granted || v.Holder == seen.Holder {
-			t.Errorf("the fifth node's vote is %+v", v)
-		}
-		takeDown(mem[:2], errors.New("connection refused"))
-		time.Sleep(time.Second)
-		if seen, err = l.Inspect(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) || seen.Held {
-			t.Errorf("two nodes with the token, one with another, two down: got %+v, %v; want ErrNoQuorum", seen, err)
 		}
 	})
 }
@@ -560,36 +466,6 @@ func TestAcquireCanceledAtRandomTimesLeaksNothing(t *testing.T) {
 	}
 }
 
-// A Backoff that panics or calls runtime.Goexit aborts its own call, but must
-// not block later callers in the key's queue.
-func TestBackoffPanicDoesNotBlockQueue(t *testing.T) {
-	for name, fall := range map[string]func(){
-		"panic":  func() { panic("backoff") },
-		"goexit": runtime.Goexit,
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(3)
-				l := newLocker(t, nodes, Config{Backoff: func(int) time.Duration { fall(); return 0 }})
-				putForeignLock(mem)
-				done := make(chan struct{})
-				go func() {
-					defer close(done)
-					defer func() { recover() }()
-					l.Acquire(context.Background(), "k")
-				}()
-				<-done
-				deleteAllKeys(mem)
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-				defer cancel()
-				if _, err := l.Acquire(ctx, "k"); err != nil {
-					t.Errorf("Acquire of a free, uncontended key: %v", err)
-				}
-			})
-		})
-	}
-}
-
 // If the Acquired hook panics, the lock must be released so that it does not
 // block other clients.
 func TestAcquiredHookPanicReleasesLock(t *testing.T) {
@@ -605,47 +481,6 @@ func TestAcquiredHookPanicReleasesLock(t *testing.T) {
 			t.Error("lock was not released after the hook panicked")
 		}
 	})
-}
-
-// For Close, see TestCloseInsideFunctionLeavesKeyToExpire.
-func TestDoFunctionCanCallItsLocker(t *testing.T) {
-	for name, call := range map[string]func(ctx context.Context, l *Locker, lease *Lease) error{
-		"try": func(ctx context.Context, l *Locker, _ *Lease) error {
-			if _, err := l.TryAcquire(ctx, "k"); !errors.Is(err, ErrHeld) {
-				return err
-			}
-			return nil
-		},
-		"other key": func(ctx context.Context, l *Locker, _ *Lease) error {
-			return l.Do(ctx, "other", func(context.Context, *Lease) error { return nil })
-		},
-		"inspect": func(ctx context.Context, l *Locker, _ *Lease) error { _, err := l.Inspect(ctx, "k"); return err },
-		"release and reacquire": func(ctx context.Context, l *Locker, lease *Lease) error {
-			if err := lease.Release(ctx); err != nil {
-				return err
-			}
-			return l.Do(context.WithoutCancel(ctx), "k", func(context.Context, *Lease) error { return nil })
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(3)
-				l := newLocker(t, nodes, Config{})
-				began := time.Now()
-				err := l.Do(t.Context(), "k", func(ctx context.Context, lease *Lease) error { return call(ctx, l, lease) })
-				if err != nil {
-					t.Error(err)
-				}
-				if took := time.Since(began); took > time.Second {
-					t.Errorf("took %v", took)
-				}
-				synctest.Wait()
-				if len(mem[0].Keys()) != 0 {
-					t.Error("a key was not released")
-				}
-			})
-		})
-	}
 }
 
 // The duration of an attempt, counted from before its first request, is
@@ -693,68 +528,6 @@ func TestAttemptDurationReducesValidity(t *testing.T) {
 			})
 		})
 	}
-}
-
-// No Lease method reports the lock as held after its validity has expired, even
-// if an extension succeeds late, or after Extend finds that a majority of nodes
-// has lost the key.
-func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
-	const ms = time.Millisecond
-	for name, test := range map[string]struct {
-		nodes, slow int
-		ttl, lag    time.Duration
-		at          time.Duration // time since the acquire, shortly before expiry
-		extend      time.Duration // if nonzero, the TTL of an extension that starts then
-	}{
-		"no slow nodes":        {5, 0, time.Second, 0, 900 * ms, 0},
-		"one slow node":        {5, 1, time.Second, 200 * ms, 910 * ms, 0},
-		"late extension":       {5, 5, time.Second, 200 * ms, 910 * ms, time.Second},
-		"late, long extension": {3, 3, 300 * ms, 60 * ms, 260 * ms, 5 * time.Second},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(test.nodes)
-				l := newLocker(t, nodes, Config{TTL: test.ttl, NodeTimeout: test.ttl / 4})
-				lease := acquire(t, l, "k")
-				end := time.Now().Add(lease.Remaining())
-				ctx := lease.Context()
-				time.Sleep(test.at)
-				delayReplies(mem[:test.slow], test.lag)
-				extended := make(chan error, 1)
-				if test.extend > 0 { // the replies arrive after the lease expires
-					go func() { extended <- lease.Extend(context.Background(), test.extend) }()
-				} else {
-					extended <- ErrLost
-				}
-				if lease.Remaining() == 0 || ctx.Err() != nil {
-					t.Error("lease expired early")
-				}
-				for ; time.Until(end) > -1100*ms; time.Sleep(ms) {
-					if time.Until(end) <= 0 && (lease.Remaining() > 0 || ctx.Err() == nil || !lease.Until().IsZero()) {
-						t.Fatalf("lease reported as held %v after it expired", -time.Until(end))
-					}
-				}
-				if err := <-extended; !errors.Is(err, ErrLost) {
-					t.Errorf("Extend in flight at expiry: got %v, want ErrLost", err)
-				}
-				if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) {
-					t.Errorf("Extend after expiry: got %v, want ErrLost", err)
-				}
-			})
-		})
-	}
-	t.Run("key lost on a majority", func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(5)
-			l := newLocker(t, nodes, Config{TTL: time.Second})
-			lease := acquire(t, l, "k")
-			synctest.Wait()
-			deleteAllKeys(mem[:3])
-			if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) || lease.Remaining() > 0 || lease.Context().Err() == nil {
-				t.Errorf("got %v with %v remaining, want ErrLost and an ended lease", err, lease.Remaining())
-			}
-		})
-	})
 }
 
 // Stepping the wall clock does not change the timing of waits, renewals or
@@ -808,70 +581,6 @@ func TestWallClockStepDoesNotChangeTiming(t *testing.T) {
 			t.Errorf("stepped by %s: %v\nundisturbed: %v", fmt.Sprint(steps), got, undisturbed)
 		}
 	}
-}
-
-// The choice of TTL is a trade-off. If it is shorter than the work, another
-// client can acquire the lock meanwhile, and the holder gets ErrLost. If the
-// holder crashes, other clients are blocked for the TTL, but no longer.
-func TestShortTTLsOverlapAndLongOnesBlock(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		a, b := newLocker(t, nodes, Config{TTL: 100 * time.Millisecond}), newLocker(t, nodes, Config{})
-		lease := acquire(t, a, "k")
-		time.Sleep(500 * time.Millisecond) // work that outlasts the TTL
-		if next, err := b.TryAcquire(t.Context(), "k"); err != nil || next.Remaining() == 0 {
-			t.Errorf("another client did not get a valid lease after the TTL: %v", err)
-		}
-		if cause := context.Cause(lease.Context()); !errors.Is(cause, ErrLost) {
-			t.Errorf("got cause %v, want ErrLost", cause)
-		}
-	})
-	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, 10 * time.Minute} {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			b := newLocker(t, nodes, Config{})
-			for _, n := range mem { // keys left by a crashed holder
-				n.Put("k", "somebody-else", ttl)
-			}
-			began := time.Now()
-			if _, err := b.Acquire(t.Context(), "k"); err != nil {
-				t.Fatal(err)
-			}
-			if took := time.Since(began); took < ttl || took > ttl+250*time.Millisecond { // allow for one backoff
-				t.Errorf("a TTL of %v blocks for %v", ttl, took)
-			}
-		})
-	}
-}
-
-// A caller that retries Do on every error must not repeat its work just because
-// the nodes are slow during the release.
-func TestDoRetryDoesNotRepeatWorkAfterSlowRelease(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		servers, nodes := respNodes(t, 3, respfake.Options{})
-		l := newLocker(t, nodes, Config{})
-		const orders = 10
-		shipped := 0
-		ship := func(context.Context, *Lease) error {
-			shipped++
-			setReplyLag(servers, time.Second)
-			return nil
-		}
-		for range orders {
-			for tries := 0; tries < 5 && l.Do(t.Context(), "stock", ship) != nil; tries++ {
-				setReplyLag(servers, 0)
-				time.Sleep(5 * time.Second)
-			}
-			setReplyLag(servers, 0)
-			time.Sleep(5 * time.Second)
-		}
-		if shipped != orders {
-			t.Errorf("placed %d orders, but shipped %d", orders, shipped)
-		}
-		if left := leftoverKeys(servers); left != nil {
-			t.Errorf("leftover keys: %v", left)
-		}
-	})
 }
 
 // Requests go to all nodes concurrently, so acquire, extend and release each
@@ -932,91 +641,99 @@ func TestCallLatencyEqualsFastestQuorumRoundTrip(t *testing.T) {
 	}
 }
 
-// Every API that takes a TTL rejects invalid values before sending anything,
-// and rounds valid ones up to whole milliseconds. As a result, every key
-// expires, but never before its lease. In a Config, zero selects the default.
-func TestTTLIsRejectedOrRoundedUp(t *testing.T) {
-	const year = 365 * 24 * time.Hour
-	for _, ttl := range []time.Duration{0, -time.Second, -1, 1, 999 * time.Microsecond, 1500 * time.Microsecond, 60*time.Second + 1, 100 * year, 1<<63 - 1, -1 << 63} {
-		for what, ask := range map[string]func(l *Locker, lease *Lease, nodes []Node) error{
-			"Config.TTL": func(_ *Locker, _ *Lease, nodes []Node) error {
-				if ttl == 0 {
-					return ErrInvalid // skip: zero selects the default
-				}
-				_, err := New(nodes, Config{TTL: ttl})
-				return err
-			},
-			"Config.MaxTTL": func(_ *Locker, _ *Lease, nodes []Node) error {
-				if ttl == 0 || ttl > time.Minute && ttl < year {
-					return ErrInvalid // skip: these values are valid
-				}
-				_, err := New(nodes, Config{MaxTTL: ttl})
-				return err
-			},
-			"WithTTL": func(l *Locker, _ *Lease, _ []Node) error { _, err := l.WithTTL(ttl); return err },
-			"Extend":  func(_ *Locker, lease *Lease, _ []Node) error { return lease.Extend(t.Context(), ttl) },
-		} {
-			t.Run(what+" "+ttl.String(), func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					mem, nodes := memNodes(3)
-					l := newLocker(t, nodes, Config{TTL: 60 * time.Second, MaxTTL: 60 * time.Second})
-					lease := acquire(t, l, "k")
-					synctest.Wait()
-					asked := mem[0].Asked()
-					// 1.5 ms is less than the drift allowance, and MaxTTL is
-					// one minute.
-					if err := ask(l, lease, nodes); !errors.Is(err, ErrInvalid) {
-						t.Errorf("got %v, want ErrInvalid", err)
-					}
-					synctest.Wait()
-					if mem[0].Asked() != asked {
-						t.Error("an operation was sent despite the invalid TTL")
-					}
-					for _, n := range mem {
-						if held, left := n.Get("k"); held != string(lease.Token()) || left != 60*time.Second {
-							t.Errorf("%s: got TTL %v, want the lease's token with a TTL of 1m", n, left)
-						}
-					}
-				})
-			})
-		}
-	}
-	for _, ttl := range []time.Duration{20*time.Millisecond + 1, 25*time.Millisecond + 500*time.Microsecond, 29999*time.Millisecond + 999999} {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			l := newLocker(t, nodes, Config{TTL: ttl})
-			lease := acquire(t, l, "k")
+func TestKeysAreNotInterpreted(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 3, respfake.Options{})
+		l, rival := newLocker(t, nodes, Config{TTL: 2 * time.Second}), newLocker(t, nodes, Config{})
+		for _, key := range unusualKeys {
+			lease := acquire(t, l, key)
 			synctest.Wait()
-			left := func() (left time.Duration) {
-				_, left = mem[0].Get("k")
-				return left
+			for i, s := range servers {
+				if got := keysOn(s); !slices.Equal(got, []string{key}) || tokenOn(s, key) != lease.Token() {
+					t.Errorf("%.40q: node %d holds %.40q", key, i+1, got)
+				}
 			}
-			if got, want := left(), ttl.Truncate(time.Millisecond)+time.Millisecond; got != want {
-				t.Errorf("TTL %v: key expires in %v, want %v", ttl, got, want)
+			if err := lease.Release(t.Context()); err != nil {
+				t.Error(err)
 			}
-			time.Sleep(5 * time.Millisecond)
-			err := lease.Extend(t.Context(), ttl)
-			synctest.Wait() // Extend may return before mem[0] has replied
-			if err != nil || left() != ttl.Truncate(time.Millisecond)+time.Millisecond {
-				t.Errorf("%v: %v, extended to %v", ttl, err, left())
+			checkLeaseLifecycle(t, l, rival, key)
+		}
+		synctest.Wait()
+		// Send all the keys in one flight.
+		c := dialConn(t, nodes[0], connLimit)
+		for _, kind := range []OpKind{OpAcquire, OpExtend, OpRelease} {
+			var ops []Op
+			for _, key := range unusualKeys {
+				ops = append(ops, Op{Kind: kind, Key: key, Token: "t", TTL: time.Hour})
 			}
+			for _, op := range mustSend(t, c, ops...) {
+				if op.Reply.Vote != quorum.Granted {
+					t.Errorf("%v of %.40q: %s", kind, op.Key, formatReplies(flightOf(*op)))
+				}
+			}
+		}
+		synctest.Wait()
+		if left := leftoverKeys(servers); left != nil {
+			t.Errorf("keys left: %v", left)
+		}
+	})
+}
+
+// A key that is not a string counts as held. It is never overwritten or
+// deleted, and does not affect the other keys in its flight.
+func TestWrongTypeKeyCountsAsHeld(t *testing.T) {
+	for _, version := range []string{"7.0.15", "6.2.14"} {
+		t.Run(version, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				servers, nodes := respNodes(t, 3, respfake.Options{Version: version})
+				for _, s := range servers {
+					s.Do(0, func(tx *respfake.Tx) { tx.Push("list", "item") })
+				}
+				l := newLocker(t, nodes, Config{})
+				if _, err := l.TryAcquire(t.Context(), "list"); !errors.Is(err, ErrHeld) {
+					t.Errorf("got %v, want ErrHeld", err)
+				}
+				cycle(t, l, "k")
+				c := dialConn(t, nodes[0], connLimit)
+				flight := mustSend(t, c,
+					acquireOp("a", "t", time.Minute), acquireOp("list", "t", time.Minute), acquireOp("b", "t", time.Minute),
+					extendOp("a", "t", time.Hour), extendOp("list", "t", time.Hour), extendOp("b", "t", time.Hour),
+					inspectOp("list"))
+				if got, want := formatReplies(flight), "granted denied("+wrongType+") granted granted denied granted denied("+wrongType+")"; got != want {
+					t.Errorf("got replies %s, want %s", got, want)
+				}
+				flight = mustSend(t, c, releaseOp("a", "t"), releaseOp("list", "t"), releaseOp("b", "t"))
+				if got, want := formatReplies(flight), "granted denied granted"; got != want {
+					t.Errorf("got replies %s, want %s", got, want)
+				}
+				synctest.Wait()
+				for i, s := range servers {
+					s.Do(0, func(tx *respfake.Tx) {
+						if got := tx.Keys(); !slices.Equal(got, []string{"list"}) || tx.Type("list") != "list" || tx.PTTL("list") != -1 {
+							t.Errorf("node %d holds %q", i+1, got)
+						}
+					})
+				}
+			})
 		})
 	}
 }
 
-// Each attempt reads the key's value, on a connection that all callers share.
-func TestAcquireBacksOffFromLargeValue(t *testing.T) {
+// Keys are not hierarchical or normalized, so similar keys are separate locks.
+func TestSimilarKeysAreSeparateLocks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		for _, m := range mem {
-			m.Put("report", strings.Repeat("x", 5<<20), 4*time.Second)
+		_, nodes := memNodes(3)
+		l, rival := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
+		acquire(t, l, "stock:42")
+		began := time.Now()
+		for _, other := range []string{"stock:43", "stock", "stock:", "stock:421", "STOCK:42", "stock:42 "} {
+			acquire(t, rival, other)
 		}
-		l := newLocker(t, nodes, Config{})
-		if _, err := l.Acquire(t.Context(), "report"); err != nil {
-			t.Fatal(err)
+		if took := time.Since(began); took > 0 {
+			t.Errorf("acquiring the other keys took %v, want no wait", took)
 		}
-		if n := mem[0].Carried(OpAcquire); n > 2 {
-			t.Errorf("read a 5 MiB value %d times in 4 s, want once", n-1)
+		if _, err := rival.TryAcquire(t.Context(), "stock:42"); !errors.Is(err, ErrHeld) {
+			t.Errorf("got %v, want ErrHeld", err)
 		}
 	})
 }

@@ -16,6 +16,33 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
+// A Report is the result of [Locker.Audit]: the state of each node, whether a
+// quorum can vote, and any findings. See [audit.Report].
+type Report = audit.Report
+
+// A NodeReport is the part of a [Report] that describes one node, including
+// whether it counts toward the quorum. See [audit.NodeReport].
+type NodeReport = audit.NodeReport
+
+// A Finding is a problem, warning or note from [Locker.Audit] about one node or
+// the whole set. See [audit.Finding].
+type Finding = audit.Finding
+
+// A Severity classifies a [Finding] as a [Problem], a [Warning] or a [Note].
+type Severity = audit.Severity
+
+// Severities of audit findings, from most to least serious.
+const (
+	// Problem means that a node cannot vote, that a node violates an assumption
+	// of the [Config], or that there is no quorum.
+	Problem = audit.Problem
+	// Warning means that locking works now but may fail later, or that the audit
+	// could not complete a check.
+	Warning = audit.Warning
+	// Note marks a finding that is only informational.
+	Note = audit.Note
+)
+
 // Audit checks the configuration and health of all nodes. The report lists
 // which nodes count toward the quorum, why the others do not, and any problems
 // with a node or with the whole set. Call it at startup, from periodic

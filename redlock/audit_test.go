@@ -2,10 +2,12 @@ package redlock
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +22,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 )
 
 // mustAudit returns the result of l.Audit and fails the test on error.
@@ -219,37 +222,6 @@ func TestAuditDoesNotWaitForBlockedDialer(t *testing.T) {
 		defer cancel()
 		if _, err := l.Audit(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want context.DeadlineExceeded", err)
-		}
-		close(stuck)
-	})
-}
-
-// A Dialer or CredentialsProvider that never returns must not block Close or
-// prevent locking on the other nodes.
-func TestCloseDoesNotWaitForBlockedDialerOrProvider(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		servers, nodes := respNodes(t, 5, respfake.Options{})
-		o, other, stuck := respOptions(servers[3], 3), respOptions(servers[4], 4), make(chan struct{})
-		o.Dialer = func(context.Context, string, string) (net.Conn, error) {
-			<-stuck
-			return nil, net.ErrClosed
-		}
-		other.CredentialsProvider = func() (string, string) {
-			<-stuck
-			return "", ""
-		}
-		nodes[3], nodes[4] = Redis(o), Redis(other)
-		l, err := New(nodes, Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		cycle(t, l, "k")
-		began := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		l.Close(ctx)
-		if took := time.Since(began); took > 1500*time.Millisecond {
-			t.Errorf("Close took %v, want at most 1.5s", took)
 		}
 		close(stuck)
 	})
@@ -747,52 +719,313 @@ func TestAuditDoesNotHangOnPausedServer(t *testing.T) {
 	}
 }
 
-// The round-trip time limits the accuracy of a node's measured clock offset.
-func TestFactsReportClockOffsetWithUncertainty(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-		s.Lag(30 * time.Millisecond)
-		clk := clock.NewSkewed(1)
-		clk.Step(-2 * time.Second)
-		f, err := c.Facts(t.Context(), "k", clk)
-		if err != nil {
-			t.Fatal(err)
+// fairWarning returns the only finding about Config.Fair, or "" if there is none. It
+// checks that all nodes vote.
+func fairWarning(t *testing.T, r *Report) (text string) {
+	t.Helper()
+	for _, f := range r.Findings {
+		if strings.Contains(f.Text, "Config.Fair") {
+			if text != "" || f.Severity != Warning {
+				t.Errorf("want one warning, got %v", r.Findings)
+			}
+			text = f.Text
 		}
-		// The node reads its clock at the start of the round trip, but the
-		// client assumes the midpoint.
-		if want := (ClockFacts{AheadMS: 1985, WithinMS: 15}); f.RoundTripMS != 30 || f.Clock == nil || *f.Clock != want {
-			t.Errorf("round trip %v ms, clock %+v, want %+v", f.RoundTripMS, f.Clock, want)
-		}
-	})
+	}
+	if r.Voters != len(r.Nodes) {
+		t.Errorf("%d of %d nodes vote: %v", r.Voters, len(r.Nodes), r.Findings)
+	}
+	return text
 }
 
-// Facts changes no data, opens no extra connection and does not kill the
-// connections of other clients.
-func TestFactsHasNoSideEffects(t *testing.T) {
-	for name, o := range map[string]respfake.Options{
-		"7.0": {}, "6.0": {Version: "6.0.16"}, "6.2": {Version: "6.2.14"}, "Valkey": {Valkey: "9.1.2"}, "8.0": {Version: "8.0.0"}, "cluster": {Cluster: true}, "RESP2": {NoHello: true},
+// suggestedRules returns the ACL rules in a finding.
+func suggestedRules(text string) []string {
+	return regexp.MustCompile(`\B[+&~][^ ;]+`).FindAllString(text, -1)
+}
+
+func (s *realServer) setRules(t *testing.T, user string, rules ...string) {
+	t.Helper()
+	args := []any{"acl", "setuser", user}
+	for _, rule := range rules {
+		args = append(args, rule)
+	}
+	s.do(t, args...)
+}
+
+func auditOnce(t *testing.T, n Node, cfg Config) *Report {
+	t.Helper()
+	r, err := Audit(t.Context(), []Node{n}, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func TestAuditNamesMissingFairRules(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, redisproc.Options{})
+	s.options.Username, s.options.Password = "locker", "password"
+	hasChannels := s.admin.Do(t.Context(), "acl", "setuser", "locker", "resetchannels").Err() == nil
+	const prefix, flag = "a[ é\x1b]:", "~a?????]:quorumlock:waiting"
+	// Redis 6.0 has no channel rules.
+	supported := func(rules string) []string {
+		return slices.DeleteFunc(strings.Fields(rules), func(r string) bool { return !hasChannels && (r[0] == '&' || r == "resetchannels") })
+	}
+	for _, test := range []struct{ has, missing string }{
+		{"~* +publish +subscribe &quorumlock:*", ""},
+		{"~* +publish &*", "+subscribe"},
+		{"~* +subscribe &quorumlock:*", "+publish"},
+		{"~* +publish +subscribe &other:*", "&quorumlock:*"},
+		{"~* +publish", "+subscribe &quorumlock:*"},
+		{"~* +subscribe", "+publish &quorumlock:*"},
+		{"~*", "+publish +subscribe &quorumlock:*"},
+		{"~*:audit:* +publish +subscribe &*", flag},
+		{"~*:audit:*", "+publish +subscribe &quorumlock:* " + flag},
 	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				s := newRespServer(t, o)
-				s.Do(0, func(tx *respfake.Tx) { tx.Push("theirs", "v") })
-				dialConn(t, Redis(respOptions(s, 0)), connLimit) // another client's connection
-				c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-				f, err := c.Facts(t.Context(), "nobody's", clock.NewSkewed(1))
-				if err != nil {
-					t.Fatal(err)
+		for _, s.options.Protocol = range []int{2, 3} {
+			t.Run(fmt.Sprintf("%s RESP%d", test.has, s.options.Protocol), func(t *testing.T) {
+				s.setRules(t, "locker", supported("reset resetchannels on >password +@all -@pubsub "+test.has)...)
+				clk, cfg := clock.NewSkewed(1), realServerConfig()
+				cfg.KeyPrefix, cfg.Fair, cfg.Clock = prefix, true, clk
+				l := newServerLocker(t, []Node{s.node()}, cfg)
+				cycle(t, l, "audit:k")
+				warning, want := fairWarning(t, mustAudit(t, l)), supported(test.missing)
+				if got := suggestedRules(warning); !slices.Equal(got, want) {
+					t.Fatalf("got rules %q in %q, want %q", got, warning, want)
 				}
-				if len(f.Refused) > 0 && !strings.HasPrefix(f.Refused[0], "cluster|") || f.RefusedKey+f.RefusedWrites+f.RefusedInfo != "" || f.RunID == "" || f.Role != "master" || f.MaxMemoryPolicy != "noeviction" {
-					t.Errorf("%+v", f)
+				if got := fairWarning(t, auditOnce(t, s.node(), cfg)); got != warning {
+					t.Errorf("without a Locker: got %q, want %q", got, warning)
 				}
-				if got := keysOn(s); len(got) != 1 || got[0] != "theirs" {
-					t.Errorf("the node holds %q", got)
+
+				s.do(t, "acl", "log", "reset")
+				clk.Suspend(2 * time.Minute)
+				if got := fairWarning(t, mustAudit(t, l)); got != warning {
+					t.Errorf("second audit: got %q, want %q", got, warning)
 				}
-				if s.Accepted() != 2 || s.Conns() != 2 {
-					t.Errorf("got %d connections accepted and %d open, want 2 and 2", s.Accepted(), s.Conns())
+				if log := s.do(t, "acl", "log").([]any); len(log) > 0 {
+					t.Errorf("the second audit added to the ACL log: %v", log)
+				}
+
+				s.setRules(t, "locker", want...)
+				clk.Suspend(3 * time.Minute)
+				if got := fairWarning(t, mustAudit(t, l)); got != "" {
+					t.Errorf("after the fix: %s", got)
 				}
 			})
+		}
+	}
+}
+
+func TestAuditReportsRenamedPublish(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, redisproc.Options{Args: []string{"--rename-command", "publish", "hidden"}})
+	cfg := realServerConfig()
+	cfg.Fair = true
+	got := fairWarning(t, auditOnce(t, s.node(), cfg))
+	if !strings.Contains(got, "waiters poll: to enable PUBLISH, remove rename-command") || suggestedRules(got) != nil {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestAuditUsesPubSubOnlyWithFairAndKeepsFlag(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, redisproc.Options{})
+	s.do(t, "set", keyname.Flag, "1", "ex", 3600)
+	changes := func() string {
+		return s.admin.InfoMap(t.Context(), "persistence").Item("Persistence", "rdb_changes_since_last_save")
+	}
+	before, cfg := changes(), realServerConfig()
+	for _, cfg.Fair = range []bool{false, true} {
+		fairWarning(t, auditOnce(t, s.node(), cfg))
+		stats := s.admin.Info(t.Context(), "commandstats").Val()
+		if strings.Contains(stats, "cmdstat_publish") != cfg.Fair || strings.Contains(stats, "cmdstat_subscribe") != cfg.Fair {
+			t.Errorf("Fair is %v, and the commands were:\n%s", cfg.Fair, stats)
+		}
+	}
+	if after := changes(); before == "" || after != before {
+		t.Errorf("the number of changes went from %q to %q", before, after)
+	}
+}
+
+// go-redis closes the connection when a replica rejects a write.
+func TestAuditWithFairIdentifiesReplica(t *testing.T) {
+	t.Parallel()
+	master, s := startServer(t, redisproc.Options{}), startServer(t, redisproc.Options{})
+	host, port, _ := strings.Cut(master.Addr(), ":")
+	s.do(t, "replicaof", host, port)
+	cfg := realServerConfig()
+	cfg.Fair = true
+	if n := auditOnce(t, s.node(), cfg).Nodes[0]; n.WhyNot != "is a replica" {
+		t.Errorf("got %+v", n)
+	}
+}
+
+// Applying the remedy that Audit suggests clears the finding on a real server.
+func TestAuditRemediesClearFindings(t *testing.T) {
+	t.Parallel()
+	admin := func(args ...any) func(t *testing.T, s *realServer) {
+		return func(t *testing.T, s *realServer) { s.do(t, args...) }
+	}
+	for name, test := range map[string]struct {
+		args    []string
+		fault   func(t *testing.T, s *realServer)
+		finding string
+		remedy  string
+		fix     func(t *testing.T, s *realServer)
+	}{
+		"no password": {
+			fault: admin("config", "set", "requirepass", "pw"), finding: "NOAUTH", remedy: "configure the node's password",
+			fix: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
+		},
+		"wrong password": {
+			fault: func(t *testing.T, s *realServer) {
+				s.do(t, "config", "set", "requirepass", "pw")
+				s.options.Password = "wrong"
+			}, finding: "WRONGPASS", remedy: "correct the client's username or password",
+			fix: func(_ *testing.T, s *realServer) { s.options.Password = "pw" },
+		},
+		"wrong database": {
+			fault: func(_ *testing.T, s *realServer) { s.options.DB = 99 }, finding: "DB index", remedy: "use an existing database",
+			fix: func(t *testing.T, s *realServer) { s.options.DB = 15 },
+		},
+		"invalid client name": {
+			fault: func(_ *testing.T, s *realServer) { s.options.ClientName = "a b" }, finding: "Client names cannot", remedy: "a ClientName without spaces",
+			fix: func(t *testing.T, s *realServer) { s.options.ClientName = "ab" },
+		},
+		"too many clients": {
+			fault: admin("config", "set", "maxclients", 1), finding: "ERR max number of clients", remedy: "raise the limit with CONFIG SET maxclients",
+			fix: admin("config", "set", "maxclients", 100),
+		},
+		"busy": {
+			fault: func(t *testing.T, s *realServer) {
+				s.do(t, "config", "set", "lua-time-limit", 1)
+				other := redis.NewClient(&redis.Options{Addr: s.Addr(), ReadTimeout: hangTimeout, MaxRetries: -1})
+				t.Cleanup(func() { other.Close() })
+				go other.Eval(context.Background(), "while true do end", nil)
+				eventually(t, "server is busy", true, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
+			}, finding: "BUSY", remedy: "SCRIPT KILL",
+			fix: func(t *testing.T, s *realServer) {
+				s.do(t, "script", "kill") // replies before the script has stopped
+				eventually(t, "server is busy", false, func() bool { return redis.HasErrorPrefix(s.admin.Ping(context.Background()).Err(), "BUSY") })
+			},
+		},
+		"EVAL renamed": {
+			args: []string{"--rename-command", "EVAL", "other"}, finding: "run eval", remedy: "to enable EVAL, remove rename-command from the node's configuration and restart it",
+		},
+		"INFO renamed": {
+			args: []string{"--rename-command", "INFO", "other"}, finding: "does not report its identity", remedy: "to enable INFO, remove rename-command from the node's configuration and restart it",
+		},
+		"EVAL denied": {
+			fault: admin("acl", "setuser", "default", "-eval"), finding: "run eval", remedy: "ACL SETUSER … +eval",
+			fix: admin("acl", "setuser", "default", "+eval"),
+		},
+		"SELECT denied": {
+			fault: func(t *testing.T, s *realServer) {
+				s.useACLUser(t, slices.Concat(aclRequired, aclOptional, aclFenced, []string{aclPing, "+config"})...)
+				s.options.DB = 3
+			}, finding: "NOPERM", remedy: "ACL SETUSER … +select",
+			fix: admin("acl", "setuser", "locker", "+select"),
+		},
+		"out of memory": {
+			fault: admin("config", "set", "maxmemory", 1), finding: "rejects writes (OOM", remedy: "CONFIG SET maxmemory",
+			fix: admin("config", "set", "maxmemory", 0),
+		},
+		"no replicas": {
+			fault: admin("config", "set", "min-replicas-to-write", 1), finding: "rejects writes (NOREPLICAS", remedy: "CONFIG SET min-replicas-to-write 0",
+			fix: admin("config", "set", "min-replicas-to-write", 0),
+		},
+		"failed snapshot": {
+			fault: func(t *testing.T, s *realServer) {
+				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
+				if err := os.MkdirAll(filepath.Join(dir, "dump.rdb", "x"), 0o700); err != nil {
+					t.Fatal(err)
+				}
+				s.do(t, "config", "set", "save", "3600 1")
+				s.do(t, "bgsave")
+				s.awaitBGSave(t, "err")
+			}, finding: "rejects writes (MISCONF", remedy: "writes resume after a successful BGSAVE",
+			fix: func(t *testing.T, s *realServer) {
+				dir := s.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
+				if err := os.RemoveAll(filepath.Join(dir, "dump.rdb")); err != nil {
+					t.Fatal(err)
+				}
+				s.do(t, "bgsave")
+				s.awaitBGSave(t, "ok")
+			},
+		},
+		"dead": {
+			fault: func(t *testing.T, s *realServer) {
+				if err := s.Kill(); err != nil {
+					t.Fatal(err)
+				}
+			}, finding: "refused", remedy: "check that the node is running and listens on this port",
+			fix: func(t *testing.T, s *realServer) {
+				if err := s.Restart(context.Background(), redisproc.Keep); err != nil {
+					t.Fatal(err)
+				}
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startServer(t, redisproc.Options{Args: test.args})
+			if test.fault != nil {
+				test.fault(t, s)
+			}
+			cfg := realServerConfig()
+			cfg.AllowUnidentified = false
+			look := func(s *realServer) (*Report, string) {
+				r := mustAudit(t, newServerLocker(t, []Node{s.node()}, cfg))
+				return r, findingsFor(r, r.Nodes[0].Node)
+			}
+			if _, text := look(s); !strings.Contains(text, test.finding) || !strings.Contains(text, test.remedy) {
+				t.Errorf("got findings\n%s\nwant %q and %q", text, test.finding, test.remedy)
+			}
+			if test.fix == nil { // the remedy is to start without test.args
+				s = startServer(t, redisproc.Options{})
+			} else {
+				test.fix(t, s)
+			}
+			if _, text := look(s); strings.Contains(text, test.finding) || strings.Contains(text, test.remedy) {
+				t.Errorf("finding remains after the remedy:\n%s", text)
+			}
+		})
+	}
+}
+
+// Audit also suggests remedies for TLS errors, which are not Redis replies.
+func TestAuditSuggestsTLSRemedies(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		fault  func(t *testing.T, s *realServer)
+		remedy string
+	}{
+		"unknown authority":       {func(_ *testing.T, s *realServer) { s.options.TLSConfig.RootCAs = x509.NewCertPool() }, "TLSConfig.RootCAs"},
+		"wrong server name":       {func(_ *testing.T, s *realServer) { s.options.TLSConfig.ServerName = "other.example" }, "set TLSConfig.ServerName to one"},
+		"TLS to a plaintext port": {func(_ *testing.T, s *realServer) { s.options.Addr, s.options.DialTimeout = s.Addr(), time.Second }, "whether this port uses TLS"},
+		"plaintext to a TLS port": {func(_ *testing.T, s *realServer) { s.options.TLSConfig = nil }, ""},
+		"no client certificate": {func(t *testing.T, s *realServer) {
+			s.do(t, "config", "set", "tls-auth-clients", "yes")
+			t.Cleanup(func() { s.do(t, "config", "set", "tls-auth-clients", "no") })
+		}, "TLSConfig.Certificates"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startTLSServer(t)
+			right := s.options
+			right.TLSConfig = right.TLSConfig.Clone()
+			test.fault(t, s)
+			r := mustAudit(t, newServerLocker(t, []Node{s.node()}, realServerConfig()))
+			if text := findingsFor(r, r.Nodes[0].Node); !strings.Contains(text, test.remedy) || !strings.Contains(text, "does not answer") {
+				t.Errorf("got findings\n%s\nwant %q", text, test.remedy)
+			} else {
+				t.Log(text)
+			}
+			if s.options = right; test.remedy == "TLSConfig.Certificates" {
+				return // the test has no client certificate to apply the remedy with
+			}
+			r = mustAudit(t, newServerLocker(t, []Node{s.node()}, realServerConfig()))
+			if !r.QuorumMayVote {
+				t.Errorf("no quorum after the remedy:\n%s", findingsFor(r, r.Nodes[0].Node))
+			}
 		})
 	}
 }

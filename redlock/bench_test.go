@@ -19,16 +19,20 @@ import (
 type grantingNode string
 
 func (w grantingNode) String() string { return string(w) }
+
 func (w grantingNode) Connect(context.Context, time.Duration) (Conn, error) {
 	return grantingConn(w), nil
 }
 
 type grantingConn string
 
-func (w grantingConn) Peer() Peer                        { return Peer{ID: 1, RunID: string(w), Uptime: time.Hour} }
-func (w grantingConn) Gather()                           { runtime.Gosched() }
+func (w grantingConn) Peer() Peer { return Peer{ID: 1, RunID: string(w), Uptime: time.Hour} }
+
+func (w grantingConn) Gather() { runtime.Gosched() }
+
 func (w grantingConn) Kill(context.Context, int64) error { return nil }
-func (w grantingConn) Close() error                      { return nil }
+
+func (w grantingConn) Close() error { return nil }
 
 func (w grantingConn) Send(_ context.Context, flight []*Op) error {
 	for _, op := range flight {

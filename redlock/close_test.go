@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"reflect"
 	"runtime"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
@@ -218,38 +220,6 @@ func TestCloseSkipsNodeWithoutPendingReleases(t *testing.T) {
 	})
 }
 
-func TestWithTTLSharesLockerState(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{})
-		short, err := l.WithTTL(time.Second)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lease := acquire(t, short, "k")
-		if got := lease.Remaining(); got != 988*time.Millisecond {
-			t.Errorf("remaining %v, want 988ms", got)
-		}
-		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
-			t.Errorf("got %v, want ErrHeld", err)
-		}
-		lease.Release(t.Context())
-		synctest.Wait()
-		if mem[0].Conns() != 1 {
-			t.Errorf("%d connections, want one", mem[0].Conns())
-		}
-		for _, ttl := range []time.Duration{0, -1, time.Microsecond, time.Millisecond, 31 * time.Second} {
-			if _, err := l.WithTTL(ttl); !errors.Is(err, ErrInvalid) {
-				t.Errorf("WithTTL(%v): %v, want ErrInvalid", ttl, err)
-			}
-		}
-		slow := newLocker(t, nodes[:1], Config{NodeTimeout: time.Second})
-		if _, err := slow.WithTTL(3 * time.Second); !errors.Is(err, ErrInvalid) {
-			t.Errorf("a NodeTimeout of 1s with a TTL of 3s: %v, want ErrInvalid", err)
-		}
-	})
-}
-
 // Close reports leftover keys even if its context is canceled before it can try
 // to release them.
 func TestCloseWithCanceledContextReportsLeftoverKeys(t *testing.T) {
@@ -423,48 +393,6 @@ func clearNodeLogs(mem []*nodetest.Node) {
 	}
 }
 
-// An Acquire that times out or is canceled leaks no timers, memory or queue
-// entries.
-func TestInterruptedWaitsLeakNothing(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(1)
-		c := &timerClock{Clock: clock.NewSkewed(1), due: map[*trackedTimer]time.Time{}}
-		l := newLocker(t, nodes, Config{Clock: c, Backoff: func(int) time.Duration { return time.Millisecond }})
-		putForeignLock(mem)
-		wait := func(budget, cancelAfter time.Duration, want error) {
-			ctx, cancel := context.WithTimeout(t.Context(), budget)
-			defer cancel()
-			defer time.AfterFunc(cancelAfter, cancel).Stop()
-			if _, err := l.Acquire(ctx, "k"); !errors.Is(err, want) {
-				t.Fatalf("got %v, want %v", err, want)
-			}
-		}
-		run := func(rounds int) {
-			for range rounds {
-				for range 5 {
-					wait(10*time.Millisecond, time.Hour, context.DeadlineExceeded)
-				}
-				wait(time.Hour, time.Millisecond, context.Canceled)
-			}
-			time.Sleep(time.Second) // let the lane's stall timer expire
-			synctest.Wait()
-			clearNodeLogs(mem)
-		}
-		run(20)
-		timers, before := c.running(), liveHeapBytes()
-		run(400)
-		if n := c.running(); n > timers {
-			t.Errorf("got %d pending timers, want at most %d", n, timers)
-		}
-		if grown := liveHeapBytes() - before; grown > 1<<20 {
-			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
-		}
-		if n := queuedKeyCount(l); n > 0 {
-			t.Errorf("got %d queue entries, want 0", n)
-		}
-	})
-}
-
 // The lanes reuse their buffers, which must not keep a finished acquire alive.
 func TestReleasedLeaseIsCollected(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -478,39 +406,6 @@ func TestReleasedLeaseIsCollected(t *testing.T) {
 		synctest.Wait()
 		if runtime.GC(); claim.Value() != nil {
 			t.Error("the released lease's claim is still reachable")
-		}
-	})
-}
-
-// A Locker frees all state for a key when the last lease on it ends.
-func TestNoStateIsKeptPerKey(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(1)
-		l := newLocker(t, nodes, Config{TTL: time.Second})
-		name := 0
-		run := func(names int) {
-			for range names {
-				name++
-				lease := acquire(t, l, fmt.Sprint(name))
-				if name%10 > 0 { // let every tenth lease expire
-					lease.Release(t.Context())
-				}
-			}
-			time.Sleep(2 * time.Second)
-			deleteAllKeys(mem)
-			clearNodeLogs(mem)
-		}
-		run(1000)
-		before := liveHeapBytes()
-		run(10_000)
-		if grown := liveHeapBytes() - before; grown > 1<<20 {
-			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
-		}
-		l.watchdog.mu.Lock()
-		defer l.watchdog.mu.Unlock()
-		queued, due, _ := laneBacklog(laneOf(l, 0))
-		if queuedKeyCount(l) != 0 || len(l.watchdog.due) != 0 || queued != 0 || due != 0 {
-			t.Errorf("%d in the queue, %d watched, %d calls queued, %d releases due", queuedKeyCount(l), len(l.watchdog.due), queued, due)
 		}
 	})
 }
@@ -537,4 +432,217 @@ func laneOf(l *Locker, i int) *lane.Lane {
 // laneMutex returns the lane's unexported mutex. Holding it blocks the lane.
 func laneMutex(l *lane.Lane) *sync.Mutex {
 	return (*sync.Mutex)(reflect.ValueOf(l).Elem().FieldByName("mu").Addr().UnsafePointer())
+}
+
+// A Dialer or CredentialsProvider that never returns must not block Close or
+// prevent locking on the other nodes.
+func TestCloseDoesNotWaitForBlockedDialerOrProvider(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 5, respfake.Options{})
+		o, other, stuck := respOptions(servers[3], 3), respOptions(servers[4], 4), make(chan struct{})
+		o.Dialer = func(context.Context, string, string) (net.Conn, error) {
+			<-stuck
+			return nil, net.ErrClosed
+		}
+		other.CredentialsProvider = func() (string, string) {
+			<-stuck
+			return "", ""
+		}
+		nodes[3], nodes[4] = Redis(o), Redis(other)
+		l, err := New(nodes, Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cycle(t, l, "k")
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		l.Close(ctx)
+		if took := time.Since(began); took > 1500*time.Millisecond {
+			t.Errorf("Close took %v, want at most 1.5s", took)
+		}
+		close(stuck)
+	})
+}
+
+func TestCloseCleansUpConcurrentAcquires(t *testing.T) {
+	for i := range 100 {
+		bubble.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			for j, n := range mem {
+				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Duration(j) * time.Millisecond })
+				n.Set(func(b *nodetest.Behaviour) { b.Late = time.Duration(j) * time.Millisecond / 2 })
+			}
+			l, err := New(nodes, Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			var wg sync.WaitGroup
+			for w := range 8 {
+				wg.Go(func() {
+					for {
+						key := string(rune('a' + w%3))
+						var lease *Lease
+						var err error
+						if w%2 == 0 {
+							lease, err = l.TryAcquire(context.Background(), key)
+						} else {
+							lease, err = l.Acquire(context.Background(), key)
+						}
+						if errors.Is(err, ErrClosed) {
+							return
+						}
+						if err == nil && w%4 > 1 {
+							lease.Release(context.Background())
+						}
+						time.Sleep(time.Duration(w+1) * 100 * time.Microsecond)
+					}
+				})
+			}
+			time.Sleep(5*time.Millisecond + time.Duration(i)*70*time.Microsecond)
+			if err := l.Close(context.Background()); err != nil {
+				t.Error(err)
+			}
+			wg.Wait()
+			for _, n := range mem {
+				if len(n.Keys()) != 0 {
+					t.Errorf("%s has %d keys after Close, want 0", n, len(n.Keys()))
+				}
+			}
+		})
+	}
+}
+
+// Close deletes the key of a lease that another goroutine is marking as lost.
+func TestCloseDeletesKeyOfConcurrentlyLostLease(t *testing.T) {
+	mem, nodes := memNodes(3)
+	c := clock.NewSkewed(1)
+	l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second, Clock: c}) // long timeouts for loaded machines
+	if err != nil {
+		t.Fatal(err)
+	}
+	lease := acquire(t, l, "k")
+	for deadline := time.Now().Add(time.Minute); heldOn(mem, "k", lease.Token()) < 3; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("key did not reach all nodes")
+		}
+	}
+	last := laneOf(l, 2)
+	laneMutex(last).Lock() // block the goroutine that handles the loss partway through
+	told := make(chan struct{})
+	c.Step(time.Hour)
+	go func() {
+		defer close(told)
+		lease.Remaining()
+	}()
+	for deadline := time.Now().Add(time.Minute); lease.endCause() == nil; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("lease was not lost")
+		}
+	}
+	closed := make(chan error)
+	go func() { closed <- l.Close(context.Background()) }()
+	<-l.closing
+	time.Sleep(50 * time.Millisecond) // let Close run until it blocks
+	laneMutex(last).Unlock()
+	<-told
+	if err := <-closed; err != nil {
+		t.Errorf("Close: %v", err)
+	}
+	if on := heldOn(mem, "k", lease.Token()); on > 0 {
+		t.Errorf("key is on %d nodes after Close, want 0", on)
+	}
+}
+
+func TestCloseDeletesKeyOfConcurrentlyReleasedLease(t *testing.T) {
+	for range 3000 {
+		mem, nodes := memNodes(1)
+		l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second}) // long timeouts for loaded machines
+		if err != nil {
+			t.Fatal(err)
+		}
+		lease := acquire(t, l, "k")
+		done := make(chan error)
+		go func() { done <- lease.Release(context.Background()) }()
+		if err := l.Close(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		<-done
+		if on := heldOn(mem, "k", lease.Token()); on > 0 {
+			t.Fatalf("key is on %d nodes after Close, want 0", on)
+		}
+	}
+}
+
+// Close leaves no keys on reachable nodes, including the keys of lost leases.
+func TestCloseDeletesKeysOfLostLease(t *testing.T) {
+	t.Run("wall clock stepped", func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			c := clock.NewSkewed(1)
+			l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: c})
+			lease := acquire(t, l, "k")
+			c.Step(time.Hour)
+			time.Sleep(time.Second)
+			if lease.Remaining() != 0 {
+				t.Fatal("setup: the clock step did not expire the lease")
+			}
+			if err := l.Close(context.Background()); err != nil {
+				t.Error(err)
+			}
+			for _, n := range mem {
+				if len(n.Keys()) != 0 {
+					t.Errorf("%s still holds the key after Close", n)
+				}
+			}
+		})
+	})
+	t.Run("majority gone", func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(5)
+			l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
+			lease := acquire(t, l, "k")
+			synctest.Wait()
+			deleteAllKeys(mem[:3])
+			if err := lease.Extend(t.Context(), 20*time.Second); !errors.Is(err, ErrLost) {
+				t.Fatal(err)
+			}
+			if err := l.Close(context.Background()); err != nil {
+				t.Error(err)
+			}
+			if n := len(mem[3].Keys()) + len(mem[4].Keys()); n != 0 {
+				t.Errorf("%d nodes still hold the key after Close", n)
+			}
+		})
+	})
+}
+
+// The check includes goroutines that go-redis starts for the Locker.
+func TestNoGoroutineIsLeftAfterClose(t *testing.T) {
+	servers, nodes := startServers(t, 5)
+	if err := servers[4].Kill(); err != nil {
+		t.Fatal(err)
+	}
+	before := countLibraryGoroutines()
+	for range 3 {
+		l := newServerLocker(t, nodes, realServerConfig())
+		var wg sync.WaitGroup
+		for w := range 32 {
+			wg.Go(func() {
+				// The result does not matter to this test.
+				l.Do(context.Background(), fmt.Sprint(w), func(context.Context, *Lease) error { return nil })
+			})
+		}
+		if lease, err := l.TryAcquire(context.Background(), "held"); err == nil {
+			lease.KeepAlive()
+		}
+		servers[0].do(t, "client", "kill", "type", "normal") // also exercise reconnection
+		wg.Wait()
+		if countLibraryGoroutines() <= before {
+			t.Error("test is ineffective: found no new goroutines while the Locker is open")
+		}
+		mustCloseLocker(t, l)
+		// A goroutine may still be exiting when Close returns.
+		eventually(t, "no goroutine is left", true, func() bool { return countLibraryGoroutines() <= before })
+	}
 }

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -10,6 +11,38 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
+
+// Context returns a context that is canceled when the lease ends, with a cause
+// that wraps [ErrLost], [ErrReleased] or [ErrClosed]. Unless the process is
+// paused, it is canceled before the validity runs out. It inherits the values
+// of the context that acquired the lease, but not its deadline or cancellation.
+//
+// The context's Err method reads the clock, so it detects an expiry even if
+// Done has not been closed yet. Derived contexts do not, and may lag by up to
+// min(TTL/20, 100 ms) after a system suspend.
+//
+// Checking the context before a write does not make the write safe. The process
+// can be paused after the check, and a paused virtual machine may not notice
+// the expiry until its next renewal. To reject stale writes, the resource must
+// check a fencing token; see [Lease.Fence].
+func (l *Lease) Context() context.Context {
+	if l.isZero() {
+		ctx, cancel := context.WithCancelCause(context.Background())
+		cancel(errNoLease)
+		return ctx
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ctx == nil {
+		l.ctx = newLeaseContext(l.detachedContext(), []*Lease{l})
+		l.cancelOnEnd(l.ctx)
+	}
+	return l.ctx
+}
+
+// detachedContext returns the context that acquired the lease, without its
+// deadline or cancellation.
+func (l *Lease) detachedContext() context.Context { return context.WithoutCancel(l.parent) }
 
 // A leaseContext is canceled when any of its leases ends. Its Err reads the
 // clock, so it is correct even if the watchdog has not run yet.
@@ -97,4 +130,57 @@ func (c *leaseContext) find(key string) *Lease {
 		return c.leases[i]
 	}
 	return nil
+}
+
+// errReentrant is the form of ErrHeld for a caller that already holds the lock
+// and would deadlock by waiting.
+var errReentrant error = reentrantError{}
+
+type reentrantError struct{}
+
+func (reentrantError) Error() string {
+	return "redlock: already held by the caller (locks are not re-entrant)"
+}
+
+func (reentrantError) Unwrap() error { return ErrHeld }
+
+// leaseContextKey is the context key for the innermost *leaseContext.
+type leaseContextKey struct{}
+
+// isReentrant reports whether ctx is bound to a held lease on key. Waiting for
+// key with such a context cannot succeed, because the context is canceled
+// before the key becomes free.
+func (l *Locker) isReentrant(ctx context.Context, key string) bool {
+	type link struct{ ctx, lease context.Context }
+	var within []link // from ctx outwards
+	for {
+		outer, ok := ctx.Value(leaseContextKey{}).(*leaseContext)
+		if !ok {
+			return false
+		}
+		within = append(within, link{ctx, outer})
+		if held := outer.find(key); held != nil && held.locker.core == l.core && held.heldAt(l.clock.Now()) {
+			return !slices.ContainsFunc(within, func(l link) bool { return mayOutlive(l.ctx, l.lease) })
+		}
+		ctx = outer.Context
+	}
+}
+
+// mayOutlive reports whether ctx may remain active after its ancestor, lease,
+// is canceled, as with context.WithoutCancel or a custom context type. A call
+// with such a context may legitimately wait for the same lock.
+//
+// If the Done channels differ, the only evidence is ctx's String method, which
+// formats user values and so may panic.
+func mayOutlive(ctx, lease context.Context) (may bool) {
+	defer func() {
+		if recover() != nil {
+			may = true // if in doubt, let the caller wait until ctx is done
+		}
+	}()
+	if ctx.Done() == lease.Done() {
+		return false
+	}
+	name, ok := ctx.(fmt.Stringer)
+	return ctx.Done() == nil || !ok || !strings.Contains(name.String(), "*redlock.leaseContext") || strings.Contains(name.String(), ".WithoutCancel")
 }

@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // These errors are usually wrapped. Test for them with [errors.Is].
@@ -67,6 +70,7 @@ type lockerError struct {
 }
 
 func (e *lockerError) Error() string { return errorPrefix + e.op + ": " + unprefixed(e.cause) }
+
 func (e *lockerError) Unwrap() error { return e.cause }
 
 // A renewalError says that a lease expired after a failed renewal. It quotes the
@@ -210,4 +214,43 @@ func (e *AttemptError) clone() *AttemptError {
 	c := *e
 	c.Votes = slices.Clone(e.Votes)
 	return &c
+}
+
+// opError returns the error of an operation on the lease that began at start.
+func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, cause error) error {
+	return &AttemptError{
+		Op: op, Key: l.key, Attempts: min(1, len(votes)), Votes: l.locker.exportVotes(votes),
+		Elapsed: l.locker.clock.Now().Lower(start), causes: []error{cause},
+	}
+}
+
+// describeHeld returns the message for ErrHeld. If nodes report that the key
+// holds something other than a lock, it appends each distinct report, because
+// waiting may not help in that case.
+func (e *AttemptError) describeHeld() string {
+	if e.Local {
+		return "held by this process (locks are not re-entrant)"
+	}
+	text := "held by " + cmp.Or(commonHolderName(e.Votes), "another client")
+	held := slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Holder != "" && !v.Readers && !v.Reserved })
+	switch {
+	case e.slots > 0:
+		text = fmt.Sprintf("no free slot (%d in total)", e.slots)
+	case !held && slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Readers }):
+		text = heldByReaders
+	case !held && slices.ContainsFunc(e.Votes, func(v Vote) bool { return v.Reserved }):
+		text = reservedForWaiter
+	}
+	var hints []string
+	for _, v := range e.Votes {
+		hint := v.Err
+		if hint == nil && v.Foreign {
+			hint = errForeign
+		}
+		if v.Vote == quorum.Denied && hint != nil && !slices.Contains(hints, hint.Error()) {
+			hints = append(hints, hint.Error())
+			text += fmt.Sprintf("; %s: %v", v.Node, hint)
+		}
+	}
+	return text
 }

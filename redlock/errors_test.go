@@ -4,12 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
-	"os/signal"
+	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +16,9 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // A node's dial timeout must not match the context errors, which callers take
@@ -119,21 +117,6 @@ func TestErrorDoesNotWrapOtherCallersFailure(t *testing.T) {
 	})
 }
 
-func TestFormattedLeaseOmitsToken(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{})
-		lease := acquire(t, l, "k")
-		var b strings.Builder
-		slog.New(slog.NewTextHandler(&b, nil)).Info("got it", "lease", lease)
-		for _, printed := range []string{fmt.Sprint(lease), fmt.Sprintf("%+v", lease), fmt.Sprintf("%#v", lease), b.String()} {
-			if strings.Contains(printed, string(lease.Token())) {
-				t.Errorf("output contains the token: %.120s", printed)
-			}
-		}
-	})
-}
-
 // Redis echoes the arguments of an unknown or renamed command in its error
 // reply, and they may include the token.
 func TestUnknownCommandErrorOmitsToken(t *testing.T) {
@@ -193,175 +176,6 @@ func TestErrorGroupsQuarantinedNodes(t *testing.T) {
 	}
 }
 
-func TestRan(t *testing.T) {
-	_, nodes := startServers(t, 3)
-	l, other := newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig())
-	acquire(t, other, "inner").KeepAlive()
-	canceled, cancel := context.WithCancel(t.Context())
-	cancel()
-	_, innerHeld := l.TryAcquire(t.Context(), "inner")
-	_, innerCanceled := l.Acquire(canceled, "inner")
-	_, innerInvalid := l.Acquire(t.Context(), "")
-	for name, do := range doForms {
-		for _, own := range []error{nil, errors.New("own"), context.Canceled} {
-			if err := do(t.Context(), l, func(context.Context) error { return own }); err != own || !Ran(err) {
-				t.Errorf("%s: got %v with Ran %t, want %v itself", name, err, Ran(err), own)
-			}
-		}
-		for _, inner := range []error{innerHeld, innerCanceled, innerInvalid, ErrClosed, fmt.Errorf("wrapped: %w", innerHeld)} {
-			err := do(t.Context(), l, func(context.Context) error { return inner })
-			if !Ran(err) || !Ran(fmt.Errorf("job: %w", err)) || !errors.Is(err, inner) || err.Error() != inner.Error() {
-				t.Errorf("%s: got %v with Ran %t, want %v", name, err, Ran(err), inner)
-			}
-			// As in an errgroup, where one call's error cancels the others.
-			ctx, cancel := context.WithCancelCause(t.Context())
-			cancel(err)
-			if err := do(ctx, l, noWork); Ran(err) || !errors.Is(err, context.Canceled) {
-				t.Errorf("%s with a canceled context: got %v with Ran %t", name, err, Ran(err))
-			}
-		}
-	}
-	held := l.TryDo(t.Context(), "inner", func(context.Context, *Lease) error { return nil })
-	mustCloseLocker(t, l)
-	for _, err := range []error{held, l.Do(t.Context(), "k", nil), doForms["DoAll"](t.Context(), l, noWork)} {
-		if Ran(err) {
-			t.Errorf("Ran(%v) is true", err)
-		}
-	}
-}
-
-func TestQueuedCallersGetCauseOfWait(t *testing.T) {
-	servers, nodes := startServers(t, 3)
-	other := newServerLocker(t, nodes, realServerConfig())
-	acquire(t, other, "k").KeepAlive()
-	check := func(form string, want, unwanted error) {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		const n = 20
-		var started, failures atomic.Int32
-		cfg := realServerConfig()
-		cfg.Backoff = func(int) time.Duration {
-			if started.Load() == n && failures.Add(1) == 20 {
-				cancel()
-			}
-			return 10 * time.Millisecond
-		}
-		l := newServerLocker(t, nodes, cfg)
-		var callers sync.WaitGroup
-		for range n {
-			callers.Go(func() {
-				started.Add(1)
-				if err := doForms[form](ctx, l, noWork); !errors.Is(err, want) || errors.Is(err, unwanted) || !errors.Is(err, context.Canceled) {
-					t.Errorf("%s: wrong cause: got %v, want %v", form, err, want)
-				}
-			})
-		}
-		callers.Wait()
-		mustCloseLocker(t, l)
-	}
-	check("Do", ErrHeld, ErrNoQuorum)
-	check("DoAll", ErrHeld, ErrNoQuorum)
-	mustCloseLocker(t, other)
-	if err := errors.Join(servers[0].Kill(), servers[1].Kill()); err != nil {
-		t.Fatal(err)
-	}
-	check("Do", ErrNoQuorum, ErrHeld)
-	check("DoAll", ErrNoQuorum, ErrHeld)
-}
-
-// The deadlines fall at every point of the hand-off between local holders.
-func TestCallersBehindLocalHoldersGetErrHeld(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		delayReplies(mem, 5*time.Millisecond)
-		l := newLocker(t, nodes, Config{})
-		cycle(t, l, "connected")
-		var callers sync.WaitGroup
-		var timedOut atomic.Int32
-		for i := range 200 {
-			callers.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(50+i)*time.Millisecond)
-				defer cancel()
-				err := doForms["Do"](ctx, l, func(context.Context) error { time.Sleep(3 * time.Millisecond); return nil })
-				if err != nil && timedOut.Add(1) > 0 && !errors.Is(err, ErrHeld) {
-					t.Errorf("got %v, want ErrHeld", err)
-				}
-			})
-		}
-		callers.Wait()
-		if timedOut.Load() == 0 {
-			t.Error("no caller timed out")
-		}
-	})
-}
-
-// Callers retry failed work, so a failed release must not make Do return an
-// error for a function that completed under the lock.
-func TestDoSucceedsDespiteFailedRelease(t *testing.T) {
-	for name, trouble := range map[string]func(mem []*nodetest.Node, clk *clock.Skewed){
-		"no node replies":    func(mem []*nodetest.Node, _ *clock.Skewed) { delayReplies(mem, time.Hour) },
-		"all nodes are down": func(mem []*nodetest.Node, _ *clock.Skewed) { takeDown(mem, errors.New("refused")) },
-		"release arrives near expiry": func(mem []*nodetest.Node, _ *clock.Skewed) {
-			time.Sleep(480 * time.Millisecond)
-			delayRequests(mem, 90*time.Millisecond)
-		},
-		"nodes reject commands": func(mem []*nodetest.Node, _ *clock.Skewed) { failCommands(mem, errors.New("OOM")) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(3)
-				clk := clock.NewSkewed(1)
-				var released error
-				l := newLocker(t, nodes, Config{
-					TTL: 600 * time.Millisecond, MaxHold: time.Millisecond, Clock: clk,
-					Trace: &Trace{Released: func(e ReleaseEvent) { released = e.Err }},
-				})
-				done := false
-				err := l.Do(t.Context(), "order", func(_ context.Context, lease *Lease) error {
-					trouble(mem, clk)
-					done = lease.Remaining() > 0
-					return nil
-				})
-				if !done || err != nil {
-					t.Errorf("got held %v and error %v, want true and nil", done, err)
-				}
-				if released == nil && name != "release arrives near expiry" {
-					t.Error("Trace.Released did not report the failed release")
-				}
-			})
-		})
-	}
-}
-
-// Do reports a lost lease even if only the release detects the loss, or if the
-// function calls Release itself.
-func TestDoReturnsErrLostForLostLease(t *testing.T) {
-	for name, fn := range map[string]func(mem []*nodetest.Node, lease *Lease){
-		"evicted": func(mem []*nodetest.Node, _ *Lease) { deleteAllKeys(mem) },
-		"taken":   func(mem []*nodetest.Node, _ *Lease) { putForeignLock(mem) },
-		"expired": func(mem []*nodetest.Node, lease *Lease) {
-			takeDown(mem, errors.New("refused"))
-			<-lease.Context().Done()
-		},
-		"expired, then released": func(mem []*nodetest.Node, lease *Lease) {
-			takeDown(mem, errors.New("refused"))
-			<-lease.Context().Done()
-			lease.Release(context.Background())
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(3)
-				l := newLocker(t, nodes, Config{TTL: time.Second})
-				err := l.Do(t.Context(), "k", func(_ context.Context, lease *Lease) error { fn(mem, lease); return nil })
-				if !errors.Is(err, ErrLost) || errors.Is(err, ErrNoQuorum) {
-					t.Errorf("got %v, want ErrLost without ErrNoQuorum", err)
-				}
-			})
-		})
-	}
-}
-
 func TestLossReasonReachesErrorTraceAndContext(t *testing.T) {
 	for name, test := range map[string]struct {
 		cfg  Config
@@ -400,99 +214,6 @@ func TestLossReasonReachesErrorTraceAndContext(t *testing.T) {
 	}
 }
 
-// detached is a hand-written context that ignores its parent's Done channel, in
-// the manner of context.WithoutCancel.
-type detached struct{ context.Context }
-
-func (detached) Done() <-chan struct{} { return nil }
-
-// nilPanicStringer has a String method that panics on a nil receiver.
-type nilPanicStringer struct{ name string }
-
-func (u *nilPanicStringer) String() string { return u.name }
-
-// This test avoids synctest, because a bubble cannot wait for signals.
-func TestSignalContextDoesNotOutliveLease(t *testing.T) {
-	lease := &leaseContext{Context: t.Context()}
-	ctx, stop := signal.NotifyContext(lease, os.Interrupt)
-	defer stop()
-	if mayOutlive(ctx, lease) {
-		t.Errorf("mayOutlive(%v) = true, want false", ctx)
-	}
-}
-
-func TestReentrantAcquireFailsImmediately(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{KeyPrefix: "p:"})
-		view, err := l.WithTTL(time.Second)
-		if err != nil {
-			t.Fatal(err)
-		}
-		type userKey struct{}
-		nothing := func(context.Context, *Lease) error { return nil }
-		checkReentrant := func(ctx context.Context, l *Locker, key string) {
-			t.Helper()
-			for name, call := range map[string]func() error{
-				"Do":         func() error { return l.Do(ctx, key, nothing) },
-				"Acquire":    func() error { _, err := l.Acquire(ctx, key); return err },
-				"TryAcquire": func() error { _, err := l.TryAcquire(ctx, key); return err },
-			} {
-				began := time.Now()
-				if err := call(); !errors.Is(err, ErrHeld) || !strings.Contains(err.Error(), "re-entrant") || time.Since(began) > 0 {
-					t.Errorf("%s: after %v: %v", name, time.Since(began), err)
-				}
-			}
-		}
-		later := make(chan error, 1)
-		err = l.Do(context.Background(), "a", func(ctx context.Context, lease *Lease) error {
-			checkReentrant(ctx, l, "a")
-			checkReentrant(ctx, view, "a")
-			checkReentrant(lease.Context(), l, "a")
-			checkReentrant(struct{ context.Context }{ctx}, l, "a")
-			deadline, cancel := context.WithTimeout(context.WithValue(ctx, userKey{}, "y"), time.Hour)
-			defer cancel()
-			checkReentrant(deadline, l, "a")
-			if err := view.Do(deadline, "b", func(ctx context.Context, _ *Lease) error {
-				checkReentrant(ctx, l, "a")
-				checkReentrant(ctx, l, "b")
-				return nil
-			}); err != nil {
-				t.Error(err)
-			}
-			// A context value whose String method panics must not affect the
-			// call.
-			if lease, err := l.TryAcquire(context.WithValue(ctx, userKey{}, (*nilPanicStringer)(nil)), "c"); err != nil {
-				t.Error(err)
-			} else {
-				lease.Release(ctx)
-			}
-			own, end := context.WithTimeout(detached{ctx}, time.Hour)
-			defer end()
-			if _, err := l.TryAcquire(own, "a"); !errors.Is(err, ErrHeld) || errors.Is(err, errReentrant) {
-				t.Errorf("detached context: got %v, want ErrHeld without errReentrant", err)
-			}
-			// A job whose context outlives the lease waits like any other
-			// caller.
-			outliving, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Hour)
-			go func() { defer stop(); later <- l.Do(outliving, "a", nothing) }()
-			time.Sleep(time.Second)
-			short, stopShort := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-			defer stopShort()
-			if err := l.Do(short, "a", nothing); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "re-entrant") {
-				t.Errorf("WithoutCancel context: got %v, want DeadlineExceeded with a re-entrancy hint", err)
-			}
-			return nil
-		})
-		if err != nil {
-			t.Error(err)
-		}
-		if err := <-later; err != nil {
-			t.Errorf("job that outlives the lease: %v", err)
-		}
-	})
-}
-
 // Listing a healthy node whose reply was not needed would make it look slow.
 func TestErrorOmitsNodeWhoseReplyWasNotNeeded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -512,84 +233,10 @@ func TestErrorOmitsNodeWhoseReplyWasNotNeeded(t *testing.T) {
 	})
 }
 
-func delayRequests(mem []*nodetest.Node, d time.Duration) {
-	for _, n := range mem {
-		n.Set(func(b *nodetest.Behaviour) { b.Late = d })
-	}
-}
-
 func delayReplies(mem []*nodetest.Node, d time.Duration) {
 	for _, n := range mem {
 		n.Set(func(b *nodetest.Behaviour) { b.Lag = d })
 	}
-}
-
-func failCommands(mem []*nodetest.Node, err error) {
-	for _, n := range mem {
-		n.Set(func(b *nodetest.Behaviour) { b.Fail = err })
-	}
-}
-
-// Application data under a lock's key blocks the lock, so TryAcquire and
-// Inspect must point out that the value is not a lock.
-func TestApplicationKeyIsReportedAsNotALock(t *testing.T) {
-	urls, clients := realNodes(t)
-	l, err := Dial(urls, realServerConfig())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		l.Close(ctx)
-	})
-	for _, c := range clients {
-		for key, value := range map[string]string{"stock": "17", "session": "0b8e7c1e-6f0c-4a53-9d3c-0d8f3c1b2a4d"} {
-			if err := c.Set(t.Context(), key, value, 0).Err(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if err := c.Set(t.Context(), "cached", "text", time.Hour).Err(); err != nil {
-			t.Fatal(err)
-		}
-		if err := c.LPush(t.Context(), "list", "x").Err(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for key, held := range map[string]bool{"stock": false, "session": false, "cached": true, "list": false} {
-		_, err := l.TryAcquire(t.Context(), key)
-		if key != "session" && (!errors.Is(err, ErrHeld) || !strings.Contains(err.Error(), "application") && !strings.Contains(err.Error(), "WRONGTYPE")) {
-			t.Errorf("%s: %v", key, err)
-		}
-		seen, err := l.Inspect(t.Context(), key)
-		if err != nil || seen.Held != held || seen.NoLock == nil {
-			t.Errorf("%s: %+v, %v", key, seen, err)
-		}
-	}
-	lease, err := l.TryAcquire(t.Context(), "mine")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if seen, err := l.Inspect(t.Context(), "mine"); err != nil || !seen.Held || seen.NoLock != nil || seen.Holder != lease.Token().Digest() {
-		t.Errorf("%+v, %v", seen, err)
-	}
-}
-
-// realNodes starts three Redis servers and returns a URL and a client for each.
-func realNodes(t *testing.T) (urls []string, clients []*redis.Client) {
-	t.Helper()
-	redisproc.Require(t)
-	for range 3 {
-		server, err := redisproc.Start(t.Context(), redisproc.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { server.Close() })
-		client := redis.NewClient(&redis.Options{Addr: server.Addr()})
-		t.Cleanup(func() { client.Close() })
-		urls, clients = append(urls, "redis://"+server.Addr()+"?dial_timeout=2m"), append(clients, client)
-	}
-	return urls, clients
 }
 
 // An operation that queried the nodes reports their votes, even if it failed
@@ -627,76 +274,195 @@ func TestAttemptErrorIncludesAllVotes(t *testing.T) {
 	})
 }
 
-func TestCloseCleansUpConcurrentAcquires(t *testing.T) {
-	for i := range 100 {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			for j, n := range mem {
-				n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Duration(j) * time.Millisecond })
-				n.Set(func(b *nodetest.Behaviour) { b.Late = time.Duration(j) * time.Millisecond / 2 })
+func TestAttemptErrorMessage(t *testing.T) {
+	held := func(digest, name string) Vote {
+		return Vote{Vote: quorum.Denied, Holder: digest, HolderName: name}
+	}
+	failed := func(err error) Vote { return Vote{Vote: quorum.Unknown, Err: err} }
+	var (
+		granted   = Vote{Vote: quorum.Granted}
+		denied    = Vote{Vote: quorum.Denied}
+		foreign   = Vote{Vote: quorum.Denied, Holder: "f", Foreign: true}
+		wrongType = Vote{Vote: quorum.Denied, Err: errors.New("WRONGTYPE")}
+		orders    = held("a", "orders")
+		refused   = failed(errors.New("connection refused"))
+		unneeded  = failed(round.ErrNotAwaited)
+	)
+	for _, test := range []struct {
+		op    string
+		cause error
+		votes []Vote
+		want  string
+	}{
+		{"acquire", ErrHeld, []Vote{orders, orders, refused}, "held by orders"},
+		{"acquire", ErrHeld, []Vote{denied, denied, unneeded}, "held by another client"},
+		{"acquire", ErrHeld, []Vote{orders, held("b", ""), granted}, "held by another client"},
+		{"acquire", ErrHeld, []Vote{orders, held("b", "billing"), granted}, "held by another client"},
+		{"acquire", ErrHeld, []Vote{orders, orders, unneeded}, "held by orders"},
+		{"acquire", ErrHeld, []Vote{foreign, foreign, wrongType}, "held by another client; n1: " + errForeign.Error() + "; n3: WRONGTYPE"},
+		{"acquire", errReentrant, nil, "already held by the caller (locks are not re-entrant)"},
+		{"acquire", ErrNoQuorum, []Vote{granted, refused, failed(round.ErrSilent)}, "no quorum (1 of 3 nodes): n2: connection refused; n3: timeout"},
+		{"acquire", ErrNoQuorum, []Vote{refused, failed(round.ErrNotAsked), unneeded}, "no quorum (0 of 3 nodes): n1: connection refused"},
+		{"acquire", context.Canceled, []Vote{granted, denied, failed(round.ErrSilent)}, "context canceled (1 of 3 nodes succeeded): n2: denied; n3: no reply yet"},
+		{"acquire", ErrTooSlow, []Vote{granted, granted, unneeded}, "too slow: TTL ran out before a quorum was reached (2 of 3 nodes succeeded)"},
+		{"extend", ErrLost, []Vote{denied, orders, unneeded}, "lease lost (0 of 3 nodes succeeded): n1: key not found; n2: held by orders (a)"},
+	} {
+		for i := range test.votes {
+			test.votes[i].Node = []string{"n1", "n2", "n3"}[i]
+		}
+		// The key checks that only leading prefixes are removed.
+		err := joinErrors(&AttemptError{Op: test.op, Key: "redlock: k", Votes: test.votes, causes: []error{test.cause}})
+		if got, want := err.Error(), "redlock: "+test.op+` "redlock: k": `+test.want; got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
+
+func TestErrorsHavePrefixOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		check := func(err error, wants ...error) {
+			t.Helper()
+			if slices.ContainsFunc(wants, func(want error) bool { return !errors.Is(err, want) }) {
+				t.Fatalf("got %v, want it to wrap %v", err, wants)
 			}
-			l, err := New(nodes, Config{})
-			if err != nil {
-				t.Fatal(err)
+			if text := err.Error(); strings.LastIndex(text, "redlock: ") != 0 || strings.Contains(text, "\n") {
+				t.Errorf("got %q, want one line with one leading package prefix", text)
 			}
-			var wg sync.WaitGroup
-			for w := range 8 {
-				wg.Go(func() {
-					for {
-						key := string(rune('a' + w%3))
-						var lease *Lease
-						var err error
-						if w%2 == 0 {
-							lease, err = l.TryAcquire(context.Background(), key)
-						} else {
-							lease, err = l.Acquire(context.Background(), key)
-						}
-						if errors.Is(err, ErrClosed) {
-							return
-						}
-						if err == nil && w%4 > 1 {
-							lease.Release(context.Background())
-						}
-						time.Sleep(time.Duration(w+1) * 100 * time.Microsecond)
-					}
+		}
+		errOf := func(_ any, err error) error { return err }
+		for _, err := range []error{ErrHeld, ErrNoQuorum, ErrTooSlow, ErrLost, ErrReleased, ErrClosed, ErrInvalid, errMayRepeat} {
+			check(err, err)
+		}
+		check(errExpiredInClose, ErrLost, ErrClosed)
+
+		ctx := t.Context()
+		mem, nodes := memNodes(3)
+		l, other := newLocker(t, nodes, Config{Name: "orders-7f9c4"}), newLocker(t, nodes, Config{})
+		check(errOf(New(nil, Config{TTL: -1, MaxHold: -1})), ErrInvalid)
+		check(errOf(Dial([]string{"redis://"}, Config{})), ErrInvalid)
+		check(errOf(l.TakeOver(ctx, "k", "malformed")), ErrInvalid)
+		check((*Lease)(nil).Release(ctx), ErrInvalid)
+
+		lease := acquire(t, l, "stock:42")
+		check(errOf(l.TryAcquire(ctx, "stock:42")), ErrHeld)
+		check(errOf(l.TryAcquire(lease.Context(), "stock:42")), ErrHeld)
+		check(errOf(other.TryAcquire(ctx, "stock:42")), ErrHeld)
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		check(errOf(other.Acquire(brief, "stock:42")), ErrHeld, context.DeadlineExceeded)
+		if _, err := lease.HandOver(); err != nil {
+			t.Fatal(err)
+		}
+		check(context.Cause(lease.Context()), ErrReleased)
+		check(lease.Release(ctx), ErrReleased)
+		check(errOf(l.Inspect(lease.Context(), "k")), context.Canceled)
+		check(errOf(l.Audit(lease.Context())), context.Canceled)
+
+		for _, own := range []error{errors.New("out of stock"), ErrHeld} {
+			check(l.Do(ctx, "k", func(context.Context, *Lease) error { synctest.Wait(); deleteAllKeys(mem); return own }), ErrLost, own)
+		}
+		check(l.DoAll(ctx, []string{"a", "b"}, func(ctx context.Context, _ Leases) error {
+			takeDown(mem, errors.New("connection refused"))
+			<-ctx.Done()
+			check(context.Cause(ctx), ErrLost)
+			return nil
+		}), ErrLost)
+		check(errOf(l.TryAcquire(ctx, "k")), ErrNoQuorum)
+
+		check(l.Close(brief), context.DeadlineExceeded)
+		check(errOf(l.Audit(ctx)), ErrClosed)
+		check(errOf(l.Acquire(ctx, "k")), ErrClosed)
+	})
+}
+
+func TestErrorAfterFailedRenewalListsNodesOnce(t *testing.T) {
+	for name, result := range map[string]func(ctx context.Context) error{
+		"nil":           noWork,
+		"context error": context.Context.Err,
+		"context cause": func(ctx context.Context) error { return fmt.Errorf("export: %w", context.Cause(ctx)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				err := newLocker(t, nodes, Config{TTL: time.Second}).Do(t.Context(), "k", func(ctx context.Context, _ *Lease) error {
+					makeUnreachable(mem[0])
+					makeUnreachable(mem[1])
+					<-ctx.Done()
+					return result(ctx)
 				})
-			}
-			time.Sleep(5*time.Millisecond + time.Duration(i)*70*time.Microsecond)
-			if err := l.Close(context.Background()); err != nil {
-				t.Error(err)
-			}
-			wg.Wait()
-			for _, n := range mem {
-				if len(n.Keys()) != 0 {
-					t.Errorf("%s has %d keys after Close, want 0", n, len(n.Keys()))
+				if failure, ok := errors.AsType[*AttemptError](err); !ok || !errors.Is(err, ErrLost) || len(failure.Votes) != 3 {
+					t.Fatalf("got %v, want ErrLost with the votes of the release", err)
 				}
-			}
+				for _, want := range []string{"failed renewal", "of 3 nodes", "n1: ", "n2: "} {
+					if n := strings.Count(err.Error(), want); n != 1 {
+						t.Errorf("%q occurs %d times in: %v", want, n, err)
+					}
+				}
+			})
 		})
 	}
 }
 
-func TestLeaseMethodsAreSafeForConcurrentUse(t *testing.T) {
-	_, nodes := memNodes(3)
-	l, err := New(nodes, Config{TTL: 200 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close(context.Background())
-	for range 100 {
-		lease, err := l.Acquire(t.Context(), "k")
-		if err != nil {
+// The error reports why each node failed, without revealing lock tokens.
+func TestErrorNamesEachNodeAndItsCause(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(5)
+		l := newLocker(t, nodes, Config{})
+		synctest.Wait()
+		takeDown(mem[4:], errors.New("connection refused"))
+		if _, err := l.TryAcquire(t.Context(), "notice"); err != nil {
 			t.Fatal(err)
 		}
-		var wg sync.WaitGroup
-		for range 3 {
-			wg.Go(func() { lease.KeepAlive() })
-			wg.Go(func() { lease.Extend(context.Background(), 250*time.Millisecond) })
-			wg.Go(func() { lease.Context().Err(); lease.Until(); lease.Remaining() })
-			wg.Go(func() { lease.Release(context.Background()) })
+		time.Sleep(100 * time.Millisecond)
+		mem[1].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOAUTH Authentication required.") })
+		mem[2].Stop()
+		mem[3].Put("k", "somebody-else", time.Hour)
+		_, err := l.TryAcquire(t.Context(), "k")
+		for _, want := range []string{"n2: NOAUTH", "n4: held by " + Token("somebody-else").Digest(), "n5: not connected: connection refused", "no quorum (1 of 5 nodes)"} {
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("%q is missing from error: %v", want, err)
+			}
 		}
-		wg.Wait()
-		if lease.Remaining() != 0 || lease.Context().Err() == nil {
-			t.Fatal("lease is still held after Release")
+		for _, want := range []string{"n2 unknown: NOAUTH", "n4 denied: held by ", "n5 unsent: not connected"} {
+			if votes := fmt.Sprint(err.(*AttemptError).Votes); !strings.Contains(votes, want) {
+				t.Errorf("%q is missing from votes: %s", want, votes)
+			}
+		}
+		if strings.Contains(err.Error(), "n3") || err.(*AttemptError).Votes[2].Err != round.ErrNotAwaited {
+			t.Errorf("got %v, want the unneeded node n3 only in Votes", err)
+		}
+		if strings.Contains(err.Error(), "somebody-else") {
+			t.Errorf("error contains a lock token: %v", err)
+		}
+	})
+}
+
+// A server that rejects a connection sends an error and closes the socket. The
+// client must report the server's error instead of the socket error, whichever
+// side writes first.
+func TestRejectedConnectionReportsServerError(t *testing.T) {
+	for text, remedy := range map[string]string{
+		"ERR max number of clients reached": "CONFIG SET maxclients",
+		"DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user.": "protected-mode no",
+	} {
+		for _, late := range []time.Duration{0, time.Millisecond} {
+			for _, password := range []string{"", secret} {
+				t.Run(fmt.Sprintf("%.10s, late %v, password %v", text, late, password != ""), func(t *testing.T) {
+					bubble.Test(t, func(t *testing.T) {
+						s := newRespServer(t, respfake.Options{})
+						s.TurnAway(text)
+						s.Late(late)
+						o := respOptions(s, 0)
+						o.Password = password
+						l := newLocker(t, []Node{Redis(o)}, Config{AllowUnidentified: true})
+						if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), text) {
+							t.Errorf("got %v, want an error containing %q", err, text)
+						}
+						r := mustAudit(t, l)
+						wantFindings(t, r, r.Nodes[0].Node, "problem: rejects this client: "+text, remedy)
+					})
+				})
+			}
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -968,6 +970,107 @@ func TestRestorePreservesFencingTokenOrder(t *testing.T) {
 				}
 				if next := acquire(t, l, "k"); next.Fence() <= f {
 					t.Errorf("got next fencing token %d, want more than %d", next.Fence(), f)
+				}
+			})
+		})
+	}
+}
+
+// Real servers under memory pressure evict both the lock and its counter.
+func TestServerEvictionLosesLockButKeepsFencingOrder(t *testing.T) {
+	servers, nodes := startServers(t, 3)
+	cfg := realServerConfig()
+	cfg.Fenced = true
+	a, b := newServerLocker(t, nodes, cfg), newServerLocker(t, nodes, cfg)
+	lease := acquire(t, a, "k")
+	for _, s := range servers[:2] {
+		s.fill(t)
+	}
+	if err := lease.Extend(context.Background(), cfg.TTL); !errors.Is(err, ErrLost) {
+		t.Errorf("Extend: got %v, want ErrLost", err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
+	defer cancel()
+	next, err := b.Acquire(ctx, "k")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if next.Fence() <= lease.Fence() {
+		t.Errorf("got fencing token %d, want more than %d", next.Fence(), lease.Fence())
+	}
+}
+
+func TestInvalidFenceCounterOnMajorityFailsAcquire(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 3, respfake.Options{})
+		l := newLocker(t, nodes, Config{Fenced: true})
+		for i, s := range servers {
+			s.Do(0, func(tx *respfake.Tx) { tx.Set(keyname.Counter("k"), "five", respfake.SetOptions{}) })
+			lease, err := l.TryAcquire(t.Context(), "k")
+			switch {
+			case i == 0 && err != nil:
+				t.Errorf("invalid counter on 1 of 3 nodes: got %v, want nil", err)
+			case i > 0 && (!errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), `invalid fence counter "k:fence:{k}": missing, not a number`)):
+				t.Errorf("invalid counter on %d of 3 nodes: got %v, want ErrNoQuorum naming the counter", i+1, err)
+			}
+			if err == nil {
+				lease.Release(t.Context())
+			}
+			synctest.Wait()
+		}
+		for i, s := range servers {
+			if tokenOn(s, "k") != "" || tokenOn(s, keyname.Counter("k")) != "five" {
+				t.Errorf("node %d: lock %q, counter %q", i+1, tokenOn(s, "k"), tokenOn(s, keyname.Counter("k")))
+			}
+		}
+	})
+}
+
+// Flushing the script cache under load must not fail any attempt, and fencing
+// tokens must keep increasing.
+func TestFencingTokensIncreaseAcrossScriptFlushes(t *testing.T) {
+	for name, o := range map[string]respfake.Options{"Redis 7": {}, "cluster": {Cluster: true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				servers, nodes := respNodes(t, 3, o)
+				l := newLocker(t, nodes, Config{Fenced: true})
+				for _, s := range servers {
+					s.Lag(time.Millisecond)
+				}
+				var wg sync.WaitGroup
+				for w := range 16 {
+					wg.Go(func() {
+						ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
+						defer cancel()
+						var last fence.Token
+						for range 50 {
+							lease, err := l.Acquire(ctx, fmt.Sprint("k", w))
+							if err != nil {
+								t.Error(err)
+								return
+							}
+							if lease.Fence() <= last {
+								t.Errorf("got fencing token %d, want greater than %d", lease.Fence(), last)
+							}
+							last = lease.Fence()
+							if err := lease.Release(t.Context()); err != nil {
+								t.Error(err)
+							}
+							if lease.attempts > 1 {
+								t.Errorf("got %d attempts, want 1", lease.attempts)
+							}
+						}
+					})
+				}
+				for range 40 {
+					time.Sleep(2 * time.Millisecond)
+					flushScripts(t, servers...)
+				}
+				wg.Wait()
+				for i, s := range servers {
+					if n := len(slices.DeleteFunc(s.Log("evalsha"), func(e respfake.Entry) bool { return !strings.HasPrefix(e.Err, "NOSCRIPT") })); n < 10 {
+						t.Errorf("test is ineffective: node %d replied NOSCRIPT %d times, want at least 10", i+1, n)
+					}
 				}
 			})
 		})

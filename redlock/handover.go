@@ -2,13 +2,17 @@ package redlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/internal/foreign"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 var errHandedOver = fmt.Errorf("%w by HandOver", ErrReleased)
@@ -63,6 +67,112 @@ func (l *Lease) awaitResends(start clock.Instant) bool {
 		}
 	}
 	return true
+}
+
+// TakeOver continues a lock on key that another process handed over, or held
+// when it died. token is the result of [Lease.HandOver], or string(lease.Token())
+// of a dead process. The previous holder must not still be using its lease, and
+// no process may call Resume with the same token.
+//
+// If the lease has no fencing token, l must not use fencing either; see
+// [Locker.WithoutFencing]. token may then also be the value of a redsync mutex.
+//
+// TakeOver replaces the token with a new one on a majority of nodes, so at most
+// one call with a given token succeeds. The lease lasts for Config.TTL from now,
+// keeps the fencing token, and carries this Locker's Config.Name.
+//
+// A failed call deletes its new token, which may forfeit the lock. In particular,
+// simultaneous calls may all fail. The error wraps
+//   - ErrLost if a majority does not hold the token: it has expired or been used.
+//     Call Acquire, and check whether the work has been done.
+//   - ErrNoQuorum, ErrTooSlow or ctx's error if the result is uncertain. TakeOver
+//     may be retried, and returns ErrLost if the lock was forfeited.
+//   - ErrHeld if this Locker has the lease and has not handed it over.
+//   - ErrInvalid for a malformed key or token, and together with
+//     errors.ErrUnsupported if a node is not a [node.Swapper].
+//   - ErrClosed.
+func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error) {
+	for i := range l.nodes.Len() {
+		n := l.nodes.Node(i)
+		if s, ok := n.(node.Swapper); !ok || !s.CanSwap() {
+			return nil, invalidf("take over %q: %w: node %s must implement node.Swapper", key, errors.ErrUnsupported, n)
+		}
+	}
+	return l.inherit(ctx, "take over", key, token, l.swapToken)
+}
+
+// swapToken replaces previous with a new token on all nodes. Each node replaces
+// it once, so only one caller can win a majority.
+func (l *Locker) swapToken(ctx context.Context, key string, previous Token, known fence.Token) result {
+	start := l.clock.Now()
+	op := l.acquireOp(key, withHolderName(newToken(), l.cfg.Name), start)
+	op.Kind, op.Previous, op.Fence = OpSwap, previous, 0
+	swap := l.nodes.Start(round.Spec{Op: op, Start: start, Timeout: l.nodeTimeout})
+	outcome, _ := swap.Wait(ctx)
+	number := l.inheritedFence(ctx, swap, outcome, known)
+	res := l.inheritedLease(ctx, key, swap, start, number, outcome)
+	if res.err != nil {
+		swap.Claim().Undo()
+	}
+	return res
+}
+
+// Resume continues a lease on key that another process handed over, or held when
+// it died. token is the result of [Lease.HandOver], or string(lease.Token()) of a
+// dead process. A majority of nodes must still hold the lock. The lease lasts for
+// Config.TTL from now, and keeps its token, fencing token and holder name.
+//
+// The error wraps ErrLost if a majority no longer holds the lock, ErrHeld if this
+// Locker already has the lease, and ErrInvalid for a malformed token. After
+// ErrNoQuorum, ErrTooSlow or ctx's error, the lock is intact and Resume may be
+// retried.
+//
+// A resumed lease that has expired never deletes the key, because another process
+// may have resumed it since. An original holder that does not call HandOver still
+// deletes the key when its own lease ends.
+//
+// Deprecated: All processes that resume one token hold the lock at the same time,
+// with the same fencing token, as happens when a queue delivers a job twice. Use
+// [Locker.TakeOver], which accepts a token only once.
+func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) {
+	return l.inherit(ctx, "resume", key, token, l.resume)
+}
+
+// resume makes one attempt to continue the lease that has token. known is its
+// fencing token, or zero if unknown.
+func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) result {
+	claim := l.nodes.Adopt(l.acquireOp(key, token, l.clock.Now()))
+	r, start, number, outcome := l.extendInherited(ctx, claim, known, round.Decided)
+	if outcome == quorum.Won && l.fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
+		r, start, number, outcome = l.extendInherited(ctx, claim, known, round.AllVoted)
+	}
+	res := l.inheritedLease(ctx, key, r, start, number, outcome)
+	switch {
+	case res.lease != nil:
+		res.lease.resumed = true
+	case outcome == quorum.Refused:
+		claim.Undo() // delete the key on any nodes that have just extended it
+	}
+	return res
+}
+
+// mayBeResumedElsewhere reports whether l came from Resume and has expired. Its
+// token may then be another process's, so l must not delete the key.
+func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
+	if !l.resumed {
+		return false
+	}
+	why := l.endCause()
+	return l.isExpired(now) || errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
+}
+
+// extendInherited extends another process's lease in a round that begins at start and
+// waits for goal. number is the result of inheritedFence.
+func (l *Locker) extendInherited(ctx context.Context, claim *round.Claim, known fence.Token, goal round.Goal) (r *round.Round, start clock.Instant, number fence.Token, outcome quorum.Outcome) {
+	start = l.clock.Now()
+	r = l.nodes.Start(round.Spec{Op: claim.Op(OpExtend, l.ttl), Claim: claim, Start: start, Timeout: l.nodeTimeout, Goal: goal})
+	outcome, _ = r.Wait(ctx)
+	return r, start, l.inheritedFence(ctx, r, outcome, known), outcome
 }
 
 // An inheritFunc gets a lease from the token of another process. known is the
@@ -133,4 +243,50 @@ func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round,
 	votes := l.exportVotes(r.Votes())
 	l.markQuarantined(votes, now)
 	return result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}}
+}
+
+// inheritedFence returns the fencing token of a lease that r has extended or swapped.
+// Unless it is known, it is read from the nodes. The result is zero without fencing, if
+// r has not won, or if no quorum agrees on a value.
+func (l *Locker) inheritedFence(ctx context.Context, r *round.Round, outcome quorum.Outcome, known fence.Token) fence.Token {
+	switch {
+	case outcome != quorum.Won || !l.fenced:
+		return 0
+	case known != 0:
+		return known
+	}
+	return r.ReadFence(ctx)
+}
+
+// parseInherited returns the lock token and the fencing token, or zero, in a
+// string passed to TakeOver or Resume.
+func (l *Locker) parseInherited(text string) (token string, number fence.Token, err error) {
+	if !foreign.IsRedsync(text) {
+		token, number = parseHandOver(text)
+		return token, number, checkToken(token)
+	}
+	if l.fenced { // the key's counter, if any, holds an earlier lease's fencing token
+		return "", 0, invalidf("token is a redsync value, which has no fencing token: use Locker.WithoutFencing")
+	}
+	return text, 0, nil
+}
+
+// formatHandOver returns the string for HandOver: "number/token", or only the
+// lock token if the fencing token is zero.
+func formatHandOver(t Token, number fence.Token) string {
+	if number == 0 {
+		return string(t)
+	}
+	return strconv.FormatInt(int64(number), 10) + "/" + string(t)
+}
+
+// parseHandOver is the inverse of formatHandOver. number is zero if text has no
+// fencing token.
+func parseHandOver(text string) (token string, number fence.Token) {
+	digits, token, found := strings.Cut(text, "/")
+	n, err := strconv.ParseInt(digits, 10, 64)
+	if !found || err != nil || !fence.Token(n).Valid() {
+		return text, 0
+	}
+	return token, fence.Token(n)
 }

@@ -164,29 +164,6 @@ func TestLaneDoesNotKillClientAfterRestart(t *testing.T) {
 	})
 }
 
-func TestReleaseIsSentAfterCallerTimesOut(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
-		lease := acquire(t, l, "k")
-		synctest.Wait()
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = 150 * time.Millisecond }) // slow, but below the stall threshold
-		}
-		for i := range 3 {
-			go l.Inspect(context.Background(), fmt.Sprint(i)) // keep the connections busy
-		}
-		synctest.Wait()
-		if err := lease.Release(t.Context()); !errors.Is(err, ErrNoQuorum) {
-			t.Errorf("got %v, want ErrNoQuorum", err)
-		}
-		time.Sleep(time.Second)
-		if got := holders(mem, "k"); got != "- - -" {
-			t.Errorf("nodes hold %s", got)
-		}
-	})
-}
-
 func TestUnsentReleaseIsRetriedAfterOutage(t *testing.T) {
 	for name, outage := range map[string]func(n *nodetest.Node) (end func()){
 		"hung": func(n *nodetest.Node) func() { return n.Stop() },
@@ -565,42 +542,6 @@ func TestAbandonedFlightsAreCleanedUp(t *testing.T) {
 		if left := leftoverKeys(servers); len(left) > 0 {
 			t.Errorf("left: %q", left)
 		}
-	})
-}
-
-// Concurrent flights on one connection each receive their own replies, even if
-// one of them must be resent.
-func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		s := newRespServer(t, respfake.Options{})
-		c := dialConn(t, Redis(respOptions(s, 0)), connLimit)
-		mustSend(t, c, acquireOp("mine", "t", time.Hour), acquireOp("his", "h", time.Hour), releaseOp("w", "t"))
-		flushScripts(t, s)
-		s.Lag(10 * time.Millisecond)
-		var wg sync.WaitGroup
-		for _, f := range []struct {
-			ops  []Op
-			want string
-			took time.Duration
-		}{
-			{[]Op{releaseOp("mine", "t")}, "granted", 20 * time.Millisecond}, // resent with the script's source
-			{[]Op{acquireOp("his", "t", time.Hour)}, "denied(h)", 10 * time.Millisecond},
-			{[]Op{acquireOp("a", "t", time.Hour), acquireOp("b", "t", time.Hour)}, "granted granted", 10 * time.Millisecond},
-			{nil, "", 10 * time.Millisecond},
-			{[]Op{inspectOp("c"), releaseOp("d", "t")}, "denied denied", 20 * time.Millisecond},
-		} {
-			wg.Go(func() {
-				began := time.Now()
-				if got := formatReplies(mustSend(t, c, f.ops...)); got != f.want {
-					t.Errorf("got %q, want %q", got, f.want)
-				}
-				if took := time.Since(began); took != f.took {
-					t.Errorf("%q took %v, want %v", f.want, took, f.took)
-				}
-			})
-			time.Sleep(time.Millisecond)
-		}
-		wg.Wait()
 	})
 }
 
@@ -1009,4 +950,231 @@ func TestErrorRepliesCountAsMissingReplies(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A flight has one acquire for a key, so a distant node cannot keep up with a busy one.
+func TestSlowNodeDoesNotFallBehindOnBusyKey(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		const lag = 40 * time.Millisecond
+		s.set(func(b *nodetest.Behaviour) { b.Lag = lag }, 4)
+		workers := []*Locker{s.lockerOn(s.nodes, cfg), s.lockerOn(s.nodes, cfg)}
+		time.Sleep(2 * lag)
+		s.contend(workers, 200, fairHold)
+		begun := time.Now()
+		for _, l := range workers {
+			mustCloseLocker(s, l)
+		}
+		if took := time.Since(begun); took > 25*lag {
+			s.Errorf("the slow node was %v behind, want at most %v", took, 25*lag)
+		}
+	})
+}
+
+// A retried release is sent while an operation on another key is in flight, but
+// waits for the reply to an operation on the same key.
+func TestCleanupWaitsOnlyForFlightsOnSameKey(t *testing.T) {
+	t.Run("different key", func(t *testing.T) { checkCleanupDuringAcquire(t, "left", 100*time.Millisecond) })
+	t.Run("same key", func(t *testing.T) { checkCleanupDuringAcquire(t, "slow", time.Second) })
+}
+
+// checkCleanupDuringAcquire makes the lane retry a release of key while an
+// acquire of "slow" is in flight. The retry must be sent within roughly the
+// given duration.
+func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &farNode{}
+		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
+		var k lane.Grant
+		submit := func(op Op, k *lane.Grant) {
+			if err := l.Submit(&lane.Call{Op: &op, Grant: k}, l.Clock.Now()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		submit(acquireOp(key, "old", time.Minute), &k)
+		time.Sleep(2 * time.Second)
+		n.set(func() { n.fails = true })
+		submit(releaseOp(key, "old"), &k)
+		time.Sleep(20 * time.Millisecond)
+		n.set(func() { n.fails, n.flights = false, nil })
+		submit(acquireOp("slow", "t", time.Minute), &lane.Grant{})
+		time.Sleep(by - 25*time.Millisecond)
+		if by == time.Second {
+			n.set(func() {
+				if len(n.flights) != 1 {
+					t.Errorf("got flights %q before the acquire's reply, want only the acquire", n.flights)
+				}
+			})
+		}
+		time.Sleep(30 * time.Millisecond)
+		n.set(func() {
+			if len(n.flights) != 2 || n.flights[1] != "release" {
+				t.Errorf("flights: %q, want the acquire and the release", n.flights)
+			}
+		})
+	})
+}
+
+// A queued acquire is withdrawn when its lease expires, even if the holder
+// never calls Release.
+func TestQueuedAcquireIsDroppedAfterExpiry(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{TTL: time.Second})
+		synctest.Wait()
+		resume := mem[0].Stop()
+		acquire(t, l, "a")
+		synctest.Wait() // send this acquire to n1 now, so that the next one is not batched with it
+		acquire(t, l, "b")
+		synctest.Wait()
+		if n := mem[0].Asked(); n != 1 {
+			t.Fatalf("n1 received %d operations, want 1 with the other still queued", n)
+		}
+		time.Sleep(2 * time.Second)
+		if len(mem[1].Keys()) != 0 {
+			t.Fatal("setup: the keys have not expired")
+		}
+		resume()
+		time.Sleep(100 * time.Millisecond)
+		for _, op := range mem[0].Log() {
+			if op.Kind == OpAcquire && op.Key == "b" {
+				t.Error("an acquire was sent a second after its lease had ended")
+			}
+		}
+		if h := mem[0].Holder("b"); h != "" {
+			t.Error("queued acquire of an expired lease left a key on n1")
+		}
+		if h := mem[0].Holder("a"); h != "" {
+			t.Error("in-flight acquire of an expired lease left a key on n1")
+		}
+	})
+}
+
+// A pending release is dropped once its key must have expired, even if it was
+// scheduled while the lane was stalled.
+func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{TTL: time.Second})
+		synctest.Wait()
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 300 * time.Millisecond })
+		lease := acquire(t, l, "k")
+		time.Sleep(150 * time.Millisecond) // exceed the stall threshold
+		lease.Release(t.Context())
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOPERM evalsha") })
+		time.Sleep(time.Minute)
+		_, pending, _ := laneBacklog(laneOf(l, 0))
+		if pending != 0 {
+			t.Errorf("%d pending releases for a key that expired a minute ago; %d releases sent", pending, mem[0].Carried(OpRelease))
+		}
+	})
+}
+
+// A node that rejects every command (MISCONF, NOPERM, OOM) must not cause its
+// lane's memory use or traffic to grow.
+func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(5)
+		for _, n := range mem {
+			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
+		}
+		l := newLocker(t, nodes, Config{})
+		synctest.Wait()
+		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("MISCONF Redis is configured to save RDB snapshots") })
+		until := time.Now().Add(5 * time.Second)
+		var wg sync.WaitGroup
+		for w := range 16 {
+			wg.Go(func() {
+				for time.Now().Before(until) {
+					cycle(t, l, fmt.Sprint(w))
+				}
+			})
+		}
+		wg.Wait()
+		_, pending, _ := laneBacklog(laneOf(l, 0))
+		if pending > 10*lane.MaxFlight {
+			t.Errorf("%d pending releases after 5s", pending)
+		}
+		bad, good := mem[0].Asked(), mem[1].Asked()
+		t.Logf("sent %d operations to the failing node and %d to a healthy one", bad, good)
+		if bad > 2*good {
+			t.Errorf("sent %d operations to the failing node and %d to a healthy one", bad, good)
+		}
+	})
+}
+
+// No phantom key remains, even if the ACL denies CLIENT or INFO. The lane kills
+// the previous connection. If that is forbidden or the connection cannot be
+// identified, it retries the release until it deletes the phantom key.
+func TestDelayedAcquireLeavesNoPhantomKey(t *testing.T) {
+	for name, test := range map[string]struct {
+		deny     []string
+		control  bool
+		wantKill bool // the node should receive CLIENT KILL
+	}{
+		"all permitted":     {wantKill: true},
+		"no CLIENT KILL":    {deny: []string{"client|kill"}, wantKill: true},
+		"no CLIENT ID":      {deny: []string{"client|id"}},
+		"no INFO":           {deny: []string{"info"}},
+		"no CLIENT or INFO": {deny: []string{"client", "info"}},
+		"control":           {control: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				servers, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
+				if test.control {
+					nodes[0] = noopKillNode{nodes[0]}
+				}
+				victim := servers[0]
+				l := newLocker(t, nodes, Config{AllowUnidentified: true, TTL: 20 * time.Second, MaxTTL: 20 * time.Second})
+				synctest.Wait()
+				draw := rand.New(rand.NewPCG(3, 4))
+				phantoms := 0
+				for i := range 60 {
+					var keys []string
+					delay := time.Duration(draw.IntN(8000)) * time.Millisecond
+					hang := time.Duration(draw.IntN(7000)) * time.Millisecond
+					if draw.IntN(2) == 0 {
+						victim.Hang()
+						time.AfterFunc(hang, victim.Continue)
+					}
+					victim.Late(delay)
+					for j := range 1 + draw.IntN(3) {
+						keys = append(keys, fmt.Sprint(i, "/", j))
+						cycle(t, l, keys[j])
+					}
+					synctest.Wait()
+					victim.Late(0)
+					time.Sleep(9500 * time.Millisecond) // shorter than the TTL
+					for _, key := range keys {
+						if tokenOn(victim, key) != "" {
+							phantoms++
+						}
+					}
+				}
+				t.Logf("%d phantoms; %d acquires and %d connections have reached the node", phantoms, commandCount(victim, "set"), victim.Accepted())
+				if test.control && phantoms == 0 {
+					t.Error("control: no phantom keys although the old connection was not killed")
+				}
+				if !test.control && phantoms > 0 {
+					t.Errorf("%d phantoms", phantoms)
+				}
+				if kills := commandCount(victim, "client|kill"); kills > 0 != test.wantKill {
+					t.Errorf("node received %d CLIENT KILL commands", kills)
+				}
+			})
+		})
+	}
+}
+
+// No internal limit may cut short a NodeTimeout that New accepts.
+func TestReplyWithinLongNodeTimeoutCounts(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second})
+		synctest.Wait()
+		time.AfterFunc(6*time.Second, mem[0].Stop())
+		if _, err := l.TryAcquire(t.Context(), "k"); err != nil {
+			t.Errorf("reply after 6 s with a NodeTimeout of 7 s: %v", err)
+		}
+	})
 }

@@ -137,34 +137,6 @@ func (l *Lease) Until() time.Time {
 	return now.Wall().Add(left)
 }
 
-// Context returns a context that is canceled when the lease ends, with a cause
-// that wraps [ErrLost], [ErrReleased] or [ErrClosed]. Unless the process is
-// paused, it is canceled before the validity runs out. It inherits the values
-// of the context that acquired the lease, but not its deadline or cancellation.
-//
-// The context's Err method reads the clock, so it detects an expiry even if
-// Done has not been closed yet. Derived contexts do not, and may lag by up to
-// min(TTL/20, 100 ms) after a system suspend.
-//
-// Checking the context before a write does not make the write safe. The process
-// can be paused after the check, and a paused virtual machine may not notice
-// the expiry until its next renewal. To reject stale writes, the resource must
-// check a fencing token; see [Lease.Fence].
-func (l *Lease) Context() context.Context {
-	if l.isZero() {
-		ctx, cancel := context.WithCancelCause(context.Background())
-		cancel(errNoLease)
-		return ctx
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ctx == nil {
-		l.ctx = newLeaseContext(l.detachedContext(), []*Lease{l})
-		l.cancelOnEnd(l.ctx)
-	}
-	return l.ctx
-}
-
 var errNoLease = invalidf("lease is nil or empty: check the error from acquiring it")
 
 // heldAt reports whether the lease is held at now.
@@ -258,16 +230,9 @@ func (l *Lease) endCause() error {
 	return l.ended
 }
 
-// opError returns the error of an operation on the lease that began at start.
-func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, cause error) error {
-	return &AttemptError{
-		Op: op, Key: l.key, Attempts: min(1, len(votes)), Votes: l.locker.exportVotes(votes),
-		Elapsed: l.locker.clock.Now().Lower(start), causes: []error{cause},
-	}
-}
-
 // holder adapts a Lease to turn.Holder.
 type holder Lease
 
 func (h *holder) HeldAt(now clock.Instant) bool { return (*Lease)(h).heldAt(now) }
-func (h *holder) HasEnded() bool                { return (*Lease)(h).endCause() != nil }
+
+func (h *holder) HasEnded() bool { return (*Lease)(h).endCause() != nil }

@@ -2,7 +2,6 @@ package redlock
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,9 +15,6 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/harness/respfake"
-	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
 func acquire(t testing.TB, l *Locker, key string) *Lease {
@@ -30,156 +26,11 @@ func acquire(t testing.TB, l *Locker, key string) *Lease {
 	return lease
 }
 
-func TestExpiredLeaseReleaseKeepsNextHoldersKey(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(5)
-		a := newLocker(t, nodes, Config{TTL: 300 * time.Millisecond})
-		b := newLocker(t, nodes, Config{TTL: 5 * time.Second})
-		old := acquire(t, a, "k")
-		time.Sleep(500 * time.Millisecond)
-		next := acquire(t, b, "k")
-		time.Sleep(time.Second)
-		if err := old.Release(t.Context()); !errors.Is(err, ErrLost) {
-			t.Errorf("got %v, want ErrLost", err)
-		}
-		synctest.Wait()
-		if got := heldOn(mem, "k", next.Token()); got != 5 {
-			t.Errorf("the next holder's key is on %d of 5 nodes", got)
-		}
-		if seen, err := b.Inspect(t.Context(), "k"); err != nil || seen.Remaining != 4*time.Second {
-			t.Errorf("Inspect: got remaining %v, error %v; want 4s", seen.Remaining, err)
-		}
-		if _, err := a.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
-			t.Errorf("third acquire: got %v, want ErrHeld", err)
-		}
-	})
-}
-
-// Release sends at most one request per node and returns within NodeTimeout.
-// Its error includes each node's vote. A missing key is a denial, not a node
-// failure.
-func TestReleaseReportsOutcomeAndVotes(t *testing.T) {
-	for _, c := range []struct {
-		name  string
-		after func(t *testing.T, mem []*nodetest.Node)
-		want  error
-	}{
-		{"held", func(*testing.T, []*nodetest.Node) {}, nil},
-		{"gone from a minority", func(_ *testing.T, m []*nodetest.Node) { m[0].Restart(false); m[1].Restart(false) }, nil},
-		{"gone from a majority", func(_ *testing.T, m []*nodetest.Node) { deleteAllKeys(m[:3]) }, ErrLost},
-		{"foreign token on a majority", func(_ *testing.T, m []*nodetest.Node) { putForeignLock(m[:3]) }, ErrLost},
-		{"minority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop() }, nil},
-		{"expired", func(*testing.T, []*nodetest.Node) { time.Sleep(11 * time.Second) }, ErrLost},
-		{"majority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop(); m[2].Stop() }, ErrNoQuorum},
-		{"majority down", func(_ *testing.T, m []*nodetest.Node) { takeDown(m[:3], errors.New("refused")) }, ErrNoQuorum},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(5)
-				l := newLocker(t, nodes, Config{})
-				lease := acquire(t, l, "k")
-				synctest.Wait()
-				c.after(t, mem)
-				before, began := mem[4].Carried(OpRelease), time.Now()
-				err := lease.Release(t.Context())
-				if took := time.Since(began); took > l.nodeTimeout {
-					t.Errorf("took %v", took)
-				}
-				if !errors.Is(err, c.want) || c.want == nil && err != nil {
-					t.Errorf("got %v, want %v", err, c.want)
-				}
-				var failure *AttemptError
-				if err != nil && (!errors.As(err, &failure) || len(failure.Votes) != 5 || failure.Op != "release") {
-					t.Errorf("%#v", err)
-				}
-				var deleted, missing, silent int // some nodes may not have replied yet
-				for _, v := range votesOf(err) {
-					switch v.Vote {
-					case quorum.Granted:
-						deleted++
-					case quorum.Denied:
-						missing++
-					default:
-						silent++
-					}
-				}
-				if c.name == "gone from a majority" && (missing != 3 || deleted > 2) ||
-					c.name == "expired" && (deleted > 0 || missing == 0) ||
-					c.name == "majority down" && (missing > 0 || silent < 3) {
-					t.Errorf("%d deleted, %d missing, %d silent: %v", deleted, missing, silent, err)
-				}
-				synctest.Wait()
-				sent := mem[4].Carried(OpRelease)
-				if sent > before+1 {
-					t.Errorf("%d releases were sent to one node", sent)
-				}
-				if err := lease.Release(t.Context()); !errors.Is(err, ErrReleased) {
-					t.Errorf("second Release: got %v, want ErrReleased", err)
-				}
-				synctest.Wait()
-				if got := mem[4].Carried(OpRelease); got != sent {
-					t.Error("the second release was sent")
-				}
-			})
-		})
-	}
-}
-
-// votesOf returns the votes of the AttemptError in err, or nil if there is
-// none.
-func votesOf(err error) []Vote {
-	var failure *AttemptError
-	if errors.As(err, &failure) {
-		return failure.Votes
-	}
-	return nil
-}
-
 // deleteAllKeys deletes all keys on the given nodes.
 func deleteAllKeys(mem []*nodetest.Node) {
 	for _, n := range mem {
 		for _, key := range n.Keys() {
 			n.Delete(key)
-		}
-	}
-}
-
-// Release frees the lock within NodeTimeout even if its context is done and a
-// minority of the nodes hangs.
-func TestReleaseIsSentWithDoneContext(t *testing.T) {
-	cancelled, cancel := context.WithCancel(t.Context())
-	cancel()
-	for name, context := range map[string]func(t *testing.T) context.Context{
-		"live":     func(t *testing.T) context.Context { return t.Context() },
-		"canceled": func(*testing.T) context.Context { return cancelled },
-		"deadline exceeded": func(t *testing.T) context.Context {
-			ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
-			t.Cleanup(cancel)
-			return ctx
-		},
-	} {
-		for _, hung := range []int{0, 2} {
-			t.Run(fmt.Sprint(name, ", hung ", hung), func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					mem, nodes := memNodes(5)
-					l := newLocker(t, nodes, Config{TTL: time.Minute, MaxTTL: time.Minute})
-					for _, n := range mem[5-hung:] {
-						n.Stop()
-					}
-					lease := acquire(t, l, "k")
-					began := time.Now()
-					if err := lease.Release(context(t)); err != nil {
-						t.Error(err)
-					}
-					if took := time.Since(began); took > l.nodeTimeout {
-						t.Errorf("took %v", took)
-					}
-					synctest.Wait()
-					if got := heldOn(mem[:5-hung], "k", lease.Token()); got != 0 {
-						t.Errorf("%d nodes hold the key", got)
-					}
-				})
-			})
 		}
 	}
 }
@@ -213,116 +64,6 @@ func TestNilAndZeroLeasesAreNotHeld(t *testing.T) {
 		lease, err := l.TryAcquire(t.Context(), "k")
 		if lease != nil || !errors.Is(err, ErrHeld) {
 			t.Errorf("%v, %v", lease, err)
-		}
-	})
-}
-
-func TestExtendLengthensAndNeverShortens(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(5)
-		l := newLocker(t, nodes, Config{TTL: time.Second})
-		lease := acquire(t, l, "k")
-		time.Sleep(500 * time.Millisecond)
-		if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
-			t.Fatal(err)
-		}
-		if got, want := lease.Remaining(), 9898*time.Millisecond; got != want {
-			t.Errorf("remaining %v, want %v", got, want)
-		}
-		if err := lease.Extend(t.Context(), 100*time.Millisecond); err != nil {
-			t.Fatal(err)
-		}
-		if got, want := lease.Remaining(), 9898*time.Millisecond; got != want {
-			t.Errorf("after a shorter extension: remaining %v, want %v", got, want)
-		}
-		synctest.Wait()
-		seen, err := l.Inspect(t.Context(), "k")
-		if err != nil || seen.Remaining != 10*time.Second {
-			t.Errorf("Inspect: got remaining %v, error %v; want 10s", seen.Remaining, err)
-		}
-		_ = mem
-	})
-}
-
-// A failed Extend creates no keys. Its error distinguishes a lost lease from
-// unavailable nodes and from an invalid TTL.
-func TestExtendRequiresKeyOnMajority(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		before func(l *Locker, mem []*nodetest.Node)
-		ttl    time.Duration
-		want   error
-		held   bool
-	}{
-		{"gone from a majority", func(_ *Locker, m []*nodetest.Node) { deleteAllKeys(m[:3]) }, time.Second, ErrLost, false},
-		{"foreign token on a majority", func(_ *Locker, m []*nodetest.Node) { putForeignLock(m[:3]) }, time.Second, ErrLost, false},
-		{"gone from a minority", func(_ *Locker, m []*nodetest.Node) { deleteAllKeys(m[:2]) }, time.Second, nil, true},
-		{"majority hangs", func(_ *Locker, m []*nodetest.Node) { m[0].Stop(); m[1].Stop(); m[2].Stop() }, time.Second, ErrNoQuorum, true},
-		{"two gone, one hangs", func(_ *Locker, m []*nodetest.Node) { deleteAllKeys(m[:2]); m[2].Stop() }, time.Second, ErrNoQuorum, true},
-		{"expired", func(*Locker, []*nodetest.Node) { time.Sleep(11 * time.Second) }, time.Second, ErrLost, false},
-		{"zero", func(*Locker, []*nodetest.Node) {}, 0, ErrInvalid, true},
-		{"negative", func(*Locker, []*nodetest.Node) {}, -time.Second, ErrInvalid, true},
-		{"less than a millisecond", func(*Locker, []*nodetest.Node) {}, 300 * time.Microsecond, ErrInvalid, true},
-		{"more than MaxTTL", func(*Locker, []*nodetest.Node) {}, 31 * time.Second, ErrInvalid, true},
-		{"the largest duration", func(*Locker, []*nodetest.Node) {}, 1<<63 - 1, ErrInvalid, true},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(5)
-				l := newLocker(t, nodes, Config{})
-				lease := acquire(t, l, "k")
-				synctest.Wait()
-				c.before(l, mem)
-				size := len(mem[0].Keys())
-				asked := mem[0].Asked()
-				err := lease.Extend(t.Context(), c.ttl)
-				if !errors.Is(err, c.want) || c.want == nil && err != nil {
-					t.Errorf("got %v, want %v", err, c.want)
-				}
-				if held := lease.Remaining() > 0; held != c.held {
-					t.Errorf("held: %v, want %v", held, c.held)
-				}
-				if ctxErr := lease.Context().Err(); (ctxErr == nil) != c.held {
-					t.Errorf("context: %v", ctxErr)
-				}
-				synctest.Wait()
-				if got := len(mem[0].Keys()); got > size && c.want != nil {
-					t.Error("extending created a key")
-				}
-				if c.want == ErrInvalid && mem[0].Asked() != asked {
-					t.Error("an invalid extension was sent")
-				}
-				if seen, err := l.Inspect(t.Context(), "k"); c.want == ErrInvalid && (err != nil || seen.Remaining != 10*time.Second || heldOn(mem, "k", lease.Token()) != 5) {
-					t.Errorf("invalid Extend changed the key: %+v, %v", seen, err)
-				}
-			})
-		})
-	}
-}
-
-func TestLeaseContextIsCanceledBeforeExpiry(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		var lost []LostEvent
-		l := newLocker(t, nodes, Config{TTL: time.Second, Trace: &Trace{Lost: func(e LostEvent) { lost = append(lost, e) }}})
-		lease := acquire(t, l, "k")
-		began := time.Now()
-		ctx := lease.Context()
-		child, cancel := context.WithCancel(ctx)
-		defer cancel()
-		<-child.Done()
-		if took := time.Since(began); took > 988*time.Millisecond || took < 950*time.Millisecond {
-			t.Errorf("context was canceled after %v, want 950ms to 988ms (the validity)", took)
-		}
-		if err := context.Cause(ctx); !errors.Is(err, ErrLost) {
-			t.Errorf("cause %v, want ErrLost", err)
-		}
-		if lease.Remaining() != 0 {
-			t.Errorf("got remaining %v after the context was canceled, want 0", lease.Remaining())
-		}
-		synctest.Wait()
-		if len(lost) != 1 || lost[0].Key != "k" || !errors.Is(lost[0].Err, ErrLost) {
-			t.Errorf("traced %v", lost)
 		}
 	})
 }
@@ -370,249 +111,6 @@ func TestLeaseValidityAfterSuspendOrClockStep(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Receiving from Done does not read the clock, so the watchdog must detect the
-// suspend.
-func TestWatchdogDetectsSuspendWithinOneTick(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		skewed := clock.NewSkewed(1)
-		l := newLocker(t, nodes, Config{Clock: skewed})
-		done := acquire(t, l, "k").Context().Done()
-		time.Sleep(time.Second)
-		skewed.Suspend(time.Hour)
-		began := time.Now()
-		<-done
-		if took := time.Since(began); took > maxTick {
-			t.Errorf("noticed after %v", took)
-		}
-	})
-}
-
-func TestLeaseContextInheritsValuesButNotCancellation(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		_, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{})
-		type key struct{}
-		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, "v"))
-		lease, err := l.Acquire(ctx, "k")
-		if err != nil {
-			t.Fatal(err)
-		}
-		cancel()
-		if lease.Context().Value(key{}) != "v" || lease.Context().Err() != nil {
-			t.Error("lease context lost its values, or was canceled with Acquire's context")
-		}
-		lease.Release(t.Context())
-		if err := context.Cause(lease.Context()); !errors.Is(err, ErrReleased) {
-			t.Errorf("cause %v, want ErrReleased", err)
-		}
-	})
-}
-
-func TestTokensDoNotLeak(t *testing.T) {
-	token := newToken()
-	raw := string(token)
-	inJSON, _ := json.Marshal(map[string]any{"token": token})
-	var logged strings.Builder
-	slog.New(slog.NewTextHandler(&logged, nil)).Info("x", "token", token)
-	for _, s := range []string{fmt.Sprint(token), fmt.Sprintf("%v %+v %#v %s %q", token, token, token, token, token), string(inJSON), logged.String()} {
-		if strings.Contains(s, raw) {
-			t.Errorf("raw token appears in %q", s)
-		}
-		if !strings.Contains(s, token.Digest()) {
-			t.Errorf("no digest in %q", s)
-		}
-	}
-	if Token("").Digest() != "" {
-		t.Error("empty token has a nonempty digest")
-	}
-}
-
-// An expired lease cannot be extended, even if no other client has held the
-// lock since. Acquiring the lock again yields a greater fencing token.
-func TestExtendFailsOnExpiredLease(t *testing.T) {
-	for name, between := range map[string]bool{"no other holder": false, "other holder in between": true} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(5)
-				cfg := Config{TTL: 300 * time.Millisecond, Fenced: true}
-				a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
-				old := acquire(t, a, "k")
-				last := old.Fence()
-				time.Sleep(400 * time.Millisecond)
-				if between {
-					other := acquire(t, b, "k")
-					last = other.Fence()
-					if err := other.Release(t.Context()); err != nil {
-						t.Error(err)
-					}
-				}
-				if err := old.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) {
-					t.Errorf("got %v, want ErrLost", err)
-				}
-				synctest.Wait()
-				if got := holders(mem, "k"); got != "- - - - -" {
-					t.Errorf("nodes hold %s", got)
-				}
-				if cause := context.Cause(old.Context()); !errors.Is(cause, ErrLost) || old.Remaining() != 0 {
-					t.Errorf("%v, %v left", cause, old.Remaining())
-				}
-				if next := acquire(t, a, "k"); next.Fence() <= last {
-					t.Errorf("got fencing token %d, want more than %d", next.Fence(), last)
-				}
-			})
-		})
-	}
-}
-
-// A lease that was just lost or released does not interfere with the renewal of
-// the same Locker's next lease on that key.
-func TestPreviousLeaseDoesNotAffectRenewal(t *testing.T) {
-	for name, first := range map[string]func(t *testing.T, a *Locker, toNodes []*nodetest.Way){
-		"lost in an outage": func(t *testing.T, a *Locker, toNodes []*nodetest.Way) {
-			lease := acquire(t, a, "k")
-			lease.KeepAlive()
-			time.Sleep(time.Second)
-			for _, w := range toNodes {
-				w.Set(0, true)
-			}
-			time.Sleep(time.Second)
-			if !errors.Is(lease.endCause(), ErrLost) {
-				t.Errorf("%v after the outage", lease.endCause())
-			}
-			for _, w := range toNodes {
-				w.Set(0, false)
-			}
-			time.Sleep(lane.LaterPause)
-		},
-		"released just before": func(t *testing.T, a *Locker, _ []*nodetest.Way) {
-			lease := acquire(t, a, "k")
-			lease.KeepAlive()
-			if err := lease.Release(t.Context()); err != nil {
-				t.Error(err)
-			}
-			time.Sleep(5 * time.Millisecond)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				mem, nodes := memNodes(5)
-				toNodes, all := clientPaths(mem)
-				a, b := newLocker(t, all, Config{TTL: 600 * time.Millisecond}), newLocker(t, nodes, Config{})
-				synctest.Wait()
-				first(t, a, toNodes)
-				lease, err := a.Acquire(t.Context(), "k")
-				if err != nil {
-					t.Fatal(err)
-				}
-				lease.KeepAlive()
-				before := mem[0].Carried(OpExtend)
-				for until := time.Now().Add(3 * time.Second); time.Now().Before(until); time.Sleep(10 * time.Millisecond) {
-					if _, err := b.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
-						t.Fatalf("other client: got %v, want ErrHeld", err)
-					}
-					if left := lease.Remaining(); left < 350*time.Millisecond { // the 600 ms TTL is renewed every 200 ms
-						t.Fatalf("%v left", left)
-					}
-				}
-				if n := mem[0].Carried(OpExtend) - before; n < 13 || n > 17 {
-					t.Errorf("%d renewals in 3 s", n)
-				}
-			})
-		})
-	}
-}
-
-// An acquire whose replies are lost still sets the key. No function may run
-// until that acquire is undone and a quorum confirms a new one.
-func TestDoRequiresConfirmedGrants(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		servers, nodes := respNodes(t, 5, respfake.Options{})
-		cfg := Config{TTL: 30 * time.Second, NodeTimeout: 50 * time.Millisecond}
-		a, b := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
-		synctest.Wait()
-		for _, s := range servers[:3] {
-			s.Mute(1000, "set")
-		}
-		var inside atomic.Int32
-		fn := func(context.Context, *Lease) error {
-			if inside.Add(1) > 1 {
-				t.Error("two functions ran concurrently")
-			}
-			time.Sleep(time.Second)
-			inside.Add(-1)
-			return nil
-		}
-		second := make(chan error, 1)
-		time.AfterFunc(50*time.Millisecond, func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-			defer cancel()
-			second <- b.Do(ctx, "k", fn)
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		defer cancel()
-		err := a.Do(ctx, "k", func(context.Context, *Lease) error {
-			t.Error("function ran without a quorum")
-			return nil
-		})
-		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrNoQuorum) && !errors.Is(err, ErrHeld) {
-			t.Errorf("got %v", err)
-		}
-		for i, s := range servers[:3] {
-			if tokenOn(s, "k") == "" {
-				t.Errorf("setup: node %d did not set the key", i+1)
-			}
-		}
-		for _, s := range servers[:3] {
-			s.Mute(0)
-		}
-		if err := <-second; err != nil { // succeeds after the first Locker reconnects and cleans up
-			t.Errorf("second Do: %v", err)
-		}
-		synctest.Wait()
-		if left := leftoverKeys(servers); left != nil {
-			t.Errorf("left: %v", left)
-		}
-	})
-}
-
-// After Release returns nil, another client acquires the lock in one attempt.
-// Releases still pending on slow nodes do not affect the new holder.
-func TestLockIsFreeWhenReleaseReturns(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(5)
-		a, b := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
-		for _, n := range mem[3:] {
-			n.Set(func(b *nodetest.Behaviour) { b.Late = 60 * time.Millisecond })
-		}
-		done, cancel := context.WithCancel(t.Context())
-		cancel()
-		for i := range 1000 {
-			ctx := t.Context()
-			if i%2 == 0 {
-				ctx = done
-			}
-			if err := acquire(t, a, "k").Release(ctx); err != nil {
-				t.Fatal(err)
-			}
-			next := acquire(t, b, "k")
-			time.Sleep(200 * time.Millisecond)
-			if got := heldOn(mem, "k", next.Token()); got < 3 || heldOn(mem[:3], "k", next.Token()) != 3 {
-				t.Fatalf("round %d: nodes hold %s", i, holders(mem, "k"))
-			}
-			for _, n := range mem[3:] {
-				if h := n.Holder("k"); h != "" && h != next.Token() {
-					t.Fatalf("round %d: %s still has the released token", i, n)
-				}
-			}
-			if err := next.Release(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			clearNodeLogs(mem)
-		}
-	})
 }
 
 // A holder that calls Remaining can detect a loss just before the watchdog
@@ -666,67 +164,6 @@ func TestLossDetectedByHolderKeepsKeyForReportedValidity(t *testing.T) {
 			}
 		}
 	})
-}
-
-// Close deletes the key of a lease that another goroutine is marking as lost.
-func TestCloseDeletesKeyOfConcurrentlyLostLease(t *testing.T) {
-	mem, nodes := memNodes(3)
-	c := clock.NewSkewed(1)
-	l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second, Clock: c}) // long timeouts for loaded machines
-	if err != nil {
-		t.Fatal(err)
-	}
-	lease := acquire(t, l, "k")
-	for deadline := time.Now().Add(time.Minute); heldOn(mem, "k", lease.Token()) < 3; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("key did not reach all nodes")
-		}
-	}
-	last := laneOf(l, 2)
-	laneMutex(last).Lock() // block the goroutine that handles the loss partway through
-	told := make(chan struct{})
-	c.Step(time.Hour)
-	go func() {
-		defer close(told)
-		lease.Remaining()
-	}()
-	for deadline := time.Now().Add(time.Minute); lease.endCause() == nil; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("lease was not lost")
-		}
-	}
-	closed := make(chan error)
-	go func() { closed <- l.Close(context.Background()) }()
-	<-l.closing
-	time.Sleep(50 * time.Millisecond) // let Close run until it blocks
-	laneMutex(last).Unlock()
-	<-told
-	if err := <-closed; err != nil {
-		t.Errorf("Close: %v", err)
-	}
-	if on := heldOn(mem, "k", lease.Token()); on > 0 {
-		t.Errorf("key is on %d nodes after Close, want 0", on)
-	}
-}
-
-func TestCloseDeletesKeyOfConcurrentlyReleasedLease(t *testing.T) {
-	for range 3000 {
-		mem, nodes := memNodes(1)
-		l, err := New(nodes, Config{TTL: 30 * time.Second, NodeTimeout: 7 * time.Second}) // long timeouts for loaded machines
-		if err != nil {
-			t.Fatal(err)
-		}
-		lease := acquire(t, l, "k")
-		done := make(chan error)
-		go func() { done <- lease.Release(context.Background()) }()
-		if err := l.Close(context.Background()); err != nil {
-			t.Fatal(err)
-		}
-		<-done
-		if on := heldOn(mem, "k", lease.Token()); on > 0 {
-			t.Fatalf("key is on %d nodes after Close, want 0", on)
-		}
-	}
 }
 
 // A holder may rely on any validity that Remaining has reported. Unless the
@@ -797,43 +234,139 @@ func TestLockIsExclusiveForReportedValidity(t *testing.T) {
 	}
 }
 
-// Acquire's error wraps the context's error even if the deadline coincides with
-// the round's timeout.
-func TestAcquireReportsDeadlineAtRoundTimeout(t *testing.T) {
-	for range 300 {
+// No Lease method reports the lock as held after its validity has expired, even
+// if an extension succeeds late, or after Extend finds that a majority of nodes
+// has lost the key.
+func TestLeaseIsNotReportedHeldAfterValidity(t *testing.T) {
+	const ms = time.Millisecond
+	for name, test := range map[string]struct {
+		nodes, slow int
+		ttl, lag    time.Duration
+		at          time.Duration // time since the acquire, shortly before expiry
+		extend      time.Duration // if nonzero, the TTL of an extension that starts then
+	}{
+		"no slow nodes":        {5, 0, time.Second, 0, 900 * ms, 0},
+		"one slow node":        {5, 1, time.Second, 200 * ms, 910 * ms, 0},
+		"late extension":       {5, 5, time.Second, 200 * ms, 910 * ms, time.Second},
+		"late, long extension": {3, 3, 300 * ms, 60 * ms, 260 * ms, 5 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(test.nodes)
+				l := newLocker(t, nodes, Config{TTL: test.ttl, NodeTimeout: test.ttl / 4})
+				lease := acquire(t, l, "k")
+				end := time.Now().Add(lease.Remaining())
+				ctx := lease.Context()
+				time.Sleep(test.at)
+				delayReplies(mem[:test.slow], test.lag)
+				extended := make(chan error, 1)
+				if test.extend > 0 { // the replies arrive after the lease expires
+					go func() { extended <- lease.Extend(context.Background(), test.extend) }()
+				} else {
+					extended <- ErrLost
+				}
+				if lease.Remaining() == 0 || ctx.Err() != nil {
+					t.Error("lease expired early")
+				}
+				for ; time.Until(end) > -1100*ms; time.Sleep(ms) {
+					if time.Until(end) <= 0 && (lease.Remaining() > 0 || ctx.Err() == nil || !lease.Until().IsZero()) {
+						t.Fatalf("lease reported as held %v after it expired", -time.Until(end))
+					}
+				}
+				if err := <-extended; !errors.Is(err, ErrLost) {
+					t.Errorf("Extend in flight at expiry: got %v, want ErrLost", err)
+				}
+				if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) {
+					t.Errorf("Extend after expiry: got %v, want ErrLost", err)
+				}
+			})
+		})
+	}
+	t.Run("key lost on a majority", func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(5)
+			l := newLocker(t, nodes, Config{TTL: time.Second})
+			lease := acquire(t, l, "k")
+			synctest.Wait()
+			deleteAllKeys(mem[:3])
+			if err := lease.Extend(t.Context(), time.Second); !errors.Is(err, ErrLost) || lease.Remaining() > 0 || lease.Context().Err() == nil {
+				t.Errorf("got %v with %v remaining, want ErrLost and an ended lease", err, lease.Remaining())
+			}
+		})
+	})
+}
+
+// The choice of TTL is a trade-off. If it is shorter than the work, another
+// client can acquire the lock meanwhile, and the holder gets ErrLost. If the
+// holder crashes, other clients are blocked for the TTL, but no longer.
+func TestShortTTLsOverlapAndLongOnesBlock(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		a, b := newLocker(t, nodes, Config{TTL: 100 * time.Millisecond}), newLocker(t, nodes, Config{})
+		lease := acquire(t, a, "k")
+		time.Sleep(500 * time.Millisecond) // work that outlasts the TTL
+		if next, err := b.TryAcquire(t.Context(), "k"); err != nil || next.Remaining() == 0 {
+			t.Errorf("another client did not get a valid lease after the TTL: %v", err)
+		}
+		if cause := context.Cause(lease.Context()); !errors.Is(cause, ErrLost) {
+			t.Errorf("got cause %v, want ErrLost", cause)
+		}
+	})
+	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, 10 * time.Minute} {
 		bubble.Test(t, func(t *testing.T) {
 			mem, nodes := memNodes(3)
-			l := newLocker(t, nodes, Config{})
-			synctest.Wait()
-			for _, n := range mem {
-				n.Stop()
+			b := newLocker(t, nodes, Config{})
+			for _, n := range mem { // keys left by a crashed holder
+				n.Put("k", "somebody-else", ttl)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), l.nodeTimeout)
-			defer cancel()
-			if _, err := l.Acquire(ctx, "k"); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("got %v", err)
+			began := time.Now()
+			if _, err := b.Acquire(t.Context(), "k"); err != nil {
+				t.Fatal(err)
+			}
+			if took := time.Since(began); took < ttl || took > ttl+250*time.Millisecond { // allow for one backoff
+				t.Errorf("a TTL of %v blocks for %v", ttl, took)
 			}
 		})
 	}
 }
 
-// Expiry concurrent with Extend must not cause a panic, deadlock or data race.
-func TestExtendConcurrentWithExpiry(t *testing.T) {
+func TestFormattedLeaseOmitsToken(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		lease := acquire(t, l, "k")
+		var b strings.Builder
+		slog.New(slog.NewTextHandler(&b, nil)).Info("got it", "lease", lease)
+		for _, printed := range []string{fmt.Sprint(lease), fmt.Sprintf("%+v", lease), fmt.Sprintf("%#v", lease), b.String()} {
+			if strings.Contains(printed, string(lease.Token())) {
+				t.Errorf("output contains the token: %.120s", printed)
+			}
+		}
+	})
+}
+
+func TestLeaseMethodsAreSafeForConcurrentUse(t *testing.T) {
 	_, nodes := memNodes(3)
-	l, err := New(nodes, Config{TTL: 20 * time.Millisecond})
+	l, err := New(nodes, Config{TTL: 200 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close(context.Background())
-	for range 30 {
+	for range 100 {
 		lease, err := l.Acquire(t.Context(), "k")
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := 0; lease.Remaining() > 0 && i < 10_000; i++ {
-			lease.Extend(context.Background(), 4*time.Millisecond+time.Duration(i)*time.Microsecond)
+		var wg sync.WaitGroup
+		for range 3 {
+			wg.Go(func() { lease.KeepAlive() })
+			wg.Go(func() { lease.Extend(context.Background(), 250*time.Millisecond) })
+			wg.Go(func() { lease.Context().Err(); lease.Until(); lease.Remaining() })
+			wg.Go(func() { lease.Release(context.Background()) })
 		}
-		<-lease.Context().Done()
-		lease.Release(context.Background())
+		wg.Wait()
+		if lease.Remaining() != 0 || lease.Context().Err() == nil {
+			t.Fatal("lease is still held after Release")
+		}
 	}
 }

@@ -3,15 +3,52 @@ package redlock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
 // MaxKeys is the largest number of distinct keys in one call of TryAcquireAll,
 // AcquireAll or DoAll. Every key is renewed three times per TTL, so a large set
 // needs a TTL several times as long as acquiring the set takes.
 const MaxKeys = 50_000
+
+// Leases maps keys that were acquired together to their leases. Each lease is
+// renewed, as by [Lease.KeepAlive], from the moment it was acquired.
+type Leases map[string]*Lease
+
+// Release releases all leases concurrently, as [Lease.Release] does, and joins
+// the errors. It takes at most Config.NodeTimeout for every 512 leases.
+func (s Leases) Release(ctx context.Context) error {
+	if len(s) == 0 {
+		return errNoLease
+	}
+	return releaseAll(ctx, s.sorted())
+}
+
+// Context returns a context like that of [Lease.Context], which is canceled when
+// any of the leases ends. Each call allocates a context that lives as long as the
+// leases, so call it once.
+func (s Leases) Context() context.Context {
+	leases := s.sorted()
+	if len(leases) == 0 || leases[0].isZero() {
+		return (*Lease)(nil).Context()
+	}
+	return withLeases(leases[0].detachedContext(), leases)
+}
+
+func (s Leases) sorted() []*Lease { return sortByKey(slices.Collect(maps.Values(s))) }
+
+func sortByKey(leases []*Lease) []*Lease {
+	slices.SortFunc(leases, func(a, b *Lease) int { return strings.Compare(a.Key(), b.Key()) })
+	return leases
+}
 
 // TryAcquireAll acquires all keys or none, without waiting for their holders. On
 // failure it returns the error of TryAcquire for the first unavailable key in
@@ -164,12 +201,6 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	return nil
 }
 
-// hasAttemptResult reports whether err includes the reason why an attempt
-// failed, rather than only an interruption.
-func hasAttemptResult(err error) bool {
-	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
-}
-
 // A tryFunc tries to acquire key, once or until it succeeds.
 type tryFunc func(ctx context.Context, key string, now clock.Instant) result
 
@@ -224,14 +255,37 @@ func (s *keySet) releaseFrom(ctx context.Context, i int) {
 	releaseAll(ctx, surplus)
 }
 
-// tryUnlessAwaited makes one attempt, unless that would overtake queued callers.
-func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Instant) result {
-	if l.queue.Awaited(key) {
-		return result{err: &AttemptError{}} // no cause needed: the caller falls back to waitForKey
+// batchSize limits the concurrent operations of one call. Additional operations
+// would use up their NodeTimeout while waiting to be sent.
+const batchSize = lane.MaxFlight
+
+// forEach calls f for all items, at most batchSize at a time, and joins the
+// errors. If f panics, as a hook may, forEach panics after all calls have ended.
+func forEach[T any](items []T, f func(i int, item T) error) error {
+	if len(items) == 1 {
+		return f(0, items[0])
 	}
-	res := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
-	if lease := res.lease; lease != nil {
-		l.queue.Count(key, (*holder)(lease), lease.acquiredAt, lease.attempts)
+	errs := make([]error, len(items))
+	var calls errgroup.Group
+	calls.SetLimit(batchSize)
+	for i, item := range items {
+		calls.Go(func() (err error) {
+			defer func() {
+				if p := recover(); p != nil {
+					err = panicError{p}
+				}
+			}()
+			errs[i] = f(i, item)
+			return nil
+		})
 	}
-	return res
+	if p, ok := calls.Wait().(panicError); ok {
+		panic(p.value)
+	}
+	return joinErrors(errs...)
 }
+
+// panicError carries a recovered panic to the goroutine that waits.
+type panicError struct{ value any }
+
+func (p panicError) Error() string { return fmt.Sprint("panic: ", p.value) }

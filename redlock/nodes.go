@@ -3,9 +3,124 @@ package redlock
 import (
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
+
+// A Node is a server that votes on locks, usually an independent Redis master.
+// Use [Redis], [FromClient] or [ParseNodes] to create one, or
+// implement [node.Node].
+type Node = node.Node
+
+// A Conn is a connection to a [Node] that executes operations in order. Only
+// custom Node implementations need it. See [node.Conn].
+type Conn = node.Conn
+
+// A Peer identifies the server behind a [Conn]. A Locker uses it to detect
+// restarts, replicas and duplicate nodes. See [node.Peer].
+type Peer = node.Peer
+
+// An Op is an operation on one key, as sent to one node. See [node.Op].
+type Op = node.Op
+
+// An OpKind selects the action of an [Op], such as acquiring or releasing a key.
+// See [node.OpKind].
+type OpKind = node.OpKind
+
+// Operation kinds. See [node.OpKind] for their full contracts.
+const (
+	// OpAcquire sets the key to the lock token if the key does not exist.
+	OpAcquire = node.OpAcquire
+	// OpStamp raises the key's fence counter to the lease's fencing token.
+	OpStamp = node.OpStamp
+	// OpExtend lengthens the key's TTL if the key holds the lock token.
+	OpExtend = node.OpExtend
+	// OpInspect reads the key's value and remaining TTL.
+	OpInspect = node.OpInspect
+	// OpRelease deletes the key if it holds the lock token.
+	OpRelease = node.OpRelease
+	// OpSwap replaces the key's lock token with a new one, for [Locker.TakeOver].
+	OpSwap = node.OpSwap
+)
+
+// A Reply is one node's result for an [Op]. See [node.Reply].
+type Reply = node.Reply
+
+// Facts holds the version, configuration, permissions and latency of a node, as
+// collected by [Locker.Audit]. See [node.Facts].
+type Facts = node.Facts
+
+// Persistence holds the settings and status of a node's snapshots and
+// append-only file. See [node.Persistence].
+type Persistence = node.Persistence
+
+// ClockFacts holds the measured offset of a node's clock from another clock.
+// See [node.ClockFacts].
+type ClockFacts = node.ClockFacts
+
+// A QuarantineError reports that a node temporarily does not count toward the
+// quorum because it may have lost keys, as in a restart. It appears in
+// [Vote.Err]. See [node.QuarantineError].
+type QuarantineError = node.QuarantineError
+
+// A QuarantineCause is the kind of event that started a quarantine. See
+// [node.QuarantineCause] for its values.
+type QuarantineCause = node.QuarantineCause
+
+// Dial is like [New] but takes the nodes' addresses. Each element of urls is an
+// address, or a list of addresses separated by commas or white space:
+//
+//	host:port
+//	redis://user:password@host:port/db   (or valkey://)
+//	rediss://user:password@host:port/db  (or valkeys://; uses TLS)
+//	unix://user:password@/path?db=0
+//	redis+sentinel://host:port/db?master_name=name&addr=host:port&password=password
+//	redis+cluster://user:password@host:port?addr=host:port
+//
+// In a URL, the port defaults to 6379 and the database to 0; the host has no
+// default. Reserved characters in a password must be percent-encoded. Query
+// options are those of go-redis' ParseURL. In a list, host:port cannot follow a
+// URL with credentials, TLS, a database, options or a socket path.
+//
+// A Sentinel or cluster URL is one node, with the requirements and the guarantee of
+// [FromClient]. Its options are those of go-redis' ParseFailoverURL or
+// ParseClusterURL: addr adds a sentinel or a member, and can be repeated. In a
+// Sentinel URL, the port defaults to 26379, credentials before the host are the
+// sentinels', and the options username and password are the master's. For TLS, use
+// rediss+sentinel:// or rediss+cluster://.
+//
+// With TLS, certificates are verified against the system's authorities. To trust a
+// private CA, name its PEM file in the environment variable SSL_CERT_FILE, which
+// affects the whole process and is ignored on macOS and Windows. The option
+// skip_verify=true, in any URL with TLS, accepts every certificate, so anyone who can
+// intercept the connection can read the password and grant locks. For other TLS
+// settings, such as a client certificate, use [Redis] or [FromClient].
+//
+// Dial returns [ErrInvalid] for a malformed or empty address. The error gives
+// the position and the cause, and never contains a password.
+func Dial(urls []string, cfg Config) (*Locker, error) {
+	nodes, err := ParseNodes(urls...)
+	if err != nil {
+		return nil, err
+	}
+	return New(nodes, cfg)
+}
+
+// ParseNodes returns the nodes that [Dial] would use for urls, to pass to [New],
+// [Init] or [Audit]. It does not connect.
+func ParseNodes(urls ...string) ([]Node, error) {
+	addrs, err := redisaddr.Parse(urls...)
+	if err != nil {
+		return nil, invalidf("%w", err)
+	}
+	nodes := make([]Node, len(addrs))
+	for i, addr := range addrs {
+		nodes[i] = redisnode.FromAddress(addr)
+	}
+	return nodes, nil
+}
 
 // Redis returns a Node for the Redis or Valkey master, version 6 or later, that
 // opts describes. If opts is nil, it returns nil, which [New] rejects.
@@ -94,4 +209,16 @@ func nodeNames(nodes []Node) []string {
 		names[i] = n.String()
 	}
 	return names
+}
+
+// nodeError returns the reason why node i does not currently count toward the
+// quorum, or nil if it counts.
+func (c *core) nodeError(i int, now clock.Instant) error {
+	if err := c.nodes.Standing(i, now); err != nil {
+		return err
+	}
+	if why := c.voters.Quarantined(i, now, now); why != nil {
+		return why
+	}
+	return nil
 }

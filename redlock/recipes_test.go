@@ -22,6 +22,7 @@ func (m *memory) Get(_ context.Context, key string) (string, bool) {
 	text, _ := v.(string)
 	return text, found
 }
+
 func (m *memory) Set(_ context.Context, key, value string) { m.Store(key, value) }
 
 func TestCacheRecipeBuildsValueOnce(t *testing.T) {

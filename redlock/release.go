@@ -86,15 +86,6 @@ func (p pendingRelease) send(ctx context.Context) (err error) {
 	return err
 }
 
-// traceRelease calls Trace.Released. If the lease expired during Close, it
-// calls Trace.Lost first, because the watchdog no longer tracks such a lease.
-func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time.Duration, err error) {
-	if left == 0 && l.endCause() == errExpiredInClose {
-		l.locker.trace.lost(l, start.Lower(l.acquiredAt), errExpiredInClose)
-	}
-	l.locker.trace.released(ctx, l, start, left, err)
-}
-
 // deleteKey sends the release to the nodes and waits for the outcome. lost is
 // why the lease was lost, or nil.
 func (l *Lease) deleteKey(start clock.Instant, lost error) error {
@@ -151,4 +142,29 @@ func (l *Lease) isExpired(now clock.Instant) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.validityLeft(now) <= 0
+}
+
+func releaseAll(ctx context.Context, leases []*Lease) error {
+	return releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.send(ctx) })
+}
+
+// releaseEach ends all leases with cause before it calls send for any. Otherwise
+// a lease could expire or be closed while it waits for its batch.
+func releaseEach(leases []*Lease, cause error, send func(pendingRelease) error) (err error) {
+	if len(leases) == 1 {
+		return send(leases[0].beginRelease(cause))
+	}
+	pending := make([]pendingRelease, len(leases))
+	defer func() { // also if Trace.Lost panics
+		err = forEach(pending, func(i int, p pendingRelease) error {
+			if p.lease == nil {
+				p = leases[i].beginRelease(cause)
+			}
+			return send(p)
+		})
+	}()
+	for i, l := range leases {
+		pending[i] = l.beginRelease(cause)
+	}
+	return nil
 }

@@ -4,18 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
-	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
 
 // A farNode is a high-latency node that records its flights. A flight takes 1 s
@@ -70,181 +66,6 @@ func (c farConn) Send(ctx context.Context, flight []*Op) error {
 	return c.grantingConn.Send(ctx, flight)
 }
 
-// A retried release is sent while an operation on another key is in flight, but
-// waits for the reply to an operation on the same key.
-func TestCleanupWaitsOnlyForFlightsOnSameKey(t *testing.T) {
-	t.Run("different key", func(t *testing.T) { checkCleanupDuringAcquire(t, "left", 100*time.Millisecond) })
-	t.Run("same key", func(t *testing.T) { checkCleanupDuringAcquire(t, "slow", time.Second) })
-}
-
-// checkCleanupDuringAcquire makes the lane retry a release of key while an
-// acquire of "slow" is in flight. The retry must be sent within roughly the
-// given duration.
-func checkCleanupDuringAcquire(t *testing.T, key string, by time.Duration) {
-	bubble.Test(t, func(t *testing.T) {
-		n := &farNode{}
-		l := runLane(t, n, clock.NewSkewed(1), time.Hour)
-		var k lane.Grant
-		submit := func(op Op, k *lane.Grant) {
-			if err := l.Submit(&lane.Call{Op: &op, Grant: k}, l.Clock.Now()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		submit(acquireOp(key, "old", time.Minute), &k)
-		time.Sleep(2 * time.Second)
-		n.set(func() { n.fails = true })
-		submit(releaseOp(key, "old"), &k)
-		time.Sleep(20 * time.Millisecond)
-		n.set(func() { n.fails, n.flights = false, nil })
-		submit(acquireOp("slow", "t", time.Minute), &lane.Grant{})
-		time.Sleep(by - 25*time.Millisecond)
-		if by == time.Second {
-			n.set(func() {
-				if len(n.flights) != 1 {
-					t.Errorf("got flights %q before the acquire's reply, want only the acquire", n.flights)
-				}
-			})
-		}
-		time.Sleep(30 * time.Millisecond)
-		n.set(func() {
-			if len(n.flights) != 2 || n.flights[1] != "release" {
-				t.Errorf("flights: %q, want the acquire and the release", n.flights)
-			}
-		})
-	})
-}
-
-// A queued acquire is withdrawn when its lease expires, even if the holder
-// never calls Release.
-func TestQueuedAcquireIsDroppedAfterExpiry(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: time.Second})
-		synctest.Wait()
-		resume := mem[0].Stop()
-		acquire(t, l, "a")
-		synctest.Wait() // send this acquire to n1 now, so that the next one is not batched with it
-		acquire(t, l, "b")
-		synctest.Wait()
-		if n := mem[0].Asked(); n != 1 {
-			t.Fatalf("n1 received %d operations, want 1 with the other still queued", n)
-		}
-		time.Sleep(2 * time.Second)
-		if len(mem[1].Keys()) != 0 {
-			t.Fatal("setup: the keys have not expired")
-		}
-		resume()
-		time.Sleep(100 * time.Millisecond)
-		for _, op := range mem[0].Log() {
-			if op.Kind == OpAcquire && op.Key == "b" {
-				t.Error("an acquire was sent a second after its lease had ended")
-			}
-		}
-		if h := mem[0].Holder("b"); h != "" {
-			t.Error("queued acquire of an expired lease left a key on n1")
-		}
-		if h := mem[0].Holder("a"); h != "" {
-			t.Error("in-flight acquire of an expired lease left a key on n1")
-		}
-	})
-}
-
-// Close leaves no keys on reachable nodes, including the keys of lost leases.
-func TestCloseDeletesKeysOfLostLease(t *testing.T) {
-	t.Run("wall clock stepped", func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(3)
-			c := clock.NewSkewed(1)
-			l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: c})
-			lease := acquire(t, l, "k")
-			c.Step(time.Hour)
-			time.Sleep(time.Second)
-			if lease.Remaining() != 0 {
-				t.Fatal("setup: the clock step did not expire the lease")
-			}
-			if err := l.Close(context.Background()); err != nil {
-				t.Error(err)
-			}
-			for _, n := range mem {
-				if len(n.Keys()) != 0 {
-					t.Errorf("%s still holds the key after Close", n)
-				}
-			}
-		})
-	})
-	t.Run("majority gone", func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) {
-			mem, nodes := memNodes(5)
-			l := newLocker(t, nodes, Config{TTL: 30 * time.Second})
-			lease := acquire(t, l, "k")
-			synctest.Wait()
-			deleteAllKeys(mem[:3])
-			if err := lease.Extend(t.Context(), 20*time.Second); !errors.Is(err, ErrLost) {
-				t.Fatal(err)
-			}
-			if err := l.Close(context.Background()); err != nil {
-				t.Error(err)
-			}
-			if n := len(mem[3].Keys()) + len(mem[4].Keys()); n != 0 {
-				t.Errorf("%d nodes still hold the key after Close", n)
-			}
-		})
-	})
-}
-
-// A pending release is dropped once its key must have expired, even if it was
-// scheduled while the lane was stalled.
-func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		l := newLocker(t, nodes, Config{TTL: time.Second})
-		synctest.Wait()
-		mem[0].Set(func(b *nodetest.Behaviour) { b.Lag = 300 * time.Millisecond })
-		lease := acquire(t, l, "k")
-		time.Sleep(150 * time.Millisecond) // exceed the stall threshold
-		lease.Release(t.Context())
-		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("NOPERM evalsha") })
-		time.Sleep(time.Minute)
-		_, pending, _ := laneBacklog(laneOf(l, 0))
-		if pending != 0 {
-			t.Errorf("%d pending releases for a key that expired a minute ago; %d releases sent", pending, mem[0].Carried(OpRelease))
-		}
-	})
-}
-
-// A node that rejects every command (MISCONF, NOPERM, OOM) must not cause its
-// lane's memory use or traffic to grow.
-func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(5)
-		for _, n := range mem {
-			n.Set(func(b *nodetest.Behaviour) { b.Lag = time.Millisecond })
-		}
-		l := newLocker(t, nodes, Config{})
-		synctest.Wait()
-		mem[0].Set(func(b *nodetest.Behaviour) { b.Fail = errors.New("MISCONF Redis is configured to save RDB snapshots") })
-		until := time.Now().Add(5 * time.Second)
-		var wg sync.WaitGroup
-		for w := range 16 {
-			wg.Go(func() {
-				for time.Now().Before(until) {
-					cycle(t, l, fmt.Sprint(w))
-				}
-			})
-		}
-		wg.Wait()
-		_, pending, _ := laneBacklog(laneOf(l, 0))
-		if pending > 10*lane.MaxFlight {
-			t.Errorf("%d pending releases after 5s", pending)
-		}
-		bad, good := mem[0].Asked(), mem[1].Asked()
-		t.Logf("sent %d operations to the failing node and %d to a healthy one", bad, good)
-		if bad > 2*good {
-			t.Errorf("sent %d operations to the failing node and %d to a healthy one", bad, good)
-		}
-	})
-}
-
 // Withdrawing a queued acquire leaves the key free on that node, just as
 // deleting it does. The node therefore counts toward the release's quorum.
 func TestWithdrawnAcquireCountsTowardReleaseQuorum(t *testing.T) {
@@ -285,66 +106,226 @@ type noopKillConn struct{ Conn }
 
 func (noopKillConn) Kill(context.Context, int64) error { return nil }
 
-// No phantom key remains, even if the ACL denies CLIENT or INFO. The lane kills
-// the previous connection. If that is forbidden or the connection cannot be
-// identified, it retries the release until it deletes the phantom key.
-func TestDelayedAcquireLeavesNoPhantomKey(t *testing.T) {
-	for name, test := range map[string]struct {
-		deny     []string
-		control  bool
-		wantKill bool // the node should receive CLIENT KILL
+func TestReleaseIsSentAfterCallerTimesOut(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{NodeTimeout: 50 * time.Millisecond})
+		lease := acquire(t, l, "k")
+		synctest.Wait()
+		for _, n := range mem {
+			n.Set(func(b *nodetest.Behaviour) { b.Lag = 150 * time.Millisecond }) // slow, but below the stall threshold
+		}
+		for i := range 3 {
+			go l.Inspect(context.Background(), fmt.Sprint(i)) // keep the connections busy
+		}
+		synctest.Wait()
+		if err := lease.Release(t.Context()); !errors.Is(err, ErrNoQuorum) {
+			t.Errorf("got %v, want ErrNoQuorum", err)
+		}
+		time.Sleep(time.Second)
+		if got := holders(mem, "k"); got != "- - -" {
+			t.Errorf("nodes hold %s", got)
+		}
+	})
+}
+
+func TestExpiredLeaseReleaseKeepsNextHoldersKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(5)
+		a := newLocker(t, nodes, Config{TTL: 300 * time.Millisecond})
+		b := newLocker(t, nodes, Config{TTL: 5 * time.Second})
+		old := acquire(t, a, "k")
+		time.Sleep(500 * time.Millisecond)
+		next := acquire(t, b, "k")
+		time.Sleep(time.Second)
+		if err := old.Release(t.Context()); !errors.Is(err, ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+		synctest.Wait()
+		if got := heldOn(mem, "k", next.Token()); got != 5 {
+			t.Errorf("the next holder's key is on %d of 5 nodes", got)
+		}
+		if seen, err := b.Inspect(t.Context(), "k"); err != nil || seen.Remaining != 4*time.Second {
+			t.Errorf("Inspect: got remaining %v, error %v; want 4s", seen.Remaining, err)
+		}
+		if _, err := a.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
+			t.Errorf("third acquire: got %v, want ErrHeld", err)
+		}
+	})
+}
+
+// Release sends at most one request per node and returns within NodeTimeout.
+// Its error includes each node's vote. A missing key is a denial, not a node
+// failure.
+func TestReleaseReportsOutcomeAndVotes(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		after func(t *testing.T, mem []*nodetest.Node)
+		want  error
 	}{
-		"all permitted":     {wantKill: true},
-		"no CLIENT KILL":    {deny: []string{"client|kill"}, wantKill: true},
-		"no CLIENT ID":      {deny: []string{"client|id"}},
-		"no INFO":           {deny: []string{"info"}},
-		"no CLIENT or INFO": {deny: []string{"client", "info"}},
-		"control":           {control: true},
+		{"held", func(*testing.T, []*nodetest.Node) {}, nil},
+		{"gone from a minority", func(_ *testing.T, m []*nodetest.Node) { m[0].Restart(false); m[1].Restart(false) }, nil},
+		{"gone from a majority", func(_ *testing.T, m []*nodetest.Node) { deleteAllKeys(m[:3]) }, ErrLost},
+		{"foreign token on a majority", func(_ *testing.T, m []*nodetest.Node) { putForeignLock(m[:3]) }, ErrLost},
+		{"minority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop() }, nil},
+		{"expired", func(*testing.T, []*nodetest.Node) { time.Sleep(11 * time.Second) }, ErrLost},
+		{"majority hangs", func(_ *testing.T, m []*nodetest.Node) { m[0].Stop(); m[1].Stop(); m[2].Stop() }, ErrNoQuorum},
+		{"majority down", func(_ *testing.T, m []*nodetest.Node) { takeDown(m[:3], errors.New("refused")) }, ErrNoQuorum},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				servers, nodes := respNodes(t, 3, respfake.Options{Users: map[string]respfake.User{"default": {Deny: test.deny}}})
-				if test.control {
-					nodes[0] = noopKillNode{nodes[0]}
-				}
-				victim := servers[0]
-				l := newLocker(t, nodes, Config{AllowUnidentified: true, TTL: 20 * time.Second, MaxTTL: 20 * time.Second})
+				mem, nodes := memNodes(5)
+				l := newLocker(t, nodes, Config{})
+				lease := acquire(t, l, "k")
 				synctest.Wait()
-				draw := rand.New(rand.NewPCG(3, 4))
-				phantoms := 0
-				for i := range 60 {
-					var keys []string
-					delay := time.Duration(draw.IntN(8000)) * time.Millisecond
-					hang := time.Duration(draw.IntN(7000)) * time.Millisecond
-					if draw.IntN(2) == 0 {
-						victim.Hang()
-						time.AfterFunc(hang, victim.Continue)
-					}
-					victim.Late(delay)
-					for j := range 1 + draw.IntN(3) {
-						keys = append(keys, fmt.Sprint(i, "/", j))
-						cycle(t, l, keys[j])
-					}
-					synctest.Wait()
-					victim.Late(0)
-					time.Sleep(9500 * time.Millisecond) // shorter than the TTL
-					for _, key := range keys {
-						if tokenOn(victim, key) != "" {
-							phantoms++
-						}
+				c.after(t, mem)
+				before, began := mem[4].Carried(OpRelease), time.Now()
+				err := lease.Release(t.Context())
+				if took := time.Since(began); took > l.nodeTimeout {
+					t.Errorf("took %v", took)
+				}
+				if !errors.Is(err, c.want) || c.want == nil && err != nil {
+					t.Errorf("got %v, want %v", err, c.want)
+				}
+				var failure *AttemptError
+				if err != nil && (!errors.As(err, &failure) || len(failure.Votes) != 5 || failure.Op != "release") {
+					t.Errorf("%#v", err)
+				}
+				var deleted, missing, silent int // some nodes may not have replied yet
+				for _, v := range votesOf(err) {
+					switch v.Vote {
+					case quorum.Granted:
+						deleted++
+					case quorum.Denied:
+						missing++
+					default:
+						silent++
 					}
 				}
-				t.Logf("%d phantoms; %d acquires and %d connections have reached the node", phantoms, commandCount(victim, "set"), victim.Accepted())
-				if test.control && phantoms == 0 {
-					t.Error("control: no phantom keys although the old connection was not killed")
+				if c.name == "gone from a majority" && (missing != 3 || deleted > 2) ||
+					c.name == "expired" && (deleted > 0 || missing == 0) ||
+					c.name == "majority down" && (missing > 0 || silent < 3) {
+					t.Errorf("%d deleted, %d missing, %d silent: %v", deleted, missing, silent, err)
 				}
-				if !test.control && phantoms > 0 {
-					t.Errorf("%d phantoms", phantoms)
+				synctest.Wait()
+				sent := mem[4].Carried(OpRelease)
+				if sent > before+1 {
+					t.Errorf("%d releases were sent to one node", sent)
 				}
-				if kills := commandCount(victim, "client|kill"); kills > 0 != test.wantKill {
-					t.Errorf("node received %d CLIENT KILL commands", kills)
+				if err := lease.Release(t.Context()); !errors.Is(err, ErrReleased) {
+					t.Errorf("second Release: got %v, want ErrReleased", err)
+				}
+				synctest.Wait()
+				if got := mem[4].Carried(OpRelease); got != sent {
+					t.Error("the second release was sent")
 				}
 			})
 		})
 	}
+}
+
+// votesOf returns the votes of the AttemptError in err, or nil if there is
+// none.
+func votesOf(err error) []Vote {
+	var failure *AttemptError
+	if errors.As(err, &failure) {
+		return failure.Votes
+	}
+	return nil
+}
+
+// Release frees the lock within NodeTimeout even if its context is done and a
+// minority of the nodes hangs.
+func TestReleaseIsSentWithDoneContext(t *testing.T) {
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	for name, context := range map[string]func(t *testing.T) context.Context{
+		"live":     func(t *testing.T) context.Context { return t.Context() },
+		"canceled": func(*testing.T) context.Context { return cancelled },
+		"deadline exceeded": func(t *testing.T) context.Context {
+			ctx, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
+			t.Cleanup(cancel)
+			return ctx
+		},
+	} {
+		for _, hung := range []int{0, 2} {
+			t.Run(fmt.Sprint(name, ", hung ", hung), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					mem, nodes := memNodes(5)
+					l := newLocker(t, nodes, Config{TTL: time.Minute, MaxTTL: time.Minute})
+					for _, n := range mem[5-hung:] {
+						n.Stop()
+					}
+					lease := acquire(t, l, "k")
+					began := time.Now()
+					if err := lease.Release(context(t)); err != nil {
+						t.Error(err)
+					}
+					if took := time.Since(began); took > l.nodeTimeout {
+						t.Errorf("took %v", took)
+					}
+					synctest.Wait()
+					if got := heldOn(mem[:5-hung], "k", lease.Token()); got != 0 {
+						t.Errorf("%d nodes hold the key", got)
+					}
+				})
+			})
+		}
+	}
+}
+
+// After Release returns nil, another client acquires the lock in one attempt.
+// Releases still pending on slow nodes do not affect the new holder.
+func TestLockIsFreeWhenReleaseReturns(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(5)
+		a, b := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{})
+		for _, n := range mem[3:] {
+			n.Set(func(b *nodetest.Behaviour) { b.Late = 60 * time.Millisecond })
+		}
+		done, cancel := context.WithCancel(t.Context())
+		cancel()
+		for i := range 1000 {
+			ctx := t.Context()
+			if i%2 == 0 {
+				ctx = done
+			}
+			if err := acquire(t, a, "k").Release(ctx); err != nil {
+				t.Fatal(err)
+			}
+			next := acquire(t, b, "k")
+			time.Sleep(200 * time.Millisecond)
+			if got := heldOn(mem, "k", next.Token()); got < 3 || heldOn(mem[:3], "k", next.Token()) != 3 {
+				t.Fatalf("round %d: nodes hold %s", i, holders(mem, "k"))
+			}
+			for _, n := range mem[3:] {
+				if h := n.Holder("k"); h != "" && h != next.Token() {
+					t.Fatalf("round %d: %s still has the released token", i, n)
+				}
+			}
+			if err := next.Release(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			clearNodeLogs(mem)
+		}
+	})
+}
+
+// Release still returns ErrLost after Close has cleaned up the lost lease.
+func TestReleaseReportsLossAfterClose(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{TTL: 3 * time.Second})
+		lease := acquire(t, l, "k")
+		lease.KeepAlive()
+		deleteAllKeys(mem)
+		<-lease.Context().Done()
+		l.Close(t.Context())
+		if err := lease.Release(t.Context()); !errors.Is(err, ErrLost) {
+			t.Errorf("first Release: got %v, want ErrLost", err)
+		}
+		if err := lease.Release(t.Context()); !errors.Is(err, ErrReleased) {
+			t.Errorf("second Release: got %v, want ErrReleased", err)
+		}
+	})
 }

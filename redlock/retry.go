@@ -3,11 +3,9 @@ package redlock
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/split"
 )
 
@@ -131,19 +129,8 @@ func (r *retrier) backOff(ctx context.Context, budget retryBudget, failed result
 	return nil
 }
 
-// splitVotes returns e's votes as package split needs them, or nil if e is nil.
-func splitVotes(e *AttemptError) split.Votes {
-	if e == nil {
-		return nil
-	}
-	votes := make(split.Votes, len(e.Votes))
-	for i, v := range e.Votes {
-		votes[i] = split.Vote{Vote: v.Vote, Holder: v.Holder}
-	}
-	return votes
-}
-
-// anySilent reports whether a round ended while it was waiting for a node.
-func anySilent(votes []Vote) bool {
-	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Err == round.ErrSilent })
+// hasAttemptResult reports whether err includes the reason why an attempt
+// failed, rather than only an interruption.
+func hasAttemptResult(err error) bool {
+	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
 }

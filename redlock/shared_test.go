@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
-
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )

@@ -74,22 +74,6 @@ func TestStrictErrorGivesEachCause(t *testing.T) {
 	})
 }
 
-func TestQuarantineIsTracedOnceWithoutStrict(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		trace, events := quarantineLog()
-		newLocker(t, nodes, Config{Trace: trace})
-		time.Sleep(time.Second)
-		mem[1].Restart(false)
-		time.Sleep(time.Second)
-		mem[1].Cut()
-		time.Sleep(time.Second)
-		if got, want := events(), "n2 restart 32s"; got != want {
-			t.Errorf("got events %q, want %q", got, want)
-		}
-	})
-}
-
 func TestStrictLeaseSurvivesRollingFlush(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := initializedNodes(t, 3)

@@ -4,17 +4,18 @@ import (
 	"crypto/rand"
 	"errors"
 	"regexp"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/google/uuid"
 
-	"github.com/quorumlock/quorumlock/fence"
-	"github.com/quorumlock/quorumlock/internal/foreign"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
+
+// A Token is the secret random value that proves ownership of a lock. It is not
+// a fencing token. Printing or logging it shows only a digest. See [node.Token].
+type Token = node.Token
 
 // Config.Name is appended to the lock token after a space. Nodes and clients
 // compare the whole value, so they need not know about names.
@@ -81,37 +82,4 @@ func checkToken(text string) error {
 		return invalidf("malformed token (%d bytes): pass the result of Lease.HandOver or string(lease.Token())", len(text))
 	}
 	return nil
-}
-
-// parseInherited returns the lock token and the fencing token, or zero, in a
-// string passed to TakeOver or Resume.
-func (l *Locker) parseInherited(text string) (token string, number fence.Token, err error) {
-	if !foreign.IsRedsync(text) {
-		token, number = parseHandOver(text)
-		return token, number, checkToken(token)
-	}
-	if l.fenced { // the key's counter, if any, holds an earlier lease's fencing token
-		return "", 0, invalidf("token is a redsync value, which has no fencing token: use Locker.WithoutFencing")
-	}
-	return text, 0, nil
-}
-
-// formatHandOver returns the string for HandOver: "number/token", or only the
-// lock token if the fencing token is zero.
-func formatHandOver(t Token, number fence.Token) string {
-	if number == 0 {
-		return string(t)
-	}
-	return strconv.FormatInt(int64(number), 10) + "/" + string(t)
-}
-
-// parseHandOver is the inverse of formatHandOver. number is zero if text has no
-// fencing token.
-func parseHandOver(text string) (token string, number fence.Token) {
-	digits, token, found := strings.Cut(text, "/")
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if !found || err != nil || !fence.Token(n).Valid() {
-		return text, 0
-	}
-	return token, fence.Token(n)
 }

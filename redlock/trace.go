@@ -173,10 +173,6 @@ func (e ReleaseEvent) String() string {
 	return fmt.Sprintf("%+v", plain(e))
 }
 
-// detachedContext returns the context that acquired the lease, without its
-// deadline or cancellation.
-func (l *Lease) detachedContext() context.Context { return context.WithoutCancel(l.parent) }
-
 func (t *Trace) acquireFailed(ctx context.Context, why *AttemptError) {
 	if t.Acquired != nil {
 		t.Acquired(AcquireEvent{Key: why.Key, Attempts: why.Attempts, Elapsed: why.Elapsed, Err: why, Context: ctx})
@@ -227,4 +223,26 @@ func (t *Trace) quarantined(name string, q *QuarantineError) {
 	if t.Quarantined != nil && q != nil {
 		t.Quarantined(QuarantineEvent{Node: name, Cause: q.Cause, Why: q.Why, For: q.For})
 	}
+}
+
+// traceAcquired calls Trace.Acquired. If the hook panics, the caller never gets
+// the lease, so it is released.
+func (l *Locker) traceAcquired(ctx context.Context, lease *Lease, begun clock.Instant) {
+	returned := false
+	defer func() {
+		if !returned {
+			lease.release(ctx, ErrReleased)
+		}
+	}()
+	l.trace.acquired(lease, begun)
+	returned = true
+}
+
+// traceRelease calls Trace.Released. If the lease expired during Close, it
+// calls Trace.Lost first, because the watchdog no longer tracks such a lease.
+func (l *Lease) traceRelease(ctx context.Context, start clock.Instant, left time.Duration, err error) {
+	if left == 0 && l.endCause() == errExpiredInClose {
+		l.locker.trace.lost(l, start.Lower(l.acquiredAt), errExpiredInClose)
+	}
+	l.locker.trace.released(ctx, l, start, left, err)
 }

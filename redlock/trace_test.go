@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -215,4 +216,34 @@ func TestTraceEventCarriesFencingToken(t *testing.T) {
 			t.Errorf("got fencing tokens %v (Acquired), %v (Lost), %v (Released), want nonzero %v", won, lost, released, f)
 		}
 	})
+}
+
+// Logs and metrics must not show a failed renewal each time a holder finishes.
+func TestTraceOmitsRenewalInterruptedByHolder(t *testing.T) {
+	const ttl = 3 * time.Second // renewed after 1 s; an attempt times out after 300 ms
+	for name, end := range map[string]func(*Lease){
+		"Release":  func(l *Lease) { l.Release(context.Background()) },
+		"HandOver": func(l *Lease) { l.HandOver() },
+		"Close":    func(l *Lease) { l.locker.Close(context.Background()) },
+	} {
+		for endAt, timeouts := range map[time.Duration]int{1100 * time.Millisecond: 0, 1400 * time.Millisecond: 1} {
+			bubble.Test(t, func(t *testing.T) {
+				var recorder traceRecorder
+				mem, nodes := memNodes(1)
+				l := newLocker(t, nodes, Config{TTL: ttl, Trace: &Trace{Extended: recorder.trace().Extended}})
+				lease, err := l.Acquire(t.Context(), "k")
+				if err != nil {
+					t.Fatal(err)
+				}
+				lease.KeepAlive()
+				delayReplies(mem, time.Second)
+				time.Sleep(endAt)
+				end(lease)
+				synctest.Wait()
+				if _, errs := recorder.read(); len(errs) != timeouts || timeouts > 0 && !errors.Is(errs[0], ErrNoQuorum) {
+					t.Errorf("%s after %v: got errors %v, want %d with ErrNoQuorum", name, endAt, errs, timeouts)
+				}
+			})
+		}
+	}
 }

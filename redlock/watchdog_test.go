@@ -260,3 +260,43 @@ func TestWatchdogKnowsTokensOfItsLeases(t *testing.T) {
 		}
 	})
 }
+
+// Receiving from Done does not read the clock, so the watchdog must detect the
+// suspend.
+func TestWatchdogDetectsSuspendWithinOneTick(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		skewed := clock.NewSkewed(1)
+		l := newLocker(t, nodes, Config{Clock: skewed})
+		done := acquire(t, l, "k").Context().Done()
+		time.Sleep(time.Second)
+		skewed.Suspend(time.Hour)
+		began := time.Now()
+		<-done
+		if took := time.Since(began); took > maxTick {
+			t.Errorf("noticed after %v", took)
+		}
+	})
+}
+
+// The watchdog ticks every millisecond for a very short lease, and must slow
+// down again when that lease ends.
+func TestWatchdogSlowsDownAfterShortLease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		c := &countingClock{Clock: clock.NewSkewed(1)}
+		l := newLocker(t, nodes, Config{TTL: 30 * time.Second, Clock: c})
+		short, err := l.WithTTL(20 * time.Millisecond)
+		if err != nil {
+			t.Fatal(err)
+		}
+		acquire(t, l, "long")
+		acquire(t, short, "short").Release(t.Context())
+		time.Sleep(time.Second)
+		before := c.reads.Load()
+		time.Sleep(time.Second)
+		if n := c.reads.Load() - before; n > 100 {
+			t.Errorf("%d wake-ups in a second for one lease of 30 s", n)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package rediserr
 
 import (
 	"errors"
+	"net"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -43,6 +44,15 @@ func TestOfClassifiesErrorReplies(t *testing.T) {
 	for _, err := range []error{nil, redis.Nil, errors.New("reset by peer")} {
 		if got := Of(err); got != Other {
 			t.Errorf("%v: %d", err, got)
+		}
+	}
+}
+
+// Guessing a remedy for an unrecognized error would mislead the operator.
+func TestUnknownCauseHasNoRemedy(t *testing.T) {
+	for _, err := range []error{errors.New("the tunnel is gone"), Error("ERR the moon is full"), net.ErrClosed} {
+		if got := Remedy(err); got != "" {
+			t.Errorf("Remedy(%v) = %q, want no remedy", err, got)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -119,5 +120,41 @@ func TestSendStopsReadingAfterProtocolError(t *testing.T) {
 		if got := first[0].Reply.Vote.String() + " " + second[0].Reply.Vote.String(); got != "unknown unknown" {
 			t.Errorf("got %s", got)
 		}
+	})
+}
+
+// Concurrent flights on one connection each receive their own replies, even if
+// one of them must be resent.
+func TestConcurrentFlightsGetOwnReplies(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newRespServer(t, respfake.Options{})
+		c := flighttest.Connect(t, New(flighttest.FakeOptions(s, 0)), flighttest.Limit)
+		flighttest.Send(t, c, flighttest.Acquire("mine", "t", time.Hour), flighttest.Acquire("his", "h", time.Hour), flighttest.Release("w", "t"))
+		flighttest.FlushScripts(t, s)
+		s.Lag(10 * time.Millisecond)
+		var wg sync.WaitGroup
+		for _, f := range []struct {
+			ops  []node.Op
+			want string
+			took time.Duration
+		}{
+			{[]node.Op{flighttest.Release("mine", "t")}, "granted", 20 * time.Millisecond}, // resent with the script's source
+			{[]node.Op{flighttest.Acquire("his", "t", time.Hour)}, "denied(h)", 10 * time.Millisecond},
+			{[]node.Op{flighttest.Acquire("a", "t", time.Hour), flighttest.Acquire("b", "t", time.Hour)}, "granted granted", 10 * time.Millisecond},
+			{nil, "", 10 * time.Millisecond},
+			{[]node.Op{flighttest.Inspect("c"), flighttest.Release("d", "t")}, "denied denied", 20 * time.Millisecond},
+		} {
+			wg.Go(func() {
+				began := time.Now()
+				if got := flighttest.FormatReplies(flighttest.Send(t, c, f.ops...)); got != f.want {
+					t.Errorf("got %q, want %q", got, f.want)
+				}
+				if took := time.Since(began); took != f.took {
+					t.Errorf("%q took %v, want %v", f.want, took, f.took)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		wg.Wait()
 	})
 }

@@ -298,3 +298,54 @@ func TestResentAcquireDoesNotReviveToken(t *testing.T) {
 		})
 	}
 }
+
+// A Locker must not resume a lease that it reported lost, because its pending
+// cleanup would delete the resumed lease's key.
+func TestResumeRejectsOwnLostLease(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{TTL: time.Second})
+		lease := acquire(t, l, "k")
+		<-lease.Context().Done()
+		if resumed, err := l.Resume(t.Context(), "k", string(lease.Token())); !errors.Is(err, ErrLost) {
+			t.Errorf("%v, %v", resumed, err)
+		}
+		token, err := acquire(t, l, "other").HandOver()
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		newer := acquire(t, l, "other")
+		if _, err := l.Resume(t.Context(), "other", token); !errors.Is(err, ErrLost) || errors.Is(err, ErrHeld) {
+			t.Errorf("expired token while a newer lease is held: got %v, want only ErrLost", err)
+		}
+		if _, err := l.Resume(t.Context(), "other", string(newer.Token())); !errors.Is(err, ErrHeld) {
+			t.Errorf("token of the held lease: got %v, want ErrHeld", err)
+		}
+	})
+}
+
+// Restoring a lost key advances the node's fence counter. A resumed lease must
+// still have its original fencing token.
+func TestResumeKeepsFencingTokenAfterKeyRestore(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l, other := newLocker(t, nodes, Config{Fenced: true}), newLocker(t, nodes, Config{Fenced: true})
+		lease := acquire(t, l, "k")
+		for _, n := range mem[:2] {
+			n.Delete("k")
+			if err := lease.Extend(t.Context(), 10*time.Second); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		text, err := lease.HandOver()
+		if err != nil {
+			t.Fatal(err)
+		}
+		resumed, err := other.Resume(t.Context(), "k", text)
+		if err != nil || resumed.Fence() != lease.Fence() || resumed.Token() != lease.Token() {
+			t.Errorf("got %v with fencing token %d, error %v; want %d", resumed, resumed.Fence(), err, lease.Fence())
+		}
+	})
+}

@@ -2,10 +2,22 @@ package redlock
 
 import (
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"math/big"
 	"net"
+	"os"
+	"path/filepath"
 	"reflect"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,9 +27,11 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/auth"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -645,4 +659,654 @@ func TestNonConnectionOptionsAreIgnored(t *testing.T) {
 			t.Errorf("%d connections were made, %d are open", s.Accepted(), s.Conns())
 		}
 	})
+}
+
+// serverVariants maps each supported server configuration to a function that
+// starts a real server with it.
+var serverVariants = map[string]func(t testing.TB) *realServer{
+	"TCP": func(t testing.TB) *realServer { return startServer(t, redisproc.Options{}) },
+	"IPv6": func(t testing.TB) *realServer {
+		if _, ok := redisproc.FreePort("::1"); !ok {
+			t.Skip("this machine has no IPv6")
+		}
+		s := startServer(t, redisproc.Options{Args: []string{"--bind", "127.0.0.1", "::1"}})
+		_, port, _ := net.SplitHostPort(s.Addr())
+		s.options.Addr = net.JoinHostPort("::1", port)
+		return s
+	},
+	"Unix socket": func(t testing.TB) *realServer {
+		s := startServer(t, redisproc.Options{UnixSocket: true})
+		s.options.Addr = s.Socket()
+		return s
+	},
+	"RESP3": func(t testing.TB) *realServer {
+		s := startServer(t, redisproc.Options{})
+		s.options.Protocol = 3
+		return s
+	},
+	"database 3": func(t testing.TB) *realServer {
+		s := startServer(t, redisproc.Options{})
+		s.options.DB = 3
+		return s
+	},
+	"password": func(t testing.TB) *realServer {
+		s := startServer(t, redisproc.Options{})
+		s.options.Password = secret
+		s.do(t, "config", "set", "requirepass", secret) // the admin connection stays authenticated
+		return s
+	},
+	"ACL user": func(t testing.TB) *realServer {
+		s := startServer(t, redisproc.Options{})
+		s.useACLUser(t, slices.Concat(aclRequired, aclOptional)...)
+		return s
+	},
+	"ACL user, required commands only": func(t testing.TB) *realServer {
+		s := startServer(t, redisproc.Options{})
+		s.useACLUser(t, aclRequired...)
+		return s
+	},
+	"TLS":     startTLSServer,
+	"cluster": startClusterMember,
+}
+
+func TestLockWorksOnEveryKindOfServer(t *testing.T) {
+	for name, start := range serverVariants {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			checkLockOnServers(t, start(t))
+		})
+	}
+	t.Run("mixed", func(t *testing.T) {
+		t.Parallel()
+		var servers []*realServer
+		for _, kind := range []string{"TCP", "Unix socket", "ACL user", "TLS", "cluster"} {
+			servers = append(servers, serverVariants[kind](t))
+		}
+		checkLockOnServers(t, servers...)
+	})
+}
+
+// checkLockOnServers runs every lock operation on servers, then checks that Close leaves
+// no keys or connections.
+func checkLockOnServers(t *testing.T, servers ...*realServer) {
+	t.Helper()
+	var nodes []Node
+	for _, s := range servers {
+		nodes = append(nodes, s.node())
+	}
+	renewed := make(chan error, 100)
+	cfg := realServerConfig()
+	cfg.Trace = &Trace{Extended: func(e ExtendEvent) {
+		if e.Renewal {
+			renewed <- e.Err
+		}
+	}}
+	l, rival := newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig())
+	clk := clock.NewSkewed(1)
+	cfg.Clock = clk
+	renewing := newServerLocker(t, nodes, cfg)
+	for _, key := range []string{"k", "{a}b", unusualKeys[3], "a\r\nb"} {
+		checkLeaseLifecycle(t, l, rival, key)
+	}
+	// Concurrent calls produce flights with several keys and kinds of
+	// operation.
+	var wg sync.WaitGroup
+	for w := range 32 {
+		wg.Go(func() { checkLeaseLifecycle(t, l, rival, fmt.Sprint("k", w)) })
+	}
+	wg.Wait()
+
+	lease, err := renewing.TryAcquire(context.Background(), "renewed")
+	if err != nil {
+		t.Fatal(err)
+	}
+	lease.KeepAlive()
+	clk.Suspend(cfg.TTL / 3) // makes the first renewal due
+	select {
+	case err := <-renewed:
+		if err != nil {
+			t.Errorf("renewal: %v", err)
+		}
+	case <-time.After(hangTimeout):
+		t.Fatal("no renewal")
+	}
+	for i, s := range servers {
+		eventually(t, fmt.Sprintf("connections of three lockers to node %d", i+1), 3, func() int { return s.conns(t) })
+	}
+	if err := lease.Release(context.Background()); err != nil {
+		t.Errorf("release: %v", err)
+	}
+	for _, l := range []*Locker{l, rival, renewing} {
+		mustCloseLocker(t, l)
+	}
+	for i, s := range servers {
+		if left := s.keys(t); len(left) > 0 {
+			t.Errorf("keys left on node %d: %q", i+1, left)
+		}
+		eventually(t, fmt.Sprintf("connections to node %d after Close", i+1), 0, func() int { return s.conns(t) })
+	}
+}
+
+// startClusterMember starts a single-node cluster that owns all slots.
+func startClusterMember(t testing.TB) *realServer {
+	s := startServer(t, redisproc.ClusterModeOptions(t))
+	slots := []any{"cluster", "addslots"}
+	for slot := range 16384 {
+		slots = append(slots, slot)
+	}
+	s.do(t, slots...)
+	eventually(t, "the cluster is up", true, func() bool {
+		info, _ := s.do(t, "cluster", "info").(string)
+		return strings.Contains(info, "cluster_state:ok")
+	})
+	return s
+}
+
+// countLibraryGoroutines returns the number of goroutines running code from this module
+// or go-redis, excluding test functions and redisproc.
+func countLibraryGoroutines() (count int) {
+	stacks := make([]byte, 1<<20)
+	for len(stacks) == cap(stacks) {
+		stacks = make([]byte, 2*cap(stacks))
+		stacks = stacks[:runtime.Stack(stacks, true)]
+	}
+	for stack := range strings.SplitSeq(string(stacks), "\n\n") {
+		if strings.Contains(stack, "testing.tRunner") || strings.Contains(stack, "redisproc.") {
+			continue
+		}
+		if strings.Contains(stack, "quorumlock") || strings.Contains(stack, "go-redis") {
+			count++
+		}
+	}
+	return count
+}
+
+// startTLSServer starts a TLS server whose certificate is signed by a temporary
+// CA. The server's client options trust that CA.
+func startTLSServer(t testing.TB) *realServer {
+	dir := t.TempDir()
+	authority, authorityKey := writeCertificate(t, dir, "ca", nil, nil)
+	writeCertificate(t, dir, "server", authority, authorityKey)
+	port, ok := redisproc.FreePort("127.0.0.1")
+	if !ok {
+		t.Fatal("no free port")
+	}
+	s := startServer(t, redisproc.Options{Args: []string{
+		"--tls-port", port, "--tls-auth-clients", "no",
+		"--tls-cert-file", filepath.Join(dir, "server.crt"), "--tls-key-file", filepath.Join(dir, "server.key"),
+		"--tls-ca-cert-file", filepath.Join(dir, "ca.crt"),
+	}})
+	known := x509.NewCertPool()
+	known.AddCert(authority)
+	s.options.Addr = net.JoinHostPort("127.0.0.1", port)
+	s.options.TLSConfig = &tls.Config{RootCAs: known, MinVersion: tls.VersionTLS12}
+	s.options.DialTimeout = hangTimeout
+	return s
+}
+
+// writeCertificate generates a key and a certificate for 127.0.0.1 and writes them
+// to dir. If signer is nil, it creates a self-signed CA certificate.
+func writeCertificate(t testing.TB, dir, name string, signer *x509.Certificate, signerKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(time.Now().UnixNano()),
+		Subject:      pkix.Name{CommonName: name},
+		NotBefore:    time.Now().Add(-time.Hour),
+		NotAfter:     time.Now().Add(24 * time.Hour),
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
+	if signer == nil {
+		template.IsCA, template.BasicConstraintsValid = true, true
+		template.KeyUsage |= x509.KeyUsageCertSign
+		signer, signerKey = template, key
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, signer, &key.PublicKey, signerKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert, err := x509.ParseCertificate(der)
+	if err != nil {
+		t.Fatal(err)
+	}
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for file, block := range map[string]*pem.Block{
+		name + ".crt": {Type: "CERTIFICATE", Bytes: der},
+		name + ".key": {Type: "PRIVATE KEY", Bytes: keyDER},
+	} {
+		if err := os.WriteFile(filepath.Join(dir, file), pem.EncodeToMemory(block), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return cert, key
+}
+
+func TestUntrustedCertificateIsRejected(t *testing.T) {
+	t.Parallel()
+	s := startTLSServer(t)
+	s.options.TLSConfig.RootCAs = x509.NewCertPool()
+	_, err := newServerLocker(t, []Node{s.node()}, realServerConfig()).TryAcquire(context.Background(), "k")
+	if err == nil || !strings.Contains(err.Error(), "certificate") {
+		t.Errorf("got %v, want an error that names the certificate", err)
+	}
+	s.options.TLSConfig = nil // connect to the TLS port in plaintext
+	if l, err := newServerLocker(t, []Node{s.node()}, realServerConfig()).TryAcquire(context.Background(), "k"); err == nil {
+		t.Errorf("acquired %v without TLS, want an error", l.Key())
+	}
+	l, err := Dial([]string{"rediss://" + s.options.Addr + "?skip_verify=true&dial_timeout=2m"}, realServerConfig())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mustCloseLocker(t, l)
+	cycle(t, l, "k")
+}
+
+func TestTLSMismatchSuggestsScheme(t *testing.T) {
+	t.Parallel()
+	s := startTLSServer(t)
+	for url, want := range map[string]string{
+		"redis://" + s.options.Addr + "?dial_timeout=2m": "use rediss://",
+		"rediss://" + s.Addr():                           "use redis://", // usually ends in the dial timeout
+	} {
+		l, err := Dial([]string{url}, realServerConfig())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer mustCloseLocker(t, l)
+		if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", url, err, want)
+		}
+	}
+}
+
+// ACL rules for the user that a Locker connects as.
+var (
+	aclRequired = flighttest.ACLRequired
+	aclFenced   = flighttest.ACLFenced
+	aclOptional = flighttest.ACLOptional
+	aclPing     = flighttest.ACLPing
+)
+
+// useACLUser makes s.options log in as a user that may run only commands.
+func (s *realServer) useACLUser(t testing.TB, commands ...string) {
+	t.Helper()
+	flighttest.UseACLUser(t, s.admin, &s.options, commands...)
+}
+
+// Without CLUSTER INFO the cluster's size is unknown, so the node can vote only
+// with Config.AllowUnidentified.
+func TestClusterMemberNeedsClusterInfoToVote(t *testing.T) {
+	t.Parallel()
+	s := startClusterMember(t)
+	all := slices.Concat(aclRequired, aclOptional)
+	s.useACLUser(t, all...)
+	cfg := realServerConfig()
+	cfg.AllowUnidentified = false
+	l := newServerLocker(t, []Node{s.node()}, cfg)
+	if _, err := l.TryAcquire(context.Background(), "k"); !errors.Is(err, ErrNoQuorum) || !strings.Contains(err.Error(), "CLUSTER INFO") {
+		t.Errorf("without +cluster|info: %v", err)
+	}
+	cycle(t, newServerLocker(t, []Node{s.node()}, realServerConfig()), "k") // this configuration sets AllowUnidentified
+	s.useACLUser(t, append(all, "+cluster|info")...)
+	cycle(t, newServerLocker(t, []Node{s.node()}, cfg), "k")
+}
+
+// A node that is busy with a script rejects INFO. The condition is temporary,
+// so the node must be identified later instead of voting unidentified.
+func TestBusyNodeIsIdentifiedLater(t *testing.T) {
+	for _, unidentified := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			s := newRespServer(t, respfake.Options{})
+			s.SetInfo("uptime_in_seconds", "1")
+			for _, command := range []string{"info", "client", "set"} {
+				s.Reply(command, "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
+			}
+			l := newLocker(t, []Node{Redis(respOptions(s, 0))}, Config{AllowUnidentified: unidentified})
+			_, err := l.TryAcquire(t.Context(), "k")
+			if err == nil || !strings.Contains(err.Error(), "BUSY Redis is busy") || !strings.Contains(err.Error(), "wait for the script to finish") || strings.Contains(err.Error(), "Unidentified") {
+				t.Errorf("got %v, want BUSY with advice to wait and no mention of AllowUnidentified", err)
+			}
+			for _, command := range []string{"info", "client", "set"} {
+				s.Reply(command, "")
+			}
+			time.Sleep(time.Second)
+			if _, err := l.TryAcquire(t.Context(), "k"); err == nil || !strings.Contains(err.Error(), "quarantined") {
+				t.Errorf("after the script: got %v, want a quarantine error", err)
+			}
+		})
+	}
+}
+
+// awaitBGSave waits until no BGSAVE is running and the last one has the given status,
+// "ok" or "err".
+func (s *realServer) awaitBGSave(t *testing.T, status string) {
+	t.Helper()
+	eventually(t, "BGSAVE finished with the expected status", true, func() bool {
+		info, _ := s.do(t, "info", "persistence").(string)
+		return strings.Contains(info, "rdb_last_bgsave_status:"+status) && strings.Contains(info, "rdb_bgsave_in_progress:0")
+	})
+}
+
+// In particular, the lock never sends SETNX followed by EXPIRE. A crash between
+// the two would leave a key that never expires.
+func TestOnlyTheDocumentedCommandsAreSent(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 3, respfake.Options{})
+		cfg := Config{TTL: 1500 * time.Millisecond, KeyPrefix: "lock:"}
+		l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
+		lease := acquire(t, l, "k")
+		synctest.Wait() // let the acquire reach all nodes
+		if _, err := rival.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
+			t.Errorf("got %v, want ErrHeld", err)
+		}
+		if _, err := l.Inspect(t.Context(), "k"); err != nil {
+			t.Error(err)
+		}
+		if err := lease.Extend(t.Context(), 2*time.Second); err != nil {
+			t.Error(err)
+		}
+		lease.KeepAlive()
+		time.Sleep(5 * time.Second)
+		if err := lease.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(2 * lane.IdlePing)
+		for _, l := range []*Locker{l, rival} {
+			if err := l.Close(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}
+		token := string(lease.Token())
+		for i, s := range servers {
+			handshake := []string{"client|id", "client|setinfo", "hello", "info"}
+			want := slices.Concat(handshake, []string{"eval", "evalsha", "get", "pttl", "set"})
+			if got := commandsIn(s.Log()); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+				t.Errorf("node %d was sent %q, want %q", i+1, got, want)
+			}
+			for _, e := range s.Log("set") {
+				if e.Args[1] != token { // sent by the other Locker
+					e.Args[1] = token
+				}
+				if want := []string{"lock:k", token, "nx", "px", "1500", "get"}; !slices.Equal(e.Args, want) {
+					t.Errorf("SET %q, want %q", e.Args, want)
+				}
+			}
+			for _, e := range s.Log("evalsha") {
+				switch e.Args[0] {
+				case redisnode.Scripts[OpRelease].Sum:
+					e.Args = append(e.Args, "")
+				case redisnode.Scripts[OpExtend].Sum:
+					if ttl := e.Args[4]; ttl != "2000" && ttl != "1500" {
+						t.Errorf("extended by %s ms, want 2000 or 1500", ttl)
+					}
+				default:
+					t.Errorf("unexpected script %s", e.Args[0])
+				}
+				if want := []string{"1", "lock:k", token}; !slices.Equal(e.Args[1:4], want) {
+					t.Errorf("EVALSHA %q, want %q", e.Args[1:], want)
+				}
+			}
+		}
+	})
+}
+
+// A node loses its script cache on a restart, SCRIPT FLUSH or failover.
+func TestFlushedScriptsAreReloaded(t *testing.T) {
+	for name, o := range map[string]respfake.Options{"Redis 7": {}, "cluster": {Cluster: true}, "Redis 6.2": {Version: "6.2.14"}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				servers, nodes := respNodes(t, 3, o)
+				var d traceRecorder
+				l := newLocker(t, nodes, Config{TTL: 3 * time.Second, Trace: d.trace()})
+				synctest.Wait()
+				forget := func() { flushScripts(t, servers...) }
+				forget()
+				lease := acquire(t, l, "k")
+				forget()
+				if err := lease.Extend(t.Context(), 4*time.Second); err != nil {
+					t.Error(err)
+				}
+				lease.KeepAlive()
+				for range 10 { // renewals
+					forget()
+					time.Sleep(time.Second + 10*time.Millisecond)
+				}
+				other := acquire(t, l, "other")
+				forget()
+				// Release concurrently, so that script calls can share a
+				// flight.
+				go other.Release(context.WithoutCancel(t.Context()))
+				if err := lease.Release(t.Context()); err != nil {
+					t.Error(err)
+				}
+				synctest.Wait()
+				if n, errs := d.read(); len(errs) > 0 || n < 14 {
+					t.Errorf("got %d events with errors %v, want at least 14 and no errors", n, errs)
+				}
+				if left := leftoverKeys(servers); left != nil {
+					t.Errorf("keys left: %v", left)
+				}
+				for i, s := range servers {
+					if refused := slices.DeleteFunc(s.Log("evalsha"), func(e respfake.Entry) bool { return !strings.HasPrefix(e.Err, "NOSCRIPT") }); len(refused) < 5 {
+						t.Errorf("test is ineffective: node %d replied NOSCRIPT %d times, want at least 5", i+1, len(refused))
+					}
+				}
+			})
+		})
+	}
+}
+
+// Redis 6.2 rejects SET with both NX and GET. If INFO is denied, the client
+// must detect that from the error reply.
+func TestRedis62Works(t *testing.T) {
+	for name, user := range map[string]respfake.User{"detected by INFO": {}, "detected by error reply": {Deny: []string{"info"}}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				servers, nodes := respNodes(t, 3, respfake.Options{Version: "6.2.14", Users: map[string]respfake.User{"default": user}})
+				l, rival := newLocker(t, nodes, Config{AllowUnidentified: true, TTL: 2 * time.Second}), newLocker(t, nodes, Config{AllowUnidentified: true})
+				for range 3 {
+					checkLeaseLifecycle(t, l, rival, "k")
+				}
+				synctest.Wait()
+				if left := leftoverKeys(servers); left != nil {
+					t.Errorf("keys left: %v", left)
+				}
+				for i, s := range servers {
+					refused := 0
+					for _, e := range s.Log("set") {
+						switch {
+						case e.Err != "":
+							refused++
+						case slices.Contains(e.Args, "get"), !slices.Equal(e.Args[2:4], []string{"nx", "px"}):
+							t.Errorf("SET %q, want NX PX without GET", e.Args)
+						}
+					}
+					if infoDenied := user.Deny != nil; refused > 2 || refused > 0 != infoDenied { // once per connection
+						t.Errorf("node %d rejected %d SETs", i+1, refused)
+					}
+				}
+			})
+		})
+	}
+}
+
+// checkLeaseLifecycle acquires, extends and releases key with l. After each step, it
+// checks the state of the lock through a second Locker.
+func checkLeaseLifecycle(t testing.TB, l, rival *Locker, key string) {
+	t.Helper()
+	ctx := context.Background()
+	lease, err := l.TryAcquire(ctx, key)
+	if err != nil {
+		t.Errorf("acquire: %v", err)
+		return
+	}
+	if _, err := rival.TryAcquire(ctx, key); !errors.Is(err, ErrHeld) {
+		t.Errorf("acquire by the second Locker: got %v, want ErrHeld", err)
+	}
+	if seen, err := rival.Inspect(ctx, key); err != nil || !seen.Held || seen.Holder != lease.Token().Digest() ||
+		seen.Remaining <= 0 || seen.Remaining > l.ttl {
+		t.Errorf("inspect: %+v, %v", seen, err)
+	}
+	if err := lease.Extend(ctx, l.ttl*3/2); err != nil {
+		t.Errorf("extend: %v", err)
+	}
+	if seen, err := rival.Inspect(ctx, key); err != nil || seen.Remaining <= l.ttl {
+		t.Errorf("inspect after extend: %+v, %v", seen, err)
+	}
+	if err := lease.Release(ctx); err != nil {
+		t.Errorf("release: %v", err)
+	}
+	if seen, err := rival.Inspect(ctx, key); err != nil || seen.Held {
+		t.Errorf("inspect after release: %+v, %v", seen, err)
+	}
+	next, err := rival.TryAcquire(ctx, key)
+	if err != nil {
+		t.Errorf("acquire after release: %v", err)
+		return
+	}
+	if err := next.Release(ctx); err != nil {
+		t.Errorf("release by the second Locker: %v", err)
+	}
+}
+
+func TestLockWorksOnClusterMembers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 3, respfake.Options{Cluster: true})
+		l, rival := newLocker(t, nodes, Config{TTL: 2 * time.Second}), newLocker(t, nodes, Config{})
+		for _, key := range []string{"k", "{a}b", "a}b{", "{}", "}{x", "{a}c", "x{a}", "{a}{b}"} {
+			checkLeaseLifecycle(t, l, rival, key)
+		}
+		synctest.Wait()
+		if left := leftoverKeys(servers); left != nil {
+			t.Errorf("keys left: %v", left)
+		}
+	})
+}
+
+// unusualKeys are valid keys that a formatter, the protocol encoder or Redis
+// could misinterpret.
+var unusualKeys = []string{
+	" ", "two words", "tab\t", "ключ", "鍵", "\xff\xfe not UTF-8", "\x00", "a\x00b", "\r\n", "a\r\nSET x 1\r\n", "$-1\r\n",
+	"{", "}", "{}", "{a}{b}", "*", "k*", "[a-z]", "?", "\\", "%d%s", `"quoted"`, "'", "0", "-1", "nil", "OK", "GET", "PX",
+	strings.Repeat("k", maxKeyLen), strings.Repeat("\n", maxKeyLen),
+}
+
+const wrongType = "WRONGTYPE Operation against a key holding the wrong kind of value"
+
+func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
+	for name, kind := range flighttest.FakeKinds {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var servers []*respfake.Server
+				var nodes []Node
+				for i := range 3 {
+					s := newRespServer(t, kind.Server)
+					o := respOptions(s, i)
+					o.Protocol = kind.Protocol
+					servers, nodes = append(servers, s), append(nodes, Redis(o))
+				}
+				cfg := Config{Fenced: true, AllowUnidentified: true, TTL: 2 * time.Second}
+				l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
+				plain := newLocker(t, nodes, Config{AllowUnidentified: true})
+				keys := append([]string{"k", "{a}b", "x{a}"}, slices.DeleteFunc(slices.Clone(unusualKeys), func(key string) bool {
+					return fenceCounter.check(key) != nil
+				})...)
+				for _, key := range keys {
+					checkLeaseLifecycle(t, l, rival, key)
+					checkLeaseLifecycle(t, plain, l, key) // fenced and unfenced Lockers exclude each other
+				}
+				var wg sync.WaitGroup
+				for w := range 32 {
+					wg.Go(func() { checkLeaseLifecycle(t, l, rival, fmt.Sprint("k", w)) })
+				}
+				wg.Wait()
+				synctest.Wait()
+				for i, s := range servers {
+					for _, key := range keysOn(s) {
+						if !strings.Contains(key, keyname.CounterMark) {
+							t.Errorf("key left on node %d: %.40q", i+1, key)
+						}
+					}
+					if n := len(keysOn(s)); n != len(keys)+32 {
+						t.Errorf("node %d has %d fence counters, want one per key", i+1, n)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestFencedCommandsAreAsDocumented(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		servers, nodes := respNodes(t, 3, respfake.Options{})
+		var token, first string
+		for range 2 {
+			l := newLocker(t, nodes, Config{Fenced: true, TTL: 1500 * time.Millisecond, FenceTTL: 1000*time.Hour + 1, KeyPrefix: "lock:"})
+			synctest.Wait() // connect to all nodes
+			lease := acquire(t, l, "k")
+			synctest.Wait()
+			if err := lease.Extend(t.Context(), 2*time.Second); err != nil {
+				t.Error(err)
+			}
+			synctest.Wait()
+			if err := lease.Release(t.Context()); err != nil {
+				t.Error(err)
+			}
+			synctest.Wait()
+			if token == "" {
+				token, first = string(lease.Token()), lease.Fence().String()
+			}
+		}
+		const lock, counter, counterTTL = "lock:k", "lock:k:fence:{lock:k}", "3600000001"
+		want := [][]string{
+			{"eval", redisnode.Scripts[OpAcquire].Source, "2", lock, counter, token, "1500", first, counterTTL},
+			{"evalsha", redisnode.Scripts[OpExtend].Sum, "2", lock, counter, token, "2000", counterTTL},
+			{"evalsha", redisnode.Scripts[OpRelease].Sum, "1", lock, token},
+		}
+		for i, s := range servers {
+			var got [][]string
+			for _, e := range s.Log("eval", "evalsha", "set") {
+				if e.Err == "" && len(got) < len(want) {
+					got = append(got, append([]string{e.Name}, e.Args...))
+				}
+			}
+			for j := range got {
+				if got[j][0] == "eval" && got[j][1] != redisnode.Scripts[OpAcquire].Source { // resent after NOSCRIPT
+					got[j][0], got[j][1] = "evalsha", redis.NewScript(got[j][1]).Hash()
+				}
+				if !slices.Equal(got[j], want[j]) {
+					t.Errorf("node %d was sent %.80q, want %.80q", i+1, got[j], want[j])
+				}
+			}
+			if n := commandCount(s, "set"); n != 0 {
+				t.Errorf("node %d was sent %d SETs, want 0", i+1, n)
+			}
+			for _, e := range s.Log("evalsha") { // a resend after NOSCRIPT would run the acquire out of order
+				if e.Args[0] == redisnode.Scripts[OpAcquire].Sum && e.Err != "" {
+					t.Errorf("the first acquire was sent to node %d without its script: %s", i+1, e.Err)
+				}
+			}
+		}
+	})
+}
+
+func TestDialRejectsMalformedURLsWithoutLeakingPassword(t *testing.T) {
+	for _, url := range []string{
+		"", "host", "http://host", "redis://:s3cret@host:port", "redis://u:s3cret/x@host:1", "redis://u:s3cret#@host",
+		"redis://u:s3cret@host:1/db", "redis://u:s3cret%zz@host", "unix://u:s3cret@", "redis://u:s3cret@host?db=s3cret",
+	} {
+		err := dialError(t, "redis://ok:6379", url)
+		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "URL 2 of 2") {
+			t.Errorf("%q: %v", url, err)
+		} else if strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("error contains the password: %v", err)
+		}
+	}
 }

@@ -1,0 +1,300 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/bubble"
+	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+)
+
+func TestLockerCreatedDuringOutageRecovers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		takeDown(mem, errors.New("connection refused"))
+		l := newLocker(t, nodes, Config{DurableNodes: true})
+		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrNoQuorum) {
+			t.Fatalf("got %v, want ErrNoQuorum", err)
+		}
+		for _, n := range mem {
+			n.Set(func(b *nodetest.Behaviour) { b.Refuse = nil })
+		}
+		time.Sleep(time.Second)
+		if _, err := l.TryAcquire(t.Context(), "k"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestWithTTLSharesLockerState(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		short, err := l.WithTTL(time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		lease := acquire(t, short, "k")
+		if got := lease.Remaining(); got != 988*time.Millisecond {
+			t.Errorf("remaining %v, want 988ms", got)
+		}
+		if _, err := l.TryAcquire(t.Context(), "k"); !errors.Is(err, ErrHeld) {
+			t.Errorf("got %v, want ErrHeld", err)
+		}
+		lease.Release(t.Context())
+		synctest.Wait()
+		if mem[0].Conns() != 1 {
+			t.Errorf("%d connections, want one", mem[0].Conns())
+		}
+		for _, ttl := range []time.Duration{0, -1, time.Microsecond, time.Millisecond, 31 * time.Second} {
+			if _, err := l.WithTTL(ttl); !errors.Is(err, ErrInvalid) {
+				t.Errorf("WithTTL(%v): %v, want ErrInvalid", ttl, err)
+			}
+		}
+		slow := newLocker(t, nodes[:1], Config{NodeTimeout: time.Second})
+		if _, err := slow.WithTTL(3 * time.Second); !errors.Is(err, ErrInvalid) {
+			t.Errorf("a NodeTimeout of 1s with a TTL of 3s: %v, want ErrInvalid", err)
+		}
+	})
+}
+
+// A Locker frees all state for a key when the last lease on it ends.
+func TestNoStateIsKeptPerKey(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(1)
+		l := newLocker(t, nodes, Config{TTL: time.Second})
+		name := 0
+		run := func(names int) {
+			for range names {
+				name++
+				lease := acquire(t, l, fmt.Sprint(name))
+				if name%10 > 0 { // let every tenth lease expire
+					lease.Release(t.Context())
+				}
+			}
+			time.Sleep(2 * time.Second)
+			deleteAllKeys(mem)
+			clearNodeLogs(mem)
+		}
+		run(1000)
+		before := liveHeapBytes()
+		run(10_000)
+		if grown := liveHeapBytes() - before; grown > 1<<20 {
+			t.Errorf("heap grew by %d bytes, want at most 1 MiB", grown)
+		}
+		l.watchdog.mu.Lock()
+		defer l.watchdog.mu.Unlock()
+		queued, due, _ := laneBacklog(laneOf(l, 0))
+		if queuedKeyCount(l) != 0 || len(l.watchdog.due) != 0 || queued != 0 || due != 0 {
+			t.Errorf("%d in the queue, %d watched, %d calls queued, %d releases due", queuedKeyCount(l), len(l.watchdog.due), queued, due)
+		}
+	})
+}
+
+// A Locker from WithTTL derives its NodeTimeout from its own TTL, even when
+// several callers share a lane.
+func TestWithTTLUsesOwnNodeTimeoutOnSharedLane(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{TTL: 25 * time.Millisecond})
+		long, err := l.WithTTL(10 * time.Second) // NodeTimeout is 500 ms
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		for _, n := range mem {
+			n.Set(func(b *nodetest.Behaviour) { b.Lag = 20 * time.Millisecond })
+		}
+		var wg sync.WaitGroup
+		wg.Go(func() { cycle(t, long, "a") })
+		time.Sleep(15 * time.Millisecond)
+		cycle(t, long, "b")
+		wg.Wait()
+	})
+}
+
+// A Locker's settings must not be changeable after New.
+func TestLockerHasNoExportedFields(t *testing.T) {
+	for _, f := range reflect.VisibleFields(reflect.TypeFor[Locker]()) {
+		if f.IsExported() {
+			t.Errorf("Locker.%s is exported", f.Name)
+		}
+	}
+}
+
+func TestLockToleratesTwoOfFiveServersFailing(t *testing.T) {
+	for name, fault := range map[string]struct {
+		begin func(s *realServer) error
+		end   func(s *realServer, ctx context.Context) error
+	}{
+		"killed": {
+			func(s *realServer) error { return s.Kill() },
+			func(s *realServer, ctx context.Context) error { return s.Restart(ctx, redisproc.Wipe) },
+		},
+		"stopped": {
+			func(s *realServer) error { return s.Stop() },
+			func(s *realServer, ctx context.Context) error { return s.Cont() },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			servers, nodes := startServers(t, 5)
+			l := newServerLocker(t, nodes, realServerConfig())
+			run := func(cycles int) {
+				var wg sync.WaitGroup
+				for w := range 32 {
+					wg.Go(func() {
+						for range cycles {
+							cycle(t, l, fmt.Sprint("k", w))
+						}
+					})
+				}
+				wg.Wait()
+			}
+			run(10)
+			for _, s := range servers[:2] {
+				if err := fault.begin(s); err != nil {
+					t.Fatal(err)
+				}
+			}
+			run(40)
+			ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
+			defer cancel()
+			for _, s := range servers[:2] {
+				if err := fault.end(s, ctx); err != nil {
+					t.Fatal(err)
+				}
+			}
+			mustCloseLocker(t, l)
+			for i, s := range servers {
+				if left := s.keys(t); len(left) > 0 {
+					t.Errorf("keys left on node %d: %q", i+1, left)
+				}
+			}
+		})
+	}
+}
+
+// goSnippet returns the first Go code block that starts with prefix in the
+// Markdown file at path.
+func goSnippet(t *testing.T, path, prefix string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile("(?s)```go\n(" + regexp.QuoteMeta(prefix) + ".*?)```").FindSubmatch(text)
+	if match == nil {
+		t.Fatalf("%s has no Go code block that starts with %q", path, prefix)
+	}
+	return string(match[1])
+}
+
+// TestREADMEProgram combines the README's first program with checkNodes and
+// outcome from docs/recipes.md, and runs it on newly started servers. The first
+// case succeeds. The others insert a statement or change the servers to cause
+// each kind of failure.
+func TestREADMEProgram(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	program := goSnippet(t, "../README.md", "package main")
+	if lines := strings.Count(program, "\n"); lines > 30 {
+		t.Errorf("the README's program has %d lines, want at most 30", lines)
+	}
+	replace := func(old, new string) {
+		if strings.Count(program, old) != 1 {
+			t.Fatalf("the program does not contain %q exactly once", old)
+		}
+		program = strings.Replace(program, old, new, 1)
+	}
+	if serverVersion(t) < 7 {
+		replace(", Strict: true", "") // Redis 6.0 is too old for it
+	}
+	servers, _ := startServers(t, 3)
+	for i, s := range servers {
+		replace(fmt.Sprint("127.0.0.1:700", i+1), s.Addr())
+	}
+	onAll := func(command ...any) func() {
+		return func() {
+			for _, s := range servers {
+				s.do(t, command...)
+			}
+		}
+	}
+	const shortWait = "ctx, cancel = context.WithTimeout(ctx, 2*time.Second)"
+	tests := []struct {
+		setUp          func()
+		before, inside string   // statements before Do and inside its function
+		want           string   // prefix of the result of outcome
+		wantLogs       []string // other text that the output must contain
+	}{
+		{want: "done\n"},
+		{inside: `return errors.New("sold out")`, want: "work failed"},
+		{inside: `cancel()`, want: "work failed"},
+		{inside: `_, err := locker.TryAcquire(ctx, "stock:42"); return err`, want: "work failed"},
+		{inside: `go locker.Close(context.Background()); <-ctx.Done()`, want: "lock ended early"},
+		{before: `locker.Close(ctx)`, want: "not started: canceled"},
+		{before: `cancel()`, want: "not started: canceled"},
+		{
+			setUp: onAll("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "lock ended early",
+			wantLogs: []string{"failed (work started: true): redlock: release", "; function returned: context canceled"},
+		},
+		{setUp: onAll("set", "stock:42", "other"), before: shortWait, want: "not started: lock is held"},
+		{
+			setUp: func() { servers[0].Kill(); servers[1].Kill() }, before: shortWait, want: "not started: too few nodes",
+			wantLogs: []string{
+				"problem: " + servers[0].Addr() + " does not answer", // from checkNodes
+				"problem: " + servers[1].Addr() + " does not answer",
+				"failed (work started: false)",
+			},
+		},
+	}
+	var before, inside string
+	for i, test := range tests {
+		before += fmt.Sprintf("if os.Args[1] == `%d` { %s }\n", i, test.before)
+		inside += fmt.Sprintf("if os.Args[1] == `%d` { %s }\n", i, test.inside)
+	}
+	const check = "if err := checkNodes(ctx, locker); err != nil { log.Fatal(err) }\n"
+	replace(`"log"`, `"errors"; "log"; "os"`)
+	replace("err = locker.Do(", check+before+"err = locker.Do(")
+	replace("return ctx.Err()", inside+"return ctx.Err()")
+	replace("\n}\n", "\nlog.Print(`outcome: `, outcome(err))\n}\n") // at the end of main
+	program += goSnippet(t, "../docs/recipes.md", "func checkNodes(")
+	program += goSnippet(t, "../docs/recipes.md", "func outcome(")
+	binary := filepath.Join(t.TempDir(), "first")
+	if err := os.WriteFile(binary+".go", []byte(program), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("go", "build", "-o", binary, binary+".go").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for i, test := range tests {
+		if test.setUp != nil {
+			test.setUp()
+		}
+		out, err := exec.CommandContext(t.Context(), binary, fmt.Sprint(i)).CombinedOutput()
+		for _, want := range test.wantLogs {
+			if !strings.Contains(string(out), want) {
+				t.Errorf("case %d: got output without %q:\n%s", i, want, out)
+			}
+		}
+		ran := strings.Contains(string(out), "holding stock:42")
+		if err != nil || !strings.Contains(string(out), "outcome: "+test.want) || ran == strings.HasPrefix(test.want, "not started") {
+			t.Errorf("case %d: want %q, got error %v and output\n%s", i, test.want, err, out)
+		}
+	}
+}

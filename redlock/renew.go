@@ -1,0 +1,345 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
+)
+
+// Extend makes the lease last for ttl from the time of the call, less the
+// allowance for clock drift. It never shortens the lease. It needs a majority
+// of nodes that still hold the key and are not quarantined. It restores the
+// key in the background on nodes that lack it. It also does so if it finds no
+// quorum, unless no node confirms the key or one shows that it was deleted. A
+// retry can therefore succeed although the same nodes are still unreachable.
+//
+// The error wraps
+//   - [ErrNoQuorum], [ErrTooSlow] or ctx's error if the lease is unchanged.
+//     Extend may be retried.
+//   - [ErrLost], [ErrReleased] or [ErrClosed] if the lease has ended.
+//   - [ErrInvalid] if ttl is below 1 ms, does not exceed the allowance for
+//     clock drift, or is above [Config.MaxTTL].
+func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
+	if l.isZero() {
+		return errNoLease
+	}
+	if err := l.locker.cfg.checkTTL("ttl", ttl); err != nil {
+		return err
+	}
+	if !l.locker.beginLeaseCall() {
+		return l.opError("extend", l.locker.clock.Now(), nil, ErrClosed)
+	}
+	defer l.locker.endCall()
+	return l.extend(ctx, ttl, false)
+}
+
+// errNotHeld is the reason for losing a lease that has not expired. The
+// simulator matches the word "majority".
+var errNotHeld = errors.New("a majority of nodes no longer holds the lock")
+
+func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) error {
+	start := l.locker.clock.Now()
+	patience := l.locker.nodeTimeout
+	if renewal {
+		patience = max(patience, ttl/10)
+	}
+	err := l.tryExtend(ctx, start, ttl, patience)
+	if renewal {
+		l.mu.Lock()
+		l.renewErr = err
+		l.mu.Unlock()
+		if errors.Is(err, ErrReleased) || errors.Is(err, ErrClosed) {
+			return err // the renewal did not fail: it is no longer needed
+		}
+	}
+	l.locker.trace.extended(ctx, l, renewal, err)
+	return err
+}
+
+func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patience time.Duration) error {
+	if l.checkExpiry(start) == 0 {
+		return l.opError("extend", start, nil, l.endCause())
+	}
+	if ctx.Err() != nil {
+		return l.opError("extend", start, nil, contextError(ctx))
+	}
+	held := l.Context() // stop waiting if the lease ends
+	survey := l.startExtension(start, ttl, patience, held.Done())
+	outcome, votes := survey.round.Wait(ctx)
+
+	now := l.locker.clock.Now()
+	switch {
+	case outcome == quorum.Refused:
+		l.markLost(now, errNotHeld, callNow)
+	case outcome != quorum.Won:
+	case protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0 && l.extendValidity(start, ttl, now):
+		survey.restoreMissingKeys()
+		return nil
+	default:
+		votes = survey.round.Votes()
+	}
+	if l.checkExpiry(now) == 0 {
+		return l.opError("extend", start, votes, l.endCause())
+	}
+	// The next quorum may need the nodes that lack the key.
+	survey.restoreMissingKeys()
+	return l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow if the round was won
+}
+
+// extendValidity moves the lease's expiry to start plus ttl, less drift, unless
+// it is already later. It reports whether the lease is still held.
+func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock.Instant) bool {
+	span := protocol.Validity(ttl, 0, l.locker.cfg.Drift)
+	l.mu.Lock()
+	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
+	if held && span-now.Upper(start) > l.validityLeft(now) {
+		l.start, l.validity = start, span
+		l.promised = max(l.promised, start.Lower(l.acquiredAt)+span)
+	}
+	l.mu.Unlock()
+	if !held {
+		l.checkExpiry(now)
+		return false
+	}
+	l.locker.watchdog.watch(l, now)
+	return true
+}
+
+// maxRenewals limits concurrent renewals to twice the number of operations that
+// can be in flight to one node.
+const maxRenewals = 2 * lane.MaxFlights * lane.MaxFlight
+
+// KeepAlive renews the lease in the background each time a third of its TTL has
+// elapsed, or up to a thirtieth of the TTL sooner to share a round trip with the
+// renewals of other leases. It returns immediately, and further calls have no effect.
+//
+// Renewal stops when the lease ends, or when [Config.MaxHold] has passed since
+// it was acquired. In the latter case the lease expires with an error that
+// mentions MaxHold. A failed renewal is retried while the lease is held: after
+// a short pause if nodes return errors or are unreachable, and after a tenth of
+// the TTL if a majority does not reply.
+func (l *Lease) KeepAlive() {
+	if l.isZero() {
+		return
+	}
+	l.mu.Lock()
+	l.keepAlive = true
+	l.mu.Unlock()
+	l.locker.watchdog.watch(l, l.locker.clock.Now())
+}
+
+// renewAfter returns when the next renewal is due, relative to l.start. It
+// returns zero if renewal is off or in progress. l.mu must be held.
+func (l *Lease) renewAfter(now clock.Instant) time.Duration {
+	l.maxHoldReached = l.maxHoldReached || l.keepAlive && l.pastMaxHoldLocked(now)
+	if !l.keepAlive || l.renewing || l.maxHoldReached || l.locker.isClosing() {
+		return 0
+	}
+	// Renew two thirds of a TTL before the expiry, which Extend may have moved
+	// far ahead. The lower bound prevents a busy loop if drift takes most of
+	// the TTL.
+	return max(l.validity/3, l.validity-2*l.locker.ttl/3)
+}
+
+// earlyRenewal returns how much sooner a renewal may start in order to join
+// others. after is the result of renewAfter.
+func (l *Lease) earlyRenewal(after time.Duration) time.Duration {
+	return min(after, l.locker.ttl/3) / 10
+}
+
+// setHoldStart sets the time from which Config.MaxHold counts. The zero Instant
+// suspends the limit.
+func (l *Lease) setHoldStart(start clock.Instant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.holdStart = start
+}
+
+func (l *Lease) pastMaxHold(now clock.Instant) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.pastMaxHoldLocked(now)
+}
+
+// pastMaxHoldLocked reports whether Config.MaxHold has elapsed. l.mu must be
+// held.
+func (l *Lease) pastMaxHoldLocked(now clock.Instant) bool {
+	return l.locker.cfg.MaxHold > 0 && !l.holdStart.IsZero() && now.Upper(l.holdStart) >= l.locker.cfg.MaxHold
+}
+
+// expiryError returns the reason why the lease expired instead of being
+// renewed.
+func (l *Lease) expiryError() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case l.keepAlive && l.renewErr != nil:
+		return &renewalError{l.renewErr}
+	case l.maxHoldReached:
+		return fmt.Errorf("expired because renewal stopped after Config.MaxHold (%v)", l.locker.cfg.MaxHold)
+	case l.keepAlive:
+		return errors.New("expired before it could be renewed: the process was paused or starved of CPU, " +
+			"the machine was suspended, or its clock was set forward")
+	}
+	return errors.New("expired")
+}
+
+// renew extends the lease, retrying until it succeeds or the lease ends.
+//
+// Each attempt waits for replies for the longer of NodeTimeout and TTL/10,
+// whereas Extend waits only for NodeTimeout. Retrying sooner would add load to
+// nodes that are already slow, and could make many leases expire.
+//
+// The pause between attempts is short. An attempt that times out before it is
+// sent is removed from the per-node queues, so its retry has to wait behind
+// newer renewals that are less urgent.
+func (l *Lease) renew() {
+	ctx := l.Context()
+	defer func() {
+		l.mu.Lock()
+		l.renewing = false
+		l.mu.Unlock()
+		l.locker.watchdog.watch(l, l.locker.clock.Now())
+	}()
+	for ctx.Err() == nil && !l.pastMaxHold(l.locker.clock.Now()) {
+		if l.extend(context.WithoutCancel(ctx), l.locker.ttl, true) == nil {
+			return
+		}
+		if clock.Sleep(ctx, l.locker.clock, min(l.locker.nodeTimeout, l.locker.ttl/20)) != nil {
+			return
+		}
+		if l.locker.renewals.hasBacklog() {
+			return // let waiting renewals run; the watchdog queues this one again
+		}
+	}
+}
+
+// A survey collects what one extension finds out about the lease's key, and
+// restores the key on nodes that lost it or missed the acquire. Otherwise a
+// rolling restart would eventually cost the lease its majority, and a lease that
+// won a bare majority would not survive the failure of one node.
+//
+// Restored nodes count in later rounds, so the lease's quorum can move to
+// different nodes. Having a quorum at all times is not enough to make that
+// safe: a node may have granted the key to another client and then lost it. The
+// quarantine keeps such a node from counting until that grant has expired.
+type survey struct {
+	lease   *Lease
+	round   *round.Round
+	start   clock.Instant  // of the round
+	ttl     time.Duration  // of the extension
+	number  int            // see protocol.Placement
+	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
+
+	// Lease.mu guards the fields below.
+	found    [maxNodes]protocol.Finding
+	holders  [maxNodes]Token // what the node has instead of the lease's token
+	complete bool            // found includes all replies that came before the round finished
+	repeated bool            // the round has been repeated, or is itself a repeat
+}
+
+// startExtension sends an extension of the lease and returns its survey. A wait for the
+// round lasts until timeout has passed or stop is closed, even during Close.
+func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, stop <-chan struct{}) *survey {
+	s, nodes := &survey{lease: l, start: start, ttl: ttl}, l.locker.nodes
+	l.mu.Lock()
+	if l.placement == nil {
+		l.placement = &protocol.Placement{Nodes: make([]protocol.Presence, nodes.Len())}
+	}
+	s.number = l.placement.Begin()
+	for i := range nodes.Len() {
+		s.settled[i] = l.claim.IsSettled(i)
+	}
+	l.mu.Unlock()
+	s.round = nodes.Start(round.Spec{
+		Op: l.claim.Op(OpExtend, ttl), Claim: l.claim,
+		Start: start, Timeout: timeout, Stop: stop, Uninterrupted: true,
+	})
+	return s
+}
+
+// restoreMissingKeys restores the key wherever protocol.Placement allows it, now
+// and as late replies arrive. Call it after the round has finished.
+func (s *survey) restoreMissingKeys() {
+	l := s.lease
+	s.round.OnReply(func(i int, reply Reply) {
+		found := s.classify(i, reply)
+		l.mu.Lock()
+		s.found[i], s.holders[i] = found, reply.Holder
+		complete := s.complete
+		l.mu.Unlock()
+		if complete {
+			s.restoreKeys()
+		}
+	})
+	s.restoreKeys()
+}
+
+// classify returns what node i's reply says about the key.
+func (s *survey) classify(i int, reply Reply) protocol.Finding {
+	l := s.lease
+	_, quarantined := reply.Err.(*QuarantineError)
+	switch {
+	case reply.Vote == quorum.Granted && s.settled[i]:
+		return protocol.Kept
+	case reply.Vote == quorum.Granted:
+		return protocol.Gained
+	case quarantined && reply.Nothing: // a denial that the round has discounted
+		return protocol.Missing
+	case reply.Vote != quorum.Denied:
+		return protocol.Silent
+	case l.locker.voters.Quarantined(i, s.start, l.locker.clock.Now()) != nil:
+		return protocol.Missing
+	case l.claim.HasConfirmed(i):
+		return protocol.Vanished
+	}
+	return protocol.Missing
+}
+
+// restoreKeys records the findings so far, and queues the restores that they
+// allow if the lease is still held.
+func (s *survey) restoreKeys() {
+	l := s.lease
+	votes, now := s.round.Tally(), l.locker.clock.Now()
+	var unstamped []int
+	l.mu.Lock()
+	s.complete = true
+	found := s.found[:votes.Voters()]
+	l.placement.Record(s.number, found)
+	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
+	ttl := max(s.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
+	for i := range found {
+		// Queue the restore under l.mu, so that the lease cannot end first.
+		if held && l.placement.MayRestore(s.number, found, votes, i) && l.claim.Restore(i, s.holders[i], ttl, l.fence, now) {
+			if l.placement.Restore(i); l.fence != 0 {
+				unstamped = append(unstamped, i)
+			}
+		}
+	}
+	repeat := held && !s.repeated && l.placement.IsInconclusive(s.number, found)
+	s.repeated = s.repeated || repeat
+	l.mu.Unlock()
+	for _, i := range unstamped {
+		// OpAcquire raises the fence counter only to a limit based on the
+		// node's clock, so the counter may still be below the fencing token.
+		l.claim.Stamp(i, l.fence, now)
+	}
+	if repeat {
+		s.repeat(now)
+	}
+}
+
+// repeat sends the extension again, only to survey the nodes. It does not wait for
+// the replies, which do not affect the lease's validity.
+func (s *survey) repeat(now clock.Instant) {
+	next := s.lease.startExtension(now, s.ttl, 0, nil)
+	next.repeated = true
+	next.restoreMissingKeys()
+}
