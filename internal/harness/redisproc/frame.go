@@ -68,3 +68,19 @@ func command(request []byte) string {
 	name, _, _ := strings.Cut(strings.TrimSpace(text), " ")
 	return strings.ToLower(name)
 }
+
+// words returns the command name and arguments of a complete request. It splits
+// an inline command at spaces, without regard to quotes.
+func words(request []byte) []string {
+	if !bytes.HasPrefix(request, []byte("*")) {
+		return strings.Fields(string(request))
+	}
+	_, body, _ := bytes.Cut(request, []byte("\n"))
+	values, _ := frames(body)
+	list := make([]string, len(values))
+	for i, value := range values {
+		_, text, _ := bytes.Cut(value, []byte("\n"))
+		list[i] = strings.TrimSuffix(string(text), "\r\n")
+	}
+	return list
+}

@@ -43,6 +43,20 @@ func TestCommandIsTheFirstWord(t *testing.T) {
 	}
 }
 
+func TestWordsAreNameAndArguments(t *testing.T) {
+	for request, want := range map[string][]string{
+		"*2\r\n$3\r\nGeT\r\n$1\r\nk\r\n":                    {"GeT", "k"},
+		"*3\r\n$3\r\nSET\r\n$0\r\n\r\n$6\r\n*1\r\n\r\n\r\n": {"SET", "", "*1\r\n\r\n"},
+		"SET k  v\r\n": {"SET", "k", "v"},
+		"*0\r\n":       nil,
+		"\r\n":         nil,
+	} {
+		if got := words([]byte(request)); !slices.Equal(got, want) {
+			t.Errorf("%q: %q, want %q", request, got, want)
+		}
+	}
+}
+
 func FuzzFrame(f *testing.F) {
 	for _, seed := range []string{"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n", "$9223372036854775807\r\n", "%9223372036854775807\r\n+a\r\n", "|0\r\n"} {
 		f.Add([]byte(seed))
@@ -56,5 +70,6 @@ func FuzzFrame(f *testing.F) {
 			t.Errorf("%q is more than one value", b[:n])
 		}
 		command(b)
+		Request{Words: words(b[:n])}.Name()
 	})
 }

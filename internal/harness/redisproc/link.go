@@ -15,16 +15,18 @@ import (
 type link struct {
 	proxy    *Proxy
 	client   net.Conn
+	number   int // see Request.Conn
 	ctx      context.Context
 	end      context.CancelFunc
 	requests chan chunk
 	replies  chan chunk
-	pending  atomic.Int64 // see Proxy.Pending
+	replied  chan struct{} // signals that the server has replied; wakes intercept
+	pending  atomic.Int64  // see Proxy.Pending
 
 	// proxy.mu guards the fields below.
 	server net.Conn      // nil before the first request
 	asked  []replyAction // one entry per forwarded request that awaits a reply
-	doomed bool          // Proxy.Lose applied to a request; drop later requests unless it applies to them too
+	doomed bool          // Proxy.Lose or a Verdict is ending the link; drop later requests unless Lose applies to them
 	gap    bool          // part of the stream was dropped
 	silent bool          // set by Forget: drop all traffic
 }
@@ -48,8 +50,11 @@ const (
 // maxChunks limits the number of chunks queued in each direction.
 const maxChunks = 256
 
-func newLink(p *Proxy, client net.Conn) *link {
-	l := &link{proxy: p, client: client, requests: make(chan chunk, maxChunks), replies: make(chan chunk, maxChunks)}
+func newLink(p *Proxy, client net.Conn, number int) *link {
+	l := &link{
+		proxy: p, client: client, number: number,
+		requests: make(chan chunk, maxChunks), replies: make(chan chunk, maxChunks), replied: make(chan struct{}, 1),
+	}
 	l.ctx, l.end = context.WithCancel(context.Background())
 	return l
 }
@@ -96,6 +101,9 @@ func (l *link) read(from net.Conn, way Way) {
 		n, err := from.Read(buf)
 		// Copy, because queued chunks still refer to earlier data.
 		parts, left := frames(append(append([]byte(nil), rest...), buf[:n]...))
+		if way == Requests {
+			l.record(parts)
+		}
 		if rest = left; err != nil && len(rest) > 0 {
 			parts, rest = append(parts, rest), nil // forward the truncated value as is
 		}
@@ -164,6 +172,10 @@ func (l *link) filterReplies(c chunk) chunk {
 			c.end = c.end || len(l.asked) == 0
 		}
 	}
+	select {
+	case l.replied <- struct{}{}:
+	default:
+	}
 	c.parts = parts
 	return c
 }
@@ -185,17 +197,31 @@ func (l *link) deliver(way Way) {
 		case <-l.ctx.Done():
 			return
 		}
+		if !l.forward(c, way) {
+			return
+		}
+	}
+}
+
+// forward forwards or drops all of c. It returns false if the link closed while
+// c was held.
+func (l *link) forward(c chunk, way Way) bool {
+	for {
 		through, open := l.passes(c, way)
+		handled := len(c.parts)
 		switch {
 		case !open:
-			return
+			return false
 		case through && way == Replies:
 			l.toClient(c)
 		case through:
-			l.toServer(c)
+			handled = l.toServer(c)
 		}
 		if way == Requests {
-			l.pending.Add(-int64(len(c.parts)))
+			l.pending.Add(-int64(handled))
+		}
+		if c.parts = c.parts[handled:]; len(c.parts) == 0 {
+			return true
 		}
 	}
 }
@@ -239,17 +265,22 @@ func (l *link) toClient(c chunk) {
 }
 
 // toServer forwards a chunk of requests and records how to handle each reply.
-func (l *link) toServer(c chunk) {
+// It returns how many it forwarded or dropped: all, or one if it was intercepted.
+func (l *link) toServer(c chunk) int {
 	if !l.dialServer(c.end) {
-		return
+		return len(c.parts)
 	}
+	parts, verdict := l.intercept(c.parts)
 	var requests []byte
 	p := l.proxy
 	p.mu.Lock()
-	for _, request := range c.parts {
+	for _, request := range parts {
 		of := answered
 		switch {
-		case p.lose.take(request):
+		case verdict == DropRequest:
+			l.doomed = true
+			continue
+		case verdict == DropReply || p.lose.take(request):
 			of, l.doomed = lost, true
 		case l.doomed:
 			continue
@@ -264,9 +295,12 @@ func (l *link) toServer(c chunk) {
 	// Use a single write so that the server processes the requests as one
 	// batch.
 	server.Write(requests) // ignore errors: the server may have disconnected
-	if c.end {
+	// The server closes its side in turn, which reaches the client after the
+	// replies that are still queued.
+	if c.end || verdict == DropRequest {
 		server.(*net.TCPConn).CloseWrite()
 	}
+	return len(parts)
 }
 
 // dialServer dials the server if necessary and reports whether it is connected. It

@@ -9,7 +9,8 @@ import (
 
 // A Proxy is a TCP proxy that injects network faults between clients and a
 // Redis server. Use one Proxy per client and server to fault each pair
-// independently.
+// independently. A Proxy can also record requests and pass them to a hook; see
+// [Proxy.Record] and [Proxy.Intercept].
 //
 // The proxy parses RESP and does not support TLS. Each command in a pipeline
 // counts as one request and must have exactly one reply, which rules out
@@ -35,6 +36,10 @@ type Proxy struct {
 	links      map[*link]bool
 	changed    chan struct{} // closed and replaced to wake deliveries blocked by Hold
 	tally      Tally
+	accepted   int // number of connections so far
+	recording  bool
+	recorded   []Request
+	hook       func(Request) Verdict
 }
 
 // A Way is a set of traffic directions through a [Proxy].
@@ -56,7 +61,7 @@ type Tally struct {
 	Held      int // chunks that Hold blocked at the head of their queue
 	Late      int // requests delayed by Late
 	Lagged    int // replies delayed by Lag
-	Lost      int // executed requests whose replies Lose dropped
+	Lost      int // executed requests whose replies Lose or DropReply dropped
 	Muted     int // executed requests whose replies Mute dropped
 }
 
@@ -239,7 +244,8 @@ func (p *Proxy) accept() {
 func (p *Proxy) addClient(client net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := newLink(p, client)
+	p.accepted++
+	l := newLink(p, client, p.accepted)
 	if p.cut || p.closed {
 		p.tally.Refused++
 		l.reset()

@@ -1,8 +1,9 @@
 // Package redisproc runs redis-server or valkey-server as a child process for
 // fault testing. A [Server] can be paused, killed, and restarted with its data
 // intact, wiped or truncated. Its wall clock can be stepped or made to drift. A
-// [Proxy] injects network faults. A [SentinelGroup] and a [Cluster] consist of
-// several servers, can be partitioned, and can fail over.
+// [Proxy] injects network faults, and records and intercepts commands. A
+// [SentinelGroup] and a [Cluster] consist of several servers, can be
+// partitioned, and can fail over.
 //
 // Each server binds only to 127.0.0.1, uses a temporary directory, and has
 // persistence disabled by default. On Linux, it terminates when its parent
