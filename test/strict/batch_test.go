@@ -53,14 +53,14 @@ func (c gatedConn) Peer() node.Peer {
 
 // closeGate locks gate while a batch is outstanding on the node behind p. At any
 // other time, the Locker might already be past Gather.
-func closeGate(c *client, p *tap, gate *sync.RWMutex) {
+func closeGate(c *client, p *redisproc.Proxy, gate *sync.RWMutex) {
 	var closed atomic.Bool
-	p.intercept(func(r request) verdict {
-		if r.name() == "pttl" && r.mentions("gate") {
+	p.Intercept(func(r redisproc.Request) redisproc.Verdict {
+		if r.Name() == "pttl" && r.Mentions("gate") {
 			gate.Lock()
 			closed.Store(true)
 		}
-		return forward
+		return redisproc.Forward
 	})
 	c.Inspect(c.t.Context(), "gate")
 	eventually(c.t, "the gate to close", closed.Load)
@@ -79,7 +79,7 @@ type batchShape struct {
 type batchFault struct {
 	name       string
 	reconnects bool // the client can reconnect afterward
-	inject     func(*batchRun) verdict
+	inject     func(*batchRun) redisproc.Verdict
 }
 
 // A batchRun makes four calls that need the grants of both of two nodes.
@@ -102,17 +102,17 @@ func TestFaultInBatchRevokesGrants(t *testing.T) {
 	}
 	flush := func(r *batchRun) { r.victim.do("flushall") }
 	faults := []batchFault{
-		{"flush", true, func(r *batchRun) verdict { flush(r); return forward }},
-		{"flush and new marker", true, func(r *batchRun) verdict {
+		{"flush", true, func(r *batchRun) redisproc.Verdict { flush(r); return redisproc.Forward }},
+		{"flush and new marker", true, func(r *batchRun) redisproc.Verdict {
 			flush(r)
 			if err := redlock.Init(r.t.Context(), nodesOf(r.victim, r.witness), long); err != nil {
 				r.t.Error(err)
 			}
-			return forward
+			return redisproc.Forward
 		}},
-		{"flush and lost reply", true, func(r *batchRun) verdict { flush(r); return dropReply }},
-		{"lost request", false, func(*batchRun) verdict { return dropRequest }},
-		{"lost reply", false, func(*batchRun) verdict { return dropReply }},
+		{"flush and lost reply", true, func(r *batchRun) redisproc.Verdict { flush(r); return redisproc.DropReply }},
+		{"lost request", false, func(*batchRun) redisproc.Verdict { return redisproc.DropRequest }},
+		{"lost reply", false, func(*batchRun) redisproc.Verdict { return redisproc.DropReply }},
 	}
 	for _, shape := range shapes {
 		t.Run(shape.name, func(t *testing.T) {
@@ -142,19 +142,14 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 	r.victim.do("flushall")
 	r.witness.do("flushall")
 	initServers(t, long, r.victim, r.witness)
-	toVictim, toWitness := newTap(t, r.victim.Addr()), newTap(t, r.witness.Addr())
-	addr := toVictim.addr
+	toVictim, toWitness := newProxy(t, r.victim), newProxy(t, r.witness)
 	if shape.overlap {
-		link, err := redisproc.NewProxy(addr)
-		check(t, err)
-		t.Cleanup(link.Close)
-		link.Away(2 * time.Millisecond)
-		addr = link.Addr()
+		toVictim.Away(2 * time.Millisecond)
 	}
 	var gate sync.RWMutex
 	cfg := long
 	cfg.Fenced = true
-	c := newClient(t, []redlock.Node{gatedNode{nodeAt(addr), &gate, shape.overlap}, nodeAt(toWitness.addr)}, cfg)
+	c := newClient(t, []redlock.Node{gatedNode{nodeAt(toVictim.Addr()), &gate, shape.overlap}, nodeAt(toWitness.Addr())}, cfg)
 	held := c.acquire("extended")
 	check(t, held.Extend(ctx, time.Hour))
 	if shape.uncached {
@@ -163,30 +158,31 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 	if !shape.overlap {
 		closeGate(c, toVictim, &gate)
 	}
-	toVictim.clear()
-	toWitness.clear()
+	toVictim.Record()
+	toWitness.Record()
 
 	var (
-		mu      sync.Mutex // guards before and faulted
-		before  []request  // commands that were answered before the fault
+		mu      sync.Mutex          // guards before and faulted
+		before  []redisproc.Request // commands that were answered before the fault
 		faulted bool
 	)
 	submitted, submit := context.WithCancel(ctx)
 	defer submit()
-	toVictim.intercept(func(next request) verdict {
+	toVictim.Intercept(func(next redisproc.Request) redisproc.Verdict {
 		<-submitted.Done()
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
+		case faulted && !fault.reconnects:
+			return redisproc.DropRequest // fails the handshake of each new connection
 		case faulted:
 		case len(before) < at:
 			before = append(before, next)
 		case fault.inject != nil:
 			faulted = true
-			toVictim.refuses.Store(!fault.reconnects)
 			return fault.inject(r)
 		}
-		return forward
+		return redisproc.Forward
 	})
 
 	keys := []string{"a", "b", "c", "extended"}
@@ -204,9 +200,9 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 			}
 		})
 		if shape.overlap {
-			toVictim.waitFor(t, key)
+			waitRequest(t, toVictim, key)
 		} else {
-			toWitness.waitFor(t, key) // a call is queued for the nodes in order
+			waitRequest(t, toWitness, key) // a call is queued for the nodes in order
 		}
 	}
 	if !shape.overlap {
@@ -229,22 +225,22 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 			t.Errorf("%s: the grant counted, although the victim answered only %q before the fault", key, names(before))
 		}
 	}
-	if got := names(toVictim.requests()); noFault && got != shape.commands {
+	if got := names(toVictim.Recorded()); noFault && got != shape.commands {
 		t.Errorf("the victim got %q, want %q", got, shape.commands)
 	}
 }
 
 // isConfirmed reports whether requests has a command that can grant key, followed
 // by a PTTL of the marker.
-func isConfirmed(requests []request, key string, uncached bool) bool {
-	i := slices.IndexFunc(requests, func(r request) bool { return r.mentions(key) && !(uncached && r.name() == "evalsha") })
-	return i >= 0 && slices.ContainsFunc(requests[i:], func(r request) bool { return r.name() == "pttl" && r.mentions(markerKey) })
+func isConfirmed(requests []redisproc.Request, key string, uncached bool) bool {
+	i := slices.IndexFunc(requests, func(r redisproc.Request) bool { return r.Mentions(key) && !(uncached && r.Name() == "evalsha") })
+	return i >= 0 && slices.ContainsFunc(requests[i:], func(r redisproc.Request) bool { return r.Name() == "pttl" && r.Mentions(markerKey) })
 }
 
-func names(requests []request) string {
+func names(requests []redisproc.Request) string {
 	var all []string
 	for _, r := range requests {
-		all = append(all, r.name())
+		all = append(all, r.Name())
 	}
 	return strings.Join(all, " ")
 }
@@ -255,27 +251,27 @@ func TestMissingMarkerCountsBeforeResend(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 2)
 	initServers(t, long, servers...)
-	toVictim, toWitness := newTap(t, servers[0].Addr()), newTap(t, servers[1].Addr())
+	toVictim, toWitness := newProxy(t, servers[0]), newProxy(t, servers[1])
 	var gate sync.RWMutex
-	c := newClient(t, []redlock.Node{gatedNode{Node: nodeAt(toVictim.addr), gate: &gate}, nodeAt(toWitness.addr)}, long)
+	c := newClient(t, []redlock.Node{gatedNode{Node: nodeAt(toVictim.Addr()), gate: &gate}, nodeAt(toWitness.Addr())}, long)
 	held := c.acquire("extended")
 	closeGate(c, toVictim, &gate)
-	toWitness.clear()
+	toWitness.Record()
 	var out, back sync.Once
-	toVictim.intercept(func(r request) verdict {
+	toVictim.Intercept(func(r redisproc.Request) redisproc.Verdict {
 		swap := func() { servers[0].do("swapdb", 0, 1) }
-		if out.Do(swap); r.name() == "eval" {
+		if out.Do(swap); r.Name() == "eval" {
 			back.Do(swap)
 		}
-		return forward
+		return redisproc.Forward
 	})
 
 	var err error
 	var calls sync.WaitGroup
 	calls.Go(func() { _, err = c.TryAcquire(t.Context(), lockKey) })
-	toWitness.waitFor(t, lockKey)
+	waitRequest(t, toWitness, lockKey)
 	calls.Go(func() { held.Extend(t.Context(), time.Hour) })
-	toWitness.waitFor(t, "extended")
+	waitRequest(t, toWitness, "extended")
 	gate.Unlock()
 	calls.Wait()
 	if !servers[0].has(markerKey) || servers[0].calls("swapdb") != 2 {
@@ -314,8 +310,8 @@ func TestNoReplicasEndsConnectionOnlyWithStrict(t *testing.T) {
 				if initServers(t, cfg, s); !strict {
 					cfg = withoutStrict(cfg)
 				}
-				p := newTap(t, s.Addr())
-				c := newClient(t, []redlock.Node{nodeAt(p.addr)}, cfg)
+				p := newProxy(t, s)
+				c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
 				lease := c.acquire("held")
 				s.do("config", "set", "min-replicas-to-write", 1)
 				var err error
@@ -331,8 +327,8 @@ func TestNoReplicasEndsConnectionOnlyWithStrict(t *testing.T) {
 
 				s.do("config", "set", "min-replicas-to-write", 0)
 				c.acquire("later")
-				requests := p.requests()
-				if reconnected := requests[len(requests)-1].conn != requests[0].conn; reconnected != strict {
+				requests := p.Recorded()
+				if reconnected := requests[len(requests)-1].Conn != requests[0].Conn; reconnected != strict {
 					t.Errorf("reconnected: got %v, want %v", reconnected, strict)
 				}
 				c.wantUndisturbed()

@@ -23,8 +23,8 @@ func wantEmpty(t *testing.T, servers ...*server) {
 }
 
 // isMarkerWrite reports whether r runs the marker script with a new value.
-func isMarkerWrite(r request) bool {
-	return r.name() == "eval" && r.mentions(markerKey) && r.words[len(r.words)-2] != ""
+func isMarkerWrite(r redisproc.Request) bool {
+	return r.Name() == "eval" && r.Mentions(markerKey) && r.Words[len(r.Words)-2] != ""
 }
 
 func TestInitLetsNewNodesVoteAtOnce(t *testing.T) {
@@ -85,22 +85,22 @@ func TestInitNeedsEveryNode(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
 			servers := startServers(t, 3)
-			p := newTap(t, servers[2].Addr())
+			p := newProxy(t, servers[2])
 			switch fault {
 			case "unreachable":
-				p.refuses.Store(true)
+				p.Cut()
 			case "no reply":
-				p.intercept(func(r request) verdict {
-					if r.mentions(markerKey) {
-						return dropReply
+				p.Intercept(func(r redisproc.Request) redisproc.Verdict {
+					if r.Mentions(markerKey) {
+						return redisproc.DropReply
 					}
-					return forward
+					return redisproc.Forward
 				})
 			case "error reply":
 				servers[2].do("acl", "setuser", "default", "-eval")
 			}
-			err := redlock.Init(t.Context(), append(nodesOf(servers[:2]...), nodeAt(p.addr)), long)
-			wantError(t, err, "redlock: init: "+p.addr)
+			err := redlock.Init(t.Context(), append(nodesOf(servers[:2]...), nodeAt(p.Addr())), long)
+			wantError(t, err, "redlock: init: "+p.Addr())
 			wantEmpty(t, servers...)
 		})
 	}
@@ -120,7 +120,7 @@ func TestInitWritesNothingIfNodeIsRefused(t *testing.T) {
 			enableEviction(&world{victim: s})
 			return s.Addr()
 		}},
-		{"same server", "it is the same server as", func(t *testing.T, _, other *server) string { return newTap(t, other.Addr()).addr }},
+		{"same server", "it is the same server as", func(t *testing.T, _, other *server) string { return newProxy(t, other).Addr() }},
 		{"no INFO", "permit INFO", func(_ *testing.T, s, _ *server) string {
 			s.do("acl", "setuser", "default", "-info")
 			return s.Addr()
@@ -163,19 +163,19 @@ func TestInitKeepsMarkerWrittenMeanwhile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			servers := startServers(t, 1+others)
-			p := newTap(t, servers[0].Addr())
+			p := newProxy(t, servers[0])
 			written, proceed := context.WithCancel(t.Context())
 			defer proceed()
-			p.intercept(func(r request) verdict {
+			p.Intercept(func(r redisproc.Request) redisproc.Verdict {
 				if isMarkerWrite(r) {
 					<-written.Done()
 				}
-				return forward
+				return redisproc.Forward
 			})
 			result := make(chan error, 1)
-			go func() { result <- redlock.Init(t.Context(), []redlock.Node{nodeAt(p.addr)}, long) }()
+			go func() { result <- redlock.Init(t.Context(), []redlock.Node{nodeAt(p.Addr())}, long) }()
 			eventually(t, "Init to write", func() bool {
-				requests := p.requests()
+				requests := p.Recorded()
 				return len(requests) > 0 && isMarkerWrite(requests[len(requests)-1])
 			})
 			newClient(t, nodesOf(servers...), long).waitConnected(servers[0])
@@ -199,7 +199,7 @@ func TestConcurrentInitsWriteOnce(t *testing.T) {
 	servers := startServers(t, 3)
 	var nodes []redlock.Node
 	for _, s := range servers {
-		nodes = append(nodes, nodeAt(newRacingTap(t, s, callers).addr))
+		nodes = append(nodes, nodeAt(newRacingProxy(t, s, callers).Addr()))
 	}
 	var inits sync.WaitGroup
 	for range callers {
@@ -241,10 +241,10 @@ func (n patientNode) Connect(ctx context.Context, _ time.Duration) (node.Conn, e
 
 func TestInitStopsWhenCanceled(t *testing.T) {
 	parallel(t)
-	for name, blocks := range map[string]func(request) bool{
+	for name, blocks := range map[string]func(redisproc.Request) bool{
 		"before":    nil,
-		"handshake": func(r request) bool { return r.name() == "info" },
-		"read":      func(r request) bool { return r.mentions(markerKey) },
+		"handshake": func(r redisproc.Request) bool { return r.Name() == "info" },
+		"read":      func(r redisproc.Request) bool { return r.Mentions(markerKey) },
 		"write":     isMarkerWrite,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -252,21 +252,21 @@ func TestInitStopsWhenCanceled(t *testing.T) {
 			servers := startServers(t, 2)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			p := newTap(t, servers[1].Addr())
-			p.intercept(func(r request) verdict {
+			p := newProxy(t, servers[1])
+			p.Intercept(func(r redisproc.Request) redisproc.Verdict {
 				if blocks == nil || !blocks(r) {
-					return forward
+					return redisproc.Forward
 				}
 				cancel()
 				<-t.Context().Done()
-				return dropRequest
+				return redisproc.DropRequest
 			})
 			if blocks == nil {
 				cancel()
 			}
 			result := make(chan error, 1)
 			go func() {
-				result <- redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), patientNode{nodeAt(p.addr)}}, long)
+				result <- redlock.Init(ctx, []redlock.Node{nodeAt(servers[0].Addr()), patientNode{nodeAt(p.Addr())}}, long)
 			}()
 			eventually(t, "Init to return", func() bool { return len(result) > 0 })
 			if err := <-result; !errors.Is(err, context.Canceled) {

@@ -14,21 +14,21 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// newRacingTap returns a tap that holds marker writes until n have arrived, so that
+// newRacingProxy returns a proxy that holds marker writes until n have arrived, so that
 // all are based on the same reading.
-func newRacingTap(t *testing.T, s *server, n int32) *tap {
-	p := newTap(t, s.Addr())
+func newRacingProxy(t *testing.T, s *server, n int32) *redisproc.Proxy {
+	p := newProxy(t, s)
 	all, release := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(release)
 	var arrived atomic.Int32
-	p.intercept(func(r request) verdict {
+	p.Intercept(func(r redisproc.Request) redisproc.Verdict {
 		if isMarkerWrite(r) {
 			if arrived.Add(1) == n {
 				release()
 			}
 			<-all.Done()
 		}
-		return forward
+		return redisproc.Forward
 	})
 	return p
 }
@@ -40,20 +40,20 @@ func TestConcurrentHandshakesWriteOneMarker(t *testing.T) {
 			t.Parallel()
 			s := startServer(t, redisproc.Options{})
 			clients := make([]*client, 6)
-			p := newRacingTap(t, s, int32(len(clients)))
+			p := newRacingProxy(t, s, int32(len(clients)))
 			for i := range clients {
-				clients[i] = newClient(t, []redlock.Node{nodeAt(p.addr)}, withTTL(time.Hour+time.Duration(i)*step))
+				clients[i] = newClient(t, []redlock.Node{nodeAt(p.Addr())}, withTTL(time.Hour+time.Duration(i)*step))
 			}
 			for i, c := range clients {
 				got := c.wantQuarantined(fmt.Sprint(i), node.CauseRestart).For
 				if want := max(time.Hour+time.Duration(i)*step, s.marker().wait) - 10*time.Minute; got < want {
 					t.Errorf("client %d: got a quarantine of %v, want at least %v", i, got, want)
 				}
-				if n := c.connections(p.addr); n != 1 {
+				if n := c.connections(p.Addr()); n != 1 {
 					t.Errorf("client %d connected %d times, want once", i, n)
 				}
 			}
-			locks := strings.Count(format(p.requests()), "\nset ")
+			locks := strings.Count(format(p.Recorded()), "\nset ")
 			if writes := s.calls("set") - locks; writes != 1 {
 				t.Errorf("the marker was written %d times, want once", writes)
 			}
@@ -71,16 +71,16 @@ func TestLongestQuarantineWinsAfterFlush(t *testing.T) {
 			s := startServer(t, redisproc.Options{})
 			initServers(t, long, s)
 			clients := make([]*client, 4)
-			p := newTap(t, s.Addr())
+			p := newProxy(t, s)
 			if order == "concurrent" {
-				p = newRacingTap(t, s, int32(len(clients)))
+				p = newRacingProxy(t, s, int32(len(clients)))
 			}
 			for i := range clients {
 				hours := i + 1
 				if order == "longest first" {
 					hours = len(clients) - i
 				}
-				clients[i] = newClient(t, []redlock.Node{nodeAt(p.addr)}, withTTL(time.Duration(hours)*time.Hour))
+				clients[i] = newClient(t, []redlock.Node{nodeAt(p.Addr())}, withTTL(time.Duration(hours)*time.Hour))
 				clients[i].cycle(lockKey)
 			}
 			s.do("flushall")

@@ -231,6 +231,24 @@ func (s *server) waitMarkerAge(d time.Duration) {
 	})
 }
 
+// newProxy returns a proxy for s that is recording requests.
+func newProxy(t *testing.T, s *server) *redisproc.Proxy {
+	t.Helper()
+	p, err := redisproc.NewProxy(s.Addr())
+	check(t, err)
+	t.Cleanup(p.Close)
+	p.Record()
+	return p
+}
+
+// waitRequest waits until p has recorded a command with the given argument.
+func waitRequest(t *testing.T, p *redisproc.Proxy, key string) {
+	t.Helper()
+	eventually(t, "a command on "+key, func() bool {
+		return slices.ContainsFunc(p.Recorded(), func(r redisproc.Request) bool { return r.Mentions(key) })
+	})
+}
+
 func nodeAt(addr string) redlock.Node {
 	return redlock.Redis(&redis.Options{Addr: addr, DialTimeout: patience})
 }

@@ -15,10 +15,10 @@ import (
 var variable = regexp.MustCompile(`(?s)^--.*|^[0-9a-f]{40}$|^\d{16}$|^go-redis\(.*|^\d+\.\d+\.\d+.*|[0-9a-f]{8}-[0-9a-f-]{27}`)
 
 // format returns one line for each request, with "_" for variable arguments.
-func format(requests []request) string {
+func format(requests []redisproc.Request) string {
 	var b strings.Builder
 	for _, r := range requests {
-		for i, word := range r.words {
+		for i, word := range r.Words {
 			if i > 0 {
 				b.WriteByte(' ')
 			}
@@ -32,17 +32,17 @@ func format(requests []request) string {
 // recordSession uses a Locker on s in every way that sends different commands. It
 // returns the commands, with a heading for each step.
 func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) string {
-	ctx, p := t.Context(), newTap(t, s.Addr())
+	ctx, p := t.Context(), newProxy(t, s)
 	var b strings.Builder
 	step := func(name string, err error) {
 		t.Helper()
 		check(t, err)
-		b.WriteString("# " + name + "\n" + format(p.requests()))
-		p.clear()
+		b.WriteString("# " + name + "\n" + format(p.Recorded()))
+		p.Record()
 	}
 	cfg.Fenced = true
-	c := newClient(t, []redlock.Node{nodeAt(p.addr)}, cfg)
-	eventually(t, "a connection", func() bool { return c.connections(p.addr) > 0 })
+	c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
+	eventually(t, "a connection", func() bool { return c.connections(p.Addr()) > 0 })
 	step("handshake", nil)
 	plain, err := c.WithoutFencing().TryAcquire(ctx, "a")
 	step("acquire", err)
@@ -56,11 +56,11 @@ func recordSession(t *testing.T, s *server, cfg redlock.Config, idle bool) strin
 	step("fenced release", fenced.Release(ctx))
 	token, err := c.acquire("c").HandOver()
 	check(t, err)
-	p.clear()
+	p.Record()
 	_, err = c.TakeOver(ctx, "c", token)
 	step("take over", err)
 	if idle {
-		eventually(t, "a health check", func() bool { return len(p.requests()) > 0 })
+		eventually(t, "a health check", func() bool { return len(p.Recorded()) > 0 })
 		_, err = c.Inspect(ctx, "a") // its commands follow those of the health check
 		step("idle, then inspect", err)
 	} else {
