@@ -39,8 +39,8 @@ func TestHiddenFailoverGivesTwoHoldersOnlyIfAllowed(t *testing.T) {
 			t.Parallel()
 			s, replica, allowed := startService(t, p), startServer(t), config(allowedStrict)
 			check(t, s.provision(t, allowed))
-			replica.follow(s.shard(0))
-			replica.do("replicaof", "no", "one")
+			replica.Follow(s.shard(0))
+			replica.Do("replicaof", "no", "one")
 			first, err := tryAcquire(t, s.nodes(), allowed, "key")
 			check(t, err)
 			s.replace(0, replica)
@@ -68,7 +68,7 @@ func TestMarkerDetectsFlushOfUnidentifiedServer(t *testing.T) {
 			check(t, err)
 			_, err = tryAcquire(t, s.nodes(), cfg, "key")
 			check(t, err)
-			s.shard(0).do("flushall")
+			s.shard(0).Do("flushall")
 			_, err = tryAcquire(t, s.nodes(), cfg, "key")
 			wantQuarantine(t, err, node.CauseNewMarker)
 			if _, err = running.TryAcquire(t.Context(), "free"); !errors.Is(err, redlock.ErrNoQuorum) {
@@ -170,13 +170,12 @@ func TestStrictRejectsSentinelGroupThatDeniesInfo(t *testing.T) {
 
 func TestStrictChecksClockOfServerWithoutTimeInInfo(t *testing.T) {
 	t.Parallel()
-	redisproc.RequireClock(t)
-	server := startServerWith(t, redisproc.Options{SkewedClock: true})
+	server := redisproc.StartForTest(t, redisproc.Options{SkewedClock: true})
 	p, cfg := profile{info: fields(likeRedis + "-server_time_usec")}, config("Strict")
 	s := startService(t, p, server)
 	check(t, s.provision(t, cfg))
 	check(t, server.StepClock(time.Hour))
-	eventually(t, "the clock step", func() bool { return time.Until(server.admin.Time(t.Context()).Val()) > time.Hour/2 })
+	eventually(t, "the clock step", func() bool { return time.Until(server.Time()) > time.Hour/2 })
 	_, err := tryAcquire(t, s.nodes(), cfg, "key")
 	wantQuarantine(t, err, node.CauseClockJump)
 	if n := audit(t, s.nodes(), cfg).Nodes[0]; n.QuarantineCause != node.CauseClockJump {
@@ -190,7 +189,7 @@ func TestStrictChecksClockOfServerWithoutTimeInInfo(t *testing.T) {
 func TestAuditRecognizesReplicaThatDisconnectsWriters(t *testing.T) {
 	t.Parallel()
 	replica := startServer(t)
-	replica.follow(startServer(t))
+	replica.Follow(startServer(t))
 	wantText(t, findings(audit(t, startService(t, elastiCache(""), replica).nodes(), config(""))), barReplica)
 }
 

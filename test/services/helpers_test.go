@@ -2,15 +2,11 @@ package services
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -49,64 +45,9 @@ func wantText(t *testing.T, got any, texts ...string) {
 	}
 }
 
-// A server is a server process with a connection for the test's own commands.
-type server struct {
-	*redisproc.Server
-	t     *testing.T
-	admin *redis.Client
-}
-
-func startServer(t *testing.T, args ...string) *server {
+func startServer(t *testing.T, args ...string) *redisproc.TestServer {
 	t.Helper()
-	return startServerWith(t, redisproc.Options{Args: args})
-}
-
-func startServerWith(t *testing.T, o redisproc.Options) *server {
-	t.Helper()
-	redisproc.Require(t)
-	o.Args = append(o.Args, "--repl-diskless-sync-delay", "0")
-	process, err := redisproc.Start(t.Context(), o)
-	check(t, err)
-	admin := redis.NewClient(&redis.Options{Addr: process.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: patience})
-	t.Cleanup(func() {
-		admin.Close()
-		process.Close()
-	})
-	return &server{process, t, admin}
-}
-
-// do runs a command and returns its reply as text, which is empty for nil.
-func (s *server) do(args ...any) string {
-	s.t.Helper()
-	reply, err := s.admin.Do(context.Background(), args...).Result()
-	if err != nil {
-		if !errors.Is(err, redis.Nil) {
-			s.t.Errorf("%v: %v", args[0], err)
-		}
-		return ""
-	}
-	return fmt.Sprint(reply)
-}
-
-func (s *server) has(key string) bool { return s.do("exists", key) == "1" }
-
-func (s *server) info(section, name string) string {
-	value, _ := infoField(s.do("info", section), name)
-	return value
-}
-
-// calls returns how often the server has run a command, including from scripts.
-func (s *server) calls(command string) (n int) {
-	fmt.Sscanf(s.info("commandstats", "cmdstat_"+command), "calls=%d", &n)
-	return n
-}
-
-// follow makes s a replica of master and waits until it has master's data.
-func (s *server) follow(master *server) {
-	s.t.Helper()
-	host, port, _ := net.SplitHostPort(master.Addr())
-	s.do("replicaof", host, port)
-	eventually(s.t, "replication", func() bool { return s.info("replication", "master_link_status") == "up" })
+	return redisproc.StartForTest(t, redisproc.Options{Args: args})
 }
 
 // config returns a configuration with the given features, such as "Strict Fair". Its
@@ -134,9 +75,9 @@ func (s *service) provision(t *testing.T, cfg redlock.Config) error {
 	}
 	key := cfg.KeyPrefix + markerKey
 	shard := s.shard(shardOf(key, len(s.shards)))
-	ttl, err := strconv.ParseInt(shard.do("pttl", key), 10, 64)
+	ttl, err := strconv.ParseInt(shard.Do("pttl", key), 10, 64)
 	check(t, err)
-	shard.do("pexpire", key, ttl-2*cfg.MaxTTL.Milliseconds())
+	shard.Do("pexpire", key, ttl-2*cfg.MaxTTL.Milliseconds())
 	return nil
 }
 

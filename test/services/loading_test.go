@@ -22,7 +22,7 @@ func TestDurableNodeVotesAsSoonAsItHasLoaded(t *testing.T) {
 			t.Parallel()
 			// Loading takes half a minute, unless the test removes the delay.
 			server := startServer(t, "--appendonly", "yes", "--appendfsync", "always", "--key-load-delay", "100")
-			server.do("eval", "for i = 1, 200000 do redis.call('INCR', KEYS[1]) end", 1, "ballast")
+			server.Do("eval", "for i = 1, 200000 do redis.call('INCR', KEYS[1]) end", 1, "ballast")
 			var quarantines atomic.Int64
 			cfg := config(features)
 			cfg.DurableNodes, cfg.Trace = true, &redlock.Trace{Quarantined: func(redlock.QuarantineEvent) { quarantines.Add(1) }}
@@ -48,14 +48,16 @@ func TestDurableNodeVotesAsSoonAsItHasLoaded(t *testing.T) {
 				got != "problem: is loading its data: wait; it rejects lock commands until loading finishes\n" {
 				t.Errorf("while loading: got %+v with\n%s", n, got)
 			}
-			store := redisstore.New(server.admin, redisstore.Config{})
+			client := redis.NewClient(&redis.Options{Addr: server.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: patience})
+			defer client.Close()
+			store := redisstore.New(client, redisstore.Config{})
 			if text := fmt.Sprint(store.Check(t.Context())); !strings.Contains(text, "is loading its data") || strings.Contains(text, "appendonly") {
 				t.Errorf("while loading, Store.Check returned: %s", text)
 			}
-			if server.info("persistence", "loading") != "1" {
+			if server.Info("persistence", "loading") != "1" {
 				t.Fatal("the server finished loading too early")
 			}
-			server.do("config", "set", "key-load-delay", 0)
+			server.Do("config", "set", "key-load-delay", 0)
 			check(t, <-restarted)
 
 			eventually(t, "a new connection", func() bool {

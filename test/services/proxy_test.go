@@ -19,6 +19,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -31,12 +32,12 @@ type service struct {
 	joins    atomic.Int64 // finished requests to join a queue of Config.Fair
 
 	mu     sync.Mutex // guards the fields below
-	shards []*server
+	shards []*redisproc.TestServer
 	conns  []net.Conn // of clients
 }
 
 // startService starts a service with the given shards, or with one new server.
-func startService(t *testing.T, p profile, shards ...*server) *service {
+func startService(t *testing.T, p profile, shards ...*redisproc.TestServer) *service {
 	t.Helper()
 	if shards == nil {
 		shards = append(shards, startServer(t))
@@ -71,14 +72,14 @@ func (s *service) nodes() []redlock.Node {
 	return []redlock.Node{redlock.Redis(&redis.Options{Addr: s.addr(), DialTimeout: patience})}
 }
 
-func (s *service) shard(i int) *server {
+func (s *service) shard(i int) *redisproc.TestServer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.shards[i]
 }
 
 // replace puts next in the place of a shard, and closes all connections.
-func (s *service) replace(i int, next *server) {
+func (s *service) replace(i int, next *redisproc.TestServer) {
 	s.mu.Lock()
 	s.shards[i] = next
 	s.mu.Unlock()

@@ -176,9 +176,9 @@ func checkAgreement(t *testing.T, s *service, cfg redlock.Config) string {
 	t.Helper()
 	server := s.shard(0)
 	initErr := s.provision(t, cfg)
-	writes := server.info("persistence", "rdb_changes_since_last_save")
+	writes := server.Info("persistence", "rdb_changes_since_last_save")
 	report := audit(t, s.nodes(), cfg)
-	if now := server.info("persistence", "rdb_changes_since_last_save"); now != writes {
+	if now := server.Info("persistence", "rdb_changes_since_last_save"); now != writes {
 		t.Errorf("the audit raised the count of writes from %s to %s", writes, now)
 	}
 	got := findings(report)
@@ -234,10 +234,10 @@ func releaseToWaiter(t *testing.T, s *service, cfg redlock.Config, lease *redloc
 		waiter.Acquire(ctx, "key")
 	}()
 	eventually(t, "a waiter", func() bool { return s.joins.Load() > joins })
-	queued = server.has(node.QueueKey(cfg.KeyPrefix + "key"))
-	published := server.calls("echo")
+	queued = server.Has(node.QueueKey(cfg.KeyPrefix + "key"))
+	published := server.Calls("echo")
 	released = lease.Release(t.Context()) == nil
-	notified = server.calls("echo") > published
+	notified = server.Calls("echo") > published
 	cancel()
 	<-done
 	return released, queued, notified

@@ -100,7 +100,7 @@ func TestFaultInBatchRevokesGrants(t *testing.T) {
 		{name: "overlapping", overlap: true, fenced: 1, commands: "set pttl set pttl evalsha pttl evalsha pttl"},
 		{name: "overlapping and resent", overlap: true, fenced: 1, uncached: true, commands: "set pttl set pttl evalsha pttl evalsha pttl eval pttl eval pttl"},
 	}
-	flush := func(r *batchRun) { r.victim.do("flushall") }
+	flush := func(r *batchRun) { r.victim.Do("flushall") }
 	faults := []batchFault{
 		{"flush", true, func(r *batchRun) redisproc.Verdict { flush(r); return redisproc.Forward }},
 		{"flush and new marker", true, func(r *batchRun) redisproc.Verdict {
@@ -139,8 +139,8 @@ func TestFaultInBatchRevokesGrants(t *testing.T) {
 // run injects the fault before the command with index at.
 func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 	t, ctx := r.t, r.t.Context()
-	r.victim.do("flushall")
-	r.witness.do("flushall")
+	r.victim.Do("flushall")
+	r.witness.Do("flushall")
 	initServers(t, long, r.victim, r.witness)
 	toVictim, toWitness := newProxy(t, r.victim), newProxy(t, r.witness)
 	if shape.overlap {
@@ -153,7 +153,7 @@ func (r *batchRun) run(shape batchShape, fault batchFault, at int) {
 	held := c.acquire("extended")
 	check(t, held.Extend(ctx, time.Hour))
 	if shape.uncached {
-		r.victim.do("script", "flush")
+		r.victim.Do("script", "flush")
 	}
 	if !shape.overlap {
 		closeGate(c, toVictim, &gate)
@@ -259,7 +259,7 @@ func TestMissingMarkerCountsBeforeResend(t *testing.T) {
 	toWitness.Record()
 	var out, back sync.Once
 	toVictim.Intercept(func(r redisproc.Request) redisproc.Verdict {
-		swap := func() { servers[0].do("swapdb", 0, 1) }
+		swap := func() { servers[0].Do("swapdb", 0, 1) }
 		if out.Do(swap); r.Name() == "eval" {
 			back.Do(swap)
 		}
@@ -274,7 +274,7 @@ func TestMissingMarkerCountsBeforeResend(t *testing.T) {
 	waitRequest(t, toWitness, "extended")
 	gate.Unlock()
 	calls.Wait()
-	if !servers[0].has(markerKey) || servers[0].calls("swapdb") != 2 {
+	if !servers[0].Has(markerKey) || servers[0].Calls("swapdb") != 2 {
 		t.Fatal("the database was not swapped out and back")
 	}
 	if err == nil {
@@ -288,12 +288,12 @@ func TestPTTLErrorRevokesGrants(t *testing.T) {
 	initServers(t, long, s)
 	c := newClient(t, nodesOf(s), long)
 	c.waitConnected(s)
-	s.do("acl", "setuser", "default", "-pttl")
+	s.Do("acl", "setuser", "default", "-pttl")
 	_, err := c.TryAcquire(t.Context(), lockKey)
 	if !errors.Is(err, redlock.ErrNoQuorum) {
 		t.Errorf("got %v, want ErrNoQuorum", err)
 	}
-	if s.calls("set") < 2 { // Init wrote once
+	if s.Calls("set") < 2 { // Init wrote once
 		t.Error("the server did not run the acquire")
 	}
 }
@@ -313,7 +313,7 @@ func TestNoReplicasEndsConnectionOnlyWithStrict(t *testing.T) {
 				p := newProxy(t, s)
 				c := newClient(t, []redlock.Node{nodeAt(p.Addr())}, cfg)
 				lease := c.acquire("held")
-				s.do("config", "set", "min-replicas-to-write", 1)
+				s.Do("config", "set", "min-replicas-to-write", 1)
 				var err error
 				switch call {
 				case "extend":
@@ -325,7 +325,7 @@ func TestNoReplicasEndsConnectionOnlyWithStrict(t *testing.T) {
 				}
 				wantError(t, err, "NOREPLICAS")
 
-				s.do("config", "set", "min-replicas-to-write", 0)
+				s.Do("config", "set", "min-replicas-to-write", 0)
 				c.acquire("later")
 				requests := p.Recorded()
 				if reconnected := requests[len(requests)-1].Conn != requests[0].Conn; reconnected != strict {

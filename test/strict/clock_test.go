@@ -78,7 +78,7 @@ func TestDelayNeverQuarantines(t *testing.T) {
 					}
 				})
 			}
-			x.s.do("eval", busyScript, 0, delay.Microseconds())
+			x.s.Do("eval", busyScript, 0, delay.Microseconds())
 			workers.Wait()
 		},
 	} {
@@ -117,7 +117,7 @@ func TestSmallClockStepQuarantines(t *testing.T) {
 			c.acquire("before")
 			s.stepClock(step)
 			if reconnect {
-				s.do("client", "kill", "type", "normal")
+				s.Do("client", "kill", "type", "normal")
 			}
 			_, err := c.TryAcquire(t.Context(), "after")
 			switch took := time.Since(start); {

@@ -50,7 +50,7 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 		{scenario{name: "FLUSHDB", fault: command("flushdb")}, two, dataLoss, false},
 		{scenario{name: "SWAPDB", fault: command("swapdb", 0, 1)}, two, dataLoss, false},
 		{scenario{name: "briefly a replica", spares: 1, fault: func(w *world) {
-			w.victim.follow(w.servers[3])
+			w.victim.Follow(w.servers[3].TestServer)
 			w.victim.promote()
 		}}, two, dataLoss, false},
 		// With Strict, A could not have used the victim.
@@ -116,10 +116,10 @@ func TestFaultLeavesOneHolder(t *testing.T) {
 // but misses all later writes.
 func attachStaleReplica(w *world) {
 	replica := w.servers[1]
-	replica.follow(w.victim)
-	replica.do("config", "set", "masterauth", "wrong")
-	replica.do("client", "kill", "type", "master")
-	if replica.has(markerKey) != w.strict {
+	replica.Follow(w.victim.TestServer)
+	replica.Do("config", "set", "masterauth", "wrong")
+	replica.Do("client", "kill", "type", "master")
+	if replica.Has(markerKey) != w.strict {
 		w.t.Fatal("the replica is not a copy of the victim")
 	}
 }
@@ -139,7 +139,7 @@ func TestUndetectedFaultGivesTwoHolders(t *testing.T) {
 		{scenario{name: "eviction enabled later", prepare: enableEviction, fault: evictLock}, []variant{running}, nil},
 		{scenario{name: "clock jumps ahead and back", skewed: true, fault: func(w *world) {
 			w.victim.stepClock(time.Minute)
-			w.victim.do("get", lockKey) // deletes the expired key
+			w.victim.Do("get", lockKey) // deletes the expired key
 			w.victim.stepClock(-time.Minute)
 		}}, []variant{running, fresh}, nil},
 		{scenario{name: "slow clock corrected", skewed: true, setup: stepClock(-time.Minute), fault: stepClock(time.Minute)}, []variant{fresh}, nil},
@@ -165,13 +165,13 @@ func TestRestoredSnapshotQuarantines(t *testing.T) {
 	s := startServer(t, redisproc.Options{})
 	initServers(t, long, s)
 	before := s.marker()
-	s.do("save")
+	s.Do("save")
 	a := newClient(t, nodesOf(s), long)
 	a.acquire(lockKey)
 	check(t, s.Kill())
 	a.abort()
 	s.restart(redisproc.Keep)
-	if s.has(lockKey) || s.marker() != before {
+	if s.Has(lockKey) || s.marker() != before {
 		t.Fatal("the server did not return to the snapshot")
 	}
 	newClient(t, nodesOf(s), long).wantQuarantined(lockKey, node.CauseRestart)

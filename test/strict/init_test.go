@@ -16,7 +16,7 @@ import (
 func wantEmpty(t *testing.T, servers ...*server) {
 	t.Helper()
 	for i, s := range servers {
-		if keys := s.do("keys", "*"); keys != "[]" {
+		if keys := s.Do("keys", "*"); keys != "[]" {
 			t.Errorf("server %d has the keys %s, want none", i, keys)
 		}
 	}
@@ -54,10 +54,10 @@ func TestInitQuarantinesUnlessAllNodesAreNew(t *testing.T) {
 		{"uptime", withTTL(shortestTTL), false, func(_ *testing.T, s *server) { s.waitUptime(2 * time.Second) }},
 		{"negative uptime", long, true, func(t *testing.T, s *server) {
 			s.stepClock(-time.Hour)
-			eventually(t, "a negative uptime", func() bool { return strings.HasPrefix(s.info("server", "uptime_in_seconds"), "-") })
+			eventually(t, "a negative uptime", func() bool { return strings.HasPrefix(s.Info("server", "uptime_in_seconds"), "-") })
 		}},
 		{"replication ID", long, false, func(t *testing.T, s *server) {
-			s.follow(startServer(t, redisproc.Options{}))
+			s.Follow(startServer(t, redisproc.Options{}).TestServer)
 			s.promote()
 		}},
 	} {
@@ -97,7 +97,7 @@ func TestInitNeedsEveryNode(t *testing.T) {
 					return redisproc.Forward
 				})
 			case "error reply":
-				servers[2].do("acl", "setuser", "default", "-eval")
+				servers[2].Do("acl", "setuser", "default", "-eval")
 			}
 			err := redlock.Init(t.Context(), append(nodesOf(servers[:2]...), nodeAt(p.Addr())), long)
 			wantError(t, err, "redlock: init: "+p.Addr())
@@ -113,7 +113,7 @@ func TestInitWritesNothingIfNodeIsRefused(t *testing.T) {
 		spoil         func(t *testing.T, s, other *server) (addr string)
 	}{
 		{"replica", "it is a replica", func(t *testing.T, s, _ *server) string {
-			s.follow(startServer(t, redisproc.Options{}))
+			s.Follow(startServer(t, redisproc.Options{}).TestServer)
 			return s.Addr()
 		}},
 		{"eviction", "set maxmemory-policy to noeviction", func(_ *testing.T, s, _ *server) string {
@@ -122,7 +122,7 @@ func TestInitWritesNothingIfNodeIsRefused(t *testing.T) {
 		}},
 		{"same server", "it is the same server as", func(t *testing.T, _, other *server) string { return newProxy(t, other).Addr() }},
 		{"no INFO", "permit INFO", func(_ *testing.T, s, _ *server) string {
-			s.do("acl", "setuser", "default", "-info")
+			s.Do("acl", "setuser", "default", "-info")
 			return s.Addr()
 		}},
 		{"node count", "set of 1 nodes, and this client lists 3", func(t *testing.T, s, _ *server) string {
@@ -146,7 +146,7 @@ func TestInitKeepsExistingMarkers(t *testing.T) {
 	initServers(t, long, servers...)
 	valid, stale := servers[0].marker(), servers[1].marker()
 	servers[1].restart(redisproc.Keep)
-	servers[2].do("flushall")
+	servers[2].Do("flushall")
 	initServers(t, withTTL(2*time.Hour), servers...)
 	if servers[0].marker() != valid || servers[1].marker() != stale {
 		t.Errorf("got markers %v and %v, want %v and %v", servers[0].marker(), servers[1].marker(), valid, stale)
@@ -211,7 +211,7 @@ func TestConcurrentInitsWriteOnce(t *testing.T) {
 	}
 	inits.Wait()
 	for i, s := range servers {
-		if writes, wait := s.calls("set"), s.marker().wait; writes != 1 || wait != 0 {
+		if writes, wait := s.Calls("set"), s.marker().wait; writes != 1 || wait != 0 {
 			t.Errorf("server %d: got %d writes and a wait of %v, want 1 and 0", i, writes, wait)
 		}
 	}
@@ -220,10 +220,10 @@ func TestConcurrentInitsWriteOnce(t *testing.T) {
 func TestInitCanBeRepeatedAfterFailedWrite(t *testing.T) {
 	parallel(t)
 	servers := startServers(t, 3)
-	servers[2].do("config", "set", "min-replicas-to-write", 1)
+	servers[2].Do("config", "set", "min-replicas-to-write", 1)
 	wantError(t, redlock.Init(t.Context(), nodesOf(servers...), long), servers[2].Addr(), "NOREPLICAS", "restore the node's replicas")
 	first := servers[0].marker()
-	servers[2].do("config", "set", "min-replicas-to-write", 0)
+	servers[2].Do("config", "set", "min-replicas-to-write", 0)
 	initServers(t, long, servers...)
 	if got, wait := servers[0].marker(), servers[2].marker().wait; got != first || wait == 0 {
 		t.Errorf("got marker %v and a wait of %v on the last node, want %v and a quarantine", got, wait, first)
@@ -275,7 +275,7 @@ func TestInitStopsWhenCanceled(t *testing.T) {
 			if name != "write" {
 				wantEmpty(t, servers...)
 			}
-			eventually(t, "Init's connection to close", func() bool { return servers[0].info("clients", "connected_clients") == "1" })
+			eventually(t, "Init's connection to close", func() bool { return servers[0].Info("clients", "connected_clients") == "1" })
 		})
 	}
 }

@@ -54,7 +54,7 @@ func TestConcurrentHandshakesWriteOneMarker(t *testing.T) {
 				}
 			}
 			locks := strings.Count(format(p.Recorded()), "\nset ")
-			if writes := s.calls("set") - locks; writes != 1 {
+			if writes := s.Calls("set") - locks; writes != 1 {
 				t.Errorf("the marker was written %d times, want once", writes)
 			}
 		})
@@ -83,7 +83,7 @@ func TestLongestQuarantineWinsAfterFlush(t *testing.T) {
 				clients[i] = newClient(t, []redlock.Node{nodeAt(p.Addr())}, withTTL(time.Duration(hours)*time.Hour))
 				clients[i].cycle(lockKey)
 			}
-			s.do("flushall")
+			s.Do("flushall")
 			if order == "concurrent" {
 				var calls sync.WaitGroup
 				for i, c := range clients {
@@ -126,8 +126,8 @@ func TestForeignMarkerIsRefusedAndKept(t *testing.T) {
 			t.Parallel()
 			servers := startServers(t, 2)
 			s := servers[0]
-			s.do(write...)
-			before := s.do("dump", markerKey)
+			s.Do(write...)
+			before := s.Do("dump", markerKey)
 
 			const message = "its key quorumlock:marker has an unknown format"
 			wantError(t, redlock.Init(t.Context(), nodesOf(servers...), long), message)
@@ -138,7 +138,7 @@ func TestForeignMarkerIsRefusedAndKept(t *testing.T) {
 				t.Errorf("Audit: got %+v, want a refusal", got)
 			}
 			newClient(t, nodesOf(servers...), long).wantRefused(s, message)
-			if s.do("dump", markerKey) != before {
+			if s.Do("dump", markerKey) != before {
 				t.Error("the key was overwritten")
 			}
 		})
@@ -151,7 +151,7 @@ func TestMarkerWithoutTTLIsReplaced(t *testing.T) {
 	initServers(t, long, s)
 	before, c := s.marker(), newClient(t, nodesOf(s), long)
 	c.cycle(lockKey)
-	s.do("persist", markerKey)
+	s.Do("persist", markerKey)
 	c.wantQuarantined(lockKey, node.CauseDataLoss)
 	if s.marker().id == before.id {
 		t.Error("the marker was kept")
@@ -163,9 +163,9 @@ func TestAuditWritesNothing(t *testing.T) {
 	servers := startServers(t, 4) // a Locker would store an even count
 	initServers(t, long, servers[:3]...)
 	servers[1].restart(redisproc.Keep)
-	servers[2].do("persist", markerKey)
+	servers[2].Do("persist", markerKey)
 	state := func(s *server) string {
-		return s.do("keys", "*") + s.do("get", markerKey) + s.info("persistence", "rdb_changes_since_last_save")
+		return s.Do("keys", "*") + s.Do("get", markerKey) + s.Info("persistence", "rdb_changes_since_last_save")
 	}
 	var before []string
 	for _, s := range servers {

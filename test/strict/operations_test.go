@@ -36,7 +36,7 @@ func TestDocumentedACLSuffices(t *testing.T) {
 			}
 			var nodes []redlock.Node
 			for _, s := range servers {
-				s.do(words...)
+				s.Do(words...)
 				nodes = append(nodes, redlock.Redis(&redis.Options{Addr: s.Addr(), Username: "locker", Password: "password", DialTimeout: patience}))
 			}
 			for _, n := range nodes { // so that the client has to store its count
@@ -47,7 +47,7 @@ func TestDocumentedACLSuffices(t *testing.T) {
 			check(t, err)
 			check(t, errors.Join(lease.Extend(ctx, time.Hour), lease.Release(ctx)))
 			c.waitVoters(2)
-			servers[0].do("flushall")
+			servers[0].Do("flushall")
 			c.wantQuarantined(lockKey, node.CauseDataLoss)
 		})
 	}
@@ -104,13 +104,13 @@ func TestMixedFleet(t *testing.T) {
 	strict.acquire("a")
 	old.acquire("b")
 	for _, s := range servers { // otherwise the other client's attempt could reach a node first
-		eventually(t, "the last grants", func() bool { return s.has("a") && s.has("b") })
+		eventually(t, "the last grants", func() bool { return s.Has("a") && s.Has("b") })
 	}
 	old.wantHeld("a")
 	strict.wantHeld("b")
 
 	for _, s := range servers {
-		s.do("flushall")
+		s.Do("flushall")
 	}
 	strict.wantQuarantined("b", node.CauseDataLoss)
 	old.acquire("a") // it stays unprotected
@@ -127,7 +127,7 @@ func TestPrefixesAreIndependent(t *testing.T) {
 	b.waitConnected(servers...)
 	a.acquire(lockKey)
 	b.acquire(lockKey)
-	if servers[0].do("del", one.KeyPrefix+markerKey) != "1" {
+	if servers[0].Do("del", one.KeyPrefix+markerKey) != "1" {
 		t.Fatal("the marker's name lacks the prefix")
 	}
 	a.wantQuarantined("other", node.CauseDataLoss)
@@ -217,7 +217,7 @@ func TestRaisingMaxTTLCausesNoOutage(t *testing.T) {
 
 	raised := newClient(t, nodesOf(s), short)
 	raised.cycle(lockKey)
-	s.do("client", "kill", "type", "normal")
+	s.Do("client", "kill", "type", "normal")
 	raised.cycle(lockKey)
 	old.cycle(lockKey)
 	raised.wantUndisturbed()
@@ -233,13 +233,13 @@ func TestAttachingReplicaCausesNoOutage(t *testing.T) {
 	initServers(t, long, master)
 	running := newClient(t, nodesOf(master), long)
 	running.cycle(lockKey)
-	before := master.info("replication", "master_replid")
-	servers[1].follow(master)
-	if master.info("replication", "master_replid") == before {
+	before := master.Info("replication", "master_replid")
+	servers[1].Follow(master.TestServer)
+	if master.Info("replication", "master_replid") == before {
 		t.Log("this server keeps its replication ID when the first replica attaches")
 	}
 	running.cycle(lockKey)
-	master.do("client", "kill", "type", "normal")
+	master.Do("client", "kill", "type", "normal")
 	for _, c := range []*client{running, newClient(t, nodesOf(master), long)} {
 		c.cycle(lockKey)
 		c.wantUndisturbed()
@@ -294,7 +294,7 @@ func TestDeletingMarkersAllowsAnyNodeCount(t *testing.T) {
 			first.abort()
 			early.abort()
 			for _, s := range servers {
-				s.do("del", markerKey)
+				s.Do("del", markerKey)
 			}
 			c := newClient(t, nodesOf(servers...), short)
 			c.waitVoters(count.after)

@@ -37,7 +37,7 @@ func TestWriterOutwaitsReaderWhoseNodesLostIt(t *testing.T) {
 		check(t, err)
 		for _, s := range servers[:2] {
 			if cfg.Strict {
-				s.do("flushall")
+				s.Do("flushall")
 			} else {
 				s.restart(redisproc.Wipe)
 			}

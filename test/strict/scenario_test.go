@@ -215,7 +215,7 @@ func (s scenario) play(w *world) (got outcome, inTime bool) {
 	if s.fault != nil {
 		s.fault(w)
 	}
-	if has := w.victim.has(lockKey); has != s.keepsKey && first.Remaining() > 0 {
+	if has := w.victim.Has(lockKey); has != s.keepsKey && first.Remaining() > 0 {
 		t.Fatalf("after the fault, the victim has the lock: got %v, want %v", has, s.keepsKey)
 	}
 	faulted := time.Now()
@@ -233,7 +233,7 @@ func (s scenario) play(w *world) (got outcome, inTime bool) {
 		}
 		inTime = inTime || held && (s.window == 0 || time.Since(faulted) < s.window)
 		got.addVotes(votesOf(err), w.primary.name, shutOut)
-		return second != nil || w.lasting && len(got.causes) > 0 || shutOut && !held && !w.servers[1].has(lockKey)
+		return second != nil || w.lasting && len(got.causes) > 0 || shutOut && !held && !w.servers[1].Has(lockKey)
 	})
 	got.holders = max(got.holders, 1)
 	switch {
@@ -262,7 +262,7 @@ func (o *outcome) addVotes(votes []redlock.Vote, victim string, anyNode bool) {
 }
 
 // command returns a fault that runs a command on the victim.
-func command(args ...any) func(*world) { return func(w *world) { w.victim.do(args...) } }
+func command(args ...any) func(*world) { return func(w *world) { w.victim.Do(args...) } }
 
 // stepClock returns a fault that steps the victim's clock.
 func stepClock(by time.Duration) func(*world) { return func(w *world) { w.victim.stepClock(by) } }
@@ -270,16 +270,16 @@ func stepClock(by time.Duration) func(*world) { return func(w *world) { w.victim
 func restartEmpty(w *world) { w.victim.restart(redisproc.Wipe) }
 
 func enableEviction(w *world) {
-	w.victim.do("config", "set", "maxmemory-policy", "volatile-ttl")
-	w.victim.do("config", "set", "maxmemory", "4mb")
+	w.victim.Do("config", "set", "maxmemory-policy", "volatile-ttl")
+	w.victim.Do("config", "set", "maxmemory", "4mb")
 }
 
 // evictLock fills the victim's memory until it evicts the lock. The marker has the
 // longest TTL, so it stays.
 func evictLock(w *world) {
 	filler := strings.Repeat("x", 200<<10)
-	for i := 0; i < 200 && (w.victim.has(lockKey) || w.victim.info("stats", "evicted_keys") == "0"); i++ {
-		w.victim.do("set", i, filler, "ex", 3600)
+	for i := 0; i < 200 && (w.victim.Has(lockKey) || w.victim.Info("stats", "evicted_keys") == "0"); i++ {
+		w.victim.Do("set", i, filler, "ex", 3600)
 	}
-	w.victim.do("config", "set", "maxmemory", "64mb")
+	w.victim.Do("config", "set", "maxmemory", "64mb")
 }

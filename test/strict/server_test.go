@@ -89,11 +89,10 @@ func slow(t *testing.T) {
 	}
 }
 
-// A server is a server process with a connection for the test's own commands.
+// A server is a server process with the operations that these tests need.
 type server struct {
-	*redisproc.Server
+	*redisproc.TestServer
 	t     *testing.T
-	admin *redis.Client
 	ahead time.Duration // sum of the clock steps
 }
 
@@ -103,20 +102,9 @@ var starting = make(chan struct{}, 4)
 
 func startServer(t *testing.T, o redisproc.Options) *server {
 	t.Helper()
-	if o.SkewedClock {
-		redisproc.RequireClock(t)
-	}
-	o.Args = append([]string{"--repl-diskless-sync-delay", "0"}, o.Args...)
 	starting <- struct{}{}
-	process, err := redisproc.Start(t.Context(), o)
-	<-starting
-	check(t, err)
-	admin := redis.NewClient(&redis.Options{Addr: process.Addr(), Protocol: 2, DisableIdentity: true, ReadTimeout: patience})
-	t.Cleanup(func() {
-		admin.Close()
-		process.Close()
-	})
-	return &server{Server: process, t: t, admin: admin}
+	defer func() { <-starting }()
+	return &server{TestServer: redisproc.StartForTest(t, o), t: t}
 }
 
 func startServers(t *testing.T, n int) []*server {
@@ -128,39 +116,10 @@ func startServers(t *testing.T, n int) []*server {
 	return servers
 }
 
-// do runs a command and returns its reply as text, which is empty for nil. It may
-// be called from any goroutine.
-func (s *server) do(args ...any) string {
-	s.t.Helper()
-	reply, err := s.admin.Do(context.Background(), args...).Result()
-	if err != nil {
-		if !errors.Is(err, redis.Nil) {
-			s.t.Errorf("%v: %v", args[0], err)
-		}
-		return ""
-	}
-	return fmt.Sprint(reply)
-}
-
-func (s *server) has(key string) bool { return s.do("exists", key) == "1" }
-
-// info returns a field of INFO, or "" if there is none.
-func (s *server) info(section, field string) string {
-	_, rest, _ := strings.Cut(s.do("info", section), "\n"+field+":")
-	value, _, _ := strings.Cut(rest, "\r")
-	return value
-}
-
-// calls returns how often the server has run a command, including from scripts.
-func (s *server) calls(command string) (n int) {
-	fmt.Sscanf(s.info("commandstats", "cmdstat_"+command), "calls=%d", &n)
-	return n
-}
-
 func (s *server) waitUptime(d time.Duration) {
 	s.t.Helper()
 	for {
-		seconds, err := strconv.Atoi(s.info("server", "uptime_in_seconds"))
+		seconds, err := strconv.Atoi(s.Info("server", "uptime_in_seconds"))
 		check(s.t, err)
 		if time.Duration(seconds)*time.Second >= d {
 			return
@@ -169,15 +128,7 @@ func (s *server) waitUptime(d time.Duration) {
 	}
 }
 
-// follow makes s a replica of master and waits until it has master's data.
-func (s *server) follow(master *server) {
-	s.t.Helper()
-	host, port, _ := net.SplitHostPort(master.Addr())
-	s.do("replicaof", host, port)
-	eventually(s.t, "replication", func() bool { return s.info("replication", "master_link_status") == "up" })
-}
-
-func (s *server) promote() { s.do("replicaof", "no", "one") }
+func (s *server) promote() { s.Do("replicaof", "no", "one") }
 
 func (s *server) restart(data redisproc.Data) {
 	s.t.Helper()
@@ -193,8 +144,7 @@ func (s *server) stepClock(by time.Duration) {
 	eventually(s.t, "the clock step", func() bool {
 		const margin = 10 * time.Millisecond
 		earliest := time.Now().Add(s.ahead - margin)
-		now, err := s.admin.Time(s.t.Context()).Result()
-		check(s.t, err)
+		now := s.Time()
 		return now.After(earliest) && now.Before(time.Now().Add(s.ahead+margin))
 	})
 }
@@ -212,7 +162,7 @@ type marker struct {
 // marker returns the server's marker, which must exist.
 func (s *server) marker() (m marker) {
 	s.t.Helper()
-	value := s.do("get", markerKey)
+	value := s.Do("get", markerKey)
 	if _, err := fmt.Sscanf(value, "1 %d %s %s %d %d", &m.id, &m.run, &m.data, &m.wait, &m.nodes); err != nil {
 		s.t.Fatalf("marker %q: %v", value, err)
 	}
@@ -225,7 +175,7 @@ func (s *server) waitMarkerAge(d time.Duration) {
 	s.t.Helper()
 	id := s.marker().id
 	eventually(s.t, "the marker to age", func() bool {
-		ttl, err := strconv.ParseInt(s.do("pttl", markerKey), 10, 64)
+		ttl, err := strconv.ParseInt(s.Do("pttl", markerKey), 10, 64)
 		check(s.t, err)
 		return id-ttl >= d.Milliseconds()
 	})

@@ -15,7 +15,15 @@ import (
 // A reply is a RESP2 value other than an error.
 type reply struct {
 	text  string  // a string or an integer
-	items []reply // the elements of an array
+	items []reply // the elements of an array; nil for other values
+}
+
+// String returns the text of r, or its elements in brackets.
+func (r reply) String() string {
+	if r.items != nil {
+		return fmt.Sprint(r.items)
+	}
+	return r.text
 }
 
 // field returns the named value of an array of alternating names and values.
@@ -118,6 +126,7 @@ func readReply(in *bufio.Reader) (r reply, err error) {
 		_, err := io.ReadFull(in, b)
 		return reply{text: string(b[:n])}, err
 	default:
+		r.items = []reply{}
 		for range n {
 			item, err := readReply(in)
 			if err != nil {
