@@ -125,8 +125,11 @@ package redlock
 //
 //	node                the interface to a server
 //	audit               checks of the nodes' configuration
+//	internal/round      one operation on all nodes: its votes and the fencing token
 //	internal/protocol   safety decisions: votes, quarantine, fencing tokens, validity
 //	internal/lane       ordered, batched delivery of operations to one node
 //	internal/redisnode  the Redis implementation of a node
 //	internal/turn       the per-key queue of goroutines, and polling without Config.Fair
+//	internal/fair       waiting in the nodes' queues, with Config.Fair
+//	internal/split      the resolution of split votes
 //	internal/rediserr   classification of error replies

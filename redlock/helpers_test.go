@@ -262,7 +262,7 @@ type realServer struct {
 // if no server can be started on this machine.
 func startServer(t testing.TB, o redisproc.Options) *realServer {
 	t.Helper()
-	s := redisproc.StartForTest(t, o)
+	s := redisproc.StartForTest(t, o).Server
 	return &realServer{s, redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}, flighttest.Admin(t, s.Addr())}
 }
 

@@ -35,11 +35,17 @@ func StartForTest(t T, o Options) *TestServer {
 		RequireClock(t)
 	}
 	o.Args = append([]string{"--repl-diskless-sync-delay", "0"}, o.Args...)
-	s, err := Start(t.Context(), o)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	defer cancel()
+	s, err := Start(ctx, o)
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
-	t.Cleanup(func() { s.Close() })
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Errorf("%v", err)
+		}
+	})
 	return &TestServer{s, t}
 }
 

@@ -34,7 +34,7 @@ type realServer struct {
 // startServer starts a server that runs until the test ends.
 func startServer(t testing.TB, o redisproc.Options) *realServer {
 	t.Helper()
-	s := redisproc.StartForTest(t, o)
+	s := redisproc.StartForTest(t, o).Server
 	return &realServer{s, redis.Options{Addr: s.Addr(), DialTimeout: hangTimeout}, flighttest.Admin(t, s.Addr())}
 }
 

@@ -1,39 +1,11 @@
 package redisproc
 
 import (
-	"context"
 	"net"
 	"os/exec"
 	"strconv"
 	"strings"
-	"time"
 )
-
-// A CleanupTB is the subset of testing.TB that [StartForTest] uses.
-type CleanupTB interface {
-	TB
-	Cleanup(func())
-	Errorf(format string, args ...any)
-}
-
-// StartForTest starts a server that runs until the test ends. If there is no
-// server executable, it skips or fails the test as [Require] does.
-func StartForTest(tb CleanupTB, o Options) *Server {
-	tb.Helper()
-	Require(tb)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	s, err := Start(ctx, o)
-	if err != nil {
-		tb.Fatalf("%v", err)
-	}
-	tb.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			tb.Errorf("%v", err)
-		}
-	})
-	return s
-}
 
 // FreePort returns a currently unused TCP port on host. It does not reserve the
 // port.
