@@ -81,10 +81,10 @@ type Round struct {
 	staged        bool
 	first         uint8
 
-	goal      Goal       // guarded by mu; placed here to keep the struct small
 	mu        sync.Mutex // guards the fields below
-	slots     []slot     // one per node
-	deferred  int        // number of votes deferred by deferVote
+	goal      Goal
+	deferred  uint8  // number of votes deferred by deferVote
+	slots     []slot // one per node
 	ballot    quorum.Ballot
 	waiter    chan<- struct{}               // signaled when the round reaches its goal; may be nil
 	replyHook func(i int, reply node.Reply) // called for each reply, without mu held
