@@ -37,7 +37,7 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 		return nil, err
 	}
 	begun := l.clock.Now()
-	return l.reportResult(ctx, "acquire", key, begun, l.waitForKey(ctx, key, begun))
+	return l.finishAcquire(ctx, "acquire", key, begun, l.waitForKey(ctx, key, begun))
 }
 
 // An attemptPlan specifies how an attempt queries the nodes.
@@ -146,23 +146,8 @@ func (l *Locker) beginAcquire(ctx context.Context, key string) error {
 	return nil
 }
 
-// registerLease starts watching the new lease in res, if there is one, and returns res.
-// If the Locker has been closed, it releases the lease and returns a failure instead.
-func (l *Locker) registerLease(res result) result {
-	lease := res.lease
-	if lease == nil {
-		return res
-	}
-	l.watchdog.watch(lease, lease.acquiredAt)
-	if l.isClosing() { // Close may have listed the leases before this one was added
-		lease.release(lease.detachedContext(), ErrClosed)
-		return failedResult(ErrClosed)
-	}
-	return res
-}
-
-// reportResult passes the result of a call to Trace.Acquired and returns it.
-func (l *Locker) reportResult(ctx context.Context, op, key string, begun clock.Instant, res result) (*Lease, error) {
+// finishAcquire passes the result of a call to Trace.Acquired and returns it.
+func (l *Locker) finishAcquire(ctx context.Context, op, key string, begun clock.Instant, res result) (*Lease, error) {
 	if err := res.err; err != nil {
 		err.Op, err.Key, err.Elapsed = op, key, l.clock.Now().Lower(begun)
 		l.trace.acquireFailed(ctx, err)

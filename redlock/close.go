@@ -62,7 +62,7 @@ func (l *Locker) Close(ctx context.Context) error {
 func (l *Locker) closeLeases(ctx context.Context) error {
 	var idle, running, abandoned []*Lease
 	for _, lease := range sortByKey(l.watchdog.leases()) {
-		if lease.endIfRunning() {
+		if lease.endForClose() {
 			running = append(running, lease)
 		} else {
 			idle = append(idle, lease)
@@ -71,7 +71,7 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 	// Ignore the error: Close learns of failed releases from Nodes.Leftovers.
 	releaseEach(idle, ErrClosed, func(p pendingRelease) error { return p.send(p.lease.detachedContext()) })
 	for _, lease := range running {
-		if lease.awaitRelease(ctx); lease.abandon() {
+		if lease.awaitReleaseForClose(ctx); lease.abandonForClose() {
 			abandoned = append(abandoned, lease)
 		}
 	}
@@ -86,9 +86,9 @@ func (l *Locker) closeLeases(ctx context.Context) error {
 
 var errAbandoned = errors.New("left to expire: function still running")
 
-// endIfRunning reports whether a function runs under the lease. If so, it ends the
+// endForClose reports whether a function runs under the lease. If so, it ends the
 // lease with ErrClosed but leaves the key on the nodes.
-func (l *Lease) endIfRunning() bool {
+func (l *Lease) endForClose() bool {
 	l.mu.Lock()
 	running := l.running
 	l.mu.Unlock()
@@ -101,9 +101,9 @@ func (l *Lease) endIfRunning() bool {
 	return true
 }
 
-// awaitRelease waits until a lease that endIfRunning has ended is released, its
+// awaitReleaseForClose waits until a lease that endForClose has ended is released, its
 // validity runs out, or ctx is done.
-func (l *Lease) awaitRelease(ctx context.Context) {
+func (l *Lease) awaitReleaseForClose(ctx context.Context) {
 	now, drained := l.locker.clock.Now(), make(chan struct{})
 	l.mu.Lock()
 	l.drained = drained
@@ -121,9 +121,9 @@ func (l *Lease) awaitRelease(ctx context.Context) {
 	}
 }
 
-// abandon gives up on releasing a lease whose function is still running, and
+// abandonForClose gives up on releasing a lease whose function is still running, and
 // leaves the key to expire. It reports false if the lease has been released.
-func (l *Lease) abandon() bool {
+func (l *Lease) abandonForClose() bool {
 	now := l.locker.clock.Now()
 	left, first := l.markReleased(now)
 	if first {

@@ -214,7 +214,7 @@ func (c Config) validate() error {
 	if len(c.KeyPrefix) >= maxKeyLen {
 		errs = append(errs, invalidf("Config.KeyPrefix has %d bytes: the limit is %d, to leave room for a key", len(c.KeyPrefix), maxKeyLen-1))
 	}
-	if err := checkName(c.Name); err != nil {
+	if err := checkHolderName(c.Name); err != nil {
 		errs = append(errs, err)
 	}
 	return joinErrors(errs...)
@@ -277,12 +277,12 @@ func (c Config) checkKey(key string) error {
 		return invalidf("key %q is reserved by Config.Fair: use another name", key)
 	}
 	if c.Fenced {
-		if err := fenceCounter.check(c.KeyPrefix + key); err != nil {
+		if err := checkCompanionKey(c.KeyPrefix+key, "fence counter", keyname.CounterOwner); err != nil {
 			return err
 		}
 	}
 	if c.Fair {
-		return waiterQueue.check(c.KeyPrefix + key)
+		return checkCompanionKey(c.KeyPrefix+key, "queue", keyname.QueueOwner)
 	}
 	return nil
 }
@@ -295,26 +295,16 @@ func (c Config) votingRules() protocol.Rules {
 	}
 }
 
-// A companion is a kind of key that the nodes store beside a lock.
-type companion struct {
-	what  string                   // for messages
-	owner func(name string) string // the lock whose companion has this name, or ""
-}
-
-var (
-	fenceCounter = companion{"fence counter", keyname.CounterOwner}
-	waiterQueue  = companion{"queue", keyname.QueueOwner}
-)
-
-// check returns an error if key, which includes the prefix, cannot have such a
-// companion or is itself the name of one.
-func (c companion) check(key string) error {
+// checkCompanionKey returns an error if the nodes cannot store a second key of the given
+// kind beside key, which includes the prefix, or if key is itself named like one. ownerOf
+// returns the lock to which such a name belongs, or "".
+func checkCompanionKey(key, kind string, ownerOf func(name string) string) error {
 	if !keyname.CanShareSlot(key) {
 		return invalidf("key %q has braces but no valid hash tag, so its %s cannot share its cluster slot: "+
-			"use a non-empty tag, as in {user}:cart, or remove the braces", key, c.what)
+			"use a non-empty tag, as in {user}:cart, or remove the braces", key, kind)
 	}
-	if owner := c.owner(key); owner != "" {
-		return invalidf("key %q is reserved for the %s of key %q: use another name", key, c.what, owner)
+	if owner := ownerOf(key); owner != "" {
+		return invalidf("key %q is reserved for the %s of key %q: use another name", key, kind, owner)
 	}
 	return nil
 }
@@ -340,5 +330,3 @@ func (c Config) markerKey() string {
 	}
 	return c.KeyPrefix + keyname.Marker
 }
-
-func (c *core) prefixedKey(key string) string { return c.cfg.KeyPrefix + key }

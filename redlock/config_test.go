@@ -167,7 +167,7 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 		{"{a}:fence", ""}, // the counter of {a}
 		{"{a}:fence:fence", ""},
 	} {
-		err := fenceCounter.check(test.key)
+		err := checkCounterKey(test.key)
 		switch {
 		case test.want == "" && !errors.Is(err, ErrInvalid):
 			t.Errorf("%q: %v, want ErrInvalid", test.key, err)
@@ -259,7 +259,7 @@ func TestNoTwoKeysShareACounter(t *testing.T) {
 	var allowed []string
 	for range 100000 {
 		key := randomKey(draw)
-		if fenceCounter.check(key) != nil {
+		if checkCounterKey(key) != nil {
 			continue
 		}
 		counter := keyname.Counter(key)
@@ -299,7 +299,7 @@ func checkCounterSlots(t *testing.T, rdb *redis.Client) {
 		var answers []*redis.IntCmd
 		_, err := rdb.Pipelined(ctx, func(p redis.Pipeliner) error {
 			for len(keys) < 100 {
-				if key := randomKey(draw); fenceCounter.check(key) == nil {
+				if key := randomKey(draw); checkCounterKey(key) == nil {
 					keys = append(keys, key)
 					answers = append(answers, p.ClusterKeySlot(ctx, key), p.ClusterKeySlot(ctx, keyname.Counter(key)))
 				}
@@ -334,7 +334,7 @@ func FuzzCounter(f *testing.F) {
 		for i := range key {
 			refused = refused || i > 0 && keyname.Counter(key[:i]) == key
 		}
-		err := fenceCounter.check(key)
+		err := checkCounterKey(key)
 		if (err != nil) != refused {
 			t.Fatalf("%q: %v, want an error: %v", key, err, refused)
 		}
@@ -351,10 +351,10 @@ func FuzzCounter(f *testing.F) {
 		if slotHashInput(counter) != slotHashInput(key) {
 			t.Errorf("%q hashes %q, its counter %q", key, slotHashInput(key), slotHashInput(counter))
 		}
-		if fenceCounter.check(counter) == nil {
+		if checkCounterKey(counter) == nil {
 			t.Errorf("%q is accepted as a key, but is the counter of %q", counter, key)
 		}
-		if fenceCounter.check(other) == nil && other != key && keyname.Counter(other) == counter {
+		if checkCounterKey(other) == nil && other != key && keyname.Counter(other) == counter {
 			t.Errorf("%q and %q share the counter %q", key, other, counter)
 		}
 	})
@@ -478,4 +478,9 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 			})
 		})
 	}
+}
+
+// checkCounterKey returns the error of a Locker with Config.Fenced for key's fence counter.
+func checkCounterKey(key string) error {
+	return checkCompanionKey(key, "fence counter", keyname.CounterOwner)
 }

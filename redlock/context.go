@@ -132,18 +132,6 @@ func (c *leaseContext) find(key string) *Lease {
 	return nil
 }
 
-// errReentrant is the form of ErrHeld for a caller that already holds the lock
-// and would deadlock by waiting.
-var errReentrant error = reentrantError{}
-
-type reentrantError struct{}
-
-func (reentrantError) Error() string {
-	return "redlock: already held by the caller (locks are not re-entrant)"
-}
-
-func (reentrantError) Unwrap() error { return ErrHeld }
-
 // leaseContextKey is the context key for the innermost *leaseContext.
 type leaseContextKey struct{}
 

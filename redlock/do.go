@@ -45,21 +45,21 @@ type ranError struct{ error }
 
 func (e *ranError) Unwrap() error { return e.error }
 
-// A leaseEndError joins the error of Do's function with the reason why its lease
+// A doError joins the error of Do's function with the reason why its lease
 // ended early. The message keeps the two apart.
-type leaseEndError struct{ fn, ended error }
+type doError struct{ fn, ended error }
 
-// withLeaseEnd adds ended to the function's error, which may be nil.
-func withLeaseEnd(fn, ended error) error {
+// newDoError adds ended to the function's error, which may be nil.
+func newDoError(fn, ended error) error {
 	if fn == nil {
 		return ended
 	}
-	return &leaseEndError{fn, ended}
+	return &doError{fn, ended}
 }
 
-func (e *leaseEndError) Unwrap() []error { return []error{e.fn, e.ended} }
+func (e *doError) Unwrap() []error { return []error{e.fn, e.ended} }
 
-func (e *leaseEndError) Error() string {
+func (e *doError) Error() string {
 	ended, returned := e.ended.Error(), unprefixed(e.fn)
 	if why := quotedRenewal(e.fn); why != nil && strings.Contains(ended, why.Error()) {
 		returned = strings.Replace(returned, ": "+why.Error(), "", 1) // the function returned its context's cause
@@ -93,7 +93,7 @@ func (l *Locker) runUnder(ctx context.Context, leases []*Lease, fn func(context.
 	}
 	defer func() {
 		if ended := releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.releaseAfterDo(ctx) }); ended != nil {
-			err = withLeaseEnd(err, ended)
+			err = newDoError(err, ended)
 		}
 		if err != nil && containsLockError(err) {
 			err = &ranError{err}

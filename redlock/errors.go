@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
@@ -93,6 +94,18 @@ func quotedRenewal(err error) *renewalError {
 	return nil
 }
 
+// errReentrant is the form of ErrHeld for a caller that already holds the lock
+// and would deadlock by waiting.
+var errReentrant error = reentrantError{}
+
+type reentrantError struct{}
+
+func (reentrantError) Error() string {
+	return "redlock: already held by the caller (locks are not re-entrant)"
+}
+
+func (reentrantError) Unwrap() error { return ErrHeld }
+
 // An AttemptError describes a failed operation on a key. It wraps one of this
 // package's sentinel errors, the error of the context that interrupted the
 // operation, or both.
@@ -168,6 +181,20 @@ func containsLockError(err error) bool {
 	return errors.As(err, new(*AttemptError))
 }
 
+// hasAttemptResult reports whether err includes the reason why an attempt
+// failed, rather than only an interruption.
+func hasAttemptResult(err error) bool {
+	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
+}
+
+// withRemedy returns err with its fix appended, if one is known.
+func withRemedy(err error) error {
+	if fix := rediserr.Remedy(err); fix != "" {
+		return fmt.Errorf("%w (%s)", err, fix)
+	}
+	return err
+}
+
 // joinedError is like the result of errors.Join, but prints on one line so that it
 // makes one log entry.
 type joinedError struct{ errs []error }
@@ -224,6 +251,9 @@ func (l *Lease) opError(op string, start clock.Instant, votes []round.Vote, caus
 	}
 }
 
+// Only Error calls the functions below, so a failed attempt costs no formatting unless
+// it is printed.
+
 // describeHeld returns the message for ErrHeld. If nodes report that the key
 // holds something other than a lock, it appends each distinct report, because
 // waiting may not help in that case.
@@ -253,4 +283,81 @@ func (e *AttemptError) describeHeld() string {
 		}
 	}
 	return text
+}
+
+// commonHolderName returns the name shared by all holders that the denying nodes
+// reported, or "" if there is no such name.
+func commonHolderName(votes []Vote) (name string) {
+	for _, v := range votes {
+		switch {
+		case v.Vote != quorum.Denied || v.Holder == "" || v.Readers || v.Reserved:
+		case v.HolderName == "", name != "" && name != v.HolderName:
+			return ""
+		default:
+			name = v.HolderName
+		}
+	}
+	return name
+}
+
+// describeVotes returns the number of grants, followed by the reasons of the
+// other nodes. Quarantined nodes come first.
+func (e *AttemptError) describeVotes() string {
+	noQuorum := slices.Contains(e.causes, ErrNoQuorum)
+	var granted int
+	reasons := describeQuarantines(e.Votes)
+	for _, v := range e.Votes {
+		switch {
+		case v.Vote == quorum.Granted:
+			granted++
+		case v.Err == round.ErrNotAwaited, v.Err == round.ErrNotAsked:
+		case v.Err == round.ErrSilent && noQuorum: // with other causes, the wait may have ended before the timeout
+			reasons = append(reasons, v.Node+": timeout")
+		case errors.As(v.Err, new(*QuarantineError)):
+		case v.Vote == quorum.Denied && e.Op != "acquire":
+			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), "key not found"))
+		default:
+			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), v.Vote.String()))
+		}
+	}
+	count := fmt.Sprintf("%d of %d nodes", granted, len(e.Votes))
+	if !noQuorum {
+		count += " succeeded"
+	}
+	if len(reasons) == 0 {
+		return "(" + count + ")"
+	}
+	return "(" + count + "): " + strings.Join(reasons, "; ")
+}
+
+// describeQuarantines returns one text for each cause of quarantine, which lists
+// the nodes and the longest remaining time.
+func describeQuarantines(votes []Vote) (texts []string) {
+	type group struct {
+		nodes   []string
+		longest *QuarantineError
+	}
+	var groups []*group
+	for _, v := range votes {
+		why, ok := errors.AsType[*QuarantineError](v.Err)
+		if !ok {
+			continue
+		}
+		i := slices.IndexFunc(groups, func(g *group) bool { return g.longest.Cause == why.Cause })
+		if i < 0 {
+			i, groups = len(groups), append(groups, &group{longest: why})
+		}
+		g := groups[i]
+		if g.nodes = append(g.nodes, v.Node); why.For > g.longest.For {
+			g.longest = why
+		}
+	}
+	for _, g := range groups {
+		nodes := strings.Join(g.nodes, ", ") + ":"
+		if n := len(g.nodes); n > 1 && n == len(votes) {
+			nodes = "all nodes"
+		}
+		texts = append(texts, fmt.Sprintf("%s %v", nodes, g.longest))
+	}
+	return texts
 }

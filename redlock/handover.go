@@ -98,19 +98,19 @@ func (l *Locker) TakeOver(ctx context.Context, key, token string) (*Lease, error
 			return nil, invalidf("take over %q: %w: node %s must implement node.Swapper", key, errors.ErrUnsupported, n)
 		}
 	}
-	return l.inherit(ctx, "take over", key, token, l.swapToken)
+	return l.inherit(ctx, "take over", key, token, l.takeOver)
 }
 
-// swapToken replaces previous with a new token on all nodes. Each node replaces
+// takeOver replaces previous with a new token on all nodes. Each node replaces
 // it once, so only one caller can win a majority.
-func (l *Locker) swapToken(ctx context.Context, key string, previous Token, known fence.Token) result {
+func (l *Locker) takeOver(ctx context.Context, key string, previous Token, known fence.Token) result {
 	start := l.clock.Now()
 	op := l.acquireOp(key, withHolderName(newToken(), l.cfg.Name), start)
 	op.Kind, op.Previous, op.Fence = OpSwap, previous, 0
 	swap := l.nodes.Start(round.Spec{Op: op, Start: start, Timeout: l.nodeTimeout})
 	outcome, _ := swap.Wait(ctx)
 	number := l.inheritedFence(ctx, swap, outcome, known)
-	res := l.inheritedLease(ctx, key, swap, start, number, outcome)
+	res := l.inheritedLease(ctx, key, swap, number, outcome)
 	if res.err != nil {
 		swap.Claim().Undo()
 	}
@@ -142,11 +142,11 @@ func (l *Locker) Resume(ctx context.Context, key, token string) (*Lease, error) 
 // fencing token, or zero if unknown.
 func (l *Locker) resume(ctx context.Context, key string, token Token, known fence.Token) result {
 	claim := l.nodes.Adopt(l.acquireOp(key, token, l.clock.Now()))
-	r, start, number, outcome := l.extendInherited(ctx, claim, known, round.Decided)
+	r, number, outcome := l.extendInherited(ctx, claim, known, round.Decided)
 	if outcome == quorum.Won && l.fenced && number == 0 { // no quorum on the fencing token yet, so wait for all nodes
-		r, start, number, outcome = l.extendInherited(ctx, claim, known, round.AllVoted)
+		r, number, outcome = l.extendInherited(ctx, claim, known, round.AllVoted)
 	}
-	res := l.inheritedLease(ctx, key, r, start, number, outcome)
+	res := l.inheritedLease(ctx, key, r, number, outcome)
 	switch {
 	case res.lease != nil:
 		res.lease.resumed = true
@@ -166,13 +166,12 @@ func (l *Lease) mayBeResumedElsewhere(now clock.Instant) bool {
 	return l.isExpired(now) || errors.Is(why, ErrLost) && !errors.Is(why, errNotHeld)
 }
 
-// extendInherited extends another process's lease in a round that begins at start and
-// waits for goal. number is the result of inheritedFence.
-func (l *Locker) extendInherited(ctx context.Context, claim *round.Claim, known fence.Token, goal round.Goal) (r *round.Round, start clock.Instant, number fence.Token, outcome quorum.Outcome) {
-	start = l.clock.Now()
-	r = l.nodes.Start(round.Spec{Op: claim.Op(OpExtend, l.ttl), Claim: claim, Start: start, Timeout: l.nodeTimeout, Goal: goal})
+// extendInherited extends another process's lease in a round that waits for goal.
+// number is the result of inheritedFence.
+func (l *Locker) extendInherited(ctx context.Context, claim *round.Claim, known fence.Token, goal round.Goal) (r *round.Round, number fence.Token, outcome quorum.Outcome) {
+	r = l.nodes.Start(round.Spec{Op: claim.Op(OpExtend, l.ttl), Claim: claim, Start: l.clock.Now(), Timeout: l.nodeTimeout, Goal: goal})
 	outcome, _ = r.Wait(ctx)
-	return r, start, l.inheritedFence(ctx, r, outcome, known), outcome
+	return r, l.inheritedFence(ctx, r, outcome, known), outcome
 }
 
 // An inheritFunc gets a lease from the token of another process. known is the
@@ -189,7 +188,7 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 		return nil, err
 	}
 	begun := l.clock.Now()
-	return l.reportResult(ctx, op, key, begun, l.tryInherit(ctx, key, Token(token), number, begun, get))
+	return l.finishAcquire(ctx, op, key, begun, l.tryInherit(ctx, key, Token(token), number, begun, get))
 }
 
 // tryInherit waits for any other attempt on key that bypasses the Locker's
@@ -224,10 +223,10 @@ func (l *Locker) tryInherit(ctx context.Context, key string, token Token, known 
 	return l.registerLease(get(ctx, key, token, known))
 }
 
-// inheritedLease returns the lease won by r, a round of TakeOver or Resume that
-// began at start, or the reason why there is none.
-func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, start clock.Instant, number fence.Token, outcome quorum.Outcome) result {
-	now := l.clock.Now()
+// inheritedLease returns the lease won by r, a round of TakeOver or Resume, or
+// the reason why there is none.
+func (l *Locker) inheritedLease(ctx context.Context, key string, r *round.Round, number fence.Token, outcome quorum.Outcome) result {
+	start, now := r.Started(), l.clock.Now()
 	cause := l.outcomeError(ctx, outcome)
 	switch {
 	case outcome == quorum.Refused:

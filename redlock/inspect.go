@@ -109,7 +109,7 @@ func (i *Inspection) addListing(l node.Listing) {
 		i.Held, i.Remaining = true, max(i.Remaining, r.Remaining)
 	}
 	for _, w := range l.Waiters {
-		if checkName(w.Name) != nil {
+		if checkHolderName(w.Name) != nil {
 			w.Name = ""
 		}
 		i.Waiters = append(i.Waiters, Waiter{w.Name, w.Shared})

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -61,6 +62,21 @@ func (l *Locker) newLease(ctx context.Context, key string, claim *round.Claim, f
 		acquiredAt: now, holdStart: now, claim: claim, parent: ctx,
 		start: start, validity: span, promised: start.Lower(now) + span,
 	}
+}
+
+// registerLease starts watching the new lease in res, if there is one, and returns res.
+// If the Locker has been closed, it releases the lease and returns a failure instead.
+func (l *Locker) registerLease(res result) result {
+	lease := res.lease
+	if lease == nil {
+		return res
+	}
+	l.watchdog.watch(lease, lease.acquiredAt)
+	if l.isClosing() { // Close may have listed the leases before this one was added
+		lease.release(lease.detachedContext(), ErrClosed)
+		return failedResult(ErrClosed)
+	}
+	return res
 }
 
 // isZero reports whether l is a zero Lease or nil, as after a failed acquire.
@@ -151,6 +167,14 @@ func (l *Lease) validityLeft(now clock.Instant) time.Duration {
 	return l.validity - now.Upper(l.start)
 }
 
+// isExpired reports whether the lease's validity has run out, even if the lease
+// ended earlier for another reason.
+func (l *Lease) isExpired(now clock.Instant) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.validityLeft(now) <= 0
+}
+
 // checkExpiry marks the lease as lost if it has expired. It returns the
 // remaining validity, or zero if the lease has ended.
 func (l *Lease) checkExpiry(now clock.Instant) time.Duration { return l.checkExpiryWith(now, callNow) }
@@ -171,6 +195,23 @@ func (l *Lease) checkExpiryWith(now clock.Instant, runHook func(hook func())) ti
 	return left
 }
 
+// expiryError returns the reason why the lease expired instead of being
+// renewed.
+func (l *Lease) expiryError() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case l.keepAlive && l.renewErr != nil:
+		return &renewalError{l.renewErr}
+	case l.maxHoldReached:
+		return fmt.Errorf("expired because renewal stopped after Config.MaxHold (%v)", l.locker.cfg.MaxHold)
+	case l.keepAlive:
+		return errors.New("expired before it could be renewed: the process was paused or starved of CPU, " +
+			"the machine was suspended, or its clock was set forward")
+	}
+	return errors.New("expired")
+}
+
 // markLost ends the lease with ErrLost, unless it has already ended. The loss
 // is final, whatever replies arrive later. runHook runs the Trace.Lost hook.
 func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())) {
@@ -187,6 +228,26 @@ func (l *Lease) markLost(now clock.Instant, why error, runHook func(hook func())
 	l.endTurn(now, true)
 	runHook(func() { l.locker.trace.lost(l, now.Lower(l.acquiredAt), cause) })
 }
+
+// markReleased records the release of a lease that was lost, or interrupted by
+// Close. It returns the remaining validity, which is zero for a lost lease, and
+// whether this is the first release.
+func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first, l.released = !l.released, true
+	if first && l.ended == ErrClosed {
+		if left = max(0, l.validityLeft(now)); left == 0 {
+			l.ended = errExpiredInClose
+		}
+	}
+	if first && l.drained != nil {
+		close(l.drained)
+	}
+	return left, first
+}
+
+var errExpiredInClose = joinErrors(fmt.Errorf("%w: expired before the function returned", ErrLost), ErrClosed)
 
 // endTurn lets the next goroutine in the Locker's queue try for the key.
 // finished means that there are no more release replies to wait for. If

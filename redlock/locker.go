@@ -185,6 +185,8 @@ func (c *core) recordFirstConnect(i int, up bool) {
 	}
 }
 
+func (c *core) prefixedKey(key string) string { return c.cfg.KeyPrefix + key }
+
 // A pool starts functions in order on at most limit goroutines, which exit when
 // idle. Unlike with errgroup.SetLimit, submitting never blocks, so the watchdog
 // and the lanes can use it.

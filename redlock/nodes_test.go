@@ -1216,7 +1216,7 @@ func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 				l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
 				plain := newLocker(t, nodes, Config{AllowUnidentified: true})
 				keys := append([]string{"k", "{a}b", "x{a}"}, slices.DeleteFunc(slices.Clone(unusualKeys), func(key string) bool {
-					return fenceCounter.check(key) != nil
+					return checkCounterKey(key) != nil
 				})...)
 				for _, key := range keys {
 					checkLeaseLifecycle(t, l, rival, key)

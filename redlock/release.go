@@ -116,34 +116,6 @@ func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	return err
 }
 
-// markReleased records the release of a lease that was lost, or interrupted by
-// Close. It returns the remaining validity, which is zero for a lost lease, and
-// whether this is the first release.
-func (l *Lease) markReleased(now clock.Instant) (left time.Duration, first bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	first, l.released = !l.released, true
-	if first && l.ended == ErrClosed {
-		if left = max(0, l.validityLeft(now)); left == 0 {
-			l.ended = errExpiredInClose
-		}
-	}
-	if first && l.drained != nil {
-		close(l.drained)
-	}
-	return left, first
-}
-
-var errExpiredInClose = joinErrors(fmt.Errorf("%w: expired before the function returned", ErrLost), ErrClosed)
-
-// isExpired reports whether the lease's validity has run out, even if the lease
-// ended earlier for another reason.
-func (l *Lease) isExpired(now clock.Instant) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.validityLeft(now) <= 0
-}
-
 func releaseAll(ctx context.Context, leases []*Lease) error {
 	return releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.send(ctx) })
 }

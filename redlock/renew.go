@@ -3,7 +3,6 @@ package redlock
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -71,8 +70,8 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		return l.opError("extend", start, nil, contextError(ctx))
 	}
 	held := l.Context() // stop waiting if the lease ends
-	survey := l.startExtension(start, ttl, patience, held.Done())
-	outcome, votes := survey.round.Wait(ctx)
+	e := l.startExtension(start, ttl, patience, held.Done())
+	outcome, votes := e.round.Wait(ctx)
 
 	now := l.locker.clock.Now()
 	switch {
@@ -80,16 +79,16 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 		l.markLost(now, errNotHeld, callNow)
 	case outcome != quorum.Won:
 	case protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0 && l.extendValidity(start, ttl, now):
-		survey.restoreMissingKeys()
+		e.restoreMissingKeys()
 		return nil
 	default:
-		votes = survey.round.Votes()
+		votes = e.round.Votes()
 	}
 	if l.checkExpiry(now) == 0 {
 		return l.opError("extend", start, votes, l.endCause())
 	}
 	// The next quorum may need the nodes that lack the key.
-	survey.restoreMissingKeys()
+	e.restoreMissingKeys()
 	return l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow if the round was won
 }
 
@@ -174,23 +173,6 @@ func (l *Lease) pastMaxHoldLocked(now clock.Instant) bool {
 	return l.locker.cfg.MaxHold > 0 && !l.holdStart.IsZero() && now.Upper(l.holdStart) >= l.locker.cfg.MaxHold
 }
 
-// expiryError returns the reason why the lease expired instead of being
-// renewed.
-func (l *Lease) expiryError() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	switch {
-	case l.keepAlive && l.renewErr != nil:
-		return &renewalError{l.renewErr}
-	case l.maxHoldReached:
-		return fmt.Errorf("expired because renewal stopped after Config.MaxHold (%v)", l.locker.cfg.MaxHold)
-	case l.keepAlive:
-		return errors.New("expired before it could be renewed: the process was paused or starved of CPU, " +
-			"the machine was suspended, or its clock was set forward")
-	}
-	return errors.New("expired")
-}
-
 // renew extends the lease, retrying until it succeeds or the lease ends.
 //
 // Each attempt waits for replies for the longer of NodeTimeout and TTL/10,
@@ -221,7 +203,7 @@ func (l *Lease) renew() {
 	}
 }
 
-// A survey collects what one extension finds out about the lease's key, and
+// An extension is one round that extends a lease. It records where the key is, and
 // restores the key on nodes that lost it or missed the acquire. Otherwise a
 // rolling restart would eventually cost the lease its majority, and a lease that
 // won a bare majority would not survive the failure of one node.
@@ -230,11 +212,10 @@ func (l *Lease) renew() {
 // different nodes. Having a quorum at all times is not enough to make that
 // safe: a node may have granted the key to another client and then lost it. The
 // quarantine keeps such a node from counting until that grant has expired.
-type survey struct {
+type extension struct {
 	lease   *Lease
 	round   *round.Round
-	start   clock.Instant  // of the round
-	ttl     time.Duration  // of the extension
+	ttl     time.Duration
 	number  int            // see protocol.Placement
 	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
 
@@ -245,49 +226,49 @@ type survey struct {
 	repeated bool            // the round has been repeated, or is itself a repeat
 }
 
-// startExtension sends an extension of the lease and returns its survey. A wait for the
-// round lasts until timeout has passed or stop is closed, even during Close.
-func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, stop <-chan struct{}) *survey {
-	s, nodes := &survey{lease: l, start: start, ttl: ttl}, l.locker.nodes
+// startExtension sends an extension of the lease. A wait for its round lasts until
+// timeout has passed or stop is closed, even during Close.
+func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, stop <-chan struct{}) *extension {
+	e, nodes := &extension{lease: l, ttl: ttl}, l.locker.nodes
 	l.mu.Lock()
 	if l.placement == nil {
 		l.placement = &protocol.Placement{Nodes: make([]protocol.Presence, nodes.Len())}
 	}
-	s.number = l.placement.Begin()
+	e.number = l.placement.Begin()
 	for i := range nodes.Len() {
-		s.settled[i] = l.claim.IsSettled(i)
+		e.settled[i] = l.claim.IsSettled(i)
 	}
 	l.mu.Unlock()
-	s.round = nodes.Start(round.Spec{
+	e.round = nodes.Start(round.Spec{
 		Op: l.claim.Op(OpExtend, ttl), Claim: l.claim,
 		Start: start, Timeout: timeout, Stop: stop, Uninterrupted: true,
 	})
-	return s
+	return e
 }
 
 // restoreMissingKeys restores the key wherever protocol.Placement allows it, now
 // and as late replies arrive. Call it after the round has finished.
-func (s *survey) restoreMissingKeys() {
-	l := s.lease
-	s.round.OnReply(func(i int, reply Reply) {
-		found := s.classify(i, reply)
+func (e *extension) restoreMissingKeys() {
+	l := e.lease
+	e.round.OnReply(func(i int, reply Reply) {
+		found := e.classifyReply(i, reply)
 		l.mu.Lock()
-		s.found[i], s.holders[i] = found, reply.Holder
-		complete := s.complete
+		e.found[i], e.holders[i] = found, reply.Holder
+		complete := e.complete
 		l.mu.Unlock()
 		if complete {
-			s.restoreKeys()
+			e.restoreKeys()
 		}
 	})
-	s.restoreKeys()
+	e.restoreKeys()
 }
 
-// classify returns what node i's reply says about the key.
-func (s *survey) classify(i int, reply Reply) protocol.Finding {
-	l := s.lease
+// classifyReply returns what node i's reply says about the key.
+func (e *extension) classifyReply(i int, reply Reply) protocol.Finding {
+	l := e.lease
 	_, quarantined := reply.Err.(*QuarantineError)
 	switch {
-	case reply.Vote == quorum.Granted && s.settled[i]:
+	case reply.Vote == quorum.Granted && e.settled[i]:
 		return protocol.Kept
 	case reply.Vote == quorum.Granted:
 		return protocol.Gained
@@ -295,7 +276,7 @@ func (s *survey) classify(i int, reply Reply) protocol.Finding {
 		return protocol.Missing
 	case reply.Vote != quorum.Denied:
 		return protocol.Silent
-	case l.locker.voters.Quarantined(i, s.start, l.locker.clock.Now()) != nil:
+	case l.locker.voters.Quarantined(i, e.round.Started(), l.locker.clock.Now()) != nil:
 		return protocol.Missing
 	case l.claim.HasConfirmed(i):
 		return protocol.Vanished
@@ -305,26 +286,26 @@ func (s *survey) classify(i int, reply Reply) protocol.Finding {
 
 // restoreKeys records the findings so far, and queues the restores that they
 // allow if the lease is still held.
-func (s *survey) restoreKeys() {
-	l := s.lease
-	votes, now := s.round.Tally(), l.locker.clock.Now()
+func (e *extension) restoreKeys() {
+	l := e.lease
+	votes, now := e.round.Tally(), l.locker.clock.Now()
 	var unstamped []int
 	l.mu.Lock()
-	s.complete = true
-	found := s.found[:votes.Voters()]
-	l.placement.Record(s.number, found)
+	e.complete = true
+	found := e.found[:votes.Voters()]
+	l.placement.Record(e.number, found)
 	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
-	ttl := max(s.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
+	ttl := max(e.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
 	for i := range found {
 		// Queue the restore under l.mu, so that the lease cannot end first.
-		if held && l.placement.MayRestore(s.number, found, votes, i) && l.claim.Restore(i, s.holders[i], ttl, l.fence, now) {
+		if held && l.placement.MayRestore(e.number, found, votes, i) && l.claim.Restore(i, e.holders[i], ttl, l.fence, now) {
 			if l.placement.Restore(i); l.fence != 0 {
 				unstamped = append(unstamped, i)
 			}
 		}
 	}
-	repeat := held && !s.repeated && l.placement.IsInconclusive(s.number, found)
-	s.repeated = s.repeated || repeat
+	repeat := held && !e.repeated && l.placement.IsInconclusive(e.number, found)
+	e.repeated = e.repeated || repeat
 	l.mu.Unlock()
 	for _, i := range unstamped {
 		// OpAcquire raises the fence counter only to a limit based on the
@@ -332,14 +313,14 @@ func (s *survey) restoreKeys() {
 		l.claim.Stamp(i, l.fence, now)
 	}
 	if repeat {
-		s.repeat(now)
+		e.repeat(now)
 	}
 }
 
 // repeat sends the extension again, only to survey the nodes. It does not wait for
 // the replies, which do not affect the lease's validity.
-func (s *survey) repeat(now clock.Instant) {
-	next := s.lease.startExtension(now, s.ttl, 0, nil)
+func (e *extension) repeat(now clock.Instant) {
+	next := e.lease.startExtension(now, e.ttl, 0, nil)
 	next.repeated = true
 	next.restoreMissingKeys()
 }

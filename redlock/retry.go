@@ -10,17 +10,18 @@ import (
 )
 
 // A result is the outcome of one or more attempts: a lease, or the error for the caller
-// and what is needed to schedule a retry.
+// and what is needed to schedule a retry. The zero result is a success whose leases are
+// kept elsewhere.
 type result struct {
 	lease *Lease
 	err   *AttemptError
 
-	interrupted bool // the context was done or the Locker was closed
+	interrupted bool // the context or Close ended an attempt or a wait
 	split       bool // the vote was split, so a retry may find the key free
 	valueSize   int  // length of the longest value that a node found in the key
 }
 
-// failedResult returns the result of a call that failed without querying the nodes.
+// failedResult returns a failure that has no votes. It sets Local for errReentrant.
 func failedResult(cause error) result {
 	return result{err: &AttemptError{Local: cause == errReentrant, causes: []error{cause}}}
 }
@@ -48,6 +49,8 @@ func (res result) orPrevious(previous *AttemptError) result {
 		res = interruptedResult(res.err.causes[0], previous)
 	case errors.Is(res.err, ErrNoQuorum) && anySilent(res.err.Votes):
 		res = result{err: previous.clone()}
+	default:
+		return res
 	}
 	res.err.Attempts = attempts
 	return res
@@ -81,7 +84,7 @@ func (r *retrier) run(try func() result, pause func(failed result) error) result
 		}
 		switch err := pause(res); {
 		case err == errStopRetrying:
-			return result{err: r.previous}
+			return result{err: r.previous} // not split: retrying did not help, so others may share it
 		case err != nil:
 			return interruptedResult(err, r.previous)
 		}
@@ -127,10 +130,4 @@ func (r *retrier) backOff(ctx context.Context, budget retryBudget, failed result
 		return errStopRetrying
 	}
 	return nil
-}
-
-// hasAttemptResult reports whether err includes the reason why an attempt
-// failed, rather than only an interruption.
-func hasAttemptResult(err error) bool {
-	return errors.Is(err, ErrHeld) || errors.Is(err, ErrNoQuorum) || errors.Is(err, ErrTooSlow)
 }

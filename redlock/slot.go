@@ -67,7 +67,7 @@ func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire slo
 	if res.err != nil {
 		res.err.slots, res.err.Local = n, false
 	}
-	return l.reportResult(ctx, "acquire", key, begun, res)
+	return l.finishAcquire(ctx, "acquire", key, begun, res)
 }
 
 func (l *Locker) trySlots(ctx context.Context, _ string, slots []string) (res result) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/redlock/internal/rediserr"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -128,14 +127,6 @@ func swapMarker(ctx context.Context, conn Conn, key, old string, next node.Marke
 		return node.Marker{}, fmt.Errorf("marker key %q: %w", key, err)
 	}
 	return found, nil
-}
-
-// withRemedy returns err with its fix appended, if one is known.
-func withRemedy(err error) error {
-	if fix := rediserr.Remedy(err); fix != "" {
-		return fmt.Errorf("%w (%s)", err, fix)
-	}
-	return err
 }
 
 // maxMarkerSwaps limits the round trips of one handshake. It takes one to read a

@@ -23,7 +23,7 @@ type Token = node.Token
 // maxName limits Config.Name, in bytes, because it is sent with every command.
 const maxName = 128
 
-func checkName(name string) error {
+func checkHolderName(name string) error {
 	switch {
 	case len(name) > maxName:
 		return invalidf("Config.Name has %d bytes: the limit is %d", len(name), maxName)
@@ -46,7 +46,7 @@ func withHolderName(t Token, name string) Token {
 // holderName returns the holder's name in t, or "" if there is no valid name.
 func holderName(t Token) string {
 	_, name, _ := strings.Cut(string(t), " ")
-	if name == "" || t == node.Readers || t == node.Reserved || isForeign(t) || checkName(name) != nil {
+	if name == "" || t == node.Readers || t == node.Reserved || isForeign(t) || checkHolderName(name) != nil {
 		return ""
 	}
 	return name

@@ -32,7 +32,7 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 		return nil, err
 	}
 	begun := l.clock.Now()
-	return l.reportResult(ctx, "acquire", key, begun, l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
+	return l.finishAcquire(ctx, "acquire", key, begun, l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
 }
 
 // tryOptions are the parameters of tryNow.

@@ -1,11 +1,9 @@
 package redlock
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -190,90 +188,10 @@ func splitVotes(e *AttemptError) split.Votes {
 	return votes
 }
 
-// The functions below format votes. Only Error and String methods call them, so a
-// failed attempt costs no formatting unless it is printed.
-
 const (
 	heldByReaders     = "held by readers"
 	reservedForWaiter = "reserved for a waiting client"
 )
-
-// commonHolderName returns the name shared by all holders that the denying nodes
-// reported, or "" if there is no such name.
-func commonHolderName(votes []Vote) (name string) {
-	for _, v := range votes {
-		switch {
-		case v.Vote != quorum.Denied || v.Holder == "" || v.Readers || v.Reserved:
-		case v.HolderName == "", name != "" && name != v.HolderName:
-			return ""
-		default:
-			name = v.HolderName
-		}
-	}
-	return name
-}
-
-// describeVotes returns the number of grants, followed by the reasons of the
-// other nodes. Quarantined nodes come first.
-func (e *AttemptError) describeVotes() string {
-	noQuorum := slices.Contains(e.causes, ErrNoQuorum)
-	var granted int
-	reasons := describeQuarantines(e.Votes)
-	for _, v := range e.Votes {
-		switch {
-		case v.Vote == quorum.Granted:
-			granted++
-		case v.Err == round.ErrNotAwaited, v.Err == round.ErrNotAsked:
-		case v.Err == round.ErrSilent && noQuorum: // with other causes, the wait may have ended before the timeout
-			reasons = append(reasons, v.Node+": timeout")
-		case errors.As(v.Err, new(*QuarantineError)):
-		case v.Vote == quorum.Denied && e.Op != "acquire":
-			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), "key not found"))
-		default:
-			reasons = append(reasons, v.Node+": "+cmp.Or(v.detail(), v.Vote.String()))
-		}
-	}
-	count := fmt.Sprintf("%d of %d nodes", granted, len(e.Votes))
-	if !noQuorum {
-		count += " succeeded"
-	}
-	if len(reasons) == 0 {
-		return "(" + count + ")"
-	}
-	return "(" + count + "): " + strings.Join(reasons, "; ")
-}
-
-// describeQuarantines returns one text for each cause of quarantine, which lists
-// the nodes and the longest remaining time.
-func describeQuarantines(votes []Vote) (texts []string) {
-	type group struct {
-		nodes   []string
-		longest *QuarantineError
-	}
-	var groups []*group
-	for _, v := range votes {
-		why, ok := errors.AsType[*QuarantineError](v.Err)
-		if !ok {
-			continue
-		}
-		i := slices.IndexFunc(groups, func(g *group) bool { return g.longest.Cause == why.Cause })
-		if i < 0 {
-			i, groups = len(groups), append(groups, &group{longest: why})
-		}
-		g := groups[i]
-		if g.nodes = append(g.nodes, v.Node); why.For > g.longest.For {
-			g.longest = why
-		}
-	}
-	for _, g := range groups {
-		nodes := strings.Join(g.nodes, ", ") + ":"
-		if n := len(g.nodes); n > 1 && n == len(votes) {
-			nodes = "all nodes"
-		}
-		texts = append(texts, fmt.Sprintf("%s %v", nodes, g.longest))
-	}
-	return texts
-}
 
 // detail returns the vote's error or holder as text, or "" if it has neither.
 func (v Vote) detail() string {

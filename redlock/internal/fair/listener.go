@@ -1,5 +1,6 @@
 // Package fair keeps waiting calls in the nodes' queues and tells each when it is its
-// turn. It is the client side of Config.Fair; [node.FairNode] describes the queues.
+// turn. It is the client side of redlock.Config.Fair; [node.FairNode] describes the
+// queues.
 //
 // A Locker has one [Listener], which subscribes to the nodes' notifications, and a
 // [Waiter] for each waiting call. The package decides only when a call makes an

@@ -67,8 +67,8 @@ func (c *Claim) Undo() {
 	}
 }
 
-// UndoPrevious releases the token that a swap has replaced on the nodes that missed
-// the swap. It does nothing for other claims.
+// UndoPrevious releases the previous token on the nodes that missed a swap.
+// It does nothing for other claims.
 func (c *Claim) UndoPrevious() {
 	swap := &c.round
 	if swap.op.Kind != node.OpSwap {
@@ -113,7 +113,7 @@ func (c *Claim) HasConfirmed(i int) bool { return c.round.nodes.lanes[i].HasConf
 
 // Restore queues an operation that sets the key for ttl on node i, and reports whether
 // it did. holder is what the node has instead of the token. Restore does nothing if
-// that is another client's token.
+// that is another client's token. number is the lease's fencing token, or zero.
 func (c *Claim) Restore(i int, holder node.Token, ttl time.Duration, number fence.Token, now clock.Instant) bool {
 	var op node.Op
 	switch holder {

@@ -44,7 +44,7 @@ func (r *Round) highestFence() (top fence.Token, agreed bool) {
 	var granted protocol.Fences
 	for i := range r.calls {
 		if r.ballot.Vote(i) == quorum.Granted {
-			granted = granted.With(r.slots[i].reply.Fence)
+			granted = granted.With(r.records[i].reply.Fence)
 		}
 	}
 	return granted.Largest, granted.Agreed(len(r.calls))
@@ -88,7 +88,8 @@ func (m *fenceAgreement) raiseNodeFence(i int, acquired node.Reply) {
 
 // ReadFence recovers the fencing token of an inherited lease from the nodes' fence
 // counters. r is an extension or a swap of that lease, and has won. ReadFence returns
-// zero if no quorum has the same value.
+// zero if no quorum has the same value. It waits for replies until twice r's timeout
+// has passed since r started.
 //
 // A counter can exceed the fencing token if another client briefly held the key on
 // that node, or if the key was restored. Once that has happened on a majority, only

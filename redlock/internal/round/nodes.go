@@ -18,20 +18,20 @@ type Config struct {
 	Lane   func(i int) lane.Config // returns the settings of node i's lane
 }
 
-// Nodes is a Locker's fixed set of nodes. It owns their lanes, so that operations
-// reach a node only through this package. It is safe for concurrent use.
+// Nodes is a Locker's fixed set of nodes. It owns their lanes, so that lock
+// operations reach a node only through this package. It is safe for concurrent use.
 type Nodes struct {
-	clock   clock.Clock
-	voters  *protocol.Electorate
-	maxTTL  time.Duration
-	lanes   []*lane.Lane
-	waiters *waiters
+	clock    clock.Clock
+	voters   *protocol.Electorate
+	maxTTL   time.Duration
+	lanes    []*lane.Lane
+	timeouts *timeouts
 }
 
 // NewNodes returns a set of nodes. The caller must start a goroutine for
 // [Nodes.RunTimeouts], and one for [Nodes.RunLane] with each node.
 func NewNodes(nodes []node.Node, cfg Config) *Nodes {
-	n := &Nodes{clock: cfg.Clock, voters: cfg.Voters, maxTTL: cfg.MaxTTL, waiters: newWaiters(cfg.Clock)}
+	n := &Nodes{clock: cfg.Clock, voters: cfg.Voters, maxTTL: cfg.MaxTTL, timeouts: newTimeouts(cfg.Clock)}
 	for i := range nodes {
 		n.lanes = append(n.lanes, lane.New(nodes[i], cfg.Lane(i)))
 	}
@@ -43,7 +43,7 @@ func NewNodes(nodes []node.Node, cfg Config) *Nodes {
 func (n *Nodes) RunLane(ctx context.Context, i int) { n.lanes[i].Run(ctx) }
 
 // RunTimeouts ends the waits for rounds that time out, until stop is closed.
-func (n *Nodes) RunTimeouts(stop <-chan struct{}) { n.waiters.run(stop) }
+func (n *Nodes) RunTimeouts(stop <-chan struct{}) { n.timeouts.run(stop) }
 
 // Len returns the number of nodes.
 func (n *Nodes) Len() int { return len(n.lanes) }
@@ -74,7 +74,7 @@ func (n *Nodes) Expect(nodeTimeout time.Duration) {
 
 // Interrupt ends all current and future waits for rounds, except those with
 // [Spec.Uninterrupted]. Call it at most once.
-func (n *Nodes) Interrupt() { n.waiters.interrupt() }
+func (n *Nodes) Interrupt() { n.timeouts.interrupt() }
 
 // Close makes the lanes stop once they have sent their releases. It does not wait.
 func (n *Nodes) Close() {

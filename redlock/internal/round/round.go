@@ -4,8 +4,7 @@
 // outcome from [Round.Wait]. A round that sets a lock token creates a [Claim], which
 // follows that token on every node until it is released or undone.
 //
-// The package makes no safety decision of its own: package protocol decides which
-// replies count, and package quorum tallies them.
+// Package protocol decides which replies count, and package quorum tallies them.
 package round
 
 import (
@@ -55,7 +54,7 @@ type Spec struct {
 
 	// Staged makes the round query node First, and the others only if that node grants
 	// or is slow. If it denies, the outcome is Refused. The time spent on it is added
-	// to Timeout.
+	// to Timeout. Stop and Uninterrupted do not apply to that first wait.
 	Staged bool
 	First  int
 
@@ -82,24 +81,24 @@ type Round struct {
 	first         uint8
 
 	mu        sync.Mutex // guards the fields below
-	goal      Goal
-	deferred  uint8  // number of votes deferred by deferVote
-	slots     []slot // one per node
+	goal      Goal       // written only by the waiting goroutine, which may read it without mu
+	deferred  uint8      // number of votes deferred by deferVote
+	records   []record   // one per node
 	ballot    quorum.Ballot
-	waiter    chan<- struct{}               // signaled when the round reaches its goal; may be nil
+	wake      chan<- struct{}               // signaled when the round reaches its goal; may be nil
 	replyHook func(i int, reply node.Reply) // called for each reply, without mu held
 
 	inline struct {
-		calls [inlineNodes]lane.Call
-		slots [inlineNodes]slot
+		calls   [inlineNodes]lane.Call
+		records [inlineNodes]record
 	}
 }
 
 // inlineNodes is the number of nodes for which a round needs only one allocation.
 const inlineNodes = 5
 
-// A slot records one node's reply in a round.
-type slot struct {
+// A record holds one node's reply in a round.
+type record struct {
 	reply    *node.Reply // nil until the vote is counted
 	rtt      time.Duration
 	received bool // reply was passed to deliver, not filled in by finish
@@ -138,7 +137,7 @@ func (r *Round) init(n *Nodes, s *Spec, claim *Claim) {
 	r.nodes, r.op, r.start, r.claim, r.ballot = n, s.Op, s.Start, claim, quorum.NewBallot(n.Len())
 	r.timeout, r.goal, r.stop, r.uninterrupted = s.Timeout, s.Goal, s.Stop, s.Uninterrupted
 	r.staged, r.first = s.Staged, uint8(s.First)
-	r.calls, r.slots = perNode(n, &r.inline.calls), perNode(n, &r.inline.slots)
+	r.calls, r.records = perNode(n, &r.inline.calls), perNode(n, &r.inline.records)
 	for i := range r.calls {
 		r.calls[i] = lane.Call{Op: &r.op, Receiver: (*receiver)(r), Node: int32(i)}
 		if claim != nil {
@@ -182,7 +181,7 @@ func (r *Round) deferVote(i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.reachedGoal()
-	r.slots[i].deferred = true
+	r.records[i].deferred = true
 	r.deferred++
 	if !before && r.reachedGoal() {
 		r.wakeWaiter()
@@ -212,7 +211,7 @@ func (r *Round) deliver(i int, reply *node.Reply, now clock.Instant) {
 		reply = &counted
 	}
 	r.mu.Lock()
-	r.slots[i].received = true
+	r.records[i].received = true
 	r.countVote(i, reply, now.Lower(r.start))
 	follow := r.replyHook
 	r.mu.Unlock()
@@ -226,7 +225,7 @@ func (r *Round) deliver(i int, reply *node.Reply, now clock.Instant) {
 func (r *Round) countVote(i int, reply *node.Reply, rtt time.Duration) {
 	before := r.reachedGoal()
 	r.ballot.Cast(i, reply.Vote)
-	r.slots[i].reply, r.slots[i].rtt = reply, rtt
+	r.records[i].reply, r.records[i].rtt = reply, rtt
 	if !before && r.reachedGoal() {
 		r.wakeWaiter()
 	}
@@ -234,21 +233,25 @@ func (r *Round) countVote(i int, reply *node.Reply, rtt time.Duration) {
 
 // OnReply calls f once for each node's reply: immediately for replies already
 // received, and on arrival for the rest. f replaces any earlier function, including
-// that of [Round.AgreeOnFence]. A nil f stops further calls.
+// that of [Round.AgreeOnFence]. A nil f stops further calls. If the round is staged,
+// call OnReply only after Wait.
 func (r *Round) OnReply(f func(i int, reply node.Reply)) {
 	var came []int
 	r.mu.Lock()
 	r.replyHook = f
 	for i := range r.calls {
-		if f != nil && r.slots[i].received {
+		if f != nil && r.records[i].received {
 			came = append(came, i)
 		}
 	}
 	r.mu.Unlock()
 	for _, i := range came {
-		f(i, *r.slots[i].reply) // a received reply never changes, so mu is not needed
+		f(i, *r.records[i].reply) // a received reply never changes, so mu is not needed
 	}
 }
+
+// Started returns [Spec.Start].
+func (r *Round) Started() clock.Instant { return r.start }
 
 // Claim returns the claim that the round has created or applies to, or nil.
 func (r *Round) Claim() *Claim { return r.claim }
@@ -270,8 +273,8 @@ func (r *Round) Votes() []Vote {
 }
 
 func (r *Round) votesLocked() []Vote {
-	votes := make([]Vote, len(r.slots))
-	for i, s := range r.slots {
+	votes := make([]Vote, len(r.records))
+	for i, s := range r.records {
 		votes[i] = Vote{r.ballot.Vote(i), s.reply, s.rtt}
 		if votes[i].Vote == quorum.Pending {
 			votes[i] = Vote{Vote: quorum.Unknown, Reply: &notAwaited}
@@ -303,5 +306,5 @@ func (r *Round) IsSplit() bool {
 }
 
 func (r *Round) isSplitLocked() bool {
-	return split.Possible(&r.ballot, func(i int) node.Token { return r.slots[i].reply.Holder })
+	return split.Possible(&r.ballot, func(i int) node.Token { return r.records[i].reply.Holder })
 }

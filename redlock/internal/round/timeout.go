@@ -7,57 +7,57 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 )
 
-// A waiter wakes a call that is waiting for a round. Waiters are pooled,
+// A sleeper wakes a call that is waiting for a round. Sleepers are pooled,
 // because they would otherwise be a large part of a round's allocations.
-type waiter struct {
+type sleeper struct {
 	woken chan struct{} // capacity 1
 
-	// The fields below are guarded by waiters.mu.
+	// The fields below are guarded by timeouts.mu.
 	due           time.Duration
-	interruptible bool // also wake the call in waiters.interrupt
-	prev, next    *waiter
+	interruptible bool // also wake the call in timeouts.interrupt
+	prev, next    *sleeper
 }
 
-func (w *waiter) wake() {
+func (w *sleeper) wake() {
 	select {
 	case w.woken <- struct{}{}:
 	default: // already signaled
 	}
 }
 
-// waiters times out the calls that are waiting for rounds. They share one
+// timeouts times out the calls that are waiting for rounds. They share one
 // timer, set to the earliest deadline, because most finish long before it
 // fires.
-type waiters struct {
+type timeouts struct {
 	clock  clock.Clock
 	epoch  clock.Instant
 	wake   chan struct{} // capacity 1
-	unused sync.Pool     // of *waiter
+	unused sync.Pool     // of *sleeper
 
 	interrupted chan struct{} // closed by interrupt
 
-	mu      sync.Mutex    // guards the fields below and the waiters in ring
-	ring    waiter        // sentinel of a circular list sorted by deadline
+	mu      sync.Mutex    // guards the fields below and the sleepers in ring
+	ring    sleeper       // sentinel of a circular list sorted by deadline
 	next    time.Duration // when the timer fires, relative to epoch; zero if idle
 	closing bool          // interrupt has been called
 }
 
-func newWaiters(c clock.Clock) *waiters {
-	s := &waiters{clock: c, epoch: c.Now(), wake: make(chan struct{}, 1), interrupted: make(chan struct{})}
+func newTimeouts(c clock.Clock) *timeouts {
+	s := &timeouts{clock: c, epoch: c.Now(), wake: make(chan struct{}, 1), interrupted: make(chan struct{})}
 	s.ring.prev, s.ring.next = &s.ring, &s.ring
-	s.unused.New = func() any { return &waiter{woken: make(chan struct{}, 1)} }
+	s.unused.New = func() any { return &sleeper{woken: make(chan struct{}, 1)} }
 	return s
 }
 
 // add registers w to be woken no later than due, which is relative to s.epoch.
-func (s *waiters) add(w *waiter, due time.Duration, interruptible bool) {
+func (s *timeouts) add(w *sleeper, due time.Duration, interruptible bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.ring.prev
 	for before != &s.ring && before.due > due { // rare, because most calls have the same timeout
 		before = before.prev
 	}
-	*w = waiter{woken: w.woken, due: due, interruptible: interruptible, prev: before, next: before.next}
+	*w = sleeper{woken: w.woken, due: due, interruptible: interruptible, prev: before, next: before.next}
 	w.prev.next, w.next.prev = w, w
 	if interruptible && s.closing {
 		w.wake()
@@ -72,15 +72,15 @@ func (s *waiters) add(w *waiter, due time.Duration, interruptible bool) {
 }
 
 // remove unregisters w.
-func (s *waiters) remove(w *waiter) {
+func (s *timeouts) remove(w *sleeper) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w.prev.next, w.next.prev = w.next, w.prev
 	w.prev, w.next = nil, nil
 }
 
-// interrupt wakes all current and future waiters that have interruptible set.
-func (s *waiters) interrupt() {
+// interrupt wakes all current and future sleepers that have interruptible set.
+func (s *timeouts) interrupt() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
@@ -92,8 +92,8 @@ func (s *waiters) interrupt() {
 	}
 }
 
-// run wakes waiters at their deadlines until stop is closed.
-func (s *waiters) run(stop <-chan struct{}) {
+// run wakes sleepers at their deadlines until stop is closed.
+func (s *timeouts) run(stop <-chan struct{}) {
 	timer := s.clock.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -111,9 +111,9 @@ func (s *waiters) run(stop <-chan struct{}) {
 	}
 }
 
-// wakeDue wakes the waiters whose deadlines have passed. It returns the time
+// wakeDue wakes the sleepers whose deadlines have passed. It returns the time
 // until the next deadline, or zero if there is none.
-func (s *waiters) wakeDue(at time.Duration) time.Duration {
+func (s *timeouts) wakeDue(at time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := s.ring.next

@@ -55,7 +55,7 @@ func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	case <-answered:
 	case <-timer.C():
 	case <-ctx.Done():
-	case <-r.nodes.waiters.interrupted:
+	case <-r.nodes.timeouts.interrupted:
 	}
 	timer.Stop()
 	r.timeout += clock.Now().Lower(r.start)
@@ -93,13 +93,13 @@ func (r *Round) awaitSplit(ctx context.Context) {
 // await waits until r reaches its goal, limit has passed since it started, or the
 // wait is interrupted.
 func (r *Round) await(ctx context.Context, limit time.Duration) {
-	waiters := r.nodes.waiters
-	w := waiters.unused.Get().(*waiter)
-	defer waiters.unused.Put(w)
+	timeouts := r.nodes.timeouts
+	w := timeouts.unused.Get().(*sleeper)
+	defer timeouts.unused.Put(w)
 	if !r.setWaiter(w.woken) {
 		return
 	}
-	waiters.add(w, r.start.Lower(waiters.epoch)+limit, !r.uninterrupted)
+	timeouts.add(w, r.start.Lower(timeouts.epoch)+limit, !r.uninterrupted)
 	if done := ctx.Done(); done == nil && r.stop == nil { // common case; a receive costs half as much as a select
 		<-w.woken
 	} else {
@@ -109,7 +109,7 @@ func (r *Round) await(ctx context.Context, limit time.Duration) {
 		case <-r.stop:
 		}
 	}
-	waiters.remove(w)
+	timeouts.remove(w)
 	r.setWaiter(nil)
 	select {
 	case <-w.woken: // drain a concurrent signal before w is reused
@@ -131,7 +131,7 @@ func (r *Round) reachedGoal() bool {
 	case splitResolved:
 		return r.ballot.Tally().Pending == 0 || !r.isSplitLocked()
 	case HeldOrSplit: // if the vote is split by then, awaitSplit continues
-		if t := r.ballot.Tally(); t.Granted+t.Denied >= quorum.Majority(len(r.slots)) {
+		if t := r.ballot.Tally(); t.Granted+t.Denied >= quorum.Majority(len(r.records)) {
 			return true
 		}
 	}
@@ -145,33 +145,33 @@ func (r *Round) setWaiter(wake chan<- struct{}) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.reachedGoal() {
-		r.waiter = nil // votes counted later must not wake a stale waiter
+		r.wake = nil // votes counted later must not wake a stale waiter
 		return false
 	}
-	r.waiter = wake
+	r.wake = wake
 	return true
 }
 
 // wakeWaiter signals the waiting call, if any. r.mu must be held.
 func (r *Round) wakeWaiter() {
-	if r.waiter != nil {
+	if r.wake != nil {
 		select {
-		case r.waiter <- struct{}{}:
+		case r.wake <- struct{}{}:
 		default: // already woken by its timeout
 		}
-		r.waiter = nil
+		r.wake = nil
 	}
 }
 
 // finish ends the wait for the round, and returns the results of Wait.
 func (r *Round) finish() (quorum.Outcome, []Vote) {
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	if !r.reachedGoal() || r.deferred > 0 && r.ballot.Outcome() == quorum.Open {
 		r.mu.Unlock() // a lane's mutex comes first
 		r.countMissingVotes()
 		r.mu.Lock()
 	}
+	defer r.mu.Unlock()
 	if r.ballot.Outcome() == quorum.Won && r.goal != AllVoted {
 		return quorum.Won, nil
 	}
@@ -189,7 +189,7 @@ func (r *Round) countMissingVotes() {
 			reply.Vote = quorum.Unsent
 		}
 		r.mu.Lock()
-		if r.slots[i].deferred {
+		if r.records[i].deferred {
 			reply = &node.Reply{Vote: quorum.Granted}
 			r.deferred--
 		}

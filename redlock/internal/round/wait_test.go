@@ -64,7 +64,7 @@ func TestReusedWaiterHasNoStaleSignal(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if n.waiters.ring.next != &n.waiters.ring {
+	if n.timeouts.ring.next != &n.timeouts.ring {
 		t.Error("a waiter is still registered after all calls have returned")
 	}
 }

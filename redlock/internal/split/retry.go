@@ -19,8 +19,7 @@ type Retry struct {
 	Now             time.Time     // seeds the jitter
 }
 
-// grantBits is the number of bits of the seed that record which nodes granted. It is
-// the largest number of nodes.
+// grantBits is the number of bits of the seed that record which nodes granted.
 const grantBits = 15
 
 // Delay returns the pause before the next attempt. It reports false if too
@@ -77,12 +76,12 @@ const maxCalls = 8
 // that continues after its node timeout. held reports whether the call found the key
 // held. The votes must name only holders that are leases.
 func Judge(n int, held bool, votes, previous Votes) Verdict {
-	// A token that has been seen before belongs to an earlier claim. Retrying until its
-	// keys expire would let this caller follow that one.
+	// A token that has been seen before belongs to an earlier lease. Retrying until its
+	// keys expire would repeat that holder's work.
 	final := n == maxCalls-1 || !votes.HasNewHolder(previous)
 
-	// If a node is down, a single quarantine defeats even a claim that has reached
-	// all the others. Check that the claim lasts.
+	// If a node is down, a single quarantine defeats even an attempt that has reached
+	// all the others. Check that its keys last.
 	degraded := slices.ContainsFunc(votes, func(v Vote) bool { return v.Vote == quorum.Unsent })
 	won := held && hasMajority(len(votes), func(i int) (string, bool) { return votes[i].Holder, votes[i].Holder != "" })
 	switch {

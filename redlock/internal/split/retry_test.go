@@ -52,7 +52,7 @@ func TestJudge(t *testing.T) {
 		{0, true, "a b +", "", Again},
 		{1, true, "a b +", "a b +", Undecided},
 		{maxCalls - 1, true, "a b +", "c d +", Undecided},
-		{0, true, "a a x", "", Again}, // the claim may not last
+		{0, true, "a a x", "", Again}, // the keys may not last
 		{1, true, "a a x", "a a x", Taken},
 		{0, true, "- - -", "", Undecided},
 		{1, false, "a a x", "a a x", Undecided},
