@@ -40,6 +40,32 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 	return l.finishAcquire(ctx, "acquire", key, begun, l.waitForKey(ctx, key, begun))
 }
 
+// TryAcquire acquires key if it is free, without waiting for a holder. If
+// several processes try a free key at once and split the vote, each retries
+// after a random delay, so that one of them wins.
+//
+// It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
+// prefix, or is reserved by Config.Fenced, Strict or Fair. Any other error is an
+// *AttemptError that wraps
+//   - ErrHeld if another lease holds the key. If it is an exclusive lease of
+//     this Locker, no node is queried. A key that is reserved for a waiter (see
+//     [Config.Fair]) counts as held.
+//   - ErrNoQuorum if too few nodes voted. Each Vote gives the reason.
+//   - ErrTooSlow if the replies came after the validity had ended.
+//   - ctx's error or ErrClosed if the call was interrupted.
+//
+// TryAcquire takes at most Config.NodeTimeout, except that it waits for a
+// Locker's first connections up to their dial timeout and, with Config.Strict,
+// for the marker keys. A failed attempt is undone on each node as soon as the node
+// is reachable.
+func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
+	if err := l.cfg.checkKey(key); err != nil {
+		return nil, err
+	}
+	begun := l.clock.Now()
+	return l.finishAcquire(ctx, "acquire", key, begun, l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
+}
+
 // An attemptPlan specifies how an attempt queries the nodes.
 type attemptPlan struct {
 	timeout time.Duration // how long to wait for replies
@@ -144,6 +170,21 @@ func (l *Locker) beginAcquire(ctx context.Context, key string) error {
 		return ErrClosed
 	}
 	return nil
+}
+
+// registerLease starts watching the new lease in res, if there is one, and returns res.
+// If the Locker has been closed, it releases the lease and returns a failure instead.
+func (l *Locker) registerLease(res result) result {
+	lease := res.lease
+	if lease == nil {
+		return res
+	}
+	l.watchdog.watch(lease, lease.acquiredAt)
+	if l.isClosing() { // Close may have listed the leases before this one was added
+		lease.release(lease.detachedContext(), ErrClosed)
+		return failedResult(ErrClosed)
+	}
+	return res
 }
 
 // finishAcquire passes the result of a call to Trace.Acquired and returns it.

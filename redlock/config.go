@@ -322,11 +322,3 @@ func hasJoinedSuffix(prefix, key, suffix string) bool {
 	head, partial := strings.CutSuffix(suffix, key)
 	return strings.HasSuffix(key, suffix) || partial && strings.HasSuffix(prefix, head)
 }
-
-// markerKey returns the name of the marker key, or "" if Strict is not set.
-func (c Config) markerKey() string {
-	if !c.Strict {
-		return ""
-	}
-	return c.KeyPrefix + keyname.Marker
-}

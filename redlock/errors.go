@@ -285,21 +285,6 @@ func (e *AttemptError) describeHeld() string {
 	return text
 }
 
-// commonHolderName returns the name shared by all holders that the denying nodes
-// reported, or "" if there is no such name.
-func commonHolderName(votes []Vote) (name string) {
-	for _, v := range votes {
-		switch {
-		case v.Vote != quorum.Denied || v.Holder == "" || v.Readers || v.Reserved:
-		case v.HolderName == "", name != "" && name != v.HolderName:
-			return ""
-		default:
-			name = v.HolderName
-		}
-	}
-	return name
-}
-
 // describeVotes returns the number of grants, followed by the reasons of the
 // other nodes. Quarantined nodes come first.
 func (e *AttemptError) describeVotes() string {
@@ -328,36 +313,4 @@ func (e *AttemptError) describeVotes() string {
 		return "(" + count + ")"
 	}
 	return "(" + count + "): " + strings.Join(reasons, "; ")
-}
-
-// describeQuarantines returns one text for each cause of quarantine, which lists
-// the nodes and the longest remaining time.
-func describeQuarantines(votes []Vote) (texts []string) {
-	type group struct {
-		nodes   []string
-		longest *QuarantineError
-	}
-	var groups []*group
-	for _, v := range votes {
-		why, ok := errors.AsType[*QuarantineError](v.Err)
-		if !ok {
-			continue
-		}
-		i := slices.IndexFunc(groups, func(g *group) bool { return g.longest.Cause == why.Cause })
-		if i < 0 {
-			i, groups = len(groups), append(groups, &group{longest: why})
-		}
-		g := groups[i]
-		if g.nodes = append(g.nodes, v.Node); why.For > g.longest.For {
-			g.longest = why
-		}
-	}
-	for _, g := range groups {
-		nodes := strings.Join(g.nodes, ", ") + ":"
-		if n := len(g.nodes); n > 1 && n == len(votes) {
-			nodes = "all nodes"
-		}
-		texts = append(texts, fmt.Sprintf("%s %v", nodes, g.longest))
-	}
-	return texts
 }

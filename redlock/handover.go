@@ -41,7 +41,7 @@ func (l *Lease) HandOver() (token string, err error) {
 	}
 	l.locker.watchdog.remove(l)
 	l.claim.Leave()
-	if l.awaitResends(now) {
+	if l.awaitResendsForHandOver(now) {
 		token = formatHandOver(l.token, l.fence)
 	} else {
 		l.undo()
@@ -54,10 +54,10 @@ func (l *Lease) HandOver() (token string, err error) {
 
 var errMayRepeat = fmt.Errorf("%w: a node did not reply to a resent acquire, so the token could be taken over twice", ErrLost)
 
-// awaitResends waits up to NodeTimeout for acquires that were resent after a
-// reconnect, and reports whether all have finished. A late acquire could set
-// the old token again on a node where TakeOver has already replaced it.
-func (l *Lease) awaitResends(start clock.Instant) bool {
+// awaitResendsForHandOver waits up to NodeTimeout for acquires that were resent after
+// a reconnect, and reports whether all have finished. A late acquire could set the old
+// token again on a node where TakeOver has already replaced it.
+func (l *Lease) awaitResendsForHandOver(start clock.Instant) bool {
 	timeout := l.locker.nodeTimeout
 	for i := range l.locker.nodes.Len() {
 		for l.claim.MayRepeat(i) {

@@ -64,21 +64,6 @@ func (l *Locker) newLease(ctx context.Context, key string, claim *round.Claim, f
 	}
 }
 
-// registerLease starts watching the new lease in res, if there is one, and returns res.
-// If the Locker has been closed, it releases the lease and returns a failure instead.
-func (l *Locker) registerLease(res result) result {
-	lease := res.lease
-	if lease == nil {
-		return res
-	}
-	l.watchdog.watch(lease, lease.acquiredAt)
-	if l.isClosing() { // Close may have listed the leases before this one was added
-		lease.release(lease.detachedContext(), ErrClosed)
-		return failedResult(ErrClosed)
-	}
-	return res
-}
-
 // isZero reports whether l is a zero Lease or nil, as after a failed acquire.
 func (l *Lease) isZero() bool { return l == nil || l.locker == nil }
 
@@ -255,15 +240,6 @@ var errExpiredInClose = joinErrors(fmt.Errorf("%w: expired before the function r
 // be called again with finished set.
 func (l *Lease) endTurn(now clock.Instant, finished bool) bool {
 	return l.locker.queue.Free(l.key, (*holder)(l), now, l.claim.WasContended(), finished)
-}
-
-// undo deletes the keys of a lost lease, whose holder may never call Release.
-func (l *Lease) undo() {
-	if l.resumed { // see mayBeResumedElsewhere
-		return
-	}
-	l.claim.Undo()
-	l.claim.UndoPrevious()
 }
 
 // end ends the lease with cause and cancels its contexts. It returns false if

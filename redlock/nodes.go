@@ -1,10 +1,15 @@
 package redlock
 
 import (
+	"context"
+	"time"
+
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -69,45 +74,6 @@ type QuarantineError = node.QuarantineError
 // [node.QuarantineCause] for its values.
 type QuarantineCause = node.QuarantineCause
 
-// Dial is like [New] but takes the nodes' addresses. Each element of urls is an
-// address, or a list of addresses separated by commas or white space:
-//
-//	host:port
-//	redis://user:password@host:port/db   (or valkey://)
-//	rediss://user:password@host:port/db  (or valkeys://; uses TLS)
-//	unix://user:password@/path?db=0
-//	redis+sentinel://host:port/db?master_name=name&addr=host:port&password=password
-//	redis+cluster://user:password@host:port?addr=host:port
-//
-// In a URL, the port defaults to 6379 and the database to 0; the host has no
-// default. Reserved characters in a password must be percent-encoded. Query
-// options are those of go-redis' ParseURL. In a list, host:port cannot follow a
-// URL with credentials, TLS, a database, options or a socket path.
-//
-// A Sentinel or cluster URL is one node, with the requirements and the guarantee of
-// [FromClient]. Its options are those of go-redis' ParseFailoverURL or
-// ParseClusterURL: addr adds a sentinel or a member, and can be repeated. In a
-// Sentinel URL, the port defaults to 26379, credentials before the host are the
-// sentinels', and the options username and password are the master's. For TLS, use
-// rediss+sentinel:// or rediss+cluster://.
-//
-// With TLS, certificates are verified against the system's authorities. To trust a
-// private CA, name its PEM file in the environment variable SSL_CERT_FILE, which
-// affects the whole process and is ignored on macOS and Windows. The option
-// skip_verify=true, in any URL with TLS, accepts every certificate, so anyone who can
-// intercept the connection can read the password and grant locks. For other TLS
-// settings, such as a client certificate, use [Redis] or [FromClient].
-//
-// Dial returns [ErrInvalid] for a malformed or empty address. The error gives
-// the position and the cause, and never contains a password.
-func Dial(urls []string, cfg Config) (*Locker, error) {
-	nodes, err := ParseNodes(urls...)
-	if err != nil {
-		return nil, err
-	}
-	return New(nodes, cfg)
-}
-
 // ParseNodes returns the nodes that [Dial] would use for urls, to pass to [New],
 // [Init] or [Audit]. It does not connect.
 func ParseNodes(urls ...string) ([]Node, error) {
@@ -161,14 +127,6 @@ func FromClient(c redis.UniversalClient) Node {
 	return redisnode.FromClient(c)
 }
 
-// prepare returns cfg with its defaults, and nodes as a client with that
-// configuration must use them. It returns an error if either is invalid.
-func prepare(nodes []Node, cfg Config) (Config, []Node, error) {
-	cfg = cfg.withDefaults()
-	nodes, err := bindNodes(nodes, cfg)
-	return cfg, nodes, joinErrors(err, cfg.validate())
-}
-
 // bindNodes returns nodes adapted to cfg. It returns an error unless there are 1
 // to maxNodes distinct, non-nil nodes that support cfg.
 func bindNodes(nodes []Node, cfg Config) ([]Node, error) {
@@ -209,6 +167,51 @@ func nodeNames(nodes []Node) []string {
 		names[i] = n.String()
 	}
 	return names
+}
+
+// laneConfig returns the settings for the lane of node i.
+func (c *core) laneConfig(i int, name string, nodeTimeout time.Duration) lane.Config {
+	cfg, hooks := c.cfg, &pool{group: &c.group, limit: 1}
+	config := lane.Config{
+		Clock: c.clock,
+		Drift: cfg.Drift,
+		Late:  nodeTimeout,
+		Stall: max(2*nodeTimeout, min(250*time.Millisecond, cfg.TTL/10)),
+		Limit: max(min(cfg.MaxTTL, 5*time.Second), 2*nodeTimeout),
+
+		Admit: func(p Peer, now clock.Instant) error { return c.voters.Admit(i, p, now) },
+		Changed: func(up bool, why error) {
+			c.recordFirstConnect(i, up)
+			if up {
+				c.listener.Restart(i)
+			}
+			started := c.voters.NewQuarantine(i, c.clock.Now()) // only a new connection starts one
+			hooks.submit(func() {
+				c.trace.nodeChanged(NodeEvent{Node: name, Up: up, Err: why})
+				c.trace.quarantined(name, started)
+			})
+		},
+	}
+	if cfg.Strict {
+		config.Verify = func(ctx context.Context, conn Conn) (Conn, error) { return c.verifyMarker(ctx, i, conn) }
+	}
+	return config
+}
+
+// recordFirstConnect records whether lane i's first connection attempt
+// succeeded. Later calls have no effect, because a ballot ignores repeated
+// votes.
+func (c *core) recordFirstConnect(i int, up bool) {
+	vote := quorum.Unsent
+	if up {
+		vote = quorum.Granted
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.firstConnects.Outcome()
+	if c.firstConnects.Cast(i, vote) != quorum.Open && before == quorum.Open {
+		close(c.ready)
+	}
 }
 
 // nodeError returns the reason why node i does not currently count toward the

@@ -116,27 +116,19 @@ func (l *Lease) deleteKey(start clock.Instant, lost error) error {
 	return err
 }
 
-func releaseAll(ctx context.Context, leases []*Lease) error {
-	return releaseEach(leases, ErrReleased, func(p pendingRelease) error { return p.send(ctx) })
+// undo deletes the keys of a lost lease, whose holder may never call Release.
+func (l *Lease) undo() {
+	if l.resumed { // see mayBeResumedElsewhere
+		return
+	}
+	l.claim.Undo()
+	l.claim.UndoPrevious()
 }
 
-// releaseEach ends all leases with cause before it calls send for any. Otherwise
-// a lease could expire or be closed while it waits for its batch.
-func releaseEach(leases []*Lease, cause error, send func(pendingRelease) error) (err error) {
-	if len(leases) == 1 {
-		return send(leases[0].beginRelease(cause))
-	}
-	pending := make([]pendingRelease, len(leases))
-	defer func() { // also if Trace.Lost panics
-		err = forEach(pending, func(i int, p pendingRelease) error {
-			if p.lease == nil {
-				p = leases[i].beginRelease(cause)
-			}
-			return send(p)
-		})
-	}()
-	for i, l := range leases {
-		pending[i] = l.beginRelease(cause)
-	}
-	return nil
+// mayUndo reports whether the keys of an ended lease are due for deletion: it
+// was not released, and the latest expiry ever reported has passed.
+func (l *Lease) mayUndo(now clock.Instant) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.released && l.promised <= now.Lower(l.acquiredAt)
 }

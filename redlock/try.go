@@ -9,32 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
-// TryAcquire acquires key if it is free, without waiting for a holder. If
-// several processes try a free key at once and split the vote, each retries
-// after a random delay, so that one of them wins.
-//
-// It returns ErrInvalid if key is empty, is longer than 1024 bytes with its
-// prefix, or is reserved by Config.Fenced, Strict or Fair. Any other error is an
-// *AttemptError that wraps
-//   - ErrHeld if another lease holds the key. If it is an exclusive lease of
-//     this Locker, no node is queried. A key that is reserved for a waiter (see
-//     [Config.Fair]) counts as held.
-//   - ErrNoQuorum if too few nodes voted. Each Vote gives the reason.
-//   - ErrTooSlow if the replies came after the validity had ended.
-//   - ctx's error or ErrClosed if the call was interrupted.
-//
-// TryAcquire takes at most Config.NodeTimeout, except that it waits for a
-// Locker's first connections up to their dial timeout and, with Config.Strict,
-// for the marker keys. A failed attempt is undone on each node as soon as the node
-// is reachable.
-func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
-	if err := l.cfg.checkKey(key); err != nil {
-		return nil, err
-	}
-	begun := l.clock.Now()
-	return l.finishAcquire(ctx, "acquire", key, begun, l.tryNow(ctx, key, begun, tryOptions{limit: l.nodeTimeout, retrySplit: true}))
-}
-
 // tryOptions are the parameters of tryNow.
 type tryOptions struct {
 	limit      time.Duration // includes waiting for the tries of other goroutines

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -220,4 +221,51 @@ func describeHolder(name, digest string, left time.Duration) string {
 		return "held by " + holder
 	}
 	return fmt.Sprintf("held by %s, expires in %v", holder, max(left.Round(100*time.Millisecond), time.Millisecond))
+}
+
+// commonHolderName returns the name shared by all holders that the denying nodes
+// reported, or "" if there is no such name.
+func commonHolderName(votes []Vote) (name string) {
+	for _, v := range votes {
+		switch {
+		case v.Vote != quorum.Denied || v.Holder == "" || v.Readers || v.Reserved:
+		case v.HolderName == "", name != "" && name != v.HolderName:
+			return ""
+		default:
+			name = v.HolderName
+		}
+	}
+	return name
+}
+
+// describeQuarantines returns one text for each cause of quarantine, which lists
+// the nodes and the longest remaining time.
+func describeQuarantines(votes []Vote) (texts []string) {
+	type group struct {
+		nodes   []string
+		longest *QuarantineError
+	}
+	var groups []*group
+	for _, v := range votes {
+		why, ok := errors.AsType[*QuarantineError](v.Err)
+		if !ok {
+			continue
+		}
+		i := slices.IndexFunc(groups, func(g *group) bool { return g.longest.Cause == why.Cause })
+		if i < 0 {
+			i, groups = len(groups), append(groups, &group{longest: why})
+		}
+		g := groups[i]
+		if g.nodes = append(g.nodes, v.Node); why.For > g.longest.For {
+			g.longest = why
+		}
+	}
+	for _, g := range groups {
+		nodes := strings.Join(g.nodes, ", ") + ":"
+		if n := len(g.nodes); n > 1 && n == len(votes) {
+			nodes = "all nodes"
+		}
+		texts = append(texts, fmt.Sprintf("%s %v", nodes, g.longest))
+	}
+	return texts
 }

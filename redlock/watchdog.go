@@ -131,14 +131,6 @@ func (k *watchdog) undoLater(l *Lease, now clock.Instant) {
 	k.wakeUp()
 }
 
-// mayUndo reports whether the keys of an ended lease are due for deletion: it
-// was not released, and the latest expiry ever reported has passed.
-func (l *Lease) mayUndo(now clock.Instant) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return !l.released && l.promised <= now.Lower(l.acquiredAt)
-}
-
 // remove stops tracking l.
 func (k *watchdog) remove(l *Lease) {
 	k.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -105,6 +106,14 @@ func initEach(ctx context.Context, nodes []Node, step func(i int) error) error {
 	}
 }
 
+// markerKey returns the name of the marker key, or "" if Strict is not set.
+func (c Config) markerKey() string {
+	if !c.Strict {
+		return ""
+	}
+	return c.KeyPrefix + keyname.Marker
+}
+
 // canMark reports whether n supports Config.Strict.
 func canMark(n Node) bool {
 	m, ok := n.(node.MarkerNode)
@@ -156,14 +165,14 @@ func (c *core) verifyMarker(ctx context.Context, i int, conn Conn) (Conn, error)
 		}
 		if next.Value == "" {
 			c.voters.AcceptMarker(i, peer, first, found, probe, c.clock.Now())
-			return &probingConn{conn.(node.MarkerConn), c, i, key}, nil
+			return &markerConn{conn.(node.MarkerConn), c, i, key}, nil
 		}
 	}
 	return nil, errMarkerContended
 }
 
-// A probingConn checks the node's marker after each batch that can grant.
-type probingConn struct {
+// A markerConn checks the node's marker after each batch that can grant.
+type markerConn struct {
 	node.MarkerConn
 	core *core
 	node int
@@ -171,7 +180,7 @@ type probingConn struct {
 }
 
 // Send implements [node.Conn].
-func (c *probingConn) Send(ctx context.Context, flight []*Op) error {
+func (c *markerConn) Send(ctx context.Context, flight []*Op) error {
 	if !protocol.NeedsProbe(flight) {
 		return c.MarkerConn.Send(ctx, flight)
 	}
@@ -188,7 +197,7 @@ func (c *probingConn) Send(ctx context.Context, flight []*Op) error {
 }
 
 // Idle implements the optional method of [node.Conn].
-func (c *probingConn) Idle(ctx context.Context) error {
+func (c *markerConn) Idle(ctx context.Context) error {
 	if idler, ok := c.MarkerConn.(interface{ Idle(context.Context) error }); ok {
 		return idler.Idle(ctx)
 	}
