@@ -662,18 +662,20 @@ func TestFairExtendReplacesReservations(t *testing.T) {
 // If the next goroutine's acquire followed the release in one batch, the key would never
 // be free, and a client that polls would never get it.
 func TestFairNextGoroutineWaitsForRelease(t *testing.T) {
-	withFairSet(t, func(s *fairSet) {
-		l := s.locker(Config{})
-		lease := s.must(l.Acquire(s.Context(), "k"))
-		next := s.wait(l.Acquire)
-		before := s.asked()
-		go s.release(lease)
-		time.Sleep(fairRTT * 3 / 4)
-		if sent, free := s.asked()-before, heldOn(s.mem, "k", ""); sent != 5 || free != 5 {
-			s.Errorf("before the release is answered, %d operations were sent and %d nodes are free, want 5 and 5", sent, free)
-		}
-		s.wantServed(next, 2*fairRTT)
-	})
+	for range 10 { // in about one run of a hundred, an early attempt goes unnoticed
+		withFairSet(t, func(s *fairSet) {
+			l := s.locker(Config{})
+			lease := s.must(l.Acquire(s.Context(), "k"))
+			next := s.wait(l.Acquire)
+			before := s.asked()
+			go s.release(lease)
+			time.Sleep(fairRTT * 3 / 4)
+			if sent, free := s.asked()-before, heldOn(s.mem, "k", ""); sent != 5 || free != 5 {
+				s.Errorf("before the release is answered, %d operations were sent and %d nodes are free, want 5 and 5", sent, free)
+			}
+			s.wantServed(next, 2*fairRTT)
+		})
+	}
 }
 
 // The next three tests each cover one way in which simultaneous callers could leave the
