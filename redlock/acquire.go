@@ -72,7 +72,7 @@ type attemptPlan struct {
 	first   int           // the node to query before the others, or turn.AllNodes
 	waiter  *fair.Waiter  // the caller's entry in the nodes' queues, or nil
 
-	goal     round.Goal    // Decided, or HeldOrSplit for a call that does not wait for a held key
+	goal     round.Goal    // Decided, or HeldOrSplit to give up a split vote early
 	previous *AttemptError // with HeldOrSplit, the call's previous failure or nil
 }
 
@@ -97,8 +97,9 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	// Majority. A majority of nodes must grant the key and, with Config.Fenced,
 	// agree on a fencing token.
 	outcome, votes := r.Wait(ctx)
+	granted := outcome == quorum.Won
 	var fencing fence.Token
-	if outcome == quorum.Won && l.fenced {
+	if granted && l.fenced {
 		fencing, outcome, votes = r.AgreeOnFence(ctx)
 	}
 
@@ -111,6 +112,9 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	// Undo. Release the key on every node that may have set it. The release is
 	// sent before any later operation on the key.
 	failed := l.failedAttempt(ctx, r, outcome, votes, now)
+	if took := now.Lower(start); granted && took >= plan.timeout {
+		failed.blocked = took
+	}
 	r.OnReply(afterFailure) // also stop sending the fencing token to nodes that grant late
 	r.Claim().Undo()
 	return failed

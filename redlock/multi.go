@@ -182,12 +182,20 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	}
 	var latest *AttemptError // why the call last had to wait
 	for len(s.held) < len(s.keys) {
-		res := s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
+		res := result{err: &AttemptError{}}
+		if !l.areNodesTooSlow(ctx) {
+			res = s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
+		}
 		if res.err != nil && !res.interrupted {
 			if hasAttemptResult(res.err) {
 				latest = res.err
 			}
 			res = s.tryBatch(ctx, len(s.held)+1, l.waitForKey)
+		}
+		if res.interrupted {
+			for _, lease := range s.held {
+				l.queue.Waste(lease.key, (*holder)(lease))
+			}
 		}
 		switch err := res.err; {
 		case err != nil && !hasAttemptResult(err) && latest != nil && latest.Key == err.Key:

@@ -19,6 +19,8 @@ type result struct {
 	interrupted bool // the context or Close ended an attempt or a wait
 	split       bool // the vote was split, so a retry may find the key free
 	valueSize   int  // length of the longest value that a node found in the key
+
+	blocked time.Duration // duration of an attempt that a majority granted too slowly, or zero
 }
 
 // failedResult returns a failure that has no votes. It sets Local for errReentrant.

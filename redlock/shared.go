@@ -2,10 +2,12 @@ package redlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -53,6 +55,49 @@ func (l *Locker) asReader(ctx context.Context, key string, acquire func(*Locker,
 	reader := *l
 	reader.shared, reader.fenced = true, false
 	return acquire(&reader, ctx, key)
+}
+
+// admitReaders ends the turn of a reader that has acquired key. The readers behind it
+// in the Locker's queue follow together, from the same place in the nodes' queues. p
+// keeps that place, unless it is nil.
+func (l *Locker) admitReaders(key string, p pacer) {
+	if !l.queue.Admit(key, p) {
+		stopPacer(p)
+		l.queue.Leave(key)
+	}
+}
+
+// followReader makes the attempt of a reader that admitReaders has given turn t. If it
+// fails, the reader waits at the front of the queue, and next is the result of that.
+func (l *Locker) followReader(ctx context.Context, call turn.Call, t turn.Turn) (res result, next turn.Turn) {
+	p, _ := t.Wait.(pacer)
+	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
+	if p != nil {
+		plan = p.plan(plan)
+	}
+	res = l.attempt(ctx, call.Key, l.clock.Now(), plan)
+	if res.lease != nil {
+		if l.queue.Finish(call.Key) {
+			stopPacer(p)
+			l.queue.Leave(call.Key)
+		}
+		return res, next
+	}
+	if errors.Is(res.err, ErrTooManyReaders) {
+		l.queue.Full(call.Key, l.clock.Now())
+	}
+	next, last := l.queue.Return(ctx, call)
+	if last {
+		stopPacer(p)
+	}
+	return res, next
+}
+
+// waitsForReaders reports whether a call that has found key's readers at their limit
+// keeps waiting. It does so briefly if it has waited before: the readers that waited with
+// it may have filled the key for a moment.
+func (l *Locker) waitsForReaders(key string, waited bool) bool {
+	return l.queue.Full(key, l.clock.Now()) < l.nodeTimeout && waited
 }
 
 var errReadersFull = fmt.Errorf("%w%.0w", ErrTooManyReaders, ErrHeld)

@@ -12,6 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/split"
+	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -146,22 +147,30 @@ func (l *Locker) contendingVoters(votes []Vote) (voters fair.NodeSet) {
 	return voters
 }
 
-// enoughVoted reports whether a majority of nodes voted or was deliberately
-// skipped. If not, the attempt failed because of an outage, which querying a
-// single node would not reveal.
-func enoughVoted(votes []Vote) bool {
-	voting := 0
-	for _, v := range votes {
-		if v.Vote == quorum.Granted || v.Vote == quorum.Denied || v.Err == round.ErrNotAsked {
-			voting++
-		}
+// pollReplies returns the votes of a failed attempt as package turn needs them.
+func pollReplies(votes []Vote) []turn.Reply {
+	replies := make([]turn.Reply, len(votes))
+	for i, v := range votes {
+		voted := v.Vote == quorum.Granted || v.Vote == quorum.Denied
+		replies[i] = turn.Reply{Voted: voted, Failed: !voted && v.Err != round.ErrNotAsked && v.Err != round.ErrNotAwaited, Holder: v.Holder}
 	}
-	return voting >= quorum.Majority(len(votes))
+	return replies
 }
 
 // anySilent reports whether a round ended while it was waiting for a node.
 func anySilent(votes []Vote) bool {
 	return slices.ContainsFunc(votes, func(v Vote) bool { return v.Err == round.ErrSilent })
+}
+
+// isUnanswered reports whether a round ended while it was waiting for a majority to reply.
+func isUnanswered(votes []Vote) bool {
+	replied := 0
+	for _, v := range votes {
+		if v.Vote == quorum.Granted || v.Vote == quorum.Denied {
+			replied++
+		}
+	}
+	return replied < quorum.Majority(len(votes)) && anySilent(votes)
 }
 
 // mostCommonHolder returns the holder that most votes name, or "" if they name none.

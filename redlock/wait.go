@@ -8,6 +8,7 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
@@ -21,74 +22,171 @@ func (l *Locker) waitForKey(ctx context.Context, key string, now clock.Instant) 
 
 	// Wait for the goroutines of this process that came first. If ctx is done
 	// during the wait, the error includes their latest failure.
-	t := l.queue.Enter(ctx, l.closing, key, l.clock, now)
-	r := retrier{locker: l}
-	r.previous, _ = t.Latest.(*AttemptError) // shared with other callers
-	if t.Latest == turn.ErrHeldLocally {
-		r.previous = &heldLocally
+	call := turn.Call{Key: key, Reads: l.shared, Stop: l.closing, Clock: l.clock}
+	t := l.queue.Enter(ctx, call, now)
+	for t.Follows {
+		var res result
+		if res, t = l.followReader(ctx, call, t); res.lease != nil {
+			return l.registerLease(res)
+		}
 	}
 	if !t.Mine {
-		return interruptedResult(l.outcomeError(ctx, quorum.Short), r.previous)
+		return interruptedResult(l.outcomeError(ctx, quorum.Short), latestFailure(t.Latest))
 	}
-	var won *Lease
-	var pacer pacer
-	defer func() { // also if Backoff panics
-		if pacer != nil {
-			pacer.stop()
-		}
-		if won == nil || l.shared { // a reader does not hold up the next goroutine
-			l.queue.Leave(key)
-		} else {
-			l.queue.Hold(key, (*holder)(won), won.acquiredAt, won.attempts)
-		}
-	}()
+	return l.takeTurn(ctx, key, t)
+}
 
-	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
-	if t.Yield > 0 { // this process has kept the key for long, so let others go first
+// latestFailure returns the failure that a [turn.Turn.Latest] stands for, or nil. It is
+// shared with other callers.
+func latestFailure(latest error) *AttemptError {
+	if latest == turn.ErrHeldLocally {
+		return &heldLocally
+	}
+	failure, _ := latest.(*AttemptError)
+	return failure
+}
+
+// takeTurn makes attempts on key until one succeeds or ctx is done, and ends turn t.
+func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
+	r := retrier{locker: l, previous: latestFailure(t.Latest)}
+	pacer, _ := t.Wait.(pacer)
+	var won *Lease
+	var wasted bool
+	defer func() { l.passTurn(key, won, pacer, wasted) }() // also if Backoff panics
+
+	if t.Queued || t.Yield > 0 { // yield if this process has kept the key for long
 		if err := l.yield(ctx, t.Yield); err != nil {
 			return interruptedResult(err, r.previous)
 		}
-		plan.first = turn.FirstNode(l.prefixedKey(key), l.nodes.Len())
+	}
+	if (t.Yield > 0 || t.Contended) && pacer == nil {
+		pacer = l.newPacer(key, t.Yield > 0)
 	}
 	try := func() result {
-		res := l.attempt(ctx, key, l.clock.Now(), plan)
-		won = res.lease
+		plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
+		if pacer != nil {
+			plan = pacer.plan(plan)
+		}
+		res := l.attemptInTime(ctx, key, plan)
+		won, wasted = res.lease, res.interrupted && r.failures == 0
 		return res
 	}
-	return r.run(try, func(failed result) (err error) {
-		if r.previous = failed.err; errors.Is(failed.err, ErrTooManyReaders) {
+	var blocked int
+	return r.run(try, func(failed result) error {
+		r.previous = failed.err
+		if errors.Is(failed.err, ErrTooManyReaders) && !l.waitsForReaders(key, t.Queued || r.failures > 0) {
 			return errStopRetrying
 		}
 		l.queue.Fail(key, failed.err)
 		if pacer == nil {
-			pacer = l.newPacer(key, t.Yield > 0)
+			pacer = l.newPacer(key, false)
 		}
-		err = pacer.pause(ctx, failed)
-		plan = pacer.plan()
-		return err
+		if failed.blocked > 0 {
+			// The attempt kept the key from everybody, and the next may do so too.
+			pacer.stop()
+			if blocked++; blocked > 1 {
+				return l.sleep(ctx, failed.blocked<<min(blocked-1, maxBlockedShift))
+			}
+		}
+		return pacer.pause(ctx, failed)
 	})
 }
 
-// A pacer decides when and how a waiting call makes its next attempt. It affects only
+// maxBlockedShift limits the pause after attempts that were too slow to 16 times their duration.
+const maxBlockedShift = 4
+
+// passTurn ends the caller's turn for key. won is its lease, and p its pacer; either may
+// be nil. wasted means that it had no time to finish an attempt.
+func (l *Locker) passTurn(key string, won *Lease, p pacer, wasted bool) {
+	switch {
+	case won == nil:
+		if !l.queue.GiveUp(key, p, wasted) {
+			stopPacer(p)
+		}
+	case l.shared:
+		l.admitReaders(key, p)
+	default:
+		stopPacer(p)
+		l.queue.Hold(key, (*holder)(won), won.acquiredAt, won.attempts)
+	}
+}
+
+// attemptInTime makes an attempt on key, unless the nodes are too slow for it. Such an
+// attempt would fail, but keep the key from other clients until it has been undone.
+func (l *Locker) attemptInTime(ctx context.Context, key string, plan attemptPlan) result {
+	if l.areNodesTooSlow(ctx) {
+		if res := l.probe(ctx, key); res.err != nil {
+			return res
+		}
+	}
+	res := l.attempt(ctx, key, l.clock.Now(), plan)
+	if res.err != nil && !res.interrupted && isUnanswered(res.err.Votes) {
+		l.nodes.SetTimedOut(true)
+	}
+	return res
+}
+
+// probe measures whether the nodes are still too slow, and returns a failure if so. It
+// extends key with a new token, which changes nothing and needs no further permission.
+func (l *Locker) probe(ctx context.Context, key string) result {
+	op := Op{Kind: OpExtend, Key: l.prefixedKey(key), Token: newToken(), TTL: l.ttl}
+	outcome, cast := l.nodes.Start(round.Spec{Op: op, Start: l.clock.Now(), Timeout: l.nodeTimeout}).Wait(ctx)
+	votes := l.exportVotes(cast)
+	if l.interruption(ctx) == nil && !isUnanswered(votes) {
+		l.nodes.SetTimedOut(false)
+		if outcome == quorum.Short || !l.areNodesTooSlow(ctx) { // an attempt describes an outage better
+			return result{}
+		}
+	}
+	for i, v := range votes {
+		if v.Vote == quorum.Denied || v.Err == round.ErrNotAwaited {
+			votes[i] = Vote{Node: v.Node, Vote: quorum.Unsent, Err: errOthersTooSlow}
+		}
+	}
+	l.markQuarantined(votes, l.clock.Now())
+	cause := l.outcomeError(ctx, quorum.Short)
+	return result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}, interrupted: cause != ErrNoQuorum}
+}
+
+var errOthersTooSlow = errors.New("not queried because a majority of nodes replies too slowly")
+
+// areNodesTooSlow reports whether an attempt is unlikely to finish within NodeTimeout and
+// before ctx's deadline.
+func (l *Locker) areNodesTooSlow(ctx context.Context) bool {
+	limit := l.nodeTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline))
+	}
+	return l.nodes.AreTooSlow(limit)
+}
+
+// A pacer decides when and how a process makes its next attempt on a key. It passes from
+// a call that gives up to the next, so that the process keeps its place. It affects only
 // waiting times and order, never safety.
 type pacer interface {
 	// pause returns when the attempt after failed is due.
 	pause(ctx context.Context, failed result) error
-	// plan returns the plan for that attempt.
-	plan() attemptPlan
-	// stop ends the wait, whether or not the call has acquired the key.
+	// plan adapts the plan for that attempt.
+	plan(attemptPlan) attemptPlan
+	// stop gives up the place, whether or not the key has been acquired.
 	stop()
 }
 
-// newPacer returns the pacer for a call whose first attempt on key has failed.
-// yielded reports that the call first paused for other processes.
+func stopPacer(p pacer) {
+	if p != nil {
+		p.stop()
+	}
+}
+
+// newPacer returns the pacer for a call whose first attempt on key has failed, or that
+// has yielded to other processes.
 func (l *Locker) newPacer(key string, yielded bool) pacer {
 	if l.cfg.Fair {
 		return &queuePacer{locker: l, waiter: l.listener.NewWaiter(l.prefixedKey(key), l.shared)}
 	}
 	p := &pollingPacer{l, turn.NewContenders(l.prefixedKey(key))}
 	if yielded {
-		p.contenders.Expect(l.nodes.Len())
+		p.contenders.Expect()
 	}
 	return p
 }
@@ -101,17 +199,15 @@ type pollingPacer struct {
 }
 
 func (p *pollingPacer) pause(ctx context.Context, failed result) error {
-	holders := make([]string, len(failed.err.Votes))
-	for i, v := range failed.err.Votes {
-		holders[i] = v.Holder
-	}
-	p.contenders.Learn(holders, enoughVoted(failed.err.Votes))
+	p.contenders.Learn(pollReplies(failed.err.Votes))
 	l := p.locker
 	return l.sleep(ctx, max(l.cfg.Backoff(p.contenders.Failures), l.readDelay(failed.valueSize)))
 }
 
-func (p *pollingPacer) plan() attemptPlan {
-	return attemptPlan{timeout: p.locker.nodeTimeout, first: p.contenders.First}
+func (p *pollingPacer) plan(plan attemptPlan) attemptPlan {
+	plan.first = p.contenders.First(p.locker.nodes.Len(), p.locker.nodes.CanGoFirst)
+	plan.goal = round.HeldOrSplit // do not keep a minority while waiting for hung nodes
+	return plan
 }
 
 func (*pollingPacer) stop() {}
@@ -126,7 +222,7 @@ func (l *Locker) readDelay(size int) time.Duration {
 	return min(time.Duration(size)*time.Second>>20, l.cfg.MaxTTL)
 }
 
-// A queuePacer is the pacer of Config.Fair. It keeps the call in the nodes' queues and
+// A queuePacer is the pacer of Config.Fair. It keeps the process in the nodes' queues and
 // pauses until its turn.
 type queuePacer struct {
 	locker  *Locker
@@ -155,8 +251,9 @@ func (p *queuePacer) pause(ctx context.Context, failed result) error {
 	return l.interruption(ctx)
 }
 
-func (p *queuePacer) plan() attemptPlan {
-	return attemptPlan{timeout: p.locker.nodeTimeout, first: turn.AllNodes, waiter: p.waiter}
+func (p *queuePacer) plan(plan attemptPlan) attemptPlan {
+	plan.waiter = p.waiter
+	return plan
 }
 
 func (p *queuePacer) stop() { p.waiter.Leave() }

@@ -101,7 +101,8 @@ func (l *Lane) resume(ctx context.Context, conn node.Conn, timer clock.Timer) er
 	now := l.Clock.Now()
 	l.mu.Lock()
 	l.replaceLink(left, l.before.RunID != peer.RunID, now)
-	l.far, l.latency = peer.RoundTrip >= farLatency, peer.RoundTrip
+	l.far = peer.RoundTrip >= farLatency
+	l.latency.Store(int64(peer.RoundTrip))
 	l.cannotKill = peer.ID == 0 || peer.RunID == "" || peer.RunID == l.before.RunID && left == atLarge
 	given := l.resend(left, now)
 	l.mu.Unlock()

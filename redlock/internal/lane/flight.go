@@ -162,7 +162,8 @@ func (l *Lane) finishFlight(f *flight, err error) {
 	now := l.Clock.Now()
 	at := l.sinceStart(now)
 	l.mu.Lock()
-	if l.latency = now.Lower(f.sentAt); l.latency < farLatency+time.Duration(len(f.calls))*timePerOp {
+	latency := now.Lower(f.sentAt)
+	if l.latency.Store(int64(latency)); latency < farLatency+time.Duration(len(f.calls))*timePerOp {
 		l.far = false
 	}
 	f.sentAt = clock.Instant{}

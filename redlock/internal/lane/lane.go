@@ -23,6 +23,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -52,6 +53,8 @@ type Lane struct {
 	born   clock.Instant
 	wake   chan struct{} // capacity 1; signals that there may be work
 
+	latency atomic.Int64 // round-trip time of the last flight, or else of the handshake
+
 	mu         sync.Mutex    // guards the fields up to forgottenTTL, and all calls and grants
 	minTimeout time.Duration // shortest node timeout of any caller
 	cannotKill bool          // old connections cannot be killed, so their calls are not resent
@@ -64,7 +67,6 @@ type Lane struct {
 	oldest     clock.Instant // send time of the oldest outstanding flight, or zero
 	underway   int           // number of calls in outstanding flights
 	far        bool          // the node has high latency, so flights may overlap
-	latency    time.Duration // round-trip time of the last flight, or else of the handshake
 	cleanup    []*Grant
 	link       *link  // the most recent connection
 	closing    bool   // Close has been called
@@ -191,10 +193,16 @@ func (l *Lane) Standing(now clock.Instant) error {
 }
 
 // Latency returns how long the node took for its most recent reply.
-func (l *Lane) Latency() time.Duration {
+func (l *Lane) Latency() time.Duration { return time.Duration(l.latency.Load()) }
+
+// Silence returns how long the oldest unanswered request has waited, or zero if there is none.
+func (l *Lane) Silence(now clock.Instant) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.latency
+	if l.state == reconnecting {
+		return now.Lower(l.since)
+	}
+	return l.oldestFlightAge(now)
 }
 
 // WasMet reports whether the first attempt to connect has finished,

@@ -2,6 +2,7 @@ package round
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -26,6 +27,7 @@ type Nodes struct {
 	maxTTL   time.Duration
 	lanes    []*lane.Lane
 	timeouts *timeouts
+	timedOut atomic.Bool // see SetTimedOut
 }
 
 // NewNodes returns a set of nodes. The caller must start a goroutine for

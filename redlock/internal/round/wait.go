@@ -40,17 +40,13 @@ func (r *Round) Wait(ctx context.Context) (quorum.Outcome, []Vote) {
 	return outcome, votes
 }
 
-// firstTimeout limits how long a staged round waits for its first node, so that one
-// hung node adds little delay.
-const firstTimeout = 50 * time.Millisecond
-
 // awaitFirst waits for the first node of a staged round, and then sends the round to
 // the other nodes if that node grants or is slow. It returns the first node's vote.
 func (r *Round) awaitFirst(ctx context.Context) quorum.Vote {
 	clock, first := r.nodes.clock, int(r.first)
 	answered := make(chan struct{})
 	r.OnReply(func(int, node.Reply) { close(answered) })
-	timer := clock.NewTimer(min(r.timeout, firstTimeout))
+	timer := clock.NewTimer(min(r.timeout, r.nodes.firstTimeout(first)))
 	select {
 	case <-answered:
 	case <-timer.C():

@@ -23,11 +23,11 @@ func TestContendersCountHolderChanges(t *testing.T) {
 	} {
 		c := NewContenders("k")
 		for attempt := range strings.FieldsSeq(test.attempts) {
-			holders := make([]string, len(attempt))
+			holders := make([]Reply, len(attempt))
 			for i, holder := range attempt {
-				holders[(FirstNode("k", 3)+i)%3] = strings.Trim(string(holder), "-")
+				holders[(FirstNode("k", 3)+i)%3].Holder = strings.Trim(string(holder), "-")
 			}
-			c.Learn(holders, true)
+			c.Learn(holders)
 		}
 		if c.passed != test.want {
 			t.Errorf("%s: %d holder changes, want %d", test.name, c.passed, test.want)

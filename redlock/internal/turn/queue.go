@@ -1,7 +1,8 @@
 // Package turn schedules competing attempts to acquire a key.
 //
 // Within a process, a [Queue] lets one goroutine at a time contact the nodes,
-// in FIFO order. Unless the nodes order the processes (see [NewFairQueue]), fairness
+// in FIFO order. One that gives up passes its wait, including its place in the nodes'
+// queues, to the next. Unless the nodes order the processes (see [NewFairQueue]), fairness
 // between them is cooperative. A process that keeps reacquiring a key periodically
 // leaves it free for others, and waiting processes all poll the same node first (see
 // [Contenders]).
@@ -58,10 +59,22 @@ type entry struct {
 	outOfTurn bool      // an attempt that bypasses the queue is in progress
 	resumes   bool      // that attempt is for an existing lease
 	try       *Try      // shared with callers waiting for that attempt; nil if there are none
-	waiting   list.List // one chan struct{} per waiter, signaled once when its turn starts
+	waiting   list.List // of *waiter
 	streak    streak
 	latest    error // why the key was last found unavailable; nil if it was not
+	overload  overload
+	readers   readers
 }
+
+// A waiter is a goroutine in a key's queue.
+type waiter struct {
+	reads bool
+	turn  chan Turn // capacity 1; receives the waiter's turn
+}
+
+// A Wait is the state of a process's wait for a key, such as its place in the nodes'
+// queues. The Queue only passes it from one goroutine to another.
+type Wait any
 
 // NewQueue returns an empty queue.
 func NewQueue() *Queue {
@@ -79,43 +92,62 @@ func NewFairQueue() *Queue {
 
 // Turn is the result of [Queue.Enter].
 type Turn struct {
-	Mine   bool          // the caller may try for the key, and must call Leave or Hold
-	Yield  time.Duration // how long to let other processes go first
-	Latest error         // why the key was last found unavailable, or nil
+	Mine      bool          // the caller may try for the key, and must call Leave, GiveUp, Hold or Admit
+	Follows   bool          // the caller is a reader of a group instead; see [Queue.Admit]
+	Queued    bool          // the caller had to wait for other goroutines
+	Wait      Wait          // from the goroutine that gave up or admitted the caller, or nil
+	Yield     time.Duration // how long to let other processes go first
+	Contended bool          // other processes have recently competed for the key, and this one has left it free
+	Latest    error         // why the key was last found unavailable, or nil
 }
 
-// Enter waits until it is the caller's turn to try for key, ctx is done, or
-// stop is closed.
-func (q *Queue) Enter(ctx context.Context, stop <-chan struct{}, key string, clk clock.Clock, now clock.Instant) Turn {
+// A Call describes the caller of [Queue.Enter].
+type Call struct {
+	Key   string
+	Reads bool            // it wants a shared lease
+	Stop  <-chan struct{} // ends the wait when it is closed
+	Clock clock.Clock
+}
+
+// Enter waits until it is the caller's turn to try for c.Key, ctx is done, or c.Stop is
+// closed. If the turn arrives at the same time, the caller still gets it.
+func (q *Queue) Enter(ctx context.Context, c Call, now clock.Instant) Turn {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	e := q.entry(key)
+	e := q.entry(c.Key)
 	if !e.trying && !e.isHeld(now) && e.waiting.Len() == 0 {
 		e.trying, e.latest = true, nil
-		return Turn{Mine: true, Yield: e.yieldLeft(now)}
+		return Turn{Mine: true, Yield: e.yieldLeft(now), Contended: e.streak.isContended(now)}
 	}
-	turn := make(chan struct{}, 1)
-	me := e.waiting.PushBack(turn)
+	e.overload.arrived = true
+	return q.await(ctx, c, e, e.waiting.PushBack)
+}
+
+// await inserts the caller into e's queue and returns the result of Enter. q.mu must be
+// held, and is released during the wait.
+func (q *Queue) await(ctx context.Context, c Call, e *entry, insert func(any) *list.Element) (t Turn) {
+	w := &waiter{c.Reads, make(chan Turn, 1)}
+	me := insert(w)
 	q.mu.Unlock()
-	mine := false
 	select {
-	case <-turn:
-		mine = true
+	case t = <-w.turn:
 	case <-ctx.Done():
-	case <-stop:
+	case <-c.Stop:
 	}
 	q.mu.Lock()
-	if mine {
-		return Turn{Mine: true, Yield: e.yieldLeft(clk.Now()), Latest: e.latest}
+	if len(w.turn) > 0 {
+		t = <-w.turn
 	}
-	select {
-	case <-turn: // the turn arrived concurrently; pass it to the next waiter
-		e.trying = false
-	default:
+	t.Queued, t.Latest = true, e.latest
+	switch {
+	case t.Mine:
+		now := c.Clock.Now()
+		t.Yield, t.Contended = e.yieldLeft(now), e.streak.isContended(now) && e.streak.shouldYield(now)
+	case !t.Follows:
 		e.waiting.Remove(me)
+		q.advance(c.Key, e)
 	}
-	q.advance(key, e)
-	return Turn{Latest: e.latest}
+	return t
 }
 
 // Fail records why the caller, whose turn it is, did not get key.
@@ -127,13 +159,40 @@ func (q *Queue) Fail(key string, why error) {
 	}
 }
 
-// Leave ends the turn of a caller that did not acquire key.
+// Latest returns why key was last found unavailable, if it is still held or wanted.
+func (q *Queue) Latest(key string) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e := q.entries[key]; e != nil {
+		return e.latest
+	}
+	return nil
+}
+
+// Leave ends the turn of a caller that has no exclusive lease on key, and no wait to
+// pass on.
 func (q *Queue) Leave(key string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[key]
 	e.trying = false
 	q.advance(key, e)
+}
+
+// GiveUp ends the turn of a caller that stops waiting for key. It reports whether another
+// goroutine continues w. If not, the caller must end w. wasted means that the caller had
+// no time to finish an attempt.
+func (q *Queue) GiveUp(key string, w Wait, wasted bool) (continued bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.entries[key]
+	e.trying = false
+	if e.overload.giveUp(&e.waiting, wasted) && e.holder == nil && e.waiting.Len() > 0 {
+		e.start(Turn{Mine: true, Wait: w})
+		return true
+	}
+	q.advance(key, e)
+	return false
 }
 
 // Hold ends the turn of a caller that acquired key as lease h, at time won and
@@ -168,6 +227,7 @@ func (q *Queue) Free(key string, h Holder, now clock.Instant, met, finished bool
 		return false
 	}
 	e.holder = nil
+	e.overload.endLease(&e.waiting)
 	e.streak.last = now
 	if met && !q.fair {
 		e.streak = e.streak.withContention(e.waiting.Len())
@@ -211,6 +271,15 @@ func (q *Queue) Awaited(key string) bool {
 	return e != nil && (e.trying || e.waiting.Len() > 0)
 }
 
+// IsIdle reports whether this process neither holds nor wants key, and has left it free
+// for long enough that a process that polls would have found it.
+func (q *Queue) IsIdle(key string, now clock.Instant) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	s, recent := q.streaks[key]
+	return q.entries[key] == nil && (!recent || s.gapLeft(now) == 0)
+}
+
 // IsHeld reports whether this process has a valid exclusive lease on key.
 func (q *Queue) IsHeld(key string, now clock.Instant) bool {
 	q.mu.Lock()
@@ -243,6 +312,12 @@ func (e *entry) setHolder(h Holder) {
 	}
 }
 
+// start removes the first waiter from the queue and gives it t.
+func (e *entry) start(t Turn) {
+	e.trying = true
+	e.waiting.Remove(e.waiting.Front()).(*waiter).turn <- t
+}
+
 // entry returns the entry for key, creating it if needed. q.mu must be held.
 func (q *Queue) entry(key string) *entry {
 	e := q.entries[key]
@@ -252,7 +327,7 @@ func (q *Queue) entry(key string) *entry {
 		} else {
 			e = &entry{}
 		}
-		e.streak, e.latest = q.streaks[key], nil
+		e.streak, e.latest, e.overload, e.readers = q.streaks[key], nil, overload{}, readers{limit: maxGroup}
 		q.entries[key] = e
 		delete(q.streaks, key)
 	}
@@ -265,10 +340,8 @@ func (q *Queue) advance(key string, e *entry) {
 	if e.trying || e.holder != nil {
 		return
 	}
-	if next := e.waiting.Front(); next != nil {
-		e.waiting.Remove(next)
-		e.trying = true
-		next.Value.(chan struct{}) <- struct{}{}
+	if e.waiting.Len() > 0 {
+		e.start(Turn{Mine: true})
 		return
 	}
 	if e.outOfTurn {

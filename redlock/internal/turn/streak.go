@@ -68,6 +68,11 @@ func (s streak) withContention(waiting int) streak {
 // not know about yet.
 func (s streak) leavesGap() bool { return s.limit == 0 && s.n%freeEvery == freeEvery-1 }
 
+// isContended reports whether another process has recently wanted the key.
+func (s streak) isContended(now clock.Instant) bool {
+	return s.limit > 0 && now.Lower(s.last) < maxQuietStreak
+}
+
 // shouldYield reports whether to let other processes go first. This is
 // unnecessary if the key has been idle for maxQuietStreak.
 func (s streak) shouldYield(now clock.Instant) bool {

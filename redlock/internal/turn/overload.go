@@ -1,0 +1,57 @@
+package turn
+
+import "container/list"
+
+// If callers with deadlines arrive faster than they are served, the first in the queue
+// has almost no time left. It may have too little to finish an attempt, or to get its
+// other keys. In FIFO order, the process would then waste every turn.
+
+// maxWasted is the number of wasted turns after which a queue counts as overloaded.
+const maxWasted = 3
+
+// An overload tracks the wasted turns of one key. While the queue is overloaded, a
+// caller that gives up passes the turn to the newest waiter. After each lease it still
+// goes to the oldest, so a patient caller keeps advancing.
+type overload struct {
+	wasted  int  // turns wasted since a caller was last served in order
+	arrived bool // a caller has entered the queue since the first of them
+	jumped  bool // the current turn went to the newest waiter
+	unused  bool // the holder is about to release its lease unused
+}
+
+// giveUp records that a caller has given up its turn, and moves its successor to the
+// front of waiting. It returns false if no waiter is likely to use the turn.
+func (o *overload) giveUp(waiting *list.List, wasted bool) bool {
+	if wasted {
+		o.arrived = o.arrived && o.wasted > 0
+		o.wasted++
+	}
+	overloaded := o.wasted >= maxWasted
+	if o.jumped = overloaded && o.arrived && waiting.Len() > 0; o.jumped {
+		waiting.MoveToFront(waiting.Back())
+	}
+	return o.jumped || !overloaded || !wasted
+}
+
+// endLease records the end of a turn that has produced a lease.
+func (o *overload) endLease(waiting *list.List) {
+	switch {
+	case o.unused:
+		o.unused = false
+		o.giveUp(waiting, true)
+	case o.jumped:
+		o.jumped = false
+	default:
+		o.wasted = 0
+	}
+}
+
+// Waste records that h, a lease on key, will be released unused, because its caller had
+// no time to get other keys.
+func (q *Queue) Waste(key string, h Holder) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if e := q.entries[key]; e != nil && e.holder == h {
+		e.overload.unused = true
+	}
+}

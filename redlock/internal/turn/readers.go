@@ -1,0 +1,72 @@
+package turn
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+)
+
+// maxGroup limits the readers that follow one other. It is half of what a key admits, so
+// that one process does not take it all at once.
+const maxGroup = 127
+
+// readers is the state of the readers in a key's queue.
+type readers struct {
+	following int           // members of the current group that have not finished their attempt
+	limit     int           // largest size of the next group
+	fullSince clock.Instant // when the key was first found full after the latest grant, or zero
+}
+
+// Admit reports whether other readers follow the caller, whose turn it is and which has
+// acquired a shared lease on key. If not, the caller must still call [Queue.Leave].
+//
+// The group consists of the readers at the front of the queue. Each receives w and
+// makes one attempt. It then calls [Queue.Finish], or [Queue.Return] to keep waiting.
+func (q *Queue) Admit(key string, w Wait) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.entries[key]
+	e.overload.endLease(&e.waiting)
+	r := &e.readers
+	for ; r.following < r.limit && e.waiting.Len() > 0 && e.waiting.Front().Value.(*waiter).reads; r.following++ {
+		e.start(Turn{Follows: true, Wait: w})
+	}
+	r.limit, r.fullSince = min(2*r.limit+1, maxGroup), clock.Instant{}
+	return r.following > 0
+}
+
+// Finish ends the attempt of a member of key's group, and reports whether it was the last.
+// In that case the caller has the turn, and must end the group's wait and call [Queue.Leave].
+func (q *Queue) Finish(key string) (last bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	r := &q.entries[key].readers
+	r.following--
+	return r.following == 0
+}
+
+// Return is like [Queue.Finish] followed by [Queue.Enter], but the caller enters at the
+// front. If it was the last, it keeps the turn, and must end the group's wait.
+func (q *Queue) Return(ctx context.Context, c Call) (t Turn, last bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.entries[c.Key]
+	if e.readers.following--; e.readers.following == 0 {
+		return Turn{Mine: true, Queued: true, Latest: e.latest}, true
+	}
+	return q.await(ctx, c, e, e.waiting.PushFront), false
+}
+
+// Full records that an attempt found key's readers at their limit, and returns for how
+// long that has stopped this process's readers. Groups then start small again, because
+// most of their attempts would fail.
+func (q *Queue) Full(key string, now clock.Instant) time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	r := &q.entries[key].readers
+	if r.limit = 0; r.fullSince.IsZero() {
+		r.fullSince = now
+	}
+	return now.Lower(r.fullSince)
+}
