@@ -34,7 +34,7 @@ func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		l.ctx = newLeaseContext(l.detachedContext(), []*Lease{l})
+		l.ctx = newLeaseContext(context.WithoutCancel(l.parent), []*Lease{l})
 		l.cancelOnEnd(l.ctx)
 	}
 	return l.ctx
@@ -42,7 +42,11 @@ func (l *Lease) Context() context.Context {
 
 // detachedContext returns the context that acquired the lease, without its
 // deadline or cancellation.
-func (l *Lease) detachedContext() context.Context { return context.WithoutCancel(l.parent) }
+func (l *Lease) detachedContext() context.Context {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return context.WithoutCancel(l.parent)
+}
 
 // A leaseContext is canceled when any of its leases ends. Its Err reads the
 // clock, so it is correct even if the watchdog has not run yet.

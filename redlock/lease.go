@@ -27,16 +27,16 @@ type Lease struct {
 	key        string
 	token      Token
 	fence      fence.Token
-	attempts   int             // attempts needed to acquire the lease
-	acquiredAt clock.Instant   // when it was acquired
-	claim      *round.Claim    // the nodes that may have the key
-	parent     context.Context // the acquiring call's context; only its values are used
-	resumed    bool            // it came from Resume, so other processes may share its token
-	untraced   atomic.Bool     // no caller receives the lease, so Trace does not report it
-	watched    watched         // guarded by watchdog.mu
+	attempts   int           // attempts needed to acquire the lease
+	acquiredAt clock.Instant // when it was acquired
+	claim      *round.Claim  // the nodes that may have the key
+	resumed    bool          // it came from Resume, so other processes may share its token
+	untraced   atomic.Bool   // no caller receives the lease, so Trace does not report it
+	watched    watched       // guarded by watchdog.mu
 
-	mu             sync.Mutex    // guards the fields below
-	holdStart      clock.Instant // start of MaxHold; zero while the call waits for other keys
+	mu             sync.Mutex      // guards the fields below
+	parent         context.Context // the acquiring call's context; only its values are used
+	holdStart      clock.Instant   // start of MaxHold; zero while the call waits for other keys
 	start          clock.Instant
 	validity       time.Duration // validity, counted from start
 	promised       time.Duration // latest expiry ever reported, as monotonic time since acquiredAt

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
 // A semaphore is n ordinary locks. Counting holders on each node instead would admit
@@ -27,18 +29,20 @@ const gateTTL = 2 * time.Second
 //
 // The slots are the ordinary locks key+":slot:0" to key+":slot:" and n-1, and
 // [Lease.Key] names the one acquired. A fencing token orders the leases of that slot
-// only. Callers wait in turn for the lock key+":gate", in order of arrival if
-// [Config.Fair] is set. The first waits for all slots at once, and releases any surplus
-// before it returns. That suits work that takes 100 ms or more. A nested call takes
-// another slot, so callers that nest can deadlock.
+// only. A nested call takes another slot, so callers that nest can deadlock.
+//
+// If it finds no free slot, a process waits for the lock key+":gate", and then for all
+// slots at once. It keeps the gate until it has served as many of its calls as were
+// waiting when it got it, but at most n. With [Config.Fair], processes get the gate in
+// order of arrival, and only a slot that nobody is waiting for can go to a newcomer.
 func (l *Locker) AcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
-	return l.acquireSlot(ctx, key, n, l.waitForSlot)
+	return l.acquireSlot(ctx, key, n, (*semaphore).wait)
 }
 
 // TryAcquireSlot is like AcquireSlot, but returns ErrHeld instead of waiting. It tries
 // the slots one after another as [Locker.TryAcquire] does, so it can take n round trips.
 func (l *Locker) TryAcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
-	return l.acquireSlot(ctx, key, n, l.trySlots)
+	return l.acquireSlot(ctx, key, n, (*semaphore).try)
 }
 
 // DoSlot is like [Locker.Do], but acquires a slot as AcquireSlot does.
@@ -46,109 +50,240 @@ func (l *Locker) DoSlot(ctx context.Context, key string, n int, fn func(ctx cont
 	return l.do(ctx, key, func(ctx context.Context, key string) (*Lease, error) { return l.AcquireSlot(ctx, key, n) }, fn)
 }
 
-// A slotFunc acquires one of slots, which it tries in the given order.
-type slotFunc func(ctx context.Context, gate string, slots []string) result
+// A semaphore describes the calls that can share a wait: they have the same key, number
+// of slots and settings. It is comparable.
+type semaphore struct {
+	locker Locker
+	key    string
+	n      int
+}
 
-func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire slotFunc) (*Lease, error) {
+func (s *semaphore) gate() string { return s.key + ":gate" }
+
+// slots returns the keys of the slots, starting with one that varies, so that callers
+// spread over them.
+func (s *semaphore) slots() []string {
+	slots := make([]string, s.n)
+	first := int(uint64(s.locker.clock.Now().Wall().UnixMicro()) % uint64(s.n))
+	for i := range slots {
+		slots[i] = s.key + ":slot:" + strconv.Itoa((first+i)%s.n)
+	}
+	return slots
+}
+
+func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire func(*semaphore, context.Context) result) (*Lease, error) {
 	if n < 1 || n > MaxSlots {
 		return nil, invalidf("semaphore %q: n is %d: must be between 1 and %d", key, n, MaxSlots)
-	}
-	begun, slots := l.clock.Now(), make([]string, n)
-	first := int(uint64(begun.Wall().UnixMicro()) % uint64(n)) // spreads callers over the slots
-	for i := range slots {
-		slots[i] = key + ":slot:" + strconv.Itoa((first+i)%n)
 	}
 	for _, k := range []string{key, key + ":slot:" + strconv.Itoa(n-1)} {
 		if err := l.cfg.checkKey(k); err != nil {
 			return nil, err
 		}
 	}
-	res := acquire(ctx, key+":gate", slots)
+	begun := l.clock.Now()
+	res := acquire(&semaphore{*l, key, n}, ctx)
 	if res.err != nil {
 		res.err.slots, res.err.Local = n, false
 	}
 	return l.finishAcquire(ctx, "acquire", key, begun, res)
 }
 
-func (l *Locker) trySlots(ctx context.Context, _ string, slots []string) (res result) {
-	for _, slot := range slots {
+// try implements TryAcquireSlot.
+func (s *semaphore) try(ctx context.Context) (res result) {
+	l := &s.locker
+	for _, slot := range s.slots() {
 		res = l.tryNow(ctx, slot, l.clock.Now(), tryOptions{limit: l.nodeTimeout, retrySplit: true})
-		if res.err == nil || res.interrupted {
-			break
-		}
-		// While a node is down, a slot that is held on a minority gives ErrNoQuorum.
-		if !errors.Is(res.err, ErrHeld) && l.contendingVoters(res.err.Votes) == 0 {
+		if !l.isSlotTaken(res) {
 			break
 		}
 	}
 	return res
 }
 
-func (l *Locker) waitForSlot(ctx context.Context, gate string, slots []string) result {
-	if slots = slices.DeleteFunc(slots, func(slot string) bool { return l.isReentrant(ctx, slot) }); len(slots) == 0 {
+// isSlotTaken reports whether a try has failed only because its slot is in use, so that
+// another slot may be free.
+func (l *Locker) isSlotTaken(res result) bool {
+	// While a node is down, a slot that is held on a minority gives ErrNoQuorum.
+	return res.err != nil && !res.interrupted && (errors.Is(res.err, ErrHeld) || l.contendingVoters(res.err.Votes) != 0)
+}
+
+// A slotGrant ends a call's wait for a slot. Exactly one field is set.
+type slotGrant struct {
+	lease    *Lease // untraced until the call adopts it
+	err      *AttemptError
+	panicked any // in Config.Backoff
+}
+
+// wait implements AcquireSlot. The calls of a process wait in one line, for which a
+// slotFinder acquires the slots.
+func (s *semaphore) wait(ctx context.Context) result {
+	l := &s.locker
+	if !slices.ContainsFunc(s.slots(), func(slot string) bool { return !l.isReentrant(ctx, slot) }) {
 		return failedResult(errReentrant)
 	}
+	if err := l.beginAcquire(ctx, s.gate()); err != nil {
+		return failedResult(err)
+	}
+	defer l.endCall()
+	serve := func(ctx context.Context, line *turn.Line[slotGrant]) { (&slotFinder{s, line}).run(ctx) }
+	giveUp := func(tried slotGrant) slotGrant {
+		return slotGrant{err: interruptedResult(l.interruption(ctx), s.latestFailure(tried.err)).err}
+	}
 	for {
-		res := l.passGate(ctx, gate, slots)
-		if res.err != nil {
-			return res
+		switch g := l.slotLines.Wait(ctx, l.closing, *s, l.group.Go, serve, giveUp); {
+		case g.panicked != nil:
+			panic(g.panicked)
+		case g.err != nil:
+			return result{err: g.err}
+		case g.lease.adopt(ctx):
+			return result{lease: g.lease}
+		default:
+			g.lease.Release(ctx) // it ended while the gate was being released
 		}
-		if res.lease.Remaining() > 0 {
-			res.lease.untraced.Store(false)
-			return res
-		}
-		res.lease.Release(ctx) // it ended while the gate was being released
 	}
 }
 
-// passGate acquires the gate and a slot, and releases everything but that slot. The
-// gate only orders the callers, so losing it is harmless. All its leases are untraced.
-func (l *Locker) passGate(ctx context.Context, gateKey string, slots []string) result {
-	res := l.gateLocker().waitForKey(ctx, gateKey, l.clock.Now())
-	if res.err != nil {
-		return res
+// latestFailure returns why the process has no slot for its waiting calls, or nil if no
+// attempt has finished. tried is the latest failure of takeFree, or nil.
+func (s *semaphore) latestFailure(tried *AttemptError) *AttemptError {
+	queue, local := s.locker.queue, 0
+	for _, key := range append(s.slots(), s.gate()) {
+		switch failure := latestFailure(queue.Latest(key)); {
+		case failure == nil:
+		case !failure.Local:
+			return failure
+		case key != s.gate():
+			local++
+		}
 	}
-	gate := res.lease
-	gate.untraced.Store(true)
+	if tried == nil && local == s.n {
+		return &heldLocally
+	}
+	return tried
+}
+
+// A slotFinder acquires slots for a line of calls.
+type slotFinder struct {
+	*semaphore
+	line *turn.Line[slotGrant]
+}
+
+// run serves the line until ctx is done or the Locker is closed. It uses the gate for as
+// long as slots are scarce.
+func (f *slotFinder) run(ctx context.Context) {
+	for scarce := false; f.locker.interruption(ctx) == nil; {
+		scarce = f.serveBatch(ctx, scarce)
+	}
+}
+
+// serveBatch serves some of the calls, and reports whether slots are scarce.
+func (f *slotFinder) serveBatch(ctx context.Context, scarce bool) bool {
+	var gate *Lease
+	leases := make([]*Lease, f.n)
+	defer func() {
+		p := recover()
+		f.distribute(ctx, leases, gate)
+		if p != nil {
+			f.line.Serve(slotGrant{panicked: p}, 0)
+		}
+	}()
+	if !scarce && !f.locker.areNodesTooSlow(ctx) {
+		return !f.takeFree(ctx, leases)
+	}
+	// The gate only orders the processes, so losing it is harmless.
+	if gate = f.locker.gateLocker().waitForKey(ctx, f.gate(), f.locker.clock.Now()).lease; gate == nil {
+		return true
+	}
+	untrace(gate)
 	gate.setHoldStart(clock.Instant{})
 	gate.KeepAlive()
-	leases := make([]*Lease, len(slots))
-	defer func() { // also if Config.Backoff panics
-		surplus := append(slices.DeleteFunc(leases, (*Lease).isZero), gate)
-		releaseAll(ctx, surplus)
-	}()
+	f.waitForAny(ctx, leases)
+	return len(slices.DeleteFunc(slices.Clone(leases), (*Lease).isZero)) <= f.line.Len()
+}
 
-	// While many slots are free, one try avoids acquiring them all.
-	tried := l.tryUnlessAwaited(ctx, slots[0], l.clock.Now())
-	if tried.err == nil {
-		tried.lease.untraced.Store(true)
-		return tried
+// takeFree tries slots without the gate, stores their leases, and reports whether there are
+// any. It starts with a slot for each call, and tries more if those are all taken.
+func (f *slotFinder) takeFree(ctx context.Context, leases []*Lease) bool {
+	l, now := &f.locker, f.locker.clock.Now()
+	slots := slices.DeleteFunc(f.slots(), func(slot string) bool { return !l.queue.IsIdle(slot, now) })
+	for n := f.line.Len(); n > 0 && len(slots) > 0; n *= 8 {
+		results := make([]result, min(n, len(slots)))
+		forEach(results, func(i int, _ result) error {
+			results[i] = l.tryUnlessAwaited(ctx, slots[i], l.clock.Now())
+			leases[i] = untrace(results[i].lease)
+			return nil
+		})
+		if slices.ContainsFunc(results, func(res result) bool { return res.lease != nil }) {
+			return true
+		}
+		if res := results[0]; !res.interrupted && hasAttemptResult(res.err) {
+			f.line.Fail(slotGrant{err: res.err})
+		}
+		if !slices.ContainsFunc(results, l.isSlotTaken) {
+			break
+		}
+		slots = slots[len(results):]
 	}
-	racing, cancel := context.WithCancel(ctx)
+	return false
+}
+
+// waitForAny waits for all slots at once, until it has as many as calls are waiting now.
+// It serves the calls as slots arrive, but stores the last lease and any surplus.
+func (f *slotFinder) waitForAny(ctx context.Context, leases []*Lease) {
+	l := &f.locker
+	var wanted atomic.Int64
+	wanted.Store(int64(min(f.line.Len(), f.n)))
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results := make([]result, len(slots))
-	forEach(slots, func(i int, slot string) error {
-		defer func() {
-			if !l.isClosing() { // the other calls must report ErrClosed, not the cancellation
-				cancel()
+	forEach(f.slots(), func(i int, slot string) error {
+		defer cancel()
+		for {
+			lease := untrace(l.waitForKey(ctx, slot, l.clock.Now()).lease)
+			if lease == nil || wanted.Add(-1) <= 0 || !f.line.Serve(slotGrant{lease: lease}, 1) {
+				leases[i] = lease
+				return nil
 			}
-		}()
-		results[i] = l.waitForKey(racing, slot, l.clock.Now())
-		if leases[i] = results[i].lease; leases[i] != nil {
-			leases[i].untraced.Store(true)
 		}
-		return nil
 	})
-	for i, res := range results {
-		if res.lease != nil {
-			leases[i] = nil
-			return res
-		}
+}
+
+// distribute gives leases to the waiting calls. It releases the others and gate before it
+// serves the last call, so that a lone caller holds nothing but its slot when it returns.
+// Any of the leases may be nil.
+func (f *slotFinder) distribute(ctx context.Context, leases []*Lease, gate *Lease) {
+	leases = slices.DeleteFunc(leases, (*Lease).isZero)
+	for len(leases) > 0 && f.line.Serve(slotGrant{lease: leases[0]}, 1) {
+		leases = leases[1:]
 	}
-	if err := l.interruption(ctx); err != nil && hasAttemptResult(tried.err) && !hasAttemptResult(results[0].err) && !tried.interrupted {
-		return interruptedResult(err, tried.err)
+	var last *Lease
+	if len(leases) > 0 {
+		last, leases = leases[0], leases[1:]
 	}
-	return results[0]
+	releaseAll(ctx, slices.DeleteFunc(append(leases, gate), (*Lease).isZero))
+	if last != nil && !f.line.Serve(slotGrant{lease: last}, 0) {
+		last.Release(ctx)
+	}
+}
+
+// untrace hides lease from Config.Trace, unless it is nil, and returns it.
+func untrace(lease *Lease) *Lease {
+	if lease != nil {
+		lease.untraced.Store(true)
+	}
+	return lease
+}
+
+// adopt makes an untraced lease that of the call with ctx. It reports false if the lease
+// has ended.
+func (l *Lease) adopt(ctx context.Context) bool {
+	if l.Remaining() == 0 {
+		return false
+	}
+	l.mu.Lock()
+	l.parent = ctx
+	l.mu.Unlock()
+	l.untraced.Store(false)
+	return true
 }
 
 // gateLocker returns the Locker for a semaphore's gate.

@@ -217,7 +217,12 @@ func TestSlotThatEndsBeforeReturnIsNotTraced(t *testing.T) {
 	runFairSets(t, map[string]bool{"closed": true, "expired": false}, func(s *fairSet, closes bool) {
 		var traced slotEvents
 		l := s.locker(Config{Trace: traced.trace(), TTL: time.Second})
-		time.AfterFunc(2*fairRTT+fairRTT/4, func() {
+		held := s.must(s.locker(Config{}).AcquireSlot(s.Context(), "k", 1))
+		time.AfterFunc(10*time.Millisecond, func() {
+			go held.Release(s.Context())
+			for s.mem[0].Holder("k:gate") != "" {
+				time.Sleep(fairRTT / 8)
+			}
 			if closes {
 				l.Close(context.Background())
 			} else {

@@ -182,12 +182,12 @@ func (t *Trace) acquireFailed(ctx context.Context, why *AttemptError) {
 func (t *Trace) acquired(l *Lease, begun clock.Instant) {
 	if t.Acquired != nil {
 		l.mu.Lock()
-		validity := l.validityLeft(l.acquiredAt)
+		validity, parent := l.validityLeft(l.acquiredAt), l.parent
 		l.mu.Unlock()
 		t.Acquired(AcquireEvent{
 			Key: l.key, Token: l.token.Digest(), Attempts: l.attempts,
-			Elapsed: l.acquiredAt.Lower(begun), Validity: validity,
-			Fence: l.fence, Context: l.parent,
+			Elapsed: max(l.acquiredAt.Lower(begun), 0), Validity: validity,
+			Fence: l.fence, Context: parent,
 		})
 	}
 }

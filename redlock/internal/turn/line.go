@@ -1,0 +1,121 @@
+package turn
+
+import (
+	"container/list"
+	"context"
+	"sync"
+)
+
+// Lines keeps goroutines that wait for a value of type V in FIFO lines, one for each key.
+// A server goroutine produces the values of a line for as long as it has waiters, so the
+// work that was begun for one that gives up benefits the next.
+//
+// The zero Lines is empty. It is safe for concurrent use.
+type Lines[K comparable, V any] struct {
+	mu    sync.Mutex // guards lines and their waiters
+	lines map[K]*Line[V]
+}
+
+// A Line is the waiters for one key. Once it is empty, it has ended and stays empty.
+type Line[V any] struct {
+	mu      *sync.Mutex // that of the Lines
+	waiting list.List   // one chan V of capacity 1 per waiter
+	failure V           // see Fail
+	end     func()
+	served  chan struct{} // closed when the server has returned
+}
+
+// A Server produces the values of a line until ctx is done, which happens when the line
+// has ended.
+type Server[V any] func(ctx context.Context, line *Line[V])
+
+// Wait waits in key's line for a value. If there is no line, it starts one and passes
+// a function that runs serve to start, which must call it in a new goroutine.
+//
+// If ctx is done or stop is closed first, Wait returns the result of giveUp instead. It
+// calls that with the value of [Line.Fail], while the server is still running. A caller
+// that thereby ends the line also waits for the server to return.
+func (s *Lines[K, V]) Wait(ctx context.Context, stop <-chan struct{}, key K, start func(func() error), serve Server[V], giveUp func(V) V) V {
+	value := make(chan V, 1)
+	s.mu.Lock()
+	line := s.lines[key]
+	if line == nil {
+		line = s.newLine(key, start, serve)
+	}
+	me := line.waiting.PushBack(value)
+	s.mu.Unlock()
+	select {
+	case v := <-value:
+		return v
+	case <-ctx.Done():
+	case <-stop:
+	}
+	s.mu.Lock()
+	v := line.failure
+	s.mu.Unlock()
+	v = giveUp(v)
+	s.mu.Lock()
+	if len(value) > 0 {
+		s.mu.Unlock()
+		return <-value
+	}
+	last := line.remove(me)
+	s.mu.Unlock()
+	if last {
+		<-line.served
+	}
+	return v
+}
+
+// newLine starts the line of key. s.mu must be held.
+func (s *Lines[K, V]) newLine(key K, start func(func() error), serve Server[V]) *Line[V] {
+	ctx, cancel := context.WithCancel(context.Background())
+	line := &Line[V]{mu: &s.mu, served: make(chan struct{}), end: func() { delete(s.lines, key); cancel() }}
+	if s.lines == nil {
+		s.lines = make(map[K]*Line[V])
+	}
+	s.lines[key] = line
+	start(func() error {
+		defer close(line.served)
+		serve(ctx, line)
+		return nil
+	})
+	return line
+}
+
+// remove removes a waiter, and reports whether that has ended the line. l.mu must be held.
+func (l *Line[V]) remove(waiter *list.Element) (ended bool) {
+	l.waiting.Remove(waiter)
+	if ended = l.waiting.Len() == 0; ended {
+		l.end()
+	}
+	return ended
+}
+
+// Len returns the number of waiters.
+func (l *Line[V]) Len() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.waiting.Len()
+}
+
+// Fail records v as the reason why the server has no value yet.
+func (l *Line[V]) Fail(v V) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failure = v
+}
+
+// Serve gives v to the first waiter, provided that at least keep others remain, and
+// reports whether it did.
+func (l *Line[V]) Serve(v V, keep int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.waiting.Len() <= keep {
+		return false
+	}
+	first := l.waiting.Front()
+	first.Value.(chan V) <- v
+	l.remove(first)
+	return true
+}
