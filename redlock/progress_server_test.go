@@ -1,0 +1,107 @@
+package redlock
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+)
+
+// BenchmarkProgress runs the scenarios of TestProgress on five real servers. Each takes
+// 1 to 20 seconds, so use -benchtime 1x.
+func BenchmarkProgress(b *testing.B) {
+	for _, s := range scenarios {
+		b.Run(s.name, func(b *testing.B) {
+			var sum float64
+			for b.Loop() {
+				sum += s.run(b, func() deployment { return newServerDeployment(b) })
+			}
+			b.ReportMetric(sum/float64(b.N), s.unit)
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// A serverDeployment is a deployment of real servers.
+type serverDeployment struct {
+	t       testing.TB
+	servers []*realServer
+	started time.Time
+	cut     [5]atomic.Bool
+}
+
+func newServerDeployment(t testing.TB) *serverDeployment {
+	servers, _ := startServers(t, 5)
+	return &serverDeployment{t: t, servers: servers, started: time.Now()}
+}
+
+// locker skips the quarantine of new servers, unless cfg has a MaxTTL that is short
+// enough to wait for.
+func (d *serverDeployment) locker(cfg Config, rtt time.Duration) *Locker {
+	if cfg.DurableNodes = cfg.MaxTTL == 0; !cfg.DurableNodes {
+		time.Sleep(time.Until(d.started.Add(cfg.MaxTTL + 3*time.Second)))
+	}
+	var nodes []Node
+	for i, s := range d.servers {
+		o := s.options
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			far, err := new(net.Dialer).DialContext(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			near, pipe := net.Pipe()
+			go forward(far, pipe, rtt/2, &d.cut[i])
+			go forward(pipe, far, rtt/2, &d.cut[i])
+			return near, nil
+		}
+		nodes = append(nodes, Redis(&o))
+	}
+	l, err := New(nodes, cfg)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+		defer cancel()
+		l.Close(ctx) // cannot clean up on nodes that are cut off
+	})
+	<-l.ready
+	return l
+}
+
+// forward copies from src to dst with a delay, until either is closed. It drops the data
+// while cut is set. Unlike redisproc.Proxy, it supports subscriptions.
+func forward(dst, src net.Conn, delay time.Duration, cut *atomic.Bool) {
+	type chunk struct {
+		data []byte
+		due  time.Time
+	}
+	chunks := make(chan chunk, 1024)
+	go func() {
+		defer close(chunks)
+		for buf := make([]byte, 64<<10); ; {
+			n, err := src.Read(buf)
+			if err != nil {
+				return
+			}
+			chunks <- chunk{append([]byte(nil), buf[:n]...), time.Now().Add(delay)}
+		}
+	}()
+	defer dst.Close()
+	for c := range chunks {
+		if time.Sleep(time.Until(c.due)); !cut.Load() {
+			dst.Write(c.data) // after an error, the other direction closes src
+		}
+	}
+}
+
+func (d *serverDeployment) cutOff(i int) { d.cut[i].Store(true) }
+
+func (d *serverDeployment) wipe(i int) {
+	if err := d.servers[i].Restart(d.t.Context(), redisproc.Wipe); err != nil {
+		d.t.Fatal(err)
+	}
+}
