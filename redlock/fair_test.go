@@ -1029,3 +1029,67 @@ func TestListenerRarelyRetriesRefusedSubscription(t *testing.T) {
 		s.wantConns(3)
 	})
 }
+
+func TestFairPlacePassesToNextGoroutine(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		lease, a := s.hold(), s.locker(Config{Name: "a"})
+		first, other := s.wait(a.Acquire), s.wait(s.locker(Config{Name: "b"}).Acquire)
+		second, third, fourth := s.wait(a.AcquireShared), s.wait(a.Acquire), s.wait(a.Acquire)
+		for _, c := range []*waitingCall{first, second} {
+			c.cancel()
+			time.Sleep(10 * fairRTT)
+			s.wantQueue("a b")
+		}
+		// The place is good for one turn.
+		for _, c := range []*waitingCall{third, other, fourth} {
+			s.release(lease)
+			lease = s.wantServed(c, 3*fairRTT)
+		}
+		s.release(lease)
+		s.wantKeys()
+	})
+}
+
+// Each of a burst of calls gives up during its first attempt. Their process must not keep
+// the key reserved meanwhile, and must serve the remaining calls in order.
+func TestFairDoomedCallsLosePlaceButKeepOrder(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		lease, l := s.hold(), s.locker(Config{})
+		doomed := []*waitingCall{s.wait(l.Acquire)}
+		other := s.wait(s.locker(Config{}).Acquire)
+		for range 100 {
+			doomed = append(doomed, s.wait(l.Acquire))
+		}
+		first, second := s.wait(l.Acquire), s.wait(l.Acquire)
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for _, c := range doomed {
+				c.cancel()
+				time.Sleep(fairRTT / 2)
+			}
+		})
+		time.Sleep(fairRTT)
+		s.release(lease)
+		lease = s.wantServed(other, 20*fairRTT)
+		wg.Wait()
+		for _, c := range []*waitingCall{first, second} {
+			s.release(lease)
+			lease = s.wantServed(c, 10*time.Millisecond)
+		}
+	})
+}
+
+// Under overload, turns go to the newest calls, but not all of them.
+func TestOverloadedQueueServesPatientCall(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		w, l := newLoad(s), s.lockerOn(s.nodes, cfg)
+		defer w.stop()
+		var turns atomic.Int64
+		s.set(func(b *nodetest.Behaviour) { b.Late, b.Lag = time.Millisecond, time.Millisecond })
+		w.stream(l, lockOf, 1500*time.Microsecond, 50*time.Millisecond, &turns)
+		if n := measure(2*time.Second, time.Second, &turns)[0]; n < 12 {
+			s.Errorf("got %v turns of 50ms in a second, want at least 12", n)
+		}
+		s.release(s.wantServed(s.wait(l.Acquire), 1100*time.Millisecond))
+	})
+}

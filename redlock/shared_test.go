@@ -258,3 +258,90 @@ func TestSharedIsNotReentrant(t *testing.T) {
 		}
 	})
 }
+
+func TestSharedAdmitsWaitingReadersTogether(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		lease, l := s.hold(), s.locker(Config{})
+		group := []*waitingCall{s.wait(l.AcquireShared)}
+		writer := s.wait(s.locker(Config{}).Acquire)
+		for range 10 {
+			group = append(group, s.wait(l.AcquireShared))
+		}
+		localWriter, last := s.wait(l.Acquire), s.wait(l.AcquireShared)
+		s.release(lease)
+		time.Sleep(4 * fairRTT)
+		late := s.wait(l.AcquireShared)
+		for _, c := range group {
+			s.wantWaiting(writer)
+			s.release(s.wantServed(c, 0))
+		}
+		for _, c := range []*waitingCall{writer, localWriter, last} {
+			lease := s.wantServed(c, 10*time.Millisecond)
+			if c != last {
+				s.wantWaiting(last)
+			}
+			s.release(lease)
+		}
+		s.release(s.wantServed(late, 2*fairRTT))
+		s.wantKeys()
+	})
+}
+
+// The first reader finds the key free, and a writer joins the queue before the others follow.
+func TestSharedFollowersWaitForEarlierWriter(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		const trip = 10 * time.Millisecond
+		ways, nodes := clientPaths(s.mem)
+		l := s.lockerOn(nodes, Config{Fair: true})
+		for _, way := range ways {
+			way.Set(trip, false)
+		}
+		var served atomic.Int32
+		var wg sync.WaitGroup
+		for range 10 {
+			wg.Go(func() {
+				if err := readLockOf(s.Context(), l, func() { served.Add(1); time.Sleep(fairHold) }); err != nil {
+					s.Error(err)
+				}
+			})
+		}
+		time.Sleep(trip + fairRTT)
+		s.enqueue("writer", 1, true)
+		if time.Sleep(node.TurnTime); served.Load() != 1 {
+			s.Errorf("%d readers were served before the writer's turn had ended, want 1", served.Load())
+		}
+		if time.Sleep(fair.PausePerWaiter + 10*trip); served.Load() != 10 {
+			s.Errorf("%d readers were served after the writer's turn, want 10", served.Load())
+		}
+		wg.Wait()
+		time.Sleep(3 * trip)
+		s.wantKeys()
+	})
+}
+
+// Readers that enter together can reach MaxReaders, although each reads only briefly.
+func TestSharedCrowdWaitsBrieflyForRoom(t *testing.T) {
+	const crowd = MaxReaders + 100
+	runFairSets(t, map[string]time.Duration{"brief": 20 * time.Millisecond, "long": 2 * time.Second}, func(s *fairSet, hold time.Duration) {
+		s.mem, s.nodes = s.mem[:3], s.nodes[:3]
+		lease, l := s.hold(), s.locker(Config{})
+		time.AfterFunc(10*time.Millisecond, func() { s.release(lease) })
+		var rejected atomic.Int32
+		forEach(make([]int, crowd), func(int, int) error {
+			if err := readLockOf(s.Context(), l, func() { time.Sleep(hold) }); errors.Is(err, ErrTooManyReaders) {
+				rejected.Add(1)
+			} else if err != nil {
+				s.Error(err)
+			}
+			return nil
+		})
+		want := int32(0)
+		if hold > l.nodeTimeout {
+			want = crowd - MaxReaders
+		}
+		if rejected.Load() != want {
+			s.Errorf("%d readers were rejected, want %d", rejected.Load(), want)
+		}
+		s.wantKeys()
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -284,4 +285,89 @@ func TestTrySlotPassesSlotsThatAreHeldOnMinority(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFreeSlotDoesNotWaitForGate(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		s.must(s.locker(Config{}).Acquire(s.Context(), "k:gate"))
+		for range MaxSlots {
+			l, begun := s.lockerOn(s.nodes, cfg), time.Now()
+			s.must(l.AcquireSlot(s.Context(), "k", MaxSlots))
+			if took := time.Since(begun); took > 8*fairRTT {
+				s.Fatalf("AcquireSlot took %v, want at most eight round trips", took)
+			}
+		}
+	})
+}
+
+// A process serves at most n calls in one pass, and none that arrived during it.
+func TestSlotBoundsCallsPerPass(t *testing.T) {
+	const n = 3
+	runFairSets(t, map[string]int{"fewer than n": n - 1, "more than n": n + 2}, func(s *fairSet, early int) {
+		var held []*Lease
+		for range n {
+			held = append(held, s.must(s.locker(Config{}).AcquireSlot(s.Context(), "k", n)))
+		}
+		gate, l := s.must(s.locker(Config{}).Acquire(s.Context(), "k:gate")), s.locker(Config{})
+		var calls []*waitingCall
+		for range early {
+			calls = append(calls, s.wait(slotsOf(l, n)))
+		}
+		other := s.wait(slotsOf(s.locker(Config{}), n))
+		s.release(gate)
+		time.Sleep(10 * fairRTT)
+		calls = slices.Insert(append(calls, s.wait(slotsOf(l, n))), min(early, n), other)
+		for i, c := range calls {
+			s.wantWaiting(c)
+			s.release(held[0]) // for the fourth call on, a slot that the process has had before
+			if held = append(held[1:], s.wantServed(c, 5*fairRTT)); i == 0 {
+				slices.Reverse(held)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+}
+
+// Without Fair, only the gate keeps a process from taking back the slot that it has just released.
+func TestSlotLoopLetsOthersIn(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		w := newLoad(s)
+		defer w.stop()
+		w.loop(s.lockerOn(s.nodes, cfg), slotOf(1), 50*time.Millisecond, new(atomic.Int64))
+		l := s.lockerOn(s.nodes, cfg)
+		for range 5 {
+			time.Sleep(110 * time.Millisecond)
+			s.release(s.wantServed(s.wait(slotsOf(l, 1)), 150*time.Millisecond))
+		}
+	})
+}
+
+func TestSlotLeaseHasValuesOfItsCall(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		type key struct{}
+		l := s.locker(Config{})
+		forEach(make([]int, 4), func(i, _ int) error {
+			return l.DoSlot(context.WithValue(s.Context(), key{}, i), "k", 2, func(_ context.Context, lease *Lease) error {
+				if got := lease.Context().Value(key{}); got != i {
+					s.Errorf("lease of call %d has the value %v", i, got)
+				}
+				return nil
+			})
+		})
+	})
+}
+
+// The deadline passes while the call is making its first attempt on the gate.
+func TestSlotTimeoutReportsHungNodes(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		l := s.locker(Config{})
+		for _, n := range s.mem[:3] {
+			defer n.Stop()()
+		}
+		ctx, cancel := context.WithTimeout(s.Context(), l.nodeTimeout*3/2)
+		defer cancel()
+		if _, err := l.AcquireSlot(ctx, "k", 3); !errors.Is(err, ErrNoQuorum) || !errors.Is(err, context.DeadlineExceeded) {
+			s.Errorf("got %v, want ErrNoQuorum and DeadlineExceeded", err)
+		}
+	})
 }

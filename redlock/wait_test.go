@@ -789,3 +789,89 @@ func TestAcquireReportsDeadlineAtRoundTimeout(t *testing.T) {
 		})
 	}
 }
+
+// acquiresOn returns the number of acquires that the nodes have executed.
+func acquiresOn(mem []*nodetest.Node) (n int) {
+	for _, m := range mem {
+		n += m.Carried(OpAcquire)
+	}
+	return n
+}
+
+func setLag(mem []*nodetest.Node, lag time.Duration) {
+	for _, n := range mem {
+		n.Set(func(b *nodetest.Behaviour) { b.Lag = lag })
+	}
+}
+
+func TestSlowWaiterSetsNoKeysUntilNodesAreFast(t *testing.T) {
+	for _, nodes := range []int{1, 3, 4} {
+		bubble.Test(t, func(t *testing.T) {
+			mem, all := memNodes(nodes)
+			l := newLocker(t, all, Config{})
+			cycle(t, l, "other")
+			synctest.Wait()
+			before, slow := acquiresOn(mem), mem[:(nodes+1)/2]
+			setLag(slow, l.nodeTimeout*6/5)
+			time.AfterFunc(10*time.Second, func() {
+				if n := acquiresOn(mem) - before; n > 2*nodes {
+					t.Errorf("%d nodes executed %d acquires, want at most those of two attempts", nodes, n)
+				}
+				setLag(slow, 0)
+			})
+			begun := time.Now()
+			mustWaitForLock(t, l)
+			if lag := time.Since(begun) - 10*time.Second; lag < 0 || lag > 2*l.nodeTimeout {
+				t.Errorf("acquired %v after the nodes became fast, want at most %v", lag, 2*l.nodeTimeout)
+			}
+		})
+	}
+}
+
+func TestWaiterSetsNoKeysIfDeadlineIsWithinRoundTrip(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem, nodes := memNodes(3)
+		setLag(mem, 100*time.Millisecond)
+		l := newLocker(t, nodes, Config{})
+		<-l.ready
+		time.Sleep(time.Millisecond)
+		for _, do := range []doFunc{lockOf, locksOf("k", "l")} {
+			ctx, cancel := context.WithTimeout(t.Context(), 80*time.Millisecond)
+			if err := do(ctx, l, func() {}); !errors.Is(err, context.DeadlineExceeded) || acquiresOn(mem) > 0 {
+				t.Errorf("got %v after %d acquires, want DeadlineExceeded after none", err, acquiresOn(mem))
+			}
+			cancel()
+		}
+		mustWaitForLock(t, l)
+	})
+}
+
+// One round trip fits into NodeTimeout, but the second one for the fencing token does not.
+func TestWaiterPausesAfterGrantsThatCameTooSlowly(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const timeout, span = 50 * time.Millisecond, 10 * time.Second
+		mem, nodes := memNodes(3)
+		setLag(mem, timeout*3/5)
+		l := newLocker(t, nodes, Config{Fenced: true, NodeTimeout: timeout})
+		ctx, cancel := context.WithTimeout(t.Context(), span)
+		defer cancel()
+		var held, samples float64
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+				for i, n := range mem { // the counters keep disagreeing
+					n.Put(keyname.Counter("k"), fmt.Sprint(time.Now().Add(time.Duration(i+1)*time.Hour).UnixMicro()), time.Hour)
+				}
+				if samples++; mem[0].Holder("k") != "" {
+					held++
+				}
+			}
+		})
+		if _, err := l.Acquire(ctx, "k"); !errors.Is(err, ErrNoQuorum) {
+			t.Errorf("got %v, want ErrNoQuorum", err)
+		}
+		if wg.Wait(); held == 0 || held > samples/10 {
+			t.Errorf("key was set for %.2f of the time, want up to 0.1", held/samples)
+		}
+	})
+}
