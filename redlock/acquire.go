@@ -16,7 +16,9 @@ import (
 )
 
 // Acquire waits until it has acquired key or ctx is done. Goroutines that share
-// the Locker are served in order. Config.Backoff sets the delay between attempts.
+// the Locker are served in order, and one that gives up leaves its place among other
+// processes to the next. Only if they keep giving up before they can finish an attempt
+// does the newest go first. Config.Backoff sets the delay between attempts.
 //
 // With [Config.Fair], processes are served in order too, and are notified of their
 // turn. Without it, they poll. While the lock keeps changing holders, an attempt
@@ -27,6 +29,9 @@ import (
 // own queued goroutines. Otherwise it pauses once a second. The pause lasts 16 ms
 // for each second that the process held the key, with a minimum of 16 ms and a
 // maximum of 250 ms.
+//
+// While a majority of nodes replies too slowly for Config.NodeTimeout or ctx's deadline,
+// Acquire does not set the key, because that would only keep it from other clients.
 //
 // If ctx is done or the Locker is closed, the error wraps that cause and the
 // result of the latest attempt on key, even if another goroutine made it:

@@ -115,7 +115,7 @@
 //
 // A Locker uses one connection and one goroutine per node, or a few for a
 // high-latency node, plus two background goroutines. It keeps none per lock or
-// per call, except for renewals in progress and a wait for a semaphore. With
+// per call, except for renewals in progress and semaphores that have waiters. With
 // [Config.Fair], its first wait adds a connection and a goroutine per node.
 // [Locker.Close] frees them all.
 package redlock

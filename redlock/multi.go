@@ -71,7 +71,8 @@ func (l *Locker) TryAcquireAll(ctx context.Context, keys []string) (Leases, erro
 //
 // While it waits for a key, it holds only keys that sort before it. Callers
 // therefore cannot deadlock, however their keys overlap, provided that each
-// acquires all its keys in one call.
+// acquires all its keys in one call. If the calls of a Locker keep timing out on a later
+// key, the newest gets an earlier key first, because it has the most time left.
 func (l *Locker) AcquireAll(ctx context.Context, keys []string) (Leases, error) {
 	return l.acquireSet(ctx, keys, (*keySet).waitForAll)
 }

@@ -21,10 +21,11 @@ var ErrTooManyReaders = node.ErrTooManyReaders
 // AcquireShared waits for a shared lease on key: a read lock. Shared leases can be held
 // together, but never together with a lease from [Locker.Acquire] or with another
 // library's lock on key. Readers and writers are served in order, so a waiting writer
-// holds up later readers.
+// holds up later readers, except that the waiting readers of a Locker enter together.
 //
 // It requires [Config.Fair], and otherwise returns ErrInvalid. If key has [MaxReaders]
-// readers, it returns [ErrTooManyReaders] without waiting. Other errors are as for Acquire.
+// readers, it returns [ErrTooManyReaders]: at once, or after [Config.NodeTimeout] if the
+// call was already waiting. Other errors are as for Acquire.
 //
 // A shared lease has no fencing token, and cannot be upgraded or handed over. As with
 // sync.RWMutex, a reader that locks key again can wait for itself. That call fails at once
