@@ -16,6 +16,7 @@ type place struct {
 	placeStatus
 	attempts int   // number of attempts made from this place
 	highest  int64 // largest ticket that a node has reported, or the proposed one
+	fixed    bool  // a node has answered a proposal, so later attempts send highest as final
 }
 
 // A placeStatus is what a waiter has learned since its latest attempt began.
@@ -46,16 +47,17 @@ func (p *place) signal() {
 //
 // The first attempt proposes a ticket, and each node raises it above those in its
 // queue. Later attempts send the largest result as final, so that all nodes sort alike
-// and the order does not depend on the clients' clocks.
+// and the order does not depend on the clients' clocks. An attempt can be interrupted
+// before any reply, so the proposal is repeated until a node has answered it.
 func (p *place) beginAttempt() (entries []node.Waiter, onReply func(int, node.Reply)) {
 	p.listener.mu.Lock()
 	defer p.listener.mu.Unlock()
 	p.attempts++
 	p.placeStatus = placeStatus{ticket: p.highest, listening: p.listener.subscribed}
-	attempt, cfg := p.attempts, &p.listener.cfg
+	attempt, fixed, cfg := p.attempts, p.fixed, &p.listener.cfg
 	entries = make([]node.Waiter, cfg.Nodes.Len())
 	for i := range entries {
-		entries[i] = node.Waiter{ID: p.id, Name: cfg.Name, Ticket: p.ticket, Fixed: attempt > 1, Listens: p.listening.has(i)}
+		entries[i] = node.Waiter{ID: p.id, Name: cfg.Name, Ticket: p.ticket, Fixed: fixed, Listens: p.listening.has(i)}
 	}
 	return entries, func(_ int, reply node.Reply) {
 		p.listener.mu.Lock()
@@ -66,7 +68,8 @@ func (p *place) beginAttempt() (entries []node.Waiter, onReply func(int, node.Re
 		if !p.replied || int(reply.Ahead) < p.ahead {
 			p.replied, p.ahead = true, int(reply.Ahead)
 		}
-		if attempt == 1 && reply.Ticket > p.highest {
+		p.fixed = true
+		if !fixed && reply.Ticket > p.highest {
 			p.highest, p.outdated = reply.Ticket, true
 			p.signal()
 		}
