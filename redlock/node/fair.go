@@ -17,7 +17,13 @@ import (
 // front, unless the key is held in a mode that excludes them. It cuts their entries'
 // lifetime to [TurnTime], and stores [Reserved] in a free key for that long. It drops
 // a waiter that listens but whose channel has no subscriber. Each waiter is notified
-// at most once between two of its attempts.
+// of its turn at most once between two of its attempts. If the turn goes to a waiter that
+// neither listens nor has a subscriber, the node cuts the lifetime of all entries that do
+// not listen, so that dead ones expire together, and wakes the first waiter that listens.
+//
+// An acquire that finds waiters ahead first drops those that listen but have no
+// subscriber, up to the first that has one, even if the key is held or reserved. It also
+// stops at one that was refreshed within TurnTime and has not been notified since.
 type FairNode interface {
 	// CanQueue reports whether the node's connections implement [FairConn], and
 	// support the fields Fair, Shared, Restore and Waiter of [Op].
@@ -33,8 +39,9 @@ type FairConn interface {
 	// [errors.ErrUnsupported] if the client may not publish or subscribe.
 	Subscribe(ctx context.Context, channel string) error
 
-	// Receive waits for a notification and returns the waiter's ID. An error means
-	// that the connection has ended.
+	// Receive waits for a notification and returns the waiter's ID, or the channel's
+	// name if the node only tested for a subscriber. An error means that the
+	// connection has ended.
 	Receive() (id string, err error)
 }
 

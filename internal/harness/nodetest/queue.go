@@ -105,6 +105,42 @@ func (q *queue) ahead(op *node.Op) (n int32) {
 	return n
 }
 
+// dropDead removes the listening waiters whose processes are gone, up to the first that
+// is alive or is op's.
+func (q *queue) dropDead(op *node.Op) {
+	for i := 0; i < len(q.Entries) && q.publish != nil; {
+		w := q.waiter(i)
+		fresh := q.Entries[i].Deadline > q.Now+(node.WaitTime-node.TurnTime).Milliseconds()
+		switch channel, _, _ := strings.Cut(w.ID, "."); {
+		case op.Waiter != nil && w.ID == op.Waiter.ID:
+			return
+		case !w.Listens:
+			i++
+		case fresh || q.publish(channel, channel):
+			return
+		default:
+			q.Entries = slices.Delete(q.Entries, i, i+1)
+		}
+	}
+}
+
+// expirePollers gives all waiters that do not listen one turn's time for their next attempt,
+// and wakes the first waiter that listens.
+func (q *queue) expirePollers() {
+	deadline, shortened := q.Now+node.TurnTime.Milliseconds(), false
+	for i := range q.Entries {
+		if e := &q.Entries[i]; e.Deadline > deadline && !q.waiter(i).Listens {
+			e.Deadline, shortened = deadline, true
+		}
+	}
+	for i := 0; shortened && i < len(q.Entries); i++ {
+		w := q.waiter(i)
+		if channel, _, _ := strings.Cut(w.ID, "."); w.Listens && q.publish(channel, w.ID) {
+			return
+		}
+	}
+}
+
 // advance notifies the waiters whose turn it is. See node.FairNode.
 func (q *queue) advance() {
 	v, there := q.keys.Find(q.key, q.now)
@@ -124,10 +160,13 @@ func (q *queue) advance() {
 			switch channel, _, _ := strings.Cut(w.ID, "."); {
 			case q.publish == nil && w.Listens:
 				turn = unnotifiedTurn
-			case q.publish != nil && !q.publish(channel, w.ID) && w.Listens:
+			case q.publish == nil || q.publish(channel, w.ID):
+			case w.Listens:
 				q.Entries = slices.Delete(q.Entries, i, i+1)
 				i--
 				continue
+			default:
+				q.expirePollers()
 			}
 			w.Notified = true
 			e.Deadline, e.Text = min(e.Deadline, q.Now+turn.Milliseconds()), w.String()
@@ -165,9 +204,10 @@ func (q *queue) enter(op *node.Op) (ticket int64, ahead int32) {
 		ticket = q.join(op)
 	}
 	if q.ahead(op) > 0 {
+		q.dropDead(op)
 		q.advance()
 	}
-	if ahead = q.ahead(op); ahead == 0 { // advance may have dropped waiters
+	if ahead = q.ahead(op); ahead == 0 { // waiters may have been dropped
 		q.keys.cancelReservation(q.key, q.now)
 	}
 	q.store()

@@ -25,6 +25,7 @@ type placeStatus struct {
 	listening    NodeSet // nodes on which the Locker was subscribed before the attempt
 	ahead        int     // the smallest number of waiters that a node puts first
 	replied      bool    // ahead is known
+	reserved     bool    // a node keeps the key for another waiter
 	notified     NodeSet // nodes that have notified the waiter, or may have before it subscribed
 	outdated     bool    // an entry has the wrong ticket
 	unsubscribed bool    // one of the subscriptions in listening has ended
@@ -68,6 +69,7 @@ func (p *place) beginAttempt() (entries []node.Waiter, onReply func(int, node.Re
 		if !p.replied || int(reply.Ahead) < p.ahead {
 			p.replied, p.ahead = true, int(reply.Ahead)
 		}
+		p.reserved = p.reserved || reply.Holder == node.Reserved
 		p.fixed = true
 		if !fixed && reply.Ticket > p.highest {
 			p.highest, p.outdated = reply.Ticket, true

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -18,6 +19,10 @@ const (
 	PausePerWaiter = 500 * time.Millisecond // for each waiter ahead
 	MaxPause       = 2 * time.Second
 )
+
+// turnLapse is the time after which an unused turn has ended. The margin covers the
+// nodes' rounding.
+const turnLapse = node.TurnTime + 10*time.Millisecond
 
 // MaxTicket leaves room below 2^53, where Lua's numbers lose precision.
 const MaxTicket = 1 << 52
@@ -38,6 +43,11 @@ type Waiter struct {
 	repeats int
 	ahead   int
 	holder  string
+
+	// reserved reports that the latest attempt found the key reserved and without a holder.
+	// reservedAt is when the waiter first saw that with the current value of ahead.
+	reserved   bool
+	reservedAt clock.Instant
 }
 
 // NewWaiter returns a waiter that is not in the queues yet. key includes the prefix, and
@@ -73,6 +83,10 @@ func (w *Waiter) BeginAttempt() (entries []node.Waiter, onReply func(int, node.R
 func (w *Waiter) AwaitTurn(ctx context.Context, voters NodeSet, holder string) {
 	cfg := &w.listener.cfg
 	begun, s := cfg.Clock.Now(), w.place.status()
+	if !w.reserved || s.ahead != w.ahead {
+		w.reservedAt = begun
+	}
+	w.reserved = s.reserved && holder == ""
 	if w.repeats++; s.ahead != w.ahead || holder != "" && holder != w.holder {
 		w.repeats, w.ahead, w.holder = 0, s.ahead, holder
 	}
@@ -82,6 +96,11 @@ func (w *Waiter) AwaitTurn(ctx context.Context, voters NodeSet, holder string) {
 		// The seed differs between waiters, and is reproducible under a simulated clock.
 		random := rand.New(rand.NewPCG(uint64(begun.Wall().UnixNano()), uint64(s.ticket)))
 		delay = time.Duration(random.Int64N(int64(min(time.Duration(s.ahead)*PausePerWaiter, MaxPause))))
+		// Nobody is notified when a turn ends unused, so look then, and once more in case
+		// that was early. A longer reservation is that of a writer who waits for readers.
+		if waited := begun.Lower(w.reservedAt); w.reserved && waited < 2*turnLapse {
+			delay = turnLapse - waited%turnLapse
+		}
 	} else {
 		delay = cfg.Backoff(w.repeats + bits.Len(uint(s.ahead)))
 	}

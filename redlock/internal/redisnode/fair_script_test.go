@@ -129,11 +129,15 @@ func (w *twin) send(ops ...node.Op) (flight []*node.Op, notified []string) {
 			notified = append(notified, id)
 		}
 	}
+	isProbe := func(id string) bool { return id == "live" }
+	if w.refuse != nil { // the script runs until its first write, but the model does not start it
+		notified, want = slices.DeleteFunc(notified, isProbe), slices.DeleteFunc(want, isProbe)
+	}
 	if !slices.Equal(notified, want) {
 		w.fail("notifications", notified, want)
 	}
 	w.compareKeys("sent")
-	return flight, notified
+	return flight, slices.DeleteFunc(notified, isProbe)
 }
 
 func describeReply(r node.Reply) string {
@@ -433,6 +437,44 @@ func TestFairScriptRules(t *testing.T) {
 			w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.2"), "denied")
 			w.step(2 * ms)
 			w.want(waiting(writerOp(node.OpAcquire, "w", 1000), "live.2"), "granted")
+		},
+		"dead waiters are dropped once they are silent": func() {
+			acquire := writerOp(node.OpAcquire, "w", 1000)
+			wantAhead := func(op node.Op, want int32) {
+				w.t.Helper()
+				if got := w.want(op, "denied").Ahead; got != want {
+					w.t.Errorf("%s has %d waiters ahead, want %d", op.Waiter.ID, got, want)
+				}
+			}
+			w.want(writerOp(node.OpAcquire, "a", 9000), "granted")
+			wantAhead(waiting(acquire, "dead.1"), 0)
+			wantAhead(waiting(acquire, "dead.2"), 1)
+			w.step(node.TurnTime - ms)
+			wantAhead(waiting(acquire, "live.1"), 2)
+			w.step(ms)
+			wantAhead(waiting(acquire, "live.1"), 0)
+			w.step(node.TurnTime)
+			wantAhead(waiting(acquire, "live.2"), 1)
+		},
+		"waiters that do not listen share one turn's time": func() {
+			acquire := writerOp(node.OpAcquire, "w", 1000)
+			polling := func(id string) node.Op {
+				op := waiting(acquire, id)
+				op.Waiter.Listens = false
+				return op
+			}
+			w.want(writerOp(node.OpAcquire, "a", 9000), "granted")
+			for _, op := range []node.Op{polling("dead.1"), polling("dead.2"), polling("polls.1"), waiting(acquire, "live.1")} {
+				w.want(op, "denied")
+			}
+			w.want(writerOp(node.OpRelease, "a", 0), "granted live.1")
+			w.step(node.TurnTime)
+			w.want(polling("polls.1"), "denied")
+			w.step(2 * ms)
+			if got := w.model.Waiters("k", w.now); len(got) != 2 {
+				w.t.Errorf("the queue has %v, want the two live waiters", got)
+			}
+			w.want(polling("polls.1"), "granted")
 		},
 		"MaxReaders": func() {
 			var ops []node.Op

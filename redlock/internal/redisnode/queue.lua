@@ -18,6 +18,7 @@ local function loadQueue(lock)
 end
 
 local function reads(entry) return string.sub(entry.text, 1, 1) == 'r' end
+local function listens(entry) return string.sub(entry.text, 2, 2) == 'l' end
 
 local function ticketAndID(entry)
   local ticket, id = match(entry.text, '^... (%d+) (%S+)')
@@ -73,21 +74,66 @@ local function countAhead(queue, id, shared)
   return n
 end
 
+-- publish wakes a waiter, and returns the number of its subscribers or an error. A probe
+-- carries the channel's name, which is no waiter's ID, and so wakes nobody.
+local function publish(entry, probe)
+  local _, id = ticketAndID(entry)
+  local channel = match(id, '^[^.]*')
+  return redis.pcall('PUBLISH', channel, probe and channel or id)
+end
+
+-- dropDead removes the listening waiters whose processes are gone, up to the first that
+-- is alive or is the caller. To save a command in each handover, it trusts an entry that
+-- was refreshed within turnTime and has not been notified since.
+local function dropDead(queue, caller)
+  local i = 1
+  while queue[i] do
+    local _, id = ticketAndID(queue[i])
+    if id == caller then
+      return
+    elseif not listens(queue[i]) then
+      i = i + 1
+    elseif queue[i].deadline > queue.now + waitTime - turnTime or publish(queue[i], true) ~= 0 then
+      return
+    else
+      table.remove(queue, i)
+    end
+  end
+end
+
+-- expirePollers gives all waiters that do not listen one turn's time for their next
+-- attempt. Nothing else tells whether they are alive, and dead ones would each use up a
+-- turn. It wakes the first waiter that listens, which then watches the reservation.
+local function expirePollers(queue)
+  local deadline, shortened = queue.now + turnTime, false
+  for i, entry in ipairs(queue) do
+    if entry.deadline > deadline and not listens(entry) then
+      queue[i], shortened = newEntry(deadline, entry.text), true
+    end
+  end
+  for i = 1, shortened and #queue or 0 do
+    if listens(queue[i]) and publish(queue[i]) ~= 0 then
+      return
+    end
+  end
+end
+
 -- notify tells a waiter that it is its turn. It returns the updated entry, or nil if
 -- the waiter's process is gone.
 local function notify(queue, entry)
-  local mode, listens, notified, rest = match(entry.text, '^(.)(.)(.)(.*)')
+  local flags, notified, rest = match(entry.text, '^(..)(.)(.*)')
   if notified == 'n' then
     return entry
   end
-  local _, id = ticketAndID(entry)
-  local subscribers, turn = redis.pcall('PUBLISH', match(id, '^[^.]*'), id), turnTime
-  if listens == 'l' and subscribers == 0 then
+  local subscribers, turn = publish(entry), turnTime
+  if listens(entry) and subscribers == 0 then
     return nil
-  elseif listens == 'l' and type(subscribers) == 'table' then
+  elseif subscribers == 0 then
+    expirePollers(queue)
+  elseif listens(entry) and type(subscribers) == 'table' then
     turn = unnotifiedTurn
   end
-  return newEntry(math.min(entry.deadline, queue.now + turn), mode .. listens .. 'n' .. rest)
+  return newEntry(math.min(entry.deadline, queue.now + turn), flags .. 'n' .. rest)
 end
 
 local function cancelReservation(queue)
@@ -133,6 +179,7 @@ local function enter(lock, w, shared)
   local ahead = countAhead(queue, w.id, shared)
   if ahead > 0 then
     local before = #queue
+    dropDead(queue, w.id)
     advance(queue)
     ahead = #queue == before and ahead or countAhead(queue, w.id, shared)
   end
