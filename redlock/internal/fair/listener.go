@@ -1,9 +1,9 @@
-// Package fair keeps waiting calls in the nodes' queues and tells each when it is its
+// Package fair keeps waiters in the nodes' queues and tells each when it is its
 // turn. It is the client side of redlock.Config.Fair; [node.FairNode] describes the
 // queues.
 //
 // A Locker has one [Listener], which subscribes to the nodes' notifications, and a
-// [Waiter] for each waiting call. The package decides only when a call makes an
+// [Waiter] for each awaited key. The package decides only when a call makes an
 // attempt, so it affects waiting times and order, never safety.
 package fair
 

@@ -32,12 +32,13 @@ const MaxTicket = 1 << 52
 // are about to arrive.
 const partialBackoff = 4
 
-// A Waiter is a call that waits for one key. Only one goroutine may use it.
+// A Waiter is a process's wait for one key. It may pass from one call to another. Only
+// one goroutine at a time may use it, except that calls of BeginAttempt may overlap.
 type Waiter struct {
 	listener *Listener
 	key      string
 	shared   bool
-	place    *place // nil while the call is not in the queues
+	place    *place // nil while the waiter is not in the queues
 
 	// repeats counts the attempts since ahead or holder last changed.
 	repeats int
