@@ -1093,3 +1093,38 @@ func TestOverloadedQueueServesPatientCall(t *testing.T) {
 		s.release(s.wantServed(s.wait(l.Acquire), 1100*time.Millisecond))
 	})
 }
+
+// The overloaded calls never get their second key, so no lease on the first is ever used.
+func TestOverloadedQueueServesPatientCallBehindDoAll(t *testing.T) {
+	runFairSets(t, withAndWithoutFair, func(s *fairSet, cfg Config) {
+		s.must(s.locker(Config{}).Acquire(s.Context(), "l"))
+		w, l := newLoad(s), s.lockerOn(s.nodes, cfg)
+		defer w.stop()
+		w.stream(l, locksOf("k", "l"), 50*time.Millisecond, 0, new(atomic.Int64))
+		time.Sleep(3 * time.Second)
+		s.release(s.wantServed(s.wait(l.Acquire), 2100*time.Millisecond))
+	})
+}
+
+// No call has time for a second attempt, so the process must not keep the key reserved.
+func TestFairHastyCallsDoNotHoldUpOthers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const hold = 20 * time.Millisecond
+		d, w := newMemDeployment(t), newLoad(t)
+		defer w.stop()
+		var others atomic.Int64
+		for range 2 {
+			w.loop(d.locker(Config{Fair: true}, 2*time.Millisecond), lockOf, hold, &others)
+		}
+		hasty := func(ctx context.Context, l *Locker, work func()) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer time.AfterFunc(25*time.Millisecond, cancel).Stop()
+			lockOf(ctx, l, work)
+			return nil
+		}
+		w.stream(d.locker(Config{Fair: true}, 20*time.Millisecond), hasty, 5*time.Millisecond, hold, new(atomic.Int64))
+		if turns := measure(time.Second, 100*hold, &others)[0]; turns < 60 {
+			t.Errorf("the others got %v turns in the time for 100, want at least 60", turns)
+		}
+	})
+}

@@ -31,7 +31,7 @@ type Lease struct {
 	acquiredAt clock.Instant // when it was acquired
 	claim      *round.Claim  // the nodes that may have the key
 	resumed    bool          // it came from Resume, so other processes may share its token
-	untraced   atomic.Bool   // no caller receives the lease, so Trace does not report it
+	untraced   atomic.Bool   // no caller has received the lease, so Trace does not report it
 	watched    watched       // guarded by watchdog.mu
 
 	mu             sync.Mutex      // guards the fields below

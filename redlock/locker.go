@@ -45,7 +45,7 @@ type core struct {
 	watchdog *watchdog
 	voters   *protocol.Electorate
 
-	slotLines turn.Lines[semaphore, slotGrant] // the calls that wait for a slot
+	slotLines turn.Lines[semaphore, slotResult] // the calls that wait for a slot
 
 	group    errgroup.Group // every goroutine of the Locker; Close waits for it
 	hooks    pool           // calls Trace.Lost

@@ -85,7 +85,7 @@ func (l *Locker) followReader(ctx context.Context, call turn.Call, t turn.Turn) 
 		return res, next
 	}
 	if errors.Is(res.err, ErrTooManyReaders) {
-		l.queue.Full(call.Key, l.clock.Now())
+		l.queue.RecordFull(call.Key, l.clock.Now())
 	}
 	next, last := l.queue.Return(ctx, call)
 	if last {
@@ -94,11 +94,12 @@ func (l *Locker) followReader(ctx context.Context, call turn.Call, t turn.Turn) 
 	return res, next
 }
 
-// waitsForReaders reports whether a call that has found key's readers at their limit
-// keeps waiting. It does so briefly if it has waited before: the readers that waited with
-// it may have filled the key for a moment.
-func (l *Locker) waitsForReaders(key string, waited bool) bool {
-	return l.queue.Full(key, l.clock.Now()) < l.nodeTimeout && waited
+// recordReadersFull handles an attempt that has found key's readers at their limit, and
+// reports whether its call keeps waiting. It does so briefly if it has waited for a holder
+// or for other readers, because those that waited with it may have filled the key for a moment.
+func (l *Locker) recordReadersFull(key string, waited bool) (retry bool) {
+	stopped, admitted := l.queue.RecordFull(key, l.clock.Now())
+	return stopped < l.nodeTimeout && (waited || admitted)
 }
 
 var errReadersFull = fmt.Errorf("%w%.0w", ErrTooManyReaders, ErrHeld)

@@ -32,9 +32,9 @@ const gateTTL = 2 * time.Second
 // only. A nested call takes another slot, so callers that nest can deadlock.
 //
 // If it finds no free slot, a process waits for the lock key+":gate", and then for all
-// slots at once. It keeps the gate until it has served as many of its calls as were
-// waiting when it got it, but at most n. With [Config.Fair], processes get the gate in
-// order of arrival, and only a slot that nobody is waiting for can go to a newcomer.
+// slots at once. It passes the gate on within four round trips of getting a slot, having
+// served at most n of its calls. With [Config.Fair], processes get the gate in order of
+// arrival, and only a slot that nobody is waiting for can go to a newcomer.
 func (l *Locker) AcquireSlot(ctx context.Context, key string, n int) (*Lease, error) {
 	return l.acquireSlot(ctx, key, n, (*semaphore).wait)
 }
@@ -107,8 +107,8 @@ func (l *Locker) isSlotTaken(res result) bool {
 	return res.err != nil && !res.interrupted && (errors.Is(res.err, ErrHeld) || l.contendingVoters(res.err.Votes) != 0)
 }
 
-// A slotGrant ends a call's wait for a slot. Exactly one field is set.
-type slotGrant struct {
+// A slotResult ends a call's wait for a slot. Exactly one field is set.
+type slotResult struct {
 	lease    *Lease // untraced until the call adopts it
 	err      *AttemptError
 	panicked any // in Config.Backoff
@@ -125,9 +125,9 @@ func (s *semaphore) wait(ctx context.Context) result {
 		return failedResult(err)
 	}
 	defer l.endCall()
-	serve := func(ctx context.Context, line *turn.Line[slotGrant]) { (&slotFinder{s, line}).run(ctx) }
-	giveUp := func(tried slotGrant) slotGrant {
-		return slotGrant{err: interruptedResult(l.interruption(ctx), s.latestFailure(tried.err)).err}
+	serve := func(ctx context.Context, line *turn.Line[slotResult]) { (&slotFinder{s, line}).run(ctx) }
+	giveUp := func(tried slotResult) slotResult {
+		return slotResult{err: interruptedResult(l.interruption(ctx), s.latestFailure(tried.err)).err}
 	}
 	for {
 		switch g := l.slotLines.Wait(ctx, l.closing, *s, l.group.Go, serve, giveUp); {
@@ -165,7 +165,7 @@ func (s *semaphore) latestFailure(tried *AttemptError) *AttemptError {
 // A slotFinder acquires slots for a line of calls.
 type slotFinder struct {
 	*semaphore
-	line *turn.Line[slotGrant]
+	line *turn.Line[slotResult]
 }
 
 // run serves the line until ctx is done or the Locker is closed. It uses the gate for as
@@ -184,7 +184,7 @@ func (f *slotFinder) serveBatch(ctx context.Context, scarce bool) bool {
 		p := recover()
 		f.distribute(ctx, leases, gate)
 		if p != nil {
-			f.line.Serve(slotGrant{panicked: p}, 0)
+			f.line.Serve(slotResult{panicked: p}, 0)
 		}
 	}()
 	if !scarce && !f.locker.areNodesTooSlow(ctx) {
@@ -217,7 +217,7 @@ func (f *slotFinder) takeFree(ctx context.Context, leases []*Lease) bool {
 			return true
 		}
 		if res := results[0]; !res.interrupted && hasAttemptResult(res.err) {
-			f.line.Fail(slotGrant{err: res.err})
+			f.line.Explain(slotResult{err: res.err})
 		}
 		if !slices.ContainsFunc(results, l.isSlotTaken) {
 			break
@@ -227,23 +227,28 @@ func (f *slotFinder) takeFree(ctx context.Context, leases []*Lease) bool {
 	return false
 }
 
-// waitForAny waits for all slots at once, until it has as many as calls are waiting now.
-// It serves the calls as slots arrive, but stores the last lease and any surplus.
+// passTrips is the number of round trips for which a process keeps the gate after its first
+// slot. Keeping it until all its calls are served would make other processes wait for as
+// long as the work takes.
+const passTrips = 4
+
+// waitForAny waits for all slots at once, until it has as many as calls are waiting now, or
+// its pass is over. It serves the calls as slots arrive, but stores the last lease and any
+// surplus.
 func (f *slotFinder) waitForAny(ctx context.Context, leases []*Lease) {
 	l := &f.locker
 	var wanted atomic.Int64
-	wanted.Store(int64(min(f.line.Len(), f.n)))
+	wanted.Store(int64(f.line.Len()))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	forEach(f.slots(), func(i int, slot string) error {
 		defer cancel()
-		for {
-			lease := untrace(l.waitForKey(ctx, slot, l.clock.Now()).lease)
-			if lease == nil || wanted.Add(-1) <= 0 || !f.line.Serve(slotGrant{lease: lease}, 1) {
-				leases[i] = lease
-				return nil
-			}
+		lease := untrace(l.waitForKey(ctx, slot, l.clock.Now()).lease)
+		if lease != nil && wanted.Add(-1) > 0 && f.line.Serve(slotResult{lease: lease}, 1) {
+			return l.sleep(ctx, passTrips*l.nodes.RoundTrip())
 		}
+		leases[i] = lease
+		return nil
 	})
 }
 
@@ -252,7 +257,7 @@ func (f *slotFinder) waitForAny(ctx context.Context, leases []*Lease) {
 // Any of the leases may be nil.
 func (f *slotFinder) distribute(ctx context.Context, leases []*Lease, gate *Lease) {
 	leases = slices.DeleteFunc(leases, (*Lease).isZero)
-	for len(leases) > 0 && f.line.Serve(slotGrant{lease: leases[0]}, 1) {
+	for len(leases) > 0 && f.line.Serve(slotResult{lease: leases[0]}, 1) {
 		leases = leases[1:]
 	}
 	var last *Lease
@@ -260,8 +265,9 @@ func (f *slotFinder) distribute(ctx context.Context, leases []*Lease, gate *Leas
 		last, leases = leases[0], leases[1:]
 	}
 	releaseAll(ctx, slices.DeleteFunc(append(leases, gate), (*Lease).isZero))
-	if last != nil && !f.line.Serve(slotGrant{lease: last}, 0) {
-		last.Release(ctx)
+	if last != nil && !f.line.Serve(slotResult{lease: last}, 0) {
+		// The call has given up, and has waited for one release already.
+		f.locker.group.Go(func() error { last.Release(ctx); return nil })
 	}
 }
 

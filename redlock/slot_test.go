@@ -300,30 +300,25 @@ func TestFreeSlotDoesNotWaitForGate(t *testing.T) {
 	})
 }
 
-// A process serves at most n calls in one pass, and none that arrived during it.
-func TestSlotBoundsCallsPerPass(t *testing.T) {
-	const n = 3
-	runFairSets(t, map[string]int{"fewer than n": n - 1, "more than n": n + 2}, func(s *fairSet, early int) {
+// In one pass, a process serves the calls for which it gets slots within a few round trips.
+func TestSlotPassEndsSoonAfterFirstSlot(t *testing.T) {
+	withFairSet(t, func(s *fairSet) {
+		const n = 4
 		var held []*Lease
 		for range n {
 			held = append(held, s.must(s.locker(Config{}).AcquireSlot(s.Context(), "k", n)))
 		}
 		gate, l := s.must(s.locker(Config{}).Acquire(s.Context(), "k:gate")), s.locker(Config{})
-		var calls []*waitingCall
-		for range early {
-			calls = append(calls, s.wait(slotsOf(l, n)))
-		}
+		calls := []*waitingCall{s.wait(slotsOf(l, n)), s.wait(slotsOf(l, n)), s.wait(slotsOf(l, n))}
 		other := s.wait(slotsOf(s.locker(Config{}), n))
 		s.release(gate)
-		time.Sleep(10 * fairRTT)
-		calls = slices.Insert(append(calls, s.wait(slotsOf(l, n))), min(early, n), other)
-		for i, c := range calls {
+		time.Sleep(50 * time.Millisecond)
+		for i, c := range slices.Insert(calls, 2, other) {
 			s.wantWaiting(c)
-			s.release(held[0]) // for the fourth call on, a slot that the process has had before
-			if held = append(held[1:], s.wantServed(c, 5*fairRTT)); i == 0 {
-				slices.Reverse(held)
+			s.release(held[i])
+			if s.wantServed(c, 5*fairRTT); i > 0 {
+				time.Sleep(50 * time.Millisecond)
 			}
-			time.Sleep(100 * time.Millisecond)
 		}
 	})
 }

@@ -74,7 +74,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 	var blocked int
 	return r.run(try, func(failed result) error {
 		r.previous = failed.err
-		if errors.Is(failed.err, ErrTooManyReaders) && !l.waitsForReaders(key, t.Queued || r.failures > 0) {
+		if errors.Is(failed.err, ErrTooManyReaders) && !l.recordReadersFull(key, t.Latest != nil || r.failures > 0) {
 			return errStopRetrying
 		}
 		l.queue.Fail(key, failed.err)
@@ -119,9 +119,10 @@ func (l *Locker) attemptInTime(ctx context.Context, key string, plan attemptPlan
 			return res
 		}
 	}
-	res := l.attempt(ctx, key, l.clock.Now(), plan)
-	if res.err != nil && !res.interrupted && isUnanswered(res.err.Votes) {
-		l.nodes.SetTimedOut(true)
+	start := l.clock.Now()
+	res := l.attempt(ctx, key, start, plan)
+	if res.err != nil && isUnanswered(res.err.Votes) {
+		l.nodes.RecordUnanswered(l.clock.Now().Lower(start))
 	}
 	return res
 }
@@ -133,8 +134,8 @@ func (l *Locker) probe(ctx context.Context, key string) result {
 	outcome, cast := l.nodes.Start(round.Spec{Op: op, Start: l.clock.Now(), Timeout: l.nodeTimeout}).Wait(ctx)
 	votes := l.exportVotes(cast)
 	if l.interruption(ctx) == nil && !isUnanswered(votes) {
-		l.nodes.SetTimedOut(false)
-		if outcome == quorum.Short || !l.areNodesTooSlow(ctx) { // an attempt describes an outage better
+		l.nodes.RecordAnswered()
+		if outcome == quorum.Short || !l.nodes.AreTooSlow(l.nodeTimeout, l.nodeTimeout) { // an attempt describes an outage better
 			return result{}
 		}
 	}
@@ -148,16 +149,16 @@ func (l *Locker) probe(ctx context.Context, key string) result {
 	return result{err: &AttemptError{Attempts: 1, Votes: votes, causes: []error{cause}}, interrupted: cause != ErrNoQuorum}
 }
 
-var errOthersTooSlow = errors.New("not queried because a majority of nodes replies too slowly")
+var errOthersTooSlow = errors.New("not asked for the lock because a majority of nodes does not reply in time")
 
 // areNodesTooSlow reports whether an attempt is unlikely to finish within NodeTimeout and
 // before ctx's deadline.
 func (l *Locker) areNodesTooSlow(ctx context.Context) bool {
-	limit := l.nodeTimeout
+	left := l.nodeTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline))
+		left = min(left, time.Until(deadline))
 	}
-	return l.nodes.AreTooSlow(limit)
+	return l.nodes.AreTooSlow(l.nodeTimeout, left)
 }
 
 // A pacer decides when and how a process makes its next attempt on a key. It passes from

@@ -828,19 +828,20 @@ func TestSlowWaiterSetsNoKeysUntilNodesAreFast(t *testing.T) {
 	}
 }
 
-func TestWaiterSetsNoKeysIfDeadlineIsWithinRoundTrip(t *testing.T) {
+func TestWaiterStopsSettingKeysIfDeadlineIsWithinRoundTrip(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		setLag(mem, 100*time.Millisecond)
 		l := newLocker(t, nodes, Config{})
 		<-l.ready
 		time.Sleep(time.Millisecond)
-		for _, do := range []doFunc{lockOf, locksOf("k", "l")} {
+		for _, do := range []doFunc{lockOf, lockOf, locksOf("k", "l")} {
 			ctx, cancel := context.WithTimeout(t.Context(), 80*time.Millisecond)
-			if err := do(ctx, l, func() {}); !errors.Is(err, context.DeadlineExceeded) || acquiresOn(mem) > 0 {
-				t.Errorf("got %v after %d acquires, want DeadlineExceeded after none", err, acquiresOn(mem))
+			if err := do(ctx, l, func() {}); !errors.Is(err, context.DeadlineExceeded) || acquiresOn(mem) != 3 {
+				t.Errorf("got %v after %d acquires, want DeadlineExceeded after the 3 of the first call", err, acquiresOn(mem))
 			}
 			cancel()
+			time.Sleep(time.Second)
 		}
 		mustWaitForLock(t, l)
 	})
@@ -872,6 +873,24 @@ func TestWaiterPausesAfterGrantsThatCameTooSlowly(t *testing.T) {
 		}
 		if wg.Wait(); held == 0 || held > samples/10 {
 			t.Errorf("key was set for %.2f of the time, want up to 0.1", held/samples)
+		}
+	})
+}
+
+// A probe would use up half of the call's time.
+func TestOldSlowReplyDoesNotDelayAcquire(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const trip = 20 * time.Millisecond
+		mem, nodes := memNodes(3)
+		l := newLocker(t, nodes, Config{})
+		setLag(mem, 3*trip)
+		cycle(t, l, "other")
+		time.Sleep(time.Second)
+		setLag(mem, trip)
+		ctx, cancel := context.WithTimeout(t.Context(), trip*3/2)
+		defer cancel()
+		if _, err := l.Acquire(ctx, "k"); err != nil {
+			t.Error(err)
 		}
 	})
 }

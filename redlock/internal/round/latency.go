@@ -12,25 +12,44 @@ import (
 // This file predicts whether nodes will vote in time. A wrong prediction costs time,
 // never safety.
 
-// SetTimedOut records whether the caller's round timed out before a majority had replied.
-func (n *Nodes) SetTimedOut(timedOut bool) { n.timedOut.Store(timedOut) }
+// RecordUnanswered records that a round has waited for d without replies from a majority.
+func (n *Nodes) RecordUnanswered(d time.Duration) {
+	if int64(d) > n.unanswered.Load() {
+		n.unanswered.Store(int64(d))
+	}
+}
 
-// AreTooSlow reports whether a round is likely to get too few votes within limit, because
-// the latest one timed out or because the nodes' latest replies took longer.
-func (n *Nodes) AreTooSlow(limit time.Duration) bool {
-	if n.timedOut.Load() {
+// RecordAnswered records that a majority replies again.
+func (n *Nodes) RecordAnswered() { n.unanswered.Store(0) }
+
+// AreTooSlow reports whether a round is likely to get too few votes, because the nodes'
+// latest replies took longer than timeout, or because a round has waited in vain for about
+// as long as this one can. That is left, which may be less than timeout. One slow reply is
+// too little evidence against such a round, because a check would use up its time.
+func (n *Nodes) AreTooSlow(timeout, left time.Duration) bool {
+	if waited := time.Duration(n.unanswered.Load()); waited > 0 && left <= waited+waited/8 {
 		return true
 	}
-	if !slices.ContainsFunc(n.lanes, func(l *lane.Lane) bool { return l.Latency() > limit }) {
+	if !slices.ContainsFunc(n.lanes, func(l *lane.Lane) bool { return l.Latency() > timeout }) {
 		return false
 	}
 	timely, now := 0, n.clock.Now()
 	for i, l := range n.lanes {
-		if l.Latency() <= limit && n.canVote(i, now) {
+		if l.Latency() <= timeout && n.canVote(i, now) {
 			timely++
 		}
 	}
 	return timely < quorum.Majority(n.Len())
+}
+
+// RoundTrip returns the time in which a majority has most recently replied.
+func (n *Nodes) RoundTrip() time.Duration {
+	latencies := make([]time.Duration, n.Len())
+	for i, l := range n.lanes {
+		latencies[i] = l.Latency()
+	}
+	slices.Sort(latencies)
+	return latencies[quorum.Majority(n.Len())-1]
 }
 
 // CanGoFirst reports whether node i is fit to be the first node of a staged round: its vote

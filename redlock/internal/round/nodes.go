@@ -27,7 +27,8 @@ type Nodes struct {
 	maxTTL   time.Duration
 	lanes    []*lane.Lane
 	timeouts *timeouts
-	timedOut atomic.Bool // see SetTimedOut
+
+	unanswered atomic.Int64 // the longest duration passed to RecordUnanswered since RecordAnswered
 }
 
 // NewNodes returns a set of nodes. The caller must start a goroutine for

@@ -20,7 +20,7 @@ type Lines[K comparable, V any] struct {
 type Line[V any] struct {
 	mu      *sync.Mutex // that of the Lines
 	waiting list.List   // one chan V of capacity 1 per waiter
-	failure V           // see Fail
+	reason  V           // see Explain
 	end     func()
 	served  chan struct{} // closed when the server has returned
 }
@@ -33,7 +33,7 @@ type Server[V any] func(ctx context.Context, line *Line[V])
 // a function that runs serve to start, which must call it in a new goroutine.
 //
 // If ctx is done or stop is closed first, Wait returns the result of giveUp instead. It
-// calls that with the value of [Line.Fail], while the server is still running. A caller
+// calls that with the value of [Line.Explain], while the server is still running. A caller
 // that thereby ends the line also waits for the server to return.
 func (s *Lines[K, V]) Wait(ctx context.Context, stop <-chan struct{}, key K, start func(func() error), serve Server[V], giveUp func(V) V) V {
 	value := make(chan V, 1)
@@ -51,7 +51,7 @@ func (s *Lines[K, V]) Wait(ctx context.Context, stop <-chan struct{}, key K, sta
 	case <-stop:
 	}
 	s.mu.Lock()
-	v := line.failure
+	v := line.reason
 	s.mu.Unlock()
 	v = giveUp(v)
 	s.mu.Lock()
@@ -99,11 +99,11 @@ func (l *Line[V]) Len() int {
 	return l.waiting.Len()
 }
 
-// Fail records v as the reason why the server has no value yet.
-func (l *Line[V]) Fail(v V) {
+// Explain records v as the reason why the server has no value yet.
+func (l *Line[V]) Explain(v V) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failure = v
+	l.reason = v
 }
 
 // Serve gives v to the first waiter, provided that at least keep others remain, and

@@ -9,9 +9,9 @@ import "container/list"
 // maxWasted is the number of wasted turns after which a queue counts as overloaded.
 const maxWasted = 3
 
-// An overload tracks the wasted turns of one key. While the queue is overloaded, a
-// caller that gives up passes the turn to the newest waiter. After each lease it still
-// goes to the oldest, so a patient caller keeps advancing.
+// An overload tracks the wasted turns of one key. While the queue is overloaded, the
+// oldest caller passes the turn to the newest if it gives up. The turn after that goes to
+// the oldest again, so a patient caller keeps advancing.
 type overload struct {
 	wasted  int  // turns wasted since a caller was last served in order
 	arrived bool // a caller has entered the queue since the first of them
@@ -19,26 +19,27 @@ type overload struct {
 	unused  bool // the holder is about to release its lease unused
 }
 
-// giveUp records that a caller has given up its turn, and moves its successor to the
-// front of waiting. It returns false if no waiter is likely to use the turn.
-func (o *overload) giveUp(waiting *list.List, wasted bool) bool {
+// chooseSuccessor records that a caller has given up its turn, and moves the next one to
+// the front of waiting. It reports whether that one is worth the process's place in the
+// nodes' queues, where a turn that is wasted holds up all other processes.
+func (o *overload) chooseSuccessor(waiting *list.List, wasted bool) (keepsPlace bool) {
 	if wasted {
 		o.arrived = o.arrived && o.wasted > 0
 		o.wasted++
 	}
 	overloaded := o.wasted >= maxWasted
-	if o.jumped = overloaded && o.arrived && waiting.Len() > 0; o.jumped {
+	if o.jumped = overloaded && !o.jumped && o.arrived && waiting.Len() > 0; o.jumped {
 		waiting.MoveToFront(waiting.Back())
 	}
 	return o.jumped || !overloaded || !wasted
 }
 
-// endLease records the end of a turn that has produced a lease.
-func (o *overload) endLease(waiting *list.List) {
+// recordLease records the end of a turn that has produced a lease.
+func (o *overload) recordLease(waiting *list.List) {
 	switch {
 	case o.unused:
 		o.unused = false
-		o.giveUp(waiting, true)
+		o.chooseSuccessor(waiting, true)
 	case o.jumped:
 		o.jumped = false
 	default:

@@ -1,8 +1,10 @@
 // Package turn schedules competing attempts to acquire a key.
 //
 // Within a process, a [Queue] lets one goroutine at a time contact the nodes,
-// in FIFO order. One that gives up passes its wait, including its place in the nodes'
-// queues, to the next. Unless the nodes order the processes (see [NewFairQueue]), fairness
+// in FIFO order unless it is overloaded. One that gives up passes its wait, including
+// its place in the nodes' queues, to the next.
+//
+// Unless the nodes order the processes (see [NewFairQueue]), fairness
 // between them is cooperative. A process that keeps reacquiring a key periodically
 // leaves it free for others, and waiting processes all poll the same node first (see
 // [Contenders]).
@@ -187,7 +189,7 @@ func (q *Queue) GiveUp(key string, w Wait, wasted bool) (continued bool) {
 	defer q.mu.Unlock()
 	e := q.entries[key]
 	e.trying = false
-	if e.overload.giveUp(&e.waiting, wasted) && e.holder == nil && e.waiting.Len() > 0 {
+	if e.overload.chooseSuccessor(&e.waiting, wasted) && e.holder == nil && e.waiting.Len() > 0 {
 		e.start(Turn{Mine: true, Wait: w})
 		return true
 	}
@@ -227,7 +229,7 @@ func (q *Queue) Free(key string, h Holder, now clock.Instant, met, finished bool
 		return false
 	}
 	e.holder = nil
-	e.overload.endLease(&e.waiting)
+	e.overload.recordLease(&e.waiting)
 	e.streak.last = now
 	if met && !q.fair {
 		e.streak = e.streak.withContention(e.waiting.Len())

@@ -15,6 +15,7 @@ const maxGroup = 127
 type readers struct {
 	following int           // members of the current group that have not finished their attempt
 	limit     int           // largest size of the next group
+	admitted  bool          // a reader has acquired the key since the queue was last empty
 	fullSince clock.Instant // when the key was first found full after the latest grant, or zero
 }
 
@@ -27,12 +28,12 @@ func (q *Queue) Admit(key string, w Wait) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	e := q.entries[key]
-	e.overload.endLease(&e.waiting)
+	e.overload.recordLease(&e.waiting)
 	r := &e.readers
 	for ; r.following < r.limit && e.waiting.Len() > 0 && e.waiting.Front().Value.(*waiter).reads; r.following++ {
 		e.start(Turn{Follows: true, Wait: w})
 	}
-	r.limit, r.fullSince = min(2*r.limit+1, maxGroup), clock.Instant{}
+	r.limit, r.admitted, r.fullSince = min(2*r.limit+1, maxGroup), true, clock.Instant{}
 	return r.following > 0
 }
 
@@ -58,15 +59,15 @@ func (q *Queue) Return(ctx context.Context, c Call) (t Turn, last bool) {
 	return q.await(ctx, c, e, e.waiting.PushFront), false
 }
 
-// Full records that an attempt found key's readers at their limit, and returns for how
-// long that has stopped this process's readers. Groups then start small again, because
-// most of their attempts would fail.
-func (q *Queue) Full(key string, now clock.Instant) time.Duration {
+// RecordFull records that an attempt found key's readers at their limit. Groups then start
+// small again, because most of their attempts would fail. It returns for how long the limit
+// has stopped this process's readers, and whether it has admitted some before that.
+func (q *Queue) RecordFull(key string, now clock.Instant) (stopped time.Duration, admitted bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := &q.entries[key].readers
 	if r.limit = 0; r.fullSince.IsZero() {
 		r.fullSince = now
 	}
-	return now.Lower(r.fullSince)
+	return now.Lower(r.fullSince), r.admitted
 }
