@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -232,19 +231,16 @@ func (f *slotFinder) takeFree(ctx context.Context, leases []*Lease) bool {
 // long as the work takes.
 const passTrips = 4
 
-// waitForAny waits for all slots at once, until it has as many as calls are waiting now, or
-// its pass is over. It serves the calls as slots arrive, but stores the last lease and any
-// surplus.
+// waitForAny waits for all slots at once, until it has one for each call or its pass is over.
+// It serves the calls as slots arrive, but stores the last call's lease and any surplus.
 func (f *slotFinder) waitForAny(ctx context.Context, leases []*Lease) {
 	l := &f.locker
-	var wanted atomic.Int64
-	wanted.Store(int64(f.line.Len()))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	forEach(f.slots(), func(i int, slot string) error {
 		defer cancel()
 		lease := untrace(l.waitForKey(ctx, slot, l.clock.Now()).lease)
-		if lease != nil && wanted.Add(-1) > 0 && f.line.Serve(slotResult{lease: lease}, 1) {
+		if lease != nil && f.line.Serve(slotResult{lease: lease}, 1) {
 			return l.sleep(ctx, passTrips*l.nodes.RoundTrip())
 		}
 		leases[i] = lease
