@@ -59,6 +59,9 @@ func newClient(w *world, place, life int) *client {
 
 const maxClients = 8
 
+// maxBackoff limits the delays that replace a nil Plan.Backoff.
+const maxBackoff = 250 * time.Millisecond
+
 // A jump is time that a client's wall clock counted but its monotonic clock did
 // not, because of a suspension or a forward step.
 type jump struct{ at, by time.Duration }
@@ -111,7 +114,7 @@ func (c *client) open() {
 		// Go scheduler decides which of them calls Backoff first.
 		cfg.Backoff = func(n int) time.Duration {
 			d := w.dice.on(forBackoff, uint64(c.id), uint64(w.now), uint64(n))
-			return d.between(time.Microsecond, min(4*time.Millisecond<<min(n, 6), 250*time.Millisecond))
+			return d.between(time.Microsecond, min(4*time.Millisecond<<min(n, 6), maxBackoff))
 		}
 	}
 	locker, err := redlock.New(nodes, cfg)
@@ -123,8 +126,13 @@ func (c *client) open() {
 
 // within returns a context that is canceled after d on the client's clock.
 func (c *client) within(d time.Duration) (context.Context, func()) {
+	return c.withinParent(context.Background(), d)
+}
+
+// withinParent is like within, but the context is also canceled with parent.
+func (c *client) withinParent(parent context.Context, d time.Duration) (context.Context, func()) {
 	w := c.world
-	ctx, cancel := context.WithCancelCause(context.Background())
+	ctx, cancel := context.WithCancelCause(parent)
 	end := &event{whose: c, timer: true, rank: c.rank(rankWorker) + 1, do: func() { cancel(context.DeadlineExceeded) }}
 	w.mu.Lock()
 	end.at = w.now + max(1, c.clock.real(d))

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -42,6 +43,19 @@ func (p *processClock) NewTimer(d time.Duration) clock.Timer {
 	t.event = event{whose: p.client, timer: true, rank: p.client.rank(rankTimer), do: func() { t.fired <- time.Time{} }}
 	t.Reset(d)
 	return t
+}
+
+// A deadlineContext reports the simulated time at which its Context is canceled.
+type deadlineContext struct {
+	context.Context
+	world *world
+	at    time.Duration
+}
+
+// Deadline returns a time for which [time.Until] gives the simulated time left. The
+// result changes, because the bubble's clock does not advance.
+func (c deadlineContext) Deadline() (time.Time, bool) {
+	return time.Now().Add(c.at - time.Duration(c.world.shown.Load())), true
 }
 
 type timer struct {

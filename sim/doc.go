@@ -4,7 +4,8 @@
 //
 // A seed determines the cluster, the workload and the faults. The same seed
 // produces the same run, except in the rare cases where the Go scheduler orders
-// goroutines of one process, as in calls with several keys or slots.
+// goroutines of one process, as in calls with several keys or slots, or readers
+// that are admitted together.
 //
 //	go test ./sim                                                  # 1,500 seeds per workload
 //	go test ./sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # another range
@@ -44,7 +45,7 @@
 //
 // # Workloads
 //
-// Each seed runs five workloads. The [Draw] workload checks leases. The
+// Each seed runs six workloads. The [Draw] workload checks leases. The
 // [DrawCallers] workload adds zones, simultaneous callers, redelivered
 // handovers and Close during work. It checks that a token is taken over at most
 // once, that errors name causes that occurred, and that functions which return
@@ -56,9 +57,11 @@
 //
 // The [DrawFair] workload mixes writers, readers and semaphores; see Waiting.
 //
-// The [DrawRestores] workload runs any of the others. It then checks that a lease on
+// The [DrawRestores] workload runs any of the above. It then checks that a lease on
 // a bare majority survives the failure of a minority, or that a lease ends once its
 // key is deleted, whichever nodes its holder reaches.
+//
+// The [DrawProgress] workload checks that waiters get their turns; see Progress.
 //
 // IDs such as I1 in comments refer to the invariants in
 // test/mutants/verdict.go, which classifies violations by their text.
@@ -119,6 +122,38 @@
 // reservations must be gone five seconds after the last attempt. Some runs then check,
 // on healthy nodes, that waiters are served in order of arrival, that all slots are
 // usable, or that Close ends all waits. These calls must leave nothing on the nodes.
+//
+// # Progress
+//
+// [DrawProgress] checks that callers get their turns, while the judge checks safety as
+// usual. Each plan has one of three checks, and no other faults. To run only these:
+//
+//	make soak SEEDS=200000 SWARM=Progress
+//
+// Under overload, with Fair, some clients call in a loop. The others get more calls than
+// they can serve, each with a deadline of two or three rounds of all clients. The calls
+// are for a lock, a read-write lock, a semaphore or two keys. Once the first deadlines
+// have passed, no client may have more than eight turns while another has none. Grants
+// to one client that overlap count as one turn.
+//
+//	overload       # ends when each client has had "acts" turns
+//	streams 1      # the first client gets a call about every "spacing"; regular spaces them evenly
+//	deadline 1s    # for those calls; with cancels, their contexts report no deadline
+//	hold 50ms      # how long each lease is held
+//	firstreads     # the first client reads and the others write; also firstwrites, reads, semaphore
+//	single 1       # with "keys 2", the last client locks only the second key, and the others both
+//
+// With a minority of nodes down, cut off or quarantined, clients contend for one key.
+// As under overload, it may never lack a holder for longer than NodeTimeout, two backoffs
+// of 250ms and 20 round trips. Beyond one such gap, a handover may take four round trips
+// and 32ms on average.
+//
+//	minority       # ends after "acts" turns; the faults are ordinary lines
+//
+// A slow client, whose round trip exceeds its NodeTimeout, waits for a free key. Once its
+// first attempt has been undone, at most a tenth of another client's tries may fail.
+//
+//	lag 60ms       # added to the first client's round trips; the second tries "acts" times
 //
 // # Use from Go
 //

@@ -58,7 +58,9 @@ func (w *world) epilogue() {
 
 // maxTransit returns the longest time that a message can be in transit after
 // all faults have ended.
-func (w *world) maxTransit() time.Duration { return 10*time.Millisecond + w.plan.Weather.Slowest }
+func (w *world) maxTransit() time.Duration {
+	return max(10*time.Millisecond, w.plan.Far) + w.plan.Weather.Slowest
+}
 
 // awaitRecovery waits until all clients have reconnected and no node is quarantined.
 func (w *world) awaitRecovery() {

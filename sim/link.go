@@ -69,7 +69,17 @@ func (l *link) String() string { return l.node.name }
 
 // delay returns a message's one-way latency: half the minimum round trip plus
 // the delay from Plan.Weather.
-func (l *link) delay(purpose uint64) time.Duration { return l.far/2 + l.extra(purpose) }
+func (l *link) delay(purpose uint64) time.Duration { return (l.far+l.lag())/2 + l.extra(purpose) }
+
+// lag returns the extra round-trip time of a slow client. With Plan.Zones, it spares
+// the client's nearby node, unless that alone is a majority.
+func (l *link) lag() time.Duration {
+	w := l.client.world
+	if w.calm || l.client.place > 0 || w.plan.Zones && l.node.id == 0 && len(w.nodes) > 1 {
+		return 0
+	}
+	return w.plan.progress.lag
+}
 
 func (l *link) extra(purpose uint64) time.Duration {
 	w := l.client.world

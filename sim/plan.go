@@ -107,6 +107,8 @@ type Plan struct {
 
 	// ReadFor, if positive, is the time before which readers keep their leases.
 	ReadFor time.Duration
+
+	progress progress // set by DrawProgress and Parse
 }
 
 // Weather specifies random network delays and failures that can affect any

@@ -30,6 +30,12 @@ func (p Plan) String() string {
 	if p.Unfair > 0 {
 		line("unfair %d", p.Unfair)
 	}
+	if p.progress.streams > 0 {
+		line("streams %d", p.progress.streams)
+	}
+	if p.progress.single > 0 {
+		line("single %d", p.progress.single)
+	}
 	for _, flag := range p.flags() {
 		if *flag.is {
 			line("%s", flag.name)
@@ -66,6 +72,8 @@ func (p *Plan) flags() []setting[bool] {
 		{"zones", &p.Zones}, {"callers", &p.Callers}, {"restores", &p.Restores},
 		{"strict", &p.Strict}, {"marked", &p.Marked}, {"initialized", &p.Initialized}, {"sentinel", &p.Sentinel},
 		{"fair", &p.Fair}, {"mixed", &p.Mixed},
+		{"overload", &p.progress.overload}, {"minority", &p.progress.minority}, {"regular", &p.progress.regular},
+		{"cancels", &p.progress.cancels}, {"firstreads", &p.progress.firstReads}, {"firstwrites", &p.progress.firstWrites},
 	}
 }
 
@@ -74,6 +82,7 @@ func (p *Plan) durations() []setting[time.Duration] {
 		{"ttl", &p.TTL}, {"maxttl", &p.MaxTTL}, {"firstmaxttl", &p.FirstMaxTTL}, {"maxhold", &p.MaxHold}, {"timeout", &p.Timeout}, {"skew", &p.Skew},
 		{"think", &p.Think}, {"length", &p.Length}, {"near", &p.Near}, {"far", &p.Far}, {"delay", &p.Weather.Delay}, {"slowest", &p.Weather.Slowest},
 		{"readfor", &p.ReadFor},
+		{"lag", &p.progress.lag}, {"hold", &p.progress.hold}, {"deadline", &p.progress.deadline}, {"spacing", &p.progress.spacing},
 	}
 }
 
@@ -88,6 +97,7 @@ func (p *Plan) numbers() []setting[int] {
 	return []setting[int]{
 		{"nodes", &p.Nodes}, {"clients", &p.Clients}, {"keys", &p.Keys}, {"workers", &p.Workers}, {"acts", &p.Acts},
 		{"unidentified", &p.Unidentified}, {"unfair", &p.Unfair}, {"slots", &p.Slots},
+		{"streams", &p.progress.streams}, {"single", &p.progress.single},
 	}
 }
 

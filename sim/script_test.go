@@ -71,11 +71,14 @@ func TestPlanRoundTripsThroughParse(t *testing.T) {
 		if seed%3 == 2 {
 			p = DrawFair(seed)
 		}
+		if seed%5 == 4 {
+			p = DrawProgress(seed)
+		}
 		q, err := Parse(p.String())
 		if err != nil {
 			t.Fatalf("%v\n%s", err, p)
 		}
-		if p.String() != q.String() {
+		if p.String() != q.String() || p.progress != q.progress {
 			t.Fatalf("%s\nafter a round trip:\n%s", p, q)
 		}
 	}

@@ -64,12 +64,23 @@ func TestSwarmRestores(t *testing.T) {
 	runSwarm(t, DrawRestores, "bare majority survived", "freed lease ended")
 }
 
-// runSwarm runs the plans of draw. A long run must include every kind of fault
-// that draw can pick, and the given events.
-func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
-	var sum summary
+func TestSwarmProgress(t *testing.T) {
+	n := 400 / slower // these schedules are longer than the others
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "sim.seeds" {
+			n = *seeds
+		}
+	})
+	if sum := runSeeds(t, DrawProgress, n); sum.schedules >= 400 {
+		sum.require(t, "overload checked", "minority checked", "slow client checked", "deadline passed",
+			"readers overlap in a process", "reader behind a writer", "semaphore full", "restart", "outage", "stop", "cut", "wipe")
+	}
+}
+
+// runSeeds runs n plans of draw, or until one fails.
+func runSeeds(t *testing.T, draw func(uint64) Plan, n int) (sum summary) {
 	said := time.Now()
-	for seed := *start; seed < *start+uint64(*seeds); seed++ {
+	for seed := *start; seed < *start+uint64(n); seed++ {
 		r := Run(t, draw(seed))
 		sum.add(r)
 		if len(r.Violations) > 0 {
@@ -82,7 +93,13 @@ func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 		}
 	}
 	t.Log(sum.String())
-	if sum.schedules >= 1000 {
+	return sum
+}
+
+// runSwarm runs the plans of draw. A long run must include every kind of fault
+// that draw can pick, and the given events.
+func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
+	if sum := runSeeds(t, draw, *seeds); sum.schedules >= 1000 {
 		strict, mixed := draw(*start).Strict, draw(*start).Mixed
 		for name, k := range kinds {
 			wrongRate := name == "race" || name == "raced"
@@ -90,11 +107,7 @@ func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
 				events = append(events, name)
 			}
 		}
-		for _, name := range events {
-			if sum.faults[name] == 0 {
-				t.Errorf("no fault of kind %s in %d schedules", name, sum.schedules)
-			}
-		}
+		sum.require(t, events...)
 		if sum.beside == 0 {
 			t.Errorf("no concurrent batches on a connection in %d schedules", sum.schedules)
 		}
@@ -147,6 +160,16 @@ func (s *summary) add(r Result) {
 	s.traces[r.Trace] = struct{}{}
 	for kind, n := range r.Faults {
 		s.faults[kind] += n
+	}
+}
+
+// require fails the test unless each of the events has occurred.
+func (s *summary) require(t *testing.T, events ...string) {
+	t.Helper()
+	for _, name := range events {
+		if s.faults[name] == 0 {
+			t.Errorf("no fault of kind %s in %d schedules", name, s.schedules)
+		}
 	}
 }
 

@@ -59,6 +59,10 @@ func (c *worker) work() {
 		c.runMixed(&d)
 		return
 	}
+	if w.plan.checksProgress() {
+		c.runProgress(&d)
+		return
+	}
 	acts, think := w.plan.Acts, w.plan.Think
 	if c.contends() {
 		acts, think = 3*acts, think/8

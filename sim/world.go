@@ -34,6 +34,7 @@ const (
 	forMarker
 	forFair
 	forRestores
+	forProgress
 )
 
 // Ranks order events that are due in the same nanosecond.
@@ -81,6 +82,7 @@ type world struct {
 	markers   int            // number of markers written
 
 	judge  *judge
+	turns  *turns // nil unless the plan checks progress
 	trace  trace
 	counts map[string]int
 	events int
@@ -139,7 +141,10 @@ func Run(t *testing.T, p Plan) (r Result) {
 func newWorld(p Plan) *world {
 	w := &world{plan: p, dice: dice(mix(p.Seed)), start: time.Now(), counts: map[string]int{}, owners: map[redlock.Token]*client{}, copies: map[Fault]data{}}
 	w.judge = newJudge(w)
-	if p.Mixed {
+	if p.checksProgress() {
+		w.turns = newTurns(w)
+	}
+	if p.Mixed || p.checksProgress() {
 		w.count(p.options())
 	}
 	for i := range p.Nodes {
@@ -169,7 +174,7 @@ func (w *world) play() {
 		c.start()
 	}
 	w.drive(func() bool { return w.workloadDone() && (w.plan.Script == nil || w.pending == 0) })
-	if d := w.dice.on(forPlan, 2); d.chance(0.5) { // let active faults run for their full duration
+	if d := w.dice.on(forPlan, 2); d.chance(0.5) && w.turns == nil { // let active faults run for their full duration
 		w.pass(max(0, w.over-w.now))
 		w.drive(w.workloadDone)
 	}
