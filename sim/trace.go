@@ -60,6 +60,9 @@ func (t *trace) op(n *node, c *client, op *redlock.Op) {
 		uint64(op.Reply.Vote), uint64(rise))
 	if w.plan.Verbose {
 		w.logf("%s: %s's %s of %s %s: %s %v fence %d (was %d)", n.name, c.name, op.Kind, op.Key, op.Token.Digest(), op.Reply.Vote, op.Reply.Err, op.Reply.Fence, op.Fence)
+		if op.Waiter != nil {
+			w.logf("%s:   as waiter %s, with %d ahead", n.name, op.Waiter.ID, op.Reply.Ahead)
+		}
 	}
 }
 

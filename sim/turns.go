@@ -113,6 +113,7 @@ func (c *worker) takeTurn(ctx context.Context, d *dice) {
 	holds, err := c.acquireKeys(ctx, d)
 	if err != nil {
 		w.locked(func() {
+			w.logf("%s gives up: %v", c.name, err)
 			if ctx.Err() == nil || class(err) == classOther {
 				w.failProgress("%s: wrong cause: a waiting call returned %v", c.name, err)
 			} else if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
