@@ -77,8 +77,8 @@ type attemptPlan struct {
 	first   int           // the node to query before the others, or turn.AllNodes
 	waiter  *fair.Waiter  // the caller's entry in the nodes' queues, or nil
 
-	goal     round.Goal    // Decided, or HeldOrSplit to give up a split vote early
-	previous *AttemptError // with HeldOrSplit, the call's previous failure or nil
+	goal     round.Goal    // HeldOrSplit gives up a split vote early
+	previous *AttemptError // the previous failure of a call that does not wait for a held key, or nil
 }
 
 // attempt runs Redlock once. start is the current time. Validity counts from

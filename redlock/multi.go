@@ -193,7 +193,7 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 			}
 			res = s.tryBatch(ctx, len(s.held)+1, l.waitForKey)
 		}
-		if res.interrupted {
+		if res.err != nil {
 			for _, lease := range s.held {
 				l.queue.Waste(lease.key, (*holder)(lease))
 			}

@@ -72,11 +72,7 @@ func (l *Locker) admitReaders(key string, p pacer) {
 // fails, the reader waits at the front of the queue, and next is the result of that.
 func (l *Locker) followReader(ctx context.Context, call turn.Call, t turn.Turn) (res result, next turn.Turn) {
 	p, _ := t.Wait.(pacer)
-	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
-	if p != nil {
-		plan = p.plan(plan)
-	}
-	res = l.attempt(ctx, call.Key, l.clock.Now(), plan)
+	res = l.attempt(ctx, call.Key, l.clock.Now(), l.planAttempt(p))
 	if res.lease != nil {
 		if l.queue.Finish(call.Key) {
 			stopPacer(p)

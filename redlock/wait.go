@@ -63,11 +63,7 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 		pacer = l.newPacer(key, t.Yield > 0)
 	}
 	try := func() result {
-		plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
-		if pacer != nil {
-			plan = pacer.plan(plan)
-		}
-		res := l.attemptInTime(ctx, key, plan)
+		res := l.attemptInTime(ctx, key, l.planAttempt(pacer))
 		won, wasted = res.lease, res.interrupted && r.failures == 0
 		return res
 	}
@@ -94,6 +90,16 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 
 // maxBlockedShift limits the pause after attempts that were too slow to 16 times their duration.
 const maxBlockedShift = 4
+
+// planAttempt returns the plan for an attempt of a waiting call. p may be nil. The attempt
+// gives up a split vote early, so that it does not keep a minority while nodes hang.
+func (l *Locker) planAttempt(p pacer) attemptPlan {
+	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes, goal: round.HeldOrSplit}
+	if p != nil {
+		plan = p.plan(plan)
+	}
+	return plan
+}
 
 // passTurn ends the caller's turn for key. won is its lease, and p its pacer; either may
 // be nil. wasted means that it had no time to finish an attempt.
@@ -207,7 +213,6 @@ func (p *pollingPacer) pause(ctx context.Context, failed result) error {
 
 func (p *pollingPacer) plan(plan attemptPlan) attemptPlan {
 	plan.first = p.contenders.First(p.locker.nodes.Len(), p.locker.nodes.CanGoFirst)
-	plan.goal = round.HeldOrSplit // do not keep a minority while waiting for hung nodes
 	return plan
 }
 

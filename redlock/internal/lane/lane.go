@@ -195,11 +195,15 @@ func (l *Lane) Standing(now clock.Instant) error {
 // Latency returns how long the node took for its most recent reply.
 func (l *Lane) Latency() time.Duration { return time.Duration(l.latency.Load()) }
 
-// Silence returns how long the oldest unanswered request has waited, or zero if there is none.
+// Silence returns how long the lane has waited for a connection or for its oldest unanswered
+// request, or zero if it waits for neither.
 func (l *Lane) Silence(now clock.Instant) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.state == reconnecting {
+	switch l.state {
+	case connecting:
+		return now.Lower(l.born)
+	case reconnecting:
 		return now.Lower(l.since)
 	}
 	return l.oldestFlightAge(now)
