@@ -188,7 +188,7 @@ func failedAnswer(a audit.Answer, err error) audit.Answer {
 
 // addOwnView adds to a the state that the Locker has observed for node i.
 func (l *Locker) addOwnView(i int, a *audit.Answer) {
-	a.Standing = l.nodeError(i, l.clock.Now())
+	a.Standing = l.nodes.CannotVote(i, l.clock.Now())
 	a.Hung, a.Barred = errors.Is(a.Standing, lane.ErrStalled), errors.Is(a.Standing, protocol.ErrNoVoter)
 	a.Met, a.Run, a.MarkerID = l.nodes.WasMet(i), l.voters.Met(i), l.voters.MarkerID(i)
 }

@@ -538,7 +538,7 @@ func TestFairIgnoresHungMinority(t *testing.T) {
 		s.wantOrderly(s.contend(workers, 18, 3*timeout), 0, 3*timeout)
 		time.Sleep(time.Second)
 		for _, l := range workers {
-			if l.nodeError(0, l.clock.Now()) == nil {
+			if l.nodes.CannotVote(0, l.clock.Now()) == nil {
 				s.Fatal("a lane has not given up")
 			}
 		}

@@ -326,7 +326,7 @@ func (c fenceClient) nodesReady(ctx context.Context, voting bool) bool {
 		return false
 	}
 	for i, v := range seen.Votes {
-		if v.Err != nil || voting && c.nodeError(i, c.clock.Now()) != nil {
+		if v.Err != nil || voting && c.nodes.CannotVote(i, c.clock.Now()) != nil {
 			return false
 		}
 	}

@@ -213,15 +213,3 @@ func (c *core) recordFirstConnect(i int, up bool) {
 		close(c.ready)
 	}
 }
-
-// nodeError returns the reason why node i does not currently count toward the
-// quorum, or nil if it counts.
-func (c *core) nodeError(i int, now clock.Instant) error {
-	if err := c.nodes.Standing(i, now); err != nil {
-		return err
-	}
-	if why := c.voters.Quarantined(i, now, now); why != nil {
-		return why
-	}
-	return nil
-}

@@ -40,7 +40,7 @@ func skipQuarantines(t testing.TB, l *Locker) {
 func awaitVoters(t testing.TB, l *Locker) {
 	t.Helper()
 	for i := range l.nodes.Len() {
-		eventually(t, "the node may vote", true, func() bool { return l.nodes.WasMet(i) && l.nodeError(i, l.clock.Now()) == nil })
+		eventually(t, "the node may vote", true, func() bool { return l.nodes.WasMet(i) && l.nodes.CannotVote(i, l.clock.Now()) == nil })
 	}
 }
 

@@ -539,8 +539,8 @@ func TestIneligibleNodeGetsNoOperationsOrVote(t *testing.T) {
 							if !errors.Is(vote.Err, protocol.ErrNoVoter) || !strings.Contains(vote.String(), c.words) || vote.Quarantined != 0 {
 								t.Errorf("vote %v", vote)
 							}
-							if err := l.nodeError(0, l.clock.Now()); !errors.Is(err, protocol.ErrNoVoter) {
-								t.Errorf("nodeError = %v, want ErrNoVoter", err)
+							if err := l.nodes.CannotVote(0, l.clock.Now()); !errors.Is(err, protocol.ErrNoVoter) {
+								t.Errorf("CannotVote = %v, want ErrNoVoter", err)
 							}
 							time.Sleep(3 * time.Second)
 						}
@@ -732,7 +732,7 @@ func TestServersCanSwapAddresses(t *testing.T) {
 				quarantined := 0
 				for i := range 2 {
 					var why *QuarantineError
-					if errors.As(l.nodeError(i, l.clock.Now()), &why) {
+					if errors.As(l.nodes.CannotVote(i, l.clock.Now()), &why) {
 						quarantined++
 					}
 				}

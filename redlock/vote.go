@@ -99,7 +99,7 @@ func longestValue(votes []round.Vote) (n int) {
 func (l *Locker) markQuarantined(votes []Vote, now clock.Instant) {
 	for i := range votes {
 		var why *QuarantineError
-		if (votes[i].Err == round.ErrSilent || votes[i].Err == round.ErrNotAwaited) && errors.As(l.nodeError(i, now), &why) {
+		if (votes[i].Err == round.ErrSilent || votes[i].Err == round.ErrNotAwaited) && errors.As(l.nodes.CannotVote(i, now), &why) {
 			votes[i].Err, votes[i].Quarantined = why, why.For
 		}
 	}
@@ -114,7 +114,7 @@ func (l *Locker) discountDenials(votes []Vote, now clock.Instant) (changed bool)
 	var reasons [maxNodes]error
 	voters := 0
 	for i := range votes {
-		reasons[i] = l.nodeError(i, now)
+		reasons[i] = l.nodes.CannotVote(i, now)
 		if _, quarantined := reasons[i].(*QuarantineError); reasons[i] == nil || !quarantined && !l.cfg.Strict {
 			voters++
 		}
@@ -137,7 +137,7 @@ func (l *Locker) contendingVoters(votes []Vote) (voters fair.NodeSet) {
 	now := l.clock.Now()
 	for i, v := range votes {
 		denied = denied || v.Vote == quorum.Denied
-		if (v.Vote == quorum.Granted || v.Vote == quorum.Denied || v.Err == round.ErrNotAwaited) && l.nodeError(i, now) == nil {
+		if (v.Vote == quorum.Granted || v.Vote == quorum.Denied || v.Err == round.ErrNotAwaited) && l.nodes.CannotVote(i, now) == nil {
 			voters = voters.With(i)
 		}
 	}
@@ -170,7 +170,7 @@ func isUnanswered(votes []Vote) bool {
 			replied++
 		}
 	}
-	return replied < quorum.Majority(len(votes)) && anySilent(votes)
+	return anySilent(votes) && replied < quorum.Majority(len(votes))
 }
 
 // mostCommonHolder returns the holder that most votes name, or "" if they name none.

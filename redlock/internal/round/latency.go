@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 )
@@ -35,7 +34,7 @@ func (n *Nodes) AreTooSlow(timeout, left time.Duration) bool {
 	}
 	timely, now := 0, n.clock.Now()
 	for i, l := range n.lanes {
-		if l.Latency() <= timeout && n.canVote(i, now) {
+		if l.Latency() <= timeout && n.CannotVote(i, now) == nil {
 			timely++
 		}
 	}
@@ -56,11 +55,7 @@ func (n *Nodes) RoundTrip() time.Duration {
 // would count, and it has no request that such a round would have stopped waiting for.
 func (n *Nodes) CanGoFirst(i int) bool {
 	now := n.clock.Now()
-	return n.canVote(i, now) && n.lanes[i].Silence(now) <= n.firstTimeout(i)
-}
-
-func (n *Nodes) canVote(i int, now clock.Instant) bool {
-	return n.Standing(i, now) == nil && n.voters.Quarantined(i, now, now) == nil
+	return n.CannotVote(i, now) == nil && n.lanes[i].Silence(now) <= n.firstTimeout(i)
 }
 
 // firstTimeout returns how long a staged round waits for node i if it is first. The time

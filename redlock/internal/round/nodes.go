@@ -57,6 +57,18 @@ func (n *Nodes) Node(i int) node.Node { return n.lanes[i].Node }
 // Standing returns the reason why node i is not being sent operations, or nil.
 func (n *Nodes) Standing(i int, now clock.Instant) error { return n.lanes[i].Standing(now) }
 
+// CannotVote returns the reason why node i does not currently count toward the quorum,
+// or nil if it counts.
+func (n *Nodes) CannotVote(i int, now clock.Instant) error {
+	if err := n.Standing(i, now); err != nil {
+		return err
+	}
+	if why := n.voters.Quarantined(i, now, now); why != nil {
+		return why
+	}
+	return nil
+}
+
 // WasMet reports whether the first attempt to connect to node i has finished.
 func (n *Nodes) WasMet(i int) bool { return n.lanes[i].WasMet() }
 

@@ -64,9 +64,9 @@ func (r *Contenders) Expect() { r.staged, r.Failures = true, patient-2 }
 // It is the first from [FirstNode] on that can vote, so competitors agree on it as long
 // as they see the same faults.
 func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
-	first, voters := AllNodes, 0
+	start, first, voters := FirstNode(r.key, nodes), AllNodes, 0
 	for i := range nodes {
-		if n := (FirstNode(r.key, nodes) + i) % nodes; r.failing&(1<<n) == 0 && canVote(n) {
+		if n := (start + i) % nodes; r.failing&(1<<n) == 0 && canVote(n) {
 			if voters++; voters == 1 {
 				first = n
 			}
