@@ -30,8 +30,9 @@ import (
 // for each second that the process held the key, with a minimum of 16 ms and a
 // maximum of 250 ms.
 //
-// While a majority of nodes replies too slowly for Config.NodeTimeout or ctx's deadline,
-// Acquire does not set the key, because that would only keep it from other clients.
+// Once a majority of nodes has proved too slow for Config.NodeTimeout or ctx's deadline,
+// Acquire does not set the key until they reply in time, because that would only keep it
+// from other clients.
 //
 // If ctx is done or the Locker is closed, the error wraps that cause and the
 // result of the latest attempt on key, even if another goroutine made it:
@@ -73,11 +74,9 @@ func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
 
 // An attemptPlan specifies how an attempt queries the nodes.
 type attemptPlan struct {
-	timeout time.Duration // how long to wait for replies
-	first   int           // the node to query before the others, or turn.AllNodes
-	waiter  *fair.Waiter  // the caller's entry in the nodes' queues, or nil
-
-	goal     round.Goal    // HeldOrSplit gives up a split vote early
+	timeout  time.Duration // how long to wait for replies
+	first    int           // the node to query before the others, or turn.AllNodes
+	waiter   *fair.Waiter  // the caller's entry in the nodes' queues, or nil
 	previous *AttemptError // the previous failure of a call that does not wait for a held key, or nil
 }
 
@@ -90,11 +89,12 @@ func (l *Locker) attempt(ctx context.Context, key string, start clock.Instant, p
 	token := withHolderName(newToken(), l.cfg.Name)
 
 	// Fan-out. Send SET key token NX PX ttl to the nodes. With Config.Fair, also keep
-	// the caller's place in the queues.
+	// the caller's place in the queues. Give up a split vote early, so as not to keep a
+	// minority while nodes hang.
 	entries, afterFailure := plan.waiter.BeginAttempt()
 	r := l.nodes.Start(round.Spec{
 		Op: l.acquireOp(key, token, start), Waiters: entries,
-		Start: start, Timeout: plan.timeout, Goal: plan.goal,
+		Start: start, Timeout: plan.timeout, Goal: round.HeldOrSplit,
 		Staged: plan.first != turn.AllNodes, First: plan.first,
 		NodeTimeout: l.nodeTimeout, Previous: splitVotes(plan.previous),
 	})

@@ -183,14 +183,15 @@ func (s *keySet) waitForAll(ctx context.Context) *AttemptError {
 	}
 	var latest *AttemptError // why the call last had to wait
 	for len(s.held) < len(s.keys) {
-		res := result{err: &AttemptError{}}
-		if !l.areNodesTooSlow(ctx) {
+		var res result
+		mustWait := l.areNodesTooSlow(ctx)
+		if !mustWait {
 			res = s.tryBatch(ctx, len(s.keys), l.tryUnlessAwaited)
-		}
-		if res.err != nil && !res.interrupted {
-			if hasAttemptResult(res.err) {
+			if mustWait = res.err != nil && !res.interrupted; mustWait && hasAttemptResult(res.err) {
 				latest = res.err
 			}
+		}
+		if mustWait {
 			res = s.tryBatch(ctx, len(s.held)+1, l.waitForKey)
 		}
 		if res.err != nil {

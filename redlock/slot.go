@@ -124,6 +124,11 @@ func (s *semaphore) wait(ctx context.Context) result {
 		return failedResult(err)
 	}
 	defer l.endCall()
+	if l.areNodesTooSlow(ctx) { // the slotFinder does not know ctx's deadline
+		if res := l.probe(ctx, s.gate()); res.interrupted {
+			return res
+		}
+	}
 	serve := func(ctx context.Context, line *turn.Line[slotResult]) { (&slotFinder{s, line}).run(ctx) }
 	giveUp := func(tried slotResult) slotResult {
 		return slotResult{err: interruptedResult(l.interruption(ctx), s.latestFailure(tried.err)).err}

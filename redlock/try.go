@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/round"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
@@ -49,7 +48,7 @@ func (l *Locker) tryWithin(ctx context.Context, key string, limit time.Duration,
 	r, start := retrier{locker: l, previous: o.previous}, l.clock.Now()
 	budget := retryBudget{start, limit}
 	try := func() result {
-		return l.attempt(ctx, key, start, attemptPlan{timeout: budget.left(start), first: turn.AllNodes, goal: round.HeldOrSplit, previous: r.previous})
+		return l.attempt(ctx, key, start, attemptPlan{timeout: budget.left(start), first: turn.AllNodes, previous: r.previous})
 	}
 	if !o.retrySplit {
 		return l.registerLease(try())
@@ -150,6 +149,7 @@ func (l *Locker) tryUnlessAwaited(ctx context.Context, key string, now clock.Ins
 		return result{err: &AttemptError{}} // no cause needed: the caller falls back to waitForKey
 	}
 	res := l.tryNow(ctx, key, now, tryOptions{limit: l.nodeTimeout})
+	l.recordUnanswered(res, now)
 	if lease := res.lease; lease != nil {
 		l.queue.Count(key, (*holder)(lease), lease.acquiredAt, lease.attempts)
 	}

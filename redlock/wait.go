@@ -91,10 +91,9 @@ func (l *Locker) takeTurn(ctx context.Context, key string, t turn.Turn) result {
 // maxBlockedShift limits the pause after attempts that were too slow to 16 times their duration.
 const maxBlockedShift = 4
 
-// planAttempt returns the plan for an attempt of a waiting call. p may be nil. The attempt
-// gives up a split vote early, so that it does not keep a minority while nodes hang.
+// planAttempt returns the plan for an attempt of a waiting call. p may be nil.
 func (l *Locker) planAttempt(p pacer) attemptPlan {
-	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes, goal: round.HeldOrSplit}
+	plan := attemptPlan{timeout: l.nodeTimeout, first: turn.AllNodes}
 	if p != nil {
 		plan = p.plan(plan)
 	}
@@ -127,10 +126,16 @@ func (l *Locker) attemptInTime(ctx context.Context, key string, plan attemptPlan
 	}
 	start := l.clock.Now()
 	res := l.attempt(ctx, key, start, plan)
+	l.recordUnanswered(res, start)
+	return res
+}
+
+// recordUnanswered informs areNodesTooSlow if an attempt that began at start has ended
+// without replies from a majority.
+func (l *Locker) recordUnanswered(res result, start clock.Instant) {
 	if res.err != nil && isUnanswered(res.err.Votes) {
 		l.nodes.RecordUnanswered(l.clock.Now().Lower(start))
 	}
-	return res
 }
 
 // probe measures whether the nodes are still too slow, and returns a failure if so. It

@@ -829,22 +829,39 @@ func TestSlowWaiterSetsNoKeysUntilNodesAreFast(t *testing.T) {
 }
 
 func TestWaiterStopsSettingKeysIfDeadlineIsWithinRoundTrip(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		mem, nodes := memNodes(3)
-		setLag(mem, 100*time.Millisecond)
-		l := newLocker(t, nodes, Config{})
-		<-l.ready
-		time.Sleep(time.Millisecond)
-		for _, do := range []doFunc{lockOf, lockOf, locksOf("k", "l")} {
-			ctx, cancel := context.WithTimeout(t.Context(), 80*time.Millisecond)
-			if err := do(ctx, l, func() {}); !errors.Is(err, context.DeadlineExceeded) || acquiresOn(mem) != 3 {
-				t.Errorf("got %v after %d acquires, want DeadlineExceeded after the 3 of the first call", err, acquiresOn(mem))
-			}
-			cancel()
-			time.Sleep(time.Second)
-		}
-		mustWaitForLock(t, l)
-	})
+	kinds := map[string]doFunc{"lock": lockOf, "keys": locksOf("k", "l"), "slot": slotOf(2)}
+	for name, first := range kinds {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				mem, nodes := memNodes(3)
+				setLag(mem, 100*time.Millisecond)
+				l := newLocker(t, nodes, Config{})
+				<-l.ready
+				time.Sleep(time.Millisecond)
+				call := func(do doFunc) (acquires int) {
+					before := acquiresOn(mem)
+					ctx, cancel := context.WithTimeout(t.Context(), 80*time.Millisecond)
+					defer cancel()
+					if err := do(ctx, l, func() {}); !errors.Is(err, context.DeadlineExceeded) {
+						t.Errorf("got %v, want DeadlineExceeded", err)
+					}
+					time.Sleep(time.Second)
+					return acquiresOn(mem) - before
+				}
+				if call(first) == 0 {
+					t.Error("the first call made no attempt")
+				}
+				for name, later := range kinds {
+					if n := call(later); n != 0 {
+						t.Errorf("%s: the nodes executed %d acquires of a later call, want 0", name, n)
+					}
+				}
+				if err := first(t.Context(), l, func() {}); err != nil {
+					t.Errorf("without a deadline: %v", err)
+				}
+			})
+		})
+	}
 }
 
 // One round trip fits into NodeTimeout, but the second one for the fencing token does not.
