@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/random"
@@ -38,6 +39,7 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{"deadlines", "of-others'-turns", 0.8, 1.2, overload{50 * time.Millisecond, lockOf, lockOf}.share},
+	{"deadlines/faults", "of-others'-turns", 0.8, 1.2, overload{50 * time.Millisecond, lockOf, lockOf}.shareWithFaults},
 	{"readers", "writer's-turns", 0, 2, readersBehindWriter},
 	{"slots", "of-plain-locks", 0.85, 1.2, slotUse(false)},
 	{"slots/Fair", "of-plain-locks", 0.75, 1.2, slotUse(true)},
@@ -148,6 +150,30 @@ func (o overload) share(t testing.TB, deploy func() deployment) float64 {
 		t.Errorf("the other Lockers got %.0f turns in all, want at least 30", turns[1])
 	}
 	return turns[0] / (turns[1] / 4)
+}
+
+// shareWithFaults is like share, but the Lockers' clocks differ by minutes, and a node is cut
+// off while they run.
+func (o overload) shareWithFaults(t testing.TB, deploy func() deployment) float64 {
+	return o.share(t, func() deployment { return &faultyDeployment{deployment: deploy()} })
+}
+
+// A faultyDeployment sets each Locker's clock a minute ahead of the previous one's, and cuts
+// off a node when the fifth Locker has connected.
+type faultyDeployment struct {
+	deployment
+	lockers int
+}
+
+func (d *faultyDeployment) locker(cfg Config, rtt time.Duration) *Locker {
+	skewed := clock.NewSkewed(1)
+	skewed.Step(time.Since(skewed.Now().Wall()) + time.Duration(d.lockers)*time.Minute)
+	cfg.Clock = skewed
+	l := d.deployment.locker(cfg, rtt)
+	if d.lockers++; d.lockers == 5 {
+		d.cutOff(0)
+	}
+	return l
 }
 
 // readersBehindWriter returns how many turns a looping writer starts while another
