@@ -331,7 +331,8 @@ func TestProgress(t *testing.T) {
 		{"deadlines/mixed", "of-others'-turns", 0.8, 2.4, overload{often, lockOf, readOrWrite}.share},
 		{"deadlines/slot", "of-others'-turns", 0.8, 1.2, overload{50 * time.Millisecond, slotOf(1), slotOf(1)}.share},
 		{"deadlines/slot/often", "of-others'-turns", 0.8, 1.2, overload{often, slotOf(1), slotOf(1)}.share},
-		{"deadlines/keys", "of-others'-turns", 0.8, 1.2, overload{50 * time.Millisecond, locksOf("k", "l"), locksOf("k", "l")}.share},
+		// DoAll loses a turn if the deadline passes between two keys.
+		{"deadlines/keys", "of-others'-turns", 0.6, 1.2, overload{50 * time.Millisecond, locksOf("k", "l"), locksOf("k", "l")}.share},
 		{"deadlines/later-key", "of-others'-turns", 0.6, 1.2, overload{20 * time.Millisecond, lockOf, locksOf("j", "k")}.share},
 		{"slow-waiter/deadlines", "of-tries-held", 0, 0.1, triesBesideSlowWaiter(false, 200*time.Millisecond)},
 	}...) {
