@@ -330,9 +330,13 @@ func TestSlotLoopLetsOthersIn(t *testing.T) {
 		defer w.stop()
 		w.loop(s.lockerOn(s.nodes, cfg), slotOf(1), 50*time.Millisecond, new(atomic.Int64))
 		l := s.lockerOn(s.nodes, cfg)
+		limit := 150 * time.Millisecond
+		if !cfg.Fair {
+			limit = 600 * time.Millisecond // a poll can miss a release
+		}
 		for range 5 {
 			time.Sleep(110 * time.Millisecond)
-			s.release(s.wantServed(s.wait(slotsOf(l, 1)), 150*time.Millisecond))
+			s.release(s.wantServed(s.wait(slotsOf(l, 1)), limit))
 		}
 	})
 }
