@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -68,7 +69,8 @@ func (q quorumLocker) WithTTL(ttl time.Duration) (Locker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return quorumLocker{locker, q.away}, nil
+	// No handler sees the lease's context, so a notice would only report false losses.
+	return quorumLocker{lockaccess.To(locker).WithoutNotice(), q.away}, nil
 }
 
 // TryAcquire retries for a short time if there is no quorum. One failed attempt

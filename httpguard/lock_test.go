@@ -13,6 +13,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/bubble"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlocktest"
 )
 
 // The lease is released at the end of the window and is not reported as lost.
@@ -162,5 +163,18 @@ func TestSubmitOnceLeavesNoKeysOnFencedLocker(t *testing.T) {
 		if keys := node.Keys(); len(keys) > 0 {
 			t.Errorf("%d keys remain, such as %q", len(keys), keys[0])
 		}
+	})
+}
+
+func TestWindowIgnoresNotice(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{
+			Notice: 5 * time.Second,
+			Trace:  &redlock.Trace{Lost: func(e redlock.LostEvent) { t.Error(e.Err) }},
+		})
+		if got := status(submitOnceOn(t, Quorum(locker), SubmitConfig{Window: true, RequireLock: true}, slow(time.Second))); got != http.StatusOK {
+			t.Errorf("status %d", got)
+		}
+		time.Sleep(10 * time.Second)
 	})
 }

@@ -139,7 +139,7 @@ func (l *Locker) acquireOp(key string, token Token, start clock.Instant) Op {
 // hasValidity reports whether a lease whose TTL counts from start is still
 // valid at now.
 func (l *Locker) hasValidity(start, now clock.Instant) bool {
-	return protocol.Validity(l.ttl, now.Upper(start), l.cfg.Drift) > protocol.Notice(l.ttl)
+	return protocol.Validity(l.ttl, now.Upper(start), l.cfg.Drift) > l.notice
 }
 
 // failedAttempt returns the result of an attempt that produced no lease.

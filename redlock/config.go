@@ -153,6 +153,16 @@ type Config struct {
 	// Set it, with the same KeyPrefix, in all clients of a busy key. Other clients are
 	// still excluded, but get no turn while the key has waiters.
 	Fair bool
+
+	// Notice is how long before the end of its validity a lease ends and its context is
+	// canceled. The key stays on the nodes, so a holder that is cut off has that long to
+	// stop before another client can start. If zero or shorter, it is min(10 ms, TTL/50).
+	//
+	// It can be at most TTL/2. Renewal starts with two thirds of the TTL left, and must
+	// succeed before the notice begins: with a TTL of 15 s and a Notice of 5 s, a lease
+	// survives an outage of just under 5 s. There is no notice if the key is deleted, and
+	// less if the process is paused.
+	Notice time.Duration
 }
 
 // FullJitter returns an exponential backoff function for [Config.Backoff]. Each
@@ -199,7 +209,9 @@ func (c Config) validate() error {
 	var errs []error
 	if err := c.checkTTL("Config.TTL", c.TTL); err != nil {
 		errs = append(errs, err)
-	} else if _, err := c.nodeTimeout(c.TTL); err != nil {
+	} else if timeout, err := c.nodeTimeout(c.TTL); err != nil {
+		errs = append(errs, err)
+	} else if err := c.checkNotice(c.TTL, timeout); err != nil {
 		errs = append(errs, err)
 	}
 	if c.MaxHold < 0 {
@@ -262,6 +274,24 @@ func (c Config) nodeTimeout(ttl time.Duration) (time.Duration, error) {
 		return 0, invalidf("Config.NodeTimeout is %v: TTL %v is too short to cover this timeout and the clock drift allowance of %v", c.NodeTimeout, ttl, c.Drift.Over(ttl))
 	}
 	return c.NodeTimeout, nil
+}
+
+// notice returns the effective Notice for ttl. Below Config.TTL, it shrinks in proportion.
+func (c Config) notice(ttl time.Duration) time.Duration {
+	share := min(1, float64(ttl)/float64(c.TTL))
+	return max(protocol.Notice(ttl), time.Duration(share*float64(c.Notice)))
+}
+
+// checkNotice returns an error if Notice leaves no time to acquire or renew a lease.
+func (c Config) checkNotice(ttl, nodeTimeout time.Duration) error {
+	validity := protocol.Validity(ttl, 0, c.Drift)
+	switch {
+	case c.Notice < 0 || c.Notice > c.TTL/2:
+		return invalidf("Config.Notice is %v: must be between 0 (the default) and %v, half of the TTL, to leave time for renewals", c.Notice, c.TTL/2)
+	case c.Notice > 0 && c.notice(ttl) >= min(validity-nodeTimeout, 2*validity/3):
+		return invalidf("Config.Notice is %v: TTL %v is too short to cover the notice, a renewal and the clock drift allowance of %v", c.Notice, ttl, c.Drift.Over(ttl))
+	}
+	return nil
 }
 
 // checkKey returns an error if key is not a valid lock key.

@@ -9,13 +9,12 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
 // Context returns a context that is canceled when the lease ends, with a cause
 // that wraps [ErrLost], [ErrReleased] or [ErrClosed]. Unless the process is
-// paused, it is canceled before the validity runs out. It inherits the values
-// of the context that acquired the lease, but not its deadline or cancellation.
+// paused, it is canceled [Config.Notice] before the validity runs out. It inherits
+// the values of the context that acquired the lease, but not its deadline or cancellation.
 //
 // The context's Err method reads the clock, so it detects an expiry even if
 // Done has not been closed yet. Derived contexts do not, and may lag by up to
@@ -114,7 +113,7 @@ func (c *leaseContext) checkLeases() {
 			c.cancel(l.endCause()) // the goroutine that ended l may not have canceled c yet
 			return
 		}
-		shortest = min(shortest, left-protocol.Notice(l.locker.ttl))
+		shortest = min(shortest, left-l.locker.notice)
 	}
 	if len(c.leases) > 1 {
 		c.unexpired.Store(&interval{now, shortest})

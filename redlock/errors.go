@@ -111,7 +111,8 @@ func (reentrantError) Unwrap() error { return ErrHeld }
 // operation, or both.
 type AttemptError struct {
 	// Op is the operation that failed: "acquire", "extend", "release", "inspect",
-	// "hand over", "take over" or "resume".
+	// "hand over", "take over", "resume" or, in package jobs, "read job record" or
+	// "write job record".
 	Op string
 	// Key is the lock's key, without Config.KeyPrefix.
 	Key string

@@ -116,6 +116,7 @@ func (l *Lease) LogValue() slog.Value {
 // Remaining returns how long the lease remains valid according to the local
 // clocks, or zero if it is not held. It accounts for time spent in a system
 // suspend, but may miss time during which a hypervisor paused the machine.
+// The result includes [Config.Notice], and drops to zero when only that is left.
 func (l *Lease) Remaining() time.Duration {
 	if l.isZero() {
 		return 0
@@ -173,7 +174,7 @@ func (l *Lease) checkExpiryWith(now clock.Instant, runHook func(hook func())) ti
 	switch {
 	case ended:
 		return 0
-	case left <= protocol.Notice(l.locker.ttl):
+	case left <= l.locker.notice:
 		l.markLost(now, l.expiryError(), runHook)
 		return 0
 	}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/jobcall"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/fair"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
@@ -24,6 +25,7 @@ type Locker struct {
 	*core
 	ttl         time.Duration
 	nodeTimeout time.Duration
+	notice      time.Duration
 	fenced      bool // Config.Fenced, unless WithoutFencing cleared it
 	shared      bool // leases are shared; see asReader
 }
@@ -45,7 +47,8 @@ type core struct {
 	watchdog *watchdog
 	voters   *protocol.Electorate
 
-	slotLines turn.Lines[semaphore, slotResult] // the calls that wait for a slot
+	slotLines  turn.Lines[semaphore, slotResult] // the calls that wait for a slot
+	jobRetries jobcall.Retries                   // the failed calls of jobs.Once
 
 	group    errgroup.Group // every goroutine of the Locker; Close waits for it
 	hooks    pool           // calls Trace.Lost
@@ -107,7 +110,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	}
 	c.group.Go(func() error { c.watchdog.run(c.idle); return nil })
 	c.group.Go(func() error { c.nodes.RunTimeouts(c.idle); return nil })
-	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout, fenced: cfg.Fenced}, nil
+	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout, notice: cfg.notice(cfg.TTL), fenced: cfg.Fenced}, nil
 }
 
 // Dial is like [New] but takes the nodes' addresses. Each element of urls is an
@@ -160,7 +163,7 @@ func prepare(nodes []Node, cfg Config) (Config, []Node, error) {
 // WithTTL returns a Locker that uses ttl for its leases and shares all other
 // state with l. Closing either closes both. It returns [ErrInvalid] if [New]
 // would reject ttl as Config.TTL, including if it is too short for
-// [Config.NodeTimeout].
+// [Config.NodeTimeout]. A ttl below Config.TTL shortens [Config.Notice] in proportion.
 func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	if err := l.cfg.checkTTL("ttl", ttl); err != nil {
 		return nil, err
@@ -169,9 +172,12 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := l.cfg.checkNotice(ttl, nodeTimeout); err != nil {
+		return nil, err
+	}
 	l.nodes.Expect(nodeTimeout)
 	derived := *l
-	derived.ttl, derived.nodeTimeout = ttl, nodeTimeout
+	derived.ttl, derived.nodeTimeout, derived.notice = ttl, nodeTimeout, l.cfg.notice(ttl)
 	return &derived, nil
 }
 

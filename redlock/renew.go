@@ -97,7 +97,7 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 func (l *Lease) extendValidity(start clock.Instant, ttl time.Duration, now clock.Instant) bool {
 	span := protocol.Validity(ttl, 0, l.locker.cfg.Drift)
 	l.mu.Lock()
-	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
+	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
 	if held && span-now.Upper(start) > l.validityLeft(now) {
 		l.start, l.validity = start, span
 		l.promised = max(l.promised, start.Lower(l.acquiredAt)+span)
@@ -294,7 +294,7 @@ func (e *extension) restoreKeys() {
 	e.complete = true
 	found := e.found[:votes.Voters()]
 	l.placement.Record(e.number, found)
-	held := l.ended == nil && l.validityLeft(now) > protocol.Notice(l.locker.ttl)
+	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
 	ttl := max(e.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
 	for i := range found {
 		// Queue the restore under l.mu, so that the lease cannot end first.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 	"github.com/quorumlock/quorumlock/redlock/internal/turn"
 )
 
@@ -297,7 +298,7 @@ func (l *Lease) adopt(ctx context.Context) bool {
 func (l *Locker) gateLocker() *Locker {
 	gate := l.WithoutFencing()
 	if ttl := max(gateTTL, 4*l.nodeTimeout); ttl < l.ttl && l.cfg.Drift.Over(ttl) < ttl/4 {
-		gate.ttl = ttl
+		gate.ttl, gate.notice = ttl, protocol.Notice(ttl)
 	}
 	return gate
 }

@@ -24,7 +24,8 @@ import (
 type Trace struct {
 	// Acquired is called once when a call that acquires, takes over or resumes
 	// a lease succeeds or fails. For a call on several keys, it is called for
-	// each lease acquired, and once more if the call fails.
+	// each lease acquired, and once more if the call fails. It is also called if
+	// package jobs cannot read or write a job's record.
 	Acquired func(AcquireEvent)
 	// Extended is called after each renewal attempt and each call of Extend,
 	// unless Extend rejects its ttl or the Locker has shut down. It is not

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
 // A watchdog tracks all leases of a Locker. It starts their renewals, and ends
@@ -63,7 +62,7 @@ func (k *watchdog) watch(l *Lease, now clock.Instant) {
 		now = k.clock.Now()
 	}
 	l.mu.Lock() // under k.mu, so that stale state cannot overwrite newer state
-	w := watched{start: l.start, validity: l.validity - protocol.Notice(l.locker.ttl), renew: l.renewAfter(now)}
+	w := watched{start: l.start, validity: l.validity - l.locker.notice, renew: l.renewAfter(now)}
 	ended := l.ended != nil
 	l.mu.Unlock()
 	if ended {

@@ -54,7 +54,7 @@ func (n *Node) Wipe() { n.loseData(func() { n.mem.Restart(false) }) }
 func (n *Node) Flush() { n.loseData(n.mem.Flush) }
 
 // Failover replaces the node with a replica that has missed the writes of all
-// locks, queues and fence counters. Lockers that were connected to the node quarantine
+// locks, queues, fence counters and job records. Lockers that were connected quarantine
 // it as after [Node.Wipe]. Later ones do so only with [redlock.Config.Strict].
 func (n *Node) Failover() {
 	n.loseData(func() {

@@ -11,7 +11,8 @@
 //	mine, theirs := nodes.Locker(t, redlock.Config{}), nodes.Locker(t, redlock.Config{})
 //	nodes[0].Down()
 //
-// The nodes also support semaphores, and [redlock.Config.Fair], which shared locks need:
+// The nodes also support package jobs, semaphores, and [redlock.Config.Fair], which
+// shared locks need:
 //
 //	locker := redlocktest.NewNodes(3).Locker(t, redlock.Config{Fair: true})
 package redlocktest

@@ -20,6 +20,13 @@ const (
 	// CounterMark follows the lock key in the name of its fence counter.
 	CounterMark = ":fence"
 
+	// JobStart and JobSuccess follow a job's key in the names of its records.
+	JobStart   = ":quorumlock:start"
+	JobSuccess = ":quorumlock:success"
+
+	// JobHold follows a job's key in the name of the lock that claims a tick.
+	JobHold = ":hold"
+
 	// queueMark follows the lock key in the name of its queue.
 	queueMark = ":queue"
 )
@@ -56,6 +63,20 @@ func QueueOwner(name string) string { return findOwner(name, queueMark+":{}", qu
 func QueuePatterns(pattern string) []string {
 	return []string{pattern + queueMark + ":{}", pattern + queueMark + ":{" + pattern + "}"}
 }
+
+// RecordOwner returns the job that has a record of the given name, or "" if there is none.
+func RecordOwner(name string) string {
+	for _, suffix := range []string{JobStart, JobSuccess} {
+		if key, ok := strings.CutSuffix(name, suffix); ok {
+			return key
+		}
+	}
+	return ""
+}
+
+// RecordPattern returns a SCAN pattern that matches the records of all jobs that match
+// pattern. It may match other keys too.
+func RecordPattern(pattern string) string { return pattern + ":quorumlock:s*" }
 
 // findOwner returns key if name is key+suffix and key has braces, or if name is
 // key+infix+key+"}" and key has none. Otherwise it returns "".

@@ -1,11 +1,14 @@
 // Package jobs runs scheduled work on one of several hosts.
 //
-// Use [Once] if every host starts the job at about the same time, as cron does.
-// Use an [Elector] for continuous work, and for interval jobs such as "every five
-// minutes": each host counts the interval from its own start, so their ticks do
-// not coincide.
+// [Once] runs a job at most once per tick, if every host starts it at about the same
+// time, as cron does. [Ensure] runs a job at least once per period: it repeats a run that
+// failed, and makes up for one that was missed. Use an [Elector] for continuous work.
 //
-// Neither guarantees exactly one run. A host can crash partway through a job, a
+// Once and Ensure record a job's last start and success on the nodes, until an hour after
+// the hold or period. The records survive the loss of a minority of the nodes. If all copies
+// are lost, as they can be when a single replicated node fails over, the job may run again.
+//
+// Nothing here guarantees exactly one run. A host can crash partway through a job, a
 // paused host can continue after it has lost the lock, and a new leader does not
 // know what the previous one has done. To commit each period's effect at most
 // once, use the job and the period as an idempotency key, and complete it in the

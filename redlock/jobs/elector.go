@@ -1,18 +1,27 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // ErrNotLeader means that an [Elector] does not lead at the moment: another
-// process does, too few nodes are available, or the Elector has stopped.
+// process does, too few nodes are available, or the Elector has stopped. It is
+// wrapped together with the reason, so test for it with [errors.Is].
 var ErrNotLeader = errors.New("jobs: not the leader")
+
+var (
+	errTermEnded = errors.New("its term has ended")
+	errStopped   = errors.New("the elector has stopped")
+)
 
 // termPause is the time between the end of a term and the next campaign. It lets
 // another process take over from a leader whose work keeps failing.
@@ -28,11 +37,14 @@ const termPause = time.Second
 //
 // An Elector is safe for concurrent use. It implements gocron's Elector interface.
 type Elector struct {
-	stop context.CancelFunc
-	done chan struct{} // closed when the campaign has ended
+	locker *redlock.Locker
+	key    string
+	stop   context.CancelFunc
+	done   chan struct{} // closed when the campaign has ended
 
-	mu      sync.Mutex // guards current, and orders calls of its work.Add before work.Wait
+	mu      sync.Mutex // guards the fields below, and orders calls of work.Add before work.Wait
 	current *term      // nil between terms
+	reason  error      // why the first attempt failed, or the last term or the campaign ended
 }
 
 // A term is one period of leadership.
@@ -47,16 +59,17 @@ type term struct {
 // Config.Trace to observe outages and lost terms.
 //
 // If lead is not nil, it is called in another goroutine at the start of each term.
-// Its context is canceled before another process can become the leader, and lead
-// must then return. If it returns earlier, the Elector resigns. One second after a
-// term has ended, the Elector campaigns again. Config.MaxHold limits each term.
+// Its context is canceled Config.Notice before another process can become the leader,
+// so set that to the time that lead needs to return. If it returns earlier, the Elector
+// resigns. One second after a term has ended, the Elector campaigns again.
+// Config.MaxHold limits each term.
 //
 // StartElector returns after one attempt to acquire key, so that the first call of
 // IsLeader has the result. It returns an error only if key is invalid, ctx is done
 // or locker is closed.
 func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead func(ctx context.Context, lease *redlock.Lease)) (*Elector, error) {
 	ctx, stop := context.WithCancel(ctx)
-	e := &Elector{stop: stop, done: make(chan struct{})}
+	e := &Elector{locker: locker, key: key, stop: stop, done: make(chan struct{})}
 	first := make(chan error, 1)
 	started := sync.OnceFunc(func() { close(first) })
 	serve := func(ctx context.Context, lease *redlock.Lease) error {
@@ -71,6 +84,8 @@ func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead 
 			first <- err
 			return
 		}
+		defer e.setReason(errStopped)
+		e.setReason(err)
 		started()
 		for !isFinal(ctx, err) {
 			if redlock.Ran(err) && clock.Sleep(ctx, clock.System{}, termPause) != nil {
@@ -80,6 +95,7 @@ func StartElector(ctx context.Context, locker *redlock.Locker, key string, lead 
 			if !redlock.Ran(err) {
 				return // Do retries all failures that can pass
 			}
+			e.setReason(err)
 		}
 	}()
 	if err := <-first; err != nil {
@@ -116,7 +132,27 @@ func (e *Elector) serve(ctx context.Context, lease *redlock.Lease, lead func(con
 func (e *Elector) setTerm(t *term) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.current = t
+	e.current, e.reason = t, nil
+}
+
+func (e *Elector) setReason(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.reason = err
+}
+
+// notLeaderError returns ErrNotLeader with the most recent reason.
+func (e *Elector) notLeaderError() error {
+	e.mu.Lock()
+	reason, t := e.reason, e.current
+	e.mu.Unlock()
+	switch {
+	case t != nil:
+		reason = context.Cause(t.lease.Context())
+	case reason != errStopped:
+		reason = cmp.Or(lockaccess.To(e.locker).LatestFailure(e.key), reason)
+	}
+	return fmt.Errorf("%w: %w", ErrNotLeader, cmp.Or(reason, errTermEnded))
 }
 
 // join returns the current term, or nil if there is none. The caller must call
@@ -137,19 +173,22 @@ func (e *Elector) join() *term {
 	return t
 }
 
-// IsLeader returns nil if e is the leader, and otherwise [ErrNotLeader]. It does
-// not block or query the nodes, and ignores ctx. The term may end right afterwards;
-// use [Elector.Do] for work that must stop then.
+// IsLeader returns nil if e is the leader, and otherwise an error that wraps
+// [ErrNotLeader] and the result of e's latest attempt: ErrHeld, with the leader's
+// Config.Name, or ErrNoQuorum, with each node's failure.
+//
+// It does not block or query the nodes, and ignores ctx. The term may end right
+// afterwards; use [Elector.Do] for work that must stop then.
 func (e *Elector) IsLeader(ctx context.Context) error {
 	t := e.join()
 	if t == nil {
-		return ErrNotLeader
+		return e.notLeaderError()
 	}
 	t.work.Done()
 	return nil
 }
 
-// Do calls fn with the lease of the current term, or returns [ErrNotLeader] if
+// Do calls fn with the lease of the current term, or fails like IsLeader if
 // there is none. fn's context is canceled when ctx is done or the term ends. The
 // Elector does not release the lock, or campaign again, before fn returns.
 //
@@ -159,15 +198,15 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 func (e *Elector) Do(ctx context.Context, fn func(ctx context.Context, lease *redlock.Lease) error) error {
 	t := e.join()
 	if t == nil {
-		return ErrNotLeader
+		return e.notLeaderError()
 	}
 	defer t.work.Done()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(t.ctx, func() { cancel(context.Cause(t.ctx)) })()
 	err := fn(ctx, t.lease)
-	if held := t.lease.Context(); held.Err() != nil && !errors.Is(context.Cause(held), redlock.ErrReleased) {
-		return errors.Join(err, context.Cause(held))
+	if ended := checkLease(t.lease); ended != nil {
+		return errors.Join(err, ended)
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package jobs_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -33,10 +34,10 @@ func wantLeader(t *testing.T, e *jobs.Elector, leads bool) {
 	if leads {
 		want = nil
 	}
-	if err := e.IsLeader(t.Context()); err != want {
+	if err := e.IsLeader(t.Context()); !errors.Is(err, want) {
 		t.Errorf("IsLeader = %v, want %v", err, want)
 	}
-	if err := e.Do(t.Context(), succeed); err != want {
+	if err := e.Do(t.Context(), succeed); !errors.Is(err, want) {
 		t.Errorf("Do = %v, want %v", err, want)
 	}
 }
@@ -217,5 +218,61 @@ func TestElectorStopsWithContextOrLocker(t *testing.T) {
 func TestStartElectorRejectsInvalidKey(t *testing.T) {
 	if _, err := jobs.StartElector(t.Context(), redlocktest.New(t), "", nil); !errors.Is(err, redlock.ErrInvalid) {
 		t.Errorf("StartElector = %v, want ErrInvalid", err)
+	}
+}
+
+func TestElectorSaysWhyItDoesNotLead(t *testing.T) {
+	for _, fair := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			c := newCluster(3)
+			first := startElector(t, c.host(t, redlock.Config{Name: "host-a", Fair: fair}).Locker, nil)
+			h := c.host(t, redlock.Config{Fair: fair})
+			e := startElector(t, h.Locker, nil)
+			check := func(want error, text string) {
+				t.Helper()
+				for _, err := range []error{e.IsLeader(t.Context()), e.Do(t.Context(), succeed)} {
+					if !errors.Is(err, jobs.ErrNotLeader) || !errors.Is(err, want) || !strings.Contains(err.Error(), text) {
+						t.Errorf("Fair %t: got %v, want ErrNotLeader with %v and %q", fair, err, want, text)
+					}
+				}
+			}
+			check(redlock.ErrHeld, "host-a")
+			h.cutOff(true)
+			time.Sleep(10 * time.Second)
+			check(redlock.ErrNoQuorum, "node0")
+			first.Stop()
+			startElector(t, c.host(t, redlock.Config{Name: "host-b", Fair: fair}).Locker, nil)
+			h.cutOff(false)
+			time.Sleep(10 * time.Second)
+			check(redlock.ErrHeld, "host-b")
+			e.Stop()
+			check(jobs.ErrNotLeader, "stopped")
+		})
+	}
+}
+
+func TestCutOffLeaderStopsBeforeSuccessorStarts(t *testing.T) {
+	for _, heals := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			c, cfg := newCluster(3), redlock.Config{TTL: 15 * time.Second, Notice: 5 * time.Second}
+			old := c.host(t, cfg)
+			var leaders, terms atomic.Int32
+			lead := func(ctx context.Context, _ *redlock.Lease) {
+				defer leaders.Add(-1)
+				if terms.Add(1); leaders.Add(1) > 1 {
+					t.Error("the successor started while the leader was shutting down")
+				}
+				<-ctx.Done()
+				old.cutOff(!heals) // even then, the key must stay
+				time.Sleep(cfg.Notice)
+			}
+			startElector(t, old.Locker, lead)
+			startElector(t, c.host(t, cfg).Locker, lead)
+			time.Sleep(time.Minute)
+			old.cutOff(true)
+			if time.Sleep(time.Minute); terms.Load() != 2 {
+				t.Errorf("got %d terms, want 2", terms.Load())
+			}
+		})
 	}
 }

@@ -1,34 +1,27 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
-	"github.com/quorumlock/quorumlock/clock"
-	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
-	"github.com/quorumlock/quorumlock/redlock/internal/split"
 )
 
-// ErrSkipped means that [Once] did not call its function because another call has
-// claimed the tick, or because an earlier run still holds the lock.
-var ErrSkipped = errors.New("jobs: skipped")
-
-// holdSuffix names the key that records a recent start. All hosts must agree on it.
-const holdSuffix = ":hold"
-
-// Once calls fn under the lock on key, unless a call on any host has started
-// within the last hold or is still running. Call it on every host at each tick of
-// a schedule. It does not wait for other hosts, and returns as soon as fn does.
+// Once runs a job at most once per tick. It calls fn under the lock on key, unless another
+// run is in progress, or this call began before another run's hold had ended. Call it on
+// every host at each tick of a schedule. It does not wait for other hosts.
 //
-// Choose a hold that is longer than the spread of the hosts' start times, and
-// shorter than the period minus that spread. It must be valid for
-// [redlock.Locker.WithTTL], so it cannot exceed Config.MaxTTL. The nodes enforce it
-// with a second key, key+":hold", which stays even if fn fails or the process
-// exits. That key's TTL is hold, so a hold of a second or less allows only 50 ms
-// for replies, unless Config.NodeTimeout is set.
+// A hold lasts from the start of its run, even if fn fails or the process exits. Choose one
+// that is longer than the spread of the hosts' start times, and shorter than the period minus
+// that spread. It can be from 100 ms to 32 days, or any valid TTL of locker.
 //
 // [redlock.Ran] reports whether Once called fn. If so, fn's context and the error
 // are as for [redlock.Locker.TryDo]. Otherwise the error wraps
@@ -37,96 +30,117 @@ const holdSuffix = ":hold"
 //   - ErrInvalid if an argument is invalid.
 //   - another error of package redlock, such as ErrNoQuorum, or ctx's error. It
 //     is possible that no host has run this tick.
+//
+// It is safe to retry ErrNoQuorum with the same Locker, after a pause that is shorter than
+// both hold and ten minutes. Such a call counts as having begun with the one that failed.
+// It returns ErrTooSlow if it can no longer tell whether the tick has run, as after 57 minutes
+// without a quorum.
 func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, fn func(ctx context.Context, lease *redlock.Lease) error) error {
-	switch {
-	case key == "":
-		return fmt.Errorf("jobs: key is empty%.0w", redlock.ErrInvalid)
-	case fn == nil:
-		return fmt.Errorf("jobs: function is nil%.0w", redlock.ErrInvalid)
-	}
-	holds, err := locker.WithoutFencing().WithTTL(hold)
+	j, err := newJob(locker, key, hold, fn)
 	if err != nil {
-		return fmt.Errorf("jobs: hold is not a valid TTL: %w", err)
+		return err
 	}
+	if err := j.access.CheckKey(j.claimKey()); err != nil {
+		return err
+	}
+	if err := checkHold("hold", hold); err != nil {
+		if _, notTTL := locker.WithTTL(hold); notTTL != nil {
+			return err
+		}
+	}
+	retries := j.access.Retries()
+	if j.call = jobcall.OptionsOf(ctx).Call; j.call == nil {
+		j.call = retries.Begin(key, j.access.Now())
+	}
+	err = j.tryTick(ctx)
+	if !redlock.Ran(err) && !errors.Is(err, ErrSkipped) && !errors.Is(err, jobcall.ErrUnknown) {
+		retries.Fail(key, j.call, hold, j.access.Now())
+	}
+	return err
+}
 
-	// Claim the tick first, so that only its winner tries the lock. Otherwise a
-	// late host could hold the lock, just to find the tick claimed, when the next
+// tryTick makes one attempt to run the tick.
+func (j *job) tryTick(ctx context.Context) error {
+	// Read the record and claim the tick first, so that only its winner tries the lock.
+	// Otherwise a late host could hold the lock, just to find its tick taken, when the next
 	// tick needs it.
-	tick, err := claimTick(ctx, holds, key+holdSuffix)
+	if _, err := j.checkTick(ctx); err != nil {
+		return j.checkQuarantinedClaim(ctx, err)
+	}
+	claim, err := j.claimTick(ctx)
 	if err != nil {
 		return err
 	}
 	var locked bool
-	var tickErr error
-	err = locker.TryDo(ctx, key, func(ctx context.Context, lease *redlock.Lease) error {
+	err = j.run(ctx, j.locker.TryDo, func(ctx context.Context, lease *redlock.Lease) error {
 		locked = true
-		// Nobody takes the key over, so it stays until its TTL ends.
-		if _, tickErr = tick.HandOver(); tickErr != nil {
-			return nil // the hold is gone, so another host may run this tick
+		token, err := claim.HandOver() // nobody takes it over, so it stays until its TTL ends
+		if err != nil {
+			return err
 		}
-		return fn(ctx, lease)
-	})
-	switch {
-	case tickErr != nil:
-		return tickErr
-	case locked:
+		if err = j.recordStart(ctx, lease); err != nil {
+			j.access.Discard(claim.Key(), token)
+		}
+		return err
+	}, false)
+	if locked {
 		return err
 	}
-	tick.Release(ctx) // let a later host run this tick; on failure, the key expires
+	claim.Release(ctx) // let a later host run this tick; on failure, the key expires
 	if errors.Is(err, redlock.ErrHeld) && ctx.Err() == nil {
 		return fmt.Errorf("%w: still running: %w", ErrSkipped, err)
 	}
 	return err
 }
 
-// minClaimDelay lets a competitor undo a failed attempt before claimTick retries.
-const minClaimDelay = 10 * time.Millisecond
-
-var claimJitter = redlock.FullJitter(20*time.Millisecond, 100*time.Millisecond)
-
-// claimTick acquires key, or returns ErrSkipped if another call has it on a majority
-// of the nodes.
-//
-// TryAcquire resolves split votes only within NodeTimeout, which is short for a
-// short hold. It may then return ErrHeld to every host, and all would skip the
-// tick without an error.
-func claimTick(ctx context.Context, locker *redlock.Locker, key string) (*redlock.Lease, error) {
-	var previous split.Votes
-	for n := 0; ; n++ {
-		lease, err := locker.TryAcquire(ctx, key)
-		failure, ok := errors.AsType[*redlock.AttemptError](err)
-		if !ok || ctx.Err() != nil || errors.Is(err, redlock.ErrClosed) {
-			return lease, err
-		}
-		votes := leaseVotes(failure.Votes)
-		switch verdict := split.Judge(n, errors.Is(err, redlock.ErrHeld), votes, previous); {
-		case failure.Local, verdict == split.Taken:
-			return nil, fmt.Errorf("%w: started recently: %w", ErrSkipped, err)
-		case verdict == split.Undecided:
-			return nil, undecided(err)
-		}
-		previous = votes
-		clock.Sleep(ctx, clock.System{}, minClaimDelay+claimJitter(n)) // the next attempt reports a cancellation
+// checkTick reads the record of the last start, and returns an error unless it proves that
+// the tick has not run.
+func (j *job) checkTick(ctx context.Context) (lockaccess.Reading, error) {
+	start := j.access.Now()
+	reading, err := j.access.ReadRecord(ctx, j.key, keyname.JobStart)
+	copies, at := reading.Copies()
+	abandoned := j.call.Abandoned()
+	last := copies.Without(abandoned).Latest()
+	waited, drift := at.Upper(j.call.Begun), j.access.Drift()
+	switch {
+	case slices.Contains(abandoned, last.ID):
+		return nil, j.unknownError("another host has taken this call's failed start for a run")
+	case last.WasHeld(waited + drift.Over(waited) - drift.Over(0)): // even without a quorum
+		reading.Repair(ctx)
+		return nil, j.skipError(j.describeRecord("started", last))
+	case err != nil:
+		return nil, err
+	case !j.call.ConfirmOpen(start, at):
+		return nil, j.unknownError("its record could have expired during the wait")
 	}
+	return reading, nil
 }
 
-// undecided returns the error for a claim that failed with err although no other
-// claim is known to have won.
-func undecided(err error) error {
-	if !errors.Is(err, redlock.ErrHeld) {
-		return err
-	}
-	return fmt.Errorf("jobs: no claim of the tick has a majority%.0w: %v", redlock.ErrNoQuorum, err)
+// unknownError returns the error for a tick that this call must give up, although it may not
+// have run.
+func (j *job) unknownError(reason string) error {
+	return fmt.Errorf("jobs: %q: %w: %s%.0w", j.key, jobcall.ErrUnknown, reason, redlock.ErrTooSlow)
 }
 
-// leaseVotes returns votes without the holders that are not leases.
-func leaseVotes(votes []redlock.Vote) split.Votes {
-	result := make(split.Votes, len(votes))
-	for i, v := range votes {
-		result[i].Vote = v.Vote
-		if v.Vote == quorum.Denied && !v.Foreign {
-			result[i].Holder = v.Holder
+// maxStartWrites limits the attempts to record a start. A write can collide with another
+// host's repair, or with the expiry of the old record.
+const maxStartWrites = 3
+
+// recordStart checks the tick again under lease, and records its start. The job may run if
+// and only if the result is nil.
+func (j *job) recordStart(ctx context.Context, lease *redlock.Lease) error {
+	reading, err := j.checkTick(ctx)
+	// No other run can start while the lease lasts, so later readings need no check.
+	for n := 1; err == nil && checkLease(lease) == nil; n++ {
+		id := rand.Text()
+		err = reading.Replace(ctx, id, j.hold)
+		if err == nil && checkLease(lease) == nil {
+			return nil
+		}
+		j.call.Abandon(id) // other hosts may skip the tick because of it, so a retry must not
+		if err != nil && n < maxStartWrites {
+			reading, err = j.access.ReadRecord(ctx, j.key, keyname.JobStart)
 		}
 	}
-	return result
+	return cmp.Or(err, checkLease(lease))
 }

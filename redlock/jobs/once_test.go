@@ -250,7 +250,7 @@ func TestOnceRejectsInvalidCalls(t *testing.T) {
 			{jobs.Once(t.Context(), l, strings.Repeat("k", 1020), hold, succeed), redlock.ErrInvalid, "the limit is 1024"},
 			{jobs.Once(t.Context(), l, "job", hold, nil), redlock.ErrInvalid, "jobs: function is nil"},
 			{jobs.Once(t.Context(), l, "job", 0, succeed), redlock.ErrInvalid, "hold"},
-			{jobs.Once(t.Context(), l, "job", time.Minute, succeed), redlock.ErrInvalid, "MaxTTL allows at most 30s"},
+			{jobs.Once(t.Context(), l, "job", 32*day+1, succeed), redlock.ErrInvalid, "between 100ms and 32 days"},
 			{jobs.Once(canceled, l, "job", hold, succeed), context.Canceled, ""},
 		} {
 			if !errors.Is(test.err, test.want) || redlock.Ran(test.err) || !strings.Contains(fmt.Sprint(test.err), test.text) {

@@ -61,10 +61,20 @@ func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
 	}
 }
 
-// startZones starts three servers and returns a Locker in the zone of each. Zones
-// are 2 ms apart.
-func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, hosts []*redlock.Locker) {
-	cfg.TTL, cfg.NodeTimeout = hold, hold/4 // a busy test machine is not an outage
+// A zone holds the proxies through which one host reaches the servers.
+type zone []*redisproc.Proxy
+
+// nodes returns the list of the proxies' URLs.
+func (z zone) nodes() string {
+	var urls []string
+	for _, p := range z {
+		urls = append(urls, "redis://"+p.Addr()+"?dial_timeout=1m")
+	}
+	return strings.Join(urls, ",")
+}
+
+// startZoneServers starts three servers, each in its own zone. Zones are 2 ms apart.
+func startZoneServers(t *testing.T) (servers []*redisproc.Server, zones []zone) {
 	for range 3 {
 		s, err := redisproc.Start(t.Context(), redisproc.Options{})
 		if err != nil {
@@ -74,7 +84,7 @@ func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, 
 		servers = append(servers, s)
 	}
 	for _, near := range servers {
-		var addrs []string
+		var z zone
 		for _, s := range servers {
 			p, err := redisproc.NewProxy(s.Addr())
 			if err != nil {
@@ -84,9 +94,19 @@ func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, 
 			if s != near {
 				p.Away(2 * time.Millisecond)
 			}
-			addrs = append(addrs, "redis://"+p.Addr()+"?dial_timeout=1m")
+			z = append(z, p)
 		}
-		l, err := redlock.Dial(addrs, cfg)
+		zones = append(zones, z)
+	}
+	return servers, zones
+}
+
+// startZones starts three servers and returns a Locker in the zone of each.
+func startZones(t *testing.T, cfg redlock.Config) (servers []*redisproc.Server, hosts []*redlock.Locker) {
+	cfg.TTL, cfg.NodeTimeout = hold, hold/4 // a busy test machine is not an outage
+	servers, zones := startZoneServers(t)
+	for _, z := range zones {
+		l, err := redlock.Dial([]string{z.nodes()}, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,8 +14,8 @@ func Validity(ttl, elapsed time.Duration, d clock.Drift) time.Duration {
 	return ttl - elapsed - d.Over(ttl)
 }
 
-// Notice returns how early a lease with the given ttl is treated as expired, so
-// that the holder is notified before the validity actually ends.
+// Notice returns how early a lease with the given ttl is treated as expired by default,
+// so that the holder is notified before the validity actually ends.
 func Notice(ttl time.Duration) time.Duration {
 	return min(10*time.Millisecond, ttl/50)
 }

@@ -205,7 +205,7 @@ func (r *Round) deliver(i int, reply *node.Reply, now clock.Instant) {
 	case quorum.Denied:
 		quarantined = r.nodes.voters.Forgotten(i, r.start, now)
 	}
-	if vote, err := protocol.Count(&r.op, reply, quarantined); vote != reply.Vote || err != nil && reply.Err == nil {
+	if vote, err := protocol.Count(r.calls[i].Op, reply, quarantined); vote != reply.Vote || err != nil && reply.Err == nil {
 		counted := *reply
 		counted.Vote, counted.Err, counted.Nothing = vote, err, reply.Vote == quorum.Denied
 		reply = &counted

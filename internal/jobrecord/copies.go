@@ -1,0 +1,88 @@
+package jobrecord
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/quorum"
+)
+
+// Copies holds each node's copy of a record, with ages as of one moment. An element is
+// zero if the node has no copy or was not read.
+type Copies []Record
+
+// Latest returns the most recent record, or zero if there is none.
+//
+// One copy is enough, because the others may have been lost. Sequence numbers start again
+// after such a loss, so they decide only if a majority agrees. Otherwise the age does.
+func (c Copies) Latest() (latest Record) {
+	for _, r := range c {
+		if !r.Exists() || c.isSuperseded(r) {
+			continue
+		}
+		r.Age = c.ageOf(r.ID)
+		if !latest.Exists() || r.Age < latest.Age || r.ID == latest.ID && r.Final {
+			latest = r
+		}
+	}
+	return latest
+}
+
+// isSuperseded reports whether a majority has records that were written after r.
+func (c Copies) isSuperseded(r Record) bool {
+	later := 0
+	for _, other := range c {
+		if other.Seq > r.Seq {
+			later++
+		}
+	}
+	return later >= quorum.Majority(len(c))
+}
+
+// ageOf returns the age that a record has reached on a majority or, if it has fewer
+// copies, its least age. A minority that got it late, or whose clock was stepped, can then
+// neither prolong nor shorten its hold.
+func (c Copies) ageOf(id string) time.Duration {
+	var ages []time.Duration
+	for _, r := range c {
+		if r.ID == id {
+			ages = append(ages, r.Age)
+		}
+	}
+	slices.Sort(ages)
+	return ages[max(0, len(ages)-quorum.Majority(len(c)))]
+}
+
+// Without returns c without the records that have the given IDs, except for final copies.
+func (c Copies) Without(ids []string) Copies {
+	rest := slices.Clone(c)
+	for i, r := range rest {
+		if !r.Final && slices.Contains(ids, r.ID) {
+			rest[i] = Record{}
+		}
+	}
+	return rest
+}
+
+// Next returns the record that replaces c. It does not shorten a hold that is in force.
+func (c Copies) Next(id, name string, hold time.Duration) Record {
+	latest := c.Latest()
+	next := Record{ID: id, Name: name, Hold: max(hold, latest.Hold-latest.Age)}
+	for _, r := range c {
+		next.Seq = max(next.Seq, r.Seq+1)
+	}
+	return next
+}
+
+// Repairs returns the latest record for each node that has none or an earlier one, and zero
+// for the others.
+func (c Copies) Repairs() Copies {
+	latest, repairs := c.Latest(), make(Copies, len(c))
+	for i, r := range c {
+		if r.Seq < latest.Seq {
+			repairs[i] = latest
+			repairs[i].Final = latest.Final || r.Exists()
+		}
+	}
+	return repairs
+}

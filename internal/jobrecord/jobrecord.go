@@ -1,0 +1,79 @@
+// Package jobrecord defines the records of a job's last start and last success, and
+// decides what the nodes' copies of them mean. It does no I/O.
+//
+// A record is a string with a TTL. Its format is stored, so releases must agree on it:
+//
+//	quorumlock:job1 SEQ ID HOLD LIFE FINAL NAME
+//
+// HOLD and LIFE are in milliseconds, FINAL is 0 or 1, and NAME may be empty or contain
+// spaces. LIFE minus the key's remaining TTL is the record's age, so that no wall clocks
+// are compared. [Record] describes the other fields.
+package jobrecord
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"time"
+)
+
+// The range of a hold or period, and how long a record outlasts it.
+const (
+	MinHold   = 100 * time.Millisecond
+	MaxHold   = 32 * 24 * time.Hour
+	Retention = time.Hour
+)
+
+// A Record describes one start or success. The zero Record means that there is none.
+type Record struct {
+	Seq  int64         // greater than that of every copy that the writer read
+	ID   string        // random, and the same in all copies
+	Hold time.Duration // the writer's hold or period
+	Age  time.Duration
+	Name string // the writer's Config.Name
+
+	// Final marks a copy with which another client has replaced a different record. It now
+	// stands for that record too, so its writer can no longer disregard it.
+	Final bool
+}
+
+// Exists reports whether r is not the zero Record.
+func (r Record) Exists() bool { return r.ID != "" }
+
+// TTL returns how much longer the nodes should keep r, in whole milliseconds.
+func (r Record) TTL() time.Duration { return (r.Hold + Retention - r.Age).Truncate(time.Millisecond) }
+
+// WasHeld reports whether r's hold had not ended the given time ago. That includes a hold
+// that began later.
+func (r Record) WasHeld(ago time.Duration) bool { return r.Exists() && r.Age-ago < r.Hold }
+
+// IsWithin reports whether r is younger than d.
+func (r Record) IsWithin(d time.Duration) bool { return r.Exists() && r.Age < d }
+
+const header = "quorumlock:job1"
+
+// Format returns the value of a key that stores r with the given TTL.
+func (r Record) Format(ttl time.Duration) string {
+	final := 0
+	if r.Final {
+		final = 1
+	}
+	hold := r.Hold + time.Millisecond - 1 // round up
+	return fmt.Sprintf("%s %d %s %d %d %d %s", header, r.Seq, r.ID, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
+}
+
+// The lengths of the numbers rule out overflows.
+var format = regexp.MustCompile(`^` + header + ` (\d{1,18}) (\w{1,64}) (\d{1,12}) (\d{1,12}) ([01]) ([^\pC]{0,128})$`)
+
+// Parse decodes the value of a key whose remaining TTL is ttl. It reports false if the
+// value is not a record.
+func Parse(value string, ttl time.Duration) (Record, bool) {
+	m := format.FindStringSubmatch(value)
+	if m == nil {
+		return Record{}, false
+	}
+	seq, _ := strconv.ParseInt(m[1], 10, 64)
+	hold, _ := time.ParseDuration(m[3] + "ms")
+	life, _ := time.ParseDuration(m[4] + "ms")
+	return Record{Seq: seq, ID: m[2], Hold: hold, Age: max(0, life-ttl), Final: m[5] == "1", Name: m[6]}, true
+}

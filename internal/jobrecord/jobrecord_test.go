@@ -1,0 +1,34 @@
+package jobrecord
+
+import (
+	"testing"
+	"time"
+)
+
+func TestStoredFormat(t *testing.T) {
+	const value = "quorumlock:job1 7 ABC 20000 3620000 1 shop zürich"
+	want := Record{Seq: 7, ID: "ABC", Hold: 20 * time.Second, Age: 5 * time.Second, Final: true, Name: "shop zürich"}
+	if got := want.Format(want.TTL()); got != value {
+		t.Errorf("Format = %q, want %q", got, value)
+	}
+	if got, ok := Parse(value, 3615*time.Second); !ok || got != want {
+		t.Errorf("Parse = %+v, %t, want %+v", got, ok, want)
+	}
+	for _, bad := range []string{"", "data", value + "\n", value + "\x1b[2J", "quorumlock:job2 7 A 1 1 0 ", "quorumlock:job1 7 A 9999999999999 1 0 "} {
+		if got, ok := Parse(bad, time.Second); ok || got.Exists() {
+			t.Errorf("Parse(%q) = %+v, %t", bad, got, ok)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add("quorumlock:job1 1 A 999999999999 999999999999 0 ", uint32(1))
+	f.Fuzz(func(t *testing.T, value string, ms uint32) {
+		ttl := time.Duration(ms) * time.Millisecond
+		if r, ok := Parse(value, ttl); ok {
+			if again, _ := Parse(r.Format(ttl), ttl); again != r || r.Age < 0 || r.Hold < 0 {
+				t.Errorf("%q gives %+v, and then %+v", value, r, again)
+			}
+		}
+	})
+}

@@ -1,0 +1,60 @@
+// Package lockaccess lets this module's packages use the parts of a redlock.Locker that are
+// not in its API. Package redlock imports it, so the Locker's type is a parameter.
+package lockaccess
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
+)
+
+// Wrap implements To. Package redlock sets it.
+var Wrap func(locker any) any
+
+// To returns the internals of locker, which must be a *redlock.Locker.
+func To[L any](locker L) Access[L] { return Wrap(locker).(Access[L]) }
+
+// Access holds the internal methods of a Locker. Keys do not include Config.KeyPrefix.
+type Access[L any] interface {
+	// Now, Drift and Backoff use the Locker's Config.
+	Now() clock.Instant
+	Drift() clock.Drift
+	Backoff(n int) time.Duration
+	// Sleep waits for d. It fails if ctx is done or the Locker is closed.
+	Sleep(ctx context.Context, d time.Duration) error
+
+	// CheckKey returns ErrInvalid if key cannot be locked.
+	CheckKey(key string) error
+	// HeldError returns an AttemptError for key that wraps ErrHeld.
+	HeldError(key string) error
+	// LatestFailure returns why the calls that wait for key have not got it, or nil.
+	LatestFailure(key string) error
+
+	// WithoutNotice returns a Locker that ignores Config.Notice.
+	WithoutNotice() L
+	// ForClaims returns a Locker without fencing or notice, whose TTL is hold or MaxTTL if less.
+	ForClaims(hold time.Duration) L
+	// Discard releases a lease that has been handed over. It does not wait.
+	Discard(key, token string)
+
+	// Retries returns the Locker's failed calls of jobs.Once.
+	Retries() *jobcall.Retries
+	// ReadRecord reads the record key+suffix from every node that replies in time. It fails
+	// unless a majority that is not quarantined does. The Reading is valid even then.
+	ReadRecord(ctx context.Context, key, suffix string) (Reading, error)
+}
+
+// A Reading is the state of a job's record on the nodes. Its methods change only copies that
+// are still as they were read.
+type Reading interface {
+	// Copies returns the copies, and the time at which they had at least their ages.
+	Copies() (jobrecord.Copies, clock.Instant)
+	// Repair tries to restore the latest record on the nodes that lack it.
+	Repair(ctx context.Context)
+	// Replace writes a new record. It fails unless a majority that is not quarantined confirms
+	// it, but any node may have the record even then.
+	Replace(ctx context.Context, id string, hold time.Duration) error
+}

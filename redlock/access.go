@@ -1,0 +1,60 @@
+package redlock
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+)
+
+func init() {
+	lockaccess.Wrap = func(l any) any { return lockaccess.Access[*Locker](access{l.(*Locker)}) }
+}
+
+// access implements [lockaccess.Access], which documents its methods.
+type access struct{ l *Locker }
+
+func (a access) Now() clock.Instant          { return a.l.clock.Now() }
+func (a access) Drift() clock.Drift          { return a.l.cfg.Drift }
+func (a access) Backoff(n int) time.Duration { return max(0, a.l.cfg.Backoff(n)) }
+func (a access) CheckKey(key string) error   { return a.l.cfg.checkKey(key) }
+func (a access) Retries() *jobcall.Retries   { return &a.l.jobRetries }
+
+func (a access) Sleep(ctx context.Context, d time.Duration) error { return a.l.sleep(ctx, d) }
+
+func (access) HeldError(key string) error {
+	return &AttemptError{Op: "acquire", Key: key, causes: []error{ErrHeld}}
+}
+
+func (a access) LatestFailure(key string) error {
+	failure := latestFailure(a.l.queue.Latest(key))
+	if failure == nil || !a.l.queue.Awaited(key) {
+		return nil
+	}
+	failure = failure.clone()
+	failure.Op, failure.Key = "acquire", key
+	return failure
+}
+
+func (a access) WithoutNotice() *Locker {
+	derived := *a.l
+	derived.notice = protocol.Notice(derived.ttl)
+	return &derived
+}
+
+func (a access) ForClaims(hold time.Duration) *Locker {
+	derived := a.l.WithoutFencing()
+	derived.ttl = min(hold, a.l.cfg.MaxTTL)
+	derived.nodeTimeout, derived.notice = min(derived.nodeTimeout, derived.ttl/2), protocol.Notice(derived.ttl)
+	return derived
+}
+
+func (a access) Discard(key, token string) {
+	if l := a.l; l.beginLeaseCall() {
+		defer l.endCall()
+		l.nodes.Adopt(l.acquireOp(key, Token(token), l.clock.Now())).Undo()
+	}
+}

@@ -1,0 +1,126 @@
+// Package recordstore reads and writes the copies of a job's record.
+//
+// It uses the operations of a lock, with the record in place of the lock token. It therefore
+// needs no further permissions, and works on every kind of node. Each write is conditional
+// on the value that was read, so a delayed one cannot replace a later record.
+package recordstore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// A Store is the key of one record on a set of nodes.
+type Store struct {
+	Nodes   *round.Nodes
+	Clock   clock.Clock
+	Timeout time.Duration // for each read or write
+	Key     string        // includes the prefix
+}
+
+// A Snapshot is the result of a read.
+type Snapshot struct {
+	Copies jobrecord.Copies
+	At     clock.Instant // when the copies had at least their ages
+
+	replies []round.Vote // Granted for a record, and Denied for a missing key
+}
+
+// Read returns the copies of all nodes that reply, including quarantined ones. A node's vote
+// is Granted if its reply counts toward a quorum, whether or not it has a copy.
+func (s Store) Read(ctx context.Context) (Snapshot, []round.Vote) {
+	ops := make([][]node.Op, s.Nodes.Len())
+	for i := range ops {
+		ops[i] = []node.Op{{Kind: node.OpInspect, Key: s.Key}}
+	}
+	start := s.Clock.Now()
+	replies := s.Nodes.Exchange(ctx, ops, start, s.Timeout)
+	snap := Snapshot{Copies: make(jobrecord.Copies, len(ops)), At: s.Clock.Now(), replies: replies}
+	votes := make([]round.Vote, len(ops))
+	for i, v := range replies {
+		record, valid := jobrecord.Parse(string(v.Reply.Holder), v.Reply.Remaining)
+		switch {
+		case !isDefinite(v):
+		case v.Reply.Err != nil, v.Vote == quorum.Granted && !valid:
+			replies[i] = failedVote(v, fmt.Errorf("key %q is not a job record with a TTL: delete it, or rename the job", s.Key))
+		case valid:
+			record.Age += snap.At.Lower(start) - v.RTT
+			snap.Copies[i] = record
+		}
+		votes[i] = s.countReply(i, replies[i], start)
+	}
+	return snap, votes
+}
+
+// countReply returns a grant if node i gave a definite reply and could vote at start.
+func (s Store) countReply(i int, reply round.Vote, start clock.Instant) round.Vote {
+	if !isDefinite(reply) {
+		return reply
+	}
+	if err := s.Nodes.CannotVote(i, start); err != nil {
+		return failedVote(reply, err)
+	}
+	return round.Vote{Vote: quorum.Granted, Reply: &node.Reply{Vote: quorum.Granted}, RTT: reply.RTT}
+}
+
+// Write stores next[i] on node i, unless it is zero, or the node's key is not known to be as
+// in snap. It returns the nodes' votes.
+func (s Store) Write(ctx context.Context, snap Snapshot, next jobrecord.Copies) []round.Vote {
+	ops := make([][]node.Op, len(next))
+	for i, record := range next {
+		if record.Exists() && record.TTL() > 0 && isDefinite(snap.replies[i]) {
+			ops[i] = s.planWrite(i, snap.replies[i].Reply, record)
+		}
+	}
+	start := s.Clock.Now()
+	votes := s.Nodes.Exchange(ctx, ops, start, s.Timeout)
+	for i, v := range votes {
+		switch found, _ := jobrecord.Parse(string(v.Reply.Holder), 0); {
+		case !isDefinite(snap.replies[i]):
+			votes[i] = snap.replies[i]
+		case found.Exists() && found.ID == next[i].ID: // another client has copied it from a faster node
+			votes[i] = s.countReply(i, v, start)
+		case v.Vote == quorum.Denied:
+			votes[i] = failedVote(v, fmt.Errorf("key %q has changed since it was read", s.Key))
+		}
+	}
+	return votes
+}
+
+// planWrite returns the operations that replace old with record on node i.
+func (s Store) planWrite(i int, old *node.Reply, record jobrecord.Record) []node.Op {
+	ttl := max(record.TTL(), old.Remaining) // a swap cannot shorten the TTL
+	set := node.Op{Kind: node.OpAcquire, Key: s.Key, Token: node.Token(record.Format(ttl)), TTL: ttl}
+	switch swapper, ok := s.Nodes.Node(i).(node.Swapper); {
+	case old.Holder == "":
+	case ok && swapper.CanSwap():
+		set.Kind, set.Previous = node.OpSwap, old.Holder
+	default:
+		return []node.Op{{Kind: node.OpRelease, Key: s.Key, Token: old.Holder}, set}
+	}
+	return []node.Op{set}
+}
+
+// HasQuorum reports whether a read or write with the given votes has succeeded.
+func HasQuorum(votes []round.Vote) bool {
+	granted := 0
+	for _, v := range votes {
+		if v.Vote == quorum.Granted {
+			granted++
+		}
+	}
+	return granted >= quorum.Majority(len(votes))
+}
+
+func isDefinite(v round.Vote) bool { return v.Vote == quorum.Granted || v.Vote == quorum.Denied }
+
+func failedVote(v round.Vote, err error) round.Vote {
+	return round.Vote{Vote: quorum.Unknown, Reply: &node.Reply{Vote: quorum.Unknown, Err: err}, RTT: v.RTT}
+}

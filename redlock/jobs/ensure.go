@@ -1,0 +1,78 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// Ensure runs a job at least once per period. It waits for the lock on key and calls fn,
+// unless a run has succeeded within the last period or since this call began. A waiting host
+// thus takes over if a run fails or its host crashes, and a call at startup makes up for a
+// missed run. Ensure also waits through outages, until ctx is done.
+//
+// A run succeeds if fn returns nil while it still has the lock, and the period counts from
+// then. The job is repeated if its success cannot be recorded, so fn must tolerate that.
+// Ensure schedules nothing: call it more often than period, which can be from 100 ms to 32 days.
+//
+// [redlock.Ran] reports whether Ensure called fn, which it does at most once. If so, fn's
+// context and the error are as for [redlock.Locker.Do]. Otherwise the error wraps
+// [ErrSkipped] and ErrHeld if a run has succeeded, or is as for [redlock.Locker.Acquire].
+func Ensure(ctx context.Context, locker *redlock.Locker, key string, period time.Duration, fn func(ctx context.Context, lease *redlock.Lease) error) error {
+	j, err := newJob(locker, key, period, fn)
+	if err := cmp.Or(err, checkHold("period", period)); err != nil {
+		return err
+	}
+	options := jobcall.OptionsOf(ctx)
+	j.call = cmp.Or(options.Call, jobcall.New(j.access.Now()))
+	if options.NoWait {
+		return j.tryPeriod(ctx, locker.TryDo)
+	}
+	var outage error
+	for n := 0; ; n++ {
+		switch err := j.tryPeriod(ctx, locker.Do); {
+		case redlock.Ran(err), errors.Is(err, redlock.ErrHeld):
+			return err
+		case ctx.Err() == nil && !errors.Is(err, redlock.ErrClosed):
+			outage = err
+		case outage == nil:
+			return err
+		}
+		if err := j.access.Sleep(ctx, j.access.Backoff(n)); err != nil {
+			return fmt.Errorf("jobs: %w: %w", err, outage)
+		}
+	}
+}
+
+// tryPeriod runs the job if it is due, and takes the lock with do.
+func (j *job) tryPeriod(ctx context.Context, do func(context.Context, string, lockedFunc) error) error {
+	if err := j.checkDue(ctx); err != nil { // most calls end here, without the lock
+		return err
+	}
+	return j.run(ctx, do, func(ctx context.Context, lease *redlock.Lease) error {
+		if err := j.checkDue(ctx); err != nil {
+			return err
+		}
+		if err := j.writeRecord(ctx, keyname.JobStart); err != nil {
+			return err
+		}
+		return checkLease(lease)
+	}, true)
+}
+
+// checkDue reads the record of the last success, and returns an error unless the job is due.
+func (j *job) checkDue(ctx context.Context) error {
+	reading, err := j.access.ReadRecord(ctx, j.key, keyname.JobSuccess)
+	copies, at := reading.Copies()
+	if last := copies.Latest(); last.IsWithin(max(j.hold, at.Lower(j.call.Begun))) {
+		reading.Repair(ctx)
+		return j.skipError(j.describeRecord("succeeded", last))
+	}
+	return err
+}

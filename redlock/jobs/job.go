@@ -1,0 +1,118 @@
+package jobs
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// ErrSkipped means that a job was left to another call. For [Once], that call has claimed
+// the tick or is still running. For [Ensure], it has succeeded.
+var ErrSkipped = errors.New("jobs: skipped")
+
+// A job holds the arguments of Once or Ensure.
+type job struct {
+	locker *redlock.Locker
+	access lockaccess.Access[*redlock.Locker]
+	key    string
+	hold   time.Duration // for Ensure, the period
+	fn     lockedFunc
+	call   *jobcall.Call
+}
+
+type lockedFunc = func(context.Context, *redlock.Lease) error
+
+// newJob returns a job without a call, or an error if key or fn is invalid.
+func newJob(locker *redlock.Locker, key string, hold time.Duration, fn lockedFunc) (*job, error) {
+	switch {
+	case key == "":
+		return nil, fmt.Errorf("jobs: key is empty%.0w", redlock.ErrInvalid)
+	case fn == nil:
+		return nil, fmt.Errorf("jobs: function is nil%.0w", redlock.ErrInvalid)
+	}
+	j := &job{locker: locker, access: lockaccess.To(locker), key: key, hold: hold, fn: fn}
+	return j, j.access.CheckKey(key)
+}
+
+// checkHold returns an error if d, the named argument, is out of range.
+func checkHold(name string, d time.Duration) error {
+	if d < jobrecord.MinHold || d > jobrecord.MaxHold {
+		return fmt.Errorf("jobs: %s is %v: must be between 100ms and 32 days%.0w", name, d, redlock.ErrInvalid)
+	}
+	return nil
+}
+
+// run takes the job's lock with do, and runs the job unless begin fails. It then records a
+// success; if persist is set, even through a short outage.
+func (j *job) run(ctx context.Context, do func(context.Context, string, lockedFunc) error, begin lockedFunc, persist bool) error {
+	var beginErr error
+	var expiredAfterSuccess bool
+	err := do(ctx, j.key, func(held context.Context, lease *redlock.Lease) error {
+		// With the lease's context, a lost lease would look like a cancellation by the caller.
+		if beginErr = begin(ctx, lease); beginErr != nil {
+			return nil
+		}
+		err := j.fn(held, lease)
+		if err == nil && checkLease(lease) == nil {
+			j.recordSuccess(context.WithoutCancel(ctx), lease, persist)
+			expiredAfterSuccess = checkLease(lease) != nil
+		}
+		return err
+	})
+	if beginErr != nil || expiredAfterSuccess {
+		return beginErr
+	}
+	return err
+}
+
+// checkLease returns an error if lease has been lost or its Locker closed.
+func checkLease(lease *redlock.Lease) error {
+	if held := lease.Context(); held.Err() != nil && !errors.Is(context.Cause(held), redlock.ErrReleased) {
+		return context.Cause(held)
+	}
+	return nil
+}
+
+// recordSuccess writes the record of a success. If persist is set, it retries for as long as
+// lease is now valid. A failure goes only to the trace: an error would make the caller repeat
+// the work.
+func (j *job) recordSuccess(ctx context.Context, lease *redlock.Lease, persist bool) {
+	start, limit := j.access.Now(), lease.Remaining()
+	for n := 0; j.writeRecord(ctx, keyname.JobSuccess) != nil && persist; n++ {
+		if j.access.Now().Upper(start) >= limit || j.access.Sleep(ctx, j.access.Backoff(n)) != nil {
+			return
+		}
+	}
+}
+
+// writeRecord replaces the record that suffix names, whatever it says.
+func (j *job) writeRecord(ctx context.Context, suffix string) error {
+	reading, err := j.access.ReadRecord(ctx, j.key, suffix)
+	if err != nil {
+		return err
+	}
+	return reading.Replace(ctx, rand.Text(), j.hold)
+}
+
+// skipError returns the error for a tick that another call has run.
+func (j *job) skipError(reason string) error {
+	return fmt.Errorf("%w: %s%.0w", ErrSkipped, reason, j.access.HeldError(j.claimKey()))
+}
+
+// describeRecord returns text such as `"report" started 3s ago on host-a`.
+func (j *job) describeRecord(event string, r jobrecord.Record) string {
+	text := fmt.Sprintf("%q %s %v ago", j.key, event, node.Rounded(r.Age))
+	if r.Name != "" {
+		text += " on " + r.Name
+	}
+	return text
+}

@@ -1,0 +1,74 @@
+package redlock
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/internal/lockaccess"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/recordstore"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
+)
+
+// A recordReading implements [lockaccess.Reading]. It ties the requests for a job's record to
+// the Locker's lifetime, errors and trace.
+type recordReading struct {
+	locker   *Locker
+	key      string // the job's
+	store    recordstore.Store
+	snapshot recordstore.Snapshot
+}
+
+func (a access) ReadRecord(ctx context.Context, key, suffix string) (lockaccess.Reading, error) {
+	l := a.l
+	r := &recordReading{locker: l, key: key}
+	r.store = recordstore.Store{Nodes: l.nodes, Clock: l.clock, Timeout: l.nodeTimeout, Key: l.prefixedKey(key) + suffix}
+	return r, r.requireQuorum(ctx, "read job record", func() (votes []round.Vote) {
+		r.snapshot, votes = r.store.Read(ctx)
+		return votes
+	})
+}
+
+func (r *recordReading) Copies() (jobrecord.Copies, clock.Instant) {
+	return r.snapshot.Copies, r.snapshot.At
+}
+
+func (r *recordReading) Repair(ctx context.Context) {
+	repairs := r.snapshot.Copies.Repairs()
+	if l := r.locker; slices.ContainsFunc(repairs, jobrecord.Record.Exists) && l.beginCall() {
+		defer l.endCall()
+		r.store.Write(ctx, r.snapshot, repairs)
+	}
+}
+
+func (r *recordReading) Replace(ctx context.Context, id string, hold time.Duration) error {
+	next := r.snapshot.Copies.Next(id, r.locker.cfg.Name, hold)
+	return r.requireQuorum(ctx, "write job record", func() []round.Vote {
+		return r.store.Write(ctx, r.snapshot, slices.Repeat(jobrecord.Copies{next}, r.locker.nodes.Len()))
+	})
+}
+
+// requireQuorum calls request, and returns an error unless a majority grants it. It also
+// fails if the call is interrupted, because a node that was not awaited may have the only copy.
+func (r *recordReading) requireQuorum(ctx context.Context, op string, request func() []round.Vote) error {
+	l := r.locker
+	begun := l.clock.Now()
+	var cast []round.Vote
+	if l.awaitSignal(ctx, l.ready) == nil && l.beginCall() {
+		defer l.endCall()
+		if cast = request(); recordstore.HasQuorum(cast) && l.interruption(ctx) == nil {
+			return nil
+		}
+	}
+	votes, now := l.exportVotes(cast), l.clock.Now()
+	l.markQuarantined(votes, now)
+	err := &AttemptError{
+		Op: op, Key: r.key, Attempts: min(1, len(votes)), Votes: votes,
+		Elapsed: now.Lower(begun), causes: []error{l.outcomeError(ctx, quorum.Short)},
+	}
+	l.trace.acquireFailed(ctx, err)
+	return err
+}
