@@ -27,9 +27,9 @@ func (k storedKey) isRoster(header string) bool {
 	return ok
 }
 
-// matchingLocks selects the keys that match prefix and glob, and the queues of all
-// locks that do. The name of a queue may match when that of its lock does not, and
-// the reverse.
+// matchingLocks selects the keys that match prefix and glob, and the queues and job
+// records of all locks that do. The name of a queue may match when that of its lock does
+// not, and the reverse.
 func matchingLocks(prefix, glob string) keySource {
 	pattern := escapeGlob(prefix) + glob
 	return keySource{read: func(ctx context.Context, c *redis.Client, visit func(storedKey)) error {
@@ -41,8 +41,9 @@ func matchingLocks(prefix, glob string) keySource {
 		if glob == "*" || isConnectionError(err) {
 			return err
 		}
-		queueErr := matchingKeys(keyname.QueuePatterns(pattern)...).read(ctx, c, func(k storedKey) {
-			if k.kind() == keyQueue {
+		companions := append(keyname.QueuePatterns(pattern), keyname.RecordPattern(pattern))
+		queueErr := matchingKeys(companions...).read(ctx, c, func(k storedKey) {
+			if kind := k.kind(); kind == keyQueue || kind == keyRecord {
 				visit(k)
 			}
 		})

@@ -85,12 +85,17 @@ func (s lockSettings) fullKeys() (keys []string) {
 	return keys
 }
 
-// findKey reads the key named on the command line, or suggests similar keys.
+// findKey reads the key named on the command line, or else the keys of a job with that name.
+// If there are none, it suggests similar keys.
 func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	for _, key := range s.fullKeys() {
 		// Try the next candidate even after an error: an ACL may deny the name
 		// with its quotes but allow the unquoted name.
-		if l = find(ctx, s.nodes, namedKey(key), true); len(l.Locks) > 0 {
+		l = find(ctx, s.nodes, namedKey(key), true)
+		if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
+			return job
+		}
+		if len(l.Locks) > 0 {
 			break
 		}
 	}
@@ -160,6 +165,9 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return errFairKey
 	}
 	fmt.Fprint(text, l.text())
+	if len(l.Jobs) > 0 {
+		return s.clearJob(ctx, l, stdin, text)
+	}
 	lock, err := l.chooseLease()
 	if err != nil {
 		return err

@@ -48,6 +48,7 @@ const (
 	keyReserved                // a free lock that is reserved for a waiter
 	keyQueue                   // the waiters for another key
 	keyFlag                    // the flag of Config.Fair
+	keyRecord                  // the last start or success of a job
 )
 
 func (k storedKey) kind() keyKind {
@@ -62,6 +63,8 @@ func (k storedKey) kind() keyKind {
 		return keyQueue
 	case isFlagKey(k.key) && k.value == "1":
 		return keyFlag
+	case k.record().Exists():
+		return keyRecord
 	case leaseToken.MatchString(k.value):
 		return keyLease
 	case foreign.IsLock(k.value):

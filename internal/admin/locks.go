@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/expiry"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -28,6 +29,7 @@ type lockList struct {
 	Nodes  []askedNode `json:"nodes"`
 	Quorum int         `json:"quorum"`
 	Locks  []foundLock `json:"locks"`
+	Jobs   []foundJob  `json:"jobs,omitempty"`
 
 	OtherKeys int      `json:"other_keys,omitempty"`   // keys omitted from Locks, counted on the node with the most
 	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
@@ -112,9 +114,10 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 		sum  [sha256.Size]byte // of the value, which may be large
 	}
 	found := map[lockID]*foundLock{}
-	queues := map[string]waiterSet{} // by lock
+	queues := map[string]waiterSet{}         // by lock
+	records := map[string]jobrecord.Copies{} // by their own key
 	others := make([]int, len(set.URLs))
-	var mu sync.Mutex // guards found and queues
+	var mu sync.Mutex // guards found, queues and records
 	errs := cli.FanOut(len(set.URLs), func(i int) error {
 		l.Nodes[i].Node = cli.RedactURL(set.URLs[i])
 		visit := func(k storedKey) {
@@ -128,6 +131,12 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 			case id.kind == keyFlag, id.kind == keyCounter && !all:
 			case id.kind == keyOther && !all:
 				others[i]++
+			case id.kind == keyRecord:
+				if records[k.key] == nil {
+					records[k.key] = make(jobrecord.Copies, len(set.URLs))
+				}
+				records[k.key][i] = k.record()
+				records[k.key][i].Age -= time.Since(l.Asked) // scans reach the key at different times
 			case id.kind == keyQueue:
 				lock := keyname.QueueOwner(k.key)
 				if queues[lock] == nil {
@@ -162,6 +171,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 	for key, waiters := range queues {
 		l.addWaiters(key, waiters)
 	}
+	l.addJobs(records)
 	return l
 }
 
@@ -233,15 +243,25 @@ const maxSimilar = 10
 // findSimilar records keys that match patterns as suggestions. It prefers
 // recognized locks to other keys.
 func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []string) {
-	keys := matchingKeys(slices.Compact(patterns)...)
+	patterns = slices.Compact(patterns)
+	for _, pattern := range patterns {
+		patterns = append(patterns, keyname.RecordPattern(pattern))
+	}
+	keys := matchingKeys(patterns...)
 	similar := find(ctx, set, keys, false)
-	if len(similar.Locks) == 0 && similar.OtherKeys > 0 {
+	if len(similar.Locks)+len(similar.Jobs) == 0 && similar.OtherKeys > 0 {
 		similar = find(ctx, set, keys, true)
 	}
-	for _, f := range similar.Locks {
-		if len(l.Similar) < maxSimilar && !slices.Contains(l.Similar, f.QuotedKey) {
-			l.Similar = append(l.Similar, f.QuotedKey)
+	suggest := func(quotedKey string) {
+		if len(l.Similar) < maxSimilar && !slices.Contains(l.Similar, quotedKey) {
+			l.Similar = append(l.Similar, quotedKey)
 		}
+	}
+	for _, f := range similar.Locks {
+		suggest(f.QuotedKey)
+	}
+	for _, j := range similar.Jobs {
+		suggest(j.QuotedKey)
 	}
 	l.searchFailed = similar.lacksQuorum()
 }
@@ -254,9 +274,9 @@ func suffixPatterns(arg string) (patterns []string) {
 	return patterns
 }
 
-// empty reports whether a majority of nodes was read and no possible lock was found.
+// empty reports whether a majority of nodes was read and no job or possible lock was found.
 func (l lockList) empty() bool {
-	return len(l.Locks)+len(l.Similar)+l.OtherKeys == 0 && !l.lacksQuorum() && !l.searchFailed
+	return len(l.Locks)+len(l.Jobs)+len(l.Similar)+l.OtherKeys == 0 && !l.lacksQuorum() && !l.searchFailed
 }
 
 // unreadableNodes returns the number of nodes that could not be read completely.

@@ -3,7 +3,6 @@ package admin
 import (
 	"flag"
 	"fmt"
-	"io"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
@@ -39,18 +38,17 @@ func parseLocks(args []string) (s lockSettings, err error) {
 // parseFree parses the arguments of the free command.
 func parseFree(program string, args []string) (s lockSettings, err error) {
 	fs := flag.NewFlagSet("free", flag.ContinueOnError)
-	fs.SetOutput(io.Discard)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	fs.StringVar(&s.prefix, "prefix", "", "")
 	fs.BoolVar(&s.yes, "yes", false, "")
-	if err = redisaddr.ParseFlags(fs, args); err != nil {
+	key, ok, err := cli.ParseFlagsAndKey(fs, args)
+	if err != nil {
 		return s, err
 	}
-	if fs.NArg() != 1 || fs.Arg(0) == "" {
-		return s, fmt.Errorf("want one key after the flags, as \"%s locks\" shows it", program)
+	if s.key = key; !ok || key == "" {
+		return s, fmt.Errorf("want one key, as \"%s locks\" shows it", program)
 	}
-	s.key = fs.Arg(0)
 	s.nodes, err = parseDirectNodes(*nodes, tlsFlags)
 	return s, err
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -21,6 +22,10 @@ func (l lockList) text() string {
 		}
 		w.Flush()
 	}
+	if len(l.Locks) > 0 && len(l.Jobs) > 0 {
+		b.WriteByte('\n')
+	}
+	l.writeJobs(&b)
 	for _, n := range l.Nodes {
 		if n.Error != "" {
 			fmt.Fprintf(&b, "cannot read %s: %s\n", n.Node, cli.Printable(n.Error))
@@ -37,6 +42,28 @@ func (l lockList) text() string {
 		b.WriteString("no locks\n")
 	}
 	return b.String()
+}
+
+// writeJobs writes the table of jobs, if there are any.
+func (l lockList) writeJobs(out io.Writer) {
+	if len(l.Jobs) == 0 {
+		return
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	defer w.Flush()
+	fmt.Fprintln(w, "job\tlast\tago\tby\thold or period\tcopies")
+	row := func(key, event string, r *foundRecord) {
+		if r == nil {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%[3]s\t%[3]s\t%[3]s\n", key, event, cli.NoValue)
+			return
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d of %d\n",
+			key, event, roundMillis(r.AgeMS), cmp.Or(cli.Printable(r.Name), cli.NoValue), cli.FormatMillis(r.HoldMS), r.Votes, len(l.Nodes))
+	}
+	for _, j := range l.Jobs {
+		row(j.QuotedKey, "start", j.Start)
+		row("", "success", j.Success)
+	}
 }
 
 // writeRows writes the table's row for f, and one for each reader and waiter.
@@ -106,5 +133,10 @@ func (t tally) remaining() string {
 	if t.LeftMS < 0 {
 		return "no TTL"
 	}
-	return time.Duration(t.LeftMS * float64(time.Millisecond)).Round(100 * time.Millisecond).String()
+	return roundMillis(t.LeftMS)
+}
+
+// roundMillis formats ms milliseconds to a tenth of a second.
+func roundMillis(ms float64) string {
+	return time.Duration(ms * float64(time.Millisecond)).Round(100 * time.Millisecond).String()
 }

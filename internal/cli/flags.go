@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -32,6 +34,18 @@ func ParseFlags(fs *flag.FlagSet, args []string) (given map[string]bool, err err
 	return given, nil
 }
 
+// ParseFlagsAndKey parses flags before and after one positional argument, and returns that
+// argument. ok is false if there is not exactly one.
+func ParseFlagsAndKey(fs *flag.FlagSet, args []string) (key string, ok bool, err error) {
+	fs.SetOutput(io.Discard)
+	if err := redisaddr.ParseFlags(fs, args); err != nil || fs.NArg() == 0 {
+		return "", false, err
+	}
+	key = fs.Arg(0)
+	err = redisaddr.ParseFlags(fs, fs.Args()[1:])
+	return key, fs.NArg() == 0, err
+}
+
 // ArgError reports an unexpected positional argument. Its message omits the argument,
 // which may be a URL with a password.
 type ArgError struct{ Arg string }
@@ -57,13 +71,31 @@ func IntFlag(fs *flag.FlagSet, p *int, name string, most int) {
 func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most time.Duration) {
 	example := min(max(*p, least, 50*time.Millisecond), most)
 	fs.Func(name, "", func(text string) error {
-		d, err := time.ParseDuration(text)
-		if err != nil || d < least || d > most {
-			return fmt.Errorf("want a duration from %v to %v, such as %v", least, most, example)
+		d, err := parseDuration(text)
+		if err == nil && d >= least && d <= most {
+			*p = d
+			return nil
 		}
-		*p = d
-		return nil
+		want := fmt.Sprintf("want a duration from %v to %v, such as %v", least, most, example)
+		if err != nil && bareNumber.MatchString(text) {
+			want += "; the unit is missing: for seconds, write " + text + "s"
+		}
+		return errors.New(want)
 	})
+}
+
+var (
+	bareNumber = regexp.MustCompile(`^\d*\.?\d+$`)
+	withDays   = regexp.MustCompile(`^(\d{1,4}(?:\.\d+)?)d(\d.*)?$`)
+)
+
+// parseDuration is like time.ParseDuration, but also accepts leading days, as in 6d12h.
+func parseDuration(text string) (time.Duration, error) {
+	if m := withDays.FindStringSubmatch(text); m != nil {
+		days, _ := strconv.ParseFloat(m[1], 64)
+		text = strconv.FormatFloat(24*days, 'f', -1, 64) + "h" + m[2]
+	}
+	return time.ParseDuration(text)
 }
 
 // CheckFraction checks a duration flag that is limited to a fraction of another

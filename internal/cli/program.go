@@ -26,6 +26,9 @@ type Program struct {
 func (p Program) Run(args []string, c Console) int {
 	name := p.Default
 	switch {
+	case len(args) == 0 && name == "":
+		fmt.Fprint(c.Stderr, p.Help("help"))
+		return ExitUsage
 	case len(args) == 0:
 	case args[0] == "-version" || args[0] == "--version":
 		name, args = "version", args[1:]

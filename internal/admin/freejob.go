@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+)
+
+var errRecordRemains = errors.New("the job's record may remain, and clients restore it from a single node: retry when all nodes reply")
+
+// findJob reads the keys of the job that key refers to. locks lists what key itself holds. A
+// lock comes before the job of the same name, but a claim goes together with its job.
+func (s lockSettings) findJob(ctx context.Context, key string, locks lockList) (job lockList) {
+	if locks.lacksQuorum() {
+		return job
+	}
+	if len(locks.Locks) == 0 {
+		job = find(ctx, s.nodes, jobKeys(key), false)
+	}
+	if owner, ok := strings.CutSuffix(key, keyname.JobHold); ok && len(job.Jobs) == 0 {
+		job = find(ctx, s.nodes, jobKeys(owner), false)
+	}
+	return job
+}
+
+// clearJob deletes the records and the claim in l, which lists one job. A run that starts in
+// the meantime keeps its own.
+func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader, text io.Writer) error {
+	job := l.Jobs[0]
+	if !s.yes {
+		fmt.Fprintf(text, "\nThe next call will run the job, even if it has just run.\n\nClear the record of %s? [y/N] ", job.QuotedKey)
+		if !readConfirmation(ctx, stdin) {
+			return errNotFreed
+		}
+	}
+	// A client can restore a record on one node before it is deleted on the next.
+	for range maxPasses {
+		found := make([]bool, len(l.Nodes))
+		err := errors.Join(cli.FanOut(len(l.Nodes), func(i int) error {
+			err := s.nodes.onMasters(ctx, s.nodes.URLs[i], job.Key, func(c *redis.Client) (deleteErr error) {
+				readErr := jobKeys(job.Key).read(ctx, c, func(k storedKey) {
+					if l.lists(k) {
+						found[i] = true
+						deleteErr = errors.Join(deleteErr, c.Eval(ctx, deleteIf, []string{k.key}, k.value).Err())
+					}
+				})
+				return errors.Join(readErr, deleteErr)
+			})
+			if err != nil {
+				return fmt.Errorf("%s: %w", l.Nodes[i].Node, err)
+			}
+			return nil
+		})...)
+		if err != nil || l.unreadableNodes() > 0 {
+			return errors.Join(errRecordRemains, err)
+		}
+		if !slices.Contains(found, true) {
+			fmt.Fprintln(text, "cleared on all nodes")
+			return nil
+		}
+	}
+	return errRecordRemains
+}
+
+// lists reports whether k is a copy of a lease in l, or of a record of its first job.
+func (l lockList) lists(k storedKey) bool {
+	id := k.record().ID
+	for _, r := range []*foundRecord{l.Jobs[0].Start, l.Jobs[0].Success} {
+		if r != nil && id != "" && slices.ContainsFunc(r.copies, func(c jobrecord.Record) bool { return c.ID == id }) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(l.Locks, func(f foundLock) bool { return f.kind == keyLease && f.token == k.value })
+}
