@@ -15,7 +15,7 @@ COUNT = 10
 # The commit that make bench compares with; empty means main.
 BASE =
 
-# The number of seeds for make soak, and the first seed. Each seed runs all six
+# The number of seeds for make soak, and the first seed. Each seed runs all seven
 # workloads, at about 4ms each on one CPU, or 15ms for that of TestSwarmProgress.
 # SWARM=Fair runs only TestSwarmFair.
 SEEDS = 1000000

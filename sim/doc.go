@@ -45,7 +45,7 @@
 //
 // # Workloads
 //
-// Each seed runs six workloads. The [Draw] workload checks leases. The
+// Each seed runs seven workloads. The [Draw] workload checks leases. The
 // [DrawCallers] workload adds zones, simultaneous callers, redelivered
 // handovers and Close during work. It checks that a token is taken over at most
 // once, that errors name causes that occurred, and that functions which return
@@ -62,6 +62,8 @@
 // key is deleted, whichever nodes its holder reaches.
 //
 // The [DrawProgress] workload checks that waiters get their turns; see Progress.
+//
+// The last workload calls jobs.Once or jobs.Ensure; see Jobs.
 //
 // IDs such as I1 in comments refer to the invariants in
 // test/mutants/verdict.go, which classifies violations by their text.
@@ -154,6 +156,21 @@
 // first attempt has been undone, at most a tenth of another client's tries may fail.
 //
 //	lag 60ms       # added to the first client's round trips; the second tries "acts" times
+//
+// # Jobs
+//
+// Every worker calls one job at each tick, and retries Once during outages. Runs can fail, or
+// outlast their lease. To run only this workload:
+//
+//	make soak SEEDS=200000 SWARM=Jobs
+//
+//	once 2s        # call Once with this hold, for "acts" ticks; ensure calls Ensure with a period
+//	notice 300ms   # set Config.Notice, and check that contexts are canceled that early
+//
+// No call may run the job within the hold of an earlier start, or the period of a recorded
+// success. A minority may lose data or have its clocks stepped. A run is exempt if some
+// majority then has no intact copy of its record. After the faults, each tick must run exactly
+// once, and with Ensure, a waiter must take over from a run that fails or crashes.
 //
 // # Use from Go
 //

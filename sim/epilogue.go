@@ -37,6 +37,8 @@ func (w *world) epilogue() {
 	w.checkLeftovers("after all leases were released")
 	if d := w.dice.on(forPlan, 1); p.Restores {
 		w.checkRestores(&d)
+	} else if p.schedule.hold() > 0 {
+		w.checkSchedule(&d)
 	} else if p.Callers {
 		w.checkOutcomes(&d)
 	} else if p.Mixed {
@@ -199,7 +201,7 @@ func (w *world) close() {
 }
 
 // checkLeftovers checks that every remaining key belongs to a crashed process,
-// an unreleased lease or an overdue request (I6). It skips nodes that were
+// an unreleased lease or an overdue request (I6), or to a job. It skips nodes that were
 // restored from old data. It also skips nodes whose clock was set back, because
 // their keys outlive the TTL for which clients retry a release.
 func (w *world) checkLeftovers(when string) {
@@ -208,7 +210,7 @@ func (w *world) checkLeftovers(when string) {
 			continue
 		}
 		for e := range n.data.locks() {
-			if n.wall().Milliseconds() > e.until {
+			if n.wall().Milliseconds() > e.until || outlastsRun(e.name) {
 				continue
 			}
 			token := e.token

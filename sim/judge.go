@@ -189,6 +189,9 @@ func (j *judge) on(h *hold) (on, counts int) {
 // released and when a node deletes the token of a lost lease.
 func (j *judge) watch(h *hold) {
 	until := h.until
+	if notice := j.world.plan.schedule.notice; notice > 0 {
+		j.watchNotice(h, notice)
+	}
 	j.world.at(until-1, h.client.rank(rankJudge), true, func() {
 		if h.until == until {
 			j.checkStillHeld(h)

@@ -109,6 +109,7 @@ type Plan struct {
 	ReadFor time.Duration
 
 	progress progress // set by DrawProgress and Parse
+	schedule schedule // set by Parse
 }
 
 // Weather specifies random network delays and failures that can affect any
@@ -166,7 +167,7 @@ func (p *Plan) config(client int) redlock.Config {
 	return redlock.Config{
 		TTL: p.TTL, MaxTTL: p.maxTTL(client), MaxHold: p.MaxHold, NodeTimeout: p.Timeout,
 		Fenced: p.Fenced, FenceTTL: max(61*time.Second, 10*p.maxTTL(0)), DurableNodes: p.Durable, KeyPrefix: prefix,
-		AllowUnidentified: p.Unidentified > 0, Strict: p.Strict, Fair: p.isFair(client),
+		AllowUnidentified: p.Unidentified > 0, Strict: p.Strict, Fair: p.isFair(client), Notice: p.schedule.notice,
 	}
 }
 

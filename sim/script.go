@@ -83,6 +83,7 @@ func (p *Plan) durations() []setting[time.Duration] {
 		{"think", &p.Think}, {"length", &p.Length}, {"near", &p.Near}, {"far", &p.Far}, {"delay", &p.Weather.Delay}, {"slowest", &p.Weather.Slowest},
 		{"readfor", &p.ReadFor},
 		{"lag", &p.progress.lag}, {"hold", &p.progress.hold}, {"deadline", &p.progress.deadline}, {"spacing", &p.progress.spacing},
+		{"once", &p.schedule.once}, {"ensure", &p.schedule.ensure}, {"notice", &p.schedule.notice},
 	}
 }
 

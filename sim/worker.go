@@ -59,6 +59,10 @@ func (c *worker) work() {
 		c.runMixed(&d)
 		return
 	}
+	if w.plan.schedule.hold() > 0 {
+		c.runSchedule(&d)
+		return
+	}
 	if w.plan.checksProgress() {
 		c.runProgress(&d)
 		return

@@ -35,6 +35,7 @@ const (
 	forFair
 	forRestores
 	forProgress
+	forSchedule
 )
 
 // Ranks order events that are due in the same nanosecond.
@@ -78,6 +79,7 @@ type world struct {
 	restarted bool          // at least one node has restarted
 	owners    map[redlock.Token]*client
 	jobs      []*job         // all leases that were handed over
+	runs      []*jobRun      // of the scheduled job, in order
 	copies    map[Fault]data // stale copies that faults will load
 	markers   int            // number of markers written
 

@@ -1,0 +1,211 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/jobs"
+)
+
+// A schedule describes the workload that calls a job at each tick.
+type schedule struct {
+	once, ensure time.Duration // the hold of Once or the period of Ensure; at most one is set
+	notice       time.Duration // Config.Notice
+}
+
+func (s schedule) hold() time.Duration { return max(s.once, s.ensure) }
+
+const jobKey = "job"
+
+// outlastsRun reports whether the named key is meant to stay after a job has ended.
+func outlastsRun(name string) bool { return strings.HasPrefix(name, prefix+jobKey+":") }
+
+// A jobRun is a call of the job's function.
+type jobRun struct {
+	client    *client
+	succeeded bool
+	until     time.Duration // the earliest end of its hold or period; zero if it is not enforced
+}
+
+var errJobFailed = errors.New("the job failed")
+
+// runSchedule is the workload of a schedule. Ticks are two holds apart.
+func (c *worker) runSchedule(d *dice) {
+	p := &c.world.plan
+	hold := p.schedule.hold()
+	late := pick(d, 0, d.between(0, 4*p.Far), d.between(0, hold*9/10))
+	for tick := range p.Acts {
+		if c.sleepUntil(2*hold*time.Duration(tick) + late); c.done() {
+			return
+		}
+		c.callJob(d.about(hold/4, 2*hold+p.quarantine()), func() error {
+			c.sleep(d.about(time.Microsecond, 2*p.beat()))
+			return pick(d, nil, nil, errJobFailed)
+		})
+	}
+}
+
+// callJob calls the job for one tick, and retries for up to patience.
+func (c *worker) callJob(patience time.Duration, work func() error) error {
+	w, hold := c.world, c.world.plan.schedule.hold()
+	ctx, cancel := c.within(patience)
+	defer cancel()
+	for begun := w.clockNow(); ; {
+		err := c.tryJob(ctx, begun, work)
+		if redlock.Ran(err) || !errors.Is(err, redlock.ErrNoQuorum) || ctx.Err() != nil || c.isGone() {
+			return err
+		}
+		failed := w.clockNow()
+		if c.sleep(hold / 4); w.clockNow()-failed > hold*9/10 {
+			begun = w.clockNow() // the process was paused for so long that this is a new call
+		}
+		w.locked(func() { w.count("job retried") })
+	}
+}
+
+// tryJob calls Once or Ensure for a tick whose first call was at begun, and checks the result.
+func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() error) error {
+	w, s := c.world, c.world.plan.schedule
+	call := jobs.Once
+	if s.ensure > 0 {
+		call = jobs.Ensure
+	}
+	var run *jobRun
+	var finished time.Duration
+	called := w.clockNow()
+	err := call(ctx, c.locker, jobKey, s.hold(), func(_ context.Context, lease *redlock.Lease) error {
+		h := c.registerLease(lease, jobKey, called, 0)
+		w.locked(func() {
+			w.judge.enter(h)
+			run = w.startRun(c.client, begun, called)
+		})
+		err := work()
+		valid := lease.Remaining() > 0
+		w.locked(func() {
+			run.succeeded, finished = err == nil && valid && !c.gone, w.now
+			w.judge.leave(h)
+			delete(w.judge.byDigest, h.digest) // it may be renewed until the success is recorded
+		})
+		return err
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case c.gone:
+	case redlock.Ran(err) != (run != nil):
+		w.violates("wrong cause: %s got %v; the job ran: %t", c.name, err, run != nil)
+	case s.ensure > 0 && run != nil && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):
+		run.until = w.earliestHoldEnd(finished)
+	case errors.Is(err, jobs.ErrSkipped):
+		if w.count("job skipped"); s.ensure > 0 && !slices.ContainsFunc(w.runs, func(r *jobRun) bool { return r.succeeded }) {
+			w.violates("the job went missing: %s skipped it, but no run has succeeded", c.name)
+		}
+	}
+	return err
+}
+
+// startRun records a run and checks that it is not a repeat. The tick's first call was at
+// begun, and its latest at called. w.mu must be held.
+func (w *world) startRun(c *client, begun, called time.Duration) *jobRun {
+	run := &jobRun{client: c}
+	if c.gone {
+		return run
+	}
+	if w.plan.schedule.ensure > 0 {
+		begun = w.now
+	} else if !slices.ContainsFunc(w.plan.Faults, Fault.damagesRecords) || w.isRecorded(keyname.JobStart, called) {
+		run.until = w.earliestHoldEnd(called)
+	}
+	for _, earlier := range w.runs {
+		if begun < earlier.until {
+			w.violates("%s repeated the job of %s, %v too early", c.name, earlier.client.name, earlier.until-begun)
+		}
+	}
+	w.runs = append(w.runs, run)
+	return run
+}
+
+// earliestHoldEnd allows for fast clocks and rounding in a hold that starts after the given time.
+func (w *world) earliestHoldEnd(after time.Duration) time.Duration {
+	return after + w.plan.schedule.hold()*99/100 - 2*time.Millisecond
+}
+
+// damagesRecords reports whether f can make its node lose a record or misstate its age.
+func (f Fault) damagesRecords() bool {
+	return slices.Contains([]string{"wipe", "stale", "flush", "midflush", "promote", "resync", "race", "leap", "back"}, f.Kind)
+}
+
+// isRecorded reports whether every majority includes a node that no fault damages, and whose
+// record was written since the given time. w.mu must be held.
+func (w *world) isRecorded(suffix string, since time.Duration) bool {
+	lacking := 0
+	for _, n := range w.nodes {
+		v, _ := n.data.Find(prefix+jobKey+suffix, n.time())
+		r, ok := jobrecord.Parse(v.Text, time.Duration(v.Until-n.time().UnixMilli())*time.Millisecond)
+		if !ok || r.Age > w.now-since+time.Millisecond || slices.ContainsFunc(w.plan.Faults, func(f Fault) bool { return f.Node == n.id && f.damagesRecords() }) {
+			lacking++
+		}
+	}
+	return lacking < majority(len(w.nodes))
+}
+
+// checkSchedule checks, on healthy nodes, that each of two ticks succeeds exactly once. With
+// Ensure, the first run of a tick may fail or crash.
+func (w *world) checkSchedule(d *dice) {
+	p := &w.plan
+	w.awaitRecovery()
+	for _, f := range p.Faults {
+		if f.Kind == "back" { // it prolongs claims, and a record that no other node has
+			w.pass(f.Size)
+		}
+	}
+	for range 2 {
+		w.pass(max(p.schedule.hold(), p.TTL) * 11 / 10)
+		hosts, mishap, successes := len(w.liveWorkers(1)), "", 0
+		if p.schedule.ensure > 0 && hosts > 1 {
+			mishap = pick(d, "", "job failed", "job crashed")
+		}
+		w.all(func(c *worker) {
+			c.callJob(time.Minute, func() error {
+				c.sleep(time.Millisecond)
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				if mishap == "" {
+					successes++
+					return nil
+				}
+				if w.count(mishap); mishap == "job crashed" {
+					c.crash()
+				}
+				mishap = ""
+				return errJobFailed
+			})
+		})
+		if successes > 1 {
+			w.violates("clients repeated the job on healthy nodes")
+		} else if successes == 0 && hosts > 0 {
+			w.violates("the job went missing on healthy nodes")
+		}
+	}
+}
+
+// watchNotice schedules a check that h's context is canceled notice before its validity ends,
+// give or take the error of the client's clock.
+func (j *judge) watchNotice(h *hold, notice time.Duration) {
+	w, until := j.world, h.until
+	w.at(max(w.now+1, until-notice*98/100), h.client.rank(rankJudge), true, func() {
+		switch {
+		case h.until != until || h.released != 0 || h.crashed || h.client.wasHalted():
+		case h.hasEnded():
+			w.count("notice given")
+		default:
+			w.violates("%s got less than %v of notice", h.client.name, notice)
+		}
+	})
+}
