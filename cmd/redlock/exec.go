@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"sync/atomic"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -17,15 +16,11 @@ import (
 	"github.com/quorumlock/quorumlock/internal/admin"
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/redlock"
-	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
 
 // closeTimeout limits the wait for a minority of the nodes at exit. A key that stays
 // on a minority expires.
 const closeTimeout = 250 * time.Millisecond
-
-// A lockedFunc runs while its lease is held.
-type lockedFunc = func(context.Context, *redlock.Lease) error
 
 // execCommand implements the exec command.
 func execCommand(args []string, c cli.Console) (int, error) {
@@ -38,10 +33,12 @@ func execCommand(args []string, c cli.Console) (int, error) {
 		return 0, errors.New(message(err))
 	}
 	if err != nil {
-		if !s.isTickTaken(err) || isTerminal(c.Stderr) { // cron would mail the message at every tick
-			fmt.Fprintf(c.Stderr, "%s: %s\n", programName, message(err))
+		code, routine := exitStatus(err), false
+		if code == exitHeld {
+			code, routine = s.heldStatus, s.heldStatus == 0 || s.isTickTaken(err)
 		}
-		return exitStatus(err), nil
+		s.report(c.Stderr, !routine || isTerminal(c.Stderr), "%s", message(err)) // cron would mail it at every tick
+		return code, nil
 	}
 	status.RaiseInterrupt()
 	return status.Code, nil
@@ -58,9 +55,7 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 	if err != nil {
 		return status, &startError{s.command[0], err}
 	}
-	signals := child.NotifyTermination()
-	var lastRenewal atomic.Pointer[error]
-	s.config.Trace = &redlock.Trace{Extended: func(e redlock.ExtendEvent) { lastRenewal.Store(&e.Err) }}
+	signals, begun := child.NotifyTermination(), time.Now()
 	locker, err := admin.Dial(s.nodes.URLs, s.nodes.Certificates, s.config)
 	if err != nil {
 		return status, err
@@ -73,38 +68,63 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 
 	ctx, interruption := cancelOnSignal(signals)
 	var stopped bool
-	err = s.acquire(ctx, locker, stderr, func(_ context.Context, lease *redlock.Lease) error {
-		if interruption() != nil || lease.Remaining() == 0 {
-			return nil // the lock reports a loss itself
+	err = s.acquire(ctx, locker, stderr, func(_ context.Context, lease *redlock.Lease) (err error) {
+		s.report(stderr, false, "acquired %q after %v", lease.Key(), time.Since(begun).Round(time.Millisecond))
+		if interruption() != nil {
+			return errUnsuccessful
 		}
-		p, err := child.Start(child.Command{
-			Path: path,
-			Args: s.command,
-			Env:  append(os.Environ(), "REDLOCK_KEY="+s.key, fmt.Sprint("REDLOCK_FENCE=", int64(lease.Fence()))),
-
-			MayResume: func() bool { return lease.Remaining() > killMargin(s.config.TTL) },
-		})
-		if err != nil {
-			return &startError{s.command[0], err}
+		status, stopped, err = s.runCommand(path, lease, signals, stderr)
+		if err == nil && (stopped || status.Code != 0) && lease.Remaining() > 0 { // the lock reports a loss itself
+			return errUnsuccessful
 		}
-		defer p.Close()
-		status, stopped = supervise(p, lease, s.config.TTL, signals, func() {
-			if isTerminal(stderr) {
-				fmt.Fprintf(stderr, "%s: waiting up to %v for the command's remaining processes; Ctrl-C kills them\n", programName, s.config.TTL)
-			}
-		})
-		return nil
+		return err
 	})
 	if sig := interruption(); sig != nil {
 		return child.Interrupted(sig), nil
 	}
+	if err == errUnsuccessful {
+		err = nil
+	}
 	if stopped {
-		if renewal := lastRenewal.Load(); err == nil && renewal != nil {
-			err = *renewal
-		}
-		err = &stoppedError{s.key, err}
+		return status, &stoppedError{s.key, err}
+	}
+	if err == nil {
+		s.report(stderr, false, "released the lock; the command's exit status is %d", status.Code)
 	}
 	return status, err
+}
+
+// errUnsuccessful keeps package jobs from recording a success.
+var errUnsuccessful = errors.New("the command did not succeed")
+
+// runCommand runs the executable at path while lease lasts. It reports whether the command
+// was stopped because of the lease.
+func (s execSettings) runCommand(path string, lease *redlock.Lease, signals <-chan os.Signal, stderr io.Writer) (status child.Status, stopped bool, err error) {
+	limit := newTimeLimit(lease, s.config.TTL, clock.System{})
+	guardian, err := child.StartGuardian()
+	if err != nil {
+		s.report(stderr, true, "warning: the command can outlast the lock if %s is killed or paused: %v", programName, err)
+	}
+	defer func() { stopped = guardian.Dismiss() || stopped }()
+	if lease.Remaining() == 0 {
+		return status, false, nil
+	}
+	p, err := child.Start(child.Command{
+		Path: path,
+		Args: s.command,
+		Env:  append(os.Environ(), "REDLOCK_KEY="+lease.Key(), fmt.Sprint("REDLOCK_FENCE=", int64(lease.Fence()))),
+
+		TimeLeft: limit.left,
+		Guardian: guardian,
+	})
+	if err != nil {
+		return status, false, &startError{s.command[0], err}
+	}
+	defer p.Close()
+	status, stopped = supervise(p, limit, signals, func() {
+		s.report(stderr, isTerminal(stderr), "waiting up to %v for the command's remaining processes; Ctrl-C kills them", s.config.TTL)
+	})
+	return status, stopped, nil
 }
 
 // cancelOnSignal returns a context that the first signal cancels. The function stops
@@ -128,57 +148,11 @@ func cancelOnSignal(signals <-chan os.Signal) (context.Context, func() os.Signal
 	}
 }
 
-// acquire calls fn under the lock, after waiting for up to s.wait. Only the wait
-// depends on ctx, so fn must ignore its own context.
-func (s execSettings) acquire(ctx context.Context, locker *redlock.Locker, stderr io.Writer, fn lockedFunc) error {
-	waitCtx, cancel := context.WithTimeout(ctx, s.wait)
-	defer cancel()
-	err := s.try(ctx, locker, fn)
-	if !s.mayRetry(err) || waitCtx.Err() != nil {
-		return err
+// report prints a message if -v or important is set.
+func (s execSettings) report(stderr io.Writer, important bool, format string, args ...any) {
+	if s.verbose || important {
+		fmt.Fprintf(stderr, "%s: %s\n", programName, fmt.Sprintf(format, args...))
 	}
-	if isTerminal(stderr) {
-		fmt.Fprintf(stderr, "%s: waiting up to %v: %s\n", programName, s.wait, message(err))
-	}
-	if err := s.await(waitCtx, locker, fn); !s.mayRetry(err) {
-		return err
-	}
-	// A waiter's last attempt may have split the vote with other waiters, which
-	// looks like an outage if a node is down. A try resolves that.
-	return s.try(ctx, locker, fn)
-}
-
-// try calls fn if the lock is free.
-func (s execSettings) try(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
-	if s.atLeast > 0 {
-		return jobs.Once(ctx, locker, s.key, s.atLeast, fn)
-	}
-	return locker.TryDo(ctx, s.key, fn)
-}
-
-// await calls fn once the lock is free, unless ctx is done first.
-func (s execSettings) await(ctx context.Context, locker *redlock.Locker, fn lockedFunc) error {
-	if s.atLeast == 0 {
-		return locker.Do(ctx, s.key, fn)
-	}
-	backoff := redlock.FullJitter(10*time.Millisecond, 250*time.Millisecond)
-	for n := 0; ; n++ {
-		if err := s.try(ctx, locker, fn); !s.mayRetry(err) || clock.Sleep(ctx, clock.System{}, backoff(n)) != nil {
-			return err
-		}
-	}
-}
-
-// mayRetry reports whether the command has not run, for a reason that is worth waiting
-// out. The hold of -at-least is not: every waiting host would repeat the tick.
-func (s execSettings) mayRetry(err error) bool {
-	return !redlock.Ran(err) && !errors.Is(err, redlock.ErrInvalid) && !s.isTickTaken(err)
-}
-
-// isTickTaken reports whether err is due to the hold of -at-least rather than the lock.
-func (s execSettings) isTickTaken(err error) bool {
-	failure, ok := errors.AsType[*redlock.AttemptError](err)
-	return ok && errors.Is(err, jobs.ErrSkipped) && failure.Key != s.key
 }
 
 // isTerminal reports whether w is a terminal, or another device such as /dev/null.

@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -30,17 +32,73 @@ func TestCommandDiesWithRedlock(t *testing.T) {
 	h.awaitState(pid, 'Z')
 }
 
-func TestPausedRedlockKillsCommandOnResuming(t *testing.T) {
-	h := newHost(t)
-	s, pid := h.hold("-ttl 3s")
-	s.signal(syscall.SIGSTOP)
-	h.check(`redlock exec -durable -wait 1m k -- true`, 0, "")
-	if state(pid) == 'Z' {
-		t.Fatal("the command has exited while redlock was paused")
+// startWorkers starts a script whose children write to the file "log": one in the script's
+// group, and one in its own. It returns the IDs of both, and of a daemon.
+func (h *host) startWorkers() (s *script, workers []int, daemon int) {
+	h.write("worker", `echo $$ >$1; while [ -e redlock ]; do echo old >>$2; sleep 0.02; done`)
+	h.write("job", `sleep 0.2; env -i sh worker plain log & timeout 80 sh worker timed log & setsid sh worker daemon /dev/null & wait`)
+	s = h.start(`exec redlock exec -durable -ttl 6s k -- sh -c 'sh job >/dev/null 2>&1'`)
+	return s, []int{h.awaitNumber("plain"), h.awaitNumber("timed")}, h.awaitNumber("daemon")
+}
+
+// checkNextHolderIsAlone waits for the lock, and checks that the workers ended before that.
+func (h *host) checkNextHolderIsAlone(workers []int) {
+	h.Helper()
+	h.check(`redlock exec -durable -wait 1m k -- sh -c 'echo new >>log; sleep 0.2'`, 0, "")
+	if !strings.HasSuffix(h.read("log"), "old\nnew\n") || state(workers[0]) != 'Z' || state(workers[1]) != 'Z' {
+		h.Error("a worker ran beside the next holder")
 	}
+}
+
+func TestGuardianKillsWorkersOfKilledRedlock(t *testing.T) {
+	h := newHost(t)
+	s, workers, daemon := h.startWorkers()
+	h.must(syscall.Kill(-s.Process.Pid, syscall.SIGKILL)) // the whole group, as "kill -9 %1" does
+	if h.checkNextHolderIsAlone(workers); state(daemon) == 'Z' {
+		t.Error("a process in another session was killed")
+	}
+}
+
+func TestGuardianKillsWorkersOfPausedRedlock(t *testing.T) {
+	h := newHost(t)
+	s, workers, _ := h.startWorkers()
+	s.signal(syscall.SIGSTOP)
+	h.checkNextHolderIsAlone(workers)
 	s.signal(syscall.SIGCONT)
-	s.check(exitLost, "paused")
-	h.awaitState(pid, 'Z')
+	s.check(exitLost, "terminated the command")
+}
+
+// guardian returns the ID of the guardian that the script's redlock has started.
+func (s *script) guardian() int {
+	stats, _ := filepath.Glob("/proc/[0-9]*/status")
+	for _, name := range stats {
+		status, _ := os.ReadFile(name)
+		args, _ := os.ReadFile(filepath.Dir(name) + "/cmdline")
+		if strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", s.Process.Pid)) && strings.HasPrefix(string(args), "lock-guardian") {
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(name)))
+			return pid
+		}
+	}
+	s.h.Fatal("redlock has no guardian")
+	return 0
+}
+
+func TestGuardianSparesCommandWhileLockIsRenewed(t *testing.T) {
+	h := newHost(t)
+	s := h.start(`exec redlock exec -durable -ttl 6s k -- sh -c 'sleep 80 >/dev/null 2>&1 & echo $! >pid; sleep 6; echo 1 >late; ` + linger + `'`)
+	background := h.awaitNumber("pid")
+	defer syscall.Kill(background, syscall.SIGKILL)
+	guardian := s.guardian()
+	h.must(syscall.Kill(guardian, syscall.SIGTERM))
+	h.must(syscall.Kill(guardian, syscall.SIGSTOP))
+	h.awaitNumber("late") // the first deadlines in its pipe have passed
+	h.must(syscall.Kill(guardian, syscall.SIGCONT))
+	h.awaitState(guardian, 'S')
+	h.write("go", "")
+	s.check(0, "")
+	if h.awaitState(guardian, 'Z'); state(background) == 'Z' {
+		t.Error("a background process was killed after a success")
+	}
 }
 
 func TestStopSignalWithoutTerminalPausesOnlyCommand(t *testing.T) {

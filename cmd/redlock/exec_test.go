@@ -178,16 +178,9 @@ func TestExecKeepsLockUntilInterruptedGroupExits(t *testing.T) {
 
 func TestExecStopsGroupBeforeNextHolderStarts(t *testing.T) {
 	h := newHost(t)
-	var proxies []*redisproc.Proxy
-	var nodes []string
-	for _, s := range h.servers {
-		p, err := redisproc.NewProxy(s.Addr())
-		h.must(err)
-		t.Cleanup(p.Close)
-		proxies, nodes = append(proxies, p), append(nodes, nodeURL(p.Addr()))
-	}
+	proxies, nodes := h.startProxies()
 	h.write("worker", `trap 'echo TERM >>log' TERM; echo $$ >pid; while [ -e redlock ]; do echo old >>log; sleep 0.01; done`)
-	old := h.start(`redlock exec -durable -ttl 10s -nodes '` + strings.Join(nodes, ",") + `' k -- sh -c 'sh worker 2>/dev/null; true'`)
+	old := h.start(`redlock exec -durable -ttl 10s -nodes '` + nodes + `' k -- sh -c 'sh worker 2>/dev/null; true'`)
 	h.awaitNumber("pid")
 	next := h.start(`redlock exec -durable -wait 1m k -- sh -c 'echo new >>log; sleep 0.3'`)
 	for _, p := range proxies {
@@ -222,4 +215,40 @@ func TestExecAllowsUnidentifiedNodes(t *testing.T) {
 	}
 	h.check(`redlock exec k -- echo ran`, exitNoQuorum, "AllowUnidentified")
 	h.check(`redlock exec -allow-unidentified k -- echo ran`, 0, "ran")
+}
+
+func TestExecReplacesOnlyHeldStatus(t *testing.T) {
+	h := newHost(t)
+	h.hold("")
+	h.check(`redlock exec -durable k -E 0 -- echo ran`, 0, "")
+	h.check(`redlock exec -durable k -E 0 -v -wait 100ms -- echo ran`, 0, "waiting up to 100ms")
+	h.check(`redlock exec -durable k -E 9 -- echo ran`, 9, "held by")
+	h.check(`redlock exec -durable other -E 0 -- sh -c 'exit 75'`, 75, "")
+	h.check(`redlock exec other -E 0 -max-ttl 1h -- echo ran`, exitNoQuorum, "quarantined")
+	h.check(`redlock exec -durable -v third -- true 2>&1 | cut -d ' ' -f 2 | xargs`, 0, "acquired released\n")
+}
+
+func TestExecSharesLockAmongReaders(t *testing.T) {
+	h := newHost(t)
+	reader, _ := h.hold("-shared")
+	h.check(`redlock exec -durable -shared k -- true`, 0, "")
+	h.check(`redlock exec -durable k -- echo ran`, exitHeld, "held by readers")
+	h.check(`redlock exec -durable w -- redlock exec -durable -shared -wait 100ms w -- echo ran`, exitHeld, "held by")
+	h.check(`redlock exec -durable -shared -ttl 30s lost -- redlock free lost -yes`, exitLost, "lease lost")
+	h.write("go", "")
+	reader.check(0, "")
+	h.check(`redlock exec -durable k -- true`, 0, "")
+}
+
+func TestExecLimitsSlots(t *testing.T) {
+	h := newHost(t)
+	const slot = `redlock exec -durable -slots 2 k `
+	holder, _ := h.hold("-slots 2")
+	h.check(slot+`-- printenv REDLOCK_KEY`, 0, "k:slot:")
+	h.check(slot+`-- `+slot+`-- echo ran`, exitHeld, "no free slot (2 in total)")
+	waiter := h.start(slot + `-- ` + slot + `-v -wait 1m -- test -e go`)
+	waiter.awaitOutput("waiting")
+	h.write("go", "")
+	holder.check(0, "")
+	waiter.check(0, "acquired")
 }

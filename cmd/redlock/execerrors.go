@@ -24,7 +24,7 @@ const (
 // A stoppedError reports that redlock terminated the command.
 type stoppedError struct {
 	key   string
-	cause error // why the lock was lost or not renewed; nil if no renewal failed
+	cause error // why the lock was lost; nil if only the guardian thought so
 }
 
 func (e *stoppedError) Error() string {

@@ -5,30 +5,40 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
+	"math"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/configflag"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
 // execSettings holds the arguments of the exec command.
 type execSettings struct {
-	nodes   cli.NodeSet
-	config  redlock.Config
-	wait    time.Duration // if zero, try once
-	atLeast time.Duration // if zero, there is no minimum hold
-	key     string
-	command []string
+	nodes      cli.NodeSet
+	config     redlock.Config
+	wait       time.Duration // if zero, try once
+	atLeast    time.Duration // if zero, there is no minimum hold
+	every      time.Duration // if zero, the command is always due
+	shared     bool
+	slots      int // if zero, the key is not a semaphore
+	heldStatus int // replaces exitHeld
+	verbose    bool
+	key        string
+	command    []string
 }
 
 // minTTL leaves time to renew a lock, and to stop the command if that fails.
 const minTTL = 100 * time.Millisecond
+
+// unlimited is the wait of -every without -wait.
+const unlimited time.Duration = math.MaxInt64
 
 var errExecSyntax = errors.New("want one KEY, then --, then the command, as in: redlock exec backup -- ./backup.sh")
 
@@ -36,11 +46,22 @@ var errExecSyntax = errors.New("want one KEY, then --, then the command, as in: 
 func parseExec(args []string) (s execSettings, err error) {
 	cfg := &s.config
 	fs := flag.NewFlagSet("exec", flag.ContinueOnError)
-	fs.SetOutput(io.Discard)
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	cli.DurationFlag(fs, &s.wait, "wait", 0, 365*24*time.Hour)
-	cli.DurationFlag(fs, &s.atLeast, "at-least", minTTL, 24*time.Hour)
+	cli.DurationFlag(fs, &s.atLeast, "at-least", jobrecord.MinHold, jobrecord.MaxHold)
+	cli.DurationFlag(fs, &s.every, "every", jobrecord.MinHold, jobrecord.MaxHold)
+	fs.BoolVar(&s.shared, "shared", false, "")
+	cli.IntFlag(fs, &s.slots, "slots", redlock.MaxSlots)
+	fs.BoolVar(&s.verbose, "v", false, "")
+	fs.Func("E", "", func(text string) error {
+		n, err := strconv.ParseUint(text, 10, 8)
+		if s.heldStatus = int(n); err != nil {
+			return errors.New("want an exit status from 0 to 255")
+		}
+		return nil
+	})
+	s.wait, s.heldStatus = unlimited, exitHeld
 	configflag.Define(fs, cfg, minTTL)
 
 	// Requiring "--" keeps a forgotten key from turning the command's first argument
@@ -48,33 +69,28 @@ func parseExec(args []string) (s execSettings, err error) {
 	if i := slices.Index(args, "--"); i >= 0 {
 		args, s.command = args[:i], args[i+1:]
 	}
-	if err := redisaddr.ParseFlags(fs, args); err != nil {
+	var hasKey bool
+	switch s.key, hasKey, err = cli.ParseFlagsAndKey(fs, args); {
+	case err != nil:
 		return s, err
-	}
-	if fs.NArg() == 0 || len(s.command) == 0 {
-		return s, errExecSyntax
-	}
-	s.key = fs.Arg(0)
-	if err := redisaddr.ParseFlags(fs, fs.Args()[1:]); err != nil {
-		return s, err
-	}
-
-	cfg.TTL = cmp.Or(cfg.TTL, min(cli.DefaultTTL, cfg.MaxTTL))
-	switch {
-	case fs.NArg() > 0:
+	case !hasKey || len(s.command) == 0:
 		return s, errExecSyntax
 	case s.key == "":
 		return s, errors.New("KEY is empty")
 	}
-	if err := configflag.CheckTTL(*cfg); err != nil {
+
+	cfg.TTL = cmp.Or(cfg.TTL, min(cli.DefaultTTL, cfg.MaxTTL))
+	if err := cmp.Or(configflag.CheckTTL(*cfg), s.checkMode()); err != nil {
 		return s, err
 	}
-	if s.atLeast > cfg.MaxTTL {
-		return s, fmt.Errorf("invalid value %v for flag -at-least: want at most -max-ttl (%v), which must be equal on all clients", s.atLeast, cfg.MaxTTL)
+	if s.wait == unlimited && s.every == 0 {
+		s.wait = 0
 	}
 	// Wait longer for replies than the library's default: cron starts many processes
 	// at once, and there may be only one attempt.
-	cfg.NodeTimeout = min(time.Second, cfg.TTL/5, cmp.Or(s.atLeast, cfg.TTL)/4)
+	cfg.NodeTimeout = min(time.Second, cfg.TTL/5)
+	cfg.Notice = termMargin(cfg.TTL)
+	cfg.Fair = cfg.Fair || s.shared
 	cfg.Name = holderName()
 
 	if s.nodes, err = cli.ParseRemoteNodes(*nodes); err != nil {
@@ -84,6 +100,20 @@ func parseExec(args []string) (s execSettings, err error) {
 		return s, err
 	}
 	return s, cmp.Or(s.nodes.CheckStrict(cfg.Strict), s.nodes.CheckPrefix(cfg.KeyPrefix))
+}
+
+// checkMode returns an error if the flags select several ways to use the key.
+func (s execSettings) checkMode() error {
+	var given []string
+	for name, set := range map[string]bool{"-at-least": s.atLeast > 0, "-every": s.every > 0, "-shared": s.shared, "-slots": s.slots > 0} {
+		if set {
+			given = append(given, name)
+		}
+	}
+	if slices.Sort(given); len(given) > 1 {
+		return fmt.Errorf("flags %s cannot be combined: choose one", strings.Join(given, " and "))
+	}
+	return nil
 }
 
 // holderName returns the name under which other clients see this process.

@@ -25,6 +25,20 @@ func TestParseExec(t *testing.T) {
 	}
 }
 
+func TestParseExecPeriodAndWait(t *testing.T) {
+	t.Setenv(cli.NodesEnv, "unix:///missing")
+	for flags, want := range map[string][2]time.Duration{
+		"":                      {0, 0},
+		"-every 32d":            {32 * 24 * time.Hour, unlimited},
+		"-every 1.5d -wait 0":   {36 * time.Hour, 0},
+		"-every 6d23h -wait 1m": {167 * time.Hour, time.Minute},
+	} {
+		if s, err := parseExec(strings.Fields(flags + " k -- ls")); err != nil || s.every != want[0] || s.wait != want[1] {
+			t.Errorf("%q: period %v, wait %v, error %v; want %v", flags, s.every, s.wait, err, want)
+		}
+	}
+}
+
 func TestParseExecRejectsBadArguments(t *testing.T) {
 	t.Setenv(cli.NodesEnv, "unix:///missing")
 	for args, want := range map[string]string{
@@ -35,12 +49,18 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 		"sh script":                        "want one KEY, then --",
 		"k ls -l":                          "want one KEY, then --",
 		"redis://:hunter2@h k -- ls":       "want one KEY, then --",
-		"-wait 30 k -- ls":                 `"30" for flag -wait: want a duration`,
+		"-wait 30 k -- ls":                 "the unit is missing: for seconds, write 30s",
 		"-wait -1s k -- ls":                "for flag -wait",
 		"-ttl 10ms k -- ls":                "for flag -ttl: want a duration from 100ms",
 		"-ttl 1m k -- ls":                  "for flag -ttl: want at most -max-ttl (30s)",
-		"-at-least 1m k -- ls":             "for flag -at-least: want at most -max-ttl (30s)",
-		"k -shared -- ls":                  "not defined: -shared",
+		"-at-least 32d1s k -- ls":          "for flag -at-least: want a duration from 100ms to 768h",
+		"-every 99ms k -- ls":              "for flag -every: want a duration from 100ms",
+		"-every 1day k -- ls":              "for flag -every: want a duration",
+		"-every 1h -at-least 1m k -- ls":   "-at-least and -every cannot be combined",
+		"-slots 2 k -shared -- ls":         "-shared and -slots cannot be combined",
+		"-slots 0 k -- ls":                 "for flag -slots: want a whole number",
+		"-E 256 k -- ls":                   "from 0 to 255",
+		"k -exclusive -- ls":               "not defined: -exclusive",
 		"-nodes http://:hunter2@h k -- ls": "flag -nodes: ",
 		"-nodes redis+cluster://h k -- ls": "requires -strict",
 		"-nodes redis+cluster://h -strict k -- ls": "requires a hash tag",

@@ -174,3 +174,20 @@ func (h *host) client(server int) *redis.Client {
 	h.Cleanup(func() { c.Close() })
 	return c
 }
+
+func (s *script) awaitOutput(text string) {
+	s.h.Helper()
+	s.h.await(strconv.Quote(text), func() bool { return strings.Contains(s.output.String(), text) })
+}
+
+// startProxies returns a proxy for each server, and a list of their URLs.
+func (h *host) startProxies() (proxies []*redisproc.Proxy, nodes string) {
+	var urls []string
+	for _, s := range h.servers {
+		p, err := redisproc.NewProxy(s.Addr())
+		h.must(err)
+		h.Cleanup(p.Close)
+		proxies, urls = append(proxies, p), append(urls, nodeURL(p.Addr()))
+	}
+	return proxies, strings.Join(urls, ",")
+}

@@ -30,7 +30,8 @@ func TestCommands(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"", 2, "the first argument must be a command: doctor, exec, free, help, init, locks or version"},
+		{"", 2, "Examples:"},
+		{"-v", 2, "the first argument must be a command: doctor, exec, free, help, init, locks or version"},
 		{"-nodes redis://:hunter2@h locks", 2, "the first argument must be a command"},
 		{"redis://:hunter2@h", 2, `Run "redlock help" for usage`},
 		{"-h", 0, "Usage: redlock COMMAND"},
@@ -45,6 +46,8 @@ func TestCommands(t *testing.T) {
 		{"init", 2, "REDLOCK_NODES"},
 		{"locks", 2, "REDLOCK_NODES"},
 		{"free k", 2, "REDLOCK_NODES"},
+		{"free k -yes -prefix p:", 2, "REDLOCK_NODES"},
+		{"free k -yes other", 2, "want one key"},
 	} {
 		if text := inProcess.Check(t, test.status, test.want, strings.Fields(test.args)...); strings.Contains(text, "hunter2") {
 			t.Errorf("%q printed a password: %s", test.args, text)

@@ -90,10 +90,14 @@ func TestSupervise(t *testing.T) {
 		}, []string{"killed at 1s", "returned at 1s"}, true},
 		{"short suspend", 0, func(s *scene) {
 			s.setMajority(func(n *redlocktest.Node) { n.Slow(200 * time.Millisecond) })
-			s.clock.Suspend(7500 * time.Millisecond)
+			s.clock.Suspend(6000 * time.Millisecond)
 			time.Sleep(20 * time.Second)
 			s.exited <- child.Status{}
 		}, []string{"returned at 20s"}, false},
+		{"suspend into the notice", 0, func(s *scene) {
+			time.Sleep(990 * time.Millisecond)
+			s.clock.Suspend(7 * time.Second)
+		}, []string{"terminated at 1s", "killed at 1.9s", "returned at 1.9s"}, true},
 		{"background process after success", forever, func(s *scene) {
 			s.exited <- child.Status{}
 		}, []string{"returned at 0s"}, false},
@@ -130,13 +134,14 @@ func TestSupervise(t *testing.T) {
 					nodes: redlocktest.NewNodes(3), clock: clock.NewSkewed(1), start: time.Now(), busy: test.busy,
 					signals: make(chan os.Signal, 1), exited: make(chan child.Status, 1),
 				}
-				lease, err := s.nodes.Locker(t, redlock.Config{TTL: ttl, Clock: s.clock}).TryAcquire(t.Context(), "k")
+				lease, err := s.nodes.Locker(t, redlock.Config{TTL: ttl, Notice: termMargin(ttl), Clock: s.clock}).TryAcquire(t.Context(), "k")
 				if err != nil {
 					t.Fatal(err)
 				}
 				lease.KeepAlive()
+				limit := newTimeLimit(lease, ttl, s.clock)
 				go test.act(s)
-				_, stopped := supervise(s, lease, ttl, s.signals, func() {})
+				_, stopped := supervise(s, limit, s.signals, func() {})
 				if s.record("returned"); !slices.Equal(s.log, test.want) || stopped != test.stopped {
 					t.Errorf("got %q, stopped = %v; want %q, %v", s.log, stopped, test.want, test.stopped)
 				}

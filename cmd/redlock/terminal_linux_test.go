@@ -162,7 +162,7 @@ func TestCtrlCKeepsLockForRemainingProcesses(t *testing.T) {
 func TestSkippedTickIsExplainedOnTerminal(t *testing.T) {
 	s := newShell(t)
 	s.press("$X -at-least 30s k -- true\n", "[0]$")
-	s.press("$X -at-least 30s k -- true\n", `redlock: skipped: started recently: acquire "k:hold": held by `, "[75]$")
+	s.press("$X -at-least 30s k -- true\n", `redlock: skipped: "k" started `, "[75]$")
 }
 
 func TestCtrlZSuspendsCommand(t *testing.T) {
@@ -196,15 +196,17 @@ func TestOrphanedJobGivesUpOnTerminal(t *testing.T) {
 func TestSuspendedCommandIsKilledIfLockExpires(t *testing.T) {
 	s := newShell(t)
 	s.write("worker", `trap '' TSTP; trap 'echo resumed >log' CONT; echo $$ >pid; `+linger)
-	s.press("$X -ttl 3s k -- sh -c 'sh worker & read line'\n")
+	s.press("$X -ttl 6s k -- sh -c 'sh worker & read line'\n")
 	pid := s.awaitNumber("pid")
 	s.press(ctrlZ, "Stopped", "]$")
-	s.press("$X -wait 1m k -- true\n", `redlock: waiting up to 1m0s: acquire "k": held by `, "[0]$")
-	if got := state(pid); got != 'T' && got != 'D' { // D: it was starting a child, which has stopped
-		t.Errorf("a worker that ignores SIGTSTP is in state %c after the lock has expired", got)
+	s.await("the worker to stop", func() bool { return strings.ContainsRune("TDZ", rune(state(pid))) }) // D: its new child has stopped
+	if state(pid) == 'Z' {
+		t.Error("a worker that ignores SIGTSTP ran until it was killed")
 	}
+	s.press("$X -wait 1m k -- true\n", `redlock: waiting up to 1m0s: acquire "k": held by `, "[0]$")
+	s.awaitState(pid, 'Z') // the guardian has killed it
 	s.press("fg\n", "terminated the command", "[70]$")
-	if s.awaitState(pid, 'Z'); s.read("log") != "" {
+	if s.read("log") != "" {
 		t.Error("the worker was resumed without the lock")
 	}
 }

@@ -112,3 +112,19 @@ func checkGrantLog(t *testing.T, log string, fenced bool, each int) {
 		t.Errorf("the versions ran sequentially, want interleaved leases")
 	}
 }
+
+func TestMixedVersionsSkipEachOthersTicks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	redisproc.Require(t)
+	urls := startNodes(t, 3)
+	current := newExecutable(t, build(t, "../../cmd/redlock")).on(urls...)
+	released := newExecutable(t, build(t, filepath.Join(past.Require(t, past.Latest()), "cmd/redlock"), "GOWORK=off")).on(urls...)
+	const tick = "exec -max-ttl 1h -at-least 1h "
+	current.check(t, 0, tick+"-durable -wait 1m a -- true")
+	released.check(t, 75, tick+"-durable -wait 1m a -- sh -c", mustNotRun)
+	released.check(t, 0, tick+"-durable -wait 1m b -- true")
+	current.check(t, 75, tick+"-durable -wait 1m b -- sh -c", mustNotRun)
+	current.check(t, 75, tick+"-wait 10s b -- sh -c", mustNotRun) // this host quarantines all nodes
+}

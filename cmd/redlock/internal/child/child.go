@@ -6,7 +6,7 @@
 // systems, only the command itself can be stopped.
 //
 // The package changes process-wide signal handling and reaps all children, so a
-// program can start only one command, and no other processes.
+// program can start only one command, its [Guardian], and no other processes.
 package child
 
 import (
@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
 // A Command describes the command to start. It inherits the standard streams.
@@ -22,9 +23,12 @@ type Command struct {
 	Args []string // includes the command's name
 	Env  []string // the last entry for a name wins
 
-	// MayResume reports whether a stopped command may continue. It must not be nil,
-	// and must be safe for concurrent use.
-	MayResume func() bool
+	// TimeLeft returns how much longer the command may run. Unless that is positive, a stopped
+	// command is not resumed. It must not be nil, and must be safe for concurrent use.
+	TimeLeft func() time.Duration
+
+	// Guardian, if not nil, enforces TimeLeft while this process cannot.
+	Guardian *Guardian
 }
 
 func (c Command) cmd() *exec.Cmd {

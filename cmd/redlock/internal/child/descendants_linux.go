@@ -32,6 +32,18 @@ func findDescendants(skip []descendant) (found []descendant) {
 	return found
 }
 
+// findMarked returns the processes in session that were started with mark in their
+// environment. Unlike ancestry, that survives the death of their parents.
+func findMarked(mark string, session int) []descendant {
+	return slices.DeleteFunc(readProcesses(), func(p descendant) bool {
+		if p.session != session {
+			return true
+		}
+		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid)) // empty if it has exited or is another user's
+		return !bytes.Contains(env, []byte(mark))
+	})
+}
+
 // readProcesses returns all visible processes. It returns nil if /proc is missing
 // or belongs to another PID namespace.
 func readProcesses() (all []descendant) {

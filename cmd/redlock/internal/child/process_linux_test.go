@@ -17,8 +17,8 @@ func TestStoppedCommandStaysStoppedUnlessAllowed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	allowed := make(chan bool)
-	p, err := Start(Command{Path: path, Args: []string{"sleep", "60"}, MayResume: func() bool { return <-allowed }})
+	allowed := make(chan time.Duration)
+	p, err := Start(Command{Path: path, Args: []string{"sleep", "60"}, TimeLeft: func() time.Duration { return <-allowed }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,12 +36,12 @@ func TestStoppedCommandStaysStoppedUnlessAllowed(t *testing.T) {
 
 	for range 2 { // the second answer shows that the first has been handled
 		syscall.Kill(os.Getpid(), syscall.SIGCONT)
-		allowed <- false
+		allowed <- 0
 	}
 	if !isStopped() {
 		t.Error("SIGCONT resumed the command")
 	}
-	go func() { allowed <- false }()
+	go func() { allowed <- 0 }()
 	if p.Signal(syscall.SIGWINCH); !isStopped() {
 		t.Error("Signal resumed the command")
 	}

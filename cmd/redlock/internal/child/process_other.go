@@ -51,3 +51,12 @@ func (p *Process) Close() {}
 
 // RaiseInterrupt does nothing.
 func (s Status) RaiseInterrupt() {}
+
+// A Guardian does nothing on this system.
+type Guardian struct{}
+
+// StartGuardian returns nil.
+func StartGuardian() (*Guardian, error) { return nil, nil }
+
+// Dismiss returns false.
+func (*Guardian) Dismiss() (killed bool) { return false }

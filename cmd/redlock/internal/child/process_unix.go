@@ -21,24 +21,27 @@ var relayedSignals = []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGAL
 // concurrent use.
 type Process struct {
 	pid       int // also the ID of the group
-	mayResume func() bool
+	timeLeft  func() time.Duration
 	exited    chan Status
 	closed    chan struct{}
 	inherited []descendant   // started by a shell that then replaced itself with this program
 	signaled  atomic.Int32   // the last signal passed to Signal, or zero
-	control   sync.WaitGroup // the goroutine that runs job.run
+	control   sync.WaitGroup // the goroutines that run job.run and Guardian.keepInformed
 }
 
 // Start starts c in a new process group. On Linux, the command is killed when this
 // process exits. The caller must close the Process after it has exited.
 func Start(c Command) (*Process, error) {
-	p := &Process{mayResume: c.MayResume, exited: make(chan Status, 1), closed: make(chan struct{})}
+	p := &Process{timeLeft: c.TimeLeft, exited: make(chan Status, 1), closed: make(chan struct{})}
 	p.inherited = findDescendants(nil)
 	j := newJob(p)
 	cmd := c.cmd()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	j.prepare(cmd.SysProcAttr)
 	bindToParent(cmd.SysProcAttr)
+	if c.Guardian != nil {
+		cmd.Env = append(cmd.Environ(), c.Guardian.mark)
+	}
 
 	started := make(chan error)
 	changes := make(chan syscall.WaitStatus)
@@ -48,6 +51,9 @@ func Start(c Command) (*Process, error) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
+		if err == nil && c.Guardian != nil {
+			c.Guardian.inform(cmd.Process.Pid, c.TimeLeft)
+		}
 		if started <- err; err == nil {
 			reap(cmd.Process.Pid, changes)
 		}
@@ -58,8 +64,13 @@ func Start(c Command) (*Process, error) {
 	}
 	p.pid = cmd.Process.Pid
 	p.control.Go(func() { j.run(changes) })
+	if c.Guardian != nil {
+		p.control.Go(func() { c.Guardian.keepInformed(p) })
+	}
 	return p, nil
 }
+
+func (p *Process) mayResume() bool { return p.timeLeft() > 0 }
 
 // reap sends the stops and the exit of process pid to changes. It also collects
 // adopted descendants, whose zombies would keep the group from becoming empty. It

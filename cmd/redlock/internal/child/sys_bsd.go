@@ -3,6 +3,7 @@
 package child
 
 import (
+	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -12,11 +13,17 @@ const getModes, setModes = unix.TIOCGETA, unix.TIOCSETA
 
 func getForeground(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCGPGRP) }
 
-// bindToParent does nothing, so the command outlives this process if that is killed.
+// bindToParent does nothing, so only a Guardian ends the command if this process is killed.
 func bindToParent(*syscall.SysProcAttr) {}
 
 // findDescendants returns nil, so only the command's own group is known.
 func findDescendants([]descendant) []descendant { return nil }
+
+// findMarked returns nil, for the same reason.
+func findMarked(string, int) []descendant { return nil }
+
+// ownExecutable returns the path of this program.
+func ownExecutable() (string, error) { return os.Executable() }
 
 // shellHandlesStops reports whether this process may stop. No shell can resume the
 // group of a session leader, such as a command that ssh has started.

@@ -22,6 +22,13 @@ func bindToParent(attr *syscall.SysProcAttr) {
 	unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // on failure, init reaps them
 }
 
+// sharedClock is a clock that all processes share, and that runs during a system suspend.
+const sharedClock = unix.CLOCK_BOOTTIME
+
+// ownExecutable returns a path of this program that survives an upgrade. A process started
+// from it has another name, so "pkill redlock" spares it.
+func ownExecutable() (string, error) { return "/proc/self/exe", nil }
+
 // An action is the kernel's struct sigaction. The zero value is the default action.
 // Package os/signal can neither read nor restore the action of a stop signal.
 type action struct {

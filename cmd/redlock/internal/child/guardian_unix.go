@@ -1,0 +1,106 @@
+//go:build linux || darwin || dragonfly || freebsd || netbsd || openbsd
+
+package child
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A Guardian is a second process of this program. It kills the command's group if this
+// process dies, or is paused until the command's time is up.
+type Guardian struct {
+	orders, reports *os.File // its standard input and output
+	mark            string   // an entry in the environment of the command's processes
+}
+
+// guardianTimeout limits each wait for the guardian, which may itself be paused.
+const guardianTimeout = 5 * time.Second
+
+// StartGuardian starts a guardian for use in a [Command]. The caller must dismiss it.
+func StartGuardian() (_ *Guardian, err error) {
+	// The name is unique, so that a nested command keeps the marks of all its guardians.
+	g := &Guardian{mark: "REDLOCK_GUARDIAN_" + rand.Text()[:12] + "=1"}
+	if err = g.start(); err == nil {
+		err = g.awaitReport()
+	}
+	if err != nil {
+		g.close()
+		return nil, fmt.Errorf("starting %s: %w", guardianName, err)
+	}
+	return g, nil
+}
+
+func (g *Guardian) start() error {
+	path, err := ownExecutable()
+	if err != nil {
+		return err
+	}
+	var stdin, stdout *os.File
+	if stdin, g.orders, err = os.Pipe(); err != nil {
+		return err
+	}
+	defer stdin.Close()
+	if g.reports, stdout, err = os.Pipe(); err != nil {
+		return err
+	}
+	defer stdout.Close()
+	// In its own session, it gets no signals from the terminal or for this process's group.
+	cmd := &exec.Cmd{Path: path, Args: []string{guardianName, g.mark}, Stdin: stdin, Stdout: stdout, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
+	return cmd.Start() // reap collects it
+}
+
+// inform sends the guardian the command's group and deadline, and returns the time left.
+func (g *Guardian) inform(group int, timeLeft func() time.Duration) time.Duration {
+	session, _ := unix.Getsid(0)
+	now := readSharedClock() // first, so that a pause cannot move the deadline ahead
+	left := timeLeft()
+	g.send(order{Group: int64(group), Session: int64(session), Spared: int64(ownGroup()), Deadline: now + left})
+	return left
+}
+
+// keepInformed updates the deadline until p is closed.
+func (g *Guardian) keepInformed(p *Process) {
+	for {
+		select {
+		case <-time.After(max(g.inform(p.pid, p.timeLeft)/16, 5*time.Millisecond)):
+		case <-p.closed:
+			return
+		}
+	}
+}
+
+// Dismiss ends the guardian, and reports whether it has killed the command. Call it after
+// closing the Process, if there is one. g may be nil.
+func (g *Guardian) Dismiss() (killed bool) {
+	if g == nil {
+		return false
+	}
+	defer g.close()
+	g.send(order{})
+	return g.awaitReport() == nil
+}
+
+// send ignores errors: without its guardian, this process still supervises the command.
+func (g *Guardian) send(o order) {
+	g.orders.SetWriteDeadline(time.Now().Add(guardianTimeout))
+	binary.Write(g.orders, binary.NativeEndian, o)
+}
+
+func (g *Guardian) awaitReport() error {
+	g.reports.SetReadDeadline(time.Now().Add(guardianTimeout))
+	_, err := g.reports.Read(make([]byte, 1))
+	return err
+}
+
+func (g *Guardian) close() {
+	g.orders.Close()
+	g.reports.Close()
+}

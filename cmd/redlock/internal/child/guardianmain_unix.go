@@ -1,0 +1,76 @@
+//go:build linux || darwin || dragonfly || freebsd || netbsd || openbsd
+
+package child
+
+import (
+	"encoding/binary"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// guardianName is the first argument of a guardian process. The second is its mark.
+const guardianName = "lock-guardian"
+
+func init() {
+	if len(os.Args) == 2 && os.Args[0] == guardianName {
+		guard(os.Args[1])
+		os.Exit(0)
+	}
+}
+
+// An order tells a guardian what to kill, and when. The zero order dismisses it. It is small
+// enough to pass through a pipe in one piece.
+type order struct {
+	Group, Session int64         // the command's
+	Spared         int64         // the group of the guardian's parent
+	Deadline       time.Duration // on the shared clock
+}
+
+func readSharedClock() time.Duration {
+	var now unix.Timespec
+	unix.ClockGettime(sharedClock, &now)
+	return time.Duration(now.Nano())
+}
+
+// guard is the main function of a guardian. It reads orders from standard input, which ends
+// when the parent dies. It writes one byte when it is ready, and one if it kills the command.
+func guard(mark string) {
+	signal.Ignore(terminationSignals...) // a service manager may signal all processes
+	signal.Ignore(syscall.SIGPIPE)
+	os.Stdout.Write([]byte{0})
+	o := awaitDeadline()
+	if o.Group <= 1 {
+		return
+	}
+	os.Stdout.Write([]byte{0})
+	syscall.Kill(-int(o.Group), syscall.SIGKILL)
+	for _, d := range findMarked(mark, int(o.Session)) {
+		if d.group > 1 && d.group != int(o.Spared) {
+			syscall.Kill(-d.group, syscall.SIGKILL)
+		}
+	}
+}
+
+// awaitDeadline returns the last order once it is due or the parent has died.
+func awaitDeadline() (last order) {
+	for {
+		wait := 100 * time.Millisecond // a timeout does not account for a system suspend
+		if last.Group != 0 {
+			wait = max(0, min(wait, last.Deadline-readSharedClock()))
+		}
+		// Read all orders before acting, in case this process was the one that was paused.
+		switch n, err := unix.Poll([]unix.PollFd{{Events: unix.POLLIN}}, int(wait.Milliseconds())); {
+		case err == syscall.EINTR:
+		case n != 0:
+			if binary.Read(os.Stdin, binary.NativeEndian, &last) != nil || last.Group == 0 {
+				return last
+			}
+		case wait < time.Millisecond:
+			return last
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+// termMargin returns the Config.Notice of exec: the remaining validity at which the command
+// gets SIGTERM. Renewal starts with two thirds of the TTL left, so it has failed for a third.
+func termMargin(ttl time.Duration) time.Duration { return ttl / 3 }
+
+// killMargin returns the remaining validity at which the command gets SIGKILL. It
+// allows for delays in scheduling this process.
+func killMargin(ttl time.Duration) time.Duration { return ttl / 10 }
+
+// A timeLimit tracks when a command must be killed. A lease reports no validity during its
+// notice, so the timeLimit remembers the last one. It is safe for concurrent use.
+type timeLimit struct {
+	lease *redlock.Lease
+	ttl   time.Duration
+	clock clock.Clock // the Locker's
+
+	mu       sync.Mutex // guards the fields below
+	seen     clock.Instant
+	validity time.Duration // at seen
+}
+
+func newTimeLimit(lease *redlock.Lease, ttl time.Duration, c clock.Clock) *timeLimit {
+	return &timeLimit{lease: lease, ttl: ttl, clock: c, seen: c.Now(), validity: lease.Remaining()}
+}
+
+// left returns the time until the command must be killed, unless the lease is renewed. Call it
+// often, so that it sees each renewal.
+func (l *timeLimit) left() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.clock.Now()
+	remaining := l.lease.Remaining()
+	if remaining > 0 {
+		l.seen, l.validity = before, remaining
+	}
+	elapsed := l.clock.Now().Upper(l.seen)
+	if remaining == 0 && l.validity-elapsed > termMargin(l.ttl)+l.ttl/100 {
+		l.validity = 0 // the lease ended well before its notice, so the key is gone
+	}
+	return l.validity - elapsed - killMargin(l.ttl)
+}
