@@ -44,7 +44,7 @@ func (c *worker) runSchedule(d *dice) {
 		if c.sleepUntil(2*hold*time.Duration(tick) + late); c.done() {
 			return
 		}
-		c.callJob(d.about(hold/4, 2*hold+p.quarantine()), func() error {
+		c.callJob(d.about(hold/4, min(20*hold, 2*hold+p.quarantine())), func() error {
 			c.sleep(d.about(time.Microsecond, 2*p.beat()))
 			return pick(d, nil, nil, errJobFailed)
 		})
@@ -78,6 +78,7 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 	}
 	var run *jobRun
 	var finished time.Duration
+	var held context.Context
 	called := w.clockNow()
 	err := call(ctx, c.locker, jobKey, s.hold(), func(_ context.Context, lease *redlock.Lease) error {
 		h := c.registerLease(lease, jobKey, called, 0)
@@ -86,7 +87,8 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 			run = w.startRun(c.client, begun, called)
 		})
 		err := work()
-		valid := lease.Remaining() > 0
+		held = lease.Context()
+		valid := held.Err() == nil
 		w.locked(func() {
 			run.succeeded, finished = err == nil && valid && !c.gone, w.now
 			w.judge.leave(h)
@@ -94,13 +96,15 @@ func (c *worker) tryJob(ctx context.Context, begun time.Duration, work func() er
 		})
 		return err
 	})
+	// The next holder may read before a success that is written after the lease has ended.
+	released := run != nil && errors.Is(context.Cause(held), redlock.ErrReleased)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case c.gone:
 	case redlock.Ran(err) != (run != nil):
 		w.violates("wrong cause: %s got %v; the job ran: %t", c.name, err, run != nil)
-	case s.ensure > 0 && run != nil && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):
+	case s.ensure > 0 && released && run.succeeded && w.isRecorded(keyname.JobSuccess, finished):
 		run.until = w.earliestHoldEnd(finished)
 	case errors.Is(err, jobs.ErrSkipped):
 		if w.count("job skipped"); s.ensure > 0 && !slices.ContainsFunc(w.runs, func(r *jobRun) bool { return r.succeeded }) {

@@ -18,7 +18,7 @@ import (
 // missed run. Ensure also waits through outages, until ctx is done.
 //
 // A run succeeds if fn returns nil while it still has the lock, and the period counts from
-// then. The job is repeated if its success cannot be recorded, so fn must tolerate that.
+// then. If the lock is lost before the success is recorded, the job can be repeated.
 // Ensure schedules nothing: call it more often than period, which can be from 100 ms to 32 days.
 //
 // [redlock.Ran] reports whether Ensure called fn, which it does at most once. If so, fn's
