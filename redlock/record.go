@@ -3,7 +3,6 @@ package redlock
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
@@ -44,8 +43,9 @@ func (r *recordReading) Repair(ctx context.Context) {
 	}
 }
 
-func (r *recordReading) Replace(ctx context.Context, id string, hold time.Duration) error {
-	next := r.snapshot.Copies.Next(id, r.locker.cfg.Name, hold)
+func (r *recordReading) Replace(ctx context.Context, next jobrecord.Record) error {
+	next = r.snapshot.Copies.Next(next)
+	next.Name = r.locker.cfg.Name
 	return r.requireQuorum(ctx, "write job record", func() []round.Vote {
 		return r.store.Write(ctx, r.snapshot, slices.Repeat(jobrecord.Copies{next}, r.locker.nodes.Len()))
 	})

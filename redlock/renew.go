@@ -18,6 +18,7 @@ import (
 // key in the background on nodes that lack it. It also does so if it finds no
 // quorum, unless no node confirms the key or one shows that it was deleted. A
 // retry can therefore succeed although the same nodes are still unreachable.
+// The lease ends [Config.Notice] early, so add that to the time that you need.
 //
 // The error wraps
 //   - [ErrNoQuorum], [ErrTooSlow] or ctx's error if the lease is unchanged.

@@ -64,10 +64,10 @@ func (c Copies) Without(ids []string) Copies {
 	return rest
 }
 
-// Next returns the record that replaces c. It does not shorten a hold that is in force.
-func (c Copies) Next(id, name string, hold time.Duration) Record {
+// Next returns next, completed so that it can replace c. It does not shorten a hold that is in force.
+func (c Copies) Next(next Record) Record {
 	latest := c.Latest()
-	next := Record{ID: id, Name: name, Hold: max(hold, latest.Hold-latest.Age)}
+	next.Hold = max(next.Hold, latest.Hold-latest.Age)
 	for _, r := range c {
 		next.Seq = max(next.Seq, r.Seq+1)
 	}
@@ -81,7 +81,7 @@ func (c Copies) Repairs() Copies {
 	for i, r := range c {
 		if r.Seq < latest.Seq {
 			repairs[i] = latest
-			repairs[i].Final = latest.Final || r.Exists()
+			repairs[i].Final = latest.Final || r.Exists() && r.ID != latest.After
 		}
 	}
 	return repairs

@@ -3,11 +3,11 @@
 //
 // A record is a string with a TTL. Its format is stored, so releases must agree on it:
 //
-//	quorumlock:job1 SEQ ID HOLD LIFE FINAL NAME
+//	quorumlock:job1 SEQ ID AFTER HOLD LIFE FINAL NAME
 //
-// HOLD and LIFE are in milliseconds, FINAL is 0 or 1, and NAME may be empty or contain
-// spaces. LIFE minus the key's remaining TTL is the record's age, so that no wall clocks
-// are compared. [Record] describes the other fields.
+// HOLD and LIFE are in milliseconds, and FINAL is 0 or 1. AFTER and NAME may be empty, and
+// NAME may contain spaces. LIFE minus the key's remaining TTL is the record's age, so that
+// no wall clocks are compared. [Record] describes the other fields.
 package jobrecord
 
 import (
@@ -32,7 +32,9 @@ type Record struct {
 	Age  time.Duration
 	Name string // the writer's Config.Name
 
-	// Final marks a copy with which another client has replaced a different record. It now
+	// After is the ID of the record whose hold the writer found to have ended, if any.
+	After string
+	// Final marks a copy with which another client has replaced a record other than After. It
 	// stands for that record too, so its writer can no longer disregard it.
 	Final bool
 }
@@ -59,11 +61,11 @@ func (r Record) Format(ttl time.Duration) string {
 		final = 1
 	}
 	hold := r.Hold + time.Millisecond - 1 // round up
-	return fmt.Sprintf("%s %d %s %d %d %d %s", header, r.Seq, r.ID, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
+	return fmt.Sprintf("%s %d %s %s %d %d %d %s", header, r.Seq, r.ID, r.After, hold.Milliseconds(), (r.Age + ttl).Milliseconds(), final, r.Name)
 }
 
 // The lengths of the numbers rule out overflows.
-var format = regexp.MustCompile(`^` + header + ` (\d{1,18}) (\w{1,64}) (\d{1,12}) (\d{1,12}) ([01]) ([^\pC]{0,128})$`)
+var format = regexp.MustCompile(`^` + header + ` (\d{1,18}) (\w{1,64}) (\w{0,64}) (\d{1,12}) (\d{1,12}) ([01]) ([^\pC]{0,128})$`)
 
 // Parse decodes the value of a key whose remaining TTL is ttl. It reports false if the
 // value is not a record.
@@ -73,7 +75,7 @@ func Parse(value string, ttl time.Duration) (Record, bool) {
 		return Record{}, false
 	}
 	seq, _ := strconv.ParseInt(m[1], 10, 64)
-	hold, _ := time.ParseDuration(m[3] + "ms")
-	life, _ := time.ParseDuration(m[4] + "ms")
-	return Record{Seq: seq, ID: m[2], Hold: hold, Age: max(0, life-ttl), Final: m[5] == "1", Name: m[6]}, true
+	hold, _ := time.ParseDuration(m[4] + "ms")
+	life, _ := time.ParseDuration(m[5] + "ms")
+	return Record{Seq: seq, ID: m[2], After: m[3], Hold: hold, Age: max(0, life-ttl), Final: m[6] == "1", Name: m[7]}, true
 }

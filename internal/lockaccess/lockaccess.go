@@ -54,7 +54,7 @@ type Reading interface {
 	Copies() (jobrecord.Copies, clock.Instant)
 	// Repair tries to restore the latest record on the nodes that lack it.
 	Repair(ctx context.Context)
-	// Replace writes a new record. It fails unless a majority that is not quarantined confirms
-	// it, but any node may have the record even then.
-	Replace(ctx context.Context, id string, hold time.Duration) error
+	// Replace writes next, for which it chooses Seq and Name. It fails unless a majority that is
+	// not quarantined confirms it, but any node may have the record even then.
+	Replace(ctx context.Context, next jobrecord.Record) error
 }

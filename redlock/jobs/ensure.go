@@ -17,8 +17,10 @@ import (
 // thus takes over if a run fails or its host crashes, and a call at startup makes up for a
 // missed run. Ensure also waits through outages, until ctx is done.
 //
-// A run succeeds if fn returns nil while it still has the lock, and the period counts from
-// then. If the lock is lost before the success is recorded, the job can be repeated.
+// A run succeeds if fn returns nil before its lease is known to be lost, so it must return an
+// error if it stops early. The period counts from the success. If the lock is lost before that
+// is recorded, the job can be repeated.
+//
 // Ensure schedules nothing: call it more often than period, which can be from 100 ms to 32 days.
 //
 // [redlock.Ran] reports whether Ensure called fn, which it does at most once. If so, fn's

@@ -121,10 +121,10 @@ func (c customConn) Send(ctx context.Context, ops []*redlock.Op) (err error) {
 }
 
 // retryOnce is the recipe in docs/jobs.md.
-func retryOnce(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, job func(context.Context, *redlock.Lease) error) error {
-	for {
+func retryOnce(ctx context.Context, locker *redlock.Locker, key string, hold, wait time.Duration, job func(context.Context, *redlock.Lease) error) error {
+	for start := time.Now(); ; {
 		err := jobs.Once(ctx, locker, key, hold, job)
-		if redlock.Ran(err) || !errors.Is(err, redlock.ErrNoQuorum) {
+		if redlock.Ran(err) || !errors.Is(err, redlock.ErrNoQuorum) || time.Since(start) > wait {
 			return err // ErrSkipped: another host has this tick, or the last run is still going
 		}
 		time.Sleep(min(hold/10, time.Second))

@@ -100,7 +100,7 @@ func (j *job) writeRecord(ctx context.Context, suffix string) error {
 	if err != nil {
 		return err
 	}
-	return reading.Replace(ctx, rand.Text(), j.hold)
+	return reading.Replace(ctx, jobrecord.Record{ID: rand.Text(), Hold: j.hold})
 }
 
 // skipError returns the error for a tick that another call has run.

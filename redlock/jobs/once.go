@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/jobcall"
+	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/lockaccess"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -32,9 +33,10 @@ import (
 //     is possible that no host has run this tick.
 //
 // It is safe to retry ErrNoQuorum with the same Locker, after a pause that is shorter than
-// both hold and ten minutes. Such a call counts as having begun with the one that failed.
-// It returns ErrTooSlow if it can no longer tell whether the tick has run, as after 57 minutes
-// without a quorum.
+// both hold and ten minutes. Such a call counts as having begun with the one that failed, so
+// stop retrying that long before the next tick, or this host may skip it too. A retry returns
+// ErrTooSlow if it can no longer tell whether the tick has run, as after 57 minutes without a
+// quorum.
 func Once(ctx context.Context, locker *redlock.Locker, key string, hold time.Duration, fn func(ctx context.Context, lease *redlock.Lease) error) error {
 	j, err := newJob(locker, key, hold, fn)
 	if err != nil {
@@ -107,7 +109,11 @@ func (j *job) checkTick(ctx context.Context) (lockaccess.Reading, error) {
 		return nil, j.unknownError("another host has taken this call's failed start for a run")
 	case last.WasHeld(waited + drift.Over(waited) - drift.Over(0)): // even without a quorum
 		reading.Repair(ctx)
-		return nil, j.skipError(j.describeRecord("started", last))
+		reason := j.describeRecord("started", last)
+		if !last.WasHeld(0) {
+			reason += fmt.Sprintf("; this call's first attempt was %v ago", waited.Round(time.Millisecond))
+		}
+		return nil, j.skipError(reason)
 	case err != nil:
 		return nil, err
 	case !j.call.ConfirmOpen(start, at):
@@ -130,10 +136,15 @@ const maxStartWrites = 3
 // and only if the result is nil.
 func (j *job) recordStart(ctx context.Context, lease *redlock.Lease) error {
 	reading, err := j.checkTick(ctx)
+	if err != nil {
+		return err
+	}
+	copies, _ := reading.Copies()
+	checked := copies.Without(j.call.Abandoned()).Latest()
 	// No other run can start while the lease lasts, so later readings need no check.
 	for n := 1; err == nil && checkLease(lease) == nil; n++ {
 		id := rand.Text()
-		err = reading.Replace(ctx, id, j.hold)
+		err = reading.Replace(ctx, jobrecord.Record{ID: id, After: checked.ID, Hold: j.hold})
 		if err == nil && checkLease(lease) == nil {
 			return nil
 		}

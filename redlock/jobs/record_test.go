@@ -217,7 +217,7 @@ func TestOnceRetriesNeverRepeatTick(t *testing.T) {
 			for range 2 {
 				time.Sleep(hold/2 - 300*time.Millisecond)
 				calls.Go(func() {
-					if err := retryOnce(t.Context(), b.Locker, "job", hold, succeed); !errors.Is(err, want) || redlock.Ran(err) {
+					if err := retryOnce(t.Context(), b.Locker, "job", hold, day, succeed); !errors.Is(err, want) || redlock.Ran(err) {
 						t.Errorf("after an outage of %v: got %v, want %v", outage, err, want)
 					}
 				})
@@ -229,30 +229,52 @@ func TestOnceRetriesNeverRepeatTick(t *testing.T) {
 	}
 }
 
-func TestOnceRetryRunsTickDespiteItsOwnRecord(t *testing.T) {
+func TestOnceRunsNextTickAfterRetriesHaveEnded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newCluster(3)
-		var healed atomic.Bool
-		h := c.host(t, redlock.Config{}, custom(func(_ string, send func()) error {
-			if send(); !healed.Load() {
-				return errors.New("reply lost")
-			}
-			return nil
-		}))
-		wantOutcome(t, h.Locker, "outage")
-		wantOutcome(t, c.host(t, redlock.Config{}).Locker, "skipped")
-		healed.Store(true)
-		time.Sleep(time.Second)
+		c, start := newCluster(1), time.Now()
+		h := c.host(t, redlock.Config{})
+		wantOutcome(t, c.host(t, redlock.Config{}).Locker, "ran")
+		h.cutOff(true)
+		time.AfterFunc(58*time.Second, func() { h.cutOff(false) })
+		wantResult(t, retryOnce(t.Context(), h.Locker, "job", hold, 35*time.Second, succeed), "outage")
+		time.Sleep(time.Until(start.Add(time.Minute)))
 		wantOutcome(t, h.Locker, "ran")
-		wantOutcome(t, h.Locker, "skipped")
 	})
+}
+
+func TestOnceRetryRunsTickDespiteItsOwnRecord(t *testing.T) {
+	for _, reached := range []string{"node0", "node0 node1", "node0 node1 node2"} {
+		bubble.Test(t, func(t *testing.T) {
+			c := newCluster(3)
+			var healed atomic.Bool
+			h := c.host(t, redlock.Config{}, custom(func(node string, send func()) error {
+				if healed.Load() || strings.Contains(reached, node) {
+					send()
+				}
+				if !healed.Load() {
+					return errors.New("connection lost")
+				}
+				return nil
+			}))
+			for range 2 { // without and with an earlier record
+				healed.Store(false)
+				wantOutcome(t, h.Locker, "outage")
+				wantOutcome(t, c.host(t, redlock.Config{}).Locker, "skipped")
+				healed.Store(true)
+				time.Sleep(time.Second)
+				wantOutcome(t, h.Locker, "ran")
+				wantOutcome(t, h.Locker, "skipped")
+				time.Sleep(2 * hold)
+			}
+		})
+	}
 }
 
 // A failed start arrives late on one node, and a third host copies it over the real one.
 func TestOnceRetryHonorsRunThatItsRecordHasReplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(3)
-		c[0].Put(startKey, "quorumlock:job1 9 old 100 7200000 0 ", time.Hour) // raises the next sequence number
+		c[0].Put(startKey, "quorumlock:job1 9 old older 100 7200000 0 ", time.Hour) // raises the next sequence number
 		var healed atomic.Bool
 		a := c.host(t, redlock.Config{}, custom(func(node string, send func()) error {
 			if node != "node0" && !healed.Load() {
