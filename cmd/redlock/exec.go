@@ -74,7 +74,7 @@ func (s execSettings) run(stderr io.Writer) (status child.Status, err error) {
 			return errUnsuccessful
 		}
 		status, stopped, err = s.runCommand(path, lease, signals, stderr)
-		if err == nil && (stopped || status.Code != 0) && lease.Remaining() > 0 { // the lock reports a loss itself
+		if err == nil && (stopped || status.Code != 0 || status.AskedToExit) && lease.Remaining() > 0 { // the lock reports a loss itself
 			return errUnsuccessful
 		}
 		return err

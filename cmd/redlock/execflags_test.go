@@ -53,7 +53,7 @@ func TestParseExecRejectsBadArguments(t *testing.T) {
 		"-wait -1s k -- ls":                "for flag -wait",
 		"-ttl 10ms k -- ls":                "for flag -ttl: want a duration from 100ms",
 		"-ttl 1m k -- ls":                  "for flag -ttl: want at most -max-ttl (30s)",
-		"-at-least 32d1s k -- ls":          "for flag -at-least: want a duration from 100ms to 768h",
+		"-at-least 32d1s k -- ls":          "for flag -at-least: want a duration from 100ms to 32d",
 		"-every 99ms k -- ls":              "for flag -every: want a duration from 100ms",
 		"-every 1day k -- ls":              "for flag -every: want a duration",
 		"-every 1h -at-least 1m k -- ls":   "-at-least and -every cannot be combined",

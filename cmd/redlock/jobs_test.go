@@ -55,6 +55,11 @@ func TestExecRepeatsUntilSuccess(t *testing.T) {
 	h := newHost(t)
 	const every = `redlock exec -durable -every 32d k `
 	h.check(every+`-- sh -c 'exit 3'`, 3, "")
+	h.check(every+`-- sh -c 'trap "exit 0" TERM; kill $PPID; `+linger+`' 2>/dev/null`, 0, "")
+	h.check(`redlock locks | tr -s ' '`, 0, "success – –")
+	if t.Failed() {
+		return
+	}
 	holder, _ := h.hold("-every 32d")
 	h.check(every+`-wait 0 -- echo ran`, exitHeld, "held by")
 	waiter := h.start(every + `-v -fair -- true`)
@@ -131,6 +136,8 @@ func TestLocksShowsJobsAndFreeClearsThem(t *testing.T) {
 		t.Errorf("locks lists %+v", j)
 	}
 
+	h.check(`redlock free 'p:a job:quorumlock:start' -yes`, 0, "cleared on all nodes")
+	h.check(tick+`true`, 0, "")
 	h.check(`redlock free 'p:a job:hold' -yes`, 0, "cleared on all nodes")
 	h.check(tick+`redlock free 'p:a job' -yes`, exitLost, "freed on") // a running job loses only its lock
 	h.check(tick+`true`, exitHeld, "")

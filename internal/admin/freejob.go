@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ func (s lockSettings) findJob(ctx context.Context, key string, locks lockList) (
 		return job
 	}
 	if len(locks.Locks) == 0 {
-		job = find(ctx, s.nodes, jobKeys(key), false)
+		job = find(ctx, s.nodes, jobKeys(cmp.Or(keyname.RecordOwner(key), key)), false)
 	}
 	if owner, ok := strings.CutSuffix(key, keyname.JobHold); ok && len(job.Jobs) == 0 {
 		job = find(ctx, s.nodes, jobKeys(owner), false)

@@ -70,13 +70,17 @@ func IntFlag(fs *flag.FlagSet, p *int, name string, most int) {
 // DurationFlag defines a duration flag with a value in the range [least, most].
 func DurationFlag(fs *flag.FlagSet, p *time.Duration, name string, least, most time.Duration) {
 	example := min(max(*p, least, 50*time.Millisecond), most)
+	limit := most.String()
+	if day := 24 * time.Hour; most > day && most%day == 0 {
+		limit = fmt.Sprintf("%dd", most/day)
+	}
 	fs.Func(name, "", func(text string) error {
 		d, err := parseDuration(text)
 		if err == nil && d >= least && d <= most {
 			*p = d
 			return nil
 		}
-		want := fmt.Sprintf("want a duration from %v to %v, such as %v", least, most, example)
+		want := fmt.Sprintf("want a duration from %v to %v, such as %v", least, limit, example)
 		if err != nil && bareNumber.MatchString(text) {
 			want += "; the unit is missing: for seconds, write " + text + "s"
 		}

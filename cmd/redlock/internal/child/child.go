@@ -40,6 +40,7 @@ type Status struct {
 	Code   int       // the exit status, or 128 plus the number of Signal
 	Signal os.Signal // the signal that ended the command, or nil
 
+	AskedToExit bool // Process.Signal had been called
 	hadTerminal bool // Ctrl-C reached only the command's group
 }
 

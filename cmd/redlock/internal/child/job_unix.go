@@ -114,9 +114,10 @@ func (j *job) finish(status syscall.WaitStatus) {
 	if status.Signaled() {
 		s = Interrupted(status.Signal())
 	}
+	s.AskedToExit = j.p.signaled.Load() != 0
 	j.withoutSIGTTOU(func() {
 		if j.terminal.reclaim(j.p.ownsGroup) && status.Signaled() {
-			s.hadTerminal = j.p.signaled.Load() == 0
+			s.hadTerminal = !s.AskedToExit
 			j.terminal.restoreModes() // the shell would do this for its own child
 		}
 	})
