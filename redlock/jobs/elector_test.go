@@ -239,7 +239,7 @@ func TestElectorSaysWhyItDoesNotLead(t *testing.T) {
 			check(redlock.ErrHeld, "host-a")
 			h.cutOff(true)
 			time.Sleep(10 * time.Second)
-			check(redlock.ErrNoQuorum, "node0")
+			check(redlock.ErrNoQuorum, "no route to the node")
 			first.Stop()
 			startElector(t, c.host(t, redlock.Config{Name: "host-b", Fair: fair}).Locker, nil)
 			h.cutOff(false)
