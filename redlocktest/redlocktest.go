@@ -20,11 +20,13 @@ package redlocktest
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
@@ -100,8 +102,15 @@ func (n Nodes) Locker(t testing.TB, cfg redlock.Config) *redlock.Locker {
 // All shared leases on key are lost together. For a semaphore, pass the key of one
 // slot, as [redlock.Lease.Key] returns it. Waiters keep their order, but are not
 // notified, so the first one acquires the lock at its next attempt.
+//
+// To let a job of package jobs run again early, pass its key followed by ":hold". That
+// deletes the job's records too.
 func (n Nodes) Lose(key string) {
 	for _, node := range n {
 		node.mem.Delete(key)
+		if job, ok := strings.CutSuffix(key, keyname.JobHold); ok {
+			node.mem.Delete(job + keyname.JobStart)
+			node.mem.Delete(job + keyname.JobSuccess)
+		}
 	}
 }

@@ -108,6 +108,8 @@ func TestRecordIsLostWithAllCopies(t *testing.T) {
 		h := host{Locker: nodes.Locker(t, redlock.Config{Strict: true})}
 		call.want(t, h, "ran")
 		call.want(t, h, "skipped")
+		nodes.Lose("job:hold")
+		call.want(t, h, "ran")
 		nodes[0].Failover()
 		call.want(t, h, "outage")
 		time.Sleep(quarantine)
