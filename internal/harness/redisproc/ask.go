@@ -10,6 +10,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // A reply is a RESP2 value other than an error.
@@ -140,6 +141,9 @@ func readReply(in *bufio.Reader) (r reply, err error) {
 
 // orContext returns ctx.Err if ctx is done, and err otherwise.
 func orContext(ctx context.Context, err error) error {
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+		<-ctx.Done() // a socket can time out just before its context does
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
