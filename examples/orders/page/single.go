@@ -49,7 +49,8 @@ func compile() ([]byte, error) {
 	}
 	defer os.RemoveAll(dir)
 	out := filepath.Join(dir, "wasm")
-	cmd := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", out, program)
+	// Without inlining outside the standard library, the page is 4% smaller.
+	cmd := exec.Command("go", "build", "-trimpath", "-gcflags=github.com/...=-l", "-ldflags=-s -w", "-o", out, program)
 	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("page: go build %s (install Go and run inside the repository): %w\n%s", program, err, bytes.TrimSpace(text))
