@@ -83,6 +83,17 @@ func (s *script) guardian() int {
 	return 0
 }
 
+func TestExecKillsCommandWithoutItsGuardian(t *testing.T) {
+	h := newHost(t)
+	s := h.start(`exec redlock exec -durable -ttl 4s k -- sh -c 'trap "" TERM; echo $$ >pid; sleep 20; echo survived >log'`)
+	h.awaitNumber("pid")
+	h.must(syscall.Kill(s.guardian(), syscall.SIGKILL))
+	h.check(`redlock free -yes k`, 0, "freed on")
+	if s.check(exitLost, "terminated the command"); h.read("log") != "" {
+		t.Error("the command outlasted the lock")
+	}
+}
+
 func TestGuardianSparesCommandWhileLockIsRenewed(t *testing.T) {
 	h := newHost(t)
 	s := h.start(`exec redlock exec -durable -ttl 6s k -- sh -c 'sleep 80 >/dev/null 2>&1 & echo $! >pid; sleep 6; echo 1 >late; ` + linger + `'`)

@@ -306,6 +306,7 @@ func TestOnceRunsWhileOtherHostsCopyItsRecord(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(3)
 		other := c.host(t, redlock.Config{})
+		other.ways[2].Set(300*time.Microsecond, false) // its copies then differ from the original by rounding
 		h := c.host(t, redlock.Config{}, custom(func(node string, send func()) error {
 			if node != "node0" {
 				time.Sleep(10 * time.Millisecond)
