@@ -20,7 +20,7 @@ type access struct{ l *Locker }
 func (a access) Now() clock.Instant          { return a.l.clock.Now() }
 func (a access) Drift() clock.Drift          { return a.l.cfg.Drift }
 func (a access) Backoff(n int) time.Duration { return max(0, a.l.cfg.Backoff(n)) }
-func (a access) CheckKey(key string) error   { return a.l.cfg.checkKey(key) }
+func (a access) CheckKey(key string) error   { return a.l.checkKey(key) }
 func (a access) Retries() *jobcall.Retries   { return &a.l.jobRetries }
 
 func (a access) Sleep(ctx context.Context, d time.Duration) error { return a.l.sleep(ctx, d) }

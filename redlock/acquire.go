@@ -39,7 +39,7 @@ import (
 // ErrHeld, ErrNoQuorum or ErrTooSlow. There is no such result if no attempt had
 // finished. An invalid key returns ErrInvalid.
 func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
-	if err := l.cfg.checkKey(key); err != nil {
+	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
 	begun := l.clock.Now()
@@ -65,7 +65,7 @@ func (l *Locker) Acquire(ctx context.Context, key string) (*Lease, error) {
 // for the marker keys. A failed attempt is undone on each node as soon as the node
 // is reachable.
 func (l *Locker) TryAcquire(ctx context.Context, key string) (*Lease, error) {
-	if err := l.cfg.checkKey(key); err != nil {
+	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
 	begun := l.clock.Now()

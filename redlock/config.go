@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"strings"
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
@@ -110,8 +109,9 @@ type Config struct {
 	AllowUnidentified bool
 
 	// KeyPrefix is prepended to every key stored on the nodes. It must contain a
-	// hash tag, as in "{locks}:", for a Redis Cluster, and with Strict for a node
-	// that may hide several shards; see AllowUnidentified.
+	// hash tag, as in "{locks}:", for a Redis Cluster that serves as one node, and
+	// with Strict for a node that may hide several shards; see AllowUnidentified.
+	// With [FromShards], it must not contain "{".
 	KeyPrefix string
 
 	// Name identifies this process as the holder of its locks; the host name is
@@ -294,29 +294,6 @@ func (c Config) checkNotice(ttl, nodeTimeout time.Duration) error {
 	return nil
 }
 
-// checkKey returns an error if key is not a valid lock key.
-func (c Config) checkKey(key string) error {
-	switch n := len(c.KeyPrefix) + len(key); {
-	case key == "":
-		return invalidf("key is empty")
-	case n > maxKeyLen:
-		return invalidf("key has %d bytes including Config.KeyPrefix: the limit is %d", n, maxKeyLen)
-	case c.Strict && hasJoinedSuffix(c.KeyPrefix, key, keyname.Marker):
-		return invalidf("key %q is reserved for the marker of Config.Strict: use another name", key)
-	case c.Fair && hasJoinedSuffix(c.KeyPrefix, key, keyname.Flag):
-		return invalidf("key %q is reserved by Config.Fair: use another name", key)
-	}
-	if c.Fenced {
-		if err := checkCompanionKey(c.KeyPrefix+key, "fence counter", keyname.CounterOwner); err != nil {
-			return err
-		}
-	}
-	if c.Fair {
-		return checkCompanionKey(c.KeyPrefix+key, "queue", keyname.QueueOwner)
-	}
-	return nil
-}
-
 // votingRules returns the settings that decide which nodes may vote.
 func (c Config) votingRules() protocol.Rules {
 	return protocol.Rules{
@@ -325,30 +302,10 @@ func (c Config) votingRules() protocol.Rules {
 	}
 }
 
-// checkCompanionKey returns an error if the nodes cannot store a second key of the given
-// kind beside key, which includes the prefix, or if key is itself named like one. ownerOf
-// returns the lock to which such a name belongs, or "".
-func checkCompanionKey(key, kind string, ownerOf func(name string) string) error {
-	if !keyname.CanShareSlot(key) {
-		return invalidf("key %q has braces but no valid hash tag, so its %s cannot share its cluster slot: "+
-			"use a non-empty tag, as in {user}:cart, or remove the braces", key, kind)
-	}
-	if owner := ownerOf(key); owner != "" {
-		return invalidf("key %q is reserved for the %s of key %q: use another name", key, kind, owner)
-	}
-	return nil
-}
-
 // flagKey returns the name of the flag key, or "" if Fair is not set.
 func (c Config) flagKey() string {
 	if !c.Fair {
 		return ""
 	}
 	return c.KeyPrefix + keyname.Flag
-}
-
-// hasJoinedSuffix reports whether prefix+key ends with suffix. It does not allocate.
-func hasJoinedSuffix(prefix, key, suffix string) bool {
-	head, partial := strings.CutSuffix(suffix, key)
-	return strings.HasSuffix(key, suffix) || partial && strings.HasSuffix(prefix, head)
 }

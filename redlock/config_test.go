@@ -482,5 +482,5 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 
 // checkCounterKey returns the error of a Locker with Config.Fenced for key's fence counter.
 func checkCounterKey(key string) error {
-	return checkCompanionKey(key, "fence counter", keyname.CounterOwner)
+	return new(core).checkCompanionKey(key, "fence counter", keyname.CounterOwner)
 }

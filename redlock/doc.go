@@ -82,7 +82,7 @@
 // multi-node Redis Cluster, or a server that does not identify itself through
 // INFO. [Config.AllowUnidentified] lets unidentified servers vote, although their
 // restarts and failovers may go undetected. With [FromClient], a whole Sentinel
-// group or cluster serves as one node.
+// group or cluster serves as one node. With [FromShards], a cluster serves as three.
 //
 // A restarted node may have lost the keys of locks that are still held. It is
 // therefore quarantined until those locks must have expired, 32 s by default. A

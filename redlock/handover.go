@@ -184,7 +184,7 @@ func (l *Locker) inherit(ctx context.Context, op, key, token string, get inherit
 	if err != nil {
 		return nil, err
 	}
-	if err := l.cfg.checkKey(key); err != nil {
+	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
 	begun := l.clock.Now()

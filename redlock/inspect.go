@@ -62,7 +62,7 @@ type Waiter struct {
 // result, it returns a partial Inspection and an error that wraps
 // [ErrNoQuorum].
 func (l *Locker) Inspect(ctx context.Context, key string) (*Inspection, error) {
-	if err := l.cfg.checkKey(key); err != nil {
+	if err := l.checkKey(key); err != nil {
 		return nil, err
 	}
 	begun := l.clock.Now()

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,6 +47,7 @@ type core struct {
 	listener *fair.Listener // nil without Config.Fair
 	watchdog *watchdog
 	voters   *protocol.Electorate
+	sharded  bool // some nodes add a hash tag to every key
 
 	slotLines  turn.Lines[semaphore, slotResult] // the calls that wait for a slot
 	jobRetries jobcall.Retries                   // the failed calls of jobs.Once
@@ -83,6 +85,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		queue:         turn.NewQueue(),
 		watchdog:      newWatchdog(cfg.Clock),
 		voters:        protocol.NewElectorate(nodeNames(nodes), cfg.votingRules(), cfg.Clock.Now()),
+		sharded:       slices.ContainsFunc(nodes, redisnode.IsShard),
 		cancel:        cut,
 		ready:         make(chan struct{}),
 		lifetime:      newLifetime(),
@@ -121,7 +124,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 //	rediss://user:password@host:port/db  (or valkeys://; uses TLS)
 //	unix://user:password@/path?db=0
 //	redis+sentinel://host:port/db?master_name=name&addr=host:port&password=password
-//	redis+cluster://user:password@host:port?addr=host:port
+//	redis+cluster://user:password@host:port?addr=host:port&shards=3
 //
 // In a URL, the port defaults to 6379 and the database to 0; the host has no
 // default. Reserved characters in a password must be percent-encoded. Query
@@ -129,7 +132,8 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 // URL with credentials, TLS, a database, options or a socket path.
 //
 // A Sentinel or cluster URL is one node, with the requirements and the guarantee of
-// [FromClient]. Its options are those of go-redis' ParseFailoverURL or
+// [FromClient]. With the option shards=3, a cluster URL is the three nodes of
+// [FromShards] instead. The other options are those of go-redis' ParseFailoverURL or
 // ParseClusterURL: addr adds a sentinel or a member, and can be repeated. In a
 // Sentinel URL, the port defaults to 26379, credentials before the host are the
 // sentinels', and the options username and password are the master's. For TLS, use
@@ -194,8 +198,6 @@ func (l *Locker) WithoutFencing() *Locker {
 	derived.fenced = false
 	return &derived
 }
-
-func (c *core) prefixedKey(key string) string { return c.cfg.KeyPrefix + key }
 
 // A pool starts functions in order on at most limit goroutines, which exit when
 // idle. Unlike with errgroup.SetLimit, submitting never blocks, so the watchdog

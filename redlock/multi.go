@@ -115,7 +115,7 @@ func (l *Locker) acquireSet(ctx context.Context, keys []string, acquire func(*ke
 		return nil, invalidf("%d keys exceed the limit of %d per call: lock fewer, coarser keys", len(keys), MaxKeys)
 	}
 	for _, key := range keys {
-		if err := l.cfg.checkKey(key); err != nil {
+		if err := l.checkKey(key); err != nil {
 			return nil, err
 		}
 	}

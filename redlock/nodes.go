@@ -15,7 +15,7 @@ import (
 )
 
 // A Node is a server that votes on locks, usually an independent Redis master.
-// Use [Redis], [FromClient] or [ParseNodes] to create one, or
+// Use [Redis], [FromClient], [FromShards] or [ParseNodes] to create one, or
 // implement [node.Node].
 type Node = node.Node
 
@@ -81,9 +81,9 @@ func ParseNodes(urls ...string) ([]Node, error) {
 	if err != nil {
 		return nil, invalidf("%w", err)
 	}
-	nodes := make([]Node, len(addrs))
-	for i, addr := range addrs {
-		nodes[i] = redisnode.FromAddress(addr)
+	nodes := make([]Node, 0, len(addrs))
+	for _, addr := range addrs {
+		nodes = append(nodes, redisnode.FromAddress(addr)...)
 	}
 	return nodes, nil
 }
@@ -122,9 +122,26 @@ func Redis(opts *redis.Options) Node {
 // master must be demoted or restarted before it becomes the master again.
 //
 // After a failover the node is quarantined, so a Locker with no other nodes loses
-// all leases and grants none for about MaxTTL.
+// all leases and grants none for about MaxTTL. To avoid that, add two independent
+// servers or, on a cluster, use [FromShards].
 func FromClient(c redis.UniversalClient) Node {
 	return redisnode.FromClient(c)
+}
+
+// FromShards returns three nodes in the Redis Cluster behind c. Each is the master of
+// a fixed hash slot, and stores its keys with that slot's hash tag after
+// [Config.KeyPrefix]. While one master fails over or its slot moves, the other two keep
+// granting and renewing leases. [New] rejects the nodes unless c is a cluster client,
+// [Config.Strict] is set, and KeyPrefix has no "{".
+//
+// The slots have different masters in any even split among three or more. If two share
+// a master, locking is as safe, but stops when that master fails; [Audit] reports this.
+//
+// Each node uses c as [FromClient] does, and must meet its condition for failovers.
+// Clients of FromShards and of FromClient use different keys, so they do not exclude
+// each other.
+func FromShards(c redis.UniversalClient) []Node {
+	return redisnode.FromShards(c)
 }
 
 // bindNodes returns nodes adapted to cfg. It returns an error unless there are 1
@@ -142,7 +159,7 @@ func bindNodes(nodes []Node, cfg Config) ([]Node, error) {
 		if n == nil {
 			return nil, invalidf("node %d of %d is nil: create nodes with Redis or FromClient, or use Dial", i+1, len(nodes))
 		}
-		n, err := redisnode.Bind(n, redisnode.Binding{Index: i, MarkerKey: cfg.markerKey(), FlagKey: cfg.flagKey(), OneSlot: cfg.votingRules().OneSlot})
+		n, err := redisnode.Bind(n, redisnode.Binding{Index: i, KeyPrefix: cfg.KeyPrefix, MarkerKey: cfg.markerKey(), FlagKey: cfg.flagKey(), OneSlot: cfg.votingRules().OneSlot})
 		if err != nil {
 			return nil, invalidf("node %d of %d: %w", i+1, len(nodes), err)
 		}

@@ -76,7 +76,7 @@ func (l *Locker) acquireSlot(ctx context.Context, key string, n int, acquire fun
 		return nil, invalidf("semaphore %q: n is %d: must be between 1 and %d", key, n, MaxSlots)
 	}
 	for _, k := range []string{key, key + ":slot:" + strconv.Itoa(n-1)} {
-		if err := l.cfg.checkKey(k); err != nil {
+		if err := l.checkKey(k); err != nil {
 			return nil, err
 		}
 	}

@@ -23,6 +23,8 @@ type Address struct {
 	Options  *redis.Options
 	Sentinel *redis.FailoverOptions
 	Cluster  *redis.ClusterOptions
+
+	Sharded bool // three shards of Cluster serve as three nodes
 }
 
 // IsGroup reports whether a identifies a Sentinel group or a Cluster.
@@ -53,7 +55,7 @@ var (
 	hostPort = regexp.MustCompile(`^(?:[\w.-]+|\[[\w:.%-]+\]):\d+$`)
 	// knownOption matches common option names, which are safe to print.
 	knownOption = regexp.MustCompile(`\b(?:ssl(?:_cert_reqs|_ca_certs|_certfile|_keyfile|_check_hostname)?|tls|skip_verify|` +
-		`(?:socket_)?(?:connect_)?timeout|username|password|database|addr|master_name|family|decode_responses|health_check_interval)\b`)
+		`(?:socket_)?(?:connect_)?timeout|username|password|database|addr|master_name|shards?|family|decode_responses|health_check_interval)\b`)
 )
 
 // parseAddress parses a single address.

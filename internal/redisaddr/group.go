@@ -25,10 +25,10 @@ const groupSchemePattern = `(?:(?:redis|valkey)s?[+_-]?)?(?:sentinel|cluster)s?(
 
 var (
 	groupScheme = regexp.MustCompile(`(?i)^` + groupSchemePattern)
-	// masterNameOption and addrOption match a raw query, because url.ParseQuery
+	// masterNameOption and clusterOption match a raw query, because url.ParseQuery
 	// drops malformed options.
 	masterNameOption = regexp.MustCompile(`[?&;]master_name(?:[=&;]|$)`)
-	addrOption       = regexp.MustCompile(`[?&;]addr(?:[=&;]|$)`)
+	clusterOption    = regexp.MustCompile(`[?&;](?:addr|shards)(?:[=&;]|$)`)
 	// queryCredentials matches a query from its first credential to its end.
 	queryCredentials = regexp.MustCompile(`[?&](?:username|password)=.*`)
 	// extraHost matches a list entry that has become part of an option's value.
@@ -70,7 +70,7 @@ func queryKind(text string) string {
 	switch _, query, _ := strings.Cut(text, "?"); {
 	case masterNameOption.MatchString("?" + query):
 		return kindSentinel
-	case addrOption.MatchString("?" + query):
+	case clusterOption.MatchString("?" + query):
 		return kindCluster
 	}
 	return ""
@@ -144,6 +144,8 @@ func parseSentinel(u *url.URL, query url.Values) (Address, error) {
 	switch {
 	case strings.Trim(u.Path, "/0123456789") != "":
 		return Address{}, groupError(kindSentinel, "the path must be a database number, not the master name")
+	case query.Has("shards"):
+		return Address{}, errors.New("a Sentinel group has no shards: remove that option, and list two more servers to lock through a failover")
 	case len(names) == 0 || names[0] == "":
 		return Address{}, groupError(kindSentinel, "missing master_name")
 	case len(names) > 1 || strings.ContainsAny(names[0], " \t\r\n,;?@"):
@@ -175,15 +177,23 @@ func parseCluster(u *url.URL, query url.Values) (Address, error) {
 		return Address{}, errors.New("credentials must precede the host: write redis+cluster://user:password@host:port")
 	case slices.ContainsFunc(databases, func(db string) bool { return db != "" && db != "0" }):
 		return Address{}, errors.New("a Cluster has only database 0: remove the path or the db option")
+	case slices.ContainsFunc(query["shards"], func(n string) bool { return n != "3" }):
+		return Address{}, errors.New("locks use three shards, however many the Cluster has: write shards=3, or remove the option to use one")
 	}
+	sharded := query.Has("shards")
+	query.Del("shards")
 	query.Del("db")
 	u.RawQuery = encodeQuery(query)
 	opts, err := redis.ParseClusterURL(u.String())
 	if err != nil {
 		return Address{}, sanitizeError(err)
 	}
+	if sharded {
+		query.Set("shards", "3")
+		u.RawQuery = encodeQuery(query)
+	}
 	u.Scheme += "+" + kindCluster
-	return Address{URL: u.String(), Cluster: opts}, nil
+	return Address{URL: u.String(), Cluster: opts, Sharded: sharded}, nil
 }
 
 // encodeQuery encodes query so that it contains no list separators. It leaves

@@ -14,6 +14,8 @@ func describe(a Address) string {
 	case s != nil:
 		return fmt.Sprintf("sentinel %s/%d %v %s:%s %s:%s tls=%t", s.MasterName, s.DB, s.SentinelAddrs,
 			s.SentinelUsername, s.SentinelPassword, s.Username, s.Password, s.TLSConfig != nil)
+	case a.Sharded:
+		return "shards of " + describe(Address{Cluster: c})
 	case c != nil:
 		return fmt.Sprintf("cluster %v %s:%s tls=%t", c.Addrs, c.Username, c.Password, c.TLSConfig != nil)
 	}
@@ -29,6 +31,8 @@ var groupLists = map[string]string{
 	"redis+cluster://u:p,q@a:1?addr=b:2":                "cluster [a:1 b:2] u:p,q tls=false",
 	"REDISS+CLUSTER://a/0?db=0":                         "cluster [a:6379] : tls=true",
 	"valkey://a?addr=[::1]:2":                           "cluster [a:6379 [::1]:2] : tls=false",
+	"redis+cluster://a?shards=3&addr=b:2":               "shards of cluster [a:6379 b:2] : tls=false",
+	"rediss://:p@a?shards=3&shards=3,":                  "shards of cluster [a:6379] :p tls=true",
 	"sentinel:1,redis-cluster:2":                        "sentinel:1|redis-cluster:2",
 	"redis://:p&addr=@a":                                "a:6379",
 
@@ -74,6 +78,13 @@ var groupErrors = map[string]string{
 	"redis+cluster://a?addr=secret":                        "one host:port",
 	"redis+cluster://a?addr=b:65536":                       "invalid port",
 	"redis+cluster://a:65536":                              "invalid port",
+	"redis+cluster://a?shards=5":                           "write shards=3",
+	"redis+cluster://a?shards":                             "write shards=3",
+	"redis+cluster://a?shards=secret&shards=3":             "write shards=3",
+	"redis+cluster://a?shard=3":                            `option "shard"`,
+	"redis+cluster://a?addr=b:1?shards=3":                  "one host:port",
+	"a:1?shards=3":                                         "write redis+cluster://",
+	"redis://a?master_name=m&shards=3":                     "has no shards",
 	"redis+cluster://a/1":                                  "only database 0",
 	"redis+cluster://a?db=1":                               "only database 0",
 	"redis+cluster://a?master_name=m":                      "use redis+sentinel://",

@@ -28,12 +28,12 @@ var (
 // A Sentinel group or a Cluster is one address:
 //
 //	redis+sentinel://user:password@s1:26379/0?master_name=m&addr=s2:26379&username=u&password=p
-//	redis+cluster://user:password@n1:6379?addr=n2:6379
+//	redis+cluster://user:password@n1:6379?addr=n2:6379&shards=3
 //
 // The credentials before a Sentinel URL's host are for the sentinels, and those
 // in its query are for the master. Its port defaults to 26379. In both forms,
 // rediss, valkey or valkeys can replace redis. Without a suffix, the master_name
-// option selects Sentinel; otherwise the addr option selects Cluster.
+// option selects Sentinel; otherwise addr or shards selects Cluster.
 //
 // An empty list or an empty entry between commas is an error, because dropping
 // it would shrink the quorum. A list may either start or end with one comma.

@@ -73,6 +73,7 @@ func (a Answer) peer() node.Peer {
 	p := node.Peer{
 		RunID: f.RunID, Uptime: time.Duration(f.UptimeS) * time.Second, Replica: f.Role != "" && f.Role != "master", ClusterNodes: f.ClusterNodes,
 		ReplicationID: f.ReplicationID, Volatile: f.Persistence.AppendOnly == "no", Failover: f.Discovery != "", Version: f.RedisVersion,
+		Slot: f.Slot,
 	}
 	if f.MaxMemory > 0 && f.MaxMemoryPolicy != "noeviction" {
 		p.Eviction = f.MaxMemoryPolicy

@@ -33,7 +33,11 @@ func (r Rules) checkFair(a Answer, add addFunc) {
 		rules, caveat = append(rules, "&"+keyname.ChannelPrefix+"*"), " (channel access could not be tested; omit the channel rule if the user has allchannels)"
 	}
 	if f.RefusedFlag {
-		rules, costs = append(rules, "~"+keyPattern(r.FlagKey)), append(costs, "releases do extra work")
+		pattern := keyPattern(r.FlagKey)
+		if f.Slot != 0 {
+			pattern = strings.TrimSuffix(pattern, keyname.Flag) + "*" + keyname.Flag // any shard's tag
+		}
+		rules, costs = append(rules, "~"+pattern), append(costs, "releases do extra work")
 	}
 	if rules != nil {
 		fixes = append(fixes, "ACL SETUSER … "+strings.Join(rules, " ")+caveat)

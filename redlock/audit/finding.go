@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/internal/redisfacts"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -136,9 +137,14 @@ func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
 	if !report.QuorumMayVote {
 		add(Problem, "%d of %d nodes may vote and %d are needed: no lock can be acquired", report.Voters, n, report.Quorum)
 	}
+	r.checkShards(report.Nodes, add)
 	switch {
 	case n == 1 && report.Nodes[0].Facts != nil && report.Nodes[0].Facts.Discovery != "" && r.Strict:
-		add(Note, "with one node, each failover ends all leases and grants none for %v: 3 independent nodes avoid that", r.Quarantine())
+		fix := "3 independent nodes avoid that"
+		if report.Nodes[0].Facts.ClusterShards >= len(keyname.Shards) {
+			fix += ", as do three shards of this cluster (FromShards, or shards=3 in the URL); all clients must switch together"
+		}
+		add(Note, "with one node, each failover ends all leases and grants none for %v: %s", r.Quarantine(), fix)
 	case n == 1:
 		add(Note, "one node is a single point of failure: 3 nodes tolerate one failure, and 5 tolerate two")
 	case n == 2:
@@ -149,7 +155,7 @@ func (r Rules) checkNodeSet(report *Report, clock node.ClockFacts) {
 	if off := certainOffset(clock); off > largestOffset && n > 1 {
 		add(Warning, "this machine's clock is %s the nodes' clocks: %s", describeOffset(clock), r.clockConsequence())
 	}
-	if !r.Durable && !slices.ContainsFunc(report.Nodes, func(n NodeReport) bool { return n.Durable != "yes" }) {
+	if !r.Durable && !slices.ContainsFunc(report.Nodes, func(n NodeReport) bool { return n.Durable != "yes" || n.Facts.Discovery != "" }) {
 		add(Note, "all nodes keep their keys across restarts, provided that their settings are saved (CONFIG REWRITE): "+
 			"set Config.DurableNodes on all clients to skip the quarantine after a restart")
 	}

@@ -32,7 +32,7 @@ func TestJudgeChecksMarkersAndFailover(t *testing.T) {
 		"evicts":       {func(a *Answer, _ *Rules) { a.Facts.MaxMemoryPolicy = "volatile-lru" }, "problem n2: is not a voter: it can evict locks"},
 		"old server":   {func(a *Answer, _ *Rules) { a.Facts.RedisVersion = "6.0.16" }, "problem n2: is not a voter: it runs Redis 6.0.16"},
 		"other slot": {func(a *Answer, _ *Rules) { a.MarkerErr = rediserr.Error("MOVED 1 h:1") },
-			"problem n2: cannot be checked by Config.Strict (MOVED 1 h:1): give the cluster as one node"},
+			"problem n2: cannot be checked by Config.Strict (MOVED 1 h:1): give the whole cluster"},
 		"replaced unseen": {func(a *Answer, _ *Rules) { a.Met, a.Run, a.MarkerID = true, a.Facts.RunID, 1<<44 },
 			"problem n2: is quarantined for 32s more: lost its data since"},
 		"promoted unseen": {func(a *Answer, _ *Rules) { a.Met, a.Run, a.MarkerID, a.Facts.ReplicationID = true, "old", 1<<43, "r" },

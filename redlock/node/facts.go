@@ -81,6 +81,15 @@ type Facts struct {
 	// with that setting, and the channels only if PUBLISH or SUBSCRIBE is allowed.
 	RefusedChannel bool `json:"refused_channel,omitempty"`
 	RefusedFlag    bool `json:"refused_flag,omitempty"`
+
+	// ClusterShards is the number of masters that serve slots in the node's cluster.
+	ClusterShards int `json:"cluster_shards,omitempty"`
+	// Slot and Master are the hash slot of a node from redlock.FromShards, and the
+	// address of the server that has it.
+	Slot   int    `json:"slot,omitempty"`
+	Master string `json:"master,omitempty"`
+	// FullCoverage is that server's setting cluster-require-full-coverage: "yes" or "no".
+	FullCoverage string `json:"full_coverage,omitempty"`
 }
 
 // Persistence holds the settings and status of a node's snapshots and

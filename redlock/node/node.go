@@ -130,6 +130,9 @@ type Peer struct {
 	// UptimeUnknown and EvictionUnknown report that the server did not give the
 	// information for Uptime or Eviction, which are then zero.
 	UptimeUnknown, EvictionUnknown bool
+	// Slot is the hash slot of a node from redlock.FromShards, and zero for others.
+	// Nodes with different slots share no keys, so each votes even on the same server.
+	Slot int
 }
 
 // An OpKind selects the action of an [Op]. A batch passed to [Conn.Send]

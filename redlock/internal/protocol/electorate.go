@@ -26,6 +26,10 @@ import (
 // Rules.Strict changes this list; see [Bar]. A barred node receives no operations
 // and has no vote.
 //
+// Two shards of a cluster that share a master both vote. Each has its own keys and
+// marker, so a fault of that server quarantines both. Barring one would add no safety,
+// and a client that barred the wrong one would have no quorum after a slot has moved.
+//
 // A quarantined node has recently started or had its data replaced, so it may
 // have lost locks that it granted. Its grants, stamps and extensions do not
 // count until all such locks would have expired. Extensions are included
@@ -82,6 +86,7 @@ type Electorate struct {
 type member struct {
 	barred bool          // not an independent master when last identified
 	server string        // run_id that this node votes for; empty if unknown or rejected
+	slot   int           // Peer.Slot on that server
 	run    string        // last admitted run_id; empty if there is none
 	data   string        // replication ID last reported by that process
 	until  time.Duration // grants count in rounds that start at or after this time
@@ -130,12 +135,12 @@ func (e *Electorate) admit(i int, p node.Peer, at time.Duration) error {
 		return nil
 	}
 	for j := range e.nodes {
-		if e.nodes[j].server == p.RunID && IsDistinctive(p.RunID) {
+		if e.nodes[j].server == p.RunID && e.nodes[j].slot == p.Slot && IsDistinctive(p.RunID) {
 			n.barred = true
 			return &BarredError{SameServer, e.names[j], "it is the same server as " + e.names[j] + ", which already votes"}
 		}
 	}
-	n.server = p.RunID
+	n.server, n.slot = p.RunID, p.Slot
 	n.observePeer(p, at, e.need, e.rules)
 	return nil
 }

@@ -50,7 +50,7 @@ func (r Rules) checkVoter(p node.Peer) error {
 	switch {
 	case p.Replica:
 		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote"}
-	case p.ClusterNodes > 1 && !(r.Strict && r.OneSlot):
+	case p.ClusterNodes > 1 && !(r.Strict && r.keepsOneSlot(p)):
 		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix)}
 	case r.Strict && IsOutdated(p.Version):
 		return &BarredError{Bar: Outdated, why: "it runs Redis " + p.Version + ", and Config.Strict needs 6.2.7 or later: " +
@@ -72,9 +72,12 @@ func (r Rules) checkVoter(p node.Peer) error {
 	return nil
 }
 
+// keepsOneSlot reports whether all keys on p share a cluster slot.
+func (r Rules) keepsOneSlot(p node.Peer) bool { return r.OneSlot || p.Slot != 0 }
+
 // needsHashTag reports whether p may store locks apart from their marker.
 func (r Rules) needsHashTag(p node.Peer) bool {
-	return r.Strict && !r.OneSlot && (p.Proxied || p.ClusterNodes < 0)
+	return r.Strict && !r.keepsOneSlot(p) && (p.Proxied || p.ClusterNodes < 0)
 }
 
 // describeUnreported says which faults Rules.Strict cannot detect on p, and why.
@@ -108,7 +111,7 @@ func EvictionFix(p node.Peer) string {
 }
 
 // ClusterFix explains how to use a cluster as a node.
-const ClusterFix = "use a redis+cluster:// URL or FromClient, with Config.Strict and a hash tag in Config.KeyPrefix, such as {locks}:"
+const ClusterFix = "use a redis+cluster:// URL with shards=3 or FromShards, and Config.Strict"
 
 // IsOutdated reports whether a server is too old for Rules.Strict. Earlier versions
 // do not report their time in INFO, or ignore min-replicas-to-write in scripts, so

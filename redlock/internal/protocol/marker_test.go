@@ -141,7 +141,7 @@ func TestStrictEligibility(t *testing.T) {
 		{peer: node.Peer{RunID: "a", Version: "6.2.6"}, want: "upgrade the server"},
 		{peer: node.Peer{RunID: "a", Version: "6.0.16"}, want: "upgrade the server"},
 		{peer: node.Peer{RunID: "a", Eviction: "volatile-lru"}, want: "set maxmemory-policy to noeviction"},
-		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, want: "hash tag"},
+		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, want: "shards=3"},
 		{peer: node.Peer{RunID: "a", ClusterNodes: 6}, oneSlot: true},
 		{peer: node.Peer{RunID: "a", ClusterNodes: 6, Replica: true}, oneSlot: true, want: "replica"},
 		{want: "does not report its identity"},

@@ -36,7 +36,7 @@ var remedies = []struct{ says, remedy string }{
 	{"MISCONF", "check the node's log and disk space; writes resume after a successful BGSAVE"},
 	{"OOM", "raise the limit with CONFIG SET maxmemory, or delete keys"},
 	{"NOREPLICAS", "restore the node's replicas; if it never fails over, run CONFIG SET min-replicas-to-write 0"},
-	{"MOVED", "give the cluster as one node, with a redis+cluster:// URL or FromClient"},
+	{"MOVED", "give the whole cluster, with a redis+cluster:// URL, FromShards or FromClient; if you do, retry once the slot has moved"},
 	{"ERR This instance has Lua scripting support disabled", "start Garnet with --lua"},
 }
 

@@ -73,6 +73,7 @@ func (c auditConn) Facts(ctx context.Context, key string, clk clock.Clock) (*nod
 	}
 	n.mu.Unlock()
 
+	key = c.keys.tagKey(key)
 	f, err := c.queryFacts(ctx, key, clk, known)
 	if err == nil && canTryScripts(f, n.fenced) {
 		err = c.tryScripts(ctx, key, n.fenced, known, f)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -74,7 +75,7 @@ func explainClientError(err error, discovery string) error {
 	var fix string
 	switch {
 	case errors.Is(err, redis.ErrClosed):
-		fix = "the client passed to FromClient must stay open: close the Locker first"
+		fix = "the client passed to FromClient or FromShards must stay open: close the Locker first"
 	case errors.Is(err, redis.Nil):
 		return errors.New("the sentinels know no master with the client's name: check MasterName")
 	case discovery == viaSentinel && redis.IsAuthError(err):
@@ -98,6 +99,10 @@ type singleLineError struct {
 func (e singleLineError) Error() string { return e.text }
 func (e singleLineError) Unwrap() error { return e.err }
 
+// shardReloadWait limits how long a member that hangs delays the reconnection of a healthy
+// shard. If its master has changed, a later attempt gets the result of the reload.
+const shardReloadWait = 200 * time.Millisecond
+
 func fromClusterClient(c clusterClient) *redisNode {
 	opts := c.Options()
 	n := newNode(&redis.Options{DialTimeout: opts.DialTimeout})
@@ -112,8 +117,13 @@ func fromClusterClient(c clusterClient) *redisNode {
 		n.opts.Addr = failoverAddr
 	}
 	var reloads singleflight.Group
+	var asked atomic.Bool
 	n.findMaster = func(ctx context.Context, n *redisNode, _ time.Duration) (*redis.Options, error) {
-		opts, err := askClusterClient(ctx, c, &reloads, n.markerKey, n.opts.DialTimeout/4)
+		wait := n.opts.DialTimeout / 4
+		if asked.Swap(true) && n.isShard() {
+			wait = min(wait, shardReloadWait)
+		}
+		opts, err := askClusterClient(ctx, c, &reloads, n.markerKey, wait)
 		return opts, explainClientError(err, n.discovery)
 	}
 	return n

@@ -25,6 +25,8 @@ import (
 type redisConn struct {
 	socket      *handshakeConn
 	raw         *rawSocket // nil if requests must go through socket
+	addr        string
+	keys        keyspace
 	peer        node.Peer
 	limit       time.Duration
 	strict      bool        // the Locker has Config.Strict
@@ -87,6 +89,11 @@ func (c *redisConn) Send(_ context.Context, flight []*node.Op) error { return c.
 func (c *redisConn) send(flight []*node.Op, last *probe) error {
 	if len(flight) == 0 {
 		return c.ping(last)
+	}
+	if c.keys.IsShard() {
+		tagged := c.keys.tagFlight(flight)
+		defer c.keys.copyReplies(flight, tagged)
+		flight = tagged
 	}
 	c.mu.Lock()
 	speaks := c.dialect

@@ -17,15 +17,18 @@ import (
 
 // Facts implements [node.Conn].
 func (c *redisConn) Facts(ctx context.Context, key string, clk clock.Clock) (*node.Facts, error) {
-	return c.queryFacts(ctx, key, clk, nil)
+	return c.queryFacts(ctx, c.keys.tagKey(key), clk, nil)
 }
 
 // queryFacts is like Facts, but reports the commands in known as rejected
-// without sending them.
+// without sending them. key is the name on the node.
 func (c *redisConn) queryFacts(ctx context.Context, key string, clk clock.Clock, known rejections) (*node.Facts, error) {
 	c.calling.Lock()
 	defer c.calling.Unlock()
 	f := &node.Facts{Discovery: c.discovery}
+	if c.keys.IsShard() {
+		f.Slot, f.Master = c.keys.Slot, c.addr
+	}
 	err := c.queryInfo(ctx, known, f)
 	if err == nil {
 		err = c.queryTime(ctx, key, clk, known, f)
@@ -49,6 +52,9 @@ var settings = []string{"appendonly", "appendfsync", "no-appendfsync-on-rewrite"
 // strictSettings lists the parameters to read in addition with Config.Strict.
 var strictSettings = []string{"min-replicas-max-lag", "cluster-node-timeout"}
 
+// coverageSetting is read in addition on a shard.
+const coverageSetting = "cluster-require-full-coverage"
+
 // queryInfo fills in f from INFO, CLUSTER INFO and CONFIG GET.
 func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Facts) error {
 	pipe := c.conn.Pipeline()
@@ -62,6 +68,9 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 		names := settings
 		if c.strict {
 			names = slices.Concat(settings, strictSettings)
+		}
+		if c.keys.IsShard() {
+			names = slices.Concat(names, []string{coverageSetting})
 		}
 		for _, s := range names { // before Redis 7, CONFIG GET accepts only one parameter
 			config[s] = pipe.ConfigGet(ctx, s)
@@ -84,7 +93,9 @@ func (c *redisConn) queryInfo(ctx context.Context, known rejections, f *node.Fac
 	readInfo(f, about)
 	if cluster != nil {
 		recordRejection(f, "cluster|info", rediserr.Of(cluster.Err()))
-		f.ClusterNodes, _ = strconv.Atoi(parseInfo(cluster.Val())["cluster_known_nodes"])
+		fields := parseInfo(cluster.Val())
+		f.ClusterNodes, _ = strconv.Atoi(fields["cluster_known_nodes"])
+		f.ClusterShards, _ = strconv.Atoi(fields["cluster_size"])
 	}
 	set := make(map[string]string)
 	recordRejection(f, "config|get", known["config|get"])
@@ -111,6 +122,7 @@ func readConfig(f *node.Facts, set map[string]string) {
 	p.AppendFsync = set["appendfsync"]
 	p.NoFsyncOnRewrite = set["no-appendfsync-on-rewrite"]
 	p.Save = set["save"]
+	f.FullCoverage = set[coverageSetting]
 	if ms, err := strconv.Atoi(set["cluster-node-timeout"]); err == nil && f.ClusterNodes > 1 {
 		f.IsolationS = float64(ms) / 1000
 	} else if lag, err := strconv.Atoi(set["min-replicas-max-lag"]); err == nil && f.NeedsReplicas {

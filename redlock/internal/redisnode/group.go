@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -38,6 +39,7 @@ type group struct {
 // A Binding describes the Locker that uses a node.
 type Binding struct {
 	Index     int    // position of the node in the Locker's list
+	KeyPrefix string // starts every key
 	MarkerKey string // empty without Config.Strict
 	FlagKey   string // a key that lets releases skip the queues while nobody waits; may be empty
 	OneSlot   bool   // Config.KeyPrefix has a hash tag
@@ -58,7 +60,8 @@ func Bind(n node.Node, b Binding) (node.Node, error) {
 
 func (n *redisNode) bind(b Binding) (node.Node, error) {
 	bound := *n
-	bound.markerKey, bound.flagKey = b.MarkerKey, b.FlagKey
+	bound.keys.prefix = b.KeyPrefix
+	bound.markerKey, bound.flagKey = bound.keys.tagKey(b.MarkerKey), bound.keys.tagKey(b.FlagKey)
 	if n.needsStrict && n.opts.Addr == failoverAddr { // go-redis does not reveal the master's name
 		bound.name = fmt.Sprintf("%s-%d", viaSentinel, b.Index+1)
 	}
@@ -66,7 +69,12 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 		return nil, err
 	}
 	if n.needsTag && !b.OneSlot {
-		return nil, errors.New("a cluster needs a hash tag in Config.KeyPrefix, such as {locks}:, to keep all keys in one slot")
+		return nil, errors.New("a cluster needs a hash tag in Config.KeyPrefix, such as {locks}:, to keep all keys in one slot; " +
+			"or use FromShards (shards=3 in a URL), which needs none and keeps locking during a failover")
+	}
+	if n.isShard() && !keyname.CanPrecedeTag(b.KeyPrefix) {
+		return nil, fmt.Errorf("Config.KeyPrefix is %q, but shards add their own hash tags: remove the braces, "+
+			"and stop any clients that lock in one slot first, because the two kinds do not exclude each other", b.KeyPrefix)
 	}
 	return &bound, nil
 }
@@ -74,7 +82,7 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 // checkUsable returns an error if the node must not be connected to.
 func (n *redisNode) checkUsable() error {
 	if n.unsupported == nil && n.needsStrict && n.markerKey == "" {
-		return errors.New("set Config.Strict to use FromClient, Sentinel or Cluster: without it, a failover can give a lock two holders")
+		return errors.New("set Config.Strict to use FromClient, FromShards, Sentinel or Cluster: without it, a failover can give a lock two holders")
 	}
 	return n.unsupported
 }

@@ -105,6 +105,7 @@ func (c *redisConn) identify(ctx context.Context) error {
 	c.peer = peerFromInfo(about)
 	c.sentinel = isSentinel(about)
 	c.peer.Failover = c.discovery != ""
+	c.peer.Slot = c.keys.Slot
 	if info.Err() != nil {
 		c.peer.Untold = info.Err().Error()
 	}
@@ -120,9 +121,10 @@ func (c *redisConn) identify(ctx context.Context) error {
 	major, _, _ := strings.Cut(about["redis_version"], ".")
 	v, err := strconv.Atoi(major)
 	c.dialect.plain = err == nil && v < 7
-	if c.dialect.perKey = isClusterMode(about); !c.dialect.perKey {
+	if !isClusterMode(about) {
 		return nil
 	}
+	c.dialect.perKey = !c.keys.IsShard()
 	cluster, clientErr := c.conn.ClusterInfo(ctx).Result()
 	if clientErr != nil && !rediserr.Is(clientErr) {
 		return clientErr

@@ -22,15 +22,17 @@ import (
 // a go-redis Sentinel or cluster client, that leaves nothing to close, does not
 // log, and is not delayed by a server that hangs.
 
-// FromAddress returns a node for a parsed address.
-func FromAddress(a redisaddr.Address) node.Node {
+// FromAddress returns the nodes for a parsed address: three shards, or else one node.
+func FromAddress(a redisaddr.Address) []node.Node {
 	switch {
 	case a.Sentinel != nil:
-		return fromSentinels(a.Sentinel)
+		return []node.Node{fromSentinels(a.Sentinel)}
+	case a.Sharded:
+		return newShards(func() *redisNode { return fromCluster(a.Cluster) })
 	case a.Cluster != nil:
-		return fromCluster(a.Cluster)
+		return []node.Node{fromCluster(a.Cluster)}
 	}
-	return New(a.Options)
+	return []node.Node{New(a.Options)}
 }
 
 // UseCertificates implements [redisaddr.CertificateUser]. A node from FromAddress shares
@@ -79,7 +81,8 @@ func fromCluster(o *redis.ClusterOptions) *redisNode {
 	return n
 }
 
-// askClusterMember finds the master of key from the redirection of a read.
+// askClusterMember finds the master of key from the redirection of a read, or that of a
+// shard from the slot map.
 func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, _ error) {
 	// Independent servers would each claim the key. One that hides its mode by denying
 	// INFO cannot vote.
@@ -92,6 +95,14 @@ func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (mast
 		for _, member := range slot.Nodes {
 			members = append(members, redisaddr.ResolveMember(member.Addr, addr))
 		}
+		if c.keys.IsShard() && slot.Start <= c.keys.Slot && c.keys.Slot <= slot.End && len(slot.Nodes) > 0 {
+			master = redisaddr.ResolveMember(slot.Nodes[0].Addr, addr)
+		}
+	}
+	// A cluster rejects reads while it replaces any master. A lookup that depended on them
+	// would go on to ask the failed server, and keep a healthy shard waiting for it.
+	if master != "" {
+		return master, members, nil
 	}
 	master, err := redisaddr.AskMember(ctx, c.conn, addr, key)
 	return master, members, err

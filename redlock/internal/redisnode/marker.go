@@ -23,7 +23,7 @@ func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.M
 	}
 	c.calling.Lock()
 	defer c.calling.Unlock()
-	reply, err := c.conn.Eval(ctx, markerSource, []string{key}, old, next.Value, next.TTL).Slice()
+	reply, err := c.conn.Eval(ctx, markerSource, []string{c.keys.tagKey(key)}, old, next.Value, next.TTL).Slice()
 	if err != nil {
 		return node.Marker{}, err
 	}
@@ -38,7 +38,7 @@ func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.M
 
 // SendAndProbe implements [node.MarkerConn].
 func (c *redisConn) SendAndProbe(_ context.Context, flight []*node.Op, key string) (int64, error) {
-	p := probe{key: key}
+	p := probe{key: c.keys.tagKey(key)}
 	err := c.send(flight, &p)
 	return p.ttl, err
 }

@@ -56,6 +56,7 @@ type redisNode struct {
 	contact    *redisaddr.Contact // shared with the node's copies
 	markerKey  string             // set by Bind; empty without Config.Strict
 	flagKey    string             // set by Bind
+	keys       keyspace           // its prefix is set by Bind
 	discovery  string             // see node.Facts.Discovery
 	group                         // zero for a node that New created
 }
@@ -150,6 +151,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.markerKey != "", flagKey: n.flagKey, discovery: n.discovery}
+	c.addr, c.keys = opts.Addr, n.keys
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()
 	}

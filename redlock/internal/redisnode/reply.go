@@ -220,6 +220,7 @@ func redactTokens(text string, p command) string {
 func rejectedBeforeRun(err error) bool {
 	for _, prefix := range []string{
 		"NOSCRIPT", "NOAUTH", "LOADING", "BUSY", "MASTERDOWN", "CLUSTERDOWN", "CROSSSLOT", "MOVED", // rejected before the script starts
+		"ASK ", "TRYAGAIN", // likewise, while the slot is moving
 		"READONLY", "MISCONF", "NOREPLICAS", "OOM", // rejected at the script's first write
 	} {
 		if redis.HasErrorPrefix(err, prefix) {

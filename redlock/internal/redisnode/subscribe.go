@@ -16,7 +16,12 @@ const subscriberPing = 5 * time.Second
 
 // Subscribe implements [node.FairConn]. It publishes first, because waiters must not
 // rely on notifications that other clients with the same rights cannot send.
-func (c *redisConn) Subscribe(_ context.Context, channel string) error {
+func (c *redisConn) Subscribe(ctx context.Context, channel string) error {
+	// Any member accepts a subscription, but a master counts only its own subscribers.
+	if err := c.checkServesShard(ctx); err != nil {
+		return err
+	}
+	channel = c.keys.tagChannel(channel)
 	c.channel = channel
 	err := c.roundTrip(func(b []byte) []byte {
 		b = appendBulkString(appendBulkString(appendArrayHeader(b, 3), "publish"), channel)
@@ -61,6 +66,7 @@ func (c *redisConn) Receive() (string, error) {
 		}
 		c.socket.SetReadDeadline(time.Now().Add(c.limit))
 		if id, err := c.socket.values.readMessage(); id != "" || err != nil {
+			id, _ = c.keys.RemoveTag(id)
 			return id, err
 		}
 	}

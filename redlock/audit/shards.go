@@ -1,0 +1,57 @@
+package audit
+
+import (
+	"slices"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
+)
+
+// checkShards adds the findings about the nodes that are shards of a cluster.
+func (r Rules) checkShards(nodes []NodeReport, add addFunc) {
+	shards := slices.DeleteFunc(slices.Clone(nodes), func(n NodeReport) bool { return n.Facts == nil || n.Facts.Slot == 0 })
+	for _, n := range shards {
+		if size := n.Facts.ClusterShards; size > 0 && size < len(keyname.Shards) {
+			add(Warning, "the cluster has only %d of the 3 shards that FromShards needs to lock through a failover: "+
+				"add shards, or use FromClient (the URL without shards=3), which sends a third of the commands", size)
+			return
+		}
+	}
+	r.checkSharedMasters(shards, add)
+	checkCoverage(shards, add)
+}
+
+// checkSharedMasters adds a warning for each slot that must move to another master.
+func (r Rules) checkSharedMasters(shards []NodeReport, add addFunc) {
+	// A move starts a quarantine, so a slot that votes stays where it is.
+	staying := map[string]int{} // slot by master
+	for _, votes := range []bool{true, false} {
+		for _, n := range shards {
+			switch f := n.Facts; {
+			case n.Votes != votes:
+			case staying[f.Master] == 0:
+				staying[f.Master] = f.Slot
+			case staying[f.Master] != f.Slot:
+				add(Warning, "slots %d and %d share the master %s, so its failover ends all leases and grants none for %v: "+
+					"while the other two nodes vote, move slot %[2]d to a master that has none of the three",
+					staying[f.Master], f.Slot, f.Master, r.Quarantine())
+			}
+		}
+	}
+}
+
+// checkCoverage recommends that the cluster keep serving while one master is down.
+func checkCoverage(shards []NodeReport, add addFunc) {
+	const fix = "set cluster-require-full-coverage no on all members. Your application's keys on the other shards " +
+		"then stay readable and writable too, so it must tolerate errors for only some of its keys"
+	has := func(value string) bool {
+		return slices.ContainsFunc(shards, func(n NodeReport) bool { return n.Facts.FullCoverage == value })
+	}
+	switch {
+	case has("yes") && slices.ContainsFunc(shards, func(n NodeReport) bool { return n.Facts.Replicas == 0 }):
+		add(Warning, "if a master without replicas fails, the whole cluster stops until it returns: add replicas, or %s", fix)
+	case has("yes"):
+		add(Note, "the whole cluster stops for about a second while it replaces any master: to keep locking, %s", fix)
+	case has(""):
+		add(Note, "the cluster does not report whether it stops while it replaces a master: unless you have done so, %s", fix)
+	}
+}

@@ -1,0 +1,103 @@
+package redisnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// FromShards returns a node for each of [keyname.Shards] in the cluster behind c. If c is
+// not a client of a cluster, [Bind] rejects the nodes.
+func FromShards(c redis.UniversalClient) []node.Node {
+	return newShards(func() *redisNode {
+		n := newNode(&redis.Options{})
+		switch cluster, ok := c.(clusterClient); {
+		case c == nil || c == (*redis.ClusterClient)(nil):
+			n.unsupported = errors.New("the client passed to FromShards is nil")
+		case !ok:
+			n.unsupported = fmt.Errorf("FromShards does not support %T: pass a *redis.ClusterClient, or use FromClient for one master", c)
+		case cluster.Options().ClusterSlots != nil:
+			n.unsupported = errors.New("FromShards does not support a client with its own ClusterSlots, such as one for Sentinel: use FromClient")
+		default:
+			n = fromClusterClient(cluster)
+		}
+		return n
+	})
+}
+
+// newShards returns one result of newClusterNode for each shard.
+func newShards(newClusterNode func() *redisNode) []node.Node {
+	var nodes []node.Node
+	for _, shard := range keyname.Shards {
+		n := newClusterNode()
+		n.name += shard.Suffix()
+		n.keys.Shard, n.needsStrict, n.needsTag = shard, true, false
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+// IsShard reports whether n is one of the three shards of a cluster.
+func IsShard(n node.Node) bool {
+	// Naming *redisNode here would link go-redis into programs without Redis nodes.
+	r, ok := n.(interface{ isShard() bool })
+	return ok && r.isShard()
+}
+
+func (n *redisNode) isShard() bool { return n.keys.IsShard() }
+
+// A keyspace translates between the names that a Locker uses and those on a node. They
+// differ only on a shard.
+//
+// Channels get the tag too, and so do the waiters' IDs, which start with a channel. A
+// cluster delivers every message to all of its members, so one shard's notification would
+// otherwise seem to come from all three.
+type keyspace struct {
+	keyname.Shard
+	prefix string // Config.KeyPrefix
+}
+
+func (k keyspace) tagKey(key string) string { return k.AddTag(k.prefix, key) }
+
+func (k keyspace) tagChannel(channel string) string { return k.AddTag(keyname.ChannelPrefix, channel) }
+
+// tagFlight returns a copy of flight with the node's names.
+func (k keyspace) tagFlight(flight []*node.Op) []*node.Op {
+	ops, tagged := make([]node.Op, len(flight)), make([]*node.Op, len(flight))
+	for i, op := range flight {
+		ops[i], tagged[i] = *op, &ops[i]
+		ops[i].Key, ops[i].Counter = k.tagKey(op.Key), k.tagKey(op.Counter)
+		if op.Waiter != nil {
+			ops[i].Waiter = new(*op.Waiter)
+			ops[i].Waiter.ID = k.tagChannel(op.Waiter.ID)
+		}
+	}
+	return tagged
+}
+
+// copyReplies sets the replies of flight from tagged, the result of tagFlight.
+func (k keyspace) copyReplies(flight, tagged []*node.Op) {
+	for i, op := range flight {
+		if op.Reply = tagged[i].Reply; op.Reply.Listing != nil {
+			for j, w := range op.Reply.Listing.Waiters {
+				op.Reply.Listing.Waiters[j].ID, _ = k.RemoveTag(w.ID)
+			}
+		}
+	}
+}
+
+// checkServesShard returns an error if c belongs to a shard, and its server is not the
+// master of that slot.
+func (c *redisConn) checkServesShard(ctx context.Context) error {
+	if !c.keys.IsShard() {
+		return nil
+	}
+	c.calling.Lock()
+	defer c.calling.Unlock()
+	return c.conn.PTTL(ctx, c.keys.tagKey(c.keys.prefix+keyname.Marker)).Err()
+}
