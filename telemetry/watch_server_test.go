@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/harness/respfake"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -104,5 +105,43 @@ func TestWatchReportsStrictExclusions(t *testing.T) {
 			}
 			expectExcluded(t, redlock.Redis(&redis.Options{Addr: s.Addr(), DialTimeout: time.Minute}), test.reason)
 		})
+	}
+}
+
+func TestShardsHaveTheirOwnSeries(t *testing.T) {
+	clitest.RequireStrict(t)
+	cluster, err := redisproc.StartCluster(t.Context(), redisproc.ClusterOptions{Replicas: -1, NodeTimeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
+	defer client.Close()
+	w, nodes := newFixture(t, shop), redlock.FromShards(client)
+	cfg := redlock.Config{Strict: true, TTL: time.Minute, MaxTTL: time.Hour, NodeTimeout: 10 * time.Second, Trace: w.Lock()}
+	if err := redlock.Init(t.Context(), nodes, cfg); err != nil {
+		t.Fatal(err)
+	}
+	l, err := redlock.New(nodes, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close(t.Context())
+	if _, err := l.Acquire(t.Context(), "stock:1"); err != nil {
+		t.Fatal(err)
+	}
+	report, err := redlock.Audit(t.Context(), nodes, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Audited(t.Context(), report)
+	want := []string{`quorumlock_lock_acquire_duration_seconds_count{quorumlock_resource="stock"} 1`}
+	for _, slot := range []int{3272, 10918, 16381} {
+		want = append(want, fmt.Sprintf(`quorumlock_lock_node_voting{server_address="cluster:%s/slot-%d"} 1`, cluster.Addrs()[0], slot))
+	}
+	for _, series := range want {
+		if !slices.Contains(w.series(), series) {
+			t.Errorf("missing series %s in %q", series, w.series())
+		}
 	}
 }

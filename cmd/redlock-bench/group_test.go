@@ -101,8 +101,11 @@ func TestCommandsWorkOnCluster(t *testing.T) {
 	if seed == master { // commands must follow a redirection
 		seed = g.Members()[1]
 	}
+	// testGroup also checks that this run leaves no keys.
+	shards := "redis+cluster://:" + groupPassword + "@" + seed.Addr() + "?shards=3"
+	checkProcess(t, cli.ExitOK, "verdict: clean", "run", "-nodes", shards, "-strict", "-fenced", "-fair", "-ttl", "2s", "-n", "8", "-c", "2")
 	testGroup(t, "redis+cluster://:"+groupPassword+"@"+seed.Addr(), "Cluster master with 0 replicas", master, g.Members()...)
-	checkProcess(t, cli.ExitProblems, "use a redis+cluster:// URL and a hash tag in -prefix", "init", "-nodes", "redis://:"+groupPassword+"@"+seed.Addr())
+	checkProcess(t, cli.ExitProblems, "use a redis+cluster:// URL with shards=3", "init", "-nodes", "redis://:"+groupPassword+"@"+seed.Addr())
 }
 
 func TestGroupErrorsNameFlags(t *testing.T) {
@@ -117,6 +120,9 @@ func TestGroupErrorsNameFlags(t *testing.T) {
 		"doctor -nodes SENTINEL":                         "requires -strict",
 		"doctor -strict -nodes CLUSTER":                  "flag -prefix: node 1 is a Cluster",
 		"init -prefix locks: -nodes CLUSTER":             "flag -prefix: node 1 is a Cluster",
+		"run -nodes CLUSTER?shards=3":                    "Cluster, which requires -strict",
+		"init -prefix {a}: -nodes CLUSTER?shards=3":      "remove the braces",
+		"free -prefix a{ -nodes CLUSTER?shards=3 k":      "remove the braces",
 		"compare -nodes SENTINEL":                        "compare does not support",
 		"compare -nodes CLUSTER":                         "compare does not support",
 		"compare -with quorumlock-strict -nodes " + addr: "flag -with: quorumlock-strict requires",

@@ -39,3 +39,14 @@ func TestExecUsesTLSSettings(t *testing.T) {
 		})
 	}
 }
+
+func TestExecOnShards(t *testing.T) {
+	h := newHost(t)
+	n := clitest.StartTLS(t, "cluster")
+	flags := fmt.Sprintf(" -max-ttl 1h -cacert %s -nodes '%s&shards=3' ", n.CACert, n.URL)
+	exec := "redlock exec -strict" + flags
+	h.check("redlock init"+flags, 0, "3 of 3 nodes vote now")
+	h.check(exec+"-wait 1m nightly -- redlock locks -cacert "+n.CACert+" -nodes '"+n.URL+"&shards=3'", 0, "nightly")
+	h.check(exec+"-wait 1m k -- "+exec+"-E 42 k -- true", 42, `"k": held by`)
+	h.check(exec+"-prefix '{locks}:' k -- true", cli.ExitUsage, "remove the braces")
+}

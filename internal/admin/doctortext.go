@@ -19,6 +19,7 @@ func (d diagnosis) text(title string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s doctor: %s\n\n", title, d.Settings.text())
 	d.writeNodes(&b)
+	d.writeShards(&b)
 	d.writeReplication(&b)
 	for _, a := range d.advice() {
 		fmt.Fprintf(&b, "\n%ss:\n", a.Severity)
@@ -86,6 +87,17 @@ func nodeRow(n redlock.NodeReport) []string {
 		}
 	}
 	return []string{n.Node, cmp.Or(strings.TrimSpace(f.Server+" "+f.Version), unknown), role, votes, up, string(n.Durable), memory, cli.FormatMicros(f.RoundTripMS * 1000), clock}
+}
+
+// writeShards writes the master of each node that is a shard and has replied.
+func (d diagnosis) writeShards(out io.Writer) {
+	heading := "\nshards:\n"
+	for _, n := range d.Nodes {
+		if f := n.Facts; f != nil && f.Slot != 0 {
+			fmt.Fprintf(out, "%s  slot %-5d  master %s\n", heading, f.Slot, cli.Printable(f.Master))
+			heading = ""
+		}
+	}
 }
 
 // writeReplication describes each master that a replica may replace.

@@ -254,13 +254,13 @@ func TestFreeReadersScriptSetsTTLAndKeepsOtherValues(t *testing.T) {
 	both, _ := roster.Roster{Entries: []roster.Entry{{Deadline: 9 * hourMS, Text: mine}, {Deadline: hourMS, Text: theirs}}}.Format(roster.ReadersHeader)
 	for value, ttl := range map[string]time.Duration{both: 0, mine: time.Hour, "1" + both[1:]: time.Hour} {
 		clitest.SetKey(t, c, "k", value, ttl)
-		if n, err := lock.release(t.Context(), c).Int(); n != 0 || err != nil || c.Get(t.Context(), "k").Val() != value {
+		if n, err := lock.release(t.Context(), c, "k").Int(); n != 0 || err != nil || c.Get(t.Context(), "k").Val() != value {
 			t.Errorf("%q with TTL %v: got %d, %v, or the value changed", value, ttl, n, err)
 		}
 	}
 	clitest.SetKey(t, c, "k", both, 9*time.Hour)
 	for _, want := range []int{1, 0} {
-		n, err := lock.release(t.Context(), c).Int()
+		n, err := lock.release(t.Context(), c, "k").Int()
 		if ttl := c.PTTL(t.Context(), "k").Val(); n != want || err != nil || ttl > time.Hour || ttl < time.Hour/2 {
 			t.Errorf("got %d, %v and TTL %v; want %d and the TTL of the other reader", n, err, ttl, want)
 		}

@@ -32,7 +32,7 @@ func (k storedKey) isRoster(header string) bool {
 // not, and the reverse.
 func matchingLocks(prefix, glob string) keySource {
 	pattern := escapeGlob(prefix) + glob
-	return keySource{read: func(ctx context.Context, c *redis.Client, visit func(storedKey)) error {
+	return keySource{read: func(ctx context.Context, c server, visit func(storedKey)) error {
 		err := matchingKeys(pattern).read(ctx, c, func(k storedKey) {
 			if k.kind() != keyQueue || glob == "*" && strings.HasPrefix(keyname.QueueOwner(k.key), prefix) {
 				visit(k)

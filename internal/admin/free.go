@@ -91,7 +91,7 @@ func (s lockSettings) findKey(ctx context.Context) (l lockList) {
 	for _, key := range s.fullKeys() {
 		// Try the next candidate even after an error: an ACL may deny the name
 		// with its quotes but allow the unquoted name.
-		l = find(ctx, s.nodes, namedKey(key), true)
+		l = find(ctx, s.nodes, namedKeys(key), true)
 		if job := s.findJob(ctx, key, l); len(job.Jobs) > 0 {
 			return job
 		}
@@ -205,7 +205,7 @@ const maxPasses = 5
 // It returns the number of nodes that had the lease, whether there was such a pass,
 // and each node's error. It does not try a node again after an error.
 func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLock) (freed int, settled bool, errs []error) {
-	had := make([]atomic.Bool, len(s.nodes.URLs))
+	had := make([]atomic.Bool, len(s.nodes.all))
 	errs = make([]error, len(had))
 	for pass := 0; pass < maxPasses && !settled; pass++ {
 		var found atomic.Bool
@@ -213,11 +213,17 @@ func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLo
 			if errs[i] != nil {
 				return errs[i]
 			}
-			err := s.nodes.onMasters(ctx, s.nodes.URLs[i], lease.Key, func(c *redis.Client) error {
-				n, err := lease.release(ctx, c).Int()
-				if n > 0 {
-					had[i].Store(true)
-					found.Store(true)
+			err := s.nodes.onMasters(ctx, i, lease.Key, func(c server) error {
+				stored, err := c.locate(ctx, lease.Key)
+				for _, name := range stored {
+					n, err := lease.release(ctx, c.Client, name).Int()
+					if err != nil {
+						return err
+					}
+					if n > 0 {
+						had[i].Store(true)
+						found.Store(true)
+					}
 				}
 				return err
 			})
@@ -236,17 +242,17 @@ func (s lockSettings) deleteLease(ctx context.Context, l lockList, lease foundLo
 	return freed, settled, errs
 }
 
-// release removes the lease or the readers of f from one server. The result is 1 if
-// the server had any, and 0 otherwise.
-func (f foundLock) release(ctx context.Context, c *redis.Client) *redis.Cmd {
+// release removes the lease or the readers of f from a key on one server. The result is 1
+// if the key had any, and 0 otherwise.
+func (f foundLock) release(ctx context.Context, c *redis.Client, stored string) *redis.Cmd {
 	if f.kind != keyReaders {
-		return c.Eval(ctx, deleteIf, []string{f.Key}, f.token)
+		return c.Eval(ctx, deleteIf, []string{stored}, f.token)
 	}
 	args := []any{roster.ReadersHeader}
 	for _, r := range f.Readers {
 		args = append(args, r.token)
 	}
-	return c.Eval(ctx, freeReaders, []string{f.Key}, args...)
+	return c.Eval(ctx, freeReaders, []string{stored}, args...)
 }
 
 // readConfirmation reads a line from stdin and reports whether it is "y" or "yes". It

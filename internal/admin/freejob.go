@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -47,11 +45,11 @@ func (s lockSettings) clearJob(ctx context.Context, l lockList, stdin io.Reader,
 	for range maxPasses {
 		found := make([]bool, len(l.Nodes))
 		err := errors.Join(cli.FanOut(len(l.Nodes), func(i int) error {
-			err := s.nodes.onMasters(ctx, s.nodes.URLs[i], job.Key, func(c *redis.Client) (deleteErr error) {
+			err := s.nodes.onMasters(ctx, i, job.Key, func(c server) (deleteErr error) {
 				readErr := jobKeys(job.Key).read(ctx, c, func(k storedKey) {
 					if l.lists(k) {
 						found[i] = true
-						deleteErr = errors.Join(deleteErr, c.Eval(ctx, deleteIf, []string{k.key}, k.value).Err())
+						deleteErr = errors.Join(deleteErr, c.Eval(ctx, deleteIf, []string{k.stored}, k.value).Err())
 					}
 				})
 				return errors.Join(readErr, deleteErr)

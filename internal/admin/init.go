@@ -120,7 +120,7 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 }
 
 // flagNames rewrites the library's advice for users of the init command.
-var flagNames = strings.NewReplacer(" or FromClient, with Config.Strict and", " and", " with Config.Strict,", "", "Config.KeyPrefix", "-prefix")
+var flagNames = strings.NewReplacer(" or FromShards, and Config.Strict", "", " with Config.Strict,", "", "Config.KeyPrefix", "-prefix")
 
 // explainInitError returns the error to print if redlock.Init fails with err. It prefers
 // the reasons in r, an earlier audit, which are more specific.

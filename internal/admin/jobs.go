@@ -1,12 +1,9 @@
 package admin
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
@@ -41,9 +38,7 @@ func (k storedKey) record() (r jobrecord.Record) {
 
 // jobKeys selects the records and the claim of the job that has the given key.
 func jobKeys(key string) keySource {
-	return keySource{key, func(ctx context.Context, c *redis.Client, visit func(storedKey)) error {
-		return readKeys(ctx, c, []string{key + keyname.JobStart, key + keyname.JobSuccess, key + keyname.JobHold}, visit)
-	}}
+	return keySource{key, namedKeys(key+keyname.JobStart, key+keyname.JobSuccess, key+keyname.JobHold).read}
 }
 
 // newFoundRecord returns the latest record among copies, whose ages are those of elapsed ago.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/foreign"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
@@ -22,7 +20,7 @@ import (
 var (
 	// leaseToken matches a quorumlock token and captures the holder's name.
 	leaseToken   = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?: (.+))?$`)
-	counterKey   = regexp.MustCompile(`(?s)\}.*` + keyname.CounterMark + `$|` + keyname.CounterMark + `:\{.*\}$`)
+	counterKey   = regexp.MustCompile(`(?s)[{}].*` + keyname.CounterMark + `$|` + keyname.CounterMark + `:\{.*\}$`)
 	counterValue = regexp.MustCompile(`^\d+$`)
 )
 
@@ -31,9 +29,11 @@ const noTTL = time.Duration(1<<63 - 1)
 
 // A storedKey is a key on one node.
 type storedKey struct {
-	key   string
-	value string // empty if the key is not a string
-	ttl   time.Duration
+	key    string // without a shard's tag
+	stored string // the name on the server
+	shard  keyname.Shard
+	value  string // empty if the key is not a string
+	ttl    time.Duration
 }
 
 // A keyKind classifies a storedKey.
@@ -80,16 +80,16 @@ type keySource struct {
 	// route is a key in the only Cluster slot that must be read, or "" to read all slots.
 	route string
 	// read calls visit for each selected key on one server.
-	read func(ctx context.Context, c *redis.Client, visit func(storedKey)) error
+	read func(ctx context.Context, c server, visit func(storedKey)) error
 }
 
 // matchingKeys selects the keys that match any of the SCAN patterns. It
 // continues past keys that an ACL denies and returns the first such error.
 func matchingKeys(patterns ...string) keySource {
-	return keySource{read: func(ctx context.Context, c *redis.Client, visit func(storedKey)) (denied error) {
+	return keySource{read: func(ctx context.Context, c server, visit func(storedKey)) (denied error) {
 		for _, pattern := range patterns {
 			for cursor, more := uint64(0), true; more; {
-				keys, next, err := c.Scan(ctx, cursor, pattern, 1000).Result()
+				keys, next, err := c.scan(ctx, cursor, pattern)
 				if err != nil {
 					return err
 				}
@@ -104,10 +104,11 @@ func matchingKeys(patterns ...string) keySource {
 	}}
 }
 
-// namedKey selects one key.
-func namedKey(key string) keySource {
-	return keySource{key, func(ctx context.Context, c *redis.Client, visit func(storedKey)) error {
-		return readKeys(ctx, c, []string{key}, visit)
+// namedKeys selects keys that share a Cluster slot.
+func namedKeys(keys ...string) keySource {
+	return keySource{keys[0], func(ctx context.Context, c server, visit func(storedKey)) error {
+		stored, err := c.locate(ctx, keys...)
+		return cmp.Or(err, readKeys(ctx, c, stored, visit))
 	}}
 }
 
@@ -115,17 +116,18 @@ func namedKey(key string) keySource {
 func isMarkerKey(key string) bool { return strings.HasSuffix(key, keyname.Marker) }
 
 // readKeys visits all keys that exist and are readable, and returns the first error.
-func readKeys(ctx context.Context, c *redis.Client, keys []string, visit func(storedKey)) (first error) {
+func readKeys(ctx context.Context, c server, stored []string, visit func(storedKey)) (first error) {
 	p := c.Pipeline()
 	var gets []*redis.StringCmd
 	var ttls []*redis.DurationCmd
-	for _, key := range keys {
-		gets, ttls = append(gets, p.Get(ctx, key)), append(ttls, p.PTTL(ctx, key))
+	for _, name := range stored {
+		gets, ttls = append(gets, p.Get(ctx, name)), append(ttls, p.PTTL(ctx, name))
 	}
 	if _, err := p.Exec(ctx); isConnectionError(err) {
 		return err
 	}
-	for i, key := range keys {
+	for i, name := range stored {
+		key, _ := c.removeTag(name)
 		value, err := gets[i].Result()
 		if redis.HasErrorPrefix(err, "WRONGTYPE") {
 			err = nil
@@ -135,38 +137,10 @@ func readKeys(ctx context.Context, c *redis.Client, keys []string, visit func(st
 		case err != nil:
 			first = cmp.Or(first, err)
 		case ttl == -1:
-			visit(storedKey{key, value, noTTL})
+			visit(storedKey{key, name, c.shard, value, noTTL})
 		case ttl >= 0:
-			visit(storedKey{key, value, ttl})
+			visit(storedKey{key, name, c.shard, value, ttl})
 		}
 	}
 	return first
-}
-
-// directNodes holds the nodes of a command that reads or deletes keys without a Locker.
-type directNodes struct {
-	cli.NodeSet
-	connector *cli.Connector
-}
-
-// onMasters calls do for each server that [cli.Connector.FindMasters] returns, and
-// returns the first error. Canceling ctx interrupts do.
-func (n directNodes) onMasters(ctx context.Context, nodeURL, route string, do func(*redis.Client) error) error {
-	masters, err := n.connector.FindMasters(ctx, nodeURL, route)
-	for _, opts := range masters {
-		c := cli.NewClient(opts)
-		// go-redis obeys a context's deadline during a read, but not its cancellation.
-		stop := context.AfterFunc(ctx, func() { c.Close() })
-		failure := n.connector.Explain(do(c), nodeURL, c.Options())
-		stop()
-		c.Close()
-		if failure != nil {
-			failure = cmp.Or(ctx.Err(), failure)
-		}
-		if failure != nil && len(masters) > 1 {
-			failure = fmt.Errorf("%s: %w", opts.Addr, failure)
-		}
-		err = cmp.Or(err, failure)
-	}
-	return err
 }

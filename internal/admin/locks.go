@@ -12,8 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/expiry"
 	"github.com/quorumlock/quorumlock/internal/jobrecord"
@@ -107,7 +105,7 @@ func Locks(args []string, c cli.Console) (int, error) {
 // find reads keys from all nodes concurrently and groups them by holder. Unless
 // all is set, it lists only the keys that it recognizes as locks.
 func find(ctx context.Context, set directNodes, keys keySource, all bool) lockList {
-	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.URLs)), Quorum: quorum.Majority(len(set.URLs)), Locks: []foundLock{}}
+	l := lockList{Asked: time.Now(), Nodes: make([]askedNode, len(set.all)), Quorum: quorum.Majority(len(set.all)), Locks: []foundLock{}}
 	type lockID struct {
 		key  string
 		kind keyKind
@@ -116,10 +114,10 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 	found := map[lockID]*foundLock{}
 	queues := map[string]waiterSet{}         // by lock
 	records := map[string]jobrecord.Copies{} // by their own key
-	others := make([]int, len(set.URLs))
+	others := make([]int, len(set.all))
 	var mu sync.Mutex // guards found, queues and records
-	errs := cli.FanOut(len(set.URLs), func(i int) error {
-		l.Nodes[i].Node = cli.RedactURL(set.URLs[i])
+	errs := cli.FanOut(len(set.all), func(i int) error {
+		l.Nodes[i].Node = set.all[i].String()
 		visit := func(k storedKey) {
 			id := lockID{key: k.key, kind: k.kind()}
 			if id.kind != keyReaders && (all || id.kind != keyOther) { // each node has its own roster
@@ -133,7 +131,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 				others[i]++
 			case id.kind == keyRecord:
 				if records[k.key] == nil {
-					records[k.key] = make(jobrecord.Copies, len(set.URLs))
+					records[k.key] = make(jobrecord.Copies, len(set.all))
 				}
 				records[k.key][i] = k.record()
 				records[k.key][i].Age -= time.Since(l.Asked) // scans reach the key at different times
@@ -153,7 +151,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 				}
 			}
 		}
-		return set.onMasters(ctx, set.URLs[i], keys.route, func(c *redis.Client) error { return keys.read(ctx, c, visit) })
+		return set.onMasters(ctx, i, keys.route, func(c server) error { return keys.read(ctx, c, visit) })
 	})
 	for i, err := range errs {
 		if err != nil {

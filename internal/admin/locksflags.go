@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 
@@ -31,7 +32,7 @@ func parseLocks(args []string) (s lockSettings, err error) {
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
 	}
-	s.nodes, err = parseDirectNodes(*nodes, tlsFlags)
+	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
 	return s, err
 }
 
@@ -49,15 +50,15 @@ func parseFree(program string, args []string) (s lockSettings, err error) {
 	if s.key = key; !ok || key == "" {
 		return s, fmt.Errorf("want one key, as \"%s locks\" shows it", program)
 	}
-	s.nodes, err = parseDirectNodes(*nodes, tlsFlags)
+	s.nodes, err = parseDirectNodes(*nodes, s.prefix, tlsFlags)
 	return s, err
 }
 
 // parseDirectNodes parses the flags that describe the nodes.
-func parseDirectNodes(lists []string, tlsFlags *cli.TLSFlags) (directNodes, error) {
+func parseDirectNodes(lists []string, prefix string, tlsFlags *cli.TLSFlags) (directNodes, error) {
 	set, err := cli.ParseRemoteNodes(lists)
 	if err == nil {
-		err = tlsFlags.Load(&set)
+		err = cmp.Or(tlsFlags.Load(&set), set.CheckShardPrefix(prefix))
 	}
-	return directNodes{set, &cli.Connector{Certificates: set.Certificates}}, err
+	return directNodes{cli.ListNodes(set.URLs), prefix, &cli.Connector{Certificates: set.Certificates}}, err
 }

@@ -81,6 +81,7 @@ func (s waiterSet) add(node int, k storedKey) {
 	r, _ := k.roster(roster.QueueHeader)
 	for _, e := range r.Entries {
 		entry := roster.ParseWaiter(e.Text)
+		entry.ID, _ = k.shard.RemoveTag(entry.ID)
 		w, ok := s[entry.ID]
 		if !ok {
 			w = foundWaiter{Name: entry.Name, Shared: entry.Reads, id: entry.ID, nodes: map[int]bool{}}

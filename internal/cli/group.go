@@ -41,18 +41,34 @@ func (s NodeSet) CheckStrict(strict bool) error {
 
 // CheckPrefix returns an error if s cannot be used with this value of the -prefix flag.
 func (s NodeSet) CheckPrefix(prefix string) error {
-	i := slices.IndexFunc(s.URLs, func(u string) bool { return mustParse(u).Cluster != nil })
+	i := slices.IndexFunc(s.URLs, func(u string) bool { a := mustParse(u); return a.Cluster != nil && !a.Sharded })
 	if i < 0 || keyname.HasHashTag(prefix) {
-		return nil
+		return s.CheckShardPrefix(prefix)
 	}
-	return fmt.Errorf("flag -prefix: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in -prefix '{locks}:'", i+1)
+	return fmt.Errorf("flag -prefix: node %d is a Cluster, which requires a hash tag to keep all keys in one slot, as in -prefix '{locks}:'; "+
+		"if your clients use three shards, add shards=3 to the URL instead", i+1)
 }
 
-// FindMasters returns the options for the servers that hold the keys of a node, given
-// its URL from a NodeSet. For a single server, it does not connect. For a Sentinel
-// group, it returns the current master. For a Cluster, it returns the master of key,
-// or all masters if key is empty. Errors never contain a password.
-func (c *Connector) FindMasters(ctx context.Context, nodeURL, key string) ([]*redis.Options, error) {
+// HasShards reports whether a URL of s has the option shards=3.
+func (s NodeSet) HasShards() bool {
+	return slices.ContainsFunc(s.URLs, func(u string) bool { return mustParse(u).Sharded })
+}
+
+// CheckShardPrefix is like CheckPrefix, but does not require a hash tag.
+func (s NodeSet) CheckShardPrefix(prefix string) error {
+	if keyname.CanPrecedeTag(prefix) || !s.HasShards() {
+		return nil
+	}
+	return errors.New("flag -prefix: shards=3 adds its own hash tags: remove the braces or, if your clients lock in one slot, that option; " +
+		"the two kinds of client do not exclude each other")
+}
+
+// FindMasters returns the options for the servers that hold the keys of n. For a single
+// server, it does not connect. For a Sentinel group or a shard, it returns the current
+// master. For a whole Cluster, it returns the master of key, or all masters if key is
+// empty. Errors never contain a password.
+func (c *Connector) FindMasters(ctx context.Context, n Node, key string) ([]*redis.Options, error) {
+	nodeURL := n.URL
 	var master redis.Options // without an address
 	var addrs []string
 	a := mustParse(nodeURL)
@@ -76,7 +92,7 @@ func (c *Connector) FindMasters(ctx context.Context, nodeURL, key string) ([]*re
 		master = redisaddr.MemberOptions(o)
 		master.ReadTimeout = o.ReadTimeout
 		addrs, err = c.askAny(ctx, nodeURL, master, o.Addrs, func(ctx context.Context, client *redis.Client) ([]string, error) {
-			return askCluster(ctx, client, key)
+			return askCluster(ctx, client, n.Shard, key)
 		})
 	default:
 		a.Options.OnConnect = answered
@@ -145,11 +161,11 @@ func (c *Connector) askAny(ctx context.Context, nodeURL string, opts redis.Optio
 	return nil, failure
 }
 
-// askCluster returns the address of the master of key, or of all masters if key is
-// empty.
-func askCluster(ctx context.Context, c *redis.Client, key string) (masters []string, err error) {
+// askCluster returns the address of the master of shard, or else of key, or of all masters
+// if key is empty too.
+func askCluster(ctx context.Context, c *redis.Client, shard keyname.Shard, key string) (masters []string, err error) {
 	own := c.Options().Addr
-	if key != "" {
+	if key != "" && !shard.IsShard() {
 		master, err := redisaddr.AskMember(ctx, c, own, key)
 		return []string{master}, err
 	}
@@ -159,9 +175,12 @@ func askCluster(ctx context.Context, c *redis.Client, key string) (masters []str
 		return nil, err
 	}
 	for _, s := range slots {
-		if len(s.Nodes) > 0 {
+		if len(s.Nodes) > 0 && (!shard.IsShard() || s.Start <= shard.Slot && shard.Slot <= s.End) {
 			masters = append(masters, redisaddr.ResolveMember(s.Nodes[0].Addr, own))
 		}
+	}
+	if len(masters) == 0 && shard.IsShard() {
+		return nil, fmt.Errorf("slot %d is not assigned", shard.Slot)
 	}
 	if len(masters) == 0 {
 		return nil, errors.New("the cluster has no slots assigned")

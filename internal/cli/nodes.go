@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 )
 
@@ -26,7 +27,7 @@ const MaxNodes = 15
 // NodeSet is the parsed value of the -nodes flag.
 type NodeSet struct {
 	Kind    string   // one of the Kind constants
-	Count   int      // number of nodes
+	Count   int      // number of nodes; a URL with shards=3 has three
 	URLs    []string // remote nodes only; may contain passwords
 	Project string   // Docker Compose project
 	fromEnv bool     // the addresses came from NodesEnv
@@ -90,9 +91,36 @@ func parseLocalSet(text string) (NodeSet, error) {
 func parseRemoteSet(values []string) (NodeSet, error) {
 	urls, err := redisaddr.URLs(slices.DeleteFunc(slices.Clone(values), isLocalSet)...)
 	if len(urls) > MaxNodes {
-		err = fmt.Errorf("%d URLs: want 1 to %d", len(urls), MaxNodes)
+		return NodeSet{}, fmt.Errorf("%d URLs: want 1 to %d", len(urls), MaxNodes)
 	}
-	return NodeSet{Kind: KindRemote, Count: len(urls), URLs: urls}, err
+	count := len(ListNodes(urls))
+	if count > MaxNodes {
+		err = fmt.Errorf("%d nodes, counting three for shards=3: want 1 to %d", count, MaxNodes)
+	}
+	return NodeSet{Kind: KindRemote, Count: count, URLs: urls}, err
+}
+
+// A Node is what has one vote: all that a URL describes, or one shard of it.
+type Node struct {
+	URL   string // may contain a password
+	Shard keyname.Shard
+}
+
+// String returns the node's name for display.
+func (n Node) String() string { return RedactURL(n.URL) + n.Shard.Suffix() }
+
+// ListNodes returns the nodes for the URLs of a NodeSet, in the order of a Locker.
+func ListNodes(urls []string) (nodes []Node) {
+	for _, u := range urls {
+		if !mustParse(u).Sharded {
+			nodes = append(nodes, Node{URL: u})
+			continue
+		}
+		for _, shard := range keyname.Shards {
+			nodes = append(nodes, Node{u, shard})
+		}
+	}
+	return nodes
 }
 
 // mustParse returns the address of a URL from a NodeSet. It panics if the URL is

@@ -36,7 +36,7 @@ func (s Settings) lockConfig() (redlock.Config, error) {
 			return cfg, fmt.Errorf("-locks: URL %d of %d is a Sentinel group or a Cluster: add -strict, or a failover can give a lock two holders", i+1, len(addrs))
 		}
 		cfg.MaxTTL = groupMaxTTL
-		if addr.Cluster != nil {
+		if addr.Cluster != nil && !addr.Sharded {
 			cfg.KeyPrefix = "{lock}:" // the hash tag keeps all keys in one slot
 			clusters++
 		}

@@ -28,6 +28,7 @@ func TestLockConfigFollowsKindOfNodes(t *testing.T) {
 		{"-strict -locks " + sentinel, "lock: 30s true"},
 		{"-strict -locks " + plain + "," + sentinel, "lock: 30s true"},
 		{"-strict -locks " + cluster, "{lock}: 30s true"},
+		{"-strict -locks " + cluster + "?shards=3", "lock: 30s true"},
 		{"-strict -locks " + plain + "," + cluster, "-locks mixes a Cluster"},
 		{"-strict -locks " + cluster + "," + sentinel, "-locks mixes a Cluster"},
 	} {

@@ -9,14 +9,17 @@ import (
 	"time"
 )
 
-const (
-	shardCount = 3
-	slotCount  = 16384
-)
+const slotCount = 16384
 
-// ClusterOptions configures [StartCluster]. The zero value selects one replica
-// per shard, no password and no TLS.
+// ClusterOptions configures [StartCluster]. The zero value selects three shards with
+// one replica each, no password and no TLS.
 type ClusterOptions struct {
+	// Shards is the number of masters. If zero, it is 3.
+	Shards int
+
+	// Empty is how many of those masters, counted from the last, have no slots.
+	Empty int
+
 	// Replicas is the number of replicas per shard. If zero, it is 1. If
 	// negative, there are none.
 	Replicas int
@@ -38,10 +41,13 @@ type ClusterOptions struct {
 	Partitionable bool
 }
 
-// A Cluster is a Redis Cluster with three shards. A member rejoins it after a
+// A Cluster is a Redis Cluster on the loopback interface. A member rejoins it after a
 // [Server.Restart] with [Keep], but not with [Wipe]. It is safe for concurrent
 // use.
-type Cluster struct{ group }
+type Cluster struct {
+	group
+	shards, empty int // as in ClusterOptions
+}
 
 // StartCluster starts a cluster and waits until it can fail over: every member
 // reports cluster_state:ok and knows all replicas, and the replicas are in sync.
@@ -49,7 +55,7 @@ type Cluster struct{ group }
 // If ctx is done first, it leaves nothing running and returns an error that wraps
 // ctx.Err. The caller must close the cluster.
 func StartCluster(ctx context.Context, o ClusterOptions) (*Cluster, error) {
-	c := new(Cluster)
+	c := &Cluster{shards: cmp.Or(o.Shards, 3), empty: o.Empty}
 	if err := c.start(ctx, o); err != nil {
 		return nil, errors.Join(fmt.Errorf("start cluster: %w", err), c.Close())
 	}
@@ -73,7 +79,7 @@ func (c *Cluster) start(ctx context.Context, o ClusterOptions) (err error) {
 		// Let replicas take over even after a long stall, and keep them in their shard.
 		"--cluster-replica-validity-factor", "0", "--cluster-migration-barrier", "1000",
 	}, o.Args...)
-	for range shardCount * (1 + replicaCount(o.Replicas, 1)) {
+	for range c.shards * (1 + replicaCount(o.Replicas, 1)) {
 		if err := c.addMember(ctx, Options{Cluster: true, Args: args}, o.Password, ""); err != nil {
 			return err
 		}
@@ -94,9 +100,10 @@ func (c *Cluster) assignSlots(ctx context.Context) error {
 			return err
 		}
 	}
-	for i, s := range c.members[:shardCount] {
+	serving := c.shards - c.empty
+	for i, s := range c.members[:serving] {
 		args := []string{"CLUSTER", "ADDSLOTS"} // ADDSLOTSRANGE requires Redis 7
-		for slot := i * slotCount / shardCount; slot < (i+1)*slotCount/shardCount; slot++ {
+		for slot := i * slotCount / serving; slot < (i+1)*slotCount/serving; slot++ {
 			args = append(args, strconv.Itoa(slot))
 		}
 		if _, err := s.do(ctx, args...); err != nil {
@@ -136,19 +143,19 @@ func (c *Cluster) meet(ctx context.Context) error {
 	})
 }
 
-// attachReplicas makes member i a replica of member i modulo shardCount, and
+// attachReplicas makes member i a replica of member i modulo c.shards, and
 // waits until it is in sync.
 func (c *Cluster) attachReplicas(ctx context.Context) error {
-	var replicas [shardCount][]*Server
-	for i, s := range c.members[shardCount:] {
-		id, err := c.members[i%shardCount].do(ctx, "CLUSTER", "MYID")
+	replicas := make([][]*Server, c.shards)
+	for i, s := range c.members[c.shards:] {
+		id, err := c.members[i%c.shards].do(ctx, "CLUSTER", "MYID")
 		if err != nil {
 			return err
 		}
 		if _, err := s.do(ctx, "CLUSTER", "REPLICATE", id.text); err != nil {
 			return err
 		}
-		replicas[i%shardCount] = append(replicas[i%shardCount], s)
+		replicas[i%c.shards] = append(replicas[i%c.shards], s)
 	}
 	for i := range replicas {
 		if err := waitSynced(ctx, c.members[i], replicas[i]); err != nil {
@@ -170,7 +177,7 @@ func (c *Cluster) checkMembers(ctx context.Context) error {
 			return err
 		}
 		for i, peer := range c.members {
-			if !v[peer].healthy || i >= shardCount && v[peer].masterID != v[c.members[i%shardCount]].id {
+			if !v[peer].healthy || i >= c.shards && v[peer].masterID != v[c.members[i%c.shards]].id {
 				return fmt.Errorf("%s does not see %s as healthy and in its role", s.Addr(), peer.Addr())
 			}
 		}

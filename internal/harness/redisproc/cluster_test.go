@@ -34,7 +34,7 @@ func TestClusterMovesSlotAndFailsOver(t *testing.T) {
 			if to == from {
 				to = c.Members()[1]
 			}
-			if err := c.MoveSlot(ctx, key, c.Members()[shardCount]); err == nil {
+			if err := c.MoveSlot(ctx, key, c.Members()[c.shards]); err == nil {
 				t.Error("moved a slot to a replica")
 			}
 

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/glob"
 )
 
 func del(x *call) any { return x.tx().Del(x.args...) }
@@ -81,7 +83,7 @@ func pexpire(x *call) any {
 func keysCommand(x *call) any {
 	found := []any{}
 	for _, name := range x.tx().Keys() {
-		if glob(x.args[0], name) {
+		if glob.Match(x.args[0], name) {
 			found = append(found, name)
 		}
 	}
@@ -118,7 +120,7 @@ func scan(x *call) any {
 	}
 	found := []any{}
 	for _, name := range x.tx().Keys() {
-		if glob(pattern, name) && (kind == "" || strings.EqualFold(kind, x.tx().Type(name))) {
+		if glob.Match(pattern, name) && (kind == "" || strings.EqualFold(kind, x.tx().Type(name))) {
 			found = append(found, name)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/quorumlock/quorumlock/internal/glob"
 )
 
 // info holds the values reported by INFO, HELLO and CONFIG GET. It is guarded
@@ -123,7 +125,7 @@ func configGet(x *call) any {
 	found := mapping{}
 	for _, name := range []string{"maxmemory", "maxmemory-policy"} {
 		for _, pattern := range x.args {
-			if glob(strings.ToLower(pattern), name) {
+			if glob.Match(strings.ToLower(pattern), name) {
 				field := strings.ReplaceAll(name, "-", "_")
 				found = append(found, name, x.srv.info.field(field, x.now))
 				break

@@ -74,21 +74,6 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-func TestGlob(t *testing.T) {
-	for _, c := range []struct {
-		pattern, s string
-		want       bool
-	}{
-		{"*", "", true}, {"*", "a/b", true}, {"a*c", "abbc", true}, {"a*c", "abb", false}, {"?", "", false}, {"a?c", "abc", true},
-		{"[a-c]x", "bx", true}, {"[c-a]x", "bx", true}, {"[^a-c]x", "bx", false}, {"[^a-c]x", "dx", true}, {`[\]]`, "]", true}, {"[ab", "b", true},
-		{"[", "x", false}, {`\*`, "*", true}, {`\*`, "a", false}, {`a\`, `a\`, true}, {"", "", true}, {"", "a", false}, {"**a", "ba", true},
-	} {
-		if got := glob(c.pattern, c.s); got != c.want {
-			t.Errorf("glob(%q, %q) = %v", c.pattern, c.s, got)
-		}
-	}
-}
-
 func TestSlots(t *testing.T) {
 	for key, want := range map[string]int{"123456789": 12739, "foo{bar}{zap}": 5061, "foo{}{bar}": 8363, "foo{{bar}}zap": 4015, "{abc": 444} {
 		if got := slot(key); got != want {

@@ -137,18 +137,19 @@ type NodeState struct {
 }
 
 // Inspect queries all nodes directly and concurrently for their server version and
-// their keys that start with prefix. The results are in the order of URLs. If a node
-// is a Redis Cluster, prefix must have a hash tag.
+// their keys that start with prefix. The results are in the order of the nodes. If one
+// is a whole Redis Cluster, prefix must have a hash tag.
 func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
-	found := make([]NodeState, len(c.URLs))
-	errs := cli.FanOut(len(c.URLs), func(i int) error {
+	all := cli.ListNodes(c.URLs)
+	found := make([]NodeState, len(all))
+	errs := cli.FanOut(len(all), func(i int) error {
 		s := &found[i]
-		s.URL = cli.RedactURL(c.URLs[i])
+		s.URL = all[i].String()
 		connectCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 		defer cancel()
-		d, err := c.newMasterClient(connectCtx, c.URLs[i], prefix)
+		d, err := c.newMasterClient(connectCtx, all[i], prefix)
 		if err != nil {
 			return err
 		}
@@ -160,9 +161,12 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 		case denied:
 			return fmt.Errorf("%w (permit INFO, or pass -allow-unidentified)", err)
 		case err != nil:
-			return c.connector.Explain(err, c.URLs[i], d.Options())
+			return c.connector.Explain(err, all[i].URL, d.Options())
 		}
-		s.Keys, s.auxiliary, err = Keys(ctx, d, prefix)
+		s.Keys, s.auxiliary, err = Keys(ctx, d, prefix+all[i].Shard.Tag)
+		for j, key := range s.Keys {
+			s.Keys[j], _ = all[i].Shard.RemoveTag(key)
+		}
 		return err
 	})
 	for i, err := range errs {
@@ -174,11 +178,12 @@ func (c *Cluster) Inspect(ctx context.Context, prefix string) []NodeState {
 // DeleteAuxiliary deletes the auxiliary keys that Inspect found; see [Keys]. It ignores
 // errors, because those keys expire anyway.
 func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
+	all := cli.ListNodes(c.URLs)
 	for i, s := range found {
 		if len(s.auxiliary) == 0 {
 			continue
 		}
-		d, err := c.newMasterClient(ctx, c.URLs[i], s.auxiliary[0])
+		d, err := c.newMasterClient(ctx, all[i], s.auxiliary[0])
 		if err != nil {
 			continue
 		}
@@ -193,17 +198,18 @@ func (c *Cluster) DeleteAuxiliary(ctx context.Context, found []NodeState) {
 // where it would otherwise stay for over a century. All lockers with that prefix must
 // be closed. It returns an error for each node that may still have the key.
 func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
-	key := prefix + keyname.Marker
-	errs := cli.FanOut(len(c.URLs), func(i int) error {
+	all := cli.ListNodes(c.URLs)
+	errs := cli.FanOut(len(all), func(i int) error {
+		key := prefix + all[i].Shard.Tag + keyname.Marker
 		ctx, cancel := context.WithTimeout(ctx, cli.CloseTimeout)
 		defer cancel()
-		d, err := c.newMasterClient(ctx, c.URLs[i], key)
+		d, err := c.newMasterClient(ctx, all[i], key)
 		if err == nil {
 			defer d.Close()
 			err = d.Del(ctx, key).Err()
 		}
 		if err != nil {
-			return fmt.Errorf("key %s may be left on %s; delete it by hand: %w", key, cli.RedactURL(c.URLs[i]), err)
+			return fmt.Errorf("key %s may be left on %s; delete it by hand: %w", key, all[i], err)
 		}
 		return nil
 	})
@@ -212,8 +218,8 @@ func (c *Cluster) DeleteMarkers(ctx context.Context, prefix string) []error {
 
 // newMasterClient is like NewClient, but also accepts a Sentinel group or a Redis
 // Cluster. The client connects to the current master of key.
-func (c *Cluster) newMasterClient(ctx context.Context, nodeURL, key string) (nodes.Direct, error) {
-	masters, err := c.connector.FindMasters(ctx, nodeURL, key)
+func (c *Cluster) newMasterClient(ctx context.Context, n cli.Node, key string) (nodes.Direct, error) {
+	masters, err := c.connector.FindMasters(ctx, n, key)
 	if err != nil {
 		return nodes.Direct{}, err
 	}

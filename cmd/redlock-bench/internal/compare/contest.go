@@ -42,7 +42,7 @@ func (c contest) report(ctx context.Context) (comparison, error) {
 		return r, err
 	}
 	on.AllowUnidentified = c.allowUnidentified
-	found := on.Inspect(ctx, load.NewKeyPrefix())
+	found := on.Inspect(ctx, load.NewKeyPrefix(c.nodes))
 	err = cluster.CheckUsable(found)
 	if ctx.Err() != nil {
 		err = fmt.Errorf("interrupted during setup: %w", ctx.Err())
@@ -133,7 +133,7 @@ func (c contest) runScenario(ctx context.Context, sc scenario, who string) (f fi
 	}
 	defer func() { err = errors.Join(err, on.Close()) }()
 	on.AllowUnidentified = c.allowUnidentified
-	prefix := load.NewKeyPrefix()
+	prefix := load.NewKeyPrefix(c.nodes)
 	if c.nodes.Kind == cli.KindRemote {
 		defer func() {
 			after := context.WithoutCancel(ctx)

@@ -14,10 +14,13 @@ import (
 )
 
 // NewKeyPrefix returns a unique prefix for the keys of one run. Its hash tag keeps the
-// keys in one slot on a node in cluster mode.
-func NewKeyPrefix() string {
+// keys in one slot on a node in cluster mode. Shards add their own tags instead.
+func NewKeyPrefix(nodes cli.NodeSet) string {
 	b := make([]byte, 8)
 	rand.Read(b) // never fails
+	if nodes.HasShards() {
+		return "redlock-bench:" + hex.EncodeToString(b) + ":"
+	}
 	return "redlock-bench:{" + hex.EncodeToString(b) + "}:"
 }
 

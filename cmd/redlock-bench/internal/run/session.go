@@ -62,7 +62,7 @@ func (s session) run(ctx context.Context) (r report, err error) {
 			return r, err
 		}
 	}
-	prefix := load.NewKeyPrefix()
+	prefix := load.NewKeyPrefix(s.nodes)
 	found := c.Inspect(ctx, prefix)
 	if ctx.Err() != nil {
 		return r, fmt.Errorf("interrupted during setup: %w", ctx.Err())

@@ -12,12 +12,12 @@ import (
 
 func TestCrashedNodeGetsNoTLSHint(t *testing.T) {
 	redisproc.Require(t)
-	server, err := redisproc.Start(t.Context(), redisproc.Options{})
+	process, err := redisproc.Start(t.Context(), redisproc.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer server.Close()
-	proxy, err := redisproc.NewProxy(server.Addr()) // accepts connections after the crash
+	defer process.Close()
+	proxy, err := redisproc.NewProxy(process.Addr()) // accepts connections after the crash
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestCrashedNodeGetsNoTLSHint(t *testing.T) {
 			t.Fatal(err)
 		}
 		return func(do func(*redis.Client) error) error {
-			return s.nodes.onMasters(t.Context(), s.nodes.URLs[0], "", do)
+			return s.nodes.onMasters(t.Context(), 0, "", func(c server) error { return do(c.Client) })
 		}
 	}
 	check := func(when string, err error, want bool) {
@@ -44,7 +44,7 @@ func TestCrashedNodeGetsNoTLSHint(t *testing.T) {
 		if err := ping(c); err != nil {
 			t.Fatal(err)
 		}
-		server.Kill()
+		process.Kill()
 		return ping(c)
 	}), false)
 	check("on the next connection", command(ping), false)

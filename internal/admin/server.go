@@ -1,0 +1,111 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/glob"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+)
+
+// directNodes holds the nodes of a command that reads or deletes keys without a Locker.
+type directNodes struct {
+	all       []cli.Node
+	prefix    string // the flag -prefix
+	connector *cli.Connector
+}
+
+// A server holds keys of one node. On a shard, their stored names have a hash tag, which
+// users neither see nor type.
+type server struct {
+	*redis.Client
+	shard  keyname.Shard
+	prefix string // the flag -prefix, which may be only the start of the clients' prefix
+}
+
+// onMasters calls do for each server that [cli.Connector.FindMasters] returns for node i,
+// and returns the first error. Canceling ctx interrupts do.
+func (n directNodes) onMasters(ctx context.Context, i int, route string, do func(server) error) error {
+	node := n.all[i]
+	masters, err := n.connector.FindMasters(ctx, node, route)
+	for _, opts := range masters {
+		c := cli.NewClient(opts)
+		// go-redis obeys a context's deadline during a read, but not its cancellation.
+		stop := context.AfterFunc(ctx, func() { c.Close() })
+		failure := n.connector.Explain(do(server{c, node.Shard, n.prefix}), node.URL, c.Options())
+		stop()
+		c.Close()
+		if failure != nil {
+			failure = cmp.Or(ctx.Err(), failure)
+		}
+		if failure != nil && len(masters) > 1 {
+			failure = fmt.Errorf("%s: %w", opts.Addr, failure)
+		}
+		err = cmp.Or(err, failure)
+	}
+	return err
+}
+
+// removeTag returns the name that a key would have on a node that is not a shard. It
+// returns false if the key does not belong to this node.
+func (s server) removeTag(stored string) (key string, ok bool) {
+	if lock, ok := s.shard.RemoveTag(keyname.QueueOwner(stored)); ok && lock != "" {
+		return keyname.Queue(lock), true
+	}
+	return s.shard.RemoveTag(stored)
+}
+
+// scan is like SCAN, but applies pattern to the keys without their tags. It returns
+// stored names.
+func (s server) scan(ctx context.Context, cursor uint64, pattern string) (stored []string, next uint64, err error) {
+	const count = 1000
+	if !s.shard.IsShard() {
+		return s.Scan(ctx, cursor, pattern, count).Result()
+	}
+	stored, next, err = s.Scan(ctx, cursor, "*"+s.shard.Tag+"*", count).Result()
+	return slices.DeleteFunc(stored, func(name string) bool {
+		key, ok := s.removeTag(name)
+		return !ok || !glob.Match(pattern, key)
+	}), next, err
+}
+
+// locate returns the names under which keys may be stored. They must start with s.prefix.
+// On a shard, it tries each place where the clients' prefix could end.
+func (s server) locate(ctx context.Context, keys ...string) (stored []string, err error) {
+	if !s.shard.IsShard() {
+		return keys, nil
+	}
+	p := s.Pipeline()
+	var names []string
+	var ttls []*redis.DurationCmd
+	for _, key := range keys {
+		for end := len(s.prefix); end < min(len(key), maxKeyLen) && keyname.CanPrecedeTag(key[:end]); end++ {
+			name := s.shard.AddTag(key[:end], key)
+			names, ttls = append(names, name), append(ttls, p.PTTL(ctx, name))
+		}
+	}
+	_, err = p.Exec(ctx)
+	if isConnectionError(err) {
+		return nil, err
+	}
+	for i, ttl := range ttls {
+		switch {
+		case redis.HasErrorPrefix(ttl.Err(), "NOPERM"): // an error only if every name is denied
+			continue
+		case ttl.Err() != nil:
+			return nil, ttl.Err()
+		case ttl.Val() != -2:
+			stored = append(stored, names[i])
+		}
+		err = nil
+	}
+	return stored, err
+}
+
+// maxKeyLen is the length of the longest key that a Locker accepts.
+const maxKeyLen = 1024
