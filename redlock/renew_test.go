@@ -1066,6 +1066,33 @@ func TestBareMajoritySurvivesDataLoss(t *testing.T) {
 	}
 }
 
+// With one failover, two of three nodes deny the first extension, but the lease can
+// regain a quorum. With two, it cannot, and its holder is told at once.
+func TestBareMajoritySurvivesOnlyFailoverOfMinority(t *testing.T) {
+	for failovers, want := range map[int]error{1: nil, 2: ErrLost} {
+		bubble.Test(t, func(t *testing.T) {
+			mem, nodes := memNodes(3)
+			l := newLocker(t, nodes, Config{Strict: true})
+			time.Sleep(time.Minute)
+			var promotions []func()
+			for _, n := range mem[:failovers] {
+				replica := n.Snapshot()
+				promotions = append(promotions, func() { n.Promote(replica) })
+			}
+			lease := acquireWithout(t, l, mem[2])
+			for _, promote := range promotions {
+				promote()
+			}
+			time.Sleep(6 * time.Second) // until the next health check
+			lease.Extend(t.Context(), 10*time.Second)
+			synctest.Wait()
+			if err := lease.Extend(t.Context(), 10*time.Second); !errors.Is(err, want) {
+				t.Errorf("%d failovers: got %v, want %v", failovers, err, want)
+			}
+		})
+	}
+}
+
 func TestRestoreReplacesTokenThatTakeOverMissed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)

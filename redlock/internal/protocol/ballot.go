@@ -27,14 +27,14 @@ var (
 //   - a stamp that finds no key: the node lost the grant, but no other client
 //     holds the key there
 //   - an extend, swap or release that finds no key on a node that may have lost
-//     it in a restart
+//     it in a restart, or that a node denies after a failover
 //
 // For the last case, quarantined must come from [Electorate.Forgotten].
 func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (quorum.Vote, error) {
 	switch granted := reply.Vote == quorum.Granted; {
 	case granted && quarantined != nil && givesLease(op.Kind):
 		return quorum.Unknown, quarantined
-	case reply.Vote == quorum.Denied && reply.Holder == "" && quarantined != nil && (op.Kind == node.OpExtend || op.Kind == node.OpRelease || op.Kind == node.OpSwap):
+	case reply.Vote == quorum.Denied && isExcused(reply, quarantined) && (op.Kind == node.OpExtend || op.Kind == node.OpRelease || op.Kind == node.OpSwap):
 		return quorum.Unknown, quarantined
 	case granted && reply.Err != nil:
 		return quorum.Unknown, reply.Err
@@ -46,6 +46,12 @@ func Count(op *node.Op, reply *node.Reply, quarantined *node.QuarantineError) (q
 		return quorum.Unknown, ErrGone
 	}
 	return reply.Vote, reply.Err
+}
+
+// isExcused reports whether the quarantine q, which may be nil, explains a denial. A
+// promoted replica may even have the token of an earlier holder.
+func isExcused(denial *node.Reply, q *node.QuarantineError) bool {
+	return q != nil && (denial.Holder == "" || q.Cause == node.CauseFailover)
 }
 
 // givesLease reports whether a grant of the given kind helps to give or prolong a

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
@@ -207,14 +208,30 @@ func (e *Electorate) Quarantined(i int, began, now clock.Instant) *node.Quaranti
 // every client observes: those caused by a restart that no proxy can hide, when
 // neither Rules.Durable nor Rules.Anonymous is set. A missing key on such a node
 // does not show that the lease is lost.
+//
+// It also reports a failover, which all clients must detect with Rules.Strict, as
+// long as the other nodes can form a quorum and so save the lease.
 func (e *Electorate) Forgotten(i int, began, now clock.Instant) *node.QuarantineError {
 	e.mu.Lock()
 	restarted := e.nodes[i].cause == node.CauseRestart && !e.nodes[i].proxied
+	failedOver := e.nodes[i].cause == node.CauseFailover && e.hasQuorumAt(began.Lower(e.born))
 	e.mu.Unlock()
-	if !restarted || e.rules.Durable || e.rules.Anonymous {
+	if !failedOver && (!restarted || e.rules.Durable || e.rules.Anonymous) {
 		return nil
 	}
 	return e.Quarantined(i, began, now)
+}
+
+// hasQuorumAt reports whether a majority is out of quarantine at the given time. e.mu
+// must be held.
+func (e *Electorate) hasQuorumAt(at time.Duration) bool {
+	voters := 0
+	for i := range e.nodes {
+		if e.nodes[i].until <= at {
+			voters++
+		}
+	}
+	return voters >= quorum.Majority(len(e.nodes))
 }
 
 func (e *Electorate) quarantined(i int, began, at time.Duration) *node.QuarantineError {
