@@ -120,11 +120,11 @@ func TestHealthyDeployments(t *testing.T) {
 	t.Run("mistakes", func(t *testing.T) { testMistakes(ctx, t, plain, g, c) })
 }
 
-// checkOperations uses every kind of operation with two Lockers on the same node.
-func checkOperations(ctx context.Context, t *testing.T, cfg redlock.Config, n redlock.Node) {
+// checkOperations uses every kind of operation with two Lockers on the same nodes.
+func checkOperations(ctx context.Context, t *testing.T, cfg redlock.Config, nodes ...redlock.Node) {
 	t.Helper()
-	provision(ctx, t, cfg, n)
-	a, b := newLocker(t, cfg, n), newLocker(t, cfg, n)
+	provision(ctx, t, cfg, nodes...)
+	a, b := newLocker(t, cfg, nodes...), newLocker(t, cfg, nodes...)
 	lockOnce(ctx, t, b)
 	key := t.Name() + ":k"
 	keys := []string{key, key + "2", key + "{other tag}"}
@@ -165,7 +165,7 @@ const lockCommands = "~" + prefix + "* +set +get +mget +del +pttl +pexpire +eval
 const secret = "p@ss:/&word"
 
 // addUser creates a user whose password is secret on all servers.
-func addUser(ctx context.Context, t *testing.T, servers []*redis.Client, name, rules string) {
+func addUser(ctx context.Context, t testing.TB, servers []*redis.Client, name, rules string) {
 	t.Helper()
 	args := []any{"acl", "setuser", name, "on", ">" + secret}
 	for _, rule := range strings.Fields(rules) {

@@ -49,12 +49,12 @@ type deployment interface {
 	newClient() redis.UniversalClient
 	// master waits until the keys with prefix have a master other than old, which
 	// may be nil.
-	master(ctx context.Context, t *testing.T, old *redisproc.Server) *redisproc.Server
+	master(ctx context.Context, t testing.TB, old *redisproc.Server) *redisproc.Server
 }
 
 type sentinelGroup struct{ *redisproc.SentinelGroup }
 
-func startSentinels(ctx context.Context, t *testing.T, o redisproc.SentinelOptions) sentinelGroup {
+func startSentinels(ctx context.Context, t testing.TB, o redisproc.SentinelOptions) sentinelGroup {
 	t.Helper()
 	o.DownAfter = cmp.Or(o.DownAfter, failureTimeout)
 	g, err := redisproc.StartSentinelGroup(ctx, o)
@@ -81,7 +81,7 @@ func (g sentinelGroup) options() *redis.FailoverOptions {
 
 func (g sentinelGroup) newClient() redis.UniversalClient { return redis.NewFailoverClient(g.options()) }
 
-func (g sentinelGroup) master(ctx context.Context, t *testing.T, old *redisproc.Server) *redisproc.Server {
+func (g sentinelGroup) master(ctx context.Context, t testing.TB, old *redisproc.Server) *redisproc.Server {
 	t.Helper()
 	s, err := g.WaitNewMaster(ctx, old)
 	must(t, err)
@@ -89,7 +89,7 @@ func (g sentinelGroup) master(ctx context.Context, t *testing.T, old *redisproc.
 }
 
 // setDownAfter changes how long the sentinels wait before they replace a master.
-func (g sentinelGroup) setDownAfter(ctx context.Context, t *testing.T, d time.Duration) {
+func (g sentinelGroup) setDownAfter(ctx context.Context, t testing.TB, d time.Duration) {
 	t.Helper()
 	for _, s := range g.Sentinels() {
 		must(t, connect(t, s).Do(ctx, "sentinel", "set", g.MasterName(), "down-after-milliseconds", d.Milliseconds()).Err())
@@ -98,7 +98,7 @@ func (g sentinelGroup) setDownAfter(ctx context.Context, t *testing.T, d time.Du
 
 type cluster struct{ *redisproc.Cluster }
 
-func startCluster(ctx context.Context, t *testing.T, o redisproc.ClusterOptions) cluster {
+func startCluster(ctx context.Context, t testing.TB, o redisproc.ClusterOptions) cluster {
 	t.Helper()
 	o.NodeTimeout = cmp.Or(o.NodeTimeout, failureTimeout)
 	c, err := redisproc.StartCluster(ctx, o)
@@ -115,7 +115,7 @@ func (c cluster) newClient() redis.UniversalClient {
 	return redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs()})
 }
 
-func (c cluster) master(ctx context.Context, t *testing.T, old *redisproc.Server) *redisproc.Server {
+func (c cluster) master(ctx context.Context, t testing.TB, old *redisproc.Server) *redisproc.Server {
 	t.Helper()
 	s, err := c.WaitNewMaster(ctx, prefix, old)
 	must(t, err)
@@ -130,7 +130,7 @@ func (c cluster) otherMaster(s *redisproc.Server) *redisproc.Server {
 	return c.Members()[0]
 }
 
-func startServer(ctx context.Context, t *testing.T) *redisproc.Server {
+func startServer(ctx context.Context, t testing.TB) *redisproc.Server {
 	t.Helper()
 	s, err := redisproc.Start(ctx, redisproc.Options{})
 	must(t, err)
@@ -139,21 +139,21 @@ func startServer(ctx context.Context, t *testing.T) *redisproc.Server {
 }
 
 // connect returns a client for one server.
-func connect(t *testing.T, s *redisproc.Server) *redis.Client { return connectWith(t, s, "", nil) }
+func connect(t testing.TB, s *redisproc.Server) *redis.Client { return connectWith(t, s, "", nil) }
 
-func connectWith(t *testing.T, s *redisproc.Server, password string, config *tls.Config) *redis.Client {
+func connectWith(t testing.TB, s *redisproc.Server, password string, config *tls.Config) *redis.Client {
 	c := redis.NewClient(&redis.Options{Addr: s.Addr(), Password: password, TLSConfig: config, MaxRetries: -1, DialerRetries: 1})
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
 // fromClient returns the node for c, and closes c at the end of the test.
-func fromClient(t *testing.T, c redis.UniversalClient) redlock.Node {
+func fromClient(t testing.TB, c redis.UniversalClient) redlock.Node {
 	t.Cleanup(func() { c.Close() })
 	return redlock.FromClient(c)
 }
 
-func fromURL(t *testing.T, url string) redlock.Node {
+func fromURL(t testing.TB, url string) redlock.Node {
 	t.Helper()
 	nodes, err := redlock.ParseNodes(url)
 	must(t, err)
@@ -161,12 +161,12 @@ func fromURL(t *testing.T, url string) redlock.Node {
 }
 
 // bothWays returns a new node for d from a client, and one from a URL.
-func bothWays(t *testing.T, d deployment) map[string]redlock.Node {
+func bothWays(t testing.TB, d deployment) map[string]redlock.Node {
 	t.Helper()
 	return map[string]redlock.Node{"client": fromClient(t, d.newClient()), "url": fromURL(t, d.url())}
 }
 
-func newLocker(t *testing.T, cfg redlock.Config, nodes ...redlock.Node) *redlock.Locker {
+func newLocker(t testing.TB, cfg redlock.Config, nodes ...redlock.Node) *redlock.Locker {
 	t.Helper()
 	l, err := redlock.New(nodes, cfg)
 	must(t, err)
@@ -182,13 +182,13 @@ func closeLocker(l *redlock.Locker) {
 }
 
 // provision calls Init, which spares new nodes their first quarantine.
-func provision(ctx context.Context, t *testing.T, cfg redlock.Config, nodes ...redlock.Node) {
+func provision(ctx context.Context, t testing.TB, cfg redlock.Config, nodes ...redlock.Node) {
 	t.Helper()
 	eventually(ctx, t, func() error { return redlock.Init(ctx, nodes, cfg) })
 }
 
 // lockOnce waits for a lock and releases it.
-func lockOnce(ctx context.Context, t *testing.T, l *redlock.Locker) {
+func lockOnce(ctx context.Context, t testing.TB, l *redlock.Locker) {
 	t.Helper()
 	lease, err := l.Acquire(ctx, t.Name())
 	must(t, err)
@@ -199,7 +199,7 @@ func lockOnce(ctx context.Context, t *testing.T, l *redlock.Locker) {
 // promotion. The function that it returns waits until old rejects a write and
 // master has been promoted. It returns how much later than the promotion old last
 // accepted a write, which is negative if it stopped earlier.
-func watchWrites(ctx context.Context, t *testing.T, d deployment, old *redisproc.Server) func(master *redisproc.Server) time.Duration {
+func watchWrites(ctx context.Context, t testing.TB, d deployment, old *redisproc.Server) func(master *redisproc.Server) time.Duration {
 	var (
 		mu       sync.Mutex // guards the variables below
 		accepted time.Duration

@@ -103,7 +103,7 @@ func (l *load) addBothWays(name string, d deployment) {
 // The test fails if the process logs anything.
 func (l *load) addProcess(name, url string, env ...string) {
 	l.t.Helper()
-	settings, err := json.Marshal(workerSettings{url, l.cfg.TTL, l.cfg.MaxTTL})
+	settings, err := json.Marshal(workerSettings{url, l.cfg.TTL, l.cfg.MaxTTL, l.cfg.KeyPrefix, l.cfg.Fair})
 	must(l.t, err)
 	cmd := exec.CommandContext(l.ctx, os.Args[0])
 	cmd.Env = append(append(os.Environ(), env...), workerVariable+"="+string(settings))

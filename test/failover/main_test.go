@@ -52,7 +52,7 @@ var serverIsOutdated = sync.OnceValues(func() (bool, error) {
 })
 
 // requireStrict skips t unless there is a server that supports Config.Strict.
-func requireStrict(t *testing.T) {
+func requireStrict(t testing.TB) {
 	t.Helper()
 	redisproc.Require(t)
 	outdated, err := serverIsOutdated()
@@ -94,7 +94,7 @@ func subtests[T any](t *testing.T, cases map[string]T, test func(t *testing.T, n
 	running.Wait()
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func must(t *testing.T, err error) {
 }
 
 // eventually calls check until it returns nil, and fails t if ctx is done first.
-func eventually(ctx context.Context, t *testing.T, check func() error) {
+func eventually(ctx context.Context, t testing.TB, check func() error) {
 	t.Helper()
 	for err := check(); err != nil; err = check() {
 		if !pause(ctx, 20*time.Millisecond) {

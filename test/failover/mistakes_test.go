@@ -57,6 +57,21 @@ func TestInvalidNodesAreRejectedBeforeConnecting(t *testing.T) {
 		check("cluster client with prefix "+untagged, cfg, clusterClient, "hash tag", "{locks}:")
 		check("cluster URL with prefix "+untagged, cfg, clusterURL, "hash tag", "{locks}:")
 	}
+	shardClient := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs})
+	defer shardClient.Close()
+	for way, n := range map[string]redlock.Node{"client": redlock.FromShards(shardClient)[0], "URL": fromURL(t, "redis://"+addrs[0]+"?shards=3")} {
+		check("shard "+way+" without Strict", redlock.Config{}, n, "set Config.Strict")
+		for _, braces := range []string{prefix, "{}:", "locks{"} {
+			check("shard "+way+" with prefix "+braces, redlock.Config{Strict: true, KeyPrefix: braces}, n, "remove the braces", "do not exclude")
+		}
+	}
+	for _, c := range []redis.UniversalClient{redis.NewFailoverClient(failover), redis.NewFailoverClusterClient(failover)} {
+		check(fmt.Sprintf("shards of %T", c), shardConfig(), redlock.FromShards(c)[0], "use FromClient")
+		c.Close()
+	}
+	for _, c := range []redis.UniversalClient{nil, (*redis.ClusterClient)(nil)} {
+		check(fmt.Sprintf("shards of nil %T", c), shardConfig(), redlock.FromShards(c)[0], "is nil")
+	}
 	check("Ring", strictConfig(), fromClient(t, ring), "*redis.Ring", "one node for each")
 	check("other client", strictConfig(), redlock.FromClient(wrapper{}), "wrapper", "pass a *redis.Client")
 	for _, c := range []redis.UniversalClient{nil, (*redis.Client)(nil), (*redis.ClusterClient)(nil)} {

@@ -91,6 +91,8 @@ const workerVariable = "QUORUMLOCK_FAILOVER_WORKER"
 type workerSettings struct {
 	URL         string
 	TTL, MaxTTL time.Duration
+	KeyPrefix   string
+	Fair        bool
 }
 
 // runWorkerProcess runs a worker until standard input is closed, and prints its
@@ -110,7 +112,7 @@ func runWorkerProcess(settings string) {
 		cancel()
 	}()
 	cfg := strictConfig()
-	cfg.TTL, cfg.MaxTTL = s.TTL, s.MaxTTL
+	cfg.TTL, cfg.MaxTTL, cfg.KeyPrefix, cfg.Fair = s.TTL, s.MaxTTL, s.KeyPrefix, s.Fair
 	var mu sync.Mutex // guards standard output
 	err = runWorker(ctx, cfg, nodes, func(o observation) {
 		mu.Lock()
