@@ -3,10 +3,12 @@ package failover
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -62,8 +64,32 @@ func (c shardedCluster) urlVia(addrs ...string) string {
 func (c shardedCluster) url() string { return c.urlVia(c.Addrs()...) }
 
 // fromClient returns the nodes for a new client, which it closes at the end of the test.
-func (c shardedCluster) fromClient(t testing.TB) []redlock.Node {
-	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), Username: "locker", Password: secret, TLSConfig: c.TLSConfig()})
+func (c shardedCluster) fromClient(t testing.TB) []redlock.Node { return c.fromDistantClient(t, 0) }
+
+// A distantConn delays each write.
+type distantConn struct {
+	net.Conn
+	delay time.Duration
+}
+
+func (c distantConn) Write(b []byte) (int, error) {
+	time.Sleep(c.delay)
+	return c.Conn.Write(b)
+}
+
+// fromDistantClient is like fromClient, but adds delay to each round trip.
+func (c shardedCluster) fromDistantClient(t testing.TB, delay time.Duration) []redlock.Node {
+	o := &redis.ClusterOptions{Addrs: c.Addrs(), Username: "locker", Password: secret, TLSConfig: c.TLSConfig()}
+	if dial := redis.NewDialer(&redis.Options{TLSConfig: o.TLSConfig, DialTimeout: time.Second}); delay > 0 {
+		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			return distantConn{conn, delay}, nil
+		}
+	}
+	client := redis.NewClusterClient(o)
 	t.Cleanup(func() { client.Close() })
 	return redlock.FromShards(client)
 }

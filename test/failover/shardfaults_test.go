@@ -69,14 +69,14 @@ func TestShardsLockThroughFaults(t *testing.T) {
 
 // testShardFault applies f to each master or slot in turn.
 func testShardFault(t *testing.T, size int, f fault) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout+10**shardNodeTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*testTimeout)
 	defer cancel()
 	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: size, NodeTimeout: *shardNodeTimeout, Partitionable: f == cutOff, TLS: f != cutOff})
 	cfg := strictConfig()
 	cfg.KeyPrefix, cfg.Fair, cfg.TTL, cfg.MaxTTL = shardPrefix, size == 3, 6*time.Second, 6*time.Second
 	provision(ctx, t, cfg, c.fromClient(t)...)
 	l := newLoad(ctx, t, cfg)
-	l.add("client", c.fromClient(t)...)
+	l.add("client in another zone", c.fromDistantClient(t, 3*time.Millisecond)...)
 	l.add("URL with one address", parseNodes(t, c.urlVia(c.Addrs()[0]))...)
 	l.addProcess("process", c.url())
 	for range 2 {

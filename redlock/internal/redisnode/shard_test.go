@@ -1,0 +1,54 @@
+package redisnode
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+func TestShardFollowsItsSlot(t *testing.T) {
+	clitest.RequireStrict(t)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx := t.Context()
+	c, err := redisproc.StartCluster(ctx, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: time.Minute})
+	must(err)
+	defer c.Close()
+	connect := func() *redisConn {
+		addr := redisaddr.Address{Sharded: true, Cluster: &redis.ClusterOptions{Addrs: c.Addrs()[2:], DialTimeout: time.Minute}}
+		n, err := Bind(FromAddress(addr)[0], Binding{MarkerKey: keyname.Marker})
+		must(err)
+		conn, err := n.Connect(ctx, time.Minute)
+		must(err)
+		t.Cleanup(func() { conn.Close() })
+		return conn.(*redisConn)
+	}
+
+	var outdated node.FairConn = connect()
+	must(c.MoveSlot(ctx, keyname.Shards[0].Tag, c.Members()[1]))
+	if err := outdated.Subscribe(ctx, keyname.ChannelPrefix+"c"); !redis.HasErrorPrefix(err, "MOVED") {
+		t.Errorf("subscribing on the previous master: %v, want MOVED", err)
+	}
+
+	seed := redis.NewClient(&redis.Options{Addr: c.Addrs()[2]})
+	defer seed.Close()
+	must(seed.ClusterDelSlots(ctx, 16000).Err())
+	if info := seed.ClusterInfo(ctx).Val(); !strings.Contains(info, "cluster_state:fail") {
+		t.Fatalf("the seed still serves keys:\n%s", info)
+	}
+	if got, want := connect().addr, c.Addrs()[1]; got != want {
+		t.Errorf("while the cluster is down: connected to %s, want %s", got, want)
+	}
+}
