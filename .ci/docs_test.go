@@ -42,13 +42,14 @@ func TestDocumentationLinksAndSnippets(t *testing.T) {
 
 // Tests run copies of these recipes, so the copies must not diverge.
 func TestRecipesMatchTheirTests(t *testing.T) {
-	page := strings.Join(lines(t, "../docs/jobs.md"), "\n")
+	page := strings.Join(slices.Concat(lines(t, "../docs/jobs.md"), lines(t, "../docs/servers.md")), "\n")
 	for name, file := range map[string]string{
 		"retryOnce": "redlock/jobs/helpers_test.go", "schedule": "test/interop/gocron_test.go", "payInterest": "test/postgres/jobs_test.go",
+		"doOnBoth": "test/failover/migration_test.go",
 	} {
 		recipe := regexp.MustCompile(`(?ms)^func ` + name + `\(.*?^}$`).FindString(page)
 		if recipe == "" || !strings.Contains(strings.Join(lines(t, "../"+file), "\n"), recipe) {
-			t.Errorf("%s in docs/jobs.md differs from its copy in %s", name, file)
+			t.Errorf("%s in the manual differs from its copy in %s", name, file)
 		}
 	}
 }

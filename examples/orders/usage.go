@@ -24,7 +24,8 @@ const usage = `orders is an example order service that uses every layer of quoru
       Run one instance, as in production.
         -db DSN             PostgreSQL database (default $DATABASE_URL)
         -locks URL,URL,URL  independent Redis masters for locks; a
-                            redis+sentinel:// or redis+cluster:// URL is one node
+                            redis+sentinel:// or redis+cluster:// URL is one node,
+                            or three with the Cluster option shards=3
         -strict             quarantine lock nodes after a flush, failover or clock
                             jump; required for Sentinel and Cluster
         -records URL        one Redis server for idempotency records, or
