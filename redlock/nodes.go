@@ -139,7 +139,8 @@ func FromClient(c redis.UniversalClient) Node {
 //
 // Each node uses c as [FromClient] does, and must meet its condition for failovers.
 // Clients of FromShards and of FromClient use different keys, so they do not exclude
-// each other.
+// each other. Neither do clients with different prefixes, even if prefix and key add up
+// to the same name.
 func FromShards(c redis.UniversalClient) []Node {
 	return redisnode.FromShards(c)
 }

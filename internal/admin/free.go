@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/internal/cli"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
 )
 
@@ -43,6 +44,7 @@ var (
 	errMarker     = errors.New("nothing was freed: the key is the marker of Config.Strict, not a lock; deleting it would quarantine the nodes")
 	errReserved   = errors.New("nothing was freed: the lock is not held, but reserved for a waiting client; the reservation expires by itself")
 	errFairKey    = errors.New("nothing was freed: the key is a queue or the flag of Config.Fair, not a lock; it expires once no client waits")
+	errShardKey   = errors.New("nothing was freed: the key is only one shard's copy of a lock")
 	errStillHeld  = errors.New("the lock may still be held")
 	errKeyReturns = fmt.Errorf("%w: the key keeps coming back; stop the holder", errStillHeld)
 	errRestorable = fmt.Errorf("%w: a running holder can restore it from a node that was not freed; stop the holder, or retry when all nodes reply", errStillHeld)
@@ -80,6 +82,13 @@ func (s lockSettings) fullKeys() (keys []string) {
 		keys = append(keys, s.prefix+key)
 		if s.prefix != "" && strings.HasPrefix(key, s.prefix) {
 			keys = append(keys, key)
+		}
+	}
+	if slices.ContainsFunc(s.nodes.all, func(n cli.Node) bool { return n.Shard.IsShard() }) {
+		for _, stored := range keys { // as other tools show it
+			if key, ok := keyname.RemoveAnyTag(stored); ok {
+				keys = append(keys, key)
+			}
 		}
 	}
 	return keys
@@ -165,6 +174,9 @@ func (s lockSettings) free(ctx context.Context, stdin io.Reader, text io.Writer)
 		return errFairKey
 	}
 	fmt.Fprint(text, l.text())
+	if l.hasTags && len(l.Similar) == 0 {
+		return errShardKey
+	}
 	if len(l.Jobs) > 0 {
 		return s.clearJob(ctx, l, stdin, text)
 	}

@@ -33,6 +33,7 @@ type lockList struct {
 	Similar   []string `json:"similar_keys,omitempty"` // quoted; set only if nothing matched
 
 	searchFailed bool // Similar is incomplete
+	hasTags      bool // some keys are those of shards, but were not read as such
 }
 
 type askedNode struct {
@@ -56,6 +57,7 @@ type foundLock struct {
 	Waiters []foundWaiter `json:"waiters,omitempty"` // first to last; only in the first entry for Key
 
 	kind    keyKind
+	tagAt   int                   // length of the holder's key prefix, if a shard has the key
 	token   string                // set for keyLease and keyForeign
 	left    map[int]time.Duration // TTL by node index; a map because SCAN may return a key twice
 	readers readerSet
@@ -115,7 +117,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 	queues := map[string]waiterSet{}         // by lock
 	records := map[string]jobrecord.Copies{} // by their own key
 	others := make([]int, len(set.all))
-	var mu sync.Mutex // guards found, queues and records
+	var mu sync.Mutex // guards found, queues, records and l.hasTags
 	errs := cli.FanOut(len(set.all), func(i int) error {
 		l.Nodes[i].Node = set.all[i].String()
 		visit := func(k storedKey) {
@@ -125,6 +127,9 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 			}
 			mu.Lock()
 			defer mu.Unlock()
+			if _, tagged := keyname.RemoveAnyTag(k.key); tagged && !k.shard.IsShard() {
+				l.hasTags = true
+			}
 			switch {
 			case id.kind == keyFlag, id.kind == keyCounter && !all:
 			case id.kind == keyOther && !all:
@@ -146,6 +151,7 @@ func find(ctx context.Context, set directNodes, keys keySource, all bool) lockLi
 					found[id] = newFoundLock(k)
 				}
 				found[id].left[i] = k.ttl
+				found[id].tagAt = max(found[id].tagAt, strings.Index(k.stored, k.shard.Tag))
 				if id.kind == keyReaders {
 					found[id].readers.add(i, k)
 				}
@@ -261,7 +267,7 @@ func (l *lockList) findSimilar(ctx context.Context, set directNodes, patterns []
 	for _, j := range similar.Jobs {
 		suggest(j.QuotedKey)
 	}
-	l.searchFailed = similar.lacksQuorum()
+	l.searchFailed, l.hasTags = similar.lacksQuorum(), similar.hasTags
 }
 
 // suffixPatterns returns SCAN patterns that match the key arg under any prefix.

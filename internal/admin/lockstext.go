@@ -38,10 +38,26 @@ func (l lockList) text() string {
 	if l.searchFailed {
 		b.WriteString("no exact match; could not search under other prefixes\n")
 	}
+	l.writeShardAdvice(&b)
 	if l.empty() {
 		b.WriteString("no locks\n")
 	}
 	return b.String()
+}
+
+// writeShardAdvice points out two mistakes that make one lock look like several.
+func (l lockList) writeShardAdvice(out io.Writer) {
+	if l.hasTags {
+		fmt.Fprintln(out, "some clients lock on three shards: add shards=3 to the Cluster's URL")
+	}
+	var previous foundLock
+	for _, f := range l.Locks {
+		if f.Held && previous.Held && f.Key == previous.Key && f.tagAt != previous.tagAt {
+			fmt.Fprintf(out, "%s has two holders, with the prefixes %q and %q: on shards, all clients must use the same one\n",
+				f.QuotedKey, f.Key[:previous.tagAt], f.Key[:f.tagAt])
+		}
+		previous = f
+	}
 }
 
 // writeJobs writes the table of jobs, if there are any.

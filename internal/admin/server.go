@@ -93,16 +93,22 @@ func (s server) locate(ctx context.Context, keys ...string) (stored []string, er
 	if isConnectionError(err) {
 		return nil, err
 	}
+	var moving error // the slot's next master may have the keys that this one lacks
 	for i, ttl := range ttls {
 		switch {
 		case redis.HasErrorPrefix(ttl.Err(), "NOPERM"): // an error only if every name is denied
 			continue
+		case redis.HasErrorPrefix(ttl.Err(), "ASK "):
+			moving = fmt.Errorf("the slot is moving: %w", ttl.Err())
 		case ttl.Err() != nil:
 			return nil, ttl.Err()
 		case ttl.Val() != -2:
 			stored = append(stored, names[i])
 		}
 		err = nil
+	}
+	if len(stored) < len(keys) {
+		err = cmp.Or(moving, err)
 	}
 	return stored, err
 }

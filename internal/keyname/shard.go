@@ -53,6 +53,16 @@ func (s Shard) RemoveTag(stored string) (name string, ok bool) {
 	return prefix + rest, true
 }
 
+// RemoveAnyTag is like [Shard.RemoveTag] for whichever shard stored belongs to.
+func RemoveAnyTag(stored string) (name string, ok bool) {
+	for _, s := range Shards {
+		if name, ok := s.RemoveTag(stored); ok {
+			return name, true
+		}
+	}
+	return stored, false
+}
+
 // ShardQueueOwner is like [QueueOwner] for a name that is yet to get a shard's tag. A
 // queue is named after the stored key, which always has braces.
 func ShardQueueOwner(name string) string {

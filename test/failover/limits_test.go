@@ -221,10 +221,10 @@ func replicationInfo(ctx context.Context, c *redis.Client, field string) string 
 	return c.InfoMap(ctx, "replication").Item("Replication", field)
 }
 
-// quarantineCause returns why the only node of a failed attempt is quarantined, or "" if
+// quarantineCause returns why the first node of a failed attempt is quarantined, or "" if
 // err reports no quarantine.
 func quarantineCause(err error) node.QuarantineCause {
-	if failed, ok := errors.AsType[*redlock.AttemptError](err); ok && len(failed.Votes) == 1 {
+	if failed, ok := errors.AsType[*redlock.AttemptError](err); ok && len(failed.Votes) > 0 {
 		if q, ok := errors.AsType[*redlock.QuarantineError](failed.Votes[0].Err); ok {
 			return q.Cause
 		}

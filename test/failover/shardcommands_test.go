@@ -72,9 +72,12 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	}
 
 	c.check(t, "free -yes -prefix lock: md:c", cli.ExitFailure, "lock:cmd:c", "key not found")
+	for command, status := range map[string]int{"locks": cli.ExitOK, "free -yes -prefix lock: cmd:a": cli.ExitFailure, "free -yes lock:{ql1-bhvm}cmd:a": cli.ExitFailure} {
+		commands.Check(t, status, "add shards=3", append(strings.Fields(command), "-nodes", strings.Replace(c.url(), "&shards=3", "", 1))...)
+	}
 	c.check(t, "free -yes lock:absent", cli.ExitFailure, "not held")
 	c.check(t, "free -yes other:k", cli.ExitFailure, "NOPERM")
-	for _, args := range []string{"-prefix lock: cmd:a", "lock:cmd:{b}", "-prefix lock: lock:cmd:c"} {
+	for _, args := range []string{"-prefix lock: cmd:a", "lock:cmd:{b}", "-prefix lock: lock:{ql2-gmrs}cmd:c"} {
 		c.check(t, "free -yes "+args, cli.ExitOK, "freed on 3 of 3")
 	}
 	leases[shared.Key()] = shared
@@ -85,6 +88,15 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	}
 	c.check(t, "free -yes lock:cmd:job", cli.ExitOK, "cleared on all nodes")
 	must(t, jobs.Once(ctx, c.newLocker(ctx, t, ""), "cmd:job", time.Hour, doNothing))
+
+	for prefix, key := range map[string]string{"lock:a:": "b:c", "lock:a:b:": "c"} {
+		cfg := shardConfig()
+		cfg.KeyPrefix, cfg.MaxTTL = prefix, time.Hour // so that the nodes count as new
+		provision(ctx, t, cfg, c.fromClient(t)...)
+		_, err := newLocker(t, cfg, c.fromClient(t)...).Acquire(ctx, key)
+		must(t, err)
+	}
+	c.check(t, "locks", cli.ExitOK, "lock:a:b:c has two holders", `"lock:a:"`, `"lock:a:b:"`)
 }
 
 // manageCluster runs redis-cli --cluster.
@@ -99,7 +111,44 @@ func manageCluster(ctx context.Context, t *testing.T, args ...string) {
 	}
 }
 
-// The slot is moved back as docs/servers.md describes.
+// beginMove starts to move the first shard's slot, as docs/servers.md describes.
+func (c shardedCluster) beginMove(ctx context.Context, t *testing.T, from, to *redisproc.Server) {
+	t.Helper()
+	shard := keyname.Shards[0]
+	must(t, c.admin[to].Do(ctx, "cluster", "setslot", shard.Slot, "importing", c.admin[from].ClusterMyID(ctx).Val()).Err())
+	must(t, c.admin[from].Do(ctx, "cluster", "setslot", shard.Slot, "migrating", c.admin[to].ClusterMyID(ctx).Val()).Err())
+	must(t, c.admin[from].Del(ctx, shardPrefix+shard.Tag+keyname.Marker).Err())
+}
+
+// A canceled move loses the keys that have already left. No client can write a marker
+// during the move, so deleting it at the start ensures a quarantine afterward.
+func TestCanceledMoveQuarantinesShard(t *testing.T) {
+	ctx := scenario(t)
+	c := startShards(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: never})
+	provision(ctx, t, shardConfig(), c.fromClient(t)...)
+	from, to, l := c.Members()[0], c.Members()[1], c.newLocker(ctx, t, "")
+	_, err := l.Acquire(ctx, "stuck")
+	must(t, err)
+	c.bareMajority(ctx, t, l, "k")
+	c.beginMove(ctx, t, from, to)
+	c.check(t, "free -yes lock:stuck", cli.ExitOK, "freed on 3 of 3")
+	host, port, _ := strings.Cut(to.Addr(), ":")
+	must(t, c.admin[from].Migrate(ctx, host, port, shardPrefix+keyname.Shards[0].Tag+"k", 0, time.Minute).Err())
+	must(t, c.admin[from].Do(ctx, "cluster", "setslot", keyname.Shards[0].Slot, "stable").Err())
+
+	other := newLocker(t, shardConfig(), c.fromClient(t)...)
+	eventually(ctx, t, func() error {
+		_, err := other.TryAcquire(ctx, "k")
+		if err == nil {
+			t.Fatal("the lock has two holders")
+		}
+		if quarantineCause(err) == "" {
+			return err
+		}
+		return nil
+	})
+}
+
 func TestDoctorNamesSlotToMove(t *testing.T) {
 	ctx := scenario(t)
 	c := startShards(ctx, t, redisproc.ClusterOptions{Replicas: -1, NodeTimeout: 15 * time.Second, Args: partialCoverage})
@@ -115,8 +164,8 @@ func TestDoctorNamesSlotToMove(t *testing.T) {
 	must(t, err)
 	lease.KeepAlive()
 
-	must(t, c.admin[first].Do(ctx, "cluster", "setslot", 3272, "importing", c.admin[second].ClusterMyID(ctx).Val()).Err())
-	must(t, c.admin[second].Do(ctx, "cluster", "setslot", 3272, "migrating", c.admin[first].ClusterMyID(ctx).Val()).Err())
+	c.beginMove(ctx, t, second, first)
+	c.check(t, shardDoctor, cli.ExitProblems, "wait until the slot has moved")
 	lockOnce(ctx, t, l)
 	manageCluster(ctx, t, "fix", second.Addr())
 	c.masters(ctx, t) // waits until the members agree

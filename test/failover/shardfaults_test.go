@@ -176,7 +176,7 @@ func (l *load) checkRenewedLeaseLasted() {
 func (c shardedCluster) bareMajority(ctx context.Context, t *testing.T, l *redlock.Locker, key string) *redlock.Lease {
 	t.Helper()
 	last, name := c.admin[c.Members()[2]], shardPrefix+keyname.Shards[2].Tag+key
-	must(t, last.Set(ctx, name, "competitor", time.Minute).Err())
+	must(t, last.Set(ctx, name, "competitor", time.Hour).Err())
 	lease, err := l.Acquire(ctx, key)
 	must(t, err)
 	_, err = l.Inspect(ctx, key) // waits for the last shard

@@ -109,7 +109,7 @@ func readMarker(found node.Marker, nodes int) (marker, error) {
 	if m.id != 0 && quorum.Majority(nodes)+quorum.Majority(m.nodes) <= max(nodes, m.nodes) {
 		return m, &BarredError{Bar: NodeCount, why: fmt.Sprintf("other clients use it in a set of %d nodes, and this client lists %d, "+
 			"so their majorities may not overlap: use the same list, or change it one node at a time; "+
-			"to start over, stop all clients and delete the key %s", m.nodes, nodes, keyname.Marker)}
+			"to start over, stop all clients and delete the key %s, which follows the prefix and any shard's hash tag", m.nodes, nodes, keyname.Marker)}
 	}
 	return m, err
 }

@@ -37,8 +37,13 @@ var remedies = []struct{ says, remedy string }{
 	{"OOM", "raise the limit with CONFIG SET maxmemory, or delete keys"},
 	{"NOREPLICAS", "restore the node's replicas; if it never fails over, run CONFIG SET min-replicas-to-write 0"},
 	{"MOVED", "give the whole cluster, with a redis+cluster:// URL, FromShards or FromClient; if you do, retry once the slot has moved"},
+	{"ASK ", slotMoving},
+	{"TRYAGAIN", slotMoving},
 	{"ERR This instance has Lua scripting support disabled", "start Garnet with --lua"},
 }
+
+const slotMoving = "wait until the slot has moved; if the move was interrupted, delete the marker key on the old master, " +
+	"and then run redis-cli --cluster fix"
 
 // managedRemedies replaces the remedies that need CONFIG or the server's machine.
 var managedRemedies = []struct{ says, remedy string }{
