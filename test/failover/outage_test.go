@@ -218,7 +218,7 @@ func TestGroupWithTwoServersLocksThroughFaults(t *testing.T) {
 			ctx := scenario(t)
 			s := withTwoServers(start)(ctx, t, f)
 			cfg := strictConfig()
-			cfg.TTL, cfg.MaxTTL = 4*time.Second, 16*time.Second // covers min-replicas-max-lag
+			cfg.TTL, cfg.MaxTTL = 8*time.Second, 20*time.Second // covers min-replicas-max-lag
 			provision(ctx, t, cfg, s.ways[0]...)
 			l := newLoad(ctx, t, cfg)
 			for i, nodes := range s.ways {

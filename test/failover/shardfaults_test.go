@@ -15,7 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/test/cluster/client"
 )
 
-var shardNodeTimeout = flag.Duration("node-timeout", 3*time.Second, "cluster-node-timeout in TestShardsLockThroughFaults")
+var shardNodeTimeout = flag.Duration("node-timeout", 5*time.Second, "cluster-node-timeout in TestShardsLockThroughFaults")
 
 // A fault makes another server take over from a master.
 type fault string
@@ -73,7 +73,8 @@ func testShardFault(t *testing.T, size int, f fault) {
 	defer cancel()
 	c := startShards(ctx, t, redisproc.ClusterOptions{Shards: size, NodeTimeout: *shardNodeTimeout, Partitionable: f == cutOff, TLS: f != cutOff})
 	cfg := strictConfig()
-	cfg.KeyPrefix, cfg.Fair, cfg.TTL, cfg.MaxTTL = shardPrefix, size == 3, 6*time.Second, 6*time.Second
+	// A lease must outlast an election that follows a stall of this process.
+	cfg.KeyPrefix, cfg.Fair, cfg.TTL, cfg.MaxTTL = shardPrefix, size == 3, 10*time.Second, 10*time.Second
 	provision(ctx, t, cfg, c.fromClient(t)...)
 	l := newLoad(ctx, t, cfg)
 	l.add("client in another zone", c.fromDistantClient(t, 3*time.Millisecond)...)
