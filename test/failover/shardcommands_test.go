@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -99,11 +100,12 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	c.check(t, "locks", cli.ExitOK, "lock:a:b:c has two holders", `"lock:a:"`, `"lock:a:b:"`)
 }
 
-// manageCluster runs redis-cli --cluster.
+// manageCluster runs redis-cli --cluster. Without that program, it skips the test, or
+// fails it in CI.
 func manageCluster(ctx context.Context, t *testing.T, args ...string) {
 	t.Helper()
 	out, err := exec.CommandContext(ctx, "redis-cli", append([]string{"--cluster"}, args...)...).CombinedOutput()
-	if errors.Is(err, exec.ErrNotFound) {
+	if errors.Is(err, exec.ErrNotFound) && os.Getenv("CI") != "true" {
 		t.Skip("needs redis-cli")
 	}
 	if err != nil {
