@@ -53,8 +53,23 @@ func startProcess(t *testing.T, s client.Settings, servers []string) *process {
 	if p.child, err = proc.Start(cmd, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { p.kill() })
+	t.Cleanup(func() {
+		if t.Failed() && !p.killed {
+			p.logState()
+		}
+		p.kill()
+	})
 	return p
+}
+
+// logState ends the process and logs its output, which has each client's last error.
+func (p *process) logState() {
+	p.cont()
+	p.child.OS().Signal(syscall.SIGTERM)
+	dump := time.AfterFunc(30*time.Second, func() { p.child.OS().Signal(syscall.SIGQUIT) })
+	defer dump.Stop()
+	err := p.child.Wait()
+	p.t.Logf("process of client %d (exit error: %v): %s%s", p.First, err, &p.out, &p.err)
 }
 
 // kill sends SIGKILL to the process and closes its proxies. It is safe to call

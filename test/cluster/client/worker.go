@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"math/rand/v2"
 	"time"
 
@@ -25,7 +26,8 @@ type worker struct {
 	file   io.Writer
 	rng    *rand.Rand
 
-	lease int // sequence number of the current cycle
+	lease   int   // sequence number of the current cycle
+	lastErr error // error of the last failed acquisition
 }
 
 func newWorker(s Settings, number int, l *redlock.Locker, resource *redis.Client, file io.Writer) *worker {
@@ -38,11 +40,13 @@ func newWorker(s Settings, number int, l *redlock.Locker, resource *redis.Client
 // releaseTimeout limits the duration of a Release call.
 const releaseTimeout = 10 * time.Second
 
-// work runs lock cycles until ctx is canceled.
+// work runs lock cycles until ctx is canceled. It then logs what a failed test needs to
+// explain a lack of progress.
 func (w *worker) work(ctx context.Context) {
 	for pause(ctx, w.upTo(w.Pause)) {
 		w.cycle(ctx)
 	}
+	log.Printf("client %d: %d cycles; last error: %v", w.number, w.lease, w.lastErr)
 }
 
 func (w *worker) upTo(d time.Duration) time.Duration {
@@ -75,6 +79,7 @@ func (w *worker) cycle(ctx context.Context) {
 	}
 	lease, err := acquire(ctx, key)
 	if err != nil {
+		w.lastErr = err
 		w.record(history.Event{Op: history.OpAcquire, Outcome: history.Fail, Key: key})
 		return
 	}
