@@ -55,19 +55,19 @@ func startProcess(t *testing.T, s client.Settings, servers []string) *process {
 	}
 	t.Cleanup(func() {
 		if t.Failed() && !p.killed {
-			p.logState()
+			p.terminateAndLog()
 		}
 		p.kill()
 	})
 	return p
 }
 
-// logState ends the process and logs its output, which has each client's last error.
-func (p *process) logState() {
+// terminateAndLog terminates the process and logs its output, including client errors.
+func (p *process) terminateAndLog() {
 	p.cont()
-	p.child.OS().Signal(syscall.SIGTERM)
-	dump := time.AfterFunc(30*time.Second, func() { p.child.OS().Signal(syscall.SIGQUIT) })
-	defer dump.Stop()
+	if !p.terminate(30 * time.Second) {
+		p.child.OS().Signal(syscall.SIGQUIT) // exit with a goroutine dump
+	}
 	err := p.child.Wait()
 	p.t.Logf("process of client %d (exit error: %v): %s%s", p.First, err, &p.out, &p.err)
 }
@@ -109,14 +109,22 @@ func (p *process) halted() bool {
 	return err == nil
 }
 
+// terminate sends SIGTERM to the process and reports whether it exited within timeout.
+func (p *process) terminate(timeout time.Duration) bool {
+	p.child.OS().Signal(syscall.SIGTERM)
+	select {
+	case <-p.child.Done():
+		return true
+	case <-time.After(timeout):
+		return false
+	}
+}
+
 // end sends SIGTERM to the process, waits for it to exit and returns its
 // summary.
 func (p *process) end() (sum client.Summary) {
 	p.t.Helper()
-	p.child.OS().Signal(syscall.SIGTERM)
-	select {
-	case <-p.child.Done():
-	case <-time.After(waitTimeout):
+	if !p.terminate(waitTimeout) {
 		p.t.Fatalf("process of client %d did not exit after SIGTERM", p.First)
 	}
 	if err := json.Unmarshal(p.out.Bytes(), &sum); err != nil {

@@ -15,10 +15,10 @@ type row struct {
 	clocks  bool // nodes have adjustable clocks
 	run     func(*scenario)
 
-	// alone keeps other scenarios from running at the same time. This process proxies
+	// serial disables t.Parallel for the scenario. The test process proxies
 	// every connection. With the race detector on two cores, it cannot serve the
 	// handshakes of two large scenarios before they time out.
-	alone bool
+	serial bool
 
 	// short lists the backends on which the scenario also runs with go test
 	// -short.
@@ -57,10 +57,10 @@ var (
 
 // table lists the scenarios.
 var table = []row{
-	{name: "one master is killed", durable: true, alone: true, short: processesOnly, run: killed(1), skip: skipCompose},
-	{name: "two masters are killed", durable: true, alone: true, short: allBackends, run: killed(2)},
-	{name: "a majority is killed and comes back with its data", durable: true, alone: true, short: processesOnly, run: majority},
-	{name: "a majority is killed and comes back empty", alone: true, short: processesOnly, run: majority, skip: map[string]string{onCompose: keepsData}},
+	{name: "one master is killed", durable: true, serial: true, short: processesOnly, run: killed(1), skip: skipCompose},
+	{name: "two masters are killed", durable: true, serial: true, short: allBackends, run: killed(2)},
+	{name: "a majority is killed and comes back with its data", durable: true, serial: true, short: processesOnly, run: majority},
+	{name: "a majority is killed and comes back empty", serial: true, short: processesOnly, run: majority, skip: map[string]string{onCompose: keepsData}},
 	{name: "all masters are restarted, one after the other", durable: true, short: processesOnly, run: rolling},
 	{name: "two masters pause", durable: true, run: paused},
 	{name: "two masters are taken off the network", durable: true, run: disconnected, skip: map[string]string{onProcesses: noNetwork}},
@@ -105,7 +105,7 @@ func run(t *testing.T, several []backend) {
 				redisproc.RequireClock(t)
 				b.nodes = nodes.Processes{Clocks: true}
 			}
-			if !r.alone && b.name != onCompose { // Compose scenarios share one cluster
+			if !r.serial && b.name != onCompose { // Compose scenarios share one cluster
 				t.Parallel()
 			}
 			r.run(newScenario(t, r.name, b, r.durable, 0))

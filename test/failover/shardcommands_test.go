@@ -100,8 +100,8 @@ func testShardCommands(ctx context.Context, t *testing.T, c shardedCluster) {
 	c.check(t, "locks", cli.ExitOK, "lock:a:b:c has two holders", `"lock:a:"`, `"lock:a:b:"`)
 }
 
-// manageCluster runs redis-cli --cluster. Without that program, it skips the test, or
-// fails it in CI.
+// manageCluster runs redis-cli --cluster. If redis-cli is not installed, the test
+// fails in CI and is skipped elsewhere.
 func manageCluster(ctx context.Context, t *testing.T, args ...string) {
 	t.Helper()
 	out, err := exec.CommandContext(ctx, "redis-cli", append([]string{"--cluster"}, args...)...).CombinedOutput()

@@ -40,8 +40,8 @@ func newWorker(s Settings, number int, l *redlock.Locker, resource *redis.Client
 // releaseTimeout limits the duration of a Release call.
 const releaseTimeout = 10 * time.Second
 
-// work runs lock cycles until ctx is canceled. It then logs what a failed test needs to
-// explain a lack of progress.
+// work runs lock cycles until ctx is canceled, then logs the cycle count and the last
+// acquisition error.
 func (w *worker) work(ctx context.Context) {
 	for pause(ctx, w.upTo(w.Pause)) {
 		w.cycle(ctx)
