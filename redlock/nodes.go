@@ -106,8 +106,11 @@ func Redis(opts *redis.Options) Node {
 // FromClient returns the master behind c as one node, which can be used alone or
 // among others. c may be a plain client, a Sentinel client or a cluster client. In
 // a cluster, the node is the master of the slot that the hash tag in
-// [Config.KeyPrefix] selects. [New] rejects the node unless [Config.Strict] is
-// set, and also if c is nil or of another kind, such as a Ring.
+// [Config.KeyPrefix] selects. [New] rejects the node if c is nil or of another kind,
+// such as a Ring.
+//
+// Sentinel and cluster clients require [Config.Strict]. Set it for a plain client too
+// if a replica can take over its address, as on most managed services.
 //
 // The node opens its own connections with c's settings, as [Redis] does, and does
 // not run c's hooks on them. It uses c to find the master, so c must stay open.

@@ -296,3 +296,14 @@ func TestClusterWithTLSAndCredentials(t *testing.T) {
 	l.waitForLocks(0)
 	l.survive("kill", func() { must(t, old.Kill()) })
 }
+
+func TestPlainClientLocksWithoutStrict(t *testing.T) {
+	redisproc.Require(t)
+	ctx := testContext(t)
+	client := connect(t, startServer(ctx, t))
+	_, err := newLocker(t, redlock.Config{DurableNodes: true}, redlock.FromClient(client)).Acquire(ctx, "k")
+	must(t, err)
+	if keys := client.Keys(ctx, "*").Val(); !slices.Equal(keys, []string{"k"}) {
+		t.Errorf("got the keys %q, want only the lock", keys)
+	}
+}

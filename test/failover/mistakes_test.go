@@ -43,7 +43,6 @@ func TestInvalidNodesAreRejectedBeforeConnecting(t *testing.T) {
 		})
 	}
 	for name, n := range map[string]redlock.Node{
-		"plain client":            fromClient(t, redis.NewClient(&redis.Options{Addr: addrs[0]})),
 		"failover client":         fromClient(t, redis.NewFailoverClient(failover)),
 		"failover cluster client": fromClient(t, redis.NewFailoverClusterClient(failover)),
 		"cluster client":          clusterClient,

@@ -42,7 +42,7 @@ func FromClient(c redis.UniversalClient) node.Node {
 		n.unsupported = fmt.Errorf("FromClient does not support %T: pass a *redis.Client or *redis.ClusterClient; "+
 			"for independent servers, such as the shards of a Ring, create one node for each with Redis", c)
 	}
-	n.needsStrict = true
+	n.needsStrict = n.discovery != ""
 	return n
 }
 

@@ -82,7 +82,7 @@ func (n *redisNode) bind(b Binding) (node.Node, error) {
 // checkUsable returns an error if the node must not be connected to.
 func (n *redisNode) checkUsable() error {
 	if n.unsupported == nil && n.needsStrict && n.markerKey == "" {
-		return errors.New("set Config.Strict to use FromClient, FromShards, Sentinel or Cluster: without it, a failover can give a lock two holders")
+		return errors.New("set Config.Strict to use Sentinel or Cluster: without it, a failover can give a lock two holders")
 	}
 	return n.unsupported
 }
