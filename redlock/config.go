@@ -19,9 +19,12 @@ const (
 // defaults.
 type Config struct {
 	// TTL is how long the nodes keep a lock that is not extended, and therefore
-	// how long a crashed holder blocks other clients. If zero, it is 10 s. A
-	// good starting point is ten times the 99th-percentile duration of the work
-	// under the lock. For longer work, extend or renew the lease.
+	// how long a crashed holder blocks other clients. If zero, it is 10 s, or
+	// MaxTTL if that is shorter.
+	//
+	// [Locker.Do] renews the lease, so the work may take longer than the TTL. A
+	// renewed lease survives a pause or an outage of about half the TTL. Without
+	// renewal, allow ten times the 99th-percentile duration of the work.
 	TTL time.Duration
 
 	// NodeTimeout limits how long a call waits for replies from a majority. An
@@ -136,9 +139,9 @@ type Config struct {
 	//
 	// Each node then stores one marker key, KeyPrefix + "quorumlock:marker", which
 	// the Locker reads with every batch of requests. A node without a marker is
-	// quarantined from the first contact, even if it has run for long. [Init] avoids
-	// that wait. Clients without Strict share locks with those that set it, but
-	// detect none of these faults.
+	// quarantined from the first contact, even if it has run for long. [InitUnused] and
+	// [Init] avoid that wait. Clients without Strict share locks with those that set
+	// it, but detect none of these faults.
 	Strict bool
 
 	// Fair serves waiting processes in order of arrival and notifies each of its turn,
@@ -182,11 +185,11 @@ func FullJitter(first, limit time.Duration) func(n int) time.Duration {
 
 // withDefaults returns c with defaults in place of zero values.
 func (c Config) withDefaults() Config {
-	if c.TTL == 0 {
-		c.TTL = 10 * time.Second
-	}
 	if c.MaxTTL == 0 {
 		c.MaxTTL = 30 * time.Second
+	}
+	if c.TTL == 0 {
+		c.TTL = min(10*time.Second, c.MaxTTL)
 	}
 	if c.FenceTTL == 0 {
 		c.FenceTTL = max(24*time.Hour, fenceTTLs*c.MaxTTL)
@@ -236,12 +239,12 @@ func (c Config) validate() error {
 // parameter to cite in the error.
 func (c Config) checkTTL(name string, ttl time.Duration) error {
 	switch {
+	case c.MaxTTL < time.Millisecond || c.MaxTTL > maxTTLLimit:
+		return invalidf("Config.MaxTTL is %v: must be between 1ms and %v", c.MaxTTL, maxTTLLimit)
 	case ttl <= 0:
 		return invalidf("%s is %v: must be between 1ms and %v, because every lock must expire", name, ttl, c.MaxTTL)
 	case ttl < time.Millisecond:
 		return invalidf("%s is %v: must be between 1ms and %v, because nodes store TTLs in milliseconds", name, ttl, c.MaxTTL)
-	case c.MaxTTL < time.Millisecond || c.MaxTTL > maxTTLLimit:
-		return invalidf("Config.MaxTTL is %v: must be between 1ms and %v", c.MaxTTL, maxTTLLimit)
 	case ttl > c.MaxTTL:
 		return invalidf("%s is %v: Config.MaxTTL allows at most %v", name, ttl, c.MaxTTL)
 	case c.Drift.Validate() == nil && protocol.Validity(ttl, 0, c.Drift) <= 0:

@@ -65,6 +65,17 @@ func TestNewRejectsInvalidSettingsByName(t *testing.T) {
 	}
 }
 
+func TestDefaultTTLFitsMaxTTL(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		for maxTTL, want := range map[time.Duration]time.Duration{0: 10 * time.Second, time.Hour: 10 * time.Second, 5 * time.Second: 5 * time.Second} {
+			_, nodes := memNodes(3)
+			if left := acquire(t, newLocker(t, nodes, Config{MaxTTL: maxTTL}), "k").Remaining(); left > want || left < want*9/10 {
+				t.Errorf("MaxTTL %v: the lease has %v left, want nearly %v", maxTTL, left, want)
+			}
+		}
+	})
+}
+
 func TestInvalidKeysAreRejectedBeforeSending(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
