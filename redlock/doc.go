@@ -47,7 +47,7 @@
 //
 // Otherwise the Locker releases the key on every node that has granted it or
 // still might, and Acquire retries after a random backoff. Extending and
-// releasing compare the token on each node, and also need a majority. This is
+// releasing compare the lock token on each node, and also need a majority. This is
 // the algorithm described at
 // https://redis.io/docs/latest/develop/use/patterns/distributed-locks/, with
 // client-side safeguards for its known weaknesses.
@@ -68,7 +68,7 @@
 //     is done, except that Do and TryDo always wait for their function.
 //
 // With [Config.Fenced], each lease has a fencing token, unless it comes from
-// [Locker.WithoutFencing]. The token, returned by [Lease.Fence], is greater than
+// [Locker.WithoutFencing]. [Lease.Fence] returns it. It is greater than
 // that of every lease on the key that was granted before this one was requested.
 // That holds despite clock errors, pauses and network faults, provided that the
 // nodes keep their data.
@@ -88,7 +88,8 @@
 // therefore quarantined until those locks must have expired, 32 s by default. A
 // quarantined node receives all commands, but its grants and extensions do not
 // count toward the quorum. [Config.Strict], which is recommended for production,
-// also quarantines a node after a flush, a failover or a clock jump.
+// also quarantines a node after a flush, a failover or a clock jump, and on its first
+// use. To skip that first quarantine, run "redlock init -unused" or call [InitUnused].
 //
 // Restarting a minority of the nodes does not affect callers. While a majority
 // is quarantined, as it is when all nodes have just started, no lock can be

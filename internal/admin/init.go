@@ -16,13 +16,15 @@ import (
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
 // initSettings holds the flags of the init command.
 type initSettings struct {
 	clientSettings
-	nodes cli.NodeSet
-	json  string // a file name, "-" for stdout, "" for none
+	nodes  cli.NodeSet
+	unused bool
+	json   string // a file name, "-" for stdout, "" for none
 }
 
 // An initResult is the result of the init command. Its JSON field names are stable;
@@ -59,6 +61,7 @@ func parseInit(args []string) (s initSettings, err error) {
 	nodes := redisaddr.Flag(fs, "nodes")
 	tlsFlags := cli.DefineTLSFlags(fs)
 	configflag.DefineVoting(fs, &s.Config, minTTL)
+	fs.BoolVar(&s.unused, "unused", false, "")
 	fs.StringVar(&s.json, "json", "", "")
 	if _, err = cli.ParseFlags(fs, args); err != nil {
 		return s, err
@@ -89,7 +92,7 @@ func Init(args []string, c cli.Console) (int, error) {
 	}, initResult.status), nil
 }
 
-// initialize calls redlock.Init between two audits, which show what it changed.
+// initialize writes the markers between two audits, which show what has changed.
 func (s initSettings) initialize(ctx context.Context) (r initResult, err error) {
 	nodes, err := ParseNodes(s.nodes.URLs, s.nodes.Certificates)
 	if err != nil {
@@ -99,7 +102,11 @@ func (s initSettings) initialize(ctx context.Context) (r initResult, err error) 
 	if err != nil {
 		return r, err
 	}
-	if err := redlock.Init(ctx, nodes, s.config()); err != nil {
+	writeMarkers := redlock.Init
+	if s.unused {
+		writeMarkers = redlock.InitUnused
+	}
+	if err := writeMarkers(ctx, nodes, s.config()); err != nil {
 		if ctx.Err() == nil {
 			err = explainInitError(err, before)
 		}
@@ -147,7 +154,7 @@ func newInitNode(before, after redlock.NodeReport) initNode {
 	switch {
 	case after.NeedsMarker:
 		n.Marker, n.QuarantinedS, n.QuarantineCause = markerOutdated, 0, ""
-		n.WhyNot = fmt.Sprintf("has a marker from before a restart or failover, which init does not replace: "+
+		n.WhyNot = fmt.Sprintf("has a marker from before a restart or failover, which only init -unused replaces: "+
 			"the node votes %v after the first client connects", wholeSeconds(after.QuarantinedS))
 	case before.NeedsMarker:
 		n.Marker = markerWritten
@@ -200,6 +207,11 @@ func (r initResult) text() string {
 	case r.QuorumInS > 0:
 		fmt.Fprintf(&b, "locks can be acquired in %v\n", wholeSeconds(r.QuorumInS))
 		b.WriteString("The nodes may have lost locks that are still held, so they wait until those have expired.\n")
+		if slices.ContainsFunc(r.Nodes, func(n initNode) bool { return n.QuarantineCause == node.CauseClockJump }) {
+			b.WriteString("A node's clock is ahead of this machine's, so every new client here waits: synchronize the clocks.\n")
+		} else {
+			b.WriteString("If no client holds a lock under this prefix, add -unused to let them vote now.\n")
+		}
 	default:
 		b.WriteString("locks cannot be acquired yet\n")
 	}

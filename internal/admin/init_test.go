@@ -45,7 +45,7 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 		t.Fatalf("status %d, %v: %s", status, err, text)
 	}
 	if n := r.Nodes[2]; n.Marker != markerWritten || n.Votes || n.QuarantinedS < 3000 || n.QuarantineCause == "" ||
-		r.Voters != 1 || r.QuorumInS < 3000 || !strings.Contains(text, "locks can be acquired in ") {
+		r.Voters != 1 || r.QuorumInS < 3000 || !strings.Contains(text, "locks can be acquired in ") || !strings.Contains(text, "add -unused") {
 		t.Errorf("want two quarantined nodes:\n%s%s", text, out)
 	}
 	prog.Check(t, cli.ExitProblems, "("+strings.ReplaceAll(string(r.Nodes[2].QuarantineCause), "_", " ")+")", doctor...)
@@ -53,6 +53,9 @@ func TestInitMakesNewNodesVoteAtOnce(t *testing.T) {
 	// A marker that names another server process was restored or replicated.
 	clitest.SetKey(t, clients[1], key, marker, time.Hour)
 	prog.Check(t, cli.ExitWarnings, "outdated no", with("init")...)
+
+	prog.Check(t, cli.ExitOK, "kept now 3 of 3 nodes vote now", with("init", "-unused")...)
+	prog.Check(t, cli.ExitOK, "3 of 3 nodes may vote", doctor...)
 }
 
 func TestInitWritesNothingUnlessAllNodesReply(t *testing.T) {

@@ -197,10 +197,9 @@ func (r Rules) barExclusion(a Answer, e *protocol.BarredError) *exclusion {
 }
 
 func quarantineExclusion(q *node.QuarantineError) *exclusion {
-	return &exclusion{
-		why:        "is " + q.Error(),
-		fix:        "wait; clients may still hold locks that the node has lost",
-		quarantine: q.For,
-		cause:      q.Cause,
+	fix, plain := "wait; clients may still hold locks that the node has lost", *q
+	if q.Advice != "" {
+		fix, plain.Advice = fix+" ("+q.Advice+")", ""
 	}
+	return &exclusion{why: "is " + plain.Error(), fix: fix, quarantine: q.For, cause: q.Cause}
 }

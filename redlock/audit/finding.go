@@ -35,6 +35,7 @@ func (r Rules) checkNode(a Answer, n NodeReport, add addFunc) {
 	r.checkIdentity(a, add)
 	r.checkFailover(a, add)
 	r.checkEviction(a, add)
+	r.checkMaxTTL(a, add)
 	// Without fencing, memory use is bounded by the locks that are held.
 	if r.Fenced && f.MaxMemory == 0 && f.MaxMemoryPolicy != "" && !slices.Contains(f.Unreported, "maxmemory") {
 		add(Note, "has no memory limit, and each fenced key leaves a counter for Config.FenceTTL: "+

@@ -46,13 +46,20 @@ func (r Rules) markerExclusion(a Answer, elected error) *exclusion {
 	case elected != errNeedsMarker:
 		return nil
 	}
-	fix := "start a client, and wait"
-	if a.Marker.Value == "" {
-		fix = "run the init command or call Init, unless the nodes have just lost their data"
-	} else if protocol.IsShortened(a.Marker) {
+	fix := protocol.UnusedFix + "; otherwise start a client, and wait"
+	if protocol.IsShortened(a.Marker) {
 		fix += "; if the server shortens the TTL of the next marker too, use another server, or unset Strict"
 	}
 	return &exclusion{why: elected.Error(), fix: fix, quarantine: r.Quarantine(), cause: node.CauseNewMarker, needsMarker: true}
+}
+
+// checkMaxTTL adds a note if a client with a longer MaxTTL wrote the node's marker. It is
+// not a warning, because the marker outlives that client and its settings.
+func (r Rules) checkMaxTTL(a Answer, add addFunc) {
+	if other := r.OtherMaxTTL(a.Marker); other > r.MaxTTL {
+		add(Note, "has a marker from a client with a longer MaxTTL (about %v, not %v) or a larger Drift; "+
+			"if clients still differ, two could hold the same lock after a restart: %s", other, r.MaxTTL, protocol.MaxTTLFix)
+	}
 }
 
 // shortensTTLs reports whether a node is known to cap the TTL of a marker. For other

@@ -13,7 +13,8 @@ type QuarantineError struct {
 	Why    string        // cause of the quarantine, such as "restarted 3s ago"
 	MaxTTL time.Duration // longest TTL that a lost key could have had
 
-	Cause QuarantineCause // category of Why
+	Cause  QuarantineCause // category of Why
+	Advice string          // how to shorten or avoid the wait; often empty
 }
 
 // A QuarantineCause is the kind of event that started a quarantine. The values
@@ -40,9 +41,13 @@ const (
 	CauseNewVoter QuarantineCause = "new_voter"
 )
 
-// Error returns the remaining time and the cause of the quarantine.
+// Error returns the remaining time and the cause of the quarantine, and any advice.
 func (e *QuarantineError) Error() string {
-	return fmt.Sprintf("quarantined for %v more: %s, MaxTTL %v", Rounded(e.For), e.Why, e.MaxTTL)
+	text := fmt.Sprintf("quarantined for %v more: %s, MaxTTL %v", Rounded(e.For), e.Why, e.MaxTTL)
+	if e.Advice != "" {
+		text += " (" + e.Advice + ")"
+	}
+	return text
 }
 
 // Rounded rounds d up for display: to whole milliseconds if it is under a

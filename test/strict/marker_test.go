@@ -206,3 +206,23 @@ func TestOldServerIsRefused(t *testing.T) {
 	wantEmpty(t, s)
 	newClient(t, nodesOf(s), withoutStrict(long)).cycle(lockKey)
 }
+
+func TestOtherMaxTTLIsReported(t *testing.T) {
+	parallel(t)
+	s := startServer(t, redisproc.Options{})
+	newClient(t, nodesOf(s), long).waitConnected(s)
+	for maxTTL, want := range map[time.Duration]string{time.Minute: "longer", time.Hour: "", 2 * time.Hour: "shorter"} {
+		cfg := withTTL(maxTTL)
+		report, err := redlock.Audit(t.Context(), nodesOf(s), cfg)
+		check(t, err)
+		findings := fmt.Sprint(report.Findings)
+		for _, text := range []string{findings, newClient(t, nodesOf(s), cfg).wantQuarantined(lockKey, node.CauseRestart).Error()} {
+			if strings.Contains(text, want+" MaxTTL of about 1h0m0s") != (want != "") {
+				t.Errorf("MaxTTL %v: got %q, want the marker's MaxTTL described as %q", maxTTL, text, want)
+			}
+		}
+		if strings.Contains(findings, "has a marker from a client with a longer MaxTTL") != (want == "longer") {
+			t.Errorf("MaxTTL %v: got %s, want a note only if the marker's MaxTTL is longer", maxTTL, findings)
+		}
+	}
+}

@@ -98,6 +98,9 @@ type member struct {
 	cause   node.QuarantineCause // kind of that event
 	news    bool                 // NewQuarantine has not returned this quarantine yet
 	marker  markerWatch          // used only with Rules.Strict
+
+	first       bool          // the quarantine began when this client first reached the node
+	otherMaxTTL time.Duration // Rules.OtherMaxTTL of the last accepted marker
 }
 
 // quarantine starts a quarantine that lasts until the given time, unless the
@@ -105,6 +108,7 @@ type member struct {
 func (n *member) quarantine(until, since time.Duration, cause node.QuarantineCause, what string) {
 	if n.cause == "" || until >= n.until {
 		n.until, n.since, n.cause, n.what, n.news = until, since, cause, what, true
+		n.first = false
 	}
 }
 
@@ -184,6 +188,7 @@ func (n *member) observePeer(p node.Peer, at, need time.Duration, r Rules) {
 		quarantine(at, node.CauseNewVoter, "does not report its uptime, and was first contacted")
 	case n.run == "":
 		quarantine(at-max(0, p.Uptime), node.CauseRestart, "restarted")
+		n.first = !IsOutdated(p.Version) // the advice for a first quarantine needs Strict
 	case restarted:
 		quarantine(at, node.CauseRestart, "restarted")
 	}
@@ -246,6 +251,7 @@ func (e *Electorate) quarantined(i int, began, at time.Duration) *node.Quarantin
 		Why:    fmt.Sprintf("%s %v ago", n.what, node.Rounded(at-n.since)),
 		MaxTTL: e.rules.MaxTTL,
 		Cause:  n.cause,
+		Advice: e.rules.adviceFor(n),
 	}
 }
 

@@ -188,13 +188,14 @@ func TestQuarantineAppliesAtRoundStart(t *testing.T) {
 }
 
 func TestQuarantineErrorReportsDurationAndCause(t *testing.T) {
+	const advice = " (" + UnusedFix + ", and set Config.Strict or -strict)"
 	for want, c := range map[string]struct {
 		meet []node.Peer
 		at   time.Duration
 	}{
-		"quarantined for 9s more: restarted 3s ago, MaxTTL 10s":              {[]node.Peer{master("a", "d", 3*time.Second)}, 0},
+		"quarantined for 9s more: restarted 3s ago, MaxTTL 10s" + advice:     {[]node.Peer{master("a", "d", 3*time.Second)}, 0},
 		"quarantined for 12s more: restarted 1ms ago, MaxTTL 10s":            {[]node.Peer{master("a", "d", month), master("b", "e", 0)}, time.Millisecond},
-		"quarantined for 500ms more: restarted 12s ago, MaxTTL 10s":          {[]node.Peer{master("a", "d", 0)}, 11500 * time.Millisecond},
+		"quarantined for 500ms more: restarted 12s ago, MaxTTL 10s" + advice: {[]node.Peer{master("a", "d", 0)}, 11500 * time.Millisecond},
 		"quarantined for 12s more: had its data replaced 0s ago, MaxTTL 10s": {[]node.Peer{master("a", "d", month), master("a", "e", month)}, 0},
 		"quarantined for 10s more: became a voter 2s ago, MaxTTL 10s":        {[]node.Peer{{RunID: "a", Replica: true}, master("a", "d", month)}, 2 * time.Second},
 	} {

@@ -175,3 +175,22 @@ func (r Rules) PlanInit(peers []node.Peer, found []node.Marker) (next []node.Mar
 	}
 	return next, errs
 }
+
+// PlanInitUnused is like [Rules.PlanInit] for nodes on which no client holds a lock, so
+// that none needs a quarantine. It also replaces outdated markers. A valid marker keeps
+// its ID and TTL, because running clients would take new ones for a loss of data.
+func (r Rules) PlanInitUnused(peers []node.Peer, found []node.Marker) (next []node.Marker, errs []error) {
+	next, errs = make([]node.Marker, len(peers)), make([]error, len(peers))
+	for i, p := range peers {
+		switch m, err := readMarker(found[i], len(peers)); {
+		case err != nil:
+			errs[i] = err
+		case !r.vouchesFor(m, found[i].TTL, p):
+			next[i] = newMarker(p, 0, len(peers))
+		case m.wait != 0 && markerAge(m.id, found[i].TTL) < max(m.wait, r.Quarantine()):
+			m.wait = 0
+			next[i] = node.Marker{Value: m.String()}
+		}
+	}
+	return next, errs
+}

@@ -135,6 +135,7 @@ func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marke
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	n := &e.nodes[i]
+	n.otherMaxTTL = e.rules.OtherMaxTTL(found)
 	w := &n.marker
 	switch ahead := p.Time.Sub(now.Wall()); {
 	case w.id == 0 && !p.Time.IsZero() && ahead > firstClockTolerance:
@@ -150,6 +151,7 @@ func (e *Electorate) AcceptMarker(i int, p node.Peer, replaced, found node.Marke
 		default:
 			n.quarantine(written+wait, written, node.CauseNewMarker, "got a new marker key")
 		}
+		n.first = true
 	case w.id != m.id && w.run != p.RunID:
 		if p.ReplicationID == "" && knowsUptime(p) && p.Uptime <= received-w.latest+uptimeTolerance {
 			n.quarantine(at+wait, at, node.CauseRestart, "restarted")

@@ -1,0 +1,153 @@
+package redlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+const (
+	initTimeout    = 5 * time.Second // how long Init waits for each reply
+	maxCounterLead = time.Second     // how far a node lets a fence counter run ahead of its clock
+)
+
+var errMarkerRaced = errors.New("a running client has just written the marker key: stop the clients, and try again")
+
+// Init writes the marker key of [Config.Strict] on each node that has none. It
+// never replaces a marker. nodes and cfg must match those of the clients, except
+// that Strict is implied.
+//
+// If no node has a marker, and all report that they started within one quarantine
+// period and were never replicas, they vote at once. Otherwise each node that gets
+// a marker is quarantined from now, instead of from the first contact by a client.
+// If no client holds a lock, [InitUnused] avoids that wait.
+//
+// Call Init when you provision nodes, never at program start. It cannot tell new
+// nodes from nodes that have all just lost their data, and locks may still be held
+// on those.
+//
+// Init writes nothing unless every node replies and is eligible to vote. If a write
+// fails, it is safe to call Init again. The error wraps [ErrInvalid] if nodes or
+// cfg is invalid, or ctx's error if ctx is done.
+func Init(ctx context.Context, nodes []Node, cfg Config) error {
+	return initMarkers(ctx, nodes, cfg, protocol.Rules.PlanInit, 0)
+}
+
+// InitUnused is like [Init], but the caller asserts that no client holds or is acquiring
+// a lock under cfg.KeyPrefix. The nodes then vote at once for new Lockers with
+// [Config.Strict], however long they have run, and also after a restart or a failover.
+// A running Locker still completes any quarantine that it has started.
+//
+// InitUnused never replaces a valid marker, so it does not disturb running Lockers. If
+// such a marker records a quarantine that is not over, it only clears that record.
+//
+// If the assertion is false, a lock that the nodes have lost can get a second holder.
+// Call InitUnused when you provision nodes or in tests, never at program start: an
+// empty standby that has just taken over an address looks like an unused server.
+//
+// With [Config.Fenced], InitUnused waits a second before it writes, because a lost fence
+// counter can be that far ahead of the clock. If the nodes have just lost their data,
+// first wait twice as long as the largest error of any clock.
+func InitUnused(ctx context.Context, nodes []Node, cfg Config) error {
+	var delay time.Duration
+	if cfg.Fenced {
+		delay = maxCounterLead
+	}
+	return initMarkers(ctx, nodes, cfg, protocol.Rules.PlanInitUnused, delay)
+}
+
+// An initPlan decides which markers to write. See [protocol.Rules.PlanInit].
+type initPlan func(r protocol.Rules, peers []Peer, found []node.Marker) (next []node.Marker, barred []error)
+
+// initMarkers reads the markers of all nodes, and writes those that plan returns. If
+// there are any, it waits for delay between the two steps.
+func initMarkers(ctx context.Context, nodes []Node, cfg Config, plan initPlan, delay time.Duration) error {
+	cfg.Strict = true
+	cfg, nodes, err := prepare(nodes, cfg)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	key, rules := cfg.markerKey(), cfg.votingRules()
+	voters := protocol.NewElectorate(nodeNames(nodes), rules, cfg.Clock.Now())
+	conns, peers, found := make([]Conn, len(nodes)), make([]Peer, len(nodes)), make([]node.Marker, len(nodes))
+	defer func() {
+		for _, conn := range conns {
+			if conn != nil {
+				conn.Close()
+			}
+		}
+	}()
+
+	err = initEach(ctx, nodes, func(i int) error {
+		conn, err := nodes[i].Connect(ctx, initTimeout)
+		if err != nil {
+			return err
+		}
+		context.AfterFunc(ctx, func() { conn.Close() }) // interrupts a call on conn
+		conns[i], peers[i] = conn, conn.Peer()
+		if err := voters.Admit(i, peers[i], cfg.Clock.Now()); err != nil {
+			return err
+		}
+		found[i], err = swapMarker(ctx, conn, key, "", node.Marker{})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	next, barred := plan(rules, peers, found)
+	if err := initEach(ctx, nodes, func(i int) error { return barred[i] }); err != nil {
+		return err
+	}
+	writes := slices.ContainsFunc(next, func(m node.Marker) bool { return m.Value != "" })
+	if writes && delay > 0 && clock.Sleep(ctx, cfg.Clock, delay) != nil {
+		return &lockerError{"init", contextError(ctx)}
+	}
+	err = initEach(ctx, nodes, func(i int) (err error) {
+		found[i], err = swapMarker(ctx, conns[i], key, found[i].Value, next[i])
+		return cmp.Or(err, protocol.CheckWritten(next[i], found[i]))
+	})
+	if err != nil {
+		return err
+	}
+	// A client may have written a marker first, with a quarantine or another node count.
+	next, barred = plan(rules, peers, found)
+	return initEach(ctx, nodes, func(i int) error {
+		if barred[i] == nil && next[i].Value != "" {
+			return errMarkerRaced
+		}
+		return barred[i]
+	})
+}
+
+// initEach runs one step of Init on all nodes concurrently, and returns an error
+// that names the nodes on which it failed.
+func initEach(ctx context.Context, nodes []Node, step func(i int) error) error {
+	errs := make([]error, len(nodes))
+	var steps sync.WaitGroup
+	for i, n := range nodes {
+		steps.Go(func() {
+			if err := step(i); err != nil {
+				errs[i] = fmt.Errorf("%s: %w", n, withRemedy(err))
+			}
+		})
+	}
+	steps.Wait()
+	switch err := joinErrors(errs...); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return &lockerError{"init", contextError(ctx)}
+	default:
+		return &lockerError{"init", err}
+	}
+}
