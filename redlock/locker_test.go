@@ -203,8 +203,8 @@ func goSnippet(t *testing.T, path, prefix string) string {
 }
 
 // TestREADMEProgram combines the README's first program with checkNodes and
-// outcome from docs/recipes.md, and runs it on newly started servers. The first
-// case succeeds. The others insert a statement or change the servers to cause
+// outcome from docs/recipes.md, and runs it on a newly started server. The first
+// case succeeds. The others insert a statement or change the server to cause
 // each kind of failure.
 func TestREADMEProgram(t *testing.T) {
 	if testing.Short() {
@@ -212,8 +212,8 @@ func TestREADMEProgram(t *testing.T) {
 	}
 	t.Parallel()
 	program := goSnippet(t, "../README.md", "package main")
-	if lines := strings.Count(program, "\n"); lines > 30 {
-		t.Errorf("the README's program has %d lines, want at most 30", lines)
+	if lines := strings.Count(program, "\n"); lines > 35 {
+		t.Errorf("the README's program has %d lines, want at most 35", lines)
 	}
 	replace := func(old, new string) {
 		if strings.Count(program, old) != 1 {
@@ -221,21 +221,17 @@ func TestREADMEProgram(t *testing.T) {
 		}
 		program = strings.Replace(program, old, new, 1)
 	}
+	servers, nodes := startServers(t, 1)
+	server := servers[0]
+	replace("127.0.0.1:6379", server.Addr())
 	if serverVersion(t) < 7 {
-		replace(", Strict: true", "") // Redis 6.0 is too old for it
+		replace("Strict: true", "DurableNodes: true") // Redis 6.0 is too old for Strict
+	} else if err := InitUnused(t.Context(), nodes, Config{KeyPrefix: "lock:"}); err != nil {
+		t.Fatal(err)
 	}
-	servers, _ := startServers(t, 3)
-	for i, s := range servers {
-		replace(fmt.Sprint("127.0.0.1:700", i+1), s.Addr())
-	}
-	onAll := func(command ...any) func() {
-		return func() {
-			for _, s := range servers {
-				s.do(t, command...)
-			}
-		}
-	}
-	const shortWait = "ctx, cancel = context.WithTimeout(ctx, 2*time.Second)"
+	// Allow for a busy machine, but not for a quarantine.
+	replace("AfterFunc(time.Second", "AfterFunc(5*time.Second")
+	onServer := func(command ...any) func() { return func() { server.do(t, command...) } }
 	tests := []struct {
 		setUp          func()
 		before, inside string   // statements before Do and inside its function
@@ -243,22 +239,22 @@ func TestREADMEProgram(t *testing.T) {
 		wantLogs       []string // other text that the output must contain
 	}{
 		{want: "done\n"},
+		{inside: `if wait.Stop() { log.Fatal("the limit applies to the work") }`, want: "done\n"},
 		{inside: `return errors.New("sold out")`, want: "work failed"},
-		{inside: `cancel()`, want: "work failed"},
+		{inside: `cancel(nil)`, want: "work failed"},
 		{inside: `_, err := locker.TryAcquire(ctx, "stock:42"); return err`, want: "work failed"},
 		{inside: `go locker.Close(context.Background()); <-ctx.Done()`, want: "lock ended early"},
 		{before: `locker.Close(ctx)`, want: "not started: canceled"},
-		{before: `cancel()`, want: "not started: canceled"},
+		{before: `cancel(nil)`, want: "not started: canceled"},
 		{
-			setUp: onAll("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "lock ended early",
+			setUp: onServer("acl", "setuser", "default", "-pexpire"), inside: `<-ctx.Done()`, want: "lock ended early",
 			wantLogs: []string{"failed (work started: true): redlock: release", "; function returned: context canceled"},
 		},
-		{setUp: onAll("set", "stock:42", "other"), before: shortWait, want: "not started: lock is held"},
+		{setUp: onServer("set", "lock:stock:42", "other"), want: "not started: lock is held", wantLogs: []string{"gave up waiting"}},
 		{
-			setUp: func() { servers[0].Kill(); servers[1].Kill() }, before: shortWait, want: "not started: too few nodes",
+			setUp: func() { server.Kill() }, want: "not started: too few nodes",
 			wantLogs: []string{
-				"problem: " + servers[0].Addr() + " does not answer", // from checkNodes
-				"problem: " + servers[1].Addr() + " does not answer",
+				"problem: " + server.Addr() + " does not answer", // from checkNodes
 				"failed (work started: false)",
 			},
 		},
@@ -269,7 +265,7 @@ func TestREADMEProgram(t *testing.T) {
 		inside += fmt.Sprintf("if os.Args[1] == `%d` { %s }\n", i, test.inside)
 	}
 	const check = "if err := checkNodes(ctx, locker); err != nil { log.Fatal(err) }\n"
-	replace(`"log"`, `"errors"; "log"; "os"`)
+	replace(`"log"`, `"log"; "os"`)
 	replace("err = locker.Do(", check+before+"err = locker.Do(")
 	replace("return ctx.Err()", inside+"return ctx.Err()")
 	replace("\n}\n", "\nlog.Print(`outcome: `, outcome(err))\n}\n") // at the end of main
