@@ -65,7 +65,7 @@ release:
     owner: quorumlock
     name: quorumlock
   prerelease: auto
-  header: See the [changelog](https://github.com/quorumlock/quorumlock/blob/{{ .Tag }}/CHANGELOG.md).
+  header: See the [upgrade steps](https://github.com/quorumlock/quorumlock/blob/{{ .Tag }}/docs/upgrading.md).
 
 changelog:
   disable: true
