@@ -1,0 +1,63 @@
+// Counter increments a value under a lock, on one Redis server. Prepare the server
+// once, and then run several copies from the root of the repository:
+//
+//	go run ./cmd/redlock init -unused -nodes 127.0.0.1:6379 -prefix example:lock:
+//	for i in 1 2 3; do go run ./examples/counter & done; wait
+//
+// Each copy adds 100 to the key example:counter, so the highest value printed is 300.
+// Without the lock, the copies would overwrite each other's updates.
+//
+// The server must run Redis 6.2.7 or later, and must not evict keys.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/redlock"
+)
+
+func main() {
+	addr := flag.String("addr", "127.0.0.1:6379", "address of the Redis server")
+	flag.Parse()
+	if err := run(context.Background(), *addr); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, addr string) error {
+	client := redis.NewClient(&redis.Options{Addr: addr})
+	defer client.Close()
+	locker, err := redlock.New([]redlock.Node{redlock.FromClient(client)}, redlock.Config{Strict: true, KeyPrefix: "example:lock:"})
+	if err != nil {
+		return err
+	}
+	defer locker.Close(ctx)
+
+	value := 0
+	// GET and SET stand for work that one command, such as INCR, cannot do.
+	increment := func(ctx context.Context, _ *redlock.Lease) error {
+		old, err := client.Get(ctx, "example:counter").Int()
+		if err != nil && !errors.Is(err, redis.Nil) {
+			return err
+		}
+		value = old + 1
+		return client.Set(ctx, "example:counter", value, 0).Err()
+	}
+	for range 100 {
+		ctx, cancel := context.WithTimeout(ctx, 15*time.Second) // outlasts the lock of a crashed copy
+		err := locker.Do(ctx, "counter", increment)
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	fmt.Println(value)
+	return nil
+}
