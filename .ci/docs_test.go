@@ -54,6 +54,20 @@ func TestRecipesMatchTheirTests(t *testing.T) {
 	}
 }
 
+func TestRecipesPageShowsTestedCode(t *testing.T) {
+	const page, file = "docs/recipes.md", "redlock/recipes_example_test.go"
+	_, tested, _ := strings.Cut(strings.Join(lines(t, "../"+file), "\n"), "\n)\n") // after the imports
+	for _, block := range regexp.MustCompile("(?s)```go(\n.*?)```").FindAllStringSubmatch(strings.Join(lines(t, "../"+page), "\n"), -1) {
+		if !strings.Contains(tested, block[1]) {
+			t.Errorf("this code in %s has no identical copy in %s:%s", page, file, block[1])
+		}
+		tested = strings.Replace(tested, block[1], "", 1)
+	}
+	if strings.TrimSpace(tested) != "" {
+		t.Errorf("this code in %s is missing from %s:%s", file, page, tested)
+	}
+}
+
 func TestProblemsFindsBrokenReferences(t *testing.T) {
 	found := problems(t, "testdata/broken.md")
 	for _, want := range []string{
@@ -179,7 +193,7 @@ func anchors(page []string) (names []string) {
 // packages lists the packages that snippets may use without an import.
 var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
-	"synctest": "testing/synctest", "testing": "testing", "time": "time",
+	"bytes": "bytes", "sha256": "crypto/sha256", "synctest": "testing/synctest", "testing": "testing", "time": "time",
 	"miniredis":   "github.com/alicebob/miniredis/v2",
 	"gocron":      "github.com/go-co-op/gocron/v2",
 	"redsync":     "github.com/go-redsync/redsync/v4",

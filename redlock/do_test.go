@@ -3,8 +3,6 @@ package redlock_test
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log"
 	"testing"
 	"time"
 
@@ -38,20 +36,4 @@ func TestTryDoRunsImmediatelyOrFails(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-// The first client to acquire the lock generates the report. Other clients skip
-// the work instead of waiting.
-func ExampleLocker_TryDo() {
-	locker, err := redlock.Dial(urls, redlock.Config{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer locker.Close(context.Background())
-	err = locker.TryDo(context.Background(), "report:2026-11", func(ctx context.Context, _ *redlock.Lease) error {
-		return placeOrder(ctx)
-	})
-	if errors.Is(err, redlock.ErrHeld) {
-		fmt.Println("another client is generating the report")
-	}
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"log/slog"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -15,61 +13,61 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// The examples need five Redis masters, so go test compiles but does not run
-// them.
-var urls = []string{
-	"redis://127.0.0.1:7101", "redis://127.0.0.1:7102", "redis://127.0.0.1:7103",
-	"redis://127.0.0.1:7104", "redis://127.0.0.1:7105",
+func Example() {
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	// Do waits for the lock, renews it while the function runs, and releases it.
+	err := locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
+		fmt.Println("holding", lease.Key())
+		return ctx.Err() // ctx is canceled if the lock is lost
+	})
+	switch ran := redlock.Ran(err); {
+	case err == nil:
+		fmt.Println("done")
+	case ran && (errors.Is(err, redlock.ErrLost) || errors.Is(err, redlock.ErrClosed)):
+		fmt.Println("lock ended early; check for partial work:", err)
+	case ran:
+		fmt.Println("work failed:", err)
+	case errors.Is(err, redlock.ErrHeld):
+		fmt.Println("not started: lock is held; retry later:", err)
+	case errors.Is(err, redlock.ErrNoQuorum), errors.Is(err, redlock.ErrTooSlow):
+		fmt.Println("not started: too few nodes replied in time:", err)
+	default:
+		fmt.Println("not started: canceled, closed or invalid:", err)
+	}
+	// Output:
+	// holding stock:42
+	// done
 }
 
-func placeOrder(context.Context) error { return nil }
-
-func Example() {
-	locker, err := redlock.Dial(urls, redlock.Config{TTL: 5 * time.Second, Strict: true})
+// This example needs three Redis servers.
+func ExampleDial() {
+	ctx := context.Background()
+	urls := []string{"redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379"}
+	locker, err := redlock.Dial(urls, redlock.Config{Strict: true})
 	if err != nil {
 		log.Fatal(err) // invalid URL or setting
 	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		locker.Close(ctx)
-	}()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
+	defer locker.Close(ctx)
 
 	// Audit at startup: a wrong address or password for one node would
 	// otherwise go unnoticed until more nodes fail. The report also shows how
 	// long newly started nodes remain quarantined.
 	report, err := locker.Audit(ctx)
 	if err != nil {
-		log.Print(err)
-		return
+		log.Fatal(err)
 	}
-	for _, f := range report.Findings {
-		if f.Severity != redlock.Note {
-			log.Print(f)
+	for _, finding := range report.Findings {
+		if finding.Severity != redlock.Note {
+			log.Print(finding)
 		}
-	}
-
-	err = locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
-		return placeOrder(ctx) // ctx is canceled if the lock is lost
-	})
-	switch ran := redlock.Ran(err); {
-	case err == nil:
-		log.Print("done")
-	case ran && (errors.Is(err, redlock.ErrLost) || errors.Is(err, redlock.ErrClosed)):
-		log.Print("lock ended early; check for partial work: ", err)
-	case ran:
-		log.Print("work failed: ", err)
-	case errors.Is(err, redlock.ErrHeld):
-		log.Print("not started: lock is held; retry later: ", err)
-	case errors.Is(err, redlock.ErrNoQuorum), errors.Is(err, redlock.ErrTooSlow):
-		log.Print("not started: too few nodes replied in time: ", err)
-	default:
-		log.Print("not started: canceled, closed or invalid: ", err)
 	}
 }
 
+// This example needs a Sentinel group. For a program that uses a single server, see
+// examples/counter in the repository.
 func ExampleFromClient() {
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName:    "main",
@@ -86,7 +84,10 @@ func ExampleFromClient() {
 	defer cancel()
 	defer locker.Close(ctx)
 
-	err = locker.Do(ctx, "stock:42", func(ctx context.Context, _ *redlock.Lease) error { return placeOrder(ctx) })
+	err = locker.Do(ctx, "stock:42", func(ctx context.Context, lease *redlock.Lease) error {
+		fmt.Println("holding", lease.Key())
+		return nil
+	})
 	if err != nil {
 		log.Print(err)
 	}
@@ -94,7 +95,7 @@ func ExampleFromClient() {
 
 // Call Init from the program that provisions the nodes, never from their clients.
 func ExampleInit() {
-	nodes, err := redlock.ParseNodes(urls...)
+	nodes, err := redlock.ParseNodes("redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -103,157 +104,234 @@ func ExampleInit() {
 	}
 }
 
-func ExampleLocker_TryAcquire() {
-	locker, err := redlock.New([]redlock.Node{
-		redlock.Redis(&redis.Options{Addr: "10.0.0.1:6379"}),
-		redlock.Redis(&redis.Options{Addr: "10.0.0.2:6379"}),
-		redlock.Redis(&redis.Options{Addr: "10.0.0.3:6379"}),
-	}, redlock.Config{KeyPrefix: "lock:"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		locker.Close(ctx)
-	}()
+// Set Config.Name to the host name, so that other clients can see which host holds a lock.
+func ExampleConfig_name() {
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{Name: "orders-7f9c4"}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
 
-	lease, err := locker.TryAcquire(context.Background(), "report:2026-11")
-	if errors.Is(err, redlock.ErrHeld) {
-		return // another process is generating the report
-	}
+	lease, err := locker.Acquire(ctx, "stock:42")
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer func() {
-		if err := lease.Release(context.Background()); err != nil {
-			log.Print(err)
-		}
-	}()
-	lease.KeepAlive()
-	if err := placeOrder(lease.Context()); err != nil {
-		log.Print(err)
+	defer lease.Release(ctx)
+
+	// In any process:
+	state, err := locker.Inspect(ctx, "stock:42")
+	if err != nil {
+		log.Fatal(err)
 	}
+	fmt.Println(state.Key, "is held by", state.HolderName)
+	// Output: stock:42 is held by orders-7f9c4
 }
 
-// This example counts failures by cause, and logs each lease's key, token
-// digest, time to acquire, time left at release, and outcome.
+func ExampleLocker_TryAcquire() {
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	lease, err := locker.TryAcquire(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
+	lease.KeepAlive() // renews until Release; pass lease.Context() to the work
+	fmt.Println("first caller: acquired")
+
+	if _, err := locker.TryAcquire(ctx, "report"); errors.Is(err, redlock.ErrHeld) {
+		fmt.Println("second caller: lock is held")
+	}
+	if err := lease.Release(ctx); err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// first caller: acquired
+	// second caller: lock is held
+}
+
+// This example skips the work, instead of waiting, while another caller holds the lock.
+func ExampleLocker_TryDo() {
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	generateReport := func() {
+		err := locker.TryDo(ctx, "report", func(ctx context.Context, _ *redlock.Lease) error {
+			fmt.Println("generating the report")
+			return nil
+		})
+		if !redlock.Ran(err) && errors.Is(err, redlock.ErrHeld) {
+			fmt.Println("skipped: lock is held")
+		} else if err != nil {
+			log.Fatal(err)
+		}
+	}
+	generateReport()
+
+	other, err := locker.Acquire(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer other.Release(ctx)
+	generateReport()
+	// Output:
+	// generating the report
+	// skipped: lock is held
+}
+
+// This example counts lock events. To log them, use package tracelog.
 func ExampleTrace() {
-	logger := slog.New(slog.NewTextHandler(os.Stdout, nil))
-	var held, noQuorum, tooSlow, notReleased, lost atomic.Int64
+	var acquired, held, failed, lost atomic.Int64 // hooks may run concurrently
 	trace := &redlock.Trace{
 		Acquired: func(e redlock.AcquireEvent) {
 			switch {
+			case e.Err == nil:
+				acquired.Add(1)
 			case errors.Is(e.Err, redlock.ErrHeld):
 				held.Add(1)
-			case errors.Is(e.Err, redlock.ErrNoQuorum):
-				noQuorum.Add(1)
-			case errors.Is(e.Err, redlock.ErrTooSlow):
-				tooSlow.Add(1)
+			default:
+				failed.Add(1)
 			}
-			logger.Info("acquired", "key", e.Key, "token", e.Token, "took", e.Elapsed, "attempts", e.Attempts, "err", e.Err)
 		},
-		Released: func(e redlock.ReleaseEvent) {
-			if e.Err != nil {
-				notReleased.Add(1)
-			}
-			logger.Info("released", "key", e.Key, "token", e.Token, "held", e.Held, "left", e.Remaining, "err", e.Err)
-		},
-		Lost: func(e redlock.LostEvent) {
-			lost.Add(1)
-			logger.Error("lost", "key", e.Key, "token", e.Token, "held", e.Held, "err", e.Err)
-		},
-		Node: func(e redlock.NodeEvent) {
-			logger.Warn("node", "node", e.Node, "up", e.Up, "err", e.Err)
-		},
+		Lost: func(redlock.LostEvent) { lost.Add(1) },
 	}
-	locker, err := redlock.Dial(urls, redlock.Config{Trace: trace})
-	if err != nil {
-		log.Fatal(err)
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{Trace: trace}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	for _, key := range []string{"stock:42", "stock:7", "stock:42"} {
+		if lease, err := locker.TryAcquire(ctx, key); err == nil {
+			defer lease.Release(ctx)
+		}
 	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		locker.Close(ctx)
-	}()
+	fmt.Printf("%d acquired, %d already held, %d failed, %d lost\n", acquired.Load(), held.Load(), failed.Load(), lost.Load())
+	// Output: 2 acquired, 1 already held, 0 failed, 0 lost
 }
 
-// This example uses a short TTL for most locks and a longer one for a slow job.
-// Both Lockers share the same connections.
+// This example gives one lock a TTL of 30 s instead of 10 s. The lock survives longer
+// pauses, but blocks others for longer after a crash. Both Lockers share their connections.
 func ExampleLocker_WithTTL() {
-	locker, err := redlock.Dial(urls, redlock.Config{TTL: 3 * time.Second, MaxTTL: time.Minute})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		locker.Close(ctx)
-	}()
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
 
-	slow, err := locker.WithTTL(time.Minute)
+	tolerant, err := locker.WithTTL(30 * time.Second)
 	if err != nil {
 		log.Fatal(err)
 	}
-	lease, err := slow.TryAcquire(context.Background(), "rebuild:index")
+	err = tolerant.Do(ctx, "rebuild:index", func(ctx context.Context, lease *redlock.Lease) error {
+		fmt.Println("valid for about", lease.Remaining().Round(5*time.Second))
+		return nil
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(lease.Remaining() > 50*time.Second)
-	lease.Release(context.Background())
+	// Output: valid for about 30s
 }
 
 // This example locks all items of an order, so that no other process can sell
 // any of them while the order is placed.
 func ExampleLocker_DoAll() {
-	locker, err := redlock.Dial(urls, redlock.Config{Fenced: true})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer locker.Close(context.Background())
-	order := []string{"stock:42", "stock:7"}
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
 
-	err = locker.DoAll(context.Background(), order, func(ctx context.Context, leases redlock.Leases) error {
-		for _, item := range order {
-			fmt.Println(item, leases[item].Fence()) // pass this fencing token to the stock update
+	items := []string{"stock:42", "stock:7"}
+	err := locker.DoAll(ctx, items, func(ctx context.Context, leases redlock.Leases) error {
+		for _, item := range items {
+			// Pass the item's fencing token, leases[item].Fence(), to its stock update.
+			fmt.Println("holding", leases[item].Key())
 		}
-		return placeOrder(ctx) // ctx is canceled if any of the locks is lost
+		return ctx.Err() // ctx is canceled if any of the locks is lost
 	})
 	if err != nil {
-		fmt.Println(err)
+		log.Fatal(err)
 	}
+	// Output:
+	// holding stock:42
+	// holding stock:7
 }
 
-// This example reads the catalog at the same time as other readers, but never
-// while a process rebuilds it under Do with the same key.
+// This example reads the catalog at the same time as another reader, and excludes writers.
 func ExampleLocker_DoShared() {
-	locker, err := redlock.Dial(urls, redlock.Config{Fair: true})
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{Fair: true}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	other, err := locker.AcquireShared(ctx, "catalog")
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer locker.Close(context.Background())
+	defer other.Release(ctx)
 
-	err = locker.DoShared(context.Background(), "catalog", func(ctx context.Context, _ *redlock.Lease) error {
-		return placeOrder(ctx) // ctx is canceled if the lock is lost
+	err = locker.DoShared(ctx, "catalog", func(ctx context.Context, _ *redlock.Lease) error {
+		fmt.Println("reading beside another reader")
+		if _, err := locker.TryAcquire(ctx, "catalog"); errors.Is(err, redlock.ErrHeld) {
+			fmt.Println("a writer must wait")
+		}
+		return nil
 	})
 	if err != nil {
-		fmt.Println(err)
+		log.Fatal(err)
 	}
+	// Output:
+	// reading beside another reader
+	// a writer must wait
 }
 
-// This example limits the calls to a supplier to three at a time, over all processes.
+// This example limits the calls to a supplier to two at a time, over all processes.
 func ExampleLocker_DoSlot() {
-	locker, err := redlock.Dial(urls, redlock.Config{Fair: true}) // Fair is optional
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	const slots = 2
+	other, err := locker.AcquireSlot(ctx, "supplier", slots)
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer locker.Close(context.Background())
+	defer other.Release(ctx)
 
-	err = locker.DoSlot(context.Background(), "supplier", 3, func(ctx context.Context, lease *redlock.Lease) error {
-		fmt.Println(lease.Key()) // "supplier:slot:0", "supplier:slot:1" or "supplier:slot:2"
-		return placeOrder(ctx)
+	err = locker.DoSlot(ctx, "supplier", slots, func(ctx context.Context, _ *redlock.Lease) error {
+		fmt.Println("the second caller has a slot")
+		if _, err := locker.TryAcquireSlot(ctx, "supplier", slots); errors.Is(err, redlock.ErrHeld) {
+			fmt.Println("a third must wait")
+		}
+		return nil
 	})
 	if err != nil {
-		fmt.Println(err)
+		log.Fatal(err)
 	}
+	// Output:
+	// the second caller has a slot
+	// a third must wait
+}
+
+// A request handler locks an order, and a worker continues under the same lock.
+func ExampleLocker_TakeOver() {
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{Fenced: true}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	// In the handler:
+	first, err := locker.Acquire(ctx, "order:7")
+	if err != nil {
+		log.Fatal(err)
+	}
+	handoverToken, err := first.HandOver() // send it with the job
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	// In the worker:
+	lease, err := locker.TakeOver(ctx, "order:7", handoverToken)
+	if err != nil {
+		log.Fatal(err) // ErrLost: the handover token has expired or been used
+	}
+	defer lease.Release(ctx)
+	lease.KeepAlive()
+	fmt.Println("the worker holds", lease.Key())
+	fmt.Println("same fencing token:", lease.Fence() == first.Fence())
+	// Output:
+	// the worker holds order:7
+	// same fencing token: true
 }

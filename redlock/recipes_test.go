@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +16,51 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlocktest"
 )
+
+func TestStartupRecipeLogsFailedNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var logged strings.Builder
+		defer log.SetOutput(log.Writer())
+		log.SetOutput(&logged)
+		nodes := redlocktest.NewNodes(3)
+		nodes[1].Down()
+		if err := checkNodes(t.Context(), nodes.Locker(t, redlock.Config{})); err != nil || !strings.Contains(logged.String(), "problem: node2") {
+			t.Errorf("got %v and log %q, want a problem with node2", err, &logged)
+		}
+	})
+}
+
+func TestErrorRecipeDistinguishesWorkFromLock(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		locker := redlocktest.New(t)
+		var inner error
+		outer := locker.Do(t.Context(), "k", func(ctx context.Context, _ *redlock.Lease) error {
+			inner = locker.TryDo(ctx, "k", func(context.Context, *redlock.Lease) error { return nil })
+			return inner
+		})
+		if !strings.HasPrefix(outcome(inner), "not started: lock is held") || outcome(outer) != "work failed" {
+			t.Errorf("got %q for the inner call and %q for the outer one", outcome(inner), outcome(outer))
+		}
+	})
+}
+
+func TestOrderRecipeHoldsBothKeys(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		nodes := redlocktest.NewNodes(3)
+		other, held := nodes.Locker(t, redlock.Config{}), 0
+		err := placeOrder(t.Context(), nodes.Locker(t, redlock.Config{}), func(ctx context.Context, leases redlock.Leases) error {
+			for key := range leases {
+				if _, err := other.TryAcquire(ctx, key); errors.Is(err, redlock.ErrHeld) {
+					held++
+				}
+			}
+			return nil
+		})
+		if held != 2 || err != nil {
+			t.Errorf("got %d held keys, %v; want 2", held, err)
+		}
+	})
+}
 
 type memory struct{ sync.Map }
 
@@ -34,7 +81,7 @@ func TestCacheRecipeBuildsValueOnce(t *testing.T) {
 		for range 10 {
 			locker := nodes.Locker(t, redlock.Config{})
 			all.Go(func() {
-				value, err := cached(t.Context(), locker, &c, "front page", func(context.Context) (string, error) {
+				value, err := getOrBuild(t.Context(), locker, &c, "front page", func(context.Context) (string, error) {
 					builds.Add(1)
 					time.Sleep(time.Second)
 					return "news", nil
@@ -59,10 +106,10 @@ func TestWaitLimitRecipeDoesNotLimitWork(t *testing.T) {
 			return ctx.Err()
 		}
 		done := make(chan error)
-		go func() { done <- soon(t.Context(), locker, "k", time.Second, work) }()
+		go func() { done <- doWithMaxWait(t.Context(), locker, "k", time.Second, work) }()
 		synctest.Wait()
 		began := time.Now()
-		if err := soon(t.Context(), locker, "k", time.Second, work); !errors.Is(err, redlock.ErrHeld) || time.Since(began) != time.Second {
+		if err := doWithMaxWait(t.Context(), locker, "k", time.Second, work); !errors.Is(err, redlock.ErrHeld) || time.Since(began) != time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 		if err := <-done; err != nil {
@@ -70,7 +117,7 @@ func TestWaitLimitRecipeDoesNotLimitWork(t *testing.T) {
 		}
 		ended, end := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, end)
-		if err := soon(ended, locker, "k", time.Second, work); !errors.Is(err, context.Canceled) {
+		if err := doWithMaxWait(ended, locker, "k", time.Second, work); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v, want context.Canceled", err)
 		}
 	})
@@ -88,7 +135,7 @@ func TestRedeliveredJobDoesNotOverlap(t *testing.T) {
 			for range deliveries {
 				locker := nodes.Locker(t, cfg)
 				workers.Go(func() {
-					err := runJob(t.Context(), locker, "job", token, func(ctx context.Context, lease *redlock.Lease) error {
+					err := takeOverJob(t.Context(), locker, "job", token, func(ctx context.Context, lease *redlock.Lease) error {
 						if !busy.TryLock() {
 							return errors.New("two workers overlap")
 						}
@@ -124,8 +171,8 @@ func TestShardingRecipeStaysExclusiveWhileAddingSet(t *testing.T) {
 			var inside [20]atomic.Int32
 			moved := 0
 			for process := range 4 {
-				before := sets{"a": a.Locker(t, redlock.Config{}), "b": b.Locker(t, redlock.Config{})}
-				after := sets{"a": before["a"], "b": before["b"], "c": c.Locker(t, redlock.Config{})}
+				before := map[string]*redlock.Locker{"a": a.Locker(t, redlock.Config{}), "b": b.Locker(t, redlock.Config{})}
+				after := map[string]*redlock.Locker{"a": before["a"], "b": before["b"], "c": c.Locker(t, redlock.Config{})}
 				if process%2 == 0 && kinds[0] {
 					after = before
 				} else if process%2 == 0 && kinds[1] {
@@ -133,12 +180,13 @@ func TestShardingRecipeStaysExclusiveWhileAddingSet(t *testing.T) {
 				}
 				for i := range inside {
 					key := fmt.Sprint("stock:", i)
-					if before.of(key) != after.of(key) {
+					from, to := lockerFor(before, key), lockerFor(after, key)
+					if from != to {
 						moved++
 					}
 					all.Go(func() {
 						for range 5 {
-							err := doWhileMoving(t.Context(), before, after, key, func(context.Context) error {
+							err := doWhileMoving(t.Context(), from, to, key, func(context.Context, *redlock.Lease) error {
 								if inside[i].Add(1) != 1 {
 									t.Errorf("%s: %s has two holders", name, key)
 								}

@@ -1,11 +1,8 @@
 package redlock_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log"
-	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -73,23 +70,4 @@ func TestNewRejectsInvalidHolderName(t *testing.T) {
 			t.Errorf("%q: got %v, want ErrInvalid mentioning Config.Name", name, err)
 		}
 	}
-}
-
-// This example sets Config.Name to the host name, so that other clients can see
-// which host holds a lock.
-func ExampleConfig_name() {
-	host, err := os.Hostname()
-	if err != nil {
-		log.Fatal(err)
-	}
-	locker, err := redlock.Dial(urls, redlock.Config{Name: host})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer locker.Close(context.Background())
-	seen, err := locker.Inspect(context.Background(), "stock:42")
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println(seen) // held by orders-7f9c4 (1c9d5b02), expires in 2.1s
 }

@@ -3,69 +3,94 @@ package jobs_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log"
-	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
-	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/jobs"
 )
 
-var locker *redlock.Locker // from redlock.Dial
-
-func sendReport(context.Context) error               { return nil }
-func relayOutbox(context.Context, fence.Token) error { return nil }
-
-// Cron starts this program on every host, and one of them sends the report.
+// Every host calls Once on the hour, and one of them sends the report.
 func ExampleOnce() {
-	err := jobs.Once(context.Background(), locker, "report", 20*time.Second, func(ctx context.Context, _ *redlock.Lease) error {
-		return sendReport(ctx)
-	})
-	switch {
-	case err == nil:
-		log.Print("sent")
-	case redlock.Ran(err):
-		log.Fatalf("failed partway: %v", err)
-	case errors.Is(err, jobs.ErrSkipped):
-		log.Print("left to another host")
-	default:
-		log.Fatalf("perhaps not sent by any host: %v", err)
-	}
-}
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
 
-// Every host calls Ensure at startup and then every ten minutes. One of them sends the
-// report whenever the last one is a day old.
-func ExampleEnsure() {
-	for ; ; time.Sleep(10 * time.Minute) {
-		err := jobs.Ensure(context.Background(), locker, "report", 24*time.Hour, func(ctx context.Context, _ *redlock.Lease) error {
-			return sendReport(ctx)
+	for _, host := range []string{"web1", "web2"} {
+		err := jobs.Once(ctx, locker, "report", 5*time.Minute, func(ctx context.Context, _ *redlock.Lease) error {
+			return nil // send the report here
 		})
-		if err != nil && !errors.Is(err, jobs.ErrSkipped) {
-			log.Printf("not sent: %v", err)
+		switch {
+		case err == nil:
+			fmt.Println(host, "sent the report")
+		case redlock.Ran(err):
+			fmt.Println(host, "failed partway:", err)
+		case errors.Is(err, jobs.ErrSkipped):
+			fmt.Println(host, "skipped this tick")
+		default:
+			fmt.Println("perhaps not sent by any host:", err)
 		}
 	}
+	// Output:
+	// web1 sent the report
+	// web2 skipped this tick
 }
 
-// One process at a time relays messages, until it is shut down.
+// Every host calls Ensure at startup and then every ten minutes. A backup that fails is
+// repeated. After a success, calls skip the backup for a day.
+func ExampleEnsure() {
+	ctx := context.Background()
+	locker := inMemoryLocker(redlock.Config{}) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	for _, host := range []string{"web1", "web2", "web3"} {
+		err := jobs.Ensure(ctx, locker, "backup", 24*time.Hour, func(ctx context.Context, _ *redlock.Lease) error {
+			if host == "web1" {
+				return errors.New("disk full")
+			}
+			return nil
+		})
+		switch {
+		case err == nil:
+			fmt.Println(host, "made the backup")
+		case !redlock.Ran(err) && errors.Is(err, jobs.ErrSkipped):
+			fmt.Println(host, "skipped it")
+		default:
+			fmt.Println(host, "failed:", err)
+		}
+	}
+	// Output:
+	// web1 failed: disk full
+	// web2 made the backup
+	// web3 skipped it
+}
+
+// One process at a time relays messages. When it shuts down, another takes over.
 func ExampleStartElector() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
 	// A leader that is cut off has five seconds to stop before another can start.
-	locker, err := redlock.Dial([]string{os.Getenv("REDLOCK_NODES")}, redlock.Config{TTL: 15 * time.Second, Notice: 5 * time.Second, Fenced: true})
-	if err != nil {
-		log.Fatal(err)
+	cfg := redlock.Config{TTL: 15 * time.Second, Notice: 5 * time.Second, Fenced: true}
+	ctx := context.Background()
+	locker := inMemoryLocker(cfg) // in a program, use redlock.Dial or redlock.New
+	defer locker.Close(ctx)
+
+	leaders := make(chan string)
+	start := func(host string) *jobs.Elector {
+		elector, err := jobs.StartElector(ctx, locker, "outbox", func(ctx context.Context, lease *redlock.Lease) {
+			leaders <- host
+			<-ctx.Done() // relay messages until then, and pass lease.Fence() to each write
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+		return elector
 	}
-	defer locker.Close(context.Background())
-	elector, err := jobs.StartElector(ctx, locker, "outbox", func(ctx context.Context, lease *redlock.Lease) {
-		err := relayOutbox(ctx, lease.Fence()) // runs until ctx is canceled
-		log.Printf("term ended: %v", err)
-	})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer elector.Stop() // waits until the lock has been released
-	<-ctx.Done()
+	web1, web2 := start("web1"), start("web2")
+	defer web2.Stop()
+	fmt.Println(<-leaders, "leads")
+	web1.Stop() // waits until the lock has been released
+	fmt.Println(<-leaders, "leads")
+	// Output:
+	// web1 leads
+	// web2 leads
 }
