@@ -161,19 +161,21 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 		{"}{a}", "}{a}:fence"},
 		{"{a}}", "{a}}:fence"},
 		{"{:fence}", "{:fence}:fence"},
-		{"a{b:fence:{a{b}", "a{b:fence:{a{b}:fence"}, // not a counter, because "a{b" is not a valid key
+		{"a{b:fence:{a{b}", "a{b:fence:{a{b}:fence"}, // not a counter, because "a{b" has braces
 		{"k:fence:{j}", "k:fence:{j}:fence"},
 
-		{"{", ""},
-		{"}", ""},
-		{"{}", ""},
-		{"}{", ""},
-		{"a}b{", ""},
-		{"}{x", ""},
-		{"a{b", ""},
-		{"{}{a}", ""}, // Redis considers only the first pair of braces
-		{"x{}y{a}", ""},
-		{"k:fence:{k}", ""}, // the counter of k
+		{"{", "{:fence:200356"},
+		{"}", "}:fence:061521"},
+		{"{}", "{}:fence:221710"},
+		{"}{", "}{:fence:043066"},
+		{"a}b{", "a}b{:fence:020764"},
+		{"}{x", "}{x:fence:022311"},
+		{"a{b", "a{b:fence:240216"},
+		{"{}{a}", "{}{a}:fence:222554"}, // Redis considers only the first pair of braces
+		{"x{}y{a}", "x{}y{a}:fence:242246"},
+
+		{"a}b:fence:243317", ""}, // the counter of a}b
+		{"k:fence:{k}", ""},      // the counter of k
 		{":fence:fence:{:fence}", ""},
 		{"{a}:fence", ""}, // the counter of {a}
 		{"{a}:fence:fence", ""},
@@ -190,16 +192,16 @@ func TestCounterIsNamedAfterItsLock(t *testing.T) {
 	}
 }
 
-// With Config.Fenced, a key that cannot have a fence counter is rejected before
+// With Config.Fenced, a key that is named like a fence counter is rejected before
 // anything is sent. Without it, the same key is valid.
-func TestFencedLockerRejectsKeyWithoutValidCounter(t *testing.T) {
+func TestFencedLockerRejectsCounterNames(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		plain, fenced := newLocker(t, nodes, Config{}), newLocker(t, nodes, Config{Fenced: true})
 		tagged := newLocker(t, nodes, Config{Fenced: true, KeyPrefix: "{app}:"})
 		colliding := newLocker(t, nodes, Config{Fenced: true, KeyPrefix: "k:fence:"})
 		do := func(context.Context, *Lease) error { return nil }
-		for _, key := range []string{"{}", "a}b{", "}{x", "a{b", "k:fence:{k}", "{a}:fence"} {
+		for _, key := range []string{keyname.Counter("a}b"), "k:fence:{k}", "{a}:fence"} {
 			_, try := fenced.TryAcquire(t.Context(), key)
 			_, wait := fenced.Acquire(t.Context(), key)
 			for _, err := range []error{try, wait, fenced.Do(t.Context(), key, do)} {
@@ -222,32 +224,12 @@ func TestFencedLockerRejectsKeyWithoutValidCounter(t *testing.T) {
 				}
 			}
 		}
-		for _, key := range []string{"{}", "k:fence:{k}"} {
+		for _, key := range []string{keyname.Counter("a}b"), "k:fence:{k}"} {
 			if err := plain.Do(t.Context(), key, do); err != nil {
 				t.Errorf("%q without Config.Fenced: %v", key, err)
 			}
 		}
 	})
-}
-
-// slotHashInput returns the part of key that Redis Cluster hashes to select a slot.
-// It follows the loop in the Redis source.
-func slotHashInput(key string) string {
-	for s := 0; s < len(key); s++ {
-		if key[s] != '{' {
-			continue
-		}
-		for e := s + 1; e < len(key); e++ {
-			if key[e] == '}' {
-				if e == s+1 {
-					return key
-				}
-				return key[s+1 : e]
-			}
-		}
-		return key
-	}
-	return key
 }
 
 // randomKey returns a key built from fragments that are significant in counter
@@ -339,9 +321,9 @@ func FuzzCounter(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, key, other string) {
 		if key == "" || other == "" {
-			t.Skip() // empty keys are rejected before checkFenced
+			t.Skip() // empty keys are rejected earlier
 		}
-		refused := strings.ContainsAny(key, "{}") && slotHashInput(key) == key
+		refused := false
 		for i := range key {
 			refused = refused || i > 0 && keyname.Counter(key[:i]) == key
 		}
@@ -358,9 +340,6 @@ func FuzzCounter(f *testing.F) {
 		counter := keyname.Counter(key)
 		if !strings.HasPrefix(counter, key) {
 			t.Errorf("key %q is not a prefix of its counter %q, so a prefix ACL may deny the counter", key, counter)
-		}
-		if slotHashInput(counter) != slotHashInput(key) {
-			t.Errorf("%q hashes %q, its counter %q", key, slotHashInput(key), slotHashInput(counter))
 		}
 		if checkCounterKey(counter) == nil {
 			t.Errorf("%q is accepted as a key, but is the counter of %q", counter, key)
@@ -450,7 +429,7 @@ func TestFairRejectsReservedKeys(t *testing.T) {
 			{"quorumlock:", "waiting", "is reserved by Config.Fair"},
 			{"", "k:queue:{k}", `is reserved for the queue of key "k"`},
 			{"{p}", "k:queue:{}", `is reserved for the queue of key "{p}k"`},
-			{"", "a{}b", "no valid hash tag"},
+			{"", "a}b:queue:242117", `is reserved for the queue of key "a}b"`},
 		} {
 			l := s.locker(Config{KeyPrefix: test.prefix})
 			for _, acquire := range []acquireFunc{l.Acquire, l.TryAcquire, l.AcquireShared, l.TryAcquireShared, slotsOf(l, 2)} {
@@ -493,5 +472,5 @@ func TestEveryAcceptedTTLCanBeAcquired(t *testing.T) {
 
 // checkCounterKey returns the error of a Locker with Config.Fenced for key's fence counter.
 func checkCounterKey(key string) error {
-	return new(core).checkCompanionKey(key, "fence counter", keyname.CounterOwner)
+	return checkCompanionKey(key, "fence counter", keyname.CounterOwner)
 }

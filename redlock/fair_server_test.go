@@ -124,7 +124,7 @@ func TestWaitersAreNotifiedOnEveryKindOfServer(t *testing.T) {
 				s.useACLUser(t, slices.Concat(aclRequired, aclOptional, aclNotify(t))...)
 			}
 			p := newNotifiedPair(t, s)
-			for _, key := range []string{"k", "{a}b", "a b\r\né"} {
+			for _, key := range []string{"k", "{a}b", "a}b", "{}{a}", "a b\r\né"} {
 				p.wantNotifications(t, key)
 			}
 			mustCloseLocker(t, p.holder)

@@ -20,28 +20,24 @@ func (c *core) checkKey(key string) error {
 	case c.cfg.Fair && hasJoinedSuffix(c.cfg.KeyPrefix, key, keyname.Flag):
 		return invalidf("key %q is reserved by Config.Fair: use another name", key)
 	}
+	counterOwner, queueOwner := keyname.CounterOwner, keyname.QueueOwner
+	if c.sharded {
+		counterOwner, queueOwner = keyname.ShardCounterOwner, keyname.ShardQueueOwner
+	}
 	if c.cfg.Fenced {
-		if err := c.checkCompanionKey(c.prefixedKey(key), "fence counter", keyname.CounterOwner); err != nil {
+		if err := checkCompanionKey(c.prefixedKey(key), "fence counter", counterOwner); err != nil {
 			return err
 		}
 	}
-	if c.cfg.Fair && c.sharded {
-		return c.checkCompanionKey(c.prefixedKey(key), "queue", keyname.ShardQueueOwner)
-	}
 	if c.cfg.Fair {
-		return c.checkCompanionKey(c.prefixedKey(key), "queue", keyname.QueueOwner)
+		return checkCompanionKey(c.prefixedKey(key), "queue", queueOwner)
 	}
 	return nil
 }
 
-// checkCompanionKey returns an error if the nodes cannot store a second key of the given
-// kind beside key, which includes the prefix, or if key is itself named like one. ownerOf
-// returns the lock to which such a name belongs, or "".
-func (c *core) checkCompanionKey(key, kind string, ownerOf func(name string) string) error {
-	if !c.sharded && !keyname.CanShareSlot(key) {
-		return invalidf("key %q has braces but no valid hash tag, so its %s cannot share its cluster slot: "+
-			"use a non-empty tag, as in {user}:cart, or remove the braces", key, kind)
-	}
+// checkCompanionKey returns an error if key, which includes the prefix, is named like a key
+// of the given kind that nodes store beside another lock. ownerOf returns that lock, or "".
+func checkCompanionKey(key, kind string, ownerOf func(name string) string) error {
 	if owner := ownerOf(key); owner != "" {
 		return invalidf("key %q is reserved for the %s of key %q: use another name", key, kind, owner)
 	}

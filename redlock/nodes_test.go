@@ -1215,9 +1215,7 @@ func TestFencedLockWorksWithEveryEncoding(t *testing.T) {
 				cfg := Config{Fenced: true, AllowUnidentified: true, TTL: 2 * time.Second}
 				l, rival := newLocker(t, nodes, cfg), newLocker(t, nodes, cfg)
 				plain := newLocker(t, nodes, Config{AllowUnidentified: true})
-				keys := append([]string{"k", "{a}b", "x{a}"}, slices.DeleteFunc(slices.Clone(unusualKeys), func(key string) bool {
-					return checkCounterKey(key) != nil
-				})...)
+				keys := append([]string{"k", "{a}b", "x{a}"}, unusualKeys...)
 				for _, key := range keys {
 					checkLeaseLifecycle(t, l, rival, key)
 					checkLeaseLifecycle(t, plain, l, key) // fenced and unfenced Lockers exclude each other

@@ -87,13 +87,20 @@ func TestExecFairWithAtLeastRunsTickOnce(t *testing.T) {
 	ticks.check(0, "0 75 75\n")
 }
 
+func TestExecAcceptsAnyBraces(t *testing.T) {
+	h := newHost(t)
+	for _, key := range []string{"a}b", "{}x", "a{b", "}{"} {
+		h.check(`redlock exec -durable -fair -fenced -at-least 20s '`+key+`' -- echo ran`, 0, "ran")
+	}
+}
+
 func TestExecFairRejectsReservedNames(t *testing.T) {
 	h := newHost(t)
 	for _, flags := range []string{"", "-wait 1h", "-wait 1h -at-least 20s"} {
 		for key, want := range map[string]string{
 			"quorumlock:waiting": "is reserved by",
 			"k:queue:{k}":        `is reserved for the queue of key "k"`,
-			"a{b":                "no valid hash tag",
+			"a}b:queue:242117":   `is reserved for the queue of key "a}b"`,
 		} {
 			h.check(`redlock exec -durable -fair `+flags+` '`+key+`' -- echo ran`, 2, want)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/roster"
 	"github.com/quorumlock/quorumlock/redlock"
 	"github.com/quorumlock/quorumlock/redlock/node"
@@ -123,6 +124,27 @@ func TestLocksShowsReadersAndWaitersOfLockers(t *testing.T) {
 		if !strings.Contains(text, want) {
 			t.Errorf("output lacks %q", want)
 		}
+	}
+}
+
+func TestLocksAndFreeAcceptAnyBraces(t *testing.T) {
+	clients, urls := clitest.StartRedis(t)
+	for _, key := range []string{"a}b", "{}x", "a{b", "}{"} {
+		for _, c := range clients {
+			clitest.SetKey(t, c, key, "0f8fad5b-d9cb-469f-a165-70867728950e", time.Hour)
+			clitest.SetKey(t, c, keyname.Counter(key), "7", time.Hour)
+			setWaiters(t, c, key, "batch")
+		}
+		if l := listLocks(t, urls, "-match", key); len(l.Locks) != 1 || !l.Locks[0].Held || len(l.Locks[0].Waiters) != 1 {
+			t.Errorf("%q: got %+v, want one held lock with one waiter", key, l)
+		}
+		if out, text, status := prog.Run("free", "-yes", "-nodes", strings.Join(urls, ","), key); status != cli.ExitOK {
+			t.Errorf("free %q: status %d: %s%s", key, status, out, text)
+		}
+		clitest.CheckCopies(t, clients, key, 0)
+	}
+	if l := listLocks(t, urls); l.OtherKeys != 0 {
+		t.Errorf("%d counters or queues were not recognized", l.OtherKeys)
 	}
 }
 

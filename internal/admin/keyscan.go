@@ -20,7 +20,7 @@ import (
 var (
 	// leaseToken matches a quorumlock token and captures the holder's name.
 	leaseToken   = regexp.MustCompile(`^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?: (.+))?$`)
-	counterKey   = regexp.MustCompile(`(?s)[{}].*` + keyname.CounterMark + `$|` + keyname.CounterMark + `:\{.*\}$`)
+	counterKey   = regexp.MustCompile(`(?s)[{}].*` + keyname.CounterMark + `(:[0-7]{6})?$|` + keyname.CounterMark + `:\{.*\}$`)
 	counterValue = regexp.MustCompile(`^\d+$`)
 )
 

@@ -31,37 +31,75 @@ const (
 	queueMark = ":queue"
 )
 
-// Counter returns the name of key's fence counter. The name starts with key, so that
-// one ACL key pattern covers both. It hashes to the same cluster slot if
-// [CanShareSlot] is true of key.
-func Counter(key string) string {
-	if hasBraces(key) {
-		return key + CounterMark
-	}
-	return key + CounterMark + ":{" + key + "}"
+// A companion is a kind of key that nodes store beside a lock. Its name has one of three forms:
+//
+//	k:fence:{k}        if the lock key has no braces
+//	{k}:fence          if it has a hash tag
+//	a}b:fence:243317   if it has braces but no hash tag; see slotDigits
+type companion struct {
+	mark   string // follows the lock key
+	tagged string // is all that follows a lock key with a hash tag
 }
+
+var (
+	counters = companion{CounterMark, CounterMark}
+	queues   = companion{queueMark, queueMark + ":{}"} // a bare ":queue" is common in applications' own keys
+)
+
+// name returns the name of key's companion.
+func (c companion) name(key string) string {
+	switch {
+	case !hasBraces(key):
+		return key + c.mark + ":{" + key + "}"
+	case HasHashTag(key):
+		return key + c.tagged
+	}
+	digits := slotDigits(key, c.mark)
+	return key + c.mark + ":" + string(digits[:])
+}
+
+// findOwner returns the key whose companion has the given name, or "" if there is none.
+func (c companion) findOwner(name string) string {
+	if !hasBraces(name) {
+		return ""
+	}
+	if key, ok := strings.CutSuffix(name, c.tagged); ok && HasHashTag(key) {
+		return key
+	}
+	key, rest, _ := strings.Cut(name, c.mark+":{")
+	if tag, ok := strings.CutSuffix(rest, "}"); ok && tag == key && !hasBraces(key) {
+		return key
+	}
+	end := max(0, len(name)-len(zeroDigits))
+	if key, ok := strings.CutSuffix(name[:end], c.mark+":"); ok && !HasHashTag(key) {
+		if digits := slotDigits(key, c.mark); name[end:] == string(digits[:]) {
+			return key
+		}
+	}
+	return ""
+}
+
+// Counter returns the name of key's fence counter. The name starts with key, so that
+// one ACL key pattern covers both, and hashes to the same cluster slot.
+func Counter(key string) string { return counters.name(key) }
 
 // CounterOwner returns the lock whose fence counter has the given name, or "" if there
 // is none. It does not allocate.
-func CounterOwner(name string) string { return findOwner(name, CounterMark, CounterMark+":{") }
+func CounterOwner(name string) string { return counters.findOwner(name) }
 
 // Queue returns the name of key's queue, which has the same properties as that of its
 // [Counter]. The script queue.lua computes the same name.
-func Queue(key string) string {
-	if hasBraces(key) {
-		return key + queueMark + ":{}" // a bare ":queue" is common in applications' own keys
-	}
-	return key + queueMark + ":{" + key + "}"
-}
+func Queue(key string) string { return queues.name(key) }
 
 // QueueOwner returns the lock whose queue has the given name, or "" if there is none.
 // It does not allocate.
-func QueueOwner(name string) string { return findOwner(name, queueMark+":{}", queueMark+":{") }
+func QueueOwner(name string) string { return queues.findOwner(name) }
 
 // QueuePatterns returns SCAN patterns that together match the queues of all locks that
 // match pattern. They may match other keys too.
 func QueuePatterns(pattern string) []string {
-	return []string{pattern + queueMark + ":{}", pattern + queueMark + ":{" + pattern + "}"}
+	start := pattern + queueMark + ":"
+	return []string{start + "{}", start + "{" + pattern + "}", start + digitsPattern}
 }
 
 // RecordOwner returns the job that has a record of the given name, or "" if there is none.
@@ -78,28 +116,11 @@ func RecordOwner(name string) string {
 // pattern. It may match other keys too.
 func RecordPattern(pattern string) string { return pattern + ":quorumlock:s*" }
 
-// findOwner returns key if name is key+suffix and key has braces, or if name is
-// key+infix+key+"}" and key has none. Otherwise it returns "".
-func findOwner(name, suffix, infix string) string {
-	if key, ok := strings.CutSuffix(name, suffix); ok && hasBraces(key) {
-		return key
-	}
-	key, rest, _ := strings.Cut(name, infix)
-	if tag, ok := strings.CutSuffix(rest, "}"); ok && tag == key && !hasBraces(key) {
-		return key
-	}
-	return ""
-}
-
 // HasHashTag reports whether key has a Redis Cluster hash tag: text between the first
 // "{" and the next "}". If so, all keys that start with key share its slot.
 func HasHashTag(key string) bool {
 	_, rest, _ := strings.Cut(key, "{")
 	return strings.Index(rest, "}") > 0
 }
-
-// CanShareSlot reports whether key's fence counter and queue hash to its cluster slot.
-// They do unless key has braces but no hash tag.
-func CanShareSlot(key string) bool { return !hasBraces(key) || HasHashTag(key) }
 
 func hasBraces(key string) bool { return strings.ContainsAny(key, "{}") }

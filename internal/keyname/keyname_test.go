@@ -14,7 +14,12 @@ func TestNamesKeepStoredFormat(t *testing.T) {
 		{Counter("{a}b"), "{a}b:fence"},
 		{Queue("a"), "a:queue:{a}"},
 		{Queue("{a}b"), "{a}b:queue:{}"},
-		{strings.Join(QueuePatterns("a*"), " "), "a*:queue:{} a*:queue:{a*}"},
+		{Counter("a}b"), "a}b:fence:243317"},
+		{Queue("a}b"), "a}b:queue:242117"},
+		{ShardCounter("a"), "a:fence:{a}"},
+		{ShardCounter("{a}b"), "{a}b:fence"},
+		{ShardCounter("a}b"), "a}b:fence"},
+		{strings.Join(QueuePatterns("a*"), " "), "a*:queue:{} a*:queue:{a*} a*:queue:[0-7][0-7][0-7][0-7][0-7][0-7]"},
 	} {
 		if test.got != test.want {
 			t.Errorf("got %q, want %q", test.got, test.want)
@@ -49,11 +54,44 @@ func TestOwnerInvertsName(t *testing.T) {
 }
 
 func TestOwnerDoesNotAllocate(t *testing.T) {
-	key := strings.Repeat("k", 100)
-	counter, queue := Counter(key), Queue(key)
-	if n := testing.AllocsPerRun(10, func() { _, _ = CounterOwner(counter), QueueOwner(queue) }); n != 0 {
-		t.Errorf("got %v allocations, want 0", n)
+	for _, braces := range []string{"", "{a}", "}"} {
+		key := braces + strings.Repeat("k", 100)
+		counter, queue := Counter(key), Queue(key)
+		if n := testing.AllocsPerRun(10, func() { _, _ = CounterOwner(counter), QueueOwner(queue) }); n != 0 {
+			t.Errorf("%q: got %v allocations, want 0", key, n)
+		}
 	}
+}
+
+// Each name has exactly one owner and one kind. Therefore no two locks share it, and a Locker
+// can refuse to lock it.
+func FuzzCompanionNames(f *testing.F) {
+	for _, key := range []string{"k", "{a}", "a}b", "a{b", "}{", "{}x", "{}{a}", "{", "\xff}\x00", "a}b:queue:000000", "a{b:queue:{}"} {
+		f.Add(key)
+		f.Add(Counter(key))
+		f.Add(Queue(key))
+	}
+	f.Fuzz(func(t *testing.T, key string) {
+		if key == "" {
+			return
+		}
+		for _, kinds := range [][2]companion{{counters, queues}, {queues, counters}} {
+			kind, other := kinds[0], kinds[1]
+			name := kind.name(key)
+			if !strings.HasPrefix(name, key) || keySlot(name) != keySlot(key) {
+				t.Errorf("%q does not start with %q, or has another slot", name, key)
+			}
+			if kind.findOwner(name) != key || other.findOwner(name) != "" || RecordOwner(name) != "" {
+				t.Errorf("%q does not belong only to %q", name, key)
+			}
+			if owner := kind.findOwner(key); owner != "" && kind.name(owner) != key {
+				t.Errorf("%q is reserved, but %q does not use it", key, owner)
+			}
+		}
+		if name := ShardCounter(key); ShardCounterOwner(name) != key || ShardQueueOwner(name) != "" {
+			t.Errorf("on a shard, %q does not belong only to %q", name, key)
+		}
+	})
 }
 
 func TestHasHashTag(t *testing.T) {

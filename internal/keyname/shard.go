@@ -63,10 +63,28 @@ func RemoveAnyTag(stored string) (name string, ok bool) {
 	return stored, false
 }
 
+// ShardCounter is like [Counter] for a name that is yet to get a shard's tag. That tag
+// selects the slot, so all keys with braces are treated as if they had a hash tag.
+func ShardCounter(key string) string {
+	if hasBraces(key) {
+		return key + counters.tagged
+	}
+	return Counter(key)
+}
+
+// ShardCounterOwner is like [CounterOwner], but also reverses [ShardCounter]. One Locker may
+// have both shards and other nodes.
+func ShardCounterOwner(name string) string {
+	if key, ok := strings.CutSuffix(name, counters.tagged); ok && hasBraces(key) {
+		return key
+	}
+	return CounterOwner(name)
+}
+
 // ShardQueueOwner is like [QueueOwner] for a name that is yet to get a shard's tag. A
-// queue is named after the stored key, which always has braces.
+// queue is named after the stored key, which always has a hash tag.
 func ShardQueueOwner(name string) string {
-	if key, ok := strings.CutSuffix(name, queueMark+":{}"); ok {
+	if key, ok := strings.CutSuffix(name, queues.tagged); ok {
 		return key
 	}
 	return QueueOwner(name)

@@ -95,6 +95,7 @@ func testShardKeysWithBraces(ctx context.Context, t *testing.T, c shardedCluster
 		lease, err := a.Acquire(ctx, key)
 		must(t, err)
 		c.waitForKeys(ctx, t, "*"+key, "lock:TAG"+key)
+		c.waitForKeys(ctx, t, "*"+key+":fence*", "lock:TAG"+key+":fence")
 		if _, err := b.TryAcquire(ctx, key); !errors.Is(err, redlock.ErrHeld) || lease.Key() != key {
 			t.Errorf("%q: got a lease on %q, and then %v", key, lease.Key(), err)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/nodetest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/internal/keyname"
@@ -219,6 +220,29 @@ func TestFairScriptMatchesModel(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestFairScriptNamesQueuesLikeClient(t *testing.T) {
+	clients, _ := clitest.StartRedis(t)
+	rng := rand.New(rand.NewPCG(1, 2))
+	keys := []string{strings.Repeat("{", 1024)}
+	for range 2000 {
+		var key string
+		for range 1 + rng.IntN(8) {
+			key += pick(rng, "{", "}", "a", "\x00", string([]byte{byte(rng.Uint32())}))
+		}
+		keys = append(keys, key)
+	}
+	script := queueSource + "for i, key in ipairs(ARGV) do ARGV[i] = queueKey(key) end return ARGV"
+	names, err := clients[0].Eval(t.Context(), script, nil, keys).StringSlice()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, key := range keys {
+		if want := node.QueueKey(key); names[i] != want {
+			t.Fatalf("queue of %q = %q, want %q", key, names[i], want)
+		}
 	}
 }
 

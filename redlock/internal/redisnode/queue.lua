@@ -5,10 +5,34 @@ local queueHeader = 'quorumlock queue\nv1 '
 local maxWaiters, waitTime, turnTime = 128, 5000, 300
 local unnotifiedTurn = 2300 -- covers the longest pause of a waiter that listens
 
+-- queueKey returns the name of lock's queue. It mirrors keyname.Queue, which explains it.
+local function queueKey(lock)
+  if not string.find(lock, '[{}]') then
+    return lock .. ':queue:{' .. lock .. '}'
+  elseif string.find(lock, '^[^{]*{[^}]+}') then
+    return lock .. ':queue:{}'
+  end
+  local xor, left, right = bit.bxor, bit.lshift, bit.rshift
+  local function updateCRC(sum, text)
+    for i = 1, #text do
+      local x = xor(right(sum, 8), string.byte(text, i))
+      x = xor(x, right(x, 4))
+      sum = xor(left(sum, 8), left(x, 12), left(x, 5), x) % 65536
+    end
+    return sum
+  end
+  local sum, digits = updateCRC(0, lock), 0
+  local wrong = xor(sum, updateCRC(sum, ':queue:000000'))
+  for i, change in ipairs({82311, 25240, 17108, 17771, 65691, 66162, 74723, 17104, 580, 17327, 82383, 25096, 17396, 82297}) do
+    digits = xor(digits, right(wrong, i - 1) % 2 * change)
+  end
+  return lock .. string.format(':queue:%06o', digits)
+end
+
 -- loadQueue returns the queue of lock, or nil if its key holds other data. The field
 -- held is the value of the lock.
 local function loadQueue(lock)
-  local key = lock .. ':queue:{' .. (string.find(lock, '[{}]') and '' or lock) .. '}'
+  local key = queueKey(lock)
   local values = call('MGET', key, lock)
   local queue = loadRoster(key, values[1], queueHeader)
   if queue then

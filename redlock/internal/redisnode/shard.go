@@ -71,7 +71,10 @@ func (k keyspace) tagFlight(flight []*node.Op) []*node.Op {
 	ops, tagged := make([]node.Op, len(flight)), make([]*node.Op, len(flight))
 	for i, op := range flight {
 		ops[i], tagged[i] = *op, &ops[i]
-		ops[i].Key, ops[i].Counter = k.tagKey(op.Key), k.tagKey(op.Counter)
+		ops[i].Key = k.tagKey(op.Key)
+		if op.Counter != "" {
+			ops[i].Counter = k.tagKey(keyname.ShardCounter(op.Key))
+		}
 		if op.Waiter != nil {
 			ops[i].Waiter = new(*op.Waiter)
 			ops[i].Waiter.ID = k.tagChannel(op.Waiter.ID)
