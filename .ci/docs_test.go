@@ -193,7 +193,7 @@ func anchors(page []string) (names []string) {
 // packages lists the packages that snippets may use without an import.
 var packages = map[string]string{
 	"context": "context", "errors": "errors", "fmt": "fmt", "http": "net/http", "log": "log", "slog": "log/slog", "sql": "database/sql",
-	"bytes": "bytes", "sha256": "crypto/sha256", "synctest": "testing/synctest", "testing": "testing", "time": "time",
+	"fnv": "hash/fnv", "synctest": "testing/synctest", "testing": "testing", "time": "time",
 	"miniredis":   "github.com/alicebob/miniredis/v2",
 	"gocron":      "github.com/go-co-op/gocron/v2",
 	"redsync":     "github.com/go-redsync/redsync/v4",

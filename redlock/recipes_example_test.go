@@ -4,10 +4,9 @@ package redlock_test
 // tests it, and go test ./.ci checks that the page matches it.
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
+	"hash/fnv"
 	"log"
 	"time"
 
@@ -96,14 +95,20 @@ func takeOverJob(ctx context.Context, locker *redlock.Locker, key, handoverToken
 	return errors.Join(work(working, lease), context.Cause(lease.Context()))
 }
 
-func lockerFor(sets map[string]*redlock.Locker, key string) (locker *redlock.Locker) {
-	var highest []byte
+func lockerFor(sets map[string]*redlock.Locker, key string) *redlock.Locker {
+	var best string
+	var highest uint64
 	for name := range sets {
-		if sum := sha256.Sum256([]byte(key + "\x00" + name)); bytes.Compare(sum[:], highest) > 0 {
-			locker, highest = sets[name], sum[:]
+		h := fnv.New64a()
+		fmt.Fprintf(h, "%s\x00%s", key, name)
+		x := h.Sum64() // scrambled below, so that similar names get unrelated scores
+		x = (x ^ x>>33) * 0xff51afd7ed558ccd
+		x = (x ^ x>>33) * 0xc4ceb9fe1a85ec53
+		if x ^= x >> 33; x > highest || x == highest && name > best {
+			best, highest = name, x
 		}
 	}
-	return locker
+	return sets[best]
 }
 
 func doWhileMoving(ctx context.Context, from, to *redlock.Locker, key string, work func(context.Context, *redlock.Lease) error) error {

@@ -34,7 +34,7 @@ func TestProcessesLoseNoUpdate(t *testing.T) {
 	defer server.Close()
 	client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer client.Close()
-	if err := redlock.Init(t.Context(), []redlock.Node{redlock.FromClient(client)}, redlock.Config{KeyPrefix: "example:lock:"}); err != nil {
+	if err := redlock.InitUnused(t.Context(), []redlock.Node{redlock.FromClient(client)}, redlock.Config{KeyPrefix: "example:lock:"}); err != nil {
 		t.Fatal(err)
 	}
 
