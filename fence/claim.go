@@ -57,6 +57,8 @@ ON CONFLICT (resource) DO UPDATE SET last = EXCLUDED.last WHERE seen.last <= EXC
 // lease's context. To avoid deadlocks, always claim multiple resources in the
 // same order.
 //
+// For a pgx transaction, use [ClaimPgx].
+//
 // # Isolation
 //
 // Claim is safe at every isolation level:
@@ -71,6 +73,10 @@ ON CONFLICT (resource) DO UPDATE SET last = EXCLUDED.last WHERE seen.last <= EXC
 //   - SERIALIZABLE: as with REPEATABLE READ. In addition, any statement or the
 //     commit may fail with 40001.
 func (name Table) Claim(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
+	return name.claim(ctx, sqlSession{tx}, resource, t)
+}
+
+func (name Table) claim(ctx context.Context, s session, resource string, t Token) error {
 	if err := t.check(); err != nil {
 		return err
 	}
@@ -78,11 +84,7 @@ func (name Table) Claim(ctx context.Context, tx *sql.Tx, resource string, t Toke
 	if err != nil {
 		return err
 	}
-	result, err := tx.ExecContext(ctx, fmt.Sprintf(claim, table), resource, int64(t))
-	if err != nil {
-		return fmt.Errorf("fence: claim %q: %w", resource, err)
-	}
-	entered, err := result.RowsAffected()
+	entered, err := s.exec(ctx, fmt.Sprintf(claim, table), resource, int64(t))
 	if err != nil {
 		return fmt.Errorf("fence: claim %q: %w", resource, err)
 	}

@@ -37,6 +37,21 @@
 // statement. For the same reason, do not use Row to write values computed from
 // an earlier read.
 //
+// # pgx
+//
+// The methods of Table and Row take a transaction of package database/sql. For a
+// pgx.Tx, call [ClaimPgx], [UpdatePgx] or [RefusalPgx] instead:
+//
+//	err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+//		if err := fence.ClaimPgx(ctx, tx, "fence", "stock:42", lease.Fence()); err != nil {
+//			return err
+//		}
+//		return sell(ctx, tx)
+//	})
+//
+// The compiler infers their type parameters, which exist only so that this package
+// need not import pgx. They work in all of pgx's query execution modes.
+//
 // # Assumptions
 //
 // The resource must store tokens durably. A replica that is promoted without

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 var (
@@ -69,6 +70,8 @@ type Row struct {
 // Update blocks until other transactions that have written to the row end, or
 // until ctx is done.
 //
+// With pgx, use [UpdatePgx].
+//
 // # Isolation
 //
 //   - READ COMMITTED: an update that waited for another transaction is
@@ -82,6 +85,10 @@ type Row struct {
 //     commit may fail with 40001. After that error, roll back and retry with
 //     the same token.
 func (r Row) Update(ctx context.Context, tx *sql.Tx, t Token, set, condition string, args ...any) error {
+	return r.update(ctx, sqlSession{tx}, t, set, condition, args)
+}
+
+func (r Row) update(ctx context.Context, s session, t Token, set, condition string, args []any) error {
 	if err := t.check(); err != nil {
 		return err
 	}
@@ -89,17 +96,16 @@ func (r Row) Update(ctx context.Context, tx *sql.Tx, t Token, set, condition str
 	if err != nil {
 		return err
 	}
-	all := append(append(append([]any{}, r.Args...), args...), int64(t))
-	result, err := tx.ExecContext(ctx, update(table, column, r.Where, set, condition, len(all)), all...)
-	if err != nil {
-		return fmt.Errorf("fence: update %s: %w", table, err)
+	all := slices.Concat(r.Args, args, []any{int64(t)})
+	if slices.ContainsFunc(all, rewritesQuery) {
+		return fmt.Errorf("fence: update %s: named arguments are not supported: use $1, $2 and so on", table)
 	}
-	rows, err := result.RowsAffected()
+	rows, err := s.exec(ctx, update(table, column, r.Where, set, condition, len(all)), all...)
 	switch {
 	case err != nil:
 		return fmt.Errorf("fence: update %s: %w", table, err)
 	case rows == 0:
-		return r.Refusal(ctx, tx, t)
+		return r.refusal(ctx, s, t)
 	case rows > 1:
 		return fmt.Errorf("fence: update %s: Row.Where matched %d rows, want 1: %s", table, rows, r.Where)
 	}
@@ -110,8 +116,12 @@ func (r Row) Update(ctx context.Context, tx *sql.Tx, t Token, set, condition str
 // fencing token t did not change the row. Call it after that statement, in the
 // same transaction. The error is never nil. It wraps [ErrStale],
 // [ErrCondition], [ErrNoRow] or a database error, unless r.Table or r.Fence is
-// an invalid name.
+// an invalid name. With pgx, use [RefusalPgx].
 func (r Row) Refusal(ctx context.Context, tx *sql.Tx, t Token) error {
+	return r.refusal(ctx, sqlSession{tx}, t)
+}
+
+func (r Row) refusal(ctx context.Context, s session, t Token) error {
 	table, column, err := r.names()
 	if err != nil {
 		return err
@@ -119,8 +129,7 @@ func (r Row) Refusal(ctx context.Context, tx *sql.Tx, t Token) error {
 	// This query must be separate from the UPDATE. A single statement would
 	// read the snapshot taken before it waited for the row lock, see the old
 	// token, and report ErrCondition instead of ErrStale.
-	var last int64
-	err = tx.QueryRowContext(ctx, "SELECT "+column+" FROM "+table+" WHERE "+r.Where, r.Args...).Scan(&last)
+	last, err := s.queryInt(ctx, "SELECT "+column+" FROM "+table+" WHERE "+r.Where, r.Args...)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return fmt.Errorf("%w: update %s with token %s", ErrNoRow, table, t)

@@ -70,9 +70,18 @@ func (s *Store) Complete(ctx context.Context, r idempotency.CompleteRequest) (id
 // [idempotency.Config.ExecTimeout] so that the execution ends before the first
 // renewal. A longer lease also delays the takeover after a crash. Other
 // serialization failures, in CompleteTx or the commit, can be retried as usual.
+//
+// For a pgx transaction, use [CompletePgx].
 func (s *Store) CompleteTx(ctx context.Context, tx *sql.Tx, ex *idempotency.Execution, result idempotency.Result) error {
+	return s.completeWith(ctx, tx.ExecContext, ex, result)
+}
+
+// An execFunc executes a statement in the caller's transaction.
+type execFunc func(ctx context.Context, statement string, args ...any) (sql.Result, error)
+
+func (s *Store) completeWith(ctx context.Context, exec execFunc, ex *idempotency.Execution, result idempotency.Result) error {
 	r := ex.Completion(result)
-	err := checkUpdated(tx.ExecContext(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
+	err := checkUpdated(exec(ctx, s.stmts.completeTx, r.Key.String(), micros(r.Retention), r.Response, string(r.Owner)))
 	if sqlState(err) == "40001" {
 		return fmt.Errorf("pgstore: %w: %s", err, renewalRemedy)
 	}

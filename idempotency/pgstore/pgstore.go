@@ -12,6 +12,15 @@
 // A failover to an asynchronous standby can lose recent records, and a pooler
 // such as PgBouncer requires specific driver settings. [Store.Check] tests for
 // both.
+//
+// # pgx
+//
+// To create a Store on a pgxpool.Pool, use package github.com/jackc/pgx/v5/stdlib:
+//
+//	store, err := pgstore.New(stdlib.OpenDBFromPool(pool), pgstore.Config{})
+//
+// The Store then shares the pool's connections and settings. To complete a record
+// in a pgx.Tx, call [CompletePgx].
 package pgstore
 
 import (
