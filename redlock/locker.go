@@ -117,7 +117,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 }
 
 // Dial is like [New] but takes the nodes' addresses. Each element of urls is an
-// address, or a list of addresses separated by commas or white space:
+// address, or a list of addresses separated by commas, semicolons or white space:
 //
 //	host:port
 //	redis://user:password@host:port/db   (or valkey://)
@@ -130,6 +130,10 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 // default. Reserved characters in a password must be percent-encoded. Query
 // options are those of go-redis' ParseURL. In a list, host:port cannot follow a
 // URL with credentials, TLS, a database, options or a socket path.
+//
+// A list may also be a JSON array of strings. A # at the start of a line or after
+// white space begins a comment. A comment needs its own line if it contains an
+// address or could be the rest of a password or socket path.
 //
 // A Sentinel or cluster URL is one node, with the requirements and the guarantee of
 // [FromClient]. With the option shards=3, a cluster URL is the three nodes of
@@ -146,8 +150,8 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 // intercept the connection can read the password and grant locks. For other TLS
 // settings, such as a client certificate, use [Redis] or [FromClient].
 //
-// Dial returns [ErrInvalid] for a malformed or empty address. The error gives
-// the position and the cause, and never contains a password.
+// Dial returns [ErrInvalid] for a malformed or empty address, or for more than 15
+// nodes. The error gives the position and the cause, and never contains a password.
 func Dial(urls []string, cfg Config) (*Locker, error) {
 	nodes, err := ParseNodes(urls...)
 	if err != nil {

@@ -22,7 +22,7 @@ const (
 )
 
 // MaxNodes is the largest number of nodes that a Locker accepts.
-const MaxNodes = 15
+const MaxNodes = redisaddr.MaxNodes
 
 // NodeSet is the parsed value of the -nodes flag.
 type NodeSet struct {
@@ -90,14 +90,7 @@ func parseLocalSet(text string) (NodeSet, error) {
 // parseRemoteSet combines the address lists among values.
 func parseRemoteSet(values []string) (NodeSet, error) {
 	urls, err := redisaddr.URLs(slices.DeleteFunc(slices.Clone(values), isLocalSet)...)
-	if len(urls) > MaxNodes {
-		return NodeSet{}, fmt.Errorf("%d URLs: want 1 to %d", len(urls), MaxNodes)
-	}
-	count := len(ListNodes(urls))
-	if count > MaxNodes {
-		err = fmt.Errorf("%d nodes, counting three for shards=3: want 1 to %d", count, MaxNodes)
-	}
-	return NodeSet{Kind: KindRemote, Count: count, URLs: urls}, err
+	return NodeSet{Kind: KindRemote, Count: len(ListNodes(urls)), URLs: urls}, err
 }
 
 // A Node is what has one vote: all that a URL describes, or one shard of it.

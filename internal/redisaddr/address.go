@@ -47,8 +47,8 @@ var ErrScheme = errors.New("missing or unsupported scheme: use host:port, redis:
 
 var (
 	errPort     = errors.New("invalid port: want a number up to 65535")
-	errFragment = errors.New("unexpected #: remove the comment or write %23")
-	errHosts    = errors.New("multiple hosts: separate full URLs with commas or white space")
+	errFragment = errors.New("unexpected #: put a space before a comment, or write %23")
+	errHosts    = errors.New("multiple hosts: separate full URLs with commas, semicolons or white space")
 	errEncoding = errors.New("reserved characters in the user name or password must be percent-encoded")
 
 	schemes  = map[string]string{"redis": "redis", "rediss": "rediss", "valkey": "redis", "valkeys": "rediss", "unix": "unix"}
@@ -83,7 +83,7 @@ func normalize(text string) (string, error) {
 	case text == "":
 		return "", errors.New("empty address")
 	case text[0] == '"' || text[0] == '\'':
-		return "", errors.New("unexpected quotation mark")
+		return "", errors.New("unexpected quotation mark: remove the quotes, or write the whole list as a JSON array")
 	case name == "embedded" || name == "spawn" || name == "compose":
 		return "", fmt.Errorf("%q is a redlock-bench node set, not an address: for a host with that name, add redis://", name)
 	case hostPort.MatchString(text):
@@ -97,14 +97,25 @@ func normalize(text string) (string, error) {
 	case queryKind(text) != "":
 		// This is usually the end of a URL that lists several hosts.
 		return "", groupError(queryKind(text), "missing scheme or multiple hosts")
+	case strings.Contains(text, "#") && !strings.Contains(text, "@"):
+		return "", errFragment
+	case strings.HasPrefix(text, "//") || strings.HasPrefix(text, "/*"):
+		return "", fmt.Errorf("%w; a comment starts with #", ErrScheme)
+	case strings.HasPrefix(text, `["`):
+		return "", errors.New("a JSON array must be the whole list")
 	}
 	return "", ErrScheme
 }
 
 // parseURL parses the URL of a single server.
 func parseURL(text string) (*redis.Options, error) {
-	if _, err := checkURL(text); err != nil {
+	u, err := checkURL(text)
+	if err != nil {
 		return nil, err
+	}
+	// go-redis ignores an option that contains a semicolon, and with it the next node.
+	if _, rest, found := strings.Cut(u.RawQuery, ";"); found && containsAddress(rest) {
+		return nil, errAmbiguous
 	}
 	opts, err := redis.ParseURL(text)
 	if err != nil {

@@ -13,8 +13,12 @@ import (
 // password.
 func Flag(fs *flag.FlagSet, name string) *[]string {
 	var lists []string
+	seen := map[string]bool{}
 	fs.Func(name, "", func(list string) error {
-		lists = slices.DeleteFunc(lists, func(s string) bool { return s == list })
+		if seen[list] {
+			lists = slices.DeleteFunc(lists, func(s string) bool { return s == list })
+		}
+		seen[list] = true
 		lists = append(lists, list)
 		return nil
 	})

@@ -117,7 +117,7 @@ func TestParseNamesFixForGroups(t *testing.T) {
 }
 
 func FuzzParseRoundTrip(f *testing.F) {
-	for _, table := range []map[string]string{groupLists, groupErrors} {
+	for _, table := range []map[string]string{groupLists, groupErrors, listFormats, listErrors} {
 		for list := range table {
 			f.Add(list)
 		}
@@ -127,6 +127,10 @@ func FuzzParseRoundTrip(f *testing.F) {
 		for _, addr := range addrs {
 			if addr.IsGroup() == (addr.Options != nil) || addr.Sentinel != nil && addr.Cluster != nil {
 				t.Fatalf("Parse(%q) returned %+v, want one kind of options", list, addr)
+			}
+			// The commands parse each URL again.
+			if again, err := Parse(addr.URL); err != nil || len(again) != 1 {
+				t.Fatalf("Parse(%q) = %+v, %v; want one address", addr.URL, again, err)
 			}
 			// DeepEqual cannot compare the function that dialer_retry_timeout sets.
 			if !addr.IsGroup() || strings.Contains(addr.URL, "dialer_retry_timeout") {
@@ -140,7 +144,7 @@ func FuzzParseRoundTrip(f *testing.F) {
 }
 
 func FuzzParseGroupPassword(f *testing.F) {
-	for _, seed := range []string{"", ",a:1,", "1/", "1?", "%", " ", "&", "&addr=", "&db=", ";", "#", "@a,sentinel://"} {
+	for _, seed := range []string{"", ",a:1,", "1/", "1?", "%", " ", "&", "&addr=", "&db=", ";", "#", " #", "\n#", `["`, "@a,sentinel://"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -9,12 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 )
 
+// MaxNodes is the largest number of nodes that a Locker accepts.
+const MaxNodes = 15
+
 var (
-	separator = regexp.MustCompile(`[\s,]+`)
-	nextURL   = regexp.MustCompile(`(?i)[\s,](?:(?:redis|valkey)s?://|unix:/|` + groupSchemePattern + `)`)
 	// plainURL matches a normalized URL that specifies only a host and port.
 	plainURL = regexp.MustCompile(`^redis://[^@/?]+(?:/0?)?$`)
 
@@ -23,7 +23,8 @@ var (
 
 // Parse returns the addresses in all lists, in order. An address is host:port
 // or a redis, rediss, valkey, valkeys or unix URL. Addresses are separated by
-// commas or white space.
+// commas, semicolons or white space. A list may also be a JSON array of strings,
+// and may contain comments; see stripComments.
 //
 // A Sentinel group or a Cluster is one address:
 //
@@ -35,16 +36,24 @@ var (
 // rediss, valkey or valkeys can replace redis. Without a suffix, the master_name
 // option selects Sentinel; otherwise addr or shards selects Cluster.
 //
-// An empty list or an empty entry between commas is an error, because dropping
-// it would shrink the quorum. A list may either start or end with one comma.
+// An empty list or an empty entry is an error, because dropping it would shrink
+// the quorum. A list may either start or end with one comma or semicolon. More
+// than MaxNodes nodes are an error too. Parse takes time linear in its input.
 func Parse(lists ...string) ([]Address, error) {
 	var groups [][]string
 	total := 0
-	for _, list := range lists {
-		entries := split(list)
+	for i, list := range lists {
+		entries, err := readList(list)
+		if err != nil {
+			if len(lists) > 1 {
+				err = fmt.Errorf("list %d of %d: %w", i+1, len(lists), err)
+			}
+			return nil, err
+		}
 		groups, total = append(groups, entries), total+len(entries)
 	}
 	var addrs []Address
+	nodes := total
 	for _, entries := range groups {
 		for i, entry := range entries {
 			n := len(addrs)
@@ -58,8 +67,17 @@ func Parse(lists ...string) ([]Address, error) {
 			if err != nil {
 				return nil, fmt.Errorf("URL %d of %d is invalid: %w", n+1, total, err)
 			}
+			if n == MaxNodes {
+				return nil, fmt.Errorf("too many nodes (%d): need 1 to %d, typically 3 or 5", total, MaxNodes)
+			}
+			if addr.Sharded {
+				nodes += 2
+			}
 			addrs = append(addrs, addr)
 		}
+	}
+	if nodes > MaxNodes {
+		return nil, fmt.Errorf("too many nodes (%d), counting three for shards=3: need 1 to %d", nodes, MaxNodes)
 	}
 	return addrs, nil
 }
@@ -71,45 +89,4 @@ func URLs(lists ...string) (urls []string, err error) {
 		urls = append(urls, addr.URL)
 	}
 	return urls, err
-}
-
-// split returns the entries of a list, including empty ones.
-func split(list string) (entries []string) {
-	list = strings.TrimSpace(strings.TrimPrefix(list, "\ufeff"))
-	list, trailing := strings.CutSuffix(list, ",")
-	if !trailing {
-		list = strings.TrimPrefix(list, ",")
-	}
-	list = strings.TrimSpace(list)
-	for {
-		entry, sep, rest := cutEntry(list)
-		entries = append(entries, entry)
-		if sep == "" {
-			return entries
-		}
-		for range strings.Count(sep, ",") - 1 {
-			entries = append(entries, "")
-		}
-		list = rest
-	}
-}
-
-// cutEntry slices list around the separator that ends its first entry. Commas
-// and spaces in credentials, a socket path, a query or the URL of a group are
-// separators only if another URL follows.
-func cutEntry(list string) (entry, sep, rest string) {
-	limit := len(list)
-	if at := nextURL.FindStringIndex(list); at != nil {
-		limit = at[0] + 1
-	}
-	for _, at := range separator.FindAllStringIndex(list[:limit], -1) {
-		entry, sep, rest = list[:at[0]], list[at[0]:at[1]], list[at[1]:]
-		inCredentials := strings.Contains(list[at[1]:limit], "@")
-		inPathOrQuery := strings.HasPrefix(strings.ToLower(entry), "unix:/") || strings.Contains(entry, "?")
-		inURL := (inPathOrQuery || groupScheme.MatchString(entry)) && strings.Trim(sep, ", ") == ""
-		if at[1] == limit || !inCredentials && !inURL {
-			return entry, sep, rest
-		}
-	}
-	return list, "", ""
 }

@@ -24,7 +24,7 @@ func TestParseNormalizesLists(t *testing.T) {
 }
 
 func TestParseRejectsEmptyEntries(t *testing.T) {
-	for _, list := range []string{"", " \n", ",", "a:1,,b:2", "a:1, \n,b:2", "a:1,,", ",,a:1", ",a:1,", "unix:///a,,unix:///b"} {
+	for _, list := range []string{"", " \n", ",", "a:1,,b:2", "a:1, \n,b:2", "a:1,,", ",,a:1", ",a:1,", ";", "a:1;;b:2", "a:1,;b:2", ";a:1;", `["a:1",""]`, `["a:1",null]`, "unix:///a,,unix:///b"} {
 		if urls, err := URLs("c:3", list); err == nil {
 			t.Errorf("%q: got %q, want an error", list, urls)
 		}
@@ -40,7 +40,7 @@ func TestParseNamesCause(t *testing.T) {
 		"a:65536":                              "invalid port",
 		"redis://:secret@a:x":                  "invalid port",
 		"redis://:secret@":                     "missing host",
-		"redis://a;redis://b":                  "multiple hosts",
+		"redis://a;b":                          "scheme",
 		"redis://:secret@a/x":                  "database number",
 		"redis://:secret@a?ssl_cert_reqs=none": `option "ssl_cert_reqs"`,
 		"redis://a?secret":                     "unsupported URL option",
@@ -60,7 +60,7 @@ func TestParseNamesCause(t *testing.T) {
 }
 
 func FuzzParsePassword(f *testing.F) {
-	for _, seed := range []string{"", ",a:1,", "1/", "1?", "%", " ", "@a,redis://"} {
+	for _, seed := range []string{"", ",a:1,", "1/", "1?", "%", " ", "@a,redis://", ";", ";a:1;", "@a;redis://", "#", "1 #", "\n#", "[", `["`, `"]`, "'"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
