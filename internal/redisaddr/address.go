@@ -82,7 +82,7 @@ func normalize(text string) (string, error) {
 	switch scheme := schemes[base]; {
 	case text == "":
 		return "", errors.New("empty address")
-	case text[0] == '"' || text[0] == '\'':
+	case text[0] == '"' || text[0] == '\'' || text[0] == '`':
 		return "", errors.New("unexpected quotation mark: remove the quotes, or write the whole list as a JSON array")
 	case name == "embedded" || name == "spawn" || name == "compose":
 		return "", fmt.Errorf("%q is a redlock-bench node set, not an address: for a host with that name, add redis://", name)
@@ -100,7 +100,7 @@ func normalize(text string) (string, error) {
 	case strings.Contains(text, "#") && !strings.Contains(text, "@"):
 		return "", errFragment
 	case strings.HasPrefix(text, "//") || strings.HasPrefix(text, "/*"):
-		return "", fmt.Errorf("%w; a comment starts with #", ErrScheme)
+		return "", errors.New("unexpected /: a comment starts with #, and a URL with a scheme such as redis://")
 	case strings.HasPrefix(text, `["`):
 		return "", errors.New("a JSON array must be the whole list")
 	}
@@ -112,6 +112,10 @@ func parseURL(text string) (*redis.Options, error) {
 	u, err := checkURL(text)
 	if err != nil {
 		return nil, err
+	}
+	// Parse would trim this URL if given it alone, and so select another server.
+	if text != strings.TrimSpace(text) {
+		return nil, errors.New("invisible character at the end, such as a no-break space")
 	}
 	// go-redis ignores an option that contains a semicolon, and with it the next node.
 	if _, rest, found := strings.Cut(u.RawQuery, ";"); found && containsAddress(rest) {

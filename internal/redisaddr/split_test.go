@@ -47,6 +47,8 @@ var listErrors = map[string]string{
 	`['redis://:secret@a']`:      "double quotes",
 	"[a:1,b:2]":                  "double quotes",
 	`[{"secret":1}]`:             "not a string",
+	"redis://\u00a0,redis://b":   "no-break space",
+	"```\na:1\n```":              "quotation mark",
 	"[]":                         "empty JSON array",
 	`{"nodes":["secret:1"]}`:     "not an object",
 	`a:1,["secret:1"]`:           "whole list",
