@@ -65,6 +65,17 @@ func TestNewRejectsInvalidSettingsByName(t *testing.T) {
 	}
 }
 
+// A program may divide one list among several Lockers.
+func TestOnlyLockerLimitsNodeCount(t *testing.T) {
+	list := strings.Repeat("unix:///unused,", 3600)
+	if nodes, err := ParseNodes(list); len(nodes) != 3600 || err != nil {
+		t.Errorf("ParseNodes: got %d nodes and %v, want 3600", len(nodes), err)
+	}
+	if _, err := Dial([]string{list}, Config{}); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "too many nodes (3600)") {
+		t.Errorf("Dial: got %v, want too many nodes", err)
+	}
+}
+
 func TestDefaultTTLFitsMaxTTL(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		for maxTTL, want := range map[time.Duration]time.Duration{0: 10 * time.Second, time.Hour: 10 * time.Second, 5 * time.Second: 5 * time.Second} {

@@ -6,6 +6,7 @@ package redlock_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/fnv"
 	"log"
 	"time"

@@ -37,8 +37,8 @@ var (
 // option selects Sentinel; otherwise addr or shards selects Cluster.
 //
 // An empty list or an empty entry is an error, because dropping it would shrink
-// the quorum. A list may either start or end with one comma or semicolon. More
-// than MaxNodes nodes are an error too. Parse takes time linear in its input.
+// the quorum. A list may either start or end with one comma or semicolon. Parse
+// takes time linear in its input.
 func Parse(lists ...string) ([]Address, error) {
 	var groups [][]string
 	total := 0
@@ -53,7 +53,6 @@ func Parse(lists ...string) ([]Address, error) {
 		groups, total = append(groups, entries), total+len(entries)
 	}
 	var addrs []Address
-	nodes := total
 	for _, entries := range groups {
 		for i, entry := range entries {
 			n := len(addrs)
@@ -67,26 +66,28 @@ func Parse(lists ...string) ([]Address, error) {
 			if err != nil {
 				return nil, fmt.Errorf("URL %d of %d is invalid: %w", n+1, total, err)
 			}
-			if n == MaxNodes {
-				return nil, fmt.Errorf("too many nodes (%d): need 1 to %d, typically 3 or 5", total, MaxNodes)
-			}
-			if addr.Sharded {
-				nodes += 2
-			}
 			addrs = append(addrs, addr)
 		}
-	}
-	if nodes > MaxNodes {
-		return nil, fmt.Errorf("too many nodes (%d), counting three for shards=3: need 1 to %d", nodes, MaxNodes)
 	}
 	return addrs, nil
 }
 
-// URLs is like Parse but returns only the normalized URLs.
+// URLs is like Parse but returns only the normalized URLs. It rejects more nodes than
+// one Locker accepts.
 func URLs(lists ...string) (urls []string, err error) {
 	addrs, err := Parse(lists...)
+	nodes := len(addrs)
 	for _, addr := range addrs {
 		urls = append(urls, addr.URL)
+		if addr.Sharded {
+			nodes += 2
+		}
+	}
+	switch {
+	case len(addrs) > MaxNodes:
+		return nil, fmt.Errorf("too many nodes (%d): need 1 to %d, typically 3 or 5", len(addrs), MaxNodes)
+	case nodes > MaxNodes:
+		return nil, fmt.Errorf("too many nodes (%d), counting three for shards=3: need 1 to %d", nodes, MaxNodes)
 	}
 	return urls, err
 }

@@ -67,13 +67,13 @@ func TestParseNamesFixForListFormats(t *testing.T) {
 	}
 }
 
-func TestParseLimitsNodes(t *testing.T) {
+func TestURLsLimitsNodes(t *testing.T) {
 	for entry, limit := range map[string]int{"a:1,": 15, "redis://:p@a;": 15, "a:1 # x\n": 15, "redis://a?shards=3 ": 5} {
-		if addrs, err := Parse(strings.Repeat(entry, limit)); err != nil || len(addrs) != limit {
+		if addrs, err := URLs(strings.Repeat(entry, limit)); err != nil || len(addrs) != limit {
 			t.Errorf("%d times %q: got %d addresses, %v", limit, entry, len(addrs), err)
 		}
 		for _, n := range []int{limit + 1, 3600} {
-			if _, err := Parse(strings.Repeat(entry, n)); err == nil || !strings.Contains(err.Error(), "need 1 to 15") {
+			if _, err := URLs(strings.Repeat(entry, n)); err == nil || !strings.Contains(err.Error(), "need 1 to 15") {
 				t.Errorf("%d times %q: got %v, want the limit", n, entry, err)
 			}
 		}
@@ -85,7 +85,7 @@ func TestParseLimitsNodes(t *testing.T) {
 func TestParseAllocatesLinearly(t *testing.T) {
 	const n = 1000
 	list := strings.Repeat("a:1,", n)
-	if allocs := testing.AllocsPerRun(1, func() { Parse(list) }); allocs > 20*n {
+	if allocs := testing.AllocsPerRun(1, func() { readList(list) }); allocs > 20*n {
 		t.Errorf("%v allocations for %d entries", allocs, n)
 	}
 }
