@@ -6,11 +6,12 @@ import (
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/internal/keyname"
 	"github.com/quorumlock/quorumlock/internal/random"
+	"github.com/quorumlock/quorumlock/internal/redisaddr"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
 )
 
 const (
-	maxNodes  = 15
+	maxNodes  = redisaddr.MaxNodes
 	maxKeyLen = 1024 // bytes, prefix included
 	fenceTTLs = 10   // minimum ratio of FenceTTL to MaxTTL
 )
@@ -246,7 +247,7 @@ func (c Config) checkTTL(name string, ttl time.Duration) error {
 	case ttl < time.Millisecond:
 		return invalidf("%s is %v: must be between 1ms and %v, because nodes store TTLs in milliseconds", name, ttl, c.MaxTTL)
 	case ttl > c.MaxTTL:
-		return invalidf("%s is %v: Config.MaxTTL allows at most %v", name, ttl, c.MaxTTL)
+		return invalidf("%s is %v: Config.MaxTTL allows at most %v; renew a shorter lease, or raise MaxTTL in all clients", name, ttl, c.MaxTTL)
 	case c.Drift.Validate() == nil && protocol.Validity(ttl, 0, c.Drift) <= 0:
 		return invalidf("%s is %v: must exceed the clock drift allowance of %v", name, ttl, c.Drift.Over(ttl))
 	}
@@ -301,7 +302,7 @@ func (c Config) checkNotice(ttl, nodeTimeout time.Duration) error {
 func (c Config) votingRules() protocol.Rules {
 	return protocol.Rules{
 		MaxTTL: c.MaxTTL, Drift: c.Drift, Fenced: c.Fenced, Durable: c.DurableNodes, Anonymous: c.AllowUnidentified,
-		Strict: c.Strict, OneSlot: keyname.HasHashTag(c.KeyPrefix),
+		Strict: c.Strict, OneSlot: keyname.HasHashTag(c.KeyPrefix), KeyPrefix: c.KeyPrefix,
 	}
 }
 

@@ -313,5 +313,22 @@ func (e *AttemptError) describeVotes() string {
 	if len(reasons) == 0 {
 		return "(" + count + ")"
 	}
-	return "(" + count + "): " + strings.Join(reasons, "; ")
+	text := "(" + count + "): " + strings.Join(reasons, "; ")
+	if noQuorum {
+		text = appendRemedies(text, e.Votes)
+	}
+	return text
+}
+
+// appendRemedies adds to text each known fix for the nodes' error replies, once.
+func appendRemedies(text string, votes []Vote) string {
+	for _, v := range votes {
+		if !rediserr.Is(v.Err) {
+			continue
+		}
+		if fix := rediserr.Remedy(v.Err); !strings.Contains(text, fix) {
+			text += " (" + fix + ")"
+		}
+	}
+	return text
 }

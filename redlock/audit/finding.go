@@ -117,7 +117,7 @@ func (r Rules) checkPersistence(a Answer, add addFunc) {
 		add(Warning, "may lose locks on restart (%s), but Config.DurableNodes is set: "+
 			"unset DurableNodes or, if you run the server, let this user run CONFIG GET (+config|get) and audit again", why)
 	case !r.Durable && durable == "no":
-		add(Note, "may lose locks on restart (%s), so it cannot vote for %v after restarting: no action is needed if the other nodes form a quorum", why, r.Quarantine())
+		add(Note, "may lose locks on restart (%s), so it cannot vote for %v after restarting: locking pauses unless other nodes form a quorum", why, r.Quarantine())
 	}
 	for _, step := range []struct{ what, went string }{
 		{"snapshot", p.LastSave}, {"write to its append-only file", p.LastAppend}, {"rewrite of its append-only file", p.LastRewrite},

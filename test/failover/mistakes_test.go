@@ -154,3 +154,11 @@ func TestOutdatedServerIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingPasswordErrorNamesFix(t *testing.T) {
+	redisproc.Require(t)
+	ctx := testContext(t)
+	s := startServer(ctx, t)
+	must(t, connect(t, s).ConfigSet(ctx, "requirepass", secret).Err())
+	checkRefused(ctx, t, redlock.Config{}, redlock.FromClient(connect(t, s)), "NOAUTH", "configure the node's password")
+}

@@ -57,7 +57,7 @@ func TestProductionGuideEndsFirstQuarantine(t *testing.T) {
 				if err == nil {
 					t.Fatal("locked without a quarantine that names init -unused")
 				}
-				if strings.Contains(err.Error(), "redlock init -unused") {
+				if strings.Contains(err.Error(), `prefix "lock:" and none holds a lock, run "redlock init -unused"`) {
 					return nil
 				}
 				return err

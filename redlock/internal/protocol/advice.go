@@ -8,8 +8,14 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// UnusedFix explains how to let nodes vote at once.
-const UnusedFix = `if no client holds a lock under this prefix, run "redlock init -unused" with the same -prefix`
+// UnusedFix explains how to let nodes vote at once. It names the prefix, because a
+// forgotten or misspelled one has no marker either.
+func (r Rules) UnusedFix() string {
+	if r.KeyPrefix == "" {
+		return `if your clients use no key prefix and none holds a lock, run "redlock init -unused"`
+	}
+	return fmt.Sprintf(`if your clients use the key prefix %q and none holds a lock, run "redlock init -unused" with that -prefix`, r.KeyPrefix)
+}
 
 // MaxTTLFix explains how to resolve a difference that [Rules.OtherMaxTTL] has found.
 const MaxTTLFix = "use the same Config.MaxTTL in all clients, and as -max-ttl in commands"
@@ -42,9 +48,9 @@ func (r Rules) adviceFor(n *member) string {
 	switch {
 	case !n.first || n.cause != node.CauseRestart && n.cause != node.CauseNewMarker:
 	case r.Strict:
-		advice = append(advice, UnusedFix+", and restart the client")
+		advice = append(advice, r.UnusedFix()+", and restart the client")
 	default:
-		advice = append(advice, UnusedFix+", and set Config.Strict or -strict")
+		advice = append(advice, r.UnusedFix()+", and set Config.Strict or -strict")
 	}
 	return strings.Join(advice, "; ")
 }

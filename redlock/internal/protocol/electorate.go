@@ -47,6 +47,7 @@ type Rules struct {
 	Anonymous bool          // nodes may vote without reporting their identity or eviction policy
 	Strict    bool          // a marker key on each node decides its quarantine
 	OneSlot   bool          // all keys share a cluster slot
+	KeyPrefix string        // used only in advice
 }
 
 // fencedQuarantine is the minimum quarantine when fencing is enabled. Fencing

@@ -188,7 +188,7 @@ func TestQuarantineAppliesAtRoundStart(t *testing.T) {
 }
 
 func TestQuarantineErrorReportsDurationAndCause(t *testing.T) {
-	const advice = " (" + UnusedFix + ", and set Config.Strict or -strict)"
+	advice := " (" + Rules{}.UnusedFix() + ", and set Config.Strict or -strict)"
 	for want, c := range map[string]struct {
 		meet []node.Peer
 		at   time.Duration

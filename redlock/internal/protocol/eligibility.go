@@ -49,7 +49,7 @@ func (e *BarredError) Is(target error) bool { return target == ErrNoVoter }
 func (r Rules) checkVoter(p node.Peer) error {
 	switch {
 	case p.Replica:
-		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote"}
+		return &BarredError{Bar: Replica, why: "it is a replica, and only masters vote: use the address of the master or primary endpoint"}
 	case p.ClusterNodes > 1 && !(r.Strict && r.keepsOneSlot(p)):
 		return &BarredError{Bar: Member, why: fmt.Sprintf("it is one of %d nodes of a cluster, and holds only some of the keys: %s", p.ClusterNodes, ClusterFix)}
 	case r.Strict && IsOutdated(p.Version):

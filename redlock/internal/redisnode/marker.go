@@ -19,7 +19,7 @@ func (*redisNode) CanMark() bool { return true }
 // SwapMarker implements [node.MarkerConn].
 func (c *redisConn) SwapMarker(ctx context.Context, key, old string, next node.Marker) (node.Marker, error) {
 	if c.sentinel {
-		return node.Marker{}, errors.New("server is a sentinel: use a redis+sentinel:// URL or FromClient")
+		return node.Marker{}, errors.New("server is a sentinel: use a redis+sentinel:// URL, or FromClient with redis.NewFailoverClient")
 	}
 	c.calling.Lock()
 	defer c.calling.Unlock()
