@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -22,9 +23,10 @@ type parsedChart struct {
 }
 
 type parsedGroup struct {
-	Class string   `xml:"class,attr"`
-	Texts []string `xml:"text"` // library and value
-	Rect  *struct {
+	Transform string   `xml:"transform,attr"`
+	Class     string   `xml:"class,attr"`
+	Texts     []string `xml:"text"` // library and value
+	Rect      *struct {
 		Class string  `xml:"class,attr"`
 		X     float64 `xml:"x,attr"`
 		Width float64 `xml:"width,attr"`
@@ -81,7 +83,7 @@ func TestChartBarsAreProportionalToMedians(t *testing.T) {
 		who, class   string
 		value, share float64
 	}{
-		{"quorumlock", "own", 200, 0.25}, {"redsync", "other", 100, 0.125}, {"rueidislock-default", "single", 800, 1},
+		{"rueidislock-default", "other", 800, 1}, {"quorumlock", "own", 200, 0.25}, {"redsync", "other", 100, 0.125},
 		{"quorumlock-fenced", "own", 50_000, 1}, {"redsync", "other", 5000, 0.1},
 	}
 	if len(rows) != len(want) {
@@ -94,15 +96,54 @@ func TestChartBarsAreProportionalToMedians(t *testing.T) {
 			t.Errorf("row %d: got %q, %+v, want %+v", i, r.Texts, r.Rect, w)
 		}
 	}
-	if !strings.Contains(c.Desc, "800 (one server)") || strings.Count(c.Desc, "one server") != 1 {
-		t.Errorf("want only rueidislock marked as using one server: %s", c.Desc)
+	if want := "On 1 server with 1 worker, rueidislock, defaults: 800."; !strings.Contains(c.Desc, want) {
+		t.Errorf("description does not contain %q: %s", want, c.Desc)
 	}
 }
 
-func TestChartMarksNoLibraryIfAllUseOneServer(t *testing.T) {
-	c, rows := drawChart(t, "redis", 1, measurements{uncontendedRun(1, "redislock", 1, 100)})
-	if rows[0].Rect.Class != "other" || strings.Contains(c.Desc, "one server") {
-		t.Errorf("got %+v, %q", rows[0].Rect, c.Desc)
+// columns returns the heading of each column, followed by the bars below it.
+func (c parsedChart) columns() (texts []string) {
+	for _, column := range c.Groups {
+		if column.Class != "servers" {
+			continue
+		}
+		x, _, _ := strings.Cut(column.Transform, " ")
+		for _, g := range c.Groups {
+			if strings.HasPrefix(g.Transform, x+" ") {
+				texts = append(texts, strings.Join(g.Texts, " "))
+			}
+		}
+	}
+	return texts
+}
+
+func TestChartSelectsVariants(t *testing.T) {
+	all := map[string]float64{
+		"quorumlock": 500, "quorumlock-fenced": 400, "quorumlock-fair": 510, "quorumlock-single": 900,
+		"redsync": 100, "redsync-failfast": 110, "redislock": 300, "rueidislock": 600, "rueidislock-default": 200,
+	}
+	for _, test := range []struct {
+		name    string
+		servers int
+		rates   map[string]float64
+		want    []string
+	}{
+		{"defaults against the fastest", 5, all, []string{
+			"On 1 server", "quorumlock 900", "redislock 300", "rueidislock 600", "On 5 servers", "quorumlock 500", "redsync, fail-fast 110",
+		}},
+		{"one server", 1, all, []string{"On 1 server", "quorumlock 500", "redsync, fail-fast 110", "redislock 300", "rueidislock 600"}},
+		{"hung variants", 3, map[string]float64{"quorumlock": 0, "quorumlock-fair": 500, "redsync": 0, "redsync-failfast": 110},
+			[]string{"On 3 servers", "quorumlock hung", "redsync, fail-fast 110"}},
+		{"one library", 3, map[string]float64{"quorumlock": 500, "quorumlock-fenced": 400},
+			[]string{"On 3 servers", "quorumlock 500", "quorumlock, fenced 400"}},
+	} {
+		var taken measurements
+		for who, rate := range test.rates {
+			taken = append(taken, uncontendedRun(64, who, 1, rate))
+		}
+		if c, _ := drawChart(t, "redis", test.servers, taken); !slices.Equal(c.columns(), test.want) {
+			t.Errorf("%s: got %q, want %q", test.name, c.columns(), test.want)
+		}
 	}
 }
 
@@ -112,7 +153,7 @@ func TestChartDrawsNoBarWithoutResult(t *testing.T) {
 		{Scene: uncontendedName(1), Who: "redsync", Repetition: 1, Error: errHung.Error()},
 		{Scene: uncontendedName(1), Who: "redislock", Repetition: 1, Error: "gone"},
 	})
-	for i, want := range []string{"hung", "hung", cli.NoValue} {
+	for i, want := range []string{cli.NoValue, "hung", "hung"} {
 		if r := rows[i]; r.Rect != nil || r.Texts[1] != want {
 			t.Errorf("got %q, %+v, want %q and no bar", r.Texts, r.Rect, want)
 		}
@@ -132,13 +173,13 @@ func TestChartEscapesText(t *testing.T) {
 
 func TestComparisonWritesChart(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "c.svg")
-	runComparison(t, "-nodes", "embedded:3", "-modes", "uncontended", "-with", "quorumlock", "-c", "1", "-svg", name)
+	runComparison(t, "-nodes", "embedded:3", "-modes", "uncontended", "-with", "quorumlock,quorumlock-single", "-c", "1", "-svg", name)
 	text, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, rows := parseChart(t, text); len(rows) != 1 || !bytes.Contains(text, []byte("Measured on ")) || !bytes.Contains(text, []byte("miniredis")) {
-		t.Errorf("want one row, the date and the server:\n%s", text)
+	if _, rows := parseChart(t, text); len(rows) != 2 || !bytes.Contains(text, []byte("Measured on ")) || !bytes.Contains(text, []byte("miniredis")) {
+		t.Errorf("want two rows, the date and the server:\n%s", text)
 	}
 }
 

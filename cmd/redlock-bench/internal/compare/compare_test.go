@@ -247,7 +247,7 @@ func TestParseCompareExplainsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"-modes speed":                          `"speed" for flag -modes: unknown name "speed": want a comma-separated list of limit, uncontended, rtt, busy, contended, waiting, wakeup, fault, alive, idle`,
 		"-modes limit,":                         `"limit," for flag -modes: unknown name ""`,
-		"-with redlock":                         `"redlock" for flag -with: unknown name "redlock": want a comma-separated list of quorumlock, quorumlock-fenced, quorumlock-strict, quorumlock-fair, redsync, redsync-failfast, redislock, rueidislock, rueidislock-default`,
+		"-with redlock":                         `"redlock" for flag -with: unknown name "redlock": want a comma-separated list of quorumlock, quorumlock-fenced, quorumlock-strict, quorumlock-fair, quorumlock-single, redsync, redsync-failfast, redislock, rueidislock, rueidislock-default`,
 		"-c 0":                                  `"0" for flag -c: want whole numbers from 1 to 4096, separated by commas`,
 		"-c 1,x":                                `"1,x" for flag -c: want whole numbers`,
 		"-leases 2000000":                       `"2000000" for flag -leases: want whole numbers from 1 to 1000000`,

@@ -89,6 +89,9 @@ func (s compareSettings) who(mode string, can func(peer.Lock) bool) []string {
 
 // runsByDefault reports whether l is measured in mode if there is no -with flag.
 func (s compareSettings) runsByDefault(l peer.Lock, mode string) bool {
+	if l.Name == peer.SingleName {
+		return mode == modeUncontended
+	}
 	switch mode {
 	case modeRTT, modeFault, modeAlive, modeIdle: // nobody waits, so the uncontended mode shows the cost of Fair
 		return l.Name != peer.FairName

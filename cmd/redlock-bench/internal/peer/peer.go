@@ -113,7 +113,7 @@ func Version(module string) string {
 }
 
 // All lists the supported libraries, starting with quorumlock.
-var All = []Lock{quorumLock, fencedLock, strictLock, fairLock, redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock, rueidisDefaultLock}
+var All = []Lock{quorumLock, fencedLock, strictLock, fairLock, singleLock, redsyncLock, redsyncFailFastLock, redislockLock, rueidisLock, rueidisDefaultLock}
 
 // Named returns the entry of [All] with the given name and reports whether it
 // exists.

@@ -84,6 +84,17 @@ var fairLock = Lock{
 	},
 }
 
+// SingleName is the name of quorumlock on only the first node.
+const SingleName = "quorumlock-single"
+
+var singleLock = Lock{
+	Name: SingleName, Title: "quorumlock, one node", Module: quorumLock.Module, Renews: true, Single: true,
+	Setup:   "quorumlock's settings, on one node",
+	Does:    []string{"FIFO order within a client", "context canceled before the lease expires", "quarantine of a restarted node"},
+	DoesNot: append([]string{"locks while its node is down"}, quorumLock.DoesNot...),
+	open:    quorumLock.open,
+}
+
 // quorumConfig returns the settings that all variants of quorumlock share.
 func (s Site) quorumConfig() redlock.Config {
 	return redlock.Config{
