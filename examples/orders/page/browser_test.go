@@ -152,7 +152,7 @@ func served(t *testing.T, live bool) string {
 }
 
 // TestLooks saves screenshots for manual review, at three widths in light and
-// dark mode.
+// dark mode, and demo.png for the docs directory.
 func TestLooks(t *testing.T) {
 	dir := os.Getenv("PAGE_PICTURES")
 	if dir == "" {
@@ -170,5 +170,16 @@ func TestLooks(t *testing.T) {
 				t.Errorf("unexpected console output: %s", said)
 			}
 		}
+	}
+	tab := open(t, b, url, 1184, "light")
+	run(tab, chromedp.Evaluate[bool](`(() => {
+		for (const e of document.querySelectorAll('header, #switches, #take, section:not(#lock)')) e.style.display = 'none';
+		document.body.style.padding = '24px 32px';
+		document.getElementById('lock').style.margin = 0;
+		return true;
+	})()`))
+	tab.do(chromedp.EmulateViewport(1184, run(tab, chromedp.Evaluate[int64](`document.body.offsetHeight`))))
+	if err := os.WriteFile(filepath.Join(dir, "demo.png"), run(tab, chromedp.FullScreenshot(100)), 0o644); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -15,8 +15,9 @@ type Row struct {
 
 // A Cell is the displayed result of one experiment.
 type Cell struct {
-	Text string `json:"text"` // the count, with an optional remark
-	Harm bool   `json:"harm"` // whether the count exceeds the correct value
+	Text string `json:"text"`           // the count and its unit
+	Note string `json:"note,omitempty"` // the correct count, or what was rejected
+	Harm bool   `json:"harm"`           // whether the count exceeds the correct value
 }
 
 // Rows parses the output of "orders drill layers -json" and returns the table
@@ -43,31 +44,47 @@ func Rows(result []byte) (rows []Row, experiments []string, err error) {
 		if len(rows) == 1 {
 			experiments = append(experiments, cmp.Or(c.Title, c.Experiment))
 		}
-		cell := Cell{Text: fmt.Sprint(c.Counted), Harm: c.Counted > c.Right}
+		cell := Cell{Text: formatCount(c.Counted, c.Experiment), Harm: c.Counted > c.Right}
 		switch {
 		case c.Error != "":
 			cell.Text = "failed"
 		case cell.Harm:
-			cell.Text += ", not " + fmt.Sprint(c.Right)
+			cell.Note = fmt.Sprintf("should be %d", c.Right)
 		case c.Caught > 0:
-			cell.Text += fmt.Sprintf(", %d caught", c.Caught)
+			cell.Note = plural(c.Caught, "duplicate") + " caught"
 		case c.Refused > 0:
-			cell.Text += ", stale rejected"
+			cell.Note = "stale write rejected"
 		}
 		row.Cells = append(row.Cells, cell)
 	}
 	return rows, experiments, nil
 }
 
-// Name returns a human-readable label for the row's disabled layers.
-func (r Row) Name() string {
-	switch strings.Count(r.Without, ",") {
-	case 4:
-		return "all but ids"
-	case 0:
-		if r.Without == "" {
-			return "nothing"
-		}
+// formatCount returns n with the unit that the named experiment counts.
+func formatCount(n int, experiment string) string {
+	switch experiment {
+	case "40 people, 5 pieces", "holder paused, 1 piece":
+		return fmt.Sprintf("%d sold", n)
+	case "killed while paying":
+		return plural(n, "charge")
 	}
-	return strings.ReplaceAll(r.Without, ",", ", ")
+	return plural(n, "order")
+}
+
+func plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprintf("%d %s", n, noun)
+}
+
+// Name returns a human-readable label for the row's layers.
+func (r Row) Name() string {
+	switch r.Without {
+	case "":
+		return "All layers"
+	case "guard,key,lock,fence,constraint":
+		return "Only ids"
+	}
+	return "No " + strings.ReplaceAll(r.Without, ",", ", no ")
 }

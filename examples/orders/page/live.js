@@ -71,7 +71,7 @@
       })];
     });
     $('runs').tBodies[0].replaceChildren(...rows);
-    $('runs').hidden = !rows.length;
+    $('runs').hidden = $('paths').hidden = !rows.length;
   }
 
   // update rebuilds parent only if its content has changed, to preserve
@@ -95,7 +95,10 @@
     try {
       const answer = await fetch('/demo/layers', {method: 'POST', headers: {'Content-Type': 'application/json'}, body: JSON.stringify({without})});
       if (!answer.ok) throw new Error(await answer.text());
-      (await answer.json()).cells.forEach((cell, i) => Object.assign(row.cells[i + 1], {textContent: cell.text, className: cell.harm ? 'harm' : ''}));
+      (await answer.json()).cells.forEach((cell, i) => {
+        row.cells[i + 1].className = cell.harm ? 'harm' : '';
+        row.cells[i + 1].replaceChildren(cell.text, cell.note ? el('small', {}, cell.note) : '');
+      });
       event.target.textContent = 'rerun';
     } catch (error) {
       event.target.textContent = 'run';

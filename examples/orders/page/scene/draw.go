@@ -170,9 +170,9 @@ func (d *drawing) redis() {
 				continue
 			}
 			who := d.processes[k.Client].name
-			has := who + " holds the lock"
+			has := []string{who + " holds the lock", who}
 			if d.Database != Ignores {
-				has = fmt.Sprintf("%s holds token %d", who, d.processes[k.Client].number)
+				has = append([]string{fmt.Sprintf("%s, fencing token %d", who, d.processes[k.Client].number)}, has...)
 			}
 			x, end := d.x(k.From), d.x(min(k.Until, d.deathOf(n, k.From)))
 			if k.From >= quiet.from && k.From < quiet.until { // the node is quarantined, so its vote does not count
@@ -180,7 +180,7 @@ func (d *drawing) redis() {
 				continue
 			}
 			d.box("key "+who, x, y, end-x, laneH, 3)
-			d.fit("in", x+6, end-4, y+laneH/2, false, has, who)
+			d.fit("in", x+6, end-4, y+laneH/2, false, has...)
 		}
 		d.top += laneH + laneGap
 	}
@@ -240,7 +240,7 @@ func (d *drawing) away(node int, y float64) (quiet span) {
 // votesAgain returns the time when a restarted node counts toward the quorum
 // again, using the same rule as package redlock. By then, every lock that the
 // node lost has expired. Fencing tokens are based on timestamps, and the clock
-// has also passed every token that the node lost.
+// has also passed every fencing token that the node lost.
 func (p *simulation) votesAgain(d Down) time.Duration {
 	need := (seconds(p.Lease)*101/100 + time.Second - 1).Truncate(time.Second) + time.Second
 	if p.Database != Ignores {

@@ -55,10 +55,10 @@ func (p *simulation) sentence() (kind Kind, headline, why string) {
 		return Told, late.name + " detects the expired lease and stops.", why
 	case overlap && late.refused && late.checked != 0:
 		return Refused, "The lease check passes, yet both processes run.",
-			fmt.Sprintf("%s held the lock at the check but lost it before the write arrived. The database has seen token %d and rejects the write.", late.name, next.number)
+			fmt.Sprintf("%s held the lock at the check but lost it before the write arrived. The database has seen fencing token %d and rejects the write.", late.name, next.number)
 	case overlap && late.refused:
 		return Refused, fmt.Sprintf("The lease expires, and both processes run for %s.", formatSeconds(together)),
-			fmt.Sprintf("The stock stays correct: the database has seen fencing token %d, so it rejects the write from %s with token %d.", next.number, late.name, late.number)
+			fmt.Sprintf("The stock stays correct: the database has seen fencing token %d, so it rejects the write from %s, which carries %d.", next.number, late.name, late.number)
 	case overlap:
 		return Lost, fmt.Sprintf("Two items are sold, but the stock only drops to %d.", p.stock(math.MaxInt64)), p.whyLost(late, next)
 	}
@@ -71,7 +71,7 @@ func (p *simulation) whyLost(late, next *process) string {
 	case p.Database == Ignores:
 		return read + "The database ignores fencing tokens, so the last write wins."
 	case late.end < next.end:
-		return read + fmt.Sprintf("The database accepts the write with token %d because it has not yet seen token %d.", late.number, next.number)
+		return read + fmt.Sprintf("The database accepts the write with fencing token %d because it has not yet seen fencing token %d.", late.number, next.number)
 	}
 	return read
 }

@@ -34,8 +34,8 @@ type Down struct {
 // Fencing modes for Settings.Database.
 const (
 	Ignores = "ignores" // never check fencing tokens
-	Writes  = "writes"  // check the token on writes only
-	Entry   = "entry"   // also check and record the token on the initial read
+	Writes  = "writes"  // check the fencing token on writes only
+	Entry   = "entry"   // also check and record the fencing token on the initial read
 )
 
 var databases = []string{Ignores, Writes, Entry}

@@ -67,17 +67,19 @@ func (d *drawing) drawAccesses(p *process, y float64) {
 	case p.refused:
 		class = "no"
 		d.add(`<path class="no" d="M%.1f %.1fl8 8m0 -8l-8 8"/>`, end-4, y-4)
-		last = []string{fmt.Sprintf("writes %d with token %d: rejected", p.read-1, p.number), fmt.Sprintf("token %d: rejected", p.number), "rejected"}
+		last = []string{
+			fmt.Sprintf("writes %d, fencing token %d: rejected", p.read-1, p.number), fmt.Sprintf("writes %d: rejected", p.read-1), "rejected",
+		}
 	default:
 		d.add(`<circle class="write %s" cx="%.1f" cy="%.1f" r="5"/>`, p.name, end, y)
 		last = []string{fmt.Sprintf("writes %d", p.read-1)}
 		if d.Database != Ignores {
-			last = append([]string{fmt.Sprintf("writes %d with token %d", p.read-1, p.number)}, last...)
+			last = append([]string{fmt.Sprintf("writes %d, fencing token %d", p.read-1, p.number)}, last...)
 		}
 	}
 	read := []string{fmt.Sprintf("reads %d", p.read)}
 	if d.Database == Entry {
-		read = append([]string{fmt.Sprintf("reads %d with token %d", p.read, p.number)}, read...)
+		read = append([]string{fmt.Sprintf("reads %d, fencing token %d", p.read, p.number)}, read...)
 	}
 	// Place the write label first, because it matters more than the read label.
 	texts := len(d.labels)
