@@ -180,7 +180,7 @@ func TestHelpListsExactlyTheSupportedFlags(t *testing.T) {
 		help("drill"):   "nodes preset fault c lockers d ttl node-timeout keys hold fenced strict fair durable seed json rtt rate",
 		help("compare"): "nodes cacert allow-unidentified durable modes with c leases d reps quick json html svg write",
 		help("doctor"):  "nodes cacert allow-unidentified durable fair fenced strict max-ttl ttl node-timeout prefix json",
-		help("init"):    "nodes cacert allow-unidentified max-ttl prefix fenced durable json",
+		help("init"):    "nodes unused cacert allow-unidentified max-ttl prefix fenced durable json",
 	} {
 		for name := range strings.FieldsSeq(flags) {
 			if !strings.Contains(usage, "\n  -"+name+" ") && !strings.Contains(usage, "\n  -"+name+"\n") {
