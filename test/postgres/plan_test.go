@@ -177,7 +177,7 @@ func statements(t *testing.T) []string {
 		must(t, err)
 		for _, d := range file.Decls {
 			f, ok := d.(*ast.FuncDecl)
-			if !ok || strings.HasSuffix(source, "_test.go") {
+			if !ok || strings.HasSuffix(source, "_test.go") || sends[f.Name.Name] { // a session only forwards statements
 				continue
 			}
 			ast.Inspect(f, func(n ast.Node) bool {
@@ -194,10 +194,10 @@ func statements(t *testing.T) []string {
 	return names
 }
 
-// sends is the set of database/sql methods that send a statement.
+// sends is the set of methods of database/sql and of fence's sessions that send a statement.
 var sends = map[string]bool{
 	"Exec": true, "ExecContext": true, "Query": true, "QueryContext": true, "QueryRow": true, "QueryRowContext": true,
-	"Prepare": true, "PrepareContext": true,
+	"Prepare": true, "PrepareContext": true, "exec": true, "queryInt": true,
 }
 
 // A call is an API call under test and the table that it accesses.
@@ -255,15 +255,15 @@ func storeCalls(t *testing.T, db *sql.DB, s *pgstore.Store) []call {
 func fenceCalls(t *testing.T, db *sql.DB) []call {
 	row := fence.Row{Table: "product_stock", Where: "product_id = $1", Args: []any{77}}
 	return []call{
-		{"fence.Claim", "fence", func(ctx context.Context) error {
+		{"fence.claim", "fence", func(ctx context.Context) error {
 			return within(ctx, db, func(tx *sql.Tx) error { return fences.Claim(ctx, tx, "r77", 42) })
 		}},
-		{"fence.Update", "product_stock", func(ctx context.Context) error {
+		{"fence.update", "product_stock", func(ctx context.Context) error {
 			return within(ctx, db, func(tx *sql.Tx) error {
 				return row.Update(ctx, tx, 42, "available = available - $2", "available >= $2", 1)
 			})
 		}},
-		{"fence.Refusal", "product_stock", func(ctx context.Context) error {
+		{"fence.refusal", "product_stock", func(ctx context.Context) error {
 			return within(ctx, db, func(tx *sql.Tx) error {
 				wantErr(t, "refusal", row.Refusal(ctx, tx, 42), fence.ErrStale)
 				return nil
