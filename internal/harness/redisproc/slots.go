@@ -58,9 +58,9 @@ func (v clusterView) owner(slot int) *Server {
 	return nil
 }
 
-// keySlot returns the hash slot of key: the CRC-16/XMODEM of its hash tag, or of
+// KeySlot returns the hash slot of key: the CRC-16/XMODEM of its hash tag, or of
 // the whole key if it has none.
-func keySlot(key string) int {
+func KeySlot(key string) int {
 	_, rest, _ := strings.Cut(key, "{")
 	if tag, _, found := strings.Cut(rest, "}"); found && tag != "" {
 		key = tag
@@ -104,7 +104,7 @@ func (c *Cluster) waitOwner(ctx context.Context, key string, servers []*Server, 
 	err := poll(ctx, func() error {
 		claims := map[claim]bool{}
 		for _, v := range survey(ctx, servers, c.view) {
-			owner = v.owner(keySlot(key))
+			owner = v.owner(KeySlot(key))
 			claims[claim{owner, v[owner].epoch}] = true
 		}
 		if len(claims) != 1 || owner == nil {
@@ -140,7 +140,7 @@ func (c *Cluster) MoveSlot(ctx context.Context, key string, to *Server) error {
 	if err != nil || from == to {
 		return err
 	}
-	if err := c.migrate(ctx, strconv.Itoa(keySlot(key)), from, to); err != nil {
+	if err := c.migrate(ctx, strconv.Itoa(KeySlot(key)), from, to); err != nil {
 		return fmt.Errorf("move slot of %q: %w", key, err)
 	}
 	_, err = c.waitOwner(ctx, key, c.members, func(owner *Server) error {
