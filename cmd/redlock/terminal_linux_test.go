@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -58,6 +59,9 @@ func (h *host) openTerminal(name string, args ...string) *session {
 // newShell starts an interactive bash. Its prompt shows the last exit status, as in
 // "[0]$", and the variable X is "redlock exec -durable".
 func newShell(t *testing.T) *session {
+	if testing.Short() {
+		t.Skip("uses a terminal")
+	}
 	h := newHost(t)
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip("bash is not installed")
@@ -181,6 +185,40 @@ func TestCtrlZSuspendsCommand(t *testing.T) {
 			s.expect("]$")
 		})
 	}
+}
+
+// Continuing many processes takes long enough for the key to arrive meanwhile.
+func TestCtrlZDuringResumeSuspendsCommand(t *testing.T) {
+	s := newShell(t)
+	s.write("crowd", `for i in $(seq 300); do sleep 90 & done; echo $! >last; echo $$ >first; wait`)
+	s.press("$X -ttl 30s k -- sh -c 'timeout 80 sh crowd; true'\n")
+	first, last := s.awaitNumber("first"), s.awaitNumber("last")
+	defer syscall.Kill(first, syscall.SIGTERM)
+	s.press(ctrlZ, "Stopped", "]$")
+	for range 3 {
+		s.awaitState(first, 'T')
+		s.awaitState(last, 'T')
+		s.press("fg\n")
+		for start := time.Now(); state(first) == 'T' && state(last) == 'T' && time.Since(start) < hang; { // await would react too late
+		}
+		s.press(ctrlZ, "Stopped", "]$")
+	}
+	s.press("kill %1; fg\n", "]$")
+}
+
+func TestShellWithJobControlDoesNotNoticeSuspension(t *testing.T) {
+	s := newShell(t)
+	s.write("monitor", `set -m; for i in $(seq 100); do sleep 90 & others="$! $others"; done; sh quiet & wait $!; status=$?; kill $others; exit $status`)
+	s.press("$X -ttl 30s k -- bash monitor\n")
+	pid := s.awaitNumber("pid")
+	for range 3 {
+		s.press(ctrlZ, "Stopped", "]$")
+		s.awaitState(pid, 'T')
+		s.press("fg\n")
+		s.awaitState(pid, 'S')
+	}
+	s.must(syscall.Kill(pid, syscall.SIGTERM))
+	s.expect("[143]$")
 }
 
 func TestOrphanedJobGivesUpOnTerminal(t *testing.T) {

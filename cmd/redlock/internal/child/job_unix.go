@@ -198,16 +198,24 @@ func (j *job) suspend(sig syscall.Signal) {
 // resume continues the command if it may still run.
 func (j *job) resume() {
 	j.suspending = false
-	if j.wanted && j.terminal.foreground() == ownGroup() {
-		j.withoutSIGTTOU(func() { j.terminal.lend(j.p.pid) })
+	if !j.p.mayResume() {
+		return
 	}
-	if j.p.mayResume() {
-		for _, pid := range j.paused {
-			syscall.Kill(pid, syscall.SIGCONT)
-		}
-		j.paused = nil
+	// Continue children before their parents, or a shell with job control would see them stopped.
+	for _, pid := range slices.Backward(j.paused) {
+		syscall.Kill(pid, syscall.SIGCONT)
+	}
+	j.paused = nil
+	if !j.wanted || j.terminal.foreground() != ownGroup() {
 		j.p.send(syscall.SIGCONT)
+		return
 	}
+	// SIGCONT discards a Ctrl-Z that the stopped group has received. So keep the terminal,
+	// and get any Ctrl-Z in the group's place, until just before that signal.
+	j.withoutSIGTTOU(func() {
+		j.terminal.lend(j.p.pid)
+		j.p.send(syscall.SIGCONT)
+	})
 }
 
 func (j *job) reclaim() { j.withoutSIGTTOU(func() { j.terminal.reclaim(j.p.ownsGroup) }) }
