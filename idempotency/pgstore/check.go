@@ -31,20 +31,24 @@ type serverInfo struct {
 // commit durably, or has standbys that could lose recent commits in a failover.
 // It also reports a missing table; see [Store.Schema].
 //
-// Check then simulates requests on several connections concurrently, using
-// temporary records that it deletes afterward. This detects missing privileges
-// and drivers that rely on session state behind a transaction pooler such as
-// PgBouncer. The pooler problem may go undetected if the pool has only one
-// connection.
+// Check reports a driver that relies on session state behind a transaction pooler
+// such as PgBouncer. Do not tolerate that problem: with lib/pq, the arguments of one
+// statement can silently reach another, including the application's. It may go
+// undetected unless the pool has two free connections.
+//
+// Check also simulates requests on several connections concurrently, using
+// temporary records that it deletes afterward. This detects missing privileges.
 func (s *Store) Check(ctx context.Context) error {
 	var f serverInfo
-	err := s.db.QueryRowContext(ctx, s.stmts.check, s.stmts.table).Scan(&f.version, &f.standby, &f.readOnly,
+	err := s.db.QueryRowContext(ctx, s.stmts.check).Scan(&f.version, &f.standby, &f.readOnly,
 		&f.isolation, &f.commit, &f.fsync, &f.fullPages, &f.path, &f.standbys, &f.names, &f.table)
 	if err != nil {
 		return addRemedy(err)
 	}
 	errs := f.validate(s.stmts.table)
-	if !f.standby && f.readOnly == "off" && f.table != "" {
+	if err := s.checkPooler(ctx); err != nil {
+		errs = append(errs, err) // the probes below could run other clients' statements
+	} else if !f.standby && f.readOnly == "off" && f.table != "" {
 		errs = append(errs, s.probePool(ctx))
 	}
 	return errors.Join(errs...)

@@ -9,9 +9,9 @@
 // exceed the longest such wait, or executions will lose their leases. If the
 // application's pool is sometimes exhausted, give the Store a separate pool.
 //
-// A failover to an asynchronous standby can lose recent records, and a pooler
-// such as PgBouncer requires specific driver settings. [Store.Check] tests for
-// both.
+// A failover to an asynchronous standby can lose recent records. A pooler such
+// as PgBouncer requires specific driver settings, without which lib/pq can corrupt
+// data. [Store.Check] tests for both.
 //
 // # pgx
 //

@@ -20,6 +20,8 @@ var remedies = map[string]string{
 	"26000": poolerRemedy, // no such prepared statement
 	"42P05": poolerRemedy, // duplicate prepared statement
 	"08P01": poolerRemedy, // prepared statement has different parameters
+	"22P02": poolerRemedy, // malformed number, Boolean or array, so the argument was for another statement
+	"22007": poolerRemedy, // likewise for a time
 	"42P01": "create the table with Store.Schema, or include its schema in Config.Table",
 	"42501": "GRANT SELECT, INSERT, UPDATE, DELETE on the table, and USAGE on its schema, to this user",
 	"25006": "connect to the primary and set default_transaction_read_only to off",

@@ -31,6 +31,8 @@ var (
 	expiredSource string
 	//go:embed check.sql
 	checkSource string
+	//go:embed bind.sql
+	bindSource string
 )
 
 const columns = "fingerprint, state, owner, lease_until, attempt, started_at, taken_over, holder, reason, response, expires_at"
@@ -59,7 +61,7 @@ func buildStatements(table string) (statements, error) {
 			"{expiry}", `"`+name+`_expires_at"`, "{open}", `"`+name+`_open"`)...).Replace(source)
 	}
 	return statements{
-		table: full, check: checkSource,
+		table: full, check: in(checkSource),
 		schema: in(schemaSource, "{schema}", schemaExpr, "{name}", quoted),
 		claim:  in(claimSource), renew: in(renewSource), complete: in(completeSource),
 		completeTx: in(completeTxSource), unknown: in(unknownSource), abandon: in(abandonSource),

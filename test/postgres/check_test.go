@@ -50,7 +50,7 @@ func TestCheckReportsMissingPrivileges(t *testing.T) {
 	direct, _ := newStore(t, "CREATE ROLE clerk")
 	var schema string
 	must(t, direct.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&schema))
-	t.Cleanup(func() { run(t, adminConfig(t), "DROP OWNED BY clerk; DROP ROLE clerk") })
+	t.Cleanup(func() { run(t, "DROP OWNED BY clerk; DROP ROLE clerk") })
 	_, s := openStore(t, schema+".idempotency_record", "pgx", server.DSN("postgres")+" role=clerk")
 	wantCheck(t, "no privileges", s, "permission denied")
 	for _, grant := range []string{"USAGE ON SCHEMA " + schema, "SELECT ON idempotency_record", "INSERT ON idempotency_record", "UPDATE ON idempotency_record"} {
@@ -66,6 +66,9 @@ func TestCheckReportsMissingPrivileges(t *testing.T) {
 // This test needs a dedicated server because it changes global settings and
 // adds a standby.
 func TestCheckReportsDurabilityRisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	pgproc.Require(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()

@@ -55,6 +55,9 @@ const loggingSchema = schema + `;
 // Each of 25 leases on each of four resources attempts two sales, all
 // concurrently.
 func TestConcurrentClaimsStayOrderedAndLoseNoUpdates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const resources, leases = 4, 25
 	for _, level := range levels {
 		t.Run(level.String(), func(t *testing.T) {

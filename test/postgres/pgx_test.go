@@ -24,9 +24,10 @@ import (
 func forEachPgxMode(t *testing.T, test func(t *testing.T, db *sql.DB, pool *pgxpool.Pool, prefix string)) {
 	for _, name := range []string{"cache_statement", "cache_describe", "describe_exec", "exec", "simple_protocol", "PgBouncer exec", "PgBouncer simple_protocol"} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "cache_statement" && name != "PgBouncer exec" { // the default, and the manual's advice
+				t.Skip("slow")
+			}
 			db, _ := newStore(t, schema+";"+orders)
-			var prefix string
-			must(t, db.QueryRowContext(t.Context(), "SELECT current_schema() || '.'").Scan(&prefix))
 			dsn := server.DSN("postgres")
 			mode, pooled := strings.CutPrefix(name, "PgBouncer ")
 			if pooled {
@@ -35,7 +36,7 @@ func forEachPgxMode(t *testing.T, test func(t *testing.T, db *sql.DB, pool *pgxp
 			pool, err := pgxpool.New(t.Context(), dsn+" default_query_exec_mode="+mode)
 			must(t, err)
 			t.Cleanup(pool.Close)
-			test(t, db, pool, prefix)
+			test(t, db, pool, currentSchema(t, db)+".")
 		})
 	}
 }

@@ -97,6 +97,9 @@ func (p *plans) explained(mode string) func(*pgx.ConnConfig) {
 // No statement may read more than 10% of a large table's pages, with either a
 // custom or a generic plan.
 func TestStatementsAvoidFullTableScans(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, mode := range []string{"force_custom_plan", "force_generic_plan"} {
 		t.Run(mode, func(t *testing.T) {
 			var p plans

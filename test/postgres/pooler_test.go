@@ -39,6 +39,7 @@ func openStore(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store
 	must(t, err)
 	t.Cleanup(func() { db.Close() })
 	db.SetMaxOpenConns(20)
+	db.SetMaxIdleConns(20)
 	s, err := pgstore.New(db, pgstore.Config{Table: table})
 	must(t, err)
 	return db, s
@@ -47,6 +48,9 @@ func openStore(t *testing.T, table, driver, dsn string) (*sql.DB, *pgstore.Store
 // Behind a connection pooler, either the store works reliably or Check names a
 // setting that makes it work.
 func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on races in other programs")
+	}
 	for _, c := range []struct{ mode, driver, setting, want string }{
 		{"session", "pgx", "", ""},
 		{"transaction", "pgx", "", "default_query_exec_mode=exec"},
@@ -58,9 +62,7 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 	} {
 		t.Run(strings.Join([]string{c.mode, c.driver, c.setting}, " "), func(t *testing.T) {
 			direct, _ := newStore(t, "")
-			var schema string
-			must(t, direct.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&schema))
-			db, s := openStore(t, schema+".idempotency_record", c.driver, pooler(t, c.mode).DSN("postgres")+" "+c.setting)
+			db, s := openStore(t, currentSchema(t, direct)+".idempotency_record", c.driver, pooler(t, c.mode).DSN("postgres")+" "+c.setting)
 			err := s.Check(t.Context())
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -74,6 +76,94 @@ func TestPoolerWorksOrCheckSuggestsFix(t *testing.T) {
 			}
 			wantErr(t, "100 orders", placeOrders(t, db, s), nil)
 		})
+	}
+}
+
+// Check must not depend on a race, which could also damage other clients' data. A server
+// that rejects every write shows that Check needs none.
+func TestCheckDetectsArgumentsThatCanReachOtherStatements(t *testing.T) {
+	direct, _ := newStore(t, `CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''attempted a write''; END';
+		CREATE TRIGGER reject BEFORE INSERT ON idempotency_record EXECUTE FUNCTION reject()`)
+	table := currentSchema(t, direct) + ".idempotency_record"
+	const unsafe, safe = "arguments can reach another client's statement", "attempted a write"
+	for _, c := range []struct {
+		pooler, driver, setting string
+		conns                   int
+		want                    string
+	}{
+		{"transaction", "postgres", "", 20, unsafe},
+		{"transaction", "pgx", "default_query_exec_mode=describe_exec", 20, unsafe},
+		{"transaction", "postgres", "binary_parameters=yes", 20, safe},
+		{"transaction", "pgx", "default_query_exec_mode=exec", 20, safe},
+		{"session", "postgres", "", 20, safe},
+		{"session", "postgres", "", 1, safe},
+	} {
+		db, s := openStore(t, table, c.driver, pooler(t, c.pooler).DSN("postgres")+" "+c.setting)
+		db.SetMaxOpenConns(c.conns)
+		if err := s.Check(t.Context()); err == nil || !strings.Contains(err.Error(), c.want) || c.want == unsafe && strings.Contains(err.Error(), safe) {
+			t.Errorf("%+v: Check returned %v", c, err)
+		}
+	}
+}
+
+func TestCheckDetectsPoolerThatRotatesSessions(t *testing.T) {
+	b := pooler(t, "transaction")
+	console, _ := openStore(t, "", "postgres", b.DSN("pgbouncer"))
+	must(t, execute(t, console, "SET server_round_robin = 1"))
+	other, _ := openStore(t, "", "postgres", b.DSN("postgres"))
+	for _, s := range []*session{begin(t, other, levels[0]), begin(t, other, levels[0])} {
+		must(t, s.Commit()) // leaves two idle sessions
+	}
+	db, s := openStore(t, "", "postgres", b.DSN("postgres"))
+	db.SetMaxOpenConns(1)
+	if err := s.Check(t.Context()); err == nil || !strings.Contains(err.Error(), "binary_parameters=yes") {
+		t.Errorf("Check returned %v, want the fix", err)
+	}
+}
+
+func TestCheckEndsIfApplicationHoldsOtherConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	direct, _ := newStore(t, "")
+	db, s := openStore(t, currentSchema(t, direct)+".idempotency_record", "postgres", server.DSN("postgres"))
+	db.SetMaxOpenConns(2)
+	begin(t, db, levels[0])
+	wantErr(t, "Check", s.Check(t.Context()), nil)
+}
+
+// This is the damage that the manual warns of. The other client has the right setting.
+func TestPoolerGivesArgumentsOfLibPQToAnotherStatement(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on races in other programs")
+	}
+	direct := database(t, "CREATE TABLE victim (text text)")
+	insert := "INSERT INTO " + currentSchema(t, direct) + ".victim VALUES ($1)"
+	dsn := pooler(t, "transaction").DSN("postgres")
+	reader, _ := openStore(t, "", "postgres", dsn)
+	writer, _ := openStore(t, "", "postgres", dsn+" binary_parameters=yes")
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	for queryInt(t, direct, "SELECT count(*) FROM victim WHERE text = 'only read'") == 0 {
+		must(t, ctx.Err())
+		var all sync.WaitGroup
+		for range 4 {
+			all.Go(func() { reader.ExecContext(ctx, "SELECT $1::text", "only read") })
+			all.Go(func() { writer.ExecContext(ctx, insert, "written") })
+		}
+		all.Wait()
+	}
+}
+
+// The store's own arguments are well-formed, so these errors name the pooler's fix.
+func TestMalformedArgumentSuggestsPoolerFix(t *testing.T) {
+	for _, kind := range []string{"bigint", "timestamptz"} {
+		_, s := newStore(t, `CREATE FUNCTION misread() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM TG_OP::`+kind+`; END';
+			CREATE TRIGGER misread BEFORE UPDATE ON idempotency_record EXECUTE FUNCTION misread()`)
+		err := s.Renew(t.Context(), idempotency.RenewRequest{Key: order, Owner: "owner", Lease: time.Minute, Retention: time.Minute})
+		if err == nil || !strings.Contains(err.Error(), "binary_parameters=yes") {
+			t.Errorf("%s: got %v, want the fix", kind, err)
+		}
 	}
 }
 

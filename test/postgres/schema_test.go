@@ -56,6 +56,9 @@ func execute(t *testing.T, db executor, statements string) error {
 }
 
 func TestSchemaSupportsSimultaneousFirstStarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const rounds, starts = 3, 3
 	for _, c := range []struct {
 		pooled          bool
@@ -157,7 +160,7 @@ func TestSchemaDoesNotLockExistingTable(t *testing.T) {
 
 func TestSchemaNeedsOnlyRecommendedGrants(t *testing.T) {
 	direct := database(t, "CREATE ROLE teller")
-	t.Cleanup(func() { run(t, adminConfig(t), "DROP OWNED BY teller; DROP ROLE teller") })
+	t.Cleanup(func() { run(t, "DROP OWNED BY teller; DROP ROLE teller") })
 	schema, empty := currentSchema(t, direct), currentSchema(t, database(t, ""))
 	must(t, execute(t, direct, "GRANT USAGE ON SCHEMA "+schema+", "+empty+" TO teller"))
 	start := func(table, path string) error {

@@ -24,6 +24,9 @@ const waitTimeout = time.Minute
 // dominate the run time.
 var server *pgproc.Server
 
+// admin is a pool that is independent of the tests' pools and schemas.
+var admin *sql.DB
+
 func TestMain(m *testing.M) {
 	os.Exit(onServer(m))
 }
@@ -37,6 +40,11 @@ func onServer(m *testing.M) int {
 			return 1
 		}
 		defer server.Close()
+		if admin, err = sql.Open("pgx", server.DSN("postgres")+" synchronous_commit=off"); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+		defer admin.Close()
 	}
 	return m.Run()
 }
@@ -54,15 +62,15 @@ func database(t testing.TB, statements string, changes ...func(*pgx.ConnConfig))
 	}
 	schema := fmt.Sprintf("test%d", schemas.Add(1))
 	config.RuntimeParams["search_path"] = schema
-	run(t, config, "CREATE SCHEMA "+schema+"; "+statements)
-	t.Cleanup(func() { run(t, config, "DROP SCHEMA "+schema+" CASCADE") })
+	run(t, fmt.Sprintf("CREATE SCHEMA %s; SET LOCAL search_path = %[1]s; %s", schema, statements))
+	t.Cleanup(func() { run(t, "DROP SCHEMA "+schema+" CASCADE") })
 
-	pooled := config.Copy()
-	pooled.RuntimeParams["synchronous_commit"] = "off" // test data need not survive a crash
+	config.RuntimeParams["synchronous_commit"] = "off" // test data need not survive a crash
 	for _, change := range changes {
-		change(pooled)
+		change(config)
 	}
-	db := stdlib.OpenDB(*pooled)
+	db := stdlib.OpenDB(*config)
+	db.SetMaxIdleConns(20) // a new session costs more than most tests
 	t.Cleanup(func() { db.Close() })
 	return db
 }
@@ -70,17 +78,12 @@ func database(t testing.TB, statements string, changes ...func(*pgx.ConnConfig))
 // durable enables synchronous_commit, which Check requires.
 func durable(c *pgx.ConnConfig) { c.RuntimeParams["synchronous_commit"] = "on" }
 
-// run executes semicolon-separated statements on a new connection.
-func run(t testing.TB, config *pgx.ConnConfig, statements string) {
+// run executes semicolon-separated statements in one transaction, as the superuser.
+func run(t testing.TB, statements string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(ctx)
-	if _, err := conn.Exec(ctx, statements, pgx.QueryExecModeSimpleProtocol); err != nil {
+	if _, err := admin.ExecContext(ctx, statements, pgx.QueryExecModeSimpleProtocol); err != nil {
 		t.Fatalf("%s: %v", strings.TrimSpace(statements), err)
 	}
 }

@@ -68,6 +68,7 @@ func (b *Bouncer) start(ctx context.Context, path, server, mode string) error {
 listen_port = 5432
 unix_socket_dir = %s
 auth_type = any
+admin_users = postgres
 pool_mode = %s
 `, server, b.dir, mode), 0o644)
 	if err != nil {
