@@ -22,6 +22,7 @@ type report struct {
 	used     []string // servers and images
 	omitted  []string // deliberately not run
 	lacking  []string // not run for lack of a prerequisite
+	excused  bool     // the change gives a stage nothing to run
 	failures []string
 	results  map[string][]*packageResult // by suite
 }
@@ -51,6 +52,13 @@ func (r *report) appendTo(list *[]string, line string) {
 func (r *report) use(what string)  { r.appendTo(&r.used, what) }
 func (r *report) omit(what string) { r.appendTo(&r.omitted, what) }
 func (r *report) fail(what string) { r.appendTo(&r.failures, what) }
+
+// excuse records why a stage has nothing to run, so that it passes without tests.
+func (r *report) excuse(why string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.omitted, r.excused = append(r.omitted, why), true
+}
 
 // lack records that tests cannot run because obtaining a prerequisite failed.
 func (r *report) lack(what string, err error) {
@@ -127,7 +135,7 @@ func (r *report) summarize(strict bool) bool {
 		}
 		ran = append(ran, fmt.Sprintf("%s: %d tests and subtests passed; packages: %d", suite, passed, len(r.results[suite])))
 	}
-	if len(ran) == 0 && len(r.failures) == 0 {
+	if len(ran) == 0 && len(r.failures) == 0 && !r.excused {
 		r.fail("no tests ran")
 	}
 	if strict && len(r.lacking) > 0 {

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/quorumlock/quorumlock/test/internal/selection"
 )
 
 // A suite is one run of go test.
@@ -18,15 +20,20 @@ type suite struct {
 	packages, flags, env []string
 }
 
+// buildFlags omit debug information, and inlining in other projects' modules. That halves the
+// time to compile, because every importer of go-redis would compile its inlined methods again.
+// The standard library keeps the defaults, so that it is compiled only once.
+var buildFlags = []string{"-gcflags=all=-l -dwarf=false", "-gcflags=std=", "-gcflags=work=-dwarf=false"}
+
 // test runs s once and adds its results to the report.
 func (r *runner) test(ctx context.Context, s suite) {
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || len(s.packages) == 0 {
 		return
 	}
 	// Skip vet, which "make lint" runs. Disable the test cache, because results
 	// depend on the servers.
 	common := []string{"test", "-json", "-vet=off", "-count=1", "-timeout=30m"}
-	cmd := command(ctx, "go", slices.Concat(common, s.packages, s.flags, r.flags)...)
+	cmd := command(ctx, "go", slices.Concat(common, buildFlags, s.packages, s.flags, r.flags)...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), s.env...), os.Stderr
 	events, err := cmd.StdoutPipe()
 	if err == nil {
@@ -74,7 +81,7 @@ func (r *runner) readEvents(events io.Reader, done func(*packageResult)) {
 		}
 		p := packages[e.Package]
 		if p == nil {
-			p = &packageResult{dir: packageDir(e.Package), skipped: map[string]string{}}
+			p = &packageResult{dir: selection.Dir(e.Package), skipped: map[string]string{}}
 			packages[e.Package] = p
 			r.setRunning(p, true)
 		}

@@ -39,7 +39,7 @@ func TestCrash(t *testing.T) { println("SIGSEGV: segmentation violation"); os.Ex
 func TestSuiteResults(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("GOWORK", "off")
-	writeFile(t, "go.mod", "module "+strings.TrimSuffix(modulePrefix, "/")+"\n")
+	writeFile(t, "go.mod", "module github.com/quorumlock/quorumlock\n")
 	writeFile(t, "sample/sample_test.go", sampleTests)
 	writeFile(t, "broken/broken_test.go", "package broken\nvar _ = missing\n")
 	for _, tt := range []struct {

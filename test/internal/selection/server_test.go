@@ -1,17 +1,10 @@
-package main
+package selection
 
-import (
-	"slices"
-	"strings"
-	"testing"
-)
+import "testing"
 
-func TestListServerTests(t *testing.T) {
-	t.Chdir(t.TempDir())
-	t.Setenv("GOWORK", "off")
-	writeFile(t, "go.mod", "module "+strings.TrimSuffix(modulePrefix, "/")+"\n")
+func TestServerTests(t *testing.T) {
 	const redisproc = `import "` + serverPackage + `"` + "\n"
-	for name, text := range map[string]string{
+	enterModule(t, files{
 		"internal/harness/redisproc/p.go": "package redisproc\nfunc Start() {}",
 		"wrapper/w.go":                    "package wrapper\n" + redisproc + "func Start() { redisproc.Start() }",
 		"wrapper/w_test.go":               "package wrapper\nfunc TestOfStarter() {}",
@@ -29,16 +22,13 @@ func TestListServerTests(t *testing.T) {
 			func TestMethod() { new(fixture[int]).open() }
 			func TestOtherPackage() { w.Start() }
 			func TestWithoutServer() { _, open := 0, 1 }`,
-	} {
-		writeFile(t, name, text)
+	})
+	tests, err := ServerTests(t.Context(), []string{"./wrapper", "./main", "./none", "./some"})
+	const want = "./main: TestSharesServer; ./some: TestHelper TestVariable TestMethod TestOtherPackage; ./wrapper: TestOfStarter"
+	if err != nil || format(tests) != want {
+		t.Errorf("got %q, %v; want %q", format(tests), err, want)
 	}
-	dirs, tests, err := listServerTests(t.Context(), []string{"./wrapper", "./main", "./none", "./some"})
-	wantDirs := []string{"./main", "./some", "./wrapper"}
-	wantTests := []string{"TestSharesServer", "TestHelper", "TestVariable", "TestMethod", "TestOtherPackage", "TestOfStarter"}
-	if err != nil || !slices.Equal(dirs, wantDirs) || !slices.Equal(tests, wantTests) {
-		t.Errorf("got %q, %q, %v; want %q, %q", dirs, tests, err, wantDirs, wantTests)
-	}
-	if _, _, err := listServerTests(t.Context(), []string{"./none"}); err == nil {
+	if _, err := ServerTests(t.Context(), []string{"./none"}); err == nil {
 		t.Error("got no error for packages in which no test uses a server")
 	}
 }

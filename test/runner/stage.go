@@ -1,0 +1,191 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/quorumlock/quorumlock/test/internal/selection"
+)
+
+var (
+	// firstPackages start in this order. Two that build quickly give an early result.
+	// The others take long, and must not run alone at the end.
+	firstPackages = []string{"./quorum", "./clock", "./redlock", "./test/cluster", "./test/failover", "./cmd/redlock", "./test/postgres"}
+
+	// slowPackages have no quick tests. Slow tests elsewhere check testing.Short.
+	slowPackages = []string{"./examples/orders/drill", "./examples/orders/page"}
+
+	lockPackages = []string{"./redlock/...", "./quorum", "./clock"}
+
+	// stagePaths define the stages and their servers, so a change there affects every package.
+	stagePaths = []string{".ci/run", "test/runner", "test/internal/selection", "test/cluster/image"}
+
+	// Those tests of matrixPackages that use a server run on each of matrixServers.
+	matrixPackages = []string{
+		"./redlock/...", "./fence", "./httpguard", "./idempotency/redisstore", "./sim", "./examples/counter",
+		"./internal/harness/nodes", "./internal/harness/redisproc", "./internal/harness/respfake", "./test/strict", "./test/failover",
+	}
+
+	// Most packages spend their time waiting for servers, so test several in
+	// parallel even on a small machine.
+	parallel = fmt.Sprint("-p=", max(4, runtime.GOMAXPROCS(0)))
+)
+
+const (
+	releasedPackage = "./test/released"
+	modelPackage    = "./redlock/internal/fencemodel"
+	simPackage      = "./sim"
+
+	// A bug in another lock library must not fail this project's tests.
+	skipPeers = "-skip=^TestEveryLockLocks$/^(redsync|redislock|rueidislock)$"
+)
+
+// A stage is a group of suites.
+type stage struct {
+	run       func(*runner, context.Context) error
+	images    imageSet
+	needsBase bool
+}
+
+// An imageSet says which container images a stage uses.
+type imageSet int
+
+const (
+	noImages imageSet = iota
+	oneImage
+	allImages
+)
+
+var (
+	quickStage = stage{run: (*runner).runQuick, images: oneImage}
+	stages     = map[string]stage{
+		"race":    {run: (*runner).runRace},
+		"stress":  {run: (*runner).runStress, images: oneImage, needsBase: true},
+		"faults":  {run: (*runner).runFaults, images: allImages},
+		"matrix":  {run: (*runner).runMatrix},
+		"release": {run: (*runner).runRelease},
+	}
+)
+
+// quickFlags are the flags of go test for the quick tests.
+var quickFlags = []string{"-short", parallel, skipPeers}
+
+func (r *runner) runQuick(ctx context.Context) error {
+	packages, err := listPackages(ctx)
+	if err != nil {
+		return err
+	}
+	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + strings.Join(slowPackages, ", "))
+	r.test(ctx, suite{name: "quick", packages: without(packages, slowPackages...), flags: quickFlags})
+	return nil
+}
+
+func (r *runner) runRace(ctx context.Context) error {
+	if r.hasRaceDetector(ctx) {
+		r.test(ctx, suite{name: "race", packages: lockPackages, flags: []string{"-short", "-race"}})
+	}
+	return nil
+}
+
+func (r *runner) runFaults(ctx context.Context) error {
+	packages, err := r.affectedPackages(ctx)
+	if err != nil {
+		return err
+	}
+	// The models have one goroutine, so the race detector would only slow them down.
+	full := suite{name: "full", packages: without(packages, releasedPackage, modelPackage), flags: []string{skipPeers}}
+	if len(without(packages, releasedPackage)) == 0 {
+		r.excuse("the change affects no package of this stage")
+		return nil
+	}
+	if r.hasRaceDetector(ctx) {
+		full.name, full.flags = "race", append(full.flags, "-race")
+	}
+	r.test(ctx, full)
+	if full.name == "race" && slices.Contains(packages, simPackage) { // the detector leaves time for few seeds
+		r.test(ctx, suite{name: "seeds", packages: []string{simPackage}})
+	}
+	if slices.Contains(packages, modelPackage) {
+		r.test(ctx, suite{name: "models", packages: []string{modelPackage}, flags: []string{"-model.deep"}})
+	}
+	return nil
+}
+
+func (r *runner) runMatrix(ctx context.Context) error {
+	tests, err := selection.ServerTests(ctx, matrixPackages)
+	if err != nil {
+		return err
+	}
+	for _, s := range matrixServers {
+		program, err := r.unpack(ctx, s)
+		if err != nil {
+			r.lack("the tests on "+s.name+", which comes from a Debian mirror", err)
+			continue
+		}
+		onServer := suiteOf(s.name, tests, parallel)
+		onServer.env = []string{"REDIS_SERVER=" + program}
+		r.test(ctx, onServer)
+	}
+	return nil
+}
+
+// suiteOf returns a suite that runs tests, which are listed by package.
+func suiteOf(name string, tests map[string][]string, flags ...string) suite {
+	names := slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(tests))...))))
+	run := "-run=^(" + strings.Join(names, "|") + ")$"
+	return suite{name: name, packages: inStartOrder(slices.Sorted(maps.Keys(tests))), flags: append([]string{run}, flags...)}
+}
+
+// runRelease omits the race detector, because these tests build and run other programs.
+func (r *runner) runRelease(ctx context.Context) error {
+	r.test(ctx, suite{name: "release", packages: []string{releasedPackage}})
+	return nil
+}
+
+// hasRaceDetector tries a build, because the race detector needs the C library's
+// headers as well as a C compiler.
+func (r *runner) hasRaceDetector(ctx context.Context) bool {
+	_, err := output(ctx, "go", "build", "-race", "runtime/cgo")
+	if err != nil {
+		r.lack("the race detector: install a C compiler", err)
+	}
+	return err == nil
+}
+
+// listPackages returns the directories of the workspace's packages that have tests.
+func listPackages(ctx context.Context) (packages []string, err error) {
+	out, err := output(ctx, "go", "list", "-find", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "work")
+	for path := range strings.FieldsSeq(out) {
+		packages = append(packages, selection.Dir(path))
+	}
+	return inStartOrder(packages), err
+}
+
+// affectedPackages is like listPackages, but omits those that r.change cannot affect.
+func (r *runner) affectedPackages(ctx context.Context) ([]string, error) {
+	packages, err := listPackages(ctx)
+	if err != nil || r.change == nil || slices.ContainsFunc(stagePaths, r.change.Touches) {
+		return packages, err
+	}
+	affected, err := r.change.AffectedPackages()
+	return only(packages, affected...), err
+}
+
+// inStartOrder returns packages with firstPackages first.
+func inStartOrder(packages []string) []string {
+	return append(only(firstPackages, packages...), without(packages, firstPackages...)...)
+}
+
+// only returns the elements of list that are in wanted.
+func only(list []string, wanted ...string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return !slices.Contains(wanted, s) })
+}
+
+// without returns the elements of list that are not in unwanted.
+func without(list []string, unwanted ...string) []string {
+	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return slices.Contains(unwanted, s) })
+}
