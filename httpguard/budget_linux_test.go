@@ -113,6 +113,9 @@ func (s burstServer) checkPeak(t *testing.T) {
 }
 
 func TestBurstOfLargeBodiesFitsIn256MiB(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	program := buildBurstServer(t)
 	large := largeBodies(t)
 	for _, c := range []struct {
@@ -130,9 +133,6 @@ func TestBurstOfLargeBodiesFitsIn256MiB(t *testing.T) {
 		"expanding numbers": 1, "form": 3, "form with too many fields": 1, "multipart": 3, "nested multipart": 1, "gzip wide": 2, "gzip long": 1,
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() {
-				t.Skip("slow")
-			}
 			s := startBurstServer(t, program, schemes)
 			s.burst(t, large[name], burstSize/2, "")
 			s.checkPeak(t)

@@ -663,6 +663,9 @@ func TestAuditDistinguishesDeadReplicaAndQuarantinedNodes(t *testing.T) {
 }
 
 func TestFactsReportClusterSize(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	alone, two := startClusterMember(t), startClusterMember(t)
 	f := factsOf(t, alone)

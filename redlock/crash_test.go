@@ -29,6 +29,9 @@ const victimEnv = "REDLOCK_VICTIM"
 // locks leaves only keys with a TTL. After the locks expire, only fence
 // counters remain, and those have their own TTL.
 func TestKilledProcessLeavesNoKeyWithoutTTL(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	if settings := os.Getenv(victimEnv); settings != "" {
 		victim(strings.Split(settings, ","))
 	}
@@ -167,6 +170,9 @@ func (c flightTimeoutConn) Send(ctx context.Context, flight []*Op) error {
 // connection before sending releases on the new one. The control run disables
 // the kill and must produce phantoms.
 func TestPausedServerKeepsNoPhantomKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	redisproc.Require(t)
 	t.Parallel()
 	const cycles = 300

@@ -94,6 +94,9 @@ func fenceRounds(t *testing.T) int {
 // proxies, and one has a clock that is behind. A random pair of nodes is
 // unreachable during each acquisition.
 func TestFencingTokensIncreaseAcrossPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	t.Parallel()
 	cfg := realServerConfig()
 	cfg.Fenced = true
@@ -106,6 +109,9 @@ func TestFencingTokensIncreaseAcrossPartitions(t *testing.T) {
 // In addition to the partitions, one node at a time loses its data.
 // Acquisitions may fail while it is quarantined.
 func TestFencingTokensIncreaseAcrossNodeWipes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	t.Parallel()
 	cfg := Config{Fenced: true, TTL: 900 * time.Millisecond, MaxTTL: 900 * time.Millisecond, NodeTimeout: 225 * time.Millisecond}
 	total := fenceRun(t, fenceScenario{cfg: cfg, late: 400 * time.Millisecond, wipes: true, teams: wipeTeams(t)})

@@ -54,6 +54,9 @@ func runLane(t testing.TB, n Node, c clock.Clock, patience time.Duration) *lane.
 }
 
 func TestHungNodeAddsNoLatencyOrGoroutines(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		l := newLocker(t, nodes, Config{})
@@ -1072,6 +1075,9 @@ func TestPendingReleaseOfStalledLaneExpires(t *testing.T) {
 // A node that rejects every command (MISCONF, NOPERM, OOM) must not cause its
 // lane's memory use or traffic to grow.
 func TestRejectingNodeKeepsCleanupBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(5)
 		for _, n := range mem {

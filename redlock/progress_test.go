@@ -321,6 +321,9 @@ func (s scenario) check(t testing.TB, got float64) {
 }
 
 func TestProgress(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const often = 1500 * time.Microsecond // the oldest call has less than a round trip left
 	var calls atomic.Int64
 	readOrWrite := func(ctx context.Context, l *Locker, work func()) error {

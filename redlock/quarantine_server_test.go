@@ -256,6 +256,9 @@ func TestDuplicateAddressesOfRealServerShareOneVote(t *testing.T) {
 // clients, which have only the uptime to go by, unless the clock steps forward
 // after the restart.
 func TestWipedServerStaysQuarantinedDespiteClockStep(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	for name, c := range map[string]struct {
 		step    time.Duration
 		running bool // step the clock after the restart instead of before

@@ -1422,6 +1422,9 @@ func TestPreviousLeaseDoesNotAffectRenewal(t *testing.T) {
 
 // Expiry concurrent with Extend must not cause a panic, deadlock or data race.
 func TestExtendConcurrentWithExpiry(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	_, nodes := memNodes(3)
 	l, err := New(nodes, Config{TTL: 20 * time.Millisecond})
 	if err != nil {

@@ -310,6 +310,9 @@ func countWinners(t *testing.T, lockers []*Locker, try func(l *Locker, hold func
 }
 
 func TestSimultaneousCallersHaveOneWinner(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	for _, test := range []struct {
 		hosts, nodes, down, keys int
 		fenced                   bool
@@ -466,6 +469,9 @@ func TestOverlappingTriesDoNotShareStaleResult(t *testing.T) {
 // A hundred goroutines retrying a key held by another client do not slow down
 // calls on other keys, at any node latency.
 func TestContendedKeyDoesNotDelayOtherKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	cycles := func(t *testing.T, roundTrip time.Duration, busy bool) (done int, longest time.Duration) {
 		bubble.Test(t, func(t *testing.T) {
 			servers, nodes := respNodes(t, 3, respfake.Options{})

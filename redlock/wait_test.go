@@ -562,6 +562,9 @@ func itemsUntilYield(t *testing.T, looper, waiter *Locker, form string, item tim
 }
 
 func TestLoopYieldsOnServers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	_, nodes := startServers(t, 3)
 	const limit = 60
 	n := itemsUntilYield(t, newServerLocker(t, nodes, realServerConfig()), newServerLocker(t, nodes, realServerConfig()), "Do", 100*time.Millisecond, limit)

@@ -217,7 +217,7 @@ func TestClientsInLockstepAllAcquire(t *testing.T) {
 // Workers in three processes repeatedly acquire subsets of four keys in random
 // order. Every call must succeed, and no key may have two holders.
 func TestAcquireAllSucceedsWithOverlappingSets(t *testing.T) {
-	for seed := *start; seed < *start+uint64(max(1, *seeds/50)); seed++ {
+	for seed := *start; seed < *start+uint64(max(1, seedCount(swarmSeeds)/50)); seed++ {
 		p, err := Parse(fmt.Sprintf("seed %d\ntimely\nkeeping\nfenced\nnodes 3\nclients 3\nworkers 3\nttl 1s\nmaxttl 1s\nslow 0.05\nslowest 100ms\nlost 0.01", seed))
 		if err != nil {
 			t.Fatal(err)

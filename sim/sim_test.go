@@ -16,11 +16,30 @@ import (
 )
 
 var (
-	seeds   = flag.Int("sim.seeds", 1500/slower, "number of seeds to run")
+	seeds   = flag.Int("sim.seeds", 0, "number of seeds to run; 0 selects each test's own")
 	start   = flag.Uint64("sim.start", 1, "first seed to run")
 	shorter = flag.Bool("sim.short", true, "minimize a failing plan")
 	verbose = flag.Bool("sim.log", false, "print the event log of a failing run")
 )
+
+// swarmSeeds is the number of seeds in a swarm's full run.
+const swarmSeeds = 1500
+
+// seedCount returns the number of seeds for a test that has n in a full run.
+func seedCount(n int) int {
+	if *seeds > 0 {
+		return *seeds
+	}
+	return scaled(n)
+}
+
+// scaled reduces a number of runs for -short and for the race detector.
+func scaled(n int) int {
+	if testing.Short() {
+		return max(1, n/15)
+	}
+	return max(1, n/slower)
+}
 
 // TestSwarmHoldsNoKeyTwice runs random plans. At the first violation, it prints
 // a command that reproduces it and a minimized script.
@@ -28,7 +47,7 @@ func TestSwarmHoldsNoKeyTwice(t *testing.T) { runSwarm(t, Draw, "unidentified") 
 
 // Draw never picks two nodes, where a quorum requires both.
 func TestTwoNodesKeepGuarantees(t *testing.T) {
-	for seed := range uint64(100 / slower) {
+	for seed := range uint64(scaled(100)) {
 		p := Draw(seed)
 		p.Nodes = 2
 		p.Faults = drawFaults(&p)
@@ -65,12 +84,7 @@ func TestSwarmRestores(t *testing.T) {
 }
 
 func TestSwarmProgress(t *testing.T) {
-	n := 400 / slower // these schedules are longer than the others
-	flag.Visit(func(f *flag.Flag) {
-		if f.Name == "sim.seeds" {
-			n = *seeds
-		}
-	})
+	n := seedCount(400) // these schedules are longer than the others
 	if sum := runSeeds(t, DrawProgress, n); sum.schedules >= 400 {
 		sum.require(t, "overload checked", "minority checked", "slow client checked", "deadline passed",
 			"readers overlap in a process", "reader behind a writer", "semaphore full", "restart", "outage", "stop", "cut", "wipe")
@@ -99,7 +113,7 @@ func runSeeds(t *testing.T, draw func(uint64) Plan, n int) (sum summary) {
 // runSwarm runs the plans of draw. A long run must include every kind of fault
 // that draw can pick, and the given events.
 func runSwarm(t *testing.T, draw func(uint64) Plan, events ...string) {
-	if sum := runSeeds(t, draw, *seeds); sum.schedules >= 1000 {
+	if sum := runSeeds(t, draw, seedCount(swarmSeeds)); sum.schedules >= 1000 {
 		strict, mixed := draw(*start).Strict, draw(*start).Mixed
 		for name, k := range kinds {
 			wrongRate := name == "race" || name == "raced"
@@ -189,7 +203,7 @@ func (s *summary) String() string {
 
 // Runs must be reproducible from their seed.
 func TestSameSeedSameTrace(t *testing.T) {
-	n := uint64(max(1, min(*seeds, 400/slower)))
+	n := uint64(min(seedCount(400), scaled(400)))
 	for seed := *start; seed < *start+n; seed++ {
 		for _, p := range []Plan{Draw(seed), DrawCallers(seed), DrawStrict(seed), DrawFair(seed)} {
 			if p.Callers && p.Workers == 1 {

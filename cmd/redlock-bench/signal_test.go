@@ -81,6 +81,9 @@ func TestSIGPIPEDoesNotInterruptRun(t *testing.T) {
 }
 
 func TestInterruptEndsARunCleanly(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	c := program(t, "-nodes", "embedded:3", "-c", "8", "-d", "1h")
 	out := bufio.NewReader(begin(t, c))
 	timelineRow := regexp.MustCompile(`^ +\d+\.\d`) // the first is at 1.0 s, or later on a busy machine

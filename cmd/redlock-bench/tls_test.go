@@ -53,41 +53,40 @@ func checkAdvice(t *testing.T, advice, nodeURL string, flags ...string) {
 }
 
 func TestCommandsUseTLSFlags(t *testing.T) {
-	for _, kind := range clitest.TLSKinds {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			n := clitest.StartTLS(t, kind)
-			checkAdvice(t, "-cacert", n.URL)
-			n.RequireClientCertificates(t)
-			checkAdvice(t, "-cert and -key", n.URL, "-cacert", n.CACert)
-			cert, key := clitest.SelfSigned(t, "127.0.0.1")
-			checkAdvice(t, "-cert and -key", n.URL, "-cacert", n.CACert, "-cert", cert, "-key", key)
-			checkAdvice(t, "the CA that signed", n.URL, "-cacert", cert, "-cert", n.Cert, "-key", n.Key)
-			checkReached(t, nil, n.URL, n.Flags()...)
-		})
-	}
+	clitest.ForEachTLSKind(t, func(t *testing.T, kind string) {
+		t.Parallel()
+		n := clitest.StartTLS(t, kind)
+		checkAdvice(t, "-cacert", n.URL)
+		n.RequireClientCertificates(t)
+		checkAdvice(t, "-cert and -key", n.URL, "-cacert", n.CACert)
+		cert, key := clitest.SelfSigned(t, "127.0.0.1")
+		checkAdvice(t, "-cert and -key", n.URL, "-cacert", n.CACert, "-cert", cert, "-key", key)
+		checkAdvice(t, "the CA that signed", n.URL, "-cacert", cert, "-cert", n.Cert, "-key", n.Key)
+		checkReached(t, nil, n.URL, n.Flags()...)
+	})
 }
 
 func TestCommandsTrustPrivateCAWithoutFlags(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	for _, kind := range clitest.TLSKinds {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			n := clitest.StartTLS(t, kind)
-			checkReached(t, nil, n.URL+"&skip_verify=true")
-			checkAdvice(t, "unknown authority", n.URL+"&skip_verify=false")
-			if runtime.GOOS != "darwin" && runtime.GOOS != "windows" {
-				checkReached(t, []string{"SSL_CERT_FILE=" + n.CACert}, n.URL)
-			}
-		})
-	}
+	clitest.ForEachTLSKind(t, func(t *testing.T, kind string) {
+		t.Parallel()
+		n := clitest.StartTLS(t, kind)
+		checkReached(t, nil, n.URL+"&skip_verify=true")
+		checkAdvice(t, "unknown authority", n.URL+"&skip_verify=false")
+		if runtime.GOOS != "darwin" && runtime.GOOS != "windows" {
+			checkReached(t, []string{"SSL_CERT_FILE=" + n.CACert}, n.URL)
+		}
+	})
 }
 
 // The sentinel requires a client certificate, and its own is from another CA than the
 // master's and for another host.
 func TestGroupMembersMayHaveTheirOwnCertificates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	n := clitest.StartTLS(t, "sentinel")
 	u, _ := url.Parse(n.URL)
@@ -120,6 +119,9 @@ func TestCommandsExplainWrongHostName(t *testing.T) {
 }
 
 func TestCompareUsesTLSFlags(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	n := clitest.StartTLS(t, "server")
 	n.RequireClientCertificates(t)

@@ -51,6 +51,9 @@ func (h *host) checkNextHolderIsAlone(workers []int) {
 }
 
 func TestGuardianKillsWorkersOfKilledRedlock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	s, workers, daemon := h.startWorkers()
 	h.must(syscall.Kill(-s.Process.Pid, syscall.SIGKILL)) // the whole group, as "kill -9 %1" does
@@ -60,6 +63,9 @@ func TestGuardianKillsWorkersOfKilledRedlock(t *testing.T) {
 }
 
 func TestGuardianKillsWorkersOfPausedRedlock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	s, workers, _ := h.startWorkers()
 	s.signal(syscall.SIGSTOP)
@@ -84,6 +90,9 @@ func (s *script) guardian() int {
 }
 
 func TestExecKillsCommandWithoutItsGuardian(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	s := h.start(`exec redlock exec -durable -ttl 4s k -- sh -c 'trap "" TERM; echo $$ >pid; sleep 20; echo survived >log'`)
 	h.awaitNumber("pid")
@@ -95,6 +104,9 @@ func TestExecKillsCommandWithoutItsGuardian(t *testing.T) {
 }
 
 func TestGuardianSparesCommandWhileLockIsRenewed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	s := h.start(`exec redlock exec -durable -ttl 6s k -- sh -c 'sleep 80 >/dev/null 2>&1 & echo $! >pid; sleep 6; echo 1 >late; ` + linger + `'`)
 	background := h.awaitNumber("pid")
@@ -123,6 +135,9 @@ func TestStopSignalWithoutTerminalPausesOnlyCommand(t *testing.T) {
 }
 
 func TestLostLockKillsDescendantsInOtherGroups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	h.write("worker", `echo $$ >$1; `+linger)
 	h.write("job", `timeout 80 sh worker timed &

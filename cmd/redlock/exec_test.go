@@ -111,12 +111,18 @@ func TestExecWithStrictAfterInit(t *testing.T) {
 
 // With -strict, the quarantine starts when the first host connects.
 func TestExecRunsTickOnceAfterWaitingOutQuarantine(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	clitest.RequireStrict(t)
 	h := newHost(t)
 	h.check(`for i in 1 2 3; do { redlock exec -strict -max-ttl 4s -wait 1m -at-least 4s k -- true; echo $?; } & done | sort | xargs`, 0, "0 75 75\n")
 }
 
 func TestExecLosesNoUpdateWhileMasterIsKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const processes, rounds = 20, 3
 	h := newHost(t)
 	h.write("count", "0")
@@ -177,6 +183,9 @@ func TestExecKeepsLockUntilInterruptedGroupExits(t *testing.T) {
 }
 
 func TestExecStopsGroupBeforeNextHolderStarts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	proxies, nodes := h.startProxies()
 	h.write("worker", `trap 'echo TERM >>log' TERM; echo $$ >pid; while [ -e redlock ]; do echo old >>log; sleep 0.01; done`)
@@ -199,6 +208,9 @@ func TestExecStopsGroupBeforeNextHolderStarts(t *testing.T) {
 }
 
 func TestExecReportsFreedLock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	s, _ := h.hold("-ttl 4s")
 	h.check(`redlock free -yes k`, 0, "freed on")

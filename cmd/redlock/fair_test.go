@@ -29,6 +29,9 @@ func (h *host) enqueue(flags, command string) *script {
 func TestExecFairRunsInOrderOfArrival(t *testing.T) {
 	for _, flags := range []string{"-fenced", "-fenced -strict -max-ttl 2m"} {
 		t.Run(flags, func(t *testing.T) {
+			if testing.Short() && !strings.Contains(flags, "-strict") {
+				t.Skip("slow")
+			}
 			// A waiter that misses its turn is overtaken. Slow clocks on the servers
 			// stretch a turn from 300 ms to 15 s.
 			redisproc.RequireClock(t)

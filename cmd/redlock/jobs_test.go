@@ -33,6 +33,9 @@ func TestExecSkipsTickOnHostWithSlowClock(t *testing.T) {
 }
 
 func TestExecSkipsTickAfterWaitingLongerThanHold(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	h := newHost(t)
 	proxies, nodes := h.startProxies()
 	for _, p := range proxies {

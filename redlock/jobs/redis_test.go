@@ -18,6 +18,9 @@ import (
 
 // Each host is next to one node, so simultaneous claims split the vote.
 func TestOnceRunsEachTickOnceAcrossZones(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	redisproc.Require(t)
 	for _, down := range []int{0, 1} {
 		t.Run(fmt.Sprint(down, " nodes down"), func(t *testing.T) {

@@ -6,8 +6,8 @@
 //	go test ./test/cluster -run 'TestProcesses/two_masters'  # selected scenarios
 //	go test ./test/cluster -run TestNemesis -timeout 50m -nemesis.for 30m -nemesis.backend processes -nemesis.seed 7
 //
-// The -short flag selects the scenarios that kill masters, promote a replica or
-// reject a stale write.
+// The -short flag selects two scenarios: two masters are killed, on every backend,
+// and a stale write is rejected, on processes.
 //
 // The container tests use the images in QUORUMLOCK_IMAGES, which "make test" sets,
 // or else those that "make images" builds.

@@ -48,8 +48,7 @@ const (
 // masters fail and recover are enough to test the Compose file.
 var skipCompose = map[string]string{onCompose: alreadyCovered}
 
-// With -short, every scenario that kills a master runs on processes, and one of
-// them on containers too.
+// With -short, masters are killed on every backend.
 var (
 	processesOnly = []string{onProcesses}
 	allBackends   = []string{onProcesses, onContainers, onCompose}
@@ -57,11 +56,11 @@ var (
 
 // table lists the scenarios.
 var table = []row{
-	{name: "one master is killed", durable: true, serial: true, short: processesOnly, run: killed(1), skip: skipCompose},
+	{name: "one master is killed", durable: true, serial: true, run: killed(1), skip: skipCompose},
 	{name: "two masters are killed", durable: true, serial: true, short: allBackends, run: killed(2)},
-	{name: "a majority is killed and comes back with its data", durable: true, serial: true, short: processesOnly, run: majority},
-	{name: "a majority is killed and comes back empty", serial: true, short: processesOnly, run: majority, skip: map[string]string{onCompose: keepsData}},
-	{name: "all masters are restarted, one after the other", durable: true, short: processesOnly, run: rolling},
+	{name: "a majority is killed and comes back with its data", durable: true, serial: true, run: majority},
+	{name: "a majority is killed and comes back empty", serial: true, run: majority, skip: map[string]string{onCompose: keepsData}},
+	{name: "all masters are restarted, one after the other", durable: true, run: rolling},
 	{name: "two masters pause", durable: true, run: paused},
 	{name: "two masters are taken off the network", durable: true, run: disconnected, skip: map[string]string{onProcesses: noNetwork}},
 	{name: "two masters are cut off", durable: true, run: links("connections cut and refused", (*redisproc.Proxy).Cut,
@@ -79,7 +78,7 @@ var table = []row{
 	{name: "client clocks are skewed", durable: true, run: clientClocks, skip: skipCompose},
 	{name: "clocks of masters are stepped", durable: true, clocks: true, run: nodeClocks,
 		skip: map[string]string{onContainers: oneClock, onCompose: oneClock}},
-	{name: "a replica is promoted behind one address", short: processesOnly, run: promoted, skip: map[string]string{onCompose: keepsData}},
+	{name: "a replica is promoted behind one address", run: promoted, skip: map[string]string{onCompose: keepsData}},
 	{name: "a client pauses past its lease with fencing", durable: true, short: processesOnly, run: staleWrite},
 	{name: "a client pauses past its lease without fencing", durable: true, run: unfencedWrite, skip: skipCompose},
 	{name: "clients are killed while holding locks", durable: true, run: holderKilled, skip: skipCompose},

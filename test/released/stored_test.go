@@ -70,6 +70,9 @@ func TestStoredRedisDataRemainsUsable(t *testing.T) {
 func TestStoredPostgresDataRemainsUsable(t *testing.T) {
 	pgproc.Require(t)
 	forEachRelease(t, func(t *testing.T, release past.Release) {
+		if testing.Short() && release.Commit != past.Latest().Commit {
+			t.Skip("slow")
+		}
 		server, err := pgproc.Start(t.Context())
 		if err != nil {
 			t.Fatal(err)

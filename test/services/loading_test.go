@@ -16,6 +16,9 @@ import (
 
 // While Redis reads its append-only file, it reports that it has none.
 func TestDurableNodeVotesAsSoonAsItHasLoaded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	t.Parallel()
 	for _, features := range []string{"", "Strict"} {
 		t.Run("features="+features, func(t *testing.T) {

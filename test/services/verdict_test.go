@@ -142,6 +142,9 @@ func TestEachServiceGetsItsVerdict(t *testing.T) {
 
 // A server may block any command, in words of its own, or only in scripts.
 func TestAuditAgreesWithLockerIfCommandIsBlocked(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	profiles := map[string]profile{}
 	for _, command := range []string{"SET", "MGET", "DEL", "PTTL", "PEXPIRE", "EXISTS", "TIME", "PUBLISH", "EVAL", "EVALSHA"} {

@@ -82,6 +82,9 @@ func TestDatabaseInDocker(t *testing.T) {
 
 // The Docker client ignores stdin while pulling an image, so it must be killed.
 func TestStartContainerCancelsImagePull(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "docker"), []byte("#!/bin/sh\nexec sleep 600\n"), 0o755); err != nil {
 		t.Fatal(err)

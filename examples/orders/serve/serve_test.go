@@ -63,6 +63,9 @@ func TestShopWorksBehindPgBouncer(t *testing.T) {
 }
 
 func TestTimeoutsApplyOnlyToShop(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, route := range []string{"direct", "PgBouncer"} {
 		t.Run(route, func(t *testing.T) {
 			name := newDatabase(t)

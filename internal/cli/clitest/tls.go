@@ -29,8 +29,18 @@ type TLSNode struct {
 	members []*redisproc.Server
 }
 
-// TLSKinds lists the kinds of node that StartTLS can start.
-var TLSKinds = []string{"server", "sentinel", "cluster"}
+// ForEachTLSKind runs f as a subtest for each kind of node that StartTLS can start. With
+// -short, it skips the kinds that consist of several servers.
+func ForEachTLSKind(t *testing.T, f func(t *testing.T, kind string)) {
+	for _, kind := range []string{"server", "sentinel", "cluster"} {
+		t.Run(kind, func(t *testing.T) {
+			if testing.Short() && kind != "server" {
+				t.Skip("slow")
+			}
+			f(t, kind)
+		})
+	}
+}
 
 // StartTLS starts a node of the given kind. It does not require client certificates.
 func StartTLS(t *testing.T, kind string) TLSNode {

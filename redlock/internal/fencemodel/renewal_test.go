@@ -27,9 +27,7 @@ func TestShippedRenewalHasNoViolation(t *testing.T) {
 	} {
 		m := world.model
 		t.Run(fmt.Sprintf("%d nodes, %d extensions, overlap %d, freed %t", m.Nodes, m.Extensions, m.Overlap, m.Freed), func(t *testing.T) {
-			if world.deep && !*deep {
-				t.Skip("only with -model.deep")
-			}
+			skipIfLarge(t, world.states, world.deep)
 			m.RenewalRules = ShippedRenewal()
 			result := m.Search()
 			if result.Broken != Intact {
@@ -55,6 +53,9 @@ func restoresWith(grants int) func(*RenewalRules) {
 
 // Run with -v to print the shortest counterexample for each flaw.
 func TestRenewalFlawsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	overwrite := func(n Node, t Token, fence Counter) (Node, Counter) {
 		n.Owner = 0
 		return n.Acquire(t, fence)

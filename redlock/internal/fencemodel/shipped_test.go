@@ -7,6 +7,18 @@ import (
 
 var deep = flag.Bool("model.deep", false, "also search the large models (takes minutes and up to 1.3 GB)")
 
+// skipIfLarge skips a search that is too large for this run.
+func skipIfLarge(t *testing.T, states int, needsDeep bool) {
+	t.Helper()
+	switch {
+	case *deep:
+	case needsDeep:
+		t.Skip("only with -model.deep")
+	case testing.Short() && states > 100_000:
+		t.Skip("slow")
+	}
+}
+
 const timingHolds, timingBroken = true, false
 
 func TestShippedProtocolHasNoViolation(t *testing.T) {
@@ -45,9 +57,7 @@ func TestShippedProtocolHasNoViolation(t *testing.T) {
 			Model{TimingHolds: timingBroken, Nodes: 5, Attempts: 2, Counters: 1, Sends: 1}, 3_019_073, true},
 	} {
 		t.Run(world.name, func(t *testing.T) {
-			if world.deep && !*deep {
-				t.Skip("only with -model.deep")
-			}
+			skipIfLarge(t, world.states, world.deep)
 			world.model.Protocol = Shipped()
 			exhaust(t, world.model, world.states)
 		})

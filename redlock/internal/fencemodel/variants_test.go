@@ -76,9 +76,7 @@ func TestHarmlessVariantsHaveNoViolation(t *testing.T) {
 			Model{Protocol: OwnedFarEnough(), TimingHolds: timingHolds, Attempts: 3, Sends: 1}, 139_267, false},
 	} {
 		t.Run(variant.name, func(t *testing.T) {
-			if variant.deep && !*deep {
-				t.Skip("only with -model.deep")
-			}
+			skipIfLarge(t, variant.states, variant.deep)
 			variant.model.Nodes = 3
 			exhaust(t, variant.model, variant.states)
 		})

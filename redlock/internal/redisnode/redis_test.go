@@ -82,6 +82,9 @@ func TestCrashedNodeGetsNoTLSHint(t *testing.T) {
 }
 
 func TestPausedTLSNodeGetsNoTLSHint(t *testing.T) {
+	if testing.Short() {
+		t.Skip("depends on timing")
+	}
 	t.Parallel()
 	g := startSentinelGroup(t, true)
 	opts := &redis.Options{Addr: g.Members()[0].Addr(), TLSConfig: g.TLSConfig(), DialTimeout: time.Minute}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -92,13 +93,14 @@ func TestReadReplyDoesNotPreallocateDeclaredLength(t *testing.T) {
 	if n := testing.AllocsPerRun(1, func() { valuesOf(text) }); n > 100 {
 		t.Errorf("%v allocations", n)
 	}
-	result := testing.Benchmark(func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			valuesOf(text)
-		}
-	})
-	if n := result.AllocedBytesPerOp(); n > 1<<20 {
+	const runs = 100
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range runs {
+		valuesOf(text)
+	}
+	runtime.ReadMemStats(&after)
+	if n := (after.TotalAlloc - before.TotalAlloc) / runs; n > 1<<20 {
 		t.Errorf("allocated %d bytes for 3 bytes of data, want at most 1 MiB", n)
 	}
 }

@@ -102,6 +102,9 @@ func TestRoundTripWritesWhileEarlierRequestWaits(t *testing.T) {
 }
 
 func TestRoundTripFinishesPartialWriteBeforeNextRequest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	onSockets(t, func(t *testing.T, p socketPair) {
 		huge := hugeRequest()
 		first := p.start(huge, "1")

@@ -97,6 +97,9 @@ func TestOverlapMatchesNodeState(t *testing.T) {
 }
 
 func TestLabelsDoNotOverlap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for seed := range uint64(200) {
 		s := random(rand.New(rand.NewPCG(seed, 2)))
 		p := mustPlay(t, s)
