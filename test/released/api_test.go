@@ -15,12 +15,7 @@ const apidiff = "golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 // allowedAPIChanges maps a line of apidiff's report to the reason why the change
 // is compatible, as when a type moves to another package and leaves an alias.
-var allowedAPIChanges = map[string]string{
-	"./sim.Result.Accepted: changed from []" + library + "/internal/history.Entry to []" + library + "/internal/harness/history.Entry": movedInternalType,
-	"./sim.Result.Record: changed from []" + library + "/internal/history.Event to []" + library + "/internal/harness/history.Event":   movedInternalType,
-}
-
-const movedInternalType = "the type has moved unchanged between internal packages, which importers cannot name"
+var allowedAPIChanges = map[string]string{}
 
 // The latest release is compatible with all earlier ones, so it is the only
 // baseline needed.

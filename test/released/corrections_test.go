@@ -42,6 +42,7 @@ var corrections = map[string][]correction{
 		relaxed("idempotency/redisstore/redisstore_test.go", "StoreTimeout: 500 * time.Millisecond", "StoreTimeout: 2 * time.Second"),
 		relaxed("idempotency/redisstore/redisstore_test.go", "StoreTimeout: 200 * time.Millisecond", "StoreTimeout: time.Second"),
 	}),
+	"0b65cc1": telemetryCorrections,
 }
 
 // telemetryCorrections apply to 9c63929 and later.

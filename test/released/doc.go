@@ -12,11 +12,11 @@
 //     tree. This covers behavior and the library's metrics.
 //   - Released and current processes that compete for a lock exclude each other,
 //     also if those that support Config.Strict set it. Since format 3, that
-//     includes Config.Fair, readers and semaphores.
+//     includes Config.Fair, readers and semaphores, and since format 4, shards.
 //   - The marker key of Config.Strict keeps its name and format.
 //   - The locks, handover tokens and idempotency records in testdata/stored
 //     remain usable, and its markers, reader lists, queues, reservations,
-//     semaphore slots and holds keep their effect.
+//     semaphore slots, holds, job records and shards keep their effect.
 //   - redlock still has the flags and JSON fields in testdata/redlock, and the
 //     exit statuses and environment variables in redlock_test.go.
 //   - redlock-bench still has the flags and JSON fields in testdata/bench, and the

@@ -38,6 +38,8 @@ func testExclusion(t *testing.T, release past.Release, programs map[string]strin
 		name                 string
 		format               int // the first that supports the mode
 		fenced, strict, fair bool
+		shards               bool
+		key                  string
 		roles                [2]string // of each version's two processes
 	}{
 		{name: "plain"},
@@ -46,13 +48,20 @@ func testExclusion(t *testing.T, release past.Release, programs map[string]strin
 		{name: "fair", format: 3, fenced: true, fair: true},
 		{name: "readers", format: 3, fair: true, roles: [2]string{"reader", ""}},
 		{name: "semaphore", format: 3, fenced: true, fair: true, roles: [2]string{"slot", "slot"}},
+		{name: "braces", format: 4, fenced: true, fair: true, key: "a}b"},
+		{name: "shards", format: 4, fenced: true, strict: true, fair: true, shards: true},
 	} {
 		if release.Format < mode.format {
 			continue
 		}
 		t.Run(mode.name, func(t *testing.T) {
 			const rounds = 100
-			urls := startNodes(t, 3)
+			var urls []string
+			if mode.shards {
+				urls = []string{scene.ShardURL(startCluster(t))}
+			} else {
+				urls = startNodes(t, 3)
+			}
 			if mode.strict {
 				initNodes(t, urls, redlock.Config{Fenced: mode.fenced, DurableNodes: true, TTL: scene.TTL, NodeTimeout: scene.NodeTimeout})
 			}
@@ -66,7 +75,7 @@ func testExclusion(t *testing.T, release past.Release, programs map[string]strin
 					all.Go(func() {
 						args := append([]string{dir, name, fmt.Sprint(mode.fenced), fmt.Sprint(rounds)}, urls...)
 						cmd := exec.CommandContext(ctx, program, args...)
-						cmd.Env = append(cmd.Environ(), fmt.Sprint("STRICT=", mode.strict), fmt.Sprint("FAIR=", mode.fair), "ROLE="+role)
+						cmd.Env = append(cmd.Environ(), fmt.Sprint("STRICT=", mode.strict), fmt.Sprint("FAIR=", mode.fair), "ROLE="+role, "KEY="+mode.key)
 						if out, err := cmd.CombinedOutput(); err != nil {
 							t.Errorf("%v: %s", err, out)
 							cancel()
@@ -118,9 +127,17 @@ func TestMixedVersionsSkipEachOthersTicks(t *testing.T) {
 		t.Skip("slow")
 	}
 	redisproc.Require(t)
+	program := build(t, "../../cmd/redlock")
+	forEachRelease(t, func(t *testing.T, release past.Release) {
+		if release.Format >= firstFormat["hold"] {
+			testTicks(t, program, build(t, filepath.Join(past.Require(t, release), "cmd/redlock"), "GOWORK=off"))
+		}
+	})
+}
+
+func testTicks(t *testing.T, currentProgram, releasedProgram string) {
 	urls := startNodes(t, 3)
-	current := newExecutable(t, build(t, "../../cmd/redlock")).on(urls...)
-	released := newExecutable(t, build(t, filepath.Join(past.Require(t, past.Latest()), "cmd/redlock"), "GOWORK=off")).on(urls...)
+	current, released := newExecutable(t, currentProgram).on(urls...), newExecutable(t, releasedProgram).on(urls...)
 	const tick = "exec -max-ttl 1h -at-least 1h "
 	current.check(t, 0, tick+"-durable -wait 1m a -- true")
 	released.check(t, 75, tick+"-durable -wait 1m a -- sh -c", mustNotRun)

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/fence"
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
@@ -20,15 +21,28 @@ import (
 	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
-// forEachStored runs f as a subtest for each release of format 3 or later, on three
-// nodes that hold its fixture of the given kind. args are the servers' arguments.
+// firstFormat gives the format that introduced each kind of fixture.
+var firstFormat = map[string]int{
+	"marker": 3, "readers": 3, "queue": 3, "reservation": 3, "slots": 3, "hold": 3,
+	"job": 4, "braces": 4, "shards": 4,
+}
+
+// forEachStored runs f as a subtest for each release that has a fixture of the given kind,
+// on servers that hold it. args are the servers' arguments.
 func forEachStored(t *testing.T, kind string, f func(t *testing.T, release past.Release, urls []string), args ...string) {
 	redisproc.Require(t)
 	t.Parallel()
 	for _, release := range past.Releases {
-		if release.Format >= 3 {
-			t.Run(release.Name(), func(t *testing.T) { f(t, release, restoreKind(t, release, kind, startNodes(t, 3, args...))) })
+		if release.Format < firstFormat[kind] {
+			continue
 		}
+		t.Run(release.Name(), func(t *testing.T) {
+			if kind == "shards" { // one server has all three
+				f(t, release, restoreKind(t, release, kind, []string{"redis://" + startCluster(t)}))
+			} else {
+				f(t, release, restoreKind(t, release, kind, startNodes(t, 3, args...)))
+			}
+		})
 	}
 }
 
@@ -262,4 +276,98 @@ func TestOnceSkipsStoredHold(t *testing.T) {
 			t.Errorf("Once after the hold expired = %v after %d runs, want nil and one", err, runs)
 		}
 	})
+}
+
+// A record's age follows from its TTL.
+func TestStoredJobRecordsSkipRunsUntilTheyAge(t *testing.T) {
+	forEachStored(t, "job", func(t *testing.T, _ past.Release, urls []string) {
+		locker := dial(t, urls, scene.LockConfig("current"))
+		ran := errors.New("the job ran") // a success would replace the stored one
+		job := func(context.Context, *redlock.Lease) error { return ran }
+		once := func() error { return jobs.Once(t.Context(), locker, scene.Daily, time.Second, job) }
+		ensure := func(period time.Duration) error { return jobs.Ensure(guarded(t), locker, scene.Daily, period, job) }
+		age := func(record string, by time.Duration) {
+			for _, url := range urls {
+				node, key := newClient(t, url), scene.Prefix+scene.Daily+":quorumlock:"+record
+				if ok, err := node.PExpire(t.Context(), key, node.PTTL(t.Context(), key).Val()-by).Result(); !ok {
+					t.Fatalf("aging %s: %v", key, err)
+				}
+			}
+		}
+		expireKeys(t, urls, scene.Daily+":hold")
+		age("start", 23*time.Hour)
+		age("success", 11*time.Hour)
+		for name, err := range map[string]error{"Once": once(), "Ensure": ensure(12 * time.Hour)} {
+			if !errors.Is(err, jobs.ErrSkipped) || !strings.Contains(err.Error(), scene.Holder) {
+				t.Fatalf("%s = %v, want a skip that names %q", name, err, scene.Holder)
+			}
+		}
+		age("start", 90*time.Minute)
+		if err := once(); !errors.Is(err, ran) {
+			t.Errorf("Once after the stored hold = %v, want the job's error", err)
+		}
+		if err := ensure(10 * time.Hour); !errors.Is(err, ran) {
+			t.Errorf("Ensure with a period below the stored success's age = %v, want the job's error", err)
+		}
+	})
+}
+
+func TestStoredKeysWithBracesKeepCountersAndQueues(t *testing.T) {
+	forEachStored(t, "braces", func(t *testing.T, _ past.Release, urls []string) {
+		checkBracedKeys(t, urls, urls, scene.LockConfig("current"))
+	})
+}
+
+func TestStoredShardsKeepMarkersLocksCountersAndQueues(t *testing.T) {
+	clitest.RequireStrict(t)
+	forEachStored(t, "shards", func(t *testing.T, _ past.Release, urls []string) {
+		cfg := scene.LockConfig("current")
+		cfg.Strict = true
+		// A shard trusts only a marker of its own server process.
+		node := newClient(t, urls[0])
+		runID := node.InfoMap(t.Context(), "server").Item("Server", "run_id")
+		for _, key := range node.Keys(t.Context(), "*:marker").Val() {
+			marker := regexp.MustCompile(`[0-9a-f]{40}`).ReplaceAllString(node.Get(t.Context(), key).Val(), runID)
+			if err := node.Set(t.Context(), key, marker, redis.KeepTTL).Err(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		checkBracedKeys(t, urls, []string{scene.ShardURL(strings.TrimPrefix(urls[0], "redis://"))}, cfg)
+	})
+}
+
+// checkBracedKeys checks the fixture of scene.BracedKeys on servers, through a Locker for nodes.
+func checkBracedKeys(t *testing.T, servers, nodes []string, cfg redlock.Config) {
+	// change calls f for each stored key whose value matches pattern.
+	change := func(pattern string, f func(c *redis.Client, key string) error) {
+		for _, url := range servers {
+			c := newClient(t, url)
+			for _, key := range c.Keys(t.Context(), "*").Val() {
+				if regexp.MustCompile(pattern).MatchString(c.Get(t.Context(), key).Val()) {
+					if err := f(c, key); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+		}
+	}
+	expire := func(c *redis.Client, key string) error { return c.Del(t.Context(), key).Err() }
+	const ahead = 8e15 // far beyond any clock, so that only a stored counter can give it
+	change(`^\d{16}$`, func(c *redis.Client, key string) error { return c.Set(t.Context(), key, int64(ahead), time.Hour).Err() })
+
+	cfg.Fenced = true
+	locker := dial(t, nodes, cfg)
+	for _, key := range scene.BracedKeys {
+		checkHeld(t, "a reader behind the stored writer", locker.TryAcquireShared, key)
+	}
+	change(scene.Waiter, expire)
+	for _, key := range scene.BracedKeys {
+		checkHeld(t, "a writer beside the stored reader", locker.TryAcquire, key)
+	}
+	change(scene.Holder, expire)
+	for _, key := range scene.BracedKeys {
+		if lease, err := locker.Acquire(guarded(t), key); err != nil || lease.Fence() <= fence.Token(ahead) {
+			t.Errorf("Acquire(%q) = fencing token %d, %v; want more than the stored counter", key, lease.Fence(), err)
+		}
+	}
 }

@@ -70,6 +70,13 @@ func testExecStatuses(t *testing.T, r executable) {
 	r.check(t, 0, "exec -durable -wait 1m -max-ttl 1h -at-least 1h tick -- true")
 	r.check(t, 75, "exec -durable -max-ttl 1h -at-least 1h tick -- sh -c", mustNotRun)
 
+	r.check(t, 9, "exec -durable -E 9 "+scene.Locked+" -- sh -c", mustNotRun)
+	r.check(t, 7, "exec -durable -wait 1m -every 7d period -- sh -c", "exit 7")
+	r.check(t, 0, "exec -durable -wait 1m -every 7d period -- true")
+	r.check(t, 75, "exec -durable -wait 1m -every 7d period -- sh -c", mustNotRun)
+	r.check(t, 0, "exec -durable -wait 1m -shared read --", r.program, "exec", "-durable", "-wait", "1m", "-shared", "read", "--", "true")
+	r.check(t, 75, "exec -durable -wait 1m -slots 1 pool --", r.program, "exec", "-durable", "-slots", "1", "pool", "--", "true")
+
 	r.check(t, 69, "exec -max-ttl 1h free -- sh -c", mustNotRun) // new nodes are quarantined
 	r.check(t, 69, "exec -max-ttl 1h -durable -strict free -- sh -c", mustNotRun)
 	r.on(urls[0], absentNode(t), absentNode(t)).check(t, 69, "exec -durable other -- sh -c", mustNotRun)
@@ -145,6 +152,8 @@ func testAdminStatuses(t *testing.T, r executable) {
 	all.check(t, 1, "init -prefix "+scene.Prefix)
 	all.check(t, 0, "init -durable -prefix "+scene.Prefix)
 
+	all.check(t, 0, "init -unused -prefix unused:")
+
 	all.check(t, 0, "locks")
 	majority.check(t, 1, "locks")
 	minority.check(t, 3, "locks")
@@ -197,4 +206,6 @@ func testRedlockFields(t *testing.T, r executable) {
 	check("locks-similar", "locks -match 42", urls...)
 	check("locks-queue", "locks -prefix "+scene.Prefix, restore("queue")...)
 	check("locks-reserved", "locks -prefix "+scene.Prefix, restore("reservation")...)
+	check("locks-job", "locks -prefix "+scene.Prefix, restoreKind(t, past.Latest(), "job", startNodes(t, 3))...)
+	check("doctor-shards", doctor+"p:", scene.ShardURL(startCluster(t)))
 }

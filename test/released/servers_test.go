@@ -9,6 +9,7 @@ import (
 	"github.com/quorumlock/quorumlock/internal/cli/clitest"
 	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/test/released/scene"
 )
 
 // durable holds the server arguments that Config.DurableNodes requires.
@@ -27,6 +28,18 @@ func startNodes(t *testing.T, n int, args ...string) (urls []string) {
 		urls = append(urls, "redis://"+server.Addr())
 	}
 	return urls
+}
+
+// startCluster starts a Cluster with one master and returns its address. It stops when the
+// test ends.
+func startCluster(t *testing.T) string {
+	t.Helper()
+	cluster, err := scene.StartCluster(guarded(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cluster.Close() })
+	return cluster.Addrs()[0]
 }
 
 // initNodes prepares new nodes for Config.Strict and returns them. It skips the test if

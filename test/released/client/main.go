@@ -8,12 +8,14 @@
 // If the environment has STRICT=true or FAIR=true, it sets Config.Strict or Config.Fair
 // in versions that have them. With ROLE=slot it acquires the only slot of a semaphore,
 // and with ROLE=reader a shared lease; both fail in versions that lack the method.
+// KEY replaces the default key.
 //
 // Before every tenth round, it waits until the log has one more line under another
 // name. That makes the processes interleave however they are scheduled.
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -91,7 +93,7 @@ func compete(ctx context.Context, dir, name string, fenced bool, rounds string, 
 // acquire acquires the lease for role. It asserts the newer methods, so that the
 // command compiles against every release.
 func acquire(ctx context.Context, locker *redlock.Locker, role string) (*redlock.Lease, error) {
-	const key = "stock:42"
+	key := cmp.Or(os.Getenv("KEY"), "stock:42")
 	switch role {
 	case "slot":
 		return any(locker).(interface {

@@ -20,6 +20,8 @@ type Release struct {
 	// Format is the version of the stored data. Format 2 adds holder names,
 	// handover tokens, and content fingerprints of forms and compressed bodies.
 	// Format 3 adds markers, reader lists, queues, semaphore slots and holds.
+	// Format 4 adds job records, shard tags, and the names of counters and queues
+	// for keys with unusual braces.
 	Format int
 
 	// Modules lists the directories of the modules whose black-box tests must pass.
@@ -31,6 +33,7 @@ var Releases = []Release{
 	{Commit: "c6b172d1dac515f47bb8ac45be18eea4058045bd", Format: 1, Modules: []string{"."}},
 	{Commit: "9c6392959d76e704ed45abf5049344cfd8f10692", Format: 2, Modules: []string{".", "telemetry"}},
 	{Commit: "6289bcbc4438bdbc96be33ccdeb7735dafb7975b", Format: 3, Modules: []string{".", "telemetry"}},
+	{Commit: "0b65cc1e9b5dc511ebb0ce53f7c2f61fee5aeef1", Format: 4, Modules: []string{".", "telemetry"}},
 }
 
 // Latest returns the most recent release.

@@ -32,6 +32,22 @@ const (
 	Job = "report"
 )
 
+// The keys and times in the fixtures that format 4 adds.
+const (
+	// Daily is the key of a job that has started and succeeded, with a hold of [Day].
+	Daily = "backup"
+
+	// Day is the hold of [Daily].
+	Day = 24 * time.Hour
+)
+
+// BracedKeys has a key for each way of naming a counter and a queue. Each has a fence
+// counter, a reader and a waiting writer.
+var BracedKeys = []string{"plain", "{tag}x", "a}b", "a{b", "{}x"}
+
+// ShardURL returns the URL of the three shards of the Cluster that has a member at addr.
+func ShardURL(addr string) string { return "redis+cluster://" + addr + "?shards=3" }
+
 // Settings under which a busy machine does not look like an outage.
 const (
 	TTL         = 30 * time.Second

@@ -11,7 +11,14 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
 )
+
+// StartCluster starts a Cluster whose only master serves all slots. The caller must close it.
+func StartCluster(ctx context.Context) (*redisproc.Cluster, error) {
+	return redisproc.StartCluster(ctx, redisproc.ClusterOptions{Shards: 1, Replicas: -1, NodeTimeout: time.Minute})
+}
 
 // Save writes all keys of a server to file, as commands that any Redis version
 // accepts. Each line holds one command, with each word quoted as a Go string.
