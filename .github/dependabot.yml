@@ -1,14 +1,9 @@
 version: 2
 updates:
-  # The modules share a workspace. If CI finds an update untidy, run make tidy on its branch.
+  # Dependabot updates every module of go.work together. .ci/rehearse checks that its
+  # commands leave the tree tidy.
   - package-ecosystem: gomod
-    directories:
-      - /
-      - /cmd/redlock-bench
-      - /examples/orders
-      - /telemetry
-      - /telemetry/internal/dashboard
-      - /test
+    directory: /
     schedule:
       interval: weekly
     commit-message:
