@@ -194,6 +194,9 @@ func largeResult(t *testing.T, text []byte) string {
 // The expected results were computed by commit 9c63929. Stored records depend on
 // them, so do not regenerate them.
 func TestLargeDocumentsKeepTheirFingerprints(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("slow under the race detector, and not concurrent")
 	}

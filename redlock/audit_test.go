@@ -997,6 +997,9 @@ func TestAuditRemediesClearFindings(t *testing.T) {
 
 // Audit also suggests remedies for TLS errors, which are not Redis replies.
 func TestAuditSuggestsTLSRemedies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for name, test := range map[string]struct {
 		fault  func(t *testing.T, s *realServer)

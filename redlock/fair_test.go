@@ -549,6 +549,9 @@ func TestFairIgnoresHungMinority(t *testing.T) {
 // A waiter that does not fit enters at a later attempt. It keeps its order only if serving
 // a full queue takes longer than fair.MaxPause.
 func TestFairServesMoreWaitersThanQueueHolds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const waiters = node.MaxWaiters + 32
 	type test struct {
 		gap, hold, delay time.Duration

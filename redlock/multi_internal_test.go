@@ -23,6 +23,9 @@ func numberedKeys(n int) []string {
 }
 
 func TestDoAllBoundsConcurrency(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	servers, nodes := startServers(t, 3)
 	n := MaxKeys
 	if raceEnabled() {

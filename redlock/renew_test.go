@@ -646,6 +646,9 @@ func TestRenewalScheduleAccountsForSuspend(t *testing.T) {
 // One connection per node is enough to renew 2,000 leases on time, even with a
 // latency of 200 ms.
 func TestManyLeasesAreKeptAlive(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, test := range map[string]struct {
 		nodeTimeout, lag, hold time.Duration
 		left                   time.Duration // least validity at the end

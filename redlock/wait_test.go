@@ -589,6 +589,9 @@ func TestLoopYields(t *testing.T) {
 }
 
 func TestYieldCostWithoutContention(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, do := range doForms {
 		for _, test := range []struct {
 			item, gap, timeout time.Duration

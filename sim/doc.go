@@ -7,7 +7,7 @@
 // goroutines of one process, as in calls with several keys or slots, or readers
 // that are admitted together.
 //
-//	go test ./sim                                                  # 1,500 seeds per workload; 100 with -short
+//	go test ./sim                                                  # 1,500 seeds per workload; 50 with -short
 //	go test ./sim -run TestSwarm -sim.seeds 50000 -sim.start 7000  # another range
 //	make soak SEEDS=1000000                                        # on all CPUs
 //

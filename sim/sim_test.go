@@ -36,7 +36,7 @@ func seedCount(n int) int {
 // scaled reduces a number of runs for -short and for the race detector.
 func scaled(n int) int {
 	if testing.Short() {
-		return max(1, n/15)
+		return max(1, n/30)
 	}
 	return max(1, n/slower)
 }

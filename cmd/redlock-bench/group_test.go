@@ -149,6 +149,9 @@ func TestStrictDoesNotWaitForOwnNodes(t *testing.T) {
 }
 
 func TestCompareReportsCostOfStrict(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	args := "compare -nodes embedded:1 -modes uncontended -with quorumlock,quorumlock-strict -c 1 -reps 1 -d 100ms -json -"
 	if text := bench.Check(t, cli.ExitOK, "quorumlock, strict", strings.Fields(args)...); strings.Contains(text, "keys left") || strings.Contains(text, "first error") {
 		t.Error(text)

@@ -176,6 +176,9 @@ func TestStoreWithADefect(t *testing.T) {
 // The storetest suite must detect each defect. This test is in package memstore
 // because it needs to adjust the times of individual records.
 func TestDefectsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	program, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

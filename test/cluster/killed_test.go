@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"testing"
 	"time"
 
 	"github.com/quorumlock/quorumlock/internal/harness/history"
@@ -10,10 +11,14 @@ import (
 )
 
 // killed returns a scenario that kills the given number of masters under load
-// from 32 clients, then restarts them with their data.
+// from 32 clients, or 12 with -short, then restarts them with their data.
 func killed(masters int) func(*scenario) {
 	return func(s *scenario) {
-		s.start(8, 4, nil)
+		processes := 8
+		if testing.Short() {
+			processes = 3
+		}
+		s.start(processes, 4, nil)
 		s.progress(30)
 		victims := s.nodes[:masters]
 		s.kill(victims)

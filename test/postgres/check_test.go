@@ -24,6 +24,9 @@ func wantCheck(t *testing.T, name string, s *pgstore.Store, want string) {
 }
 
 func TestCheckReportsMisconfiguration(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s, err := pgstore.New(nil, pgstore.Config{})
 	must(t, err)
 	for name, c := range map[string]struct{ schema, setting, value, want string }{

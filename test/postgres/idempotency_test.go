@@ -177,6 +177,9 @@ func TestListPaginates(t *testing.T) {
 }
 
 func TestStoreSupportsCustomTableName(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, ok := range map[string]bool{
 		"idempotency_record": true, "Records": true, "side.Intents": true,
 		"a-b": false, `a"b`: false, "": true, "1a": false, "a.b.c": false, ".a": false, "a.": false, "é": false,

@@ -109,6 +109,9 @@ func TestSchemaSupportsSimultaneousFirstStarts(t *testing.T) {
 // The second transaction takes its snapshot before the first one ends, and must
 // be able to use the table afterward.
 func TestSchemaWaitsForUncommittedCreation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, c := range map[string]struct {
 		first string
 		end   func(*sql.Tx) error

@@ -16,8 +16,8 @@ var (
 	// The others take long, and must not run alone at the end.
 	firstPackages = []string{"./quorum", "./clock", "./redlock", "./test/cluster", "./test/failover", "./cmd/redlock", "./test/postgres"}
 
-	// slowPackages have no quick tests. Slow tests elsewhere check testing.Short.
-	slowPackages = []string{"./examples/orders/drill", "./examples/orders/page"}
+	// slowPackages are left out of the quick tests. Slow tests elsewhere check testing.Short.
+	slowPackages = []string{"./examples/orders/drill", "./examples/orders/page", "./internal/harness/redisproc"}
 
 	lockPackages = []string{"./redlock/...", "./quorum", "./clock"}
 
@@ -38,7 +38,6 @@ var (
 const (
 	releasedPackage = "./test/released"
 	modelPackage    = "./redlock/internal/fencemodel"
-	simPackage      = "./sim"
 
 	// A bug in another lock library must not fail this project's tests.
 	skipPeers = "-skip=^TestEveryLockLocks$/^(redsync|redislock|rueidislock)$"
@@ -96,18 +95,23 @@ func (r *runner) runFaults(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The models have one goroutine, so the race detector would only slow them down.
-	full := suite{name: "full", packages: without(packages, releasedPackage, modelPackage), flags: []string{skipPeers}}
-	if len(without(packages, releasedPackage)) == 0 {
+	if packages = without(packages, releasedPackage); len(packages) == 0 {
 		r.excuse("the change affects no package of this stage")
 		return nil
 	}
+	// The models have one goroutine, so the race detector would only slow them down.
+	full := suite{name: "full", packages: without(packages, modelPackage), flags: []string{skipPeers}}
 	if r.hasRaceDetector(ctx) {
 		full.name, full.flags = "race", append(full.flags, "-race")
 	}
 	r.test(ctx, full)
-	if full.name == "race" && slices.Contains(packages, simPackage) { // the detector leaves time for few seeds
-		r.test(ctx, suite{name: "seeds", packages: []string{simPackage}})
+	if full.name == "race" {
+		tests, err := selection.RaceAwareTests(ctx) // such as the simulator's, with all their seeds
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(tests, func(dir string, _ []string) bool { return !slices.Contains(full.packages, dir) })
+		r.test(ctx, suiteOf("no race", tests))
 	}
 	if slices.Contains(packages, modelPackage) {
 		r.test(ctx, suite{name: "models", packages: []string{modelPackage}, flags: []string{"-model.deep"}})

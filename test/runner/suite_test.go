@@ -37,6 +37,9 @@ func TestCrash(t *testing.T) { println("SIGSEGV: segmentation violation"); os.Ex
 `
 
 func TestSuiteResults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Chdir(t.TempDir())
 	t.Setenv("GOWORK", "off")
 	writeFile(t, "go.mod", "module github.com/quorumlock/quorumlock\n")

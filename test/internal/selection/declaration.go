@@ -80,6 +80,21 @@ func identifiers(n ast.Node) (names []string) {
 	return names
 }
 
+// findTests returns the result of testsReaching for each package in which it is not empty.
+func findTests(packages []pkg, isTarget func(pkg, declaration) bool) (map[string][]string, error) {
+	tests := map[string][]string{}
+	for _, p := range packages {
+		all, err := readDeclarations(p.testFiles())
+		if err != nil {
+			return nil, err
+		}
+		if found := testsReaching(all, func(d declaration) bool { return isTarget(p, d) }); len(found) > 0 {
+			tests[Dir(p.ImportPath)] = found
+		}
+	}
+	return tests, nil
+}
+
 // testsReaching returns the tests that are a target or refer to one, directly or through
 // other declarations. Every test refers to TestMain and init. It compares only names, so
 // it may return too many tests.

@@ -11,38 +11,22 @@ import (
 // test file, or the directory testdata, edits the tests that use it. Moving a test to
 // another file of its package does not.
 func (c *Change) EditedTests(ctx context.Context) (map[string][]string, error) {
-	tests := map[string][]string{}
-	for _, p := range c.packages {
-		dir := Dir(p.ImportPath)
-		if !c.Touches(dir) {
-			continue
-		}
-		now, err := readDeclarations(p.testFiles())
-		if err != nil {
-			return nil, err
-		}
-		before, err := c.oldDeclarations(ctx, dir)
-		if err != nil {
-			return nil, err
-		}
-		newData := c.Touches(dir + "/testdata")
-		found := testsReaching(now, func(d declaration) bool {
-			inChangedFile := slices.Contains(c.Files, d.fileName)
-			return inChangedFile && !before[d.text] || newData && strings.Contains(d.text, "testdata")
-		})
-		if len(found) > 0 {
-			tests[dir] = found
-		}
+	before, err := c.oldDeclarations(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return tests, nil
+	return findTests(c.packages, func(p pkg, d declaration) bool {
+		return slices.Contains(c.Files, d.fileName) && !slices.Contains(before[path.Dir(d.fileName)], d.text) ||
+			strings.Contains(d.text, "testdata") && c.Touches(Dir(p.ImportPath)+"/testdata")
+	})
 }
 
-// oldDeclarations returns the source of each declaration in the changed test files of dir,
-// as it was before c.
-func (c *Change) oldDeclarations(ctx context.Context, dir string) (map[string]bool, error) {
-	texts := map[string]bool{}
+// oldDeclarations returns the source of each declaration that the changed test files had
+// before c, by directory.
+func (c *Change) oldDeclarations(ctx context.Context) (map[string][]string, error) {
+	texts := map[string][]string{}
 	for _, file := range c.Files {
-		if path.Dir(file) != path.Clean(dir) || !isTestFile(file) || slices.Contains(c.added, file) {
+		if !isTestFile(file) || slices.Contains(c.added, file) {
 			continue
 		}
 		source, err := output(ctx, "git", "show", c.commit+":"+file)
@@ -54,7 +38,7 @@ func (c *Change) oldDeclarations(ctx context.Context, dir string) (map[string]bo
 			return nil, err
 		}
 		for _, d := range all {
-			texts[d.text] = true
+			texts[path.Dir(file)] = append(texts[path.Dir(file)], d.text)
 		}
 	}
 	return texts, nil

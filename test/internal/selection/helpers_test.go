@@ -36,6 +36,9 @@ func enterModule(t *testing.T, f files) {
 
 // enterRepository is like enterModule, and commits the module on the branch main.
 func enterRepository(t *testing.T, f files) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	enterModule(t, f)
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "GIT_") { // as in a hook of another repository

@@ -24,24 +24,16 @@ func ServerTests(ctx context.Context, patterns []string) (map[string][]string, e
 			starters = append(starters, p.ImportPath)
 		}
 	}
-	tests := map[string][]string{}
-	for _, p := range packages {
-		if !slices.ContainsFunc(p.Match, func(pattern string) bool { return slices.Contains(patterns, pattern) }) {
-			continue
-		}
-		all, err := readDeclarations(p.testFiles())
-		if err != nil {
-			return nil, err
-		}
-		isStarter := slices.Contains(starters, p.ImportPath)
-		if found := testsReaching(all, func(d declaration) bool { return isStarter || d.usesPackage(starters) }); len(found) > 0 {
-			tests[Dir(p.ImportPath)] = found
-		}
+	packages = slices.DeleteFunc(packages, func(p pkg) bool {
+		return !slices.ContainsFunc(p.Match, func(pattern string) bool { return slices.Contains(patterns, pattern) })
+	})
+	tests, err := findTests(packages, func(p pkg, d declaration) bool {
+		return slices.Contains(starters, p.ImportPath) || d.usesPackage(starters)
+	})
+	if err == nil && len(tests) == 0 {
+		err = errors.New("no test uses a server")
 	}
-	if len(tests) == 0 {
-		return nil, errors.New("no test uses a server")
-	}
-	return tests, nil
+	return tests, err
 }
 
 // usesPackage reports whether d refers to a package with one of the given import paths.

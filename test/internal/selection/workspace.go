@@ -1,7 +1,7 @@
 // Package selection chooses the tests for a stage of CI: those that use a server, those
-// that were edited, and the packages that a change can affect. It reads the source,
-// because a list of names would miss new and renamed tests. When in doubt, it chooses too
-// many.
+// that adapt to the race detector, those that were edited, and the packages that a change
+// can affect. It reads the source, because a list of names would miss new and renamed
+// tests. When in doubt, it chooses too many.
 //
 // The working directory must be the root of the repository. Files are named by
 // slash-separated paths from there, and packages by directories such as "./redlock".
