@@ -864,6 +864,9 @@ func TestAuditWithFairIdentifiesReplica(t *testing.T) {
 
 // Applying the remedy that Audit suggests clears the finding on a real server.
 func TestAuditRemediesClearFindings(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	admin := func(args ...any) func(t *testing.T, s *realServer) {
 		return func(t *testing.T, s *realServer) { s.do(t, args...) }

@@ -686,6 +686,9 @@ func TestManyLeasesAreKeptAlive(t *testing.T) {
 }
 
 func TestRenewalsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(1)
 		l := newLocker(t, nodes, Config{})

@@ -135,6 +135,9 @@ func TestEveryAlertNamesJob(t *testing.T) {
 // TestAlerts uses promtool to validate the rules and to check that each alert
 // fires only when expected.
 func TestAlerts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		if os.Getenv("CI") == "true" {

@@ -216,6 +216,9 @@ func TestRunWithoutALockIsNotClean(t *testing.T) {
 
 // Only the test binary of a main package records the versions of its dependencies.
 func TestCompareReportsLibraryVersions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	args := "compare -nodes embedded:1 -modes uncontended -with quorumlock,redsync -c 1 -reps 1 -d 100ms"
 	bench.Check(t, cli.ExitOK, "redsync, v4.18.1", strings.Fields(args)...)
 }

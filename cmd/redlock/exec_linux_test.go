@@ -51,9 +51,6 @@ func (h *host) checkNextHolderIsAlone(workers []int) {
 }
 
 func TestGuardianKillsWorkersOfKilledRedlock(t *testing.T) {
-	if testing.Short() {
-		t.Skip("depends on timing")
-	}
 	h := newHost(t)
 	s, workers, daemon := h.startWorkers()
 	h.must(syscall.Kill(-s.Process.Pid, syscall.SIGKILL)) // the whole group, as "kill -9 %1" does

@@ -109,6 +109,9 @@ func TestExecCompletesEachPeriodAlthoughHostsAreKilled(t *testing.T) {
 }
 
 func TestLocksShowsJobsAndFreeClearsThem(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	h := newHost(t)
 	const tick = `redlock exec -durable -prefix p: -at-least 1h 'a job' -- `
 	h.check(tick+`false`, 1, "")

@@ -14,6 +14,9 @@ import (
 
 // The tests of redlock-bench cover the other commands, which the programs share.
 func TestExecUsesTLSSettings(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	clitest.ForEachTLSKind(t, func(t *testing.T, kind string) {
 		h := newHost(t)
 		n := clitest.StartTLS(t, kind)

@@ -60,6 +60,9 @@ func TestShardsHaveDifferentMastersInEvenSplits(t *testing.T) {
 
 // If two slots moved at once, both would be quarantined.
 func TestRebalanceMovesAtMostOneShard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	r := rand.New(rand.NewPCG(1, 2))
 	for start := 3; start <= 10; start++ {
 		for _, added := range slices.Repeat([]int{1, 2, 3}, 20) {

@@ -238,6 +238,9 @@ func TestPasswordIsNotInProcessArguments(t *testing.T) {
 // that, it rejects new locks and keeps held ones, well below the memory limit
 // of its container.
 func TestCapacityMatchesManual(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	ctx, p := t.Context(), startPod(t)
 	stated := findInManual(t, `hold ([\d,]+) distinct keys\W+of up to (\d+) bytes`)
 	capacity, keySize := parseInt(t, strings.ReplaceAll(stated[1], ",", "")), parseInt(t, stated[2])

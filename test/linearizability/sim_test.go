@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	seeds = flag.Int("linearizability.seeds", 400, "number of simulation seeds to check; a tenth of that with -short")
+	seeds = flag.Int("linearizability.seeds", 400, "number of simulation seeds to check")
 	first = flag.Uint64("linearizability.start", 1, "first seed to check")
 )
 
@@ -63,11 +63,7 @@ func picture(seed uint64, of string) string {
 
 func TestCheckersAgreeOnSimulatedRuns(t *testing.T) {
 	count := make(map[string]int)
-	n := *seeds
-	if testing.Short() {
-		n /= 10
-	}
-	for seed := *first; seed < *first+uint64(n) && !t.Failed(); seed++ {
+	for seed := *first; seed < *first+uint64(*seeds) && !t.Failed(); seed++ {
 		p, r := schedule(t, seed)
 		for of, fencesOnly := range map[string]bool{"fences": true, "leases": false} {
 			must := p.Keeping && (fencesOnly || p.Timely)
@@ -93,7 +89,7 @@ func TestCheckersAgreeOnSimulatedRuns(t *testing.T) {
 		}
 	}
 	t.Log(count)
-	if n >= 400 && !t.Failed() && (count["leases"] < 200 || count["holds"] < 2000 || count["appended"] < 1000) {
+	if *seeds >= 400 && !t.Failed() && (count["leases"] < 200 || count["holds"] < 2000 || count["appended"] < 1000) {
 		t.Errorf("too few histories of one kind to compare: %v", count)
 	}
 }
@@ -101,9 +97,6 @@ func TestCheckersAgreeOnSimulatedRuns(t *testing.T) {
 // Both checkers must reject a corrupted history from a valid run, and a
 // visualization must be written.
 func TestCheckersRejectCorruptedRuns(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	for name, spoil := range map[string]func(record []history.Event, a, b *history.Event) bool{
 		// Swap the fencing tokens of the two leases.
 		"fences": func(_ []history.Event, a, b *history.Event) bool {

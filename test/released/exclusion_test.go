@@ -128,10 +128,8 @@ func TestMixedVersionsSkipEachOthersTicks(t *testing.T) {
 	}
 	redisproc.Require(t)
 	program := build(t, "../../cmd/redlock")
-	forEachRelease(t, func(t *testing.T, release past.Release) {
-		if release.Format >= firstFormat["hold"] {
-			testTicks(t, program, build(t, filepath.Join(past.Require(t, release), "cmd/redlock"), "GOWORK=off"))
-		}
+	forEachSince(t, firstFormat["hold"], func(t *testing.T, release past.Release) {
+		testTicks(t, program, build(t, filepath.Join(past.Require(t, release), "cmd/redlock"), "GOWORK=off"))
 	})
 }
 

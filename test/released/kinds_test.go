@@ -32,18 +32,13 @@ var firstFormat = map[string]int{
 func forEachStored(t *testing.T, kind string, f func(t *testing.T, release past.Release, urls []string), args ...string) {
 	redisproc.Require(t)
 	t.Parallel()
-	for _, release := range past.Releases {
-		if release.Format < firstFormat[kind] {
-			continue
+	forEachSince(t, firstFormat[kind], func(t *testing.T, release past.Release) {
+		if kind == "shards" { // one server has all three
+			f(t, release, restoreKind(t, release, kind, []string{"redis://" + startCluster(t)}))
+		} else {
+			f(t, release, restoreKind(t, release, kind, startNodes(t, 3, args...)))
 		}
-		t.Run(release.Name(), func(t *testing.T) {
-			if kind == "shards" { // one server has all three
-				f(t, release, restoreKind(t, release, kind, []string{"redis://" + startCluster(t)}))
-			} else {
-				f(t, release, restoreKind(t, release, kind, startNodes(t, 3, args...)))
-			}
-		})
-	}
+	})
 }
 
 // dial returns a Locker that is open until the test ends.

@@ -209,20 +209,17 @@ func TestStoredLocksAndFenceCountersAreHonored(t *testing.T) {
 
 func TestStoredLeasesResume(t *testing.T) {
 	redisproc.Require(t)
-	for _, release := range past.Releases {
-		if release.Format < 2 {
-			continue
-		}
+	forEachSince(t, 2, func(t *testing.T, release past.Release) {
 		var leases map[string]scene.Lease
 		if err := json.Unmarshal([]byte(readFile(t, storedFile(release, "leases.json"))), &leases); err != nil {
 			t.Fatal(err)
 		}
 		for _, key := range []string{scene.Locked, scene.Plain} {
-			want, name := leases[key], release.Name()+"/"+key
-			t.Run(name+"/HandOver", func(t *testing.T) { testResume(t, release, key, want.HandOver, want) })
-			t.Run(name+"/Token", func(t *testing.T) { testResume(t, release, key, want.Token, want) })
+			want := leases[key]
+			t.Run(key+"/HandOver", func(t *testing.T) { testResume(t, release, key, want.HandOver, want) })
+			t.Run(key+"/Token", func(t *testing.T) { testResume(t, release, key, want.Token, want) })
 		}
-	}
+	})
 }
 
 func testResume(t *testing.T, release past.Release, key, token string, want scene.Lease) {

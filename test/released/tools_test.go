@@ -60,9 +60,21 @@ func build(t *testing.T, dir string, env ...string) string {
 }
 
 // forEachRelease runs f as a subtest for each release.
-func forEachRelease(t *testing.T, f func(*testing.T, past.Release)) {
+func forEachRelease(t *testing.T, f func(*testing.T, past.Release)) { forEachSince(t, 1, f) }
+
+// forEachSince runs f as a subtest for each release of the given format or later. With
+// -short, it skips all but the latest.
+func forEachSince(t *testing.T, format int, f func(*testing.T, past.Release)) {
 	for _, release := range past.Releases {
-		t.Run(release.Name(), func(t *testing.T) { f(t, release) })
+		if release.Format < format {
+			continue
+		}
+		t.Run(release.Name(), func(t *testing.T) {
+			if testing.Short() && release.Commit != past.Latest().Commit {
+				t.Skip("slow")
+			}
+			f(t, release)
+		})
 	}
 }
 

@@ -14,10 +14,16 @@ import (
 var (
 	// firstPackages start in this order. Two that build quickly give an early result.
 	// The others take long, and must not run alone at the end.
-	firstPackages = []string{"./quorum", "./clock", "./redlock", "./test/cluster", "./test/failover", "./cmd/redlock", "./test/postgres"}
+	firstPackages = []string{
+		"./quorum", "./clock", "./redlock", "./test/cluster", "./test/failover", "./cmd/redlock", "./test/postgres",
+		"./test/kubernetes", "./test/released", "./test/services", "./test/strict", "./redlock/internal/redisnode",
+	}
 
 	// slowPackages are left out of the quick tests. Slow tests elsewhere check testing.Short.
-	slowPackages = []string{"./examples/orders/drill", "./examples/orders/page", "./internal/harness/redisproc"}
+	slowPackages = []string{
+		"./examples/orders/drill", "./examples/orders/measure", "./examples/orders/page", "./examples/orders/timeouts",
+		"./internal/harness/redisproc", "./test/linearizability",
+	}
 
 	lockPackages = []string{"./redlock/...", "./quorum", "./clock"}
 
@@ -78,7 +84,7 @@ func (r *runner) runQuick(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + strings.Join(slowPackages, ", "))
+	r.omit("left to make test-all: slow tests, the race detector, the server matrix, the large models, " + abbreviate(slowPackages))
 	r.test(ctx, suite{name: "quick", packages: without(packages, slowPackages...), flags: quickFlags})
 	return nil
 }

@@ -47,9 +47,6 @@ func (p plan) rowsRead(tables []string) (n float64) {
 // Every instance runs these queries often, so their cost must not grow with the
 // shop's history.
 func TestFrequentQueriesReadFewRows(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
 	pgproc.Require(t)
 	server, err := pgproc.Start(t.Context())
 	if err != nil {

@@ -11,6 +11,9 @@ import (
 // The periodic check reads totals instead of the journal. It must still find
 // every edit that makes the stock differ from the journal, however old the entry.
 func TestCheckFindsStockThatDiffersFromJournal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	dsn := server.DSN(newDatabase(t))
 	db := connect(t, dsn)
 	execute(t, db, shop.Statement("schema"))

@@ -127,6 +127,9 @@ func wantState(t *testing.T, what string, err error, state string) {
 // A restart must not wait for open transactions or need more than the
 // privileges to read and write rows.
 func TestRestartNeedsNoTableLocksOrOwnership(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	name := newDatabase(t)
 	dsn := server.DSN(name)
 	owner := connect(t, dsn)
@@ -147,6 +150,9 @@ func TestRestartNeedsNoTableLocksOrOwnership(t *testing.T) {
 }
 
 func TestRecordPoolKeepsIdleConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	dsn := server.DSN(newDatabase(t))
 	i, db := startInstances(t, 1, dsn+" statement_timeout=0 lock_timeout=0", "-records", "postgres")[0], connect(t, dsn)
 	// burst blocks five reads at once, and returns the sessions that ran them.

@@ -39,6 +39,9 @@ func TestFairRunIsCleanAndDeletesItsKeys(t *testing.T) {
 }
 
 func TestFairDrillSurvivesKilledMinority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	clitest.RequireStrict(t)
 	d, text := testDrill(t, "-fair", "-fenced", "-strict", "-durable", "-nodes", "spawn:3", "-d", "1h", "-fault", "kill:minority@200ms")
