@@ -12,7 +12,8 @@ MUTANTS =
 BENCH = .
 COUNT = 10
 
-# The commit that make bench compares with; empty means main.
+# The commit that a change started from. If it is empty, make bench and make stress
+# use main, and make mutants runs all mutants.
 BASE =
 
 # The number of seeds for make soak, and the first seed. Each seed runs all seven
@@ -22,7 +23,7 @@ SEEDS = 1000000
 START = 1
 SWARM =
 
-.PHONY: help test test-all images bench soak mutants tidy lint imports
+.PHONY: help test test-all stress images bench soak mutants tidy lint imports
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /make \1	/p' Makefile
@@ -32,6 +33,9 @@ test: ## Run the quick tests, including those that kill Redis masters; obtains a
 
 test-all: ## Run all tests: adds the slow ones, the race detector, the server matrix, the large models and earlier releases
 	@go run ./test/runner -all -- $(ARGS)
+
+stress: ## Repeat the quick tests that were added or edited, beside busy loops: make stress BASE=…
+	@go run ./test/runner -stage stress -base='$(or $(BASE),main)' -- $(ARGS)
 
 images: ## Build Redis and Valkey images for the container tests; requires Debian
 	@bash test/cluster/image/build bookworm redis-server quorumlock-test/redis:7.0
@@ -44,8 +48,8 @@ bench: ## Compare benchmarks of this tree with main or another commit: make benc
 soak: ## Run many simulator schedules: make soak SEEDS=… START=… SWARM=…
 	@sh .ci/soak $(SEEDS) $(START) $(SWARM)
 
-mutants: ## Check that the tests detect known bugs
-	go run ./test/mutants $(MUTANTS)
+mutants: ## Check that the tests detect known bugs: all, or with BASE=… those that a change concerns
+	go run ./test/mutants -base='$(BASE)' $(MUTANTS)
 
 tidy: ## Tidy every module
 	@sh .ci/tidy

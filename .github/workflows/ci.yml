@@ -26,7 +26,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [gate, faults, matrix, mutants, release]
+        stage: [gate, stress, faults, matrix, mutants, release]
+        exclude:
+          - stage: ${{ github.event_name != 'pull_request' && 'stress' || '' }} # it needs a base
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -45,9 +47,10 @@ jobs:
       - name: bash .ci/run ${{ matrix.stage }}
         env:
           STAGE: ${{ matrix.stage }}
+          BASE: ${{ github.event.pull_request.base.sha }} # empty on main, where every stage runs in full
         run: |
           docker run --rm --privileged --cgroupns host --init --shm-size 1g \
-            --volume /var/lib/docker --volume "$PWD:/checkout:ro" --workdir /src --env CI \
+            --volume /var/lib/docker --volume "$PWD:/checkout:ro" --workdir /src --env CI --env BASE \
             golang:1.26-bookworm sh -c "cp -R /checkout/. . && exec bash .ci/run $STAGE"
 
   short:

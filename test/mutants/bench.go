@@ -116,7 +116,9 @@ func (b *bench) try(m mutant) verdict {
 // empty, it names a file for the go command's -overlay flag.
 func (b *bench) build(pkg, name, overlay string) (program string, err error) {
 	program = filepath.Join(b.scratch, name+".test")
-	build := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay="+overlay, "-o", program, pkg)
+	// Compiling takes longer than most trials, so skip optimization.
+	build := exec.Command("go", "test", "-c", "-vet=off", "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=", "-ldflags=-s -w",
+		"-overlay="+overlay, "-o", program, pkg)
 	build.Dir = b.root
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w\n%s", name, err, out)

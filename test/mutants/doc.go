@@ -2,9 +2,17 @@
 // detect each of them. A mutant is a patch in this directory, with a header that
 // describes the bug and names the tests. The working tree is not modified.
 //
-//	go run ./test/mutants           # all mutants
-//	go run ./test/mutants M03 M26   # mutants with these name prefixes
-//	go run ./test/mutants -quick    # mutants that are detected quickly
+//	go run ./test/mutants              # all mutants
+//	go run ./test/mutants M03 M26      # mutants with these name prefixes
+//	go run ./test/mutants -quick       # mutants that are detected quickly
+//	go run ./test/mutants -base main   # mutants that the change since main concerns
+//
+// A change concerns a mutant if it edits the patch, a file that the patch edits, or
+// the test that must detect it. The simulator and the model count as part of their
+// tests. A change to this command concerns every mutant.
+//
+// Write a mutant only for a safety rule, or to show that a swarm checks an invariant.
+// For other rules, an ordinary test is enough, and a patch would only need upkeep.
 //
 // A mutant must be detected by an independent check, such as the simulator, the
 // model checker or tests on real servers. Unit tests of the rule that the

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -11,6 +12,9 @@ import (
 	"time"
 )
 
+// patchDir is the directory of the mutants, from the root of the repository.
+const patchDir = "test/mutants"
+
 // maxQuickSeeds is the largest seed budget that -quick includes.
 const maxQuickSeeds = 100
 
@@ -19,6 +23,7 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, fmt.Sprintf("run only sim and fencemodel mutants that need at most %d seeds", maxQuickSeeds))
 	flag.IntVar(&o.seeds, "seeds", 0, "override the seed budget of each mutant that has one")
 	flag.IntVar(&o.parallel, "p", 2, "number of mutants to test in parallel")
+	flag.StringVar(&o.base, "base", "", "run only the mutants that the change since this commit concerns")
 	flag.Parse()
 	o.names = flag.Args()
 	if err := run(o); err != nil {
@@ -30,6 +35,7 @@ func main() {
 type options struct {
 	quick           bool
 	seeds, parallel int
+	base            string   // if not empty, the commit that the change started from
 	names           []string // name prefixes of the mutants to run; empty means all
 }
 
@@ -58,7 +64,7 @@ func run(o options) error {
 		return err
 	}
 	defer os.RemoveAll(b.scratch)
-	all, err := readMutants(filepath.Join(b.root, "test", "mutants"))
+	all, err := readMutants(filepath.Join(b.root, patchDir))
 	if err != nil {
 		return err
 	}
@@ -73,6 +79,15 @@ func run(o options) error {
 	}
 	if len(tried) == 0 {
 		return fmt.Errorf("no mutants match the name prefixes %q", o.names)
+	}
+	if o.base != "" {
+		s, err := readScope(context.Background(), b.root, o.base)
+		if err != nil {
+			return err
+		}
+		named := len(tried)
+		tried = slices.DeleteFunc(tried, func(m mutant) bool { return !s.concerns(m) })
+		fmt.Printf("the change since %s concerns %d of %d mutants\n", o.base, len(tried), named)
 	}
 	if err := b.control(tried, o.parallel); err != nil {
 		return err

@@ -40,12 +40,8 @@ func enterRepository(t *testing.T, f files) {
 		t.Skip("slow")
 	}
 	enterModule(t, f)
-	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "GIT_") { // as in a hook of another repository
-			t.Setenv(name, "")
-			os.Unsetenv(name)
-		}
-	}
+	t.Setenv("GIT_DIR", ".git") // a hook of this repository would pass its own
+	t.Setenv("GIT_INDEX_FILE", ".git/index")
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	git(t, "init", "--initial-branch=main")
 	commit(t)
