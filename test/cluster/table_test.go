@@ -40,6 +40,7 @@ const (
 	noNetwork      = "a process cannot be detached from the network; the proxy scenarios cover partitions"
 	oneClock       = "containers share the host's clock, and the clock shim is built for the host's libraries"
 	keepsData      = "the masters of docker-compose.cluster.yml are durable"
+	notOnServers   = "the fault is not on a server; covered by TestProcesses"
 	alreadyCovered = "does not depend on Compose; covered by TestContainers"
 )
 
@@ -47,6 +48,9 @@ const (
 // backend only in how the containers are created. The scenarios in which
 // masters fail and recover are enough to test the Compose file.
 var skipCompose = map[string]string{onCompose: alreadyCovered}
+
+// skipContainers skips a scenario whose faults are all in the clients or their proxies.
+var skipContainers = map[string]string{onContainers: notOnServers, onCompose: notOnServers}
 
 // With -short, masters are killed on every backend.
 var (
@@ -64,24 +68,24 @@ var table = []row{
 	{name: "two masters pause", durable: true, run: paused},
 	{name: "two masters are taken off the network", durable: true, run: disconnected, skip: map[string]string{onProcesses: noNetwork}},
 	{name: "two masters are cut off", durable: true, run: links("connections cut and refused", (*redisproc.Proxy).Cut,
-		func(t redisproc.Tally) int { return t.Cut + t.Refused }), skip: skipCompose},
+		func(t redisproc.Tally) int { return t.Cut + t.Refused }), skip: skipContainers},
 	{name: "requests to two masters are dropped", durable: true, run: links("bytes dropped", hole(redisproc.Requests),
-		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipCompose},
+		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipContainers},
 	{name: "replies from two masters are dropped", durable: true, run: links("bytes dropped", hole(redisproc.Replies),
-		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipCompose},
+		func(t redisproc.Tally) int { return t.Swallowed }), skip: skipContainers},
 	{name: "two masters are slow", durable: true, run: links("replies delayed", slow,
-		func(t redisproc.Tally) int { return t.Lagged }), skip: skipCompose},
+		func(t redisproc.Tally) int { return t.Lagged }), skip: skipContainers},
 	{name: "two masters are read-only", durable: true, run: refused(readOnly), skip: skipCompose},
 	{name: "two masters are out of memory", durable: true, run: refused(outOfMemory), skip: skipCompose},
 	{name: "two masters reject the password", durable: true, run: refused(password), skip: skipCompose},
 	{name: "two masters are busy", durable: true, run: refused(busy), skip: skipCompose},
-	{name: "client clocks are skewed", durable: true, run: clientClocks, skip: skipCompose},
+	{name: "client clocks are skewed", durable: true, run: clientClocks, skip: skipContainers},
 	{name: "clocks of masters are stepped", durable: true, clocks: true, run: nodeClocks,
 		skip: map[string]string{onContainers: oneClock, onCompose: oneClock}},
 	{name: "a replica is promoted behind one address", run: promoted, skip: map[string]string{onCompose: keepsData}},
-	{name: "a client pauses past its lease with fencing", durable: true, short: processesOnly, run: staleWrite},
-	{name: "a client pauses past its lease without fencing", durable: true, run: unfencedWrite, skip: skipCompose},
-	{name: "clients are killed while holding locks", durable: true, run: holderKilled, skip: skipCompose},
+	{name: "a client pauses past its lease with fencing", durable: true, short: processesOnly, run: staleWrite, skip: skipContainers},
+	{name: "a client pauses past its lease without fencing", durable: true, run: unfencedWrite, skip: skipContainers},
+	{name: "clients are killed while holding locks", durable: true, run: holderKilled, skip: skipContainers},
 }
 
 func TestProcesses(t *testing.T) { run(t, processes(t)) }

@@ -43,7 +43,14 @@ var (
 
 const (
 	releasedPackage = "./test/released"
+
+	// failoverPackage runs alone in faults. With the race detector, it needs two cores to
+	// renew its leases in time.
+	failoverPackage = "./test/failover"
+
+	// These only compute, so the race detector would just slow them down.
 	modelPackage    = "./redlock/internal/fencemodel"
+	checkersPackage = "./test/linearizability"
 
 	// A bug in another lock library must not fail this project's tests.
 	skipPeers = "-skip=^TestEveryLockLocks$/^(redsync|redislock|rueidislock)$"
@@ -105,23 +112,25 @@ func (r *runner) runFaults(ctx context.Context) error {
 		r.excuse("the change affects no package of this stage")
 		return nil
 	}
-	// The models have one goroutine, so the race detector would only slow them down.
-	full := suite{name: "full", packages: without(packages, modelPackage), flags: []string{skipPeers}}
-	if r.hasRaceDetector(ctx) {
+	raced := without(packages, modelPackage, checkersPackage)
+	full := suite{name: "full", flags: []string{skipPeers}}
+	hasDetector := r.hasRaceDetector(ctx)
+	if hasDetector {
 		full.name, full.flags = "race", append(full.flags, "-race")
 	}
-	r.test(ctx, full)
-	if full.name == "race" {
+	for _, full.packages = range [][]string{without(raced, failoverPackage), only(raced, failoverPackage)} {
+		r.test(ctx, full)
+	}
+	if hasDetector {
 		tests, err := selection.RaceAwareTests(ctx) // such as the simulator's, with all their seeds
 		if err != nil {
 			return err
 		}
-		maps.DeleteFunc(tests, func(dir string, _ []string) bool { return !slices.Contains(full.packages, dir) })
+		maps.DeleteFunc(tests, func(dir string, _ []string) bool { return !slices.Contains(raced, dir) })
 		r.test(ctx, suiteOf("no race", tests))
 	}
-	if slices.Contains(packages, modelPackage) {
-		r.test(ctx, suite{name: "models", packages: []string{modelPackage}, flags: []string{"-model.deep"}})
-	}
+	r.test(ctx, suite{name: "no race", packages: only(packages, checkersPackage)})
+	r.test(ctx, suite{name: "models", packages: only(packages, modelPackage), flags: []string{"-model.deep"}})
 	return nil
 }
 
