@@ -104,32 +104,6 @@ func (c *Claim) Leave() {
 // a reconnect.
 func (c *Claim) MayRepeat(i int) bool { return c.round.nodes.lanes[i].MayRepeat(&c.grants[i]) }
 
-// IsSettled reports whether node i can get the key only through [Claim.Restore].
-func (c *Claim) IsSettled(i int) bool { return c.round.nodes.lanes[i].IsSettled(&c.grants[i]) }
-
-// HasConfirmed reports whether node i has confirmed the key since the latest restore,
-// and is not known to have restarted afterward.
-func (c *Claim) HasConfirmed(i int) bool { return c.round.nodes.lanes[i].HasConfirmed(&c.grants[i]) }
-
-// Restore queues an operation that sets the key for ttl on node i, and reports whether
-// it did. holder is what the node has instead of the token. Restore does nothing if
-// that is another client's token. number is the lease's fencing token, or zero.
-func (c *Claim) Restore(i int, holder node.Token, ttl time.Duration, number fence.Token, now clock.Instant) bool {
-	var op node.Op
-	switch holder {
-	case "":
-		op = c.Op(node.OpAcquire, ttl)
-		op.Fence = number
-		op.Restore = op.Fair // reservations would otherwise keep the lease off this node
-	case c.round.op.Previous: // the node missed the swap
-		op = c.Op(node.OpSwap, ttl)
-		op.Previous = holder
-	default:
-		return false
-	}
-	return c.round.nodes.lanes[i].Restore(&lane.Call{Op: &op, Grant: &c.grants[i]}, now)
-}
-
 // Stamp raises the key's fence counter on node i to number, without waiting for the
 // reply.
 func (c *Claim) Stamp(i int, number fence.Token, now clock.Instant) {

@@ -90,21 +90,3 @@ func (n *Nodes) Expect(nodeTimeout time.Duration) {
 // Interrupt ends all current and future waits for rounds, except those with
 // [Spec.Uninterrupted]. Call it at most once.
 func (n *Nodes) Interrupt() { n.timeouts.interrupt() }
-
-// Close makes the lanes stop once they have sent their releases. It does not wait.
-func (n *Nodes) Close() {
-	for _, l := range n.lanes {
-		l.Close()
-	}
-}
-
-// Leftovers returns an error for each node that may still have keys. Call it after
-// all calls of [Nodes.RunLane] have returned.
-func (n *Nodes) Leftovers() (errs []error) {
-	for _, l := range n.lanes {
-		if err := l.Leftover(); err != nil {
-			errs = append(errs, err)
-		}
-	}
-	return errs
-}

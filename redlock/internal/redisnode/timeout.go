@@ -1,0 +1,95 @@
+package redisnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/quorumlock/quorumlock/redlock/node"
+)
+
+// DialTimeout is the default time limit for connecting to a node, including
+// authentication. It applies if redis.Options.DialTimeout is not positive.
+const DialTimeout = time.Second
+
+// Connect implements [node.Node].
+func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
+	inTime, cancel := context.WithTimeout(ctx, n.opts.DialTimeout)
+	defer cancel()
+	c, err := n.connectOrAbandon(inTime, limit)
+	switch {
+	case err == nil:
+		return c, nil
+	case ctx.Err() != nil:
+		return nil, err
+	case inTime.Err() != nil:
+		err = fmt.Errorf("no connection within %v: %w", n.opts.DialTimeout, err)
+	}
+	return nil, connectError{err}
+}
+
+// A connectError is a failure to connect that occurred before the caller's
+// context was done. It hides context errors from errors.Is, so that a dial
+// timeout is not mistaken for the caller's own deadline.
+type connectError struct{ error }
+
+func (e connectError) Is(target error) bool {
+	return target != context.DeadlineExceeded && target != context.Canceled && errors.Is(e.error, target)
+}
+
+func (e connectError) As(target any) bool { return errors.As(e.error, target) }
+
+// connectOrAbandon is like connect, but returns shortly after ctx is done even
+// if a user-supplied callback is still blocked. A connection that completes
+// later is closed.
+func (n *redisNode) connectOrAbandon(ctx context.Context, limit time.Duration) (*redisConn, error) {
+	type result struct {
+		conn *redisConn
+		err  error
+	}
+	select {
+	case n.connecting <- struct{}{}:
+	case <-ctx.Done():
+		return nil, n.abandonError(ctx)
+	}
+	done := make(chan result, 1)
+	go func() {
+		conn, err := n.connect(ctx, limit)
+		<-n.connecting
+		done <- result{conn, err}
+	}()
+	select {
+	case r := <-done:
+		return r.conn, r.err
+	case <-ctx.Done():
+	}
+	select {
+	case r := <-done: // prefer connect's more specific error
+		return r.conn, r.err
+	case <-time.After(errorGracePeriod):
+	}
+	go func() {
+		if late := <-done; late.err == nil {
+			late.conn.Close()
+		}
+	}()
+	return nil, n.abandonError(ctx)
+}
+
+// abandonError explains why an attempt to connect has outlasted ctx.
+func (n *redisNode) abandonError(ctx context.Context) error {
+	if n.discovery != "" && !n.fromURL {
+		return fmt.Errorf("%w: %w", errClientStalled, context.Cause(ctx))
+	}
+	return fmt.Errorf("%w: %w", errContextIgnored, context.Cause(ctx))
+}
+
+var errClientStalled = errors.New("the client has not reached the master yet; if a server hangs, the client's ReadTimeout and MaxRetries determine how long that takes")
+
+var errContextIgnored = errors.New("connect abandoned; Dialer, CredentialsProvider or OnConnect may be ignoring its context")
+
+// maxPendingConnects limits the unfinished attempts to connect to one node. It
+// covers the attempts started during the two minutes that the operating system
+// takes to give up on an unreachable host.
+const maxPendingConnects = 128
