@@ -9,7 +9,6 @@ import (
 	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
-	"github.com/quorumlock/quorumlock/redlock/internal/round"
 )
 
 // Extend makes the lease last for ttl from the time of the call, less the
@@ -37,38 +36,40 @@ func (l *Lease) Extend(ctx context.Context, ttl time.Duration) error {
 		return l.opError("extend", l.locker.clock.Now(), nil, ErrClosed)
 	}
 	defer l.locker.endCall()
-	return l.extend(ctx, ttl, false)
+	_, err := l.extend(ctx, ttl, false)
+	return err
 }
 
 // errNotHeld is the reason for losing a lease that has not expired. The
 // simulator matches the word "majority".
 var errNotHeld = errors.New("a majority of nodes no longer holds the lock")
 
-func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) error {
+// extend runs and traces one extension. It returns that extension, or nil if none was sent.
+func (l *Lease) extend(ctx context.Context, ttl time.Duration, renewal bool) (*extension, error) {
 	start := l.locker.clock.Now()
 	patience := l.locker.nodeTimeout
 	if renewal {
 		patience = max(patience, ttl/10)
 	}
-	err := l.tryExtend(ctx, start, ttl, patience)
+	e, err := l.tryExtend(ctx, start, ttl, patience)
 	if renewal {
 		l.mu.Lock()
 		l.renewErr = err
 		l.mu.Unlock()
 		if errors.Is(err, ErrReleased) || errors.Is(err, ErrClosed) {
-			return err // the renewal did not fail: it is no longer needed
+			return e, err // the renewal did not fail: it is no longer needed
 		}
 	}
 	l.locker.trace.extended(ctx, l, renewal, err)
-	return err
+	return e, err
 }
 
-func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patience time.Duration) error {
+func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patience time.Duration) (*extension, error) {
 	if l.checkExpiry(start) == 0 {
-		return l.opError("extend", start, nil, l.endCause())
+		return nil, l.opError("extend", start, nil, l.endCause())
 	}
 	if ctx.Err() != nil {
-		return l.opError("extend", start, nil, contextError(ctx))
+		return nil, l.opError("extend", start, nil, contextError(ctx))
 	}
 	held := l.Context() // stop waiting if the lease ends
 	e := l.startExtension(start, ttl, patience, held.Done())
@@ -81,16 +82,17 @@ func (l *Lease) tryExtend(ctx context.Context, start clock.Instant, ttl, patienc
 	case outcome != quorum.Won:
 	case protocol.Validity(ttl, now.Upper(start), l.locker.cfg.Drift) > 0 && l.extendValidity(start, ttl, now):
 		e.restoreMissingKeys()
-		return nil
+		return e, nil
 	default:
 		votes = e.round.Votes()
 	}
 	if l.checkExpiry(now) == 0 {
-		return l.opError("extend", start, votes, l.endCause())
+		return e, l.opError("extend", start, votes, l.endCause())
 	}
 	// The next quorum may need the nodes that lack the key.
+	e.contested = make(chan struct{}, 1)
 	e.restoreMissingKeys()
-	return l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow if the round was won
+	return e, l.opError("extend", start, votes, l.locker.outcomeError(ctx, outcome)) // ErrTooSlow if the round was won
 }
 
 // extendValidity moves the lease's expiry to start plus ttl, less drift, unless
@@ -192,136 +194,15 @@ func (l *Lease) renew() {
 		l.locker.watchdog.watch(l, l.locker.clock.Now())
 	}()
 	for ctx.Err() == nil && !l.pastMaxHold(l.locker.clock.Now()) {
-		if l.extend(context.WithoutCancel(ctx), l.locker.ttl, true) == nil {
+		e, err := l.extend(context.WithoutCancel(ctx), l.locker.ttl, true)
+		if err == nil || e == nil {
 			return
 		}
-		if clock.Sleep(ctx, l.locker.clock, min(l.locker.nodeTimeout, l.locker.ttl/20)) != nil {
+		if e.repeatRestores(ctx, min(l.locker.nodeTimeout, l.locker.ttl/20)); ctx.Err() != nil {
 			return
 		}
 		if l.locker.renewals.hasBacklog() {
 			return // let waiting renewals run; the watchdog queues this one again
 		}
 	}
-}
-
-// An extension is one round that extends a lease. It records where the key is, and
-// restores the key on nodes that lost it or missed the acquire. Otherwise a
-// rolling restart would eventually cost the lease its majority, and a lease that
-// won a bare majority would not survive the failure of one node.
-//
-// Restored nodes count in later rounds, so the lease's quorum can move to
-// different nodes. Having a quorum at all times is not enough to make that
-// safe: a node may have granted the key to another client and then lost it. The
-// quarantine keeps such a node from counting until that grant has expired.
-type extension struct {
-	lease   *Lease
-	round   *round.Round
-	ttl     time.Duration
-	number  int            // see protocol.Placement
-	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
-
-	// Lease.mu guards the fields below.
-	found    [maxNodes]protocol.Finding
-	holders  [maxNodes]Token // what the node has instead of the lease's token
-	complete bool            // found includes all replies that came before the round finished
-	repeated bool            // the round has been repeated, or is itself a repeat
-}
-
-// startExtension sends an extension of the lease. A wait for its round lasts until
-// timeout has passed or stop is closed, even during Close.
-func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, stop <-chan struct{}) *extension {
-	e, nodes := &extension{lease: l, ttl: ttl}, l.locker.nodes
-	l.mu.Lock()
-	if l.placement == nil {
-		l.placement = &protocol.Placement{Nodes: make([]protocol.Presence, nodes.Len())}
-	}
-	e.number = l.placement.Begin()
-	for i := range nodes.Len() {
-		e.settled[i] = l.claim.IsSettled(i)
-	}
-	l.mu.Unlock()
-	e.round = nodes.Start(round.Spec{
-		Op: l.claim.Op(OpExtend, ttl), Claim: l.claim,
-		Start: start, Timeout: timeout, Stop: stop, Uninterrupted: true,
-	})
-	return e
-}
-
-// restoreMissingKeys restores the key wherever protocol.Placement allows it, now
-// and as late replies arrive. Call it after the round has finished.
-func (e *extension) restoreMissingKeys() {
-	l := e.lease
-	e.round.OnReply(func(i int, reply Reply) {
-		found := e.classifyReply(i, reply)
-		l.mu.Lock()
-		e.found[i], e.holders[i] = found, reply.Holder
-		complete := e.complete
-		l.mu.Unlock()
-		if complete {
-			e.restoreKeys()
-		}
-	})
-	e.restoreKeys()
-}
-
-// classifyReply returns what node i's reply says about the key.
-func (e *extension) classifyReply(i int, reply Reply) protocol.Finding {
-	l := e.lease
-	_, quarantined := reply.Err.(*QuarantineError)
-	switch {
-	case reply.Vote == quorum.Granted && e.settled[i]:
-		return protocol.Kept
-	case reply.Vote == quorum.Granted:
-		return protocol.Gained
-	case quarantined && reply.Nothing: // a denial that the round has discounted
-		return protocol.Missing
-	case reply.Vote != quorum.Denied:
-		return protocol.Silent
-	case l.locker.voters.Quarantined(i, e.round.Started(), l.locker.clock.Now()) != nil:
-		return protocol.Missing
-	case l.claim.HasConfirmed(i):
-		return protocol.Vanished
-	}
-	return protocol.Missing
-}
-
-// restoreKeys records the findings so far, and queues the restores that they
-// allow if the lease is still held.
-func (e *extension) restoreKeys() {
-	l := e.lease
-	votes, now := e.round.Tally(), l.locker.clock.Now()
-	var unstamped []int
-	l.mu.Lock()
-	e.complete = true
-	found := e.found[:votes.Voters()]
-	l.placement.Record(e.number, found)
-	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
-	ttl := max(e.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
-	for i := range found {
-		// Queue the restore under l.mu, so that the lease cannot end first.
-		if held && l.placement.MayRestore(e.number, found, votes, i) && l.claim.Restore(i, e.holders[i], ttl, l.fence, now) {
-			if l.placement.Restore(i); l.fence != 0 {
-				unstamped = append(unstamped, i)
-			}
-		}
-	}
-	repeat := held && !e.repeated && l.placement.IsInconclusive(e.number, found)
-	e.repeated = e.repeated || repeat
-	l.mu.Unlock()
-	for _, i := range unstamped {
-		// OpAcquire raises the fence counter only to a limit based on the
-		// node's clock, so the counter may still be below the fencing token.
-		l.claim.Stamp(i, l.fence, now)
-	}
-	if repeat {
-		e.repeat(now)
-	}
-}
-
-// repeat sends the extension again, only to survey the nodes. It does not wait for
-// the replies, which do not affect the lease's validity.
-func (e *extension) repeat(now clock.Instant) {
-	next := e.lease.startExtension(now, e.ttl, 0, nil)
-	next.repeated = true
-	next.restoreMissingKeys()
 }

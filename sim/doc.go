@@ -59,7 +59,8 @@
 //
 // The [DrawRestores] workload runs any of the above. It then checks that a lease on
 // a bare majority survives the failure of a minority, or that a lease ends once its
-// key is deleted, whichever nodes its holder reaches.
+// key is deleted, whichever nodes its holder reaches. If a plan has at least 12 other
+// clients, they wait for the key of the lease that must survive.
 //
 // The [DrawProgress] workload checks that waiters get their turns; see Progress.
 //

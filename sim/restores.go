@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/quorumlock/quorumlock/redlock"
 )
@@ -30,13 +31,17 @@ func (w *world) checkRestores(d *dice) {
 		j := d.below(i + 1)
 		nodes[i], nodes[j] = nodes[j], nodes[i]
 	}
-	if d.chance(0.5) {
+	if d.chance(0.5) || len(workers) > manyWaiters {
 		w.checkBareMajoritySurvives(d, c, cl, nodes)
 	} else {
 		w.checkFreedLeaseEnds(d, c, cl, nodes)
 	}
 	w.pass(w.plan.limit() + 2*dialTimeout) // let the client reconnect and clean up
 }
+
+// manyWaiters is the number of other clients from which checkBareMajoritySurvives has them
+// wait for the lease's key.
+const manyWaiters = 12
 
 // during calls f on a new goroutine while the nodes have a fault of the given kind.
 func (w *world) during(kind string, nodes []*node, f func()) {
@@ -70,15 +75,54 @@ func (w *world) checkBareMajoritySurvives(d *dice, c *worker, cl claim, nodes []
 		return
 	}
 	h := c.registerClaim(lease, cl, began, w.plan.nodeTimeout(w.plan.TTL))
+	stopWaiters := w.startWaiters(d, c, cl)
+	for _, n := range nodes[q:] {
+		if _, has := n.data.find(prefix+cl.key, lease.Token(), n.time()); has {
+			c.violates("the majority is not bare: %s has the key", n.name)
+		}
+	}
 	w.during(pick(d, "stop", "loading", "cut"), nodes[:len(nodes)-q], func() {
 		lease.KeepAlive()
 		c.sleep(w.plan.TTL) // no longer, because MaxHold may allow only one renewal
 		if lease.Remaining() == 0 {
 			c.violates("lease did not survive the failure of a minority: %v", context.Cause(lease.Context()))
 		}
+		stopWaiters()
 		c.release(h)
 	})
 	w.count("bare majority survived")
+}
+
+// startWaiters has all clients except holder's ask for cl until stop is called, if there are many.
+// Either they wait in Acquire, or they keep trying all nodes, as other libraries and earlier
+// releases do.
+func (w *world) startWaiters(d *dice, holder *worker, cl claim) (stop func()) {
+	waiters := slices.DeleteFunc(w.liveWorkers(1), func(c *worker) bool { return c == holder })
+	if len(waiters) < manyWaiters {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	get, kind := claim.acquire, "waiters in Acquire"
+	if d.chance(0.5) {
+		get, kind = claim.try, "waiters that keep trying"
+	}
+	for _, c := range waiters {
+		d := w.dice.on(forRestores, uint64(c.id))
+		running.Go(func() {
+			for c.sleep(d.between(1, maxBackoff)); ctx.Err() == nil; c.sleep(d.between(1, maxBackoff)) {
+				if lease, err := get(claim{key: cl.key}, ctx, c.locker); err == nil {
+					lease.Release(context.Background()) // the holder reports its loss
+				}
+			}
+		})
+	}
+	w.pass(2 * maxBackoff)
+	w.count(kind)
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // checkFreedLeaseEnds deletes a lease's key, as "redlock free" does. No extension may

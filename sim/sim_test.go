@@ -83,6 +83,26 @@ func TestSwarmRestores(t *testing.T) {
 	runSwarm(t, DrawRestores, "bare majority survived", "freed lease ended")
 }
 
+// Each plan has 12 or 48 waiters for a lease that loses a minority of its bare majority.
+func TestSwarmAwaited(t *testing.T) {
+	draw := func(seed uint64) Plan {
+		d := dice(mix(seed)).on(forRestores)
+		p := Plan{
+			Seed: seed, Timely: true, Keeping: true, Restores: true, Keys: 1, Workers: 1,
+			Nodes: pick(&d, 3, 5), Clients: 1 + pick(&d, manyWaiters, 4*manyWaiters),
+			Fair: d.chance(0.2), Fenced: d.chance(0.5), Strict: d.chance(0.3), Zones: d.chance(0.3),
+			Far: pick(&d, 300*time.Microsecond, 2*time.Millisecond, 5*time.Millisecond),
+			TTL: 10007 * time.Millisecond, MaxTTL: 10007 * time.Millisecond,
+		}
+		p.Marked, p.Near, p.Weather.Delay = p.Strict, pick(&d, 100*time.Microsecond, p.Far), p.Far/10
+		return p
+	}
+	n := max(1, seedCount(swarmSeeds)/50) // these schedules are much longer than the others
+	if sum := runSeeds(t, draw, n); sum.schedules >= 30 {
+		sum.require(t, "waiters in Acquire", "waiters that keep trying")
+	}
+}
+
 func TestSwarmProgress(t *testing.T) {
 	n := seedCount(400) // these schedules are longer than the others
 	if sum := runSeeds(t, DrawProgress, n); sum.schedules >= 400 {

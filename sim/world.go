@@ -101,7 +101,7 @@ type world struct {
 
 // mostEvents is the number of events after which a run is considered hung. Runs
 // that terminate need far fewer.
-const mostEvents = 100_000
+const mostEvents = 100_000 // and as many more for each manyWaiters clients
 
 // A Result reports the outcome of [Run].
 type Result struct {
@@ -200,7 +200,7 @@ func (w *world) drive(done func() bool) {
 			if w.hung {
 				return
 			}
-			if len(w.agenda) == 0 || w.events > mostEvents {
+			if len(w.agenda) == 0 || w.events > mostEvents*(1+w.plan.Clients/manyWaiters) {
 				w.hung = true
 				w.violates("simulation did not terminate: %d events run, %d pending", w.events, len(w.agenda))
 				return

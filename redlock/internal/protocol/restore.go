@@ -112,6 +112,12 @@ func (p *Placement) MayRestore(extension int, found []Finding, votes quorum.Tall
 	return !slices.ContainsFunc(p.Nodes, func(n Presence) bool { return p.isRecent(n) && n.Vanished > n.set() })
 }
 
+// MayRepeat reports whether a restore that node i has denied may be sent again. Until the next
+// extension starts, that is the same as if the first restore had been delayed.
+func (p *Placement) MayRepeat(extension, i int) bool {
+	return extension == p.Latest && p.Nodes[i].Restored == extension
+}
+
 // isConfirmed reports whether some node has extended a key that it has had since the
 // anchor. Otherwise the key may have been deleted on all nodes.
 func (p *Placement) isConfirmed(found []Finding) bool {

@@ -63,6 +63,20 @@ func TestPlacementRestores(t *testing.T) {
 	}
 }
 
+func TestPlacementRepeatsRestoreOnlyUntilNextExtension(t *testing.T) {
+	p := Placement{Nodes: make([]Presence, 3)}
+	first := p.Begin()
+	if p.MayRepeat(first, 2) {
+		t.Error("a restore that was never sent may be repeated")
+	}
+	if p.Restore(2); !p.MayRepeat(first, 2) {
+		t.Error("a restore may not be repeated")
+	}
+	if second := p.Begin(); p.MayRepeat(first, 2) || p.MayRepeat(second, 2) {
+		t.Error("a restore may be repeated after the next extension has started")
+	}
+}
+
 // Overlapping extensions can reach a node in either order.
 func TestPlacementKeepsKeyDeletedBetweenReorderedExtensions(t *testing.T) {
 	p := Placement{Nodes: make([]Presence, 3)}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorumlock/quorumlock/clock"
 	"github.com/quorumlock/quorumlock/fence"
+	"github.com/quorumlock/quorumlock/quorum"
 	"github.com/quorumlock/quorumlock/redlock/internal/lane"
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
@@ -17,9 +18,10 @@ func (c *Claim) IsSettled(i int) bool { return c.round.nodes.lanes[i].IsSettled(
 func (c *Claim) HasConfirmed(i int) bool { return c.round.nodes.lanes[i].HasConfirmed(&c.grants[i]) }
 
 // Restore queues an operation that sets the key for ttl on node i, and reports whether
-// it did. holder is what the node has instead of the token. Restore does nothing if
-// that is another client's token. number is the lease's fencing token, or zero.
-func (c *Claim) Restore(i int, holder node.Token, ttl time.Duration, number fence.Token, now clock.Instant) bool {
+// it did. holder is what the node has instead of the token. Restore sends nothing if
+// that is another client's token. In that case, or once the node denies the operation,
+// it calls denied, which must not block. number is the lease's fencing token, or zero.
+func (c *Claim) Restore(i int, holder node.Token, ttl time.Duration, number fence.Token, now clock.Instant, denied func(i int)) bool {
 	var op node.Op
 	switch holder {
 	case "":
@@ -30,7 +32,17 @@ func (c *Claim) Restore(i int, holder node.Token, ttl time.Duration, number fenc
 		op = c.Op(node.OpSwap, ttl)
 		op.Previous = holder
 	default:
+		denied(i)
 		return false
 	}
-	return c.round.nodes.lanes[i].Restore(&lane.Call{Op: &op, Grant: &c.grants[i]}, now)
+	return c.round.nodes.lanes[i].Restore(&lane.Call{Op: &op, Grant: &c.grants[i], Receiver: denialReceiver(denied), Node: int32(i)}, now)
+}
+
+// A denialReceiver is a [lane.Receiver] that is called only for denials.
+type denialReceiver func(i int)
+
+func (f denialReceiver) Deliver(i int, reply *node.Reply, _ clock.Instant) {
+	if reply.Vote == quorum.Denied {
+		f(i)
+	}
 }

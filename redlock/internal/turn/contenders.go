@@ -25,6 +25,8 @@ type Contenders struct {
 	staged   bool     // the next attempt tries one node first
 	failing  uint16   // one bit for each node whose latest reply was an error or missing
 	holders  []string // from the latest attempt that reported a holder
+	seen     []string // the holder that each node has reported most recently
+	lasting  uint16   // one bit for each node whose latest two votes reported the same holder
 	attempts int      // number of failed attempts
 	passed   int      // number of holder changes observed
 	same     int      // attempts that have seen the current holder again
@@ -62,17 +64,30 @@ func (r *Contenders) Expect() { r.staged, r.Failures = true, patient-2 }
 
 // First returns the index of the node that the next attempt tries first, or AllNodes.
 // It is the first from [FirstNode] on that can vote, so competitors agree on it as long
-// as they see the same faults.
+// as they see the same faults. But if every vote is needed, it is a node whose holder
+// lasts: an attempt cannot succeed while that node denies, and would only take the nodes
+// on which that holder must restore its key.
 func (r *Contenders) First(nodes int, canVote func(i int) bool) int {
-	start, first, voters := FirstNode(r.key, nodes), AllNodes, 0
+	start, first, held := FirstNode(r.key, nodes), AllNodes, AllNodes
+	var possible, voters int
 	for i := range nodes {
-		if n := (start + i) % nodes; r.failing&(1<<n) == 0 && canVote(n) {
-			if voters++; voters == 1 {
-				first = n
-			}
+		n := (start + i) % nodes
+		if !canVote(n) {
+			continue
+		}
+		if possible++; r.failing&(1<<n) != 0 {
+			continue
+		}
+		if voters++; voters == 1 {
+			first = n
+		}
+		if held == AllNodes && r.lasting&(1<<n) != 0 {
+			held = n
 		}
 	}
 	switch spare := voters - quorum.Majority(nodes); {
+	case spare == 0 && voters == possible && held != AllNodes:
+		return held
 	case spare >= 0 && r.staged:
 		return first
 	case spare == 0 && r.same < bareRepeats && (r.attempts+1)%bareCheck != 0:
@@ -108,12 +123,19 @@ func (r *Contenders) Learn(replies []Reply) {
 	r.Failures++
 	r.staged, r.attempts = false, r.attempts+1
 	holders, failed := make([]string, len(replies)), 0
+	if r.seen == nil {
+		r.seen = make([]string, len(replies))
+	}
 	for i, reply := range replies {
 		switch holders[i] = reply.Holder; {
 		case reply.Failed:
 			r.failing, failed = r.failing|1<<i, failed+1
 		case reply.Voted:
-			r.failing &^= 1 << i
+			r.failing, r.lasting = r.failing&^(1<<i), r.lasting&^(1<<i)
+			if reply.Holder != "" && reply.Holder == r.seen[i] {
+				r.lasting |= 1 << i
+			}
+			r.seen[i] = reply.Holder
 		}
 	}
 	if slices.Max(holders) == "" {

@@ -51,7 +51,11 @@ func TestContendersChooseFirstNode(t *testing.T) {
 		{"first node fails", "!aaaa !bbbb -c---", 0, 1},
 		{"first node has recovered", "!aaaa bbbbb", 0, 0},
 		{"bare majority", "", 2, 2},
-		{"bare majority, one holder for long", "--a-- --a-- --a-- --a--", 2, AllNodes},
+		{"bare majority, one holder for long", "--a-- --a-- --a-- --a--", 2, 2},
+		{"bare majority, holder lacks the first nodes", "--xya --z-- ----a", 2, 4},
+		{"bare majority, that holder has left", "--xya ----a ----b", 2, 2},
+		{"failed nodes may have recovered", "!!--a ----a ----a ----a ----a", 0, AllNodes},
+		{"one vote to spare", "-aaxy -aa-- -aa--", 1, AllNodes},
 		{"no majority", "---aa ---bb", 3, AllNodes},
 		{"majority fails", "aaaaa bb!!!", 0, AllNodes},
 	} {

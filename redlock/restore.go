@@ -1,0 +1,184 @@
+package redlock
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorumlock/quorumlock/clock"
+	"github.com/quorumlock/quorumlock/quorum"
+	"github.com/quorumlock/quorumlock/redlock/internal/protocol"
+	"github.com/quorumlock/quorumlock/redlock/internal/round"
+)
+
+// An extension is one round that extends a lease. It records where the key is, and
+// restores the key on nodes that lost it or missed the acquire. Otherwise a
+// rolling restart would eventually cost the lease its majority, and a lease that
+// won a bare majority would not survive the failure of one node.
+//
+// Restored nodes count in later rounds, so the lease's quorum can move to
+// different nodes. Having a quorum at all times is not enough to make that
+// safe: a node may have granted the key to another client and then lost it. The
+// quarantine keeps such a node from counting until that grant has expired.
+type extension struct {
+	lease   *Lease
+	round   *round.Round
+	ttl     time.Duration
+	number  int            // see protocol.Placement
+	settled [maxNodes]bool // no acquire or restore was outstanding when the round started
+
+	denied    atomic.Uint32 // one bit for each node on which another token has prevented a restore
+	contested chan struct{} // capacity 1; signaled when such a bit is set; nil unless the extension failed
+
+	// Lease.mu guards the fields below.
+	found    [maxNodes]protocol.Finding
+	holders  [maxNodes]Token // what the node has instead of the lease's token
+	complete bool            // found includes all replies that came before the round finished
+	repeated bool            // the round has been repeated, or is itself a repeat
+}
+
+// startExtension sends an extension of the lease. A wait for its round lasts until
+// timeout has passed or stop is closed, even during Close.
+func (l *Lease) startExtension(start clock.Instant, ttl, timeout time.Duration, stop <-chan struct{}) *extension {
+	e, nodes := &extension{lease: l, ttl: ttl}, l.locker.nodes
+	l.mu.Lock()
+	if l.placement == nil {
+		l.placement = &protocol.Placement{Nodes: make([]protocol.Presence, nodes.Len())}
+	}
+	e.number = l.placement.Begin()
+	for i := range nodes.Len() {
+		e.settled[i] = l.claim.IsSettled(i)
+	}
+	l.mu.Unlock()
+	e.round = nodes.Start(round.Spec{
+		Op: l.claim.Op(OpExtend, ttl), Claim: l.claim,
+		Start: start, Timeout: timeout, Stop: stop, Uninterrupted: true,
+	})
+	return e
+}
+
+// restoreMissingKeys restores the key wherever protocol.Placement allows it, now
+// and as late replies arrive. Call it after the round has finished.
+func (e *extension) restoreMissingKeys() {
+	l := e.lease
+	e.round.OnReply(func(i int, reply Reply) {
+		found := e.classifyReply(i, reply)
+		l.mu.Lock()
+		e.found[i], e.holders[i] = found, reply.Holder
+		complete := e.complete
+		l.mu.Unlock()
+		if complete {
+			e.restoreKeys(false)
+		}
+	})
+	e.restoreKeys(false)
+}
+
+// classifyReply returns what node i's reply says about the key.
+func (e *extension) classifyReply(i int, reply Reply) protocol.Finding {
+	l := e.lease
+	_, quarantined := reply.Err.(*QuarantineError)
+	switch {
+	case reply.Vote == quorum.Granted && e.settled[i]:
+		return protocol.Kept
+	case reply.Vote == quorum.Granted:
+		return protocol.Gained
+	case quarantined && reply.Nothing: // a denial that the round has discounted
+		return protocol.Missing
+	case reply.Vote != quorum.Denied:
+		return protocol.Silent
+	case l.locker.voters.Quarantined(i, e.round.Started(), l.locker.clock.Now()) != nil:
+		return protocol.Missing
+	case l.claim.HasConfirmed(i):
+		return protocol.Vanished
+	}
+	return protocol.Missing
+}
+
+// restoreKeys records the findings so far, and queues the restores that they
+// allow if the lease is still held. If again is set, it also repeats those that were denied.
+func (e *extension) restoreKeys(again bool) {
+	l := e.lease
+	votes, now := e.round.Tally(), l.locker.clock.Now()
+	var unstamped []int
+	l.mu.Lock()
+	e.complete = true
+	found := e.found[:votes.Voters()]
+	l.placement.Record(e.number, found)
+	held := l.ended == nil && l.validityLeft(now) > l.locker.notice
+	ttl := max(e.ttl, l.validityLeft(now)) // a key that expired before the lease would be taken for a deleted one
+	var denied uint32
+	if again {
+		denied = e.denied.Swap(0)
+	}
+	for i := range found {
+		allowed, holder := l.placement.MayRestore(e.number, found, votes, i), e.holders[i]
+		if denied&(1<<i) != 0 {
+			allowed, holder = allowed || l.placement.MayRepeat(e.number, i), "" // that token may be gone by now
+		}
+		// Queue the restore under l.mu, so that the lease cannot end first.
+		if held && allowed && l.claim.Restore(i, holder, ttl, l.fence, now, e.recordDenial) {
+			if l.placement.Restore(i); l.fence != 0 {
+				unstamped = append(unstamped, i)
+			}
+		}
+	}
+	repeat := held && !e.repeated && l.placement.IsInconclusive(e.number, found)
+	e.repeated = e.repeated || repeat
+	l.mu.Unlock()
+	for _, i := range unstamped {
+		// OpAcquire raises the fence counter only to a limit based on the
+		// node's clock, so the counter may still be below the fencing token.
+		l.claim.Stamp(i, l.fence, now)
+	}
+	if repeat {
+		e.repeat(now)
+	}
+}
+
+// recordDenial records that node i has another client's token. It takes no mutex.
+func (e *extension) recordDenial(i int) {
+	e.denied.Or(1 << i)
+	select {
+	case e.contested <- struct{}{}:
+	default:
+	}
+}
+
+// restoresPerPause limits how often a restore is repeated between two attempts to renew.
+const restoresPerPause = 100
+
+// repeatRestores waits until pause has passed or ctx is done, and meanwhile repeats the restores
+// that nodes deny. Competitors keep taking the nodes that the lease lacks, and give them back when
+// they find no majority. If there are many, a node is free for only a small part of the time.
+func (e *extension) repeatRestores(ctx context.Context, pause time.Duration) {
+	c := e.lease.locker.clock
+	over := c.NewTimer(pause)
+	defer over.Stop()
+	for {
+		select {
+		case <-e.contested:
+		case <-over.C():
+			return
+		case <-ctx.Done():
+			return
+		}
+		if clock.Sleep(ctx, c, pause/restoresPerPause) != nil {
+			return
+		}
+		select {
+		case <-over.C():
+			return
+		default:
+			e.restoreKeys(true)
+		}
+	}
+}
+
+// repeat sends the extension again, only to survey the nodes. It does not wait for
+// the replies, which do not affect the lease's validity.
+func (e *extension) repeat(now clock.Instant) {
+	next := e.lease.startExtension(now, e.ttl, 0, nil)
+	next.repeated = true
+	next.restoreMissingKeys()
+}
