@@ -19,6 +19,7 @@ type handshakeConn struct {
 	net.Conn
 	values    respReader
 	asked     time.Time
+	onReply   func()        // if not nil, called when the reply to a go-redis request begins
 	roundTrip time.Duration // shortest round trip of a go-redis request
 
 	errorLine []byte // the last line that go-redis has read, if it is an error
@@ -48,10 +49,9 @@ func (h *handshakeConn) Read(b []byte) (int, error) {
 	if _, err := h.values.Peek(1); err != nil {
 		return 0, err
 	}
-	if took := time.Since(h.asked); !h.asked.IsZero() && (h.roundTrip == 0 || took < h.roundTrip) {
-		h.roundTrip = took
+	if !h.asked.IsZero() {
+		h.recordReply()
 	}
-	h.asked = time.Time{}
 	there, _ := h.values.Peek(min(len(b), h.values.Buffered()))
 	if i := bytes.IndexByte(there, '\n'); i >= 0 {
 		there = there[:i+1]
@@ -60,6 +60,16 @@ func (h *handshakeConn) Read(b []byte) (int, error) {
 	n := copy(b, there)
 	h.values.Discard(n)
 	return n, nil
+}
+
+// recordReply records that the reply to the latest request has begun.
+func (h *handshakeConn) recordReply() {
+	if took := time.Since(h.asked); h.roundTrip == 0 || took < h.roundTrip {
+		h.roundTrip = took
+	}
+	if h.asked = (time.Time{}); h.onReply != nil {
+		h.onReply()
+	}
 }
 
 // recordLine saves an error reply in h.errorLine until the next line starts.

@@ -121,7 +121,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	// go-redis honors a context's deadline but not its cancellation.
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.strict, bestEffort: n.bestEffort, flagKey: n.flagKey, discovery: n.discovery}
-	c.addr, c.keys = opts.Addr, n.keys
+	c.addr, c.keys, c.socket.onReply = opts.Addr, n.keys, replyRecorder(ctx)
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()
 	}
@@ -149,6 +149,8 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 
 // dial opens the socket. It does not use go-redis, which would log failures.
 func (n *redisNode) dial(ctx context.Context, o *redis.Options) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, n.opts.DialTimeout) // a dialer divides this time among the host's addresses
+	defer cancel()
 	if o.Dialer != nil {
 		return o.Dialer(ctx, o.Network, o.Addr)
 	}
@@ -172,5 +174,6 @@ func (n *redisNode) dial(ctx context.Context, o *redis.Options) (net.Conn, error
 		return nil, n.contact.ExplainTLS(err, o)
 	}
 	n.contact.RecordAnswer(o.Addr)
+	replyRecorder(ctx)()
 	return secure, nil
 }

@@ -142,13 +142,13 @@ func TestRedisNodeStringReturnsAddress(t *testing.T) {
 	}
 }
 
-// DialTimeout, which defaults to one second, limits dialing and the handshake
-// together.
+// DialTimeout, which defaults to one second, limits the wait for each reply of the
+// handshake, and for the first one together with dialing.
 func TestConnectHonorsDialTimeout(t *testing.T) {
 	for name, fault := range map[string]func(s *respfake.Server){
 		"blackhole":    func(s *respfake.Server) { s.Blackhole(true) },
 		"hung":         func(s *respfake.Server) { s.Hang() },
-		"slow replies": func(s *respfake.Server) { s.Lag(400 * time.Millisecond) },
+		"slow replies": func(s *respfake.Server) { s.Lag(1100 * time.Millisecond) },
 		"no HELLO":     func(s *respfake.Server) { s.Mute(1, "hello") },
 		"no identity":  func(s *respfake.Server) { s.Mute(1, "info") },
 	} {

@@ -9,13 +9,13 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// DialTimeout is the default time limit for connecting to a node, including
-// authentication. It applies if redis.Options.DialTimeout is not positive.
+// DialTimeout is how long an attempt to connect waits for the first reply of a server,
+// and for each further one. It applies if redis.Options.DialTimeout is not positive.
 const DialTimeout = time.Second
 
 // Connect implements [node.Node].
 func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn, error) {
-	inTime, cancel := context.WithTimeout(ctx, n.opts.DialTimeout)
+	inTime, cancel := withSilenceLimit(ctx, n.opts.DialTimeout, n.opts.DialTimeout+limit)
 	defer cancel()
 	c, err := n.connectOrAbandon(inTime, limit)
 	switch {
@@ -23,8 +23,9 @@ func (n *redisNode) Connect(ctx context.Context, limit time.Duration) (node.Conn
 		return c, nil
 	case ctx.Err() != nil:
 		return nil, err
-	case inTime.Err() != nil:
-		err = fmt.Errorf("no connection within %v: %w", n.opts.DialTimeout, err)
+	}
+	if passed, ok := inTime.limitReached(); ok {
+		err = fmt.Errorf("no connection within %v: %w", passed, err)
 	}
 	return nil, connectError{err}
 }

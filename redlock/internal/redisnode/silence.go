@@ -1,0 +1,97 @@
+package redisnode
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+)
+
+// A silenceContext times out an attempt to connect when no server has replied for a while.
+// A handshake takes several round trips, so one deadline for all of them would either exclude
+// a server that is merely slow, or be late to give up on one that hangs.
+type silenceContext struct {
+	context.Context // has the deadline of the whole attempt
+	silence, total  time.Duration
+	done            chan struct{}
+	timer           *time.Timer
+
+	mu    sync.Mutex // guards the fields below, and calls to timer
+	err   error
+	heard time.Time // of the latest reply, or else of the start
+}
+
+// withSilenceLimit returns a context that times out after total, or once silence has passed
+// since its creation and since the latest call of the function from [replyRecorder].
+func withSilenceLimit(parent context.Context, silence, total time.Duration) (*silenceContext, context.CancelFunc) {
+	whole, cancel := context.WithTimeout(parent, total)
+	c := &silenceContext{Context: whole, silence: silence, total: total, heard: time.Now(), done: make(chan struct{})}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.timer = time.AfterFunc(silence, c.end)
+	stop := context.AfterFunc(whole, c.end)
+	return c, func() {
+		stop()
+		cancel()
+		c.end()
+	}
+}
+
+func (c *silenceContext) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err == nil {
+		c.err = cmp.Or(c.Context.Err(), context.DeadlineExceeded)
+		c.timer.Stop()
+		close(c.done)
+	}
+}
+
+// Done implements [context.Context].
+func (c *silenceContext) Done() <-chan struct{} { return c.done }
+
+// Err implements [context.Context].
+func (c *silenceContext) Err() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.err
+}
+
+type silenceKey struct{}
+
+// Value implements [context.Context].
+func (c *silenceContext) Value(key any) any {
+	if key == (silenceKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+// limitReached returns the limit that has passed, if any. A socket's deadline can report
+// that just before c is done.
+func (c *silenceContext) limitReached() (limit time.Duration, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.heard) >= c.silence {
+		return c.silence, true
+	}
+	deadline, _ := c.Deadline()
+	return c.total, time.Until(deadline) <= 0
+}
+
+// replyRecorder returns the function to call when a server replies during the attempt that
+// ctx belongs to. It does nothing once the attempt is over.
+func replyRecorder(ctx context.Context) func() {
+	c, ok := ctx.Value(silenceKey{}).(*silenceContext)
+	if !ok {
+		return func() {}
+	}
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.err == nil {
+			c.heard = time.Now()
+			c.timer.Reset(c.silence)
+		}
+	}
+}
