@@ -89,8 +89,7 @@ func Audit(ctx context.Context, nodes []Node, cfg Config) (*Report, error) {
 	for i, n := range nodes {
 		nodes[i] = redisnode.ForAudits(n, cfg.Fenced)
 	}
-	a := auditor{cfg: &cfg, ttl: cfg.TTL}
-	a.nodeTimeout, _ = cfg.nodeTimeout(cfg.TTL) // validated above
+	a := auditor{&cfg, cfg.TTL, cfg.timeoutWith(len(nodes), cfg.TTL)}
 	var queries errgroup.Group
 	defer queries.Wait()
 	answers, err := a.queryAll(ctx, nodes, &queries, nil)

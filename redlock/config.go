@@ -31,7 +31,8 @@ type Config struct {
 	// NodeTimeout limits how long a call waits for replies from a majority. An
 	// unresponsive minority delays a call only if the other nodes disagree. If
 	// zero, it is TTL/20, at least min(50 ms, TTL/5) and at most 1 s: 500 ms for
-	// a TTL of 10 s. A value above TTL/4 is rejected.
+	// a TTL of 10 s. With only one node, it is up to TTL/4 and at most 5 s, because
+	// no other node can reply instead. A value above TTL/4 is rejected.
 	//
 	// It must cover scheduling delays in this process, a second round trip if
 	// Fenced is set and the nodes' counters differ, and about 25 round trips
@@ -292,8 +293,8 @@ const maxTTLLimit = 365 * 24 * time.Hour
 // maxDefaultNodeTimeout keeps a long TTL from delaying the report of an outage.
 const maxDefaultNodeTimeout = time.Second
 
-// nodeTimeout returns the effective NodeTimeout for ttl, or an error if the two
-// are incompatible.
+// nodeTimeout returns the effective NodeTimeout for ttl with several nodes, or an error
+// if the two are incompatible.
 func (c Config) nodeTimeout(ttl time.Duration) (time.Duration, error) {
 	switch {
 	case c.NodeTimeout == 0:
@@ -310,6 +311,20 @@ func (c Config) nodeTimeout(ttl time.Duration) (time.Duration, error) {
 		return 0, invalidf("Config.NodeTimeout is %v: TTL %v is too short to cover this timeout and the clock drift allowance of %v", c.NodeTimeout, ttl, c.Drift.Over(ttl))
 	}
 	return c.NodeTimeout, nil
+}
+
+// maxLoneNodeTimeout is go-redis' default ReadTimeout, after which the application's own
+// commands fail too.
+const maxLoneNodeTimeout = 5 * time.Second
+
+// timeoutWith returns the effective NodeTimeout for ttl with the given number of nodes. ttl
+// must be valid. The default for one node leaves time to retry a renewal before the notice.
+func (c Config) timeoutWith(nodes int, ttl time.Duration) time.Duration {
+	usual, _ := c.nodeTimeout(ttl)
+	if nodes > 1 || c.NodeTimeout != 0 {
+		return usual
+	}
+	return max(usual, min(ttl/4, (protocol.Validity(ttl, 0, c.Drift)-c.notice(ttl))/3, maxLoneNodeTimeout))
 }
 
 // notice returns the effective Notice for ttl. Below Config.TTL, it shrinks in proportion.

@@ -101,6 +101,9 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 		Clock: c.clock, Voters: c.voters, MaxTTL: cfg.MaxTTL,
 		Lane: func(i int) lane.Config { return c.laneConfig(i, nodes[i].String(), nodeTimeout) },
 	})
+	// The lanes keep the shorter timeout too, for replacing a dead connection.
+	l := &Locker{core: c, ttl: cfg.TTL, nodeTimeout: cfg.timeoutWith(len(nodes), cfg.TTL), notice: cfg.notice(cfg.TTL), fenced: cfg.Fenced}
+	c.nodes.Expect(l.nodeTimeout)
 	if cfg.Fair {
 		c.queue = turn.NewFairQueue()
 		c.listener = fair.NewListener(ctx, fair.Config{
@@ -113,7 +116,7 @@ func New(nodes []Node, cfg Config) (*Locker, error) {
 	}
 	c.group.Go(func() error { c.watchdog.run(c.idle); return nil })
 	c.group.Go(func() error { c.nodes.RunTimeouts(c.idle); return nil })
-	return &Locker{core: c, ttl: cfg.TTL, nodeTimeout: nodeTimeout, notice: cfg.notice(cfg.TTL), fenced: cfg.Fenced}, nil
+	return l, nil
 }
 
 // Dial is like [New] but takes the nodes' addresses. Each element of urls is an
@@ -183,9 +186,10 @@ func (l *Locker) WithTTL(ttl time.Duration) (*Locker, error) {
 	if err := l.cfg.checkNotice(ttl, nodeTimeout); err != nil {
 		return nil, err
 	}
-	l.nodes.Expect(nodeTimeout)
 	derived := *l
-	derived.ttl, derived.nodeTimeout, derived.notice = ttl, nodeTimeout, l.cfg.notice(ttl)
+	derived.ttl, derived.nodeTimeout, derived.notice = ttl, l.cfg.timeoutWith(l.nodes.Len(), ttl), l.cfg.notice(ttl)
+	l.nodes.Expect(nodeTimeout)
+	l.nodes.Expect(derived.nodeTimeout)
 	return &derived, nil
 }
 

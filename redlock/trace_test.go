@@ -229,7 +229,7 @@ func TestTraceOmitsRenewalInterruptedByHolder(t *testing.T) {
 		for endAt, timeouts := range map[time.Duration]int{1100 * time.Millisecond: 0, 1400 * time.Millisecond: 1} {
 			bubble.Test(t, func(t *testing.T) {
 				var recorder traceRecorder
-				mem, nodes := memNodes(1)
+				mem, nodes := memNodes(3)
 				l := newLocker(t, nodes, Config{TTL: ttl, Trace: &Trace{Extended: recorder.trace().Extended}})
 				lease, err := l.Acquire(t.Context(), "k")
 				if err != nil {

@@ -177,9 +177,17 @@ func (p *Plan) config(client int) redlock.Config {
 	}
 }
 
-// nodeTimeout returns p.Timeout if it is set, and otherwise the library's
-// default NodeTimeout for ttl.
+// nodeTimeout returns p.Timeout if it is set, and otherwise an upper bound on the
+// library's default NodeTimeout for ttl.
 func (p *Plan) nodeTimeout(ttl time.Duration) time.Duration {
+	if p.Timeout == 0 && p.Nodes == 1 {
+		return min(ttl/4, 5*time.Second)
+	}
+	return p.usualTimeout(ttl)
+}
+
+// usualTimeout is like nodeTimeout for several nodes.
+func (p *Plan) usualTimeout(ttl time.Duration) time.Duration {
 	if p.Timeout != 0 {
 		return p.Timeout
 	}
@@ -189,7 +197,7 @@ func (p *Plan) nodeTimeout(ttl time.Duration) time.Duration {
 // limit returns how long a client waits for a reply before it abandons the
 // connection.
 func (p *Plan) limit() time.Duration {
-	return max(min(p.maxTTL(0), 5*time.Second), 2*p.nodeTimeout(p.MaxTTL))
+	return max(min(p.maxTTL(0), 5*time.Second), 2*p.usualTimeout(p.MaxTTL))
 }
 
 // Draw returns the random plan for seed. Each plan uses its own subset of fault
@@ -226,7 +234,7 @@ func Draw(seed uint64) Plan {
 	p.Skew = pick(&d, 0, p.clockError()/2, d.about(time.Microsecond, p.clockError()/2))
 	p.Long = pick(&d, 0.03, 0.2, 0.7)
 	p.Length = d.about(p.beat(), 9*time.Second)
-	p.Weather = drawWeather(&d, p.nodeTimeout(p.TTL))
+	p.Weather = drawWeather(&d, p.usualTimeout(p.TTL))
 	if d := dice(mix(seed)).on(forUnidentified); p.Durable && d.chance(0.15) {
 		p.Unidentified = 1 + d.below(p.Nodes)
 	}
@@ -243,7 +251,7 @@ func DrawCallers(seed uint64) Plan {
 	// Keep round trips short: resolving a split vote takes several, and all of
 	// them must fit within NodeTimeout.
 	p.Timeout, p.Near = 0, 100*time.Microsecond
-	p.Far = min(p.Far, p.nodeTimeout(p.TTL)/25)
+	p.Far = min(p.Far, p.usualTimeout(p.TTL)/25)
 	p.Faults = drawFaults(&p)
 	return p
 }

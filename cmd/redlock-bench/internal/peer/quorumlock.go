@@ -12,7 +12,7 @@ import (
 	"github.com/quorumlock/quorumlock/redlock"
 )
 
-// The library's defaults. They are passed explicitly, so that the reported
+// The library's defaults for several nodes. They are passed explicitly, so that the reported
 // settings are the ones in use.
 const (
 	quorumTTL         = 10 * time.Second
@@ -22,7 +22,7 @@ const (
 
 var quorumLock = Lock{
 	Name: "quorumlock", Title: "quorumlock", Module: "github.com/quorumlock/quorumlock", Renews: true,
-	Setup: fmt.Sprintf("defaults: TTL %v, NodeTimeout %v. DurableNodes skips the quarantine of servers that this program starts.", quorumTTL, quorumNodeTimeout),
+	Setup: fmt.Sprintf("defaults for several nodes: TTL %v, NodeTimeout %v. DurableNodes skips the quarantine of servers that this program starts.", quorumTTL, quorumNodeTimeout),
 	Does: []string{
 		"a quorum of nodes",
 		"no delay from a dead or hung minority",
