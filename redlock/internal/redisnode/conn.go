@@ -25,6 +25,7 @@ import (
 type redisConn struct {
 	socket      *handshakeConn
 	raw         *rawSocket // nil if requests must go through socket
+	watch       *hostWatch // nil if the connection does not follow a host name
 	addr        string
 	keys        keyspace
 	peer        node.Peer
@@ -64,6 +65,7 @@ func (c *redisConn) Gather() { runtime.Gosched() }
 // Close implements [node.Conn].
 func (c *redisConn) Close() error {
 	err := c.socket.Close() // interrupts calls in progress
+	c.watch.stop()
 	c.credentials.close()
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -86,8 +88,27 @@ func (c *redisConn) Kill(ctx context.Context, id int64) error {
 // Send implements [node.Conn].
 func (c *redisConn) Send(_ context.Context, flight []*node.Op) error { return c.send(flight, nil) }
 
-// send executes flight, followed by last unless that is nil.
+// send executes flight, followed by last unless that is nil. It ends the connection if
+// the host name has moved.
 func (c *redisConn) send(flight []*node.Op, last *probe) error {
+	c.watch.start()
+	moved := c.watch.move()
+	if moved == nil {
+		return c.sendFlight(flight, last)
+	}
+	// The lane cannot resend to a server that hides its identity, so with Config.BestEffort
+	// the flight still goes to the old address. Config.Strict would revoke its grants.
+	if c.bestEffort && !moved.replaced {
+		if err := c.sendFlight(flight, last); err != nil {
+			return err
+		}
+		flight = nil
+	}
+	return c.leave(moved, flight)
+}
+
+// sendFlight is like send, but ignores the host name.
+func (c *redisConn) sendFlight(flight []*node.Op, last *probe) error {
 	if len(flight) == 0 {
 		return c.ping(last)
 	}

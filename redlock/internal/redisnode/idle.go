@@ -4,12 +4,31 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"net"
 	"time"
 )
 
-// Idle blocks until the connection fails or ctx is done. It returns the
+// Idle blocks until the connection ends or ctx is done. It returns the
 // connection's error in the first case and nil in the second. See [node.Conn].
 func (c *redisConn) Idle(ctx context.Context) error {
+	if c.watch == nil {
+		return c.waitForFailure(ctx)
+	}
+	c.watch.start()
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.watch.ctx, cancel)()
+	if err := c.waitForFailure(waiting); err != nil || ctx.Err() != nil {
+		return err
+	}
+	if moved := c.watch.move(); moved != nil {
+		return c.leave(moved, nil)
+	}
+	return net.ErrClosed // Close has stopped the watch
+}
+
+// waitForFailure is like Idle, but ignores the host name.
+func (c *redisConn) waitForFailure(ctx context.Context) error {
 	var err error
 	if c.socket.SetReadDeadline(time.Time{}) == nil { // without deadlines, the read could not be interrupted
 		back := make(chan struct{})

@@ -114,7 +114,8 @@ func (n *redisNode) connectToMaster(ctx context.Context, limit time.Duration) (*
 
 // connectTo opens a connection to the server that opts describes.
 func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit time.Duration) (*redisConn, error) {
-	socket, err := n.dial(ctx, opts)
+	var trace dialTrace
+	socket, err := n.dial(trace.attach(ctx), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +123,7 @@ func (n *redisNode) connectTo(ctx context.Context, opts *redis.Options, limit ti
 	stop := context.AfterFunc(ctx, func() { socket.Close() })
 	c := &redisConn{socket: newHandshakeConn(socket), limit: limit, strict: n.strict, bestEffort: n.bestEffort, flagKey: n.flagKey, discovery: n.discovery}
 	c.addr, c.keys, c.socket.onReply = opts.Addr, n.keys, replyRecorder(ctx)
+	c.watch = n.newHostWatch(c, &trace)
 	if opts.OnConnect == nil { // the hook may enable push messages, which could fill the socket unnoticed
 		c.useRawSocket()
 	}

@@ -1,0 +1,4 @@
+package redisnode
+
+// LookupInterval lets the black-box tests shorten the time between lookups.
+var LookupInterval = &lookupInterval

@@ -1,0 +1,544 @@
+package redisnode_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/quorumlock/quorumlock/internal/harness/redisproc"
+	"github.com/quorumlock/quorumlock/internal/keyname"
+	"github.com/quorumlock/quorumlock/redlock"
+	"github.com/quorumlock/quorumlock/redlock/internal/flighttest"
+	"github.com/quorumlock/quorumlock/redlock/internal/redisnode"
+)
+
+// With these settings, no lease or quarantine ends during a test.
+var (
+	bestEffort = redlock.Config{BestEffort: true, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: time.Minute}
+	strict     = redlock.Config{Strict: true, TTL: time.Hour, MaxTTL: time.Hour, NodeTimeout: time.Minute}
+)
+
+func slow(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	if redisproc.MajorVersion(t) < 7 {
+		t.Skip("needs Redis 7")
+	}
+}
+
+func start(t *testing.T, args ...string) *redisproc.TestServer {
+	t.Helper()
+	return redisproc.StartForTest(t, redisproc.Options{Args: args})
+}
+
+// startPair starts the servers at h's old and new address.
+func (h *host) startPair() (old, next *redisproc.TestServer) {
+	old, next = start(h.t), start(h.t)
+	h.serve(oldIP, old)
+	h.serve(newIP, next)
+	return old, next
+}
+
+func (h *host) options() *redis.Options {
+	return &redis.Options{Addr: h.addr(), DialTimeout: flighttest.HangTimeout}
+}
+
+func (h *host) node() redlock.Node { return redlock.Redis(h.options()) }
+
+func parse(t *testing.T, url string) redlock.Node {
+	t.Helper()
+	nodes, err := redlock.ParseNodes(url)
+	check(t, err)
+	return nodes[0]
+}
+
+func fromClient(t *testing.T, c redis.UniversalClient) redlock.Node {
+	t.Cleanup(func() { c.Close() })
+	return redlock.FromClient(c)
+}
+
+// A process is a Locker that records why its connections ended.
+type process struct {
+	*redlock.Locker
+	t *testing.T
+
+	mu      sync.Mutex // guards the fields below
+	ups     int
+	endings []error
+}
+
+// startProcess returns a process that is connected to n.
+func startProcess(t *testing.T, n redlock.Node, cfg redlock.Config) *process {
+	t.Helper()
+	p := &process{t: t}
+	cfg.Trace = &redlock.Trace{Node: func(e redlock.NodeEvent) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if e.Up {
+			p.ups++
+		} else if p.ups > 0 {
+			p.endings = append(p.endings, e.Err)
+		}
+	}}
+	var err error
+	p.Locker, err = redlock.New([]redlock.Node{n}, cfg)
+	check(t, err)
+	t.Cleanup(func() { p.Close(t.Context()) })
+	p.waitConnections(1)
+	return p
+}
+
+func (p *process) waitConnections(n int) {
+	p.t.Helper()
+	eventually(p.t, "a new connection", func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.ups >= n
+	})
+}
+
+func (p *process) ended() []error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.endings)
+}
+
+func (p *process) acquire(key string) *redlock.Lease {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.t.Context(), flighttest.HangTimeout)
+	defer cancel()
+	lease, err := p.Acquire(ctx, key)
+	check(p.t, err)
+	return lease
+}
+
+// wantOn checks that p takes a lock on s.
+func (p *process) wantOn(s *redisproc.TestServer) {
+	p.t.Helper()
+	lease, err := p.TryAcquire(p.t.Context(), "where")
+	check(p.t, err)
+	if s.Do("keys", "*where") == "[]" {
+		p.t.Errorf("the lock is not on %s", s.Addr())
+	}
+	check(p.t, lease.Release(p.t.Context()))
+}
+
+// wantStayed checks that p still has its first connection, to s.
+func (p *process) wantStayed(s *redisproc.TestServer) {
+	p.t.Helper()
+	p.wantOn(s)
+	if ended := p.ended(); len(ended) > 0 {
+		p.t.Errorf("connections ended: %v", ended)
+	}
+}
+
+func (p *process) wantQuarantined(key string) {
+	p.t.Helper()
+	_, err := p.TryAcquire(p.t.Context(), key)
+	if attempt, ok := errors.AsType[*redlock.AttemptError](err); !ok || !errors.As(attempt.Votes[0].Err, new(*redlock.QuarantineError)) {
+		p.t.Fatalf("TryAcquire(%q): got error %v, want a quarantine", key, err)
+	}
+}
+
+// keepBusy takes and releases locks until stop is called, which returns the errors.
+func (p *process) keepBusy() (stop func() error) {
+	var done atomic.Bool
+	var worker sync.WaitGroup
+	var failures error
+	worker.Go(func() {
+		for !done.Load() {
+			lease, err := p.TryAcquire(p.t.Context(), "busy")
+			if failures = errors.Join(failures, err); err == nil {
+				lease.Release(p.t.Context()) // a move loses the key
+			}
+		}
+	})
+	stop = func() error {
+		done.Store(true)
+		worker.Wait()
+		return failures
+	}
+	p.t.Cleanup(func() { stop() })
+	return stop
+}
+
+func TestIdleProcessFollowsHostName(t *testing.T) {
+	h := newHost(t)
+	_, next := h.startPair()
+	p := startProcess(t, h.node(), bestEffort)
+	h.point(newIP)
+	began := time.Now()
+	p.waitConnections(2)
+	t.Logf("moved after %v", time.Since(began))
+	p.wantOn(next)
+	if want := h.name + " has moved from " + oldIP + " to " + newIP; !strings.Contains(p.ended()[0].Error(), want) {
+		t.Errorf("the connection ended with %q, want %q", p.ended()[0], want)
+	}
+}
+
+func TestEveryKindOfNodeFollowsHostName(t *testing.T) {
+	slow(t)
+	for name, newNode := range map[string]func(*testing.T, *host, *redis.Options) redlock.Node{
+		"URL":         func(t *testing.T, h *host, _ *redis.Options) redlock.Node { return parse(t, "redis://"+h.addr()) },
+		"options TLS": func(_ *testing.T, _ *host, o *redis.Options) redlock.Node { return redlock.Redis(o) },
+		"client":      func(t *testing.T, _ *host, o *redis.Options) redlock.Node { return fromClient(t, redis.NewClient(o)) },
+		"client TLS":  func(t *testing.T, _ *host, o *redis.Options) redlock.Node { return fromClient(t, redis.NewClient(o)) },
+		"dialer without context": func(_ *testing.T, _ *host, o *redis.Options) redlock.Node {
+			o.Dialer = func(_ context.Context, network, addr string) (net.Conn, error) { return net.Dial(network, addr) }
+			return redlock.Redis(o)
+		},
+		"sentinel URL": func(t *testing.T, h *host, _ *redis.Options) redlock.Node {
+			return parse(t, "redis+sentinel://"+startSentinel(t, "127.0.0.1", h.name, h.port)+"?master_name=locks")
+		},
+		"sentinel client": func(t *testing.T, h *host, _ *redis.Options) redlock.Node {
+			return fromClient(t, redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "locks", SentinelAddrs: []string{startSentinel(t, "127.0.0.1", h.name, h.port)}}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, o := newHost(t), new(redis.Options)
+			if strings.HasSuffix(name, "TLS") {
+				o.TLSConfig = h.useTLS()
+			}
+			old, next := h.startPair()
+			o.Addr = h.addr()
+			p := startProcess(t, newNode(t, h, o), bestEffort)
+			h.waitLookups(2)
+			p.wantStayed(old)
+			stop := p.keepBusy()
+			h.point(newIP)
+			p.waitConnections(2)
+			check(t, stop())
+			p.wantOn(next)
+		})
+	}
+}
+
+func TestClusterMasterIsFollowedByHostName(t *testing.T) {
+	slow(t)
+	h, cfg := newHost(t), bestEffort
+	cfg.KeyPrefix = "{locks}:"
+	var servers []*redisproc.TestServer
+	for _, ip := range []string{oldIP, newIP} {
+		s := redisproc.StartForTest(t, redisproc.ClusterModeOptions(t))
+		h.serve(ip, s)
+		s.Do("config", "set", "cluster-announce-hostname", h.name, "cluster-announce-port", h.port, "cluster-preferred-endpoint-type", "hostname")
+		s.Do("cluster", "addslotsrange", 0, 16383)
+		servers = append(servers, s)
+	}
+	for _, s := range servers {
+		eventually(t, "the cluster", func() bool { return strings.Contains(s.Do("cluster", "info"), "cluster_state:ok") })
+	}
+	processes := []*process{
+		startProcess(t, parse(t, "redis+cluster://"+h.addr()), cfg),
+		startProcess(t, fromClient(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{h.addr()}})), cfg),
+	}
+	h.point(newIP)
+	for _, p := range processes {
+		p.waitConnections(2)
+		p.wantOn(servers[1])
+	}
+}
+
+func TestHostNameIsFollowedAcrossAddressFamilies(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	old, next := h.startPair()
+	h.serve("::1", next)
+	p := startProcess(t, h.node(), bestEffort)
+	h.point("::ffff:" + oldIP)
+	h.waitLookups(5)
+	p.wantStayed(old)
+	h.point("::1")
+	p.waitConnections(2)
+	p.wantOn(next)
+	h.point(oldIP)
+	p.waitConnections(3)
+	p.wantOn(old)
+}
+
+// The dialer gets the old address, and every later lookup the new one.
+func TestHostNameThatMovesDuringHandshakeIsFollowed(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	_, next := h.startPair()
+	o := h.options()
+	o.OnConnect = func(context.Context, *redis.Conn) error { h.point(newIP); return nil }
+	p := startProcess(t, fromClient(t, redis.NewClient(o)), bestEffort)
+	p.waitConnections(2)
+	p.wantOn(next)
+}
+
+func TestSubscriptionFollowsHostName(t *testing.T) {
+	slow(t)
+	h, cfg := newHost(t), bestEffort
+	cfg.Fair = true
+	old, next := h.startPair()
+	for _, s := range []*redisproc.TestServer{old, next} {
+		_, err := startProcess(t, parse(t, s.Addr()), cfg).TryAcquire(t.Context(), "k")
+		check(t, err)
+	}
+	p := startProcess(t, h.node(), cfg)
+	var waiter sync.WaitGroup
+	t.Cleanup(waiter.Wait)
+	waiter.Go(func() { p.Acquire(t.Context(), "k") })
+	subscribed := func(s *redisproc.TestServer) bool { return s.Do("pubsub", "channels") != "[]" }
+	eventually(t, "a subscription", func() bool { return subscribed(old) })
+	h.point(newIP)
+	eventually(t, "the subscription to move", func() bool { return subscribed(next) && !subscribed(old) })
+}
+
+func TestConnectionIsKeptUntilNewServerIsUsable(t *testing.T) {
+	slow(t)
+	answer := func(code byte) func(*host, *redisproc.TestServer) {
+		return func(h *host, _ *redisproc.TestServer) { h.answerWith(func() ([]string, byte) { return nil, code }) }
+	}
+	for name, fault := range map[string]func(h *host, old *redisproc.TestServer){
+		"lookup fails":    answer(serverFailure),
+		"lookup hangs":    answer(noReply),
+		"name is unknown": answer(noSuchName),
+		"answer is empty": answer(0),
+		"answer has both": func(h *host, _ *redisproc.TestServer) { h.point(newIP, oldIP) },
+		"nothing listens": func(h *host, _ *redisproc.TestServer) { h.point(thirdIP) },
+		"login is refused": func(h *host, _ *redisproc.TestServer) {
+			s := start(h.t)
+			s.Do("config", "set", "requirepass", "other")
+			h.serve(thirdIP, s)
+			h.point(thirdIP)
+		},
+		"server hangs": func(h *host, _ *redisproc.TestServer) {
+			l, err := net.Listen("tcp", net.JoinHostPort(thirdIP, h.port))
+			check(h.t, err)
+			h.t.Cleanup(func() { l.Close() })
+			h.point(thirdIP)
+		},
+		"server is a replica": func(h *host, old *redisproc.TestServer) {
+			s := start(h.t)
+			s.Follow(old)
+			h.serve(thirdIP, s)
+			h.point(thirdIP)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHost(t)
+			old, _ := h.startPair()
+			check(t, redlock.Init(t.Context(), []redlock.Node{h.node()}, strict))
+			p := startProcess(t, redlock.Redis(&redis.Options{Addr: h.addr(), DialTimeout: 300 * time.Millisecond}), strict)
+			fault(h, old)
+			h.waitLookups(8)
+			p.wantStayed(old)
+			h.point(newIP)
+			p.waitConnections(2)
+			p.wantQuarantined("k")
+		})
+	}
+}
+
+func TestCloseInterruptsLookup(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	h.startPair()
+	p := startProcess(t, redlock.Redis(&redis.Options{Addr: h.addr(), DialTimeout: time.Hour}), bestEffort)
+	h.answerWith(func() ([]string, byte) { return nil, noReply })
+	h.waitLookups(1)
+	check(t, p.Close(t.Context()))
+}
+
+func TestRotatingAnswersCostNoLease(t *testing.T) {
+	slow(t)
+	for name, test := range map[string]struct {
+		cfg        redlock.Config
+		identified bool
+	}{
+		"Strict":                  {strict, true},
+		"BestEffort":              {bestEffort, true},
+		"BestEffort without INFO": {bestEffort, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, s := newHost(t), start(t)
+			ips := []string{oldIP, newIP, thirdIP}
+			for _, ip := range ips {
+				h.serve(ip, s)
+			}
+			check(t, redlock.Init(t.Context(), []redlock.Node{h.node()}, strict))
+			if !test.identified {
+				s.Do("acl", "setuser", "default", "-info", "-client")
+			}
+			p := startProcess(t, h.node(), test.cfg)
+			lease, err := p.TryAcquire(t.Context(), "k")
+			check(t, err)
+			stop := p.keepBusy()
+			rotate := func() {
+				for _, ip := range ips {
+					h.point(ip)
+					h.waitLookups(5)
+				}
+			}
+			rotate()
+			accepted := h.accepts.Load()
+			rotate()
+			failures := stop()
+			if !test.identified { // nothing shows that the server is the same, and calls cannot be resent
+				p.waitConnections(2)
+				eventually(t, "an extension", func() bool { return lease.Extend(t.Context(), time.Hour) == nil })
+				return
+			}
+			check(t, failures)
+			check(t, lease.Extend(t.Context(), time.Hour))
+			p.wantStayed(s)
+			if n := h.accepts.Load() - accepted; n > 0 {
+				t.Errorf("opened %d connections to addresses that were known", n)
+			}
+		})
+	}
+}
+
+func TestOnlyLockersThatAllowFailoversRepeatLookups(t *testing.T) {
+	slow(t)
+	h, pace := newHost(t), newHost(t)
+	old, _ := h.startPair()
+	pace.serve(oldIP, old)
+	startProcess(t, pace.node(), bestEffort)
+
+	plain := startProcess(t, h.node(), redlock.Config{DurableNodes: true, NodeTimeout: time.Second})
+	tunnel := h.options()
+	tunnel.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, old.Addr())
+	}
+	tunneled := startProcess(t, redlock.Redis(tunnel), bestEffort)
+	n, err := redisnode.Bind(h.node(), redisnode.Binding{Strict: true})
+	check(t, err)
+	unused, err := n.Connect(t.Context(), time.Minute) // as in Init and Audit
+	check(t, err)
+	defer unused.Close()
+
+	before := h.lookups.Load()
+	h.point(newIP)
+	pace.waitLookups(10)
+	if n := h.lookups.Load() - before; n > 0 {
+		t.Errorf("got %d lookups, want none", n)
+	}
+	plain.wantStayed(old)
+	tunneled.wantStayed(old)
+}
+
+func TestTunnelOnSamePortIsLeftAlone(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	old, _ := h.startPair()
+	h.serve(thirdIP, old)
+	o := h.options()
+	o.Dialer = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(thirdIP, h.port))
+	}
+	p := startProcess(t, redlock.Redis(o), bestEffort)
+	h.waitLookups(2)
+	h.point(newIP)
+	h.waitLookups(5)
+	p.wantStayed(old)
+	if n := h.accepts.Load(); n != 1 {
+		t.Errorf("got %d connections, want 1", n)
+	}
+}
+
+// Sentinels often share machines with the master, which they announce by its IP address.
+func TestNamesOfSentinelsAreNotTakenForTheMasters(t *testing.T) {
+	slow(t)
+	master, pace := newHost(t), newHost(t)
+	old, _ := master.startPair()
+	pace.serve(oldIP, old)
+	startProcess(t, pace.node(), bestEffort)
+	var addrs []string
+	for _, ip := range []string{oldIP, newIP, thirdIP} {
+		h := newHost(t)
+		h.point(ip)
+		_, port, _ := net.SplitHostPort(startSentinel(t, ip, oldIP, master.port))
+		addrs = append(addrs, net.JoinHostPort(h.name, port))
+	}
+	p := startProcess(t, fromClient(t, redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "locks", SentinelAddrs: addrs})), bestEffort)
+	before := master.accepts.Load()
+	pace.waitLookups(10)
+	if n := master.accepts.Load() - before; n > 0 {
+		t.Errorf("got %d more connections, want none", n)
+	}
+	p.wantStayed(old)
+}
+
+func TestOldAndNewProcessExcludeEachOtherAfterMove(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	h.startPair()
+	cfg := redlock.Config{Strict: true, TTL: 1900 * time.Millisecond, MaxTTL: 1900 * time.Millisecond, NodeTimeout: 400 * time.Millisecond}
+	running := startProcess(t, h.node(), cfg)
+	running.acquire("warm-up")
+	h.point(newIP)
+	second := startProcess(t, h.node(), cfg).acquire("k")
+	if first, err := running.TryAcquire(t.Context(), "k"); err == nil && first.Remaining() > 0 && second.Remaining() > 0 {
+		t.Fatal("two holders")
+	}
+}
+
+// Each process has its own name, as if it had its own cache.
+func TestFirstProcessToMoveStopsGrantsOfOldServer(t *testing.T) {
+	slow(t)
+	early, late := newHost(t), newHost(t)
+	old, next := early.startPair()
+	late.serve(oldIP, old)
+	late.serve(newIP, next)
+	check(t, redlock.Init(t.Context(), []redlock.Node{early.node()}, strict))
+	first, second := startProcess(t, early.node(), strict), startProcess(t, late.node(), strict)
+	second.wantStayed(old)
+
+	early.point(newIP)
+	first.waitConnections(2)
+	first.wantQuarantined("k")
+	marker := next.Do("get", keyname.Marker)
+	waitRetired(t, old)
+	second.wantQuarantined("k")
+
+	late.point(newIP)
+	second.waitConnections(3)
+	second.wantQuarantined("k")
+	waitRetired(t, old)
+	if got := next.Do("get", keyname.Marker); got != marker {
+		t.Errorf("the late process restarted the quarantine: marker %q became %q", marker, got)
+	}
+}
+
+func waitRetired(t *testing.T, s *redisproc.TestServer) {
+	t.Helper()
+	eventually(t, "the old marker to lose its TTL", func() bool { return s.Do("pttl", keyname.Marker) == "-1" })
+}
+
+func TestMoveBackQuarantinesOldServer(t *testing.T) {
+	slow(t)
+	h := newHost(t)
+	old, next := h.startPair()
+	cfg := redlock.Config{Strict: true, TTL: 4900 * time.Millisecond, MaxTTL: 4900 * time.Millisecond, NodeTimeout: time.Second}
+	running := startProcess(t, h.node(), cfg)
+	h.point(newIP)
+	running.waitConnections(2)
+	first := running.acquire("k")
+	if !next.Has("k") {
+		t.Fatal("the lock is not on the new server")
+	}
+
+	// This process has never seen the new server.
+	second, err := startProcess(t, parse(t, old.Addr()), cfg).TryAcquire(t.Context(), "k")
+	if err == nil && second.Remaining() > 0 && first.Remaining() > 0 {
+		t.Fatal("two holders")
+	}
+	h.point(oldIP)
+	running.waitConnections(3)
+	running.wantQuarantined("other")
+	waitRetired(t, next)
+}
