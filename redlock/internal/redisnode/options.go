@@ -44,6 +44,7 @@ func connOptions(opts *redis.Options) redis.Options {
 		ConnMaxIdleTime:          -1,
 		ConnMaxLifetime:          -1,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+		OTelRecorder:             noRecorder{},
 	}
 	from, to := reflect.ValueOf(opts).Elem(), reflect.ValueOf(&o).Elem()
 	for i := range from.NumField() {
