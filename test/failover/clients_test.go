@@ -98,7 +98,7 @@ func TestHealthyDeployments(t *testing.T) {
 			n := redlock.FromClient(own)
 			lockOnce(ctx, t, newLocker(t, cfg, n))
 			must(t, own.Close())
-			if name == "plain" { // there is no master to look up
+			if !strings.HasPrefix(name, "sentinel") { // the node needs only the client's options
 				lockOnce(ctx, t, newLocker(t, cfg, n))
 				return
 			}
@@ -279,11 +279,10 @@ func TestClusterWithTLSAndCredentials(t *testing.T) {
 
 	const unverified = "&skip_verify=true"
 	checkMistakes(ctx, t, cfg, map[string]mistake{
-		"URL with wrong password":      {fromURL(t, address("locker", "x")+unverified), []string{"WRONGPASS"}},
-		"URL without CLUSTER INFO":     {fromURL(t, address("no-info", secret)+unverified), []string{"CLUSTER INFO"}},
-		"client with wrong password":   {asUser("locker", "x"), []string{"WRONGPASS"}},
-		"client without CLUSTER INFO":  {asUser("no-info", secret), []string{"CLUSTER INFO"}},
-		"client without CLUSTER SLOTS": {asUser("no-slots", secret), []string{"NOPERM"}},
+		"URL with wrong password":     {fromURL(t, address("locker", "x")+unverified), []string{"WRONGPASS"}},
+		"URL without CLUSTER INFO":    {fromURL(t, address("no-info", secret)+unverified), []string{"CLUSTER INFO"}},
+		"client with wrong password":  {asUser("locker", "x"), []string{"WRONGPASS"}},
+		"client without CLUSTER INFO": {asUser("no-info", secret), []string{"CLUSTER INFO"}},
 	})
 
 	env, extra := trust(c.CAFile())
@@ -293,6 +292,7 @@ func TestClusterWithTLSAndCredentials(t *testing.T) {
 	l.addProcess("URL with a password", address("", password)+extra, env)
 	l.addProcess("URL with a user", address("locker", secret)+extra, env)
 	l.addProcess("URL with all addresses and no CLUSTER SLOTS", address("no-slots", secret, c.Addrs()...)+extra, env)
+	lockOnce(ctx, t, newLocker(t, cfg, asUser("no-slots", secret)))
 	l.waitForLocks(0)
 	l.survive("kill", func() { must(t, old.Kill()) })
 }

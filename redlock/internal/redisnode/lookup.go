@@ -1,6 +1,7 @@
 package redisnode
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -18,8 +19,8 @@ import (
 	"github.com/quorumlock/quorumlock/redlock/node"
 )
 
-// Nodes created from URLs look up their master on short-lived connections. Unlike
-// a go-redis Sentinel or cluster client, that leaves nothing to close, does not
+// Nodes created from URLs or cluster clients look up their master on short-lived
+// connections. Unlike a lookup by go-redis, that leaves nothing to close, does not
 // log, and is not delayed by a server that hangs.
 
 // FromAddress returns the nodes for a parsed address: three shards, or else one node.
@@ -47,8 +48,16 @@ func newGroupNode(opts *redis.Options, discovery, name string, d *directory) *re
 		opts.DialTimeout = 2 * DialTimeout // for the lookup and the connection
 	}
 	n := newNode(opts)
-	n.discovery, n.name, n.failsOver, n.findMaster = discovery, name, true, d.findMaster
-	n.fromURL = true
+	n.discovery, n.name, n.failsOver, n.fromURL = discovery, name, true, true
+	n.findMaster = func(ctx context.Context, n *redisNode, limit time.Duration) (*redis.Options, error) {
+		master, _, err := d.lookUp(ctx, n, slices.Concat(d.seeds, d.knownMembers()), limit)
+		if err != nil {
+			return nil, err
+		}
+		opts := n.opts
+		opts.Addr = master
+		return &opts, nil
+	}
 	return n
 }
 
@@ -81,14 +90,22 @@ func fromCluster(o *redis.ClusterOptions) *redisNode {
 	return n
 }
 
-// askClusterMember finds the master of key from the redirection of a read, or that of a
-// shard from the slot map.
+// askClusterMember implements directory.ask for a cluster's URL.
 func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, _ error) {
 	// Independent servers would each claim the key. One that hides its mode by denying
 	// INFO cannot vote.
-	if c.peer.RunID != "" && c.peer.ClusterNodes == 0 {
+	if c.isStandalone() {
 		return "", nil, errors.New("server is not in cluster mode: use redis:// for a single server, or redis+sentinel:// for a sentinel")
 	}
+	return c.locateKey(ctx, addr, key)
+}
+
+// isStandalone reports whether the server has said that it is not in cluster mode.
+func (c *redisConn) isStandalone() bool { return c.peer.RunID != "" && c.peer.ClusterNodes == 0 }
+
+// locateKey finds the master of key from the redirection of a read, or that of a shard
+// from the slot map. c is connected to the cluster member at addr.
+func (c *redisConn) locateKey(ctx context.Context, addr, key string) (master string, members []string, _ error) {
 	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS.
 	slots, _ := c.conn.ClusterSlots(ctx).Result() // if it is denied, the seeds have to do
 	for _, slot := range slots {
@@ -110,9 +127,10 @@ func askClusterMember(ctx context.Context, c *redisConn, addr, key string) (mast
 
 // A directory is a set of servers that know the address of a master.
 type directory struct {
-	opts     redis.Options // for connections to those servers
 	seeds    []string
-	loginFix string // like group.loginFix, for those servers
+	opts     redis.Options  // for connections to those servers
+	servers  *memberOptions // replaces opts, unless it is nil
+	loginFix string         // like group.loginFix, for those servers
 	// ask queries the server at addr for the master of key. It may also return the
 	// addresses of more servers to ask in the future.
 	ask func(ctx context.Context, c *redisConn, addr, key string) (master string, members []string, err error)
@@ -121,60 +139,90 @@ type directory struct {
 	members []string   // from the latest reply that had any
 }
 
+// options returns the options for a connection to the server at addr.
+func (d *directory) options(addr string) redis.Options {
+	if d.servers != nil {
+		return d.servers.get(addr)
+	}
+	opts := connOptions(&d.opts)
+	opts.Addr = addr
+	return opts
+}
+
+func (d *directory) knownMembers() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.members
+}
+
 // lookupStagger is how long a lookup waits for one server before it also asks the
 // next.
 const lookupStagger = 50 * time.Millisecond
 
-// findMaster implements group.findMaster. It asks the servers in random order, so
-// that one with an outdated answer cannot mislead every attempt to connect.
-func (d *directory) findMaster(ctx context.Context, n *redisNode, limit time.Duration) (*redis.Options, error) {
-	d.mu.Lock()
-	addrs := slices.Compact(slices.Sorted(slices.Values(slices.Concat(d.seeds, d.members))))
-	d.mu.Unlock()
+// lookUp returns the address of n's master, and whether any server listed the members.
+// It asks the servers at addrs in random order, so that one with an outdated answer
+// cannot mislead every attempt to connect.
+//
+// For a node from a client, it leaves unfinished queries to end by themselves, because
+// the application's Dialer and OnConnect would see their cancellation as a failure.
+func (d *directory) lookUp(ctx context.Context, n *redisNode, addrs []string, limit time.Duration) (master string, listed bool, _ error) {
+	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
 	random.Shuffle(addrs)
 
 	type answer struct {
 		master string
+		listed bool
 		err    error
 	}
 	answers := make(chan answer, len(addrs))
 	var asking sync.WaitGroup
-	defer asking.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	queries, abandon := context.WithoutCancel(ctx), ctx.Done()
+	if n.fromURL {
+		var cancel context.CancelFunc
+		queries, cancel = context.WithCancel(ctx)
+		abandon = nil // the queries end with ctx, and their errors say more
+		defer asking.Wait()
+		defer cancel()
+	}
 	var failure error
 	for next, failed := 0, 0; failed < len(addrs); {
 		var stagger <-chan time.Time
 		if next < len(addrs) {
 			addr := addrs[next]
 			asking.Go(func() {
-				master, err := d.query(ctx, n, addr, limit)
-				answers <- answer{master, err}
+				master, listed, err := d.query(queries, n, addr, limit)
+				if err != nil {
+					err = fmt.Errorf("%s: %w", addr, err)
+				}
+				answers <- answer{master, listed, err}
 			})
 			next, stagger = next+1, time.After(lookupStagger)
 		}
 		select {
 		case <-stagger:
 		case a := <-answers:
-			if a.err == nil {
-				opts := n.opts
-				opts.Addr = a.master
-				return &opts, nil
+			if listed = listed || a.listed; a.err == nil {
+				return a.master, listed, nil
 			}
 			failed++
 			failure = redisaddr.ChooseFailure(failure, a.err)
+		case <-abandon:
+			return "", listed, fmt.Errorf("find master: %w", cmp.Or(failure, fmt.Errorf("%s: %w", addrs[0], context.Cause(ctx))))
 		}
 	}
-	return nil, fmt.Errorf("find master: %w", failure)
+	return "", listed, fmt.Errorf("find master: %w", failure)
 }
 
-// query returns the master's address according to the server at addr.
-func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit time.Duration) (string, error) {
-	opts := connOptions(&d.opts)
-	opts.Addr, opts.DisableIdentity = addr, true
+// query returns the master's address according to the server at addr, and whether that
+// server listed the members.
+func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit time.Duration) (master string, listed bool, _ error) {
+	opts := d.options(addr)
+	opts.DisableIdentity = true
+	ctx, cancel := n.limitMember(ctx, &opts)
+	defer cancel()
 	c, err := n.connectToMember(ctx, opts, d.loginFix, limit)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", addr, err)
+		return "", false, err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.socket.Close() })()
@@ -184,15 +232,23 @@ func (d *directory) query(ctx context.Context, n *redisNode, addr string, limit 
 		d.members = members
 		d.mu.Unlock()
 	}
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", addr, err)
+	return master, len(members) > 0, err
+}
+
+// limitMember returns the context for reaching one server of a group. A client's
+// DialTimeout applies to each server, and that of a URL to the whole attempt.
+func (n *redisNode) limitMember(ctx context.Context, opts *redis.Options) (context.Context, context.CancelFunc) {
+	if n.fromURL {
+		return ctx, func() {}
 	}
-	return master, nil
+	return context.WithTimeout(ctx, opts.DialTimeout)
 }
 
 // connectToMember opens a connection to one server of a group. It adds loginFix, if
 // not empty, to an authentication error.
 func (n *redisNode) connectToMember(ctx context.Context, opts redis.Options, loginFix string, limit time.Duration) (*redisConn, error) {
+	ctx, cancel := n.limitMember(ctx, &opts)
+	defer cancel()
 	c, err := n.connectTo(ctx, &opts, limit)
 	// go-redis expects the URL's first host in every certificate, which suits a shared
 	// one. A server may also have a certificate for its own address.

@@ -71,7 +71,7 @@ func TestStalledSentinelClientIsNamedAsTheCause(t *testing.T) {
 
 func TestClientErrorHasOneLine(t *testing.T) {
 	joined := errors.Join(net.ErrClosed, context.Canceled)
-	if err := explainClientError(joined, viaSentinel); strings.Contains(err.Error(), "\n") || !errors.Is(err, context.Canceled) {
+	if err := explainClientError(joined); strings.Contains(err.Error(), "\n") || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %q, want one line that wraps all causes", err)
 	}
 }

@@ -14,18 +14,21 @@ import (
 // FromShards returns a node for each of [keyname.Shards] in the cluster behind c. If c is
 // not a client of a cluster, [Bind] rejects the nodes.
 func FromShards(c redis.UniversalClient) []node.Node {
+	var unsupported error
+	switch cluster, ok := c.(clusterClient); {
+	case c == nil || c == (*redis.ClusterClient)(nil):
+		unsupported = errors.New("the client passed to FromShards is nil")
+	case !ok:
+		unsupported = fmt.Errorf("FromShards does not support %T: pass a *redis.ClusterClient, or use FromClient for one master", c)
+	case cluster.Options().ClusterSlots != nil:
+		unsupported = errors.New("FromShards does not support a client with its own ClusterSlots, such as one for Sentinel: use FromClient")
+	default:
+		d := newClientDirectory(cluster)
+		return newShards(func() *redisNode { return fromClusterClient(cluster, d) })
+	}
 	return newShards(func() *redisNode {
 		n := newNode(&redis.Options{})
-		switch cluster, ok := c.(clusterClient); {
-		case c == nil || c == (*redis.ClusterClient)(nil):
-			n.unsupported = errors.New("the client passed to FromShards is nil")
-		case !ok:
-			n.unsupported = fmt.Errorf("FromShards does not support %T: pass a *redis.ClusterClient, or use FromClient for one master", c)
-		case cluster.Options().ClusterSlots != nil:
-			n.unsupported = errors.New("FromShards does not support a client with its own ClusterSlots, such as one for Sentinel: use FromClient")
-		default:
-			n = fromClusterClient(cluster)
-		}
+		n.unsupported = unsupported
 		return n
 	})
 }

@@ -1,0 +1,79 @@
+package redisnode
+
+import (
+	"context"
+	"time"
+)
+
+// clientPatience is how long a go-redis client may take to find the master. It
+// covers two rounds of a Sentinel client's default timeouts and retries.
+const clientPatience = time.Minute
+
+// maxHedgedCalls limits the load on the sentinels when something else is slow, such as a
+// master that drops connection requests.
+const maxHedgedCalls = 16
+
+// spareCalls is a semaphore for the calls that hedge makes besides the first.
+type spareCalls chan struct{}
+
+// newSpareCalls returns as many spare calls as fit in a client's pool. More would wait
+// for a connection, or fail.
+func newSpareCalls(poolSize, maxActiveConns int) spareCalls {
+	calls := min(poolSize, maxHedgedCalls)
+	if maxActiveConns > 0 {
+		calls = min(calls, maxActiveConns)
+	}
+	return make(spareCalls, max(calls-1, 0))
+}
+
+// hedge returns the first result of ask, a lookup by the application's client, and passes
+// later values to discard. While it waits and ctx is not done, it doubles the number of
+// calls after pauses that double too. Each call occupies one of the client's pooled
+// connections, so if those were dropped silently, a later call opens a new one.
+//
+// The calls do not end with ctx. go-redis abandons an unresponsive sentinel only if its
+// own timeouts expire first, and would otherwise ask the same one forever. Connect still
+// returns on time.
+func hedge[T any](ctx context.Context, spare spareCalls, ask func(context.Context) (T, error), discard func(T)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	results, returned := make(chan result), make(chan struct{})
+	defer close(returned)
+	call := func() {
+		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientPatience)
+		defer cancel()
+		value, err := ask(patient)
+		select {
+		case results <- result{value, err}:
+		case <-returned:
+			if err == nil {
+				discard(value)
+			}
+		}
+	}
+	go call()
+	for calls := 1; calls <= cap(spare); calls *= 2 {
+		select {
+		case r := <-results:
+			return r.value, r.err
+		case <-time.After(time.Duration(calls) * lookupStagger):
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		for range calls {
+			select {
+			case spare <- struct{}{}:
+				go func() {
+					defer func() { <-spare }()
+					call()
+				}()
+			default:
+			}
+		}
+	}
+	r := <-results
+	return r.value, r.err
+}
