@@ -59,7 +59,7 @@ func (c firewalledConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A failureHook records the commands of a go-redis client that their caller canceled.
+// A failureHook counts the commands of a go-redis client that their caller canceled.
 type failureHook struct{ canceled *atomic.Int64 }
 
 func (failureHook) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -242,7 +242,7 @@ func TestClusterClientLookup(t *testing.T) {
 	}, func(t *testing.T, _ string, test func(*testing.T)) { test(t) })
 }
 
-// checkExcluded checks that new Lockers on n cannot acquire the key of held.
+// checkExcluded checks that a new Locker on n cannot acquire the key of held.
 func checkExcluded(ctx context.Context, t *testing.T, cfg redlock.Config, n redlock.Node, held *redlock.Lease) {
 	t.Helper()
 	l := newLocker(t, cfg, n)
@@ -281,6 +281,11 @@ func TestSeedThatJoinsAnotherClusterIsNotPreferred(t *testing.T) {
 	for range 5 {
 		checkExcluded(ctx, t, cfg, n, held)
 	}
+	// The members answer, but name no master.
+	for _, s := range clusters[0].Members() {
+		must(t, connect(t, s).ClusterDelSlots(ctx, redisproc.KeySlot(prefix)).Err())
+	}
+	checkExcluded(ctx, t, cfg, n, held)
 }
 
 // The client caches a master that has been replaced but not demoted.
