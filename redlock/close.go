@@ -17,11 +17,15 @@ import (
 //
 // Close also waits for failed attempts to be undone, and for the Locker's
 // goroutines and connections, except for a Dialer or CredentialsProvider that
-// ignores its context. It waits for an unreachable node until the keys there have
-// expired, which can take a TTL, so ctx should have a deadline. If ctx is done
-// first, Close closes the connections and returns an error that wraps ctx's
-// cause. In either case the error says which nodes may still have keys, and for
-// how long.
+// ignores its context.
+//
+// A key blocks nobody once a majority of the nodes has released it, denied it or
+// never been sent it. Close waits at most [Config.NodeTimeout] for its other copies,
+// and then leaves them to expire without an error. For any other key, Close waits
+// until it has expired, which can take twice the TTL, so ctx should have a deadline.
+// If ctx is done first, Close closes the connections and returns an error that wraps
+// ctx's cause. In either case the error says which nodes may still have such keys,
+// and for how long.
 //
 // Later calls wait for the first and return its result.
 func (l *Locker) Close(ctx context.Context) error {
@@ -40,21 +44,29 @@ func (l *Locker) Close(ctx context.Context) error {
 	l.endCall()
 	<-l.idle
 	l.listener.Close()
-	l.nodes.Close()
-	l.group.Wait()
+	l.closeNodes()
 
-	var left []error
-	if !stop() {
-		left = append(left, context.Cause(ctx))
+	err := joinErrors(append([]error{abandoned}, l.nodes.Leftovers()...)...)
+	if interrupted := !stop(); interrupted && err != nil {
+		err = joinErrors(context.Cause(ctx), err)
 	}
-	left = append(left, abandoned)
-	left = append(left, l.nodes.Leftovers()...)
-	if err := joinErrors(left...); err != nil {
+	if err != nil {
 		l.result = &lockerError{"close", err}
 	}
 	l.cancel(ErrClosed)
 	close(l.closed)
 	return l.result
+}
+
+// closeNodes lets the lanes send their releases, and waits for the Locker's goroutines.
+func (l *Locker) closeNodes() {
+	l.nodes.Close()
+	ctx, cancel := context.WithCancel(context.Background())
+	var watcher sync.WaitGroup
+	watcher.Go(func() { l.nodes.AbandonStragglers(ctx, l.nodeTimeout) })
+	l.group.Wait()
+	cancel()
+	watcher.Wait()
 }
 
 // closeLeases ends all leases, and waits for the functions that run under them.

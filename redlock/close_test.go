@@ -98,7 +98,7 @@ func TestCloseReleasesEverythingAndLeavesNothingRunning(t *testing.T) {
 	})
 }
 
-func TestCloseWaitsForUnreachableNodeAndReportsLeftoverKeys(t *testing.T) {
+func TestCloseWaitsForUnreachableMajorityAndReportsLeftoverKeys(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		mem, nodes := memNodes(3)
 		l, err := New(nodes, Config{Clock: clock.NewSkewed(1), TTL: 10 * time.Second})
@@ -108,7 +108,7 @@ func TestCloseWaitsForUnreachableNodeAndReportsLeftoverKeys(t *testing.T) {
 		acquire(t, l, "a")
 		acquire(t, l, "b")
 		synctest.Wait()
-		takeDown(mem[:1], errors.New("connection refused"))
+		takeDown(mem[:2], errors.New("connection refused"))
 		time.Sleep(6 * time.Second) // let the lane detect the outage
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -138,7 +138,7 @@ func TestCloseReleasesKeyOnRecoveredNode(t *testing.T) {
 		acquire(t, l, "a")
 		synctest.Wait()
 		resume := mem[0].Stop()
-		time.AfterFunc(8*time.Second, resume)
+		time.AfterFunc(l.nodeTimeout*9/10, resume)
 		if err := l.Close(t.Context()); err != nil {
 			t.Errorf("close: %v", err)
 		}

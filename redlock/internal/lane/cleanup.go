@@ -1,7 +1,6 @@
 package lane
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -66,7 +65,7 @@ func (l *Lane) fillCleanup(flight []*Call, at time.Duration) []*Call {
 
 // dropExpired removes expired keys from the cleanup list. It keeps a key if the
 // node may not have read the acquire yet. If the lane is closing, it drops such
-// a key too once its TTL has passed, and Leftover reports it. l.mu must be
+// a key too once its TTL has passed, and Leftovers reports it. l.mu must be
 // held.
 func (l *Lane) dropExpired(at time.Duration) {
 	l.cleanup = slices.DeleteFunc(l.cleanup, func(g *Grant) bool {
@@ -75,8 +74,7 @@ func (l *Lane) dropExpired(at time.Duration) {
 			return false
 		}
 		if unread {
-			l.forgotten++
-			l.forgottenTTL = max(l.forgottenTTL, g.maxLifetime())
+			l.forgotten = append(l.forgotten, g)
 		}
 		g.due = false
 		return true
@@ -98,22 +96,6 @@ func (l *Lane) nextWake() time.Duration {
 		}
 	}
 	return wake
-}
-
-// Leftover returns an error that describes the keys that may remain on the
-// node, or nil if there are none. Call it after [Lane.Run] has returned.
-func (l *Lane) Leftover() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	ttl := l.forgottenTTL
-	for _, g := range l.cleanup {
-		ttl = max(ttl, g.maxLifetime())
-	}
-	keys := len(l.cleanup) + l.forgotten
-	if keys == 0 {
-		return nil
-	}
-	return fmt.Errorf("%s: %d keys may be left, for at most %v after the node is reachable again", l.Node, keys, ttl)
 }
 
 // Disown cancels g's pending acquire. A queued acquire is dropped, and one in

@@ -55,7 +55,7 @@ type Lane struct {
 
 	latency atomic.Int64 // round-trip time of the last flight, or else of the handshake
 
-	mu         sync.Mutex    // guards the fields up to forgottenTTL, and all calls and grants
+	mu         sync.Mutex    // guards the fields up to abandoned, and all calls and grants
 	minTimeout time.Duration // shortest node timeout of any caller
 	cannotKill bool          // old connections cannot be killed, so their calls are not resent
 	queue      []*Call
@@ -78,8 +78,8 @@ type Lane struct {
 	unanswered []*Call       // calls interrupted by a connection failure; see resend
 	unwatched  bool          // watchForStall is sleeping until the next flight
 
-	forgotten    int // keys dropped from cleanup although their acquires may still run
-	forgottenTTL time.Duration
+	forgotten []*Grant // dropped from cleanup although their acquires may still run
+	abandoned bool     // Abandon has been called
 
 	begun chan struct{} // capacity 1; wakes watchForStall
 
@@ -341,7 +341,7 @@ func (l *Lane) Adopt(c *Call, now clock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.state, c.reply = answered, &plainGrant
-	*c.Grant = Grant{acquire: c, state: there, ttl: c.Op.TTL, since: l.sinceStart(now)}
+	*c.Grant = Grant{Siblings: c.Grant.Siblings, acquire: c, state: there, ttl: c.Op.TTL, since: l.sinceStart(now)}
 }
 
 // wakeUp wakes the lane's goroutine.
